@@ -16,7 +16,7 @@ use highwater::log::format::offset_index::{OffsetEntry, OffsetIndex};
 use highwater::log::reader::RecordReader;
 use highwater::log::record::Records;
 use highwater::log::scan::scan;
-use highwater::log::{BatchRules, check_batch};
+use highwater::log::{BatchRules, validate_batch};
 use highwater::types::{LeaderEpoch, Offset, Timestamp};
 
 const NOW: Timestamp = Timestamp::new(1_700_000_000_000);
@@ -62,13 +62,13 @@ fn plain(criterion: &mut Criterion) {
             b.iter(|| Records::new(black_box(&bytes[HEADER_LEN..]), records as i32).count());
         });
         group.bench_function("check", |b| {
-            b.iter(|| check_batch(black_box(&bytes), &rules, NOW).is_ok())
+            b.iter(|| validate_batch(black_box(&bytes), &rules, NOW).is_ok())
         });
         let trusting = BatchRules { validation: Validation::Fast, ..rules.clone() };
         group.bench_function("check-fast", |b| {
-            b.iter(|| check_batch(black_box(&bytes), &trusting, NOW).is_ok())
+            b.iter(|| validate_batch(black_box(&bytes), &trusting, NOW).is_ok())
         });
-        let checked = check_batch(&bytes, &rules, NOW).expect("a good batch");
+        let checked = validate_batch(&bytes, &rules, NOW).expect("a good batch");
         let mut buffer = vec![0; bytes.len()];
         group.bench_function("write", |b| {
             b.iter(|| {
@@ -88,11 +88,11 @@ fn packed(criterion: &mut Criterion) {
         let name = format!("{codec:?}-600").to_lowercase();
         let mut group = group(criterion, &name, bytes.len());
         group.bench_function("check", |b| {
-            b.iter(|| check_batch(black_box(&bytes), &rules, NOW).is_ok())
+            b.iter(|| validate_batch(black_box(&bytes), &rules, NOW).is_ok())
         });
         let trusting = BatchRules { validation: Validation::Fast, ..rules };
         group.bench_function("check-fast", |b| {
-            b.iter(|| check_batch(black_box(&bytes), &trusting, NOW).is_ok())
+            b.iter(|| validate_batch(black_box(&bytes), &trusting, NOW).is_ok())
         });
         group.bench_function("read", |b| {
             b.iter(|| {

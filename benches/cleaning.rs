@@ -32,11 +32,11 @@ use highwater::env::{ByteBudget, Env, Random, SeededRandom};
 use highwater::log::batch::BatchHeader;
 use highwater::log::builder::{BatchBuilder, BatchTemplate};
 use highwater::log::compaction::{
-    CleaningLimits, KeyMapLimits, Pace, Round, Standing, Stop, Tally, assess,
+    Cancelled, CleanerState, CleanerStats, CleaningLimits, KeyMapLimits, Round, Throttler, assess,
 };
 use highwater::log::compress::Compression;
 use highwater::log::{
-    Admission, CheckedBatch, Log, LogStartCheckpoint, OpenLog, Origin, StartMode, TailPool,
+    Admission, Log, LogStartCheckpoint, OpenLog, Origin, StartMode, TailPool, ValidatedBatch,
 };
 use highwater::types::{LeaderEpoch, Offset, Timestamp, Uuid};
 
@@ -57,8 +57,8 @@ const NOW: Timestamp = Timestamp::new(1_700_000_000_000);
 #[derive(Debug)]
 struct NoPace;
 
-impl Pace for NoPace {
-    fn go_on(&self, _bytes: u64) -> Result<(), Stop> {
+impl Throttler for NoPace {
+    fn go_on(&self, _bytes: u64) -> Result<(), Cancelled> {
         Ok(())
     }
 }
@@ -188,7 +188,7 @@ fn builder_of_one() -> BatchBuilder {
 }
 
 fn append(log: &mut Log, bytes: &[u8]) {
-    let batch = CheckedBatch {
+    let batch = ValidatedBatch {
         header: BatchHeader::parse(bytes).expect("a header"),
         bytes: Cow::Borrowed(bytes),
         log_append_time: None,
@@ -200,15 +200,15 @@ fn append(log: &mut Log, bytes: &[u8]) {
 fn sync(log: &mut Log) {
     let Some(work) = log.take_sync_work() else { return };
     work.files.iter().for_each(|file| file.sync().expect("the disk works"));
-    log.synced(&work);
+    log.mark_synced(&work);
 }
 
-fn clean(log: &mut Log) -> Tally {
+fn clean(log: &mut Log) -> CleanerStats {
     let (bytes_max, budget) = match option("--keys") {
         Some(_) => (DEFAULT_POOL_BYTES / 8 * 5, ByteBudget::new(DEFAULT_POOL_BYTES)),
         None => (MAP_BYTES, ByteBudget::new(1 << 30)),
     };
-    let standing = Standing { checkpoint: None, settled: log.view().log_end, now: NOW };
+    let standing = CleanerState { checkpoint: None, settled: log.view().log_end, now: NOW };
     let range = assess(log.view(), &settings(), &standing).expect("readable").range;
     let keys = KeyMapLimits { bytes_max, load_factor: 0.9 };
     let limits = CleaningLimits { keys, buffer_bytes: BUFFER_BYTES };
@@ -218,7 +218,7 @@ fn clean(log: &mut Log) -> Tally {
     while let Some(replacement) = round.next(&NoPace).expect("the disk works") {
         log.replace(&replacement, NOW).expect("nothing was deleted");
     }
-    round.tally()
+    round.stats()
 }
 
 /// Copies the sealed segments as `cp` does and syncs the copies. Returns the number of bytes.

@@ -18,14 +18,14 @@ use std::time::Duration;
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use highwater::broker::{Acks, Fetch, FetchPartition, Reader, Step};
 use highwater::log::Isolation;
-use support::broker::{Life, Node, now};
+use support::broker::{BrokerRun, Node, now};
 use tokio::runtime::Runtime;
 
 const PARTITIONS: [i32; 3] = [1, 64, 1000];
 const VALUE_BYTES: usize = 4096;
 
 /// Starts a broker with one topic per partition count and one batch in each partition.
-async fn filled(node: &Node) -> Life {
+async fn filled(node: &Node) -> BrokerRun {
     let life = node.start();
     let batch = support::batches::batch(&[(&[b'x'; VALUE_BYTES], now())], None);
     for count in PARTITIONS {

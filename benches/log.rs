@@ -11,8 +11,8 @@ use highwater::config::TopicSettings;
 use highwater::env::{ByteBudget, Env};
 use highwater::log::batch::{BatchHeader, compute_crc};
 use highwater::log::{
-    Admission, CheckedBatch, Log, LogStartCheckpoint, LogView, OpenLog, Origin, ReadLimit,
-    StartMode, TailPool,
+    Admission, Log, LogStartCheckpoint, LogView, OpenLog, Origin, ReadLimit, StartMode, TailPool,
+    ValidatedBatch,
 };
 use highwater::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, Uuid};
 use tempfile::TempDir;
@@ -71,8 +71,8 @@ fn batch(len: usize, count: i32) -> Vec<u8> {
     bytes
 }
 
-fn checked(bytes: &[u8]) -> CheckedBatch<'_> {
-    CheckedBatch {
+fn checked(bytes: &[u8]) -> ValidatedBatch<'_> {
+    ValidatedBatch {
         header: BatchHeader::parse(bytes).expect("a header"),
         bytes: Cow::Borrowed(bytes),
         log_append_time: None,

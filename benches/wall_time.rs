@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use kafka_protocol::messages::ApiVersionsRequest;
 
-use self::support::process::{Process, commanded};
+use self::support::process::{Process, run_command};
 use self::support::raw::{self, Connection};
 use self::support::requests::{fetch_request, produce_request};
 use self::support::sparse_logs::{self, Ending};
@@ -63,7 +63,10 @@ fn produce_latency_with_stalled_clients() {
     let address = broker.address();
     for (topic, partitions) in [("probe", "1"), ("stalled", "64")] {
         let broker = address.to_string();
-        commanded(&["topic", "create", topic, "--partitions", partitions, "--broker", &broker], "");
+        run_command(
+            &["topic", "create", topic, "--partitions", partitions, "--broker", &broker],
+            "",
+        );
     }
     let before = produce_latency(address);
     let during = with_stalled_clients(address, || produce_latency(address));

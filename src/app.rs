@@ -43,20 +43,23 @@ use crate::observe::{Health, Metrics, Phase};
 use crate::storage::OpenDirectoryError;
 
 #[doc(hidden)]
-pub use self::preflight::{Claimed, Understanding};
+pub use self::preflight::{ClaimedStorage, Preflight};
+mod compat;
+#[doc(hidden)]
+pub use self::compat::*;
 
 /// How long shutdown waits for in-flight requests to complete.
 ///
 /// Container runtimes kill a process ten seconds after SIGTERM; the rest of that time is left for
 /// syncing the logs.
-pub const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The memory budget is capped at `BUDGET_PARTS / LIMIT_PARTS` of the cgroup memory limit.
 const LIMIT_PARTS: u64 = 8;
 const BUDGET_PARTS: u64 = 3;
 /// Below this memory limit, socket buffers get a fixed size. They count against the limit, and the
 /// kernel would let each grow to several MiB.
-const ROOMY_LIMIT_BYTES: u64 = 1 << 30;
+const SOCKET_AUTOTUNING_MIN_BYTES: u64 = 1 << 30;
 /// The fixed socket buffer size, which is Kafka's default.
 const SOCKET_BUFFER_BYTES: i32 = 100 << 10;
 
@@ -122,23 +125,23 @@ pub async fn start(args: StartArgs) -> Result<Running, StartError> {
     let broker = blocking({
         let (health, shutdown) = (Arc::clone(&health), shutdown.clone());
         move || {
-            let understanding = Understanding::read(&env, settings)?;
-            open_broker(env, understanding, health, shutdown)
+            let preflight = Preflight::read(&env, settings)?;
+            open_broker(env, preflight, health, shutdown)
         }
     })
     .await?;
     let gateway = http.map(|bound| bound.serve(Arc::clone(&broker)));
     let server = network::serve(bound, Arc::clone(&broker));
     health.enter(Phase::Ready);
-    settle_metadata(&broker);
+    write_auxiliary_metadata(&broker);
     Ok(Running { broker, server, gateway, addresses, health, shutdown })
 }
 
 /// Writes the metadata files that only Kafka needs, in the background so as not to delay startup.
-fn settle_metadata(broker: &Arc<Broker>) {
+fn write_auxiliary_metadata(broker: &Arc<Broker>) {
     let metadata = Arc::clone(&broker.metadata);
     drop(env::spawn_blocking(move || {
-        if let Err(error) = metadata.settle() {
+        if let Err(error) = metadata.write_auxiliary_files() {
             tracing::warn!(%error, "failed to write the auxiliary files of the metadata log; only Kafka needs them, and it recreates them");
         }
     }));
@@ -182,7 +185,7 @@ impl Running {
         // Group members waiting for a rebalance would delay the shutdown.
         self.broker.stop_groups();
         self.broker.stop_transactions();
-        self.server.stop(ANSWER_WITHIN).await;
+        self.server.stop(DRAIN_TIMEOUT).await;
         let broker = self.broker;
         let closed = env::spawn_blocking(move || broker.close()).await;
         if let Some(gateway) = self.gateway {
@@ -204,20 +207,17 @@ async fn blocking<T: Send + 'static>(
 
 /// Claims the validated directories and opens a broker on them, without any listener.
 #[doc(hidden)]
-pub async fn open_understood(
-    env: Env,
-    understanding: Understanding,
-) -> Result<Arc<Broker>, StartError> {
-    blocking(move || open_broker(env, understanding, Arc::default(), Shutdown::default())).await
+pub async fn open_checked(env: Env, preflight: Preflight) -> Result<Arc<Broker>, StartError> {
+    blocking(move || open_broker(env, preflight, Arc::default(), Shutdown::default())).await
 }
 
 fn open_broker(
     env: Env,
-    understanding: Understanding,
+    preflight: Preflight,
     health: Arc<Health>,
     shutdown: Shutdown,
 ) -> Result<Arc<Broker>, StartError> {
-    let Claimed { settings, directories, failed, metadata } = understanding.claim(&env)?;
+    let ClaimedStorage { settings, directories, failed, metadata } = preflight.claim(&env)?;
     unenforced::warn(&settings, &metadata.image());
     let settings = with_overrides(&settings, &metadata.image());
     let budget = ByteBudget::new(settings.memory_bytes);
@@ -249,17 +249,17 @@ async fn bind_gateway(settings: &BrokerSettings) -> Result<Option<BoundGateway>,
 pub fn within_memory_limit(settings: BrokerSettings, limit_bytes: Option<u64>) -> BrokerSettings {
     let mut settings = BrokerSettings { memory_limit_bytes: limit_bytes, ..settings };
     let Some(limit) = limit_bytes else { return settings };
-    let most = usize::try_from(limit / LIMIT_PARTS * BUDGET_PARTS).unwrap_or(usize::MAX);
-    if settings.memory_bytes > most {
+    let budget_max = usize::try_from(limit / LIMIT_PARTS * BUDGET_PARTS).unwrap_or(usize::MAX);
+    if settings.memory_bytes > budget_max {
         tracing::info!(
             configured = settings.memory_bytes,
-            budget = most,
+            budget = budget_max,
             limit,
             "lowering highwater.memory.bytes to fit the cgroup memory limit"
         );
-        settings.memory_bytes = most;
+        settings.memory_bytes = budget_max;
     }
-    if limit < ROOMY_LIMIT_BYTES {
+    if limit < SOCKET_AUTOTUNING_MIN_BYTES {
         let bounded = |bytes| if bytes > 0 { bytes } else { SOCKET_BUFFER_BYTES };
         settings.socket_receive_buffer_bytes = bounded(settings.socket_receive_buffer_bytes);
         settings.socket_send_buffer_bytes = bounded(settings.socket_send_buffer_bytes);
@@ -273,7 +273,7 @@ pub fn within_memory_limit(settings: BrokerSettings, limit_bytes: Option<u64>) -
 /// added on top, because they are occupied for a long time.
 pub fn blocking_threads_max(settings: &BrokerSettings) -> usize {
     let recovering = settings.num_recovery_threads_per_data_dir * settings.log_dirs.len();
-    settings.serving_threads() + recovering
+    settings.request_threads_max() + recovering
 }
 
 /// Applies the dynamic broker configs stored in the metadata, including those that only take effect

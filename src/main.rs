@@ -87,7 +87,7 @@ fn run_broker(env: &Env, arguments: &BrokerArguments) -> Result<ExitCode, Failur
     }
     let settings = app::within_memory_limit(loaded.settings, env::memory_limit());
     // This must run before threads are spawned, because each would get its own arena.
-    env::bound_allocator(settings.memory_bytes);
+    env::tune_allocator(settings.memory_bytes);
     let runtime = runtime(&settings)
         .map_err(|e| Failure::new(1, format!("failed to start the async runtime: {e}")))?;
     let result = runtime.block_on(serve(env, settings));

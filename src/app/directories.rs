@@ -14,7 +14,7 @@ use crate::storage::{FoundDirectory, OpenDirectoryError};
 
 /// True for errors that take a directory offline. The others are configuration mistakes, which must
 /// be reported before anything is written.
-pub(super) fn is_failure_of_disk(error: &OpenDirectoryError) -> bool {
+pub(super) fn is_disk_failure(error: &OpenDirectoryError) -> bool {
     match error {
         _ if error.is_out_of_descriptors() => false,
         OpenDirectoryError::Io { .. } | OpenDirectoryError::Damaged { .. } => true,
@@ -30,7 +30,7 @@ pub(super) fn is_failure_of_disk(error: &OpenDirectoryError) -> bool {
 /// The metadata directory comes first and is formatted before any other. If only others are
 /// formatted, its disk is unmounted or was replaced, and formatting it would start an empty cluster
 /// under the old id.
-pub(super) fn refuse_lost_metadata(
+pub(super) fn reject_lost_metadata(
     directories: &[FoundDirectory],
 ) -> Result<(), OpenDirectoryError> {
     let is_formatted = |directory: &&FoundDirectory| directory.cluster_id().is_some();
@@ -48,7 +48,7 @@ pub(super) fn refuse_lost_metadata(
 
 /// Rejects two paths to the same directory. A process may lock a file twice, so this compares
 /// directory ids.
-pub(super) fn refuse_repeated(directories: &[FoundDirectory]) -> Result<(), OpenDirectoryError> {
+pub(super) fn reject_duplicates(directories: &[FoundDirectory]) -> Result<(), OpenDirectoryError> {
     for (number, second) in directories.iter().enumerate() {
         let same = directories[..number].iter().find(|first| {
             let id = first.directory_id();

@@ -6,30 +6,32 @@
 use std::path::Path;
 
 use super::StartError;
-use super::directories::{is_failure_of_disk, refuse_lost_metadata, refuse_repeated};
+use super::directories::{is_disk_failure, reject_duplicates, reject_lost_metadata};
 use crate::broker::FailedDirectory;
 use crate::config::BrokerSettings;
 use crate::env::Env;
-use crate::metadata::{FoundMetadata, Image, MetadataStore, OpenMetadata, Serving, Understood};
+use crate::metadata::{
+    Image, MetadataLocation, MetadataStore, NodeIdentity, OpenMetadata, ValidatedLog,
+};
 use crate::storage::{FoundDirectory, LogDirectory, MetaProperties, OpenDirectoryError};
 use crate::types::{BrokerId, DirectoryId};
 
 /// A node's directories, locked and validated but not modified.
 #[derive(Debug)]
-pub struct Understanding {
+pub struct Preflight {
     settings: BrokerSettings,
     /// The metadata directory comes first.
     directories: Vec<FoundDirectory>,
     /// The metadata directory is not in `log.dirs`, so it is not searched for partitions.
-    metadata_alone: bool,
+    has_dedicated_metadata_dir: bool,
     /// The directories that could not be read.
     failed: Vec<FailedDirectory>,
-    metadata: Understood,
+    metadata: ValidatedLog,
 }
 
 /// The result of [`Preflight::claim`].
 #[derive(Debug)]
-pub struct Claimed {
+pub struct ClaimedStorage {
     /// The settings, with the `node.id` found in the directories.
     pub settings: BrokerSettings,
     /// The open and locked directories of `log.dirs`. If one contains the metadata log, it comes
@@ -41,31 +43,31 @@ pub struct Claimed {
     pub metadata: MetadataStore,
 }
 
-impl Understanding {
+impl Preflight {
     /// Locks, reads and validates all directories and the metadata log. Blocks.
     pub fn read(env: &Env, mut settings: BrokerSettings) -> Result<Self, StartError> {
         adopt_node_id(env, &mut settings)?;
-        let (directories, failed) = look_at_all(env, &settings)?;
-        refuse_repeated(&directories)?;
+        let (directories, failed) = inspect_all(env, &settings)?;
+        reject_duplicates(&directories)?;
         let known = settings.cluster_id.as_deref();
         let cluster = known.or_else(|| directories.iter().find_map(FoundDirectory::cluster_id));
         directories.iter().try_for_each(|directory| directory.check_cluster(cluster))?;
-        let metadata_alone = !settings.log_dirs.contains(&settings.metadata_log_dir);
-        let log_directories = &directories[usize::from(metadata_alone)..];
-        let found = FoundMetadata {
+        let has_dedicated_metadata_dir = !settings.log_dirs.contains(&settings.metadata_log_dir);
+        let log_directories = &directories[usize::from(has_dedicated_metadata_dir)..];
+        let found = MetadataLocation {
             directory: settings.metadata_log_dir.clone(),
             cluster_id: cluster.map(str::to_owned),
-            serving: Serving {
+            serving: NodeIdentity {
                 node_id: settings.node_id,
                 metadata_directory: directories[0].directory_id(),
                 log_directories: ids(log_directories, &failed),
             },
             partition: log_directories.iter().find_map(|found| found.partitions().next()).cloned(),
         };
-        let metadata = Understood::read(env.files.as_ref(), &found)?;
-        refuse_lost_metadata(&directories)?;
-        super::unenforced::refuse_acls(&settings, metadata.image())?;
-        Ok(Self { settings, directories, metadata_alone, failed, metadata })
+        let metadata = ValidatedLog::read(env.files.as_ref(), &found)?;
+        reject_lost_metadata(&directories)?;
+        super::unenforced::reject_acls(&settings, metadata.image())?;
+        Ok(Self { settings, directories, has_dedicated_metadata_dir, failed, metadata })
     }
 
     /// Returns the directories, with the metadata directory first.
@@ -74,12 +76,12 @@ impl Understanding {
     }
 
     /// True if the metadata directory is not one of `log.dirs`.
-    pub fn is_metadata_alone(&self) -> bool {
-        self.metadata_alone
+    pub fn has_dedicated_metadata_dir(&self) -> bool {
+        self.has_dedicated_metadata_dir
     }
 
     /// True if the metadata directory was not a registered log directory in the previous run.
-    pub fn has_metadata_where_no_logs_are(&self) -> bool {
+    pub fn had_dedicated_metadata_dir(&self) -> bool {
         let registered = self.image().broker(self.node_id()).map(|broker| &broker.log_dirs);
         let (Some(registered), Some(id)) = (registered, self.directories[0].directory_id()) else {
             return false;
@@ -98,8 +100,8 @@ impl Understanding {
     }
 
     /// Opens the directories and the metadata log for writing. Blocks.
-    pub fn claim(self, env: &Env) -> Result<Claimed, StartError> {
-        let Self { settings, directories, metadata_alone, mut failed, metadata } = self;
+    pub fn claim(self, env: &Env) -> Result<ClaimedStorage, StartError> {
+        let Self { settings, directories, has_dedicated_metadata_dir, mut failed, metadata } = self;
         let known = settings.cluster_id.clone();
         let found = || directories.iter().find_map(FoundDirectory::cluster_id).map(str::to_owned);
         let mut cluster = known.or_else(found);
@@ -113,10 +115,10 @@ impl Understanding {
             let directory = match directory.and_then(|directory| {
                 // Opening the metadata log syncs this directory too, but that must happen before
                 // any other is formatted.
-                if is_only_directory { Ok(directory) } else { sync_names(directory) }
+                if is_only_directory { Ok(directory) } else { sync_dir(directory) }
             }) {
                 Ok(directory) => directory,
-                Err(error) if !claimed.is_empty() && is_failure_of_disk(&error) => {
+                Err(error) if !claimed.is_empty() && is_disk_failure(&error) => {
                     failed.push(FailedDirectory::of(path, &error));
                     continue;
                 }
@@ -126,28 +128,28 @@ impl Understanding {
             claimed.push(directory);
         }
         let mut open = OpenMetadata::new(env.clone(), &claimed[0], settings.node_id);
-        open.holds_partitions = !metadata_alone;
+        open.holds_partitions = !has_dedicated_metadata_dir;
         open.other_directories = claimed[1..].iter().map(LogDirectory::directory_id).collect();
         open.rack.clone_from(&settings.broker_rack);
         open.snapshot_after_bytes = settings.metadata_log_max_record_bytes_between_snapshots;
         open.endpoints = super::endpoints(&settings);
-        refuse_none(&claimed[usize::from(metadata_alone)..], &failed)?;
-        let mut metadata = MetadataStore::lead(open, metadata)?;
-        if metadata_alone {
+        require_online_directory(&claimed[usize::from(has_dedicated_metadata_dir)..], &failed)?;
+        let mut metadata = MetadataStore::become_leader(open, metadata)?;
+        if has_dedicated_metadata_dir {
             metadata.hold(claimed.remove(0));
         }
-        Ok(Claimed { settings, directories: claimed, failed, metadata })
+        Ok(ClaimedStorage { settings, directories: claimed, failed, metadata })
     }
 }
 
 /// Inspects all directories, the metadata directory first. Also returns those that could not be
 /// read.
-fn look_at_all(
+fn inspect_all(
     env: &Env,
     settings: &BrokerSettings,
 ) -> Result<(Vec<FoundDirectory>, Vec<FailedDirectory>), OpenDirectoryError> {
-    let look = |path: &Path| FoundDirectory::look(env, path, settings.node_id);
-    let mut directories = vec![look(&settings.metadata_log_dir)?];
+    let inspect = |path: &Path| FoundDirectory::inspect(env, path, settings.node_id);
+    let mut directories = vec![inspect(&settings.metadata_log_dir)?];
     let mut failed = Vec::new();
     // Skip the metadata directory only once, so that listing it twice is detected.
     let mut has_metadata = true;
@@ -155,9 +157,9 @@ fn look_at_all(
         if *path == settings.metadata_log_dir && std::mem::take(&mut has_metadata) {
             continue;
         }
-        match look(path) {
+        match inspect(path) {
             Ok(directory) => directories.push(directory),
-            Err(error) if is_failure_of_disk(&error) => {
+            Err(error) if is_disk_failure(&error) => {
                 failed.push(FailedDirectory::of(path.clone(), &error));
             }
             Err(error) => return Err(error),
@@ -167,7 +169,7 @@ fn look_at_all(
 }
 
 /// Fails if every log directory has failed.
-fn refuse_none(
+fn require_online_directory(
     claimed: &[LogDirectory],
     failed: &[FailedDirectory],
 ) -> Result<(), OpenDirectoryError> {
@@ -186,9 +188,9 @@ fn ids(directories: &[FoundDirectory], failed: &[FailedDirectory]) -> Vec<Option
     found.chain(failed.iter().map(|_| None)).collect()
 }
 
-fn sync_names(directory: LogDirectory) -> Result<LogDirectory, OpenDirectoryError> {
+fn sync_dir(directory: LogDirectory) -> Result<LogDirectory, OpenDirectoryError> {
     let path = directory.path().to_owned();
-    directory.sync_names().map_err(|source| OpenDirectoryError::Io { path, source })?;
+    directory.sync_dir().map_err(|source| OpenDirectoryError::Io { path, source })?;
     Ok(directory)
 }
 

@@ -2,7 +2,7 @@
 //! operator allows them to go unenforced; everything else is logged.
 
 use crate::config::{
-    ALLOW_UNENFORCED_ACLS, BrokerSettings, Overrides, ineffective_overrides, refuse_restart_only,
+    ALLOW_UNENFORCED_ACLS, BrokerSettings, Overrides, ineffective_overrides, reject_restart_only,
     table,
 };
 use crate::metadata::{ConfigResource, Image, OpaqueKey, OpenMetadataError};
@@ -11,7 +11,7 @@ use crate::storage::METADATA_DIRECTORY;
 /// Limits the warnings about topic and group configs, since every topic could cause one.
 const RESOURCE_WARNINGS_MAX: usize = 20;
 
-pub(super) fn refuse_acls(
+pub(super) fn reject_acls(
     settings: &BrokerSettings,
     image: &Image,
 ) -> Result<(), OpenMetadataError> {
@@ -43,7 +43,7 @@ pub(super) fn warn(settings: &BrokerSettings, image: &Image) {
     }
     for resource in [ConfigResource::Broker(settings.node_id), ConfigResource::ClusterDefault] {
         let overrides = image.overrides(&resource);
-        if let Err(error) = refuse_restart_only(&Overrides::new(), &overrides) {
+        if let Err(error) = reject_restart_only(&Overrides::new(), &overrides) {
             tracing::warn!("ignoring per-broker listener configs stored in the metadata: {error}");
         }
         for warning in ineffective_overrides(&overrides, table::broker) {

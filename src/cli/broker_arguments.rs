@@ -23,7 +23,7 @@ pub struct BrokerArguments {
     #[arg(long, short, value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// Override a broker setting; may be repeated
-    #[arg(long = "set", short = 's', value_name = "KEY=VALUE", value_parser = key_and_value)]
+    #[arg(long = "set", short = 's', value_name = "KEY=VALUE", value_parser = parse_key_value)]
     pub set: Vec<(String, String)>,
     /// HTTP address for /metrics, /healthz and /readyz; disabled by default
     #[arg(long, value_name = "ADDRESS")]
@@ -74,7 +74,7 @@ fn listener(address: &str) -> String {
     if address.contains("://") { address.to_owned() } else { format!("PLAINTEXT://{address}") }
 }
 
-pub(super) fn key_and_value(text: &str) -> Result<(String, String), String> {
+pub(super) fn parse_key_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.trim().is_empty() => {
             Ok((key.trim().to_owned(), value.to_owned()))

@@ -35,15 +35,15 @@ enum Kind {
 impl CommandLine {
     /// Parses the arguments of the process. On `--help` or a usage error, prints it and exits.
     pub fn parse() -> Self {
-        Self::of(&parser().get_matches()).unwrap_or_else(|error| error.exit())
+        Self::from_matches(&parser().get_matches()).unwrap_or_else(|error| error.exit())
     }
 
     /// Parses `words`, the first of which is the program name.
     pub fn try_parse_from(words: &[&str]) -> Result<Self, clap::Error> {
-        Self::of(&parser().try_get_matches_from(words)?)
+        Self::from_matches(&parser().try_get_matches_from(words)?)
     }
 
-    fn of(matches: &ArgMatches) -> Result<Self, clap::Error> {
+    fn from_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         if let Some((REPAIR, matches)) = matches.subcommand() {
             let command = AnyCommand(Kind::Repair(RepairArguments::from_arg_matches(matches)?));
             return Ok(Self { command: Some(command), broker: BrokerArguments::default() });

@@ -83,7 +83,7 @@ fn list(arguments: &ListArguments, out: &mut dyn Write) -> Result<(), CommandErr
     let rows: Vec<[String; 3]> = all
         .iter()
         .filter(|entry| entry.name.contains(pattern))
-        .filter(|entry| !arguments.set_only || given(&settings, entry).is_some())
+        .filter(|entry| !arguments.set_only || configured(&settings, entry).is_some())
         .map(|entry| [entry.name.to_string(), value(entry), origin(&settings, entry)])
         .collect();
     Ok(columns(out, &rows)?)
@@ -100,15 +100,19 @@ fn value(entry: &DescribedConfig) -> String {
 
 /// The explicitly configured value of a setting. For a topic or group setting, that of its
 /// broker-level synonym.
-fn given<'a>(settings: &'a BrokerSettings, entry: &DescribedConfig) -> Option<&'a StaticValue> {
+fn configured<'a>(
+    settings: &'a BrokerSettings,
+    entry: &DescribedConfig,
+) -> Option<&'a StaticValue> {
     let row = table::topic(&entry.name).or_else(|| table::group(&entry.name));
-    let behind = row.map(Setting::synonyms).unwrap_or_default();
-    let mut names = std::iter::once(&*entry.name).chain(behind.iter().copied());
+    let synonyms = row.map(Setting::synonyms).unwrap_or_default();
+    let mut names = std::iter::once(&*entry.name).chain(synonyms.iter().copied());
     names.find_map(|name| settings.statics.get(name))
 }
 
 fn origin(settings: &BrokerSettings, entry: &DescribedConfig) -> String {
-    given(settings, entry).map_or_else(|| "default".to_owned(), |given| given.origin.to_string())
+    configured(settings, entry)
+        .map_or_else(|| "default".to_owned(), |configured| configured.origin.to_string())
 }
 
 /// Writes columns two spaces apart. An overlong value shifts only its own row.
@@ -162,11 +166,11 @@ fn write_row(out: &mut dyn Write, row: &Setting) -> io::Result<()> {
         "  default   {}",
         row.default.map_or("(not set)", |text| if text.is_empty() { "\"\"" } else { text })
     )?;
-    writeln!(out, "  set on    {}", set_on(row))?;
+    writeln!(out, "  set on    {}", scope_text(row))?;
     writeln!(out, "  support   {}", status_text(row))
 }
 
-fn set_on(row: &Setting) -> String {
+fn scope_text(row: &Setting) -> String {
     match row.scope {
         Scope::Broker(Update::ReadOnly | Update::PerBroker) => "the broker, at startup".to_owned(),
         Scope::Broker(Update::ClusterWide) => {

@@ -15,7 +15,7 @@ const CLIENT_ID: &str = "highwater-cli";
 
 /// The connection options shared by all commands that talk to a broker.
 #[derive(Clone, Debug, Args)]
-pub struct BrokerAddress {
+pub struct ConnectionArguments {
     /// Broker address as host:port; with a comma-separated list, the first broker that responds is
     /// used
     #[arg(
@@ -38,10 +38,10 @@ pub struct BrokerAddress {
     pub timeout: u64,
 }
 
-impl BrokerAddress {
+impl ConnectionArguments {
     /// Opens a new connection.
     pub async fn connect(&self) -> Result<Client, CommandError> {
-        self.try_connect().await.map_err(|error| failed(&error))
+        self.try_connect().await.map_err(|error| command_error(&error))
     }
 
     pub(super) async fn try_connect(&self) -> Result<Client, ClientError> {
@@ -60,7 +60,7 @@ where
 }
 
 /// Converts a client error into a command error, adding advice where there is any.
-pub(super) fn failed(error: &ClientError) -> CommandError {
+pub(super) fn command_error(error: &ClientError) -> CommandError {
     let text = match error {
         ClientError::Broker { what, code: ErrorCode::UnknownTopicOrPartition, .. } => {
             format!("{what}: no such topic or partition")
@@ -89,13 +89,13 @@ fn advice(error: &ClientError) -> Option<&'static str> {
         ClientError::Malformed { .. } => {
             Some("Check that this is a PLAINTEXT Kafka listener; TLS and SASL are not supported.")
         }
-        ClientError::Broker { code, .. } => advice_on(*code),
+        ClientError::Broker { code, .. } => advice_for_code(*code),
         ClientError::Io { .. } | ClientError::Unsupported { .. } => None,
     }
 }
 
 /// Advice for the error codes that users of these commands can act on.
-fn advice_on(code: ErrorCode) -> Option<&'static str> {
+fn advice_for_code(code: ErrorCode) -> Option<&'static str> {
     if code == ErrorCode::UnknownTopicOrPartition {
         Some(
             "List topics with `highwater topic list`; create one with `highwater topic create \

@@ -60,7 +60,7 @@ mod tests {
     use crate::log::builder::{BatchBuilder, BatchTemplate};
 
     #[test]
-    fn nulls_stay_apart_from_what_is_empty() {
+    fn null_and_empty_are_distinct() {
         let mut builder = BatchBuilder::new(BatchTemplate::default());
         let headers: [(&[u8], Option<&[u8]>); 2] = [(b"h", Some(b"v")), (b"n", None)];
         builder.append_with_headers(Timestamp::new(7), Some(b"k"), Some(b""), headers);
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_batch_is_named_with_its_offset() {
+    fn corrupt_batch_error_includes_its_offset() {
         let mut builder = BatchBuilder::new(BatchTemplate::default());
         builder.append(Timestamp::new(7), None, Some(b"value"));
         let mut bytes = builder.build().expect("memory");

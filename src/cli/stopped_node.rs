@@ -8,8 +8,8 @@ use std::sync::Arc;
 use clap::Args;
 
 use super::CommandError;
-use super::broker_arguments::{BrokerArguments, key_and_value};
-use crate::app::{StartError, Understanding};
+use super::broker_arguments::{BrokerArguments, parse_key_value};
+use crate::app::{Preflight, StartError};
 use crate::broker::StoredLog;
 use crate::config::{BrokerSettings, Loaded};
 use crate::env::{Env, FileSystem, Overlay};
@@ -29,7 +29,7 @@ pub(super) struct NodeArguments {
     #[arg(long, short, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Override a broker setting; may be repeated
-    #[arg(long = "set", short = 's', value_name = "KEY=VALUE", value_parser = key_and_value)]
+    #[arg(long = "set", short = 's', value_name = "KEY=VALUE", value_parser = parse_key_value)]
     pub(super) set: Vec<(String, String)>,
 }
 
@@ -38,10 +38,14 @@ impl NodeArguments {
     pub(super) fn load(&self, files: &dyn FileSystem) -> Result<Loaded, CommandError> {
         let exists = |path: &PathBuf| files.stat(path).is_ok_and(|stat| stat.is_some());
         let mut set = self.set.clone();
-        if self.named().next().is_some() {
+        if self.specified_directories().next().is_some() {
             let text = |path: &PathBuf| path.to_string_lossy().into_owned();
-            let metadata = self.named().find(|path| exists(&path.join(METADATA_DIRECTORY)));
-            set.push(("log.dirs".to_owned(), self.named().map(text).collect::<Vec<_>>().join(",")));
+            let metadata =
+                self.specified_directories().find(|path| exists(&path.join(METADATA_DIRECTORY)));
+            set.push((
+                "log.dirs".to_owned(),
+                self.specified_directories().map(text).collect::<Vec<_>>().join(","),
+            ));
             set.extend(metadata.map(|path| ("metadata.log.dir".to_owned(), text(path))));
         }
         let arguments = BrokerArguments { config: self.config.clone(), set, ..Default::default() };
@@ -55,22 +59,23 @@ impl NodeArguments {
 
     /// Reads the directories as startup does. One of the directories on the command line may turn
     /// out to hold only the metadata log.
-    pub(super) fn understand(
+    pub(super) fn preflight(
         &self,
         env: &Env,
         mut settings: BrokerSettings,
-    ) -> Result<Understanding, StartError> {
-        let understanding = Understanding::read(env, settings.clone())?;
-        if self.named().next().is_none() || !understanding.has_metadata_where_no_logs_are() {
-            return Ok(understanding);
+    ) -> Result<Preflight, StartError> {
+        let preflight = Preflight::read(env, settings.clone())?;
+        if self.specified_directories().next().is_none() || !preflight.had_dedicated_metadata_dir()
+        {
+            return Ok(preflight);
         }
         // Release the directory locks first.
-        drop(understanding);
+        drop(preflight);
         settings.log_dirs.retain(|path| *path != settings.metadata_log_dir);
-        Understanding::read(env, settings)
+        Preflight::read(env, settings)
     }
 
-    fn named(&self) -> impl Iterator<Item = &PathBuf> {
+    fn specified_directories(&self) -> impl Iterator<Item = &PathBuf> {
         self.directories.iter().chain(&self.data_dir)
     }
 }

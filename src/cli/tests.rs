@@ -18,22 +18,22 @@ fn the_arguments_are_well_formed() {
 }
 
 #[test]
-fn the_broker_is_named_as_kafkas_tools_name_it_too() {
+fn bootstrap_server_is_an_alias_of_broker() {
     let named = ["topic", "list", "--bootstrap-server", "127.0.0.1:1"];
     let refused = run_line(&named).expect_err("nothing listens on that port").to_string();
     assert!(refused.contains("127.0.0.1:1"), "{refused}");
     let mut commands = vec![Arguments::command()];
-    let mut asking = 0;
+    let mut client_commands = 0;
     while let Some(command) = commands.pop() {
         commands.extend(command.get_subcommands().cloned());
         let mut arguments = command.get_arguments();
         if let Some(broker) = arguments.find(|argument| argument.get_long() == Some("broker")) {
             let aliases = broker.get_all_aliases().unwrap_or_default();
             assert_eq!(aliases, ["bootstrap-server"], "{}", command.get_name());
-            asking += 1;
+            client_commands += 1;
         }
     }
-    assert!(asking >= 15, "{asking} commands connect to a broker");
+    assert!(client_commands >= 15, "{client_commands} commands connect to a broker");
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn no_example_is_wrapped_on_a_terminal_of_80_columns() {
 }
 
 #[test]
-fn without_a_command_it_is_a_broker() {
+fn broker_options_parse_without_a_subcommand() {
     let line =
         ["highwater", "--listen", ":9092", "--data-dir", "d", "--set", "a.b=c=d", "--http", ":1"];
     let arguments = Arguments::try_parse_from(line).unwrap();
@@ -60,7 +60,7 @@ fn without_a_command_it_is_a_broker() {
 }
 
 #[test]
-fn list_shows_values_and_who_gave_them() {
+fn config_list_shows_values_and_sources() {
     let text =
         run_line(&["config", "list", "replica.lag", "--set", "replica.lag.time.max.ms=7"]).unwrap();
     assert_eq!(text, "replica.lag.time.max.ms  7  command line\n");
@@ -70,7 +70,7 @@ fn list_shows_values_and_who_gave_them() {
 }
 
 #[test]
-fn list_of_topic_settings_names_the_giver_of_the_broker_setting() {
+fn config_list_of_topic_settings_shows_the_source_of_the_synonym() {
     let text =
         run_line(&["config", "list", "--topic", "retention.ms", "-s", "log.retention.hours=1"])
             .unwrap();
@@ -83,7 +83,7 @@ fn list_of_topic_settings_names_the_giver_of_the_broker_setting() {
 }
 
 #[test]
-fn explain_says_what_a_setting_accepts_and_does() {
+fn config_explain_shows_valid_default_and_effective_values() {
     let text = run_line(&["config", "explain", "num.partitions"]).unwrap();
     for part in [
         "accepts   an integer, 1 or more",
@@ -105,7 +105,7 @@ fn explain_of_a_misspelt_key_suggests_the_right_one() {
 }
 
 #[test]
-fn check_refuses_what_the_broker_would_refuse() {
+fn config_check_rejects_an_invalid_setting() {
     let error = run_line(&["config", "check", "--set", "num.partitions=x"]).unwrap_err();
     assert!(
         error.to_string().starts_with("command line: num.partitions: Invalid value x"),

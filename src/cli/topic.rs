@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 
 use super::CommandError;
 use super::connect;
-use super::connect::{BrokerAddress, failed};
+use super::connect::{ConnectionArguments, command_error};
 use crate::kafka::ErrorCode;
 use crate::kafka::client::{Client, ClientError, NewTopic, OffsetAt, TopicDescription, Topics};
 use crate::types::PartitionIndex;
@@ -46,7 +46,7 @@ pub struct CreateArguments {
         long = "set",
         short,
         value_name = "KEY=VALUE",
-        value_parser = super::broker_arguments::key_and_value
+        value_parser = super::broker_arguments::parse_key_value
     )]
     set: Vec<(String, String)>,
     /// Succeed if the topic already exists
@@ -56,7 +56,7 @@ pub struct CreateArguments {
     #[arg(long)]
     validate_only: bool,
     #[command(flatten)]
-    address: BrokerAddress,
+    address: ConnectionArguments,
 }
 
 #[derive(Debug, Args)]
@@ -65,7 +65,7 @@ pub struct ListArguments {
     #[arg(long)]
     internal: bool,
     #[command(flatten)]
-    address: BrokerAddress,
+    address: ConnectionArguments,
 }
 
 #[derive(Debug, Args)]
@@ -74,7 +74,7 @@ pub struct NamedArguments {
     #[arg(required = true)]
     names: Vec<String>,
     #[command(flatten)]
-    address: BrokerAddress,
+    address: ConnectionArguments,
 }
 
 pub(super) fn run(command: TopicCommand, out: &mut dyn Write) -> Result<(), CommandError> {
@@ -101,21 +101,21 @@ async fn create(arguments: &CreateArguments, out: &mut dyn Write) -> Result<(), 
     match client.create_topic(&topic).await {
         Ok(()) if arguments.validate_only => writeln!(out, "{name} can be created")?,
         Ok(()) => writeln!(out, "created {name}")?,
-        Err(error) if arguments.if_not_exists && is_there(&error) => {
+        Err(error) if arguments.if_not_exists && already_exists(&error) => {
             writeln!(out, "{name} exists")?;
         }
-        Err(error) => return Err(failed(&error)),
+        Err(error) => return Err(command_error(&error)),
     }
     Ok(())
 }
 
-fn is_there(error: &ClientError) -> bool {
+fn already_exists(error: &ClientError) -> bool {
     error.code() == Some(ErrorCode::TopicAlreadyExists)
 }
 
 async fn list(arguments: &ListArguments, out: &mut dyn Write) -> Result<(), CommandError> {
     let mut client = arguments.address.connect().await?;
-    let mut cluster = client.describe(Topics::All).await.map_err(|error| failed(&error))?;
+    let mut cluster = client.describe(Topics::All).await.map_err(|error| command_error(&error))?;
     cluster.topics.retain(|topic| arguments.internal || !topic.internal);
     cluster.topics.sort_by(|a, b| a.name.cmp(&b.name));
     let width = cluster.topics.iter().map(|topic| topic.name.len()).max().unwrap_or(0);
@@ -132,7 +132,8 @@ fn partitions(count: usize) -> String {
 async fn describe(arguments: &NamedArguments, out: &mut dyn Write) -> Result<(), CommandError> {
     let mut client = arguments.address.connect().await?;
     let names: Vec<&str> = arguments.names.iter().map(String::as_str).collect();
-    let cluster = client.describe(Topics::Named(&names)).await.map_err(|error| failed(&error))?;
+    let cluster =
+        client.describe(Topics::Named(&names)).await.map_err(|error| command_error(&error))?;
     for topic in &cluster.topics {
         describe_one(&mut client, topic, out).await?;
     }
@@ -172,7 +173,8 @@ async fn offset(
     partition: PartitionIndex,
     at: OffsetAt,
 ) -> Result<String, CommandError> {
-    let found = client.list_offset(topic, partition, at).await.map_err(|error| failed(&error))?;
+    let found =
+        client.list_offset(topic, partition, at).await.map_err(|error| command_error(&error))?;
     Ok(found.offset.to_string())
 }
 
@@ -184,7 +186,7 @@ fn nodes(ids: &[i32]) -> String {
 async fn delete(arguments: &NamedArguments, out: &mut dyn Write) -> Result<(), CommandError> {
     let mut client = arguments.address.connect().await?;
     for name in &arguments.names {
-        client.delete_topic(name).await.map_err(|error| failed(&error))?;
+        client.delete_topic(name).await.map_err(|error| command_error(&error))?;
         writeln!(out, "deleted {name}")?;
     }
     Ok(())

@@ -38,8 +38,8 @@ pub fn subtract(
     entries: &str,
 ) -> Result<String, ListChangeError> {
     let mut list = list(setting, "SUBTRACT", current)?;
-    let gone: Vec<String> = split(entries).collect();
-    list.retain(|entry| !gone.contains(entry));
+    let removed: Vec<String> = split(entries).collect();
+    list.retain(|entry| !removed.contains(entry));
     Ok(list.join(","))
 }
 

@@ -77,7 +77,7 @@ pub fn validate_broker_overrides(
     }
     let none = Overrides::new();
     let layers = Layers { broker: overrides, cluster: &none, statics };
-    connection_limits::checked(layers)
+    connection_limits::parse_strict(layers)
         .map_err(|Conflict { key, reason }| InvalidBrokerOverride::Unusable { key, reason })?;
     if TopicSettings::resolve(layers, &none).retention_ms == 0 {
         return Err(InvalidBrokerOverride::Retention);
@@ -89,18 +89,18 @@ pub fn validate_broker_overrides(
 /// `BrokerReconfigurable.validateReconfiguration`). `current` holds the effective values.
 pub fn validate_changes(
     current: Layers<'_>,
-    present: &Overrides,
+    before: &Overrides,
     after: &Overrides,
 ) -> Result<(), InvalidBrokerOverride> {
     let changed = |key: &str| {
-        let value = after.get(key).filter(|value| present.get(key) != Some(value))?;
+        let value = after.get(key).filter(|value| before.get(key) != Some(value))?;
         value.trim().parse::<i64>().ok()
     };
     if let Some(threads) = changed(CLEANER_THREADS) {
         check_cleaner_threads(current.number(CLEANER_THREADS), threads)?;
     }
     let is_rate = |key: &&String| key.ends_with(CONNECTION_CREATION_RATE);
-    for key in after.keys().filter(is_rate).filter(|key| present.get(*key) != after.get(*key)) {
+    for key in after.keys().filter(is_rate).filter(|key| before.get(*key) != after.get(*key)) {
         let rate = &after[key];
         if !rate.trim().parse::<i32>().is_ok_and(|rate| rate > 0) {
             let reason = format!("Invalid {CONNECTION_CREATION_RATE} {rate}");
@@ -131,12 +131,12 @@ fn check_cleaner_threads(current: i64, threads: i64) -> Result<(), InvalidBroker
 /// Rejects changes to listener settings (addresses, protocols, certificates, mechanisms), which
 /// would have no effect even after a restart. Values that Apache Kafka left in the metadata are
 /// kept.
-pub fn refuse_restart_only(
-    present: &Overrides,
+pub fn reject_restart_only(
+    before: &Overrides,
     after: &Overrides,
 ) -> Result<(), InvalidBrokerOverride> {
     let mut set = after.clone();
-    set.retain(|key, value| present.get(key) != Some(value));
+    set.retain(|key, value| before.get(key) != Some(value));
     let names = names(&set, |update| update == Update::PerBroker);
     if names.is_empty() { Ok(()) } else { Err(InvalidBrokerOverride::NeedsRestart(names)) }
 }

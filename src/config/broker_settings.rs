@@ -96,10 +96,10 @@ impl BrokerSettings {
         layers: Layers<'_>,
         host_name: &dyn Fn() -> String,
     ) -> Result<Self, Conflict> {
-        check_together(layers)?;
+        check_consistency(layers)?;
         Ok(Self {
             listeners: listeners::resolve(layers, host_name)?,
-            max_connections_per_ip_overrides: connection_limits::checked(layers)?,
+            max_connections_per_ip_overrides: connection_limits::parse_strict(layers)?,
             node_id: node_id(layers)?,
             node_id_given: is_node_id_given(layers),
             cluster_id: layers.text("highwater.cluster.id"),
@@ -159,12 +159,12 @@ impl BrokerSettings {
 
     /// Whether the operator accepts that ACLs are not enforced.
     pub(crate) fn allows_unenforced_acls(&self) -> bool {
-        Layers::of_statics(&self.statics).flag(unsupported::ALLOW_UNENFORCED_ACLS)
+        Layers::from_statics(&self.statics).flag(unsupported::ALLOW_UNENFORCED_ACLS)
     }
 
     /// Returns the maximum number of blocking-pool threads for request handling.
     #[doc(hidden)]
-    pub fn serving_threads(&self) -> usize {
+    pub fn request_threads_max(&self) -> usize {
         let by_budget = self.memory_bytes / BUDGET_BYTES_PER_THREAD;
         by_budget.clamp(BLOCKING_THREADS_MIN, BLOCKING_THREADS_MAX)
     }
@@ -191,7 +191,7 @@ impl BrokerSettings {
         Self {
             max_connections: layers.size("max.connections"),
             max_connections_per_ip: layers.size("max.connections.per.ip"),
-            max_connections_per_ip_overrides: connection_limits::usable(layers),
+            max_connections_per_ip_overrides: connection_limits::parse_lenient(layers),
             max_connection_creation_rate: creation_rate(layers),
             listener_creation_rates: listener_creation_rates(&self.listeners, layers),
             producer_id_expiration_ms: layers.number("producer.id.expiration.ms"),
@@ -209,7 +209,7 @@ fn millis(layers: Layers<'_>, name: &str) -> Duration {
 }
 
 /// Runs the checks that involve several settings.
-fn check_together(layers: Layers<'_>) -> Result<(), Conflict> {
+fn check_consistency(layers: Layers<'_>) -> Result<(), Conflict> {
     check_roles(layers)?;
     let node = is_node_id_given(layers).then(|| node_id(layers)).transpose()?;
     unsupported::check_single_node(layers, node)?;
@@ -238,8 +238,8 @@ const NODE_ID_KEYS: [&str; 2] = ["node.id", "broker.id"];
 /// Returns `node.id`, the pre-KRaft `broker.id`, or 1 as in Kafka's sample configuration.
 fn node_id(layers: Layers<'_>) -> Result<BrokerId, Conflict> {
     const UNSET: i32 = -1;
-    let given = |name| layers.statics.get(name).map_or(UNSET, |_| layers.int(name));
-    match NODE_ID_KEYS.map(given).into() {
+    let configured = |name| layers.statics.get(name).map_or(UNSET, |_| layers.int(name));
+    match NODE_ID_KEYS.map(configured).into() {
         (UNSET, UNSET) => Ok(BrokerId::new(1)),
         (UNSET, id) | (id, UNSET) => Ok(BrokerId::new(id)),
         (node, broker) if node == broker => Ok(BrokerId::new(node)),

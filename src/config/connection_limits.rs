@@ -15,13 +15,13 @@ const KEY: &str = "max.connections.per.ip.overrides";
 const HOST_NAMES_MAX: usize = 64;
 
 /// Returns the limit for each address, failing at the first invalid entry.
-pub(super) fn checked(layers: Layers<'_>) -> Result<HashMap<IpAddr, usize>, Conflict> {
+pub(super) fn parse_strict(layers: Layers<'_>) -> Result<HashMap<IpAddr, usize>, Conflict> {
     resolve(layers, |reason| Err(Conflict { key: KEY, reason }))
 }
 
 /// Returns the limits of the valid entries. A stored value must not lose all its limits because one
 /// host no longer resolves.
-pub(super) fn usable(layers: Layers<'_>) -> HashMap<IpAddr, usize> {
+pub(super) fn parse_lenient(layers: Layers<'_>) -> HashMap<IpAddr, usize> {
     let skip = |reason: String| {
         tracing::warn!("{KEY}: {reason}; ignoring this entry");
         Ok(())
@@ -31,7 +31,7 @@ pub(super) fn usable(layers: Layers<'_>) -> HashMap<IpAddr, usize> {
 
 fn resolve(
     layers: Layers<'_>,
-    unusable: impl Fn(String) -> Result<(), Conflict>,
+    on_invalid: impl Fn(String) -> Result<(), Conflict>,
 ) -> Result<HashMap<IpAddr, usize>, Conflict> {
     let text = layers.text(KEY).unwrap_or_default();
     let mut limits = HashMap::new();
@@ -40,14 +40,14 @@ fn resolve(
         match parse(entry).map(|(host, count)| (host.parse::<IpAddr>(), host, count)) {
             Some((Ok(address), _, count)) => drop(limits.insert(address.to_canonical(), count)),
             Some((Err(_), host, count)) if is_host_name(host) => names.push((host, count)),
-            _ => unusable(format!(
+            _ => on_invalid(format!(
                 "`{}` is not an address:count or host:count pair, such as 10.0.0.1:100",
                 entry.escape_debug()
             ))?,
         }
     }
     if names.len() > HOST_NAMES_MAX {
-        unusable(format!("only the first {HOST_NAMES_MAX} host names are supported"))?;
+        on_invalid(format!("only the first {HOST_NAMES_MAX} host names are supported"))?;
     }
     for (host, count) in names.into_iter().take(HOST_NAMES_MAX) {
         match env::resolve_host(host) {
@@ -55,7 +55,7 @@ fn resolve(
             Ok(addresses) => addresses.into_iter().for_each(|address| {
                 limits.entry(address.to_canonical()).or_insert(count);
             }),
-            Err(error) => unusable(format!("the host {host} cannot be resolved: {error}"))?,
+            Err(error) => on_invalid(format!("the host {host} cannot be resolved: {error}"))?,
         }
     }
     Ok(limits)

@@ -78,14 +78,14 @@ fn group_setting(
 ) -> DescribedConfig {
     let overridden = overrides.get(row.name).and_then(|text| row.parse(text).ok());
     let set_here = overridden.as_ref().map(|value| synonym(row, value, Source::Group));
-    let behind = match row.synonyms().first() {
+    let fallbacks = match row.synonyms().first() {
         Some(name) => broker_synonyms(layers, name),
         None => {
             let default = row.default_value();
             default.iter().map(|value| synonym(row, value, Source::Default)).collect()
         }
     };
-    let synonyms = set_here.into_iter().chain(behind).collect();
+    let synonyms = set_here.into_iter().chain(fallbacks).collect();
     described(row, overridden.or_else(|| layers.topic_fallback(row)), synonyms)
 }
 
@@ -97,7 +97,7 @@ pub fn describe_broker(layers: Layers<'_>) -> Vec<DescribedConfig> {
     table::broker_settings()
         .filter(listed)
         .map(|row| described(row, layers.value(row), broker_synonyms(layers, row.name)))
-        .chain(beyond_the_table(layers, layers.broker.keys().chain(layers.cluster.keys())))
+        .chain(describe_unlisted(layers, layers.broker.keys().chain(layers.cluster.keys())))
         .collect()
 }
 
@@ -109,13 +109,13 @@ pub fn describe_cluster_default(layers: Layers<'_>) -> Vec<DescribedConfig> {
         let synonyms = vec![synonym(row, &value, Source::DynamicDefault)];
         Some(described(row, Some(value), synonyms))
     })
-    .chain(beyond_the_table(Layers { broker: &Overrides::new(), ..layers }, layers.cluster.keys()))
+    .chain(describe_unlisted(Layers { broker: &Overrides::new(), ..layers }, layers.cluster.keys()))
     .collect()
 }
 
 /// Describes the per-listener and plug-in settings among `keys`. A value of unknown type may be a
 /// secret and is withheld.
-fn beyond_the_table<'k>(
+fn describe_unlisted<'k>(
     layers: Layers<'_>,
     keys: impl Iterator<Item = &'k String>,
 ) -> Vec<DescribedConfig> {
@@ -124,14 +124,14 @@ fn beyond_the_table<'k>(
         let of_listener = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
         let row = of_listener.and_then(|(_, name)| table::broker(name));
         let sensitive = row.is_none_or(Setting::is_sensitive);
-        let places =
+        let dynamic_layers =
             [(layers.broker, Source::DynamicBroker), (layers.cluster, Source::DynamicDefault)];
-        let set = places.into_iter().filter_map(|(overrides, source)| {
+        let set = dynamic_layers.into_iter().filter_map(|(overrides, source)| {
             let value = Some(overrides.get(key)?).filter(|_| !sensitive).cloned();
             Some(Synonym { name: key.clone().into(), value, source })
         });
-        let behind = row.into_iter().flat_map(|row| broker_synonyms(layers, row.name));
-        let synonyms: Vec<_> = set.chain(behind).collect();
+        let fallbacks = row.into_iter().flat_map(|row| broker_synonyms(layers, row.name));
+        let synonyms: Vec<_> = set.chain(fallbacks).collect();
         let Synonym { name, value, source } = synonyms.first()?.clone();
         let kind = row.map(|row| row.kind);
         Some(DescribedConfig {
@@ -167,7 +167,7 @@ fn described(
 
 /// Groups of synonymous broker settings, highest precedence first
 /// (`DynamicBrokerConfig.brokerConfigSynonyms`).
-const FAMILIES: &[&[&str]] = &[
+const SYNONYM_GROUPS: &[&[&str]] = &[
     &["log.roll.ms", "log.roll.hours"],
     &["log.roll.jitter.ms", "log.roll.jitter.hours"],
     &["log.retention.ms", "log.retention.minutes", "log.retention.hours"],
@@ -186,7 +186,7 @@ fn broker_synonyms(layers: Layers<'_>, name: &str) -> Vec<Synonym> {
         "log.flush.interval.ms" => {
             &["log.flush.interval.ms", "log.flush.scheduler.interval.ms"][..]
         }
-        _ => FAMILIES.iter().copied().find(|family| family.contains(&name)).unwrap_or(&alone),
+        _ => SYNONYM_GROUPS.iter().copied().find(|family| family.contains(&name)).unwrap_or(&alone),
     };
     let settings = family.iter().filter_map(|name| table::broker(name));
     let of_setting = |row: &'static Setting| {
@@ -204,7 +204,7 @@ fn synonym(row: &'static Setting, value: &Value, source: Source) -> Synonym {
 /// Describes the support status of a setting.
 pub fn status_text(row: &Setting) -> &'static str {
     match row.status {
-        Status::Acts if row.is_own() => "supported",
+        Status::Acts if row.is_highwater_specific() => "supported",
         Status::Acts if row.scope == Scope::Broker(Update::PerBroker) => {
             "supported; unlike in Kafka, it cannot be updated dynamically"
         }

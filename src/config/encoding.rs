@@ -28,7 +28,7 @@ pub(super) enum EncodingError {
     Binary,
 }
 
-const UTF_8_MARK: &[u8] = b"\xef\xbb\xbf";
+const UTF_8_BOM: &[u8] = b"\xef\xbb\xbf";
 
 pub(super) fn decode(bytes: &[u8]) -> Result<Decoded, EncodingError> {
     for encoding in &WIDE_ENCODINGS {
@@ -50,7 +50,7 @@ pub(super) fn decode_narrow(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for line in bytes.split_inclusive(|byte| matches!(byte, b'\n' | b'\r')) {
         // Concatenated files have a byte order mark at the start of each part.
-        let line = line.strip_prefix(UTF_8_MARK).unwrap_or(line);
+        let line = line.strip_prefix(UTF_8_BOM).unwrap_or(line);
         match std::str::from_utf8(line) {
             Ok(line) => text.push_str(line),
             Err(_) => text.extend(line.iter().copied().map(char::from)),

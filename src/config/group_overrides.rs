@@ -66,7 +66,7 @@ const RACK_TAGS: &str = "streams.rack.aware.assignment.tags";
 const ASSIGNOR: &str = "streams.assignor.name";
 
 /// The group types that have sessions.
-const KINDS: [&str; 3] = ["consumer", "share", "streams"];
+const GROUP_TYPES: [&str; 3] = ["consumer", "share", "streams"];
 
 /// Bounded group settings: the group's key, then the broker's keys for the minimum and maximum.
 const RANGES: &[(&str, &str, &str)] = &[
@@ -149,25 +149,25 @@ pub fn validate_group_overrides(
     for (name, text) in overrides {
         table::group(name).expect("looked up above").parse(text)?;
     }
-    let of = Given { layers, overrides };
-    RANGES.iter().try_for_each(|(key, min, max)| of.in_range(key, min, max))?;
+    let config = GroupConfig { layers, overrides };
+    RANGES.iter().try_for_each(|(key, min, max)| config.in_range(key, min, max))?;
     let standbys_max = layers.number("group.streams.max.standby.replicas");
-    of.at_most("streams.num.standby.replicas", standbys_max)?;
-    of.at_most("streams.num.warmup.replicas", WARMUP_REPLICAS_MAX)?;
-    of.at_least("streams.task.offset.interval.ms", TASK_OFFSET_INTERVAL_MS_MIN)?;
-    KINDS.iter().try_for_each(|kind| of.session_outlasts_heartbeat(kind))?;
-    of.tags_differ()?;
-    of.assignor_is_known()
+    config.at_most("streams.num.standby.replicas", standbys_max)?;
+    config.at_most("streams.num.warmup.replicas", WARMUP_REPLICAS_MAX)?;
+    config.at_least("streams.task.offset.interval.ms", TASK_OFFSET_INTERVAL_MS_MIN)?;
+    GROUP_TYPES.iter().try_for_each(|kind| config.session_outlasts_heartbeat(kind))?;
+    config.check_unique_tags()?;
+    config.assignor_is_known()
 }
 
 /// A group's overrides over the broker's settings.
 #[derive(Clone, Copy)]
-struct Given<'a> {
+struct GroupConfig<'a> {
     layers: Layers<'a>,
     overrides: &'a Overrides,
 }
 
-impl Given<'_> {
+impl GroupConfig<'_> {
     /// `None` if the group does not set it.
     fn number(self, key: &str) -> Option<i64> {
         match table::group(key)?.parse(self.overrides.get(key)?) {
@@ -201,17 +201,17 @@ impl Given<'_> {
     }
 
     fn session_outlasts_heartbeat(self, kind: &'static str) -> Result<(), InvalidGroupOverride> {
-        let in_force = |what: &str| {
+        let effective = |what: &str| {
             let key = format!("{kind}.{what}");
             self.number(&key).unwrap_or_else(|| self.layers.number(&format!("group.{key}")))
         };
-        if in_force("session.timeout.ms") > in_force("heartbeat.interval.ms") {
+        if effective("session.timeout.ms") > effective("heartbeat.interval.ms") {
             return Ok(());
         }
         Err(InvalidGroupOverride::SessionTooShort { kind })
     }
 
-    fn tags_differ(self) -> Result<(), InvalidGroupOverride> {
+    fn check_unique_tags(self) -> Result<(), InvalidGroupOverride> {
         let text = self.overrides.get(RACK_TAGS).map(String::as_str).unwrap_or_default();
         let mut tags: Vec<&str> = text.split(',').map(str::trim).collect();
         tags.sort_unstable();
@@ -240,17 +240,19 @@ const CONSUMER_ASSIGNORS: [&str; 2] = ["uniform", "range"];
 /// Validates the broker's group settings against each other, as Kafka does at startup.
 pub(super) fn check_group_bounds(layers: Layers<'_>) -> Result<(), Conflict> {
     check_assignors(layers)?;
-    for kind in KINDS {
+    for kind in GROUP_TYPES {
         for what in ["heartbeat.interval.ms", "session.timeout.ms", "assignment.interval.ms"] {
             let [value, min, max] =
                 ["", "min.", "max."].map(|bound| key_of(&format!("group.{kind}.{bound}{what}")));
-            ordered(layers, max, min, "greater than or equal to", |max, min| max >= min)?;
-            ordered(layers, value, min, "greater than or equal to", |value, min| value >= min)?;
-            ordered(layers, value, max, "less than or equal to", |value, max| value <= max)?;
+            check_order(layers, max, min, "greater than or equal to", |max, min| max >= min)?;
+            check_order(layers, value, min, "greater than or equal to", |value, min| value >= min)?;
+            check_order(layers, value, max, "less than or equal to", |value, max| value <= max)?;
         }
         let [heartbeat, session] = ["heartbeat.interval.ms", "session.timeout.ms"]
             .map(|what| key_of(&format!("group.{kind}.{what}")));
-        ordered(layers, heartbeat, session, "less than", |heartbeat, session| heartbeat < session)?;
+        check_order(layers, heartbeat, session, "less than", |heartbeat, session| {
+            heartbeat < session
+        })?;
     }
     Ok(())
 }
@@ -272,7 +274,7 @@ fn key_of(name: &str) -> &'static str {
     table::broker(name).expect("all group types have the same settings").name
 }
 
-fn ordered(
+fn check_order(
     layers: Layers<'_>,
     key: &'static str,
     other: &'static str,

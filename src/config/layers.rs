@@ -115,7 +115,7 @@ impl Source {
 
 impl<'a> Layers<'a> {
     /// Returns layers without dynamic overrides.
-    pub fn of_statics(statics: &'a StaticValues) -> Self {
+    pub fn from_statics(statics: &'a StaticValues) -> Self {
         Self { broker: &NO_OVERRIDES, cluster: &NO_OVERRIDES, statics }
     }
 
@@ -152,7 +152,7 @@ impl<'a> Layers<'a> {
 
     /// Returns an integer setting, which must have a default.
     pub fn number(self, name: &str) -> i64 {
-        match self.known(name) {
+        match self.value_by_name(name) {
             Some(Value::Number(number)) => number,
             other => unreachable!("{name} is not a number with a default: {other:?}"),
         }
@@ -170,7 +170,7 @@ impl<'a> Layers<'a> {
 
     /// Returns a `double` setting, which must have a default.
     pub(super) fn double(self, name: &str) -> f64 {
-        match self.known(name) {
+        match self.value_by_name(name) {
             Some(Value::Double(number)) => number,
             other => unreachable!("{name} is not a float with a default: {other:?}"),
         }
@@ -178,7 +178,7 @@ impl<'a> Layers<'a> {
 
     /// Returns a boolean setting, which must have a default.
     pub(super) fn flag(self, name: &str) -> bool {
-        match self.known(name) {
+        match self.value_by_name(name) {
             Some(Value::Boolean(flag)) => flag,
             other => unreachable!("{name} is not a boolean with a default: {other:?}"),
         }
@@ -186,7 +186,7 @@ impl<'a> Layers<'a> {
 
     /// Returns a string setting. An empty string counts as null.
     pub fn text(self, name: &str) -> Option<String> {
-        match self.known(name) {
+        match self.value_by_name(name) {
             Some(Value::Text(text)) if !text.is_empty() => Some(text),
             None | Some(Value::Text(_)) => None,
             other => unreachable!("{name} is not a string: {other:?}"),
@@ -195,14 +195,14 @@ impl<'a> Layers<'a> {
 
     /// Returns a list setting. Null counts as an empty list.
     pub fn list(self, name: &str) -> Vec<String> {
-        match self.known(name) {
+        match self.value_by_name(name) {
             Some(Value::List(list)) => list,
             None => Vec::new(),
             other => unreachable!("{name} is not a list: {other:?}"),
         }
     }
 
-    fn known(self, name: &str) -> Option<Value> {
+    fn value_by_name(self, name: &str) -> Option<Value> {
         self.value(table::broker(name).expect("settings read by the broker are rows of the table"))
     }
 }

@@ -38,10 +38,10 @@ pub(super) fn resolve(
 ) -> Result<Vec<Listener>, Conflict> {
     let controllers = upper_case(layers.list("controller.listener.names"));
     let bound = endpoints("listeners", &layers.list("listeners"))?;
-    distinct("listeners", &bound)?;
-    distinct_ports(&bound)?;
+    check_unique_names("listeners", &bound)?;
+    check_unique_ports(&bound)?;
     let advertised = endpoints("advertised.listeners", &layers.list("advertised.listeners"))?;
-    distinct("advertised.listeners", &advertised)?;
+    check_unique_names("advertised.listeners", &advertised)?;
     check_protocols(layers, bound.iter().filter(|e| !controllers.contains(&e.name)))?;
     check_advertised(&bound, &advertised)?;
     let listeners: Vec<Listener> = bound
@@ -50,7 +50,7 @@ pub(super) fn resolve(
         .map(|endpoint| listener(endpoint, &advertised, host_name))
         .collect();
     if listeners.is_empty() {
-        return Err(wrong(
+        return Err(conflict(
             "listeners",
             "all listeners are controller listeners (controller.listener.names); a broker needs one for clients",
         ));
@@ -60,7 +60,7 @@ pub(super) fn resolve(
 
 /// Returns the same names and ports on the wildcard address, or `None` if the list is empty or
 /// invalid.
-pub(super) fn on_all_addresses(advertised: &[String]) -> Option<Vec<String>> {
+pub(super) fn with_wildcard_host(advertised: &[String]) -> Option<Vec<String>> {
     let wildcard = |text: &String| {
         endpoint(text).map(|Endpoint { name, port, .. }| format!("{name}://0.0.0.0:{port}"))
     };
@@ -68,12 +68,12 @@ pub(super) fn on_all_addresses(advertised: &[String]) -> Option<Vec<String>> {
 }
 
 fn listener(bound: Endpoint, advertised: &[Endpoint], host_name: &dyn Fn() -> String) -> Listener {
-    let told = advertised.iter().find(|endpoint| endpoint.name == bound.name);
-    let host = told.map_or(&bound.host, |endpoint| &endpoint.host);
-    let everywhere = matches!(host.as_str(), "" | "0.0.0.0" | "::");
+    let advertised_endpoint = advertised.iter().find(|endpoint| endpoint.name == bound.name);
+    let host = advertised_endpoint.map_or(&bound.host, |endpoint| &endpoint.host);
+    let is_wildcard = matches!(host.as_str(), "" | "0.0.0.0" | "::");
     Listener {
-        advertised_host: if everywhere { host_name() } else { host.clone() },
-        advertised_port: told.map_or(0, |endpoint| endpoint.port),
+        advertised_host: if is_wildcard { host_name() } else { host.clone() },
+        advertised_port: advertised_endpoint.map_or(0, |endpoint| endpoint.port),
         name: bound.name,
         host: bound.host,
         port: bound.port,
@@ -83,7 +83,7 @@ fn listener(bound: Endpoint, advertised: &[Endpoint], host_name: &dyn Fn() -> St
 fn endpoints(key: &'static str, list: &[String]) -> Result<Vec<Endpoint>, Conflict> {
     let parse = |text: &String| {
         endpoint(text).ok_or_else(|| {
-            wrong(
+            conflict(
                 key,
                 &format!("Unable to parse {text} to a broker endpoint; expected NAME://host:port"),
             )
@@ -110,10 +110,10 @@ fn endpoint(text: &str) -> Option<Endpoint> {
     Some(Endpoint { name: name.to_ascii_uppercase(), host, port: port.parse().ok()? })
 }
 
-fn distinct(key: &'static str, endpoints: &[Endpoint]) -> Result<(), Conflict> {
+fn check_unique_names(key: &'static str, endpoints: &[Endpoint]) -> Result<(), Conflict> {
     for (index, endpoint) in endpoints.iter().enumerate() {
         if endpoints[..index].iter().any(|other| other.name == endpoint.name) {
-            return Err(wrong(
+            return Err(conflict(
                 key,
                 &format!(
                     "Each listener must have a different name; {} appears twice",
@@ -126,14 +126,14 @@ fn distinct(key: &'static str, endpoints: &[Endpoint]) -> Result<(), Conflict> {
 }
 
 /// Ports must be unique, except that an IPv4 and an IPv6 listener may share one.
-fn distinct_ports(endpoints: &[Endpoint]) -> Result<(), Conflict> {
+fn check_unique_ports(endpoints: &[Endpoint]) -> Result<(), Conflict> {
     for (index, endpoint) in endpoints.iter().enumerate().filter(|(_, endpoint)| endpoint.port != 0)
     {
         let clash = |other: &&Endpoint| {
             other.port == endpoint.port && is_v6(&other.host) == is_v6(&endpoint.host)
         };
         if endpoints[..index].iter().find(clash).is_some() {
-            return Err(wrong(
+            return Err(conflict(
                 "listeners",
                 &format!(
                     "Each listener must have a different port; {} appears twice",
@@ -157,7 +157,7 @@ fn check_protocols<'a>(
     for endpoint in endpoints {
         match map.iter().find(|(name, _)| *name == endpoint.name) {
             None => {
-                return Err(wrong(
+                return Err(conflict(
                     "listeners",
                     &format!(
                         "No security protocol defined for listener {} in listener.security.protocol.map",
@@ -166,7 +166,7 @@ fn check_protocols<'a>(
                 ));
             }
             Some((_, protocol)) if protocol != "PLAINTEXT" => {
-                return Err(wrong(
+                return Err(conflict(
                     "listeners",
                     &format!(
                         "Listener {} uses {protocol}: TLS and SASL are not supported yet; use PLAINTEXT",
@@ -185,11 +185,11 @@ fn protocol_map(text: &str) -> Result<Vec<(String, String)>, Conflict> {
     let mut map = Vec::new();
     for entry in text.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
         let Some((name, protocol)) = entry.rsplit_once(':') else {
-            return Err(wrong(KEY, &format!("`{entry}` is not a NAME:PROTOCOL pair")));
+            return Err(conflict(KEY, &format!("`{entry}` is not a NAME:PROTOCOL pair")));
         };
         let protocol = protocol.trim().to_ascii_uppercase();
         if !PROTOCOLS.contains(&protocol.as_str()) {
-            return Err(wrong(
+            return Err(conflict(
                 KEY,
                 &format!(
                     "Invalid security protocol `{protocol}`; expected one of {}",
@@ -206,7 +206,7 @@ fn check_advertised(bound: &[Endpoint], advertised: &[Endpoint]) -> Result<(), C
     const KEY: &str = "advertised.listeners";
     for endpoint in advertised {
         if matches!(endpoint.host.as_str(), "0.0.0.0" | "::") {
-            return Err(wrong(
+            return Err(conflict(
                 KEY,
                 &format!(
                     "advertised.listeners cannot use the nonroutable meta-address {}. Use a routable IP address.",
@@ -215,7 +215,7 @@ fn check_advertised(bound: &[Endpoint], advertised: &[Endpoint]) -> Result<(), C
             ));
         }
         if !bound.iter().any(|listener| listener.name == endpoint.name) {
-            return Err(wrong(
+            return Err(conflict(
                 KEY,
                 &format!("{} is advertised but not one of the listeners", endpoint.name),
             ));
@@ -228,6 +228,6 @@ fn upper_case(names: Vec<String>) -> Vec<String> {
     names.into_iter().map(|name| name.to_ascii_uppercase()).collect()
 }
 
-fn wrong(key: &'static str, reason: &str) -> Conflict {
+fn conflict(key: &'static str, reason: &str) -> Conflict {
     Conflict { key, reason: reason.to_owned() }
 }

@@ -6,7 +6,7 @@ use super::findings::{Conflict, Findings, Note, Problem};
 use super::layers::{Layers, Origin, StaticValues};
 use super::providers::{Providers, Unresolved, is_provider_key};
 use super::setting::{Kind, Setting, Status};
-use super::sources::{self, Assignment, Author, Sources};
+use super::sources::{self, Assignment, SetBy, Sources};
 use super::value::Value;
 use super::{paths, table, unsupported};
 
@@ -71,8 +71,8 @@ pub(crate) fn load_with_host_name(
         providers: Providers::new(&assignments, &sources.variables),
         values: StaticValues::default(),
         provided: Vec::new(),
-        later: Vec::new(),
-        not_here: Vec::new(),
+        not_yet_supported: Vec::new(),
+        ignored: Vec::new(),
         findings,
     };
     assignments.iter().for_each(|assignment| loader.assign(assignment));
@@ -93,24 +93,24 @@ struct Loader<'a> {
     values: StaticValues,
     /// The values that came from config providers. They may be secrets.
     provided: Vec<String>,
-    later: Vec<String>,
-    not_here: Vec<String>,
+    not_yet_supported: Vec<String>,
+    ignored: Vec<String>,
     findings: Findings,
 }
 
 impl Loader<'_> {
     fn assign(&mut self, assignment: &Assignment) {
-        let Assignment { key, text, origin, author, has_dropped_backslash } = assignment;
+        let Assignment { key, text, origin, set_by: author, has_dropped_backslash } = assignment;
         let Some(setting) = table::broker(key) else {
-            return self.without_row(key, origin);
+            return self.assign_unknown_key(key, origin);
         };
         if *has_dropped_backslash && paths::KEYS.contains(&setting.name) {
             return self.findings.refuse(origin.clone(), key, paths::WINDOWS_PATH.to_owned());
         }
         match (author, setting.status) {
-            (Author::Default, _) | (_, Status::Acts) => {}
-            (_, Status::Later) => self.later.push(key.clone()),
-            (_, Status::NotHere) => self.not_here.push(key.clone()),
+            (SetBy::Default, _) | (_, Status::Acts) => {}
+            (_, Status::Later) => self.not_yet_supported.push(key.clone()),
+            (_, Status::NotHere) => self.ignored.push(key.clone()),
         }
         let parsed = match self.providers.resolve(text) {
             Ok(None) => setting.parse(text).map_err(|error| error.to_string()),
@@ -137,7 +137,7 @@ impl Loader<'_> {
         }
     }
 
-    fn without_row(&mut self, key: &str, origin: &Origin) {
+    fn assign_unknown_key(&mut self, key: &str, origin: &Origin) {
         if is_provider_key(key) {
             if !self.providers.uses(key) {
                 let text =
@@ -149,7 +149,7 @@ impl Loader<'_> {
             let reason = format!("unknown setting{}", hint.unwrap_or_default());
             self.findings.refuse(Origin::Flag, key, reason);
         } else if PLUG_IN_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) {
-            self.not_here.push(key.escape_debug().to_string());
+            self.ignored.push(key.escape_debug().to_string());
             let text = "has no effect: per-listener and plug-in settings are not supported";
             self.findings.warn(origin, key, text);
         } else {
@@ -163,25 +163,25 @@ impl Loader<'_> {
     }
 
     fn derive_listeners(&mut self, assignments: &[Assignment]) {
-        let advertised = Layers::of_statics(&self.values).list("advertised.listeners");
+        let advertised = Layers::from_statics(&self.values).list("advertised.listeners");
         if let Some((listeners, origin)) = sources::derived_listeners(assignments, &advertised) {
             self.values.insert("listeners", Value::List(listeners), origin);
         }
     }
 
     fn finish(mut self, host_name: &dyn Fn() -> String) -> Result<Loaded, LoadError> {
-        let resolved = BrokerSettings::resolve(Layers::of_statics(&self.values), host_name);
+        let resolved = BrokerSettings::resolve(Layers::from_statics(&self.values), host_name);
         let mut settings = match resolved.map_err(|conflict| self.conflict(conflict)) {
             Ok(settings) if self.findings.problems.is_empty() => settings,
             Ok(_) | Err(()) => return Err(LoadError { problems: self.findings.problems }),
         };
         for (mut keys, note) in
-            [(self.later, Note::Later as fn(_) -> _), (self.not_here, Note::NotHere)]
+            [(self.not_yet_supported, Note::Later as fn(_) -> _), (self.ignored, Note::NotHere)]
         {
             keys.sort();
             self.findings.notes.extend((!keys.is_empty()).then(|| note(keys)));
         }
-        paths::warn(Layers::of_statics(&self.values), &mut self.findings);
+        paths::warn(Layers::from_statics(&self.values), &mut self.findings);
         unsupported::warn(&settings.statics, &settings.listeners, &mut self.findings);
         self.values.warnings = self.findings.warnings;
         settings.statics = self.values.into();
@@ -223,7 +223,7 @@ pub fn accepted(setting: &Setting) -> String {
 }
 
 /// The maximum edit distance for suggesting a key.
-const EDITS_MAX: usize = 2;
+const EDIT_DISTANCE_MAX: usize = 2;
 
 /// Suggests a broker setting for an unknown key: the broker synonym of a topic setting, or the
 /// closest name within two edits.
@@ -232,14 +232,14 @@ pub fn similar(key: &str) -> Option<&'static str> {
         return Some(synonym);
     }
     // The difference in length is a cheap lower bound of the distance.
-    let near = |row: &&Setting| row.name.len().abs_diff(key.len()) <= EDITS_MAX;
+    let near = |row: &&Setting| row.name.len().abs_diff(key.len()) <= EDIT_DISTANCE_MAX;
     let distances =
-        table::broker_settings().filter(near).map(|row| (edits(key, row.name), row.name));
-    distances.filter(|(distance, _)| *distance <= EDITS_MAX).min().map(|(_, name)| name)
+        table::broker_settings().filter(near).map(|row| (edit_distance(key, row.name), row.name));
+    distances.filter(|(distance, _)| *distance <= EDIT_DISTANCE_MAX).min().map(|(_, name)| name)
 }
 
 /// Levenshtein distance.
-fn edits(a: &str, b: &str) -> usize {
+fn edit_distance(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();
     for (i, ca) in a.chars().enumerate() {

@@ -61,7 +61,7 @@ pub(crate) use wide_encoding::{WIDE_ENCODINGS, WideEncoding};
 pub use self::{
     alter::{ListChangeError, append, subtract},
     broker_overrides::{
-        BrokerScope, InvalidBrokerOverride, refuse_restart_only, validate_broker_overrides,
+        BrokerScope, InvalidBrokerOverride, reject_restart_only, validate_broker_overrides,
         validate_changes,
     },
     describe::{
@@ -79,3 +79,6 @@ pub use self::{
     valid::Valid,
     value::InvalidValue,
 };
+mod compat;
+#[doc(hidden)]
+pub use self::compat::*;

@@ -60,7 +60,7 @@ pub fn settings_page() -> String {
 
 fn resource_row(page: &mut String, row: &Setting) {
     let synonyms: Vec<String> = row.synonyms().iter().map(|name| format!("`{name}`")).collect();
-    line(page, row, &synonyms.join(", "));
+    write_row(page, row, &synonyms.join(", "));
 }
 
 fn broker_row(page: &mut String, row: &Setting) {
@@ -69,23 +69,23 @@ fn broker_row(page: &mut String, row: &Setting) {
         Scope::Broker(Update::PerBroker) => "no (per broker in Kafka)",
         Scope::Broker(Update::ClusterWide) => "yes",
     };
-    line(page, row, update);
+    write_row(page, row, update);
 }
 
-fn line(page: &mut String, row: &Setting, middle: &str) {
+fn write_row(page: &mut String, row: &Setting, synonyms_or_dynamic: &str) {
     let default = match row.default {
         None => "not set".to_owned(),
         Some("") => "empty".to_owned(),
         Some(text) => format!("`{text}`"),
     };
-    let here = match row.status {
+    let status = match row.status {
         Status::Acts => "supported",
         Status::Later => "not yet",
         Status::NotHere => "ignored",
     };
     let _ = writeln!(
         page,
-        "| `{}` | {} | {default} | {middle} | {here} | {} |",
+        "| `{}` | {} | {default} | {synonyms_or_dynamic} | {status} | {} |",
         row.name,
         accepted(row),
         row.doc

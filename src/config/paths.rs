@@ -16,7 +16,7 @@ pub(super) const WINDOWS_PATH: &str = "this looks like a Windows path (a drive l
 pub(super) fn check(layers: Layers<'_>) -> Result<(), Conflict> {
     let has_log_dirs = layers.statics.get("log.dirs").is_some();
     for key in KEYS.into_iter().filter(|key| *key != "log.dir" || !has_log_dirs) {
-        if let Some(reason) = paths(layers, key).iter().find_map(|path| refusal(path)) {
+        if let Some(reason) = paths(layers, key).iter().find_map(|path| rejection_reason(path)) {
             return Err(Conflict { key, reason: reason.to_owned() });
         }
     }
@@ -38,9 +38,9 @@ pub(super) fn warn(layers: Layers<'_>, findings: &mut Findings) {
         _ => {}
     }
     for key in KEYS {
-        let oddity = paths(layers, key).iter().find_map(|path| oddity(path));
-        if let (Some(given), Some(oddity)) = (given(key), oddity) {
-            let text = format!("{oddity}, which becomes part of the directory name");
+        let suspicious_syntax = paths(layers, key).iter().find_map(|path| suspicious_syntax(path));
+        if let (Some(given), Some(suspicious_syntax)) = (given(key), suspicious_syntax) {
+            let text = format!("{suspicious_syntax}, which becomes part of the directory name");
             findings.warn(&given.origin, key, &text);
         }
     }
@@ -54,7 +54,7 @@ fn paths(layers: Layers<'_>, key: &str) -> Vec<String> {
     }
 }
 
-fn refusal(path: &str) -> Option<&'static str> {
+fn rejection_reason(path: &str) -> Option<&'static str> {
     let has_drive = matches!(path.as_bytes(), [letter, b':', ..] if letter.is_ascii_alphabetic());
     if has_drive || (path.contains('\\') && !path.starts_with('/')) {
         Some(WINDOWS_PATH)
@@ -74,7 +74,7 @@ fn refusal(path: &str) -> Option<&'static str> {
 }
 
 /// Detects shell or YAML syntax, which is taken literally, as in Kafka.
-fn oddity(path: &str) -> Option<&'static str> {
+fn suspicious_syntax(path: &str) -> Option<&'static str> {
     if path.starts_with(['"', '\'', '\u{201c}', '\u{2018}']) {
         Some("starts with a quotation mark")
     } else if path.starts_with('[') {

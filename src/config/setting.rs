@@ -101,7 +101,7 @@ pub enum Status {
 
 impl Setting {
     /// True for a setting that Kafka does not have.
-    pub fn is_own(&self) -> bool {
+    pub fn is_highwater_specific(&self) -> bool {
         self.name.starts_with("highwater.")
     }
 

@@ -17,7 +17,7 @@ use super::{encoding, listeners};
 pub(crate) const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Defaults that replace Kafka's when there is no properties file.
-const OWN_START: &[(&str, &str)] = &[
+const DEVELOPMENT_DEFAULTS: &[(&str, &str)] = &[
     ("group.initial.rebalance.delay.ms", "0"),
     ("listeners", "PLAINTEXT://127.0.0.1:9092"),
     ("log.dirs", "./highwater-data"),
@@ -63,14 +63,14 @@ pub(super) struct Assignment {
     pub(super) key: String,
     pub(super) text: String,
     pub(super) origin: Origin,
-    pub(super) author: Author,
+    pub(super) set_by: SetBy,
     /// The file had a backslash here that escaped nothing and was dropped from `text`.
     pub(super) has_dropped_backslash: bool,
 }
 
 /// Whether a value is a default or was set explicitly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Author {
+pub(super) enum SetBy {
     /// Highwater or a container image.
     Default,
     Operator,
@@ -85,7 +85,7 @@ pub(super) fn merge(sources: &Sources, findings: &mut Findings) -> Vec<Assignmen
     }
     merge.variables(&sources.variables);
     for (key, text) in &sources.flags {
-        merge.assign(key, text, Origin::Flag, Author::Operator);
+        merge.assign(key, text, Origin::Flag, SetBy::Operator);
     }
     merge.finish()
 }
@@ -97,12 +97,12 @@ pub(super) fn derived_listeners(
     advertised: &[String],
 ) -> Option<(Vec<String>, Origin)> {
     let chosen =
-        |key: &str| assignments.iter().find(|one| one.key == key && one.author == Author::Operator);
+        |key: &str| assignments.iter().find(|one| one.key == key && one.set_by == SetBy::Operator);
     let origin = &chosen("advertised.listeners")?.origin;
     if chosen("listeners").is_some() || !matches!(origin, Origin::Variable(_)) {
         return None;
     }
-    Some((listeners::on_all_addresses(advertised)?, origin.clone()))
+    Some((listeners::with_wildcard_host(advertised)?, origin.clone()))
 }
 
 struct Merge<'a> {
@@ -114,12 +114,12 @@ struct Merge<'a> {
 
 impl Merge<'_> {
     fn defaults(&mut self, sources: &Sources) {
-        for (key, text) in OWN_START.iter().filter(|_| sources.file.is_none()) {
-            self.assign(key, text, Origin::OwnStart, Author::Default);
+        for (key, text) in DEVELOPMENT_DEFAULTS.iter().filter(|_| sources.file.is_none()) {
+            self.assign(key, text, Origin::OwnStart, SetBy::Default);
         }
         for (name, text) in &sources.variables {
             if let Some((key, text)) = default_of_variable(name, text) {
-                self.assign(&key, &text, Origin::Variable(name.clone()), Author::Default);
+                self.assign(&key, &text, Origin::Variable(name.clone()), SetBy::Default);
             }
         }
     }
@@ -140,15 +140,15 @@ impl Merge<'_> {
                 }
             };
             let origin = origin(entry.property.line);
-            if let Some((subject, reason)) = misread(&entry, decoded.wide) {
+            if let Some((subject, reason)) = detect_mistake(&entry, decoded.wide) {
                 return self.findings.refuse(origin, subject, reason);
             }
             let (key, text) = (entry.property.key, entry.property.value);
-            let replaced = self.assign(&key, &text, origin.clone(), Author::Operator);
+            let replaced = self.assign(&key, &text, origin.clone(), SetBy::Operator);
             if let Some((_, assigned)) = self.by_key.get_mut(&key) {
                 assigned.has_dropped_backslash = entry.has_dropped_backslash;
             }
-            if replaced.is_some_and(|replaced| replaced.author == Author::Operator) {
+            if replaced.is_some_and(|replaced| replaced.set_by == SetBy::Operator) {
                 self.findings.notes.push(Note::Twice { key, origin });
             }
         }
@@ -166,8 +166,8 @@ impl Merge<'_> {
                 self.findings.warn(&origin, &key, "is empty and is ignored");
                 continue;
             }
-            if let Some(replaced) = self.assign(&key, text, origin.clone(), Author::Operator)
-                && replaced.author == Author::Operator
+            if let Some(replaced) = self.assign(&key, text, origin.clone(), SetBy::Operator)
+                && replaced.set_by == SetBy::Operator
                 && replaced.text != properties::trim(text)
             {
                 let other = replaced.origin;
@@ -182,11 +182,16 @@ impl Merge<'_> {
         key: &str,
         text: &str,
         origin: Origin,
-        author: Author,
+        author: SetBy,
     ) -> Option<Assignment> {
         let text = properties::trim(text).to_owned();
-        let assignment =
-            Assignment { key: key.to_owned(), text, origin, author, has_dropped_backslash: false };
+        let assignment = Assignment {
+            key: key.to_owned(),
+            text,
+            origin,
+            set_by: author,
+            has_dropped_backslash: false,
+        };
         self.count += 1;
         let replaced = self.by_key.insert(key.to_owned(), (self.count, assignment));
         replaced.map(|(_, replaced)| replaced)
@@ -194,9 +199,8 @@ impl Merge<'_> {
 
     fn finish(mut self) -> Vec<Assignment> {
         for (default, chosen) in DISPLACED_DEFAULTS {
-            let author = |key: &str| self.by_key.get(key).map(|(_, one)| one.author);
-            if author(default) == Some(Author::Default) && author(chosen) == Some(Author::Operator)
-            {
+            let author = |key: &str| self.by_key.get(key).map(|(_, one)| one.set_by);
+            if author(default) == Some(SetBy::Default) && author(chosen) == Some(SetBy::Operator) {
                 self.by_key.remove(*default);
             }
         }
@@ -207,7 +211,7 @@ impl Merge<'_> {
 }
 
 /// Detects an entry that is syntactically valid but cannot be what was intended.
-fn misread<'e>(entry: &'e Entry, wide: Option<&str>) -> Option<(&'e str, String)> {
+fn detect_mistake<'e>(entry: &'e Entry, wide: Option<&str>) -> Option<(&'e str, String)> {
     let key = entry.property.key.as_str();
     if let Some(encoding) = wide.filter(|_| !key.is_ascii()) {
         let reason = format!("the file is {encoding} but this line is not; save it all as UTF-8");

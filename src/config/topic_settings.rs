@@ -103,7 +103,7 @@ pub struct TopicSettings {
 impl Default for TopicSettings {
     /// Kafka's defaults.
     fn default() -> Self {
-        Self::resolve(Layers::of_statics(&super::StaticValues::default()), &Overrides::new())
+        Self::resolve(Layers::from_statics(&super::StaticValues::default()), &Overrides::new())
     }
 }
 
@@ -112,34 +112,34 @@ impl TopicSettings {
     /// as one written by a newer version, is ignored.
     #[doc(hidden)]
     pub fn resolve(layers: Layers<'_>, overrides: &Overrides) -> Self {
-        let of = Lookup { layers, overrides };
+        let lookup = Lookup { layers, overrides };
         Self {
-            cleanup_policy: of.cleanup_policy(),
-            compression_type: of.target_codec(),
-            compression_gzip_level: of.int("compression.gzip.level"),
-            compression_lz4_level: of.int("compression.lz4.level"),
-            compression_zstd_level: of.int("compression.zstd.level"),
-            delete_retention_ms: of.long("delete.retention.ms"),
-            file_delete_delay_ms: of.long("file.delete.delay.ms"),
-            flush_messages: of.long("flush.messages"),
-            flush_ms: of.long("flush.ms"),
-            index_interval_bytes: of.int("index.interval.bytes"),
-            max_compaction_lag_ms: of.long("max.compaction.lag.ms"),
-            max_decompressed_message_bytes: of.int("max.decompressed.message.bytes"),
-            max_message_bytes: of.int("max.message.bytes"),
-            message_timestamp_type: of.timestamp_type(),
-            message_timestamp_before_max_ms: of.long("message.timestamp.before.max.ms"),
-            message_timestamp_after_max_ms: of.long("message.timestamp.after.max.ms"),
-            min_cleanable_dirty_ratio: of.double("min.cleanable.dirty.ratio"),
-            min_compaction_lag_ms: of.long("min.compaction.lag.ms"),
-            min_insync_replicas: of.int("min.insync.replicas"),
-            retention_bytes: of.long("retention.bytes"),
-            retention_ms: of.long("retention.ms"),
-            segment_bytes: of.segment_bytes(),
-            segment_index_bytes: of.int("segment.index.bytes"),
-            segment_jitter_ms: of.long("segment.jitter.ms"),
-            segment_ms: of.long("segment.ms"),
-            durability: of.durability(),
+            cleanup_policy: lookup.cleanup_policy(),
+            compression_type: lookup.target_codec(),
+            compression_gzip_level: lookup.int("compression.gzip.level"),
+            compression_lz4_level: lookup.int("compression.lz4.level"),
+            compression_zstd_level: lookup.int("compression.zstd.level"),
+            delete_retention_ms: lookup.long("delete.retention.ms"),
+            file_delete_delay_ms: lookup.long("file.delete.delay.ms"),
+            flush_messages: lookup.long("flush.messages"),
+            flush_ms: lookup.long("flush.ms"),
+            index_interval_bytes: lookup.int("index.interval.bytes"),
+            max_compaction_lag_ms: lookup.long("max.compaction.lag.ms"),
+            max_decompressed_message_bytes: lookup.int("max.decompressed.message.bytes"),
+            max_message_bytes: lookup.int("max.message.bytes"),
+            message_timestamp_type: lookup.timestamp_type(),
+            message_timestamp_before_max_ms: lookup.long("message.timestamp.before.max.ms"),
+            message_timestamp_after_max_ms: lookup.long("message.timestamp.after.max.ms"),
+            min_cleanable_dirty_ratio: lookup.double("min.cleanable.dirty.ratio"),
+            min_compaction_lag_ms: lookup.long("min.compaction.lag.ms"),
+            min_insync_replicas: lookup.int("min.insync.replicas"),
+            retention_bytes: lookup.long("retention.bytes"),
+            retention_ms: lookup.long("retention.ms"),
+            segment_bytes: lookup.segment_bytes(),
+            segment_index_bytes: lookup.int("segment.index.bytes"),
+            segment_jitter_ms: lookup.long("segment.jitter.ms"),
+            segment_ms: lookup.long("segment.ms"),
+            durability: lookup.durability(),
         }
     }
 }

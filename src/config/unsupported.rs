@@ -103,7 +103,7 @@ pub(super) fn warn(statics: &StaticValues, listeners: &[Listener], findings: &mu
             findings.warn(&given.origin, row.name, &without_effect(row));
         }
     }
-    if let Some((key, _)) = separate_controller(Layers::of_statics(statics))
+    if let Some((key, _)) = separate_controller(Layers::from_statics(statics))
         && let Some(given) = statics.get(key)
     {
         let text = "names a controller that is not contacted: this node is a cluster of its own";

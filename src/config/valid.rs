@@ -66,12 +66,12 @@ pub(super) const fn list_of(texts: &'static [&'static str]) -> Valid {
 }
 
 /// A violated constraint. `part` is the offending list entry, if it is not the whole value.
-pub(super) struct Objection {
+pub(super) struct Violation {
     pub(super) part: Option<String>,
     pub(super) reason: String,
 }
 
-impl From<String> for Objection {
+impl From<String> for Violation {
     fn from(reason: String) -> Self {
         Self { part: None, reason }
     }
@@ -79,7 +79,7 @@ impl From<String> for Objection {
 
 impl Valid {
     /// Validates a value that already has the right type.
-    pub(super) fn check(self, name: &str, value: &Value) -> Result<(), Objection> {
+    pub(super) fn check(self, name: &str, value: &Value) -> Result<(), Violation> {
         match (self, value) {
             (Self::AtLeast(min), Value::Number(n)) => Ok(within(*n, min, i64::MAX)?),
             (Self::Between(min, max), Value::Number(n)) => Ok(within(*n, min, max)?),
@@ -127,10 +127,10 @@ fn within_ratio(number: f64, min: f64, max: f64) -> Result<(), String> {
     Ok(())
 }
 
-fn all_of(list: &[String], texts: &[&str]) -> Result<(), Objection> {
+fn all_of(list: &[String], texts: &[&str]) -> Result<(), Violation> {
     match list.iter().find(|part| !texts.contains(&part.as_str())) {
         None => Ok(()),
-        Some(part) => Err(Objection {
+        Some(part) => Err(Violation {
             part: Some(part.clone()),
             reason: format!("String must be one of: {}", texts.join(", ")),
         }),

@@ -6,9 +6,11 @@ use std::hash::Hash;
 use std::time::Duration;
 
 pub use super::timers::Timers;
+#[doc(hidden)]
+pub use crate::coordinator::compat::machine_aliases::*;
 use crate::metadata::Image;
-pub use crate::types::Outcome;
-use crate::types::{Marker, ProducerId, ProducerIdAndEpoch, Timestamp, Uuid};
+pub use crate::types::TransactionResult;
+use crate::types::{ProducerId, ProducerIdAndEpoch, Timestamp, TransactionMarker, Uuid};
 
 /// Kafka's default `max.message.bytes`. Coordinators accept every write up to this size.
 pub(super) const DEFAULT_MESSAGE_BYTES_MAX: usize = 1_048_588;
@@ -95,14 +97,14 @@ pub(super) struct SizeLimits {
     /// The largest single record: `max.message.bytes`, or more if the memory budget allows it.
     pub(super) record_bytes_max: usize,
     /// The most memory that one response may use.
-    pub(super) reply_bytes_max: usize,
+    pub(super) response_bytes_max: usize,
 }
 
 impl SizeLimits {
     const DEFAULT: Self = Self {
         message_bytes_max: DEFAULT_MESSAGE_BYTES_MAX,
         record_bytes_max: 32 << 20,
-        reply_bytes_max: 128 << 20,
+        response_bytes_max: 128 << 20,
     };
 }
 
@@ -155,7 +157,7 @@ pub enum Entry<R> {
         record: R,
     },
     /// A transaction marker.
-    Ended { producer: ProducerId, outcome: Outcome },
+    Ended { producer: ProducerId, outcome: TransactionResult },
 }
 
 /// An entry that has been applied and must be appended to the log.
@@ -166,7 +168,7 @@ pub enum Write<R> {
     /// A record of this producer's open transaction.
     Pending(ProducerIdAndEpoch, R),
     /// A transaction marker.
-    Marker(Marker),
+    Marker(TransactionMarker),
 }
 
 /// One atomic step of a state machine, through which it reads state and produces all its output.
@@ -247,7 +249,7 @@ impl<'a, M: Machine> Turn<'a, M> {
 
     /// Mutable access to the hard state, only to pack or unpack it. Its meaning must change only
     /// through records.
-    pub(super) fn representation(&mut self) -> &mut M::Hard {
+    pub(super) fn hard_representation_mut(&mut self) -> &mut M::Hard {
         self.hard
     }
 
@@ -275,19 +277,19 @@ impl<'a, M: Machine> Turn<'a, M> {
     }
 
     /// Writes a transaction marker.
-    pub fn write_marker(&mut self, marker: Marker) {
+    pub fn write_marker(&mut self, marker: TransactionMarker) {
         let ended = Entry::Ended { producer: marker.producer.id, outcome: marker.outcome };
         M::apply(self.hard, &ended);
         self.effects.writes.push(Write::Marker(marker));
     }
 
     /// Emits an effect once everything written so far is durable.
-    pub fn send_out(&mut self, errand: M::Errand) {
-        self.effects.errands.push(errand);
+    pub fn emit(&mut self, effect: M::Errand) {
+        self.effects.errands.push(effect);
     }
 
     /// Responds to a caller. Must be called once per token.
-    pub fn answer(&mut self, token: Token, reply: M::Reply) {
+    pub fn respond(&mut self, token: Token, reply: M::Reply) {
         self.effects.replies.push((token, reply));
     }
 

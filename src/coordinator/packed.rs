@@ -268,7 +268,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(32))]
 
         #[test]
-        fn it_behaves_like_a_map(
+        fn packed_map_behaves_like_a_btree_map(
             steps in prop::collection::vec((0..150_u8, prop::option::of(0..40_usize)), 0..600),
         ) {
             let (mut map, mut model) = (PackedMap::default(), BTreeMap::new());

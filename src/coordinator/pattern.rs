@@ -18,7 +18,7 @@ mod tests;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-pub(crate) use self::matcher::{Matcher, TooCostly, WorkBudget};
+pub(crate) use self::matcher::{Matcher, WorkBudget, WorkBudgetExceeded};
 use self::program::Program;
 use crate::metadata::{Image, Topic};
 use crate::types::TopicName;
@@ -32,7 +32,7 @@ impl Pattern {
     ///
     /// # Errors
     /// A one-line description of the syntax error.
-    pub fn of_any_names(pattern: &str) -> Result<Self, String> {
+    pub fn compile(pattern: &str) -> Result<Self, String> {
         let program = parser::compile(pattern).map_err(|error| error.to_string())?;
         Ok(Self(Arc::new(program)))
     }
@@ -53,7 +53,7 @@ impl Pattern {
         &self,
         topics: &HashMap<TopicName, Arc<Topic>>,
         budget: &mut WorkBudget,
-    ) -> Result<Vec<TopicName>, TooCostly> {
+    ) -> Result<Vec<TopicName>, WorkBudgetExceeded> {
         let mut matcher = Matcher::new(&self.0, *budget);
         let matched = topics.keys().filter_map(|name| {
             matcher
@@ -77,5 +77,5 @@ pub(super) fn topics_matching(
     budget: &mut WorkBudget,
 ) -> Result<Vec<TopicName>, String> {
     budget.spend_on_compiling(pattern).map_err(|error| error.to_string())?;
-    Pattern::of_any_names(pattern)?.topics(&image.topics, budget).map_err(|error| error.to_string())
+    Pattern::compile(pattern)?.topics(&image.topics, budget).map_err(|error| error.to_string())
 }

@@ -4,21 +4,21 @@ mod log;
 
 use std::sync::Arc;
 
-use self::log::StepLog;
-use super::groups::{GroupErrand, GroupSettings, Groups};
+use self::log::TestLog;
+use super::groups::{GroupEffect, GroupSettings, Groups};
 use super::machine::{KeyValue, Machine};
-use super::test_shard::Stepped;
+use super::test_shard::TestShard;
 use crate::metadata::{Image, PartitionState, Topic};
 use crate::types::error_code::ErrorCode;
 use crate::types::{BrokerId, LeaderEpoch, TopicId, TopicName};
 
 /// A group coordinator shard under test.
-pub(super) type Stepper = Stepped<Groups, StepLog, GroupErrand>;
+pub(super) type TestGroups = TestShard<Groups, TestLog, GroupEffect>;
 
-impl Stepper {
+impl TestGroups {
     pub(super) fn new(settings: GroupSettings) -> Self {
         let groups = Groups::new(Arc::new(settings), Arc::default());
-        Self::begin(groups, Image::default())
+        Self::with_machine(groups, Image::default())
     }
 
     /// Creates a topic or adds partitions to it.
@@ -47,7 +47,7 @@ impl Stepper {
     /// Simulates a crash and reload. Pending requests get no response.
     pub(super) fn restart(&mut self) {
         let mut before = std::mem::take(&mut self.hard);
-        self.read_log(self.fresh());
+        self.replay_log(self.fresh());
         // The incrementally maintained size must equal the replayed one. Only the choice of
         // unpacked group may differ.
         for hard in [&mut before, &mut self.hard] {
@@ -55,14 +55,14 @@ impl Stepper {
             hard.offsets.pack_last_written();
         }
         assert_eq!(self.machine.state_bytes(&self.hard), self.machine.state_bytes(&before));
-        self.read_log(self.fresh());
+        self.replay_log(self.fresh());
         self.loaded();
     }
 
     /// Like [`Self::restart`], but with a different log.
     pub(super) fn restart_with(&mut self, log: Vec<KeyValue>) {
-        self.log = StepLog::of(log);
-        self.read_log(self.fresh());
+        self.log = TestLog::of(log);
+        self.replay_log(self.fresh());
         self.loaded();
     }
 

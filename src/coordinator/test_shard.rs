@@ -25,7 +25,7 @@ pub(super) trait Log<M: Machine> {
 }
 
 /// A shard under test, with a log of type `L` and effects converted to `E`.
-pub(super) struct Stepped<M: Machine, L, E> {
+pub(super) struct TestShard<M: Machine, L, E> {
     pub(super) machine: M,
     pub(super) hard: M::Hard,
     pub(super) image: Image,
@@ -33,31 +33,31 @@ pub(super) struct Stepped<M: Machine, L, E> {
     /// Everything written so far.
     pub(super) log: L,
     /// Emitted effects that the test has not taken yet.
-    pub(super) errands: Vec<E>,
+    pub(super) effects_emitted: Vec<E>,
     pub(super) timers: Timers<M::Timer>,
     replies: HashMap<Token, M::Reply>,
     next_token: u64,
     next_id: Cell<u128>,
 }
 
-impl<M: Machine, L: Log<M> + Default, E: From<M::Errand>> Stepped<M, L, E> {
+impl<M: Machine, L: Log<M> + Default, E: From<M::Errand>> TestShard<M, L, E> {
     /// Creates a shard with an empty log.
-    pub(super) fn begin(machine: M, image: Image) -> Self {
+    pub(super) fn with_machine(machine: M, image: Image) -> Self {
         let wall = Timestamp::new(1_700_000_000_000);
-        let mut stepped = Self {
+        let mut shard = Self {
             machine,
             hard: M::Hard::default(),
             image,
             now: Now { wall, monotonic: Duration::ZERO },
             log: L::default(),
-            errands: Vec::new(),
+            effects_emitted: Vec::new(),
             timers: Timers::new(),
             replies: HashMap::new(),
             next_token: 0,
             next_id: Cell::new(1),
         };
-        stepped.loaded();
-        stepped
+        shard.loaded();
+        shard
     }
 
     /// Sends a command, whose response may be immediate or deferred.
@@ -69,7 +69,7 @@ impl<M: Machine, L: Log<M> + Default, E: From<M::Errand>> Stepped<M, L, E> {
     }
 
     /// Sends a command that must respond immediately.
-    pub(super) fn ask(&mut self, command: M::Command) -> M::Reply {
+    pub(super) fn call(&mut self, command: M::Command) -> M::Reply {
         let token = self.send(command);
         self.take(token).expect("an immediate response")
     }
@@ -93,12 +93,12 @@ impl<M: Machine, L: Log<M> + Default, E: From<M::Errand>> Stepped<M, L, E> {
 
     /// Simulates a crash: replays the log into a new `machine`. Pending responses and effects are
     /// lost. The caller must then call [`Self::loaded`].
-    pub(super) fn read_log(&mut self, machine: M) {
+    pub(super) fn replay_log(&mut self, machine: M) {
         self.machine = machine;
         self.hard = M::Hard::default();
         self.timers = Timers::new();
         self.replies.clear();
-        self.errands.clear();
+        self.effects_emitted.clear();
         self.log.read(|entry| M::apply(&mut self.hard, entry));
         self.machine.restore_producers(&self.log.producers());
     }
@@ -123,7 +123,7 @@ impl<M: Machine, L: Log<M> + Default, E: From<M::Errand>> Stepped<M, L, E> {
         });
         let outcome = step(&mut self.machine, &mut turn);
         effects.writes.iter().for_each(|write| self.log.append(write));
-        self.errands.extend(effects.errands.into_iter().map(E::from));
+        self.effects_emitted.extend(effects.errands.into_iter().map(E::from));
         for (token, reply) in effects.replies {
             let known = self.replies.insert(token, reply);
             assert!(known.is_none(), "responded twice: {token:?}");

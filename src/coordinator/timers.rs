@@ -16,28 +16,28 @@ const STALE_MAX: usize = 64;
 pub struct Timers<K> {
     deadlines: HashMap<K, Deadline>,
     heap: BinaryHeap<Reverse<Scheduled<K>>>,
-    next_number: u64,
+    next_sequence: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Deadline {
     due: Duration,
     /// The sequence number and deadline of the heap entry that represents this timer.
-    number: u64,
+    sequence: u64,
     scheduled: Duration,
 }
 
 #[derive(Debug)]
 struct Scheduled<K> {
     due: Duration,
-    number: u64,
+    sequence: u64,
     timer: K,
 }
 
 impl<K: Clone + Eq + Hash> Timers<K> {
     /// Creates an empty set.
     pub fn new() -> Self {
-        Self { deadlines: HashMap::new(), heap: BinaryHeap::new(), next_number: 0 }
+        Self { deadlines: HashMap::new(), heap: BinaryHeap::new(), next_sequence: 0 }
     }
 
     /// Sets or reschedules a timer.
@@ -67,9 +67,9 @@ impl<K: Clone + Eq + Hash> Timers<K> {
     /// Removes and returns one timer that has expired at `now`.
     pub fn take_due(&mut self, now: Duration) -> Option<K> {
         while self.heap.peek().is_some_and(|scheduled| scheduled.0.due <= now) {
-            let Scheduled { number, timer, .. } = self.heap.pop()?.0;
+            let Scheduled { sequence: number, timer, .. } = self.heap.pop()?.0;
             match self.deadlines.get(&timer).copied() {
-                Some(deadline) if deadline.number != number => {}
+                Some(deadline) if deadline.sequence != number => {}
                 Some(deadline) if deadline.due <= now => {
                     self.deadlines.remove(&timer);
                     return Some(timer);
@@ -82,14 +82,16 @@ impl<K: Clone + Eq + Hash> Timers<K> {
     }
 
     fn schedule(&mut self, timer: K, due: Duration) {
-        let number = self.next_number;
-        self.next_number += 1;
-        self.deadlines.insert(timer.clone(), Deadline { due, number, scheduled: due });
-        self.heap.push(Reverse(Scheduled { due, number, timer }));
+        let number = self.next_sequence;
+        self.next_sequence += 1;
+        self.deadlines.insert(timer.clone(), Deadline { due, sequence: number, scheduled: due });
+        self.heap.push(Reverse(Scheduled { due, sequence: number, timer }));
         if self.heap.len() > 2 * self.deadlines.len() + STALE_MAX {
             let deadlines = &self.deadlines;
             self.heap.retain(|Reverse(entry)| {
-                deadlines.get(&entry.timer).is_some_and(|deadline| deadline.number == entry.number)
+                deadlines
+                    .get(&entry.timer)
+                    .is_some_and(|deadline| deadline.sequence == entry.sequence)
             });
         }
     }
@@ -118,7 +120,7 @@ impl<K> PartialOrd for Scheduled<K> {
 impl<K> Ord for Scheduled<K> {
     /// Orders by deadline, then by the order of scheduling.
     fn cmp(&self, other: &Self) -> Ordering {
-        (self.due, self.number).cmp(&(other.due, other.number))
+        (self.due, self.sequence).cmp(&(other.due, other.sequence))
     }
 }
 
@@ -131,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_timer_runs_out_once_at_its_last_deadline() {
+    fn timer_expires_once_at_its_latest_deadline() {
         let mut timers = Timers::new();
         timers.set("a", ms(10));
         timers.set("b", ms(5));
@@ -145,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cancelled_timer_does_not_run_out() {
+    fn cancelled_timer_does_not_expire() {
         let mut timers = Timers::new();
         timers.set("a", ms(10));
         timers.cancel(&"a");
@@ -153,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn setting_and_cancelling_for_ever_costs_bounded_memory() {
+    fn repeated_set_and_cancel_uses_bounded_memory() {
         let mut timers = Timers::new();
         for n in 0..100_000 {
             timers.set("a", ms(1_000_000 - n));

@@ -50,13 +50,13 @@ impl ByteBudget {
     }
 
     /// True while any pool has a waiter.
-    pub fn is_wanted(&self) -> bool {
-        self.ledger.is_wanted()
+    pub fn has_waiters(&self) -> bool {
+        self.ledger.has_waiters()
     }
 
     /// True while a waiter is blocked by the whole budget, not only by its pool's limit.
-    pub(crate) fn is_short(&self) -> bool {
-        self.ledger.is_short()
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.ledger.is_exhausted()
     }
 
     /// The length of this pool's queue.
@@ -65,8 +65,8 @@ impl ByteBudget {
     }
 
     /// Completes once any pool has a waiter. Cancel safe.
-    pub(crate) async fn wanted(&self) {
-        self.ledger.wanted().await;
+    pub(crate) async fn wait_for_waiter(&self) {
+        self.ledger.wait_for_waiter().await;
     }
 
     /// Acquires `bytes` if they are free and the pool's first waiter does not need them.
@@ -153,30 +153,26 @@ impl<'b> GrowingPermit<'b> {
     const STEP_BYTES: usize = 256 << 10;
 
     /// Creates an empty permit of `budget`. With `None`, growing always succeeds.
-    pub fn of(budget: Option<&'b Arc<ByteBudget>>) -> Self {
+    pub fn new(budget: Option<&'b Arc<ByteBudget>>) -> Self {
         Self { budget, permit: None }
     }
 
     /// Grows the permit to at least `bytes`.
-    pub fn cover(&mut self, bytes: usize) -> Result<(), NotCovered> {
+    pub fn grow_to(&mut self, bytes: usize) -> Result<(), GrowError> {
         let Some(budget) = self.budget.filter(|_| bytes > 0) else { return Ok(()) };
         let limit = Pool::Decompression.limit_bytes(budget.ledger.limit_bytes());
         if bytes > limit {
-            return Err(NotCovered::Ever { limit });
+            return Err(GrowError::Ever { limit });
         }
-        let nothing = || budget.pool(Pool::Decompression).empty_permit();
+        let empty = || budget.pool(Pool::Decompression).empty_permit();
         let wanted = bytes.next_multiple_of(Self::STEP_BYTES).min(limit);
-        self.permit
-            .get_or_insert_with(nothing)
-            .try_grow(wanted)
-            .then_some(())
-            .ok_or(NotCovered::Now)
+        self.permit.get_or_insert_with(empty).try_grow(wanted).then_some(()).ok_or(GrowError::Now)
     }
 }
 
 /// Why a [`GrowingPermit`] could not grow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NotCovered {
+pub enum GrowError {
     /// The memory is in use; a retry may succeed.
     #[error("the memory budget is exhausted (highwater.memory.bytes)")]
     Now,

@@ -382,7 +382,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn short_writes_of_every_length_leave_each_byte_in_its_place() {
+    fn short_writes_of_every_length_are_resumed() {
         for most in 0..=9 {
             let mut file = *b"............";
             let parts = &mut [io::IoSlice::new(b"head"), io::IoSlice::new(b"body")];
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn a_non_blocking_read_of_nothing_or_a_forbidden_one_means_not_resident() {
+    fn an_empty_or_forbidden_non_blocking_read_means_not_resident() {
         assert_eq!(resident(Ok(0), 10).unwrap(), None);
         assert_eq!(resident(Err(Errno::PERM), 10).unwrap(), None);
         assert_eq!(resident(Ok(4), 10).unwrap(), Some(4));
@@ -408,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_is_cached_and_what_is_not_there_is_not() {
+    fn written_pages_are_cached_and_pages_past_the_end_are_not() {
         let directory = tempfile::TempDir::new().expect("a directory");
         let file = Disk.open(&directory.path().join("f"), OpenMode::CreateNew).expect("new");
         file.write_all_at(&[7; 10_000], 0).expect("written");

@@ -5,7 +5,7 @@ use std::io;
 use rustix::io::Errno;
 
 /// True if the disk is full or file descriptors are exhausted. The operation can be retried later.
-pub fn is_no_room(error: &io::Error) -> bool {
+pub fn is_resource_exhausted(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
         || is_out_of_descriptors(error)
 }
@@ -17,7 +17,7 @@ pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
 
 /// True if a path is missing, has the wrong type or is not accessible. Such an error concerns one
 /// file or its directory, not the disk.
-pub fn is_of_a_name(error: &io::Error) -> bool {
+pub fn is_path_error(error: &io::Error) -> bool {
     use io::ErrorKind::{IsADirectory, NotADirectory, NotFound, PermissionDenied};
     matches!(error.kind(), NotFound | PermissionDenied | IsADirectory | NotADirectory)
 }
@@ -27,12 +27,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn room_may_come_back_and_a_broken_disk_does_not() {
+    fn resource_exhaustion_is_distinct_from_disk_failure() {
         for errno in [Errno::NOSPC, Errno::DQUOT, Errno::MFILE, Errno::NFILE] {
-            assert!(is_no_room(&errno.into()), "{errno}");
+            assert!(is_resource_exhausted(&errno.into()), "{errno}");
         }
         for errno in [Errno::IO, Errno::ROFS, Errno::NOENT] {
-            assert!(!is_no_room(&errno.into()), "{errno}");
+            assert!(!is_resource_exhausted(&errno.into()), "{errno}");
         }
     }
 }

@@ -3,13 +3,13 @@
 use std::path::{Path, PathBuf};
 
 /// The allocator is tuned for low memory use below this budget.
-const SHORT_OF_MEMORY_BYTES: usize = 128 << 20;
+const SMALL_BUDGET_BYTES: usize = 128 << 20;
 /// Allocations of at least this size use `mmap`, and are returned to the system when freed.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
-const MAPPED_BYTES_MIN: i32 = 256 << 10;
+const MMAP_THRESHOLD_BYTES: i32 = 256 << 10;
 /// The free memory that an arena keeps at its top.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
-const KEPT_BYTES_MAX: i32 = 256 << 10;
+const TRIM_THRESHOLD_BYTES: i32 = 256 << 10;
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 const ARENAS_MAX: i32 = 2;
 
@@ -22,7 +22,7 @@ const HIERARCHIES: [(&str, &str); 2] =
 pub fn memory_limit() -> Option<u64> {
     let groups = read("/proc/self/cgroup".as_ref()).unwrap_or_default();
     let limits = HIERARCHIES.iter().flat_map(|(root, file)| {
-        let paths = group_paths(&groups, root);
+        let paths = cgroup_paths(&groups, root);
         paths.into_iter().filter_map(move |path| read(&path.join(file))?.trim().parse::<u64>().ok())
     });
     // cgroup v1 reports "unlimited" as a huge number.
@@ -31,18 +31,18 @@ pub fn memory_limit() -> Option<u64> {
 
 /// Returns this process's cgroup under `root` and its ancestors. A container sees its own cgroup as
 /// the root.
-fn group_paths(groups: &str, root: &str) -> Vec<PathBuf> {
-    let is_first_version = root.ends_with("memory");
+fn cgroup_paths(groups: &str, root: &str) -> Vec<PathBuf> {
+    let is_v1 = root.ends_with("memory");
     // `number:controllers:path`
     let own = groups.lines().find_map(|line| {
         let (_, rest) = line.split_once(':')?;
         let (controllers, path) = rest.split_once(':')?;
-        let is_it = if is_first_version {
+        let is_match = if is_v1 {
             controllers.split(',').any(|controller| controller == "memory")
         } else {
             controllers.is_empty()
         };
-        is_it.then(|| Path::new(root).join(path.trim_start_matches('/')))
+        is_match.then(|| Path::new(root).join(path.trim_start_matches('/')))
     });
     let root = Path::new(root);
     let own = own.unwrap_or_else(|| root.to_owned());
@@ -57,16 +57,16 @@ fn read(path: &Path) -> Option<String> {
 ///
 /// By default glibc creates up to eight arenas per processor, and each retains up to twice the
 /// largest block ever freed. That can exceed a budget of a few MiB.
-pub fn bound_allocator(budget_bytes: usize) {
-    if budget_bytes >= SHORT_OF_MEMORY_BYTES {
+pub fn tune_allocator(budget_bytes: usize) {
+    if budget_bytes >= SMALL_BUDGET_BYTES {
         return;
     }
     // Other allocators need no tuning.
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     for (option, value) in [
         (libc::M_ARENA_MAX, ARENAS_MAX),
-        (libc::M_MMAP_THRESHOLD, MAPPED_BYTES_MIN),
-        (libc::M_TRIM_THRESHOLD, KEPT_BYTES_MAX),
+        (libc::M_MMAP_THRESHOLD, MMAP_THRESHOLD_BYTES),
+        (libc::M_TRIM_THRESHOLD, TRIM_THRESHOLD_BYTES),
     ] {
         // SAFETY: `mallopt` may be called at any time, and leaves an unsupported option unchanged.
         unsafe { libc::mallopt(option, value) };
@@ -75,7 +75,7 @@ pub fn bound_allocator(budget_bytes: usize) {
 
 /// Returns free pages in a fragmented heap to the system. Takes milliseconds, and may block
 /// allocations for that long.
-pub fn give_memory_back() {
+pub fn trim_heap() {
     // Other allocators do this themselves.
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     // SAFETY: `malloc_trim` may be called at any time from any thread.
@@ -89,10 +89,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_group_of_a_process_is_found_in_both_versions() {
+    fn cgroup_is_found_in_v1_and_v2() {
         let groups = "12:cpu,cpuacct:/docker/a\n7:memory:/docker/a\n1:name=systemd:/\n0::/user/b\n";
         let paths = |root| -> Vec<String> {
-            let paths = group_paths(groups, root);
+            let paths = cgroup_paths(groups, root);
             paths.iter().map(|path| path.display().to_string()).collect()
         };
         let first = [
@@ -103,6 +103,6 @@ mod tests {
         assert_eq!(paths("/sys/fs/cgroup/memory"), first);
         let second = ["/sys/fs/cgroup/user/b", "/sys/fs/cgroup/user", "/sys/fs/cgroup"];
         assert_eq!(paths("/sys/fs/cgroup"), second);
-        assert_eq!(group_paths("", "/sys/fs/cgroup"), [Path::new("/sys/fs/cgroup")]);
+        assert_eq!(cgroup_paths("", "/sys/fs/cgroup"), [Path::new("/sys/fs/cgroup")]);
     }
 }

@@ -27,10 +27,10 @@ use std::sync::Arc;
 
 pub(crate) use self::io_errors::is_out_of_descriptors;
 #[doc(hidden)]
-pub use self::io_errors::{is_no_room, is_of_a_name};
+pub use self::io_errors::{is_path_error, is_resource_exhausted};
 pub(crate) use budget::Pool;
 #[doc(hidden)]
-pub use budget::{ByteBudget, BytePermit, GrowingPermit, NotCovered};
+pub use budget::{ByteBudget, BytePermit, GrowError, GrowingPermit};
 pub use clock::{Clock, Elapsed, ManualClock, Sleep, SystemClock, Timeout};
 pub use disk::Disk;
 pub use files::{
@@ -42,10 +42,10 @@ pub(crate) use inputs::{canonical_host_name, read_to_end, real_path, resolve_hos
 pub use mapped::MappedFile;
 pub use memory::memory_limit;
 #[doc(hidden)]
-pub use memory::{bound_allocator, give_memory_back};
+pub use memory::{trim_heap, tune_allocator};
 #[doc(hidden)]
 pub use overlay::{Change, Overlay};
-pub(crate) use pinned::{PinnedFile, Pins};
+pub(crate) use pinned::{PinBudget, PinnedFile};
 pub(crate) use private_file::create_private;
 #[doc(hidden)]
 pub use process::{
@@ -57,7 +57,10 @@ pub use random::{Random, SeededRandom, SystemRandom};
 pub use shutdown::Shutdown;
 pub(crate) use standard_output::is_standard_output_stored;
 #[doc(hidden)]
-pub use tasks::{give_way, lower_thread_priority, spawn, spawn_blocking, spawn_thread};
+pub use tasks::{lower_thread_priority, spawn, spawn_blocking, spawn_thread, yield_now};
+mod compat;
+#[doc(hidden)]
+pub use self::compat::*;
 
 /// The clock, random source and file system that a broker runs on. Cheap to clone.
 #[derive(Clone, Debug)]

@@ -20,7 +20,7 @@ use crate::types::Timestamp;
 
 /// The limit on buffered changes, beyond which the overlay reports a full disk. Startup writes more
 /// than a few MiB only when it saves a truncated tail, and skips that on a full disk.
-const KEPT_BYTES_MAX: u64 = 256 * 1024 * 1024;
+const BUFFERED_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
 /// The buffer size for comparing files.
 const COMPARED_BYTES: usize = 64 * 1024;
@@ -45,9 +45,9 @@ pub enum Change {
 /// A file system that keeps all changes in memory, on top of a read-only view of another.
 #[derive(Debug)]
 pub struct Overlay {
-    below: Arc<dyn FileSystem>,
+    lower: Arc<dyn FileSystem>,
     nodes: Mutex<BTreeMap<PathBuf, Node>>,
-    room: Arc<Room>,
+    usage: Arc<Usage>,
     /// The caller holds the locks of the underlying directories.
     is_locked: bool,
 }
@@ -58,30 +58,30 @@ enum Node {
     Directory,
     File(Arc<Content>),
     /// Removed, or renamed to a path.
-    Gone(Option<PathBuf>),
+    Removed(Option<PathBuf>),
 }
 
 #[derive(Debug, Default)]
-struct Room {
-    kept_bytes: AtomicU64,
+struct Usage {
+    buffered_bytes: AtomicU64,
 }
 
-impl Room {
+impl Usage {
     fn take(&self, bytes: usize) -> io::Result<()> {
-        let kept = self.kept_bytes.fetch_add(bytes as u64, Ordering::Relaxed) + bytes as u64;
-        if kept > KEPT_BYTES_MAX { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
+        let kept = self.buffered_bytes.fetch_add(bytes as u64, Ordering::Relaxed) + bytes as u64;
+        if kept > BUFFERED_BYTES_MAX { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
 }
 
 impl Overlay {
     /// Creates an overlay that never modifies `below`.
-    pub fn new(below: Arc<dyn FileSystem>) -> Self {
-        Self { below, nodes: Mutex::new(BTreeMap::new()), room: Arc::default(), is_locked: false }
+    pub fn new(lower: Arc<dyn FileSystem>) -> Self {
+        Self { lower, nodes: Mutex::new(BTreeMap::new()), usage: Arc::default(), is_locked: false }
     }
 
     /// Like [`Overlay::new`], for directories whose locks the caller holds.
-    pub(crate) fn of_locked(below: Arc<dyn FileSystem>) -> Self {
-        Self { is_locked: true, ..Self::new(below) }
+    pub(crate) fn over_locked(lower: Arc<dyn FileSystem>) -> Self {
+        Self { is_locked: true, ..Self::new(lower) }
     }
 
     /// Returns the differences from the underlying file system, by path.
@@ -89,16 +89,16 @@ impl Overlay {
         let nodes = self.nodes.lock();
         let mut changes = BTreeMap::new();
         for (path, node) in nodes.iter() {
-            let before = self.below.stat(path)?;
+            let before = self.lower.stat(path)?;
             let change = match (node, before) {
-                (Node::Gone(_), None) => None,
-                (Node::Gone(None), Some(_)) => Some(Change::Removed),
-                (Node::Gone(Some(to)), Some(_)) => Some(Change::RenamedTo(to.clone())),
+                (Node::Removed(_), None) => None,
+                (Node::Removed(None), Some(_)) => Some(Change::Removed),
+                (Node::Removed(Some(to)), Some(_)) => Some(Change::RenamedTo(to.clone())),
                 (Node::Directory, None) => Some(Change::CreatedDirectory),
                 (Node::Directory, Some(_)) => None,
                 (Node::File(content), None) => Some(Change::Created(content.stat().len_bytes)),
                 (Node::File(content), Some(before)) => {
-                    content.difference(self.below.as_ref(), path, before)?
+                    content.difference(self.lower.as_ref(), path, before)?
                 }
             };
             changes.extend(change.map(|change| (path.clone(), change)));
@@ -111,27 +111,27 @@ impl Overlay {
         let mut nodes = self.nodes.lock();
         match nodes.get(path) {
             Some(Node::File(content)) => return Ok(Some(Arc::clone(content))),
-            Some(Node::Directory | Node::Gone(_)) => return Ok(None),
+            Some(Node::Directory | Node::Removed(_)) => return Ok(None),
             None => {}
         }
-        if self.is_below_gone(&nodes, path) {
+        if self.has_removed_ancestor(&nodes, path) {
             return Ok(None);
         }
-        let Some(stat) = self.below.stat(path)? else { return Ok(None) };
-        let content = Arc::new(Content::of(path, stat, Arc::clone(&self.room)));
+        let Some(stat) = self.lower.stat(path)? else { return Ok(None) };
+        let content = Arc::new(Content::of(path, stat, Arc::clone(&self.usage)));
         nodes.insert(path.to_owned(), Node::File(Arc::clone(&content)));
         Ok(Some(content))
     }
 
-    fn is_below_gone(&self, nodes: &BTreeMap<PathBuf, Node>, path: &Path) -> bool {
-        path.ancestors().skip(1).any(|parent| matches!(nodes.get(parent), Some(Node::Gone(_))))
+    fn has_removed_ancestor(&self, nodes: &BTreeMap<PathBuf, Node>, path: &Path) -> bool {
+        path.ancestors().skip(1).any(|parent| matches!(nodes.get(parent), Some(Node::Removed(_))))
     }
 
     fn is_directory(&self, nodes: &BTreeMap<PathBuf, Node>, path: &Path) -> bool {
         match nodes.get(path) {
             Some(Node::Directory) => true,
-            Some(Node::File(_) | Node::Gone(_)) => false,
-            None => !self.is_below_gone(nodes, path) && self.below.list(path).is_ok(),
+            Some(Node::File(_) | Node::Removed(_)) => false,
+            None => !self.has_removed_ancestor(nodes, path) && self.lower.list(path).is_ok(),
         }
     }
 
@@ -154,7 +154,7 @@ impl Overlay {
     }
 
     /// Marks `path` and everything under it as removed.
-    fn forget(&self, path: &Path, to: Option<&Path>) {
+    fn mark_removed(&self, path: &Path, to: Option<&Path>) {
         let mut nodes = self.nodes.lock();
         let from_here = nodes.range(path.to_owned()..).map(|(other, _)| other);
         let inside: Vec<_> =
@@ -162,14 +162,14 @@ impl Overlay {
         for other in inside {
             nodes.remove(&other);
         }
-        nodes.insert(path.to_owned(), Node::Gone(to.map(Path::to_path_buf)));
+        nodes.insert(path.to_owned(), Node::Removed(to.map(Path::to_path_buf)));
     }
 }
 
 impl FileSystem for Overlay {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         let found = self.file(path)?;
-        let new = || Arc::new(Content::empty(Arc::clone(&self.room)));
+        let new = || Arc::new(Content::empty(Arc::clone(&self.usage)));
         let content = match (mode, found) {
             (OpenMode::CreateNew, Some(_)) => return Err(io::ErrorKind::AlreadyExists.into()),
             (OpenMode::Existing | OpenMode::ReadOnly, None) => {
@@ -188,7 +188,7 @@ impl FileSystem for Overlay {
                 content
             }
         };
-        Ok(Arc::new(Handle::open(self.below.as_ref(), content)?))
+        Ok(Arc::new(Handle::open(self.lower.as_ref(), content)?))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -204,18 +204,18 @@ impl FileSystem for Overlay {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.move_all(from, to)?;
-        self.forget(from, Some(to));
+        self.mark_removed(from, Some(to));
         Ok(())
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         self.file(path)?.ok_or(io::ErrorKind::NotFound)?;
-        self.forget(path, None);
+        self.mark_removed(path, None);
         Ok(())
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.forget(path, None);
+        self.mark_removed(path, None);
         Ok(())
     }
 
@@ -228,20 +228,20 @@ impl FileSystem for Overlay {
         if !self.is_directory(&nodes, path) {
             return Err(io::ErrorKind::NotFound.into());
         }
-        let below = match nodes.get(path) {
+        let lower = match nodes.get(path) {
             // A directory created in the overlay hides what was previously at the path.
             Some(Node::Directory) => Vec::new(),
-            _ => self.below.list(path)?,
+            _ => self.lower.list(path)?,
         };
         let untouched = |entry: &DirEntry| !nodes.contains_key(&path.join(&entry.name));
-        let mut entries: Vec<DirEntry> = below.into_iter().filter(untouched).collect();
+        let mut entries: Vec<DirEntry> = lower.into_iter().filter(untouched).collect();
         let inside =
             nodes.range(path.to_owned()..).take_while(|(child, _)| child.starts_with(path));
         for (child, node) in inside.filter(|(child, _)| child.parent() == Some(path)) {
             let kind = match node {
                 Node::Directory => EntryKind::Directory,
                 Node::File(_) => EntryKind::File,
-                Node::Gone(_) => continue,
+                Node::Removed(_) => continue,
             };
             let name = child.file_name().unwrap_or_default().to_string_lossy().into_owned();
             entries.push(DirEntry { name, kind });
@@ -256,9 +256,9 @@ impl FileSystem for Overlay {
             Some(Node::Directory) => {
                 Ok(Some(FileStat { len_bytes: 0, modified: Timestamp::new(0) }))
             }
-            Some(Node::Gone(_)) => Ok(None),
-            None if self.is_below_gone(&nodes, path) => Ok(None),
-            None => self.below.stat(path),
+            Some(Node::Removed(_)) => Ok(None),
+            None if self.has_removed_ancestor(&nodes, path) => Ok(None),
+            None => self.lower.stat(path),
         }
     }
 
@@ -268,20 +268,20 @@ impl FileSystem for Overlay {
     }
 
     fn probe_lock(&self, path: &Path) -> Result<(), LockError> {
-        if self.is_locked { Ok(()) } else { self.below.probe_lock(path) }
+        if self.is_locked { Ok(()) } else { self.lower.probe_lock(path) }
     }
 
     fn link_target(&self, path: &Path) -> io::Result<Option<PathBuf>> {
         let is_replaced = self.nodes.lock().contains_key(path);
-        if is_replaced { Ok(None) } else { self.below.link_target(path) }
+        if is_replaced { Ok(None) } else { self.lower.link_target(path) }
     }
 
     fn boot_id(&self) -> Option<String> {
-        self.below.boot_id()
+        self.lower.boot_id()
     }
 
     fn space(&self, path: &Path) -> io::Result<DiskSpace> {
-        self.below.space(path)
+        self.lower.space(path)
     }
 }
 
@@ -295,15 +295,15 @@ impl FileLock for NoLock {}
 #[derive(Debug)]
 struct Content {
     /// The path of the underlying file, which each handle opens and closes itself.
-    below: Option<PathBuf>,
-    room: Arc<Room>,
+    lower: Option<PathBuf>,
+    usage: Arc<Usage>,
     state: RwLock<State>,
 }
 
 #[derive(Debug)]
 struct State {
     /// The length of the underlying prefix that has not been truncated.
-    kept: u64,
+    lower_len: u64,
     len: u64,
     modified: Timestamp,
     /// Written ranges by position; no two of them overlap.
@@ -311,16 +311,16 @@ struct State {
 }
 
 impl Content {
-    fn of(below: &Path, stat: FileStat, room: Arc<Room>) -> Self {
+    fn of(lower: &Path, stat: FileStat, usage: Arc<Usage>) -> Self {
         let FileStat { len_bytes: len, modified } = stat;
-        let state = State { kept: len, len, modified, written: BTreeMap::new() };
-        Self { below: Some(below.to_owned()), room, state: RwLock::new(state) }
+        let state = State { lower_len: len, len, modified, written: BTreeMap::new() };
+        Self { lower: Some(lower.to_owned()), usage, state: RwLock::new(state) }
     }
 
-    fn empty(room: Arc<Room>) -> Self {
+    fn empty(usage: Arc<Usage>) -> Self {
         let modified = Timestamp::new(0);
-        let state = State { kept: 0, len: 0, modified, written: BTreeMap::new() };
-        Self { below: None, room, state: RwLock::new(state) }
+        let state = State { lower_len: 0, len: 0, modified, written: BTreeMap::new() };
+        Self { lower: None, usage, state: RwLock::new(state) }
     }
 
     fn stat(&self) -> FileStat {
@@ -336,7 +336,7 @@ impl Content {
         before: FileStat,
     ) -> io::Result<Option<Change>> {
         let len = self.stat().len_bytes;
-        let same_file = self.below.as_deref() == Some(path);
+        let same_file = self.lower.as_deref() == Some(path);
         if same_file && self.state.read().written.is_empty() {
             return Ok(match len.cmp(&before.len_bytes) {
                 std::cmp::Ordering::Equal => None,
@@ -344,9 +344,9 @@ impl Content {
                 std::cmp::Ordering::Greater => Some(Change::Rewritten(before.len_bytes, len)),
             });
         }
-        let below = files.open(path, OpenMode::ReadOnly)?;
+        let lower = files.open(path, OpenMode::ReadOnly)?;
         let same = len == before.len_bytes
-            && same_bytes(below.as_ref(), &Handle::open(files, Arc::clone(self))?)?;
+            && same_bytes(lower.as_ref(), &Handle::open(files, Arc::clone(self))?)?;
         Ok((!same).then_some(Change::Rewritten(before.len_bytes, len)))
     }
 }
@@ -357,8 +357,8 @@ fn same_bytes(one: &dyn File, other: &dyn File) -> io::Result<bool> {
     let mut position = 0;
     loop {
         let read = one.read_at(&mut buffers.0, position)?;
-        let as_much = other.read_at(&mut buffers.1, position)?;
-        if read != as_much || buffers.0[..read] != buffers.1[..read] {
+        let other_read = other.read_at(&mut buffers.1, position)?;
+        if read != other_read || buffers.0[..read] != buffers.1[..read] {
             return Ok(false);
         }
         if read == 0 {
@@ -401,7 +401,7 @@ impl State {
     }
 
     fn set_len(&mut self, len: u64) {
-        self.kept = self.kept.min(len);
+        self.lower_len = self.lower_len.min(len);
         self.len = len;
         self.written.split_off(&len);
         if let Some((start, range)) = self.written.iter_mut().next_back() {
@@ -410,7 +410,7 @@ impl State {
     }
 
     /// Applies the buffered writes to data read from the underlying file.
-    fn lay_over(&self, buffer: &mut [u8], position: u64) {
+    fn apply_writes(&self, buffer: &mut [u8], position: u64) {
         let end = position + buffer.len() as u64;
         for (start, range) in self.written.range(..end).rev() {
             let range_end = start + range.len() as u64;
@@ -431,22 +431,22 @@ impl State {
 #[derive(Debug)]
 struct Handle {
     content: Arc<Content>,
-    below: Option<Arc<dyn File>>,
+    lower: Option<Arc<dyn File>>,
 }
 
 impl Handle {
     fn open(files: &dyn FileSystem, content: Arc<Content>) -> io::Result<Self> {
-        let below = match &content.below {
+        let lower = match &content.lower {
             Some(path) => Some(files.open(path, OpenMode::ReadOnly)?),
             None => None,
         };
-        Ok(Self { content, below })
+        Ok(Self { content, lower })
     }
 }
 
 impl File for Handle {
     fn write_all_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
-        self.content.room.take(bytes.len())?;
+        self.content.usage.take(bytes.len())?;
         self.content.state.write().write(position, bytes);
         Ok(())
     }
@@ -456,14 +456,14 @@ impl File for Handle {
         let left = usize::try_from(state.len.saturating_sub(position)).unwrap_or(usize::MAX);
         let wanted = left.min(buffer.len());
         let buffer = &mut buffer[..wanted];
-        let kept = usize::try_from(state.kept.saturating_sub(position)).unwrap_or(usize::MAX);
+        let kept = usize::try_from(state.lower_len.saturating_sub(position)).unwrap_or(usize::MAX);
         let (from_below, new) = buffer.split_at_mut(kept.min(wanted));
-        if let Some(below) = &self.below {
-            let read = below.read_at(from_below, position)?;
+        if let Some(lower) = &self.lower {
+            let read = lower.read_at(from_below, position)?;
             from_below[read..].fill(0);
         }
         new.fill(0);
-        state.lay_over(buffer, position);
+        state.apply_writes(buffer, position);
         Ok(wanted)
     }
 
@@ -485,7 +485,7 @@ impl File for Handle {
     }
 
     fn drop_cache(&self) -> io::Result<()> {
-        self.below.as_ref().map_or(Ok(()), |below| below.drop_cache())
+        self.lower.as_ref().map_or(Ok(()), |lower| lower.drop_cache())
     }
 
     fn set_modified(&self, to: Timestamp) -> io::Result<()> {
@@ -521,7 +521,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_back_and_the_file_below_stays() {
+    fn writes_are_visible_but_do_not_reach_the_disk() {
         let (root, files) = overlay();
         let path = root.path().join("a");
         let file = files.open(&path, OpenMode::Existing).unwrap();
@@ -537,7 +537,7 @@ mod tests {
     }
 
     #[test]
-    fn writes_in_any_order_are_those_of_a_file() {
+    fn random_writes_match_a_real_file() {
         for seed in 0..200_u64 {
             let (root, files) = overlay();
             let file = files.open(&root.path().join("a"), OpenMode::Existing).unwrap();
@@ -561,7 +561,7 @@ mod tests {
     }
 
     #[test]
-    fn names_change_only_here() {
+    fn renames_and_removals_do_not_reach_the_disk() {
         let (root, files) = overlay();
         let at = |name: &str| root.path().join(name);
         files.rename(&at("d"), &at("e")).unwrap();
@@ -583,7 +583,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_again_as_it_was_is_no_change() {
+    fn identical_rewrite_is_not_a_change() {
         let (root, files) = overlay();
         let path = root.path().join("a");
         crate::env::write_atomically(&files, &path, b"0123456789").unwrap();

@@ -37,7 +37,7 @@ const COPY_BYTES_MAX: usize = 1 << 20;
 
 /// The remaining capacity for pinning files. Dropping a file does not replenish it.
 #[derive(Debug)]
-pub(crate) struct Pins {
+pub(crate) struct PinBudget {
     descriptors: usize,
     mappings: usize,
     mapped_bytes: u64,
@@ -61,7 +61,7 @@ enum Handle {
 }
 
 #[expect(clippy::disallowed_methods, reason = "env is the only module allowed to call this")]
-impl Pins {
+impl PinBudget {
     /// Uses as many pins as the limits of this process allow.
     pub(crate) fn within_limits() -> Self {
         let mappings = fs::read_to_string("/proc/sys/vm/max_map_count").ok();
@@ -235,10 +235,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pinned_files_outlive_their_names_and_others_report_that_they_are_gone() {
+    fn pinned_files_survive_deletion_and_unpinned_ones_report_not_found() {
         let directory = tempfile::TempDir::new().unwrap();
         let content: Vec<u8> = (0..COPY_BYTES_MAX + 5000).map(|at| (at % 251) as u8).collect();
-        let mut pins = Pins::new(1, 1);
+        let mut pins = PinBudget::new(1, 1);
         let [descriptor, mapping, name] = ["a", "b", "c"].map(|name| {
             let path = directory.path().join(name);
             fs::write(&path, &content).unwrap();
@@ -261,7 +261,7 @@ mod tests {
         let directory = tempfile::TempDir::new().unwrap();
         let path = directory.path().join("a");
         fs::write(&path, vec![1; 200_000]).unwrap();
-        let file = Pins::new(0, 1).open(&path, 0).unwrap();
+        let file = PinBudget::new(0, 1).open(&path, 0).unwrap();
         fs::write(&path, b"short").unwrap();
         assert!(file.read_all().unwrap_err().to_string().contains("truncated"));
     }

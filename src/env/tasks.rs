@@ -39,7 +39,7 @@ pub fn lower_thread_priority() {
 
 /// Yields the processor once. Otherwise a low-priority thread delays other threads until its time
 /// slice of a few milliseconds ends.
-pub fn give_way() {
+pub fn yield_now() {
     thread::yield_now();
 }
 

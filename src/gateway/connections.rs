@@ -20,7 +20,7 @@ const SCRAPE_RESPONSES_MAX: usize = 2;
 
 /// A scrape that has waited this long evicts the connection that has been sending its response
 /// longest.
-const SLOW_READER_AFTER: Duration = Duration::from_secs(2);
+const SLOW_READER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The connections of one port.
 #[derive(Debug)]
@@ -89,7 +89,7 @@ impl Connections {
     pub(super) fn admit(self: &Arc<Self>, address: SocketAddr) -> Peer {
         let mut table = self.table.lock();
         if table.by_id.len() >= self.connections_max {
-            table.close_oldest(Activity::Idle);
+            table.evict_oldest(Activity::Idle);
         }
         table.ticks += 1;
         let (id, close) = (table.ticks, Shutdown::default());
@@ -101,7 +101,7 @@ impl Connections {
 }
 
 impl Table {
-    fn close_oldest(&mut self, activity: Activity) {
+    fn evict_oldest(&mut self, activity: Activity) {
         let candidates = self.by_id.iter().filter(|(_, entry)| entry.activity == activity);
         let oldest = candidates.min_by_key(|(_, entry)| entry.since_tick).map(|(id, _)| *id);
         if let Some(entry) = oldest.and_then(|id| self.by_id.remove(&id)) {
@@ -127,7 +127,7 @@ impl Peer {
     }
 
     /// Removes the connection from the table once it is closed.
-    pub(super) fn leave(&self) {
+    pub(super) fn deregister(&self) {
         self.connections.table.lock().by_id.remove(&self.id);
     }
 
@@ -144,11 +144,11 @@ impl Peer {
         }
         let mut acquire = std::pin::pin!(Arc::clone(responses).acquire_owned());
         loop {
-            match clock.timeout(SLOW_READER_AFTER, acquire.as_mut()).await {
+            match clock.timeout(SLOW_READER_TIMEOUT, acquire.as_mut()).await {
                 Ok(permit) => {
                     return Some(ScrapePermit { peer: self.clone(), _permit: permit.ok()? });
                 }
-                Err(_) => table.lock().close_oldest(Activity::Sending),
+                Err(_) => table.lock().evict_oldest(Activity::Sending),
             }
         }
     }

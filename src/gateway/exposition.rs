@@ -6,20 +6,20 @@ use super::{groups, process, topics, transactions};
 use crate::broker::session::{BrokerStats, MemoryStats, Session};
 use crate::broker::{GroupScrape, OpenTransactions};
 use crate::env::{ByteBudget, Pool};
-use crate::observe::header;
+use crate::observe::write_header;
 
 /// The values that come from the coordinators. Each is `None` if its coordinator timed out.
 #[derive(Debug)]
-pub(super) struct Coordinated {
+pub(super) struct CoordinatorStats {
     pub(super) groups: Option<GroupScrape>,
     pub(super) transactions: Option<OpenTransactions>,
 }
 
 /// Renders all metrics in the Prometheus text format.
-pub(super) fn text(session: &Session, coordinated: &Coordinated) -> String {
+pub(super) fn text(session: &Session, coordinator_stats: &CoordinatorStats) -> String {
     let (stats, partitions) = (session.broker_stats(), session.partition_stats());
     let mut out = String::with_capacity(16 * 1024);
-    build(&mut out);
+    build_info(&mut out);
     session.metrics().expose(&mut out);
     memory(&mut out, session.memory_stats());
     memory_pools(&mut out, session);
@@ -27,15 +27,15 @@ pub(super) fn text(session: &Session, coordinated: &Coordinated) -> String {
     gauge(&mut out, "highwater_partitions_open", "Partitions whose log is open.", partitions.len());
     topics::expose(&mut out, session, &stats, &partitions);
     let now = session.clock().wall();
-    groups::expose(&mut out, coordinated.groups.as_ref(), now);
-    transactions::expose(&mut out, coordinated.transactions.as_ref(), now);
+    groups::expose(&mut out, coordinator_stats.groups.as_ref(), now);
+    transactions::expose(&mut out, coordinator_stats.transactions.as_ref(), now);
     transactions::expose_evictions(&mut out, stats.transactional_ids_evicted);
     process::expose(&mut out);
     out
 }
 
-fn build(out: &mut String) {
-    header(out, "highwater_build_info", "gauge", "The version of the broker.");
+fn build_info(out: &mut String) {
+    write_header(out, "highwater_build_info", "gauge", "The version of the broker.");
     out.push_str(concat!("highwater_build_info{version=\"", env!("CARGO_PKG_VERSION"), "\"} 1\n"));
 }
 
@@ -43,7 +43,12 @@ fn build(out: &mut String) {
 /// of the budget.
 fn memory(out: &mut String, stats: MemoryStats) {
     let MemoryStats { limit, tail_cache, coordinators, requests } = stats;
-    header(out, "highwater_memory_used_bytes", "gauge", "Bytes of highwater.memory.bytes in use.");
+    write_header(
+        out,
+        "highwater_memory_used_bytes",
+        "gauge",
+        "Bytes of highwater.memory.bytes in use.",
+    );
     let pools = [("tails", tail_cache), ("coordinators", coordinators), ("requests", requests)];
     for (pool, bytes) in pools {
         out.push_str(&format!("highwater_memory_used_bytes{{pool=\"{pool}\"}} {bytes}\n"));
@@ -54,7 +59,7 @@ fn memory(out: &mut String, stats: MemoryStats) {
 /// Usage, limit and queue length of each pool of the budget.
 fn memory_pools(out: &mut String, session: &Session) {
     let mut per_pool = |name: &str, help: &str, value: fn(&ByteBudget) -> usize| {
-        header(out, name, "gauge", help);
+        write_header(out, name, "gauge", help);
         for pool in Pool::ALL {
             let (label, value) = (pool.name(), value(&session.memory_pool(pool)));
             out.push_str(&format!("{name}{{pool=\"{label}\"}} {value}\n"));

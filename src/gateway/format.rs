@@ -2,16 +2,16 @@
 
 use std::fmt::Display;
 
-use crate::observe::header;
+use crate::observe::write_header;
 
 /// Writes a gauge without labels.
 pub(super) fn gauge(out: &mut String, name: &str, help: &str, value: impl Display) {
-    header(out, name, "gauge", help);
+    write_header(out, name, "gauge", help);
     out.push_str(&format!("{name} {value}\n"));
 }
 
 /// Writes a counter without labels.
 pub(super) fn counter(out: &mut String, name: &str, help: &str, value: impl Display) {
-    header(out, name, "counter", help);
+    write_header(out, name, "counter", help);
     out.push_str(&format!("{name} {value}\n"));
 }

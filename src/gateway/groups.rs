@@ -10,7 +10,7 @@ use std::fmt::{Display, Write as _};
 
 use super::format::gauge;
 use crate::broker::{GroupLag, GroupLags, GroupScrape, PartitionLag};
-use crate::observe::header;
+use crate::observe::write_header;
 use crate::types::{Timestamp, TopicName};
 
 /// The states of a classic group, with the JMX exporter's name for each count in
@@ -46,7 +46,7 @@ pub(super) fn expose(out: &mut String, scrape: Option<&GroupScrape>, now: Timest
 
 fn shards(out: &mut String, lags: &GroupLags) {
     let name = "kafka_server_group_coordinator_metrics_num_partitions";
-    header(out, name, "gauge", "Group coordinator shards that have a log, by state.");
+    write_header(out, name, "gauge", "Group coordinator shards that have a log, by state.");
     line(out, name, "state=\"active\"", lags.shards_active);
     line(out, name, "state=\"failed\"", lags.shards_failed);
 }
@@ -59,17 +59,17 @@ fn counts(out: &mut String, scrape: &GroupScrape) {
         scrape.counts.iter().filter(|(key, _)| is_counted(key)).map(|(_, count)| count).sum()
     };
     let name = "kafka_server_group_coordinator_metrics_group_count";
-    header(out, name, "gauge", "Groups, by protocol.");
+    write_header(out, name, "gauge", "Groups, by protocol.");
     for protocol in ["classic", "consumer"] {
         line(out, name, &format!("protocol=\"{protocol}\""), count(protocol, None));
     }
     let name = "kafka_server_group_coordinator_metrics_classic_group_count";
-    header(out, name, "gauge", "Classic groups, by state.");
+    write_header(out, name, "gauge", "Classic groups, by state.");
     for (state, _) in CLASSIC_STATES {
         line(out, name, &format!("state=\"{state}\""), count("classic", Some(state)));
     }
     let name = "kafka_server_group_coordinator_metrics_consumer_group_count";
-    header(out, name, "gauge", "Groups that use the consumer protocol, by state.");
+    write_header(out, name, "gauge", "Groups that use the consumer protocol, by state.");
     for state in CONSUMER_STATES {
         line(out, name, &format!("state=\"{state}\""), count("consumer", Some(state)));
     }
@@ -90,12 +90,12 @@ fn counts(out: &mut String, scrape: &GroupScrape) {
 
 fn members_and_states(out: &mut String, groups: &[GroupLag]) {
     let name = "kafka_consumergroup_members";
-    header(out, name, "gauge", "Members of the group.");
+    write_header(out, name, "gauge", "Members of the group.");
     for group in groups {
         line(out, name, &group_label(group), group.members);
     }
     let name = "highwater_group_state";
-    header(out, name, "gauge", "Always 1; the labels give the type and state of the group.");
+    write_header(out, name, "gauge", "Always 1; the labels give the type and state of the group.");
     for group in groups {
         let GroupLag { group_type, state, .. } = group;
         let labels = format!("{},type=\"{group_type}\",state=\"{state}\"", group_label(group));
@@ -123,7 +123,7 @@ fn partitions(out: &mut String, groups: &[GroupLag], now: Timestamp) {
         ),
     ];
     for (name, help, value) in gauges {
-        header(out, name, "gauge", help);
+        write_header(out, name, "gauge", help);
         for group in groups {
             let group_label = group_label(group);
             for entry in &group.partitions {
@@ -163,7 +163,7 @@ fn sums(out: &mut String, groups: &[GroupLag]) {
         }),
     ];
     for (name, help, value) in gauges {
-        header(out, name, "gauge", help);
+        write_header(out, name, "gauge", help);
         for group in groups {
             let mut topics: BTreeMap<&TopicName, i64> = BTreeMap::new();
             for entry in &group.partitions {
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_and_lag_of_each_partition_and_their_sums() {
+    fn offsets_and_lag_are_reported_per_partition_and_summed_per_topic() {
         let old = PartitionLag {
             waiting_since: Some(Timestamp::new(8_500)),
             ..entry("t", 0, 5, Some(7))
@@ -289,14 +289,14 @@ mod tests {
     }
 
     #[test]
-    fn a_group_may_have_any_name() {
+    fn group_ids_are_escaped_in_labels() {
         let text = text(vec![group("a\"b\\c\nd", Vec::new())]);
         let expected = "{consumergroup=\"a\\\"b\\\\c\\nd\"} 2";
         assert_eq!(series(&text, "kafka_consumergroup_members"), [expected]);
     }
 
     #[test]
-    fn without_an_answer_there_are_no_groups_and_it_is_said() {
+    fn a_coordinator_timeout_omits_groups_and_marks_the_scrape_incomplete() {
         let mut out = String::new();
         expose(&mut out, None, Timestamp::new(0));
         assert!(out.ends_with("highwater_consumergroups_complete 0\n"), "{out}");

@@ -11,12 +11,12 @@ use axum::{Extension, Router};
 use bytes::Bytes;
 
 use super::connections::Peer;
-use super::exposition::{self, Coordinated};
+use super::exposition::{self, CoordinatorStats};
 use crate::broker::off_thread;
 use crate::broker::session::{Caller, ListenerId, Session, SessionFactory};
 
 /// How long a scrape waits for coordinator shards to load. After that, it omits their metrics.
-const COORDINATORS_WITHIN: Duration = Duration::from_secs(5);
+const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The probes have the Kubernetes paths and those used by other Kafka-compatible brokers and
 /// bridges.
@@ -48,28 +48,30 @@ impl FromRequestParts<SessionFactory> for Session {
 /// Responds with all metrics in the Prometheus text format.
 async fn metrics(session: Session, Extension(peer): Extension<Peer>) -> Response {
     let Some(permit) = peer.begin_scrape().await else {
-        return verdict(Some("too many scrapes are in progress".to_owned())).into_response();
+        return probe_response(Some("too many scrapes are in progress".to_owned())).into_response();
     };
     let content_type = [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
-    let groups = session.clock().timeout(COORDINATORS_WITHIN, session.group_stats());
-    let transactions = session.clock().timeout(COORDINATORS_WITHIN, session.open_transactions());
+    let groups = session.clock().timeout(COORDINATOR_TIMEOUT, session.group_stats());
+    let transactions = session.clock().timeout(COORDINATOR_TIMEOUT, session.open_transactions());
     let (groups, transactions) = tokio::join!(groups, transactions);
-    let coordinated = Coordinated { groups: groups.ok(), transactions: transactions.ok() };
+    let coordinator_stats =
+        CoordinatorStats { groups: groups.ok(), transactions: transactions.ok() };
     // The text is large with many partitions and groups. The job owns the permit, because it cannot
     // be cancelled.
-    let body = off_thread(move || permit.into_body(exposition::text(&session, &coordinated))).await;
+    let body =
+        off_thread(move || permit.into_body(exposition::text(&session, &coordinator_stats))).await;
     (content_type, Bytes::from_owner(body)).into_response()
 }
 
 /// Liveness: the process is running and its log directories are writable.
 async fn healthy(session: Session) -> impl IntoResponse {
-    verdict(session.health().why_unhealthy())
+    probe_response(session.health().why_unhealthy())
 }
 
 /// Readiness: every partition is available and the broker is not shutting down. The body also lists
 /// the health notes, such as state that was rebuilt.
 async fn ready(session: Session) -> impl IntoResponse {
-    let (status, mut body) = verdict(session.health().why_not_ready());
+    let (status, mut body) = probe_response(session.health().why_not_ready());
     if let Some(notes) = session.health().notes_summary() {
         body.push_str(&notes);
         body.push('\n');
@@ -77,9 +79,9 @@ async fn ready(session: Session) -> impl IntoResponse {
     (status, body)
 }
 
-fn verdict(objection: Option<String>) -> (StatusCode, String) {
-    match objection {
+fn probe_response(failure: Option<String>) -> (StatusCode, String) {
+    match failure {
         None => (StatusCode::OK, "ok\n".to_owned()),
-        Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
+        Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
     }
 }

@@ -32,25 +32,25 @@ struct Limits {
     connections: usize,
     /// The time allowed for a request's headers to arrive, including the next request on a
     /// keep-alive connection.
-    head_within: Duration,
+    header_timeout: Duration,
     /// The maximum lifetime of a connection, so that a client that never reads releases its slot.
-    kept_for: Duration,
+    max_lifetime: Duration,
     /// The time allowed for sending a response in progress, after that lifetime or at shutdown.
-    finish_within: Duration,
+    drain_timeout: Duration,
 }
 
 const LIMITS: Limits = Limits {
     connections: 32,
-    head_within: Duration::from_secs(30),
-    kept_for: Duration::from_secs(300),
-    finish_within: Duration::from_secs(10),
+    header_timeout: Duration::from_secs(30),
+    max_lifetime: Duration::from_secs(300),
+    drain_timeout: Duration::from_secs(10),
 };
 
 /// The maximum size of a request's headers. This is the lowest limit that hyper accepts.
-const HEAD_BYTES_MAX: usize = 8 * 1024;
+const HEADER_BYTES_MAX: usize = 8 * 1024;
 
 /// The backoff after `accept` fails, typically for lack of file descriptors or memory.
-const ACCEPT_PAUSE: Duration = Duration::from_secs(1);
+const ACCEPT_BACKOFF: Duration = Duration::from_secs(1);
 
 /// A running HTTP server.
 #[derive(Debug)]
@@ -151,7 +151,7 @@ async fn accept_all(listener: TcpListener, shared: Shared) {
                         () = serving => {}
                         () = peer.close.requested() => {}
                     }
-                    peer.leave();
+                    peer.deregister();
                 }));
                 // Let the new task read a request that has already arrived, before later
                 // connections can evict it.
@@ -159,7 +159,7 @@ async fn accept_all(listener: TcpListener, shared: Shared) {
             }
             Err(error) => {
                 tracing::warn!(%error, "failed to accept an HTTP connection; retrying");
-                clock.sleep(ACCEPT_PAUSE).await;
+                clock.sleep(ACCEPT_BACKOFF).await;
             }
         }
     }
@@ -175,20 +175,20 @@ async fn serve(stream: TcpStream, shared: Shared, peer: Peer) {
     });
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).half_close(true);
-    http.header_read_timeout(limits.head_within).max_buf_size(HEAD_BYTES_MAX);
+    http.header_read_timeout(limits.header_timeout).max_buf_size(HEADER_BYTES_MAX);
     let connection = http.serve_connection(TokioIo::new(stream), service);
     let mut connection = std::pin::pin!(connection);
     let ended = tokio::select! {
         ended = connection.as_mut() => Some(ended),
         () = stop.requested() => None,
-        () = clock.sleep(limits.kept_for) => None,
+        () = clock.sleep(limits.max_lifetime) => None,
     };
     let ended = match ended {
         Some(ended) => ended,
         None => {
             connection.as_mut().graceful_shutdown();
             // Data that the client has not read by the deadline is discarded.
-            clock.timeout(limits.finish_within, connection).await.unwrap_or(Ok(()))
+            clock.timeout(limits.drain_timeout, connection).await.unwrap_or(Ok(()))
         }
     };
     if let Err(error) = ended {

@@ -9,7 +9,7 @@ use std::fmt::Write as _;
 use super::format::gauge;
 use crate::broker::session::{BrokerStats, MetadataView, PartitionStats, Session};
 use crate::metadata::PartitionState;
-use crate::observe::header;
+use crate::observe::write_header;
 use crate::types::{BrokerId, TopicPartition};
 
 /// The name, help text and value of a per-partition gauge.
@@ -29,7 +29,7 @@ pub(super) fn expose(
 
 fn cluster(out: &mut String, id: BrokerId, stats: &BrokerStats, metadata: &MetadataView) {
     gauge(out, "kafka_brokers", "Brokers in the cluster.", 1);
-    header(out, "kafka_broker_info", "gauge", "The broker and its address.");
+    write_header(out, "kafka_broker_info", "gauge", "The broker and its address.");
     for address in &stats.advertised_addresses {
         let _ = writeln!(out, "kafka_broker_info{{id=\"{id}\",address=\"{address}\"}} 1");
     }
@@ -65,7 +65,7 @@ fn cluster(out: &mut String, id: BrokerId, stats: &BrokerStats, metadata: &Metad
 }
 
 fn partitions_of_topics(out: &mut String, metadata: &MetadataView) {
-    header(out, "kafka_topic_partitions", "gauge", "Partitions of the topic.");
+    write_header(out, "kafka_topic_partitions", "gauge", "Partitions of the topic.");
     let topics = metadata.sorted_topics();
     for topic in &topics {
         let _ = writeln!(
@@ -97,7 +97,7 @@ fn partitions_of_topics(out: &mut String, metadata: &MetadataView) {
         ),
     ];
     for (name, help, value) in states {
-        header(out, name, "gauge", help);
+        write_header(out, name, "gauge", help);
         for topic in &topics {
             for (index, state) in topic.partitions.iter().enumerate() {
                 let _ = writeln!(
@@ -133,7 +133,7 @@ fn offsets(out: &mut String, partitions: &[PartitionStats]) {
         }),
     ];
     for (name, help, value) in values {
-        header(out, name, "gauge", help);
+        write_header(out, name, "gauge", help);
         for partition in partitions {
             let TopicPartition { topic, partition: index } = &partition.partition;
             let _ = writeln!(

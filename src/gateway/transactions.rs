@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use super::format::{counter, gauge};
 use crate::broker::OpenTransactions;
 use crate::coordinator::transactions::{TransactionOverview, TransactionState};
-use crate::observe::header;
+use crate::observe::write_header;
 use crate::types::Timestamp;
 
 /// The states that block read_committed consumers, with their labels.
@@ -28,19 +28,20 @@ pub(super) fn expose(out: &mut String, open: Option<&OpenTransactions>, now: Tim
     );
     let Some(open) = open else { return };
     let name = "highwater_transaction_shards";
-    header(out, name, "gauge", "Transaction coordinator shards that have a log, by state.");
+    write_header(out, name, "gauge", "Transaction coordinator shards that have a log, by state.");
     // Writing to a `String` cannot fail.
     let _ = writeln!(out, "{name}{{state=\"active\"}} {}", open.shards_active);
     let _ = writeln!(out, "{name}{{state=\"failed\"}} {}", open.shards_failed);
     let name = "highwater_transactions_open";
-    header(
+    write_header(
         out,
         name,
         "gauge",
         "Transactions that have not completed in all their partitions, by state.",
     );
     for (state, label) in STATES {
-        let count = open.transactions.iter().filter(|one| one.state == state).count();
+        let count =
+            open.transactions.iter().filter(|transaction| transaction.state == state).count();
         let _ = writeln!(out, "{name}{{state=\"{label}\"}} {count}");
     }
     gauge(
@@ -60,7 +61,8 @@ pub(super) fn expose_evictions(out: &mut String, evictions: u64) {
 /// A start time in the future counts as age zero.
 #[expect(clippy::cast_precision_loss, reason = "exact up to 285,000 years")]
 fn oldest_seconds(transactions: &[TransactionOverview], now: Timestamp) -> f64 {
-    let ages = transactions.iter().map(|one| now.get().saturating_sub(one.start.get()));
+    let ages =
+        transactions.iter().map(|transaction| now.get().saturating_sub(transaction.start.get()));
     ages.max().unwrap_or(0).max(0) as f64 / 1e3
 }
 
@@ -70,7 +72,7 @@ mod tests {
     use crate::coordinator::TransactionalId;
     use crate::types::ProducerEpoch;
 
-    fn one(state: TransactionState, start: i64) -> TransactionOverview {
+    fn transaction(state: TransactionState, start: i64) -> TransactionOverview {
         let id = TransactionalId::new("id");
         TransactionOverview {
             id,
@@ -91,9 +93,9 @@ mod tests {
     fn open_transactions_are_counted_by_state_and_the_oldest_has_an_age() {
         let text = text(
             vec![
-                one(TransactionState::Ongoing, 9_000),
-                one(TransactionState::Ongoing, 7_500),
-                one(TransactionState::PrepareAbort, 12_000),
+                transaction(TransactionState::Ongoing, 9_000),
+                transaction(TransactionState::Ongoing, 7_500),
+                transaction(TransactionState::PrepareAbort, 12_000),
             ],
             0,
         );
@@ -110,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_that_cannot_be_read_is_said() {
+    fn a_failed_shard_marks_the_scrape_incomplete() {
         let text = text(Vec::new(), 1);
         assert!(text.starts_with("# HELP highwater_transactions_complete"), "{text}");
         assert!(text.contains("\nhighwater_transactions_complete 0\n"), "{text}");
@@ -118,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn without_an_answer_nothing_is_counted() {
+    fn a_coordinator_timeout_omits_transactions_and_marks_the_scrape_incomplete() {
         let mut out = String::new();
         expose(&mut out, None, Timestamp::new(0));
         assert!(out.ends_with("highwater_transactions_complete 0\n"), "{out}");

@@ -35,7 +35,7 @@ const INLINE_BODY_BYTES_MAX: usize = 4 << 20;
 const INLINE_NAME_BYTES_MAX: usize = 2 << 20;
 
 /// How long a request waits for memory before its connection is closed.
-const WAIT: Duration = Duration::from_secs(30);
+const MEMORY_WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A request that has been passed to its handler, or is waiting for memory before it is.
 #[derive(Debug)]
@@ -58,7 +58,7 @@ pub(super) fn start(route: Route, request: RequestContext, pool: &Arc<ByteBudget
                 };
             }
             match pool.try_take(footprint.bytes) {
-                Some(permit) => holding(permit, request.handle_with(route.handler)),
+                Some(permit) => hold_permit(permit, request.handle_with(route.handler)),
                 None => start_off_thread(route, request, Arc::clone(pool)),
             }
         }
@@ -81,7 +81,7 @@ fn start_off_thread(route: Route, request: RequestContext, pool: Arc<ByteBudget>
     Outcome::Serial(Box::pin(async move {
         match admit(route.api, request, &pool).await {
             Ok((request, footprint, permit)) => {
-                offload::handle(move || holding(permit, call(route, request, &footprint))).await
+                offload::handle(move || hold_permit(permit, call(route, request, &footprint))).await
             }
             Err(disconnect) => Outcome::Close(disconnect),
         }
@@ -100,9 +100,10 @@ async fn admit(
         error => malformed(api, version, error),
     })?;
     let bytes = footprint.bytes;
-    let Ok(permit) = request.session.clock().timeout(WAIT, pool.take(bytes)).await else {
+    let Ok(permit) = request.session.clock().timeout(MEMORY_WAIT_TIMEOUT, pool.take(bytes)).await
+    else {
         return Err(Disconnect(format!(
-            "{} v{version} request timed out after {WAIT:?} waiting for {bytes} bytes of decoding \
+            "{} v{version} request timed out after {MEMORY_WAIT_TIMEOUT:?} waiting for {bytes} bytes of decoding \
              memory; raise highwater.memory.bytes if this repeats",
             api.name
         )));
@@ -124,21 +125,25 @@ fn call(route: Route, mut request: RequestContext, footprint: &Footprint) -> Out
 }
 
 /// Holds `permit` until the response is built, then resizes it to the response until that is sent.
-pub(super) fn holding(permit: BytePermit, outcome: Outcome) -> Outcome {
+pub(super) fn hold_permit(permit: BytePermit, outcome: Outcome) -> Outcome {
     match outcome {
-        Outcome::Ready(response) => Outcome::Ready(covered(permit, response)),
+        Outcome::Ready(response) => Outcome::Ready(attach_permit(permit, response)),
         Outcome::Later(pending) => {
-            Outcome::Later(Box::pin(async move { Ok(covered(permit, pending.await?)) }))
+            Outcome::Later(Box::pin(async move { Ok(attach_permit(permit, pending.await?)) }))
         }
         Outcome::Serial(effect) => {
-            Outcome::Serial(Box::pin(async move { holding(permit, effect.await) }))
+            Outcome::Serial(Box::pin(async move { hold_permit(permit, effect.await) }))
         }
         Outcome::NoReply | Outcome::Close(_) => outcome,
     }
 }
 
-fn covered(permit: BytePermit, response: Response) -> Response {
-    if response.memory.is_some() { response } else { response.covered_by(AnswerPermit::of(permit)) }
+fn attach_permit(permit: BytePermit, response: Response) -> Response {
+    if response.memory.is_some() {
+        response
+    } else {
+        response.with_permit(AnswerPermit::of(permit))
+    }
 }
 
 fn measure(api: &Api, request: &RequestContext, bytes_max: usize) -> Result<Footprint, Malformed> {
@@ -165,23 +170,23 @@ fn weights(api: &Api) -> Weights {
     const DELETE_GROUPS: i16 = 42;
     const DESCRIBE_PRODUCERS: i16 = 61;
     const LIST_TRANSACTIONS: i16 = 66;
-    let usual = Weights { element: 512, number: 512, text_byte: 8 };
+    let default = Weights { element: 512, number: 512, text_byte: 8 };
     match api.key {
         // Partition indexes stay plain integers, and response memory is reserved per group.
-        OFFSET_FETCH => Weights { number: 16, ..usual },
-        FETCH => Weights { element: 1024, ..usual },
+        OFFSET_FETCH => Weights { number: 16, ..default },
+        FETCH => Weights { element: 1024, ..default },
         // Each partition can get an error message that quotes the topic name.
         ELECT_LEADERS | ALTER_PARTITION_REASSIGNMENTS | DESCRIBE_PRODUCERS => {
-            Weights { element: 1024, number: 1024, ..usual }
+            Weights { element: 1024, number: 1024, ..default }
         }
         // Each group becomes a command in a coordinator's queue.
-        DELETE_GROUPS => Weights { element: 2048, ..usual },
+        DELETE_GROUPS => Weights { element: 2048, ..default },
         // The transactional id pattern is compiled.
-        LIST_TRANSACTIONS => Weights { text_byte: 256, ..usual },
+        LIST_TRANSACTIONS => Weights { text_byte: 256, ..default },
         // Offset metadata is copied once. The coordinator accounts for the records it builds from
         // it.
-        OFFSET_COMMIT | TXN_OFFSET_COMMIT => Weights { text_byte: 2, ..usual },
-        _ => usual,
+        OFFSET_COMMIT | TXN_OFFSET_COMMIT => Weights { text_byte: 2, ..default },
+        _ => default,
     }
 }
 

@@ -2,7 +2,16 @@
 
 use super::handler::Request;
 use super::request::RequestContext;
+use crate::broker::Step;
 use crate::broker::session::Session;
+use crate::kafka::Disconnect;
+use crate::kafka::Outcome;
+use crate::kafka::Response;
+use crate::kafka::codec::fetch::FetchResponse;
+use crate::kafka::codec::fetch::LeaderEndpoint;
+use crate::kafka::codec::produce::ProduceRequest;
+use crate::kafka::codec::produce::ProduceResponse;
+use crate::kafka::network::frame::FrameReader;
 
 impl From<Request> for RequestContext {
     fn from(request: Request) -> Self {
@@ -64,5 +73,92 @@ pub mod handlers {
         pub fn unsupported_version() -> Outcome {
             api_table::unsupported_api_versions()
         }
+    }
+}
+
+pub(super) mod codec_aliases {
+    pub use crate::kafka::codec::respond as reply;
+}
+
+pub(super) mod codec_fetch_aliases {
+    pub use crate::kafka::codec::fetch::GENERATED_VERSION_MAX as GENERATED_TO;
+}
+
+#[doc(hidden)]
+pub mod lift {
+    pub use crate::kafka::codec::newer_versions::Extended as Raised;
+    pub use crate::kafka::codec::newer_versions::generated_version as generated;
+    pub use crate::kafka::codec::newer_versions::respond as reply;
+    pub use crate::kafka::codec::newer_versions::*;
+}
+
+pub(super) mod codec_produce_aliases {
+    pub use crate::kafka::codec::produce::PartitionResponse as PartitionAnswer;
+}
+
+pub(super) mod guard_aliases {
+    pub use crate::kafka::guard::Stripped as Lowered;
+    pub use crate::kafka::guard::strip_new_fields as lower;
+}
+
+pub(super) mod network_aliases {
+    pub use crate::kafka::network::BoundListeners as Bound;
+}
+
+impl FetchResponse {
+    #[doc(hidden)]
+    pub fn finish_naming(self, leader: Option<LeaderEndpoint<'_>>) -> Response {
+        self.finish_with_leader(leader)
+    }
+}
+
+impl FrameReader {
+    #[doc(hidden)]
+    pub fn room(&mut self) -> Option<usize> {
+        self.prepare_read()
+    }
+
+    #[doc(hidden)]
+    pub fn reclaim_lent(&mut self) {
+        self.reclaim_retired()
+    }
+
+    #[doc(hidden)]
+    pub fn holds_part(&self) -> bool {
+        self.holds_partial_frame()
+    }
+}
+
+impl Outcome {
+    #[doc(hidden)]
+    pub fn in_turn<T, E>(query: impl FnOnce() -> Step<T> + Send + 'static, encode: E) -> Self
+    where
+        T: Send + 'static,
+        E: FnOnce(T) -> Result<Response, Disconnect> + Send + 'static,
+    {
+        Self::after_earlier_responses(query, encode)
+    }
+
+    #[doc(hidden)]
+    pub fn of_step<T, E>(step: Step<T>, encode: E) -> Self
+    where
+        T: Send + 'static,
+        E: FnOnce(T) -> Result<Response, Disconnect> + Send + 'static,
+    {
+        Self::from_step(step, encode)
+    }
+}
+
+impl ProduceResponse {
+    #[doc(hidden)]
+    pub fn answering(request: &ProduceRequest) -> Self {
+        Self::for_request(request)
+    }
+}
+
+impl Response {
+    #[doc(hidden)]
+    pub fn uncovered_len(&self) -> usize {
+        self.unaccounted_len()
     }
 }

@@ -7,11 +7,11 @@ use crate::types::{LeaderEpoch, Offset};
 
 /// Leader epochs with their start offsets; both increase strictly.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Epochs {
+pub(super) struct LeaderEpochCache {
     entries: Vec<EpochStart>,
 }
 
-impl Epochs {
+impl LeaderEpochCache {
     /// From a checkpoint, whose decoder has verified the order.
     pub(super) fn new(entries: Vec<EpochStart>) -> Self {
         Self { entries }
@@ -32,7 +32,7 @@ impl Epochs {
 
     /// Returns a copy with a newer epoch that starts at `start`. Epochs without records below that
     /// offset are dropped.
-    pub(super) fn with(&self, epoch: LeaderEpoch, start: Offset) -> Self {
+    pub(super) fn with_epoch(&self, epoch: LeaderEpoch, start: Offset) -> Self {
         debug_assert!(self.is_newer(epoch));
         let before = self.entries.iter().filter(|entry| entry.start < start);
         Self { entries: before.copied().chain([EpochStart { epoch, start }]).collect() }
@@ -40,7 +40,7 @@ impl Epochs {
 
     /// Returns a copy truncated to `start..end`. The epoch that contains `start` now starts there,
     /// and epochs that start at or after `end` are dropped.
-    pub(super) fn cut(&self, start: Offset, end: Offset) -> Self {
+    pub(super) fn truncated(&self, start: Offset, end: Offset) -> Self {
         let first = self.entries.partition_point(|entry| entry.start <= start).saturating_sub(1);
         let kept = self.entries.iter().skip(first).filter(|entry| entry.start < end);
         let moved = kept.map(|entry| EpochStart { start: entry.start.max(start), ..*entry });
@@ -48,7 +48,7 @@ impl Epochs {
     }
 
     /// The epoch in which `offset` was written.
-    pub(super) fn at(&self, offset: Offset) -> Option<LeaderEpoch> {
+    pub(super) fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
         let after = self.entries.partition_point(|entry| entry.start <= offset);
         after.checked_sub(1).map(|index| self.entries[index].epoch)
     }
@@ -56,17 +56,17 @@ impl Epochs {
     /// Returns the largest known epoch at or below `epoch`, and its end offset (Kafka's
     /// `endOffsetFor`). For an epoch older than all known ones, returns that epoch and the start
     /// offset of the first known one.
-    pub(super) fn end_of(
+    pub(super) fn end_offset_for(
         &self,
         epoch: LeaderEpoch,
-        log_end: Offset,
+        log_end_offset: Offset,
     ) -> Option<(LeaderEpoch, Offset)> {
         let latest = self.latest()?;
         if epoch == LeaderEpoch::NONE || epoch > latest {
             return None;
         }
         if epoch == latest {
-            return Some((latest, log_end));
+            return Some((latest, log_end_offset));
         }
         let after = self.entries.partition_point(|entry| entry.epoch <= epoch);
         let end = self.entries[after].start;
@@ -79,16 +79,16 @@ impl Epochs {
 mod tests {
     use super::*;
 
-    fn epochs(entries: &[(i32, i64)]) -> Epochs {
+    fn epochs(entries: &[(i32, i64)]) -> LeaderEpochCache {
         let entries = entries.iter().map(|&(epoch, start)| EpochStart {
             epoch: LeaderEpoch::new(epoch),
             start: Offset::new(start),
         });
-        Epochs::new(entries.collect())
+        LeaderEpochCache::new(entries.collect())
     }
 
-    fn end_of(epochs: &Epochs, epoch: i32) -> Option<(i32, i64)> {
-        let end = epochs.end_of(LeaderEpoch::new(epoch), Offset::new(100));
+    fn end_of(epochs: &LeaderEpochCache, epoch: i32) -> Option<(i32, i64)> {
+        let end = epochs.end_offset_for(LeaderEpoch::new(epoch), Offset::new(100));
         end.map(|(epoch, end)| (epoch.get(), end.get()))
     }
 
@@ -100,20 +100,20 @@ mod tests {
         assert_eq!(end_of(&epochs, 5), Some((4, 50)));
         assert_eq!(end_of(&epochs, 7), Some((7, 100)));
         assert_eq!(end_of(&epochs, 8), None);
-        assert_eq!(end_of(&Epochs::default(), 0), None);
+        assert_eq!(end_of(&LeaderEpochCache::default(), 0), None);
     }
 
     #[test]
-    fn an_epoch_without_records_is_forgotten_when_the_next_begins() {
-        let next = epochs(&[(0, 0), (2, 10)]).with(LeaderEpoch::new(4), Offset::new(10));
+    fn an_epoch_without_records_is_dropped_when_the_next_starts() {
+        let next = epochs(&[(0, 0), (2, 10)]).with_epoch(LeaderEpoch::new(4), Offset::new(10));
         assert_eq!(next, epochs(&[(0, 0), (4, 10)]));
     }
 
     #[test]
-    fn cutting_moves_the_start_of_the_epoch_it_cuts_through() {
+    fn truncation_moves_the_start_offset_of_the_first_epoch() {
         let all = epochs(&[(0, 0), (2, 10), (4, 20)]);
-        assert_eq!(all.cut(Offset::new(12), Offset::new(20)), epochs(&[(2, 12)]));
-        assert_eq!(all.cut(Offset::new(0), Offset::new(11)), epochs(&[(0, 0), (2, 10)]));
-        assert_eq!(all.cut(Offset::new(30), Offset::new(40)), epochs(&[(4, 30)]));
+        assert_eq!(all.truncated(Offset::new(12), Offset::new(20)), epochs(&[(2, 12)]));
+        assert_eq!(all.truncated(Offset::new(0), Offset::new(11)), epochs(&[(0, 0), (2, 10)]));
+        assert_eq!(all.truncated(Offset::new(30), Offset::new(40)), epochs(&[(4, 30)]));
     }
 }

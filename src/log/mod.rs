@@ -59,11 +59,14 @@ pub use recovery::progress::RecoveryProgress;
 pub(crate) use segment::checked_scan::is_corrupt_batch;
 pub use slice::{Part, Slice};
 pub use tail::pool::TailPool;
-pub use validation::verification_guard::JoinGuard;
+pub use validation::verification_guard::VerificationGuard;
 pub use validation::{
-    Admission, BatchRejection, BatchRules, CheckedBatch, Origin, begins_transactional, check_batch,
-    check_batch_inline, check_form,
+    Admission, BatchRejection, BatchRules, Origin, ValidatedBatch, begins_transactional,
+    validate_batch, validate_batch_inline, validate_framing,
 };
 pub use write::append::Appended;
 pub use write::log::{ActiveProducer, Log, SyncWork};
 pub use write::retention::{Deleted, Removal};
+mod compat;
+#[doc(hidden)]
+pub use self::compat::*;

@@ -44,7 +44,7 @@ pub enum ApplyError {
 pub struct ImageBuilder {
     image: Image,
     /// Topics that changed; `None` for removed ones.
-    drafts: HashMap<TopicId, Option<Draft>>,
+    drafts: HashMap<TopicId, Option<TopicDraft>>,
     /// The ids of the drafts by name, excluding removed topics.
     draft_names: HashMap<TopicName, TopicId>,
     spares: Spares,
@@ -59,7 +59,7 @@ pub(super) struct Spares {
 }
 
 #[derive(Clone, Debug)]
-struct Draft {
+struct TopicDraft {
     name: TopicName,
     /// A map rather than a list, because a snapshot may list partitions in any order, and a corrupt
     /// one may use any index.
@@ -97,7 +97,7 @@ impl ImageBuilder {
             }
             MetadataRecord::BrokerRegistrationChange(record) => self.change_registration(record)?,
             MetadataRecord::ClearElr { topic } => self.clear_elr(topic),
-            MetadataRecord::Opaque(record) => self.keep(record),
+            MetadataRecord::Opaque(record) => self.apply_opaque(record),
             // Metadata transactions are handled by `Replay`.
             MetadataRecord::NoOp
             | MetadataRecord::BeginTransaction { .. }
@@ -178,7 +178,7 @@ impl ImageBuilder {
     }
 
     /// Returns the image with all pending changes except those to topics.
-    pub fn image_but_topics(&self) -> &Image {
+    pub fn image_without_topic_changes(&self) -> &Image {
         &self.image
     }
 
@@ -196,11 +196,11 @@ impl ImageBuilder {
         }
     }
 
-    fn draft(&mut self, id: TopicId) -> Result<&mut Draft, ApplyError> {
+    fn draft(&mut self, id: TopicId) -> Result<&mut TopicDraft, ApplyError> {
         if !self.drafts.contains_key(&id) {
             let topic = self.image.topics_by_id.get(&id).ok_or(ApplyError::NoTopic(id))?;
             self.draft_names.insert(topic.name.clone(), id);
-            self.drafts.insert(id, Some(Draft::of(topic)));
+            self.drafts.insert(id, Some(TopicDraft::of(topic)));
         }
         self.drafts.get_mut(&id).and_then(Option::as_mut).ok_or(ApplyError::NoTopic(id))
     }
@@ -214,7 +214,7 @@ impl ImageBuilder {
             return Err(ApplyError::TopicExists(record.name.clone()));
         }
         self.draft_names.insert(name.clone(), id);
-        self.drafts.insert(id, Some(Draft { name, partitions: BTreeMap::new() }));
+        self.drafts.insert(id, Some(TopicDraft { name, partitions: BTreeMap::new() }));
         Ok(())
     }
 
@@ -320,18 +320,18 @@ impl ImageBuilder {
         Ok(())
     }
 
-    fn keep(&mut self, record: &OpaqueChange) {
+    fn apply_opaque(&mut self, record: &OpaqueChange) {
         let Some(key) = &record.key else { return };
-        let kept = Arc::make_mut(&mut self.image.opaque);
+        let opaque = Arc::make_mut(&mut self.image.opaque);
         if record.removes {
-            kept.remove(key);
+            opaque.remove(key);
         } else {
-            kept.insert(key.clone(), Arc::clone(&record.value));
+            opaque.insert(key.clone(), Arc::clone(&record.value));
         }
     }
 }
 
-impl Draft {
+impl TopicDraft {
     fn of(topic: &Topic) -> Self {
         let partitions = (0..).zip(topic.partitions.iter().cloned()).collect();
         Self { name: topic.name.clone(), partitions }
@@ -442,27 +442,31 @@ fn removes_credential(record: &MetadataRecord) -> bool {
 #[derive(Debug)]
 pub struct Replay {
     builder: ImageBuilder,
-    open: Option<Vec<MetadataRecord>>,
+    open_transaction: Option<Vec<MetadataRecord>>,
     removed_credential: bool,
 }
 
 impl Replay {
     pub fn new(image: Image) -> Self {
-        Self { builder: ImageBuilder::new(image), open: None, removed_credential: false }
+        Self {
+            builder: ImageBuilder::new(image),
+            open_transaction: None,
+            removed_credential: false,
+        }
     }
 
     /// Replays the next data record.
     pub fn record(&mut self, record: MetadataRecord) -> Result<(), ApplyError> {
         self.removed_credential |= removes_credential(&record);
         match record {
-            MetadataRecord::BeginTransaction { .. } => self.open = Some(Vec::new()),
-            MetadataRecord::AbortTransaction { .. } => self.open = None,
+            MetadataRecord::BeginTransaction { .. } => self.open_transaction = Some(Vec::new()),
+            MetadataRecord::AbortTransaction { .. } => self.open_transaction = None,
             MetadataRecord::EndTransaction => {
-                for record in self.open.take().unwrap_or_default() {
+                for record in self.open_transaction.take().unwrap_or_default() {
                     self.builder.apply(&record)?;
                 }
             }
-            record => match &mut self.open {
+            record => match &mut self.open_transaction {
                 Some(pending) => pending.push(record),
                 None => self.builder.apply(&record)?,
             },
@@ -477,7 +481,7 @@ impl Replay {
 
     /// True if a transaction was neither ended nor aborted. The next writer must abort it.
     pub fn is_transaction_open(&self) -> bool {
-        self.open.is_some()
+        self.open_transaction.is_some()
     }
 
     /// True if a SCRAM credential was removed. When Kafka replays such a record, it may lose other

@@ -14,7 +14,7 @@ use crate::types::TopicName;
 pub(crate) struct CollisionIndex(Mutex<HashMap<String, SmallVec<[TopicName; 1]>>>);
 
 impl CollisionIndex {
-    pub(crate) fn of(image: &Image) -> Self {
+    pub(crate) fn from_image(image: &Image) -> Self {
         let index = Self::default();
         image.topics.values().for_each(|topic| index.replace(None, Some(topic)));
         index

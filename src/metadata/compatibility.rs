@@ -15,7 +15,7 @@ const NAMED_MAX: usize = 3;
 
 /// The identity of this node according to its log directories.
 #[derive(Clone, Debug)]
-pub struct Serving {
+pub struct NodeIdentity {
     pub node_id: BrokerId,
     /// The id of the metadata directory; `None` if it is missing or has yet to be generated.
     pub metadata_directory: Option<DirectoryId>,
@@ -24,40 +24,40 @@ pub struct Serving {
 }
 
 /// Returns every reason why this node cannot run on `image`.
-pub fn refusals(image: &Image, serving: &Serving) -> Vec<String> {
+pub fn unsupported_reasons(image: &Image, node_identity: &NodeIdentity) -> Vec<String> {
     let found = [
-        other_voters(image, serving),
-        other_directory(image, serving),
+        other_voters(image, node_identity),
+        other_directory(image, node_identity),
         kraft_version(image),
         old_level(image),
         unknown_features(image),
         tiered_topics(image),
-        foreign_partitions(image, serving),
-        missing_directories(image, serving),
+        foreign_partitions(image, node_identity),
+        missing_directories(image, node_identity),
     ];
     found.into_iter().flatten().collect()
 }
 
 /// A node that is not the only voter cannot know what is committed.
-fn other_voters(image: &Image, serving: &Serving) -> Option<String> {
+fn other_voters(image: &Image, node_identity: &NodeIdentity) -> Option<String> {
     let quorum = &image.quorum;
     let voters: Vec<_> = match quorum.kraft_version {
         0 => quorum.electors.clone(),
         _ => quorum.voters.iter().map(|voter| voter.id).collect(),
     };
-    voters.iter().any(|id| *id != serving.node_id).then(|| {
+    voters.iter().any(|id| *id != node_identity.node_id).then(|| {
         format!(
             "the metadata belongs to a quorum of the controllers {}: this node ({}) must be the only one. Shrink the quorum to it with kafka-metadata-quorum.sh remove-controller, stop Kafka and start again",
-            listed(&voters),
-            serving.node_id
+            join(&voters),
+            node_identity.node_id
         )
     })
 }
 
-fn other_directory(image: &Image, serving: &Serving) -> Option<String> {
+fn other_directory(image: &Image, node_identity: &NodeIdentity) -> Option<String> {
     let voter = image.quorum.voters.first()?;
-    let ours = serving.metadata_directory?;
-    (voter.id == serving.node_id && voter.directory_id != ours).then(|| {
+    let ours = node_identity.metadata_directory?;
+    (voter.id == node_identity.node_id && voter.directory_id != ours).then(|| {
         format!(
             "the metadata belongs to the directory {}, but meta.properties has directory.id={ours}: set directory.id to the former",
             voter.directory_id
@@ -111,50 +111,50 @@ fn tiered_topics(image: &Image) -> Option<String> {
     (!tiered.is_empty()).then(|| {
         format!(
             "tiered storage is on for {}: older records are in remote storage, which is not supported. In Kafka, disable it and discard those records with kafka-configs.sh --alter --add-config remote.storage.enable=false,remote.log.delete.on.disable=true, or delete the topics",
-            some_of(&tiered)
+            abbreviate(&tiered)
         )
     })
 }
 
 /// Finds partitions that have replicas only on other brokers.
-fn foreign_partitions(image: &Image, serving: &Serving) -> Option<String> {
+fn foreign_partitions(image: &Image, node_identity: &NodeIdentity) -> Option<String> {
     let foreign: BTreeSet<String> = partitions(image)
-        .filter(|(_, _, state)| !state.replicas.contains(&serving.node_id))
+        .filter(|(_, _, state)| !state.replicas.contains(&node_identity.node_id))
         .map(|(topic, index, _)| format!("{}-{index}", topic.name))
         .collect();
     (!foreign.is_empty()).then(|| {
         format!(
             "this node ({}) has no replica of {}: move them here with kafka-reassign-partitions.sh first",
-            serving.node_id,
-            some_of(&foreign)
+            node_identity.node_id,
+            abbreviate(&foreign)
         )
     })
 }
 
 /// Finds registered log directories that are no longer configured, whose data would silently
 /// disappear.
-fn missing_directories(image: &Image, serving: &Serving) -> Option<String> {
-    let registered = &image.broker(serving.node_id)?.log_dirs;
-    if registered.len() <= serving.log_directories.len() {
+fn missing_directories(image: &Image, node_identity: &NodeIdentity) -> Option<String> {
+    let registered = &image.broker(node_identity.node_id)?.log_dirs;
+    if registered.len() <= node_identity.log_directories.len() {
         // A replaced or failed directory only takes its own partitions offline.
         return None;
     }
-    let missing = |id: &&DirectoryId| !serving.log_directories.contains(&Some(**id));
+    let missing = |id: &&DirectoryId| !node_identity.log_directories.contains(&Some(**id));
     let ids: Vec<DirectoryId> = registered.iter().filter(missing).copied().collect();
     let affected: BTreeSet<String> = partitions(image)
-        .filter(|(_, _, state)| lies_in(state, serving.node_id, &ids))
+        .filter(|(_, _, state)| is_stored_in(state, node_identity.node_id, &ids))
         .map(|(topic, index, _)| format!("{}-{index}", topic.name))
         .collect();
     (!affected.is_empty()).then(|| {
         format!(
             "log directories of this node are missing ({}); they store {}: list all of them in log.dirs. Replace a permanently lost directory with an empty one; its partitions stay offline until their topics are deleted",
-            listed(&ids),
-            some_of(&affected)
+            join(&ids),
+            abbreviate(&affected)
         )
     })
 }
 
-fn lies_in(state: &PartitionState, node: BrokerId, ids: &[DirectoryId]) -> bool {
+fn is_stored_in(state: &PartitionState, node: BrokerId, ids: &[DirectoryId]) -> bool {
     let replica = state.replicas.iter().position(|id| *id == node);
     let directory = replica.and_then(|replica| state.directories.get(replica));
     directory.is_some_and(|directory| ids.contains(directory))
@@ -170,13 +170,13 @@ fn partitions(image: &Image) -> impl Iterator<Item = (&Topic, usize, &PartitionS
     })
 }
 
-fn listed<T: ToString>(items: &[T]) -> String {
+fn join<T: ToString>(items: &[T]) -> String {
     let texts: Vec<String> = items.iter().map(ToString::to_string).collect();
     texts.join(", ")
 }
 
 /// Lists the first names and counts the rest.
-fn some_of<T: AsRef<str>>(names: &BTreeSet<T>) -> String {
+fn abbreviate<T: AsRef<str>>(names: &BTreeSet<T>) -> String {
     let first: Vec<&str> = names.iter().take(NAMED_MAX).map(AsRef::as_ref).collect();
     match names.len().checked_sub(NAMED_MAX) {
         Some(more) if more > 0 => format!("{} and {more} more", first.join(", ")),

@@ -22,11 +22,11 @@ const NO_LEADER: BrokerId = BrokerId::new(-1);
 
 /// What formatted a directory whose metadata log is still empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Formatted {
+pub enum FormattedBy {
     /// Kafka 4.0 to 4.3, recognized by `bootstrap.checkpoint`.
-    ByKafka,
+    Kafka,
     /// Highwater.
-    ByUs,
+    Highwater,
 }
 
 /// The contents of this node's broker registration.
@@ -50,10 +50,10 @@ impl Node {
 
     /// Returns the quorum records for the first batch of a new log: the formatted voters, or else
     /// this node alone. Empty for a static quorum that Kafka formatted without voters.
-    pub fn new_quorum(&self, found: &QuorumState, formatted: Formatted) -> Vec<ControlRecord> {
+    pub fn new_quorum(&self, found: &QuorumState, formatted: FormattedBy) -> Vec<ControlRecord> {
         let voters = match (found.kraft_version, formatted) {
-            (0, Formatted::ByKafka) => return Vec::new(),
-            (0, Formatted::ByUs) => vec![self.only_voter()],
+            (0, FormattedBy::Kafka) => return Vec::new(),
+            (0, FormattedBy::Highwater) => vec![self.only_voter()],
             _ => found.voters.clone(),
         };
         vec![ControlRecord::KraftVersion(1), ControlRecord::Voters(voters)]
@@ -92,18 +92,19 @@ impl Node {
 
     /// Returns the records that elect this node leader of every eligible partition in a new epoch,
     /// and unfence it.
-    pub fn take_lead(&self, image: &Image, epoch: i64) -> Vec<MetadataRecord> {
+    pub fn acquire_leadership(&self, image: &Image, epoch: i64) -> Vec<MetadataRecord> {
         let mut records: Vec<_> = partitions(image)
             .filter_map(|(topic, index, state)| self.elect(image, topic, index, state))
             .map(MetadataRecord::PartitionChange)
             .collect();
-        records.push(self.change(epoch, |change| change.fenced = Some(false)));
+        records.push(self.registration_change(epoch, |change| change.fenced = Some(false)));
         records
     }
 
     /// Returns the records of a clean shutdown, which resign all leaderships and fence this node.
-    pub fn give_up_lead(&self, image: &Image, epoch: i64) -> Vec<MetadataRecord> {
-        let mut records = vec![self.change(epoch, |change| change.in_controlled_shutdown = true)];
+    pub fn resign_leadership(&self, image: &Image, epoch: i64) -> Vec<MetadataRecord> {
+        let mut records =
+            vec![self.registration_change(epoch, |change| change.in_controlled_shutdown = true)];
         let elr = image.features.get(ELR_FEATURE).is_some_and(|&level| level >= 1);
         let led = partitions(image).filter(|(_, _, state)| state.leader == self.id);
         records.extend(led.map(|(topic, partition, _)| {
@@ -120,11 +121,11 @@ impl Node {
             }
             MetadataRecord::PartitionChange(change)
         }));
-        records.push(self.change(epoch, |change| change.fenced = Some(true)));
+        records.push(self.registration_change(epoch, |change| change.fenced = Some(true)));
         records
     }
 
-    fn change(
+    fn registration_change(
         &self,
         epoch: i64,
         set: impl FnOnce(&mut BrokerRegistrationChange),
@@ -147,11 +148,11 @@ impl Node {
         state: &PartitionState,
     ) -> Option<PartitionChange> {
         let replica = state.replicas.iter().position(|id| *id == self.id)?;
-        let complete = state.isr.contains(&self.id)
+        let is_eligible = state.isr.contains(&self.id)
             || state.eligible_leader_replicas.contains(&self.id)
             || state.last_known_elr.contains(&self.id)
             || state.replicas.len() == 1;
-        if !complete {
+        if !is_eligible {
             tracing::warn!(
                 topic = %topic.name,
                 %partition,
@@ -169,7 +170,7 @@ impl Node {
             leader_recovery_state: (state.leader_recovery_state != 0).then_some(0),
             eligible_leader_replicas: drain(&state.eligible_leader_replicas),
             last_known_elr: drain(&state.last_known_elr),
-            directories: self.assign(image, state, replica),
+            directories: self.assign_directory(image, state, replica),
             ..PartitionChange::default()
         })
     }
@@ -177,7 +178,7 @@ impl Node {
     /// Replaces a placeholder directory (migrating, unassigned or lost) if there is only one log
     /// directory. With several, the broker later records the one in which it finds or creates the
     /// log.
-    fn assign(
+    fn assign_directory(
         &self,
         image: &Image,
         state: &PartitionState,

@@ -20,8 +20,10 @@ mod size_limit;
 mod spare_maps;
 mod store;
 
-pub use self::compatibility::Serving;
-pub use self::open::{FoundMetadata, OpenMetadata, OpenMetadataError, Understood};
+#[doc(hidden)]
+pub use self::compat::*;
+pub use self::compatibility::NodeIdentity;
+pub use self::open::{MetadataLocation, OpenMetadata, OpenMetadataError, ValidatedLog};
 pub use apply::{ApplyError, ImageBuilder, Replay};
 pub use change::{
     ConfigChange, DirectoryAssignment, MetadataError, NewTopic, ProducerIdBlock, TopicRef,

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::apply::{ApplyError, ImageBuilder, Replay};
-use super::compatibility::{self, Serving};
+use super::compatibility::{self, NodeIdentity};
 use super::image::Image;
-use super::journal::{self, BatchWriter, ControlRecord, Journal, LoadError, Loaded};
-use super::lifecycle::{self, Formatted, Node};
+use super::journal::{self, BatchWriter, ControlRecord, Journal, LoadError, LoadedLog};
+use super::lifecycle::{self, FormattedBy, Node};
 use super::records::{Endpoint, MetadataRecord};
 use crate::env::{EntryKind, Env, FileSystem};
 use crate::storage::{DirectoryName, LogDirectory, METADATA_DIRECTORY};
@@ -68,17 +68,17 @@ impl OpenMetadata {
         own.into_iter().chain(self.other_directories.iter().copied()).collect()
     }
 
-    pub(super) fn to_found(&self) -> Result<FoundMetadata, OpenMetadataError> {
+    pub(super) fn location(&self) -> Result<MetadataLocation, OpenMetadataError> {
         let listed = self.env.files.list(&self.directory).map_err(|e| {
             OpenMetadataError::Unusable(format!("{} cannot be read: {e}", self.directory.display()))
         })?;
         let directories = listed.iter().filter(|entry| entry.kind == EntryKind::Directory);
         let mut partitions =
             directories.filter_map(|entry| DirectoryName::parse(&entry.name).partition());
-        Ok(FoundMetadata {
+        Ok(MetadataLocation {
             directory: self.directory.clone(),
             cluster_id: Some(self.cluster_id.clone()),
-            serving: Serving {
+            serving: NodeIdentity {
                 node_id: self.node_id,
                 metadata_directory: Some(self.directory_id),
                 log_directories: vec![Some(self.directory_id)],
@@ -108,7 +108,7 @@ pub enum OpenMetadataError {
 }
 
 /// A metadata log that is open for writing.
-pub struct Opened {
+pub struct OpenedLog {
     pub journal: Journal,
     pub image: Image,
     pub node: Node,
@@ -117,34 +117,37 @@ pub struct Opened {
 
 /// The location of the metadata log and the node that it must belong to.
 #[derive(Clone, Debug)]
-pub struct FoundMetadata {
+pub struct MetadataLocation {
     /// The directory with `__cluster_metadata-0`.
     pub directory: PathBuf,
     /// `cluster.id` from `meta.properties` or from the configuration; `None` if it has yet to be
     /// generated.
     pub cluster_id: Option<String>,
     /// This node and its log directories.
-    pub serving: Serving,
+    pub serving: NodeIdentity,
     /// Any partition that exists in one of the log directories.
     pub partition: Option<TopicPartition>,
 }
 
 /// A metadata log that has been read and validated, but not modified.
 #[derive(Debug)]
-pub struct Understood {
-    loaded: Loaded,
+pub struct ValidatedLog {
+    loaded: LoadedLog,
     /// `None` if the log already has feature levels.
-    formatted: Option<Formatted>,
+    formatted: Option<FormattedBy>,
 }
 
-impl Understood {
+impl ValidatedLog {
     /// Reads the log and rejects it if it uses anything unsupported. Blocks.
-    pub fn read(files: &dyn FileSystem, found: &FoundMetadata) -> Result<Self, OpenMetadataError> {
+    pub fn read(
+        files: &dyn FileSystem,
+        found: &MetadataLocation,
+    ) -> Result<Self, OpenMetadataError> {
         let directory = found.directory.join(METADATA_DIRECTORY);
         let cluster_id = found.cluster_id.as_deref().unwrap_or_default();
-        let mut loaded = journal::load_stopped(files, &directory, cluster_id)?;
+        let mut loaded = journal::load_for_startup(files, &directory, cluster_id)?;
         if loaded.image.end_offset == Offset::ZERO {
-            refuse_orphans(found)?;
+            reject_orphaned_partitions(found)?;
         }
         // The first run may have crashed right after writing the first batch.
         let lacks_features =
@@ -153,7 +156,7 @@ impl Understood {
             true => Some(read_formatted(files, &found.directory, &mut loaded)?),
             false => None,
         };
-        let refusals = compatibility::refusals(&loaded.image, &found.serving);
+        let refusals = compatibility::unsupported_reasons(&loaded.image, &found.serving);
         if !refusals.is_empty() {
             return Err(OpenMetadataError::CannotServe { directory, refusals });
         }
@@ -174,8 +177,8 @@ impl Understood {
 
 /// Opens a validated log for writing. This takes one fsync for an existing log and three for a new
 /// one, including that of the log directory.
-pub fn open(args: &OpenMetadata, understood: Understood) -> Result<Opened, OpenMetadataError> {
-    let Understood { mut loaded, formatted } = understood;
+pub fn open(args: &OpenMetadata, validated: ValidatedLog) -> Result<OpenedLog, OpenMetadataError> {
+    let ValidatedLog { mut loaded, formatted } = validated;
     loaded.image.cluster_id.clone_from(&args.cluster_id);
     let node = Node {
         id: args.node_id,
@@ -195,58 +198,62 @@ pub fn open(args: &OpenMetadata, understood: Understood) -> Result<Opened, OpenM
         }
         transition.extend(lifecycle::bootstrap(&loaded.image));
     }
-    lead(args, node, loaded, election, transition)
+    start_epoch(args, node, loaded, election, transition)
 }
 
 /// Starts a new leader epoch. The election, `transition`, the registration and the partition
 /// changes are one append.
-fn lead(
+fn start_epoch(
     args: &OpenMetadata,
     node: Node,
-    loaded: Loaded,
+    loaded: LoadedLog,
     election: Vec<ControlRecord>,
     transition: Vec<MetadataRecord>,
-) -> Result<Opened, OpenMetadataError> {
+) -> Result<OpenedLog, OpenMetadataError> {
     let image = loaded.image.clone();
     let epoch = LeaderEpoch::new(loaded.last_epoch.get().saturating_add(1));
     let directory = args.directory.join(METADATA_DIRECTORY);
     let mut journal = Journal::resume(Arc::clone(&args.env.files), directory, loaded, epoch)
         .map_err(OpenMetadataError::Journal)?;
     let now = args.env.clock.wall();
-    let mut start = Start { batches: journal.writer(now), image };
-    start.elect(election)?;
-    start.put(transition)?;
-    let broker_epoch = start.batches.next_offset().get();
-    start.put(vec![node.registration(&start.image, args.env.random.uuid(), broker_epoch)])?;
-    start.put(node.take_lead(&start.image, broker_epoch))?;
-    journal.append(&start.batches, now).map_err(|e| OpenMetadataError::Journal(e.into()))?;
-    journal.reserve();
-    Ok(Opened { journal, image: start.image, node, broker_epoch })
+    let mut startup = StartupBatches { batches: journal.writer(now), image };
+    startup.elect(election)?;
+    startup.append(transition)?;
+    let broker_epoch = startup.batches.next_offset().get();
+    startup.append(vec![node.registration(
+        &startup.image,
+        args.env.random.uuid(),
+        broker_epoch,
+    )])?;
+    startup.append(node.acquire_leadership(&startup.image, broker_epoch))?;
+    journal.append(&startup.batches, now).map_err(|e| OpenMetadataError::Journal(e.into()))?;
+    journal.preallocate();
+    Ok(OpenedLog { journal, image: startup.image, node, broker_epoch })
 }
 
 /// The startup batches and the image that results from them.
-struct Start {
+struct StartupBatches {
     batches: BatchWriter,
     image: Image,
 }
 
-impl Start {
+impl StartupBatches {
     fn elect(&mut self, records: Vec<ControlRecord>) -> Result<(), OpenMetadataError> {
         self.batches.control(&records);
         let mut builder = ImageBuilder::new(std::mem::take(&mut self.image));
         for record in records {
             builder.apply_control(record);
         }
-        self.image = builder.finish(self.batches.next_offset()).map_err(contradiction)?;
+        self.image = builder.finish(self.batches.next_offset()).map_err(inconsistent)?;
         Ok(())
     }
 
-    fn put(&mut self, records: Vec<MetadataRecord>) -> Result<(), OpenMetadataError> {
+    fn append(&mut self, records: Vec<MetadataRecord>) -> Result<(), OpenMetadataError> {
         let mut builder = ImageBuilder::new(std::mem::take(&mut self.image));
-        records.iter().try_for_each(|record| builder.apply(record)).map_err(contradiction)?;
-        let level = builder.image_but_topics().metadata_version();
+        records.iter().try_for_each(|record| builder.apply(record)).map_err(inconsistent)?;
+        let level = builder.image_without_topic_changes().metadata_version();
         self.batches.change(records, level);
-        self.image = builder.finish(self.batches.next_offset()).map_err(contradiction)?;
+        self.image = builder.finish(self.batches.next_offset()).map_err(inconsistent)?;
         Ok(())
     }
 }
@@ -255,11 +262,11 @@ impl Start {
 fn read_formatted(
     files: &dyn FileSystem,
     directory: &Path,
-    loaded: &mut Loaded,
-) -> Result<Formatted, OpenMetadataError> {
+    loaded: &mut LoadedLog,
+) -> Result<FormattedBy, OpenMetadataError> {
     let path = directory.join(BOOTSTRAP_CHECKPOINT);
     let Some(bytes) = files.read(&path).map_err(|e| unreadable(&path, &e))? else {
-        return Ok(Formatted::ByUs);
+        return Ok(FormattedBy::Highwater);
     };
     let end = loaded.image.end_offset;
     let mut replay = Replay::new(std::mem::take(&mut loaded.image));
@@ -269,12 +276,12 @@ fn read_formatted(
             path.display()
         ))
     })?;
-    loaded.image = replay.finish(end).map_err(contradiction)?;
-    Ok(Formatted::ByKafka)
+    loaded.image = replay.finish(end).map_err(inconsistent)?;
+    Ok(FormattedBy::Kafka)
 }
 
 /// Creating a new metadata log would orphan existing partitions.
-fn refuse_orphans(found: &FoundMetadata) -> Result<(), OpenMetadataError> {
+fn reject_orphaned_partitions(found: &MetadataLocation) -> Result<(), OpenMetadataError> {
     match &found.partition {
         None => Ok(()),
         Some(partition) => Err(OpenMetadataError::Unusable(format!(
@@ -288,7 +295,7 @@ fn unreadable(path: &Path, e: &io::Error) -> OpenMetadataError {
     OpenMetadataError::Unusable(format!("{} cannot be read: {e}", path.display()))
 }
 
-fn contradiction(e: ApplyError) -> OpenMetadataError {
+fn inconsistent(e: ApplyError) -> OpenMetadataError {
     OpenMetadataError::Unusable(format!(
         "the metadata log is inconsistent: {e}; restore it from a backup"
     ))

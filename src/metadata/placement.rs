@@ -15,14 +15,14 @@ pub const UNASSIGNED: DirectoryId =
     Uuid::from_bytes([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]);
 
 /// The maximum number of pending preferences; further ones are ignored. Kafka has no limit.
-const WISHES_MAX: usize = 10_000;
+const PREFERENCES_MAX: usize = 10_000;
 
 /// The log directories in which new partitions may be placed.
 #[derive(Clone, Debug)]
 pub struct LogDirectories {
     usable: Vec<DirectoryId>,
     /// The preferred directories of partitions that do not exist yet. Not persisted, as in Kafka.
-    wishes: HashMap<TopicPartition, DirectoryId>,
+    preferences: HashMap<TopicPartition, DirectoryId>,
     node: BrokerId,
     /// The number of this node's partitions in each directory.
     partitions: HashMap<DirectoryId, usize>,
@@ -31,7 +31,8 @@ pub struct LogDirectories {
 impl LogDirectories {
     /// Takes the partition counts of `node` from the image. There are no preferences yet.
     pub fn new(usable: Vec<DirectoryId>, node: BrokerId, image: &Image) -> Self {
-        let mut all = Self { usable, wishes: HashMap::new(), node, partitions: HashMap::new() };
+        let mut all =
+            Self { usable, preferences: HashMap::new(), node, partitions: HashMap::new() };
         image.topics.values().for_each(|topic| all.replace(None, Some(topic)));
         all
     }
@@ -54,37 +55,37 @@ impl LogDirectories {
 
     /// Records the preferred directory of a partition that may be created later.
     pub fn prefer(&mut self, partition: &TopicPartition, directory: DirectoryId) {
-        if self.wishes.len() < WISHES_MAX || self.wishes.contains_key(partition) {
-            self.wishes.insert(partition.clone(), directory);
+        if self.preferences.len() < PREFERENCES_MAX || self.preferences.contains_key(partition) {
+            self.preferences.insert(partition.clone(), directory);
         } else {
-            tracing::warn!(%partition, limit = WISHES_MAX, "too many pending log directory preferences; ignoring this one");
+            tracing::warn!(%partition, limit = PREFERENCES_MAX, "too many pending log directory preferences; ignoring this one");
         }
     }
 
     /// Drops the preferences of partitions that now exist.
-    pub fn fulfilled(&mut self, image: &Image) {
-        let is_there = |name: &TopicPartition| {
+    pub fn prune_preferences(&mut self, image: &Image) {
+        let exists = |name: &TopicPartition| {
             image.topic(name.topic.as_str()).is_some_and(|t| t.partition(name.partition).is_some())
         };
-        self.wishes.retain(|name, _| !is_there(name));
+        self.preferences.retain(|name, _| !exists(name));
     }
 }
 
 /// Places the partitions of one group commit.
 #[derive(Debug)]
-pub struct DirectoryChoice {
+pub struct DirectoryPlacer {
     directories: Vec<DirectoryId>,
-    wishes: HashMap<TopicPartition, DirectoryId>,
+    preferences: HashMap<TopicPartition, DirectoryId>,
     /// The partition count of each directory.
     counts: Vec<usize>,
 }
 
-impl DirectoryChoice {
+impl DirectoryPlacer {
     pub fn new(directories: LogDirectories) -> Self {
-        let LogDirectories { usable: directories, wishes, partitions, .. } = directories;
+        let LogDirectories { usable: directories, preferences, partitions, .. } = directories;
         let counts =
             directories.iter().map(|id| partitions.get(id).copied().unwrap_or(0)).collect();
-        Self { directories, wishes, counts }
+        Self { directories, preferences, counts }
     }
 
     /// Chooses the directory for a new partition. Ties go to the first directory.
@@ -92,7 +93,7 @@ impl DirectoryChoice {
         if let [only] = self.directories[..] {
             return only;
         }
-        if let Some(at) = self.wished(topic, partition) {
+        if let Some(at) = self.preferred_index(topic, partition) {
             self.counts[at] += 1;
             return self.directories[at];
         }
@@ -104,11 +105,16 @@ impl DirectoryChoice {
     }
 
     /// Returns the index of the partition's preferred directory, if it has one that is online.
-    fn wished(&self, topic: Option<&TopicName>, partition: PartitionIndex) -> Option<usize> {
-        if self.wishes.is_empty() {
+    fn preferred_index(
+        &self,
+        topic: Option<&TopicName>,
+        partition: PartitionIndex,
+    ) -> Option<usize> {
+        if self.preferences.is_empty() {
             return None;
         }
-        let wish = self.wishes.get(&TopicPartition { topic: topic?.clone(), partition })?;
-        self.directories.iter().position(|known| known == wish)
+        let preferred =
+            self.preferences.get(&TopicPartition { topic: topic?.clone(), partition })?;
+        self.directories.iter().position(|known| known == preferred)
     }
 }

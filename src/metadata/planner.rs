@@ -11,7 +11,7 @@ use super::apply::ImageBuilder;
 use super::change::{
     ConfigChange, DirectoryAssignment, MetadataError, NewTopic, ProducerIdBlock, TopicRef,
 };
-use super::placement::{DirectoryChoice, LogDirectories, UNASSIGNED};
+use super::placement::{DirectoryPlacer, LogDirectories, UNASSIGNED};
 use super::records::{
     ConfigRecord, MetadataRecord, PRODUCER_ID_BLOCK, PartitionChange, PartitionRecord, ProducerIds,
     TopicRecord, directories_supported,
@@ -33,7 +33,7 @@ pub struct Planner {
     builder: ImageBuilder,
     random: Arc<dyn Random>,
     local: LocalBroker,
-    directories: DirectoryChoice,
+    directories: DirectoryPlacer,
     records: Vec<MetadataRecord>,
 }
 
@@ -45,7 +45,7 @@ impl Planner {
         local: LocalBroker,
         directories: LogDirectories,
     ) -> Self {
-        let directories = DirectoryChoice::new(directories);
+        let directories = DirectoryPlacer::new(directories);
         Self { builder, random, local, directories, records: Vec::new() }
     }
 
@@ -94,14 +94,14 @@ impl Planner {
     pub fn create_partitions(
         &mut self,
         topic: TopicId,
-        present: PartitionIndex,
+        current_count: PartitionIndex,
         added: Vec<Vec<BrokerId>>,
     ) -> Result<(), MetadataError> {
         let count = self.builder.partition_count(topic).ok_or(MetadataError::UnknownTopic)?;
-        if usize::try_from(present.get()) != Ok(count) {
+        if usize::try_from(current_count.get()) != Ok(count) {
             return Err(MetadataError::PartitionCountChanged(count));
         }
-        self.add_partitions(topic, present.get(), added);
+        self.add_partitions(topic, current_count.get(), added);
         Ok(())
     }
 
@@ -129,7 +129,7 @@ impl Planner {
     /// Records the log directories of this node's replicas, skipping unknown and unchanged
     /// partitions.
     pub fn assign_directories(&mut self, assignments: &[DirectoryAssignment]) {
-        if !directories_supported(self.builder.image_but_topics().metadata_version()) {
+        if !directories_supported(self.builder.image_without_topic_changes().metadata_version()) {
             return;
         }
         for assignment in assignments {
@@ -153,7 +153,7 @@ impl Planner {
 
     /// Allocates the next block of producer ids.
     pub fn allocate_producer_ids(&mut self) -> Result<ProducerIdBlock, MetadataError> {
-        let first = self.builder.image_but_topics().next_producer_id;
+        let first = self.builder.image_without_topic_changes().next_producer_id;
         let next = first.get().checked_add(PRODUCER_ID_BLOCK);
         let next = next.ok_or(MetadataError::NoProducerIds)?;
         self.emit(MetadataRecord::ProducerIds(ProducerIds {

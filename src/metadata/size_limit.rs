@@ -54,7 +54,11 @@ impl SizeLimit {
         }
     }
 
-    pub(super) fn admit_topics(&mut self, image: &Image, topics: &[NewTopic]) -> Result<(), Full> {
+    pub(super) fn admit_topics(
+        &mut self,
+        image: &Image,
+        topics: &[NewTopic],
+    ) -> Result<(), SizeLimitExceeded> {
         let (mut topic_bytes, mut config_bytes) = (0, 0);
         for topic in topics.iter().filter(|topic| !(self.is_exempt)(topic.name.as_str())) {
             topic_bytes += TOPIC_BYTES + topic.partitions.len() * PARTITION_BYTES;
@@ -67,7 +71,11 @@ impl SizeLimit {
         self.admit_config_bytes(image, config_bytes)
     }
 
-    pub(super) fn admit_partitions(&mut self, image: &Image, count: usize) -> Result<(), Full> {
+    pub(super) fn admit_partitions(
+        &mut self,
+        image: &Image,
+        count: usize,
+    ) -> Result<(), SizeLimitExceeded> {
         self.admit_topic_bytes(image, count * PARTITION_BYTES)
     }
 
@@ -75,28 +83,32 @@ impl SizeLimit {
         &mut self,
         image: &Image,
         changes: &[ConfigChange],
-    ) -> Result<(), Full> {
+    ) -> Result<(), SizeLimitExceeded> {
         let mut growth = 0;
         for changes in changes.chunk_by(|a, b| a.resource == b.resource) {
-            let present = image.configs.get(&changes[0].resource);
+            let current = image.configs.get(&changes[0].resource);
             for ConfigChange { key, value, .. } in changes {
-                let old = present.and_then(|configs| configs.get(key));
+                let old = current.and_then(|configs| configs.get(key));
                 let bytes = |value: Option<&String>| value.map_or(0, |it| entry_bytes(key, it));
                 growth += bytes(value.as_ref()).saturating_sub(bytes(old));
             }
-            if present.is_none() && changes.iter().any(|change| change.value.is_some()) {
+            if current.is_none() && changes.iter().any(|change| change.value.is_some()) {
                 growth += resource_bytes(&changes[0].resource);
             }
         }
         self.admit_config_bytes(image, growth)
     }
 
-    fn admit_topic_bytes(&mut self, image: &Image, growth: usize) -> Result<(), Full> {
+    fn admit_topic_bytes(&mut self, image: &Image, growth: usize) -> Result<(), SizeLimitExceeded> {
         let used = image.topics.len() * TOPIC_BYTES + image.partition_count * PARTITION_BYTES;
         self.check("topics and partitions", used, growth, self.topic_bytes_max)
     }
 
-    fn admit_config_bytes(&mut self, image: &Image, growth: usize) -> Result<(), Full> {
+    fn admit_config_bytes(
+        &mut self,
+        image: &Image,
+        growth: usize,
+    ) -> Result<(), SizeLimitExceeded> {
         if growth > 0 && self.config_bytes + growth > self.config_bytes_max {
             self.config_bytes = config_bytes_of(image);
         }
@@ -111,7 +123,7 @@ impl SizeLimit {
         used: usize,
         growth: usize,
         limit_bytes: usize,
-    ) -> Result<(), Full> {
+    ) -> Result<(), SizeLimitExceeded> {
         if growth == 0 {
             return Ok(());
         }
@@ -119,7 +131,7 @@ impl SizeLimit {
             self.is_logged = false;
             return Ok(());
         }
-        let full = Full { what, limit_bytes };
+        let full = SizeLimitExceeded { what, limit_bytes };
         if !std::mem::replace(&mut self.is_logged, true) {
             tracing::warn!("rejecting a metadata change: {full}");
         }
@@ -133,19 +145,19 @@ impl SizeLimit {
     "{what} would use more than their memory limit of {limit_bytes} bytes; delete some, or raise \
      highwater.memory.bytes"
 )]
-pub(super) struct Full {
+pub(super) struct SizeLimitExceeded {
     what: &'static str,
     limit_bytes: usize,
 }
 
-impl From<Full> for Arc<io::Error> {
-    fn from(full: Full) -> Self {
+impl From<SizeLimitExceeded> for Arc<io::Error> {
+    fn from(full: SizeLimitExceeded) -> Self {
         Arc::new(io::Error::new(io::ErrorKind::OutOfMemory, full))
     }
 }
 
-impl From<Full> for MetadataError {
-    fn from(full: Full) -> Self {
+impl From<SizeLimitExceeded> for MetadataError {
+    fn from(full: SizeLimitExceeded) -> Self {
         Self::Journal(full.into())
     }
 }

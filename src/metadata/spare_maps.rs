@@ -84,7 +84,7 @@ mod tests {
     proptest! {
         /// Each step sets or removes a key; a reader then keeps that version in one of six slots.
         #[test]
-        fn every_version_stays_as_it_was_published(
+        fn published_versions_never_change(
             steps in prop::collection::vec((0..12_u8, any::<Option<u8>>(), 0..9_usize), 0..200),
         ) {
             let (mut spares, mut map) = (SpareMaps::default(), Arc::new(HashMap::new()));

@@ -21,11 +21,11 @@ use super::collisions::CollisionIndex;
 use super::image::Image;
 use super::journal::{AppendError, Journal};
 use super::lifecycle::Node;
-use super::open::{self, OpenMetadata, OpenMetadataError, Understood};
+use super::open::{self, OpenMetadata, OpenMetadataError, ValidatedLog};
 use super::placement::LogDirectories;
 use super::planner::{LocalBroker, Planner};
 use super::size_limit::SizeLimit;
-use crate::env::{Env, is_no_room};
+use crate::env::{Env, is_resource_exhausted};
 use crate::storage::LogDirectory;
 use crate::types::{BrokerId, DirectoryId, PartitionIndex, TopicId, TopicPartition};
 
@@ -42,13 +42,13 @@ pub struct MetadataStore {
     /// The online log directories, in which new partitions may be placed.
     directories: Mutex<LogDirectories>,
     /// A dedicated metadata directory, kept locked for the lifetime of the store.
-    held: Option<LogDirectory>,
+    metadata_directory_lock: Option<LogDirectory>,
     snapshot_after_bytes: u64,
     image: ArcSwap<Image>,
     /// Indexes the topic names of the latest image.
     collisions: CollisionIndex,
     size_limit: Mutex<SizeLimit>,
-    queue: Mutex<Vec<Queued>>,
+    queue: Mutex<Vec<QueuedChange>>,
     writer: Mutex<Writer>,
     listeners: RwLock<Vec<ImageListener>>,
 }
@@ -56,7 +56,7 @@ pub struct MetadataStore {
 /// The state under the writer lock.
 struct Writer {
     journal: Journal,
-    end: Option<Arc<io::Error>>,
+    fatal_error: Option<Arc<io::Error>>,
     /// A snapshot is due once this many bytes have been appended since the last one.
     next_snapshot_bytes: u64,
     /// Reusable maps for the next image.
@@ -67,43 +67,46 @@ struct Writer {
 type Plan = Box<dyn FnOnce(&mut Planner) + Send>;
 
 /// A change waiting for the next group commit.
-struct Queued {
+struct QueuedChange {
     plan: Plan,
-    done: Arc<Done>,
+    done: Arc<Completion>,
 }
 
 /// Set when a change has been synced and published, or has failed.
-type Done = OnceLock<Result<(), Arc<io::Error>>>;
+type Completion = OnceLock<Result<(), Arc<io::Error>>>;
 
 impl MetadataStore {
     /// Reads and opens the metadata log of a node with one log directory; see
     /// [`MetadataStore::become_leader`].
     pub fn open(args: OpenMetadata) -> Result<Self, OpenMetadataError> {
         let files = args.env.files.as_ref();
-        let understood = Understood::read(files, &args.to_found()?)?;
-        Self::lead(args, understood)
+        let validated = ValidatedLog::read(files, &args.location()?)?;
+        Self::become_leader(args, validated)
     }
 
     /// Opens a validated metadata log for writing: formats it if it is new, registers this node in
     /// a new epoch and elects it leader of every eligible partition. Blocks.
-    pub fn lead(args: OpenMetadata, understood: Understood) -> Result<Self, OpenMetadataError> {
-        let opened = open::open(&args, understood)?;
+    pub fn become_leader(
+        args: OpenMetadata,
+        validated: ValidatedLog,
+    ) -> Result<Self, OpenMetadataError> {
+        let opened = open::open(&args, validated)?;
         let usable = opened.node.log_directories.clone();
         Ok(Self {
             directory: args.directory,
             local: LocalBroker { id: args.node_id, epoch: opened.broker_epoch },
             directories: Mutex::new(LogDirectories::new(usable, args.node_id, &opened.image)),
-            held: None,
+            metadata_directory_lock: None,
             node: opened.node,
             env: args.env,
             snapshot_after_bytes: args.snapshot_after_bytes,
-            collisions: CollisionIndex::of(&opened.image),
+            collisions: CollisionIndex::from_image(&opened.image),
             image: ArcSwap::from_pointee(opened.image),
             size_limit: Mutex::new(SizeLimit::NONE),
             queue: Mutex::new(Vec::new()),
             writer: Mutex::new(Writer {
                 journal: opened.journal,
-                end: None,
+                fatal_error: None,
                 next_snapshot_bytes: args.snapshot_after_bytes,
                 spares: Spares::default(),
             }),
@@ -160,11 +163,12 @@ impl MetadataStore {
     pub fn create_partitions(
         &self,
         topic: TopicId,
-        present: PartitionIndex,
+        current_count: PartitionIndex,
         added: Vec<Vec<BrokerId>>,
     ) -> Result<(), MetadataError> {
         self.size_limit.lock().admit_partitions(&self.image(), added.len())?;
-        let plan = move |planner: &mut Planner| planner.create_partitions(topic, present, added);
+        let plan =
+            move |planner: &mut Planner| planner.create_partitions(topic, current_count, added);
         self.change(plan).map_err(MetadataError::Journal)?
     }
 
@@ -203,7 +207,7 @@ impl MetadataStore {
 
     /// Takes ownership of a dedicated metadata directory, to keep it locked.
     pub fn hold(&mut self, directory: LogDirectory) {
-        self.held = Some(directory);
+        self.metadata_directory_lock = Some(directory);
     }
 
     /// Allocates a block of producer ids. Blocks.
@@ -220,43 +224,46 @@ impl MetadataStore {
     /// leader epoch checkpoint, the bootstrap checkpoint), and a snapshot if one is due or Kafka
     /// would misread the log. Call this after startup, since the broker does not depend on them.
     /// Blocks.
-    pub fn settle(&self) -> Result<(), MetadataError> {
+    pub fn write_auxiliary_files(&self) -> Result<(), MetadataError> {
         let mut writer = self.writer.lock();
-        if writer.end.is_none() {
+        if writer.fatal_error.is_none() {
             // Startups and shutdowns also grow the log.
             self.snapshot_if_due(&mut writer, &self.image());
         }
-        self.settle_with(&writer)
+        self.write_auxiliary_files_locked(&writer)
     }
 
     /// Writes the records of a clean shutdown and closes the log. Later changes fail. Blocks.
     pub fn close(&self) -> Result<(), MetadataError> {
         let mut writer = self.writer.lock();
-        if let Some(end) = &writer.end {
-            return Err(MetadataError::Journal(Arc::clone(end)));
+        if let Some(error) = &writer.fatal_error {
+            return Err(MetadataError::Journal(Arc::clone(error)));
         }
         let image = self.image();
         let now = self.env.clock.wall();
         let mut batches = writer.journal.writer(now);
-        batches.change(self.node.give_up_lead(&image, self.local.epoch), image.metadata_version());
+        batches.change(
+            self.node.resign_leadership(&image, self.local.epoch),
+            image.metadata_version(),
+        );
         let written = writer.journal.append(&batches, now).map_err(|e| Arc::new(e.into()));
         let closed = io::Error::other("the metadata log is closed");
-        writer.end = Some(written.as_ref().err().cloned().unwrap_or(Arc::new(closed)));
+        writer.fatal_error = Some(written.as_ref().err().cloned().unwrap_or(Arc::new(closed)));
         written.map_err(MetadataError::Journal)?;
-        writer.journal.release().map_err(|e| MetadataError::Journal(Arc::new(e)))?;
-        self.settle_with(&writer)
+        writer.journal.release_preallocated().map_err(|e| MetadataError::Journal(Arc::new(e)))?;
+        self.write_auxiliary_files_locked(&writer)
     }
 
-    fn settle_with(&self, writer: &Writer) -> Result<(), MetadataError> {
+    fn write_auxiliary_files_locked(&self, writer: &Writer) -> Result<(), MetadataError> {
         let image = self.image();
         let journal = &writer.journal;
-        let settle = || {
-            if image.quorum.kraft_version > 0 && journal.begins_at_zero() {
-                journal.put_bootstrap_checkpoint(&image, self.env.clock.wall())?;
+        let write = || {
+            if image.quorum.kraft_version > 0 && journal.starts_at_zero() {
+                journal.write_bootstrap_checkpoint(&image, self.env.clock.wall())?;
             }
-            journal.settle(&image, self.local.id)
+            journal.write_auxiliary_files(&image, self.local.id)
         };
-        settle().map_err(|e| MetadataError::Journal(Arc::new(e)))
+        write().map_err(|e| MetadataError::Journal(Arc::new(e)))
     }
 
     /// Queues `plan` and returns its result once it is durable and published.
@@ -264,10 +271,10 @@ impl MetadataStore {
         &self,
         plan: impl FnOnce(&mut Planner) -> T + Send + 'static,
     ) -> Result<T, Arc<io::Error>> {
-        let done = Arc::new(Done::new());
+        let done = Arc::new(Completion::new());
         let result = Arc::new(Mutex::new(None));
         let planned = Arc::clone(&result);
-        self.queue.lock().push(Queued {
+        self.queue.lock().push(QueuedChange {
             plan: Box::new(move |planner| *planned.lock() = Some(plan(planner))),
             done: Arc::clone(&done),
         });
@@ -285,9 +292,9 @@ impl MetadataStore {
     fn commit(&self, writer: &mut Writer) {
         let group = std::mem::take(&mut *self.queue.lock());
         let (plans, done): (Vec<_>, Vec<_>) = group.into_iter().map(|q| (q.plan, q.done)).unzip();
-        let outcome = match &writer.end {
+        let outcome = match &writer.fatal_error {
             Some(end) => Err(Arc::clone(end)),
-            None => self.write(writer, plans).map_err(|error| refused(writer, error)),
+            None => self.write(writer, plans).map_err(|error| handle_append_error(writer, error)),
         };
         for done in done {
             // Only this call sets it, so it cannot already be set.
@@ -328,7 +335,7 @@ impl MetadataStore {
         for listener in self.listeners.read().iter() {
             listener(&old, &new);
         }
-        writer.journal.reserve();
+        writer.journal.preallocate();
         self.snapshot_if_due(writer, &new);
         Ok(())
     }
@@ -340,21 +347,23 @@ impl MetadataStore {
             directories.replace(before, after);
             self.collisions.replace(before, after);
         }
-        directories.fulfilled(new);
+        directories.prune_preferences(new);
     }
 
     /// Writes a snapshot if one is due. Earlier changes are durable even if this fails.
     fn snapshot_if_due(&self, writer: &mut Writer, image: &Image) {
         let is_due = writer.journal.bytes_since_snapshot() >= writer.next_snapshot_bytes;
-        if !is_due && !writer.journal.misleads_kafka() {
+        if !is_due && !writer.journal.needs_snapshot_for_kafka() {
             return;
         }
         let written = writer.journal.write_snapshot(image, self.env.clock.wall());
-        let begun = written.map(|()| writer.journal.begin_after_snapshot());
-        match begun {
+        let rolled = written.map(|()| writer.journal.roll_after_snapshot());
+        match rolled {
             Ok(Ok(())) => writer.next_snapshot_bytes = self.snapshot_after_bytes,
             // The directory entry of the new segment may not be durable, so appends must stop.
-            Ok(Err(error)) if !is_no_room(&error) => writer.end = Some(failed(error)),
+            Ok(Err(error)) if !is_resource_exhausted(&error) => {
+                writer.fatal_error = Some(log_fatal_error(error))
+            }
             Err(error) | Ok(Err(error)) => {
                 tracing::warn!(%error, "failed to write a metadata snapshot; will retry later");
                 writer.next_snapshot_bytes =
@@ -365,21 +374,21 @@ impl MetadataStore {
 }
 
 /// Handles a failed append. Anything other than resource exhaustion also fails all later changes.
-fn refused(writer: &mut Writer, error: AppendError) -> Arc<io::Error> {
+fn handle_append_error(writer: &mut Writer, error: AppendError) -> Arc<io::Error> {
     match error {
         AppendError::NoRoom(error) => {
             tracing::error!(%error, "cannot append to the metadata log: disk full or out of file descriptors; rejecting the change");
             Arc::new(error)
         }
         AppendError::Failed(error) => {
-            let end = failed(error);
-            writer.end = Some(Arc::clone(&end));
-            end
+            let fatal = log_fatal_error(error);
+            writer.fatal_error = Some(Arc::clone(&fatal));
+            fatal
         }
     }
 }
 
-fn failed(error: io::Error) -> Arc<io::Error> {
+fn log_fatal_error(error: io::Error) -> Arc<io::Error> {
     tracing::error!(%error, "failed to write the metadata log; rejecting all metadata changes until restart");
     Arc::new(error)
 }

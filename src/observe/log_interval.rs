@@ -24,7 +24,7 @@ impl<const SECONDS: u64> LogInterval<SECONDS> {
 }
 
 #[test]
-fn the_first_line_is_due_and_then_one_in_each_interval_in_either_direction() {
+fn one_line_is_allowed_per_interval_even_if_the_clock_steps_back() {
     let interval = LogInterval::<10>::new();
     let due = [0, 0, 9, 10, 19, 500, 491, 490].map(|now| interval.is_due(now));
     assert_eq!(due, [true, false, false, true, false, true, false, true]);

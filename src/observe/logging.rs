@@ -21,7 +21,7 @@ use crate::env;
 pub const QUEUED_LINES_MAX: usize = 4096;
 
 /// How long process exit waits for queued lines, since standard output may be blocked forever.
-const FLUSH_WITHIN: Duration = Duration::from_secs(2);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The filter of the process-wide subscriber.
 static FILTER: Mutex<ActiveFilter> =
@@ -82,7 +82,7 @@ fn parse_filter(filter: &str) -> Result<EnvFilter, InvalidLogFilter> {
 /// two seconds.
 #[derive(Debug)]
 pub struct Logging {
-    lines: Arc<Lines>,
+    lines: Arc<LineQueue>,
 }
 
 /// Starts logging with `filter`. If the process already has a global subscriber, that one stays in
@@ -90,9 +90,9 @@ pub struct Logging {
 pub fn start_logging(filter: &str) -> Result<Logging, InvalidLogFilter> {
     let parsed = parse_filter(filter)?;
     let (sender, receiver) = sync_channel(QUEUED_LINES_MAX);
-    let lines = Arc::new(Lines { sender: Mutex::new(Some(sender)), ..Lines::default() });
+    let lines = Arc::new(LineQueue { sender: Mutex::new(Some(sender)), ..LineQueue::default() });
     let for_writer = Arc::clone(&lines);
-    // The thread is not joined; `Lines::finished` signals its exit.
+    // The thread is not joined; `LineQueue::finished` signals its exit.
     let writer = env::spawn_thread("log-writer", move || {
         write_lines(&receiver, &for_writer, &mut io::stdout());
         *for_writer.is_finished.lock() = true;
@@ -124,13 +124,13 @@ impl Drop for Logging {
         // Without a sender, the thread exits once it has drained the queue.
         self.lines.sender.lock().take();
         let mut is_finished = self.lines.is_finished.lock();
-        self.lines.finished.wait_while_for(&mut is_finished, |done| !*done, FLUSH_WITHIN);
+        self.lines.finished.wait_while_for(&mut is_finished, |done| !*done, FLUSH_TIMEOUT);
     }
 }
 
 /// The queue of lines for the writer thread.
 #[derive(Debug, Default)]
-struct Lines {
+struct LineQueue {
     sender: Mutex<Option<SyncSender<Vec<u8>>>>,
     dropped: AtomicU64,
     /// The writing thread has ended, or never started.
@@ -138,7 +138,7 @@ struct Lines {
     finished: Condvar,
 }
 
-fn write_lines(receiver: &Receiver<Vec<u8>>, lines: &Lines, out: &mut impl Write) {
+fn write_lines(receiver: &Receiver<Vec<u8>>, lines: &LineQueue, out: &mut impl Write) {
     while let Ok(line) = receiver.recv() {
         // A closed standard output must not stop the broker.
         let _ = out.write_all(&line);
@@ -155,11 +155,11 @@ fn write_lines(receiver: &Receiver<Vec<u8>>, lines: &Lines, out: &mut impl Write
 
 /// Creates one [`Line`] per event.
 #[derive(Clone, Debug)]
-struct LineWriter(Arc<Lines>);
+struct LineWriter(Arc<LineQueue>);
 
 /// Buffers one event and queues it when dropped.
 struct Line {
-    lines: Arc<Lines>,
+    lines: Arc<LineQueue>,
     bytes: Vec<u8>,
 }
 

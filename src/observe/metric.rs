@@ -62,12 +62,12 @@ const BOUNDS_MICROS: [u64; 17] = [
 
 /// A histogram of durations from 50 microseconds to 10 seconds.
 #[derive(Debug, Default)]
-pub struct Durations {
+pub struct DurationHistogram {
     buckets: [AtomicU64; BOUNDS_MICROS.len() + 1],
     sum_micros: AtomicU64,
 }
 
-impl Durations {
+impl DurationHistogram {
     /// Records one duration.
     pub fn observe(&self, duration: Duration) {
         let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
@@ -144,7 +144,7 @@ impl<L: Label, T: Default> Default for PerLabel<L, T> {
 
 impl<L: Label> PerLabel<L, Gauge> {
     /// The sum over all values of the label.
-    pub fn of_all(&self) -> i64 {
+    pub fn sum(&self) -> i64 {
         self.values.iter().map(Gauge::get).sum()
     }
 }
@@ -179,32 +179,32 @@ impl Expose for Gauge {
     }
 }
 
-impl Expose for Durations {
+impl Expose for DurationHistogram {
     const TYPE: &'static str = "histogram";
 
     fn expose(&self, name: &str, labels: &str, out: &mut String) {
         let comma = if labels.is_empty() { "" } else { "," };
-        let mut below = 0;
+        let mut cumulative = 0;
         let bucket_name = format!("{name}_bucket");
         for (bucket, bound) in
             self.buckets.iter().zip(BOUNDS_MICROS.map(Some).into_iter().chain([None]))
         {
-            below += bucket.load(Relaxed);
+            cumulative += bucket.load(Relaxed);
             let bound =
                 bound.map_or_else(|| "+Inf".to_owned(), |micros| seconds(micros).to_string());
-            sample(out, &bucket_name, &format!("{labels}{comma}le=\"{bound}\""), below);
+            sample(out, &bucket_name, &format!("{labels}{comma}le=\"{bound}\""), cumulative);
         }
         sample(out, &format!("{name}_sum"), labels, seconds(self.sum_micros.load(Relaxed)));
-        sample(out, &format!("{name}_count"), labels, below);
+        sample(out, &format!("{name}_count"), labels, cumulative);
     }
 }
 
-impl<T: Expose + Quiet> Expose for PerApi<T> {
+impl<T: Expose + Unused> Expose for PerApi<T> {
     const TYPE: &'static str = T::TYPE;
 
     /// Omits unused APIs, since most clients use about a dozen of the ninety.
     fn expose(&self, name: &str, _labels: &str, out: &mut String) {
-        for (slot, metric) in self.0.iter().enumerate().filter(|(_, metric)| !metric.is_quiet()) {
+        for (slot, metric) in self.0.iter().enumerate().filter(|(_, metric)| !metric.is_unused()) {
             metric.expose(name, &format!("api=\"{}\"", api_name(slot)), out);
         }
     }
@@ -216,7 +216,7 @@ impl Expose for PerVersion {
     /// Omits unused versions.
     fn expose(&self, name: &str, _labels: &str, out: &mut String) {
         for (api, versions) in self.0.0.iter().enumerate() {
-            for (version, counter) in versions.iter().enumerate().filter(|(_, c)| !c.is_quiet()) {
+            for (version, counter) in versions.iter().enumerate().filter(|(_, c)| !c.is_unused()) {
                 let version =
                     if version == VERSION_SLOTS - 1 { "other".into() } else { version.to_string() };
                 let labels = format!("api=\"{}\",version=\"{version}\"", api_name(api));
@@ -237,18 +237,18 @@ impl<L: Label, T: Expose> Expose for PerLabel<L, T> {
 }
 
 /// A metric that can report whether it has ever been updated.
-pub(super) trait Quiet {
-    fn is_quiet(&self) -> bool;
+pub(super) trait Unused {
+    fn is_unused(&self) -> bool;
 }
 
-impl Quiet for Counter {
-    fn is_quiet(&self) -> bool {
+impl Unused for Counter {
+    fn is_unused(&self) -> bool {
         self.get() == 0
     }
 }
 
-impl Quiet for Durations {
-    fn is_quiet(&self) -> bool {
+impl Unused for DurationHistogram {
+    fn is_unused(&self) -> bool {
         self.count() == 0
     }
 }

@@ -5,7 +5,9 @@
 //! (`kafka_server_brokertopicmetrics_...`), so existing dashboards work. The others are named
 //! `highwater_...`.
 
-use super::metric::{Counter, Durations, Expose, Gauge, Label, PerApi, PerLabel, PerVersion};
+use super::metric::{
+    Counter, DurationHistogram, Expose, Gauge, Label, PerApi, PerLabel, PerVersion,
+};
 
 /// Declares [`Metrics`] and its exposition: `field: Type = "name", "help";`
 macro_rules! metrics {
@@ -31,7 +33,7 @@ macro_rules! metrics {
 
 metrics! {
     requests: PerVersion = "highwater_requests_total", "Requests read, by API and version.";
-    request_seconds: PerApi<Durations> = "highwater_request_duration_seconds", "Time from receiving a request to starting its response, including waits, by API.";
+    request_seconds: PerApi<DurationHistogram> = "highwater_request_duration_seconds", "Time from receiving a request to starting its response, including waits, by API.";
     request_bytes: Counter = "highwater_request_bytes_total", "Bytes of request frames read.";
     response_bytes: Counter = "highwater_response_bytes_total", "Bytes of response frames written.";
 
@@ -52,12 +54,12 @@ metrics! {
 
     append_batches: Counter = "highwater_append_batches_total", "Batches appended.";
     append_duplicates: Counter = "highwater_append_duplicates_total", "Duplicate batches from idempotent producers.";
-    sync_seconds: Durations = "highwater_sync_duration_seconds", "Duration of fsyncs.";
+    sync_seconds: DurationHistogram = "highwater_sync_duration_seconds", "Duration of fsyncs.";
     no_room: Counter = "highwater_appends_without_room_total", "Appends rejected with a retriable error because the disk was full or file descriptors were exhausted.";
     sync_failures: Counter = "highwater_sync_failures_total", "Failed fsyncs; each takes its log directory offline.";
     acks_waiting: Gauge = "highwater_acks_waiting", "Produce responses waiting for an fsync.";
     fetches_waiting: Gauge = "highwater_fetches_waiting", "Delayed fetches waiting for data.";
-    fetch_wait_seconds: Durations = "highwater_fetch_wait_seconds", "Time that fetches waited for data.";
+    fetch_wait_seconds: DurationHistogram = "highwater_fetch_wait_seconds", "Time that fetches waited for data.";
     reads: PerLabel<ReadFrom, Counter> = "highwater_fetch_reads_total", "Read passes over the partitions of a fetch, by data source.";
 
     coordinator_commands: PerLabel<CoordinatorOf, Counter> = "highwater_coordinator_commands_total", "Commands executed by coordinators.";
@@ -66,7 +68,7 @@ metrics! {
     coordinator_records: PerLabel<CoordinatorOf, Counter> = "highwater_coordinator_append_records_total", "Records appended by coordinators.";
     coordinator_append_failures: PerLabel<CoordinatorOf, Counter> = "highwater_coordinator_append_failures_total", "Failed coordinator appends; each causes its shard to be reloaded.";
     coordinator_refusals: PerLabel<CoordinatorOf, Counter> = "highwater_coordinator_refused_commands_total", "Commands rejected because coordinator state reached its share of highwater.memory.bytes.";
-    coordinator_load_seconds: PerLabel<CoordinatorOf, Durations> = "highwater_coordinator_load_duration_seconds", "Time to load a coordinator shard from its log.";
+    coordinator_load_seconds: PerLabel<CoordinatorOf, DurationHistogram> = "highwater_coordinator_load_duration_seconds", "Time to load a coordinator shard from its log.";
 
     group_offset_commits: Counter = "kafka_server_group_coordinator_metrics_offset_commit_count", "Offsets committed.";
     group_offset_expirations: Counter = "kafka_server_group_coordinator_metrics_offset_expiration_count", "Committed offsets that expired.";
@@ -91,7 +93,7 @@ metrics! {
 
     cleaner_max_dirty_percent: Gauge = "kafka_log_logcleanermanager_max_dirty_percent", "Highest dirty ratio, in percent, when the cleaner last selected a log.";
     cleaner_running: Gauge = "highwater_cleaner_running", "Logs that are being cleaned.";
-    cleaner_round_seconds: Durations = "highwater_cleaner_round_duration_seconds", "Time to clean one log.";
+    cleaner_round_seconds: DurationHistogram = "highwater_cleaner_round_duration_seconds", "Time to clean one log.";
     cleaner_bytes_left: Gauge = "highwater_cleaner_remaining_bytes", "Bytes remaining to be read for the logs being cleaned; the dirty section is read twice.";
     cleaner_bytes_read: Counter = "highwater_cleaner_bytes_read_total", "Bytes of batches that the cleaner rewrote, before cleaning.";
     cleaner_bytes_written: Counter = "highwater_cleaner_bytes_written_total", "Bytes of batches that the cleaner rewrote, after cleaning.";
@@ -100,12 +102,12 @@ metrics! {
 }
 
 fn row<T: Expose>(out: &mut String, name: &str, help: &str, metric: &T) {
-    header(out, name, T::TYPE, help);
+    write_header(out, name, T::TYPE, help);
     metric.expose(name, "", out);
 }
 
 /// Writes the `HELP` and `TYPE` lines of a metric family.
-pub fn header(out: &mut String, name: &str, kind: &str, help: &str) {
+pub fn write_header(out: &mut String, name: &str, kind: &str, help: &str) {
     out.push_str(&format!("# HELP {name} {help}\n# TYPE {name} {kind}\n"));
 }
 

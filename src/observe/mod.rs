@@ -19,7 +19,10 @@ pub use health::{Health, OfflineDirectory, Phase};
 pub(crate) use log_interval::LogInterval;
 pub use logging::{InvalidLogFilter, Logging, check_log_filter, log_panics, start_logging};
 pub(crate) use logging::{root_log_level, set_root_log_level};
-pub use metric::{Counter, Durations, Gauge, Label, PerApi, PerLabel, PerVersion};
+pub use metric::{Counter, DurationHistogram, Gauge, Label, PerApi, PerLabel, PerVersion};
 pub use metrics::{
-    AbortCause, CleaningFailure, CloseCause, CoordinatorOf, Metrics, ReadFrom, header,
+    AbortCause, CleaningFailure, CloseCause, CoordinatorOf, Metrics, ReadFrom, write_header,
 };
+mod compat;
+#[doc(hidden)]
+pub use self::compat::*;

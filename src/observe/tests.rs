@@ -90,7 +90,7 @@ fn apis_are_named_by_their_key() {
 }
 
 #[test]
-fn histograms_are_cumulative_and_bounds_belong_to_their_bucket() {
+fn histogram_buckets_are_cumulative_and_inclusive() {
     let metrics = Metrics::default();
     for micros in [50, 51, 300, 20_000_000] {
         metrics.sync_seconds.observe(Duration::from_micros(micros));
@@ -118,7 +118,7 @@ fn labels_with_few_values_are_always_exposed() {
 }
 
 #[test]
-fn every_label_value_sits_at_its_index() {
+fn label_values_are_ordered_by_index() {
     fn check<L: Label + PartialEq + std::fmt::Debug>() {
         for (place, label) in L::ALL.iter().enumerate() {
             assert_eq!(label.index(), place);
@@ -129,7 +129,7 @@ fn every_label_value_sits_at_its_index() {
 }
 
 #[test]
-fn a_broker_is_ready_after_its_start_until_a_directory_fails_or_it_stops() {
+fn broker_is_ready_from_startup_until_directory_failure_or_shutdown() {
     let health = Health::default();
     assert_eq!(health.why_not_ready().as_deref(), Some("starting"));
     health.enter(Phase::Ready);

@@ -59,7 +59,7 @@ mod tests {
     const VERSION_1: &[u8] = b"highwater-boot 1 0f8e3c1a-5b7d-4e29-9c46-d2a1b0e7f358\n";
 
     #[test]
-    fn only_a_mark_of_this_boot_counts_and_only_until_it_is_cleared() {
+    fn marker_is_valid_only_for_this_boot_and_until_cleared() {
         assert_eq!(encode("0f8e3c1a-5b7d-4e29-9c46-d2a1b0e7f358"), VERSION_1);
         let (files, directory) = (Overlay::new(Arc::new(Disk)), Path::new("/in-memory"));
         let lock = files.open(&directory.join(LOCK_FILE), OpenMode::CreateNew).unwrap();

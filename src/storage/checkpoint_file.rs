@@ -128,14 +128,14 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_file_and_an_empty_checkpoint_hold_nothing() {
+    fn empty_file_and_empty_checkpoint_have_no_entries() {
         assert_eq!(decode_offsets(b""), Ok(OffsetCheckpoint::new()));
         assert_eq!(decode_offsets(b"0\n0\n"), Ok(OffsetCheckpoint::new()));
         assert_eq!(encode_offsets(&OffsetCheckpoint::new()), b"0\n0\n");
     }
 
     #[test]
-    fn anything_malformed_is_refused_with_its_line() {
+    fn malformed_checkpoint_is_rejected_with_its_line() {
         let refused = |text: &str| decode_offsets(text.as_bytes()).unwrap_err();
         assert_eq!(refused("1\n0\n"), CheckpointError::Version("1".into()));
         assert_eq!(refused("0\nmany\n"), CheckpointError::Count("many".into()));

@@ -42,7 +42,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_without_a_usable_epoch_is_still_a_clean_stop() {
+    fn marker_without_a_valid_epoch_still_means_clean_shutdown() {
         for bytes in [&b""[..], b"{", b"{}", b"[1]", b"{\"version\":1,\"brokerEpoch\":4}", &[0xff]]
         {
             assert_eq!(CleanShutdown::decode(bytes), CleanShutdown { broker_epoch: None });

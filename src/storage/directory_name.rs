@@ -50,9 +50,9 @@ impl DirectoryName {
                 partition.filter(|_| is_marked_partition(stem)).and_then(parse_partition);
             return partition.map_or(Self::Alien, Self::Future);
         }
-        for (suffix, meaning) in [("-delete", Self::Delete), ("-stray", Self::Stray)] {
+        for (suffix, kind) in [("-delete", Self::Delete), ("-stray", Self::Stray)] {
             if let Some(stem) = name.strip_suffix(suffix) {
-                return if is_marked_partition(stem) { meaning } else { Self::Alien };
+                return if is_marked_partition(stem) { kind } else { Self::Alien };
             }
         }
         parse_partition(name).map_or(Self::Alien, Self::Partition)
@@ -69,7 +69,7 @@ impl DirectoryName {
 
 /// Returns the name for a partition directory that awaits deletion. `id` makes it unique.
 pub fn deleted_name(partition: &TopicPartition, id: Uuid) -> String {
-    marked_name(partition, id, "delete")
+    suffixed_name(partition, id, "delete")
 }
 
 /// Returns the directory name of a future log. As in Kafka it is not truncated, so it may exceed
@@ -80,11 +80,11 @@ pub fn future_name(partition: &TopicPartition, id: Uuid) -> String {
 
 /// Returns the name for the directory of a partition that is not in the metadata.
 pub fn stray_name(partition: &TopicPartition, id: Uuid) -> String {
-    marked_name(partition, id, "stray")
+    suffixed_name(partition, id, "stray")
 }
 
-fn marked_name(partition: &TopicPartition, id: Uuid, mark: &str) -> String {
-    let suffix = format!("-{}.{}-{mark}", partition.partition, hex(id));
+fn suffixed_name(partition: &TopicPartition, id: Uuid, kind: &str) -> String {
+    let suffix = format!("-{}.{}-{kind}", partition.partition, hex(id));
     let topic = partition.topic.as_str();
     // Topic names are ASCII, so any length is a character boundary.
     let kept = topic.len().min(NAME_LENGTH_MAX - suffix.len());
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn names_mean_what_they_mean_to_kafka() {
+    fn names_are_parsed_as_in_kafka() {
         let hex = "0123456789abcdef0123456789abcdef";
         let live = |topic, index| DirectoryName::Partition(partition(topic, index));
         let cases = [
@@ -146,13 +146,13 @@ mod tests {
             (format!("t-0.{hex}-future"), DirectoryName::Future(partition("t", 0))),
             (format!("t-0.{hex}-stray"), DirectoryName::Stray),
         ];
-        for (name, meaning) in cases {
-            assert_eq!(DirectoryName::parse(&name), meaning, "{name}");
+        for (name, kind) in cases {
+            assert_eq!(DirectoryName::parse(&name), kind, "{name}");
         }
     }
 
     #[test]
-    fn other_names_are_alien() {
+    fn other_names_are_unrecognized() {
         for name in [
             "lost+found",
             "",

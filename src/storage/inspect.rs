@@ -12,7 +12,7 @@ use super::directory_name::DirectoryName;
 use super::error::OpenDirectoryError;
 use super::log_directory::{Identity, LOCK_FILE, LogDirectory, Origin, read};
 use super::meta_properties::{MetaProperties, MetaPropertiesError};
-use super::{CleanShutdown, LastStop};
+use super::{CleanShutdown, LastShutdown};
 use crate::env::{EntryKind, Env, FileLock, FileSystem, OpenMode};
 use crate::types::{BrokerId, DirectoryId, TopicPartition};
 
@@ -25,7 +25,7 @@ pub struct FoundDirectory {
     lock: Option<LockedFile>,
     names: Vec<(String, DirectoryName)>,
     meta: Option<MetaProperties>,
-    mark: Option<CleanShutdown>,
+    marker: Option<CleanShutdown>,
 }
 
 impl LogDirectory {
@@ -36,7 +36,7 @@ impl LogDirectory {
         node_id: BrokerId,
         cluster_id: Option<&str>,
     ) -> Result<Self, OpenDirectoryError> {
-        let found = FoundDirectory::look(env, path, node_id)?;
+        let found = FoundDirectory::inspect(env, path, node_id)?;
         found.check_cluster(cluster_id)?;
         found.claim(cluster_id, None)
     }
@@ -44,7 +44,7 @@ impl LogDirectory {
 
 impl FoundDirectory {
     /// Locks the directory if it exists, and reads its identity and contents. Changes nothing.
-    pub fn look(env: &Env, path: &Path, node_id: BrokerId) -> Result<Self, OpenDirectoryError> {
+    pub fn inspect(env: &Env, path: &Path, node_id: BrokerId) -> Result<Self, OpenDirectoryError> {
         let files = env.files.as_ref();
         let mut found = Self {
             env: env.clone(),
@@ -53,16 +53,16 @@ impl FoundDirectory {
             lock: None,
             names: Vec::new(),
             meta: None,
-            mark: None,
+            marker: None,
         };
-        if files.stat(path).map_err(|source| found.failed(source))?.is_none() {
+        if files.stat(path).map_err(|source| found.io_error(source))?.is_none() {
             return Ok(found);
         }
         found.lock = Some(LockedFile::take(env, path)?);
         found.names = list_directories(files, path)?;
         found.meta = found.read_identity()?;
-        let mark = read(files, &path.join(CleanShutdown::FILE_NAME))?;
-        found.mark = mark.map(|bytes| CleanShutdown::decode(&bytes));
+        let marker = read(files, &path.join(CleanShutdown::FILE_NAME))?;
+        found.marker = marker.map(|bytes| CleanShutdown::decode(&bytes));
         Ok(found)
     }
 
@@ -95,17 +95,17 @@ impl FoundDirectory {
     }
 
     /// Returns how the previous run left the directory.
-    pub fn last_stop(&self) -> LastStop {
-        match (&self.meta, self.mark) {
-            (None, _) => LastStop::Fresh,
-            (Some(_), Some(mark)) => LastStop::Clean(mark),
-            (Some(_), None) => LastStop::Unclean,
+    pub fn last_stop(&self) -> LastShutdown {
+        match (&self.meta, self.marker) {
+            (None, _) => LastShutdown::Fresh,
+            (Some(_), Some(marker)) => LastShutdown::Clean(marker),
+            (Some(_), None) => LastShutdown::Unclean,
         }
     }
 
     /// Returns the partitions that have a directory here, unordered.
     pub fn partitions(&self) -> impl Iterator<Item = &TopicPartition> {
-        self.names.iter().filter_map(|(_, meaning)| match meaning {
+        self.names.iter().filter_map(|(_, kind)| match kind {
             DirectoryName::Partition(partition) => Some(partition),
             _ => None,
         })
@@ -130,13 +130,13 @@ impl FoundDirectory {
                 LockedFile::take(&self.env, &self.path)?.keep()
             }
         };
-        let identity = self.own(cluster_id, directory_id)?;
+        let identity = self.ensure_identity(cluster_id, directory_id)?;
         let names = std::mem::take(&mut self.names);
         LogDirectory::claimed(&self.env, &self.path, lock, names, &identity)
     }
 
     /// Returns the identity from `meta.properties`, completing or creating the file as needed.
-    fn own(
+    fn ensure_identity(
         &self,
         cluster_id: Option<&str>,
         directory_id: Option<DirectoryId>,
@@ -161,7 +161,7 @@ impl FoundDirectory {
         self.write(&meta)?;
         if origin == Origin::Found {
             let synced = self.env.files.sync_dir(&self.path);
-            synced.map_err(|source| self.failed(source))?;
+            synced.map_err(|source| self.io_error(source))?;
         }
         Ok(Identity { cluster_id, directory_id, origin })
     }
@@ -171,10 +171,10 @@ impl FoundDirectory {
     fn read_identity(&self) -> Result<Option<MetaProperties>, OpenDirectoryError> {
         let path = self.path.join(MetaProperties::FILE_NAME);
         let Some(bytes) = read(self.env.files.as_ref(), &path)? else {
-            self.refuse_orphans()?;
+            self.reject_orphaned_data()?;
             return Ok(None);
         };
-        let meta = MetaProperties::decode(&bytes).map_err(|e| refusal(path.clone(), &e))?;
+        let meta = MetaProperties::decode(&bytes).map_err(|e| to_open_error(path.clone(), &e))?;
         if meta.node_id != self.node_id {
             return Err(OpenDirectoryError::OtherNode {
                 path,
@@ -186,9 +186,9 @@ impl FoundDirectory {
     }
 
     /// Formatting a directory that contains data would orphan the data.
-    fn refuse_orphans(&self) -> Result<(), OpenDirectoryError> {
-        let data = self.names.iter().find(|(_, meaning)| {
-            matches!(meaning, DirectoryName::Partition(_) | DirectoryName::Metadata)
+    fn reject_orphaned_data(&self) -> Result<(), OpenDirectoryError> {
+        let data = self.names.iter().find(|(_, kind)| {
+            matches!(kind, DirectoryName::Partition(_) | DirectoryName::Metadata)
         });
         match data {
             Some((name, _)) => Err(OpenDirectoryError::NotFormatted {
@@ -214,12 +214,12 @@ impl FoundDirectory {
         write().map_err(|source| OpenDirectoryError::Io { path: path.clone(), source })
     }
 
-    fn failed(&self, source: io::Error) -> OpenDirectoryError {
+    fn io_error(&self, source: io::Error) -> OpenDirectoryError {
         OpenDirectoryError::Io { path: self.path.clone(), source }
     }
 }
 
-fn refusal(path: PathBuf, error: &MetaPropertiesError) -> OpenDirectoryError {
+fn to_open_error(path: PathBuf, error: &MetaPropertiesError) -> OpenDirectoryError {
     let reason = error.to_string();
     match error {
         MetaPropertiesError::ZooKeeper | MetaPropertiesError::Newer(_) => {
@@ -237,7 +237,7 @@ fn refusal(path: PathBuf, error: &MetaPropertiesError) -> OpenDirectoryError {
 struct LockedFile {
     env: Env,
     /// The path of the lock file, if it was created for this lock.
-    made: Option<PathBuf>,
+    created: Option<PathBuf>,
     lock: Option<Box<dyn FileLock>>,
 }
 
@@ -250,19 +250,19 @@ impl LockedFile {
             directory: directory.to_owned(),
             source,
         })?;
-        let made = stat.is_none().then_some(path);
-        Ok(Self { env: env.clone(), made, lock: Some(lock) })
+        let created = stat.is_none().then_some(path);
+        Ok(Self { env: env.clone(), created, lock: Some(lock) })
     }
 
     fn keep(mut self) -> Box<dyn FileLock> {
-        self.made = None;
+        self.created = None;
         self.lock.take().expect("the lock is only taken here")
     }
 }
 
 impl Drop for LockedFile {
     fn drop(&mut self) {
-        if let Some(path) = self.made.take()
+        if let Some(path) = self.created.take()
             // Remove the file before releasing the lock, so that the next process creates its own.
             && let Err(error) = self.env.files.remove_file(&path)
             && error.kind() != io::ErrorKind::NotFound
@@ -274,20 +274,20 @@ impl Drop for LockedFile {
 
 /// Creates the directory and its missing ancestors, and syncs their parents.
 fn create_durably(files: &dyn FileSystem, path: &Path) -> Result<(), OpenDirectoryError> {
-    let failed = |source| OpenDirectoryError::Io { path: path.to_owned(), source };
-    if files.stat(path).map_err(failed)?.is_some() {
+    let io_error = |source| OpenDirectoryError::Io { path: path.to_owned(), source };
+    if files.stat(path).map_err(io_error)?.is_some() {
         return Ok(());
     }
     let mut missing = vec![path];
     for parent in path.ancestors().skip(1) {
-        if parent.as_os_str().is_empty() || files.stat(parent).map_err(failed)?.is_some() {
+        if parent.as_os_str().is_empty() || files.stat(parent).map_err(io_error)?.is_some() {
             break;
         }
         missing.push(parent);
     }
-    files.create_dir_all(path).map_err(failed)?;
+    files.create_dir_all(path).map_err(io_error)?;
     for created in missing.into_iter().rev() {
-        files.sync_dir(parent_of(created)).map_err(failed)?;
+        files.sync_dir(parent_of(created)).map_err(io_error)?;
     }
     Ok(())
 }
@@ -309,13 +309,13 @@ fn list_directories(
         .list(path)
         .map_err(|source| OpenDirectoryError::Io { path: path.to_owned(), source })?;
     let parsed = entries.into_iter().filter_map(|entry| {
-        let meaning = DirectoryName::parse(&entry.name);
+        let kind = DirectoryName::parse(&entry.name);
         // A dangling symlink still represents its partition, which is then offline.
         let is_dangling_link = || {
-            matches!(meaning, DirectoryName::Partition(_) | DirectoryName::Delete)
+            matches!(kind, DirectoryName::Partition(_) | DirectoryName::Delete)
                 && !matches!(files.stat(&path.join(&entry.name)), Ok(Some(_)))
         };
-        (entry.kind == EntryKind::Directory || is_dangling_link()).then_some((entry.name, meaning))
+        (entry.kind == EntryKind::Directory || is_dangling_link()).then_some((entry.name, kind))
     });
     Ok(parsed.collect())
 }

@@ -44,7 +44,7 @@ impl Checkpoint {
 
 /// How the previous run left the directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LastStop {
+pub enum LastShutdown {
     /// There was no previous run; the directory was just formatted.
     Fresh,
     /// A clean shutdown synced and closed everything.
@@ -76,10 +76,10 @@ pub struct LogDirectory {
     path: PathBuf,
     cluster_id: String,
     directory_id: DirectoryId,
-    last_stop: LastStop,
+    last_shutdown: LastShutdown,
     partitions: Vec<TopicPartition>,
-    being_deleted: Vec<String>,
-    futures: Vec<(TopicPartition, String)>,
+    pending_deletion: Vec<String>,
+    future_logs: Vec<(TopicPartition, String)>,
     _lock: Box<dyn FileLock>,
 }
 
@@ -93,19 +93,19 @@ impl LogDirectory {
         names: Vec<(String, DirectoryName)>,
         identity: &Identity,
     ) -> Result<Self, OpenDirectoryError> {
-        let last_stop = match identity.origin {
-            Origin::Made => LastStop::Fresh,
+        let last_shutdown = match identity.origin {
+            Origin::Made => LastShutdown::Fresh,
             Origin::Found => take_clean_shutdown(env, path)?,
         };
         let mut partitions = Vec::new();
-        let mut being_deleted = Vec::new();
-        let mut futures = Vec::new();
-        for (name, meaning) in names {
-            match meaning {
+        let mut pending_deletion = Vec::new();
+        let mut future_logs = Vec::new();
+        for (name, kind) in names {
+            match kind {
                 DirectoryName::Partition(partition) => partitions.push(partition),
-                DirectoryName::Delete => being_deleted.push(name),
-                DirectoryName::Future(partition) => futures.push((partition, name)),
-                DirectoryName::Alien => warn_alien(path, &name),
+                DirectoryName::Delete => pending_deletion.push(name),
+                DirectoryName::Future(partition) => future_logs.push((partition, name)),
+                DirectoryName::Alien => warn_unknown_directory(path, &name),
                 DirectoryName::Metadata
                 | DirectoryName::Stray
                 | DirectoryName::RemoteIndexCache => {}
@@ -116,10 +116,10 @@ impl LogDirectory {
             path: path.to_owned(),
             cluster_id: identity.cluster_id.clone(),
             directory_id: identity.directory_id,
-            last_stop,
+            last_shutdown,
             partitions,
-            being_deleted,
-            futures,
+            pending_deletion,
+            future_logs,
             _lock: lock,
         })
     }
@@ -139,8 +139,8 @@ impl LogDirectory {
     }
 
     /// Returns how the previous run left the directory.
-    pub fn last_stop(&self) -> LastStop {
-        self.last_stop
+    pub fn last_shutdown(&self) -> LastShutdown {
+        self.last_shutdown
     }
 
     /// Returns the partitions that had a directory here at startup, unordered.
@@ -149,13 +149,13 @@ impl LogDirectory {
     }
 
     /// Returns the future logs of interrupted moves to this directory, with their directory names.
-    pub fn futures(&self) -> &[(TopicPartition, String)] {
-        &self.futures
+    pub fn future_logs(&self) -> &[(TopicPartition, String)] {
+        &self.future_logs
     }
 
     /// Returns the names of directories that were still awaiting deletion at startup.
-    pub fn being_deleted(&self) -> &[String] {
-        &self.being_deleted
+    pub fn pending_deletion(&self) -> &[String] {
+        &self.pending_deletion
     }
 
     /// Reads a checkpoint. A missing or empty file has no entries.
@@ -187,34 +187,34 @@ impl LogDirectory {
     }
 
     /// Fsyncs the directory, making creations, renames and deletions durable.
-    pub fn sync_names(&self) -> io::Result<()> {
+    pub fn sync_dir(&self) -> io::Result<()> {
         self.env.files.sync_dir(&self.path)
     }
 
     /// Writes the clean shutdown marker and removes the lock file. Everything else must be synced
     /// and closed. After a failed write or sync, drop the value instead, which releases the lock
     /// without the marker.
-    pub fn close_cleanly(self, mark: CleanShutdown) -> io::Result<()> {
+    pub fn close_cleanly(self, marker: CleanShutdown) -> io::Result<()> {
         let files = self.env.files.as_ref();
-        write_atomically(files, &self.path.join(CleanShutdown::FILE_NAME), &mark.encode())?;
+        write_atomically(files, &self.path.join(CleanShutdown::FILE_NAME), &marker.encode())?;
         files.remove_file(&self.path.join(LOCK_FILE))
     }
 }
 
 /// Reads and durably removes the marker. If it survived a crash, unsynced appends would skip
 /// recovery.
-fn take_clean_shutdown(env: &Env, directory: &Path) -> Result<LastStop, OpenDirectoryError> {
+fn take_clean_shutdown(env: &Env, directory: &Path) -> Result<LastShutdown, OpenDirectoryError> {
     let files = env.files.as_ref();
     let path = directory.join(CleanShutdown::FILE_NAME);
     let Some(bytes) = read(files, &path)? else {
-        return Ok(LastStop::Unclean);
+        return Ok(LastShutdown::Unclean);
     };
     let removed = files.remove_file(&path).and_then(|()| files.sync_dir(directory));
     removed.map_err(|source| OpenDirectoryError::Io { path, source })?;
-    Ok(LastStop::Clean(CleanShutdown::decode(&bytes)))
+    Ok(LastShutdown::Clean(CleanShutdown::decode(&bytes)))
 }
 
-fn warn_alien(directory: &Path, name: &str) {
+fn warn_unknown_directory(directory: &Path, name: &str) {
     tracing::warn!(
         directory = %directory.display(),
         name,

@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use crate::env::{File, FileSystem, OpenMode, is_of_a_name, write_atomically};
+use crate::env::{File, FileSystem, OpenMode, is_path_error, write_atomically};
 use crate::types::{PartitionIndex, TopicId, TopicName, TopicPartition};
 
 const FILE_NAME: &str = "highwater-partition-manifest";
@@ -71,7 +71,7 @@ impl Manifest {
     pub(crate) fn recover(files: &Arc<dyn FileSystem>, directory: &Path) -> io::Result<Self> {
         match files.open(&Self::path_in(directory), OpenMode::ReadOnly) {
             Ok(file) => file.sync().and_then(|()| file.drop_cache())?,
-            Err(error) if is_of_a_name(&error) => {}
+            Err(error) if is_path_error(&error) => {}
             Err(error) => return Err(error),
         }
         Self::load(files, directory)
@@ -82,7 +82,7 @@ impl Manifest {
         let path = Self::path_in(directory);
         let state = match files.read(&path) {
             Ok(bytes) => State::decode(&bytes.unwrap_or_default(), &path),
-            Err(error) if is_of_a_name(&error) => {
+            Err(error) if is_path_error(&error) => {
                 tracing::error!(file = %path.display(), %error, "cannot read the partition manifest; only checkpoints will reveal a removed partition directory");
                 State { is_inaccessible: true, ..State::default() }
             }

@@ -102,7 +102,7 @@ fn logical_lines(text: &str) -> Vec<String> {
     let mut lines = Vec::new();
     let mut pending = String::new();
     for natural in text.split(['\n', '\r']) {
-        let line = natural.trim_start_matches(WHITE);
+        let line = natural.trim_start_matches(WHITESPACE);
         if pending.is_empty() && (line.is_empty() || line.starts_with(['#', '!'])) {
             continue;
         }
@@ -121,19 +121,19 @@ fn logical_lines(text: &str) -> Vec<String> {
 }
 
 /// The characters that `Properties.load` treats as white space within a line.
-const WHITE: [char; 3] = [' ', '\t', '\u{c}'];
+const WHITESPACE: [char; 3] = [' ', '\t', '\u{c}'];
 
 /// Splits at the first `=`, `:` or white space that is not escaped.
 fn split_pair(line: &str) -> Option<(String, String)> {
     let mut escaped = false;
     let end = line.char_indices().find(|&(_, c)| {
-        let separates = !escaped && (c == '=' || c == ':' || WHITE.contains(&c));
+        let separates = !escaped && (c == '=' || c == ':' || WHITESPACE.contains(&c));
         escaped = c == '\\' && !escaped;
         separates
     });
     let (key, rest) = line.split_at(end.map_or(line.len(), |(at, _)| at));
-    let rest = rest.trim_start_matches(WHITE);
-    let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start_matches(WHITE);
+    let rest = rest.trim_start_matches(WHITESPACE);
+    let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start_matches(WHITESPACE);
     Some((unescape(key)?, unescape(value)?))
 }
 
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cluster_id_survives_being_written_and_read() {
+    fn cluster_ids_round_trip() {
         for id in
             ["plain", " led by a space", "a=b:c#d!e\\f", "tab\tline\nfeed\u{c}", "\u{e9}\u{1f600}"]
         {
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_or_wrong_is_named() {
+    fn errors_name_the_missing_or_malformed_key() {
         let refused = |text: &str| MetaProperties::decode(text.as_bytes()).unwrap_err();
         assert_eq!(refused(""), MetaPropertiesError::Missing("version"));
         assert_eq!(refused("version=1\nnode.id=1\n"), MetaPropertiesError::Missing("cluster.id"));
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn dates_are_javas() {
+    fn date_format_matches_java() {
         let at = |ms| java_date(Timestamp::new(ms));
         assert_eq!(at(0), "Thu Jan 01 00:00:00 UTC 1970");
         assert_eq!(at(951_782_400_000), "Tue Feb 29 00:00:00 UTC 2000");

@@ -23,5 +23,8 @@ pub use directory_name::{
 };
 pub use error::OpenDirectoryError;
 pub(crate) use log_directory::LOCK_FILE;
-pub use log_directory::{Checkpoint, LastStop, LogDirectory};
+pub use log_directory::{Checkpoint, LastShutdown, LogDirectory};
 pub use meta_properties::{MetaProperties, MetaPropertiesError};
+mod compat;
+#[doc(hidden)]
+pub use self::compat::*;

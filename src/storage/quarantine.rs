@@ -22,7 +22,7 @@ pub(crate) fn save(
     bytes: Range<u64>,
 ) -> io::Result<Option<PathBuf>> {
     let source = files.open(path, OpenMode::ReadOnly)?;
-    let target = free_name(files, path, bytes.start)?;
+    let target = unused_path(files, path, bytes.start)?;
     match copy(files, source.as_ref(), bytes, &target) {
         Ok(is_created) => Ok(is_created.then_some(target)),
         Err(error) => {
@@ -43,12 +43,12 @@ pub(crate) fn save_torn_tail(files: &dyn FileSystem, path: &Path, bytes: Range<u
 
 /// Moves a whole file out of its partition directory, which the caller must sync. Returns the new
 /// path, or `None` if the file was empty and has been deleted. Blocks.
-pub(crate) fn move_away(files: &dyn FileSystem, path: &Path) -> io::Result<Option<PathBuf>> {
+pub(crate) fn move_file(files: &dyn FileSystem, path: &Path) -> io::Result<Option<PathBuf>> {
     let len = files.stat(path)?.map_or(0, |stat| stat.len_bytes);
     if len == 0 {
         return files.remove_if_there(path).map(|()| None);
     }
-    let target = free_name(files, path, 0)?;
+    let target = unused_path(files, path, 0)?;
     match files.rename(path, &target) {
         Ok(()) => sync_parent(files, &target).map(|()| Some(target)),
         // The partition directory is a link to another volume.
@@ -89,7 +89,7 @@ fn sync_parent(files: &dyn FileSystem, path: &Path) -> io::Result<()> {
 }
 
 /// Returns a path that no earlier copy uses.
-fn free_name(files: &dyn FileSystem, path: &Path, position: u64) -> io::Result<PathBuf> {
+fn unused_path(files: &dyn FileSystem, path: &Path, position: u64) -> io::Result<PathBuf> {
     let directory = path.parent().unwrap_or(path);
     let partition = directory.file_name().unwrap_or_default().to_string_lossy();
     let file = path.file_name().unwrap_or_default().to_string_lossy();

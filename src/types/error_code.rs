@@ -204,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_and_names_are_kafkas() {
+    fn numbers_and_names_match_kafka() {
         for (code, number, name) in [
             (ErrorCode::UnknownServerError, -1, "UNKNOWN_SERVER_ERROR"),
             (ErrorCode::None, 0, "NONE"),
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_unique_and_come_back() {
+    fn numbers_are_unique_and_round_trip() {
         for pair in ErrorCode::ALL.windows(2) {
             assert!(pair[0].number() < pair[1].number(), "{pair:?}");
         }

@@ -69,14 +69,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_form_is_kafkas() {
+    fn text_form_matches_kafka() {
         let metadata_topic = Uuid::from_bytes([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]);
         assert_eq!(metadata_topic.to_string(), "AAAAAAAAAAAAAAAAAAAAAQ");
         assert_eq!("AAAAAAAAAAAAAAAAAAAAAQ".parse(), Ok(metadata_topic));
     }
 
     #[test]
-    fn other_text_is_refused() {
+    fn malformed_ids_are_rejected() {
         for text in ["", "AAAA", "AAAAAAAAAAAAAAAAAAAAAQ==", "not base64 at all!!!!!"] {
             assert!(text.parse::<Uuid>().is_err(), "{text}");
         }

@@ -18,4 +18,9 @@ pub use numbers::{
     BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp,
 };
 #[doc(hidden)]
-pub use transactions::{Marker, Outcome, ProducerIdAndEpoch, TransactionVersion};
+pub use transactions::{
+    ProducerIdAndEpoch, TransactionMarker, TransactionResult, TransactionVersion,
+};
+mod compat;
+#[doc(hidden)]
+pub use self::compat::*;

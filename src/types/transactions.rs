@@ -26,7 +26,7 @@ impl fmt::Display for ProducerIdAndEpoch {
 
 /// How a transaction ends (Kafka's `TransactionResult`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Outcome {
+pub enum TransactionResult {
     /// The transaction's records become visible to `read_committed` consumers.
     Commit,
     /// `read_committed` consumers skip the transaction's records.
@@ -36,12 +36,12 @@ pub enum Outcome {
 /// A transaction marker, which ends a transaction in one partition (Kafka's
 /// `EndTransactionMarker`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Marker {
+pub struct TransactionMarker {
     /// The transaction's producer. The marker's epoch is higher than that of the records under
     /// transaction version 2 (KIP-890), or if the producer was fenced.
     pub producer: ProducerIdAndEpoch,
     /// Commit or abort.
-    pub outcome: Outcome,
+    pub outcome: TransactionResult,
     /// The leader epoch of the coordinator's partition. Markers from an older coordinator are
     /// rejected.
     pub coordinator_epoch: i32,

@@ -10,7 +10,7 @@ use highwater::env::{Random, SeededRandom};
 use crate::ledger::{CleanupPolicy, Outcome, TopicConfig};
 use crate::node::{Fault, Shutdown};
 use crate::operations::{Acks, Damage, Operation, Payload, Target};
-use crate::support::simulated_disk::{Touch, below};
+use crate::support::simulated_disk::{DiskOp, below};
 
 /// Few, so that names are reused.
 pub const TOPICS: [&str; 3] = ["a", "b", "c"];
@@ -124,9 +124,9 @@ impl Dice {
         match self.below(10) {
             0 | 1 => Fault::Crash { after: self.below(3 * horizon), shutdown: Shutdown::Kill },
             2 | 3 => Fault::Crash { after: self.below(3 * horizon), shutdown: Shutdown::PowerCut },
-            4 | 5 => io_error(Touch::Sync, after / 4, self.pick(&[libc::EIO, libc::ENOSPC])),
-            6 => io_error(Touch::Change, after, self.pick(&[libc::EIO, libc::ENOSPC])),
-            7 => io_error(Touch::Read, after, libc::EIO),
+            4 | 5 => io_error(DiskOp::Sync, after / 4, self.pick(&[libc::EIO, libc::ENOSPC])),
+            6 => io_error(DiskOp::Change, after, self.pick(&[libc::EIO, libc::ENOSPC])),
+            7 => io_error(DiskOp::Read, after, libc::EIO),
             8 => Fault::DiskFull { free_bytes: self.pick(&[0, 1, 40]) * after },
             _ => Fault::NoDescriptors { after, lasting: self.below(3) != 0 },
         }

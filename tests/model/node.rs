@@ -16,7 +16,7 @@ use tokio::runtime::Runtime;
 
 use crate::client::{Failure, Reply};
 use crate::support::raw::Connection;
-use crate::support::simulated_disk::{self, SimulatedDisk, Touch, below};
+use crate::support::simulated_disk::{self, DiskOp, SimulatedDisk, below};
 use crate::trace;
 
 pub const LOG_DIRS: [&str; 2] = ["/data/first", "/data/second"];
@@ -52,7 +52,7 @@ pub enum Fault {
     /// Interrupts whatever the broker is doing at that moment.
     Crash { after: usize, shutdown: Shutdown },
     /// The broker may take directories offline or stop, and needs a restart.
-    IoError { what: Touch, after: usize, lasting: bool, errno: i32 },
+    IoError { what: DiskOp, after: usize, lasting: bool, errno: i32 },
     /// The broker must continue without a restart once there is space.
     DiskFull { free_bytes: usize },
     /// The broker must continue without a restart once there are descriptors.
@@ -118,7 +118,7 @@ impl Node {
                     if shutdown.loses_page_cache() { Shutdown::PowerCut } else { Shutdown::Kill };
             }
         }
-        let disk = match self.disk.when_killed() {
+        let disk = match self.disk.after_kill() {
             Some(disk) => {
                 trace::cover("crashes in the middle of an operation");
                 shutdown = self.injected.crash.expect("a crash was injected");
@@ -136,7 +136,12 @@ impl Node {
 
     pub fn inject(&mut self, fault: Fault) {
         let break_at = |what, after, lasting, errno| {
-            self.disk.break_at(Some(simulated_disk::Fault { what, after, lasting, errno }));
+            self.disk.inject_fault(Some(simulated_disk::Fault {
+                op: what,
+                after,
+                persistent: lasting,
+                errno,
+            }));
         };
         match fault {
             Fault::Crash { after, shutdown } => {
@@ -149,19 +154,19 @@ impl Node {
             }
             Fault::DiskFull { free_bytes } => {
                 self.injected.exhaustion = true;
-                self.disk.limit(self.disk.used_bytes() + free_bytes);
+                self.disk.set_capacity(self.disk.used_bytes() + free_bytes);
             }
             Fault::NoDescriptors { after, lasting } => {
                 self.injected.exhaustion = true;
-                break_at(Touch::Open, after, lasting, libc::EMFILE);
+                break_at(DiskOp::Open, after, lasting, libc::EMFILE);
             }
         }
     }
 
     /// Makes disk space and file descriptors available again.
     pub fn end_exhaustion(&mut self) {
-        self.disk.limit(usize::MAX);
-        self.disk.break_at(None);
+        self.disk.set_capacity(usize::MAX);
+        self.disk.inject_fault(None);
         self.injected.exhaustion = false;
     }
 

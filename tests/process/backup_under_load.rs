@@ -22,7 +22,7 @@ use rdkafka::{Offset, TopicPartitionList};
 use tempfile::TempDir;
 
 use crate::harness::{
-    self, BrokerProcess, PATIENCE, committed_offset, config, create_topic, free_address,
+    self, BrokerProcess, TIMEOUT, committed_offset, config, create_topic, free_address,
     group_client,
 };
 use crate::support::strict_check;
@@ -58,15 +58,15 @@ struct Acknowledged {
 }
 
 impl Acknowledged {
-    fn goes_on(&self) -> bool {
+    fn is_running(&self) -> bool {
         !self.stop.load(Ordering::SeqCst)
     }
 }
 
 fn transactions(address: &str, state: &Acknowledged, done: &Sender<()>) {
-    let mut producer = V1::take_over(address, "id");
+    let mut producer = V1::init(address, "id");
     let mut number = 0;
-    while state.goes_on() {
+    while state.is_running() {
         producer.begin();
         let end = if number % 4 == 3 { End::Abort } else { End::Commit };
         let value = if end == End::Commit {
@@ -90,12 +90,12 @@ fn records(address: &str, state: &Acknowledged, done: &Sender<()>) {
     let producer: ThreadedProducer<DefaultProducerContext> =
         config(address).create().expect("a producer");
     let group = group_client(address, PLAIN_GROUP);
-    while state.goes_on() {
+    while state.is_running() {
         let next = state.records.load(Ordering::SeqCst);
         for value in next..next + 20 {
             harness::send(&producer, PLAIN, 0, &value.to_string());
         }
-        producer.flush(PATIENCE).expect("acknowledged");
+        producer.flush(TIMEOUT).expect("acknowledged");
         state.records.fetch_add(20, Ordering::SeqCst);
         let mut offsets = TopicPartitionList::new();
         offsets.add_partition_offset(PLAIN, 0, Offset::Offset(next + 20)).expect("an offset");
@@ -107,7 +107,7 @@ fn records(address: &str, state: &Acknowledged, done: &Sender<()>) {
 fn rounds(address: &str, state: &Acknowledged, done: &Sender<()>) {
     let producer: ThreadedProducer<DefaultProducerContext> =
         config(address).create().expect("a producer");
-    while state.goes_on() {
+    while state.is_running() {
         let round = state.rounds.load(Ordering::SeqCst);
         let value = format!("{round:>20000}");
         for key in 0..KEYS {
@@ -118,7 +118,7 @@ fn rounds(address: &str, state: &Acknowledged, done: &Sender<()>) {
                 .map_err(|(error, _)| error)
                 .expect("space in the producer's queue");
         }
-        producer.flush(PATIENCE).expect("acknowledged");
+        producer.flush(TIMEOUT).expect("acknowledged");
         state.rounds.fetch_add(1, Ordering::SeqCst);
         let _ = done.send(());
     }
@@ -130,7 +130,7 @@ fn create_compacted(address: &str) {
         .set("cleanup.policy", "compact")
         .set("segment.bytes", "1048576")
         .set("min.cleanable.dirty.ratio", "0.01");
-    let options = AdminOptions::new().request_timeout(Some(PATIENCE));
+    let options = AdminOptions::new().request_timeout(Some(TIMEOUT));
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let results = runtime.block_on(admin.create_topics([&topic], &options)).expect("a response");
@@ -140,21 +140,21 @@ fn create_compacted(address: &str) {
 fn highwater(arguments: &[&str]) {
     let ended =
         Command::new(env!("CARGO_BIN_EXE_highwater")).args(arguments).output().expect("runs");
-    let said = String::from_utf8_lossy(&ended.stderr).into_owned();
-    assert!(ended.status.success(), "{arguments:?}: {said}");
+    let output = String::from_utf8_lossy(&ended.stderr).into_owned();
+    assert!(ended.status.success(), "{arguments:?}: {output}");
     println!("{}", String::from_utf8_lossy(&ended.stdout));
 }
 
 /// A snapshot of [`Acknowledged`], with its time.
 #[derive(Clone, Copy)]
-struct Far {
+struct Progress {
     at: u128,
     transactions: i64,
     records: i64,
     rounds: i64,
 }
 
-impl Far {
+impl Progress {
     fn of(state: &Acknowledged) -> Self {
         let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
         Self {
@@ -194,7 +194,7 @@ fn under_load(
         for number in 0..calls {
             for steps in &running {
                 (0..steps_between_backups())
-                    .for_each(|_| steps.recv_timeout(PATIENCE).expect("a step"));
+                    .for_each(|_| steps.recv_timeout(TIMEOUT).expect("a step"));
             }
             step(number, &state);
         }
@@ -203,13 +203,13 @@ fn under_load(
 }
 
 #[test]
-fn a_backup_under_load_is_one_moment() {
+fn a_backup_under_load_is_a_consistent_snapshot() {
     let (root, address) = (TempDir::new().expect("a directory"), free_address());
     let data = root.path().join("data");
     let mut backups = Vec::new();
     let settings = ["log.cleaner.backoff.ms=50".to_owned()];
     under_load((&data, &address), &settings, backup_count(), |number, state| {
-        let least = Far::of(state);
+        let least = Progress::of(state);
         let archive = root.path().join(format!("{number}.tar.zst"));
         let (archive, data) = (archive.to_str().expect("text"), data.to_str().expect("text"));
         highwater(&["backup", archive, "--data-dir", data]);
@@ -219,12 +219,12 @@ fn a_backup_under_load_is_one_moment() {
         let target = TempDir::new().expect("a directory");
         let directory = target.path().join("restored");
         highwater(&["restore", archive, "--data-dir", directory.to_str().expect("text")]);
-        look(&directory, least);
+        verify_restore(&directory, least);
     }
 }
 
 #[test]
-fn one_backup_can_be_taken_back_to_any_moment_in_it() {
+fn a_backup_can_be_restored_to_any_earlier_point_in_time() {
     let (root, address) = (TempDir::new().expect("a directory"), free_address());
     let (first, second) = (root.path().join("1"), root.path().join("2"));
     let directories = format!("log.dirs={},{}", first.display(), second.display());
@@ -235,7 +235,7 @@ fn one_backup_can_be_taken_back_to_any_moment_in_it() {
     let both =
         |a: &Path, b: &Path| ["--data-dir".to_owned(), text(a), "--data-dir".to_owned(), text(b)];
     under_load((&first, &address), &settings, backup_count(), |number, state| {
-        marks.push(Far::of(state));
+        marks.push(Progress::of(state));
         create_topic(&address, &format!("later-{number}"), 1);
         if number + 1 == backup_count() {
             let archive = text(&archive);
@@ -251,7 +251,7 @@ fn one_backup_can_be_taken_back_to_any_moment_in_it() {
         let named: Vec<&str> = named.iter().map(String::as_str).collect();
         highwater(&[&["restore", &archive, "--at", &at][..], &named].concat());
         let directories = format!("log.dirs={},{}", a.display(), b.display());
-        let (committed, records) = look_at((&a, &b), mark, &[directories], number);
+        let (committed, records) = verify_restore_at((&a, &b), mark, &[directories], number);
         // One transaction and one batch may have been in flight.
         assert!(committed <= mark.transactions + 1, "{committed} of {}", mark.transactions);
         assert!(records <= mark.records + 20, "{records} of {}", mark.records);
@@ -261,22 +261,22 @@ fn one_backup_can_be_taken_back_to_any_moment_in_it() {
 /// Formats a time as ISO 8601, independently of the product's code.
 fn iso(millis: u128) -> String {
     let seconds = format!("@{}.{:03}", millis / 1000, millis % 1000);
-    let said =
+    let output =
         Command::new("date").args(["-u", "-d", &seconds, "+%Y-%m-%dT%H:%M:%S.%3NZ"]).output();
-    String::from_utf8(said.expect("date").stdout).expect("text").trim().to_owned()
+    String::from_utf8(output.expect("date").stdout).expect("text").trim().to_owned()
 }
 
 /// Verifies a point-in-time restore: topics created before that time exist, and later ones do not.
-fn look_at(
+fn verify_restore_at(
     (first, second): (&Path, &Path),
-    mark: &Far,
+    mark: &Progress,
     settings: &[String],
     number: usize,
 ) -> (i64, i64) {
     let address = free_address();
     let mut broker = BrokerProcess::start(first, &address, settings);
     let client = group_client(&address, "none");
-    let metadata = client.fetch_metadata(None, PATIENCE).expect("metadata");
+    let metadata = client.fetch_metadata(None, TIMEOUT).expect("metadata");
     let later: Vec<&str> = metadata
         .topics()
         .iter()
@@ -285,8 +285,8 @@ fn look_at(
         .collect();
     assert_eq!(later.len(), number, "{later:?}");
     let reader = Reader { address: &address };
-    let found = look_with_clients(&address, mark);
-    newest_values(&reader, mark);
+    let found = verify_with_clients(&address, mark);
+    verify_compacted_topic(&reader, mark);
     broker.stop();
     check_files(first);
     check_files(second);
@@ -295,20 +295,20 @@ fn look_at(
 
 /// Verifies a restore: all acknowledged data exists, transactions are atomic, and committed offsets
 /// are within their logs.
-fn look(directory: &Path, least: &Far) {
+fn verify_restore(directory: &Path, least: &Progress) {
     let address = free_address();
     let mut broker = BrokerProcess::start(directory, &address, &[]);
-    look_with_clients(&address, least);
-    newest_values(&Reader { address: &address }, least);
+    verify_with_clients(&address, least);
+    verify_compacted_topic(&Reader { address: &address }, least);
     broker.stop();
     let checked = check_files(directory);
     assert!(checked >= PARTITIONS, "{checked} partitions");
 }
 
 /// Returns the numbers of transactions and of plain records.
-fn look_with_clients(address: &str, least: &Far) -> (i64, i64) {
+fn verify_with_clients(address: &str, least: &Progress) -> (i64, i64) {
     // Abort the transaction that was open.
-    drop(V1::take_over(address, "id"));
+    drop(V1::init(address, "id"));
     let places: Vec<(&str, i32)> = (0..PARTITIONS).map(|partition| (WHOLE, partition)).collect();
     let reader = Reader { address };
     let log = reader.read((WHOLE, PARTITIONS), &places);
@@ -345,7 +345,7 @@ fn check_files(directory: &Path) -> i32 {
     checked
 }
 
-fn newest_values(reader: &Reader<'_>, least: &Far) {
+fn verify_compacted_topic(reader: &Reader<'_>, least: &Progress) {
     let log = reader.read((COMPACTED, 1), &[(COMPACTED, 0)]);
     let mut newest: BTreeMap<usize, i64> = BTreeMap::new();
     // Every round writes the keys in the same order, and compaction removes only older values.

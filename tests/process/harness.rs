@@ -16,7 +16,7 @@ use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use socket2::{Domain, Socket, Type};
 
 /// A test fails if it makes no progress for this long.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The broker as a child process; killed when dropped.
 pub struct BrokerProcess(Child);
@@ -100,9 +100,9 @@ pub fn group_client(address: &str, group: &str) -> BaseConsumer {
 
 /// Returns a group's committed offset for partition 0 of a topic.
 pub fn committed_offset(group: &BaseConsumer, topic: &str) -> Option<i64> {
-    let mut asked = TopicPartitionList::new();
-    asked.add_partition(topic, 0);
-    let found = group.committed_offsets(asked, PATIENCE).expect("the group's offset");
+    let mut partitions = TopicPartitionList::new();
+    partitions.add_partition(topic, 0);
+    let found = group.committed_offsets(partitions, TIMEOUT).expect("the group's offset");
     match found.elements()[0].offset() {
         Offset::Offset(offset) => Some(offset),
         _ => None,
@@ -113,7 +113,7 @@ pub fn create_topic(address: &str, name: &str, partitions: i32) {
     let admin: AdminClient<DefaultClientContext> =
         config(address).create().expect("an admin client");
     let topic = NewTopic::new(name, partitions, TopicReplication::Fixed(1));
-    let options = AdminOptions::new().request_timeout(Some(PATIENCE));
+    let options = AdminOptions::new().request_timeout(Some(TIMEOUT));
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let results = runtime.block_on(admin.create_topics([&topic], &options)).expect("a response");

@@ -56,20 +56,20 @@ fn connect(address: SocketAddr) -> TcpStream {
 }
 
 /// Sends a request and returns the response, or `None` if the connection was closed.
-fn ask(stream: &mut TcpStream, frame: &[u8]) -> Option<Vec<u8>> {
+fn call(stream: &mut TcpStream, frame: &[u8]) -> Option<Vec<u8>> {
     stream.write_all(frame).ok()?;
     let mut length = [0; 4];
     stream.read_exact(&mut length).ok()?;
-    let mut answer = vec![0; u32::from_be_bytes(length) as usize];
-    stream.read_exact(&mut answer).ok()?;
-    Some(answer)
+    let mut response = vec![0; u32::from_be_bytes(length) as usize];
+    stream.read_exact(&mut response).ok()?;
+    Some(response)
 }
 
 fn versions() -> Vec<u8> {
     vec![0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff]
 }
 
-fn everything() -> Vec<u8> {
+fn metadata_for_all_topics() -> Vec<u8> {
     frame(3, 8, false, &MetadataRequest::default().with_topics(None))
 }
 
@@ -83,8 +83,8 @@ fn create_topics(address: SocketAddr) {
     let request = CreateTopicsRequest::default()
         .with_topics((0..TOPICS).map(topic).collect())
         .with_timeout_ms(60_000);
-    let answer = ask(&mut connect(address), &frame(19, 4, false, &request)).expect("a response");
-    let created = CreateTopicsResponse::decode(&mut &answer[4..], 4).expect("decodes");
+    let response = call(&mut connect(address), &frame(19, 4, false, &request)).expect("a response");
+    let created = CreateTopicsResponse::decode(&mut &response[4..], 4).expect("decodes");
     assert!(created.topics.iter().all(|topic| topic.error_code == 0), "{created:?}");
 }
 
@@ -118,10 +118,10 @@ fn most_resident_bytes(process: &Process) -> u64 {
 
 /// Sends small requests on new connections. The broker may close some for lack of memory, so each
 /// is retried.
-fn assert_answers(address: SocketAddr, when: &str) {
+fn assert_responds(address: SocketAddr, when: &str) {
     for _ in 0..5 {
-        let answered = (0..10).any(|_| ask(&mut connect(address), &versions()).is_some());
-        assert!(answered, "{when}: small requests get no response");
+        let served = (0..10).any(|_| call(&mut connect(address), &versions()).is_some());
+        assert!(served, "{when}: small requests get no response");
     }
 }
 
@@ -140,7 +140,7 @@ fn half_frames(address: SocketAddr) -> Vec<TcpStream> {
 }
 
 /// Opens connections that send `request` repeatedly and read nothing.
-fn silent(address: SocketAddr, request: impl Fn(usize) -> Vec<u8>) -> Vec<TcpStream> {
+fn stalled_clients(address: SocketAddr, request: impl Fn(usize) -> Vec<u8>) -> Vec<TcpStream> {
     let send = |number| {
         let mut stream = connect(address);
         stream.set_nonblocking(true).unwrap();
@@ -157,33 +157,40 @@ fn silent(address: SocketAddr, request: impl Fn(usize) -> Vec<u8>) -> Vec<TcpStr
 type Attack<'a> = Box<dyn Fn() -> Vec<TcpStream> + 'a>;
 
 #[test]
-fn a_broker_in_a_hard_limit_of_memory_outlives_more_than_it_can_take() {
+fn a_broker_with_an_address_space_limit_survives_overload() {
     let directory = DataDirectories::one();
     let variables = [("HIGHWATER_MEMORY_BYTES", BUDGET), ("MALLOC_ARENA_MAX", "4")];
-    let mut broker = Process::start_within(directory.path(), &variables, ADDRESS_SPACE_KIB);
+    let mut broker =
+        Process::start_with_address_space(directory.path(), &variables, ADDRESS_SPACE_KIB);
     let address = broker.address();
     create_topics(address);
     for round in 0..ROUNDS {
         let attacks: [(&str, Attack); 5] = [
-            ("everything, unread", Box::new(|| silent(address, |_| everything()))),
-            ("large members", Box::new(|| silent(address, |n| join(n % 100, 100_000)))),
-            ("many offsets", Box::new(|| silent(address, |n| commit(n % 200, n % TOPICS)))),
-            ("offsets, unread", Box::new(|| silent(address, |n| fetch_offsets(n % 200)))),
+            (
+                "everything, unread",
+                Box::new(|| stalled_clients(address, |_| metadata_for_all_topics())),
+            ),
+            ("large members", Box::new(|| stalled_clients(address, |n| join(n % 100, 100_000)))),
+            (
+                "many offsets",
+                Box::new(|| stalled_clients(address, |n| commit(n % 200, n % TOPICS))),
+            ),
+            ("offsets, unread", Box::new(|| stalled_clients(address, |n| fetch_offsets(n % 200)))),
             ("frames that stop half-way", Box::new(|| half_frames(address))),
         ];
         for (what, attack) in attacks {
             let peers = attack();
-            assert_eq!(broker.ended(), None, "the broker exited: {what}");
+            assert_eq!(broker.exit_status(), None, "the broker exited: {what}");
             drop(peers);
-            assert_answers(address, what);
+            assert_responds(address, what);
             let most = most_resident_bytes(&broker);
             println!("round {round}, {what}: {} MiB", most >> 20);
             assert!(most < RESIDENT_BYTES_MAX, "{what}: {most} bytes");
         }
     }
-    let answer =
-        ask(&mut connect(address), &everything()).expect("large responses are served again");
-    assert!(answer.len() > TOPICS * PARTITIONS as usize * 20, "{} bytes", answer.len());
+    let response = call(&mut connect(address), &metadata_for_all_topics())
+        .expect("large responses are served again");
+    assert!(response.len() > TOPICS * PARTITIONS as usize * 20, "{} bytes", response.len());
     broker.signal(libc::SIGTERM);
     assert_eq!(broker.wait(), Some(0), "a clean shutdown");
 }

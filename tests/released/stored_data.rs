@@ -16,7 +16,7 @@ use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
 use serde_json::{Value, json};
 
 use crate::fixture;
-use crate::process::{Process, commanded};
+use crate::process::{Process, run_command};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -51,14 +51,14 @@ fn verify_directory(release: &str, archive: &str) {
     let data = tempfile::tempdir().expect("a directory");
     let archive = File::open(fixture(release, archive)).expect("a fixture");
     tar::Archive::new(GzDecoder::new(archive)).unpack(data.path()).expect("it unpacks");
-    commanded(&["check", text(data.path())], "");
+    run_command(&["check", text(data.path())], "");
     verify(release, data.path());
 }
 
 fn verify_backup(release: &str) {
     let data = tempfile::tempdir().expect("a directory");
     let archive = fixture(release, "backup.tar.zst");
-    commanded(&["restore", text(&archive), "--data-dir", text(data.path())], "");
+    run_command(&["restore", text(&archive), "--data-dir", text(data.path())], "");
     verify(release, data.path());
 }
 
@@ -170,7 +170,7 @@ fn verify_coordinators(address: &str, expected: &Value) {
         // The Python client sends the terminating NUL of the string too.
         assert_eq!(found.metadata(), format!("{}\0", string(&commit["metadata"])), "{group}");
     }
-    let listed = commanded(&["txn", "list", "--broker", address], "");
+    let listed = run_command(&["txn", "list", "--broker", address], "");
     for id in array(&expected["transactionalIds"]) {
         assert!(listed.contains(string(id)), "{listed}");
     }

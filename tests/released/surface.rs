@@ -7,7 +7,7 @@ use highwater::config::table;
 use highwater::kafka::api_table::APIS;
 
 use crate::fixture;
-use crate::process::{Process, commanded};
+use crate::process::{Process, run_command};
 
 /// The fields of the released rows of one kind.
 fn released(kind: &str) -> Vec<Vec<String>> {
@@ -23,7 +23,7 @@ fn commands_and_their_flags_remain() {
     let flags = released("flag");
     for command in released("command") {
         let arguments: Vec<&str> = command[0].split_whitespace().chain(["--help"]).collect();
-        let help = commanded(&arguments, "");
+        let help = run_command(&arguments, "");
         let options = help.split("\nExample").next().expect("at least one part");
         let words: Vec<&str> = options.split([' ', '\n', ',', ']']).collect();
         for flag in flags.iter().filter(|flag| flag[0] == command[0]) {

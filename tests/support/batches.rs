@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use highwater::log::batch::{BatchHeader, HEADER_LEN, compute_crc};
-use highwater::log::{Admission, CheckedBatch, Origin};
+use highwater::log::{Admission, Origin, ValidatedBatch};
 use highwater::types::{
     LeaderEpoch, Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp,
 };
@@ -77,8 +77,8 @@ pub fn one(len: usize, timestamp: i64) -> Vec<u8> {
 }
 
 /// Wraps a batch as if it had passed validation.
-pub fn checked(bytes: &[u8]) -> CheckedBatch<'_> {
-    CheckedBatch {
+pub fn checked(bytes: &[u8]) -> ValidatedBatch<'_> {
+    ValidatedBatch {
         header: BatchHeader::parse(bytes).expect("a header"),
         bytes: Cow::Borrowed(bytes),
         log_append_time: None,
@@ -87,8 +87,8 @@ pub fn checked(bytes: &[u8]) -> CheckedBatch<'_> {
 }
 
 /// Like [`checked`], with the given result of transaction verification.
-pub fn admitted(bytes: &[u8], admission: Admission) -> CheckedBatch<'_> {
-    CheckedBatch { origin: Origin::Client(admission), ..checked(bytes) }
+pub fn admitted(bytes: &[u8], admission: Admission) -> ValidatedBatch<'_> {
+    ValidatedBatch { origin: Origin::Client(admission), ..checked(bytes) }
 }
 
 pub fn identity(id: i64, epoch: i16) -> ProducerIdAndEpoch {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater::app::{StartError, Understanding};
+use highwater::app::{Preflight, StartError};
 use highwater::broker::configs::{
     AlterConfigs, ConfigOperation, KeyChange, ResourceChange, ResourceName, ResourceType,
 };
@@ -32,9 +32,9 @@ use super::simulated_disk::SimulatedDisk;
 
 pub const NODE: BrokerId = BrokerId::new(1);
 /// A timeout that no test reaches.
-pub const LONG: Duration = Duration::from_secs(600);
+pub const LONG_TIMEOUT: Duration = Duration::from_secs(600);
 /// The interval between two retention checks.
-pub const PASS_MS: i64 = 300_000;
+pub const RETENTION_CHECK_MS: i64 = 300_000;
 
 /// The directories, settings and clock that successive runs of a broker share.
 pub struct Node {
@@ -47,7 +47,7 @@ pub struct Node {
 }
 
 /// One run of a broker, from startup to shutdown or crash.
-pub struct Life {
+pub struct BrokerRun {
     pub broker: Arc<Broker>,
     pub shutdown: Shutdown,
     faults: Arc<Faults>,
@@ -65,7 +65,7 @@ impl Node {
     }
 
     /// A node whose clock stands still until the test moves it.
-    pub fn in_frozen_time() -> (Self, Arc<ManualClock>) {
+    pub fn with_manual_clock() -> (Self, Arc<ManualClock>) {
         let clock = Arc::new(ManualClock::new(Timestamp::new(now())));
         (Self { clock: Arc::<ManualClock>::clone(&clock), ..Self::new() }, clock)
     }
@@ -75,7 +75,7 @@ impl Node {
     }
 
     /// A node on a directory written by Kafka, which may contain ACLs.
-    pub fn taking_over(directory: tempfile::TempDir) -> Self {
+    pub fn on_kafka_directory(directory: tempfile::TempDir) -> Self {
         use highwater::config::{Sources, load};
         let flags = vec![("highwater.allow.unenforced.acls".to_owned(), "true".to_owned())];
         let settings = load(Sources { flags, ..Sources::default() }).expect("valid").settings;
@@ -92,20 +92,20 @@ impl Node {
     }
 
     /// Starts a broker. Must be called inside a runtime, and blocks the calling thread.
-    pub fn start(&self) -> Life {
+    pub fn start(&self) -> BrokerRun {
         self.try_start().expect("free directories")
     }
 
     /// Like [`Node::start`], but returns the error if a log directory is rejected.
-    pub fn try_start(&self) -> Result<Life, OpenDirectoryError> {
-        self.begin().map_err(|error| match error {
+    pub fn try_start(&self) -> Result<BrokerRun, OpenDirectoryError> {
+        self.try_open().map_err(|error| match error {
             StartError::Directory(error) => error,
             error => panic!("usable metadata: {error}"),
         })
     }
 
     /// Like [`Node::start`], but returns any startup error.
-    pub fn begin(&self) -> Result<Life, StartError> {
+    pub fn try_open(&self) -> Result<BrokerRun, StartError> {
         let files = Arc::new(FaultyFiles(Arc::clone(&self.faults)));
         let env = Env { files, clock: Arc::clone(&self.clock), ..Env::system() };
         let settings = BrokerSettings {
@@ -114,7 +114,7 @@ impl Node {
             metadata_log_dir: self.directories.metadata().to_owned(),
             ..self.settings.clone()
         };
-        let opened = Understanding::read(&env, settings).and_then(|it| it.claim(&env))?;
+        let opened = Preflight::read(&env, settings).and_then(|it| it.claim(&env))?;
         let shutdown = Shutdown::default();
         let health = Arc::new(Health::default());
         let broker = Broker::open(OpenBroker {
@@ -129,11 +129,11 @@ impl Node {
             health,
         })
         .map_err(StartError::Directory)?;
-        Ok(Life { broker, shutdown, faults: Arc::clone(&self.faults) })
+        Ok(BrokerRun { broker, shutdown, faults: Arc::clone(&self.faults) })
     }
 
     /// A node on a simulated disk and a manual clock.
-    pub fn on(disk: &SimulatedDisk, clock: &Arc<ManualClock>) -> Self {
+    pub fn on_simulated_disk(disk: &SimulatedDisk, clock: &Arc<ManualClock>) -> Self {
         let faults = Arc::new(Faults::of(Arc::new(disk.clone())));
         Self { faults, clock: Arc::<ManualClock>::clone(clock), ..Self::new() }
     }
@@ -141,12 +141,12 @@ impl Node {
     /// Verifies the directories. Call it after a run that opened every partition and shut down
     /// cleanly.
     pub fn check(&self) {
-        self.directories.check_on(self.faults.below());
+        self.directories.check_on(self.faults.inner());
     }
 
     /// Names in the log directory that begin with `prefix`.
     pub fn names(&self, prefix: &str) -> Vec<String> {
-        let entries = self.faults.below().list(self.path()).unwrap().into_iter();
+        let entries = self.faults.inner().list(self.path()).unwrap().into_iter();
         let names = entries.map(|entry| entry.name).filter(|name| name.starts_with(prefix));
         let mut names: Vec<String> = names.collect();
         names.sort();
@@ -154,20 +154,20 @@ impl Node {
     }
 }
 
-impl Life {
+impl BrokerRun {
     /// Shuts down, cleanly unless the test has injected a fault. A shutdown that reports success
     /// must have written its clean shutdown markers.
     pub async fn stop(self) {
         let broker = Arc::clone(&self.broker);
-        let mut sound = broker.partitions.directories().to_vec();
-        sound.retain(|directory| !directory.is_offline() && !directory.needs_recovery());
-        let marks: Vec<_> = sound
+        let mut healthy = broker.partitions.directories().to_vec();
+        healthy.retain(|directory| !directory.is_offline() && !directory.needs_recovery());
+        let markers: Vec<_> = healthy
             .into_iter()
             .map(|directory| directory.path().join(".kafka_cleanshutdown"))
             .collect();
         if tokio::task::spawn_blocking(move || broker.close()).await.unwrap().is_ok() {
             let is_missing = |mark: &&PathBuf| matches!(self.broker.env.files.stat(mark), Ok(None));
-            assert_eq!(marks.iter().find(is_missing), None);
+            assert_eq!(markers.iter().find(is_missing), None);
         }
         self.end().await;
     }
@@ -224,14 +224,14 @@ impl Life {
 
     /// Waits for all syncs requested so far, by queueing one after them. Requires the topic `probe`
     /// with durability `fsync`.
-    pub async fn synced_so_far(&self) {
+    pub async fn wait_for_syncs(&self) {
         self.send("probe", 0, Acks::All, &super::batches::batch(&[(b"probe", now())], None))
             .await
             .expect("acknowledged");
     }
 
     /// Returns the offset up to which the partition is known to be on disk.
-    pub fn synced_end(&self, topic: &str, partition: i32) -> Offset {
+    pub fn synced_offset(&self, topic: &str, partition: i32) -> Offset {
         match self.find(topic, partition) {
             Lookup::Open(partition) => partition.synced_end(),
             other => panic!("{topic}-{partition} is not open: {other:?}"),
@@ -264,7 +264,7 @@ impl Life {
         acks: Acks,
         records: &[u8],
     ) -> Step<Produced> {
-        self.produce_within(topic, partition, acks, records, LONG)
+        self.produce_within(topic, partition, acks, records, LONG_TIMEOUT)
     }
 
     pub fn produce_within(
@@ -310,17 +310,17 @@ impl Life {
     }
 
     /// Fetches one partition. The fetch is delayed if `bytes_min` is given and not yet available.
-    pub fn fetch(&self, asked: FetchPartition, bytes_min: Option<usize>) -> Step<Answers> {
-        self.fetch_as(Isolation::ReadUncommitted, asked, bytes_min)
+    pub fn fetch(&self, request: FetchPartition, bytes_min: Option<usize>) -> Step<FetchResults> {
+        self.fetch_as(Isolation::ReadUncommitted, request, bytes_min)
     }
 
     pub fn fetch_as(
         &self,
         isolation: Isolation,
-        asked: FetchPartition,
+        request: FetchPartition,
         bytes_min: Option<usize>,
-    ) -> Step<Answers> {
-        self.fetch_many(isolation, vec![asked], bytes_min)
+    ) -> Step<FetchResults> {
+        self.fetch_many(isolation, vec![request], bytes_min)
     }
 
     pub fn fetch_many(
@@ -328,9 +328,9 @@ impl Life {
         isolation: Isolation,
         partitions: Vec<FetchPartition>,
         bytes_min: Option<usize>,
-    ) -> Step<Answers> {
+    ) -> Step<FetchResults> {
         self.broker.fetch(Fetch {
-            wait: if bytes_min.is_some() { LONG } else { Duration::ZERO },
+            wait: if bytes_min.is_some() { LONG_TIMEOUT } else { Duration::ZERO },
             bytes_min: bytes_min.unwrap_or(0),
             bytes_max: 50 << 20,
             reader: Reader::Consumer,
@@ -380,20 +380,20 @@ impl Life {
         topic: &str,
         query: OffsetQuery,
     ) -> Step<Vec<Result<ListedOffset, FetchError>>> {
-        let question = OffsetQuestion {
+        let query_request = OffsetQuestion {
             partition: self.find(topic, 0),
             current_leader_epoch: LeaderEpoch::NONE,
             query,
         };
-        self.broker.list_offsets(vec![question], isolation)
+        self.broker.list_offsets(vec![query_request], isolation)
     }
 }
 
-type Answers = Vec<Result<Fetched, FetchError>>;
+type FetchResults = Vec<Result<Fetched, FetchError>>;
 
-pub fn only<T>(mut answers: Vec<T>) -> T {
-    assert_eq!(answers.len(), 1);
-    answers.remove(0)
+pub fn only<T>(mut results: Vec<T>) -> T {
+    assert_eq!(results.len(), 1);
+    results.remove(0)
 }
 
 /// Offsets and values of the uncompressed records in whole batches.

@@ -48,7 +48,7 @@ pub fn consume(view: &LogView, isolation: Isolation) -> Consumed {
         Isolation::ReadUncommitted => Vec::new(),
         Isolation::ReadCommitted => view.aborted_between(view.log_start, end).expect("readable"),
     };
-    let mut skipping = Skipping::of(aborted);
+    let mut skipping = AbortFilter::of(aborted);
     let (mut offsets, mut digest) = (Vec::new(), Sha256::new());
     let bytes = read_all(view, view.log_start);
     for (_, batch) in scan(&bytes) {
@@ -59,7 +59,7 @@ pub fn consume(view: &LogView, isolation: Isolation) -> Consumed {
         if header.base_offset >= end {
             break;
         }
-        if skipping.shows(&header) {
+        if skipping.delivers(&header) {
             take_batch(&header, batch.bytes(), view.log_start, &mut offsets, &mut digest);
         }
     }
@@ -68,19 +68,19 @@ pub fn consume(view: &LogView, isolation: Isolation) -> Consumed {
 }
 
 /// Decides which batches a client delivers, given the aborted transactions of a fetch response.
-pub struct Skipping {
+pub struct AbortFilter {
     aborted: Peekable<IntoIter<AbortedTransaction>>,
     skipped: HashSet<ProducerId>,
 }
 
-impl Skipping {
+impl AbortFilter {
     pub fn of(mut aborted: Vec<AbortedTransaction>) -> Self {
         aborted.sort_by_key(|transaction| transaction.first_offset);
         Self { aborted: aborted.into_iter().peekable(), skipped: HashSet::new() }
     }
 
     /// Returns true if the batch is delivered. Must be called for every batch, in order.
-    pub fn shows(&mut self, header: &BatchHeader) -> bool {
+    pub fn delivers(&mut self, header: &BatchHeader) -> bool {
         while let Some(begun) = self.aborted.next_if(|t| t.first_offset <= header.last_offset()) {
             self.skipped.insert(begun.producer_id);
         }

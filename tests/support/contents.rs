@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::SystemTime;
 
 /// Returns every path under `root`, with the content and modification time of each file.
-pub fn everything(root: &Path) -> BTreeMap<String, Option<(Vec<u8>, SystemTime)>> {
+pub fn snapshot_directory(root: &Path) -> BTreeMap<String, Option<(Vec<u8>, SystemTime)>> {
     let mut found = BTreeMap::new();
     let mut left = vec![root.to_owned()];
     while let Some(directory) = left.pop() {

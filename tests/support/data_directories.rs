@@ -24,7 +24,7 @@ pub struct DataDirectories {
     roots: Vec<TempDir>,
     /// The metadata directory, if it is separate from the log directories.
     metadata: Option<TempDir>,
-    spoilt: AtomicBool,
+    damaged: AtomicBool,
 }
 
 impl DataDirectories {
@@ -34,11 +34,11 @@ impl DataDirectories {
 
     pub fn several(count: usize) -> Self {
         let roots = (0..count).map(|_| TempDir::new().expect("a directory for the test"));
-        Self { roots: roots.collect(), metadata: None, spoilt: AtomicBool::new(false) }
+        Self { roots: roots.collect(), metadata: None, damaged: AtomicBool::new(false) }
     }
 
     /// Like [`DataDirectories::several`], with a separate metadata directory.
-    pub fn with_metadata_apart(count: usize) -> Self {
+    pub fn with_metadata_dir(count: usize) -> Self {
         let mut all = Self::several(count);
         all.metadata = Some(TempDir::new().expect("a directory for the test"));
         all
@@ -65,8 +65,8 @@ impl DataDirectories {
     }
 
     /// Skips the verification on drop, for a test that damages the directories on purpose.
-    pub fn are_spoilt(&self) {
-        self.spoilt.store(true, Ordering::Relaxed);
+    pub fn skip_verification(&self) {
+        self.damaged.store(true, Ordering::Relaxed);
     }
 
     /// Verifies the directories now.
@@ -78,11 +78,11 @@ impl DataDirectories {
     /// one.
     pub fn check_on(&self, files: &dyn FileSystem) {
         let mut paths = self.paths();
-        paths.retain(|path| is_there(files, &path.join("meta.properties")));
-        if paths.is_empty() || paths.iter().any(|path| is_in_use(files, path)) {
+        paths.retain(|path| exists(files, &path.join("meta.properties")));
+        if paths.is_empty() || paths.iter().any(|path| is_locked(files, path)) {
             return;
         }
-        let clean = paths.iter().all(|path| is_there(files, &path.join(".kafka_cleanshutdown")));
+        let clean = paths.iter().all(|path| exists(files, &path.join(".kafka_cleanshutdown")));
         let closed = if clean { Closed::Yes } else { Closed::Killed };
         let is_simulated = !paths.iter().all(|path| path.join("meta.properties").exists());
         // A simulated crash can lose the rename of a deleted partition or the record of its
@@ -94,30 +94,30 @@ impl DataDirectories {
         }
         paths.extend(self.metadata.as_ref().map(|apart| apart.path().to_owned()));
         // The command starts its own runtime, which is not allowed inside another one.
-        let started = std::thread::spawn(move || check_start(&paths, closed)).join();
+        let started = std::thread::spawn(move || check_startup(&paths, closed)).join();
         started.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
     }
 }
 
 impl From<TempDir> for DataDirectories {
     fn from(root: TempDir) -> Self {
-        Self { roots: vec![root], metadata: None, spoilt: AtomicBool::new(false) }
+        Self { roots: vec![root], metadata: None, damaged: AtomicBool::new(false) }
     }
 }
 
 impl Drop for DataDirectories {
     fn drop(&mut self) {
-        if !std::thread::panicking() && !self.spoilt.load(Ordering::Relaxed) {
+        if !std::thread::panicking() && !self.damaged.load(Ordering::Relaxed) {
             self.check();
         }
     }
 }
 
-fn is_there(files: &dyn FileSystem, path: &Path) -> bool {
+fn exists(files: &dyn FileSystem, path: &Path) -> bool {
     files.stat(path).expect("readable").is_some()
 }
 
-fn is_in_use(files: &dyn FileSystem, path: &Path) -> bool {
+fn is_locked(files: &dyn FileSystem, path: &Path) -> bool {
     matches!(files.lock(&path.join(".lock")), Err(LockError::Held { .. }))
 }
 
@@ -147,7 +147,7 @@ fn check_directory(files: &dyn FileSystem, root: &Path, closed: Closed, may_have
 }
 
 /// Runs `highwater check`, which reports what a startup would do.
-fn check_start(paths: &[PathBuf], closed: Closed) {
+fn check_startup(paths: &[PathBuf], closed: Closed) {
     let words =
         ["highwater", "check", "--json", "--set=highwater.allow.unenforced.acls=true"].into_iter();
     let words = words.chain(paths.iter().map(|path| path.to_str().expect("plain text")));

@@ -16,9 +16,9 @@ use highwater::env::{
 use highwater::types::Timestamp;
 
 /// A hook that runs inside a disk operation.
-struct Meanwhile(Box<dyn FnOnce() + Send>);
+struct Hook(Box<dyn FnOnce() + Send>);
 
-impl std::fmt::Debug for Meanwhile {
+impl std::fmt::Debug for Hook {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Meanwhile")
     }
@@ -26,9 +26,9 @@ impl std::fmt::Debug for Meanwhile {
 
 /// The wrapped file system.
 #[derive(Debug)]
-struct Below(Arc<dyn FileSystem>);
+struct Inner(Arc<dyn FileSystem>);
 
-impl Default for Below {
+impl Default for Inner {
     fn default() -> Self {
         Self(Arc::new(Disk))
     }
@@ -37,7 +37,7 @@ impl Default for Below {
 /// The switches that inject faults.
 #[derive(Debug, Default)]
 pub struct Faults {
-    below: Below,
+    inner: Inner,
     /// Writes to `.log` files fail with ENOSPC.
     pub full: AtomicBool,
     /// The cleaner's writes fail with ENOSPC.
@@ -52,11 +52,11 @@ pub struct Faults {
     /// Number of syncs of `.log` files.
     pub syncs: AtomicUsize,
     /// Runs before the next read of a `.log` file, which then fails.
-    before_failed_read: Mutex<Option<Meanwhile>>,
+    before_failed_read: Mutex<Option<Hook>>,
     /// Runs before the next removal of a `.deleted` file.
-    before_removal: Mutex<Option<Meanwhile>>,
+    before_removal: Mutex<Option<Hook>>,
     /// Each hook runs before the next sync of the directory with its name.
-    before_directory_sync: Mutex<Vec<(String, Meanwhile)>>,
+    before_directory_sync: Mutex<Vec<(String, Hook)>>,
     /// A clock, and the milliseconds by which each write to a `.log` file advances it.
     slow_writes: Mutex<Option<(Arc<ManualClock>, i64)>>,
     /// Number of times that the cleaner's checkpoint was written.
@@ -64,7 +64,7 @@ pub struct Faults {
     /// Number of log directories that are locked.
     pub locked: watch::Sender<usize>,
     /// Modifications left until all further ones fail, as if the process had been killed.
-    lives: Mutex<Option<usize>>,
+    changes_left: Mutex<Option<usize>>,
     /// All operations under this path fail, as if its disk had failed.
     broken: Mutex<Option<PathBuf>>,
     held: Mutex<bool>,
@@ -74,12 +74,12 @@ pub struct Faults {
 impl Faults {
     /// Injects faults into `disk` instead of the real file system.
     pub fn of(disk: Arc<dyn FileSystem>) -> Self {
-        Self { below: Below(disk), ..Self::default() }
+        Self { inner: Inner(disk), ..Self::default() }
     }
 
     /// Returns the wrapped file system, which has no injected faults.
-    pub fn below(&self) -> &dyn FileSystem {
-        self.below.0.as_ref()
+    pub fn inner(&self) -> &dyn FileSystem {
+        self.inner.0.as_ref()
     }
 
     /// Blocks syncs of `.log` files until [`Faults::release_syncs`].
@@ -93,20 +93,20 @@ impl Faults {
     }
 
     /// Makes the next read of a `.log` file run a hook and then fail.
-    pub fn fail_next_read(&self, meanwhile: impl FnOnce() + Send + 'static) {
-        *self.before_failed_read.lock().unwrap() = Some(Meanwhile(Box::new(meanwhile)));
+    pub fn fail_next_read(&self, hook: impl FnOnce() + Send + 'static) {
+        *self.before_failed_read.lock().unwrap() = Some(Hook(Box::new(hook)));
     }
 
     /// Runs a hook just before the next removal of a `.deleted` file.
-    pub fn before_removal(&self, meanwhile: impl FnOnce() + Send + 'static) {
-        *self.before_removal.lock().unwrap() = Some(Meanwhile(Box::new(meanwhile)));
+    pub fn before_removal(&self, hook: impl FnOnce() + Send + 'static) {
+        *self.before_removal.lock().unwrap() = Some(Hook(Box::new(hook)));
     }
 
     /// Runs a hook just before the next sync of the directory `name`. A name that ends with a dot
     /// is a prefix, which matches a partition's directory while it is being created.
-    pub fn before_directory_sync(&self, name: &str, meanwhile: impl FnOnce() + Send + 'static) {
-        let meanwhile = Meanwhile(Box::new(meanwhile));
-        self.before_directory_sync.lock().unwrap().push((name.to_owned(), meanwhile));
+    pub fn before_directory_sync(&self, name: &str, hook: impl FnOnce() + Send + 'static) {
+        let hook = Hook(Box::new(hook));
+        self.before_directory_sync.lock().unwrap().push((name.to_owned(), hook));
     }
 
     fn directory_sync(&self, path: &Path) {
@@ -118,39 +118,39 @@ impl Faults {
             None => path.ends_with(name),
         };
         let place = waiting.iter().position(|(name, _)| is_of(name));
-        let meanwhile = place.map(|place| waiting.remove(place));
+        let hook = place.map(|place| waiting.remove(place));
         drop(waiting);
-        if let Some((_, Meanwhile(meanwhile))) = meanwhile {
-            meanwhile();
+        if let Some((_, Hook(hook))) = hook {
+            hook();
         }
     }
 
     /// Fails all operations under `directory`. `None` clears the fault.
-    pub fn break_below(&self, directory: Option<&Path>) {
+    pub fn fail_directory(&self, directory: Option<&Path>) {
         *self.broken.lock().unwrap() = directory.map(Path::to_owned);
     }
 
     /// Simulates a kill after this many modifications of the disk. `None` clears the fault.
-    pub fn die_after(&self, changes: Option<usize>) {
-        *self.lives.lock().unwrap() = changes;
+    pub fn kill_after(&self, changes: Option<usize>) {
+        *self.changes_left.lock().unwrap() = changes;
     }
 
     /// Returns false after the simulated kill.
     pub fn is_alive(&self) -> bool {
-        *self.lives.lock().unwrap() != Some(0)
+        *self.changes_left.lock().unwrap() != Some(0)
     }
 
     /// Called before every modification of the disk.
     fn change(&self, path: &Path) -> io::Result<()> {
-        match &mut *self.lives.lock().unwrap() {
+        match &mut *self.changes_left.lock().unwrap() {
             Some(0) => return Err(io::Error::other("injected kill of the process")),
             Some(left) => *left -= 1,
             None => {}
         }
-        self.reach(path)
+        self.check_reachable(path)
     }
 
-    fn reach(&self, path: &Path) -> io::Result<()> {
+    fn check_reachable(&self, path: &Path) -> io::Result<()> {
         match &*self.broken.lock().unwrap() {
             Some(broken) if path.starts_with(broken) => {
                 Err(io::Error::other("injected failure of the disk"))
@@ -164,9 +164,9 @@ impl Faults {
     }
 
     fn read(&self) -> io::Result<()> {
-        let meanwhile = self.before_failed_read.lock().unwrap().take();
-        let Some(Meanwhile(meanwhile)) = meanwhile else { return Ok(()) };
-        meanwhile();
+        let hook = self.before_failed_read.lock().unwrap().take();
+        let Some(Hook(hook)) = hook else { return Ok(()) };
+        hook();
         Err(io::Error::other("injected read error"))
     }
 
@@ -209,9 +209,9 @@ pub struct FaultyFiles(pub Arc<Faults>);
 
 impl FileSystem for FaultyFiles {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        self.0.reach(path)?;
+        self.0.check_reachable(path)?;
         self.0.take_descriptor()?;
-        let file = self.0.below().open(path, mode)?;
+        let file = self.0.inner().open(path, mode)?;
         // The files that the cleaner writes count as `.log` files too.
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let cleaning = name.ends_with(".log.cleaned");
@@ -224,12 +224,12 @@ impl FileSystem for FaultyFiles {
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         self.0.change(path)?;
-        self.0.below().create_dir_all(path)
+        self.0.inner().create_dir_all(path)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.0.change(from)?;
-        self.0.below().rename(from, to)?;
+        self.0.inner().rename(from, to)?;
         if to.ends_with("cleaner-offset-checkpoint") {
             self.0.cleaner_checkpoints.send_modify(|count| *count += 1);
         }
@@ -238,18 +238,18 @@ impl FileSystem for FaultyFiles {
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         let is_deleted = path.extension().is_some_and(|extension| extension == "deleted");
-        let meanwhile = self.0.before_removal.lock().unwrap().take_if(|_| is_deleted);
-        if let Some(Meanwhile(meanwhile)) = meanwhile {
-            meanwhile();
+        let hook = self.0.before_removal.lock().unwrap().take_if(|_| is_deleted);
+        if let Some(Hook(hook)) = hook {
+            hook();
         }
         self.0.change(path)?;
-        self.0.below().remove_file(path)
+        self.0.inner().remove_file(path)
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
         self.0.take_descriptor()?;
         self.0.change(path)?;
-        self.0.below().remove_dir_all(path)
+        self.0.inner().remove_dir_all(path)
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
@@ -257,36 +257,36 @@ impl FileSystem for FaultyFiles {
         self.0.take_descriptor()?;
         exhausted_if(&self.0.no_descriptor_for_directory_sync)?;
         self.0.change(path)?;
-        self.0.below().sync_dir(path)
+        self.0.inner().sync_dir(path)
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
-        self.0.reach(path)?;
+        self.0.check_reachable(path)?;
         self.0.take_descriptor()?;
-        self.0.below().list(path)
+        self.0.inner().list(path)
     }
 
     fn stat(&self, path: &Path) -> io::Result<Option<FileStat>> {
-        self.0.reach(path)?;
-        self.0.below().stat(path)
+        self.0.check_reachable(path)?;
+        self.0.inner().stat(path)
     }
 
     fn lock(&self, path: &Path) -> Result<Box<dyn FileLock>, LockError> {
         let io = |source| LockError::Io { path: path.to_owned(), source };
-        self.0.reach(path).map_err(io)?;
+        self.0.check_reachable(path).map_err(io)?;
         self.0.take_descriptor().map_err(io)?;
-        let lock = self.0.below().lock(path)?;
+        let lock = self.0.inner().lock(path)?;
         self.0.locked.send_modify(|locked| *locked += 1);
         Ok(Box::new(ObservedLock { lock: Some(lock), faults: Arc::clone(&self.0) }))
     }
 
     fn link_target(&self, path: &Path) -> io::Result<Option<PathBuf>> {
-        self.0.below().link_target(path)
+        self.0.inner().link_target(path)
     }
 
     fn space(&self, path: &Path) -> io::Result<DiskSpace> {
-        self.0.reach(path)?;
-        self.0.below().space(path)
+        self.0.check_reachable(path)?;
+        self.0.inner().space(path)
     }
 }
 
@@ -319,7 +319,7 @@ impl File for FaultyFile {
     }
 
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        self.faults.reach(&self.path)?;
+        self.faults.check_reachable(&self.path)?;
         self.faults.read()?;
         self.file.read_at(buffer, position)
     }
@@ -337,7 +337,7 @@ impl File for FaultyFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.faults.reach(&self.path)?;
+        self.faults.check_reachable(&self.path)?;
         self.faults.sync()?;
         self.file.sync()
     }

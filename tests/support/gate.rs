@@ -4,7 +4,7 @@ use std::sync::mpsc;
 
 use tokio::sync::oneshot;
 
-use super::broker::LONG;
+use super::broker::LONG_TIMEOUT;
 
 /// The test's side of a gate.
 pub struct Gate {
@@ -20,7 +20,7 @@ impl Gate {
         let hook = move || {
             let _ = notify.send(());
             // The timeout turns a deadlock into a failure of `release`.
-            let _ = released.recv_timeout(LONG / 10);
+            let _ = released.recv_timeout(LONG_TIMEOUT / 10);
         };
         (Self { reached, release }, hook)
     }

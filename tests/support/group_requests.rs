@@ -22,10 +22,10 @@ pub fn call<R>(version: i16, request: R) -> Call<R> {
 }
 
 /// An initial JoinGroup request with metadata of the given size.
-pub fn join_request(group: &str, said: usize) -> JoinGroupRequest {
+pub fn join_request(group: &str, metadata_bytes: usize) -> JoinGroupRequest {
     let protocol = JoinGroupRequestProtocol::default()
         .with_name(text("range"))
-        .with_metadata(Bytes::from(vec![7; said]));
+        .with_metadata(Bytes::from(vec![7; metadata_bytes]));
     JoinGroupRequest::default()
         .with_group_id(text(group).into())
         .with_protocol_type(text("consumer"))

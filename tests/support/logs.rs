@@ -7,10 +7,10 @@ use highwater::config::TopicSettings;
 use highwater::env::{ByteBudget, Env, ManualClock};
 use highwater::log::batch::BatchHeader;
 use highwater::log::{
-    AppendError, Appended, CheckedBatch, Log, LogStartCheckpoint, LogView, OpenLog, Origin, Part,
-    ReadLimit, Slice, StartMode, TailPool, build_marker,
+    AppendError, Appended, Log, LogStartCheckpoint, LogView, OpenLog, Origin, Part, ReadLimit,
+    Slice, StartMode, TailPool, ValidatedBatch, build_marker,
 };
-use highwater::types::{LeaderEpoch, Marker, Offset, Timestamp, Uuid};
+use highwater::types::{LeaderEpoch, Offset, Timestamp, TransactionMarker, Uuid};
 
 /// The fixed time of the log tests.
 pub const NOW: Timestamp = Timestamp::new(1_700_000_000_000);
@@ -47,13 +47,13 @@ pub fn open(args: &OpenLog) -> Log {
 /// Appends a transaction marker, as the coordinator does.
 pub fn append_marker(
     log: &mut Log,
-    marker: &Marker,
+    marker: &TransactionMarker,
     epoch: LeaderEpoch,
 ) -> Result<Appended, AppendError> {
     let bytes = build_marker(marker, NOW).expect("memory");
     let header = BatchHeader::parse(&bytes).expect("a header");
     let origin = Origin::Marker(marker.version);
-    let batch = CheckedBatch { header, bytes: bytes.into(), log_append_time: None, origin };
+    let batch = ValidatedBatch { header, bytes: bytes.into(), log_append_time: None, origin };
     log.append(&batch, epoch, NOW)
 }
 

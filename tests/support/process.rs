@@ -59,7 +59,7 @@ impl Process {
     }
 
     /// Like [`Process::start`], with a limit on the address space.
-    pub(crate) fn start_within(
+    pub(crate) fn start_with_address_space(
         directory: &Path,
         variables: &[(&str, &str)],
         most_kib: u64,
@@ -69,7 +69,7 @@ impl Process {
     }
 
     /// Like [`Process::start`], in a control group if one is given.
-    pub(crate) fn start_in_group(
+    pub(crate) fn start_in_cgroup(
         directory: &Path,
         variables: &[(&str, &str)],
         group: Option<&Path>,
@@ -136,7 +136,7 @@ impl Process {
     /// Sends SIGTERM until the process exits, and returns its exit code. One repeated signal is not
     /// enough: the broker takes those of the first second for copies of the first one.
     pub(crate) fn terminate_repeatedly(&mut self) -> Option<i32> {
-        while self.ended().is_none() {
+        while self.exit_status().is_none() {
             self.signal(libc::SIGTERM);
             std::thread::sleep(std::time::Duration::from_millis(50));
         }
@@ -144,7 +144,7 @@ impl Process {
     }
 
     /// Returns the exit status if the process has exited.
-    pub(crate) fn ended(&mut self) -> Option<std::process::ExitStatus> {
+    pub(crate) fn exit_status(&mut self) -> Option<std::process::ExitStatus> {
         self.child.try_wait().expect("it is our child")
     }
 
@@ -163,7 +163,7 @@ impl Drop for Process {
 }
 
 /// Runs a command that must succeed, and returns its standard output.
-pub(crate) fn commanded(arguments: &[&str], input: &str) -> String {
+pub(crate) fn run_command(arguments: &[&str], input: &str) -> String {
     let mut command = command();
     command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut child = command.spawn().expect("the binary starts");
@@ -176,12 +176,12 @@ pub(crate) fn commanded(arguments: &[&str], input: &str) -> String {
 }
 
 /// Runs a command that is expected to fail, and returns its exit code and standard error.
-pub(crate) fn refused(arguments: &[&str]) -> (Option<i32>, String) {
-    refused_with(arguments, &[])
+pub(crate) fn run_failing(arguments: &[&str]) -> (Option<i32>, String) {
+    run_failing_with(arguments, &[])
 }
 
 /// Like [`refused`], with environment variables.
-pub(crate) fn refused_with(
+pub(crate) fn run_failing_with(
     arguments: &[&str],
     variables: &[(&str, &str)],
 ) -> (Option<i32>, String) {

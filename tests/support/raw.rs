@@ -16,17 +16,17 @@ pub struct Connection {
 
 impl Connection {
     /// Connects with the given read timeout.
-    pub fn open(address: &str, patience: Duration) -> io::Result<Self> {
+    pub fn open(address: &str, timeout: Duration) -> io::Result<Self> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(patience))?;
+        stream.set_read_timeout(Some(timeout))?;
         Ok(Self { stream, correlation_id: 0 })
     }
 
     /// Sends a request and waits for its response.
     pub fn call<R: Request>(&mut self, version: i16, request: &R) -> io::Result<R::Response> {
         self.send(version, request)?;
-        self.answer::<R>(version)
+        self.receive::<R>(version)
     }
 
     /// Sends a request without waiting. Responses arrive in request order.
@@ -36,12 +36,12 @@ impl Connection {
     }
 
     /// Waits for the first byte of a response without consuming it.
-    pub fn await_answer(&self) -> io::Result<()> {
+    pub fn wait_for_response(&self) -> io::Result<()> {
         self.stream.peek(&mut [0]).map(drop)
     }
 
     /// Reads the next response, which must belong to a request of type `R`.
-    pub fn answer<R: Request>(&mut self, version: i16) -> io::Result<R::Response> {
+    pub fn receive<R: Request>(&mut self, version: i16) -> io::Result<R::Response> {
         let mut len = [0; 4];
         self.stream.read_exact(&mut len)?;
         let mut frame = vec![0; usize::try_from(i32::from_be_bytes(len)).expect("a length")];
@@ -49,9 +49,9 @@ impl Connection {
         let mut frame = Bytes::from(frame);
         let header = R::Response::header_version(version);
         ResponseHeader::decode(&mut frame, header).expect("a header");
-        let answer = R::Response::decode(&mut frame, version).expect("a valid response");
+        let response = R::Response::decode(&mut frame, version).expect("a valid response");
         assert!(!frame.has_remaining(), "trailing bytes in the response");
-        Ok(answer)
+        Ok(response)
     }
 }
 

@@ -44,7 +44,7 @@ struct State {
     /// Writes and syncs left until all of them fail.
     operations_left: Option<usize>,
     fault: Option<Fault>,
-    /// How often each kind of [`Touch`] occurred.
+    /// How often each kind of [`DiskOp`] occurred.
     counts: [usize; 4],
     /// The inode whose next sync fails.
     failing_sync: Option<usize>,
@@ -53,12 +53,12 @@ struct State {
     /// Lock files can be removed, but are not listed and take no space.
     lock_files: BTreeSet<PathBuf>,
     /// The snapshot taken at the power cut.
-    then: Option<Box<State>>,
+    at_power_cut: Option<Box<State>>,
 }
 
 /// A kind of operation that can fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Touch {
+pub enum DiskOp {
     /// A modification or a sync: write, truncate, create, rename, remove, fsync.
     Change,
     /// A descriptor is needed: to open or lock a file, and to list, sync or recursively remove a
@@ -66,28 +66,28 @@ pub enum Touch {
     Open,
     /// A file is read.
     Read,
-    /// A file is synced. It counts as a [`Touch::Change`] too.
+    /// A file is synced. It counts as a [`DiskOp::Change`] too.
     Sync,
 }
 
 /// An error to inject.
 #[derive(Clone, Copy, Debug)]
 pub struct Fault {
-    pub what: Touch,
+    pub op: DiskOp,
     /// Number of operations of that kind that succeed first.
     pub after: usize,
     /// Whether all later operations of that kind fail too.
-    pub lasting: bool,
+    pub persistent: bool,
     pub errno: i32,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Inode {
     /// The content on the device.
-    safe: Vec<u8>,
+    durable: Vec<u8>,
     /// What reads return. Differs from `safe` plus `pending` where a failed sync left clean but
     /// unwritten pages.
-    now: Vec<u8>,
+    cached: Vec<u8>,
     /// Dirty: the next successful sync applies these to `safe`.
     pending: Vec<Change>,
     /// Changed only by [`File::set_modified`]; writes do not update it.
@@ -102,8 +102,8 @@ enum Change {
 
 #[derive(Clone, Debug, Default)]
 struct Directory {
-    safe: BTreeMap<String, Entry>,
-    now: BTreeMap<String, Entry>,
+    durable: BTreeMap<String, Entry>,
+    cached: BTreeMap<String, Entry>,
     pending: Vec<NameChange>,
 }
 
@@ -152,12 +152,12 @@ impl NameChange {
 
 impl Directory {
     fn change(&mut self, change: NameChange) {
-        change.apply(&mut self.now);
+        change.apply(&mut self.cached);
         self.pending.push(change);
     }
 
-    fn make_safe(&mut self) {
-        self.safe = self.now.clone();
+    fn make_durable(&mut self) {
+        self.durable = self.cached.clone();
         self.pending.clear();
     }
 }
@@ -167,7 +167,7 @@ impl SimulatedDisk {
     pub fn new() -> Self {
         let mut root = Directory::default();
         root.change(NameChange::Put("data".to_owned(), Entry::Directory(1)));
-        root.make_safe();
+        root.make_durable();
         Self::with(Vec::new(), vec![root, Directory::default()])
     }
 
@@ -183,7 +183,7 @@ impl SimulatedDisk {
             power_cut_at: None,
             denied: None,
             lock_files: BTreeSet::new(),
-            then: None,
+            at_power_cut: None,
         })))
     }
 
@@ -197,7 +197,7 @@ impl SimulatedDisk {
     }
 
     /// Sets the capacity for all files together.
-    pub fn limit(&self, bytes: usize) {
+    pub fn set_capacity(&self, bytes: usize) {
         self.state().limit_bytes = bytes;
     }
 
@@ -212,19 +212,19 @@ impl SimulatedDisk {
     }
 
     /// Sets or clears the injected fault, and resets the operation counts.
-    pub fn break_at(&self, fault: Option<Fault>) {
+    pub fn inject_fault(&self, fault: Option<Fault>) {
         let mut state = self.state();
         state.counts = [0; 4];
         state.fault = fault;
     }
 
     /// Returns the number of operations of this kind since [`SimulatedDisk::break_at`].
-    pub fn count(&self, what: Touch) -> usize {
+    pub fn count(&self, what: DiskOp) -> usize {
         self.state().counts[what as usize]
     }
 
     /// Schedules a power cut after this many more changes. Later changes are not on the disk that
-    /// [`SimulatedDisk::when_power_went`] returns.
+    /// [`SimulatedDisk::after_power_cut`] returns.
     pub fn cut_power_at(&self, changes: usize) {
         let mut state = self.state();
         state.counts = [0; 4];
@@ -232,14 +232,14 @@ impl SimulatedDisk {
     }
 
     /// One of the states that the power cut may have left, chosen by `seed`; `None` before it.
-    pub fn when_power_went(&self, seed: u64) -> Option<Self> {
-        Some(self.state().then.as_ref()?.crashed(seed))
+    pub fn after_power_cut(&self, seed: u64) -> Option<Self> {
+        Some(self.state().at_power_cut.as_ref()?.crashed(seed))
     }
 
     /// What the next process finds if this one was killed at the moment of
     /// [`SimulatedDisk::cut_power_at`] and the machine stayed up; `None` before that moment.
-    pub fn when_killed(&self) -> Option<Self> {
-        Some(self.state().then.as_ref()?.restarted())
+    pub fn after_kill(&self) -> Option<Self> {
+        Some(self.state().at_power_cut.as_ref()?.restarted())
     }
 
     /// What the next process finds if this one is killed now: the same device and page cache,
@@ -263,7 +263,7 @@ impl SimulatedDisk {
     pub fn write_back_all(&self) {
         let mut state = self.state();
         state.inodes.iter_mut().for_each(Inode::write_back);
-        state.directories.iter_mut().for_each(Directory::make_safe);
+        state.directories.iter_mut().for_each(Directory::make_durable);
     }
 
     /// Flips one bit of an existing file, on the device and in the page cache. Dirty pages are
@@ -273,8 +273,8 @@ impl SimulatedDisk {
         let inode = state.inode_of(path);
         let inode = &mut state.inodes[inode];
         inode.write_back();
-        inode.safe[position] ^= 1 << bit;
-        inode.now[position] ^= 1 << bit;
+        inode.durable[position] ^= 1 << bit;
+        inode.cached[position] ^= 1 << bit;
     }
 
     /// Returns an independent copy of the disk.
@@ -288,7 +288,7 @@ impl SimulatedDisk {
         let mut found = Vec::new();
         let mut directories = vec![(PathBuf::from("/"), 0)];
         while let Some((path, number)) = directories.pop() {
-            for (name, entry) in &state.directories[number].now {
+            for (name, entry) in &state.directories[number].cached {
                 match entry {
                     Entry::File(_) => found.push(path.join(name)),
                     Entry::Directory(number) => directories.push((path.join(name), *number)),
@@ -306,7 +306,7 @@ impl SimulatedDisk {
 
     /// False once the power was cut.
     pub fn has_power(&self) -> bool {
-        self.state().then.is_none()
+        self.state().at_power_cut.is_none()
     }
 
     /// One of the states that a power cut now may leave, chosen by `seed`.
@@ -320,7 +320,7 @@ impl SimulatedDisk {
             return Ok(());
         }
         state.entry(path).ok_or(io::ErrorKind::NotFound)?;
-        state.touch(Touch::Change)?;
+        state.begin_op(DiskOp::Change)?;
         let (parent, name) = split(path);
         state.directory(parent)?.change(NameChange::Remove(name.to_owned()));
         Ok(())
@@ -333,7 +333,7 @@ impl SimulatedDisk {
 
 impl Inode {
     fn crashed(&self, random: &SeededRandom) -> Self {
-        let mut kept = self.safe.clone();
+        let mut kept = self.durable.clone();
         if random.next_u64().is_multiple_of(3) {
             self.pending.iter().filter(|_| random.next_u64().is_multiple_of(2)).for_each(
                 |change| {
@@ -348,16 +348,16 @@ impl Inode {
                 Change::Write { at: *at, bytes: bytes[..torn].to_vec() }.apply(&mut kept);
             }
         }
-        Self { safe: kept.clone(), now: kept, pending: Vec::new(), modified: self.modified }
+        Self { durable: kept.clone(), cached: kept, pending: Vec::new(), modified: self.modified }
     }
 }
 
 impl Directory {
     fn crashed(&self, random: &SeededRandom) -> Self {
-        let mut kept = self.safe.clone();
+        let mut kept = self.durable.clone();
         let count = below(random, self.pending.len() + 1);
         self.pending[..count].iter().for_each(|change| change.apply(&mut kept));
-        Self { safe: kept.clone(), now: kept, pending: Vec::new() }
+        Self { durable: kept.clone(), cached: kept, pending: Vec::new() }
     }
 }
 
@@ -395,9 +395,9 @@ impl State {
     }
 
     fn used_bytes(&self) -> usize {
-        let entries = self.directories.iter().flat_map(|directory| directory.now.values());
+        let entries = self.directories.iter().flat_map(|directory| directory.cached.values());
         let files = entries.filter_map(|entry| match entry {
-            Entry::File(inode) => Some(self.inodes[*inode].now.len()),
+            Entry::File(inode) => Some(self.inodes[*inode].cached.len()),
             Entry::Directory(_) => None,
         });
         files.sum()
@@ -405,7 +405,7 @@ impl State {
 
     fn number_of(&self, path: &Path) -> Option<usize> {
         path.iter().skip(1).try_fold(0, |at, name| {
-            match self.directories[at].now.get(name.to_str().expect("UTF-8"))? {
+            match self.directories[at].cached.get(name.to_str().expect("UTF-8"))? {
                 Entry::Directory(number) => Some(*number),
                 Entry::File(_) => None,
             }
@@ -419,12 +419,12 @@ impl State {
 
     fn entry(&self, path: &Path) -> Option<Entry> {
         let (parent, name) = split(path);
-        self.directories[self.number_of(parent)?].now.get(name).copied()
+        self.directories[self.number_of(parent)?].cached.get(name).copied()
     }
 
     /// Counts a write or sync.
     fn operate(&mut self) -> io::Result<()> {
-        self.touch(Touch::Change)?;
+        self.begin_op(DiskOp::Change)?;
         match &mut self.operations_left {
             None => Ok(()),
             Some(0) => Err(io::Error::other("simulated I/O error")),
@@ -436,14 +436,15 @@ impl State {
     }
 
     /// Counts an operation and applies the scheduled power cut or fault.
-    fn touch(&mut self, what: Touch) -> io::Result<()> {
+    fn begin_op(&mut self, what: DiskOp) -> io::Result<()> {
         let count = self.counts[what as usize];
-        if what == Touch::Change && self.power_cut_at == Some(count) && self.then.is_none() {
-            self.then = Some(Box::new(self.clone()));
+        if what == DiskOp::Change && self.power_cut_at == Some(count) && self.at_power_cut.is_none()
+        {
+            self.at_power_cut = Some(Box::new(self.clone()));
         }
         self.counts[what as usize] += 1;
         match self.fault {
-            Some(Fault { what: kind, after, lasting, errno })
+            Some(Fault { op: kind, after, persistent: lasting, errno })
                 if kind == what && (count == after || (lasting && count > after)) =>
             {
                 Err(io::Error::from_raw_os_error(errno))
@@ -462,7 +463,7 @@ impl FileSystem for SimulatedDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         let mut state = self.state();
         let (parent, name) = split(path);
-        state.touch(Touch::Open)?;
+        state.begin_op(DiskOp::Open)?;
         if state.denied.as_deref() == Some(path) {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
@@ -476,7 +477,7 @@ impl FileSystem for SimulatedDisk {
             (None, _) => {
                 let inode = state.inodes.len();
                 state.directory(parent)?;
-                state.touch(Touch::Change)?;
+                state.begin_op(DiskOp::Change)?;
                 let directory = state.directory(parent)?;
                 directory.change(NameChange::Put(name.to_owned(), Entry::File(inode)));
                 state.inodes.push(Inode::default());
@@ -484,7 +485,7 @@ impl FileSystem for SimulatedDisk {
             }
         };
         if mode == OpenMode::CreateOrTruncate {
-            state.touch(Touch::Change)?;
+            state.begin_op(DiskOp::Change)?;
             state.inodes[inode].change(Change::SetLen(0));
         }
         Ok(Arc::new(SimulatedFile { disk: self.clone(), inode }))
@@ -496,7 +497,7 @@ impl FileSystem for SimulatedDisk {
             path.ancestors().filter(|path| state.number_of(path).is_none()).collect();
         for path in missing.into_iter().rev() {
             let (parent, name) = split(path);
-            state.touch(Touch::Change)?;
+            state.begin_op(DiskOp::Change)?;
             let entry = Entry::Directory(state.directories.len());
             state.directory(parent)?.change(NameChange::Put(name.to_owned(), entry));
             state.directories.push(Directory::default());
@@ -507,7 +508,7 @@ impl FileSystem for SimulatedDisk {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut state = self.state();
         let entry = state.entry(from).ok_or(io::ErrorKind::NotFound)?;
-        state.touch(Touch::Change)?;
+        state.begin_op(DiskOp::Change)?;
         let ((from_parent, from), (to_parent, to)) = (split(from), split(to));
         if from_parent == to_parent {
             let change = NameChange::Rename(from.to_owned(), to.to_owned());
@@ -517,7 +518,7 @@ impl FileSystem for SimulatedDisk {
         state.directory(from_parent)?.change(NameChange::Remove(from.to_owned()));
         state.directory(to_parent)?.change(NameChange::Put(to.to_owned(), entry));
         for directory in [from_parent, to_parent] {
-            state.directory(directory)?.make_safe();
+            state.directory(directory)?.make_durable();
         }
         Ok(())
     }
@@ -527,22 +528,22 @@ impl FileSystem for SimulatedDisk {
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.state().touch(Touch::Open)?;
+        self.state().begin_op(DiskOp::Open)?;
         self.remove(path)
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         let mut state = self.state();
-        state.touch(Touch::Open)?;
+        state.begin_op(DiskOp::Open)?;
         state.operate()?;
-        state.directory(path)?.make_safe();
+        state.directory(path)?.make_durable();
         Ok(())
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
         let mut state = self.state();
-        state.touch(Touch::Open)?;
-        let entries = state.directory(path)?.now.iter().map(|(name, entry)| DirEntry {
+        state.begin_op(DiskOp::Open)?;
+        let entries = state.directory(path)?.cached.iter().map(|(name, entry)| DirEntry {
             name: name.clone(),
             kind: match entry {
                 Entry::File(_) => EntryKind::File,
@@ -560,14 +561,14 @@ impl FileSystem for SimulatedDisk {
         let Some(Entry::File(inode)) = state.entry(path) else { return Ok(None) };
         let inode = &state.inodes[inode];
         let modified = Timestamp::new(inode.modified);
-        Ok(Some(FileStat { len_bytes: inode.now.len() as u64, modified }))
+        Ok(Some(FileStat { len_bytes: inode.cached.len() as u64, modified }))
     }
 
     fn lock(&self, path: &Path) -> Result<Box<dyn FileLock>, LockError> {
         #[derive(Debug)]
         struct Lock;
         impl FileLock for Lock {}
-        let opened = self.state().touch(Touch::Open);
+        let opened = self.state().begin_op(DiskOp::Open);
         opened.map_err(|source| LockError::Io { path: path.to_owned(), source })?;
         self.state().lock_files.insert(path.to_owned());
         Ok(Box::new(Lock))
@@ -580,19 +581,19 @@ impl FileSystem for SimulatedDisk {
 
 impl Inode {
     fn change(&mut self, change: Change) {
-        change.apply(&mut self.now);
+        change.apply(&mut self.cached);
         self.pending.push(change);
     }
 
     fn write_back(&mut self) {
-        self.pending.drain(..).for_each(|change| change.apply(&mut self.safe));
+        self.pending.drain(..).for_each(|change| change.apply(&mut self.durable));
     }
 
     /// The first half of the dirty writes is unaffected; the others become clean without being
     /// written. The length is metadata, which a later sync still makes durable.
     fn fail_write_back(&mut self) {
         let unaffected = self.pending.len() / 2;
-        let mut len = self.safe.len();
+        let mut len = self.durable.len();
         for (index, change) in self.pending.iter_mut().enumerate() {
             len = match change {
                 Change::Write { at, bytes } => len.max(*at + bytes.len()),
@@ -605,8 +606,8 @@ impl Inode {
     }
 
     fn drop_clean_pages(&mut self) {
-        self.now.clone_from(&self.safe);
-        self.pending.iter().for_each(|change| change.apply(&mut self.now));
+        self.cached.clone_from(&self.durable);
+        self.pending.iter().for_each(|change| change.apply(&mut self.cached));
     }
 }
 
@@ -623,9 +624,9 @@ impl File for SimulatedFile {
         let broken = state.operate();
         let free = state.free_bytes();
         let inode = &mut state.inodes[self.inode];
-        let room = (inode.now.len() + free).saturating_sub(at);
+        let available = (inode.cached.len() + free).saturating_sub(at);
         // A failing write is partial: half of it after an I/O error, and what fits on a full disk.
-        let written = if broken.is_err() { bytes.len() / 2 } else { bytes.len().min(room) };
+        let written = if broken.is_err() { bytes.len() / 2 } else { bytes.len().min(available) };
         if written > 0 || bytes.is_empty() {
             inode.change(Change::Write { at, bytes: bytes[..written].to_vec() });
         }
@@ -635,8 +636,8 @@ impl File for SimulatedFile {
 
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         let mut state = self.disk.state();
-        state.touch(Touch::Read)?;
-        let rest = state.inodes[self.inode].now.get(position as usize..).unwrap_or_default();
+        state.begin_op(DiskOp::Read)?;
+        let rest = state.inodes[self.inode].cached.get(position as usize..).unwrap_or_default();
         let len = rest.len().min(buffer.len());
         buffer[..len].copy_from_slice(&rest[..len]);
         Ok(len)
@@ -647,19 +648,19 @@ impl File for SimulatedFile {
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(self.disk.state().inodes[self.inode].now.len() as u64)
+        Ok(self.disk.state().inodes[self.inode].cached.len() as u64)
     }
 
     fn set_len(&self, len_bytes: u64) -> io::Result<()> {
         let mut state = self.disk.state();
-        state.touch(Touch::Change)?;
+        state.begin_op(DiskOp::Change)?;
         state.inodes[self.inode].change(Change::SetLen(len_bytes as usize));
         Ok(())
     }
 
     fn sync(&self) -> io::Result<()> {
         let mut state = self.disk.state();
-        let mut synced = state.operate().and(state.touch(Touch::Sync));
+        let mut synced = state.operate().and(state.begin_op(DiskOp::Sync));
         if state.failing_sync.take_if(|inode| *inode == self.inode).is_some() {
             synced = Err(io::Error::from_raw_os_error(libc::EIO));
         }
@@ -677,7 +678,7 @@ impl File for SimulatedFile {
     }
 
     fn set_modified(&self, to: Timestamp) -> io::Result<()> {
-        self.disk.state().touch(Touch::Change)?;
+        self.disk.state().begin_op(DiskOp::Change)?;
         self.disk.state().inodes[self.inode].modified = to.get();
         Ok(())
     }

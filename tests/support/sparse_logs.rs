@@ -23,11 +23,11 @@ pub const PARTITIONS: i32 = 32;
 pub const SEGMENTS: i64 = 32;
 const OFFSETS_EACH: i64 = 1_000_000;
 /// The log end offset. The active segment holds one record.
-const END: i64 = SEGMENTS * OFFSETS_EACH + 1;
+const LOG_END_OFFSET: i64 = SEGMENTS * OFFSETS_EACH + 1;
 /// Length of a sealed segment: 1 TiB in all.
 pub const HUGE_SEGMENT_BYTES: u64 = (1 << 40) / (PARTITIONS as u64 * SEGMENTS as u64);
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn topic() -> TopicName {
     StrBytes::from_static_str("sparse").into()
@@ -48,7 +48,7 @@ pub fn tiny() -> TempDir {
 fn directory(segment_len: Option<u64>) -> TempDir {
     let directory = TempDir::new().unwrap();
     let mut broker = Process::start(directory.path(), &[("RUST_LOG", "error")]);
-    let mut connection = Connection::open(&broker.address().to_string(), PATIENCE).unwrap();
+    let mut connection = Connection::open(&broker.address().to_string(), TIMEOUT).unwrap();
     create(&mut connection);
     write_one_each(&mut connection);
     drop(connection);
@@ -56,17 +56,17 @@ fn directory(segment_len: Option<u64>) -> TempDir {
     assert_eq!(broker.wait(), Some(0), "a clean shutdown");
     for partition in 0..PARTITIONS {
         let path = directory.path().join(format!("sparse-{partition}"));
-        move_up(&path);
+        renumber_segment(&path);
         (0..SEGMENTS).for_each(|number| add_segment(&path, number * OFFSETS_EACH, segment_len));
     }
     for name in ["recovery-point-offset-checkpoint", "replication-offset-checkpoint"] {
         let path = directory.path().join(name);
         let moved = |line: &str| match line.strip_suffix(" 1") {
-            Some(rest) if rest.starts_with("sparse ") => format!("{rest} {END}\n"),
+            Some(rest) if rest.starts_with("sparse ") => format!("{rest} {LOG_END_OFFSET}\n"),
             _ => format!("{line}\n"),
         };
         let text: String = fs::read_to_string(&path).unwrap().lines().map(moved).collect();
-        assert!(text.contains(&format!("sparse 0 {END}\n")), "{text}");
+        assert!(text.contains(&format!("sparse 0 {LOG_END_OFFSET}\n")), "{text}");
         fs::write(path, text).unwrap();
     }
     directory
@@ -82,8 +82,8 @@ fn create(connection: &mut Connection) {
         .with_replication_factor(1)
         .with_configs(vec![keep]);
     let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
-    let answer = connection.call(5, &request).unwrap();
-    assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");
+    let response = connection.call(5, &request).unwrap();
+    assert_eq!(response.topics[0].error_code, 0, "{response:?}");
 }
 
 fn write_one_each(connection: &mut Connection) {
@@ -98,9 +98,9 @@ fn write_one_each(connection: &mut Connection) {
         .with_acks(-1)
         .with_timeout_ms(60_000)
         .with_topic_data(vec![topic]);
-    let answer = connection.call(9, &request).unwrap();
-    let partitions = &answer.responses[0].partition_responses;
-    assert!(partitions.iter().all(|partition| partition.error_code == 0), "{answer:?}");
+    let response = connection.call(9, &request).unwrap();
+    let partitions = &response.responses[0].partition_responses;
+    assert!(partitions.iter().all(|partition| partition.error_code == 0), "{response:?}");
 }
 
 fn named(base: i64, extension: &str) -> String {
@@ -109,20 +109,21 @@ fn named(base: i64, extension: &str) -> String {
 
 /// Renumbers the only segment to be the last one. The checksum does not cover a batch's base
 /// offset.
-fn move_up(path: &Path) {
+fn renumber_segment(path: &Path) {
     let mut log = fs::read(path.join(named(0, "log"))).unwrap();
-    log[..8].copy_from_slice(&(END - 1).to_be_bytes());
-    fs::write(path.join(named(END - 1, "log")), log).unwrap();
+    log[..8].copy_from_slice(&(LOG_END_OFFSET - 1).to_be_bytes());
+    fs::write(path.join(named(LOG_END_OFFSET - 1, "log")), log).unwrap();
     for extension in ["index", "timeindex"] {
-        let (from, to) = (named(0, extension), named(END - 1, extension));
+        let (from, to) = (named(0, extension), named(LOG_END_OFFSET - 1, extension));
         fs::rename(path.join(from), path.join(to)).unwrap();
     }
-    fs::rename(path.join(named(1, "snapshot")), path.join(named(END, "snapshot"))).unwrap();
+    fs::rename(path.join(named(1, "snapshot")), path.join(named(LOG_END_OFFSET, "snapshot")))
+        .unwrap();
 }
 
 /// Adds a segment with one indexed batch, followed by a hole up to `len`.
 fn add_segment(path: &Path, base: i64, len: Option<u64>) {
-    let active = fs::read(path.join(named(END - 1, "log"))).unwrap();
+    let active = fs::read(path.join(named(LOG_END_OFFSET - 1, "log"))).unwrap();
     let mut batch = active.clone();
     batch[..8].copy_from_slice(&base.to_be_bytes());
     let log = path.join(named(base, "log"));
@@ -149,11 +150,15 @@ pub struct StartupCost {
 pub fn start(directory: &Path) -> (Process, StartupCost) {
     let began = Instant::now();
     let broker = Process::start(directory, &[("RUST_LOG", "error")]);
-    let mut connection = Connection::open(&broker.address().to_string(), PATIENCE).unwrap();
+    let mut connection = Connection::open(&broker.address().to_string(), TIMEOUT).unwrap();
     connection.call(0, &ApiVersionsRequest::default()).unwrap();
     let first_response = began.elapsed();
     assert_eq!(offsets(&mut connection, -2), vec![0; PARTITIONS as usize], "log start offsets");
-    assert_eq!(offsets(&mut connection, -1), vec![END; PARTITIONS as usize], "log end offsets");
+    assert_eq!(
+        offsets(&mut connection, -1),
+        vec![LOG_END_OFFSET; PARTITIONS as usize],
+        "log end offsets"
+    );
     let all_partitions = began.elapsed();
     let resident_bytes = proc_counter(&broker, "status", "VmHWM:") << 10;
     let read_bytes = proc_counter(&broker, "io", "rchar:");
@@ -169,9 +174,9 @@ fn offsets(connection: &mut Connection, timestamp: i64) -> Vec<i64> {
         .with_name(topic())
         .with_partitions((0..PARTITIONS).map(partition).collect());
     let request = ListOffsetsRequest::default().with_topics(vec![topic]);
-    let answer = connection.call(5, &request).unwrap();
-    let partitions = &answer.topics[0].partitions;
-    assert!(partitions.iter().all(|partition| partition.error_code == 0), "{answer:?}");
+    let response = connection.call(5, &request).unwrap();
+    let partitions = &response.topics[0].partitions;
+    assert!(partitions.iter().all(|partition| partition.error_code == 0), "{response:?}");
     partitions.iter().map(|partition| partition.offset).collect()
 }
 

@@ -50,7 +50,7 @@ pub fn check(files: &dyn FileSystem, directory: &Path, closed: Closed, log_start
             "segment {base} ends at {end}, past the next base offset {next:?}"
         );
     }
-    check_beside(&contents, &bases, end, &epochs, closed, log_start);
+    check_auxiliary_files(&contents, &bases, end, &epochs, closed, log_start);
 }
 
 fn base(name: &str, suffix: &str) -> Option<Offset> {
@@ -125,7 +125,7 @@ fn check_time_index(base: Offset, bytes: &[u8], batches: &BTreeMap<usize, Batch>
     }
 }
 
-fn check_beside(
+fn check_auxiliary_files(
     contents: &BTreeMap<String, Vec<u8>>,
     bases: &[Offset],
     end: Offset,

@@ -12,17 +12,17 @@ use highwater::coordinator::transactions::{
 use highwater::log::Appended;
 use highwater::log::builder::{BatchBuilder, BatchTemplate};
 use highwater::types::{
-    Outcome, PartitionIndex, ProducerIdAndEpoch, Timestamp, TopicName, TopicPartition,
+    PartitionIndex, ProducerIdAndEpoch, Timestamp, TopicName, TopicPartition, TransactionResult,
     TransactionVersion,
 };
 
 use super::batches::{Sender, batch};
-use super::broker::{LONG, Life, now, only};
+use super::broker::{BrokerRun, LONG_TIMEOUT, now, only};
 
 /// The client-side state of a transactional producer. It survives broker restarts.
 pub struct Producer {
     pub id: TransactionalId,
-    pub me: ProducerIdAndEpoch,
+    pub identity: ProducerIdAndEpoch,
     pub version: TransactionVersion,
     sequence: i32,
 }
@@ -30,7 +30,7 @@ pub struct Producer {
 impl Producer {
     /// A producer that the broker has already initialized.
     pub fn known(id: &str, me: ProducerIdAndEpoch, version: TransactionVersion) -> Self {
-        Self { id: TransactionalId::new(id), me, version, sequence: 0 }
+        Self { id: TransactionalId::new(id), identity: me, version, sequence: 0 }
     }
 
     /// Sets the next sequence number.
@@ -39,44 +39,51 @@ impl Producer {
     }
 
     /// Initializes the producer. Any open transaction of this id has ended when this returns.
-    pub async fn begin(life: &Life, id: &str, version: TransactionVersion) -> Self {
+    pub async fn init(life: &BrokerRun, id: &str, version: TransactionVersion) -> Self {
         life.broker.ensure_producer_ids().finish().await.unwrap();
         let id = TransactionalId::new(id);
-        let asked = InitProducer { id: id.clone(), timeout_ms: 60_000, current: None, version: 5 };
-        let reply = ask(life, &id, TransactionCommand::InitProducer(asked)).await;
+        let request =
+            InitProducer { id: id.clone(), timeout_ms: 60_000, current: None, version: 5 };
+        let reply = call_coordinator(life, &id, TransactionCommand::InitProducer(request)).await;
         let TransactionReply::InitProducer(me) = reply else { panic!("{reply:?}") };
-        Self { id, me: me.unwrap(), version, sequence: 0 }
+        Self { id, identity: me.unwrap(), version, sequence: 0 }
     }
 
     /// Adds partitions to its transaction.
-    pub async fn add(&self, life: &Life, partitions: &[(&str, i32)]) {
+    pub async fn add(&self, life: &BrokerRun, partitions: &[(&str, i32)]) {
         let partitions = partitions.iter().map(|(topic, index)| partition(topic, *index)).collect();
-        let (id, producer) = (self.id.clone(), self.me);
-        let asked = Partitions { id, producer, partitions, version: self.version };
-        let reply = ask(life, &self.id, TransactionCommand::AddPartitions(asked)).await;
+        let (id, producer) = (self.id.clone(), self.identity);
+        let request = Partitions { id, producer, partitions, version: self.version };
+        let reply =
+            call_coordinator(life, &self.id, TransactionCommand::AddPartitions(request)).await;
         let TransactionReply::AddPartitions(added) = reply else { panic!("{reply:?}") };
         added.unwrap();
     }
 
     /// Sends one record to each partition in one request.
-    pub fn produce(&self, life: &Life, to: &[(&str, i32)]) -> Step<Produced> {
+    pub fn produce(&self, life: &BrokerRun, to: &[(&str, i32)]) -> Step<Produced> {
         let sender = Sender {
-            id: self.me.id.get(),
-            epoch: self.me.epoch.get(),
+            id: self.identity.id.get(),
+            epoch: self.identity.epoch.get(),
             sequence: self.sequence,
             transactional: true,
         };
         self.produce_batch(life, to, batch(&[(b"a record of it", now())], Some(sender)))
     }
 
-    fn produce_batch(&self, life: &Life, to: &[(&str, i32)], batch: Vec<u8>) -> Step<Produced> {
+    fn produce_batch(
+        &self,
+        life: &BrokerRun,
+        to: &[(&str, i32)],
+        batch: Vec<u8>,
+    ) -> Step<Produced> {
         let records = Bytes::from(batch);
         let batches = to
             .iter()
             .map(|(topic, index)| ProduceBatch::new(life.find(topic, *index), records.clone()));
         life.broker.produce(Produce {
             acks: Acks::All,
-            timeout: LONG,
+            timeout: LONG_TIMEOUT,
             zstd_allowed: true,
             transaction: Some(ProduceTransaction { id: self.id.clone(), version: self.version }),
             batches: batches.collect(),
@@ -84,17 +91,17 @@ impl Producer {
     }
 
     /// Sends one record to `t-0`.
-    pub async fn send(&mut self, life: &Life) -> Result<Appended, ProduceError> {
+    pub async fn send(&mut self, life: &BrokerRun) -> Result<Appended, ProduceError> {
         let sent = only(self.produce(life, &[("t", 0)]).finish().await);
         self.sequence += i32::from(sent.is_ok());
         sent
     }
 
     /// Sends one record with this timestamp to `t-0`.
-    pub async fn send_at(&mut self, life: &Life, timestamp: i64) {
+    pub async fn send_at(&mut self, life: &BrokerRun, timestamp: i64) {
         let sender = Sender {
-            id: self.me.id.get(),
-            epoch: self.me.epoch.get(),
+            id: self.identity.id.get(),
+            epoch: self.identity.epoch.get(),
             sequence: self.sequence,
             transactional: true,
         };
@@ -104,11 +111,11 @@ impl Producer {
     }
 
     /// Sends one record with a key to `t-0`.
-    pub async fn send_keyed(&mut self, life: &Life, key: &str, value: &str) {
+    pub async fn send_keyed(&mut self, life: &BrokerRun, key: &str, value: &str) {
         let mut batch = BatchBuilder::new(BatchTemplate {
             transactional: true,
-            producer_id: self.me.id,
-            producer_epoch: self.me.epoch,
+            producer_id: self.identity.id,
+            producer_epoch: self.identity.epoch,
             base_sequence: self.sequence,
             ..BatchTemplate::default()
         });
@@ -118,33 +125,41 @@ impl Producer {
         self.sequence += 1;
     }
 
-    pub async fn try_end(&mut self, life: &Life, outcome: Outcome) -> Result<(), TransactionError> {
-        let (id, producer, version) = (self.id.clone(), self.me, self.version);
-        let asked = TransactionCommand::End(End { id, producer, outcome, version });
-        let reply = ask(life, &self.id, asked).await;
+    pub async fn try_end(
+        &mut self,
+        life: &BrokerRun,
+        outcome: TransactionResult,
+    ) -> Result<(), TransactionError> {
+        let (id, producer, version) = (self.id.clone(), self.identity, self.version);
+        let request = TransactionCommand::End(End { id, producer, outcome, version });
+        let reply = call_coordinator(life, &self.id, request).await;
         let TransactionReply::End(ended) = reply else { panic!("{reply:?}") };
         let me = ended?;
-        if me != self.me {
+        if me != self.identity {
             self.sequence = 0;
         }
-        self.me = me;
+        self.identity = me;
         Ok(())
     }
 
-    pub async fn end(&mut self, life: &Life, outcome: Outcome) {
+    pub async fn end(&mut self, life: &BrokerRun, outcome: TransactionResult) {
         self.try_end(life, outcome).await.unwrap();
     }
 }
 
 /// Returns the coordinator's description of a transactional id.
-pub async fn describe(life: &Life, id: &str) -> TransactionDescription {
+pub async fn describe(life: &BrokerRun, id: &str) -> TransactionDescription {
     let id = TransactionalId::new(id);
-    let reply = ask(life, &id, TransactionCommand::Describe(id.clone())).await;
+    let reply = call_coordinator(life, &id, TransactionCommand::Describe(id.clone())).await;
     let TransactionReply::Describe(described) = reply else { panic!("{reply:?}") };
     described.unwrap()
 }
 
-async fn ask(life: &Life, id: &TransactionalId, command: TransactionCommand) -> TransactionReply {
+async fn call_coordinator(
+    life: &BrokerRun,
+    id: &TransactionalId,
+    command: TransactionCommand,
+) -> TransactionReply {
     life.broker.transaction_call(id.as_str(), command).await.unwrap()
 }
 

@@ -4,9 +4,9 @@
 use bytes::{Bytes, BytesMut};
 use highwater::env::{Random, SeededRandom};
 use highwater::kafka::codec::fetch::{
-    FetchHead, FetchPartition, FetchResponse, GENERATED_TO, LeaderEndpoint,
+    FetchHead, FetchPartition, FetchResponse, GENERATED_VERSION_MAX, LeaderEndpoint,
 };
-use highwater::kafka::codec::produce::{PartitionAnswer, ProduceRequest, ProduceResponse};
+use highwater::kafka::codec::produce::{PartitionResponse, ProduceRequest, ProduceResponse};
 use highwater::kafka::codec::{LeaderIdAndEpoch, TopicKey, id_from_wire, id_to_wire};
 use highwater::kafka::{ErrorCode, Response, ResponsePart};
 use highwater::log::{AbortedTransaction, Part, Slice};
@@ -169,12 +169,12 @@ fn random_answer<'a>(
     version: i16,
     errors: &'a [(i32, Option<&'a str>)],
     message: Option<&'a str>,
-) -> (PartitionAnswer<'a>, produce_response::PartitionProduceResponse) {
+) -> (PartitionResponse<'a>, produce_response::PartitionProduceResponse) {
     let leader = dice.flip().then(|| LeaderIdAndEpoch {
         id: BrokerId::new(dice.i32()),
         epoch: LeaderEpoch::new(dice.i32()),
     });
-    let ours = PartitionAnswer {
+    let ours = PartitionResponse {
         index: PartitionIndex::new(dice.i32()),
         error: dice.error(),
         base_offset: Offset::new(dice.i64()),
@@ -278,12 +278,12 @@ fn produce_responses_of_kafka_are_written_as_kafka_writes_them() {
             ours.topic(topic_key(&topic.name, id, version >= 13), topic.partition_responses.len());
             for partition in &topic.partition_responses {
                 let text = partition.error_message.as_ref().map(|text| text.as_str());
-                ours.partition(&PartitionAnswer {
+                ours.partition(&PartitionResponse {
                     base_offset: Offset::new(partition.base_offset),
                     log_append_time: Timestamp::new(partition.log_append_time_ms),
                     log_start: Offset::new(partition.log_start_offset),
                     error_message: text,
-                    ..PartitionAnswer::failed(
+                    ..PartitionResponse::failed(
                         PartitionIndex::new(partition.index),
                         error_code(partition.error_code),
                     )
@@ -414,7 +414,11 @@ fn fetch_responses_of_every_version_are_those_of_the_generated_encoder() {
                 .with_rack(rack.map(|rack| StrBytes::from_string(rack.to_owned())));
             theirs = theirs.with_node_endpoints(vec![endpoint]);
         }
-        assert_eq!(flatten(&ours.finish_naming(leader)), encode(&theirs, version), "v{version}");
+        assert_eq!(
+            flatten(&ours.finish_with_leader(leader)),
+            encode(&theirs, version),
+            "v{version}"
+        );
     }
 }
 
@@ -422,7 +426,7 @@ fn fetch_responses_of_every_version_are_those_of_the_generated_encoder() {
 fn fetch_responses_of_kafka_are_written_as_kafka_writes_them() {
     let mut compared = 0;
     for capture in captures::of(1) {
-        let version = capture.version.min(GENERATED_TO);
+        let version = capture.version.min(GENERATED_VERSION_MAX);
         let Some(body) = body_of(&capture, 12) else { continue };
         let theirs = messages::FetchResponse::decode(&mut body.clone(), version).expect("decodes");
         let head = FetchHead {

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use highwater::kafka::Disconnect;
-use highwater::kafka::codec::lift;
+use highwater::kafka::codec::newer_versions;
 use highwater::kafka::guard;
 use highwater::kafka::wire::{Malformed, Reader, Writer};
 use kafka_protocol::messages::ApiVersionsRequest;
@@ -48,7 +48,8 @@ struct AskedVersions {
 impl AskedVersions {
     /// Decodes the request as the broker does.
     fn decode(body: Bytes) -> Result<Self, Disconnect> {
-        let (known, mut new): (ApiVersionsRequest, _) = lift::body(body, 5, guard::API_VERSIONS)?;
+        let (known, mut new): (ApiVersionsRequest, _) =
+            newer_versions::body(body, 5, guard::API_VERSIONS)?;
         let cluster_id = new.next(|reader| Ok(reader.nullable_text()?.map(str::to_owned)))?;
         let node_id = new.next(|reader| reader.int32())?;
         Ok(Self {

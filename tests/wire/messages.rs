@@ -2,7 +2,7 @@
 //! broker's own.
 
 use bytes::{Buf, Bytes, BytesMut};
-use highwater::kafka::codec::fetch::GENERATED_TO;
+use highwater::kafka::codec::fetch::GENERATED_VERSION_MAX;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable, Encodable};
 
@@ -33,7 +33,7 @@ fn recode<M: Decodable + Encodable + std::fmt::Debug>(
 pub(crate) fn generated(key: i16, version: i16) -> i16 {
     const FETCH: i16 = 1;
     match key {
-        FETCH => version.min(GENERATED_TO),
+        FETCH => version.min(GENERATED_VERSION_MAX),
         lifted::LIST_OFFSETS => version.min(10),
         lifted::API_VERSIONS => version.min(4),
         lifted::WRITE_TXN_MARKERS => version.min(1),

@@ -85,8 +85,9 @@ async fn an_open_transaction_is_listed_described_and_counted() {
         assert_eq!(shop.run(line).await.unwrap().lines().count(), 1 + rows, "{line}");
     }
     let described = shop.run("describe shipping").await.unwrap();
-    let head =
-        format!("shipping  Ongoing  producer {id} epoch {epoch}  timeout 10m0s\n  open transaction started ");
+    let head = format!(
+        "shipping  Ongoing  producer {id} epoch {epoch}  timeout 10m0s\n  open transaction started "
+    );
     assert!(described.starts_with(&head), "{described}");
     assert!(described.ends_with("\n  orders:0,1\n"), "{described}");
     let producers = shop.run("producers --topic orders --partition 0").await.unwrap();

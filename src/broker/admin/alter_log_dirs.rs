@@ -9,7 +9,7 @@ use crate::broker::OpenPartitionError;
 use crate::broker::background::moves::Move;
 use crate::broker::log_dir::DataDirectory;
 use crate::broker::registry::Lookup;
-use crate::log::moving::{CopyError, LogCopy};
+use crate::log::moving::{CopyError, FutureLog};
 use crate::storage::{NAME_LENGTH_MAX, future_name};
 use crate::types::{TopicName, TopicPartition};
 
@@ -84,7 +84,7 @@ impl Admin<'_> {
         let future = to.path().join(future);
         // The `-future` directory makes the move durable: once acknowledged, it resumes after a
         // restart.
-        if let Err(error) = LogCopy::begin(&self.env.files, &future, topic.id) {
+        if let Err(error) = FutureLog::begin(&self.env.files, &future, topic.id) {
             if let CopyError::Target(source) = &error {
                 to.fail(&format!("copying {name} failed: {source}"));
             }

@@ -13,7 +13,7 @@ use crate::broker::log_dir::{CHECKPOINTS, DataDirectory};
 use crate::broker::partition::Partition;
 use crate::broker::registry::{Lookup, remove_deleted_directory};
 use crate::broker::scheduler::Job;
-use crate::env::{self, is_no_room};
+use crate::env::{self, is_resource_exhausted};
 use crate::log::Deleted;
 use crate::types::{PartitionIndex, TopicId};
 
@@ -147,7 +147,7 @@ impl Background {
     fn remove_directory(&self, path: PathBuf) {
         match remove_deleted_directory(self.env.files.as_ref(), &path) {
             Ok(()) => {}
-            Err(error) if is_no_room(&error) => {
+            Err(error) if is_resource_exhausted(&error) => {
                 self.close_idle_logs();
                 self.scheduler.plan(REMOVAL_RETRY_MS, Job::RemoveDirectory(path));
             }
@@ -271,7 +271,7 @@ impl Background {
                 let delay_ms = partition.topic().policy().settings.file_delete_delay_ms;
                 self.scheduler.plan(delay_ms, Job::RemoveDeletedFiles(Arc::downgrade(partition)));
             }
-            Err(error) if is_no_room(&error) => {
+            Err(error) if is_resource_exhausted(&error) => {
                 partition.free_descriptors_after(&error);
                 tracing::warn!(partition = %partition.name(), %error, "retention failed: disk full or out of file descriptors; retrying at the next pass");
             }
@@ -297,7 +297,7 @@ impl Background {
             }
             Err(error) => {
                 tracing::error!(partition = %partition.name(), %error, "failed to remove the files of deleted segments");
-                partition.lock().log.put_back(removal);
+                partition.lock().log.requeue_removal(removal);
             }
         }
     }
@@ -321,19 +321,19 @@ impl Background {
             if appender.rests() {
                 // Retention, the cleaner or a coordinator may have reopened files since the log
                 // became idle.
-                appender.log.rest();
+                appender.log.release_idle();
                 partition.publish(&appender);
             }
         }
-        env::give_memory_back();
+        env::trim_heap();
     }
 }
 
 /// Writes the transaction indexes that readers have rebuilt. Blocks.
 fn save_searched_indexes(partition: &Partition) {
     let mut appender = partition.lock();
-    if !partition.is_offline() && !partition.is_retired() && appender.log.has_searched_indexes() {
+    if !partition.is_offline() && !partition.is_retired() && appender.log.has_rebuilt_indexes() {
         partition.unprepare();
-        appender.log.save_searched_indexes();
+        appender.log.save_rebuilt_indexes();
     }
 }

@@ -29,14 +29,14 @@ impl Background {
         for partition in &partitions {
             partition.lock().log.count_idle_producers(&mut census);
         }
-        let mut eviction = census.choose();
+        let mut eviction = census.select();
         for partition in &partitions {
             partition.lock().log.evict_producers(&mut eviction);
         }
         if memory.finish_eviction(&eviction) {
             self.scheduler.plan(RETRY_INTERVAL_MS, Job::EvictProducers);
         } else {
-            env::give_memory_back();
+            env::trim_heap();
         }
     }
 }

@@ -63,7 +63,7 @@ struct Selection {
 
 impl Coordinators {
     pub(in crate::broker) async fn scrape_groups(self: &Arc<Self>) -> GroupScrape {
-        let layers = Layers::of_statics(&self.settings.statics);
+        let layers = Layers::from_statics(&self.settings.statics);
         let series_left = layers.size("highwater.metrics.group.series.max");
         let first = Selection { series_left, ..Selection::default() };
         let (mut selection, shards) = self.fold_shards(first, Selection::add_shard).await;
@@ -102,7 +102,7 @@ impl Selection {
                 && !self.selected.contains_key(group.id)
             {
                 self.series_left -= series;
-                self.selected.insert(group.id.to_owned(), group.overview(shard.hard));
+                self.selected.insert(group.id.to_owned(), group.to_overview(shard.hard));
             }
         }
     }

@@ -8,7 +8,7 @@ use crate::broker::internal_topics::CONSUMER_OFFSETS;
 use crate::broker::step::{BoxFuture, Step};
 use crate::config::Overrides;
 use crate::coordinator::groups::{
-    GroupCommand, GroupErrand, GroupReply, GroupSettings, Groups, UNPACKED_GROUP_BYTES_MAX,
+    GroupCommand, GroupEffect, GroupReply, GroupSettings, Groups, UNPACKED_GROUP_BYTES_MAX,
     VerifyTransaction,
 };
 use crate::coordinator::runtime::Coordinator;
@@ -74,8 +74,8 @@ impl Coordinators {
 
     /// Runs an effect of a group shard: verifies a transactional offset commit with the transaction
     /// coordinator.
-    fn run_group_errand(self: Arc<Self>, shard: PartitionIndex, errand: GroupErrand) {
-        let GroupErrand::VerifyTransaction(asked) = errand;
+    fn run_group_errand(self: Arc<Self>, shard: PartitionIndex, errand: GroupEffect) {
+        let GroupEffect::VerifyTransaction(asked) = errand;
         let VerifyTransaction { errand, transactional_id, producer, version } = asked;
         let part = TopicPartition {
             topic: TopicName::new(CONSUMER_OFFSETS)

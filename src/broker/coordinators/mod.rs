@@ -111,7 +111,7 @@ impl Coordinators {
 
 fn start_groups(parts: CoordinatorParts, settings: &BrokerSettings) -> Arc<Coordinator<Groups>> {
     let metadata = Arc::clone(&parts.context.metadata);
-    let layers = Layers::of_statics(&settings.statics);
+    let layers = Layers::from_statics(&settings.statics);
     let groups = groups::start(parts, Arc::new(GroupSettings::of(settings.node_id, layers)));
     tell_of_changes(&metadata, &groups);
     groups

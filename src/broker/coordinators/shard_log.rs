@@ -7,7 +7,7 @@ use crate::broker::partition::{Partition, SyncNeed, SyncWait};
 use crate::broker::registry::{Lookup, PartitionRegistry};
 use crate::broker::step::off_thread;
 use crate::config::{BrokerSettings, TargetCodec, TopicSettings};
-use crate::coordinator::machine::{KeyValue, LogProducer, Outcome};
+use crate::coordinator::machine::{KeyValue, LogProducer, TransactionResult};
 use crate::coordinator::runtime::{
     Append, LogBatch, LogFuture, Logged, LoggedEntry, ShardLog, ShardLogError, Written,
 };
@@ -238,8 +238,12 @@ fn translate<'a>(entry: &LogEntry<'a>) -> Option<LoggedEntry<'a>> {
         LogEntryKind::Record { key, value, transaction } => {
             Logged::Record { key: key?, value, transaction }
         }
-        LogEntryKind::Commit(producer) => Logged::Marker { producer, outcome: Outcome::Commit },
-        LogEntryKind::Abort(producer) => Logged::Marker { producer, outcome: Outcome::Abort },
+        LogEntryKind::Commit(producer) => {
+            Logged::Marker { producer, outcome: TransactionResult::Commit }
+        }
+        LogEntryKind::Abort(producer) => {
+            Logged::Marker { producer, outcome: TransactionResult::Abort }
+        }
     };
     Some(LoggedEntry { offset: entry.offset, entry: logged })
 }
@@ -251,7 +255,8 @@ mod tests {
     use crate::log::batch::set_offset_and_epoch;
     use crate::log::test_bytes::from_hex;
     use crate::types::{
-        LeaderEpoch, Marker, Offset, ProducerEpoch, ProducerId, TopicName, TransactionVersion, Uuid,
+        LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicName, TransactionMarker,
+        TransactionVersion, Uuid,
     };
 
     /// A transactional offset commit that Kafka 4.4.0 wrote for the group `g-txn`, and the marker
@@ -290,9 +295,9 @@ mod tests {
             .expect("building in memory cannot fail");
         assert_eq!(at(built, 0), from_hex(KAFKAS_OFFSET));
 
-        let marker = Marker {
+        let marker = TransactionMarker {
             producer: producer(4),
-            outcome: Outcome::Commit,
+            outcome: TransactionResult::Commit,
             coordinator_epoch: 0,
             version: TransactionVersion::V2,
         };

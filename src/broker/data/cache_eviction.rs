@@ -11,7 +11,7 @@ impl DataPlane {
     pub(in crate::broker) fn evict_caches_if_short(self: &Arc<Self>) {
         let holds = |pool| self.budget.pool(pool).used_bytes() > 0;
         let is_useful =
-            self.budget.is_short() && (holds(Pool::TailCache) || holds(Pool::FetchSessions));
+            self.budget.is_exhausted() && (holds(Pool::TailCache) || holds(Pool::FetchSessions));
         if !is_useful || self.is_evicting_caches.swap(true, Ordering::AcqRel) {
             return;
         }

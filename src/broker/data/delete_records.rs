@@ -10,7 +10,7 @@ use crate::broker::partition::{Partition, SyncWait};
 use crate::broker::registry::Lookup;
 use crate::broker::scheduler::Job;
 use crate::broker::step::{Step, off_thread};
-use crate::env::is_no_room;
+use crate::env::is_resource_exhausted;
 use crate::types::Offset;
 
 /// The records to delete from one partition.
@@ -77,7 +77,7 @@ impl DataPlane {
             };
             for (result, one) in results.iter_mut().zip(opened).filter(|(_, one)| inside(one)) {
                 *result = Err(DeleteRecordsError::Storage);
-                if let (true, Ok((partition, _))) = (is_no_room(&error), one) {
+                if let (true, Ok((partition, _))) = (is_resource_exhausted(&error), one) {
                     self.free_deleted_segments(partition);
                 }
             }
@@ -96,7 +96,7 @@ impl DataPlane {
         partition.publish(&appender);
         drop(appender);
         match rolled {
-            Err(error) if !is_no_room(&error) => {
+            Err(error) if !is_resource_exhausted(&error) => {
                 partition.fail("sealing a deleted segment", &error)
             }
             _ => self.scheduler.plan(0, Job::RetentionOf(Arc::downgrade(partition))),
@@ -134,7 +134,7 @@ fn raise(opened: &Opened, in_time: bool) -> Result<Offset, DeleteRecordsError> {
         return Err(error);
     }
     let mut appender = partition.lock();
-    if appender.log.raise_log_start(to) {
+    if appender.log.raise_log_start_offset(to) {
         partition.log_start_raised(&mut appender);
         partition.directory().mark_changed();
     }

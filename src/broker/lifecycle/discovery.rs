@@ -24,7 +24,7 @@ use crate::broker::sync::{SyncQueues, SyncThreads};
 use crate::env::Env;
 use crate::metadata::{DirectoryAssignment, Image};
 use crate::observe::Metrics;
-use crate::storage::{LastStop, LogDirectory, OpenDirectoryError};
+use crate::storage::{LastShutdown, LogDirectory, OpenDirectoryError};
 use crate::types::{BrokerId, TopicPartition};
 
 /// The result of discovery.
@@ -68,8 +68,8 @@ pub(super) fn start_directories(
     let mut copies = Vec::new();
     for directory in args.directories.drain(..) {
         let held = known_partitions(&args.env, &directory, image, agenda);
-        let futures = directory.futures().to_vec();
-        let being_deleted = directory.being_deleted().to_vec();
+        let futures = directory.future_logs().to_vec();
+        let being_deleted = directory.pending_deletion().to_vec();
         for name in &being_deleted {
             agenda.plan(0, Job::RemoveDirectory(directory.path().join(name)));
         }
@@ -184,7 +184,7 @@ fn known_partitions(
     agenda: &Agenda,
 ) -> Vec<TopicPartition> {
     let mut known = Vec::with_capacity(directory.partitions().len());
-    let origin = match directory.last_stop() == LastStop::Unclean {
+    let origin = match directory.last_shutdown() == LastShutdown::Unclean {
         true => StrayOrigin::InterruptedDeletion,
         false => StrayOrigin::Operator,
     };
@@ -198,7 +198,7 @@ fn known_partitions(
             strays |= unknown.set_aside(env, image, agenda);
         }
     }
-    if strays && let Err(error) = directory.sync_names() {
+    if strays && let Err(error) = directory.sync_dir() {
         tracing::warn!(directory = %directory.path().display(), %error, "failed to sync the renames of stray partition directories");
     }
     known

@@ -10,8 +10,8 @@ use super::{Found, OpenBroker};
 use crate::broker::background::moves::Move;
 use crate::broker::log_dir::DataDirectory;
 use crate::broker::scheduler::{Agenda, Job};
-use crate::env::{FileSystem, is_no_room};
-use crate::log::moving::LogCopy;
+use crate::env::{FileSystem, is_resource_exhausted};
+use crate::log::moving::FutureLog;
 use crate::log::topic_id_in;
 use crate::metadata::Image;
 use crate::storage::{deleted_name, stray_name};
@@ -162,7 +162,7 @@ fn take_the_place(args: &OpenBroker, scheduler: &Agenda, found: &mut Found, copy
 /// instead; if a crash undoes the rename before that, the next startup repeats it.
 fn sync_or_defer(directory: &Arc<DataDirectory>) -> std::io::Result<()> {
     match directory.sync_names() {
-        Err(error) if is_no_room(&error) => {
+        Err(error) if is_resource_exhausted(&error) => {
             directory.mark_changed();
             Ok(())
         }
@@ -184,7 +184,7 @@ fn set_aside(args: &OpenBroker, copy: &FoundCopy) {
 }
 
 fn remove(files: &dyn FileSystem, path: &Path) {
-    if let Err(error) = LogCopy::remove(files, path) {
+    if let Err(error) = FutureLog::remove(files, path) {
         tracing::warn!(future_log = %path.display(), %error, "failed to delete an obsolete future log");
     }
 }

@@ -2,7 +2,7 @@
 //! logs, and writing the files. The registry collects the current values.
 
 use super::{DataDirectory, DirectoryEvent};
-use crate::env::is_no_room;
+use crate::env::is_resource_exhausted;
 use crate::log::{Evidence, LogStartCheckpoint, StartMode};
 use crate::storage::{Checkpoint, LogDirectory, OffsetCheckpoint, OpenDirectoryError};
 use crate::types::{Offset, TopicId, TopicPartition};
@@ -58,7 +58,7 @@ impl DataDirectory {
     pub(in crate::broker) fn evidence(&self, partition: &TopicPartition) -> Evidence {
         let synced_to =
             self.checkpoint_entry(Checkpoint::RecoveryPoint, partition).unwrap_or(Offset::ZERO);
-        Evidence { synced_to, cache_survived: self.cache_survived }
+        Evidence { synced_offset: synced_to, cache_survived: self.cache_survived }
     }
 
     /// Returns whether the log start offset checkpoint was read at startup or was lost.
@@ -167,7 +167,7 @@ impl DataDirectory {
         if let Err(error) = &written {
             // A full disk is not a failure of the directory: the old checkpoint remains valid, and
             // only makes recovery take longer.
-            if !is_no_room(error) {
+            if !is_resource_exhausted(error) {
                 self.fail(&format!("writing {} failed: {error}", kind.file_name()));
             }
         }

@@ -40,7 +40,7 @@ use crate::log::LogStartCheckpoint;
 use crate::observe::{Health, Metrics};
 use crate::storage::manifest::Manifest;
 use crate::storage::{
-    Checkpoint, CleanShutdown, LastStop, LogDirectory, OffsetCheckpoint, OpenDirectoryError,
+    Checkpoint, CleanShutdown, LastShutdown, LogDirectory, OffsetCheckpoint, OpenDirectoryError,
     boot_mark,
 };
 use crate::types::{DirectoryId, TopicPartition};
@@ -54,7 +54,7 @@ pub struct DataDirectory {
     env: Env,
     path: PathBuf,
     id: DirectoryId,
-    last_stop: LastStop,
+    last_stop: LastShutdown,
     /// The previous run ended without a reboot or a failed sync.
     cache_survived: bool,
     /// The checkpoints as read at startup. Entries of logs that are never opened are written back
@@ -108,7 +108,7 @@ impl DataDirectory {
         let directory = Arc::new(Self {
             env: env.clone(),
             id: directory.directory_id(),
-            last_stop: directory.last_stop(),
+            last_stop: directory.last_shutdown(),
             cache_survived: boot_mark::is_current(env.files.as_ref(), &path),
             recovery_points: recovery_points.unwrap_or_default(),
             log_start_checkpoint: match log_starts {
@@ -167,7 +167,7 @@ impl DataDirectory {
     /// Returns true if the previous shutdown was unclean, so that logs are recovered when they are
     /// opened.
     pub fn needs_recovery(&self) -> bool {
-        self.last_stop == LastStop::Unclean
+        self.last_stop == LastShutdown::Unclean
     }
 
     /// Records that all logs have been recovered, so none contains a hole left by a power loss.

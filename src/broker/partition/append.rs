@@ -5,9 +5,11 @@ use crate::broker::log_dir::open_logs::WRITER_DESCRIPTORS;
 use crate::config::{Durability, TimestampType};
 use crate::log::batch::BatchHeader;
 use crate::log::{
-    AppendError, Appended, CheckedBatch, JoinGuard, Origin, StaleEpoch, build_marker,
+    AppendError, Appended, Origin, StaleEpoch, ValidatedBatch, VerificationGuard, build_marker,
 };
-use crate::types::{Marker, ProducerId, ProducerIdAndEpoch, Timestamp, TransactionVersion};
+use crate::types::{
+    ProducerId, ProducerIdAndEpoch, Timestamp, TransactionMarker, TransactionVersion,
+};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -50,7 +52,7 @@ impl Partition {
     /// Never waits for a sync; the second value says whether the caller must.
     pub fn append(
         self: &Arc<Self>,
-        batch: &CheckedBatch<'_>,
+        batch: &ValidatedBatch<'_>,
         now: Timestamp,
     ) -> Result<(Appended, SyncNeed), PartitionAppendError> {
         let durability = self.topic.policy().settings.durability;
@@ -63,7 +65,7 @@ impl Partition {
             return Err(AppendError::NoRoom(cause).into());
         }
         let epoch = self.leader_epoch();
-        let active_base = appender.log.active_base();
+        let active_base = appender.log.active_base_offset();
         let appended = match appender.log.append(batch, epoch, now) {
             Ok(appended) => appended,
             Err(error) => return Err(self.append_failed(appender, error)),
@@ -84,7 +86,7 @@ impl Partition {
             self.advance(visible, appender.appended_bytes);
         }
         let unsynced_bytes = appender.appended_bytes - appender.sync_taken_bytes;
-        let rolled = appender.log.active_base() != active_base;
+        let rolled = appender.log.active_base_offset() != active_base;
         drop(appender);
         let mut need =
             self.need_after_append(durability, &appended, unsynced_bytes, first_unsynced);
@@ -106,10 +108,10 @@ impl Partition {
         now: Timestamp,
     ) -> Result<(Appended, SyncNeed), PartitionAppendError> {
         let header = BatchHeader::parse(&bytes).expect("a batch that was just built has a header");
-        let batch = CheckedBatch { header, bytes: bytes.into(), log_append_time: None, origin };
+        let batch = ValidatedBatch { header, bytes: bytes.into(), log_append_time: None, origin };
         match self.topic().policy().rules.timestamp_type {
             TimestampType::CreateTime => self.append(&batch, now),
-            TimestampType::LogAppendTime => self.append(&batch.stamped(now), now),
+            TimestampType::LogAppendTime => self.append(&batch.with_log_append_time(now), now),
         }
     }
 
@@ -117,7 +119,7 @@ impl Partition {
     /// `Partition.appendRecordsToLeader` for `WriteTxnMarkers`). Never waits for a sync.
     pub fn end_transaction(
         self: &Arc<Self>,
-        marker: &Marker,
+        marker: &TransactionMarker,
         now: Timestamp,
     ) -> Result<(Appended, SyncNeed), PartitionAppendError> {
         let bytes = build_marker(marker, now).map_err(AppendError::Io)?;
@@ -134,17 +136,17 @@ impl Partition {
         sequence: i32,
         version: TransactionVersion,
         now: Timestamp,
-    ) -> Result<Option<JoinGuard>, StaleEpoch> {
+    ) -> Result<Option<VerificationGuard>, StaleEpoch> {
         if self.check_open().is_err() {
             return Ok(None);
         }
-        self.appender.lock().log.begin_join(producer, sequence, version, now)
+        self.appender.lock().log.start_verification(producer, sequence, version, now)
     }
 
     /// Cancels the verification identified by `guard`, after the coordinator has rejected the
     /// producer.
-    pub fn give_up_join(&self, producer: ProducerId, guard: JoinGuard) {
-        self.appender.lock().log.give_up_join(producer, guard);
+    pub fn give_up_join(&self, producer: ProducerId, guard: VerificationGuard) {
+        self.appender.lock().log.cancel_verification(producer, guard);
     }
 
     /// Returns true if an append of this size takes only microseconds and may run on an async

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use parking_lot::MutexGuard;
 
 use super::{Appender, Partition, PartitionAppendError};
-use crate::env::{is_of_a_name, is_out_of_descriptors};
+use crate::env::{is_out_of_descriptors, is_path_error};
 use crate::log::{AppendError, is_corrupt_batch};
 
 impl Partition {
@@ -81,7 +81,7 @@ impl Partition {
             // No file was opened, so no data was lost. The caller's operation is retried.
             return self.free_descriptors_after(source);
         }
-        if !is_of_a_name(source) {
+        if !is_path_error(source) {
             return self.fail_directory(what, source);
         }
         if self.is_retired() || self.broken.swap(true, Ordering::AcqRel) {
@@ -89,7 +89,7 @@ impl Partition {
         }
         tracing::error!(partition = %self.name(), %source, "{what} failed; rejecting appends to the partition until the broker restarts");
         let mut appender = self.appender.lock();
-        appender.log.end(source);
+        appender.log.mark_failed(source);
         // Topic deletion takes this lock before it clears the health report, so no stale report
         // remains.
         if !self.is_retired() {

@@ -70,7 +70,7 @@ impl Partition {
         &self,
         appender: MutexGuard<'a, Appender>,
     ) -> Option<MutexGuard<'a, Appender>> {
-        if let Ok(false) = appender.log.is_there() {
+        if let Ok(false) = appender.log.is_active_file_intact() {
             drop(appender);
             self.fail("checking the active segment", &io::ErrorKind::NotFound.into());
             return None;
@@ -79,7 +79,7 @@ impl Partition {
     }
 
     fn close_files(&self, appender: &mut Appender) -> bool {
-        appender.rests = appender.log.rest();
+        appender.rests = appender.log.release_idle();
         self.publish(appender);
         // The next append reopens files, which must not happen on an async thread.
         self.unprepare();

@@ -95,7 +95,7 @@ impl Partition {
     pub(super) fn visible_at(&self, appender: &mut Appender, end: Offset) -> Visible {
         let stable_before = Offset::new(self.last_stable_offset.load(Ordering::Acquire));
         let high_watermark = self.high_watermark().max(end);
-        let unstable = appender.log.first_unstable(high_watermark);
+        let unstable = appender.log.first_unstable_offset(high_watermark);
         let last_stable_offset = unstable.map_or(high_watermark, |at| at.min(high_watermark));
         let (view, recovery_point) = (appender.log.view(), appender.log.recovery_point());
         // The published offsets never decrease, so the log must not fall below them either.

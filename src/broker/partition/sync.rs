@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use super::{Appender, Partition, PartitionEvent, SyncWait};
 use crate::broker::log_dir::DataDirectory;
-use crate::env::is_no_room;
+use crate::env::is_resource_exhausted;
 use crate::log::SyncWork;
 use crate::types::{DirectoryId, Offset};
 
@@ -91,7 +91,7 @@ impl Partition {
         }
         if let Err(error) = appender.log.reopen_for_sync() {
             drop(appender);
-            if is_no_room(&error) {
+            if is_resource_exhausted(&error) {
                 self.count_sync_retry();
             } else {
                 self.fail("reopening the active segment", &error);
@@ -117,7 +117,7 @@ impl Partition {
         let end = taken.work.end;
         let mut appender = self.appender.lock();
         self.sync_retries.store(0, Ordering::Relaxed);
-        appender.log.synced(&taken.work);
+        appender.log.mark_synced(&taken.work);
         let visible = self.visible_at(&mut appender, end);
         if std::mem::take(&mut appender.retention_waits) {
             self.emit(PartitionEvent::RetentionUnblocked);

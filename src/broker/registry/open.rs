@@ -12,7 +12,7 @@ use super::stray::{StrayOrigin, UnknownDirectory};
 use crate::broker::log_dir::DataDirectory;
 use crate::broker::partition::{Partition, SlotState};
 use crate::broker::scheduler::Job;
-use crate::env::{is_no_room, is_of_a_name, is_out_of_descriptors};
+use crate::env::{is_out_of_descriptors, is_path_error, is_resource_exhausted};
 use crate::log::{Evidence, Log, LogStartCheckpoint, OpenError, OpenLog, StartMode};
 use crate::metadata::DirectoryAssignment;
 use crate::storage::Checkpoint;
@@ -146,7 +146,7 @@ impl ClosedPartition {
             OpenPartitionError::Log(_) => {}
             _ => return,
         }
-        let no_room = error.io_source().filter(|source| is_no_room(source));
+        let no_room = error.io_source().filter(|source| is_resource_exhausted(source));
         if let (true, Some(source), Some(place)) =
             (state.is_being_created, no_room, &state.directory)
         {
@@ -292,7 +292,7 @@ impl ClosedPartition {
         let persisted = log.persist_directory();
         let recorded = persisted.and_then(|()| place.manifest().record(self.topic.id, &[name]));
         recorded.inspect_err(|error| {
-            if !is_no_room(error) && !is_of_a_name(error) {
+            if !is_resource_exhausted(error) && !is_path_error(error) {
                 place.fail(&format!("recording the log of {} failed: {error}", self.name()));
             }
         })
@@ -350,7 +350,7 @@ impl ClosedPartition {
         }
         let log = opened?;
         log.report_to(directory.health());
-        if let Some(offset) = log.first_damaged() {
+        if let Some(offset) = log.first_damaged_offset() {
             let text = format!("serves a damaged batch at offset {offset}; see `highwater repair`");
             directory.health().note(self.name(), text);
         }

@@ -26,7 +26,7 @@ impl PartitionRegistry {
     /// blocking pool is left for other work.
     pub(in crate::broker) fn logs_at_a_time(&self) -> usize {
         let limit = env::descriptor_limit().unwrap_or(usize::MAX);
-        let wanted = (limit / DESCRIPTORS_EACH).min(self.settings.serving_threads() / 2);
+        let wanted = (limit / DESCRIPTORS_EACH).min(self.settings.request_threads_max() / 2);
         wanted.clamp(TOGETHER_MIN, TOGETHER_MAX).min(limit / DESCRIPTORS_EACH_MIN).max(1)
     }
 

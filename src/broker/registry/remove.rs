@@ -12,7 +12,7 @@ use super::stray::rename_for_deletion;
 use crate::broker::internal_topics::is_internal;
 use crate::broker::log_dir::DataDirectory;
 use crate::broker::partition::{Partition, Slot, TopicPartitions};
-use crate::env::{FileSystem, is_no_room};
+use crate::env::{FileSystem, is_resource_exhausted};
 use crate::log::{remove_log_files, topic_id_in};
 use crate::types::{TopicId, TopicPartition};
 
@@ -117,7 +117,7 @@ impl PartitionRegistry {
             Ok(()) => return,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return,
             // The longer name needs disk space, which this deletion may be intended to free.
-            Err(error) if is_no_room(&error) => {
+            Err(error) if is_resource_exhausted(&error) => {
                 let files = env.files.as_ref();
                 remove_log_files(files, &from).and_then(|()| files.remove_dir_all(&from))
             }

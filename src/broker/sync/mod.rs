@@ -25,7 +25,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use self::pool::{SyncFailed, SyncPool};
 use super::log_dir::DataDirectory;
 use super::partition::{Partition, SyncLane, TakenSync};
-use crate::env::{Env, is_of_a_name, spawn_thread};
+use crate::env::{Env, is_path_error, spawn_thread};
 use crate::observe::Metrics;
 use crate::types::DirectoryId;
 
@@ -267,7 +267,7 @@ fn sync_group(pool: &mut SyncPool, of: DirectoryId, group: &[Arc<Partition>], me
         directory.manifest().mark_synced(&appends);
     }
     // A path error fails only the partition that it concerns.
-    let alone = failed.extract_if(.., |failed| is_of_a_name(&failed.error));
+    let alone = failed.extract_if(.., |failed| is_path_error(&failed.error));
     alone.for_each(|SyncFailed { work, error, .. }| taken[work].0.fail("syncing", &error));
     if let Some(SyncFailed { work, error, .. }) = failed.first() {
         metrics.sync_failures.increment();

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use parking_lot::{Condvar, Mutex};
 
-use crate::env::{File, FileSystem, is_no_room, spawn_thread};
+use crate::env::{File, FileSystem, is_resource_exhausted, spawn_thread};
 use crate::log::SyncWork;
 
 /// The worker threads of one sync thread.
@@ -173,7 +173,8 @@ impl Target {
             Synced::Directory(path) => files.sync_dir(path),
         };
         synced.map_err(|error| {
-            let is_retriable = matches!(self.what, Synced::Directory(_)) && is_no_room(&error);
+            let is_retriable =
+                matches!(self.what, Synced::Directory(_)) && is_resource_exhausted(&error);
             SyncFailed { work: self.work, error, is_retriable }
         })
     }

@@ -11,13 +11,13 @@ use zstd::stream::write::Encoder;
 
 use super::CHUNK_BYTES;
 use super::manifest::{self, Manifest, Member};
-use super::plan::Opened;
+use super::plan::Contents;
 use crate::env::{File, FileSystem, OpenMode, create_private};
 use crate::types::Timestamp;
 
 /// An archive that is being written.
 pub(super) struct ArchiveWriter<'a> {
-    tar: Builder<Frames<'a>>,
+    tar: Builder<FrameWriter<'a>>,
     synced: u64,
 }
 
@@ -43,24 +43,24 @@ impl<'a> ArchiveWriter<'a> {
 
     fn new(out: Output<'a>, level: i32) -> Self {
         let synced = out.position;
-        Self { tar: Builder::new(Frames { out: Some(out), level, encoder: None }), synced }
+        Self { tar: Builder::new(FrameWriter { out: Some(out), level, encoder: None }), synced }
     }
 
     /// Appends a file and passes its bytes to `observe`.
-    pub fn member(
+    pub fn append_member(
         &mut self,
         path: &str,
-        opened: &Opened,
-        taken: Timestamp,
+        contents: &Contents,
+        snapshot_time: Timestamp,
         mut observe: impl FnMut(&[u8]),
     ) -> io::Result<Member> {
-        let bytes = opened.bytes();
-        let reader = MemberReader { path, opened, at: 0, crc: 0, observe: &mut observe };
+        let bytes = contents.bytes();
+        let reader = MemberReader { path, contents, position: 0, crc: 0, observe: &mut observe };
         let capacity = usize::try_from(bytes).map_or(CHUNK_BYTES, |bytes| bytes.min(CHUNK_BYTES));
         let mut reader = BufReader::with_capacity(capacity, reader);
-        self.tar.append_data(&mut header(bytes, taken), path, &mut reader)?;
+        self.tar.append_data(&mut header(bytes, snapshot_time), path, &mut reader)?;
         self.tar.get_mut().end_frame()?;
-        let MemberReader { at, crc, .. } = reader.into_inner();
+        let MemberReader { position: at, crc, .. } = reader.into_inner();
         if at < bytes {
             return Err(io::Error::new(
                 io::ErrorKind::UnexpectedEof,
@@ -85,7 +85,7 @@ impl<'a> ArchiveWriter<'a> {
     /// Appends the manifest and the tar trailer, and syncs.
     pub fn finish(mut self, manifest: &Manifest) -> io::Result<()> {
         let bytes = manifest.encode();
-        let mut header = header(bytes.len() as u64, manifest.taken);
+        let mut header = header(bytes.len() as u64, manifest.snapshot_time);
         self.tar.append_data(&mut header, manifest::FILE_NAME, bytes.as_slice())?;
         self.tar.get_mut().end_frame()?;
         self.tar.finish()?;
@@ -98,47 +98,47 @@ impl<'a> ArchiveWriter<'a> {
     }
 }
 
-fn header(bytes: u64, taken: Timestamp) -> Header {
+fn header(bytes: u64, snapshot_time: Timestamp) -> Header {
     let mut header = Header::new_gnu();
     header.set_size(bytes);
     header.set_mode(0o644);
-    header.set_mtime(u64::try_from(taken.get() / 1000).unwrap_or(0));
+    header.set_mtime(u64::try_from(snapshot_time.get() / 1000).unwrap_or(0));
     header
 }
 
 /// Reads the contents of a member and computes their checksum.
 struct MemberReader<'a> {
     path: &'a str,
-    opened: &'a Opened,
-    at: u64,
+    contents: &'a Contents,
+    position: u64,
     crc: u32,
     observe: &'a mut dyn FnMut(&[u8]),
 }
 
 impl Read for MemberReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let left = self.opened.bytes() - self.at;
+        let left = self.contents.bytes() - self.position;
         let wanted = buffer.len().min(usize::try_from(left).unwrap_or(usize::MAX));
         let buffer = &mut buffer[..wanted];
-        let read = match self.opened {
-            Opened::Prefix(file, _) => file.read_at(buffer, self.at).map_err(|error| {
+        let read = match self.contents {
+            Contents::Prefix(file, _) => file.read_at(buffer, self.position).map_err(|error| {
                 io::Error::new(error.kind(), format!("reading {} failed: {error}", self.path))
             })?,
-            Opened::Bytes(bytes) => {
-                let from = usize::try_from(self.at).unwrap_or(bytes.len());
+            Contents::Bytes(bytes) => {
+                let from = usize::try_from(self.position).unwrap_or(bytes.len());
                 buffer.copy_from_slice(&bytes[from..from + wanted]);
                 wanted
             }
         };
         self.crc = crc32c::crc32c_append(self.crc, &buffer[..read]);
-        self.at += read as u64;
+        self.position += read as u64;
         (self.observe)(&buffer[..read]);
         Ok(read)
     }
 }
 
 /// Compresses its input into one zstd frame per member.
-struct Frames<'a> {
+struct FrameWriter<'a> {
     /// `None` while a frame is open and the encoder owns the output.
     out: Option<Output<'a>>,
     level: i32,
@@ -164,7 +164,7 @@ impl Output<'_> {
     }
 }
 
-impl<'a> Frames<'a> {
+impl<'a> FrameWriter<'a> {
     fn end_frame(&mut self) -> io::Result<()> {
         if let Some(encoder) = self.encoder.take() {
             self.out = Some(encoder.finish()?);
@@ -174,7 +174,7 @@ impl<'a> Frames<'a> {
 
     fn output(&mut self) -> io::Result<&mut Output<'a>> {
         self.end_frame()?;
-        self.out.as_mut().ok_or_else(failed_before)
+        self.out.as_mut().ok_or_else(earlier_write_error)
     }
 
     fn encoder(&mut self) -> io::Result<&mut Encoder<'static, Output<'a>>> {
@@ -183,15 +183,15 @@ impl<'a> Frames<'a> {
             encoder.include_checksum(true)?;
             self.encoder = Some(encoder);
         }
-        self.encoder.as_mut().ok_or_else(failed_before)
+        self.encoder.as_mut().ok_or_else(earlier_write_error)
     }
 }
 
-fn failed_before() -> io::Error {
+fn earlier_write_error() -> io::Error {
     io::Error::other("an earlier write to the archive failed")
 }
 
-impl Write for Frames<'_> {
+impl Write for FrameWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.encoder()?.write(bytes)
     }

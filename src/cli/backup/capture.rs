@@ -11,13 +11,13 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::Path;
 
 use super::BackupError;
-use super::checkpoints::{CheckpointFile, TopicAges};
-use super::log_dirs::Roots;
+use super::checkpoints::{CheckpointFile, TopicCreationTimes};
+use super::log_dirs::LogDirs;
 use super::metadata::{self, MetadataFile, PinnedMetadata};
-use super::snapshot::{AttemptError, Finder, Moment, PinnedLog, Role, role};
-use super::stored_log::each_record;
+use super::snapshot::{AttemptError, PinnedLog, Role, Snapshot, Snapshotter, role};
+use super::stored_log::for_each_record;
 use crate::coordinator::records::{self, GroupRecord};
-use crate::env::{Env, FileSystem, Pins};
+use crate::env::{Env, FileSystem, PinBudget};
 use crate::metadata::{ConfigResource, Image};
 use crate::storage::manifest::Manifest;
 use crate::storage::{Checkpoint, DirectoryName};
@@ -26,13 +26,13 @@ use crate::types::{Offset, Timestamp, TopicPartition};
 /// A consistent state of one node.
 #[derive(Debug)]
 pub(super) struct Capture {
-    pub at: Timestamp,
+    pub snapshot_time: Timestamp,
     pub logs: Vec<PinnedLog>,
     pub metadata: Vec<MetadataFile>,
     /// The log start offset checkpoint of each log directory.
-    pub log_starts: Vec<Option<Vec<u8>>>,
+    pub log_start_checkpoints: Vec<Option<Vec<u8>>>,
     /// Recovery points by partition directory name.
-    pub synced: HashMap<String, Offset>,
+    pub recovery_points: HashMap<String, Offset>,
     /// Logs that may be compacted.
     pub compacted: HashSet<String>,
     /// Partitions that once had a log but whose directory is missing or has no segment.
@@ -42,55 +42,68 @@ pub(super) struct Capture {
 /// Makes one attempt to capture the state. Blocks.
 pub(super) fn capture(
     env: &Env,
-    roots: &Roots,
-    finder: &mut Finder<'_>,
+    log_dirs: &LogDirs,
+    snapshotter: &mut Snapshotter<'_>,
 ) -> Result<Capture, AttemptError> {
     let files = env.files.as_ref();
-    let earlier = metadata::load(files, roots)?.image;
-    let recovery_points = checkpoints(files, roots, Checkpoint::RecoveryPoint)?;
-    let high_watermarks = checkpoints(files, roots, Checkpoint::HighWatermark)?;
-    let Registered { current, deleted } = registered(env, roots, &earlier)?;
-    finder.compacted = compacted(files, roots, &earlier)?;
-    let mut moment = finder.find(&mut Pins::within_limits())?;
-    let log_starts = checkpoints(files, roots, Checkpoint::LogStart)?;
-    let metadata = PinnedMetadata::open(files, roots)?;
+    let earlier_image = metadata::load(files, log_dirs)?.image;
+    let recovery_points = checkpoints(files, log_dirs, Checkpoint::RecoveryPoint)?;
+    let high_watermarks = checkpoints(files, log_dirs, Checkpoint::HighWatermark)?;
+    let RegisteredPartitions { current, deleted } = registered(env, log_dirs, &earlier_image)?;
+    snapshotter.compacted = compacted(files, log_dirs, &earlier_image)?;
+    let mut snapshot = snapshotter.take(&mut PinBudget::within_limits())?;
+    let log_starts = checkpoints(files, log_dirs, Checkpoint::LogStart)?;
+    let metadata = PinnedMetadata::open(files, log_dirs)?;
     let image = &metadata.image;
-    roots.refuse_missing(image)?;
-    moment.logs.retain(|log| belongs_to(image, log));
-    check_recreated_topics(&earlier, image, &moment.logs)?;
-    let created = metadata.creation_times().map_err(AttemptError::at(&roots.metadata_path()))?;
-    let ages = TopicAges { image, created };
+    log_dirs.check_all_specified(image)?;
+    snapshot.logs.retain(|log| belongs_to(image, log));
+    check_recreated_topics(&earlier_image, image, &snapshot.logs)?;
+    let created = metadata.creation_times().map_err(AttemptError::at(&log_dirs.metadata_path()))?;
+    let creation_times = TopicCreationTimes { image, created };
     let written = recovery_points.iter().chain(&high_watermarks).flatten();
-    let written = written.flat_map(|file| file.current(&ages)).map(|(name, _)| name.to_string());
+    let written =
+        written.flat_map(|file| file.current(&creation_times)).map(|(name, _)| name.to_string());
     let written = written.filter(|name| !deleted.contains(name)).chain(current);
-    let missing = missing(files, roots, &moment, (&earlier, image), written)?;
-    let synced = recovery_points.iter().flatten().flat_map(|file| file.current(&ages));
+    let missing = missing(files, log_dirs, &snapshot, (&earlier_image, image), written)?;
+    let synced = recovery_points.iter().flatten().flat_map(|file| file.current(&creation_times));
     let synced = synced.map(|(name, offset)| (name.to_string(), offset)).collect();
-    let log_starts = log_starts_of(&moment.logs, log_starts, &ages);
-    let (at, logs, compacted) = (moment.at, moment.logs, finder.compacted.clone());
-    Ok(Capture { at, logs, metadata: metadata.files, log_starts, synced, compacted, missing })
+    let log_starts = filter_log_start_checkpoints(&snapshot.logs, log_starts, &creation_times);
+    let (at, logs, compacted) = (snapshot.time, snapshot.logs, snapshotter.compacted.clone());
+    Ok(Capture {
+        snapshot_time: at,
+        logs,
+        metadata: metadata.files,
+        log_start_checkpoints: log_starts,
+        recovery_points: synced,
+        compacted,
+        missing,
+    })
 }
 
 fn checkpoints(
     files: &dyn FileSystem,
-    roots: &Roots,
+    log_dirs: &LogDirs,
     kind: Checkpoint,
 ) -> Result<Vec<Option<CheckpointFile>>, BackupError> {
-    roots.paths.iter().map(|root| CheckpointFile::read(files, root, kind)).collect()
+    log_dirs.paths.iter().map(|root| CheckpointFile::read(files, root, kind)).collect()
 }
 
 /// The partitions for which the broker has created a log, split by whether the topic still exists.
 #[derive(Debug, Default)]
-struct Registered {
+struct RegisteredPartitions {
     current: HashSet<String>,
     /// Partitions of deleted topics. Their checkpoint entries may be stale regardless of the
     /// modification time of the file.
     deleted: HashSet<String>,
 }
 
-fn registered(env: &Env, roots: &Roots, image: &Image) -> Result<Registered, BackupError> {
-    let mut names = Registered::default();
-    for root in &roots.paths {
+fn registered(
+    env: &Env,
+    log_dirs: &LogDirs,
+    image: &Image,
+) -> Result<RegisteredPartitions, BackupError> {
+    let mut names = RegisteredPartitions::default();
+    for root in &log_dirs.paths {
         let entries = Manifest::load(&env.files, root).map_err(BackupError::at(root))?.entries();
         for (partition, id) in entries {
             let exists = image.topic_by_id(id).is_some();
@@ -105,10 +118,10 @@ fn registered(env: &Env, roots: &Roots, image: &Image) -> Result<Registered, Bac
 /// every partition in the cleaner's checkpoint is included.
 fn compacted(
     files: &dyn FileSystem,
-    roots: &Roots,
+    log_dirs: &LogDirs,
     image: &Image,
 ) -> Result<HashSet<String>, BackupError> {
-    let mut names: HashSet<String> = roots.cleaned(files)?.into_keys().collect();
+    let mut names: HashSet<String> = log_dirs.cleaner_offsets(files)?.into_keys().collect();
     for topic in image.topics.values() {
         let overrides = image.overrides(&ConfigResource::Topic(topic.name.clone()));
         let policy = overrides.get("cleanup.policy");
@@ -129,19 +142,19 @@ fn belongs_to(image: &Image, log: &PinnedLog) -> bool {
 
 /// Offsets committed for a deleted topic must not be restored for a new topic of the same name.
 fn check_recreated_topics(
-    earlier: &Image,
+    earlier_image: &Image,
     image: &Image,
     logs: &[PinnedLog],
 ) -> Result<(), AttemptError> {
     let topics = image.topics.values();
     let new: HashSet<&str> = topics
-        .filter(|topic| earlier.topic_by_id(topic.id).is_none())
+        .filter(|topic| earlier_image.topic_by_id(topic.id).is_none())
         .map(|topic| topic.name.as_str())
         .collect();
     let mut commits = BTreeMap::new();
     for log in logs.iter().filter(|log| log.role == Role::Groups && !new.is_empty()) {
-        let walked = log.walk(|_, _, batch| {
-            each_record(batch, |key, value| {
+        let walked = log.for_each_batch(|_, _, batch| {
+            for_each_record(batch, |key, value| {
                 if let Ok(Some(GroupRecord::OffsetCommit { topic, value, .. })) =
                     records::decode(key, value)
                     && new.contains(topic.as_str())
@@ -164,24 +177,24 @@ fn check_recreated_topics(
 /// change during the attempt.
 fn missing(
     files: &dyn FileSystem,
-    roots: &Roots,
-    moment: &Moment,
-    (earlier, image): (&Image, &Image),
+    log_dirs: &LogDirs,
+    snapshot: &Snapshot,
+    (earlier_image, image): (&Image, &Image),
     written: impl Iterator<Item = String>,
 ) -> Result<BTreeSet<String>, AttemptError> {
     let present: HashSet<&String> =
-        moment.logs.iter().filter(|log| !log.segments.is_empty()).map(|log| &log.name).collect();
+        snapshot.logs.iter().filter(|log| !log.segments.is_empty()).map(|log| &log.name).collect();
     let is_unchanged = |name: &String| {
         let partition = DirectoryName::parse(name).partition();
         let topic = partition.and_then(|partition| image.topic(partition.topic.as_str()));
-        topic.is_some_and(|topic| earlier.topic_by_id(topic.id).is_some())
+        topic.is_some_and(|topic| earlier_image.topic_by_id(topic.id).is_some())
     };
-    let names = written.chain(moment.vanished.iter().cloned());
+    let names = written.chain(snapshot.vanished.iter().cloned());
     let missing: BTreeSet<String> =
         names.filter(|name| !present.contains(name) && is_unchanged(name)).collect();
     let has_moved = |name: &&String| {
-        let is_there = |root: &_| files.list(&Path::join(root, name)).is_ok();
-        moment.vanished.contains(name) && roots.paths.iter().map(AsRef::as_ref).any(is_there)
+        let exists_in = |root: &_| files.list(&Path::join(root, name)).is_ok();
+        snapshot.vanished.contains(name) && log_dirs.paths.iter().map(AsRef::as_ref).any(exists_in)
     };
     match missing.iter().find(has_moved) {
         Some(name) => {
@@ -193,15 +206,18 @@ fn missing(
 
 /// Filters the log start offset checkpoints down to the logs that are in the backup and have ever
 /// held a record.
-fn log_starts_of(
+fn filter_log_start_checkpoints(
     logs: &[PinnedLog],
     checkpoints: Vec<Option<CheckpointFile>>,
-    ages: &TopicAges<'_>,
+    creation_times: &TopicCreationTimes<'_>,
 ) -> Vec<Option<Vec<u8>>> {
     let is_written = |log: &&PinnedLog| {
-        log.segments.iter().any(|segment| segment.bytes > 0 || segment.base > Offset::ZERO)
+        log.segments.iter().any(|segment| segment.bytes > 0 || segment.base_offset > Offset::ZERO)
     };
     let written: HashSet<&str> = logs.iter().filter(is_written).map(|log| &*log.name).collect();
     let keep = |name: &TopicPartition| written.contains(name.to_string().as_str());
-    checkpoints.into_iter().map(|file| file.map(|file| file.filtered(ages, keep))).collect()
+    checkpoints
+        .into_iter()
+        .map(|file| file.map(|file| file.filtered(creation_times, keep)))
+        .collect()
 }

@@ -19,7 +19,7 @@ const MODIFIED_LAG_MS: i64 = 10;
 
 /// The creation times of the topics in a metadata image.
 #[derive(Debug)]
-pub(super) struct TopicAges<'a> {
+pub(super) struct TopicCreationTimes<'a> {
     pub image: &'a Image,
     pub created: HashMap<TopicId, Timestamp>,
 }
@@ -34,7 +34,7 @@ pub(super) struct CheckpointFile {
     modified: [Timestamp; 2],
 }
 
-impl TopicAges<'_> {
+impl TopicCreationTimes<'_> {
     fn created(&self, partition: &TopicPartition) -> Option<Timestamp> {
         self.created.get(&self.image.topic(partition.topic.as_str())?.id).copied()
     }
@@ -60,26 +60,31 @@ impl CheckpointFile {
     /// The entries above offset 0 that were certainly written for the current topics.
     pub fn current<'a>(
         &'a self,
-        ages: &'a TopicAges<'_>,
+        creation_times: &'a TopicCreationTimes<'_>,
     ) -> impl Iterator<Item = (&'a TopicPartition, Offset)> {
         let is_current = |(name, offset): &(&TopicPartition, Offset)| {
-            let topic = ages.image.topic(name.topic.as_str());
+            let topic = creation_times.image.topic(name.topic.as_str());
             *offset > Offset::ZERO
                 && topic.is_some_and(|topic| topic.partition(name.partition).is_some())
-                && ages.created(name).is_none_or(|created| created < self.modified[0])
+                && creation_times.created(name).is_none_or(|created| created < self.modified[0])
         };
         self.entries.iter().map(|(name, offset)| (name, *offset)).filter(is_current)
     }
 
     /// Encodes the file without the entries that `keep` rejects or that certainly belong to a
     /// deleted topic.
-    pub fn filtered(self, ages: &TopicAges<'_>, keep: impl Fn(&TopicPartition) -> bool) -> Vec<u8> {
+    pub fn filtered(
+        self,
+        creation_times: &TopicCreationTimes<'_>,
+        keep: impl Fn(&TopicPartition) -> bool,
+    ) -> Vec<u8> {
         let modified = self.modified[1].get();
         // Some file systems, and tar, store modification times in whole seconds.
         let latest = modified + if modified % 1000 == 0 { 1000 } else { MODIFIED_LAG_MS };
         let (mut entries, count) = (self.entries.clone(), self.entries.len());
         entries.retain(|name, offset| {
-            let is_stale = ages.created(name).is_some_and(|created| created.get() > latest);
+            let is_stale =
+                creation_times.created(name).is_some_and(|created| created.get() > latest);
             *offset == Offset::ZERO || keep(name) && !is_stale
         });
         if entries.len() == count { self.bytes } else { encode_offsets(&entries) }

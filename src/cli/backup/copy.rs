@@ -4,10 +4,10 @@ use std::path::Path;
 
 use super::BackupError;
 use super::archive::ArchiveWriter;
-use super::log_dirs::Roots;
+use super::log_dirs::LogDirs;
 use super::manifest::{Manifest, Member, archived_path};
-use super::plan::{From, Plan, Source};
-use super::resume::{self, Resume};
+use super::plan::{Origin, Plan, Source};
+use super::resume::{self, ProgressFile};
 use super::verify::SegmentCheck;
 use crate::cli::output::progress::Progress;
 use crate::env::FileSystem;
@@ -18,19 +18,19 @@ pub(super) struct Destination<'a> {
     /// The name used in error messages.
     pub name: &'a Path,
     /// `None` for a stream, which cannot be resumed.
-    pub resume: Option<Resume>,
+    pub resume: Option<ProgressFile>,
 }
 
 /// Writes the files that are not in the archive yet. Each file is unpinned as soon as it is copied.
 pub(super) fn copy(
     files: &dyn FileSystem,
-    roots: &Roots,
+    log_dirs: &LogDirs,
     plan: Plan,
-    mut to: Destination<'_>,
+    mut destination: Destination<'_>,
 ) -> Result<Manifest, BackupError> {
     let mut progress = Progress::for_copy("backed up", plan.bytes());
     let Plan { sources, mut manifest } = plan;
-    if let Some(resume) = &mut to.resume {
+    if let Some(resume) = &mut destination.resume {
         manifest.members = std::mem::take(&mut resume.done);
     }
     progress.add_bytes(manifest.members.iter().filter(|m| !m.is_absent()).map(|m| m.bytes).sum());
@@ -38,39 +38,47 @@ pub(super) fn copy(
     for (index, source) in sources.into_iter().enumerate() {
         let log = source.segment().map(|(directory, _)| directory.to_owned());
         if index == manifest.members.len() {
-            let path = archived_path(roots.paths.len(), source.root, &source.path);
+            let path = archived_path(log_dirs.paths.len(), source.root, &source.path);
             // Once a segment has expired, all older segments of that log are skipped too, even if
             // they are pinned, so that the log has no gap.
-            let opened =
-                if log.is_some() && log == expired { None } else { source.open(files, roots)? };
+            let opened = if log.is_some() && log == expired {
+                None
+            } else {
+                source.open(files, log_dirs)?
+            };
             let mut member = Member::absent(&path);
             if let Some(opened) = opened {
-                let mut check = check_of(&source, opened.bytes());
-                let added = to.archive.member(&path, &opened, manifest.taken, |bytes| {
-                    progress.add_bytes(bytes.len() as u64);
-                    check.iter_mut().for_each(|check| check.feed(bytes));
-                });
-                member = added.map_err(BackupError::at(to.name))?;
-                manifest.problems.extend(problem_of(&source, check));
+                let mut check = segment_check(&source, opened.bytes());
+                let added = destination.archive.append_member(
+                    &path,
+                    &opened,
+                    manifest.snapshot_time,
+                    |bytes| {
+                        progress.add_bytes(bytes.len() as u64);
+                        check.iter_mut().for_each(|check| check.feed(bytes));
+                    },
+                );
+                member = added.map_err(BackupError::at(destination.name))?;
+                manifest.problems.extend(finish_check(&source, check));
             }
             manifest.members.push(member);
-            to.record_progress(&manifest)?;
+            destination.record_progress(&manifest)?;
         }
         expired = log.filter(|_| manifest.members[index].is_absent());
     }
     manifest.members.retain(|member| !member.is_absent());
-    manifest.cleaned = Some(roots.cleaned(files)?);
-    to.archive.finish(&manifest).map_err(BackupError::at(to.name))?;
+    manifest.cleaner_offsets = Some(log_dirs.cleaner_offsets(files)?);
+    destination.archive.finish(&manifest).map_err(BackupError::at(destination.name))?;
     Ok(manifest)
 }
 
-fn check_of(source: &Source, bytes: u64) -> Option<SegmentCheck> {
+fn segment_check(source: &Source, bytes: u64) -> Option<SegmentCheck> {
     source.segment().map(|(_, base)| SegmentCheck::new(base, bytes))
 }
 
-fn problem_of(source: &Source, check: Option<SegmentCheck>) -> Option<String> {
-    let From::Prefix(prefix) = &source.from else { return None };
-    Some(format!("{}: {}", source.path, check?.finish(prefix.synced)?))
+fn finish_check(source: &Source, check: Option<SegmentCheck>) -> Option<String> {
+    let Origin::Prefix(prefix) = &source.origin else { return None };
+    Some(format!("{}: {}", source.path, check?.finish(prefix.recovery_point)?))
 }
 
 impl Destination<'_> {

@@ -13,16 +13,16 @@ use crate::types::Offset;
 
 /// The log directories of a node with their `meta.properties`.
 #[derive(Debug)]
-pub(super) struct Roots {
+pub(super) struct LogDirs {
     pub paths: Vec<PathBuf>,
     pub identities: Vec<MetaProperties>,
     /// The index of the directory that holds the metadata log.
-    pub metadata: usize,
+    pub metadata_index: usize,
 }
 
-impl Roots {
+impl LogDirs {
     /// Reads `meta.properties` from each directory and checks that all belong to the same node.
-    pub fn look(files: &dyn FileSystem, paths: Vec<PathBuf>) -> Result<Self, BackupError> {
+    pub fn load(files: &dyn FileSystem, paths: Vec<PathBuf>) -> Result<Self, BackupError> {
         let identities: Vec<MetaProperties> =
             paths.iter().map(|path| identity(files, path)).collect::<Result<_, _>>()?;
         let of = |meta: &MetaProperties| (meta.cluster_id.clone(), meta.node_id);
@@ -48,26 +48,26 @@ impl Roots {
                 named.join(", ")
             ))
         })?;
-        Ok(Self { paths, identities, metadata })
+        Ok(Self { paths, identities, metadata_index: metadata })
     }
 
     /// The `meta.properties` of the directory that holds the metadata log.
     pub fn identity(&self) -> &MetaProperties {
-        &self.identities[self.metadata]
+        &self.identities[self.metadata_index]
     }
 
     /// The directory of the metadata log.
     pub fn metadata_path(&self) -> PathBuf {
-        self.paths[self.metadata].join(METADATA_DIRECTORY)
+        self.paths[self.metadata_index].join(METADATA_DIRECTORY)
     }
 
     /// Fails if the broker has registered a log directory that was not specified, because the
     /// archive would lack its records.
-    pub fn refuse_missing(&self, image: &Image) -> Result<(), BackupError> {
+    pub fn check_all_specified(&self, image: &Image) -> Result<(), BackupError> {
         let registered = image.brokers.get(&self.identity().node_id);
         let registered = registered.map(|broker| broker.log_dirs.as_slice()).unwrap_or_default();
-        let is_named = |id| self.identities.iter().any(|meta| meta.directory_id == Some(id));
-        let missing = registered.iter().filter(|id| !is_named(**id)).count();
+        let is_specified = |id| self.identities.iter().any(|meta| meta.directory_id == Some(id));
+        let missing = registered.iter().filter(|id| !is_specified(**id)).count();
         // A single registered directory must be this one, even if it predates directory ids.
         if missing == 0 || registered.len() == 1 {
             return Ok(());
@@ -81,7 +81,10 @@ impl Roots {
 
     /// The cleaner's checkpointed offsets by partition directory name. The offsets only increase,
     /// so reading them after the logs gives an upper bound on what was compacted.
-    pub fn cleaned(&self, files: &dyn FileSystem) -> Result<BTreeMap<String, Offset>, BackupError> {
+    pub fn cleaner_offsets(
+        &self,
+        files: &dyn FileSystem,
+    ) -> Result<BTreeMap<String, Offset>, BackupError> {
         let mut cleaned = BTreeMap::new();
         for root in &self.paths {
             let path = root.join(Checkpoint::Cleaner.file_name());

@@ -52,7 +52,7 @@ impl Member {
         json!([self.path, self.bytes, self.crc])
     }
 
-    pub fn of_json(value: &Value) -> Option<Self> {
+    pub fn from_json(value: &Value) -> Option<Self> {
         let [path, bytes, crc] = value.as_array()?.as_slice() else { return None };
         let crc = u32::try_from(crc.as_u64()?).ok()?;
         Some(Self { path: path.as_str()?.to_owned(), bytes: bytes.as_u64()?, crc })
@@ -65,14 +65,14 @@ pub(in crate::cli) struct Manifest {
     pub cluster_id: String,
     pub node_id: i32,
     /// The time of the consistent snapshot.
-    pub taken: Timestamp,
+    pub snapshot_time: Timestamp,
     /// The number of log directories.
     pub directories: usize,
     pub partitions: u64,
     /// The cleaner's offset of each compacted log, by partition directory name. Below it, records
     /// may have been removed in favour of later records that are also below it. `None` in version
     /// 1.
-    pub cleaned: Option<BTreeMap<String, Offset>>,
+    pub cleaner_offsets: Option<BTreeMap<String, Offset>>,
     /// Missing or corrupt files found in the log directories.
     pub problems: Vec<String>,
     /// In archive order.
@@ -88,10 +88,10 @@ impl Manifest {
             "release": env!("CARGO_PKG_VERSION"),
             "clusterId": self.cluster_id,
             "nodeId": self.node_id,
-            "taken": self.taken.get(),
+            "taken": self.snapshot_time.get(),
             "directories": self.directories,
             "partitions": self.partitions,
-            "cleaned": self.cleaned.as_ref().map(cleaned_to_json),
+            "cleaned": self.cleaner_offsets.as_ref().map(cleaned_to_json),
             "members": members,
         });
         if !self.problems.is_empty() {
@@ -113,21 +113,21 @@ impl Manifest {
             Some(Self {
                 cluster_id: json["clusterId"].as_str()?.to_owned(),
                 node_id: i32::try_from(json["nodeId"].as_i64()?).ok()?,
-                taken: Timestamp::new(json["taken"].as_i64()?),
+                snapshot_time: Timestamp::new(json["taken"].as_i64()?),
                 directories: match &json["directories"] {
                     Value::Null => 1,
                     count => usize::try_from(count.as_u64()?).ok()?,
                 },
                 partitions: json["partitions"].as_u64()?,
-                cleaned: match &json["cleaned"] {
+                cleaner_offsets: match &json["cleaned"] {
                     Value::Null => None,
-                    cleaned => Some(cleaned_of_json(cleaned)?),
+                    cleaned => Some(cleaned_from_json(cleaned)?),
                 },
-                problems: problems_of_json(&json["problems"]),
+                problems: problems_from_json(&json["problems"]),
                 members: json["members"]
                     .as_array()?
                     .iter()
-                    .map(Member::of_json)
+                    .map(Member::from_json)
                     .collect::<Option<_>>()?,
             })
         };
@@ -136,7 +136,7 @@ impl Manifest {
 }
 
 /// The strings in a JSON array; empty for any other value.
-pub(super) fn problems_of_json(json: &Value) -> Vec<String> {
+pub(super) fn problems_from_json(json: &Value) -> Vec<String> {
     json.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
@@ -144,7 +144,7 @@ fn cleaned_to_json(cleaned: &BTreeMap<String, Offset>) -> Value {
     cleaned.iter().map(|(name, offset)| (name.clone(), json!(offset.get()))).collect()
 }
 
-fn cleaned_of_json(json: &Value) -> Option<BTreeMap<String, Offset>> {
+fn cleaned_from_json(json: &Value) -> Option<BTreeMap<String, Offset>> {
     let entry =
         |(name, offset): (&String, &Value)| Some((name.clone(), Offset::new(offset.as_i64()?)));
     json.as_object()?.iter().map(entry).collect()
@@ -160,6 +160,6 @@ pub(in crate::cli) fn archived_path(directories: usize, root: usize, path: &str)
 
 /// The log directory index encoded in the first component of an archive path; `None` if the archive
 /// has a single log directory.
-pub(in crate::cli) fn root_of(first: &str) -> Option<usize> {
+pub(in crate::cli) fn log_dir_index(first: &str) -> Option<usize> {
     first.strip_prefix("dir")?.parse::<usize>().ok()?.checked_sub(1)
 }

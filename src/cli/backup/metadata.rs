@@ -6,13 +6,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::BackupError;
-use super::log_dirs::Roots;
-use super::snapshot::{AttemptError, segment_base};
-use super::stored_log::each_record;
-use crate::cli::dump::scan::{Step, Walk};
-use crate::env::{File, FileSystem, PinnedFile, Pins};
+use super::log_dirs::LogDirs;
+use super::snapshot::{AttemptError, segment_base_offset};
+use super::stored_log::for_each_record;
+use crate::cli::dump::scan::{ScanItem, SegmentScanner};
+use crate::env::{File, FileSystem, PinBudget, PinnedFile};
 use crate::metadata::Image;
-use crate::metadata::journal::{self, LoadError, Loaded, SnapshotId};
+use crate::metadata::journal::{self, LoadError, LoadedLog, SnapshotId};
 use crate::metadata::records::{MetadataRecord, Versioned};
 use crate::storage::METADATA_DIRECTORY;
 use crate::types::{Timestamp, TopicId};
@@ -33,33 +33,34 @@ pub(super) struct MetadataFile {
 }
 
 /// Loads the current metadata log.
-pub(super) fn load(files: &dyn FileSystem, roots: &Roots) -> Result<Loaded, AttemptError> {
-    let path = roots.metadata_path();
+pub(super) fn load(files: &dyn FileSystem, log_dirs: &LogDirs) -> Result<LoadedLog, AttemptError> {
+    let path = log_dirs.metadata_path();
     let before = names(files, &path)?;
-    journal::load(files, &path, &roots.identity().cluster_id).map_err(|error| match error {
+    journal::load(files, &path, &log_dirs.identity().cluster_id).map_err(|error| match error {
         LoadError::Io { path, source } => AttemptError::at(&path)(source),
-        _ if names(files, &path).is_ok_and(|now| now != before) => changed(),
+        _ if names(files, &path).is_ok_and(|now| now != before) => concurrent_snapshot_error(),
         error => BackupError::Refused(error.to_string()).into(),
     })
 }
 
 impl PinnedMetadata {
     /// Loads the image, then pins the files, excluding anything appended in between.
-    pub fn open(files: &dyn FileSystem, roots: &Roots) -> Result<Self, AttemptError> {
-        let path = roots.metadata_path();
+    pub fn open(files: &dyn FileSystem, log_dirs: &LogDirs) -> Result<Self, AttemptError> {
+        let path = log_dirs.metadata_path();
         let listed = names(files, &path)?;
-        let loaded = load(files, roots)?;
-        let mut pins = Pins::new(0, listed.len());
+        let loaded = load(files, log_dirs)?;
+        let mut pins = PinBudget::new(0, listed.len());
         let mut pinned = Vec::new();
         for name in &listed {
             let file = pins.open(&path.join(name), 0).map_err(AttemptError::at(&path))?;
-            let active = loaded.active.as_ref().filter(|a| segment_base(name) == Some(a.base));
+            let active =
+                loaded.active.as_ref().filter(|a| segment_base_offset(name) == Some(a.base));
             let bytes = active.map_or(file.bytes(), |active| active.good_bytes.min(file.bytes()));
             pinned.push(MetadataFile { name: name.clone(), file: Arc::new(file), bytes });
         }
         let snapshot = loaded.snapshot.map(SnapshotId::file_name);
         if names(files, &path)? != listed || snapshot.is_some_and(|name| !listed.contains(&name)) {
-            return Err(changed());
+            return Err(concurrent_snapshot_error());
         }
         Ok(Self { image: loaded.image, files: pinned })
     }
@@ -67,11 +68,11 @@ impl PinnedMetadata {
     /// The creation time of each topic whose record is still in the log, not only in a snapshot.
     pub fn creation_times(&self) -> io::Result<HashMap<TopicId, Timestamp>> {
         let mut times = HashMap::new();
-        for segment in self.files.iter().filter(|file| segment_base(&file.name).is_some()) {
+        for segment in self.files.iter().filter(|file| segment_base_offset(&file.name).is_some()) {
             let file: Arc<dyn File> = segment.file.clone();
-            let mut walk = Walk::new(file, Some(segment.bytes))?.unverified();
-            while let Some(Step::Batch { batch, .. }) = walk.next()? {
-                each_record(&batch, |_, value| {
+            let mut scanner = SegmentScanner::new(file, Some(segment.bytes))?.unverified();
+            while let Some(ScanItem::Batch { batch, .. }) = scanner.next()? {
+                for_each_record(&batch, |_, value| {
                     let record = value.and_then(|value| Versioned::decode(value).ok());
                     if let Some(MetadataRecord::Topic(topic)) = record.map(|read| read.record) {
                         times.insert(topic.topic_id, batch.max_timestamp());
@@ -83,7 +84,7 @@ impl PinnedMetadata {
     }
 }
 
-fn changed() -> AttemptError {
+fn concurrent_snapshot_error() -> AttemptError {
     AttemptError::retry(
         METADATA_DIRECTORY,
         "a metadata snapshot was written while the log was being read",

@@ -31,18 +31,18 @@ use clap::Args;
 
 use self::archive::ArchiveWriter;
 use self::copy::{Destination, copy};
-use self::log_dirs::Roots;
+use self::log_dirs::LogDirs;
 use self::manifest::Manifest;
 use self::plan::Plan;
-use self::resume::Resume;
+use self::resume::ProgressFile;
 use super::CommandError;
 use super::broker_arguments::BrokerArguments;
-use super::output::human::counted;
+use super::output::human::format_count;
 use super::output::progress::note;
 use super::output::table::printable;
 use crate::config::ALLOW_UNENFORCED_ACLS;
 use crate::env::{Env, FileSystem, raise_descriptor_limit};
-use snapshot::Finder;
+use snapshot::Snapshotter;
 
 /// The archive name that means standard output or standard input.
 const STANDARD_STREAM: &str = "-";
@@ -98,7 +98,7 @@ enum BackupError {
         "no consistent snapshot was found in {attempts} attempts; the last failed on {log}: \
          {reason}; increase --snapshot-timeout to keep trying"
     )]
-    NoConsistentCut {
+    NoConsistentSnapshot {
         /// The log that invalidated the last attempt.
         log: String,
         reason: &'static str,
@@ -137,14 +137,14 @@ pub(super) fn run(arguments: &BackupArguments, out: &mut dyn Write) -> Result<()
         let text = "refusing to write an archive to a terminal; specify a file or use a pipe";
         return Err(CommandError::Usage(text.to_owned()));
     }
-    let made = if is_stream { stream(&env, arguments, out) } else { back_up(&env, arguments) }?;
-    warn_of_problems(&made);
-    let summary = format!("{}: {}", arguments.archive.display(), summary(&made));
+    let manifest = if is_stream { stream(&env, arguments, out) } else { back_up(&env, arguments) }?;
+    warn_about_problems(&manifest);
+    let summary = format!("{}: {}", arguments.archive.display(), summary(&manifest));
     match is_stream {
         true => note(&summary),
         false => writeln!(out, "{summary}")?,
     }
-    if arguments.strict && !made.problems.is_empty() {
+    if arguments.strict && !manifest.problems.is_empty() {
         let text = "the archive was written, but its source has missing or damaged logs";
         return Err(CommandError::Failed(text.to_owned()));
     }
@@ -155,17 +155,17 @@ fn summary(manifest: &Manifest) -> String {
     let bytes = manifest.members.iter().map(|member| member.bytes).sum::<u64>();
     let problems = match manifest.problems.len() as u64 {
         0 => String::new(),
-        count => format!(", INCOMPLETE: {} missing or damaged", counted(count, "file")),
+        count => format!(", INCOMPLETE: {} missing or damaged", format_count(count, "file")),
     };
     format!(
         "{} partitions, {} files, {bytes} bytes, as of {}{problems}",
         manifest.partitions,
         manifest.members.len(),
-        super::datetime::format_timestamp(manifest.taken)
+        super::datetime::format_timestamp(manifest.snapshot_time)
     )
 }
 
-fn warn_of_problems(manifest: &Manifest) {
+fn warn_about_problems(manifest: &Manifest) {
     for problem in manifest.problems.iter().take(LISTED_MAX) {
         note(&format!("warning: {}", printable(problem)));
     }
@@ -186,28 +186,30 @@ fn back_up(env: &Env, arguments: &BackupArguments) -> Result<Manifest, BackupErr
     if files.stat(archive).map_err(BackupError::at(archive))?.is_some() {
         return Err(BackupError::Refused(format!("{} already exists", archive.display())));
     }
-    let roots = Roots::look(files, arguments.directories(files)?)?;
+    let log_dirs = LogDirs::load(files, arguments.directories(files)?)?;
     if arguments.restart {
-        Resume::forget(files, archive).map_err(BackupError::at(archive))?;
+        ProgressFile::remove(files, archive).map_err(BackupError::at(archive))?;
     }
-    let (plan, resume) = match Resume::open(files, archive).map_err(BackupError::at(archive))? {
-        Some(mut resume) => {
-            let plan = resume.restore_plan(&roots)?;
-            let (done, all) = (resume.done.len(), plan.sources.len());
-            note(&format!("resuming interrupted backup: {done} of {all} files done"));
-            (plan, resume)
-        }
-        None => {
-            let plan = plan(env, arguments, &roots)?;
-            let begun = Resume::begin(files, archive, &plan).map_err(BackupError::at(archive))?;
-            (plan, begun)
-        }
-    };
-    let name = &resume::partial(archive);
+    let (plan, resume) =
+        match ProgressFile::open(files, archive).map_err(BackupError::at(archive))? {
+            Some(mut resume) => {
+                let plan = resume.restore_plan(&log_dirs)?;
+                let (done, all) = (resume.done.len(), plan.sources.len());
+                note(&format!("resuming interrupted backup: {done} of {all} files done"));
+                (plan, resume)
+            }
+            None => {
+                let plan = plan(env, arguments, &log_dirs)?;
+                let begun = ProgressFile::create(files, archive, &plan)
+                    .map_err(BackupError::at(archive))?;
+                (plan, begun)
+            }
+        };
+    let name = &resume::partial_path(archive);
     let writer = ArchiveWriter::open(files, name, resume.archive_bytes, arguments.level);
-    let to =
+    let destination =
         Destination { archive: writer.map_err(BackupError::at(name))?, name, resume: Some(resume) };
-    let manifest = copy(files, &roots, plan, to)?;
+    let manifest = copy(files, &log_dirs, plan, destination)?;
     finish(files, archive).map_err(BackupError::at(archive))?;
     Ok(manifest)
 }
@@ -218,29 +220,29 @@ fn stream(
     out: &mut dyn Write,
 ) -> Result<Manifest, BackupError> {
     let files = env.files.as_ref();
-    let roots = Roots::look(files, arguments.directories(files)?)?;
-    let plan = plan(env, arguments, &roots)?;
+    let log_dirs = LogDirs::load(files, arguments.directories(files)?)?;
+    let plan = plan(env, arguments, &log_dirs)?;
     let archive = ArchiveWriter::stream(out, arguments.level);
-    let to = Destination { archive, name: Path::new("standard output"), resume: None };
-    copy(files, &roots, plan, to)
+    let destination = Destination { archive, name: Path::new("standard output"), resume: None };
+    copy(files, &log_dirs, plan, destination)
 }
 
-fn plan(env: &Env, arguments: &BackupArguments, roots: &Roots) -> Result<Plan, BackupError> {
-    let mut finder = Finder::new(env, roots);
+fn plan(env: &Env, arguments: &BackupArguments, log_dirs: &LogDirs) -> Result<Plan, BackupError> {
+    let mut snapshotter = Snapshotter::new(env, log_dirs);
     let timeout = Duration::from_secs(arguments.snapshot_timeout);
     let capture =
-        snapshot::with_retries(env, timeout, || capture::capture(env, roots, &mut finder))?;
+        snapshot::with_retries(env, timeout, || capture::capture(env, log_dirs, &mut snapshotter))?;
     if !capture.missing.is_empty() && !arguments.incomplete {
         let names: Vec<&str> =
             capture.missing.iter().take(LISTED_MAX).map(|name| &**name).collect();
         return Err(BackupError::Refused(format!(
             "the directory of {} is missing, empty or a dangling symbolic link: {}\n\
              Restore the directory, or use --incomplete to back up the other partitions",
-            counted(capture.missing.len() as u64, "partition"),
+            format_count(capture.missing.len() as u64, "partition"),
             names.join(", ")
         )));
     }
-    Plan::new(roots, &capture)
+    Plan::new(log_dirs, &capture)
 }
 
 impl BackupArguments {
@@ -262,8 +264,8 @@ impl BackupArguments {
 
 /// Renames the complete archive to its final name and removes the progress file.
 fn finish(files: &dyn FileSystem, archive: &Path) -> io::Result<()> {
-    files.rename(&resume::partial(archive), archive)?;
-    Resume::forget(files, archive)?;
+    files.rename(&resume::partial_path(archive), archive)?;
+    ProgressFile::remove(files, archive)?;
     sync_parent(files, archive)
 }
 

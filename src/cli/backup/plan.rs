@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use super::BackupError;
 use super::capture::Capture;
-use super::log_dirs::Roots;
+use super::log_dirs::LogDirs;
 use super::manifest::Manifest;
-use super::snapshot::{PinnedLog, segment_base};
+use super::snapshot::{PinnedLog, segment_base_offset};
 use crate::env::{File, FileSystem, OpenMode, PinnedFile};
 use crate::log::format::partition_metadata;
 use crate::log::moving::PARTITION_METADATA;
@@ -32,18 +32,18 @@ pub(super) struct Source {
     pub root: usize,
     /// The path relative to the log directory.
     pub path: String,
-    pub from: From,
+    pub origin: Origin,
 }
 
 /// Where the contents of a file come from.
 #[derive(Clone, Debug)]
-pub(super) enum From {
+pub(super) enum Origin {
     Prefix(Prefix),
     /// A small file that is read whole at copy time. It is skipped if it no longer exists or its
     /// directory no longer belongs to this topic; the broker then rebuilds it.
-    Whole(Option<TopicId>),
+    SmallFile(Option<TopicId>),
     /// Contents that were captured with the snapshot.
-    Held(Vec<u8>),
+    Captured(Vec<u8>),
 }
 
 /// A prefix of an append-only file.
@@ -57,11 +57,11 @@ pub(super) struct Prefix {
     /// it.
     pub may_expire: bool,
     /// The recovery point, which the segment must reach.
-    pub synced: Offset,
+    pub recovery_point: Offset,
 }
 
 /// The contents of a source, ready to be copied.
-pub(super) enum Opened {
+pub(super) enum Contents {
     Prefix(Arc<dyn File>, u64),
     Bytes(Vec<u8>),
 }
@@ -75,31 +75,35 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    pub fn new(roots: &Roots, capture: &Capture) -> Result<Self, BackupError> {
-        let mut sources = metadata(roots, capture)?;
-        for (root, bytes) in capture.log_starts.iter().enumerate() {
+    pub fn new(log_dirs: &LogDirs, capture: &Capture) -> Result<Self, BackupError> {
+        let mut sources = metadata(log_dirs, capture)?;
+        for (root, bytes) in capture.log_start_checkpoints.iter().enumerate() {
             let path = Checkpoint::LogStart.file_name().to_owned();
-            sources.extend(bytes.clone().map(|held| Source { root, path, from: From::Held(held) }));
+            sources.extend(bytes.clone().map(|captured| Source {
+                root,
+                path,
+                origin: Origin::Captured(captured),
+            }));
         }
         for log in &capture.logs {
-            let path = roots.paths[log.root].join(&log.name);
+            let path = log_dirs.paths[log.root].join(&log.name);
             sources.extend(small_files(log));
             sources.extend(segments(log, capture).map_err(BackupError::at(&path))?);
         }
         // `meta.properties` comes last, so that a partly extracted directory is not mistaken for a
         // complete one.
-        for (root, identity) in roots.identities.iter().enumerate() {
-            let from = From::Held(identity.encode(capture.at));
-            sources.push(Source { root, path: MetaProperties::FILE_NAME.to_owned(), from });
+        for (root, identity) in log_dirs.identities.iter().enumerate() {
+            let from = Origin::Captured(identity.encode(capture.snapshot_time));
+            sources.push(Source { root, path: MetaProperties::FILE_NAME.to_owned(), origin: from });
         }
-        let identity = roots.identity();
+        let identity = log_dirs.identity();
         let manifest = Manifest {
             cluster_id: identity.cluster_id.clone(),
             node_id: identity.node_id.get(),
-            taken: capture.at,
-            directories: roots.paths.len(),
+            snapshot_time: capture.snapshot_time,
+            directories: log_dirs.paths.len(),
             partitions: capture.logs.len() as u64,
-            cleaned: None,
+            cleaner_offsets: None,
             problems: problems(capture),
             members: Vec::new(),
         };
@@ -108,10 +112,10 @@ impl Plan {
 
     /// The number of bytes to copy, not counting small files.
     pub fn bytes(&self) -> u64 {
-        let bytes = |source: &Source| match &source.from {
-            From::Prefix(prefix) => prefix.bytes,
-            From::Held(held) => held.len() as u64,
-            From::Whole(_) => 0,
+        let bytes = |source: &Source| match &source.origin {
+            Origin::Prefix(prefix) => prefix.bytes,
+            Origin::Captured(captured) => captured.len() as u64,
+            Origin::SmallFile(_) => 0,
         };
         self.sources.iter().map(bytes).sum()
     }
@@ -123,14 +127,14 @@ impl Source {
     pub fn open(
         &self,
         files: &dyn FileSystem,
-        roots: &Roots,
-    ) -> Result<Option<Opened>, BackupError> {
-        let path = roots.paths[self.root].join(&self.path);
-        let opened = match &self.from {
-            From::Held(bytes) => Ok(Some(Opened::Bytes(bytes.clone()))),
-            From::Whole(topic_id) => read_small_file(files, &path, *topic_id),
-            From::Prefix(prefix) => match prefix.open(files, &path) {
-                Ok(Some(file)) => Ok(Some(Opened::Prefix(file, prefix.bytes))),
+        log_dirs: &LogDirs,
+    ) -> Result<Option<Contents>, BackupError> {
+        let path = log_dirs.paths[self.root].join(&self.path);
+        let opened = match &self.origin {
+            Origin::Captured(bytes) => Ok(Some(Contents::Bytes(bytes.clone()))),
+            Origin::SmallFile(topic_id) => read_small_file(files, &path, *topic_id),
+            Origin::Prefix(prefix) => match prefix.open(files, &path) {
+                Ok(Some(file)) => Ok(Some(Contents::Prefix(file, prefix.bytes))),
                 Ok(None) if prefix.may_expire && has_expired(files, &path) => Ok(None),
                 Ok(None) => return Err(BackupError::Changed { path: path.display().to_string() }),
                 Err(error) => Err(error),
@@ -142,12 +146,12 @@ impl Source {
     /// The partition directory name and base offset, if this is a segment of a topic partition.
     pub fn segment(&self) -> Option<(&str, Offset)> {
         let (directory, name) = self.path.split_once('/')?;
-        (directory != METADATA_DIRECTORY).then_some((directory, segment_base(name)?))
+        (directory != METADATA_DIRECTORY).then_some((directory, segment_base_offset(name)?))
     }
 }
 
 impl Prefix {
-    fn of(file: &Arc<PinnedFile>, bytes: u64) -> io::Result<Self> {
+    fn new(file: &Arc<PinnedFile>, bytes: u64) -> io::Result<Self> {
         let tail_crc = match tail_crc_of(file.as_ref(), bytes) {
             // The segment is unpinned and already deleted; this is handled at copy time.
             Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
@@ -178,9 +182,9 @@ impl Prefix {
 
 /// Whether the log now starts after this segment.
 fn has_expired(files: &dyn FileSystem, segment: &Path) -> bool {
-    let base = segment.file_name().and_then(|name| segment_base(name.to_str()?));
+    let base = segment.file_name().and_then(|name| segment_base_offset(name.to_str()?));
     let entries = segment.parent().and_then(|directory| files.list(directory).ok());
-    let first = entries.iter().flatten().filter_map(|entry| segment_base(&entry.name)).min();
+    let first = entries.iter().flatten().filter_map(|entry| segment_base_offset(&entry.name)).min();
     first > base
 }
 
@@ -188,32 +192,35 @@ fn read_small_file(
     files: &dyn FileSystem,
     path: &Path,
     topic_id: Option<TopicId>,
-) -> io::Result<Option<Opened>> {
+) -> io::Result<Option<Contents>> {
     let bytes = files.read(path)?;
     if let (Some(directory), Some(_)) = (path.parent(), topic_id)
         && topic_id_in(files, directory)? != topic_id
     {
         return Ok(None);
     }
-    Ok(bytes.map(Opened::Bytes))
+    Ok(bytes.map(Contents::Bytes))
 }
 
 /// The sources for the metadata log and its snapshots.
-fn metadata(roots: &Roots, capture: &Capture) -> Result<Vec<Source>, BackupError> {
-    let (root, directory) = (roots.metadata, roots.metadata_path());
-    let source =
-        |name: &str, from| Source { root, path: format!("{METADATA_DIRECTORY}/{name}"), from };
+fn metadata(log_dirs: &LogDirs, capture: &Capture) -> Result<Vec<Source>, BackupError> {
+    let (root, directory) = (log_dirs.metadata_index, log_dirs.metadata_path());
+    let source = |name: &str, from| Source {
+        root,
+        path: format!("{METADATA_DIRECTORY}/{name}"),
+        origin: from,
+    };
     let mut sources = Vec::new();
     for file in &capture.metadata {
-        let prefix = Prefix::of(&file.file, file.bytes).map_err(BackupError::at(&directory))?;
-        sources.push(source(&file.name, From::Prefix(prefix)));
+        let prefix = Prefix::new(&file.file, file.bytes).map_err(BackupError::at(&directory))?;
+        sources.push(source(&file.name, Origin::Prefix(prefix)));
     }
-    sources.push(source("quorum-state", From::Whole(None)));
+    sources.push(source("quorum-state", Origin::SmallFile(None)));
     Ok(sources)
 }
 
 fn small_files(log: &PinnedLog) -> impl Iterator<Item = Source> {
-    let newest = log.segments.last().map_or(-1, |segment| segment.base.get());
+    let newest = log.segments.last().map_or(-1, |segment| segment.base_offset.get());
     // Recovery would discard producer snapshots taken after the snapshot time.
     let is_wanted = move |name: &&String| {
         let offset = name.strip_suffix(".snapshot").and_then(|stem| stem.parse::<i64>().ok());
@@ -221,10 +228,12 @@ fn small_files(log: &PinnedLog) -> impl Iterator<Item = Source> {
     };
     log.small_files.iter().filter(is_wanted).map(|name| {
         let from = match log.topic_id {
-            Some(id) if name == PARTITION_METADATA => From::Held(partition_metadata::encode(id)),
-            topic_id => From::Whole(topic_id),
+            Some(id) if name == PARTITION_METADATA => {
+                Origin::Captured(partition_metadata::encode(id))
+            }
+            topic_id => Origin::SmallFile(topic_id),
         };
-        Source { root: log.root, path: format!("{}/{name}", log.name), from }
+        Source { root: log.root, path: format!("{}/{name}", log.name), origin: from }
     })
 }
 
@@ -233,14 +242,15 @@ fn small_files(log: &PinnedLog) -> impl Iterator<Item = Source> {
 fn segments(log: &PinnedLog, capture: &Capture) -> io::Result<Vec<Source>> {
     let mut sources = Vec::with_capacity(log.segments.len());
     for segment in log.segments.iter().rev() {
-        let mut prefix = Prefix::of(&segment.file, segment.bytes)?;
+        let mut prefix = Prefix::new(&segment.file, segment.bytes)?;
         if sources.is_empty() {
-            prefix.synced = capture.synced.get(&log.name).copied().unwrap_or(Offset::ZERO);
+            prefix.recovery_point =
+                capture.recovery_points.get(&log.name).copied().unwrap_or(Offset::ZERO);
         } else {
             prefix.may_expire = !capture.compacted.contains(&log.name);
         }
-        let path = format!("{}/{:020}.log", log.name, segment.base.get());
-        sources.push(Source { root: log.root, path, from: From::Prefix(prefix) });
+        let path = format!("{}/{:020}.log", log.name, segment.base_offset.get());
+        sources.push(Source { root: log.root, path, origin: Origin::Prefix(prefix) });
     }
     Ok(sources)
 }
@@ -271,7 +281,7 @@ fn tail_crc_of(file: &dyn File, bytes: u64) -> io::Result<u32> {
     Ok(crc32c::crc32c(&tail))
 }
 
-impl Opened {
+impl Contents {
     pub fn bytes(&self) -> u64 {
         match self {
             Self::Prefix(_, bytes) => *bytes,

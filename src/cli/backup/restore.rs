@@ -14,9 +14,9 @@ use serde_json::json;
 use zstd::stream::read::Decoder;
 
 use super::manifest::{self, Manifest, Member};
-use super::rewind::{Point, RewindError, Rewound, rewind};
+use super::rewind::{RestorePoint, RewindError, RewindSummary, rewind};
 use super::tar_reader::next_member;
-use super::{CHUNK_BYTES, STANDARD_STREAM, summary, warn_of_problems, with_suffix};
+use super::{CHUNK_BYTES, STANDARD_STREAM, summary, warn_about_problems, with_suffix};
 use crate::cli::CommandError;
 use crate::cli::datetime::{format_timestamp, parse_timestamp};
 use crate::cli::output::progress::Progress;
@@ -35,7 +35,7 @@ const MARKER: &str = "highwater-restore.json";
 const HEAD_BYTES: usize = 64 * 1024;
 
 /// The size limit of a manifest, enough for about ten million files.
-const HELD_BYTES_MAX: u64 = 1 << 30;
+const MANIFEST_BYTES_MAX: u64 = 1 << 30;
 
 /// The size limit of `meta.properties`, which has only a few lines.
 const IDENTITY_BYTES_MAX: u64 = 64 * 1024;
@@ -103,25 +103,31 @@ pub(in crate::cli) fn run(
     let env = Env::system();
     let (manifest, rewound) =
         restore(&env.files, arguments).map_err(|error| CommandError::Failed(error.to_string()))?;
-    warn_of_problems(&manifest);
+    warn_about_problems(&manifest);
     let places: Vec<String> =
         arguments.data_dir.iter().map(|path| path.display().to_string()).collect();
-    let place =
+    let destination =
         if arguments.check { arguments.archive.display().to_string() } else { places.join(", ") };
-    writeln!(out, "{place}: {}, node.id={}", summary(&manifest), manifest.node_id)?;
+    writeln!(out, "{destination}: {}, node.id={}", summary(&manifest), manifest.node_id)?;
     match (arguments.at, rewound) {
-        (Some(at), Some(rewound)) => say_rewound(at, &rewound, out).map_err(CommandError::from),
+        (Some(at), Some(rewound)) => {
+            write_rewind_summary(at, &rewound, out).map_err(CommandError::from)
+        }
         _ => Ok(()),
     }
 }
 
-fn say_rewound(at: Timestamp, rewound: &Rewound, out: &mut dyn Write) -> io::Result<()> {
+fn write_rewind_summary(
+    at: Timestamp,
+    rewound: &RewindSummary,
+    out: &mut dyn Write,
+) -> io::Result<()> {
     writeln!(
         out,
         "restored to {}: discarded {} later records from {} partitions",
         format_timestamp(at),
-        rewound.records,
-        rewound.logs
+        rewound.discarded_records,
+        rewound.truncated_logs
     )?;
     if !rewound.topics.is_empty() {
         let topics: Vec<&str> = rewound.topics.iter().map(String::as_str).collect();
@@ -130,7 +136,7 @@ fn say_rewound(at: Timestamp, rewound: &Rewound, out: &mut dyn Write) -> io::Res
     for line in &rewound.missing {
         writeln!(out, "missing: {line}")?;
     }
-    for line in &rewound.doubts {
+    for line in &rewound.timestamp_conflicts {
         writeln!(out, "producer timestamps are out of order in {line}")?;
     }
     Ok(())
@@ -139,42 +145,42 @@ fn say_rewound(at: Timestamp, rewound: &Rewound, out: &mut dyn Write) -> io::Res
 fn restore(
     disk: &Arc<dyn FileSystem>,
     arguments: &RestoreArguments,
-) -> Result<(Manifest, Option<Rewound>), RestoreError> {
+) -> Result<(Manifest, Option<RewindSummary>), RestoreError> {
     let files = disk.as_ref();
-    let (archive, roots) = (arguments.archive.as_path(), arguments.data_dir.as_slice());
+    let (archive, log_dirs) = (arguments.archive.as_path(), arguments.data_dir.as_slice());
     let file = files.open(archive, OpenMode::ReadOnly).map_err(RestoreError::at(archive))?;
-    for directory in roots {
+    for directory in log_dirs {
         claim(files, archive, &file, directory)?;
     }
-    let found = unpack(files, archive, file, roots)?;
+    let found = unpack(files, archive, file, log_dirs)?;
     let manifest = verify(&found).map_err(|reason| damaged(archive, reason))?;
     if arguments.check {
         return Ok((manifest, None));
     }
-    if manifest.directories != roots.len() {
-        return Err(count_of_directories(&manifest, roots));
+    if manifest.directories != log_dirs.len() {
+        return Err(directory_count_mismatch(&manifest, log_dirs));
     }
-    if found.identities.len() != roots.len() {
+    if found.identities.len() != log_dirs.len() {
         return Err(damaged(archive, "the archive has no meta.properties".to_owned()));
     }
-    sweep(files, roots, &manifest)?;
+    remove_extra_files(files, log_dirs, &manifest)?;
     let rewound = match arguments.at {
         Some(at) => {
-            let point = Point { at, incomplete: arguments.incomplete };
-            Some(rewind(files, roots, &manifest, point)?)
+            let point = RestorePoint { at, incomplete: arguments.incomplete };
+            Some(rewind(files, log_dirs, &manifest, point)?)
         }
         None => None,
     };
-    for directory in roots {
+    for directory in log_dirs {
         finalize_log_dir(disk, directory).map_err(RestoreError::at(directory))?;
     }
     for (root, identity) in &found.identities {
-        let path = roots[*root].join(MetaProperties::FILE_NAME);
+        let path = log_dirs[*root].join(MetaProperties::FILE_NAME);
         write_atomically(files, &path, identity).map_err(RestoreError::at(&path))?;
     }
     // The markers are removed only once every directory has its `meta.properties`, so that a
     // restore interrupted at this point can still be resumed.
-    for directory in roots {
+    for directory in log_dirs {
         let path = directory.join(MARKER);
         files.remove_file(&path).map_err(RestoreError::at(&path))?;
         files.sync_dir(directory).map_err(RestoreError::at(directory))?;
@@ -215,11 +221,11 @@ fn finalize_log_dir(disk: &Arc<dyn FileSystem>, root: &Path) -> io::Result<()> {
     boot_mark::create(files, root)
 }
 
-fn count_of_directories(manifest: &Manifest, roots: &[PathBuf]) -> RestoreError {
+fn directory_count_mismatch(manifest: &Manifest, log_dirs: &[PathBuf]) -> RestoreError {
     RestoreError::Refused(format!(
         "the archive has {} log directories but {} were specified; pass one --data-dir for each",
         manifest.directories,
-        roots.len()
+        log_dirs.len()
     ))
 }
 
@@ -281,48 +287,49 @@ fn unpack(
     files: &dyn FileSystem,
     archive: &Path,
     file: Arc<dyn File>,
-    roots: &[PathBuf],
+    log_dirs: &[PathBuf],
 ) -> Result<Unpacked, RestoreError> {
     let len = file.len().map_err(RestoreError::at(archive))?;
-    let progress = Progress::for_copy(if roots.is_empty() { "checked" } else { "restored" }, len);
+    let progress =
+        Progress::for_copy(if log_dirs.is_empty() { "checked" } else { "restored" }, len);
     let reader =
         BufReader::with_capacity(CHUNK_BYTES, ArchiveReader { file, position: 0, progress });
-    let broken = |error: io::Error| {
+    let corrupt = |error: io::Error| {
         damaged(archive, format!("the archive is damaged or truncated: {error}"))
     };
-    let decoder = Decoder::with_buffer(reader).map_err(broken)?;
+    let decoder = Decoder::with_buffer(reader).map_err(corrupt)?;
     let mut tar = tar::Archive::new(decoder);
     let mut unpacked = Unpacked::default();
-    let mut entries = tar.entries().map_err(broken)?.raw(true);
-    while let Some((path, mut entry)) = next_member(&mut entries).map_err(broken)? {
+    let mut entries = tar.entries().map_err(corrupt)?.raw(true);
+    while let Some((path, mut entry)) = next_member(&mut entries).map_err(corrupt)? {
         if unpacked.manifest.is_some() {
             return Err(damaged(
                 archive,
                 format!("unexpected file {} in the archive", path.display()),
             ));
         }
-        let Some((root, inside)) = split(&path) else {
+        let Some((root, relative_path)) = split(&path) else {
             return Err(damaged(
                 archive,
                 format!("unexpected file {} in the archive", path.display()),
             ));
         };
-        let target = match roots {
+        let target = match log_dirs {
             [] => None,
             // The number of directories is checked later, against the manifest.
-            roots => roots.get(root).map(|root| root.join(inside)),
+            log_dirs => log_dirs.get(root).map(|root| root.join(relative_path)),
         };
-        let place = Place { root, inside, target };
-        member(files, archive, &place, &path, &mut entry, &mut unpacked)?;
+        let destination = Destination { root, relative_path, target };
+        member(files, archive, &destination, &path, &mut entry, &mut unpacked)?;
     }
     Ok(unpacked)
 }
 
 /// The destination of a member.
-struct Place<'a> {
+struct Destination<'a> {
     root: usize,
     /// The path relative to the log directory.
-    inside: &'a Path,
+    relative_path: &'a Path,
     /// `None` if the member is only verified.
     target: Option<PathBuf>,
 }
@@ -331,48 +338,49 @@ struct Place<'a> {
 /// names a file directly in the log directory or in one of its partition directories.
 fn split(path: &Path) -> Option<(usize, &Path)> {
     let first = path.components().next()?.as_os_str();
-    let root = first.to_str().and_then(manifest::root_of);
-    let inside = if root.is_some() { path.strip_prefix(first).ok()? } else { path };
-    let parts = inside.components().count();
-    let is_plain = inside.components().all(|part| matches!(part, Component::Normal(_)));
-    (is_plain && (1..=2).contains(&parts)).then_some((root.unwrap_or(0), inside))
+    let root = first.to_str().and_then(manifest::log_dir_index);
+    let relative_path = if root.is_some() { path.strip_prefix(first).ok()? } else { path };
+    let parts = relative_path.components().count();
+    let is_plain = relative_path.components().all(|part| matches!(part, Component::Normal(_)));
+    (is_plain && (1..=2).contains(&parts)).then_some((root.unwrap_or(0), relative_path))
 }
 
 fn member(
     files: &dyn FileSystem,
     archive: &Path,
-    place: &Place<'_>,
+    destination: &Destination<'_>,
     path: &Path,
     entry: &mut impl Read,
     unpacked: &mut Unpacked,
 ) -> Result<(), RestoreError> {
-    let broken = |error: io::Error| damaged(archive, format!("{}: {error}", path.display()));
-    let name = path.display().to_string();
-    let is_identity = place.inside == Path::new(MetaProperties::FILE_NAME);
-    if name == manifest::FILE_NAME || is_identity {
-        let mut held = Vec::new();
-        let bytes_max = if is_identity { IDENTITY_BYTES_MAX } else { HELD_BYTES_MAX };
-        entry.take(bytes_max).read_to_end(&mut held).map_err(broken)?;
+    let corrupt = |error: io::Error| damaged(archive, format!("{}: {error}", path.display()));
+    let member_path = path.display().to_string();
+    let is_identity = destination.relative_path == Path::new(MetaProperties::FILE_NAME);
+    if member_path == manifest::FILE_NAME || is_identity {
+        let mut contents = Vec::new();
+        let bytes_max = if is_identity { IDENTITY_BYTES_MAX } else { MANIFEST_BYTES_MAX };
+        entry.take(bytes_max).read_to_end(&mut contents).map_err(corrupt)?;
         if !is_identity {
-            unpacked.manifest = Some(held);
+            unpacked.manifest = Some(contents);
             return Ok(());
         }
-        let (bytes, crc) = (held.len() as u64, crc32c::crc32c(&held));
-        unpacked.members.push(Member { path: name, bytes, crc });
-        unpacked.identities.insert(place.root, held);
+        let (bytes, crc) = (contents.len() as u64, crc32c::crc32c(&contents));
+        unpacked.members.push(Member { path: member_path, bytes, crc });
+        unpacked.identities.insert(destination.root, contents);
         return Ok(());
     }
-    let mut sink = Sink::open(files, place.target.as_deref()).map_err(RestoreError::at(path))?;
-    let mut piece = vec![0; CHUNK_BYTES];
+    let mut sink =
+        Sink::open(files, destination.target.as_deref()).map_err(RestoreError::at(path))?;
+    let mut buffer = vec![0; CHUNK_BYTES];
     loop {
-        let read = entry.read(&mut piece).map_err(broken)?;
+        let read = entry.read(&mut buffer).map_err(corrupt)?;
         if read == 0 {
             break;
         }
-        sink.write(&piece[..read]).map_err(RestoreError::at(path))?;
+        sink.write(&buffer[..read]).map_err(RestoreError::at(path))?;
     }
     let (bytes, crc) = sink.finish(files).map_err(RestoreError::at(path))?;
-    unpacked.members.push(Member { path: name, bytes, crc });
+    unpacked.members.push(Member { path: member_path, bytes, crc });
     Ok(())
 }
 
@@ -389,7 +397,7 @@ struct Target {
     file: Arc<dyn File>,
     /// Whether the file already exists under its final name. It is rewritten anyway: after a failed
     /// sync, data that reads correctly may exist only in the page cache.
-    is_there: bool,
+    exists: bool,
 }
 
 impl Sink {
@@ -398,13 +406,13 @@ impl Sink {
             if let Some(parent) = path.parent() {
                 files.create_dir_all(parent)?;
             }
-            let is_there = files.stat(path)?.is_some();
-            let (name, mode) = match is_there {
+            let exists = files.stat(path)?.is_some();
+            let (name, mode) = match exists {
                 true => (path.to_owned(), OpenMode::Existing),
                 false => (temporary(path), OpenMode::CreateOrTruncate),
             };
             let file = files.open(&name, mode)?;
-            Ok::<_, io::Error>(Target { path: path.to_owned(), file, is_there })
+            Ok::<_, io::Error>(Target { path: path.to_owned(), file, exists })
         };
         Ok(Self { target: target.map(open).transpose()?, position: 0, crc: 0 })
     }
@@ -422,7 +430,7 @@ impl Sink {
     fn finish(self, files: &dyn FileSystem) -> io::Result<(u64, u32)> {
         if let Some(target) = &self.target {
             target.file.set_len(self.position)?;
-            if !target.is_there {
+            if !target.exists {
                 files.rename(&temporary(&target.path), &target.path)?;
             }
         }
@@ -440,11 +448,11 @@ fn verify(found: &Unpacked) -> Result<Manifest, String> {
         return Err(format!("the archive is incomplete: {} is missing", manifest::FILE_NAME));
     };
     let manifest = Manifest::decode(bytes).map_err(|e| format!("{}: {e}", manifest::FILE_NAME))?;
-    for (said, is) in manifest.members.iter().zip(&found.members) {
-        if said != is {
+    for (expected, actual) in manifest.members.iter().zip(&found.members) {
+        if expected != actual {
             return Err(format!(
-                "{} does not match the manifest: expected {said:?}, found {is:?}",
-                is.path
+                "{} does not match the manifest: expected {expected:?}, found {actual:?}",
+                actual.path
             ));
         }
     }
@@ -455,19 +463,19 @@ fn verify(found: &Unpacked) -> Result<Manifest, String> {
 }
 
 /// Removes files that an interrupted restore created and that are not in the archive.
-fn sweep(
+fn remove_extra_files(
     files: &dyn FileSystem,
-    roots: &[PathBuf],
+    log_dirs: &[PathBuf],
     manifest: &Manifest,
 ) -> Result<(), RestoreError> {
     let members: HashSet<&str> =
         manifest.members.iter().map(|member| member.path.as_str()).collect();
-    for (at, root) in roots.iter().enumerate() {
+    for (at, root) in log_dirs.iter().enumerate() {
         for partition in directories(files, root).map_err(RestoreError::at(root))? {
             let path = root.join(&partition);
             for entry in files.list(&path).map_err(RestoreError::at(&path))? {
-                let inside = format!("{partition}/{}", entry.name);
-                let member = manifest::archived_path(manifest.directories, at, &inside);
+                let relative_path = format!("{partition}/{}", entry.name);
+                let member = manifest::archived_path(manifest.directories, at, &relative_path);
                 if !members.contains(member.as_str()) {
                     let left = path.join(&entry.name);
                     files.remove_file(&left).map_err(RestoreError::at(&left))?;

@@ -22,11 +22,11 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use super::BackupError;
-use super::log_dirs::Roots;
-use super::manifest::{Manifest, Member, problems_of_json};
-use super::plan::{From, Plan, Prefix, Source};
+use super::log_dirs::LogDirs;
+use super::manifest::{Manifest, Member, problems_from_json};
+use super::plan::{Origin, Plan, Prefix, Source};
 use super::{sync_parent, with_suffix};
-use crate::env::{File, FileSystem, OpenMode, PinnedFile, Pins, create_private};
+use crate::env::{File, FileSystem, OpenMode, PinBudget, PinnedFile, create_private};
 use crate::types::Offset;
 
 const VERSION: u64 = 3;
@@ -36,7 +36,7 @@ pub(super) const SYNC_BYTES: u64 = 64 * 1024 * 1024;
 
 /// The progress file of an unfinished backup.
 #[derive(Debug)]
-pub(super) struct Resume {
+pub(super) struct ProgressFile {
     file: Arc<dyn File>,
     /// The end of the last complete line.
     position: u64,
@@ -52,26 +52,26 @@ pub(super) struct Resume {
 }
 
 /// The path of the archive while it is incomplete.
-pub(super) fn partial(archive: &Path) -> PathBuf {
+pub(super) fn partial_path(archive: &Path) -> PathBuf {
     with_suffix(archive, ".partial")
 }
 
-fn progress(archive: &Path) -> PathBuf {
+fn progress_path(archive: &Path) -> PathBuf {
     with_suffix(archive, ".progress")
 }
 
-impl Resume {
+impl ProgressFile {
     /// Loads an interrupted backup. Returns `None` if there is no complete plan, in which case
     /// nothing was archived yet.
     pub fn open(files: &dyn FileSystem, archive: &Path) -> io::Result<Option<Self>> {
-        let path = progress(archive);
+        let path = progress_path(archive);
         let Some(bytes) = files.read(&path)? else { return Ok(None) };
         let mut lines = bytes.split_inclusive(|byte| *byte == b'\n');
         let whole = |line: &[u8]| -> Option<Value> {
             serde_json::from_slice(line.strip_suffix(b"\n")?).ok()
         };
         let Some((sources, manifest, len)) = lines.next().and_then(|line| {
-            let (sources, manifest) = plan_of_json(&whole(line)?)?;
+            let (sources, manifest) = plan_from_json(&whole(line)?)?;
             Some((sources, manifest, line.len()))
         }) else {
             return Ok(None);
@@ -88,8 +88,8 @@ impl Resume {
         };
         for line in lines {
             let Some(json) = whole(line) else { break };
-            let Some((bytes, members)) = record_of_json(&json) else { break };
-            resume.manifest.problems.extend(problems_of_json(&json["problems"]));
+            let Some((bytes, members)) = record_from_json(&json) else { break };
+            resume.manifest.problems.extend(problems_from_json(&json["problems"]));
             resume.archive_bytes = bytes;
             resume.done.extend(members);
             resume.position += line.len() as u64;
@@ -99,8 +99,8 @@ impl Resume {
     }
 
     /// Rebuilds the plan of an interrupted backup and pins the files that are not archived yet.
-    pub fn restore_plan(&mut self, roots: &Roots) -> Result<Plan, BackupError> {
-        if self.manifest.directories != roots.paths.len() {
+    pub fn restore_plan(&mut self, log_dirs: &LogDirs) -> Result<Plan, BackupError> {
+        if self.manifest.directories != log_dirs.paths.len() {
             return Err(BackupError::Refused(format!(
                 "the interrupted backup has {} log directories; specify the same directories, or \
                  use --restart to start over",
@@ -108,10 +108,10 @@ impl Resume {
             )));
         }
         let mut sources = std::mem::take(&mut self.sources);
-        let mut pins = Pins::within_limits();
+        let mut pins = PinBudget::within_limits();
         for source in sources.iter_mut().skip(self.done.len()) {
-            let From::Prefix(prefix) = &mut source.from else { continue };
-            let path = roots.paths[source.root].join(&source.path);
+            let Origin::Prefix(prefix) = &mut source.origin else { continue };
+            let path = log_dirs.paths[source.root].join(&source.path);
             let file = pins.open(&path, 0).ok().filter(PinnedFile::is_pinned);
             let file = file.filter(|file| prefix.matches(file));
             prefix.file = file.map(|file| Arc::new(file) as Arc<dyn File>);
@@ -120,8 +120,8 @@ impl Resume {
     }
 
     /// Creates the progress file and syncs the plan to it, before anything is archived.
-    pub fn begin(files: &dyn FileSystem, archive: &Path, plan: &Plan) -> io::Result<Self> {
-        let path = progress(archive);
+    pub fn create(files: &dyn FileSystem, archive: &Path, plan: &Plan) -> io::Result<Self> {
+        let path = progress_path(archive);
         create_private(&path)?;
         let file = files.open(&path, OpenMode::CreateOrTruncate)?;
         let mut resume = Self {
@@ -150,8 +150,8 @@ impl Resume {
     }
 
     /// Removes the progress file and the partial archive.
-    pub fn forget(files: &dyn FileSystem, archive: &Path) -> io::Result<()> {
-        for path in [progress(archive), partial(archive)] {
+    pub fn remove(files: &dyn FileSystem, archive: &Path) -> io::Result<()> {
+        for path in [progress_path(archive), partial_path(archive)] {
             files.remove_if_there(&path)?;
         }
         Ok(())
@@ -168,12 +168,14 @@ impl Resume {
 }
 
 fn plan_to_json(plan: &Plan) -> Value {
-    let source = |source: &Source| match &source.from {
-        From::Prefix(Prefix { bytes, tail_crc, may_expire, synced, .. }) => {
+    let source = |source: &Source| match &source.origin {
+        Origin::Prefix(Prefix { bytes, tail_crc, may_expire, recovery_point: synced, .. }) => {
             json!([source.root, source.path, "prefix", bytes, tail_crc, may_expire, synced.get()])
         }
-        From::Whole(id) => json!([source.root, source.path, "whole", id.map(|id| id.to_string())]),
-        From::Held(held) => json!([source.root, source.path, "held", STANDARD.encode(held)]),
+        Origin::SmallFile(id) => {
+            json!([source.root, source.path, "whole", id.map(|id| id.to_string())])
+        }
+        Origin::Captured(held) => json!([source.root, source.path, "held", STANDARD.encode(held)]),
     };
     let manifest = String::from_utf8(plan.manifest.encode()).unwrap_or_default();
     json!({
@@ -183,36 +185,38 @@ fn plan_to_json(plan: &Plan) -> Value {
     })
 }
 
-fn plan_of_json(json: &Value) -> Option<(Vec<Source>, Manifest)> {
+fn plan_from_json(json: &Value) -> Option<(Vec<Source>, Manifest)> {
     if !matches!(json["version"].as_u64(), Some(2..=VERSION)) {
         return None;
     }
     let manifest = Manifest::decode(json["manifest"].as_str()?.as_bytes()).ok()?;
-    let sources = json["sources"].as_array()?.iter().map(source_of_json).collect::<Option<_>>()?;
+    let sources =
+        json["sources"].as_array()?.iter().map(source_from_json).collect::<Option<_>>()?;
     Some((sources, manifest))
 }
 
-fn source_of_json(json: &Value) -> Option<Source> {
+fn source_from_json(json: &Value) -> Option<Source> {
     let fields = json.as_array()?;
     let root = usize::try_from(fields.first()?.as_u64()?).ok()?;
     let path = fields.get(1)?.as_str()?.to_owned();
     let from = match (fields.get(2)?.as_str()?, &fields[3..]) {
-        ("prefix", [bytes, crc, more @ ..]) => From::Prefix(Prefix {
+        ("prefix", [bytes, crc, more @ ..]) => Origin::Prefix(Prefix {
             bytes: bytes.as_u64()?,
             tail_crc: u32::try_from(crc.as_u64()?).ok()?,
             file: None,
             may_expire: more.first().and_then(Value::as_bool).unwrap_or(false),
-            synced: Offset::new(more.get(1).and_then(Value::as_i64).unwrap_or(0)),
+            recovery_point: Offset::new(more.get(1).and_then(Value::as_i64).unwrap_or(0)),
         }),
-        ("whole", more) => From::Whole(more.first().and_then(|id| id.as_str()?.parse().ok())),
-        ("held", [held]) => From::Held(STANDARD.decode(held.as_str()?).ok()?),
+        ("whole", more) => Origin::SmallFile(more.first().and_then(|id| id.as_str()?.parse().ok())),
+        ("held", [held]) => Origin::Captured(STANDARD.decode(held.as_str()?).ok()?),
         _ => return None,
     };
-    Some(Source { root, path, from })
+    Some(Source { root, path, origin: from })
 }
 
-fn record_of_json(json: &Value) -> Option<(u64, Vec<Member>)> {
-    let members = json["members"].as_array()?.iter().map(Member::of_json).collect::<Option<_>>()?;
+fn record_from_json(json: &Value) -> Option<(u64, Vec<Member>)> {
+    let members =
+        json["members"].as_array()?.iter().map(Member::from_json).collect::<Option<_>>()?;
     Some((json["archive"].as_u64()?, members))
 }
 
@@ -223,10 +227,10 @@ mod tests {
     const MANIFEST: &str = r#"{"format":"highwater-backup","version":2,"clusterId":"c","nodeId":1,
         "taken":5,"directories":1,"partitions":1,"cleaned":null,"members":[]}"#;
 
-    fn read_and_written(version: u64, sources: &str) -> Value {
+    fn round_trip(version: u64, sources: &str) -> Value {
         let sources: Value = serde_json::from_str(sources).unwrap();
         let json = json!({ "version": version, "manifest": MANIFEST, "sources": sources });
-        let (sources, manifest) = plan_of_json(&json).unwrap();
+        let (sources, manifest) = plan_from_json(&json).unwrap();
         plan_to_json(&Plan { sources, manifest })["sources"].clone()
     }
 
@@ -238,9 +242,9 @@ mod tests {
             [0, "t-0/e", "whole", null],
             [0, "m", "held", "AAE="]
         ]);
-        assert_eq!(read_and_written(2, old), expected);
+        assert_eq!(round_trip(2, old), expected);
         let new =
             r#"[[1,"t-0/0.log","prefix",70,9,true,12],[0,"e","whole","AAAAAAAAAAAAAAAAAAAAZg"]]"#;
-        assert_eq!(read_and_written(3, new).to_string(), new);
+        assert_eq!(round_trip(3, new).to_string(), new);
     }
 }

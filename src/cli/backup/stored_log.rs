@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::cli::dump::scan::{Step, Walk};
+use crate::cli::dump::scan::{ScanItem, SegmentScanner};
 use crate::env::{File, FileSystem, OpenMode, write_atomically};
 use crate::log::batch::{HEADER_LEN, set_offset_and_epoch};
 use crate::log::build_marker;
@@ -13,8 +13,8 @@ use crate::log::format::leader_epochs;
 use crate::log::reader::RecordReader;
 use crate::log::scan::StoredBatch;
 use crate::types::{
-    LeaderEpoch, Marker, Offset, Outcome, ProducerId, ProducerIdAndEpoch, Timestamp,
-    TransactionVersion,
+    LeaderEpoch, Offset, ProducerId, ProducerIdAndEpoch, Timestamp, TransactionMarker,
+    TransactionResult, TransactionVersion,
 };
 
 /// The limit on the decompressed size of a batch. Decompression is streamed, so this does not bound
@@ -25,7 +25,7 @@ const EPOCHS_FILE: &str = "leader-epoch-checkpoint";
 
 /// The end position of a batch in a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct LogPosition {
     /// Index into the segments of the log.
     pub segment: usize,
     /// Byte position in the segment file.
@@ -34,7 +34,7 @@ pub(super) struct Place {
 
 /// The segments of one partition.
 #[derive(Debug)]
-pub(super) struct StoredLog<'a> {
+pub(super) struct RestoredLog<'a> {
     files: &'a dyn FileSystem,
     directory: PathBuf,
     /// Base offsets, ascending.
@@ -43,28 +43,28 @@ pub(super) struct StoredLog<'a> {
 
 /// The state at the end of a log.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Ending {
+pub(super) struct LogEnd {
     /// The log end offset.
-    pub next: Offset,
+    pub log_end_offset: Offset,
     /// The byte position of the next batch in the last segment.
     position: u64,
     epoch: LeaderEpoch,
     /// Producers with an open transaction.
-    pub open: BTreeMap<ProducerId, Open>,
+    pub open: BTreeMap<ProducerId, OpenTransaction>,
     /// The timestamp of each producer's last transaction marker.
-    marked: BTreeMap<ProducerId, Timestamp>,
+    last_markers: BTreeMap<ProducerId, Timestamp>,
 }
 
 /// An open transaction.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Open {
+pub(super) struct OpenTransaction {
     /// The producer, with the epoch of its last batch.
     pub producer: ProducerIdAndEpoch,
     /// The timestamp of the producer's previous transaction marker.
-    pub after: Timestamp,
+    pub previous_marker: Timestamp,
 }
 
-impl<'a> StoredLog<'a> {
+impl<'a> RestoredLog<'a> {
     pub fn find(files: &'a dyn FileSystem, directory: &Path) -> io::Result<Self> {
         let base = |name: &str| {
             let base: i64 = name.strip_suffix(".log")?.parse().ok()?;
@@ -79,19 +79,19 @@ impl<'a> StoredLog<'a> {
 
     /// Visits all batches in order with their end positions. Like recovery, it stops at the first
     /// invalid batch.
-    pub fn walk<E: From<io::Error>>(
+    pub fn for_each_batch<E: From<io::Error>>(
         &self,
-        mut visit: impl FnMut(Place, &StoredBatch<'_>) -> Result<(), E>,
+        mut visit: impl FnMut(LogPosition, &StoredBatch<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
         for (segment, base) in self.segments.iter().enumerate() {
             let file = self.open(*base, OpenMode::ReadOnly)?;
             let bytes = file.len()?;
-            let mut walk = Walk::new(file, None)?.unverified();
+            let mut walk = SegmentScanner::new(file, None)?.unverified();
             let mut position = 0;
             while let Some(step) = walk.next()? {
-                let Step::Batch { batch, .. } = step else { break };
+                let ScanItem::Batch { batch, .. } = step else { break };
                 position += batch.bytes().len() as u64;
-                visit(Place { segment, position }, &batch)?;
+                visit(LogPosition { segment, position }, &batch)?;
             }
             if position < bytes {
                 break;
@@ -101,8 +101,8 @@ impl<'a> StoredLog<'a> {
     }
 
     /// Truncates the log at `end`, or to zero length for `None`. Segments are deleted newest first.
-    pub fn cut(&self, end: Option<Place>) -> io::Result<()> {
-        let end = end.unwrap_or(Place { segment: 0, position: 0 });
+    pub fn truncate(&self, end: Option<LogPosition>) -> io::Result<()> {
+        let end = end.unwrap_or(LogPosition { segment: 0, position: 0 });
         for base in self.segments.iter().skip(end.segment + 1).rev() {
             self.files.remove_file(&self.path(*base))?;
         }
@@ -111,16 +111,16 @@ impl<'a> StoredLog<'a> {
     }
 
     /// Scans the whole log and returns the state at its end.
-    pub fn ending(&self) -> io::Result<Ending> {
-        let mut ending = Ending {
-            next: self.segments.last().copied().unwrap_or(Offset::ZERO),
-            ..Ending::default()
+    pub fn read_end(&self) -> io::Result<LogEnd> {
+        let mut ending = LogEnd {
+            log_end_offset: self.segments.last().copied().unwrap_or(Offset::ZERO),
+            ..LogEnd::default()
         };
         let mut last = self.segments.len().saturating_sub(1);
-        self.walk(|place, batch| {
-            last = place.segment;
-            ending.next = batch.last_offset().plus(1);
-            ending.position = place.position;
+        self.for_each_batch(|end_position, batch| {
+            last = end_position.segment;
+            ending.log_end_offset = batch.last_offset().plus(1);
+            ending.position = end_position.position;
             ending.epoch = batch.leader_epoch();
             let Some(header) = batch.header().filter(|header| header.is_transactional()) else {
                 return Ok::<_, io::Error>(());
@@ -129,16 +129,19 @@ impl<'a> StoredLog<'a> {
                 ProducerIdAndEpoch { id: header.producer_id, epoch: header.producer_epoch };
             if header.is_control() {
                 ending.open.remove(&producer.id);
-                ending.marked.insert(producer.id, header.max_timestamp);
+                ending.last_markers.insert(producer.id, header.max_timestamp);
             } else {
-                let after = ending.marked.get(&producer.id).copied().unwrap_or(Timestamp::NONE);
-                ending.open.insert(producer.id, Open { producer, after });
+                let after =
+                    ending.last_markers.get(&producer.id).copied().unwrap_or(Timestamp::NONE);
+                ending
+                    .open
+                    .insert(producer.id, OpenTransaction { producer, previous_marker: after });
             }
             Ok(())
         })?;
         if last + 1 < self.segments.len() {
             // The last segments are empty.
-            ending.next = self.segments.last().copied().unwrap_or(ending.next);
+            ending.log_end_offset = self.segments.last().copied().unwrap_or(ending.log_end_offset);
             ending.position = 0;
         }
         Ok(ending)
@@ -147,7 +150,7 @@ impl<'a> StoredLog<'a> {
     /// Appends an abort marker for each of `producers`, as their coordinator would.
     pub fn abort(
         &self,
-        ending: &mut Ending,
+        ending: &mut LogEnd,
         producers: &[ProducerIdAndEpoch],
         now: Timestamp,
     ) -> io::Result<()> {
@@ -155,15 +158,19 @@ impl<'a> StoredLog<'a> {
         let mut bytes = Vec::new();
         let begin = ending.position;
         for producer in producers.iter().copied() {
-            let marker = Marker {
+            let marker = TransactionMarker {
                 producer,
-                outcome: Outcome::Abort,
+                outcome: TransactionResult::Abort,
                 coordinator_epoch: 0,
                 version: TransactionVersion::V1,
             };
             let mut batch = build_marker(&marker, now)?;
-            set_offset_and_epoch(&mut batch, ending.next, ending.epoch.max(LeaderEpoch::new(0)));
-            ending.next = ending.next.plus(1);
+            set_offset_and_epoch(
+                &mut batch,
+                ending.log_end_offset,
+                ending.epoch.max(LeaderEpoch::new(0)),
+            );
+            ending.log_end_offset = ending.log_end_offset.plus(1);
             ending.position += batch.len() as u64;
             bytes.extend(batch);
         }
@@ -173,32 +180,36 @@ impl<'a> StoredLog<'a> {
     /// Counts the keys that have a record after `end` and below the offset `cleaned`, but none
     /// before `end`. Compaction may have removed an earlier value of these keys. Holds the keys
     /// after `end` in memory.
-    pub fn superseded(&self, end: Option<Place>, cleaned: Offset) -> io::Result<u64> {
-        let (mut behind, mut is_behind) = (HashSet::new(), end.is_none());
-        self.walk(|place, batch| {
-            if is_behind && batch.offset_field() < cleaned {
-                each_record(batch, |key, _| {
-                    behind.insert(key.to_owned());
+    pub fn count_superseded_keys(
+        &self,
+        end: Option<LogPosition>,
+        cleaned: Offset,
+    ) -> io::Result<u64> {
+        let (mut later_keys, mut is_past_end) = (HashSet::new(), end.is_none());
+        self.for_each_batch(|end_position, batch| {
+            if is_past_end && batch.offset_field() < cleaned {
+                for_each_record(batch, |key, _| {
+                    later_keys.insert(key.to_owned());
                 });
             }
-            is_behind |= Some(place) == end;
+            is_past_end |= Some(end_position) == end;
             Ok::<_, io::Error>(())
         })?;
-        let mut is_behind = end.is_none();
-        self.walk(|place, batch| {
-            if !is_behind {
-                each_record(batch, |key, _| {
-                    behind.remove(key);
+        let mut is_past_end = end.is_none();
+        self.for_each_batch(|end_position, batch| {
+            if !is_past_end {
+                for_each_record(batch, |key, _| {
+                    later_keys.remove(key);
                 });
             }
-            is_behind |= Some(place) == end;
+            is_past_end |= Some(end_position) == end;
             Ok::<_, io::Error>(())
         })?;
-        Ok(behind.len() as u64)
+        Ok(later_keys.len() as u64)
     }
 
     /// Replaces the log with an empty one that starts at `start`, which is beyond its end.
-    pub fn begin_at(&self, start: Offset) -> io::Result<()> {
+    pub fn reset_to(&self, start: Offset) -> io::Result<()> {
         for base in self.segments.iter().rev() {
             self.files.remove_file(&self.path(*base))?;
         }
@@ -206,7 +217,7 @@ impl<'a> StoredLog<'a> {
     }
 
     /// Removes the producer snapshots and leader epochs beyond the log end offset `next`.
-    pub fn trim_beside(&self, next: Offset) -> io::Result<()> {
+    pub fn truncate_side_files(&self, next: Offset) -> io::Result<()> {
         for entry in self.files.list(&self.directory)? {
             let of = entry.name.strip_suffix(".snapshot").and_then(|stem| stem.parse::<i64>().ok());
             if of.is_some_and(|of| of > next.get()) {
@@ -231,7 +242,10 @@ impl<'a> StoredLog<'a> {
 }
 
 /// Visits the key and value of each readable record in a batch. Control batches are skipped.
-pub(super) fn each_record(batch: &StoredBatch<'_>, mut visit: impl FnMut(&[u8], Option<&[u8]>)) {
+pub(super) fn for_each_record(
+    batch: &StoredBatch<'_>,
+    mut visit: impl FnMut(&[u8], Option<&[u8]>),
+) {
     let Some(header) = batch.header().filter(|header| !header.is_control()) else { return };
     let bytes = &batch.bytes()[HEADER_LEN..];
     let Ok(mut records) = RecordReader::new(&header, bytes, DECOMPRESSED_BYTES_MAX) else { return };

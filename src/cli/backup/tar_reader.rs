@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn an_endless_name_or_extension_is_refused_before_it_is_read() {
+    fn oversized_name_or_extension_is_rejected_before_it_is_read() {
         for kind in [EntryType::GNULongName, EntryType::GNULongLink, EntryType::XHeader] {
             let mut header = Header::new_gnu();
             header.set_entry_type(kind);
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_gives_an_error_or_bounded_names() {
+    fn corrupt_archive_yields_an_error_or_bounded_names() {
         let (whole, random) = (archive(&[&"t".repeat(200), "a"]), SeededRandom::new(19));
         for _ in 0..2000 {
             let mut bytes = whole.clone();

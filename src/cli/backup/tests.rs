@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 use super::capture::Capture;
 use super::*;
-use crate::env::Pins;
+use crate::env::PinBudget;
 use crate::log::builder::{BatchBuilder, BatchTemplate};
 use crate::log::format::partition_metadata;
 use crate::storage::MetaProperties;
@@ -19,7 +19,7 @@ const LOG: &str = "t-0";
 /// A plan for one log of five segments, of which the newest `pinned` are pinned.
 struct Planned {
     directory: TempDir,
-    roots: Roots,
+    roots: LogDirs,
     plan: Plan,
 }
 
@@ -39,16 +39,17 @@ impl Planned {
         fs::write(log.join("leader-epoch-checkpoint"), "0\n1\n0 0\n").unwrap();
         let (cluster_id, node_id) = ("c".to_owned(), BrokerId::new(1));
         let identities = vec![MetaProperties { cluster_id, node_id, directory_id: None }];
-        let roots = Roots { paths: vec![directory.path().to_owned()], identities, metadata: 0 };
-        let mut finder = Finder::new(&env, &roots);
-        let find = || finder.find(&mut Pins::new(0, pinned));
-        let moment = snapshot::with_retries(&env, Duration::MAX, find).unwrap();
+        let roots =
+            LogDirs { paths: vec![directory.path().to_owned()], identities, metadata_index: 0 };
+        let mut snapshotter = Snapshotter::new(&env, &roots);
+        let find = || snapshotter.take(&mut PinBudget::new(0, pinned));
+        let snapshot = snapshot::with_retries(&env, Duration::MAX, find).unwrap();
         let capture = Capture {
-            at: moment.at,
-            logs: moment.logs,
+            snapshot_time: snapshot.time,
+            logs: snapshot.logs,
             metadata: Vec::new(),
-            log_starts: Vec::new(),
-            synced: Default::default(),
+            log_start_checkpoints: Vec::new(),
+            recovery_points: Default::default(),
             compacted: is_compacted.then(|| LOG.to_owned()).into_iter().collect(),
             missing: Default::default(),
         };

@@ -47,13 +47,13 @@ impl SegmentCheck {
     }
 
     /// Describes the problem with the segment, if any. It must reach the offset `recovery_point`.
-    pub fn finish(self, synced: Offset) -> Option<String> {
+    pub fn finish(self, recovery_point: Offset) -> Option<String> {
         let (position, end) = (self.position, self.next_offset);
         match self.state {
             State::Damaged(reason) => Some(format!("invalid batch at byte {position}: {reason}")),
             State::TooLarge => None,
-            _ if end < synced => {
-                Some(format!("the log ends at offset {end}, but was synced up to {synced}"))
+            _ if end < recovery_point => {
+                Some(format!("the log ends at offset {end}, but was synced up to {recovery_point}"))
             }
             State::Checking if !is_zero(&self.pending) => Some(format!(
                 "incomplete batch at byte {position} of {}: torn write or corruption",
@@ -119,17 +119,17 @@ mod tests {
         (0..3).flat_map(batch).collect()
     }
 
-    fn problem(bytes: &[u8], piece: usize, synced: i64) -> Option<String> {
+    fn problem(bytes: &[u8], chunk: usize, synced: i64) -> Option<String> {
         let mut check = SegmentCheck::new(Offset::ZERO, bytes.len() as u64);
-        bytes.chunks(piece).for_each(|piece| check.feed(piece));
+        bytes.chunks(chunk).for_each(|chunk| check.feed(chunk));
         check.finish(Offset::new(synced))
     }
 
     #[test]
-    fn a_valid_segment_passes_however_it_is_read_and_with_a_preallocated_end() {
-        for piece in 1..250 {
-            assert_eq!(problem(&segment(), piece, 3), None);
-            assert_eq!(problem(&[segment(), vec![0; 100]].concat(), piece, 3), None);
+    fn valid_segment_passes_for_any_chunk_size_and_with_preallocation() {
+        for chunk in 1..250 {
+            assert_eq!(problem(&segment(), chunk, 3), None);
+            assert_eq!(problem(&[segment(), vec![0; 100]].concat(), chunk, 3), None);
         }
     }
 

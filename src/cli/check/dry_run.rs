@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::report::{DirectoryFound, GroupFound, Metadata, Opened, Report, TransactionFound};
+use super::report::{
+    DirectorySummary, GroupSummary, MetadataSummary, PartitionTotals, Report, TransactionSummary,
+};
 use super::written_by::written_by;
-use crate::app::{self, StartError, Understanding};
+use crate::app::{self, Preflight, StartError};
 use crate::broker::{Broker, Lookup};
 use crate::cli::CommandError;
 use crate::cli::stopped_node::{NodeArguments, find_damage};
@@ -15,7 +17,7 @@ use crate::env::{Change, Env, FileSystem, Overlay};
 use crate::log::moving::PARTITION_METADATA;
 use crate::metadata::{Image, OpaqueKey, OpenMetadataError};
 use crate::observe::{Health, OfflineDirectory};
-use crate::storage::{DirectoryName, LastStop};
+use crate::storage::{DirectoryName, LastShutdown};
 use crate::types::PartitionIndex;
 
 /// The topic in which Kafka stores the state of share groups.
@@ -29,31 +31,31 @@ pub(super) fn run(
 ) -> Result<Report, CommandError> {
     let overlay = Arc::new(Overlay::new(Arc::clone(disk)));
     let env = Env { files: Arc::clone(&overlay) as Arc<dyn FileSystem>, ..Env::system() };
-    let understanding = match node.understand(&env, settings) {
-        Ok(understanding) => understanding,
-        Err(refused) => return Ok(Report::refused(reasons(refused))),
+    let preflight = match node.preflight(&env, settings) {
+        Ok(preflight) => preflight,
+        Err(refused) => return Ok(Report::refused(refusal_reasons(refused))),
     };
-    let mut report = understood(&understanding);
+    let mut report = preflight_report(&preflight);
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let opened: Result<(), StartError> = runtime.block_on(async {
-        let broker = app::open_understood(env, understanding).await?;
-        let looked = Arc::clone(&broker);
+        let broker = app::open_checked(env, preflight).await?;
+        let inspected = Arc::clone(&broker);
         report.damage = read_all_logs(disk, &broker);
-        let found = crate::env::spawn_blocking(move || open_partitions(&looked)).await;
+        let found = crate::env::spawn_blocking(move || open_partitions(&inspected)).await;
         report.opened(found.expect("opening the partitions does not panic"));
-        ask_coordinators(&broker, &mut report).await;
+        add_coordinator_state(&broker, &mut report).await;
         add_health(&broker.health, &mut report);
         Ok(())
     });
     runtime.shutdown_background();
     if let Err(refused) = opened {
-        report.refusals.extend(reasons(refused));
+        report.refusals.extend(refusal_reasons(refused));
     }
     add_changes(&overlay, &mut report)?;
     Ok(report)
 }
 
-fn reasons(refused: StartError) -> Vec<String> {
+fn refusal_reasons(refused: StartError) -> Vec<String> {
     match refused {
         StartError::Metadata(OpenMetadataError::CannotServe { refusals, .. }) => refusals,
         other => vec![other.to_string()],
@@ -61,42 +63,43 @@ fn reasons(refused: StartError) -> Vec<String> {
 }
 
 /// The part of the report that is known before any log is opened.
-fn understood(understanding: &Understanding) -> Report {
-    let image = understanding.image();
-    let directory = |(at, found): (usize, &crate::storage::FoundDirectory)| DirectoryFound {
+fn preflight_report(preflight: &Preflight) -> Report {
+    let image = preflight.image();
+    let directory = |(at, found): (usize, &crate::storage::FoundDirectory)| DirectorySummary {
         path: found.path().to_owned(),
         id: found.directory_id(),
-        stop: match found.last_stop() {
+        last_shutdown: match found.last_stop() {
             // The clean shutdown marker applies only to directories with partition logs.
-            _ if at == 0 && understanding.is_metadata_alone() => "metadata only",
-            LastStop::Fresh => "empty",
-            LastStop::Clean(_) => "clean",
-            LastStop::Unclean => "unclean",
+            _ if at == 0 && preflight.has_dedicated_metadata_dir() => "metadata only",
+            LastShutdown::Fresh => "empty",
+            LastShutdown::Clean(_) => "clean",
+            LastShutdown::Unclean => "unclean",
         },
         partitions: found.partitions().count(),
     };
-    let kept = |which: fn(&OpaqueKey) -> bool| image.opaque.keys().filter(|key| which(key)).count();
+    let count_opaque =
+        |which: fn(&OpaqueKey) -> bool| image.opaque.keys().filter(|key| which(key)).count();
     Report {
-        metadata: Some(Metadata {
+        metadata: Some(MetadataSummary {
             cluster_id: image.cluster_id.clone(),
-            node_id: understanding.node_id(),
-            written_by: written_by(image, understanding.node_id()),
+            node_id: preflight.node_id(),
+            written_by: written_by(image, preflight.node_id()),
             features: image.finalized_features(),
             topics: image.topics.len(),
             share_groups: image.topic(SHARE_GROUP_STATE).is_some(),
-            acls: kept(|key| matches!(key, OpaqueKey::Acl(_))),
-            scram_credentials: kept(|key| matches!(key, OpaqueKey::Scram(..))),
-            quotas: kept(|key| matches!(key, OpaqueKey::Quota(..))),
-            tokens: kept(|key| matches!(key, OpaqueKey::Token(_))),
+            acls: count_opaque(|key| matches!(key, OpaqueKey::Acl(_))),
+            scram_credentials: count_opaque(|key| matches!(key, OpaqueKey::Scram(..))),
+            quotas: count_opaque(|key| matches!(key, OpaqueKey::Quota(..))),
+            tokens: count_opaque(|key| matches!(key, OpaqueKey::Token(_))),
         }),
-        directories: understanding.directories().iter().enumerate().map(directory).collect(),
+        directories: preflight.directories().iter().enumerate().map(directory).collect(),
         ..Report::default()
     }
 }
 
-fn open_partitions(broker: &Arc<Broker>) -> Opened {
+fn open_partitions(broker: &Arc<Broker>) -> PartitionTotals {
     let image: Arc<Image> = broker.metadata.image();
-    let mut opened = Opened::default();
+    let mut opened = PartitionTotals::default();
     let mut topics: Vec<_> = image.topics.values().collect();
     topics.sort_by(|a, b| a.name.cmp(&b.name));
     for topic in topics {
@@ -118,7 +121,7 @@ fn open_partitions(broker: &Arc<Broker>) -> Opened {
                     opened.offsets += u64::try_from(offsets).unwrap_or(0);
                     opened.bytes += view.size_bytes();
                     // The verification reports its findings as `Health` notes.
-                    if let Err(error) = view.verify_side_files() {
+                    if let Err(error) = view.verify_indexes() {
                         let name = partition.name();
                         broker.health.note(name, format!("cannot verify the indexes: {error}"));
                     }
@@ -161,12 +164,12 @@ fn add_health(health: &Health, report: &mut Report) {
     report.notes = health.notes().into_iter().map(line).collect();
 }
 
-async fn ask_coordinators(broker: &Arc<Broker>, report: &mut Report) {
+async fn add_coordinator_state(broker: &Arc<Broker>, report: &mut Report) {
     let lags = broker.group_lags().await;
     report.groups = lags
         .groups
         .iter()
-        .map(|group| GroupFound {
+        .map(|group| GroupSummary {
             name: group.group.to_string(),
             group_type: group.group_type,
             state: group.state,
@@ -178,7 +181,7 @@ async fn ask_coordinators(broker: &Arc<Broker>, report: &mut Report) {
     report.transactions = open
         .transactions
         .iter()
-        .map(|open| TransactionFound {
+        .map(|open| TransactionSummary {
             id: open.id.to_string(),
             state: open.state.name().to_owned(),
         })
@@ -194,7 +197,8 @@ async fn ask_coordinators(broker: &Arc<Broker>, report: &mut Report) {
 
 /// Adds the repairs that startup made on the overlay, ignoring its routine bookkeeping.
 fn add_changes(overlay: &Overlay, report: &mut Report) -> Result<(), CommandError> {
-    let killed = report.directories.iter().any(|directory| directory.stop == "unclean");
+    let is_unclean =
+        report.directories.iter().any(|directory| directory.last_shutdown == "unclean");
     for (path, change) in overlay.changes()? {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let path = path.display();
@@ -222,8 +226,8 @@ fn add_changes(overlay: &Overlay, report: &mut Report) -> Result<(), CommandErro
             Change::Created(_) | Change::Rewritten(..) if is_index(&name) => {
                 // After an unclean shutdown, recovery rebuilds the indexes at the end of every log.
                 // That is routine, so they are only counted.
-                if killed {
-                    report.rebuilt += 1
+                if is_unclean {
+                    report.rebuilt_indexes += 1
                 } else {
                     report.repairs.push(format!("rebuild {path}"))
                 }

@@ -15,12 +15,12 @@ use crate::types::{BrokerId, DirectoryId};
 #[derive(Debug, Default)]
 pub(super) struct Report {
     /// `None` if the metadata could not be read.
-    pub(super) metadata: Option<Metadata>,
-    pub(super) directories: Vec<DirectoryFound>,
-    pub(super) opened: Opened,
-    pub(super) groups: Vec<GroupFound>,
+    pub(super) metadata: Option<MetadataSummary>,
+    pub(super) directories: Vec<DirectorySummary>,
+    pub(super) opened: PartitionTotals,
+    pub(super) groups: Vec<GroupSummary>,
     /// The transactions that are not complete.
-    pub(super) transactions: Vec<TransactionFound>,
+    pub(super) transactions: Vec<TransactionSummary>,
     /// The reasons why the broker would refuse to start.
     pub(super) refusals: Vec<String>,
     /// The partitions, coordinators and log directories that would be offline.
@@ -32,11 +32,11 @@ pub(super) struct Report {
     /// The repairs that startup would make.
     pub(super) repairs: Vec<String>,
     /// The number of index files that startup rebuilds after any unclean shutdown.
-    pub(super) rebuilt: usize,
+    pub(super) rebuilt_indexes: usize,
 }
 
 #[derive(Debug)]
-pub(super) struct Metadata {
+pub(super) struct MetadataSummary {
     pub(super) cluster_id: String,
     pub(super) node_id: BrokerId,
     pub(super) written_by: String,
@@ -51,16 +51,16 @@ pub(super) struct Metadata {
 }
 
 #[derive(Debug)]
-pub(super) struct DirectoryFound {
+pub(super) struct DirectorySummary {
     pub(super) path: PathBuf,
     pub(super) id: Option<DirectoryId>,
     /// `clean`, `unclean`, `empty` or `metadata only`.
-    pub(super) stop: &'static str,
+    pub(super) last_shutdown: &'static str,
     pub(super) partitions: usize,
 }
 
 #[derive(Debug)]
-pub(super) struct GroupFound {
+pub(super) struct GroupSummary {
     pub(super) name: String,
     pub(super) group_type: &'static str,
     pub(super) state: &'static str,
@@ -70,14 +70,14 @@ pub(super) struct GroupFound {
 }
 
 #[derive(Debug)]
-pub(super) struct TransactionFound {
+pub(super) struct TransactionSummary {
     pub(super) id: String,
     pub(super) state: String,
 }
 
 /// The result of opening every partition.
 #[derive(Debug, Default)]
-pub(super) struct Opened {
+pub(super) struct PartitionTotals {
     pub(super) partitions: usize,
     /// The sum of log end offset minus log start offset over all partitions.
     pub(super) offsets: u64,
@@ -92,7 +92,7 @@ impl Report {
         Self { refusals, ..Self::default() }
     }
 
-    pub(super) fn opened(&mut self, mut opened: Opened) {
+    pub(super) fn opened(&mut self, mut opened: PartitionTotals) {
         self.failures.append(&mut opened.failures);
         self.opened = opened;
     }
@@ -119,19 +119,19 @@ impl Report {
                 "delegationTokens": found.tokens,
             })
         });
-        let directory = |found: &DirectoryFound| {
+        let directory = |found: &DirectorySummary| {
             json!({
-                "path": found.path, "directoryId": found.id.map(|id| id.to_string()), "stop": found.stop,
+                "path": found.path, "directoryId": found.id.map(|id| id.to_string()), "stop": found.last_shutdown,
                 "partitions": found.partitions,
             })
         };
-        let group = |group: &GroupFound| {
+        let group = |group: &GroupSummary| {
             json!({
                 "name": group.name, "type": group.group_type, "state": group.state,
                 "members": group.members, "offsets": group.offsets,
             })
         };
-        let transaction = |open: &TransactionFound| json!({ "id": open.id, "state": open.state });
+        let transaction = |open: &TransactionSummary| json!({ "id": open.id, "state": open.state });
         let all: Value = json!({
             "served": self.verdict().is_ok(),
             "metadata": metadata,
@@ -146,7 +146,7 @@ impl Report {
             "losses": self.damage,
             "notes": self.notes,
             "repairs": self.repairs,
-            "indexesRebuilt": self.rebuilt,
+            "indexesRebuilt": self.rebuilt_indexes,
         });
         writeln!(out, "{all:#}")
     }
@@ -184,7 +184,7 @@ impl Report {
             printable(&features.join(" "))
         )?;
         for directory in &self.directories {
-            let stop = match directory.stop {
+            let stop = match directory.last_shutdown {
                 "clean" => "clean shutdown",
                 "metadata only" => "holds only the metadata log",
                 "unclean" => "unclean shutdown: log recovery will run at startup",
@@ -203,28 +203,28 @@ impl Report {
 
     fn write_content(&self, out: &mut dyn Write) -> io::Result<()> {
         let Some(found) = &self.metadata else { return Ok(()) };
-        let Opened { partitions, offsets, bytes, .. } = self.opened;
+        let PartitionTotals { partitions, offsets, bytes, .. } = self.opened;
         writeln!(
             out,
             "\n{} topics with {partitions} partitions, {offsets} offsets in {bytes} bytes",
             found.topics
         )?;
-        let kept = [
+        let preserved = [
             (found.acls, "ACLs"),
             (found.scram_credentials, "SCRAM credentials"),
             (found.quotas, "quotas"),
             (found.tokens, "delegation tokens"),
         ];
-        let kept: Vec<String> = kept
+        let preserved: Vec<String> = preserved
             .iter()
             .filter(|(count, _)| *count > 0)
             .map(|(count, what)| format!("{count} {what}"))
             .collect();
-        if !kept.is_empty() {
+        if !preserved.is_empty() {
             writeln!(
                 out,
                 "{}: preserved for a rollback to Kafka, but not enforced",
-                kept.join(", ")
+                preserved.join(", ")
             )?;
         }
         if found.share_groups {
@@ -234,11 +234,11 @@ impl Report {
                  not supported"
             )?;
         }
-        if self.rebuilt > 0 {
+        if self.rebuilt_indexes > 0 {
             writeln!(
                 out,
                 "{} index files will be rebuilt, as after any unclean shutdown",
-                self.rebuilt
+                self.rebuilt_indexes
             )?;
         }
         self.write_groups(out)?;

@@ -10,19 +10,19 @@ use crate::types::{Offset, ProducerId};
 pub(super) struct AbortedFilter {
     /// The producer id and first offset of each aborted transaction not reached yet, lowest offset
     /// last.
-    ahead: Vec<(ProducerId, Offset)>,
+    pending: Vec<(ProducerId, Offset)>,
     open: HashSet<ProducerId>,
 }
 
 impl AbortedFilter {
     pub fn new(mut aborted: Vec<(ProducerId, Offset)>) -> Self {
         aborted.sort_by_key(|(_, first)| std::cmp::Reverse(*first));
-        Self { ahead: aborted, open: HashSet::new() }
+        Self { pending: aborted, open: HashSet::new() }
     }
 
     /// Must be called for every batch, in offset order.
     pub fn is_aborted(&mut self, header: &BatchHeader) -> bool {
-        while let Some((id, _)) = self.ahead.pop_if(|(_, first)| *first <= header.last_offset()) {
+        while let Some((id, _)) = self.pending.pop_if(|(_, first)| *first <= header.last_offset()) {
             self.open.insert(id);
         }
         if header.is_control() {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use tokio::sync::mpsc;
 
-use super::{ConsumeArguments, Decoded, FetchError, Printer, fetch};
+use super::{ConsumeArguments, DecodedFetch, FetchError, Printer, fetch};
 use crate::cli::CommandError;
 use crate::cli::output::progress::note;
 use crate::cli::output::table::printable;
@@ -15,20 +15,20 @@ use crate::types::{Offset, PartitionIndex};
 
 /// The number of fetch responses queued for printing. A slow reader of the output slows down
 /// fetching.
-const FETCHES_AHEAD: usize = 4;
+const QUEUED_FETCHES_MAX: usize = 4;
 
-type Followed = (PartitionIndex, Result<Decoded, FetchError>);
+type PartitionFetch = (PartitionIndex, Result<DecodedFetch, FetchError>);
 
 /// Prints new records from all partitions as they arrive.
 pub(super) async fn follow(
     printer: &mut Printer<'_>,
     positions: Vec<(PartitionIndex, Offset)>,
 ) -> Result<(), CommandError> {
-    let (sender, fetches) = mpsc::channel(FETCHES_AHEAD);
+    let (sender, fetches) = mpsc::channel(QUEUED_FETCHES_MAX);
     let mut tasks = Vec::new();
     for (partition, next) in positions {
         let (arguments, sender) = (printer.arguments.clone(), sender.clone());
-        tasks.push(env::spawn(follow_one(arguments, partition, next, sender)));
+        tasks.push(env::spawn(follow_partition(arguments, partition, next, sender)));
     }
     drop(sender);
     let result = print_all(printer, fetches).await;
@@ -38,7 +38,7 @@ pub(super) async fn follow(
 
 async fn print_all(
     printer: &mut Printer<'_>,
-    mut fetches: mpsc::Receiver<Followed>,
+    mut fetches: mpsc::Receiver<PartitionFetch>,
 ) -> Result<(), CommandError> {
     let mut interrupted = BTreeSet::new();
     while printer.wants_more() {
@@ -64,18 +64,18 @@ async fn print_all(
 }
 
 /// Fetches one partition until the receiver is dropped.
-async fn follow_one(
+async fn follow_partition(
     arguments: ConsumeArguments,
     partition: PartitionIndex,
     mut next: Offset,
-    sender: mpsc::Sender<Followed>,
+    sender: mpsc::Sender<PartitionFetch>,
 ) {
     let (mut client, mut backoff) = (None, Backoff::default());
     loop {
         let fetched = connect_and_fetch(&mut client, &arguments, partition, next).await;
         let has_failed = fetched.is_err();
         if let Ok(decoded) = &fetched {
-            (next, backoff) = (decoded.next, Backoff::default());
+            (next, backoff) = (decoded.next_offset, Backoff::default());
         }
         if sender.send((partition, fetched)).await.is_err() {
             return;
@@ -92,7 +92,7 @@ async fn connect_and_fetch(
     arguments: &ConsumeArguments,
     partition: PartitionIndex,
     offset: Offset,
-) -> Result<Decoded, FetchError> {
+) -> Result<DecodedFetch, FetchError> {
     let client = match client {
         Some(client) => client,
         None => client.insert(arguments.address.try_connect().await?),

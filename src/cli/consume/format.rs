@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_come_in_the_order_asked_for() {
+    fn fields_are_printed_in_the_requested_order() {
         assert_eq!(line(&format(Vec::new(), false)), "v\n");
         use Column::{Headers, Key, Offset, Partition, Timestamp};
         let all = vec![Offset, Partition, Timestamp, Headers, Key];
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn json_tells_null_from_text() {
+    fn json_distinguishes_null_from_text() {
         let value: Value = serde_json::from_str(&line(&format(Vec::new(), true))).expect("JSON");
         assert_eq!(value["key"], Value::Null);
         assert_eq!(value["value"], "v");
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn json_keeps_bytes_that_are_not_text() {
+    fn json_preserves_non_utf_8_bytes() {
         let record = Record {
             offset: Offset::ZERO,
             timestamp: Timestamp::new(9),

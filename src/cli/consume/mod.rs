@@ -14,10 +14,10 @@ use clap::{Args, ValueEnum};
 use self::aborted::AbortedFilter;
 use self::follow::follow;
 use self::format::LineFormat;
-use self::position::From;
+use self::position::StartPosition;
 use super::CommandError;
 use super::connect;
-use super::connect::{BrokerAddress, failed};
+use super::connect::{ConnectionArguments, command_error};
 use super::datetime::ago;
 use super::output::progress::{Progress, note};
 use super::record;
@@ -63,7 +63,7 @@ pub struct ConsumeArguments {
         default_value = "beginning",
         allow_hyphen_values = true
     )]
-    from: From,
+    from: StartPosition,
     /// Stop after this many records
     #[arg(long, short, value_name = "N")]
     max: Option<u64>,
@@ -82,7 +82,7 @@ pub struct ConsumeArguments {
     #[command(flatten)]
     format: LineFormat,
     #[command(flatten)]
-    address: BrokerAddress,
+    address: ConnectionArguments,
 }
 
 /// An isolation level, named as in Kafka's `isolation.level`.
@@ -121,11 +121,11 @@ pub(super) async fn consume(
     }
     check_start(arguments, &spans)?;
     let progress = Progress::for_output();
-    let mut printer = Printer { arguments, out, left: arguments.max, progress };
+    let mut printer = Printer { arguments, out, remaining: arguments.max, progress };
     let mut positions = Vec::new();
     for span in &spans {
         positions.push((span.partition, catch_up(&mut client, &mut printer, span).await?));
-        if span.end < span.log_end && !arguments.follow && printer.wants_more() {
+        if span.end < span.high_watermark && !arguments.follow && printer.wants_more() {
             printer.out.flush()?;
             note(&format!(
                 "{}-{}: stopped before an open transaction at offset {}; --isolation \
@@ -147,75 +147,78 @@ async fn partitions(
     arguments: &ConsumeArguments,
 ) -> Result<Vec<PartitionIndex>, CommandError> {
     let topic = arguments.topic.as_str();
-    let cluster = client.describe(Topics::Named(&[topic])).await.map_err(|error| failed(&error))?;
-    let there: Vec<i32> =
+    let cluster =
+        client.describe(Topics::Named(&[topic])).await.map_err(|error| command_error(&error))?;
+    let existing: Vec<i32> =
         cluster.topics.iter().flat_map(|t| &t.partitions).map(|p| p.index).collect();
-    if let Some(unknown) = arguments.partitions.iter().find(|p| !there.contains(p)) {
-        let count = there.len();
+    if let Some(unknown) = arguments.partitions.iter().find(|p| !existing.contains(p)) {
+        let count = existing.len();
         let text = format!(
             "partition {unknown} does not exist: {topic} has {count} partitions, numbered from 0"
         );
         return Err(CommandError::Usage(text));
     }
-    let chosen = if arguments.partitions.is_empty() { there } else { arguments.partitions.clone() };
+    let chosen =
+        if arguments.partitions.is_empty() { existing } else { arguments.partitions.clone() };
     Ok(chosen.into_iter().map(PartitionIndex::new).collect())
 }
 
 /// The offset range to read from a partition.
-struct Span {
+struct OffsetRange {
     partition: PartitionIndex,
     start: Offset,
     /// The end offset at the requested isolation level: the last stable offset for
     /// `read_committed`.
     end: Offset,
     /// The high watermark, which includes open transactions.
-    log_end: Offset,
+    high_watermark: Offset,
 }
 
 async fn span(
     client: &mut Client,
     arguments: &ConsumeArguments,
     partition: PartitionIndex,
-) -> Result<Span, CommandError> {
+) -> Result<OffsetRange, CommandError> {
     let mut found = async |at, isolation| {
-        let listed = client.list_visible_offset(&arguments.topic, partition, at, isolation).await;
-        listed.map(|listed| listed.offset.get()).map_err(|error| failed(&error))
+        let listed =
+            client.list_offset_with_isolation(&arguments.topic, partition, at, isolation).await;
+        listed.map(|listed| listed.offset.get()).map_err(|error| command_error(&error))
     };
     let level = arguments.isolation.level();
     // The high watermark is read first, so that a record appended in between is not mistaken for an
     // open transaction.
-    let log_end = found(OffsetAt::Latest, Isolation::ReadUncommitted).await?;
+    let high_watermark = found(OffsetAt::Latest, Isolation::ReadUncommitted).await?;
     let end = found(OffsetAt::Latest, level).await?;
-    let first = found(OffsetAt::Earliest, level).await?;
-    let log_end = log_end.max(end);
+    let log_start_offset = found(OffsetAt::Earliest, level).await?;
+    let high_watermark = high_watermark.max(end);
     let start = match arguments.from {
-        From::Beginning => first,
-        From::End => end,
-        From::Offset(offset) => offset.min(log_end).max(first),
-        From::Last(count) => end.saturating_sub(count).max(first),
-        From::Time(time) => found(OffsetAt::Time(time), level).await?,
-        From::Age(age) => found(OffsetAt::Time(ago(age)), level).await?,
+        StartPosition::Beginning => log_start_offset,
+        StartPosition::End => end,
+        StartPosition::Offset(offset) => offset.min(high_watermark).max(log_start_offset),
+        StartPosition::Last(count) => end.saturating_sub(count).max(log_start_offset),
+        StartPosition::Time(time) => found(OffsetAt::Time(time), level).await?,
+        StartPosition::Age(age) => found(OffsetAt::Time(ago(age)), level).await?,
     };
     // No record has such a late timestamp; start at the end.
     let start = if start < 0 { end } else { start };
-    let [start, end, log_end] = [start, end, log_end].map(Offset::new);
-    Ok(Span { partition, start, end, log_end })
+    let [start, end, high_watermark] = [start, end, high_watermark].map(Offset::new);
+    Ok(OffsetRange { partition, start, end, high_watermark })
 }
 
 /// Rejects a start offset that is beyond the end of every selected partition.
-fn check_start(arguments: &ConsumeArguments, spans: &[Span]) -> Result<(), CommandError> {
-    let (From::Offset(offset), Some(longest)) =
-        (arguments.from, spans.iter().max_by_key(|span| span.log_end))
+fn check_start(arguments: &ConsumeArguments, spans: &[OffsetRange]) -> Result<(), CommandError> {
+    let (StartPosition::Offset(offset), Some(longest)) =
+        (arguments.from, spans.iter().max_by_key(|span| span.high_watermark))
     else {
         return Ok(());
     };
-    if offset <= longest.log_end.get() {
+    if offset <= longest.high_watermark.get() {
         return Ok(());
     }
     Err(CommandError::Failed(format!(
         "offset {offset} is out of range: {}-{} ends at {}, the highest end offset of the \
          selected partitions",
-        arguments.topic, longest.partition, longest.log_end
+        arguments.topic, longest.partition, longest.high_watermark
     )))
 }
 
@@ -223,13 +226,13 @@ fn check_start(arguments: &ConsumeArguments, spans: &[Span]) -> Result<(), Comma
 async fn catch_up(
     client: &mut Client,
     printer: &mut Printer<'_>,
-    span: &Span,
+    span: &OffsetRange,
 ) -> Result<Offset, CommandError> {
     let mut next = span.start;
     while next < span.end && printer.wants_more() {
         let fetched = fetch(client, printer.arguments, span.partition, next).await?;
         printer.print(span.partition, &fetched, span.end)?;
-        next = fetched.next.min(span.end);
+        next = fetched.next_offset.min(span.end);
     }
     Ok(next)
 }
@@ -246,17 +249,17 @@ enum FetchError {
 impl std::convert::From<FetchError> for CommandError {
     fn from(error: FetchError) -> Self {
         match error {
-            FetchError::Client(error) => failed(&error),
+            FetchError::Client(error) => command_error(&error),
             FetchError::Unreadable(text) => Self::Failed(text),
         }
     }
 }
 
 /// The decoded records of a fetch response.
-struct Decoded {
+struct DecodedFetch {
     records: Vec<Record>,
     bytes: u64,
-    next: Offset,
+    next_offset: Offset,
 }
 
 async fn fetch(
@@ -264,7 +267,7 @@ async fn fetch(
     arguments: &ConsumeArguments,
     partition: PartitionIndex,
     offset: Offset,
-) -> Result<Decoded, FetchError> {
+) -> Result<DecodedFetch, FetchError> {
     let from = FetchFrom {
         topic: &arguments.topic,
         partition,
@@ -275,13 +278,13 @@ async fn fetch(
     };
     let (fetched, aborted) = client.fetch_with_aborted(from).await?;
     let mut aborted = AbortedFilter::new(aborted);
-    let mut decoded = Decoded { records: Vec::new(), bytes: 0, next: offset };
+    let mut decoded = DecodedFetch { records: Vec::new(), bytes: 0, next_offset: offset };
     for (_, stored) in scan(&fetched.records) {
         let records = record::read(&stored).map_err(FetchError::Unreadable)?;
         if !stored.header().is_some_and(|header| aborted.is_aborted(&header)) {
             decoded.records.extend(records.into_iter().filter(|record| record.offset >= offset));
         }
-        decoded.next = stored.last_offset().plus(1).max(decoded.next);
+        decoded.next_offset = stored.last_offset().plus(1).max(decoded.next_offset);
     }
     decoded.bytes = fetched.records.len() as u64;
     Ok(decoded)
@@ -291,20 +294,20 @@ async fn fetch(
 struct Printer<'a> {
     arguments: &'a ConsumeArguments,
     out: &'a mut dyn Write,
-    left: Option<u64>,
+    remaining: Option<u64>,
     progress: Progress,
 }
 
 impl Printer<'_> {
     fn wants_more(&self) -> bool {
-        self.left != Some(0)
+        self.remaining != Some(0)
     }
 
     /// Prints the records below the offset `end`.
     fn print(
         &mut self,
         partition: PartitionIndex,
-        decoded: &Decoded,
+        decoded: &DecodedFetch,
         end: Offset,
     ) -> Result<(), CommandError> {
         let mut printed = 0;
@@ -313,7 +316,7 @@ impl Printer<'_> {
                 break;
             }
             self.arguments.format.write(self.out, &self.arguments.topic, partition, record)?;
-            self.left = self.left.map(|left| left - 1);
+            self.remaining = self.remaining.map(|left| left - 1);
             printed += 1;
         }
         self.progress.add_records(printed, decoded.bytes);

@@ -8,7 +8,7 @@ use crate::types::Timestamp;
 
 /// Where to start reading in each partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum From {
+pub enum StartPosition {
     /// The log start offset.
     Beginning,
     /// The current end, so that only new records are read.
@@ -26,7 +26,7 @@ pub enum From {
 const EXPECTED: &str = "expected beginning, end, an offset, -N, a time such as \
     2026-05-01T08:00:00Z or @MILLISECONDS, or an age such as 30s, 15m, 2h, 7d or PT15M";
 
-impl FromStr for From {
+impl FromStr for StartPosition {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -48,8 +48,11 @@ impl FromStr for From {
     }
 }
 
-fn time_or_age(text: &str) -> Option<From> {
-    parse_timestamp(text).map(From::Time).or_else(|_| parse_duration(text).map(From::Age)).ok()
+fn time_or_age(text: &str) -> Option<StartPosition> {
+    parse_timestamp(text)
+        .map(StartPosition::Time)
+        .or_else(|_| parse_duration(text).map(StartPosition::Age))
+        .ok()
 }
 
 /// Parses digits only, without a sign or whitespace.
@@ -62,18 +65,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_way_to_say_it_is_understood() {
-        let from = |text: &str| text.parse::<From>();
-        assert_eq!(from("beginning"), Ok(From::Beginning));
-        assert_eq!(from("end"), Ok(From::End));
-        assert_eq!(from("4711"), Ok(From::Offset(4711)));
-        assert_eq!(from("-10"), Ok(From::Last(10)));
-        assert_eq!(from("@1700000000000"), Ok(From::Time(Timestamp::new(1_700_000_000_000))));
-        assert_eq!(from("@15m"), Ok(From::Age(Duration::from_secs(900))));
-        assert_eq!(from("@7d"), Ok(From::Age(Duration::from_secs(604_800))));
-        assert_eq!((from("earliest"), from("latest")), (Ok(From::Beginning), Ok(From::End)));
+    fn every_form_of_start_position_is_parsed() {
+        let from = |text: &str| text.parse::<StartPosition>();
+        assert_eq!(from("beginning"), Ok(StartPosition::Beginning));
+        assert_eq!(from("end"), Ok(StartPosition::End));
+        assert_eq!(from("4711"), Ok(StartPosition::Offset(4711)));
+        assert_eq!(from("-10"), Ok(StartPosition::Last(10)));
+        assert_eq!(
+            from("@1700000000000"),
+            Ok(StartPosition::Time(Timestamp::new(1_700_000_000_000)))
+        );
+        assert_eq!(from("@15m"), Ok(StartPosition::Age(Duration::from_secs(900))));
+        assert_eq!(from("@7d"), Ok(StartPosition::Age(Duration::from_secs(604_800))));
+        assert_eq!(
+            (from("earliest"), from("latest")),
+            (Ok(StartPosition::Beginning), Ok(StartPosition::End))
+        );
         for text in ["15m", "PT15M", "@PT15M"] {
-            assert_eq!(from(text), Ok(From::Age(Duration::from_secs(900))), "{text}");
+            assert_eq!(from(text), Ok(StartPosition::Age(Duration::from_secs(900))), "{text}");
         }
         for text in ["2023-11-14T22:13:20Z", "@2023-11-14T23:13:20+01:00"] {
             assert_eq!(from(text), from("@1700000000000"), "{text}");
@@ -81,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn no_text_makes_it_panic() {
+    fn arbitrary_input_does_not_panic() {
         use crate::env::{Random, SeededRandom};
         let pieces =
             ["2026-05-01", "T", "10:00", "+", "-", "@", "é", "0", "9999999999", "P", "d", "S", "."];
@@ -89,16 +98,16 @@ mod tests {
         for _ in 0..20_000 {
             let piece = |_| pieces[random.next_u64() as usize % pieces.len()];
             let text: String = (0..random.next_u64() % 8).map(piece).collect();
-            if let Ok(From::Time(time)) = text.parse() {
+            if let Ok(StartPosition::Time(time)) = text.parse() {
                 assert!(time.get() >= 0, "{text}");
             }
         }
     }
 
     #[test]
-    fn anything_else_is_refused_with_what_is_possible() {
+    fn invalid_position_error_lists_the_valid_forms() {
         for text in ["", "-", "@", "@m", "@-5m", "--5", "+5", "@5y", "@99999999999999999999d"] {
-            assert_eq!(text.parse::<From>(), Err(EXPECTED.to_owned()), "{text}");
+            assert_eq!(text.parse::<StartPosition>(), Err(EXPECTED.to_owned()), "{text}");
         }
     }
 }

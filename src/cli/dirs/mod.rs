@@ -7,8 +7,8 @@ use clap::{Args, Subcommand};
 
 use super::CommandError;
 use super::connect;
-use super::connect::{BrokerAddress, failed};
-use super::output::human::sized;
+use super::connect::{ConnectionArguments, command_error};
+use super::output::human::format_size;
 use super::output::table::{Table, printable};
 use crate::kafka::client::{LogDirDescription, PlacedPartition, Topics};
 
@@ -39,7 +39,7 @@ pub struct ListArguments {
     #[arg(long)]
     bytes: bool,
     #[command(flatten)]
-    address: BrokerAddress,
+    address: ConnectionArguments,
 }
 
 #[derive(Debug, Args)]
@@ -48,7 +48,7 @@ pub struct DescribeArguments {
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
     #[command(flatten)]
-    address: BrokerAddress,
+    address: ConnectionArguments,
 }
 
 #[derive(Debug, Args)]
@@ -68,7 +68,7 @@ pub struct MoveArguments {
     #[arg(long, value_name = "DIRECTORY")]
     to: String,
     #[command(flatten)]
-    address: BrokerAddress,
+    address: ConnectionArguments,
 }
 
 pub(super) fn run(command: DirsCommand, out: &mut dyn Write) -> Result<(), CommandError> {
@@ -76,25 +76,25 @@ pub(super) fn run(command: DirsCommand, out: &mut dyn Write) -> Result<(), Comma
         match command {
             DirsCommand::List(arguments) => list(&arguments, out).await,
             DirsCommand::Describe(arguments) => describe(&arguments, out).await,
-            DirsCommand::Move(arguments) => begin_moves(&arguments, out).await,
+            DirsCommand::Move(arguments) => start_moves(&arguments, out).await,
         }
     })
 }
 
 async fn list(arguments: &ListArguments, out: &mut dyn Write) -> Result<(), CommandError> {
-    let directories = described(&arguments.address).await?;
+    let directories = describe_log_dirs(&arguments.address).await?;
     let mut table =
         Table::new(["state", "partitions", "moving in", "bytes", "usable", "total", "directory"]);
-    let size = |bytes: i64| if arguments.bytes { bytes.to_string() } else { sized(bytes) };
+    let size = |bytes: i64| if arguments.bytes { bytes.to_string() } else { format_size(bytes) };
     for directory in &directories {
-        let (copies, held): (Vec<_>, Vec<_>) =
+        let (future_logs, current_logs): (Vec<_>, Vec<_>) =
             directory.partitions.iter().partition(|partition| partition.is_future);
-        let bytes: i64 = held.iter().map(|partition| partition.bytes).sum();
+        let bytes: i64 = current_logs.iter().map(|partition| partition.bytes).sum();
         let state = if directory.offline { "offline" } else { "online" };
         table.push([
             state.to_owned(),
-            held.len().to_string(),
-            copies.len().to_string(),
+            current_logs.len().to_string(),
+            future_logs.len().to_string(),
             size(bytes),
             directory.usable_bytes.map(size).unwrap_or_default(),
             directory.total_bytes.map(size).unwrap_or_default(),
@@ -105,13 +105,13 @@ async fn list(arguments: &ListArguments, out: &mut dyn Write) -> Result<(), Comm
 }
 
 async fn describe(arguments: &DescribeArguments, out: &mut dyn Write) -> Result<(), CommandError> {
-    let directories = described(&arguments.address).await?;
+    let directories = describe_log_dirs(&arguments.address).await?;
     let topics = &arguments.topics;
-    let asked =
+    let is_selected =
         |partition: &PlacedPartition| topics.is_empty() || topics.contains(&partition.topic);
     let mut rows: Vec<(&PlacedPartition, &str)> = Vec::new();
     for directory in &directories {
-        let partitions = directory.partitions.iter().filter(|partition| asked(partition));
+        let partitions = directory.partitions.iter().filter(|partition| is_selected(partition));
         rows.extend(partitions.map(|partition| (partition, directory.path.as_str())));
     }
     rows.sort_by_key(|(partition, _)| (&partition.topic, partition.index, partition.is_future));
@@ -133,25 +133,27 @@ async fn describe(arguments: &DescribeArguments, out: &mut dyn Write) -> Result<
     Ok(table.write(out)?)
 }
 
-async fn begin_moves(arguments: &MoveArguments, out: &mut dyn Write) -> Result<(), CommandError> {
+async fn start_moves(arguments: &MoveArguments, out: &mut dyn Write) -> Result<(), CommandError> {
     let mut client = arguments.address.connect().await?;
     let topic = arguments.topic.as_str();
     let mut partitions = arguments.partition.clone();
     if partitions.is_empty() {
         let cluster = client.describe(Topics::Named(&[topic])).await;
-        let cluster = cluster.map_err(|error| failed(&error))?;
+        let cluster = cluster.map_err(|error| command_error(&error))?;
         let all = cluster.topics.iter().flat_map(|topic| &topic.partitions);
         partitions.extend(all.map(|partition| partition.index));
     }
     let moved = client.move_partitions(topic, &partitions, &arguments.to).await;
-    moved.map_err(|error| failed(&error))?;
+    moved.map_err(|error| command_error(&error))?;
     for partition in partitions {
         writeln!(out, "moving {topic}-{partition} to {}", printable(&arguments.to))?;
     }
     Ok(())
 }
 
-async fn described(address: &BrokerAddress) -> Result<Vec<LogDirDescription>, CommandError> {
+async fn describe_log_dirs(
+    address: &ConnectionArguments,
+) -> Result<Vec<LogDirDescription>, CommandError> {
     let mut client = address.connect().await?;
-    client.describe_log_dirs().await.map_err(|error| failed(&error))
+    client.describe_log_dirs().await.map_err(|error| command_error(&error))
 }

@@ -19,13 +19,13 @@ pub(super) struct Entry {
 #[derive(Clone, Debug)]
 struct Field {
     name: &'static str,
-    value: Shown,
+    value: FieldValue,
     /// Text output omits fields that have their default value; JSON output has all fields.
     in_text: bool,
 }
 
 #[derive(Clone, Debug)]
-enum Shown {
+enum FieldValue {
     Json(Value),
     /// Milliseconds since the Unix epoch in JSON, ISO 8601 in text.
     Time(Timestamp),
@@ -38,40 +38,40 @@ impl Entry {
     }
 
     /// Indents the entry under the previous one.
-    pub fn below(mut self) -> Self {
+    pub fn nested(mut self) -> Self {
         self.depth += 1;
         self
     }
 
     pub fn with(self, name: &'static str, value: impl Into<Value>) -> Self {
-        self.push(name, Shown::Json(value.into()), true)
+        self.push(name, FieldValue::Json(value.into()), true)
     }
 
     /// Like [`Self::with`], but text output omits the field if it equals `default`.
-    pub fn unless(
+    pub fn with_non_default(
         self,
         name: &'static str,
         value: impl Into<Value>,
-        usual: impl Into<Value>,
+        default: impl Into<Value>,
     ) -> Self {
         let value = value.into();
-        let in_text = value != usual.into();
-        self.push(name, Shown::Json(value), in_text)
+        let in_text = value != default.into();
+        self.push(name, FieldValue::Json(value), in_text)
     }
 
     pub fn time(self, name: &'static str, at: Timestamp) -> Self {
-        self.push(name, Shown::Time(at), true)
+        self.push(name, FieldValue::Time(at), true)
     }
 
     /// Adds a key or value; `None` is null.
     pub fn bytes(self, name: &'static str, bytes: Option<&[u8]>) -> Self {
         match bytes {
-            Some(bytes) => self.push(name, Shown::Bytes(bytes.to_vec()), true),
+            Some(bytes) => self.push(name, FieldValue::Bytes(bytes.to_vec()), true),
             None => self.with(name, Value::Null),
         }
     }
 
-    fn push(mut self, name: &'static str, value: Shown, in_text: bool) -> Self {
+    fn push(mut self, name: &'static str, value: FieldValue, in_text: bool) -> Self {
         self.fields.push(Field { name, value, in_text });
         self
     }
@@ -81,9 +81,9 @@ impl Entry {
         let mut line = format!("{{\"file\":{},\"kind\":\"{}\"", Value::from(file), self.kind);
         for Field { name, value, .. } in &self.fields {
             let (suffix, value) = match value {
-                Shown::Json(value) => ("", value.clone()),
-                Shown::Time(at) => ("", Value::from(at.get())),
-                Shown::Bytes(bytes) => match str::from_utf8(bytes) {
+                FieldValue::Json(value) => ("", value.clone()),
+                FieldValue::Time(at) => ("", Value::from(at.get())),
+                FieldValue::Bytes(bytes) => match str::from_utf8(bytes) {
                     Ok(text) => ("", Value::from(text)),
                     Err(_) => ("Base64", Value::from(base64(bytes))),
                 },
@@ -104,13 +104,13 @@ impl Entry {
     }
 }
 
-fn text(value: &Shown) -> String {
+fn text(value: &FieldValue) -> String {
     match value {
         // Quote strings only where necessary.
-        Shown::Json(Value::String(text)) if is_word(text) => text.clone(),
-        Shown::Json(value) => value.to_string(),
-        Shown::Time(at) => datetime::format_timestamp(*at),
-        Shown::Bytes(bytes) => match str::from_utf8(bytes) {
+        FieldValue::Json(Value::String(text)) if is_word(text) => text.clone(),
+        FieldValue::Json(value) => value.to_string(),
+        FieldValue::Time(at) => datetime::format_timestamp(*at),
+        FieldValue::Bytes(bytes) => match str::from_utf8(bytes) {
             Ok(text) => Value::from(text).to_string(),
             Err(_) => format!("\"{}\"", bytes.escape_ascii()),
         },

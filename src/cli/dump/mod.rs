@@ -22,10 +22,10 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use self::decode::{Decoding, Plain};
+use self::decode::{Decoding, PayloadType};
 use self::indexes::{OffsetIndex, TimeIndex};
 use self::output::Output;
-use self::paths::{FileKind, Found};
+use self::paths::{DumpFile, FileKind};
 use super::CommandError;
 use crate::env::Env;
 use crate::types::Offset;
@@ -49,14 +49,14 @@ pub struct DumpArguments {
     #[arg(long, value_name = "KIND", value_enum, default_value_t = Decoding::Auto)]
     decode: Decoding,
     /// How to display keys that are not decoded
-    #[arg(long, value_name = "TYPE", value_enum, default_value_t = Plain::Text)]
-    key_type: Plain,
+    #[arg(long, value_name = "TYPE", value_enum, default_value_t = PayloadType::Text)]
+    key_type: PayloadType,
     /// How to display values that are not decoded
-    #[arg(long, value_name = "TYPE", value_enum, default_value_t = Plain::Text)]
-    value_type: Plain,
+    #[arg(long, value_name = "TYPE", value_enum, default_value_t = PayloadType::Text)]
+    value_type: PayloadType,
     /// Print only batches and records in this offset range: FROM..TO (TO is exclusive), FROM.. or a
     /// single offset
-    #[arg(long, value_name = "RANGE", value_parser = offset_range)]
+    #[arg(long, value_name = "RANGE", value_parser = parse_offset_range)]
     offsets: Option<OffsetRange>,
     /// Read at most this many bytes of each segment
     #[arg(long, value_name = "BYTES")]
@@ -82,17 +82,17 @@ struct OffsetRange {
 impl OffsetRange {
     const ALL: Self = Self { from: Offset::new(i64::MIN), to: Offset::new(i64::MAX) };
 
-    fn holds(self, offset: Offset) -> bool {
+    fn contains(self, offset: Offset) -> bool {
         self.from <= offset && offset < self.to
     }
 
     /// Whether any offset from `first` to `last`, inclusive, is in the range.
-    fn meets(self, first: Offset, last: Offset) -> bool {
+    fn overlaps(self, first: Offset, last: Offset) -> bool {
         self.from <= last && first < self.to
     }
 }
 
-fn offset_range(text: &str) -> Result<OffsetRange, String> {
+fn parse_offset_range(text: &str) -> Result<OffsetRange, String> {
     let number = |text: &str| text.parse().ok().filter(|offset| *offset >= 0).map(Offset::new);
     let range = match text.split_once("..") {
         Some((from, "")) => number(from).map(|from| OffsetRange { from, to: OffsetRange::ALL.to }),
@@ -107,9 +107,9 @@ pub(super) fn run(arguments: &DumpArguments, out: &mut dyn Write) -> Result<(), 
     let found = paths::find(env.files.as_ref(), &arguments.paths)?;
     let mut output = Output::new(out, arguments);
     for found in &found {
-        output.begin(found);
+        output.begin_file(found);
         dump_file(&env, arguments, found, &mut output)?;
-        output.end()?;
+        output.end_file()?;
     }
     output.finish(found.len())
 }
@@ -118,20 +118,20 @@ pub(super) fn run(arguments: &DumpArguments, out: &mut dyn Write) -> Result<(), 
 fn dump_file(
     env: &Env,
     arguments: &DumpArguments,
-    found: &Found,
+    found: &DumpFile,
     output: &mut Output<'_>,
 ) -> Result<(), CommandError> {
     let files = env.files.as_ref();
     let shown = match found.kind {
         FileKind::Log(base) => segment::dump(files, arguments, found, base, output),
-        FileKind::Snapshot => segment::dump(files, arguments, found, Offset::ZERO, output),
+        FileKind::MetadataSnapshot => segment::dump(files, arguments, found, Offset::ZERO, output),
         FileKind::OffsetIndex(base) => {
             indexes::dump::<OffsetIndex, _>(files, arguments, found, base, output)
         }
         FileKind::TimeIndex(base) => {
             indexes::dump::<TimeIndex, _>(files, arguments, found, base, output)
         }
-        FileKind::AbortedIndex(base) => indexes::aborted(files, found, base, output),
+        FileKind::TxnIndex(base) => indexes::dump_txn_index(files, found, base, output),
         _ => small_files::dump(files, found, output),
     };
     match shown {

@@ -4,9 +4,9 @@ use std::io::{self, Write};
 
 use super::DumpArguments;
 use super::entry::Entry;
-use super::paths::Found;
+use super::paths::DumpFile;
 use crate::cli::CommandError;
-use crate::cli::output::human::counted;
+use crate::cli::output::human::format_count;
 use crate::cli::output::progress::note;
 use crate::cli::output::table::printable;
 
@@ -21,7 +21,7 @@ pub(super) struct Output<'a> {
     file: String,
     head: Option<Entry>,
     problems: u64,
-    problems_of_file: u64,
+    file_problems: u64,
 }
 
 impl<'a> Output<'a> {
@@ -34,20 +34,20 @@ impl<'a> Output<'a> {
             file: String::new(),
             head: None,
             problems: 0,
-            problems_of_file: 0,
+            file_problems: 0,
         }
     }
 
     /// Starts a new file.
-    pub fn begin(&mut self, found: &Found) {
+    pub fn begin_file(&mut self, found: &DumpFile) {
         self.file = found.path.display().to_string();
         self.head = None;
-        self.problems_of_file = 0;
+        self.file_problems = 0;
     }
 
     /// Ends the current file.
-    pub fn end(&mut self) -> io::Result<()> {
-        match self.problems_of_file.checked_sub(LISTED_MAX) {
+    pub fn end_file(&mut self) -> io::Result<()> {
+        match self.file_problems.checked_sub(LISTED_MAX) {
             None | Some(0) => Ok(()),
             Some(more) => self.write(
                 &Entry::new("problem")
@@ -94,8 +94,8 @@ impl<'a> Output<'a> {
     /// Reports corruption, with its byte position if known.
     pub fn problem(&mut self, position: Option<u64>, text: &str) -> io::Result<()> {
         self.problems += 1;
-        self.problems_of_file += 1;
-        if self.problems_of_file > LISTED_MAX {
+        self.file_problems += 1;
+        if self.file_problems > LISTED_MAX {
             return Ok(());
         }
         if let Some(head) = self.head.take() {
@@ -119,7 +119,7 @@ impl<'a> Output<'a> {
         match self.problems {
             0 => {
                 if self.only_problems {
-                    note(&format!("no problems in {}", counted(files as u64, "file")));
+                    note(&format!("no problems in {}", format_count(files as u64, "file")));
                 }
                 Ok(())
             }

@@ -13,7 +13,7 @@ const DEPTH_MAX: usize = 2;
 
 /// A file to dump.
 #[derive(Clone, Debug)]
-pub(super) struct Found {
+pub(super) struct DumpFile {
     pub path: PathBuf,
     pub kind: FileKind,
     /// The parsed name of its parent directory.
@@ -26,15 +26,15 @@ pub(super) enum FileKind {
     /// `<base>.log`.
     Log(Offset),
     /// A metadata snapshot: `<end offset>-<epoch>.checkpoint` or `bootstrap.checkpoint`.
-    Snapshot,
+    MetadataSnapshot,
     /// `<base>.index`.
     OffsetIndex(Offset),
     /// `<base>.timeindex`.
     TimeIndex(Offset),
     /// `<base>.txnindex`.
-    AbortedIndex(Offset),
+    TxnIndex(Offset),
     /// A producer snapshot: `<offset>.snapshot`.
-    Producers,
+    ProducerSnapshot,
     LeaderEpochs,
     PartitionMetadata,
     OffsetCheckpoint,
@@ -45,14 +45,17 @@ pub(super) enum FileKind {
 }
 
 /// Lists all files at or below `paths`, sorted by name within each directory.
-pub(super) fn find(files: &dyn FileSystem, paths: &[PathBuf]) -> Result<Vec<Found>, CommandError> {
+pub(super) fn find(
+    files: &dyn FileSystem,
+    paths: &[PathBuf],
+) -> Result<Vec<DumpFile>, CommandError> {
     let mut found = Vec::new();
     for path in paths {
         let is_directory = files.list(path).is_ok();
         if is_directory {
-            below(files, path, DEPTH_MAX, &mut found)?;
+            collect_directory(files, path, DEPTH_MAX, &mut found)?;
         } else if matches!(files.stat(path), Ok(Some(_))) {
-            found.push(of_file(path));
+            found.push(classify(path));
         } else {
             return Err(CommandError::Usage(format!(
                 "{}: no such file or directory",
@@ -63,11 +66,11 @@ pub(super) fn find(files: &dyn FileSystem, paths: &[PathBuf]) -> Result<Vec<Foun
     Ok(found)
 }
 
-fn below(
+fn collect_directory(
     files: &dyn FileSystem,
     directory: &Path,
     depth: usize,
-    found: &mut Vec<Found>,
+    found: &mut Vec<DumpFile>,
 ) -> Result<(), CommandError> {
     let unreadable = |e| CommandError::Failed(format!("cannot read {}: {e}", directory.display()));
     let mut entries = files.list(directory).map_err(unreadable)?;
@@ -77,20 +80,20 @@ fn below(
     for entry in entries {
         let path = directory.join(&entry.name);
         match entry.kind {
-            EntryKind::Directory if depth > 1 => below(files, &path, depth - 1, found)?,
-            EntryKind::File if entry.name != ".lock" => found.push(of_file(&path)),
+            EntryKind::Directory if depth > 1 => collect_directory(files, &path, depth - 1, found)?,
+            EntryKind::File if entry.name != ".lock" => found.push(classify(&path)),
             EntryKind::Directory | EntryKind::File => {}
         }
     }
     Ok(())
 }
 
-fn of_file(path: &Path) -> Found {
+fn classify(path: &Path) -> DumpFile {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     // A bare file name is in the current directory, whose name selects the decoding too.
     let whole = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     let parent = whole.parent().and_then(Path::file_name).unwrap_or_default();
-    Found {
+    DumpFile {
         path: path.to_owned(),
         kind: kind_of(&name),
         directory: DirectoryName::parse(&parent.to_string_lossy()),
@@ -114,23 +117,23 @@ fn kind_of(name: &str) -> FileKind {
         MetaProperties::FILE_NAME => FileKind::MetaProperties,
         CleanShutdown::FILE_NAME => FileKind::CleanShutdown,
         quorum_state::FILE_NAME => FileKind::QuorumState,
-        _ => of_segment(name),
+        _ => segment_file_kind(name),
     }
 }
 
 /// A file with a temporary suffix, such as `.swap`, has the type it would have without it.
-fn of_segment(name: &str) -> FileKind {
+fn segment_file_kind(name: &str) -> FileKind {
     let suffixes = [".deleted", ".cleaned", ".swap", ".part"];
     let name = suffixes.iter().find_map(|suffix| name.strip_suffix(suffix)).unwrap_or(name);
     let Some((stem, extension)) = name.rsplit_once('.') else { return FileKind::Unknown };
     let base = stem.parse().ok().filter(|base| *base >= 0).map(Offset::new);
     match (extension, base) {
-        ("checkpoint", _) => FileKind::Snapshot,
+        ("checkpoint", _) => FileKind::MetadataSnapshot,
         ("log", Some(base)) => FileKind::Log(base),
         ("index", Some(base)) => FileKind::OffsetIndex(base),
         ("timeindex", Some(base)) => FileKind::TimeIndex(base),
-        ("txnindex", Some(base)) => FileKind::AbortedIndex(base),
-        ("snapshot", Some(_)) => FileKind::Producers,
+        ("txnindex", Some(base)) => FileKind::TxnIndex(base),
+        ("snapshot", Some(_)) => FileKind::ProducerSnapshot,
         _ => FileKind::Unknown,
     }
 }

@@ -5,7 +5,7 @@ use std::io;
 use serde_json::{Value, json};
 
 use super::OffsetRange;
-use super::decode::{self, Decoding, Plain};
+use super::decode::{self, Decoding, PayloadType};
 use super::entry::{Entry, base64};
 use super::output::Output;
 use crate::log::batch::{BatchHeader, HEADER_LEN, increment_sequence};
@@ -28,11 +28,11 @@ pub(super) struct RecordDump {
     pub range: OffsetRange,
     pub decoding: Decoding,
     /// The display types of keys and values that are not decoded.
-    pub keys: Plain,
-    pub values: Plain,
+    pub keys: PayloadType,
+    pub values: PayloadType,
     pub secrets: bool,
     /// Whether records are read at all.
-    pub is_wanted: bool,
+    pub is_enabled: bool,
 }
 
 impl RecordDump {
@@ -44,7 +44,7 @@ impl RecordDump {
         batch: &StoredBatch<'_>,
         output: &mut Output<'_>,
     ) -> io::Result<()> {
-        if !self.is_wanted || !self.range.meets(first_offset(batch), batch.last_offset()) {
+        if !self.is_enabled || !self.range.overlaps(first_offset(batch), batch.last_offset()) {
             return Ok(());
         }
         match batch.header() {
@@ -60,26 +60,26 @@ impl RecordDump {
         bytes: &[u8],
         output: &mut Output<'_>,
     ) -> io::Result<()> {
-        let wrong = |output: &mut Output<'_>, text: &str| output.problem(Some(position), text);
+        let report = |output: &mut Output<'_>, text: &str| output.problem(Some(position), text);
         let mut records = match RecordReader::new(header, bytes, DECOMPRESSED_BYTES_MAX) {
             Ok(records) => records,
-            Err(error) => return wrong(output, &error.to_string()),
+            Err(error) => return report(output, &error.to_string()),
         };
         let mut expected = header.base_offset;
         while let Some(record) = records.next() {
             let record = match record {
                 Ok(record) => record,
-                Err(error) => return wrong(output, &error.to_string()),
+                Err(error) => return report(output, &error.to_string()),
             };
             let offset = record.offset(header);
             if offset < expected || offset > header.last_offset() {
-                wrong(
+                report(
                     output,
                     &format!("record offset {offset} is out of order or outside its batch"),
                 )?;
             }
             expected = offset.plus(1);
-            if self.range.holds(offset) {
+            if self.range.contains(offset) {
                 self.record(position, header, &record, output)?;
             }
         }
@@ -94,12 +94,12 @@ impl RecordDump {
         output: &mut Output<'_>,
     ) -> io::Result<()> {
         let entry = Entry::new("record")
-            .below()
+            .nested()
             .with("offset", record.offset(header).get())
             .time("timestamp", record.timestamp(header))
-            .unless("keySize", size(record.key), Value::Null)
-            .unless("valueSize", size(record.value), Value::Null)
-            .unless("sequence", sequence(header, record), -1);
+            .with_non_default("keySize", size(record.key), Value::Null)
+            .with_non_default("valueSize", size(record.value), Value::Null)
+            .with_non_default("sequence", sequence(header, record), -1);
         let entry = with_headers(entry, record);
         if header.is_control() {
             return match decode::control(record.key, record.value) {
@@ -140,13 +140,13 @@ impl RecordDump {
             Ok(messages) => messages,
             Err(error) => return output.problem(Some(position), &error.to_string()),
         };
-        for message in messages.iter().filter(|message| self.range.holds(message.offset)) {
+        for message in messages.iter().filter(|message| self.range.contains(message.offset)) {
             let entry = Entry::new("record")
-                .below()
+                .nested()
                 .with("offset", message.offset.get())
                 .time("timestamp", message.timestamp)
-                .unless("keySize", size(message.key), Value::Null)
-                .unless("valueSize", size(message.value), Value::Null);
+                .with_non_default("keySize", size(message.key), Value::Null)
+                .with_non_default("valueSize", size(message.value), Value::Null);
             output.entry(&self.plain(entry, message.key, message.value))?;
         }
         Ok(())
@@ -182,7 +182,7 @@ fn with_headers(entry: Entry, record: &Record<'_>) -> Entry {
         .iter()
         .map(|(key, value)| json!([String::from_utf8_lossy(key), header_value(value)]))
         .collect();
-    entry.unless("headers", headers, Value::Array(Vec::new()))
+    entry.with_non_default("headers", headers, Value::Array(Vec::new()))
 }
 
 /// A string for UTF-8, otherwise an object with the bytes in base64.

@@ -9,46 +9,52 @@ use crate::log::scan::{BatchDamage, Framing, MAGIC_END, StoredBatch, frame};
 use crate::types::Offset;
 
 /// A larger batch is not read into memory; only its position and size are reported.
-const HELD_BYTES_MAX: usize = 128 * 1024 * 1024;
+const BATCH_BYTES_MAX: usize = 128 * 1024 * 1024;
 
 /// The largest batch that is considered when resynchronizing. Random bytes often look like the
 /// header of a larger one.
-const FOUND_BYTES_MAX: usize = 32 * 1024 * 1024;
+const RESYNC_BATCH_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// How many bytes resynchronization may read to verify candidate batches, per byte of the file.
-const SEARCH_FACTOR: u64 = 4;
+const RESYNC_READ_FACTOR: u64 = 4;
 
 /// The number of bytes needed to determine the size of a batch.
-const PREFIX: usize = MAGIC_END + 1;
+const PREFIX_LEN: usize = MAGIC_END + 1;
 
 /// The next item in a segment.
-pub(in crate::cli) enum Step<'a> {
+pub(in crate::cli) enum ScanItem<'a> {
     /// A correctly framed batch, with its validation error if any.
     Batch { position: u64, batch: StoredBatch<'a>, damage: Option<BatchDamage> },
     /// A batch that is too large to read. The scan continues after it.
     TooLarge { position: u64, bytes: u64 },
     /// Bytes that are not a batch.
-    Gap { from: u64, to: u64, why: String },
+    Gap { from: u64, to: u64, reason: String },
     /// The last batch is incomplete and the file has grown since it was opened, so a write is in
     /// progress.
     Growing { from: u64 },
 }
 
 /// A scan over one segment file.
-pub(in crate::cli) struct Walk {
+pub(in crate::cli) struct SegmentScanner {
     window: Window,
     position: u64,
-    searched: u64,
+    resync_bytes_read: u64,
     verifies: bool,
     /// The lowest offset that the next batch can have.
-    expected: Offset,
+    next_offset_min: Offset,
 }
 
-impl Walk {
+impl SegmentScanner {
     /// Scans the first `limit` bytes, or the whole file, and verifies each batch.
     pub fn new(file: Arc<dyn File>, limit: Option<u64>) -> io::Result<Self> {
         let window = Window::new(file, limit)?;
-        Ok(Self { window, position: 0, searched: 0, verifies: true, expected: Offset::ZERO })
+        Ok(Self {
+            window,
+            position: 0,
+            resync_bytes_read: 0,
+            verifies: true,
+            next_offset_min: Offset::ZERO,
+        })
     }
 
     /// Turns off verification, so that only the framing is checked.
@@ -62,40 +68,40 @@ impl Walk {
     }
 
     /// Returns `None` at the end.
-    pub fn next(&mut self) -> io::Result<Option<Step<'_>>> {
+    pub fn next(&mut self) -> io::Result<Option<ScanItem<'_>>> {
         let from = self.position;
         let left = self.window.end() - from;
-        let prefix = self.window.at(from, PREFIX)?;
+        let prefix = self.window.at(from, PREFIX_LEN)?;
         if prefix.is_empty() {
             return Ok(None);
         }
-        let why = match frame(prefix) {
+        let reason = match frame(prefix) {
             Framing::Whole(size) => return self.batch(size).map(Some),
             Framing::Partial(size) if size as u64 <= left => return self.batch(size).map(Some),
             Framing::Partial(_) => {
                 if self.window.file_len()? > self.window.end() {
                     self.position = self.window.end();
-                    return Ok(Some(Step::Growing { from }));
+                    return Ok(Some(ScanItem::Growing { from }));
                 }
                 format!("truncated batch: only {left} bytes remain")
             }
             Framing::Corrupt(error) => format!("invalid batch header: {error}"),
         };
-        let to = self.search(from + 1)?;
+        let to = self.resync(from + 1)?;
         self.position = to;
-        let why = if self.is_zero(from, to)? {
+        let reason = if self.is_zero(from, to)? {
             "only zeros, as in a preallocated file".to_owned()
         } else {
-            why
+            reason
         };
-        Ok(Some(Step::Gap { from, to, why }))
+        Ok(Some(ScanItem::Gap { from, to, reason }))
     }
 
-    fn batch(&mut self, size: usize) -> io::Result<Step<'_>> {
+    fn batch(&mut self, size: usize) -> io::Result<ScanItem<'_>> {
         let position = self.position;
         self.position += size as u64;
-        if size > HELD_BYTES_MAX {
-            return Ok(Step::TooLarge { position, bytes: size as u64 });
+        if size > BATCH_BYTES_MAX {
+            return Ok(ScanItem::TooLarge { position, bytes: size as u64 });
         }
         let verifies = self.verifies;
         let damage = match StoredBatch::first(self.window.at(position, size)?) {
@@ -103,22 +109,22 @@ impl Walk {
             Some(_) => None,
             None => return Err(io::ErrorKind::UnexpectedEof.into()),
         };
-        if damage.is_some() && !self.continues()? {
+        if damage.is_some() && !self.is_at_batch_or_end()? {
             // The length field itself may be corrupt.
-            self.position = self.search(position + 1)?.min(self.position);
+            self.position = self.resync(position + 1)?.min(self.position);
         }
         let bytes = self.window.at(position, size)?;
         let batch = StoredBatch::first(bytes).ok_or(io::ErrorKind::UnexpectedEof)?;
         if damage.is_none() {
-            self.expected = batch.last_offset().plus(1);
+            self.next_offset_min = batch.last_offset().plus(1);
         }
-        Ok(Step::Batch { position, batch, damage })
+        Ok(ScanItem::Batch { position, batch, damage })
     }
 
     /// Whether the current position is the end of the file or looks like the start of a batch.
-    fn continues(&mut self) -> io::Result<bool> {
+    fn is_at_batch_or_end(&mut self) -> io::Result<bool> {
         let left = self.window.end() - self.position;
-        let prefix = self.window.at(self.position, PREFIX)?;
+        let prefix = self.window.at(self.position, PREFIX_LEN)?;
         Ok(match frame(prefix) {
             _ if left == 0 => true,
             Framing::Whole(_) => true,
@@ -128,17 +134,19 @@ impl Walk {
     }
 
     /// The position of the first valid batch at or after `from`, or the end if there is none.
-    fn search(&mut self, from: u64) -> io::Result<u64> {
+    fn resync(&mut self, from: u64) -> io::Result<u64> {
         let end = self.window.end();
-        let budget = end.saturating_mul(SEARCH_FACTOR).saturating_add(FOUND_BYTES_MAX as u64);
+        let budget =
+            end.saturating_mul(RESYNC_READ_FACTOR).saturating_add(RESYNC_BATCH_BYTES_MAX as u64);
         let mut at = from;
-        while at + PREFIX as u64 <= end {
+        while at + PREFIX_LEN as u64 <= end {
             let left = usize::try_from(end - at).unwrap_or(usize::MAX);
-            let window = self.window.at(at, PREFIX)?;
-            let candidate = window.windows(PREFIX).position(|prefix| could_begin(prefix, left));
+            let window = self.window.at(at, PREFIX_LEN)?;
+            let candidate =
+                window.windows(PREFIX_LEN).position(|prefix| could_start_batch(prefix, left));
             let Some(skipped) = candidate else {
                 // The window is shorter than a prefix only if the file was truncated concurrently.
-                let Some(beyond) = window.len().checked_sub(PREFIX - 1) else { break };
+                let Some(beyond) = window.len().checked_sub(PREFIX_LEN - 1) else { break };
                 at += beyond as u64;
                 continue;
             };
@@ -146,7 +154,7 @@ impl Walk {
             if self.is_batch(at)? {
                 return Ok(at);
             }
-            if self.searched > budget {
+            if self.resync_bytes_read > budget {
                 break;
             }
             at += 1;
@@ -156,15 +164,16 @@ impl Walk {
 
     fn is_batch(&mut self, at: u64) -> io::Result<bool> {
         let left = self.window.end() - at;
-        let (Framing::Whole(size) | Framing::Partial(size)) = frame(self.window.at(at, PREFIX)?)
+        let (Framing::Whole(size) | Framing::Partial(size)) =
+            frame(self.window.at(at, PREFIX_LEN)?)
         else {
             return Ok(false);
         };
         if size as u64 > left {
             return Ok(false);
         }
-        self.searched += size as u64;
-        let expected = self.expected;
+        self.resync_bytes_read += size as u64;
+        let expected = self.next_offset_min;
         let batch = StoredBatch::first(self.window.at(at, size)?);
         Ok(batch.is_some_and(|batch| batch.last_offset() >= expected && batch.verify().is_ok()))
     }
@@ -184,9 +193,9 @@ impl Walk {
 }
 
 /// Whether the prefix could start a batch that resynchronization would accept.
-fn could_begin(prefix: &[u8], left: usize) -> bool {
+fn could_start_batch(prefix: &[u8], left: usize) -> bool {
     match frame(prefix) {
-        Framing::Whole(size) | Framing::Partial(size) => size <= FOUND_BYTES_MAX.min(left),
+        Framing::Whole(size) | Framing::Partial(size) => size <= RESYNC_BATCH_BYTES_MAX.min(left),
         Framing::Corrupt(_) => false,
     }
 }

@@ -4,9 +4,9 @@ use std::io;
 
 use super::entry::Entry;
 use super::output::Output;
-use super::paths::{FileKind, Found};
+use super::paths::{DumpFile, FileKind};
 use super::records::RecordDump;
-use super::scan::{Step, Walk};
+use super::scan::{ScanItem, SegmentScanner};
 use super::{DumpArguments, DumpError, OffsetRange};
 use crate::config::{Codec, TimestampType};
 use crate::env::{FileSystem, OpenMode};
@@ -17,24 +17,24 @@ use crate::types::Offset;
 pub(super) fn dump(
     files: &dyn FileSystem,
     arguments: &DumpArguments,
-    found: &Found,
+    found: &DumpFile,
     base: Offset,
     output: &mut Output<'_>,
 ) -> Result<(), DumpError> {
     let file = files.open(&found.path, OpenMode::ReadOnly).map_err(DumpError::Read)?;
     let bytes = file.len().map_err(DumpError::Read)?;
-    let what = if found.kind == FileKind::Snapshot { "metadata snapshot" } else { "log" };
+    let what = if found.kind == FileKind::MetadataSnapshot { "metadata snapshot" } else { "log" };
     output.head(
         Entry::new("file").with("type", what).with("baseOffset", base.get()).with("bytes", bytes),
     )?;
-    let mut walk = Walk::new(file, arguments.max_bytes).map_err(DumpError::Read)?;
-    let limited = walk.end() < bytes;
+    let mut scanner = SegmentScanner::new(file, arguments.max_bytes).map_err(DumpError::Read)?;
+    let limited = scanner.end() < bytes;
     let mut dump = SegmentDump::new(arguments, found, base);
-    while let Some(step) = walk.next().map_err(DumpError::Read)? {
+    while let Some(step) = scanner.next().map_err(DumpError::Read)? {
         dump.step(step, limited, output)?;
     }
     if limited {
-        output.note(&format!("only the first {} bytes were read", walk.end()))?;
+        output.note(&format!("only the first {} bytes were read", scanner.end()))?;
     }
     Ok(())
 }
@@ -48,7 +48,7 @@ struct SegmentDump {
 }
 
 impl SegmentDump {
-    fn new(arguments: &DumpArguments, found: &Found, base: Offset) -> Self {
+    fn new(arguments: &DumpArguments, found: &DumpFile, base: Offset) -> Self {
         let range = arguments.offsets.unwrap_or(OffsetRange::ALL);
         let decoding = arguments.decode.of(&found.directory);
         let is_wanted = arguments.records || arguments.verify;
@@ -58,22 +58,29 @@ impl SegmentDump {
             keys: arguments.key_type,
             values: arguments.value_type,
             secrets: arguments.secrets,
-            is_wanted,
+            is_enabled: is_wanted,
         };
         Self { range, base, expected: base, records }
     }
 
-    fn step(&mut self, step: Step<'_>, limited: bool, output: &mut Output<'_>) -> io::Result<()> {
+    fn step(
+        &mut self,
+        step: ScanItem<'_>,
+        limited: bool,
+        output: &mut Output<'_>,
+    ) -> io::Result<()> {
         match step {
-            Step::Batch { position, batch, damage } => self.batch(position, &batch, damage, output),
-            Step::TooLarge { position, bytes } => output
+            ScanItem::Batch { position, batch, damage } => {
+                self.batch(position, &batch, damage, output)
+            }
+            ScanItem::TooLarge { position, bytes } => output
                 .problem(Some(position), &format!("batch of {bytes} bytes is too large to verify")),
             // `--max-bytes` ends in the middle of a batch.
-            Step::Gap { .. } | Step::Growing { .. } if limited => Ok(()),
-            Step::Gap { from, to, why } => {
+            ScanItem::Gap { .. } | ScanItem::Growing { .. } if limited => Ok(()),
+            ScanItem::Gap { from, to, reason: why } => {
                 output.problem(Some(from), &format!("{} bytes up to {to}: {why}", to - from))
             }
-            Step::Growing { from } => {
+            ScanItem::Growing { from } => {
                 output.note(&format!("a write is in progress at position {from}"))
             }
         }
@@ -87,7 +94,7 @@ impl SegmentDump {
         output: &mut Output<'_>,
     ) -> io::Result<()> {
         let first = batch.header().map_or(batch.offset_field(), |header| header.base_offset);
-        if self.range.meets(first, batch.last_offset()) {
+        if self.range.overlaps(first, batch.last_offset()) {
             output.entry(&entry(position, batch, damage.is_none()))?;
         }
         if let Some(damage) = damage {
@@ -112,7 +119,7 @@ impl SegmentDump {
 fn entry(position: u64, batch: &StoredBatch<'_>, is_valid: bool) -> Entry {
     let entry = Entry::new("batch");
     let entry = match batch.header() {
-        Some(header) => of_header(entry, &header),
+        Some(header) => with_header_fields(entry, &header),
         None => entry
             .with("lastOffset", batch.offset_field().get())
             .time("maxTimestamp", batch.max_timestamp()),
@@ -120,28 +127,28 @@ fn entry(position: u64, batch: &StoredBatch<'_>, is_valid: bool) -> Entry {
     entry
         .with("position", position)
         .with("size", batch.bytes().len())
-        .unless("magic", batch.magic(), 2)
-        .unless("codec", codec(batch), "none")
+        .with_non_default("magic", batch.magic(), 2)
+        .with_non_default("codec", codec(batch), "none")
         .with("crc", crc(batch))
-        .unless("valid", is_valid, true)
+        .with_non_default("valid", is_valid, true)
 }
 
-fn of_header(entry: Entry, header: &BatchHeader) -> Entry {
+fn with_header_fields(entry: Entry, header: &BatchHeader) -> Entry {
     let horizon = header.delete_horizon().map(|at| at.get());
     entry
         .with("baseOffset", header.base_offset.get())
         .with("lastOffset", header.last_offset().get())
         .with("count", header.records_count)
         .time("maxTimestamp", header.max_timestamp)
-        .unless("timestampType", type_name(header.timestamp_type()), "CreateTime")
+        .with_non_default("timestampType", type_name(header.timestamp_type()), "CreateTime")
         .with("leaderEpoch", header.partition_leader_epoch.get())
-        .unless("producerId", header.producer_id.get(), -1)
-        .unless("producerEpoch", header.producer_epoch.get(), -1)
-        .unless("baseSequence", header.base_sequence, -1)
-        .unless("lastSequence", header.last_sequence(), -1)
-        .unless("transactional", header.is_transactional(), false)
-        .unless("control", header.is_control(), false)
-        .unless("deleteHorizonMs", horizon, None::<i64>)
+        .with_non_default("producerId", header.producer_id.get(), -1)
+        .with_non_default("producerEpoch", header.producer_epoch.get(), -1)
+        .with_non_default("baseSequence", header.base_sequence, -1)
+        .with_non_default("lastSequence", header.last_sequence(), -1)
+        .with_non_default("transactional", header.is_transactional(), false)
+        .with_non_default("control", header.is_control(), false)
+        .with_non_default("deleteHorizonMs", horizon, None::<i64>)
 }
 
 pub(super) fn type_name(kind: TimestampType) -> &'static str {

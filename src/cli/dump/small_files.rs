@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::DumpError;
 use super::entry::Entry;
 use super::output::Output;
-use super::paths::{FileKind, Found};
+use super::paths::{DumpFile, FileKind};
 use crate::env::{FileSystem, OpenMode};
 use crate::log::format::{leader_epochs, partition_metadata, producer_snapshot};
 use crate::storage::{CleanShutdown, MetaProperties, checkpoint_file};
@@ -19,7 +19,7 @@ const BYTES_MAX: u64 = 256 * 1024 * 1024;
 
 pub(super) fn dump(
     files: &dyn FileSystem,
-    found: &Found,
+    found: &DumpFile,
     output: &mut Output<'_>,
 ) -> Result<(), DumpError> {
     let len = file_len(files, &found.path).map_err(DumpError::Read)?;
@@ -46,7 +46,7 @@ fn file_len(files: &dyn FileSystem, path: &Path) -> io::Result<u64> {
 
 fn name(kind: FileKind) -> &'static str {
     match kind {
-        FileKind::Producers => "producer snapshot",
+        FileKind::ProducerSnapshot => "producer snapshot",
         FileKind::LeaderEpochs => "leader epochs",
         FileKind::PartitionMetadata => "partition metadata",
         FileKind::OffsetCheckpoint => "offset checkpoint",
@@ -54,17 +54,17 @@ fn name(kind: FileKind) -> &'static str {
         FileKind::CleanShutdown => "mark of a clean stop",
         FileKind::QuorumState => "quorum state",
         FileKind::Log(_)
-        | FileKind::Snapshot
+        | FileKind::MetadataSnapshot
         | FileKind::OffsetIndex(_)
         | FileKind::TimeIndex(_)
-        | FileKind::AbortedIndex(_)
+        | FileKind::TxnIndex(_)
         | FileKind::Unknown => "unknown",
     }
 }
 
 fn entries(kind: FileKind, bytes: &[u8]) -> Result<Vec<Entry>, String> {
     match kind {
-        FileKind::Producers => producers(bytes),
+        FileKind::ProducerSnapshot => producers(bytes),
         FileKind::LeaderEpochs => epochs(bytes),
         FileKind::PartitionMetadata => {
             let id = partition_metadata::decode(bytes).map_err(|e| e.to_string())?;
@@ -78,10 +78,10 @@ fn entries(kind: FileKind, bytes: &[u8]) -> Result<Vec<Entry>, String> {
         }
         FileKind::QuorumState => quorum(bytes),
         FileKind::Log(_)
-        | FileKind::Snapshot
+        | FileKind::MetadataSnapshot
         | FileKind::OffsetIndex(_)
         | FileKind::TimeIndex(_)
-        | FileKind::AbortedIndex(_)
+        | FileKind::TxnIndex(_)
         | FileKind::Unknown => Ok(Vec::new()),
     }
 }
@@ -97,8 +97,8 @@ fn producers(bytes: &[u8]) -> Result<Vec<Entry>, String> {
             .with("lastOffset", producer.last_offset.get())
             .with("offsetDelta", producer.offset_delta)
             .time("timestamp", producer.timestamp)
-            .unless("coordinatorEpoch", producer.coordinator_epoch, -1)
-            .unless("transactionFirstOffset", transaction, None::<i64>)
+            .with_non_default("coordinatorEpoch", producer.coordinator_epoch, -1)
+            .with_non_default("transactionFirstOffset", transaction, None::<i64>)
     };
     Ok(producers.iter().map(entry).collect())
 }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use clap::Parser;
 
-use super::scan::{Step, Walk};
-use super::{DumpArguments, OffsetRange, offset_range, run};
+use super::scan::{ScanItem, SegmentScanner};
+use super::{DumpArguments, OffsetRange, parse_offset_range, run};
 use crate::cli::CommandError;
 use crate::env::{Disk, FileSystem, OpenMode, Random, SeededRandom};
 use crate::log::batch::set_offset_and_epoch;
@@ -23,8 +23,8 @@ fn dump(path: &Path, flags: &[&str]) -> (String, Result<(), CommandError>) {
     let arguments = [&["dump", path][..], flags].concat();
     let arguments = Arguments::try_parse_from(arguments).expect("arguments").dump;
     let mut out = Vec::new();
-    let ended = run(&arguments, &mut out);
-    (String::from_utf8(out).expect("text"), ended)
+    let result = run(&arguments, &mut out);
+    (String::from_utf8(out).expect("text"), result)
 }
 
 /// A batch of three records.
@@ -47,45 +47,45 @@ fn write(directory: &tempfile::TempDir, name: &str, bytes: &[u8]) -> PathBuf {
 }
 
 /// The base offsets of the valid batches, and the byte ranges of everything else.
-fn walked(bytes: &[u8]) -> (Vec<i64>, Vec<(u64, u64)>) {
+fn scan_bytes(bytes: &[u8]) -> (Vec<i64>, Vec<(u64, u64)>) {
     let directory = tempfile::TempDir::new().expect("a directory");
     let path = write(&directory, "00000000000000000000.log", bytes);
     let file = Disk.open(&path, OpenMode::ReadOnly).expect("the file exists");
-    let mut walk = Walk::new(file, None).expect("readable");
-    let (mut right, mut gaps) = (Vec::new(), Vec::new());
-    while let Some(step) = walk.next().expect("readable") {
+    let mut scanner = SegmentScanner::new(file, None).expect("readable");
+    let (mut valid, mut gaps) = (Vec::new(), Vec::new());
+    while let Some(step) = scanner.next().expect("readable") {
         match step {
-            Step::Batch { batch, damage: None, .. } => right.push(batch.offset_field().get()),
-            Step::Batch { position, batch, .. } => {
+            ScanItem::Batch { batch, damage: None, .. } => valid.push(batch.offset_field().get()),
+            ScanItem::Batch { position, batch, .. } => {
                 gaps.push((position, position + batch.bytes().len() as u64));
             }
-            Step::Gap { from, to, .. } => gaps.push((from, to)),
-            Step::TooLarge { .. } | Step::Growing { .. } => {
+            ScanItem::Gap { from, to, .. } => gaps.push((from, to)),
+            ScanItem::TooLarge { .. } | ScanItem::Growing { .. } => {
                 panic!("unexpected oversized or incomplete batch")
             }
         }
     }
-    (right, gaps)
+    (valid, gaps)
 }
 
 #[test]
-fn what_follows_damage_is_found() {
+fn scan_resynchronizes_after_corruption() {
     let whole = [batch(0), batch(3), batch(6), batch(9)].concat();
     let len = batch(0).len();
     for at in 0..whole.len() {
         let mut damaged = whole.clone();
         damaged[at] ^= 0x55;
-        let (right, gaps) = walked(&damaged);
+        let (valid, gaps) = scan_bytes(&damaged);
         let hit = (at / len) as i64 * 3;
         // The checksum does not cover the base offset and the leader epoch.
         let in_batch = at % len;
         let is_covered = !(0..8).contains(&in_batch) && !(12..16).contains(&in_batch);
         let others: Vec<i64> = [0, 3, 6, 9].into_iter().filter(|base| *base != hit).collect();
         if is_covered {
-            assert_eq!(right, others, "byte {at}");
+            assert_eq!(valid, others, "byte {at}");
             assert_eq!(gaps.len(), 1, "byte {at}: {gaps:?}");
         } else {
-            assert!(others.iter().all(|base| right.contains(base)), "byte {at}: {right:?}");
+            assert!(others.iter().all(|base| valid.contains(base)), "byte {at}: {valid:?}");
         }
     }
 }
@@ -98,15 +98,15 @@ fn bytes_between_batches_are_one_gap() {
     for between in [&garbage, &zeros] {
         let bytes = [batch(0), between.clone(), batch(3)].concat();
         let gap = (len, len + between.len() as u64);
-        assert_eq!(walked(&bytes), (vec![0, 3], vec![gap]));
+        assert_eq!(scan_bytes(&bytes), (vec![0, 3], vec![gap]));
     }
     let torn = [batch(0), batch(3)[..50].to_vec()].concat();
-    assert_eq!(walked(&torn), (vec![0], vec![(len, len + 50)]));
-    assert_eq!(walked(&[]), (vec![], vec![]));
+    assert_eq!(scan_bytes(&torn), (vec![0], vec![(len, len + 50)]));
+    assert_eq!(scan_bytes(&[]), (vec![], vec![]));
 }
 
 #[test]
-fn any_bytes_under_any_name_end_in_an_answer() {
+fn arbitrary_bytes_in_any_file_type_are_reported_without_a_panic() {
     let seed = 20_261_130;
     println!("seed {seed}");
     let random = SeededRandom::new(seed);
@@ -140,15 +140,15 @@ fn any_bytes_under_any_name_end_in_an_answer() {
             for decode in ["none", "offsets", "transactions", "share-groups", "metadata"] {
                 let flags = [flags, &["--decode", decode]].concat();
                 // Most of the files are corrupt. The command must terminate and report an error.
-                let (_, ended) = dump(directory.path(), &flags);
-                assert!(ended.is_err() || round < 2, "round {round}");
+                let (_, result) = dump(directory.path(), &flags);
+                assert!(result.is_err() || round < 2, "round {round}");
             }
         }
     }
 }
 
 #[test]
-fn offsets_choose_batches_and_records() {
+fn offset_range_filters_batches_and_records() {
     let directory = tempfile::TempDir::new().expect("a directory");
     let path = write(&directory, "00000000000000000000.log", &[batch(0), batch(3)].concat());
     let (out, _) = dump(&path, &["-r", "--offsets", "4"]);
@@ -158,25 +158,25 @@ fn offsets_choose_batches_and_records() {
     let (out, _) = dump(&path, &["-r", "--offsets", "1..5"]);
     assert_eq!(out.matches("record ").count(), 4, "{out}");
     let range = |from, to| Ok(OffsetRange { from: Offset::new(from), to: Offset::new(to) });
-    assert_eq!(offset_range("7.."), range(7, i64::MAX));
-    assert_eq!(offset_range("7"), range(7, 8));
+    assert_eq!(parse_offset_range("7.."), range(7, i64::MAX));
+    assert_eq!(parse_offset_range("7"), range(7, 8));
     for wrong in ["", "..", "x", "-1", "1..x"] {
-        assert!(offset_range(wrong).is_err(), "{wrong}");
+        assert!(parse_offset_range(wrong).is_err(), "{wrong}");
     }
 }
 
 #[test]
-fn a_limit_of_bytes_ends_a_log_without_complaint() {
+fn max_bytes_inside_a_batch_is_not_a_problem() {
     let directory = tempfile::TempDir::new().expect("a directory");
     let path = write(&directory, "00000000000000000000.log", &[batch(0), batch(3)].concat());
-    let (out, ended) = dump(&path, &["--max-bytes", &(batch(0).len() + 10).to_string()]);
-    ended.expect("nothing is wrong");
+    let (out, result) = dump(&path, &["--max-bytes", &(batch(0).len() + 10).to_string()]);
+    result.expect("nothing is wrong");
     assert_eq!(out.matches("  batch ").count(), 1, "{out}");
     assert!(out.contains("bytes were read"), "{out}");
 }
 
 #[test]
-fn an_index_that_disagrees_with_its_log_is_found() {
+fn index_that_disagrees_with_its_segment_is_reported() {
     let directory = tempfile::TempDir::new().expect("a directory");
     write(&directory, "00000000000000000000.log", &[batch(0), batch(3), batch(6)].concat());
     let position = batch(0).len() as u32;
@@ -197,22 +197,22 @@ fn an_index_that_disagrees_with_its_log_is_found() {
 }
 
 #[test]
-fn a_file_that_grows_is_no_damage() {
+fn append_in_progress_is_not_corruption() {
     let directory = tempfile::TempDir::new().expect("a directory");
     let second = batch(3);
     let path =
         write(&directory, "00000000000000000000.log", &[batch(0), second[..20].to_vec()].concat());
     let file: Arc<dyn crate::env::File> =
         Disk.open(&path, OpenMode::Existing).expect("the file exists");
-    let mut walk = Walk::new(file.clone(), None).expect("readable");
-    assert!(matches!(walk.next(), Ok(Some(Step::Batch { damage: None, .. }))));
+    let mut scanner = SegmentScanner::new(file.clone(), None).expect("readable");
+    assert!(matches!(scanner.next(), Ok(Some(ScanItem::Batch { damage: None, .. }))));
     file.write_all_at(&second[20..], batch(0).len() as u64 + 20).expect("the write succeeds");
-    assert!(matches!(walk.next(), Ok(Some(Step::Growing { .. }))));
-    assert!(matches!(walk.next(), Ok(None)));
+    assert!(matches!(scanner.next(), Ok(Some(ScanItem::Growing { .. }))));
+    assert!(matches!(scanner.next(), Ok(None)));
 }
 
 #[test]
-fn a_path_that_is_not_there_is_a_wrong_question() {
+fn missing_path_is_a_usage_error() {
     let error = dump(Path::new("/nowhere/at/all"), &[]).1.expect_err("no such file");
     assert_eq!(error.exit_code(), 2);
     let full = CommandError::from(io::Error::from(io::ErrorKind::StorageFull));

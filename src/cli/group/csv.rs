@@ -61,7 +61,7 @@ pub(super) fn read(text: &str, group: &str) -> Result<Vec<Entry>, String> {
         if fields.is_empty() {
             continue;
         }
-        if let Some(named) = Columns::of_header(&fields) {
+        if let Some(named) = Columns::from_header(&fields) {
             (columns, has_header) = (Some(named), true);
             continue;
         }
@@ -70,7 +70,7 @@ pub(super) fn read(text: &str, group: &str) -> Result<Vec<Entry>, String> {
         }
         // All rows must have the same layout, so that `t,0,1,000` is not mistaken for a row of
         // another group.
-        columns = columns.or_else(|| Columns::of_count(fields.len()));
+        columns = columns.or_else(|| Columns::from_count(fields.len()));
         let columns = columns.filter(|columns| columns.count == fields.len());
         let columns = columns.ok_or_else(|| at(EXPECTED))?;
         let entry = columns.entry(&fields).map_err(|what| at(&what))?;
@@ -86,7 +86,7 @@ pub(super) fn read(text: &str, group: &str) -> Result<Vec<Entry>, String> {
 }
 
 impl Columns {
-    fn of_count(count: usize) -> Option<Self> {
+    fn from_count(count: usize) -> Option<Self> {
         match count {
             3 => Some(Self { count, group: None, entry: [0, 1, 2] }),
             4 => Some(Self { count, group: Some(0), entry: [1, 2, 3] }),
@@ -94,7 +94,7 @@ impl Columns {
         }
     }
 
-    fn of_header(fields: &[String]) -> Option<Self> {
+    fn from_header(fields: &[String]) -> Option<Self> {
         let column = |name: &str| fields.iter().position(|field| field.eq_ignore_ascii_case(name));
         let entry = [column("topic")?, column("partition")?, column("offset")?];
         Some(Self { count: fields.len(), group: column("group"), entry })
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn both_forms_of_kafkas_tool_are_read() {
+    fn both_kafka_csv_layouts_are_parsed() {
         let plain = "t,0,5\n\nu,12,0\r\n";
         assert_eq!(read(plain, "g"), Ok(vec![entry("t", 0, 5), entry("u", 12, 0)]));
         let with_groups = "g,t,0,5\nother,t,0,6\n\"g\",\"t\",1,7\n";
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_spreadsheet_or_an_editor_saves_is_read() {
+    fn files_saved_by_spreadsheets_and_editors_are_parsed() {
         let utf_16 = "\u{feff}t\t0\t5\r\nu\t1\t7".encode_utf16().flat_map(u16::to_le_bytes);
         for bytes in [
             &utf_16.collect::<Vec<u8>>()[..],
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn any_text_gives_entries_or_names_a_line() {
+    fn arbitrary_text_yields_entries_or_an_error_with_a_line_number() {
         use crate::env::{Random, SeededRandom};
         let pieces =
             [",", ",", ";", "\"", "\n", "1", "é", "g", "#", "topic,partition,offset", "t,0,"];
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_line_is_named() {
+    fn errors_name_the_invalid_line() {
         for (text, error) in [
             ("t,0\n", "line 1: expected topic,partition,offset"),
             ("t,0,1\ng,t,0,1,5\n", "line 2: expected topic,partition,offset"),

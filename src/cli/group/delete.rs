@@ -4,10 +4,10 @@ use std::io::Write;
 
 use clap::Args;
 
-use super::lag::Named;
+use super::lag::PartitionKey;
 use super::scope::TopicScope;
 use crate::cli::CommandError;
-use crate::cli::connect::{BrokerAddress, failed};
+use crate::cli::connect::{ConnectionArguments, command_error};
 use crate::cli::output::table::{Table, printable};
 use crate::kafka::client::{Client, PartitionOutcome};
 
@@ -17,7 +17,7 @@ pub struct DeleteArguments {
     #[arg(required = true, value_name = "GROUP")]
     groups: Vec<String>,
     #[command(flatten)]
-    address: BrokerAddress,
+    address: ConnectionArguments,
 }
 
 #[derive(Debug, Args)]
@@ -28,7 +28,7 @@ pub struct DeleteOffsetsArguments {
     #[arg(long = "topic", value_name = "TOPIC[:N,...]", required = true)]
     topics: Vec<TopicScope>,
     #[command(flatten)]
-    address: BrokerAddress,
+    address: ConnectionArguments,
 }
 
 pub(super) async fn delete(
@@ -37,7 +37,7 @@ pub(super) async fn delete(
 ) -> Result<(), CommandError> {
     let mut client = arguments.address.connect().await?;
     for group in &arguments.groups {
-        client.delete_group(group).await.map_err(|error| failed(&error))?;
+        client.delete_group(group).await.map_err(|error| command_error(&error))?;
         writeln!(out, "deleted {}", printable(group))?;
     }
     Ok(())
@@ -49,14 +49,14 @@ pub(super) async fn delete_offsets(
 ) -> Result<(), CommandError> {
     let mut client = arguments.address.connect().await?;
     let group = arguments.group.as_str();
-    client.describe_group(group).await.map_err(|error| failed(&error))?;
+    client.describe_group(group).await.map_err(|error| command_error(&error))?;
     let partitions = partitions(&mut client, arguments).await?;
     let outcomes = client.delete_offsets(group, &partitions).await;
-    let outcomes = outcomes.map_err(|error| failed(&error))?;
+    let outcomes = outcomes.map_err(|error| command_error(&error))?;
     let mut table = Table::new(["topic", "partition", "offset"]);
     for PartitionOutcome { topic, partition, refused } in &outcomes {
-        let told = refused.map_or("deleted", |code| code.text());
-        table.push([topic.clone(), partition.to_string(), told.to_owned()]);
+        let status = refused.map_or("deleted", |code| code.text());
+        table.push([topic.clone(), partition.to_string(), status.to_owned()]);
     }
     table.write(out)?;
     if outcomes.iter().any(|outcome| outcome.refused.is_some()) {
@@ -70,8 +70,9 @@ pub(super) async fn delete_offsets(
 async fn partitions(
     client: &mut Client,
     arguments: &DeleteOffsetsArguments,
-) -> Result<Vec<Named>, CommandError> {
-    let committed = client.committed(&arguments.group).await.map_err(|error| failed(&error))?;
+) -> Result<Vec<PartitionKey>, CommandError> {
+    let committed =
+        client.committed(&arguments.group).await.map_err(|error| command_error(&error))?;
     let mut all = Vec::new();
     for TopicScope { topic, partitions } in &arguments.topics {
         let before = all.len();

@@ -5,11 +5,11 @@ use std::io::{self, Write};
 
 use clap::Args;
 
-use super::lag::{self, Ends, Named};
-use super::time_lag::behind;
+use super::lag::{self, LogOffsets, PartitionKey};
+use super::time_lag::time_lag;
 use crate::cli::CommandError;
-use crate::cli::connect::{BrokerAddress, failed};
-use crate::cli::output::human::spoken;
+use crate::cli::connect::{ConnectionArguments, command_error};
+use crate::cli::output::human::format_duration;
 use crate::cli::output::table::{Table, printable};
 use crate::kafka::client::{Client, Coordinated, GroupDescription, GroupMember, GroupType};
 use crate::types::Offset;
@@ -19,14 +19,14 @@ pub struct DescribeArguments {
     /// Group id
     group: String,
     #[command(flatten)]
-    what: What,
+    what: View,
     #[command(flatten)]
-    address: BrokerAddress,
+    address: ConnectionArguments,
 }
 
 #[derive(Debug, Args)]
 #[group(multiple = false)]
-struct What {
+struct View {
     /// Show the committed offset and lag of each partition (default)
     #[arg(long)]
     offsets: bool,
@@ -44,7 +44,7 @@ pub(super) async fn describe(
 ) -> Result<(), CommandError> {
     let mut client = arguments.address.connect().await?;
     let described = client.describe_group(&arguments.group).await;
-    let group = described.map_err(|error| failed(&error))?;
+    let group = described.map_err(|error| command_error(&error))?;
     if arguments.what.state {
         return state(&mut client, &group, out).await;
     }
@@ -60,7 +60,7 @@ async fn state(
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
     let coordinator = client.coordinator(Coordinated::Group(&group.group)).await;
-    let (node, address) = coordinator.map_err(|error| failed(&error))?;
+    let (node, address) = coordinator.map_err(|error| command_error(&error))?;
     let epochs =
         group.epochs.map(|(group, assignment)| (group.to_string(), assignment.to_string()));
     let (group_epoch, assignment_epoch) = epochs.unwrap_or_default();
@@ -119,7 +119,7 @@ fn members(group: &GroupDescription, out: &mut dyn Write) -> io::Result<()> {
 
 /// Formats partitions in the syntax of `--topic`, such as `orders:0,2`, with a space between
 /// topics.
-fn assignment(partitions: &[Named]) -> String {
+fn assignment(partitions: &[PartitionKey]) -> String {
     let topics = partitions.chunk_by(|a, b| a.0 == b.0).map(|run| {
         let indexes: Vec<String> = run.iter().map(|(_, index)| index.to_string()).collect();
         format!("{}:{}", run[0].0, indexes.join(","))
@@ -142,10 +142,11 @@ async fn offsets(
     group: &GroupDescription,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let committed = client.committed(&group.group).await.map_err(|error| failed(&error))?;
+    let committed = client.committed(&group.group).await.map_err(|error| command_error(&error))?;
     let committed = lag::by_partition(committed);
     let owners = owners(group);
-    let partitions: BTreeSet<&Named> = committed.keys().chain(owners.keys().copied()).collect();
+    let partitions: BTreeSet<&PartitionKey> =
+        committed.keys().chain(owners.keys().copied()).collect();
     let ends = lag::ends(client, partitions.iter().copied()).await?;
     headline(group, out)?;
     if partitions.is_empty() {
@@ -154,21 +155,21 @@ async fn offsets(
     let heading =
         ["topic", "partition", "committed", "end", "lag", "behind", "member", "client", "host"];
     let mut table = Table::new(heading);
-    for named in partitions {
-        let offset = committed.get(named).copied();
-        let [committed, end, lag, behind] =
-            progress(client, named, offset, ends.get(named).copied()).await?;
-        let owner = owners.get(named);
+    for partition in partitions {
+        let offset = committed.get(partition).copied();
+        let [committed, end, lag, time_lag_text] =
+            lag_columns(client, partition, offset, ends.get(partition).copied()).await?;
+        let owner = owners.get(partition);
         let of_owner = |field: fn(&GroupMember) -> &str| {
             owner.map(|member| field(member).to_owned()).unwrap_or_default()
         };
         table.push([
-            named.0.clone(),
-            named.1.to_string(),
+            partition.0.clone(),
+            partition.1.to_string(),
             committed,
             end,
             lag,
-            behind,
+            time_lag_text,
             of_owner(|member| &member.id),
             of_owner(|member| &member.client_id),
             of_owner(|member| &member.host),
@@ -178,27 +179,30 @@ async fn offsets(
 }
 
 /// The member that each partition is assigned to.
-fn owners(group: &GroupDescription) -> BTreeMap<&Named, &GroupMember> {
+fn owners(group: &GroupDescription) -> BTreeMap<&PartitionKey, &GroupMember> {
     let members = group.members.iter();
-    members.flat_map(|member| member.assignment.iter().map(move |named| (named, member))).collect()
+    members
+        .flat_map(|member| member.assignment.iter().map(move |partition| (partition, member)))
+        .collect()
 }
 
 /// The committed offset, end offset, lag in records and lag in time; empty where unknown.
-async fn progress(
+async fn lag_columns(
     client: &mut Client,
-    named: &Named,
+    partition: &PartitionKey,
     committed: Option<Offset>,
-    ends: Option<Ends>,
+    ends: Option<LogOffsets>,
 ) -> Result<[String; 4], CommandError> {
     let text = |offset: Option<Offset>| offset.map(|offset| offset.to_string()).unwrap_or_default();
-    let (committed_text, end_text) = (text(committed), text(ends.map(|ends| ends.end)));
+    let (committed_text, end_text) = (text(committed), text(ends.map(|ends| ends.high_watermark)));
     let (Some(committed), Some(ends)) = (committed, ends) else {
         return Ok([committed_text, end_text, String::new(), String::new()]);
     };
     let lag = lag::lag(committed, ends);
-    let behind = if lag > 0 { behind(client, named, committed, ends).await? } else { None };
-    let behind = behind.map(spoken).unwrap_or_default();
-    Ok([committed_text, end_text, lag.to_string(), behind])
+    let time_lag_text =
+        if lag > 0 { time_lag(client, partition, committed, ends).await? } else { None };
+    let time_lag_text = time_lag_text.map(format_duration).unwrap_or_default();
+    Ok([committed_text, end_text, lag.to_string(), time_lag_text])
 }
 
 #[cfg(test)]
@@ -207,9 +211,12 @@ mod tests {
     use crate::types::PartitionIndex;
 
     #[test]
-    fn an_assignment_reads_as_it_is_written_on_the_command_line() {
-        let named = |topic: &str, index| (topic.to_owned(), PartitionIndex::new(index));
-        assert_eq!(assignment(&[named("t", 0), named("t", 12), named("u", 1)]), "t:0,12 u:1");
+    fn assignment_uses_the_syntax_of_the_topic_flag() {
+        let partition = |topic: &str, index| (topic.to_owned(), PartitionIndex::new(index));
+        assert_eq!(
+            assignment(&[partition("t", 0), partition("t", 12), partition("u", 1)]),
+            "t:0,12 u:1"
+        );
         assert_eq!(assignment(&[]), "");
     }
 }

@@ -5,9 +5,9 @@ use std::io::Write;
 
 use clap::Args;
 
-use super::lag::{self, Ends, Named};
+use super::lag::{self, LogOffsets, PartitionKey};
 use crate::cli::CommandError;
-use crate::cli::connect::{BrokerAddress, failed};
+use crate::cli::connect::{ConnectionArguments, command_error};
 use crate::cli::output::table::Table;
 use crate::kafka::ErrorCode;
 use crate::kafka::client::{Client, ClientError, ListedGroup};
@@ -15,7 +15,7 @@ use crate::types::Offset;
 
 /// The group types whose committed offsets are listed. Share groups and streams groups track their
 /// progress elsewhere.
-const WITH_OFFSETS: [&str; 3] = ["classic", "consumer", ""];
+const TYPES_WITH_OFFSETS: [&str; 3] = ["classic", "consumer", ""];
 
 #[derive(Debug, Args)]
 pub struct ListArguments {
@@ -27,14 +27,14 @@ pub struct ListArguments {
     #[arg(long = "type", value_name = "TYPE,...", value_delimiter = ',')]
     types: Vec<String>,
     #[command(flatten)]
-    address: BrokerAddress,
+    address: ConnectionArguments,
 }
 
 /// A listed group with its member count and committed offsets.
 struct Row {
     listed: ListedGroup,
     members: Option<usize>,
-    committed: BTreeMap<Named, Offset>,
+    committed: BTreeMap<PartitionKey, Offset>,
 }
 
 pub(super) async fn list(
@@ -46,9 +46,9 @@ pub(super) async fn list(
     let states: Vec<String> = arguments.state.iter().map(|state| state.replace('-', "")).collect();
     let listed = client.list_groups(&states, &arguments.types).await;
     let mut rows = Vec::new();
-    for listed in listed.map_err(|error| failed(&error))? {
+    for listed in listed.map_err(|error| command_error(&error))? {
         // Skip a group that was deleted after it was listed.
-        if let Some(row) = look(&mut client, listed).await? {
+        if let Some(row) = describe_row(&mut client, listed).await? {
             rows.push(row);
         }
     }
@@ -64,26 +64,32 @@ pub(super) async fn list(
     Ok(table.write(out)?)
 }
 
-async fn look(client: &mut Client, listed: ListedGroup) -> Result<Option<Row>, CommandError> {
-    if !WITH_OFFSETS.contains(&listed.group_type.to_lowercase().as_str()) {
+async fn describe_row(
+    client: &mut Client,
+    listed: ListedGroup,
+) -> Result<Option<Row>, CommandError> {
+    if !TYPES_WITH_OFFSETS.contains(&listed.group_type.to_lowercase().as_str()) {
         return Ok(Some(Row { listed, members: None, committed: BTreeMap::new() }));
     }
     let described = match client.describe_group(&listed.group).await {
         Ok(described) => described,
-        Err(error) if is_gone(&error) => return Ok(None),
-        Err(error) => return Err(failed(&error)),
+        Err(error) if is_group_not_found(&error) => return Ok(None),
+        Err(error) => return Err(command_error(&error)),
     };
-    let committed = client.committed(&listed.group).await.map_err(|error| failed(&error))?;
+    let committed = client.committed(&listed.group).await.map_err(|error| command_error(&error))?;
     let committed = lag::by_partition(committed);
     Ok(Some(Row { listed, members: Some(described.members.len()), committed }))
 }
 
-fn is_gone(error: &ClientError) -> bool {
+fn is_group_not_found(error: &ClientError) -> bool {
     error.code() == Some(ErrorCode::GroupIdNotFound)
 }
 
 /// The total lag over the partitions that exist; empty if there are none.
-fn lag_sum(committed: &BTreeMap<Named, Offset>, ends: &BTreeMap<Named, Ends>) -> String {
+fn lag_sum(
+    committed: &BTreeMap<PartitionKey, Offset>,
+    ends: &BTreeMap<PartitionKey, LogOffsets>,
+) -> String {
     let lags: Vec<i64> = committed
         .iter()
         .filter_map(|(named, offset)| Some(lag::lag(*offset, *ends.get(named)?)))

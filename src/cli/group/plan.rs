@@ -23,20 +23,20 @@ pub(super) enum Target {
 
 /// The current offsets of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct PartitionOffsets {
     pub(super) topic: String,
     pub(super) partition: PartitionIndex,
-    pub(super) first: Offset,
+    pub(super) log_start_offset: Offset,
     /// The high watermark.
-    pub(super) end: Offset,
+    pub(super) end_offset: Offset,
     /// The group's committed offset.
     pub(super) committed: Option<Offset>,
 }
 
 /// The planned reset of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Planned {
-    pub(super) place: Place,
+pub(super) struct PlannedReset {
+    pub(super) current: PartitionOffsets,
     /// The new offset, within the log.
     pub(super) offset: Offset,
     pub(super) warning: Option<Warning>,
@@ -46,22 +46,24 @@ pub(super) struct Planned {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Warning {
     /// The requested offset is below the log start offset, which is used instead.
-    BeforeFirst(i64),
+    BelowLogStart(i64),
     /// The requested offset is beyond the end offset, which is used instead.
     BeyondEnd(i64),
     /// No record is at or after the requested time; the end offset is used.
-    NoneSince,
+    NoRecordSince,
     /// The group has no committed offset; the end offset is used.
-    NoneCommitted,
+    NoCommittedOffset,
 }
 
 impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::BeforeFirst(offset) => write!(f, "{offset} is below the log start offset"),
+            Self::BelowLogStart(offset) => write!(f, "{offset} is below the log start offset"),
             Self::BeyondEnd(offset) => write!(f, "{offset} is beyond the end offset"),
-            Self::NoneSince => f.write_str("no record at or after that time; using the end offset"),
-            Self::NoneCommitted => f.write_str("no committed offset; using the end offset"),
+            Self::NoRecordSince => {
+                f.write_str("no record at or after that time; using the end offset")
+            }
+            Self::NoCommittedOffset => f.write_str("no committed offset; using the end offset"),
         }
     }
 }
@@ -75,36 +77,39 @@ pub(super) struct NothingToShift {
 }
 
 /// Resolves `target` to an offset within the log.
-pub(super) fn plan(place: Place, target: Target) -> Result<Planned, NothingToShift> {
-    let end = |warning| (place.end.get(), Some(warning));
+pub(super) fn plan(
+    current: PartitionOffsets,
+    target: Target,
+) -> Result<PlannedReset, NothingToShift> {
+    let end = |warning| (current.end_offset.get(), Some(warning));
     let (wanted, warning) = match target {
-        Target::Earliest => (place.first.get(), None),
-        Target::Latest => (place.end.get(), None),
+        Target::Earliest => (current.log_start_offset.get(), None),
+        Target::Latest => (current.end_offset.get(), None),
         Target::Offset(offset) => (offset, None),
-        Target::Shift(by) => match place.committed {
+        Target::Shift(by) => match current.committed {
             Some(committed) => (committed.get().saturating_add(by), None),
             None => {
-                let Place { topic, partition, .. } = place;
+                let PartitionOffsets { topic, partition, .. } = current;
                 return Err(NothingToShift { topic, partition });
             }
         },
-        Target::Current => match place.committed {
+        Target::Current => match current.committed {
             Some(committed) => (committed.get(), None),
-            None => end(Warning::NoneCommitted),
+            None => end(Warning::NoCommittedOffset),
         },
         Target::FirstSince(Some(offset)) => (offset.get(), None),
-        Target::FirstSince(None) => end(Warning::NoneSince),
+        Target::FirstSince(None) => end(Warning::NoRecordSince),
     };
-    let (offset, clamped) = clamp(&place, wanted);
-    Ok(Planned { place, offset, warning: warning.or(clamped) })
+    let (offset, clamped) = clamp(&current, wanted);
+    Ok(PlannedReset { current, offset, warning: warning.or(clamped) })
 }
 
-fn clamp(place: &Place, wanted: i64) -> (Offset, Option<Warning>) {
-    if wanted < place.first.get() {
-        return (place.first, Some(Warning::BeforeFirst(wanted)));
+fn clamp(current: &PartitionOffsets, wanted: i64) -> (Offset, Option<Warning>) {
+    if wanted < current.log_start_offset.get() {
+        return (current.log_start_offset, Some(Warning::BelowLogStart(wanted)));
     }
-    if wanted > place.end.get() {
-        return (place.end, Some(Warning::BeyondEnd(wanted)));
+    if wanted > current.end_offset.get() {
+        return (current.end_offset, Some(Warning::BeyondEnd(wanted)));
     }
     (Offset::new(wanted), None)
 }
@@ -114,24 +119,24 @@ mod tests {
     use super::*;
 
     /// A partition with the offsets 10 to 19.
-    fn place(committed: Option<i64>) -> Place {
-        Place {
+    fn place(committed: Option<i64>) -> PartitionOffsets {
+        PartitionOffsets {
             topic: "t".to_owned(),
             partition: PartitionIndex::new(3),
-            first: Offset::new(10),
-            end: Offset::new(20),
+            log_start_offset: Offset::new(10),
+            end_offset: Offset::new(20),
             committed: committed.map(Offset::new),
         }
     }
 
     fn planned(committed: Option<i64>, target: Target) -> (i64, Option<Warning>) {
         let planned = plan(place(committed), target).unwrap();
-        assert_eq!(planned.place, place(committed));
+        assert_eq!(planned.current, place(committed));
         (planned.offset.get(), planned.warning)
     }
 
     #[test]
-    fn the_ends_are_those_of_the_log() {
+    fn earliest_and_latest_ignore_the_committed_offset() {
         for committed in [None, Some(0), Some(15), Some(99)] {
             assert_eq!(planned(committed, Target::Earliest), (10, None));
             assert_eq!(planned(committed, Target::Latest), (20, None));
@@ -146,11 +151,11 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_outside_the_log_is_clamped_and_said_to_be() {
+    fn out_of_range_offset_is_clamped_with_a_warning() {
         for (offset, expected, warning) in [
-            (9, 10, Warning::BeforeFirst(9)),
-            (-1, 10, Warning::BeforeFirst(-1)),
-            (i64::MIN, 10, Warning::BeforeFirst(i64::MIN)),
+            (9, 10, Warning::BelowLogStart(9)),
+            (-1, 10, Warning::BelowLogStart(-1)),
+            (i64::MIN, 10, Warning::BelowLogStart(i64::MIN)),
             (21, 20, Warning::BeyondEnd(21)),
             (i64::MAX, 20, Warning::BeyondEnd(i64::MAX)),
         ] {
@@ -159,21 +164,21 @@ mod tests {
     }
 
     #[test]
-    fn a_shift_counts_from_what_is_committed() {
+    fn shift_is_relative_to_the_committed_offset() {
         assert_eq!(planned(Some(15), Target::Shift(3)), (18, None));
         assert_eq!(planned(Some(15), Target::Shift(-5)), (10, None));
         assert_eq!(planned(Some(15), Target::Shift(0)), (15, None));
-        let before = Warning::BeforeFirst(9);
+        let before = Warning::BelowLogStart(9);
         assert_eq!(planned(Some(15), Target::Shift(-6)), (10, Some(before)));
         assert_eq!(planned(Some(15), Target::Shift(6)), (20, Some(Warning::BeyondEnd(21))));
         let beyond = Warning::BeyondEnd(i64::MAX);
         assert_eq!(planned(Some(15), Target::Shift(i64::MAX)), (20, Some(beyond)));
-        let before = Warning::BeforeFirst(i64::MIN + 15);
+        let before = Warning::BelowLogStart(i64::MIN + 15);
         assert_eq!(planned(Some(15), Target::Shift(i64::MIN)), (10, Some(before)));
     }
 
     #[test]
-    fn nothing_committed_cannot_be_shifted() {
+    fn shift_requires_a_committed_offset() {
         let error = plan(place(None), Target::Shift(1)).unwrap_err();
         assert_eq!(
             error.to_string(),
@@ -182,23 +187,27 @@ mod tests {
     }
 
     #[test]
-    fn the_current_offset_stays_unless_the_log_has_left_it_behind() {
+    fn current_offset_is_kept_unless_out_of_range() {
         assert_eq!(planned(Some(15), Target::Current), (15, None));
-        assert_eq!(planned(Some(5), Target::Current), (10, Some(Warning::BeforeFirst(5))));
+        assert_eq!(planned(Some(5), Target::Current), (10, Some(Warning::BelowLogStart(5))));
         assert_eq!(planned(Some(25), Target::Current), (20, Some(Warning::BeyondEnd(25))));
-        assert_eq!(planned(None, Target::Current), (20, Some(Warning::NoneCommitted)));
+        assert_eq!(planned(None, Target::Current), (20, Some(Warning::NoCommittedOffset)));
     }
 
     #[test]
     fn a_time_after_the_last_record_means_the_end() {
         let at = |offset| Target::FirstSince(Some(Offset::new(offset)));
         assert_eq!(planned(Some(15), at(12)), (12, None));
-        assert_eq!(planned(Some(15), Target::FirstSince(None)), (20, Some(Warning::NoneSince)));
+        assert_eq!(planned(Some(15), Target::FirstSince(None)), (20, Some(Warning::NoRecordSince)));
     }
 
     #[test]
-    fn an_empty_log_has_one_place_to_go() {
-        let empty = Place { first: Offset::new(7), end: Offset::new(7), ..place(Some(7)) };
+    fn every_target_in_an_empty_log_is_its_end_offset() {
+        let empty = PartitionOffsets {
+            log_start_offset: Offset::new(7),
+            end_offset: Offset::new(7),
+            ..place(Some(7))
+        };
         for target in [Target::Earliest, Target::Latest, Target::Current, Target::Shift(-1)] {
             assert_eq!(plan(empty.clone(), target).unwrap().offset, Offset::new(7), "{target:?}");
         }

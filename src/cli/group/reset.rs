@@ -9,11 +9,11 @@ use std::time::Duration;
 use clap::Args;
 
 use super::csv::{self, Entry};
-use super::lag::{self, Named};
-use super::plan::{Place, Planned, Target, plan};
+use super::lag::{self, PartitionKey};
+use super::plan::{PartitionOffsets, PlannedReset, Target, plan};
 use super::scope::TopicScope;
 use crate::cli::CommandError;
-use crate::cli::connect::{BrokerAddress, failed};
+use crate::cli::connect::{ConnectionArguments, command_error};
 use crate::cli::datetime::{ago, parse_duration, parse_timestamp};
 use crate::cli::output::table::{Table, printable};
 use crate::env::{Disk, FileSystem};
@@ -39,7 +39,7 @@ pub struct ResetArguments {
     #[arg(long, conflicts_with = "from_file")]
     all_topics: bool,
     #[command(flatten)]
-    goal: Goal,
+    goal: TargetArguments,
     /// Commit the new offsets; without this flag the command is a dry run
     #[arg(long)]
     execute: bool,
@@ -50,12 +50,12 @@ pub struct ResetArguments {
     #[arg(long)]
     export: bool,
     #[command(flatten)]
-    address: BrokerAddress,
+    address: ConnectionArguments,
 }
 
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
-struct Goal {
+struct TargetArguments {
     /// Reset to the log start offset
     #[arg(long)]
     to_earliest: bool,
@@ -82,7 +82,7 @@ struct Goal {
     from_file: Option<PathBuf>,
 }
 
-impl Goal {
+impl TargetArguments {
     /// The target time, for `--to-datetime` and `--by-duration`.
     fn time(&self) -> Option<Timestamp> {
         self.to_datetime.or_else(|| self.by_duration.map(ago))
@@ -112,7 +112,8 @@ pub(super) async fn reset(
     let entries = entries.map(|path| read_file(path, &arguments.group)).transpose()?;
     let mut client = arguments.address.connect().await?;
     check_inactive(&mut client, &arguments.group).await?;
-    let committed = client.committed(&arguments.group).await.map_err(|error| failed(&error))?;
+    let committed =
+        client.committed(&arguments.group).await.map_err(|error| command_error(&error))?;
     let committed = lag::by_partition(committed);
     let partitions = match &entries {
         Some(entries) => {
@@ -122,7 +123,7 @@ pub(super) async fn reset(
     };
     let places = places(&mut client, partitions, &committed).await?;
     let targets = targets(&mut client, &arguments.goal, entries, &places).await?;
-    let planned: Result<Vec<Planned>, _> =
+    let planned: Result<Vec<PlannedReset>, _> =
         places.into_iter().zip(targets).map(|(place, target)| plan(place, target)).collect();
     let planned = planned.map_err(|refused| CommandError::Failed(refused.to_string()))?;
     if arguments.execute {
@@ -151,7 +152,7 @@ fn read_file(path: &Path, group: &str) -> Result<Vec<Entry>, CommandError> {
 /// Fails if the group has members, whose next commit would overwrite the reset offsets.
 async fn check_inactive(client: &mut Client, group: &str) -> Result<(), CommandError> {
     // FindCoordinator creates `__consumer_offsets` if no group has been used yet.
-    client.coordinator(Coordinated::Group(group)).await.map_err(|error| failed(&error))?;
+    client.coordinator(Coordinated::Group(group)).await.map_err(|error| command_error(&error))?;
     match client.describe_group(group).await {
         Ok(described) if described.members.is_empty() => Ok(()),
         Ok(described) => {
@@ -165,15 +166,15 @@ async fn check_inactive(client: &mut Client, group: &str) -> Result<(), CommandE
             )))
         }
         Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(()),
-        Err(error) => Err(failed(&error)),
+        Err(error) => Err(command_error(&error)),
     }
 }
 
 async fn scope(
     client: &mut Client,
     arguments: &ResetArguments,
-    committed: &BTreeMap<Named, Offset>,
-) -> Result<BTreeSet<Named>, CommandError> {
+    committed: &BTreeMap<PartitionKey, Offset>,
+) -> Result<BTreeSet<PartitionKey>, CommandError> {
     let group = printable(&arguments.group);
     if arguments.all_topics {
         if committed.is_empty() {
@@ -191,36 +192,43 @@ async fn scope(
     for TopicScope { topic, partitions } in &arguments.topics {
         let partitions = match partitions {
             Some(partitions) => partitions.clone(),
-            None => every_partition(client, topic).await?,
+            None => all_partitions(client, topic).await?,
         };
         all.extend(partitions.into_iter().map(|index| (topic.clone(), index)));
     }
     Ok(all)
 }
 
-async fn every_partition(
+async fn all_partitions(
     client: &mut Client,
     topic: &str,
 ) -> Result<Vec<PartitionIndex>, CommandError> {
-    let cluster = client.describe(Topics::Named(&[topic])).await.map_err(|error| failed(&error))?;
+    let cluster =
+        client.describe(Topics::Named(&[topic])).await.map_err(|error| command_error(&error))?;
     let partitions = cluster.topics.iter().flat_map(|topic| &topic.partitions);
     Ok(partitions.map(|partition| PartitionIndex::new(partition.index)).collect())
 }
 
 async fn places(
     client: &mut Client,
-    partitions: BTreeSet<Named>,
-    committed: &BTreeMap<Named, Offset>,
-) -> Result<Vec<Place>, CommandError> {
+    partitions: BTreeSet<PartitionKey>,
+    committed: &BTreeMap<PartitionKey, Offset>,
+) -> Result<Vec<PartitionOffsets>, CommandError> {
     let ends = lag::ends(client, &partitions).await?;
-    let place = |named: Named| {
+    let place = |named: PartitionKey| {
         let Some(ends) = ends.get(&named) else {
             let (topic, partition) = (printable(&named.0), named.1);
             return Err(CommandError::Failed(format!("{topic}-{partition} does not exist")));
         };
         let committed = committed.get(&named).copied();
         let (topic, partition) = named;
-        Ok(Place { topic, partition, first: ends.first, end: ends.end, committed })
+        Ok(PartitionOffsets {
+            topic,
+            partition,
+            log_start_offset: ends.log_start_offset,
+            end_offset: ends.high_watermark,
+            committed,
+        })
     };
     partitions.into_iter().map(place).collect()
 }
@@ -228,13 +236,13 @@ async fn places(
 /// Resolves the target of each partition.
 async fn targets(
     client: &mut Client,
-    goal: &Goal,
+    goal: &TargetArguments,
     entries: Option<Vec<Entry>>,
-    places: &[Place],
+    places: &[PartitionOffsets],
 ) -> Result<Vec<Target>, CommandError> {
     if let Some(entries) = entries {
         let offset = |entry: Entry| ((entry.topic, entry.partition), entry.offset);
-        let offsets: BTreeMap<Named, i64> = entries.into_iter().map(offset).collect();
+        let offsets: BTreeMap<PartitionKey, i64> = entries.into_iter().map(offset).collect();
         // Both are sorted by topic and partition.
         return Ok(offsets.into_values().map(Target::Offset).collect());
     }
@@ -253,15 +261,19 @@ async fn targets(
     Ok(targets)
 }
 
-async fn commit(client: &mut Client, group: &str, planned: &[Planned]) -> Result<(), CommandError> {
-    let offset = |planned: &Planned| CommittedOffset {
-        topic: planned.place.topic.clone(),
-        partition: planned.place.partition,
+async fn commit(
+    client: &mut Client,
+    group: &str,
+    planned: &[PlannedReset],
+) -> Result<(), CommandError> {
+    let offset = |planned: &PlannedReset| CommittedOffset {
+        topic: planned.current.topic.clone(),
+        partition: planned.current.partition,
         offset: planned.offset,
         leader_epoch: LeaderEpoch::NONE,
     };
     let offsets: Vec<CommittedOffset> = planned.iter().map(offset).collect();
-    let outcomes = client.commit(group, &offsets).await.map_err(|error| failed(&error))?;
+    let outcomes = client.commit(group, &offsets).await.map_err(|error| command_error(&error))?;
     let refused: Vec<String> = outcomes
         .iter()
         .filter_map(|outcome| {
@@ -274,14 +286,14 @@ async fn commit(client: &mut Client, group: &str, planned: &[Planned]) -> Result
 
 fn show(
     arguments: &ResetArguments,
-    planned: &[Planned],
+    planned: &[PlannedReset],
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
     if arguments.export {
         return Ok(export(planned, out)?);
     }
     let mut table = Table::new(["topic", "partition", "committed", "new offset", ""]);
-    for Planned { place, offset, warning } in planned {
+    for PlannedReset { current: place, offset, warning } in planned {
         let committed = place.committed.map(|offset| offset.to_string());
         table.push([
             place.topic.clone(),
@@ -299,9 +311,9 @@ fn show(
 }
 
 /// Writes the CSV for `--from-file`. Warnings go to standard error.
-fn export(planned: &[Planned], out: &mut dyn Write) -> io::Result<()> {
-    for Planned { place, offset, warning } in planned {
-        let Place { topic, partition, .. } = place;
+fn export(planned: &[PlannedReset], out: &mut dyn Write) -> io::Result<()> {
+    for PlannedReset { current: place, offset, warning } in planned {
+        let PartitionOffsets { topic, partition, .. } = place;
         if let Some(warning) = warning {
             // A closed standard error is not a reason to fail.
             let _ = writeln!(io::stderr(), "{topic}-{partition}: {warning}");

@@ -50,14 +50,14 @@ mod tests {
     }
 
     #[test]
-    fn partitions_are_listed_behind_a_colon() {
+    fn partitions_are_listed_after_a_colon() {
         assert_eq!(partitions("a.b-c_d"), None);
         assert_eq!(partitions("t:0"), Some(vec![0]));
         assert_eq!(partitions("t:7,0,7"), Some(vec![0, 7]));
     }
 
     #[test]
-    fn anything_else_is_refused() {
+    fn malformed_selection_is_rejected() {
         for text in ["", ":0", "t:", "t:a", "t:0,", "t:-1", "t:+1", "t:0:1", "t t", "t:99999999999"]
         {
             assert!(text.parse::<TopicScope>().is_err(), "{text}");

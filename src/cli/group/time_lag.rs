@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::lag::{Ends, Named};
+use super::lag::{LogOffsets, PartitionKey};
 use crate::cli::CommandError;
-use crate::cli::connect::failed;
+use crate::cli::connect::command_error;
 use crate::cli::record;
 use crate::env::{Clock, SystemClock};
 use crate::kafka::client::{Client, FetchFrom};
@@ -20,26 +20,26 @@ const FETCH_BYTES: i32 = 1;
 const FETCHES_MAX: usize = 16;
 
 /// The age of the first record at or after `committed`; `None` if there is none.
-pub(super) async fn behind(
+pub(super) async fn time_lag(
     client: &mut Client,
-    named: &Named,
+    partition: &PartitionKey,
     committed: Offset,
-    ends: Ends,
+    ends: LogOffsets,
 ) -> Result<Option<Duration>, CommandError> {
-    let mut next = committed.max(ends.first);
+    let mut next = committed.max(ends.log_start_offset);
     for _ in 0..FETCHES_MAX {
-        if next >= ends.end {
+        if next >= ends.high_watermark {
             break;
         }
         let from = FetchFrom {
-            topic: &named.0,
-            partition: named.1,
+            topic: &partition.0,
+            partition: partition.1,
             offset: next,
             wait: Duration::ZERO,
             bytes_max: FETCH_BYTES,
             isolation: Isolation::ReadUncommitted,
         };
-        let fetched = client.fetch(from).await.map_err(|error| failed(&error))?;
+        let fetched = client.fetch(from).await.map_err(|error| command_error(&error))?;
         let Some((_, stored)) = scan(&fetched.records).next() else { break };
         // An unreadable batch is skipped; reporting it is the job of the consumer.
         let records = record::read(&stored).unwrap_or_default();
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_without_a_time_has_no_age_and_one_of_the_future_is_new() {
+    fn missing_timestamp_has_no_age_and_future_timestamp_has_age_zero() {
         let age = |timestamp, now| age(Timestamp::new(timestamp), Timestamp::new(now));
         assert_eq!(age(-1, 5_000), None);
         assert_eq!(age(2_000, 5_000), Some(Duration::from_secs(3)));

@@ -32,7 +32,7 @@ impl Decoder {
         }
         self.pending.extend_from_slice(input);
         if matches!(self.state, State::Sampling) {
-            self.state = recognize(&self.pending, input.is_empty());
+            self.state = detect(&self.pending, input.is_empty());
         }
         match self.state {
             State::Sampling => (Cow::Borrowed(&[]), None),
@@ -67,7 +67,7 @@ impl Decoder {
     }
 }
 
-fn recognize(start: &[u8], is_end: bool) -> State {
+fn detect(start: &[u8], is_end: bool) -> State {
     let sample = &start[..start.len().min(SAMPLE_BYTES_MAX)];
     // A line typed on a terminal must not be held back until the next one.
     let is_typed =

@@ -16,9 +16,9 @@ const LINE_BYTES_MAX: usize = 100 * 1024 * 1024;
 
 /// How many CRs before an LF count as one line ending. A file that was converted to CRLF twice has
 /// two.
-const RETURNS_MAX: u64 = 2;
+const CARRIAGE_RETURNS_MAX: u64 = 2;
 
-const UTF_8_MARK: &[u8] = b"\xef\xbb\xbf";
+const UTF_8_BOM: &[u8] = b"\xef\xbb\xbf";
 
 /// How the input is interpreted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,13 +47,20 @@ pub(super) struct LineReader {
     lines: Vec<Range<usize>>,
     lines_before: u64,
     /// The number of consecutive CRs just read. If an LF follows, they all form one line ending.
-    returns: u64,
+    carriage_returns: u64,
 }
 
 impl LineReader {
     pub fn new(mode: Mode) -> Self {
         let decoder = Decoder::default();
-        Self { mode, decoder, bytes: Vec::new(), lines: Vec::new(), lines_before: 0, returns: 0 }
+        Self {
+            mode,
+            decoder,
+            bytes: Vec::new(),
+            lines: Vec::new(),
+            lines_before: 0,
+            carriage_returns: 0,
+        }
     }
 
     /// Processes the next bytes and discards the lines of the previous call. Empty input marks the
@@ -86,7 +93,7 @@ impl LineReader {
         {
             return Err(TextError::Encoding { line, encoding });
         }
-        if input.is_empty() && (self.returns > 1 || !self.without_mark(rest).is_empty()) {
+        if input.is_empty() && (self.carriage_returns > 1 || !self.strip_bom(rest).is_empty()) {
             self.end_line();
         }
         Ok(())
@@ -94,7 +101,7 @@ impl LineReader {
 
     /// The lines completed by the last `feed`, with their line numbers.
     pub fn lines(&self) -> impl Iterator<Item = (u64, &[u8])> {
-        let lines = self.lines.iter().map(|range| self.without_mark(&self.bytes[range.clone()]));
+        let lines = self.lines.iter().map(|range| self.strip_bom(&self.bytes[range.clone()]));
         (self.lines_before + 1..).zip(lines)
     }
 
@@ -110,16 +117,16 @@ impl LineReader {
             let end = piece.last().copied().filter(is_end);
             let content = &piece[..piece.len() - usize::from(end.is_some())];
             if !content.is_empty() {
-                (1..std::mem::take(&mut self.returns)).for_each(|_| self.end_line());
+                (1..std::mem::take(&mut self.carriage_returns)).for_each(|_| self.end_line());
                 self.bytes.extend_from_slice(content);
             }
-            if end.is_some() && self.returns == 0 {
+            if end.is_some() && self.carriage_returns == 0 {
                 self.end_line();
             }
-            self.returns = if end == Some(b'\r') { self.returns + 1 } else { 0 };
-            if self.returns > RETURNS_MAX {
+            self.carriage_returns = if end == Some(b'\r') { self.carriage_returns + 1 } else { 0 };
+            if self.carriage_returns > CARRIAGE_RETURNS_MAX {
                 self.end_line();
-                self.returns -= 1;
+                self.carriage_returns -= 1;
             }
         }
     }
@@ -133,7 +140,7 @@ impl LineReader {
     }
 
     /// Concatenated files have a byte order mark at the start of each file.
-    fn without_mark<'a>(&self, line: &'a [u8]) -> &'a [u8] {
-        line.strip_prefix(UTF_8_MARK).filter(|_| self.mode == Mode::Text).unwrap_or(line)
+    fn strip_bom<'a>(&self, line: &'a [u8]) -> &'a [u8] {
+        line.strip_prefix(UTF_8_BOM).filter(|_| self.mode == Mode::Text).unwrap_or(line)
     }
 }

@@ -3,10 +3,10 @@ use proptest::prelude::*;
 use super::*;
 
 /// Feeds the input in chunks and returns all lines, and the error that followed them.
-fn read(mode: Mode, input: &[u8], piece: usize) -> (Vec<Vec<u8>>, Option<TextError>) {
+fn read(mode: Mode, input: &[u8], chunk: usize) -> (Vec<Vec<u8>>, Option<TextError>) {
     let (mut reader, mut lines) = (LineReader::new(mode), Vec::new());
-    for piece in input.chunks(piece).chain([&[][..]]) {
-        let fed = reader.feed(piece);
+    for chunk in input.chunks(chunk).chain([&[][..]]) {
+        let fed = reader.feed(chunk);
         for (number, line) in reader.lines() {
             lines.push(line.to_vec());
             assert_eq!(number, lines.len() as u64);
@@ -35,8 +35,8 @@ fn every_line_end_and_encoding_gives_the_same_lines() {
     for end in ["\n", "\r\n", "\r", "\r\r\n"] {
         for (mark, last) in [("", end), ("", ""), ("\u{feff}", end), ("\u{feff}", "")] {
             for input in encodings(&format!("{mark}{}{last}", lines.join(end))) {
-                for piece in [1, 2, 3, 7, 1000] {
-                    assert_eq!(read(Mode::Text, &input, piece), expected, "{input:?} by {piece}");
+                for chunk in [1, 2, 3, 7, 1000] {
+                    assert_eq!(read(Mode::Text, &input, chunk), expected, "{input:?} by {chunk}");
                 }
             }
         }
@@ -50,7 +50,7 @@ fn input_that_begins_with_a_line_of_ascii_is_not_taken_for_utf_16() {
 }
 
 #[test]
-fn a_typed_line_is_complete_at_once() {
+fn typed_line_is_returned_immediately() {
     let mut reader = LineReader::new(Mode::Text);
     reader.feed(b"a\n").unwrap();
     assert_eq!(reader.lines().collect::<Vec<_>>(), [(1, &b"a"[..])]);
@@ -73,7 +73,7 @@ fn invalid_utf_16_ends_the_input_after_the_valid_lines() {
 }
 
 #[test]
-fn an_endless_line_is_refused() {
+fn overlong_line_is_rejected() {
     let mut reader = LineReader::new(Mode::Raw);
     reader.bytes = vec![0; LINE_BYTES_MAX];
     assert_eq!(reader.feed(b"x"), Err(TextError::TooLong { line: 1 }));
@@ -92,15 +92,15 @@ proptest! {
     })]
 
     #[test]
-    fn raw_lines_are_the_input(input in tricky_bytes(), piece in 1..9_usize) {
-        let (lines, error) = read(Mode::Raw, &input, piece);
+    fn raw_lines_are_the_input(input in tricky_bytes(), chunk in 1..9_usize) {
+        let (lines, error) = read(Mode::Raw, &input, chunk);
         prop_assert_eq!(error, None);
         prop_assert_eq!(lines.join(&b'\n'), input.strip_suffix(b"\n").unwrap_or(&input));
     }
 
     #[test]
-    fn text_lines_hold_no_line_end(input in tricky_bytes(), piece in 1..9_usize) {
-        let (lines, _) = read(Mode::Text, &input, piece);
+    fn text_lines_hold_no_line_end(input in tricky_bytes(), chunk in 1..9_usize) {
+        let (lines, _) = read(Mode::Text, &input, chunk);
         prop_assert!(lines.len() <= input.len());
         prop_assert!(!lines.concat().iter().any(|byte| matches!(byte, b'\n' | b'\r')));
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// Formats a duration with its two largest units, such as `2h5m`.
-pub(in crate::cli) fn spoken(duration: Duration) -> String {
+pub(in crate::cli) fn format_duration(duration: Duration) -> String {
     let seconds = duration.as_secs();
     let (minutes, hours, days) = (seconds / 60, seconds / 3_600, seconds / 86_400);
     if days > 0 {
@@ -18,12 +18,12 @@ pub(in crate::cli) fn spoken(duration: Duration) -> String {
 }
 
 /// Formats a count with a regular noun: `1 record`, `2 records`.
-pub(in crate::cli) fn counted(count: u64, noun: &str) -> String {
+pub(in crate::cli) fn format_count(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// Formats a size in binary units, without a space: `512B`, `1.5GiB`.
-pub(in crate::cli) fn sized(bytes: i64) -> String {
+pub(in crate::cli) fn format_size(bytes: i64) -> String {
     let (mut size, mut unit) = (bytes as f64, None);
     for next in ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"] {
         if size >= 1023.95 {
@@ -39,12 +39,12 @@ mod tests {
 
     #[test]
     fn sizes_have_the_largest_unit_that_fits() {
-        let sizes = [0, 1023, 1024, (1 << 20) - 1, 3 << 29, i64::MAX].map(sized);
+        let sizes = [0, 1023, 1024, (1 << 20) - 1, 3 << 29, i64::MAX].map(format_size);
         assert_eq!(sizes, ["0B", "1023B", "1.0KiB", "1.0MiB", "1.5GiB", "8.0EiB"]);
     }
 
     #[test]
-    fn durations_show_what_matters_of_them() {
+    fn durations_show_their_two_largest_units() {
         for (millis, text) in [
             (0, "0.0s"),
             (950, "0.9s"),
@@ -55,7 +55,7 @@ mod tests {
             (90_000_000, "1d1h"),
             (8_640_000_000, "100d0h"),
         ] {
-            assert_eq!(spoken(Duration::from_millis(millis)), text);
+            assert_eq!(format_duration(Duration::from_millis(millis)), text);
         }
     }
 }

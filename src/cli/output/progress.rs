@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 
-use super::human::counted;
+use super::human::format_count;
 use crate::env::is_standard_output_stored;
 
 /// A smaller copy finishes too quickly for progress lines to be useful in a log file.
@@ -67,7 +67,7 @@ impl Progress {
     pub fn add_records(&mut self, records: u64, bytes: u64) {
         self.records += records;
         if !self.bar.is_hidden() {
-            self.bar.set_message(counted(self.records, "record"));
+            self.bar.set_message(format_count(self.records, "record"));
         }
         self.add_bytes(bytes);
     }

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_stand_below_each_other() {
+    fn columns_are_aligned() {
         let mut table = Table::new(["name", "n"]);
         table.push(["a-long-name".to_owned(), "1".to_owned()]);
         table.push(["ä".to_owned(), String::new()]);

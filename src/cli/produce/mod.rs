@@ -15,9 +15,9 @@ use self::parse::Parser;
 use self::sender::Sender;
 use super::CommandError;
 use super::connect;
-use super::connect::BrokerAddress;
+use super::connect::ConnectionArguments;
 use super::line_reader::{LineReader, Mode};
-use super::output::human::counted;
+use super::output::human::format_count;
 use super::output::progress::note;
 use super::record::Header;
 use crate::config::Codec;
@@ -70,7 +70,7 @@ pub struct ProduceArguments {
     #[arg(long)]
     no_create: bool,
     #[command(flatten)]
-    address: BrokerAddress,
+    address: ConnectionArguments,
 }
 
 /// A compression codec, named as in Kafka's `compression.type`.
@@ -148,7 +148,7 @@ pub(super) async fn produce(
     let sent = send_all(arguments, input, &mut sender).await;
     sender.progress.finish();
     let written =
-        format!("{} to {}", counted(sender.progress.records(), "record"), arguments.topic);
+        format!("{} to {}", format_count(sender.progress.records(), "record"), arguments.topic);
     let Err((error, first_unwritten)) = sent else { return Ok(writeln!(out, "{written}")?) };
     let mut text = format!("{error}\nwritten: {written}, every line before line {first_unwritten}");
     if sender.first_unwritten.is_some() {

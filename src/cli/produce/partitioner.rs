@@ -33,7 +33,7 @@ mod tests {
 
     /// The expected values come from Kafka's `UtilsTest.testMurmur2`.
     #[test]
-    fn hashes_are_those_of_kafka() {
+    fn murmur2_matches_kafka() {
         assert_eq!(murmur2(b"21"), -973_932_308);
         assert_eq!(murmur2(b"foobar"), -790_332_482);
         assert_eq!(murmur2(b"a-little-bit-long-string"), -985_981_536);

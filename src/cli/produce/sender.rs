@@ -8,7 +8,7 @@ use super::ProduceArguments;
 use super::parse::Line;
 use super::partitioner::partition_of;
 use crate::cli::CommandError;
-use crate::cli::connect::failed;
+use crate::cli::connect::command_error;
 use crate::cli::output::progress::{Progress, note};
 use crate::env::{Clock, Random, SystemClock, SystemRandom};
 use crate::kafka::ErrorCode;
@@ -39,7 +39,7 @@ pub(super) struct Sender<'a> {
     clock: SystemClock,
     partitions: Vec<PartitionIndex>,
     /// The index into `partitions` of the last record without a key.
-    next: usize,
+    round_robin_index: usize,
     batch_bytes_max: usize,
     pub progress: Progress,
     /// After a failure, the first line that is not known to be written.
@@ -52,12 +52,13 @@ impl<'a> Sender<'a> {
         let partitions = partitions(&mut client, arguments).await?;
         // With acks=0 the broker cannot report an oversized batch, so the limit must be known in
         // advance.
-        let limit = client.batch_limit(&arguments.topic).await.map_err(|error| failed(&error))?;
+        let limit =
+            client.batch_limit(&arguments.topic).await.map_err(|error| command_error(&error))?;
         Ok(Self {
             arguments,
             client,
             clock: SystemClock::default(),
-            next: SystemRandom.next_u64() as usize % partitions.len(),
+            round_robin_index: SystemRandom.next_u64() as usize % partitions.len(),
             partitions,
             batch_bytes_max: limit.unwrap_or(usize::MAX).min(BATCH_BYTES_MAX),
             progress: Progress::for_input(),
@@ -70,12 +71,12 @@ impl<'a> Sender<'a> {
     pub async fn send(&mut self, lines: &[Line<'_>]) -> Result<(), CommandError> {
         let mut queues: Queues<'_> = vec![VecDeque::new(); self.partitions.len()];
         for line in lines {
-            let is_large = HEADER_LEN + self.bytes_max_of(line) > self.batch_bytes_max;
+            let is_large = HEADER_LEN + self.record_bytes_max(line) > self.batch_bytes_max;
             if is_large {
                 self.flush(&mut queues).await?;
             }
-            let place = self.place_of(line);
-            queues[place].push_back(*line);
+            let index = self.choose_partition(line);
+            queues[index].push_back(*line);
             if is_large {
                 self.flush(&mut queues).await?;
             }
@@ -83,18 +84,18 @@ impl<'a> Sender<'a> {
         self.flush(&mut queues).await
     }
 
-    fn place_of(&mut self, line: &Line<'_>) -> usize {
+    fn choose_partition(&mut self, line: &Line<'_>) -> usize {
         let count = self.partitions.len();
         match line.key {
             Some(key) => partition_of(key, count),
             None => {
-                self.next = (self.next + 1) % count;
-                self.next
+                self.round_robin_index = (self.round_robin_index + 1) % count;
+                self.round_robin_index
             }
         }
     }
 
-    fn bytes_max_of(&self, line: &Line<'_>) -> usize {
+    fn record_bytes_max(&self, line: &Line<'_>) -> usize {
         let len = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
         let headers = self.arguments.headers.iter();
         let headers =
@@ -117,11 +118,11 @@ impl<'a> Sender<'a> {
     /// written.
     async fn send_request(&mut self, queues: &mut Queues<'_>) -> Result<(), CommandError> {
         let (mut sent, mut batches, mut request_bytes) = (Vec::new(), Vec::new(), 0);
-        for (place, queue) in queues.iter().enumerate().filter(|(_, queue)| !queue.is_empty()) {
+        for (index, queue) in queues.iter().enumerate().filter(|(_, queue)| !queue.is_empty()) {
             let batch = self.batch(queue);
-            sent.push((place, batch.count().unsigned_abs() as usize, batch.len()));
+            sent.push((index, batch.count().unsigned_abs() as usize, batch.len()));
             request_bytes += batch.len();
-            batches.push((self.partitions[place], Bytes::from(batch.build()?)));
+            batches.push((self.partitions[index], Bytes::from(batch.build()?)));
             if request_bytes >= REQUEST_BYTES {
                 break;
             }
@@ -129,18 +130,18 @@ impl<'a> Sender<'a> {
         let (topic, acks) = (&self.arguments.topic, self.arguments.acks.into());
         let results = self.client.produce_all(topic, acks, &batches).await;
         let mut outcome = Ok(());
-        for ((place, count, bytes), result) in
-            sent.into_iter().zip(results.map_err(|e| failed(&e))?)
+        for ((index, count, bytes), result) in
+            sent.into_iter().zip(results.map_err(|e| command_error(&e))?)
         {
             match result {
                 Ok(()) => {
-                    queues[place].drain(..count);
+                    queues[index].drain(..count);
                     self.progress.add_records(count as u64, bytes as u64);
                 }
                 Err(error) if count > 1 && is_too_large(&error) => {
                     self.batch_bytes_max = self.batch_bytes_max.min(bytes / 2);
                 }
-                Err(error) => outcome = outcome.and(Err(failed(&error))),
+                Err(error) => outcome = outcome.and(Err(command_error(&error))),
             }
         }
         outcome
@@ -154,7 +155,8 @@ impl<'a> Sender<'a> {
         let headers = headers.map(|(name, value)| (name.as_bytes(), value.as_deref()));
         let now = self.clock.wall();
         for line in queue {
-            if !batch.is_empty() && batch.len() + self.bytes_max_of(line) > self.batch_bytes_max {
+            if !batch.is_empty() && batch.len() + self.record_bytes_max(line) > self.batch_bytes_max
+            {
                 break;
             }
             batch.append_with_headers(now, line.key, line.value, headers.clone());
@@ -182,15 +184,17 @@ async fn partitions(
         }
         described => described,
     };
-    let cluster = cluster.map_err(|error| failed(&error))?;
-    let there: Vec<i32> =
+    let cluster = cluster.map_err(|error| command_error(&error))?;
+    let existing: Vec<i32> =
         cluster.topics.iter().flat_map(|t| &t.partitions).map(|p| p.index).collect();
     match arguments.partition {
-        None if there.is_empty() => Err(CommandError::Failed(format!("{topic} has no partitions"))),
-        None => Ok(there.into_iter().map(PartitionIndex::new).collect()),
-        Some(one) if there.contains(&one) => Ok(vec![PartitionIndex::new(one)]),
+        None if existing.is_empty() => {
+            Err(CommandError::Failed(format!("{topic} has no partitions")))
+        }
+        None => Ok(existing.into_iter().map(PartitionIndex::new).collect()),
+        Some(one) if existing.contains(&one) => Ok(vec![PartitionIndex::new(one)]),
         Some(one) => {
-            let count = there.len();
+            let count = existing.len();
             Err(CommandError::Usage(format!(
                 "partition {one} does not exist: {topic} has {count} partitions, numbered from 0"
             )))

@@ -2,78 +2,87 @@
 
 use std::collections::BTreeSet;
 
-use super::{Choice, Repair, offsets};
+use super::{Repair, Strategy, format_offsets};
 use crate::cli::CommandError;
 use crate::log::topic_id_in;
 use crate::metadata::Image;
-use crate::metadata::journal::load_stopped;
+use crate::metadata::journal::load_for_startup;
 use crate::metadata::journal::salvage::{LaterRecords, Salvage};
 use crate::storage::{DirectoryName, METADATA_DIRECTORY};
 
 impl Repair<'_> {
     /// Returns true if the log can be loaded afterwards.
-    pub(super) fn metadata_log(&mut self) -> Result<bool, CommandError> {
+    pub(super) fn repair_metadata_log(&mut self) -> Result<bool, CommandError> {
         let directory = self.settings.metadata_log_dir.join(METADATA_DIRECTORY);
-        let Err(refusal) = load_stopped(self.files.as_ref(), &directory, "") else {
+        let Err(refusal) = load_for_startup(self.files.as_ref(), &directory, "") else {
             return Ok(true);
         };
         let read = |choice| {
             let later = match choice {
-                Choice::DropDamaged => LaterRecords::Keep,
-                Choice::Truncate => LaterRecords::Discard,
+                Strategy::DropDamaged => LaterRecords::Keep,
+                Strategy::Truncate => LaterRecords::Discard,
             };
             let salvage = Salvage::read(self.files.as_ref(), &directory, later);
             salvage.map(|salvage| (choice, salvage))
         };
-        let plans: Result<Vec<_>, _> = self.arguments.shown().into_iter().map(read).collect();
-        let beyond_repair =
+        let plans: Result<Vec<_>, _> =
+            self.arguments.strategies_to_show().into_iter().map(read).collect();
+        let unrepairable =
             |cause| CommandError::Failed(format!("the metadata log cannot be repaired: {cause}"));
-        let plans = plans.map_err(beyond_repair)?;
+        let plans = plans.map_err(unrepairable)?;
         let (_, chosen) = &plans[0];
         if chosen.findings.is_empty() {
-            return Err(beyond_repair(refusal));
+            return Err(unrepairable(refusal));
         }
-        self.begin(&directory)?;
-        chosen.findings.iter().try_for_each(|finding| self.line(&format!("  {finding}")))?;
-        plans.iter().try_for_each(|(choice, salvage)| self.consequences(*choice, salvage))?;
+        self.begin_log(&directory)?;
+        chosen.findings.iter().try_for_each(|finding| self.print_line(&format!("  {finding}")))?;
+        plans.iter().try_for_each(|(choice, salvage)| self.print_consequences(*choice, salvage))?;
         let now = self.env.clock.wall();
         if !self.arguments.execute {
             let applied = chosen.apply(self.files.as_ref(), &directory, now);
             return applied.map(|_| true).map_err(|error| CommandError::Failed(error.to_string()));
         }
-        if self.arguments.choice().is_none() || !self.arguments.selects(METADATA_DIRECTORY) {
-            self.line("  not repaired; partitions cannot be repaired until the metadata log is")?;
+        if self.arguments.strategy().is_none() || !self.arguments.selects(METADATA_DIRECTORY) {
+            self.print_line(
+                "  not repaired; partitions cannot be repaired until the metadata log is",
+            )?;
             return Ok(false);
         }
-        self.end(chosen.apply(self.files.as_ref(), &directory, now))
+        self.finish_log(chosen.apply(self.files.as_ref(), &directory, now))
     }
 
-    fn consequences(&mut self, choice: Choice, salvage: &Salvage) -> Result<(), CommandError> {
+    fn print_consequences(
+        &mut self,
+        choice: Strategy,
+        salvage: &Salvage,
+    ) -> Result<(), CommandError> {
         let (flag, topics) = (choice.flag(), salvage.image.topics.len());
-        self.line(&format!(
+        self.print_line(&format!(
             "  {flag} loses {} and leaves {topics} topics",
-            offsets(&salvage.lost)
+            format_offsets(&salvage.lost)
         ))?;
         if salvage.lost.is_empty() {
             return Ok(());
         }
         if salvage.orphaned_records > 0 {
             let count = salvage.orphaned_records;
-            self.line(&format!("    {count} later records refer to lost records and are skipped"))?;
+            self.print_line(&format!(
+                "    {count} later records refer to lost records and are skipped"
+            ))?;
         }
-        for partition in self.disowned(&salvage.image) {
-            self.line(&format!(
+        for partition in self.stray_partitions(&salvage.image) {
+            self.print_line(&format!(
                 "    {partition} is not in the metadata: startup will rename it to -stray"
             ))?;
         }
-        self.line(
+        self.print_line(
             "    the lost records may have changed configs (including retention) or ACLs; review \
              them",
         )
     }
 
     /// The partitions that have a directory but are not in `image` with the same name and topic id.
-    fn disowned(&self, image: &Image) -> BTreeSet<String> {
+    fn stray_partitions(&self, image: &Image) -> BTreeSet<String> {
         let mut unknown = BTreeSet::new();
         for root in &self.settings.log_dirs {
             for entry in self.files.list(root).unwrap_or_default() {

@@ -64,7 +64,7 @@ pub(super) struct RepairArguments {
 
 /// How to repair a damaged log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Choice {
+enum Strategy {
     DropDamaged,
     Truncate,
 }
@@ -86,7 +86,7 @@ pub(super) fn run(
     disk: &Arc<dyn FileSystem>,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    if arguments.execute && arguments.choice().is_none() && !arguments.recreate {
+    if arguments.execute && arguments.strategy().is_none() && !arguments.recreate {
         let text = "--execute requires --drop-damaged, --truncate or --recreate. Without \
                     --execute the command shows what each would lose";
         return Err(CommandError::Usage(text.to_owned()));
@@ -102,21 +102,22 @@ pub(super) fn run(
     let _locks = lock_all(&files, &settings)?;
     let env = Env::system();
     let mut repair = Repair { arguments, settings, files, env, out, damaged: 0, repaired: 0 };
-    let ran = repair.all();
+    let result = repair.repair_all();
     // Print the report before any error.
     repair.out.flush()?;
-    ran
+    result
 }
 
 impl RepairArguments {
-    fn choice(&self) -> Option<Choice> {
-        let truncate = self.truncate.then_some(Choice::Truncate);
-        truncate.or(self.drop_damaged.then_some(Choice::DropDamaged))
+    fn strategy(&self) -> Option<Strategy> {
+        let truncate = self.truncate.then_some(Strategy::Truncate);
+        truncate.or(self.drop_damaged.then_some(Strategy::DropDamaged))
     }
 
     /// The strategies whose consequences are printed.
-    fn shown(&self) -> Vec<Choice> {
-        self.choice().map_or(vec![Choice::DropDamaged, Choice::Truncate], |choice| vec![choice])
+    fn strategies_to_show(&self) -> Vec<Strategy> {
+        self.strategy()
+            .map_or(vec![Strategy::DropDamaged, Strategy::Truncate], |strategy| vec![strategy])
     }
 
     fn selects(&self, partition: &str) -> bool {
@@ -124,7 +125,7 @@ impl RepairArguments {
     }
 }
 
-impl Choice {
+impl Strategy {
     fn flag(self) -> &'static str {
         match self {
             Self::DropDamaged => "--drop-damaged",
@@ -134,26 +135,28 @@ impl Choice {
 }
 
 impl Repair<'_> {
-    fn all(&mut self) -> Result<(), CommandError> {
-        if self.metadata_log()? {
-            self.partitions()?;
+    fn repair_all(&mut self) -> Result<(), CommandError> {
+        if self.repair_metadata_log()? {
+            self.repair_partitions()?;
         }
         let (damaged, repaired) = (self.damaged, self.repaired);
         match (damaged, self.arguments.execute) {
-            (0, _) => self.line("No damage was found. Nothing was changed."),
-            (_, false) => self.line(&format!(
+            (0, _) => self.print_line("No damage was found. Nothing was changed."),
+            (_, false) => self.print_line(&format!(
                 "Damaged logs: {damaged}. This was a dry run and nothing was changed: add \
                  --execute \
                  and one of the options above."
             )),
-            (_, true) if repaired == damaged => self.line(&format!("Repaired logs: {repaired}.")),
+            (_, true) if repaired == damaged => {
+                self.print_line(&format!("Repaired logs: {repaired}."))
+            }
             (_, true) => Err(CommandError::Failed(format!(
                 "{repaired} of {damaged} damaged logs were repaired; see above for the others"
             ))),
         }
     }
 
-    fn line(&mut self, text: &str) -> Result<(), CommandError> {
+    fn print_line(&mut self, text: &str) -> Result<(), CommandError> {
         match writeln!(self.out, "{}", printable(text)) {
             // A broken pipe must not end a repair halfway, with exit code 0.
             Err(error) if self.arguments.execute && error.kind() == io::ErrorKind::BrokenPipe => {
@@ -163,30 +166,30 @@ impl Repair<'_> {
         }
     }
 
-    fn begin(&mut self, path: &Path) -> Result<(), CommandError> {
+    fn begin_log(&mut self, path: &Path) -> Result<(), CommandError> {
         self.damaged += 1;
-        self.line(&format!("{}:", path.display()))
+        self.print_line(&format!("{}:", path.display()))
     }
 
     /// Reports the result of repairing one log and returns whether it succeeded.
-    fn end(&mut self, saved: io::Result<Vec<PathBuf>>) -> Result<bool, CommandError> {
+    fn finish_log(&mut self, saved: io::Result<Vec<PathBuf>>) -> Result<bool, CommandError> {
         match saved {
             Ok(saved) => {
                 self.repaired += 1;
                 for path in saved {
-                    self.line(&format!("  saved {}", path.display()))?;
+                    self.print_line(&format!("  saved {}", path.display()))?;
                 }
-                self.line("  repaired").map(|()| true)
+                self.print_line("  repaired").map(|()| true)
             }
             Err(error) => self
-                .line(&format!("  the repair failed and can be retried: {error}"))
+                .print_line(&format!("  the repair failed and can be retried: {error}"))
                 .map(|()| false),
         }
     }
 }
 
 /// Formats ranges with inclusive ends: `offsets 20 to 20, 35 to 39`.
-fn offsets(ranges: &[Range<Offset>]) -> String {
+fn format_offsets(ranges: &[Range<Offset>]) -> String {
     let text = |range: &Range<Offset>| format!("{} to {}", range.start, range.end.plus(-1));
     match ranges {
         [] => "nothing".to_owned(),

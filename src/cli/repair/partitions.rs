@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::{Choice, Repair, offsets};
+use super::{Repair, Strategy, format_offsets};
 use crate::app::{self, StartError};
 use crate::broker::{MissingLog, StoredLog};
 use crate::cli::CommandError;
@@ -16,8 +16,8 @@ use crate::storage::{Checkpoint, METADATA_DIRECTORY};
 use crate::types::Offset;
 
 impl Repair<'_> {
-    pub(super) fn partitions(&mut self) -> Result<(), CommandError> {
-        let (mut stored, mut missing) = self.list()?;
+    pub(super) fn repair_partitions(&mut self) -> Result<(), CommandError> {
+        let (mut stored, mut missing) = self.list_logs()?;
         stored.retain(|log| self.arguments.selects(&log.name.to_string()));
         missing.retain(|log| self.arguments.selects(&log.name.to_string()));
         let names = stored.iter().map(|log| &log.name).chain(missing.iter().map(|log| &log.name));
@@ -28,20 +28,20 @@ impl Repair<'_> {
                 "this node has no log for partition {unknown:?}"
             )));
         }
-        stored.iter().try_for_each(|log| self.stored_log(log))?;
-        missing.iter().try_for_each(|log| self.missing_log(log))
+        stored.iter().try_for_each(|log| self.repair_stored_log(log))?;
+        missing.iter().try_for_each(|log| self.repair_missing_log(log))
     }
 
     /// Starts a broker on an overlay to find out which logs exist and which are missing.
-    fn list(&self) -> Result<(Vec<StoredLog>, Vec<MissingLog>), CommandError> {
+    fn list_logs(&self) -> Result<(Vec<StoredLog>, Vec<MissingLog>), CommandError> {
         let refused =
             |error: StartError| CommandError::Failed(format!("startup would fail: {error}"));
-        let files = Arc::new(Overlay::of_locked(Arc::clone(&self.files)));
+        let files = Arc::new(Overlay::over_locked(Arc::clone(&self.files)));
         let env = Env { files, ..self.env.clone() };
-        let understanding = self.arguments.node.understand(&env, self.settings.clone());
-        let understanding = understanding.map_err(refused)?;
+        let preflight = self.arguments.node.preflight(&env, self.settings.clone());
+        let preflight = preflight.map_err(refused)?;
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-        let listed = runtime.block_on(app::open_understood(env, understanding)).map(|broker| {
+        let listed = runtime.block_on(app::open_checked(env, preflight)).map(|broker| {
             let listed = (broker.partitions.stored_logs(), broker.partitions.missing_logs());
             // Cancel background recovery, which would read the logs a second time.
             broker.shutdown.request();
@@ -51,32 +51,32 @@ impl Repair<'_> {
         listed.map_err(refused)
     }
 
-    fn stored_log(&mut self, log: &StoredLog) -> Result<(), CommandError> {
+    fn repair_stored_log(&mut self, log: &StoredLog) -> Result<(), CommandError> {
         let found = match find_damage(&self.files, log) {
             Ok(None) => return Ok(()),
             Ok(Some(found)) => found,
             Err(error) => {
-                self.begin(&log.path)?;
-                return self.line(&format!("  cannot be repaired: {error}"));
+                self.begin_log(&log.path)?;
+                return self.print_line(&format!("  cannot be repaired: {error}"));
             }
         };
-        self.begin(&log.path)?;
-        found.findings.iter().try_for_each(|finding| self.line(&format!("  {finding}")))?;
-        for choice in self.arguments.shown() {
-            self.plan(choice, &plan(&found, choice))?;
+        self.begin_log(&log.path)?;
+        found.findings.iter().try_for_each(|finding| self.print_line(&format!("  {finding}")))?;
+        for strategy in self.arguments.strategies_to_show() {
+            self.print_plan(strategy, &plan(&found, strategy))?;
         }
-        match self.arguments.choice() {
+        match self.arguments.strategy() {
             _ if !self.arguments.execute => Ok(()),
-            Some(choice) => self.end(self.execute(log, choice)).map(drop),
-            None => self.line("  not repaired: use --drop-damaged or --truncate"),
+            Some(strategy) => self.finish_log(self.execute(log, strategy)).map(drop),
+            None => self.print_line("  not repaired: use --drop-damaged or --truncate"),
         }
     }
 
-    fn plan(&mut self, choice: Choice, plan: &Survey) -> Result<(), CommandError> {
-        let (flag, lost, end) = (choice.flag(), offsets(&plan.lost()), plan.end);
-        self.line(&format!("  {flag} loses {lost}; the next record gets offset {end}"))?;
+    fn print_plan(&mut self, strategy: Strategy, plan: &Survey) -> Result<(), CommandError> {
+        let (flag, lost, end) = (strategy.flag(), format_offsets(&plan.lost()), plan.end);
+        self.print_line(&format!("  {flag} loses {lost}; the next record gets offset {end}"))?;
         for producer in plan.transactions_in_doubt() {
-            self.line(&format!(
+            self.print_line(&format!(
                 "    producer {producer} had an open transaction there; if its marker is lost, see \
                  `highwater txn find-hanging`"
             ))?;
@@ -84,19 +84,19 @@ impl Repair<'_> {
         Ok(())
     }
 
-    fn execute(&self, log: &StoredLog, choice: Choice) -> io::Result<Vec<PathBuf>> {
+    fn execute(&self, log: &StoredLog, strategy: Strategy) -> io::Result<Vec<PathBuf>> {
         let files = self.files.as_ref();
         // Scan again on the real disk, which also completes an interrupted compaction.
-        let plan = plan(&survey(files, &log.path, &log.rules)?, choice);
-        if choice == Choice::Truncate {
-            self.record_end(log, &plan)?;
+        let plan = plan(&survey(files, &log.path, &log.rules)?, strategy);
+        if strategy == Strategy::Truncate {
+            self.raise_recovery_point(log, &plan)?;
         }
         plan.apply(files, self.env.clock.wall())
     }
 
     /// Raises the recovery point to the log end offset. A crash during the truncation then leaves
     /// the log offline, instead of letting it reuse the truncated offsets.
-    fn record_end(&self, log: &StoredLog, plan: &Survey) -> io::Result<()> {
+    fn raise_recovery_point(&self, log: &StoredLog, plan: &Survey) -> io::Result<()> {
         let path = log.path.with_file_name(Checkpoint::RecoveryPoint.file_name());
         let bytes = self.files.read(&path)?.unwrap_or_default();
         // A corrupt checkpoint is ignored, as at startup.
@@ -109,8 +109,8 @@ impl Repair<'_> {
         write_atomically(self.files.as_ref(), &path, &encode_offsets(&points))
     }
 
-    fn missing_log(&mut self, log: &MissingLog) -> Result<(), CommandError> {
-        self.begin(&log.path)?;
+    fn repair_missing_log(&mut self, log: &MissingLog) -> Result<(), CommandError> {
+        self.begin_log(&log.path)?;
         let known = log.known_end;
         let next = self.arguments.next_offset.map_or(known, Offset::new);
         if next < known {
@@ -118,11 +118,11 @@ impl Repair<'_> {
                 format!("--next-offset {next} is too low: {} had reached offset {known}", log.name);
             return Err(CommandError::Usage(text));
         }
-        self.line(&format!("  {}", log.cause))?;
-        self.line(&format!(
+        self.print_line(&format!("  {}", log.cause))?;
+        self.print_line(&format!(
             "  --recreate loses all offsets below {next}; the next record gets offset {next}"
         ))?;
-        self.line(&format!(
+        self.print_line(&format!(
             "    {known} is the last checkpointed offset; after a crash the log may have ended \
              above \
              it (--next-offset)"
@@ -130,16 +130,16 @@ impl Repair<'_> {
         match (self.arguments.execute, self.arguments.recreate) {
             (false, _) => Ok(()),
             (true, true) => {
-                self.end(log.reset(self.files.as_ref(), next).map(|()| Vec::new())).map(drop)
+                self.finish_log(log.reset(self.files.as_ref(), next).map(|()| Vec::new())).map(drop)
             }
-            (true, false) => self.line("  not repaired: use --recreate"),
+            (true, false) => self.print_line("  not repaired: use --recreate"),
         }
     }
 }
 
-fn plan(found: &Survey, choice: Choice) -> Survey {
-    match choice {
-        Choice::DropDamaged => found.clone(),
-        Choice::Truncate => found.truncating(),
+fn plan(found: &Survey, strategy: Strategy) -> Survey {
+    match strategy {
+        Strategy::DropDamaged => found.clone(),
+        Strategy::Truncate => found.truncating(),
     }
 }

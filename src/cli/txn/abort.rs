@@ -4,18 +4,19 @@ use std::io::Write;
 
 use clap::Args;
 
-use super::OnePartition;
+use super::PartitionArguments;
 use crate::cli::CommandError;
-use crate::cli::connect::{BrokerAddress, failed};
+use crate::cli::connect::{ConnectionArguments, command_error};
 use crate::kafka::client::{ActiveProducer, Client};
 use crate::types::{
-    Marker, Offset, Outcome, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionVersion,
+    Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionMarker, TransactionResult,
+    TransactionVersion,
 };
 
 #[derive(Debug, Args)]
 pub struct AbortArguments {
     #[command(flatten)]
-    partition: OnePartition,
+    partition: PartitionArguments,
     /// First offset of the open transaction in the partition
     #[arg(
         long,
@@ -34,7 +35,7 @@ pub struct AbortArguments {
     #[arg(long, value_name = "EPOCH", requires = "producer_id", allow_negative_numbers = true)]
     coordinator_epoch: Option<i32>,
     #[command(flatten)]
-    address: BrokerAddress,
+    address: ConnectionArguments,
 }
 
 pub(super) async fn abort(
@@ -42,17 +43,17 @@ pub(super) async fn abort(
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
     let mut client = arguments.address.connect().await?;
-    let marker = match told(arguments) {
+    let marker = match marker_from_arguments(arguments) {
         Some(marker) => marker,
-        None => found(&mut client, arguments).await?,
+        None => marker_from_start_offset(&mut client, arguments).await?,
     };
-    let OnePartition { topic, partition } = &arguments.partition;
+    let PartitionArguments { topic, partition } = &arguments.partition;
     let written = client.write_marker(topic, *partition, &marker).await;
-    written.map_err(|error| failed(&error))?;
+    written.map_err(|error| command_error(&error))?;
     Ok(writeln!(out, "aborted the transaction of {} in {topic}-{partition}", marker.producer)?)
 }
 
-fn told(arguments: &AbortArguments) -> Option<Marker> {
+fn marker_from_arguments(arguments: &AbortArguments) -> Option<TransactionMarker> {
     let producer = ProducerIdAndEpoch {
         id: ProducerId::new(arguments.producer_id?),
         epoch: ProducerEpoch::new(arguments.producer_epoch?),
@@ -62,20 +63,23 @@ fn told(arguments: &AbortArguments) -> Option<Marker> {
 
 /// Builds a transaction version 1 marker, which carries the producer epoch that the partition
 /// already has.
-fn marker(producer: ProducerIdAndEpoch, coordinator_epoch: i32) -> Marker {
+fn marker(producer: ProducerIdAndEpoch, coordinator_epoch: i32) -> TransactionMarker {
     // A producer without a previous marker has coordinator epoch -1; the first coordinator has
     // epoch 0.
     let coordinator_epoch = coordinator_epoch.max(0);
     let version = TransactionVersion::V1;
-    Marker { producer, outcome: Outcome::Abort, coordinator_epoch, version }
+    TransactionMarker { producer, outcome: TransactionResult::Abort, coordinator_epoch, version }
 }
 
 /// Builds the marker for the open transaction that starts at `--start-offset`.
-async fn found(client: &mut Client, arguments: &AbortArguments) -> Result<Marker, CommandError> {
-    let OnePartition { topic, partition } = &arguments.partition;
+async fn marker_from_start_offset(
+    client: &mut Client,
+    arguments: &AbortArguments,
+) -> Result<TransactionMarker, CommandError> {
+    let PartitionArguments { topic, partition } = &arguments.partition;
     let start = arguments.start_offset.map(Offset::new);
     let producers = client.describe_producers(topic, *partition).await;
-    let producers = producers.map_err(|error| failed(&error))?;
+    let producers = producers.map_err(|error| command_error(&error))?;
     let begins = |active: &&ActiveProducer| start.is_some() && active.transaction_start == start;
     let Some(active) = producers.iter().find(begins) else {
         let offset = start.map(|start| start.to_string()).unwrap_or_default();

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::since;
+use super::elapsed;
 use crate::cli::CommandError;
-use crate::cli::connect::{BrokerAddress, failed};
+use crate::cli::connect::{ConnectionArguments, command_error};
 use crate::cli::datetime::format_timestamp;
-use crate::cli::output::human::spoken;
+use crate::cli::output::human::format_duration;
 use crate::cli::output::table::printable;
 use crate::env::{Clock, SystemClock};
 use crate::kafka::client::TransactionDescription;
@@ -21,7 +21,7 @@ pub struct DescribeArguments {
     #[arg(required = true, value_name = "TRANSACTIONAL-ID")]
     ids: Vec<String>,
     #[command(flatten)]
-    address: BrokerAddress,
+    address: ConnectionArguments,
 }
 
 pub(super) async fn describe(
@@ -30,7 +30,8 @@ pub(super) async fn describe(
 ) -> Result<(), CommandError> {
     let mut client = arguments.address.connect().await?;
     for id in &arguments.ids {
-        let described = client.describe_transaction(id).await.map_err(|error| failed(&error))?;
+        let described =
+            client.describe_transaction(id).await.map_err(|error| command_error(&error))?;
         show(&described, SystemClock::default().wall(), out)?;
     }
     Ok(())
@@ -40,9 +41,10 @@ fn show(described: &TransactionDescription, now: Timestamp, out: &mut dyn Write)
     let TransactionDescription { id, state, producer, timeout_ms, start, partitions } = described;
     let timeout = Duration::from_millis(u64::try_from(*timeout_ms).unwrap_or(0));
     let id = printable(id);
-    writeln!(out, "{id}  {state}  {producer}  timeout {}", spoken(timeout))?;
+    writeln!(out, "{id}  {state}  {producer}  timeout {}", format_duration(timeout))?;
     let Some(start) = start else { return Ok(()) };
-    let (age, what) = (spoken(since(*start, now)), if is_open(state) { "open" } else { "last" });
+    let (age, what) =
+        (format_duration(elapsed(*start, now)), if is_open(state) { "open" } else { "last" });
     writeln!(out, "  {what} transaction started {age} ago, at {}", format_timestamp(*start))?;
     for topic in partitions.chunk_by(|a, b| a.0 == b.0) {
         let indexes: Vec<String> = topic.iter().map(|(_, index)| index.to_string()).collect();
@@ -86,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_has_ended_is_not_open() {
+    fn completed_transaction_is_not_shown_as_open() {
         let text = text("CompleteAbort", Some(64_000), &[]);
         assert!(
             text.ends_with("  last transaction started 1.0s ago, at 1970-01-01T00:01:04.000Z\n"),
@@ -95,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn without_one_there_is_one_line() {
+    fn id_without_a_transaction_prints_one_line() {
         assert_eq!(text("Empty", None, &[]).lines().count(), 1);
     }
 }

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::{index, since};
+use super::{elapsed, parse_partition};
 use crate::cli::CommandError;
-use crate::cli::connect::{BrokerAddress, failed};
-use crate::cli::output::human::spoken;
+use crate::cli::connect::{ConnectionArguments, command_error};
+use crate::cli::output::human::format_duration;
 use crate::cli::output::table::Table;
 use crate::env::{Clock, SystemClock};
 use crate::kafka::ErrorCode;
@@ -25,7 +25,7 @@ pub struct HangingArguments {
     #[arg(long, value_name = "TOPIC")]
     topic: Option<String>,
     /// Search only this partition of the topic
-    #[arg(long, value_name = "N", value_parser = index, requires = "topic")]
+    #[arg(long, value_name = "N", value_parser = parse_partition, requires = "topic")]
     partition: Option<PartitionIndex>,
     /// Report only transactions idle for longer than this; use the broker's
     /// transaction.max.timeout.ms, in minutes
@@ -37,15 +37,15 @@ pub struct HangingArguments {
     )]
     max_transaction_timeout: u64,
     #[command(flatten)]
-    address: BrokerAddress,
+    address: ConnectionArguments,
 }
 
 /// A transaction that is open in a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Open {
+struct OpenTransaction {
     topic: String,
     partition: PartitionIndex,
-    start: Offset,
+    start_offset: Offset,
     active: ActiveProducer,
 }
 
@@ -68,8 +68,8 @@ pub(super) async fn find(
         "last write",
     ];
     let mut table = Table::new(heading);
-    for open in open.into_iter().filter(|open| hangs(open, &known)) {
-        let Open { topic, partition, start, active } = open;
+    for open in open.into_iter().filter(|open| is_hanging(open, &known)) {
+        let OpenTransaction { topic, partition, start_offset: start, active } = open;
         table.push([
             topic,
             partition.to_string(),
@@ -77,7 +77,7 @@ pub(super) async fn find(
             active.producer.epoch.to_string(),
             active.coordinator_epoch.to_string(),
             start.to_string(),
-            format!("{} ago", spoken(since(active.last_timestamp, now))),
+            format!("{} ago", format_duration(elapsed(active.last_timestamp, now))),
         ]);
     }
     Ok(table.write(out)?)
@@ -89,26 +89,31 @@ async fn open_for_longer(
     arguments: &HangingArguments,
     now: Timestamp,
     limit: Duration,
-) -> Result<Vec<Open>, CommandError> {
+) -> Result<Vec<OpenTransaction>, CommandError> {
     let mut found = Vec::new();
     for (topic, partition) in partitions(client, arguments).await? {
         let producers = match client.describe_producers(&topic, partition).await {
             Ok(producers) => producers,
             // Another broker leads the partition, or it was deleted in the meantime.
-            Err(error) if arguments.topic.is_none() && is_elsewhere(&error) => continue,
-            Err(error) => return Err(failed(&error)),
+            Err(error) if arguments.topic.is_none() && is_not_hosted_here(&error) => continue,
+            Err(error) => return Err(command_error(&error)),
         };
         for active in producers {
             let Some(start) = active.transaction_start else { continue };
-            if since(active.last_timestamp, now) > limit {
-                found.push(Open { topic: topic.clone(), partition, start, active });
+            if elapsed(active.last_timestamp, now) > limit {
+                found.push(OpenTransaction {
+                    topic: topic.clone(),
+                    partition,
+                    start_offset: start,
+                    active,
+                });
             }
         }
     }
     Ok(found)
 }
 
-fn is_elsewhere(error: &ClientError) -> bool {
+fn is_not_hosted_here(error: &ClientError) -> bool {
     matches!(
         error.code(),
         Some(ErrorCode::NotLeaderOrFollower | ErrorCode::UnknownTopicOrPartition)
@@ -124,7 +129,7 @@ async fn partitions(
     }
     let named: Vec<&str> = arguments.topic.iter().map(String::as_str).collect();
     let topics = if named.is_empty() { Topics::All } else { Topics::Named(&named) };
-    let cluster = client.describe(topics).await.map_err(|error| failed(&error))?;
+    let cluster = client.describe(topics).await.map_err(|error| command_error(&error))?;
     let partitions = cluster.topics.into_iter().flat_map(|topic| {
         let indexes = topic.partitions.into_iter().map(|partition| partition.index);
         indexes.map(move |index| (topic.name.clone(), PartitionIndex::new(index)))
@@ -135,7 +140,7 @@ async fn partitions(
 /// The coordinators' state for the producers in `open`.
 async fn known_transactions(
     client: &mut Client,
-    open: &[Open],
+    open: &[OpenTransaction],
 ) -> Result<HashMap<ProducerId, TransactionDescription>, CommandError> {
     let mut producers: Vec<ProducerId> = open.iter().map(|open| open.active.producer.id).collect();
     producers.sort();
@@ -145,13 +150,13 @@ async fn known_transactions(
     }
     let filter = TransactionFilter { producers, ..TransactionFilter::default() };
     let mut known = HashMap::new();
-    for listed in client.list_transactions(&filter).await.map_err(|error| failed(&error))? {
+    for listed in client.list_transactions(&filter).await.map_err(|error| command_error(&error))? {
         match client.describe_transaction(&listed.id).await {
             Ok(described) => {
                 known.insert(listed.producer, described);
             }
             Err(error) if error.code() == Some(ErrorCode::TransactionalIdNotFound) => {}
-            Err(error) => return Err(failed(&error)),
+            Err(error) => return Err(command_error(&error)),
         }
     }
     Ok(known)
@@ -159,7 +164,7 @@ async fn known_transactions(
 
 /// A transaction hangs unless its coordinator lists this partition. If it does, it completes the
 /// transaction at the latest when it times out.
-fn hangs(open: &Open, known: &HashMap<ProducerId, TransactionDescription>) -> bool {
+fn is_hanging(open: &OpenTransaction, known: &HashMap<ProducerId, TransactionDescription>) -> bool {
     let Some(described) = known.get(&open.active.producer.id) else { return true };
     let is_this = |(topic, index): &(String, PartitionIndex)| {
         *topic == open.topic && *index == open.partition
@@ -176,7 +181,7 @@ mod tests {
         ProducerIdAndEpoch { id: ProducerId::new(id), epoch: ProducerEpoch::new(0) }
     }
 
-    fn open(id: i64, partition: i32) -> Open {
+    fn open(id: i64, partition: i32) -> OpenTransaction {
         let active = ActiveProducer {
             producer: producer(id),
             last_sequence: 0,
@@ -185,11 +190,11 @@ mod tests {
             transaction_start: Some(Offset::new(3)),
         };
         let partition = PartitionIndex::new(partition);
-        Open { topic: "t".to_owned(), partition, start: Offset::new(3), active }
+        OpenTransaction { topic: "t".to_owned(), partition, start_offset: Offset::new(3), active }
     }
 
     #[test]
-    fn what_its_coordinator_will_end_does_not_hang() {
+    fn transaction_known_to_its_coordinator_is_not_hanging() {
         let described = TransactionDescription {
             id: "id".to_owned(),
             state: "Ongoing".to_owned(),
@@ -199,8 +204,8 @@ mod tests {
             partitions: vec![("t".to_owned(), PartitionIndex::new(1))],
         };
         let known = HashMap::from([(ProducerId::new(7), described)]);
-        assert!(!hangs(&open(7, 1), &known));
-        assert!(hangs(&open(7, 0), &known), "the coordinator does not know this partition");
-        assert!(hangs(&open(8, 1), &known), "no coordinator knows this producer");
+        assert!(!is_hanging(&open(7, 1), &known));
+        assert!(is_hanging(&open(7, 0), &known), "the coordinator does not know this partition");
+        assert!(is_hanging(&open(8, 1), &known), "no coordinator knows this producer");
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 
 use crate::cli::CommandError;
-use crate::cli::connect::{BrokerAddress, failed};
+use crate::cli::connect::{ConnectionArguments, command_error};
 use crate::cli::datetime;
 use crate::cli::output::table::Table;
 use crate::kafka::client::TransactionFilter;
@@ -44,7 +44,7 @@ pub struct ListArguments {
     #[arg(long, value_name = "REGEX")]
     pattern: Option<String>,
     #[command(flatten)]
-    address: BrokerAddress,
+    address: ConnectionArguments,
 }
 
 /// Parses either spelling of a state into its Kafka name.
@@ -75,7 +75,7 @@ pub(super) async fn list(
         longer_than_ms: arguments.longer_than.map(millis),
         pattern: arguments.pattern,
     };
-    let listed = client.list_transactions(&filter).await.map_err(|error| failed(&error))?;
+    let listed = client.list_transactions(&filter).await.map_err(|error| command_error(&error))?;
     let mut table = Table::new(["transactional id", "producer id", "state"]);
     for transaction in listed {
         table.push([transaction.id, transaction.producer.to_string(), transaction.state]);
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_state_may_be_written_as_here_or_as_in_kafka() {
+    fn state_accepts_hyphenated_and_kafka_spelling() {
         assert_eq!(state("ongoing").as_deref(), Ok("Ongoing"));
         assert_eq!(state("prepare-commit").as_deref(), Ok("PrepareCommit"));
         assert_eq!(state("CompleteAbort").as_deref(), Ok("CompleteAbort"));

@@ -60,16 +60,16 @@ Examples:
 
 /// The options that select one partition.
 #[derive(Debug, Args)]
-pub struct OnePartition {
+pub struct PartitionArguments {
     /// Topic name
     #[arg(long, value_name = "TOPIC")]
     topic: String,
     /// Partition number
-    #[arg(long, value_name = "N", value_parser = index)]
+    #[arg(long, value_name = "N", value_parser = parse_partition)]
     partition: PartitionIndex,
 }
 
-fn index(text: &str) -> Result<PartitionIndex, String> {
+fn parse_partition(text: &str) -> Result<PartitionIndex, String> {
     let number = text.parse().ok().filter(|number| *number >= 0);
     number.map(PartitionIndex::new).ok_or_else(|| "expected a partition number".to_owned())
 }
@@ -87,7 +87,7 @@ pub(super) fn run(command: TransactionCommand, out: &mut dyn Write) -> Result<()
 }
 
 /// The time from `then` to `now`; zero if `then` is in the future.
-fn since(then: Timestamp, now: Timestamp) -> Duration {
+fn elapsed(then: Timestamp, now: Timestamp) -> Duration {
     let millis = now.get().saturating_sub(then.get());
     Duration::from_millis(u64::try_from(millis).unwrap_or(0))
 }

@@ -4,10 +4,10 @@ use std::io::Write;
 
 use clap::Args;
 
-use super::{OnePartition, since};
+use super::{PartitionArguments, elapsed};
 use crate::cli::CommandError;
-use crate::cli::connect::{BrokerAddress, failed};
-use crate::cli::output::human::spoken;
+use crate::cli::connect::{ConnectionArguments, command_error};
+use crate::cli::output::human::format_duration;
 use crate::cli::output::table::Table;
 use crate::env::{Clock, SystemClock};
 use crate::types::Timestamp;
@@ -15,9 +15,9 @@ use crate::types::Timestamp;
 #[derive(Debug, Args)]
 pub struct ProducersArguments {
     #[command(flatten)]
-    partition: OnePartition,
+    partition: PartitionArguments,
     #[command(flatten)]
-    address: BrokerAddress,
+    address: ConnectionArguments,
 }
 
 pub(super) async fn list(
@@ -25,10 +25,11 @@ pub(super) async fn list(
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
     let mut client = arguments.address.connect().await?;
-    let OnePartition { topic, partition } = &arguments.partition;
+    let PartitionArguments { topic, partition } = &arguments.partition;
     let producers = client.describe_producers(topic, *partition).await;
     let now = SystemClock::default().wall();
-    let age = |last: Timestamp| (last >= Timestamp::new(0)).then(|| spoken(since(last, now)));
+    let age =
+        |last: Timestamp| (last >= Timestamp::new(0)).then(|| format_duration(elapsed(last, now)));
     let heading = [
         "producer id",
         "epoch",
@@ -38,7 +39,7 @@ pub(super) async fn list(
         "open since offset",
     ];
     let mut table = Table::new(heading);
-    for active in producers.map_err(|error| failed(&error))? {
+    for active in producers.map_err(|error| command_error(&error))? {
         table.push([
             active.producer.id.to_string(),
             active.producer.epoch.to_string(),

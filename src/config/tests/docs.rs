@@ -4,7 +4,7 @@ use crate::config::settings_page;
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the page is a file of the repository")]
-fn the_page_of_settings_is_up_to_date() {
+fn settings_page_is_up_to_date() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/configs.md");
     if std::env::var_os("HIGHWATER_WRITE_DOCS").is_some() {
         std::fs::write(path, settings_page()).expect("docs/configs.md can be written");

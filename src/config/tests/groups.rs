@@ -133,7 +133,7 @@ const KAFKA_ON_GROUP_OVERRIDES: &[Judged] = &[
 ];
 
 #[test]
-fn group_overrides_are_judged_as_by_kafka_in_its_words() {
+fn group_override_validation_matches_kafka() {
     let settings = settings(BROKER);
     let none = Overrides::new();
     let layers = settings.layers(&none, &none);
@@ -195,7 +195,7 @@ fn kafkas_internal_settings_are_shown_only_where_they_are_set() {
 }
 
 #[test]
-fn settings_of_the_broker_that_contradict_each_other_refuse_to_start() {
+fn conflicting_group_bounds_fail_startup() {
     for (text, reason) in [
         (
             "group.consumer.min.session.timeout.ms=60001",
@@ -215,7 +215,7 @@ fn settings_of_the_broker_that_contradict_each_other_refuse_to_start() {
         ),
         ("group.consumer.assignors=uniform,mine", "it must name one or more of the assignors"),
     ] {
-        let refusal = refusal(text);
+        let refusal = load_error(text);
         assert!(refusal.contains(reason), "{refusal}");
     }
 }

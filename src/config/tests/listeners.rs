@@ -1,6 +1,6 @@
 //! `listeners` and related settings.
 
-use super::{refusal, settings};
+use super::{load_error, settings};
 use crate::config::Listener;
 
 fn listeners(text: &str) -> Vec<Listener> {
@@ -18,7 +18,7 @@ fn listener(name: &str, host: &str, port: u16, advertised: (&str, u16)) -> Liste
 }
 
 #[test]
-fn several_names_with_addresses_of_their_own() {
+fn each_listener_has_its_own_addresses() {
     let text = "\
 listeners=INTERNAL://:19092,EXTERNAL://0.0.0.0:9092,CONTROLLER://:9093
 advertised.listeners=EXTERNAL://broker.example.org:443
@@ -34,7 +34,7 @@ inter.broker.listener.name=INTERNAL
 }
 
 #[test]
-fn ipv6_addresses_stand_in_brackets() {
+fn ipv6_addresses_are_bracketed() {
     let expected = [listener("PLAINTEXT", "::1", 9092, ("::1", 0))];
     assert_eq!(listeners("listeners=PLAINTEXT://[::1]:9092"), expected);
     let everywhere = [listener("PLAINTEXT", "::", 9092, ("the-host", 0))];
@@ -42,10 +42,10 @@ fn ipv6_addresses_stand_in_brackets() {
 }
 
 #[test]
-fn one_port_may_be_taken_on_ipv4_and_ipv6() {
+fn ipv4_and_ipv6_listeners_may_share_a_port() {
     let text = "listeners=A://127.0.0.1:9092,B://[::1]:9092\nlistener.security.protocol.map=A:PLAINTEXT,B:PLAINTEXT\n";
     assert_eq!(listeners(text).len(), 2);
-    let refused = refusal("listeners=A://127.0.0.1:9092,B://127.0.0.1:9092");
+    let refused = load_error("listeners=A://127.0.0.1:9092,B://127.0.0.1:9092");
     assert!(
         refused.contains("Each listener must have a different port; 9092 appears twice"),
         "{refused}"
@@ -59,13 +59,13 @@ fn names_are_compared_in_upper_case() {
 }
 
 #[test]
-fn a_comma_at_the_end_is_passed_over() {
+fn trailing_comma_is_ignored() {
     let text = "listeners=PLAINTEXT://:9092,\nadvertised.listeners=PLAINTEXT://localhost:32768,\n";
     assert_eq!(listeners(text), [listener("PLAINTEXT", "", 9092, ("localhost", 32768))]);
 }
 
 #[test]
-fn what_cannot_be_served_is_refused_with_line_and_reason() {
+fn invalid_listeners_are_rejected_with_line_and_reason() {
     let cases = [
         (
             "listeners=PLAINTEXT:9092",
@@ -93,33 +93,33 @@ fn what_cannot_be_served_is_refused_with_line_and_reason() {
         ),
     ];
     for (text, reason) in cases {
-        assert_eq!(refusal(text), format!("server.properties line 1: listeners: {reason}"));
+        assert_eq!(load_error(text), format!("server.properties line 1: listeners: {reason}"));
     }
 }
 
 #[test]
 fn advertised_addresses_must_be_reachable_and_known() {
-    let refused = refusal("advertised.listeners=PLAINTEXT://0.0.0.0:9092");
+    let refused = load_error("advertised.listeners=PLAINTEXT://0.0.0.0:9092");
     assert!(
         refused.contains(
             "cannot use the nonroutable meta-address 0.0.0.0. Use a routable IP address."
         ),
         "{refused}"
     );
-    let refused = refusal("advertised.listeners=OTHER://h:1");
+    let refused = load_error("advertised.listeners=OTHER://h:1");
     assert!(refused.contains("OTHER is advertised but not one of the listeners"), "{refused}");
 }
 
 #[test]
 fn protocols_are_checked() {
-    let refused = refusal("listener.security.protocol.map=PLAINTEXT:FOO");
+    let refused = load_error("listener.security.protocol.map=PLAINTEXT:FOO");
     assert!(refused.contains("Invalid security protocol `FOO`"), "{refused}");
-    let refused = refusal("listener.security.protocol.map=PLAINTEXT");
+    let refused = load_error("listener.security.protocol.map=PLAINTEXT");
     assert!(refused.contains("`PLAINTEXT` is not a NAME:PROTOCOL pair"), "{refused}");
 }
 
 #[test]
-fn controller_listeners_may_speak_what_is_not_there_yet() {
+fn controller_listeners_may_use_unsupported_protocols() {
     let text = "\
 listeners=PLAINTEXT://:9092,CONTROLLER://:9093
 controller.listener.names=CONTROLLER
@@ -129,7 +129,7 @@ listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL
 }
 
 #[test]
-fn bound_ports_are_told_where_the_settings_leave_them_open() {
+fn ephemeral_ports_are_advertised_after_binding() {
     let settings = settings("listeners=PLAINTEXT://127.0.0.1:0");
     let bound = settings.with_bound_ports(&["127.0.0.1:4321".parse().unwrap()]);
     assert_eq!(bound.listeners, [listener("PLAINTEXT", "127.0.0.1", 4321, ("127.0.0.1", 4321))]);

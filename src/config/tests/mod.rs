@@ -26,7 +26,7 @@ fn settings(text: &str) -> BrokerSettings {
     from_file(text).expect("these settings are accepted").settings
 }
 
-fn refusal(text: &str) -> String {
+fn load_error(text: &str) -> String {
     from_file(text).expect_err("these settings are refused").to_string()
 }
 
@@ -59,11 +59,11 @@ fn names_are_unique_and_sorted_within_their_group() {
     assert!(table::GROUP.is_sorted_by(|a, b| a.name < b.name));
 }
 
-type Judged = (&'static [(&'static str, &'static str)], Result<&'static str, &'static str>);
+type ValidationCase = (&'static [(&'static str, &'static str)], Result<&'static str, &'static str>);
 
 /// Overrides and the result of `LogConfig.validate` in Apache Kafka 4.4.0: the canonical form of
 /// the first value, or the error message. Recorded from Kafka itself.
-const KAFKA_ON_TOPIC_OVERRIDES: &[Judged] = &[
+const KAFKA_ON_TOPIC_OVERRIDES: &[ValidationCase] = &[
     (
         &[("retention.ms", "abc")],
         Err("Invalid value abc for configuration retention.ms: Not a number of type LONG"),
@@ -248,9 +248,9 @@ const KAFKA_ON_TOPIC_OVERRIDES: &[Judged] = &[
 ];
 
 #[test]
-fn topic_overrides_are_judged_as_by_kafka_in_its_words() {
+fn topic_override_validation_matches_kafka() {
     let statics = StaticValues::default();
-    let layers = Layers::of_statics(&statics);
+    let layers = Layers::from_statics(&statics);
     for (pairs, expected) in KAFKA_ON_TOPIC_OVERRIDES {
         let verdict = validate_topic_overrides(layers, &overrides(pairs));
         let (key, text) = pairs[0];
@@ -261,7 +261,7 @@ fn topic_overrides_are_judged_as_by_kafka_in_its_words() {
 }
 
 #[test]
-fn defaults_are_kafkas() {
+fn topic_defaults_match_kafka() {
     let topic = TopicSettings::default();
     assert_eq!(topic.retention_ms, 604_800_000);
     assert_eq!(topic.segment_bytes, 1_073_741_824);
@@ -274,7 +274,7 @@ fn defaults_are_kafkas() {
 }
 
 #[test]
-fn started_with_nothing_it_listens_on_loopback_and_keeps_data_in_the_working_directory() {
+fn default_settings_use_loopback_and_the_working_directory() {
     let settings = BrokerSettings::default();
     let [listener] = &settings.listeners[..] else { panic!("{:?}", settings.listeners) };
     assert_eq!(
@@ -287,7 +287,7 @@ fn started_with_nothing_it_listens_on_loopback_and_keeps_data_in_the_working_dir
 }
 
 #[test]
-fn with_a_file_kafkas_defaults_hold() {
+fn kafka_defaults_apply_with_a_properties_file() {
     let settings = settings("");
     assert_eq!(settings.log_dirs, ["/tmp/kafka-logs"].map(std::path::PathBuf::from));
     let [listener] = &settings.listeners[..] else { panic!("{:?}", settings.listeners) };
@@ -296,7 +296,7 @@ fn with_a_file_kafkas_defaults_hold() {
 }
 
 #[test]
-fn flags_beat_variables_beat_the_file() {
+fn precedence_is_flags_then_environment_then_file() {
     let pair = |key: &str, value: &str| (key.to_owned(), value.to_owned());
     let file = PropertiesFile {
         path: "f".into(),
@@ -320,7 +320,7 @@ fn flags_beat_variables_beat_the_file() {
 }
 
 #[test]
-fn variables_are_named_by_the_rule_of_kafkas_image() {
+fn variable_names_follow_the_kafka_image() {
     let key = |variable: &str| setting_of_variable(variable);
     assert_eq!(key("KAFKA_ADVERTISED_LISTENERS").as_deref(), Some("advertised.listeners"));
     assert_eq!(key("KAFKA_A__B___C_D").as_deref(), Some("a_b-c.d"));
@@ -333,12 +333,12 @@ fn variables_are_named_by_the_rule_of_kafkas_image() {
 #[test]
 fn a_wrong_value_names_file_line_key_and_accepted_values() {
     assert_eq!(
-        refusal("\n# comment\nnum.partitions=many\n"),
+        load_error("\n# comment\nnum.partitions=many\n"),
         "server.properties line 3: num.partitions: Invalid value many for configuration num.partitions: \
          Not a number of type INT (accepted: an integer, 1 or more)"
     );
     assert_eq!(
-        refusal("compression.type=bzip2"),
+        load_error("compression.type=bzip2"),
         "server.properties line 1: compression.type: Invalid value bzip2 for configuration compression.type: String must \
          be one of: uncompressed, zstd, lz4, snappy, gzip, producer (accepted: uncompressed, zstd, lz4, snappy, gzip, \
          producer)"
@@ -346,7 +346,7 @@ fn a_wrong_value_names_file_line_key_and_accepted_values() {
 }
 
 #[test]
-fn all_wrong_values_are_named_at_once() {
+fn all_invalid_values_are_reported_together() {
     let error =
         from_file("num.partitions=x\nlog.dirs=,\nhighwater.memory.bytes=lots\n").unwrap_err();
     let keys: Vec<&str> = error.problems.iter().map(|problem| problem.key.as_str()).collect();
@@ -379,7 +379,7 @@ fn unknown_keys_warn_in_files_and_are_refused_on_the_command_line() {
 }
 
 #[test]
-fn hours_and_minutes_act_where_nothing_finer_is_set() {
+fn hours_and_minutes_apply_unless_a_finer_unit_is_set() {
     let retention = |text: &str| settings(text).topic_defaults.retention_ms;
     assert_eq!(retention("log.retention.hours=2\n"), 7_200_000);
     assert_eq!(retention("log.retention.hours=2\nlog.retention.minutes=3\n"), 180_000);
@@ -388,21 +388,23 @@ fn hours_and_minutes_act_where_nothing_finer_is_set() {
     assert_eq!(settings("log.flush.scheduler.interval.ms=77\n").topic_defaults.flush_ms, 77);
     let flush = "log.flush.interval.ms=9\nlog.flush.scheduler.interval.ms=77\n";
     assert_eq!(settings(flush).topic_defaults.flush_ms, 9);
-    assert!(refusal("log.retention.hours=0").contains("log.retention.ms must be unlimited (-1)"));
+    assert!(
+        load_error("log.retention.hours=0").contains("log.retention.ms must be unlimited (-1)")
+    );
 }
 
 #[test]
-fn units_are_for_our_own_settings_only() {
+fn only_highwater_settings_accept_units() {
     assert_eq!(settings("highwater.memory.bytes=64MiB\n").memory_bytes, 64 << 20);
     let interval = settings("highwater.durability=interval\nhighwater.durability.interval.ms=2s\n");
     let every = std::time::Duration::from_secs(2);
     assert_eq!(interval.topic_defaults.durability, Durability::Interval { every, bytes: 64 << 20 });
-    assert!(refusal("log.segment.bytes=64MiB").contains("Not a number of type INT"));
-    assert!(refusal("highwater.memory.bytes=9999999TiB").contains("Expected bytes"));
+    assert!(load_error("log.segment.bytes=64MiB").contains("Not a number of type INT"));
+    assert!(load_error("highwater.memory.bytes=9999999TiB").contains("Expected bytes"));
 }
 
 #[test]
-fn dynamic_layers_go_over_what_was_given_at_start() {
+fn dynamic_configs_override_static_ones() {
     let started = settings("log.retention.hours=1\nmax.connections=10\n");
     let cluster = overrides(&[("log.retention.ms", "500"), ("max.connections", "20")]);
     let broker = overrides(&[("max.connections", "30")]);
@@ -438,7 +440,7 @@ fn described_topics_show_where_each_value_comes_from() {
 
 /// The expected values are those of Kafka's `ConfigCommandIntegrationTest`.
 #[test]
-fn keys_of_listeners_and_plug_ins_are_listed_without_what_may_be_secret() {
+fn listener_and_plug_in_keys_are_described_without_secrets() {
     for (key, shown) in [
         ("invalid", None),
         ("listener.name.internal.ssl.keystore.password", None),
@@ -467,7 +469,7 @@ fn secrets_are_never_shown() {
 }
 
 #[test]
-fn only_what_kafka_can_change_while_it_runs_can_be_changed() {
+fn read_only_configs_cannot_be_updated_dynamically() {
     let statics = StaticValues::default();
     let verdict = |scope, pairs: &[(&str, &str)]| {
         validate_broker_overrides(&statics, scope, &overrides(pairs)).map_err(|e| e.to_string())
@@ -495,10 +497,10 @@ fn only_what_kafka_can_change_while_it_runs_can_be_changed() {
 }
 
 #[test]
-fn what_belongs_to_listeners_is_refused_and_not_ignored() {
+fn dynamic_listener_configs_are_rejected() {
     let left_by_kafka = overrides(&[("listeners", "PLAINTEXT://:1"), ("plug.in", "x")]);
     let verdict =
-        |after: &Overrides| refuse_restart_only(&left_by_kafka, after).map_err(|e| e.to_string());
+        |after: &Overrides| reject_restart_only(&left_by_kafka, after).map_err(|e| e.to_string());
     let after = |pairs: &[(&str, &str)]| {
         left_by_kafka.clone().into_iter().chain(overrides(pairs)).collect::<Overrides>()
     };
@@ -516,7 +518,7 @@ fn what_belongs_to_listeners_is_refused_and_not_ignored() {
 }
 
 #[test]
-fn changes_are_checked_against_what_is_in_force_as_kafka_does() {
+fn changes_are_validated_against_the_effective_config() {
     // The messages are those of Kafka 4.4.
     let statics = StaticValues::default();
     let (present, none) = (overrides(&[("log.cleaner.threads", "4")]), Overrides::new());
@@ -552,7 +554,7 @@ fn changes_are_checked_against_what_is_in_force_as_kafka_does() {
 }
 
 #[test]
-fn a_listener_gets_its_own_rate_of_connections_from_a_change() {
+fn listener_connection_rate_is_set_dynamically() {
     let settings = BrokerSettings::default();
     let changed = overrides(&[
         ("listener.name.plaintext.max.connection.creation.rate", "7"),
@@ -567,7 +569,7 @@ fn a_listener_gets_its_own_rate_of_connections_from_a_change() {
 }
 
 #[test]
-fn lists_grow_and_shrink() {
+fn append_and_subtract_apply_to_lists_only() {
     let policy = table::topic("cleanup.policy").unwrap();
     assert_eq!(append(policy, "delete", "compact,delete").as_deref(), Ok("delete,compact"));
     assert_eq!(subtract(policy, "delete,compact", "delete").as_deref(), Ok("compact"));

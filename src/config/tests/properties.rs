@@ -50,7 +50,7 @@ const JAVA: &[Read] = &[
 ];
 
 #[test]
-fn every_text_is_read_as_java_reads_it() {
+fn parsing_matches_java() {
     for (text, expected) in JAVA {
         let entries = parse_properties(text.as_bytes()).unwrap();
         let read: BTreeMap<&str, &str> =
@@ -60,7 +60,7 @@ fn every_text_is_read_as_java_reads_it() {
 }
 
 #[test]
-fn entries_know_their_first_line() {
+fn entries_record_their_first_line() {
     let text = "# one\n\na=1\\\n  2\n\\\n b=3\r\nc=4";
     let lines: Vec<(String, usize)> = parse_properties(text.as_bytes())
         .unwrap()
@@ -103,21 +103,21 @@ fn escaped(text: &str) -> String {
 
 proptest! {
     #[test]
-    fn whatever_is_written_escaped_is_read_back(key in ".+", value in ".*") {
+    fn escaped_entries_round_trip(key in ".+", value in ".*") {
         let text = format!("{}={}", escaped(&key), escaped(&value));
         let entries = parse_properties(text.as_bytes()).unwrap();
         prop_assert_eq!(entries, vec![Property { key, value, line: 1 }]);
     }
 
     #[test]
-    fn no_bytes_are_too_much(bytes in proptest::collection::vec(any::<u8>(), 0..400)) {
+    fn arbitrary_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..400)) {
         if let Ok(entries) = parse_properties(&bytes) {
             prop_assert!(entries.len() <= bytes.len());
         }
     }
 
     #[test]
-    fn no_sequence_of_special_characters_is_too_much(text in "[\\\\u0a =:#!\\n\\r\\t\\f-]{0,60}") {
+    fn special_characters_never_panic(text in "[\\\\u0a =:#!\\n\\r\\t\\f-]{0,60}") {
         let _ = parse_properties(text.as_bytes());
     }
 }

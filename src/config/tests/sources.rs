@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use proptest::prelude::*;
 
-use super::{from_file, refusal};
+use super::{from_file, load_error};
 use crate::config::{LoadError, Loaded, PropertiesFile, Sources, load};
 
 /// What `docker/Dockerfile` sets.
@@ -39,7 +39,7 @@ fn addresses(loaded: Result<Loaded, LoadError>) -> Vec<String> {
 }
 
 #[test]
-fn log_dir_counts_unless_an_operator_set_log_dirs() {
+fn log_dir_applies_unless_log_dirs_is_set() {
     let volume = [PathBuf::from("volume")];
     assert_eq!(directories(from(None, &[("KAFKA_LOG_DIR", "volume")])), volume);
     assert_eq!(directories(in_image(None, &[("KAFKA_LOG_DIR", "volume")])), volume);
@@ -55,7 +55,7 @@ fn log_dir_counts_unless_an_operator_set_log_dirs() {
 }
 
 #[test]
-fn what_the_image_sets_are_defaults_below_the_file() {
+fn file_overrides_the_image_defaults() {
     assert_eq!(directories(in_image(None, &[])), [PathBuf::from("/data")]);
     assert_eq!(addresses(in_image(None, &[])), ["PLAINTEXT :9092 as localhost"]);
     let file = Some("log.dirs=/mnt\nlisteners=A://:1\nlistener.security.protocol.map=A:PLAINTEXT");
@@ -94,7 +94,7 @@ fn listeners_follow_advertised_listeners_in_the_environment() {
 }
 
 #[test]
-fn variables_of_bitnami_and_log4j_act_and_those_of_clients_are_quiet() {
+fn bitnami_and_log4j_variables_apply_and_client_variables_are_ignored() {
     let variables = [
         ("KAFKA_CFG_NUM_PARTITIONS", "6"),
         ("KAFKA_LOG4J_ROOT_LOGLEVEL", "WARN"),
@@ -108,7 +108,7 @@ fn variables_of_bitnami_and_log4j_act_and_those_of_clients_are_quiet() {
 }
 
 #[test]
-fn empty_variables_of_bitnami_and_appenders_of_log4j_do_not_stop_the_start() {
+fn empty_bitnami_variables_and_log4j_appenders_are_accepted() {
     let variables = [
         ("KAFKA_CFG_NUM_PARTITIONS", ""),
         ("KAFKA_LOG4J_ROOT_LOGLEVEL", "WARNING, stdout"),
@@ -133,7 +133,7 @@ fn wide_encodings(text: &str) -> [Vec<u8>; 4] {
 }
 
 #[test]
-fn every_way_to_save_a_file_gives_the_same_settings() {
+fn all_file_encodings_give_the_same_settings() {
     let clean = "log.dirs=/größe,\\\n  /b\n# größe\nnum.partitions=3\n";
     let texts = [
         clean.to_owned(),
@@ -165,16 +165,16 @@ fn a_file_that_mixes_encodings_is_refused_with_the_cause() {
         let refused = from(Some(&file), &[]).unwrap_err().to_string();
         assert!(refused.contains("encoding: ") && refused.contains("UTF-16"), "{refused}");
     }
-    assert!(refusal("log.dirs=/a,\\ \n/b").contains("white space follows the last backslash"));
+    assert!(load_error("log.dirs=/a,\\ \n/b").contains("white space follows the last backslash"));
 }
 
 #[test]
-fn paths_that_nobody_meant_are_refused_by_name() {
+fn garbled_paths_are_rejected() {
     let windows = [r"C:\kafka\temp", r"C:\\kafka", "d:/kafka", r"..\data", r"\kafka\data"];
     let others = [r"C:\users\me", r"/data\temp", "${DATA}/kafka", "/gr\u{fffd}e"];
     for key in ["log.dirs", "log.dir", "metadata.log.dir"] {
         for path in windows.iter().chain(&others) {
-            let refused = refusal(&format!("{key}={path}\r\n"));
+            let refused = load_error(&format!("{key}={path}\r\n"));
             assert!(
                 refused.starts_with(&format!("server.properties line 1: {key}: ")),
                 "{refused}"
@@ -212,7 +212,7 @@ const PIECES: &[&[u8]] = &[
 
 proptest! {
     #[test]
-    fn any_bytes_give_settings_or_a_reason(
+    fn arbitrary_bytes_give_settings_or_an_error(
         pieces in prop::collection::vec(prop::sample::select(PIECES), 0..24),
     ) {
         match from(Some(&pieces.concat()), &[]) {

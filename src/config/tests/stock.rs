@@ -21,7 +21,7 @@ fn the_stock_server_properties_start_unchanged() {
 }
 
 #[test]
-fn keys_without_meaning_here_are_listed_once_together() {
+fn ignored_keys_are_listed_in_one_note() {
     let loaded = from_file(include_str!("stock/server.properties")).unwrap();
     let lists: Vec<&Vec<String>> = loaded
         .notes
@@ -54,7 +54,7 @@ fn the_combined_node_of_kafka_3_is_accepted() {
 
 /// ZooKeeper-only settings are reported as unknown, as in Kafka 4.
 #[test]
-fn a_file_from_before_kraft_starts_and_names_what_is_gone() {
+fn zookeeper_era_file_loads_with_warnings() {
     let loaded = from_file(include_str!("stock/server-3.x-zookeeper.properties")).unwrap();
     let settings = &loaded.settings;
     assert_eq!((settings.node_id.get(), settings.listeners.len()), (0, 1));
@@ -70,7 +70,7 @@ fn a_file_from_before_kraft_starts_and_names_what_is_gone() {
 }
 
 #[test]
-fn a_node_that_is_a_controller_only_is_refused_with_the_reason() {
+fn controller_only_node_is_rejected() {
     let error = from_file(include_str!("stock/controller.properties")).unwrap_err().to_string();
     assert_eq!(
         error,

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use super::{from_file, overrides, refusal, settings};
+use super::{from_file, load_error, overrides, settings};
 use crate::config::{
     Overrides, Setting, Status, Valid, Value, describe_broker, ineffective_overrides, table,
 };
@@ -18,8 +18,8 @@ fn warnings(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn an_authorizer_is_refused_unless_running_open_is_accepted() {
-    let refused = refusal(AUTHORIZER);
+fn authorizer_is_rejected_unless_unenforced_acls_are_allowed() {
+    let refused = load_error(AUTHORIZER);
     assert!(refused.starts_with("server.properties line 1: authorizer.class.name: "), "{refused}");
     assert!(refused.contains("highwater.allow.unenforced.acls=true"), "{refused}");
     let warned = warnings(&format!("{AUTHORIZER}highwater.allow.unenforced.acls=true")).concat();
@@ -48,14 +48,14 @@ fn a_node_that_expects_other_nodes_is_refused() {
         ("controller.quorum.bootstrap.servers=a:9093,b:9093", "bootstrap.servers"),
         ("process.roles=broker\ncontroller.quorum.bootstrap.servers=a:9093", "bootstrap.servers"),
     ] {
-        let refused = refusal(text);
+        let refused = load_error(text);
         assert!(refused.contains(&format!(": controller.quorum.{key}: ")), "{refused}");
         assert!(refused.contains("single node"), "{refused}");
     }
 }
 
 #[test]
-fn a_single_node_starts_quietly() {
+fn single_node_config_has_no_warnings() {
     for text in [
         "node.id=0\nprocess.roles=controller,broker\ncontroller.quorum.voters=0@kafka:9093",
         "controller.quorum.voters=7@kafka:9093",
@@ -121,7 +121,10 @@ fn values_with_which_a_topic_cannot_be_created_are_refused() {
         "log.cleaner.min.compaction.lag.ms=9\nlog.cleaner.max.compaction.lag.ms=5",
     ] {
         let key = line.split('=').next().unwrap();
-        assert!(refusal(line).starts_with(&format!("server.properties line 1: {key}: ")), "{line}");
+        assert!(
+            load_error(line).starts_with(&format!("server.properties line 1: {key}: ")),
+            "{line}"
+        );
     }
 }
 

@@ -3,32 +3,32 @@
 use super::{persist, responses};
 use crate::coordinator::MemberId;
 use crate::coordinator::group_state::classic::group::{ClassicGroup, State};
-use crate::coordinator::group_state::classic::member::Waiting;
+use crate::coordinator::group_state::classic::member::Awaiting;
 use crate::coordinator::group_state::{ClassicTimer, GroupSettings, GroupTimer, GroupTurn};
 use crate::observe::Metrics;
 use crate::types::error_code::ErrorCode;
 
 /// A classic group together with the current turn, the settings and the metrics.
-pub(super) struct GroupStep<'s, 't> {
+pub(super) struct GroupContext<'s, 't> {
     pub(super) group: &'s mut ClassicGroup,
     pub(super) turn: &'s mut GroupTurn<'t>,
     pub(super) settings: &'s GroupSettings,
     pub(super) metrics: &'s Metrics,
 }
 
-impl GroupStep<'_, '_> {
+impl GroupContext<'_, '_> {
     /// Writes the record of the group's current state.
-    pub(super) fn write(&mut self) {
+    pub(super) fn write_record(&mut self) {
         let record = persist::record(self.group);
         self.turn.write(record);
     }
 
-    pub(super) fn enter(&mut self, state: State) {
-        self.group.enter(state, self.turn.now.wall);
+    pub(super) fn transition_to(&mut self, state: State) {
+        self.group.transition_to(state, self.turn.now.wall);
     }
 
     /// Restarts the member's session timeout.
-    pub(super) fn touch(&mut self, id: &MemberId) {
+    pub(super) fn renew_session(&mut self, id: &MemberId) {
         let Some(member) = self.group.member(id.as_str()) else { return };
         let delay_ms = member.session_timeout_ms;
         self.set_timer(ClassicTimer::Session(id.clone()), delay_ms);
@@ -36,33 +36,38 @@ impl GroupStep<'_, '_> {
 
     /// Removes a member or pending member. Its awaited request fails with `UNKNOWN_MEMBER_ID`.
     pub(super) fn remove(&mut self, id: &MemberId) {
-        self.end_wait(id, ErrorCode::UnknownMemberId);
+        self.fail_awaited(id, ErrorCode::UnknownMemberId);
         self.group.remove(id);
         self.cancel_timer(ClassicTimer::Session(id.clone()));
         self.cancel_timer(ClassicTimer::Pending(id.clone()));
     }
 
     /// Fails the JoinGroup or SyncGroup request that a member awaits, if any.
-    pub(super) fn end_wait(&mut self, id: &MemberId, error: ErrorCode) {
-        let waiting = self.group.set_waiting(id, Waiting::No);
-        self.refuse(id, waiting, error);
+    pub(super) fn fail_awaited(&mut self, id: &MemberId, error: ErrorCode) {
+        let awaiting = self.group.set_awaiting(id, Awaiting::No);
+        self.respond_with_error(id, awaiting, error);
     }
 
     /// Fails all awaited JoinGroup and SyncGroup requests.
-    pub(super) fn end_all_waits(&mut self, error: ErrorCode) {
-        for (id, waiting) in self.group.take_waiting(Waiting::is_for_anything) {
-            self.refuse(&id, waiting, error);
+    pub(super) fn fail_all_awaited(&mut self, error: ErrorCode) {
+        for (id, awaiting) in self.group.take_awaiting(Awaiting::is_any) {
+            self.respond_with_error(&id, awaiting, error);
         }
     }
 
-    pub(super) fn refuse(&mut self, id: &MemberId, waiting: Waiting, error: ErrorCode) {
-        match waiting {
-            Waiting::Join(token) => {
+    pub(super) fn respond_with_error(
+        &mut self,
+        id: &MemberId,
+        awaiting: Awaiting,
+        error: ErrorCode,
+    ) {
+        match awaiting {
+            Awaiting::Join(token) => {
                 let named = if error == ErrorCode::UnknownMemberId { "" } else { id.as_str() };
-                self.turn.answer(token, responses::join_refused(named, error));
+                self.turn.respond(token, responses::join_error(named, error));
             }
-            Waiting::Sync(token) => self.turn.answer(token, responses::sync_refused(error)),
-            Waiting::No => {}
+            Awaiting::Sync(token) => self.turn.respond(token, responses::sync_error(error)),
+            Awaiting::No => {}
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::context::GroupStep;
+use super::context::GroupContext;
 use crate::coordinator::group_state::classic::group::{
     CONSUMER_PROTOCOL_TYPE, ClassicGroup, State,
 };
@@ -14,22 +14,22 @@ use crate::types::error_code::ErrorCode;
 /// Removes a classic group so that a consumer group can replace it. Pending JoinGroup and SyncGroup
 /// requests fail with `REBALANCE_IN_PROGRESS`, timers are cancelled and the tombstone is written.
 /// Returns the group with its members intact, or `None` if it does not exist.
-pub(in crate::coordinator) fn end(
+pub(in crate::coordinator) fn remove_for_upgrade(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
 ) -> Option<ClassicGroup> {
-    let mut step = super::find(shard, turn, group.as_str())?;
-    step.end_all_waits(ErrorCode::RebalanceInProgress);
-    step.cancel_all_timers();
-    step.write_tombstone();
+    let mut context = super::find(shard, turn, group.as_str())?;
+    context.fail_all_awaited(ErrorCode::RebalanceInProgress);
+    context.cancel_all_timers();
+    context.write_tombstone();
     shard.classic.remove(group)
 }
 
 /// Creates a classic group in place of a consumer group whose tombstones have been written. The
 /// group is `Stable` in `generation`, members keep their assignments, their sessions start, and the
 /// group's record is written.
-pub(in crate::coordinator) fn begin(
+pub(in crate::coordinator) fn create_from_downgrade(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
     id: &GroupId,
@@ -46,12 +46,12 @@ pub(in crate::coordinator) fn begin(
     group.protocol = group.select_protocol();
     group.topics = group.subscribed_topics();
     let is_empty = group.members().len() == 0;
-    group.enter(if is_empty { State::Empty } else { State::Stable }, turn.now.wall);
+    group.transition_to(if is_empty { State::Empty } else { State::Stable }, turn.now.wall);
     shard.classic.insert(id.clone(), group);
-    let Some(mut step) = super::find(shard, turn, id.as_str()) else { return };
-    step.write();
-    for id in step.group.member_ids() {
-        step.touch(&id);
+    let Some(mut context) = super::find(shard, turn, id.as_str()) else { return };
+    context.write_record();
+    for id in context.group.member_ids() {
+        context.renew_session(&id);
     }
 }
 
@@ -62,12 +62,12 @@ pub(in crate::coordinator) fn rebalance(
     group: &GroupId,
     reason: &str,
 ) {
-    if let Some(mut step) = super::find(shard, turn, group.as_str()) {
-        step.rebalance(reason);
+    if let Some(mut context) = super::find(shard, turn, group.as_str()) {
+        context.rebalance(reason);
     }
 }
 
-impl GroupStep<'_, '_> {
+impl GroupContext<'_, '_> {
     pub(super) fn write_tombstone(&mut self) {
         let group = self.group.id.clone();
         self.turn

@@ -22,18 +22,20 @@ pub(in crate::coordinator) fn describe(shard: &Groups, id: &GroupId) -> Describe
         .with_group_state(StrBytes::from_static_str(group.state.name()))
         .with_protocol_type(text(group.protocol_type.as_deref().unwrap_or("")))
         .with_protocol_data(text(protocol.unwrap_or("")))
-        .with_members(group.members().map(|(id, member)| described(group, id, member)).collect())
+        .with_members(
+            group.members().map(|(id, member)| describe_member(group, id, member)).collect(),
+        )
 }
 
-fn described(group: &ClassicGroup, id: &MemberId, member: &Member) -> DescribedGroupMember {
-    let described = DescribedGroupMember::default()
+fn describe_member(group: &ClassicGroup, id: &MemberId, member: &Member) -> DescribedGroupMember {
+    let description = DescribedGroupMember::default()
         .with_member_id(responses::member(id))
         .with_group_instance_id(member.instance.as_ref().map(|instance| text(instance.as_str())))
         .with_client_id(text(&member.client.id))
         .with_client_host(text(&member.client.host))
         .with_member_assignment(member.assignment.clone());
     match group.state {
-        State::Stable => described.with_member_metadata(group.subscription_of(member)),
-        State::Empty | State::PreparingRebalance | State::CompletingRebalance => described,
+        State::Stable => description.with_member_metadata(group.subscription_of(member)),
+        State::Empty | State::PreparingRebalance | State::CompletingRebalance => description,
     }
 }

@@ -2,20 +2,20 @@
 
 use kafka_protocol::messages::HeartbeatRequest;
 
-use super::context::GroupStep;
+use super::context::GroupContext;
 use crate::coordinator::MemberId;
 use crate::coordinator::group_state::classic::group::State;
 use crate::types::error_code::ErrorCode;
 
-impl GroupStep<'_, '_> {
+impl GroupContext<'_, '_> {
     /// Renews the member's session. Fails with `REBALANCE_IN_PROGRESS` if the member must rejoin.
     pub(super) fn heartbeat(&mut self, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
         let instance = request.group_instance_id.as_deref();
-        let id = self.group.check_member(&request.member_id, instance)?;
+        let id = self.group.validate_member(&request.member_id, instance)?;
         if request.generation_id != self.group.generation {
             return Err(ErrorCode::IllegalGeneration);
         }
-        self.touch(&id);
+        self.renew_session(&id);
         match self.group.state {
             State::PreparingRebalance => Err(ErrorCode::RebalanceInProgress),
             State::CompletingRebalance | State::Stable => Ok(()),
@@ -26,7 +26,7 @@ impl GroupStep<'_, '_> {
     /// Removes a member whose session timeout has expired.
     pub(super) fn session_expired(&mut self, id: &MemberId) {
         let Some(member) = self.group.member(id.as_str()) else { return };
-        if member.is_excused() {
+        if member.is_exempt_from_heartbeat() {
             // Its session restarts when the awaited response is sent.
             return;
         }
@@ -37,7 +37,7 @@ impl GroupStep<'_, '_> {
     /// Removes a pending member that did not join within its session timeout.
     pub(super) fn pending_expired(&mut self, id: &MemberId) {
         self.group.remove_pending(id);
-        if self.group.state == State::PreparingRebalance && self.group.all_have_joined() {
+        if self.group.state == State::PreparingRebalance && self.group.has_all_members_joined() {
             self.complete_join();
         }
     }
@@ -45,7 +45,9 @@ impl GroupStep<'_, '_> {
     fn after_removal(&mut self, reason: &str) {
         match self.group.state {
             State::CompletingRebalance | State::Stable => self.prepare_rebalance(reason),
-            State::PreparingRebalance if self.group.all_have_joined() => self.complete_join(),
+            State::PreparingRebalance if self.group.has_all_members_joined() => {
+                self.complete_join()
+            }
             State::PreparingRebalance | State::Empty => {}
         }
     }

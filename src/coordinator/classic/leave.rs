@@ -5,7 +5,7 @@ use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::leave_group_response::MemberResponse;
 use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
-use super::context::GroupStep;
+use super::context::GroupContext;
 use super::responses;
 use crate::coordinator::group_state::classic::group::State;
 use crate::coordinator::group_state::{Call, GroupReply};
@@ -15,7 +15,9 @@ use crate::types::error_code::ErrorCode;
 const MEMBERS_SINCE: i16 = 3;
 
 /// The members that the request removes. Versions before v3 name exactly one.
-pub(in crate::coordinator) fn leaving(call: &Call<LeaveGroupRequest>) -> Vec<MemberIdentity> {
+pub(in crate::coordinator) fn leaving_members(
+    call: &Call<LeaveGroupRequest>,
+) -> Vec<MemberIdentity> {
     if call.version >= MEMBERS_SINCE {
         return call.request.members.clone();
     }
@@ -23,7 +25,7 @@ pub(in crate::coordinator) fn leaving(call: &Call<LeaveGroupRequest>) -> Vec<Mem
 }
 
 /// Builds the response with the result of `outcome` for each of `members`.
-pub(in crate::coordinator) fn left(
+pub(in crate::coordinator) fn leave_response(
     version: i16,
     members: &[MemberIdentity],
     mut outcome: impl FnMut(&MemberIdentity) -> Result<(), ErrorCode>,
@@ -35,20 +37,20 @@ pub(in crate::coordinator) fn left(
             .with_error_code(responses::code(outcome(member)))
     });
     let described: Vec<_> = described.collect();
-    let answer = LeaveGroupResponse::default();
+    let response = LeaveGroupResponse::default();
     GroupReply::Leave(if version >= MEMBERS_SINCE {
-        answer.with_members(described)
+        response.with_members(described)
     } else {
-        answer.with_error_code(described.first().map_or(0, |member| member.error_code))
+        response.with_error_code(described.first().map_or(0, |member| member.error_code))
     })
 }
 
-impl GroupStep<'_, '_> {
+impl GroupContext<'_, '_> {
     /// Handles LeaveGroup for an existing group. It triggers one rebalance, however many members
     /// leave.
     pub(super) fn leave(&mut self, version: i16, members: &[MemberIdentity]) -> GroupReply {
         let mut any_left = false;
-        let answer = left(version, members, |member| {
+        let response = leave_response(version, members, |member| {
             let outcome = self.leave_one(member);
             any_left |= outcome.is_ok();
             outcome
@@ -58,11 +60,11 @@ impl GroupStep<'_, '_> {
                 State::CompletingRebalance | State::Stable => {
                     self.prepare_rebalance("members left the group");
                 }
-                State::PreparingRebalance => self.complete_join_if_all_have(),
+                State::PreparingRebalance => self.try_complete_join(),
                 State::Empty => {}
             }
         }
-        answer
+        response
     }
 
     fn leave_one(&mut self, member: &MemberIdentity) -> Result<(), ErrorCode> {
@@ -76,7 +78,7 @@ impl GroupStep<'_, '_> {
         let pending = self.group.pending.get(&member.member_id).cloned();
         let id = match pending {
             Some(id) => id,
-            None => self.group.check_member(&member.member_id, instance)?,
+            None => self.group.validate_member(&member.member_id, instance)?,
         };
         self.remove(&id);
         Ok(())

@@ -45,7 +45,7 @@ mod sync;
 #[cfg(test)]
 mod tests;
 
-pub(super) use convert::{begin, end, rebalance};
+pub(super) use convert::{create_from_downgrade, rebalance, remove_for_upgrade};
 pub(super) use describe::describe;
 pub(super) use offsets::{
     OffsetExpiry, check_commit, check_commit_in_transaction, check_delete_offsets, delete,
@@ -57,8 +57,8 @@ use kafka_protocol::messages::{
     HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest, LeaveGroupResponse, SyncGroupRequest,
 };
 
-use self::context::GroupStep;
-use self::join::Joining;
+use self::context::GroupContext;
+use self::join::JoinRequest;
 use super::GroupId;
 use super::group_state::classic::group::ClassicGroup;
 use super::group_state::{Call, ClassicTimer, GroupReply, GroupTurn, Groups};
@@ -73,15 +73,15 @@ pub(super) fn join(
     call: Call<JoinGroupRequest>,
     token: Token,
 ) {
-    let outcome = join_check(shard, &call.request);
-    let joining = Joining::copied(&call, token);
+    let outcome = validate_join(shard, &call.request);
+    let request = JoinRequest::from_call(&call, token);
     let id = GroupId::new(&call.request.group_id);
-    let outcome = outcome.and_then(|()| create_if_first(shard, turn, &id, &joining));
+    let outcome = outcome.and_then(|()| create_if_first(shard, turn, &id, &request));
     match (outcome, find(shard, turn, id.as_str())) {
-        (Ok(()), Some(mut step)) => step.join(joining),
-        (Ok(()), None) => no_such_group(turn, &id, &joining),
+        (Ok(()), Some(mut context)) => context.join(request),
+        (Ok(()), None) => reject_unknown_group(turn, &id, &request),
         (Err(error), _) => {
-            turn.answer(token, responses::join_refused(joining.member_id.as_str(), error));
+            turn.respond(token, responses::join_error(request.member_id.as_str(), error));
         }
     }
 }
@@ -93,9 +93,9 @@ pub(super) fn sync(
     call: Call<SyncGroupRequest>,
     token: Token,
 ) {
-    match find_known(shard, turn, &call.request.group_id) {
-        Ok(mut step) => step.sync(&call.request, token),
-        Err(error) => turn.answer(token, responses::sync_refused(error)),
+    match find_for_member(shard, turn, &call.request.group_id) {
+        Ok(mut context) => context.sync(&call.request, token),
+        Err(error) => turn.respond(token, responses::sync_error(error)),
     }
 }
 
@@ -105,9 +105,9 @@ pub(super) fn heartbeat(
     call: Call<HeartbeatRequest>,
     token: Token,
 ) {
-    let found = find_known(shard, turn, &call.request.group_id);
-    let outcome = found.and_then(|mut step| step.heartbeat(&call.request));
-    turn.answer(token, responses::heartbeat(outcome));
+    let found = find_for_member(shard, turn, &call.request.group_id);
+    let outcome = found.and_then(|mut context| context.heartbeat(&call.request));
+    turn.respond(token, responses::heartbeat(outcome));
 }
 
 pub(super) fn leave(
@@ -116,15 +116,15 @@ pub(super) fn leave(
     call: Call<LeaveGroupRequest>,
     token: Token,
 ) {
-    let leaving = leave::leaving(&call);
-    let answer = match find_known(shard, turn, &call.request.group_id) {
-        Ok(mut step) => step.leave(call.version, &leaving),
+    let leaving = leave::leaving_members(&call);
+    let response = match find_for_member(shard, turn, &call.request.group_id) {
+        Ok(mut context) => context.leave(call.version, &leaving),
         Err(error @ ErrorCode::InvalidGroupId) => {
             GroupReply::Leave(LeaveGroupResponse::default().with_error_code(error.number()))
         }
-        Err(error) => leave::left(call.version, &leaving, |_| Err(error)),
+        Err(error) => leave::leave_response(call.version, &leaving, |_| Err(error)),
     };
-    turn.answer(token, answer);
+    turn.respond(token, response);
 }
 
 /// Handles an expired timer of a classic group.
@@ -134,16 +134,16 @@ pub(super) fn expired(
     group: &GroupId,
     timer: ClassicTimer,
 ) {
-    let Some(mut step) = find(shard, turn, group.as_str()) else { return };
+    let Some(mut context) = find(shard, turn, group.as_str()) else { return };
     match timer {
-        ClassicTimer::Session(member) => step.session_expired(&member),
-        ClassicTimer::Pending(member) => step.pending_expired(&member),
-        ClassicTimer::Join => step.join_expired(),
-        ClassicTimer::Sync => step.sync_expired(),
+        ClassicTimer::Session(member) => context.session_expired(&member),
+        ClassicTimer::Pending(member) => context.pending_expired(&member),
+        ClassicTimer::Join => context.join_expired(),
+        ClassicTimer::Sync => context.sync_expired(),
     }
 }
 
-fn join_check(shard: &Groups, request: &JoinGroupRequest) -> Result<(), ErrorCode> {
+fn validate_join(shard: &Groups, request: &JoinGroupRequest) -> Result<(), ErrorCode> {
     let settings = &shard.settings;
     let allowed = settings.group_min_session_timeout_ms..=settings.group_max_session_timeout_ms;
     if request.group_id.is_empty() {
@@ -160,13 +160,13 @@ fn create_if_first(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
     id: &GroupId,
-    joining: &Joining,
+    request: &JoinRequest,
 ) -> Result<(), ErrorCode> {
-    if !joining.is_unknown() || shard.classic.contains_key(id) {
+    if !request.is_unknown() || shard.classic.contains_key(id) {
         return Ok(());
     }
     let group = ClassicGroup::new(id.clone(), turn.now.wall, &shard.footprint);
-    if !group.supports(&joining.protocol_type, &joining.protocols) {
+    if !group.supports(&request.protocol_type, &request.protocols) {
         return Err(ErrorCode::InconsistentGroupProtocol);
     }
     turn.write(persist::record(&group));
@@ -176,23 +176,24 @@ fn create_if_first(
 
 /// Rejects a member that has an id in a group that does not exist. As in Kafka, a group with only
 /// offsets counts as an empty group, for which the protocols are validated first.
-fn no_such_group(turn: &mut GroupTurn<'_>, id: &GroupId, joining: &Joining) {
+fn reject_unknown_group(turn: &mut GroupTurn<'_>, id: &GroupId, request: &JoinRequest) {
     let is_empty = turn.hard().offsets.has_group(id.as_str());
-    let speaks = !joining.protocol_type.is_empty() && joining.protocols.names().next().is_some();
-    let error = if is_empty && !speaks {
+    let has_protocols =
+        !request.protocol_type.is_empty() && request.protocols.names().next().is_some();
+    let error = if is_empty && !has_protocols {
         ErrorCode::InconsistentGroupProtocol
     } else {
         ErrorCode::UnknownMemberId
     };
-    turn.answer(joining.token, responses::join_refused(joining.member_id.as_str(), error));
+    turn.respond(request.token, responses::join_error(request.member_id.as_str(), error));
 }
 
 /// Finds the group of a member's request. An unknown group is reported as `UNKNOWN_MEMBER_ID`.
-fn find_known<'s, 't>(
+fn find_for_member<'s, 't>(
     shard: &'s mut Groups,
     turn: &'s mut GroupTurn<'t>,
     group: &str,
-) -> Result<GroupStep<'s, 't>, ErrorCode> {
+) -> Result<GroupContext<'s, 't>, ErrorCode> {
     if group.is_empty() {
         return Err(ErrorCode::InvalidGroupId);
     }
@@ -203,7 +204,7 @@ fn find<'s, 't>(
     shard: &'s mut Groups,
     turn: &'s mut GroupTurn<'t>,
     group: &str,
-) -> Option<GroupStep<'s, 't>> {
+) -> Option<GroupContext<'s, 't>> {
     let (settings, metrics) = (&shard.settings, &shard.metrics);
-    shard.classic.get_mut(group).map(|group| GroupStep { group, turn, settings, metrics })
+    shard.classic.get_mut(group).map(|group| GroupContext { group, turn, settings, metrics })
 }

@@ -31,7 +31,7 @@ pub(in crate::coordinator) fn check_commit(
     call: &Call<OffsetCommitRequest>,
 ) -> Result<(), ErrorCode> {
     let request = &call.request;
-    let Some(mut step) = super::find(shard, turn, &request.group_id) else {
+    let Some(mut context) = super::find(shard, turn, &request.group_id) else {
         return match request.generation_id_or_member_epoch {
             // A consumer with manual assignment.
             ..0 => Ok(()),
@@ -39,14 +39,14 @@ pub(in crate::coordinator) fn check_commit(
             _ => Err(ErrorCode::IllegalGeneration),
         };
     };
-    if let Some(member) = may_commit(step.group, request)? {
-        step.touch(&member);
+    if let Some(member) = validate_committer(context.group, request)? {
+        context.renew_session(&member);
     }
     Ok(())
 }
 
 /// Returns the committing member, or `None` for a valid commit from a non-member.
-fn may_commit(
+fn validate_committer(
     group: &ClassicGroup,
     request: &OffsetCommitRequest,
 ) -> Result<Option<MemberId>, ErrorCode> {
@@ -56,7 +56,7 @@ fn may_commit(
         return Ok(None);
     }
     let instance = request.group_instance_id.as_deref();
-    let member = group.check_member(&request.member_id, instance)?;
+    let member = group.validate_member(&request.member_id, instance)?;
     if generation != group.generation {
         return Err(ErrorCode::IllegalGeneration);
     }
@@ -76,11 +76,11 @@ pub(in crate::coordinator) fn check_commit_in_transaction(
     let group = shard.classic.get(request.group_id.as_str());
     let group = group.ok_or(ErrorCode::IllegalGeneration)?;
     let instance = request.group_instance_id.as_deref();
-    let names_nobody = request.member_id.is_empty() && instance.is_none();
-    if request.generation_id < 0 && (group.state == State::Empty || names_nobody) {
+    let is_anonymous = request.member_id.is_empty() && instance.is_none();
+    if request.generation_id < 0 && (group.state == State::Empty || is_anonymous) {
         return Ok(());
     }
-    group.check_member(&request.member_id, instance)?;
+    group.validate_member(&request.member_id, instance)?;
     if request.generation_id == group.generation {
         Ok(())
     } else {
@@ -95,7 +95,7 @@ pub(in crate::coordinator) fn check_delete_offsets(
     group: &GroupId,
 ) -> Result<(), ErrorCode> {
     match shard.classic.get(group) {
-        Some(group) if group.state != State::Empty && !group.has_consumers() => {
+        Some(group) if group.state != State::Empty && !group.uses_consumer_protocol() => {
             Err(ErrorCode::NonEmptyGroup)
         }
         Some(_) => Ok(()),
@@ -109,9 +109,11 @@ pub(in crate::coordinator) fn offset_expiry(shard: &Groups, group: &GroupId) -> 
     match group.state {
         // No member has ever joined, so the group only stores offsets.
         _ if group.protocol_type.is_none() => OffsetExpiry::Committed,
-        State::Empty if group.state_since.get() < 0 => OffsetExpiry::Committed,
-        State::Empty => OffsetExpiry::Since(group.state_since),
-        State::Stable if group.has_consumers() && group.topics.is_some() => OffsetExpiry::Committed,
+        State::Empty if group.state_timestamp.get() < 0 => OffsetExpiry::Committed,
+        State::Empty => OffsetExpiry::Since(group.state_timestamp),
+        State::Stable if group.uses_consumer_protocol() && group.topics.is_some() => {
+            OffsetExpiry::Committed
+        }
         State::Stable | State::PreparingRebalance | State::CompletingRebalance => {
             OffsetExpiry::Never
         }
@@ -124,12 +126,12 @@ pub(in crate::coordinator) fn delete(
     turn: &mut GroupTurn<'_>,
     id: &GroupId,
 ) -> Result<(), ErrorCode> {
-    let mut step = super::find(shard, turn, id.as_str()).ok_or(ErrorCode::GroupIdNotFound)?;
-    if step.group.state != State::Empty {
+    let mut context = super::find(shard, turn, id.as_str()).ok_or(ErrorCode::GroupIdNotFound)?;
+    if context.group.state != State::Empty {
         return Err(ErrorCode::NonEmptyGroup);
     }
-    step.cancel_all_timers();
-    step.write_tombstone();
+    context.cancel_all_timers();
+    context.write_tombstone();
     shard.classic.remove(id);
     Ok(())
 }

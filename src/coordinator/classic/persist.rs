@@ -6,10 +6,10 @@
 
 use std::sync::Arc;
 
-use super::context::GroupStep;
+use super::context::GroupContext;
 use crate::coordinator::group_state::classic::group::ClassicGroup;
 use crate::coordinator::group_state::classic::member::Member;
-use crate::coordinator::group_state::classic::restore::restored;
+use crate::coordinator::group_state::classic::restore::restore_group;
 use crate::coordinator::group_state::{ClassicTimer, GroupTurn, Groups, GroupsHard, HardGroup};
 use crate::coordinator::records::{ClassicGroupMember, ClassicGroupValue, GroupRecord};
 use crate::coordinator::{GroupId, MemberId};
@@ -21,7 +21,7 @@ pub(super) fn record(group: &ClassicGroup) -> GroupRecord {
         generation: group.generation,
         protocol: group.protocol.as_deref().map(str::to_owned),
         leader: group.leader.clone(),
-        current_state_timestamp: group.state_since,
+        current_state_timestamp: group.state_timestamp,
         members: group.members().map(|(id, member)| member_value(group, id, member)).collect(),
     };
     GroupRecord::ClassicGroup { group: group.id.clone(), value: Some(value) }
@@ -61,22 +61,22 @@ pub(in crate::coordinator) fn loaded(shard: &mut Groups, turn: &mut GroupTurn<'_
     shard.classic.clear();
     for (id, group) in &turn.hard().groups {
         if let HardGroup::Classic(value) = group {
-            shard.classic.insert(id.clone(), restored(id, value, &shard.footprint));
+            shard.classic.insert(id.clone(), restore_group(id, value, &shard.footprint));
         }
     }
     let (settings, metrics) = (Arc::clone(&shard.settings), Arc::clone(&shard.metrics));
     for group in shard.classic.values_mut() {
-        let mut step = GroupStep { group, turn, settings: &settings, metrics: &metrics };
-        for id in step.group.member_ids() {
-            step.touch(&id);
+        let mut context = GroupContext { group, turn, settings: &settings, metrics: &metrics };
+        for id in context.group.member_ids() {
+            context.renew_session(&id);
         }
-        if step.group.members().len() > settings.group_max_size {
-            step.prepare_rebalance("group exceeds group.max.size");
+        if context.group.members().len() > settings.group_max_size {
+            context.prepare_rebalance("group exceeds group.max.size");
         }
     }
 }
 
-impl GroupStep<'_, '_> {
+impl GroupContext<'_, '_> {
     pub(super) fn cancel_all_timers(&mut self) {
         self.cancel_timer(ClassicTimer::Join);
         self.cancel_timer(ClassicTimer::Sync);

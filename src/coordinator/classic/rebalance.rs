@@ -1,17 +1,17 @@
 //! The join phase of a rebalance: from `PreparingRebalance` to `CompletingRebalance`.
 
-use super::context::GroupStep;
-use super::responses::{self, Generation};
-use crate::coordinator::group_state::classic::group::{FirstWait, State};
-use crate::coordinator::group_state::classic::member::Waiting;
+use super::context::GroupContext;
+use super::responses::{self, GenerationResponses};
+use crate::coordinator::group_state::classic::group::{InitialDelay, State};
+use crate::coordinator::group_state::classic::member::Awaiting;
 use crate::coordinator::group_state::{ClassicTimer, GroupReply};
 use crate::types::error_code::ErrorCode;
 
-impl GroupStep<'_, '_> {
+impl GroupContext<'_, '_> {
     /// Starts a rebalance, or tries to complete the join phase of the one in progress.
     pub(super) fn rebalance(&mut self, reason: &str) {
         match self.group.state {
-            State::PreparingRebalance => self.complete_join_if_all_have(),
+            State::PreparingRebalance => self.try_complete_join(),
             State::Empty | State::CompletingRebalance | State::Stable => {
                 self.prepare_rebalance(reason);
             }
@@ -24,15 +24,15 @@ impl GroupStep<'_, '_> {
         let (group, generation) = (&self.group.id, self.group.generation);
         tracing::debug!(%group, generation, reason, "preparing to rebalance group");
         if self.group.state == State::CompletingRebalance {
-            self.take_back_assignments();
+            self.reset_assignments();
         }
-        self.group.unsynced.clear();
+        self.group.pending_sync_members.clear();
         self.cancel_timer(ClassicTimer::Sync);
         let is_first = self.group.state == State::Empty;
-        self.enter(State::PreparingRebalance);
+        self.transition_to(State::PreparingRebalance);
         if is_first {
-            self.wait_for_more_members();
-        } else if self.group.all_have_joined() {
+            self.start_initial_delay();
+        } else if self.group.has_all_members_joined() {
             self.complete_join();
         } else {
             self.set_timer(ClassicTimer::Join, self.group.rebalance_timeout_ms());
@@ -41,9 +41,9 @@ impl GroupStep<'_, '_> {
 
     /// Completes the join phase if all members have joined and the initial rebalance delay is not
     /// running.
-    pub(super) fn complete_join_if_all_have(&mut self) {
+    pub(super) fn try_complete_join(&mut self) {
         let is_open = self.group.state == State::PreparingRebalance;
-        if is_open && self.group.first_wait.is_none() && self.group.all_have_joined() {
+        if is_open && self.group.initial_delay.is_none() && self.group.has_all_members_joined() {
             self.complete_join();
         }
     }
@@ -53,13 +53,13 @@ impl GroupStep<'_, '_> {
         if self.group.state != State::PreparingRebalance {
             return;
         }
-        match self.group.first_wait {
+        match self.group.initial_delay {
             Some(wait) if wait.has_new_member && wait.remaining_ms > 0 => {
                 let delay_ms =
                     self.settings.group_initial_rebalance_delay_ms.min(wait.remaining_ms);
                 let remaining_ms = (wait.remaining_ms - wait.delay_ms).max(0);
-                self.group.first_wait =
-                    Some(FirstWait { delay_ms, remaining_ms, has_new_member: false });
+                self.group.initial_delay =
+                    Some(InitialDelay { delay_ms, remaining_ms, has_new_member: false });
                 self.set_timer(ClassicTimer::Join, delay_ms);
             }
             Some(_) | None => self.complete_join(),
@@ -70,8 +70,8 @@ impl GroupStep<'_, '_> {
     /// are kept.
     pub(super) fn complete_join(&mut self) {
         self.cancel_timer(ClassicTimer::Join);
-        self.group.first_wait = None;
-        self.remove_absent();
+        self.group.initial_delay = None;
+        self.remove_unjoined_members();
         let has_leader = self.group.elect_joined_leader().is_some();
         if !has_leader && self.group.members().len() > 0 {
             // Only static members remain and none has rejoined. Wait until one does or their
@@ -84,62 +84,64 @@ impl GroupStep<'_, '_> {
         let members = self.group.members().len();
         tracing::debug!(%group, generation, members, "join phase completed; starting new generation");
         match self.group.state {
-            State::Empty => self.write(),
+            State::Empty => self.write_record(),
             State::PreparingRebalance | State::CompletingRebalance | State::Stable => {
-                self.answer_joined();
+                self.send_join_responses();
             }
         }
     }
 
     /// Delays the first rebalance of an empty group, so that members that start together cause one
     /// rebalance instead of one each.
-    fn wait_for_more_members(&mut self) {
+    fn start_initial_delay(&mut self) {
         let delay_ms = self.settings.group_initial_rebalance_delay_ms;
         if delay_ms <= 0 {
             return self.complete_join();
         }
         let remaining_ms = self.group.rebalance_timeout_ms().saturating_sub(delay_ms).max(0);
-        self.group.first_wait = Some(FirstWait { delay_ms, remaining_ms, has_new_member: false });
+        self.group.initial_delay =
+            Some(InitialDelay { delay_ms, remaining_ms, has_new_member: false });
         self.set_timer(ClassicTimer::Join, delay_ms);
     }
 
-    fn remove_absent(&mut self) {
-        if self.group.joining_count() == self.group.members().len() {
+    fn remove_unjoined_members(&mut self) {
+        if self.group.num_awaiting_join() == self.group.members().len() {
             return;
         }
         let members = self.group.members();
-        let absent = members.filter(|(_, member)| !member.is_joining() && !member.is_static());
+        let absent =
+            members.filter(|(_, member)| !member.is_awaiting_join() && !member.is_static());
         let absent: Vec<_> = absent.map(|(id, _)| id.clone()).collect();
         absent.iter().for_each(|id| self.remove(id));
     }
 
     /// Sends the JoinGroup responses of the new generation and starts the SyncGroup timeout.
-    fn answer_joined(&mut self) {
-        let generation = Generation::of(self.group);
+    fn send_join_responses(&mut self) {
+        let generation = GenerationResponses::of(self.group);
         for id in self.group.member_ids() {
-            if let Waiting::Join(token) = self.group.set_waiting(&id, Waiting::No) {
-                let mut answer = generation.joined(&id);
+            if let Awaiting::Join(token) = self.group.set_awaiting(&id, Awaiting::No) {
+                let mut response = generation.join_response(&id);
                 if self.group.is_leader(id.as_str()) {
-                    answer.members = responses::subscriptions(self.group);
+                    response.members = responses::subscriptions(self.group);
                 }
-                self.turn.answer(token, GroupReply::Join(answer));
+                self.turn.respond(token, GroupReply::Join(response));
             }
             if let Some(member) = self.group.member_mut(id.as_str()) {
                 member.is_new = false;
             }
-            self.touch(&id);
-            self.group.unsynced.insert(id);
+            self.renew_session(&id);
+            self.group.pending_sync_members.insert(id);
         }
         self.set_timer(ClassicTimer::Sync, self.group.rebalance_timeout_ms());
     }
 
     /// Discards the assignments of an abandoned generation and fails pending SyncGroup requests, so
     /// that their members rejoin.
-    fn take_back_assignments(&mut self) {
+    fn reset_assignments(&mut self) {
         self.group.clear_assignments();
-        for (id, waiting) in self.group.take_waiting(Waiting::is_for_sync) {
-            self.refuse(&id, waiting, ErrorCode::RebalanceInProgress);
-            self.touch(&id);
+        for (id, waiting) in self.group.take_awaiting(Awaiting::is_sync) {
+            self.respond_with_error(&id, waiting, ErrorCode::RebalanceInProgress);
+            self.renew_session(&id);
         }
     }
 }

@@ -15,14 +15,14 @@ use crate::types::error_code::ErrorCode;
 
 /// The fields shared by all JoinGroup and SyncGroup responses of one generation. Built once and
 /// cloned for each member without copying the strings.
-pub(super) struct Generation {
+pub(super) struct GenerationResponses {
     number: i32,
     protocol_type: Option<StrBytes>,
     protocol: Option<StrBytes>,
     leader: StrBytes,
 }
 
-impl Generation {
+impl GenerationResponses {
     pub(super) fn of(group: &ClassicGroup) -> Self {
         Self {
             number: group.generation,
@@ -33,7 +33,7 @@ impl Generation {
     }
 
     /// The JoinGroup response for a follower. The caller adds `members` for the leader.
-    pub(super) fn joined(&self, id: &MemberId) -> JoinGroupResponse {
+    pub(super) fn join_response(&self, id: &MemberId) -> JoinGroupResponse {
         JoinGroupResponse::default()
             .with_generation_id(self.number)
             .with_protocol_type(self.protocol_type.clone())
@@ -43,12 +43,12 @@ impl Generation {
     }
 
     /// The SyncGroup response that carries a member's assignment.
-    pub(super) fn synced(&self, assignment: Bytes) -> GroupReply {
-        let answer = SyncGroupResponse::default()
+    pub(super) fn sync_response(&self, assignment: Bytes) -> GroupReply {
+        let response = SyncGroupResponse::default()
             .with_protocol_type(self.protocol_type.clone())
             .with_protocol_name(self.protocol.clone())
             .with_assignment(assignment);
-        GroupReply::Sync(answer)
+        GroupReply::Sync(response)
     }
 }
 
@@ -65,15 +65,15 @@ pub(super) fn subscriptions(group: &ClassicGroup) -> Vec<JoinGroupResponseMember
 }
 
 /// A JoinGroup error response. `member_id` is empty if the member must rejoin as a new member.
-pub(in crate::coordinator) fn join_refused(member_id: &str, error: ErrorCode) -> GroupReply {
-    let answer = JoinGroupResponse::default()
+pub(in crate::coordinator) fn join_error(member_id: &str, error: ErrorCode) -> GroupReply {
+    let response = JoinGroupResponse::default()
         .with_error_code(error.number())
         .with_protocol_name(None)
         .with_member_id(text(member_id));
-    GroupReply::Join(answer)
+    GroupReply::Join(response)
 }
 
-pub(in crate::coordinator) fn sync_refused(error: ErrorCode) -> GroupReply {
+pub(in crate::coordinator) fn sync_error(error: ErrorCode) -> GroupReply {
     GroupReply::Sync(SyncGroupResponse::default().with_error_code(error.number()))
 }
 

@@ -1,59 +1,64 @@
 //! Replaces a restarted static member (KIP-345, KIP-814): it keeps its assignment under a new
 //! member id.
 
-use super::context::GroupStep;
-use super::join::Joining;
-use super::responses::{self, Generation};
+use super::context::GroupContext;
+use super::join::JoinRequest;
+use super::responses::{self, GenerationResponses};
 use crate::coordinator::MemberId;
 use crate::coordinator::group_state::classic::group::State;
-use crate::coordinator::group_state::classic::member::Waiting;
+use crate::coordinator::group_state::classic::member::Awaiting;
 use crate::coordinator::group_state::{ClassicTimer, GroupReply};
 use crate::types::error_code::ErrorCode;
 
 /// From this version on, a leader can be instructed to skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_SINCE: i16 = 9;
 
-impl GroupStep<'_, '_> {
+impl GroupContext<'_, '_> {
     /// Handles a known instance id that joins without a member id. The previous member id is
     /// fenced.
     pub(super) fn replace_static_member(
         &mut self,
-        joining: Joining,
+        request: JoinRequest,
         old: &MemberId,
         new: &MemberId,
     ) {
         let old_leader = self.group.leader.clone();
-        self.end_wait(old, ErrorCode::FencedInstanceId);
+        self.fail_awaited(old, ErrorCode::FencedInstanceId);
         self.cancel_timer(ClassicTimer::Session(old.clone()));
-        self.group.rename(old, new);
-        self.update_member(new, &joining);
-        self.touch(new);
+        self.group.replace_member_id(old, new);
+        self.update_member(new, &request);
+        self.renew_session(new);
         match self.group.state {
             State::Stable if self.group.select_protocol() == self.group.protocol => {
-                self.keep_generation(&joining, new, old_leader);
+                self.keep_generation(&request, new, old_leader);
             }
-            State::Stable => self.rebalance(&joining.reason),
+            State::Stable => self.rebalance(&request.reason),
             // The leader may have received the old id, and an assignment for that id would be lost.
-            State::CompletingRebalance => self.prepare_rebalance(&joining.reason),
-            State::PreparingRebalance | State::Empty => self.complete_join_if_all_have(),
+            State::CompletingRebalance => self.prepare_rebalance(&request.reason),
+            State::PreparingRebalance | State::Empty => self.try_complete_join(),
         }
     }
 
     /// Admits the new member id to the current generation without a rebalance.
-    fn keep_generation(&mut self, joining: &Joining, id: &MemberId, old_leader: Option<MemberId>) {
-        self.write();
-        self.group.set_waiting(id, Waiting::No);
-        let mut answer = Generation::of(self.group).joined(id);
-        if joining.version >= SKIP_ASSIGNMENT_SINCE {
+    fn keep_generation(
+        &mut self,
+        request: &JoinRequest,
+        id: &MemberId,
+        old_leader: Option<MemberId>,
+    ) {
+        self.write_record();
+        self.group.set_awaiting(id, Awaiting::No);
+        let mut response = GenerationResponses::of(self.group).join_response(id);
+        if request.version >= SKIP_ASSIGNMENT_SINCE {
             if self.group.is_leader(id.as_str()) {
-                answer.skip_assignment = true;
-                answer.members = responses::subscriptions(self.group);
+                response.skip_assignment = true;
+                response.members = responses::subscriptions(self.group);
             }
         } else {
             // A restarted leader must not compute an assignment, so report its old id as the
             // leader.
-            answer.leader = old_leader.as_ref().map(responses::member).unwrap_or_default();
+            response.leader = old_leader.as_ref().map(responses::member).unwrap_or_default();
         }
-        self.turn.answer(joining.token, GroupReply::Join(answer));
+        self.turn.respond(request.token, GroupReply::Join(response));
     }
 }

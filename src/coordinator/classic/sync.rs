@@ -6,41 +6,41 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use kafka_protocol::messages::SyncGroupRequest;
 
-use super::context::GroupStep;
-use super::responses::{self, Generation};
+use super::context::GroupContext;
+use super::responses::{self, GenerationResponses};
 use crate::coordinator::MemberId;
 use crate::coordinator::group_state::ClassicTimer;
 use crate::coordinator::group_state::classic::group::State;
-use crate::coordinator::group_state::classic::member::Waiting;
+use crate::coordinator::group_state::classic::member::Awaiting;
 use crate::coordinator::machine::Token;
 use crate::types::error_code::ErrorCode;
 
-impl GroupStep<'_, '_> {
+impl GroupContext<'_, '_> {
     /// Handles SyncGroup for an existing group.
     pub(super) fn sync(&mut self, request: &SyncGroupRequest, token: Token) {
-        let id = match self.check_sync(request) {
+        let id = match self.validate_sync(request) {
             Ok(id) => id,
-            Err(error) => return self.turn.answer(token, responses::sync_refused(error)),
+            Err(error) => return self.turn.respond(token, responses::sync_error(error)),
         };
         match self.group.state {
             State::CompletingRebalance => {
-                let before = self.group.set_waiting(&id, Waiting::Sync(token));
-                self.refuse(&id, before, ErrorCode::RebalanceInProgress);
-                self.note_synced(&id);
+                let before = self.group.set_awaiting(&id, Awaiting::Sync(token));
+                self.respond_with_error(&id, before, ErrorCode::RebalanceInProgress);
+                self.mark_synced(&id);
                 if self.group.is_leader(id.as_str()) {
                     self.assign(request);
                 }
             }
             State::Stable => {
-                self.note_synced(&id);
+                self.mark_synced(&id);
                 let member = self.group.member(id.as_str());
                 let assignment = member.map(|member| member.assignment.clone());
-                let generation = Generation::of(self.group);
-                self.turn.answer(token, generation.synced(assignment.unwrap_or_default()));
+                let generation = GenerationResponses::of(self.group);
+                self.turn.respond(token, generation.sync_response(assignment.unwrap_or_default()));
             }
             State::PreparingRebalance | State::Empty => {
                 let error = ErrorCode::RebalanceInProgress;
-                self.turn.answer(token, responses::sync_refused(error));
+                self.turn.respond(token, responses::sync_error(error));
             }
         }
     }
@@ -48,22 +48,22 @@ impl GroupStep<'_, '_> {
     /// Removes the members that did not send SyncGroup in time, and starts a rebalance.
     pub(super) fn sync_expired(&mut self) {
         let is_open = matches!(self.group.state, State::CompletingRebalance | State::Stable);
-        if !is_open || self.group.unsynced.is_empty() {
+        if !is_open || self.group.pending_sync_members.is_empty() {
             return;
         }
-        for id in std::mem::take(&mut self.group.unsynced) {
+        for id in std::mem::take(&mut self.group.pending_sync_members) {
             self.remove(&id);
         }
         self.prepare_rebalance("members did not send SyncGroup in time");
     }
 
-    fn check_sync(&self, request: &SyncGroupRequest) -> Result<MemberId, ErrorCode> {
+    fn validate_sync(&self, request: &SyncGroupRequest) -> Result<MemberId, ErrorCode> {
         let instance = request.group_instance_id.as_deref();
-        let id = self.group.check_member(&request.member_id, instance)?;
+        let id = self.group.validate_member(&request.member_id, instance)?;
         if request.generation_id != self.group.generation {
             return Err(ErrorCode::IllegalGeneration);
         }
-        let differs = |said: Option<&str>, is: Option<&str>| matches!((said, is), (Some(said), Some(is)) if said != is);
+        let differs = |requested: Option<&str>, actual: Option<&str>| matches!((requested, actual), (Some(requested), Some(actual)) if requested != actual);
         let group = &self.group;
         if differs(request.protocol_type.as_deref(), group.protocol_type.as_deref())
             || differs(request.protocol_name.as_deref(), group.protocol.as_deref())
@@ -73,9 +73,9 @@ impl GroupStep<'_, '_> {
         Ok(id)
     }
 
-    fn note_synced(&mut self, id: &MemberId) {
-        self.group.unsynced.remove(id);
-        if self.group.unsynced.is_empty() {
+    fn mark_synced(&mut self, id: &MemberId) {
+        self.group.pending_sync_members.remove(id);
+        if self.group.pending_sync_members.is_empty() {
             self.cancel_timer(ClassicTimer::Sync);
         }
     }
@@ -83,30 +83,30 @@ impl GroupStep<'_, '_> {
     /// Stores the leader's assignment and writes the group's record. The SyncGroup responses are
     /// sent once the record is durable.
     fn assign(&mut self, request: &SyncGroupRequest) {
-        let parts = request.assignments.iter();
-        let parts: HashMap<&str, &Bytes> =
-            parts.map(|part| (part.member_id.as_str(), &part.assignment)).collect();
-        if self.is_too_large(&parts) {
+        let assignments = request.assignments.iter();
+        let assignments: HashMap<&str, &Bytes> =
+            assignments.map(|entry| (entry.member_id.as_str(), &entry.assignment)).collect();
+        if self.is_too_large(&assignments) {
             // Kafka returns the same error when its log rejects the record.
-            self.end_all_waits(ErrorCode::UnknownServerError);
+            self.fail_all_awaited(ErrorCode::UnknownServerError);
             return self.prepare_rebalance("assignment is too large to store");
         }
         for id in self.group.member_ids() {
-            let part = parts.get(id.as_str()).map(|part| Bytes::copy_from_slice(part));
-            self.group.set_assignment(&id, part.unwrap_or_default());
+            let entry = assignments.get(id.as_str()).map(|entry| Bytes::copy_from_slice(entry));
+            self.group.set_assignment(&id, entry.unwrap_or_default());
         }
         // Write before the transition, so that the record has the time at which the join phase
         // completed, as in Kafka.
-        self.write();
-        self.enter(State::Stable);
+        self.write_record();
+        self.transition_to(State::Stable);
         self.metrics.group_classic_rebalances.increment();
-        self.hand_out();
+        self.propagate_assignment();
     }
 
     /// True if the group's record would exceed the size limit. Logs a warning in that case.
-    fn is_too_large(&self, parts: &HashMap<&str, &Bytes>) -> bool {
+    fn is_too_large(&self, assignments: &HashMap<&str, &Bytes>) -> bool {
         let sizes = self.group.members().map(|(id, member)| {
-            let assignment = parts.get(id.as_str()).map_or(0, |part| part.len());
+            let assignment = assignments.get(id.as_str()).map_or(0, |entry| entry.len());
             let names = id.as_str().len() + member.client.id.len();
             names + self.group.subscription_of(member).len() + assignment
         });
@@ -118,14 +118,14 @@ impl GroupStep<'_, '_> {
         exceeded.is_some()
     }
 
-    fn hand_out(&mut self) {
-        let generation = Generation::of(self.group);
-        for (id, waiting) in self.group.take_waiting(Waiting::is_for_sync) {
-            let Waiting::Sync(token) = waiting else { continue };
+    fn propagate_assignment(&mut self) {
+        let generation = GenerationResponses::of(self.group);
+        for (id, waiting) in self.group.take_awaiting(Awaiting::is_sync) {
+            let Awaiting::Sync(token) = waiting else { continue };
             let member = self.group.member(id.as_str());
             let assignment = member.map(|member| member.assignment.clone()).unwrap_or_default();
-            self.turn.answer(token, generation.synced(assignment));
-            self.touch(&id);
+            self.turn.respond(token, generation.sync_response(assignment));
+            self.renew_session(&id);
         }
     }
 }

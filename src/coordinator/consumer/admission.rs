@@ -6,26 +6,28 @@ use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 use super::error::HeartbeatError;
 use crate::coordinator::group_state::GroupSettings;
 use crate::coordinator::group_state::consumer::group::ConsumerGroup;
-use crate::coordinator::group_state::consumer::member::{JOIN_EPOCH, Member, MemberState, Named};
-use crate::coordinator::group_state::consumer::partitions::{self, holds};
+use crate::coordinator::group_state::consumer::member::{
+    JOIN_EPOCH, Member, MemberState, MemberWithId,
+};
+use crate::coordinator::group_state::consumer::partitions::{self, contains};
 use crate::coordinator::{GroupId, InstanceId, MemberId};
 
 /// The validated sender of a heartbeat or join.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::coordinator) enum Visitor {
+pub(in crate::coordinator) enum AdmittedMember {
     /// An existing member.
-    Member(MemberId),
+    Existing(MemberId),
     /// A new member.
     New(MemberId),
     /// A static member that rejoins, under a new member id or its previous one.
     Replaces { old: MemberId, new: MemberId },
 }
 
-impl Visitor {
+impl AdmittedMember {
     /// The member id that applies after this request.
     pub(in crate::coordinator) fn id(&self) -> &MemberId {
         match self {
-            Self::Member(id) | Self::New(id) => id,
+            Self::Existing(id) | Self::New(id) => id,
             Self::Replaces { new, .. } => new,
         }
     }
@@ -45,32 +47,34 @@ pub(super) fn admit(
     settings: &GroupSettings,
     group: Option<&ConsumerGroup>,
     caller: &Caller<'_>,
-) -> Result<Visitor, HeartbeatError> {
+) -> Result<AdmittedMember, HeartbeatError> {
     let request = caller.request;
-    let Some(group) = group else { return Ok(Visitor::New(caller.member.clone())) };
+    let Some(group) = group else { return Ok(AdmittedMember::New(caller.member.clone())) };
     check_size(settings, group, caller)?;
-    let visitor = match request.instance_id.as_deref() {
+    let admitted = match request.instance_id.as_deref() {
         Some(instance) => admit_static(group, &InstanceId::new(instance), caller)?,
         None => admit_dynamic(group, caller)?,
     };
-    let known = match &visitor {
-        Visitor::Member(id) | Visitor::Replaces { old: id, .. } => group.member(id.as_str()),
-        Visitor::New(_) => None,
+    let known = match &admitted {
+        AdmittedMember::Existing(id) | AdmittedMember::Replaces { old: id, .. } => {
+            group.member(id.as_str())
+        }
+        AdmittedMember::New(_) => None,
     };
     if let Some(member) = known {
         check_state(member, request)?;
     }
-    Ok(visitor)
+    Ok(admitted)
 }
 
 /// The member that a leave request refers to.
-pub(super) fn leaver<'a>(
+pub(super) fn leaving_member<'a>(
     group: &'a ConsumerGroup,
     caller: &Caller<'_>,
-) -> Result<Named<'a>, HeartbeatError> {
+) -> Result<MemberWithId<'a>, HeartbeatError> {
     match caller.request.instance_id.as_deref() {
         Some(instance) => owner(group, &InstanceId::new(instance), caller),
-        None => group.named(caller.member.as_str()).ok_or_else(|| unknown_member(caller)),
+        None => group.member_with_id(caller.member.as_str()).ok_or_else(|| unknown_member(caller)),
     }
 }
 
@@ -83,17 +87,24 @@ fn check_size(
     let instance = caller.request.instance_id.as_deref();
     let is_known = instance.is_some_and(|instance| group.static_member(instance).is_some())
         || group.member(caller.member.as_str()).is_some();
-    if group.members().len() >= max && !is_known { Err(HeartbeatError::Full(max)) } else { Ok(()) }
+    if group.members().len() >= max && !is_known {
+        Err(HeartbeatError::GroupFull(max))
+    } else {
+        Ok(())
+    }
 }
 
-fn admit_dynamic(group: &ConsumerGroup, caller: &Caller<'_>) -> Result<Visitor, HeartbeatError> {
-    match group.named(caller.member.as_str()) {
+fn admit_dynamic(
+    group: &ConsumerGroup,
+    caller: &Caller<'_>,
+) -> Result<AdmittedMember, HeartbeatError> {
+    match group.member_with_id(caller.member.as_str()) {
         Some((id, member)) => {
             check_epoch(member, caller.request)?;
-            Ok(Visitor::Member(id.clone()))
+            Ok(AdmittedMember::Existing(id.clone()))
         }
         None if caller.request.member_epoch == JOIN_EPOCH => {
-            Ok(Visitor::New(caller.member.clone()))
+            Ok(AdmittedMember::New(caller.member.clone()))
         }
         None => Err(unknown_member(caller)),
     }
@@ -103,23 +114,25 @@ fn admit_static(
     group: &ConsumerGroup,
     instance: &InstanceId,
     caller: &Caller<'_>,
-) -> Result<Visitor, HeartbeatError> {
+) -> Result<AdmittedMember, HeartbeatError> {
     if caller.request.member_epoch != JOIN_EPOCH {
         let (id, member) = owner(group, instance, caller)?;
         check_epoch(member, caller.request)?;
-        return Ok(Visitor::Member(id.clone()));
+        return Ok(AdmittedMember::Existing(id.clone()));
     }
     match group.static_member(instance.as_str()) {
         // As in Kafka, a known member id is accepted even if that member has no such instance id.
-        None => Ok(match group.named(caller.member.as_str()) {
-            Some((id, _)) => Visitor::Member(id.clone()),
-            None => Visitor::New(caller.member.clone()),
+        None => Ok(match group.member_with_id(caller.member.as_str()) {
+            Some((id, _)) => AdmittedMember::Existing(id.clone()),
+            None => AdmittedMember::New(caller.member.clone()),
         }),
-        Some((owner, member)) if !member.is_away() && !member.is_classic() => {
+        Some((owner, member)) if !member.has_left_temporarily() && !member.is_classic() => {
             let (instance, owner) = (instance.clone(), owner.clone());
             Err(HeartbeatError::UnreleasedInstance { instance, owner })
         }
-        Some((old, _)) => Ok(Visitor::Replaces { old: old.clone(), new: caller.member.clone() }),
+        Some((old, _)) => {
+            Ok(AdmittedMember::Replaces { old: old.clone(), new: caller.member.clone() })
+        }
     }
 }
 
@@ -128,9 +141,9 @@ fn owner<'a>(
     group: &'a ConsumerGroup,
     instance: &InstanceId,
     caller: &Caller<'_>,
-) -> Result<Named<'a>, HeartbeatError> {
-    let known = group.static_member(instance.as_str());
-    let (owner, member) = known.ok_or_else(|| HeartbeatError::UnknownInstance(instance.clone()))?;
+) -> Result<MemberWithId<'a>, HeartbeatError> {
+    let found = group.static_member(instance.as_str());
+    let (owner, member) = found.ok_or_else(|| HeartbeatError::UnknownInstance(instance.clone()))?;
     if *owner == caller.member {
         return Ok((owner, member));
     }
@@ -146,7 +159,9 @@ fn check_epoch(
     let (received, current) = (request.member_epoch, &member.current);
     let owns_only_assigned = || match &request.topic_partitions {
         None => false,
-        Some(owned) => partitions::reported(owned).all(|at| holds(&current.assigned, at)),
+        Some(owned) => {
+            partitions::owned_partitions(owned).all(|at| contains(&current.assigned, at))
+        }
     };
     let is_known = received == JOIN_EPOCH
         || received == current.epoch

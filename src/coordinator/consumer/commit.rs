@@ -33,10 +33,12 @@ pub(in crate::coordinator) fn check_commit(
     }
     match epoch.cmp(&member.current.epoch) {
         Ordering::Equal => Ok(()),
-        Ordering::Less if committed(request).all(|at| has_had(turn.image, member, at, epoch)) => {
+        Ordering::Less
+            if committed(request).all(|at| has_owned_since(turn.image, member, at, epoch)) =>
+        {
             Ok(())
         }
-        Ordering::Less | Ordering::Greater => Err(stale(member)),
+        Ordering::Less | Ordering::Greater => Err(stale_epoch_error(member)),
     }
 }
 
@@ -55,8 +57,8 @@ pub(in crate::coordinator) fn check_commit_in_transaction(
     let epoch = request.generation_id;
     let group =
         consumer_group(turn.hard(), &request.group_id).ok_or(ErrorCode::IllegalGeneration)?;
-    let names_nobody = request.member_id.is_empty() && request.group_instance_id.is_none();
-    if epoch < 0 && group.is_empty() || epoch == -1 && names_nobody {
+    let is_anonymous = request.member_id.is_empty() && request.group_instance_id.is_none();
+    if epoch < 0 && group.is_empty() || epoch == -1 && is_anonymous {
         return Ok(());
     }
     let member = group.member(&request.member_id).ok_or(ErrorCode::UnknownMemberId)?;
@@ -65,15 +67,22 @@ pub(in crate::coordinator) fn check_commit_in_transaction(
     });
     match epoch.cmp(&member.current.epoch) {
         Ordering::Equal => Ok(()),
-        Ordering::Less if partitions.all(|at| has_had(turn.image, member, at, epoch)) => Ok(()),
+        Ordering::Less if partitions.all(|at| has_owned_since(turn.image, member, at, epoch)) => {
+            Ok(())
+        }
         Ordering::Less | Ordering::Greater => Err(ErrorCode::IllegalGeneration),
     }
 }
 
 /// True if the partition was assigned to the member in `epoch` or earlier.
-fn has_had(image: &Image, member: &Member, (topic, partition): (&str, i32), epoch: i32) -> bool {
+fn has_owned_since(
+    image: &Image,
+    member: &Member,
+    (topic, partition): (&str, i32),
+    epoch: i32,
+) -> bool {
     image.topic(topic).is_some_and(|known| {
-        let since = member.current.held_since(TopicIdPartition::new(known.id, partition));
+        let since = member.current.assignment_epoch(TopicIdPartition::new(known.id, partition));
         since.is_some_and(|since| since <= epoch)
     })
 }
@@ -89,9 +98,13 @@ pub(in crate::coordinator) fn check_fetch(
     let group = consumer_group(hard, &request.group_id).ok_or(ErrorCode::GroupIdNotFound)?;
     let id = request.member_id.as_deref().unwrap_or_default();
     let member = group.member(id).ok_or(ErrorCode::UnknownMemberId)?;
-    if request.member_epoch == member.current.epoch { Ok(()) } else { Err(stale(member)) }
+    if request.member_epoch == member.current.epoch {
+        Ok(())
+    } else {
+        Err(stale_epoch_error(member))
+    }
 }
 
-fn stale(member: &Member) -> ErrorCode {
+fn stale_epoch_error(member: &Member) -> ErrorCode {
     if member.is_classic() { ErrorCode::IllegalGeneration } else { ErrorCode::StaleMemberEpoch }
 }

@@ -10,7 +10,7 @@ use uuid::Uuid as WireUuid;
 use crate::coordinator::group_state::consumer::group::ConsumerGroup;
 use crate::coordinator::group_state::consumer::member::Member;
 use crate::coordinator::group_state::consumer::partitions::TopicIdPartition;
-use crate::coordinator::group_state::{GroupTurn, Groups, check_reply, consumer_group};
+use crate::coordinator::group_state::{GroupTurn, Groups, check_response_size, consumer_group};
 use crate::coordinator::{GroupId, InstanceId, MemberId};
 use crate::metadata::Image;
 
@@ -28,12 +28,13 @@ pub(in crate::coordinator) fn describe(
     let response = DescribedGroup::default()
         .with_group_id(kafka_protocol::messages::GroupId(text(id.as_str())));
     let Some(group) = consumer_group(turn.hard(), id.as_str()) else { return response };
-    if let Err(error) = check_reply(turn, id.as_str(), reply_bytes(turn.image, group)) {
+    if let Err(error) = check_response_size(turn, id.as_str(), response_bytes(turn.image, group)) {
         return response.with_error_code(error.number());
     }
     let assignors = &shard.settings.consumer_assignors;
     let assignor = group.preferred_assignor(assignors).or(assignors.first().map(String::as_str));
-    let members = group.members().map(|(id, member)| described(turn.image, group, id, member));
+    let members =
+        group.members().map(|(id, member)| describe_member(turn.image, group, id, member));
     response
         .with_group_state(StrBytes::from_static_str(group.state()))
         .with_group_epoch(group.epoch)
@@ -43,7 +44,7 @@ pub(in crate::coordinator) fn describe(
 }
 
 /// Estimates the memory of the response, which repeats topic names for each member.
-fn reply_bytes(image: &Image, group: &ConsumerGroup) -> usize {
+fn response_bytes(image: &Image, group: &ConsumerGroup) -> usize {
     let of_member = |(id, member): (&MemberId, &Member)| {
         let names = member.topics().iter().map(|it| size_of::<WireTopicName>() + it.as_str().len());
         let targets =
@@ -57,7 +58,7 @@ fn reply_bytes(image: &Image, group: &ConsumerGroup) -> usize {
     group.members().map(of_member).sum()
 }
 
-fn described(
+fn describe_member(
     image: &Image,
     group: &ConsumerGroup,
     id: &MemberId,
@@ -68,7 +69,7 @@ fn described(
     // Partitions pending revocation are reported as assigned, as in Kafka 4.3 and later.
     let current = &member.current;
     let mut assigned: Vec<_> =
-        current.assigned.iter().chain(&current.pending_revocation).map(|held| held.at).collect();
+        current.assigned.iter().chain(&current.pending_revocation).map(|held| held.id).collect();
     assigned.sort_unstable();
     DescribedMember::default()
         .with_member_id(text(id.as_str()))
@@ -89,11 +90,11 @@ fn assignment(image: &Image, partitions: &[TopicIdPartition]) -> Assignment {
     let topic = |chunk: &[TopicIdPartition]| {
         let topic = image.topic_by_id(chunk[0].topic)?;
         let partitions = chunk.iter().map(|at| at.partition.get()).collect();
-        let described = TopicPartitions::default()
+        let topic_partitions = TopicPartitions::default()
             .with_topic_id(WireUuid::from_bytes(topic.id.to_bytes()))
             .with_topic_name(WireTopicName(text(topic.name.as_str())))
             .with_partitions(partitions);
-        Some(described)
+        Some(topic_partitions)
     };
     let topics = partitions.chunk_by(|a, b| a.topic == b.topic).filter_map(topic);
     Assignment::default().with_topic_partitions(topics.collect())

@@ -1,6 +1,6 @@
 //! Bumps the group epoch, and resolves subscribed regular expressions.
 
-use super::{metadata_hash, sessions};
+use super::{metadata_hash, soft_state};
 use crate::coordinator::GroupId;
 use crate::coordinator::group_state::{GroupTurn, Groups, consumer_group};
 use crate::coordinator::pattern::{WorkBudget, topics_matching};
@@ -37,14 +37,14 @@ pub(super) fn refresh(shard: &mut Groups, turn: &mut GroupTurn<'_>, id: &GroupId
         let group = id.clone();
         turn.write(GroupRecord::ConsumerGroupPartitions { group, is_tombstone: true });
     }
-    sessions(shard, id).refresh_metadata = false;
+    soft_state(shard, id).refresh_metadata = false;
 }
 
 /// Matches regular expressions against the current topics and writes the results. Returns true if
 /// any result changed.
 ///
 /// A stored expression that cannot be compiled or matched keeps its previous topics.
-pub(super) fn resolve(
+pub(super) fn resolve_patterns(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
     id: &GroupId,
@@ -52,8 +52,8 @@ pub(super) fn resolve(
 ) -> bool {
     let (mut changed, mut budget) = (false, WorkBudget::for_patterns(patterns.len()));
     for expression in patterns {
-        let known = consumer_group(turn.hard(), id.as_str())
-            .and_then(|group| group.resolved.get(&expression))
+        let previous = consumer_group(turn.hard(), id.as_str())
+            .and_then(|group| group.resolved_patterns.get(&expression))
             .map_or(&[][..], |resolved| &resolved.topics);
         let checked = shard.consumer_topics.checked_pattern.take_if(|it| it.0 == expression);
         let matched = match checked {
@@ -61,10 +61,10 @@ pub(super) fn resolve(
             None => topics_matching(&expression, turn.image, &mut budget),
         };
         let topics = matched.unwrap_or_else(|error| {
-            tracing::warn!(group = ?id, pattern = ?expression, error, topics = known.len(), "failed to resolve subscribed regular expression; it keeps its current topics and matches no new ones until the consumer changes its subscription");
-            known.to_vec()
+            tracing::warn!(group = ?id, pattern = ?expression, error, topics = previous.len(), "failed to resolve subscribed regular expression; it keeps its current topics and matches no new ones until the consumer changes its subscription");
+            previous.to_vec()
         });
-        changed |= known != topics;
+        changed |= previous != topics;
         let value = RegularExpressionValue {
             topics,
             version: turn.image.end_offset.get(),

@@ -28,10 +28,10 @@ pub(in crate::coordinator) enum HeartbeatError {
     UnknownGroup(GroupId),
     /// The group is a classic group that cannot be upgraded.
     #[error("Cannot upgrade classic group {group} to consumer group because {reason}.")]
-    NotUpgraded { group: GroupId, reason: &'static str },
+    UpgradeRejected { group: GroupId, reason: &'static str },
     /// The group has reached `group.consumer.max.size`.
     #[error("The consumer group has reached its maximum capacity of {0} members.")]
-    Full(usize),
+    GroupFull(usize),
     /// The member id is not in the group.
     #[error("Member {member} is not a member of group {group}.")]
     UnknownMember { group: GroupId, member: String },
@@ -60,8 +60,8 @@ impl HeartbeatError {
             Self::InvalidRequest(_) => ErrorCode::InvalidRequest,
             Self::UnsupportedAssignor { .. } => ErrorCode::UnsupportedAssignor,
             Self::InvalidPattern(_) => ErrorCode::InvalidRegularExpression,
-            Self::UnknownGroup(_) | Self::NotUpgraded { .. } => ErrorCode::GroupIdNotFound,
-            Self::Full(_) => ErrorCode::GroupMaxSizeReached,
+            Self::UnknownGroup(_) | Self::UpgradeRejected { .. } => ErrorCode::GroupIdNotFound,
+            Self::GroupFull(_) => ErrorCode::GroupMaxSizeReached,
             Self::UnknownMember { .. } | Self::UnknownInstance(_) => ErrorCode::UnknownMemberId,
             Self::FencedInstance { .. } => ErrorCode::FencedInstanceId,
             Self::UnreleasedInstance { .. } => ErrorCode::UnreleasedInstanceId,

@@ -17,16 +17,20 @@ pub(in crate::coordinator) fn remove(
 ) {
     let patterns = patterns(turn, group, members);
     for member in members {
-        write_removal(turn, group, member);
+        write_member_tombstones(turn, group, member);
         timers::stop(turn, group, member);
     }
-    forget_unused(turn, group, patterns);
+    delete_unused_patterns(turn, group, patterns);
     epoch::refresh(shard, turn, group, Bump::Always);
-    close_if_empty(turn, group);
+    finish_assignment_if_empty(turn, group);
 }
 
 /// Writes the tombstones of a member, in the order that replay requires.
-pub(super) fn write_removal(turn: &mut GroupTurn<'_>, group: &GroupId, member: &MemberId) {
+pub(super) fn write_member_tombstones(
+    turn: &mut GroupTurn<'_>,
+    group: &GroupId,
+    member: &MemberId,
+) {
     let of = || (group.clone(), member.clone());
     let (group, member) = of();
     turn.write(GroupRecord::CurrentAssignment { group, member, value: None });
@@ -48,10 +52,14 @@ fn patterns(turn: &GroupTurn<'_>, group: &GroupId, members: &[MemberId]) -> Vec<
 }
 
 /// Writes tombstones for those of `patterns` that no member subscribes to any more.
-pub(super) fn forget_unused(turn: &mut GroupTurn<'_>, group: &GroupId, patterns: Vec<String>) {
+pub(super) fn delete_unused_patterns(
+    turn: &mut GroupTurn<'_>,
+    group: &GroupId,
+    patterns: Vec<String>,
+) {
     for expression in patterns {
-        let Some(known) = consumer_group(turn.hard(), group.as_str()) else { return };
-        if known.pattern_subscribers(&expression) == 0 {
+        let Some(state) = consumer_group(turn.hard(), group.as_str()) else { return };
+        if state.pattern_subscribers(&expression) == 0 {
             let group = group.clone();
             turn.write(GroupRecord::RegularExpression { group, expression, value: None });
         }
@@ -60,11 +68,11 @@ pub(super) fn forget_unused(turn: &mut GroupTurn<'_>, group: &GroupId, patterns:
 
 /// Completes the target assignment of an empty group, so that the next member does not wait for the
 /// assignment interval.
-fn close_if_empty(turn: &mut GroupTurn<'_>, group: &GroupId) {
-    let Some(known) = consumer_group(turn.hard(), group.as_str()) else { return };
-    if known.is_empty() {
+fn finish_assignment_if_empty(turn: &mut GroupTurn<'_>, group: &GroupId) {
+    let Some(state) = consumer_group(turn.hard(), group.as_str()) else { return };
+    if state.is_empty() {
         let value = TargetAssignmentValue {
-            assignment_epoch: known.epoch,
+            assignment_epoch: state.epoch,
             assignment_timestamp: Timestamp::new(0),
         };
         turn.write(GroupRecord::TargetAssignment { group: group.clone(), value: Some(value) });

@@ -9,13 +9,13 @@ use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeart
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid as WireUuid;
 
-use super::admission::{self, Caller, Visitor};
+use super::admission::{self, AdmittedMember, Caller};
 use super::error::HeartbeatError;
 use super::{
-    limits_of, reconciliation, static_members, subscription, target_assignment, timers, validate,
+    reconciliation, static_members, subscription, target_assignment, timeouts_of, timers, validate,
 };
 use crate::coordinator::group_state::consumer::member::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
-use crate::coordinator::group_state::consumer::partitions::{self, Held};
+use crate::coordinator::group_state::consumer::partitions::{self, AssignedPartition};
 use crate::coordinator::group_state::{Call, GroupTurn, Groups, consumer_group};
 use crate::coordinator::{GroupId, MemberId};
 
@@ -47,21 +47,22 @@ pub(in crate::coordinator) fn join_or_stay(
     caller: &Caller<'_>,
 ) -> Result<Response, HeartbeatError> {
     let group = caller.group;
-    let known = consumer_group(turn.hard(), group.as_str());
-    let visitor = admission::admit(&shard.settings, known, caller)?;
-    if let Visitor::Replaces { old, new } = &visitor {
+    let existing = consumer_group(turn.hard(), group.as_str());
+    let admitted = admission::admit(&shard.settings, existing, caller)?;
+    if let AdmittedMember::Replaces { old, new } = &admitted {
         static_members::replace(turn, group, old, new);
     }
-    let member = visitor.id();
-    let subscribed = subscription::update(shard, turn, group, &visitor, call);
+    let member = admitted.id();
+    let subscribed = subscription::update(shard, turn, group, &admitted, call);
     target_assignment::update(shard, turn, group);
     let owned = caller.request.topic_partitions.as_deref();
-    let reported = || owned.map(|owned| partitions::reported(owned).collect());
-    let moved = reconciliation::advance(turn, group, member, reported, subscribed);
-    let limits = limits_of(shard, turn, group);
+    let reported = || owned.map(|owned| partitions::owned_partitions(owned).collect());
+    let moved = reconciliation::reconcile(turn, group, member, reported, subscribed);
+    let limits = timeouts_of(shard, turn, group);
     timers::start_session(turn, group, member, limits.session_timeout_ms);
-    let must_tell = moved || caller.request.member_epoch == JOIN_EPOCH || is_full(caller.request);
-    Ok(told(turn, group, member, must_tell)
+    let include_assignment =
+        moved || caller.request.member_epoch == JOIN_EPOCH || is_full_request(caller.request);
+    Ok(heartbeat_response(turn, group, member, include_assignment)
         .with_heartbeat_interval_ms(limits.heartbeat_interval_ms))
 }
 
@@ -75,39 +76,44 @@ pub(in crate::coordinator) fn check_pattern(
     if caller.request.subscribed_topic_regex.is_none() {
         return Ok(());
     }
-    let known = consumer_group(turn.hard(), caller.group.as_str());
-    match known {
-        Some(_) => drop(admission::admit(&shard.settings, known, caller)?),
+    let existing = consumer_group(turn.hard(), caller.group.as_str());
+    match existing {
+        Some(_) => drop(admission::admit(&shard.settings, existing, caller)?),
         None if caller.request.member_epoch == JOIN_EPOCH => {}
         // The request will fail anyway, because the group does not exist.
         None => return Ok(()),
     }
-    subscription::check_pattern(shard, turn.image, known, caller.request)
+    subscription::check_pattern(shard, turn.image, existing, caller.request)
 }
 
 /// True for a full request, which a member sends when it joins or after an error or timeout.
-fn is_full(request: &Request) -> bool {
+fn is_full_request(request: &Request) -> bool {
     request.rebalance_timeout_ms != -1
         && (request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some())
         && request.topic_partitions.is_some()
 }
 
-fn told(turn: &GroupTurn<'_>, group: &GroupId, id: &MemberId, must_tell: bool) -> Response {
+fn heartbeat_response(
+    turn: &GroupTurn<'_>,
+    group: &GroupId,
+    id: &MemberId,
+    include_assignment: bool,
+) -> Response {
     let response = Response::default().with_member_id(Some(StrBytes::from_string(id.to_string())));
     let member =
         consumer_group(turn.hard(), group.as_str()).and_then(|group| group.member(id.as_str()));
     let Some(member) = member else { return response };
-    let assignment = must_tell.then(|| assignment(&member.current.assigned));
+    let assignment = include_assignment.then(|| assignment(&member.current.assigned));
     response.with_member_epoch(member.current.epoch).with_assignment(assignment)
 }
 
-fn assignment(assigned: &[Held]) -> Assignment {
-    let topic = |chunk: &[Held]| {
+fn assignment(assigned: &[AssignedPartition]) -> Assignment {
+    let topic = |chunk: &[AssignedPartition]| {
         TopicPartitions::default()
-            .with_topic_id(WireUuid::from_bytes(chunk[0].at.topic.to_bytes()))
-            .with_partitions(chunk.iter().map(|held| held.at.partition.get()).collect())
+            .with_topic_id(WireUuid::from_bytes(chunk[0].id.topic.to_bytes()))
+            .with_partitions(chunk.iter().map(|held| held.id.partition.get()).collect())
     };
-    let topics = assigned.chunk_by(|a, b| a.at.topic == b.at.topic).map(topic);
+    let topics = assigned.chunk_by(|a, b| a.id.topic == b.id.topic).map(topic);
     Assignment::default().with_topic_partitions(topics.collect())
 }
 
@@ -120,10 +126,10 @@ pub(in crate::coordinator) fn leave(
     let request = caller.request;
     let group = consumer_group(turn.hard(), caller.group.as_str())
         .ok_or_else(|| HeartbeatError::UnknownGroup(caller.group.clone()))?;
-    let (id, _) = admission::leaver(group, caller)?;
+    let (id, _) = admission::leaving_member(group, caller)?;
     let id = id.clone();
     if request.member_epoch == STATIC_LEAVE_EPOCH && request.instance_id.is_some() {
-        static_members::leave_for_a_while(turn, caller.group, &id);
+        static_members::leave_temporarily(turn, caller.group, &id);
         return Ok(None);
     }
     Ok(Some(id))

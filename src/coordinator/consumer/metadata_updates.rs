@@ -14,32 +14,32 @@ pub(in crate::coordinator) fn image_changed(shard: &mut Groups, turn: &GroupTurn
     if Arc::ptr_eq(&shard.consumer_topics.topics, &turn.image.topics) {
         return;
     }
-    let before = see(shard, turn);
+    let before = record_topics(shard, turn);
     for (id, group) in &turn.hard().groups {
         if let HardGroup::Consumer(group) = group
-            && is_concerned(group, &before, &turn.image.topics)
+            && is_affected(group, &before, &turn.image.topics)
         {
-            mark(shard, id);
+            request_refresh(shard, id);
         }
     }
 }
 
 /// Records the current topics and returns the previous ones.
-pub(super) fn see(shard: &mut Groups, turn: &GroupTurn<'_>) -> Topics {
+pub(super) fn record_topics(shard: &mut Groups, turn: &GroupTurn<'_>) -> Topics {
     let seen = &mut shard.consumer_topics;
     seen.changed_at = turn.image.end_offset.get();
     std::mem::replace(&mut seen.topics, Arc::clone(&turn.image.topics))
 }
 
-fn is_concerned(group: &ConsumerGroup, before: &Topics, after: &Topics) -> bool {
-    let is_other = |name: &TopicName| match (before.get(name), after.get(name)) {
+fn is_affected(group: &ConsumerGroup, before: &Topics, after: &Topics) -> bool {
+    let has_changed = |name: &TopicName| match (before.get(name), after.get(name)) {
         (Some(before), Some(after)) => !Arc::ptr_eq(before, after),
         (None, None) => false,
         (Some(_), None) | (None, Some(_)) => true,
     };
-    group.topics().any(|(name, _)| is_other(name))
+    group.topics().any(|(name, _)| has_changed(name))
 }
 
-fn mark(shard: &mut Groups, id: &GroupId) {
-    super::sessions(shard, id).refresh_metadata = true;
+fn request_refresh(shard: &mut Groups, id: &GroupId) {
+    super::soft_state(shard, id).refresh_metadata = true;
 }

@@ -36,15 +36,15 @@ pub(super) use metadata_updates::image_changed;
 pub(super) use replay::apply;
 pub(super) use subscription::may_match_patterns;
 
-use self::group_config::Limits;
+use self::group_config::GroupTimeouts;
 use super::GroupId;
-use super::group_state::consumer::group::ConsumerSessions;
+use super::group_state::consumer::group::ConsumerSoftState;
 use super::group_state::{GroupTurn, Groups, consumer_group};
 use crate::types::error_code::ErrorCode;
 
 /// Records the current topics and starts the timers of every consumer group after a load.
 pub(super) fn loaded(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
-    metadata_updates::see(shard, turn);
+    metadata_updates::record_topics(shard, turn);
     timers::loaded(shard, turn);
 }
 
@@ -54,8 +54,8 @@ pub(super) fn delete(
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
 ) -> Result<(), ErrorCode> {
-    let known = consumer_group(turn.hard(), group.as_str()).ok_or(ErrorCode::GroupIdNotFound)?;
-    if !known.is_empty() {
+    let state = consumer_group(turn.hard(), group.as_str()).ok_or(ErrorCode::GroupIdNotFound)?;
+    if !state.is_empty() {
         return Err(ErrorCode::NonEmptyGroup);
     }
     tombstones::write(turn, group);
@@ -63,13 +63,13 @@ pub(super) fn delete(
     Ok(())
 }
 
-fn sessions<'a>(shard: &'a mut Groups, group: &GroupId) -> &'a mut ConsumerSessions {
+fn soft_state<'a>(shard: &'a mut Groups, group: &GroupId) -> &'a mut ConsumerSoftState {
     if !shard.consumer.contains_key(group) {
-        shard.consumer.insert(group.clone(), ConsumerSessions::default());
+        shard.consumer.insert(group.clone(), ConsumerSoftState::default());
     }
     shard.consumer.get_mut(group).expect("inserted above")
 }
 
-fn limits_of(shard: &Groups, turn: &GroupTurn<'_>, group: &GroupId) -> Limits {
-    Limits::of(&shard.settings, turn.image, group.as_str())
+fn timeouts_of(shard: &Groups, turn: &GroupTurn<'_>, group: &GroupId) -> GroupTimeouts {
+    GroupTimeouts::of(&shard.settings, turn.image, group.as_str())
 }

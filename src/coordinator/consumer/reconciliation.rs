@@ -1,10 +1,10 @@
 //! Reconciles a member and writes its new current assignment.
 
-use super::current_assignment::{self, Surroundings};
-use super::subscription::Subscribed;
+use super::current_assignment::{self, ReconcileContext};
+use super::subscription::SubscriptionChange;
 use super::timers;
 use crate::coordinator::group_state::consumer::group::ConsumerGroup;
-use crate::coordinator::group_state::consumer::member::{Current, Member, MemberState};
+use crate::coordinator::group_state::consumer::member::{CurrentAssignment, Member, MemberState};
 use crate::coordinator::group_state::consumer::partitions::TopicIdPartition;
 use crate::coordinator::group_state::{GroupTurn, consumer_group};
 use crate::coordinator::records::GroupRecord;
@@ -14,39 +14,39 @@ use crate::types::{TopicId, TopicName};
 
 /// Advances the member as far as possible, and returns true if its assigned partitions changed.
 /// `reported` is called only if the member needs reconciliation.
-pub(in crate::coordinator) fn advance(
+pub(in crate::coordinator) fn reconcile(
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     id: &MemberId,
     reported: impl FnOnce() -> Option<Vec<TopicIdPartition>>,
-    subscribed: Subscribed,
+    subscribed: SubscriptionChange,
 ) -> bool {
-    let Some(known) = consumer_group(turn.hard(), group.as_str()) else { return false };
-    let Some(member) = known.member(id.as_str()) else { return false };
-    let subscription_changed = subscribed == Subscribed::Anew;
-    if member.current.is_reconciled_to(known.target.epoch) && !subscription_changed {
+    let Some(state) = consumer_group(turn.hard(), group.as_str()) else { return false };
+    let Some(member) = state.member(id.as_str()) else { return false };
+    let subscription_changed = subscribed == SubscriptionChange::Changed;
+    if member.current.is_reconciled_to(state.target.epoch) && !subscription_changed {
         return false;
     }
-    let around = Surroundings {
-        subscribed: subscribed_ids(turn.image, known, member),
-        target_epoch: known.target.epoch,
-        target: known.target_of(id.as_str()),
-        owners: known.owners(),
-        reported: reported(),
+    let context = ReconcileContext {
+        subscribed: subscribed_ids(turn.image, state, member),
+        target_epoch: state.target.epoch,
+        target: state.target_of(id.as_str()),
+        owners: state.owners(),
+        owned: reported(),
         subscription_changed,
     };
-    let next = current_assignment::step(member, &around);
+    let next = current_assignment::next_assignment(member, &context);
     if next == member.current {
         return false;
     }
-    let moved = next.assigned != member.current.assigned;
+    let assignment_changed = next.assigned != member.current.assigned;
     let rebalance_timeout_ms =
         (!member.is_classic()).then_some(member.subscription.rebalance_timeout_ms);
     write(turn, group, id, &next);
     if let Some(timeout_ms) = rebalance_timeout_ms {
-        watch_revocation(turn, group, id, &next, timeout_ms);
+        update_rebalance_timer(turn, group, id, &next, timeout_ms);
     }
-    moved
+    assignment_changed
 }
 
 fn subscribed_ids(image: &Image, group: &ConsumerGroup, member: &Member) -> Vec<TopicId> {
@@ -56,7 +56,7 @@ fn subscribed_ids(image: &Image, group: &ConsumerGroup, member: &Member) -> Vec<
     ids
 }
 
-fn write(turn: &mut GroupTurn<'_>, group: &GroupId, member: &MemberId, next: &Current) {
+fn write(turn: &mut GroupTurn<'_>, group: &GroupId, member: &MemberId, next: &CurrentAssignment) {
     turn.write(GroupRecord::CurrentAssignment {
         group: group.clone(),
         member: member.clone(),
@@ -66,11 +66,11 @@ fn write(turn: &mut GroupTurn<'_>, group: &GroupId, member: &MemberId, next: &Cu
 
 /// Runs the rebalance timeout while the member has partitions to revoke. Classic members have their
 /// own timers.
-fn watch_revocation(
+fn update_rebalance_timer(
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     member: &MemberId,
-    next: &Current,
+    next: &CurrentAssignment,
     timeout_ms: i32,
 ) {
     if next.state == MemberState::UnrevokedPartitions {

@@ -6,7 +6,7 @@
 
 use crate::coordinator::GroupId;
 use crate::coordinator::group_state::consumer::group::{ConsumerGroup, TargetAssignment};
-use crate::coordinator::group_state::consumer::member::Current;
+use crate::coordinator::group_state::consumer::member::CurrentAssignment;
 use crate::coordinator::group_state::consumer::partitions;
 use crate::coordinator::group_state::{GroupsHard, HardGroup};
 use crate::coordinator::records::GroupRecord;
@@ -14,7 +14,7 @@ use crate::types::Timestamp;
 
 /// Applies a consumer group record. Other record types are ignored.
 pub(in crate::coordinator) fn apply(hard: &mut GroupsHard, record: &GroupRecord) {
-    let Some((group, is_tombstone)) = subject(record) else { return };
+    let Some((group, is_tombstone)) = group_of(record) else { return };
     hard.unpack(group);
     if let GroupRecord::ConsumerGroup { value: None, .. } = record {
         if matches!(hard.groups.get(group), Some(HardGroup::Consumer(_))) {
@@ -23,12 +23,12 @@ pub(in crate::coordinator) fn apply(hard: &mut GroupsHard, record: &GroupRecord)
         return;
     }
     if !is_tombstone {
-        make(hard, group);
+        ensure_consumer_group(hard, group);
     }
-    hard.change(group, |group| change(group, record));
+    hard.update_consumer_group(group, |group| apply_to_group(group, record));
 }
 
-fn subject(record: &GroupRecord) -> Option<(&GroupId, bool)> {
+fn group_of(record: &GroupRecord) -> Option<(&GroupId, bool)> {
     match record {
         GroupRecord::OffsetCommit { .. } | GroupRecord::ClassicGroup { .. } => None,
         GroupRecord::ConsumerGroup { group, value } => Some((group, value.is_none())),
@@ -44,13 +44,13 @@ fn subject(record: &GroupRecord) -> Option<(&GroupId, bool)> {
 }
 
 /// Creates the consumer group on its first record, replacing a classic group with the same id.
-fn make(hard: &mut GroupsHard, group: &GroupId) {
+fn ensure_consumer_group(hard: &mut GroupsHard, group: &GroupId) {
     if !matches!(hard.groups.get(group), Some(HardGroup::Consumer(_))) {
-        hard.put(group, HardGroup::Consumer(Box::new(ConsumerGroup::fresh())));
+        hard.put(group, HardGroup::Consumer(Box::new(ConsumerGroup::new())));
     }
 }
 
-fn change(group: &mut ConsumerGroup, record: &GroupRecord) {
+fn apply_to_group(group: &mut ConsumerGroup, record: &GroupRecord) {
     match record {
         GroupRecord::OffsetCommit { .. } | GroupRecord::ClassicGroup { .. } => {}
         GroupRecord::ConsumerGroup { value, .. } => {
@@ -67,20 +67,20 @@ fn change(group: &mut ConsumerGroup, record: &GroupRecord) {
             None => group.remove_member(member),
         },
         GroupRecord::TargetAssignment { value, .. } => {
-            let (epoch, made_at) = value.as_ref().map_or((-1, Timestamp::new(0)), |value| {
+            let (epoch, timestamp) = value.as_ref().map_or((-1, Timestamp::new(0)), |value| {
                 (value.assignment_epoch, value.assignment_timestamp)
             });
             let members = std::mem::take(&mut group.target.members);
-            group.target = TargetAssignment { epoch, made_at, members };
+            group.target = TargetAssignment { epoch, timestamp, members };
         }
         GroupRecord::TargetMember { member, value, .. } => {
             let topics = value.as_ref().map(|value| &value.topic_partitions);
             group.set_target(member, topics.map(|topics| partitions::target_from_record(topics)));
         }
         GroupRecord::CurrentAssignment { member, value, .. } => match value {
-            Some(value) => group.set_current(member, Current::from_record(value)),
+            Some(value) => group.set_current(member, CurrentAssignment::from_record(value)),
             None if group.member(member.as_str()).is_some() => {
-                group.set_current(member, Current::leaving());
+                group.set_current(member, CurrentAssignment::leaving());
             }
             None => {}
         },

@@ -2,23 +2,23 @@
 //! member id.
 
 use super::{fencing, timers};
-use crate::coordinator::group_state::consumer::member::{Current, STATIC_LEAVE_EPOCH};
-use crate::coordinator::group_state::consumer::partitions::{self, Holding};
+use crate::coordinator::group_state::consumer::member::{CurrentAssignment, STATIC_LEAVE_EPOCH};
+use crate::coordinator::group_state::consumer::partitions::{self, AssignedPartitions};
 use crate::coordinator::group_state::{GroupTurn, consumer_group};
 use crate::coordinator::records::{GroupRecord, TargetMemberValue};
 use crate::coordinator::{GroupId, MemberId};
 
 /// Keeps the member's assignment until its session expires. Its pending revocations count as
 /// complete.
-pub(super) fn leave_for_a_while(turn: &mut GroupTurn<'_>, group: &GroupId, id: &MemberId) {
-    let known =
+pub(super) fn leave_temporarily(turn: &mut GroupTurn<'_>, group: &GroupId, id: &MemberId) {
+    let state =
         consumer_group(turn.hard(), group.as_str()).and_then(|group| group.member(id.as_str()));
-    let Some(member) = known else { return };
+    let Some(member) = state else { return };
     let mut current = member.current.clone();
     current.epoch = STATIC_LEAVE_EPOCH;
-    current.pending_revocation = Holding::new();
+    current.pending_revocation = AssignedPartitions::new();
     // Reset the assignment epochs, so that no commit of the rejoining member is stale.
-    current.assigned.iter_mut().for_each(|held| held.since_epoch = 0);
+    current.assigned.iter_mut().for_each(|held| held.assignment_epoch = 0);
     write_current(turn, group, id, &current);
     timers::stop_rebalance(turn, group, id);
 }
@@ -31,10 +31,10 @@ pub(in crate::coordinator) fn replace(
     old: &MemberId,
     new: &MemberId,
 ) {
-    let Some(known) = consumer_group(turn.hard(), group.as_str()) else { return };
-    let Some(member) = known.member(old.as_str()).cloned() else { return };
-    let topic_partitions = partitions::target_to_record(known.target_of(old.as_str()));
-    fencing::write_removal(turn, group, old);
+    let Some(state) = consumer_group(turn.hard(), group.as_str()) else { return };
+    let Some(member) = state.member(old.as_str()).cloned() else { return };
+    let topic_partitions = partitions::target_to_record(state.target_of(old.as_str()));
+    fencing::write_member_tombstones(turn, group, old);
     timers::stop(turn, group, old);
     turn.write(GroupRecord::ConsumerMember {
         group: group.clone(),
@@ -46,10 +46,20 @@ pub(in crate::coordinator) fn replace(
         member: new.clone(),
         value: Some(TargetMemberValue { topic_partitions }),
     });
-    write_current(turn, group, new, &Current { epoch: 0, previous_epoch: 0, ..member.current });
+    write_current(
+        turn,
+        group,
+        new,
+        &CurrentAssignment { epoch: 0, previous_epoch: 0, ..member.current },
+    );
 }
 
-fn write_current(turn: &mut GroupTurn<'_>, group: &GroupId, id: &MemberId, current: &Current) {
+fn write_current(
+    turn: &mut GroupTurn<'_>,
+    group: &GroupId,
+    id: &MemberId,
+    current: &CurrentAssignment,
+) {
     turn.write(GroupRecord::CurrentAssignment {
         group: group.clone(),
         member: id.clone(),

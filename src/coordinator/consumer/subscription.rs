@@ -2,12 +2,14 @@
 
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 
-use super::admission::Visitor;
+use super::admission::AdmittedMember;
 use super::epoch::{self, Bump};
 use super::error::HeartbeatError;
-use super::{fencing, sessions, timers};
+use super::{fencing, soft_state, timers};
 use crate::coordinator::group_state::consumer::group::ConsumerGroup;
-use crate::coordinator::group_state::consumer::member::{new_subscription, pattern as pattern_of};
+use crate::coordinator::group_state::consumer::member::{
+    empty_subscription, pattern as pattern_of,
+};
 use crate::coordinator::group_state::{
     Call, Client, GroupTurn, Groups, GroupsHard, consumer_group,
 };
@@ -22,9 +24,9 @@ const PATTERN_REFRESH_MIN_MS: i64 = 10_000;
 
 /// Whether a request changed its member's subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::coordinator) enum Subscribed {
-    AsBefore,
-    Anew,
+pub(in crate::coordinator) enum SubscriptionChange {
+    Unchanged,
+    Changed,
 }
 
 /// True if a heartbeat with `pattern`, or a JoinGroup, may compile and match regular expressions at
@@ -39,7 +41,7 @@ pub(in crate::coordinator) fn may_match_patterns(
     let group = consumer_group(hard, group);
     let is_known = |pattern: &str| {
         group.is_some_and(|it| {
-            it.pattern_subscribers(pattern) > 0 && it.resolved.contains_key(pattern)
+            it.pattern_subscribers(pattern) > 0 && it.resolved_patterns.contains_key(pattern)
         })
     };
     pattern.is_some_and(|pattern| !pattern.is_empty() && !is_known(pattern))
@@ -71,26 +73,26 @@ pub(super) fn update(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
-    visitor: &Visitor,
+    admitted: &AdmittedMember,
     call: &Call<ConsumerGroupHeartbeatRequest>,
-) -> Subscribed {
+) -> SubscriptionChange {
     let known = consumer_group(turn.hard(), group.as_str());
-    let before = known.and_then(|group| group.member(visitor.id().as_str()));
+    let before = known.and_then(|group| group.member(admitted.id().as_str()));
     let is_known = before.is_some();
     let before = before.map(|member| &member.subscription);
-    if before.is_some_and(|before| says_the_same(before, call)) {
-        maintain(shard, turn, group);
-        return Subscribed::AsBefore;
+    if before.is_some_and(|before| is_unchanged(before, call)) {
+        refresh_if_due(shard, turn, group);
+        return SubscriptionChange::Unchanged;
     }
-    let before = before.cloned().unwrap_or_else(new_subscription);
-    let after = heard(&before, call);
-    let change = Change { is_known, before, after };
-    take_over(shard, turn, group, visitor.id(), change)
+    let before = before.cloned().unwrap_or_else(empty_subscription);
+    let after = updated_metadata(&before, call);
+    let change = MemberUpdate { is_known, before, after };
+    apply_update(shard, turn, group, admitted.id(), change)
 }
 
 /// A member's metadata before and after a request.
 #[derive(Debug)]
-pub(in crate::coordinator) struct Change {
+pub(in crate::coordinator) struct MemberUpdate {
     /// False for a new member.
     pub(in crate::coordinator) is_known: bool,
     pub(in crate::coordinator) before: ConsumerMemberValue,
@@ -99,14 +101,14 @@ pub(in crate::coordinator) struct Change {
 
 /// Writes the member's metadata, resolves a new regular expression, and bumps the group epoch if
 /// needed.
-pub(in crate::coordinator) fn take_over(
+pub(in crate::coordinator) fn apply_update(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     member: &MemberId,
-    change: Change,
-) -> Subscribed {
-    let Change { is_known, before, after } = change;
+    change: MemberUpdate,
+) -> SubscriptionChange {
+    let MemberUpdate { is_known, before, after } = change;
     let assignor_before = preferred_assignor(shard, turn, group);
     let names_changed = before.subscribed_topic_names != after.subscribed_topic_names;
     let old_pattern = pattern_of(&before).map(str::to_owned);
@@ -124,43 +126,47 @@ pub(in crate::coordinator) fn take_over(
     }
     let pattern_changed = old_pattern != new_pattern;
     if pattern_changed {
-        follow(shard, turn, group, old_pattern, new_pattern);
+        switch_pattern(shard, turn, group, old_pattern, new_pattern);
     }
     let assignor_changed = assignor_before != preferred_assignor(shard, turn, group);
     if names_changed || pattern_changed || assignor_changed {
         epoch::refresh(shard, turn, group, Bump::Always);
     } else {
-        maintain(shard, turn, group);
+        refresh_if_due(shard, turn, group);
     }
-    if names_changed || pattern_changed { Subscribed::Anew } else { Subscribed::AsBefore }
+    if names_changed || pattern_changed {
+        SubscriptionChange::Changed
+    } else {
+        SubscriptionChange::Unchanged
+    }
 }
 
 /// Deletes the old regular expression if it is now unused, and resolves the new one unless it is
 /// already resolved.
-fn follow(
+fn switch_pattern(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     old: Option<String>,
     new: Option<String>,
 ) {
-    fencing::forget_unused(turn, group, old.into_iter().collect());
+    fencing::delete_unused_patterns(turn, group, old.into_iter().collect());
     let known = consumer_group(turn.hard(), group.as_str());
     let is_unresolved =
-        |pattern: &String| known.is_none_or(|group| !group.resolved.contains_key(pattern));
+        |pattern: &String| known.is_none_or(|group| !group.resolved_patterns.contains_key(pattern));
     let unresolved = new.into_iter().filter(is_unresolved).collect();
-    epoch::resolve(shard, turn, group, unresolved);
+    epoch::resolve_patterns(shard, turn, group, unresolved);
 }
 
 /// Periodic work that any heartbeat does for its group: refreshes regular expressions and the
 /// metadata hash. Costs nothing unless one of them is due.
-fn maintain(shard: &mut Groups, turn: &mut GroupTurn<'_>, id: &GroupId) {
-    let matched_anew = match patterns_due(shard, turn, id) {
-        Some(patterns) => epoch::resolve(shard, turn, id, patterns),
+fn refresh_if_due(shard: &mut Groups, turn: &mut GroupTurn<'_>, id: &GroupId) {
+    let matches_changed = match patterns_due(shard, turn, id) {
+        Some(patterns) => epoch::resolve_patterns(shard, turn, id, patterns),
         None => false,
     };
-    if matched_anew || sessions(shard, id).refresh_metadata {
-        epoch::refresh(shard, turn, id, Bump::when(matched_anew));
+    if matches_changed || soft_state(shard, id).refresh_metadata {
+        epoch::refresh(shard, turn, id, Bump::when(matches_changed));
     }
 }
 
@@ -174,13 +180,13 @@ fn patterns_due(shard: &Groups, turn: &GroupTurn<'_>, id: &GroupId) -> Option<Ve
 /// True if an expression is unresolved, topics have changed, or the refresh interval has passed;
 /// but never within the minimum interval.
 fn are_patterns_due(shard: &Groups, group: &ConsumerGroup, now: Timestamp) -> bool {
-    let last = group.resolved.values().next();
+    let last = group.resolved_patterns.values().next();
     let last_ms = last.map_or(i64::MIN, |last| last.timestamp.get());
     if group.patterns().len() == 0 || now.get() <= last_ms.saturating_add(PATTERN_REFRESH_MIN_MS) {
         return false;
     }
     let interval_ms = i64::from(shard.settings.consumer_regex_refresh_interval_ms);
-    group.patterns().len() != group.resolved.len()
+    group.patterns().len() != group.resolved_patterns.len()
         || last.is_some_and(|last| last.version < shard.consumer_topics.changed_at)
         || now.get() > last_ms.saturating_add(interval_ms)
 }
@@ -194,9 +200,10 @@ fn preferred_assignor(shard: &Groups, turn: &GroupTurn<'_>, group: &GroupId) -> 
 }
 
 /// True if the heartbeat changes none of the member's metadata, which is the common case.
-fn says_the_same(known: &ConsumerMemberValue, call: &Call<ConsumerGroupHeartbeatRequest>) -> bool {
+fn is_unchanged(known: &ConsumerMemberValue, call: &Call<ConsumerGroupHeartbeatRequest>) -> bool {
     let (request, client) = (&call.request, &call.client);
-    let same = |said: Option<&str>, known: Option<&str>| said.is_none() || said == known;
+    let same =
+        |requested: Option<&str>, known: Option<&str>| requested.is_none() || requested == known;
     let instance = known.instance_id.as_ref().map(InstanceId::as_str);
     known.classic.is_none()
         && *known.client_id == *client.id
@@ -214,13 +221,13 @@ fn says_the_same(known: &ConsumerMemberValue, call: &Call<ConsumerGroupHeartbeat
 
 /// The member's metadata, updated from the heartbeat. A classic member that sends one stops being
 /// classic.
-fn heard(
+fn updated_metadata(
     before: &ConsumerMemberValue,
     call: &Call<ConsumerGroupHeartbeatRequest>,
 ) -> ConsumerMemberValue {
     let (Client { id, host }, request) = (&call.client, &call.request);
-    let text = |said: Option<&str>, known: &Option<String>| {
-        said.map(str::to_owned).or_else(|| known.clone())
+    let text = |requested: Option<&str>, known: &Option<String>| {
+        requested.map(str::to_owned).or_else(|| known.clone())
     };
     let names = request.subscribed_topic_names.as_ref();
     let instance = request.instance_id.as_deref().map(InstanceId::new);
@@ -239,7 +246,7 @@ fn heard(
         ),
         rebalance_timeout_ms: match request.rebalance_timeout_ms {
             -1 => before.rebalance_timeout_ms,
-            said => said,
+            requested => requested,
         },
         server_assignor: text(request.server_assignor.as_deref(), &before.server_assignor),
         classic: None,

@@ -1,7 +1,7 @@
 //! Computes a new target assignment when the group epoch is ahead of the assignment epoch (Kafka's
 //! `TargetAssignmentBuilder`).
 
-use super::assignor::{self, AssignedTopic, Assignor, Problem, Subscriber, Subscriptions};
+use super::assignor::{self, AssignedTopic, AssignmentSpec, Assignor, Subscriber, Subscriptions};
 use super::group_config;
 use crate::coordinator::group_state::consumer::group::ConsumerGroup;
 use crate::coordinator::group_state::consumer::partitions::{self, Target};
@@ -28,7 +28,7 @@ pub(in crate::coordinator) fn update(shard: &Groups, turn: &mut GroupTurn<'_>, i
         return;
     }
     let epoch = group.epoch;
-    for (member, target) in changes(&shard.settings, turn.image, group) {
+    for (member, target) in changed_targets(&shard.settings, turn.image, group) {
         let value = TargetMemberValue { topic_partitions: partitions::target_to_record(&target) };
         turn.write(GroupRecord::TargetMember { group: id.clone(), member, value: Some(value) });
     }
@@ -40,8 +40,10 @@ pub(in crate::coordinator) fn update(shard: &Groups, turn: &mut GroupTurn<'_>, i
 /// Applies `group.consumer.assignment.interval.ms`, which limits the number of assignments when
 /// many members join at once.
 fn is_due(group: &ConsumerGroup, interval_ms: i64, now_ms: i64) -> bool {
-    let made_at_ms = group.target.made_at.get();
-    made_at_ms <= 0 || interval_ms == 0 || now_ms >= made_at_ms.saturating_add(interval_ms)
+    let last_computed_ms = group.target.timestamp.get();
+    last_computed_ms <= 0
+        || interval_ms == 0
+        || now_ms >= last_computed_ms.saturating_add(interval_ms)
 }
 
 /// True if the subscribed topics have more partitions than the previous target assignment.
@@ -52,14 +54,14 @@ fn gains_partitions(image: &Image, group: &ConsumerGroup) -> bool {
 }
 
 /// Runs the assignor and returns the members whose target changed.
-fn changes(
+fn changed_targets(
     settings: &GroupSettings,
     image: &Image,
     group: &ConsumerGroup,
 ) -> Vec<(MemberId, Target)> {
     let topics = existing_topics(image, group);
-    let problem = problem(image, group, &topics);
-    let targets = assignor::assign(assignor(settings, group), &problem);
+    let assignment_spec = assignment_spec(image, group, &topics);
+    let targets = assignor::assign(assignor(settings, group), &assignment_spec);
     let is_change = |id: &MemberId, target: &Target| group.target.members.get(id) != Some(target);
     group
         .members()
@@ -73,7 +75,7 @@ fn changes(
 fn assignor(settings: &GroupSettings, group: &ConsumerGroup) -> Assignor {
     let known = &settings.consumer_assignors;
     let name = group.preferred_assignor(known).or(known.first().map(String::as_str));
-    name.and_then(Assignor::named).unwrap_or(Assignor::Uniform)
+    name.and_then(Assignor::from_name).unwrap_or(Assignor::Uniform)
 }
 
 /// The subscribed topics that exist, sorted by id.
@@ -88,22 +90,22 @@ fn existing_topics(image: &Image, group: &ConsumerGroup) -> Vec<(AssignedTopic, 
     topics
 }
 
-fn problem<'a>(
+fn assignment_spec<'a>(
     image: &Image,
     group: &'a ConsumerGroup,
     topics: &[(AssignedTopic, TopicName)],
-) -> Problem<'a> {
+) -> AssignmentSpec<'a> {
     let topics: Vec<_> = topics.iter().map(|(topic, _)| *topic).collect();
     let members = group.members().map(|(id, member)| Subscriber {
         instance: member.instance().map(crate::coordinator::InstanceId::as_str),
         target: group.target_of(id.as_str()),
     });
     let subscriptions = if group.is_homogeneous() {
-        Subscriptions::Same
+        Subscriptions::Homogeneous
     } else {
-        Subscriptions::Each(indices(image, group, &topics))
+        Subscriptions::Heterogeneous(indices(image, group, &topics))
     };
-    Problem { members: members.collect(), subscriptions, topics }
+    AssignmentSpec { members: members.collect(), subscriptions, topics }
 }
 
 /// The topic indices of each member, in ascending order.

@@ -1,6 +1,6 @@
 //! The session, rebalance, join and sync timeouts of consumer group members.
 
-use super::limits_of;
+use super::timeouts_of;
 use crate::coordinator::group_state::consumer::member::MemberState;
 use crate::coordinator::group_state::{
     ConsumerTimer, GroupTimer, GroupTurn, Groups, HardGroup, consumer_group,
@@ -21,10 +21,10 @@ pub(in crate::coordinator) fn timed_out_member(
 }
 
 fn must_revoke(turn: &GroupTurn<'_>, group: &GroupId, id: &MemberId) -> bool {
-    let known = consumer_group(turn.hard(), group.as_str());
-    known.and_then(|group| group.member(id.as_str())).is_some_and(|member| {
+    let state = consumer_group(turn.hard(), group.as_str());
+    state.and_then(|group| group.member(id.as_str())).is_some_and(|member| {
         member.current.state == MemberState::UnrevokedPartitions
-            && !member.is_away()
+            && !member.has_left_temporarily()
             && !member.is_classic()
     })
 }
@@ -32,11 +32,11 @@ fn must_revoke(turn: &GroupTurn<'_>, group: &GroupId, id: &MemberId) -> bool {
 /// Starts the timers after a load. Every member gets a full session timeout.
 pub(super) fn loaded(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
     for (group, id) in all_members(turn) {
-        let Some(known) = consumer_group(turn.hard(), group.as_str()) else { continue };
-        let Some(member) = known.member(id.as_str()) else { continue };
+        let Some(state) = consumer_group(turn.hard(), group.as_str()) else { continue };
+        let Some(member) = state.member(id.as_str()) else { continue };
         let session_ms = match &member.subscription.classic {
             Some(classic) => classic.session_timeout_ms,
-            None => limits_of(shard, turn, &group).session_timeout_ms,
+            None => timeouts_of(shard, turn, &group).session_timeout_ms,
         };
         let rebalance_ms = member.subscription.rebalance_timeout_ms;
         start_session(turn, &group, &id, session_ms);
@@ -84,7 +84,7 @@ pub(super) fn stop_rebalance(turn: &mut GroupTurn<'_>, group: &GroupId, member: 
 }
 
 /// Starts the time that a classic member has to rejoin, unless it is already running.
-pub(in crate::coordinator) fn start_join_if_none(
+pub(in crate::coordinator) fn ensure_join_timer(
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     member: &MemberId,

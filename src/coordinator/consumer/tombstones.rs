@@ -8,7 +8,7 @@ use crate::coordinator::{GroupId, MemberId};
 pub(in crate::coordinator) fn write(turn: &mut GroupTurn<'_>, id: &GroupId) {
     let Some(group) = consumer_group(turn.hard(), id.as_str()) else { return };
     let members: Vec<MemberId> = group.members().map(|(id, _)| id.clone()).collect();
-    let patterns: Vec<String> = group.resolved.keys().cloned().collect();
+    let patterns: Vec<String> = group.resolved_patterns.keys().cloned().collect();
     let group = || id.clone();
     for member in &members {
         let member = member.clone();

@@ -10,7 +10,7 @@ use crate::coordinator::group_state::consumer::member::{
 use crate::coordinator::group_state::{Call, GroupSettings};
 
 /// From this version on, clients generate their own member ids.
-const CLIENT_MADE_IDS_SINCE: i16 = 1;
+const CLIENT_GENERATED_IDS_SINCE: i16 = 1;
 
 pub(super) fn check(
     settings: &GroupSettings,
@@ -30,7 +30,7 @@ pub(super) fn check(
 
 fn check_names(call: &Call<ConsumerGroupHeartbeatRequest>) -> Result<(), HeartbeatError> {
     let request = &call.request;
-    let has_id = call.version >= CLIENT_MADE_IDS_SINCE
+    let has_id = call.version >= CLIENT_GENERATED_IDS_SINCE
         || request.member_epoch > JOIN_EPOCH
         || request.member_epoch == LEAVE_EPOCH;
     require(!has_id || !is_blank(&request.member_id), "MemberId can't be empty.")?;

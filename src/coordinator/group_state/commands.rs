@@ -18,7 +18,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::coordinator::transactions::TransactionError;
 use crate::coordinator::{GroupId, TransactionalId};
-use crate::types::{Marker, ProducerId, ProducerIdAndEpoch, TransactionVersion, Uuid};
+use crate::types::{ProducerId, ProducerIdAndEpoch, TransactionMarker, TransactionVersion, Uuid};
 
 /// A client request with its context.
 #[derive(Debug)]
@@ -66,7 +66,7 @@ pub enum GroupCommand {
         verdict: Result<(), TransactionError>,
     },
     /// WriteTxnMarkers: ends a transaction that may have offsets in this shard.
-    EndTransaction(Marker),
+    EndTransaction(TransactionMarker),
     /// OffsetFetch for one group of the request.
     FetchOffsets {
         /// The API version of the request.
@@ -148,7 +148,7 @@ pub enum GroupReply {
 
 /// Work that a shard of groups delegates to the broker.
 #[derive(Clone, Debug)]
-pub enum GroupErrand {
+pub enum GroupEffect {
     /// Calls the transaction coordinator. The result returns as
     /// [`GroupCommand::TransactionVerified`].
     VerifyTransaction(VerifyTransaction),

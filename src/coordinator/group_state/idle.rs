@@ -5,7 +5,7 @@
 //! stays unpacked until another group is used.
 
 use super::classic::group::ClassicGroup;
-use super::classic::restore::restored;
+use super::classic::restore::restore_group;
 use super::consumer::group::ConsumerGroup;
 use super::{GroupKind, GroupTurn, Groups, GroupsHard, HardGroup};
 use crate::coordinator::GroupId;
@@ -32,14 +32,15 @@ pub(crate) fn with_group<T>(
     id: &str,
     work: impl FnOnce(&mut Groups, &mut GroupTurn<'_>) -> T,
 ) -> T {
-    let used_before = turn.hard().last_used.clone();
+    let previously_used = turn.hard().last_used.clone();
     if !turn.hard().groups.contains_key(id) && turn.hard().idle.contains(id) {
         let id = GroupId::new(id);
-        turn.representation().unpack(&id);
+        turn.hard_representation_mut().unpack(&id);
         restore_if_missing(shard, turn.hard(), &id);
     }
     let result = work(shard, turn);
-    if let Some(before) = used_before.filter(|before| !turn.hard().groups.contains_key(before)) {
+    if let Some(before) = previously_used.filter(|before| !turn.hard().groups.contains_key(before))
+    {
         drop_soft_state(shard, &before);
     }
     result
@@ -50,7 +51,7 @@ fn restore_if_missing(shard: &mut Groups, hard: &GroupsHard, id: &GroupId) {
     if let Some(HardGroup::Classic(value)) = hard.groups.get(id)
         && !shard.classic.contains_key(id)
     {
-        shard.classic.insert(id.clone(), restored(id, value, &shard.footprint));
+        shard.classic.insert(id.clone(), restore_group(id, value, &shard.footprint));
     }
 }
 

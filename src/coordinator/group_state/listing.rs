@@ -104,7 +104,7 @@ impl<'a> GroupSummary<'a> {
     }
 
     /// Converts the summary into an entry of a ListGroups response.
-    pub(crate) fn listed(self) -> ListedGroup {
+    pub(crate) fn to_listed_group(self) -> ListedGroup {
         let protocol_type = match self.protocol_type {
             "consumer" => StrBytes::from_static_str("consumer"),
             other => StrBytes::from_string(other.to_owned()),
@@ -117,7 +117,7 @@ impl<'a> GroupSummary<'a> {
     }
 
     /// Copies the summary together with the group's committed offsets.
-    pub(crate) fn overview(self, hard: &GroupsHard) -> GroupOverview {
+    pub(crate) fn to_overview(self, hard: &GroupsHard) -> GroupOverview {
         let offsets = hard.offsets.of_group(self.id).map(|at| {
             (TopicPartition { topic: at.topic.clone(), partition: at.partition }, at.offset)
         });

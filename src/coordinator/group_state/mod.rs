@@ -19,22 +19,22 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 pub use commands::{
-    Call, Client, GroupCommand, GroupErrand, GroupOverview, GroupReply, MarkerError,
+    Call, Client, GroupCommand, GroupEffect, GroupOverview, GroupReply, MarkerError,
     VerifyTransaction,
 };
 pub(crate) use idle::{IdleGroup, with_group};
 pub(crate) use kind::GroupKind;
 pub(crate) use listing::{GroupFilter, GroupSummary};
-pub(crate) use response_size::check_reply;
+pub(crate) use response_size::check_response_size;
 pub use settings::{GroupSettings, Migration};
 pub use timers::{ClassicTimer, ConsumerTimer, GroupTimer};
 
 use self::classic::group::ClassicGroup;
-use self::consumer::group::{ConsumerGroup, ConsumerSessions};
+use self::consumer::group::{ConsumerGroup, ConsumerSoftState};
 use self::consumer::seen_topics::SeenTopics;
 use self::offsets::cleanup::{Deletions, ExpiryRound};
 use self::offsets::committed::CommittedOffsets;
-use self::offsets::producer_state::KnownProducers;
+use self::offsets::producer_state::ShardProducerState;
 use self::offsets::verifications::Verifications;
 use super::machine::Turn;
 use super::packed::PackedMap;
@@ -61,7 +61,7 @@ pub struct Groups {
     /// each [`HardGroup::Classic`] and for each group that has not completed its first rebalance.
     pub classic: HashMap<GroupId, ClassicGroup>,
     /// The soft state of consumer groups.
-    pub consumer: HashMap<GroupId, ConsumerSessions>,
+    pub consumer: HashMap<GroupId, ConsumerSoftState>,
     /// The topics that consumer groups were last checked against.
     pub consumer_topics: SeenTopics,
     /// The progress of the current offset expiration round.
@@ -71,7 +71,7 @@ pub struct Groups {
     /// The estimated memory used by `classic`.
     pub footprint: Footprint,
     /// The producer state of the shard's log: epochs and open transactions.
-    pub producers: KnownProducers,
+    pub producers: ShardProducerState,
     /// Transactional offset commits that await verification by the transaction coordinator.
     pub verifications: Verifications,
 }
@@ -88,7 +88,7 @@ impl Groups {
             expiry: ExpiryRound::default(),
             deletions: Deletions::default(),
             footprint: Footprint::default(),
-            producers: KnownProducers::default(),
+            producers: ShardProducerState::default(),
             verifications: Verifications::default(),
         }
     }
@@ -136,7 +136,11 @@ impl GroupsHard {
     }
 
     /// Modifies the consumer group `id`, if it exists.
-    pub(crate) fn change(&mut self, id: &GroupId, change: impl FnOnce(&mut ConsumerGroup)) {
+    pub(crate) fn update_consumer_group(
+        &mut self,
+        id: &GroupId,
+        change: impl FnOnce(&mut ConsumerGroup),
+    ) {
         if let Some(HardGroup::Consumer(group)) = self.groups.get_mut(id) {
             self.groups_bytes -= group.footprint_bytes();
             change(group);

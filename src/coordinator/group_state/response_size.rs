@@ -5,12 +5,12 @@ use crate::types::error_code::ErrorCode;
 
 /// Fails with `POLICY_VIOLATION`, which clients do not retry, if a response of `bytes` about
 /// `group` exceeds the limit.
-pub(crate) fn check_reply(
+pub(crate) fn check_response_size(
     turn: &GroupTurn<'_>,
     group: &str,
     bytes: usize,
 ) -> Result<(), ErrorCode> {
-    let Some(limit) = turn.exceeded_limit(bytes, |limits| limits.reply_bytes_max) else {
+    let Some(limit) = turn.exceeded_limit(bytes, |limits| limits.response_bytes_max) else {
         return Ok(());
     };
     tracing::warn!(

@@ -84,17 +84,18 @@ impl GroupSettings {
 
     /// The effective `group.consumer.assignment.interval.ms`, which is a dynamic config.
     pub fn assignment_interval_ms(&self, image: &Image) -> i32 {
-        self.changed(image, "group.consumer.assignment.interval.ms")
+        self.dynamic_value(image, "group.consumer.assignment.interval.ms")
             .unwrap_or(self.consumer_assignment_interval_ms)
     }
 
     /// The effective `producer.id.expiration.ms`, which is a dynamic config.
     pub fn producer_id_expiration_ms(&self, image: &Image) -> i64 {
-        self.changed(image, "producer.id.expiration.ms").unwrap_or(self.producer_id_expiration_ms)
+        self.dynamic_value(image, "producer.id.expiration.ms")
+            .unwrap_or(self.producer_id_expiration_ms)
     }
 
     /// The dynamic value of a broker config: per broker if set, else the cluster default.
-    fn changed<T: FromStr>(&self, image: &Image, key: &str) -> Option<T> {
+    fn dynamic_value<T: FromStr>(&self, image: &Image, key: &str) -> Option<T> {
         let changed = |resource| image.overrides(&resource).get(key)?.trim().parse().ok();
         changed(ConfigResource::Broker(self.node_id))
             .or_else(|| changed(ConfigResource::ClusterDefault))
@@ -169,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_without_a_file_has_the_defaults_and_one_with_a_file_waits_as_kafka_does() {
+    fn initial_rebalance_delay_is_zero_without_a_config_file_and_kafkas_default_with_one() {
         assert_eq!(of(&BrokerSettings::default()), GroupSettings::default());
         let with_file =
             GroupSettings { group_initial_rebalance_delay_ms: 3_000, ..GroupSettings::default() };
@@ -177,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_file_says_counts() {
+    fn config_file_overrides_the_defaults() {
         let settings = of_file(
             "group.initial.rebalance.delay.ms=7\noffsets.retention.minutes=2\n\
              group.consumer.migration.policy=Upgrade\ngroup.consumer.assignors=range\n\

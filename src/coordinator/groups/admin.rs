@@ -29,7 +29,7 @@ pub(super) fn describe_classic(
         Some(GroupKind::Consumer) => not_classic(version, group, "is not a classic group"),
         None => not_classic(version, group, "not found"),
     };
-    turn.answer(token, GroupReply::DescribeClassic(described));
+    turn.respond(token, GroupReply::DescribeClassic(described));
 }
 
 fn in_state(group: &GroupId, state: &'static str) -> DescribedGroup {
@@ -38,13 +38,13 @@ fn in_state(group: &GroupId, state: &'static str) -> DescribedGroup {
         .with_group_state(StrBytes::from_static_str(state))
 }
 
-fn not_classic(version: i16, group: &GroupId, why: &str) -> DescribedGroup {
+fn not_classic(version: i16, group: &GroupId, reason: &str) -> DescribedGroup {
     let dead = in_state(group, "Dead");
     if version < DESCRIBE_NOT_FOUND_FROM {
         return dead;
     }
     dead.with_error_code(ErrorCode::GroupIdNotFound.number())
-        .with_error_message(Some(message(group, why)))
+        .with_error_message(Some(message(group, reason)))
 }
 
 /// ConsumerGroupDescribe.
@@ -61,14 +61,14 @@ pub(super) fn describe_consumer(
         }
         None => not_consumer(group, "not found"),
     };
-    turn.answer(token, GroupReply::DescribeConsumer(described));
+    turn.respond(token, GroupReply::DescribeConsumer(described));
 }
 
-fn not_consumer(group: &GroupId, why: &str) -> DescribedConsumerGroup {
+fn not_consumer(group: &GroupId, reason: &str) -> DescribedConsumerGroup {
     DescribedConsumerGroup::default()
         .with_group_id(text(group.as_str()).into())
         .with_error_code(ErrorCode::GroupIdNotFound.number())
-        .with_error_message(Some(message(group, why)))
+        .with_error_message(Some(message(group, reason)))
 }
 
 /// ListGroups. An unknown state or type in a filter matches nothing.
@@ -81,19 +81,19 @@ pub(super) fn list(
 ) {
     let filter = GroupFilter::new(states, types);
     let wanted = shard.summaries(turn.hard()).filter(|group| filter.matches(group));
-    let listed = wanted.map(GroupSummary::listed).collect();
-    turn.answer(token, GroupReply::List(listed));
+    let listed = wanted.map(GroupSummary::to_listed_group).collect();
+    turn.respond(token, GroupReply::List(listed));
 }
 
 /// Responds with every group and its committed offsets, for metrics.
 pub(super) fn overview(shard: &mut Groups, turn: &mut GroupTurn<'_>, token: Token) {
     let hard = turn.hard();
-    let groups = shard.summaries(hard).map(|group| group.overview(hard)).collect();
-    turn.answer(token, GroupReply::Overview(groups));
+    let groups = shard.summaries(hard).map(|group| group.to_overview(hard)).collect();
+    turn.respond(token, GroupReply::Overview(groups));
 }
 
-fn message(group: &GroupId, why: &str) -> StrBytes {
-    StrBytes::from_string(format!("Group {group} {why}."))
+fn message(group: &GroupId, reason: &str) -> StrBytes {
+    StrBytes::from_string(format!("Group {group} {reason}."))
 }
 
 fn text(text: &str) -> StrBytes {

@@ -18,7 +18,7 @@ pub(super) fn handle(
 ) {
     let response = try_handle(shard, turn, call).unwrap_or_else(|error| error.response());
     shard.consumer_topics.checked_pattern = None;
-    turn.answer(token, GroupReply::ConsumerHeartbeat(response));
+    turn.respond(token, GroupReply::ConsumerHeartbeat(response));
 }
 
 fn try_handle(

@@ -13,13 +13,15 @@ mod tests;
 
 use super::group_state::with_group;
 pub use super::group_state::{
-    Call, Client, GroupCommand, GroupErrand, GroupOverview, GroupReply, GroupSettings, GroupTimer,
+    Call, Client, GroupCommand, GroupEffect, GroupOverview, GroupReply, GroupSettings, GroupTimer,
     GroupTurn, Groups, GroupsHard, HardGroup, MarkerError, Migration, VerifyTransaction,
 };
 pub(crate) use super::group_state::{GroupFilter, GroupSummary, UNPACKED_GROUP_BYTES_MAX};
 use super::machine::{Entry, InvalidRecord, KeyValue, LogProducer, Machine, Now, Token};
 use super::records::{self, GroupRecord};
 use super::{classic, consumer, migration, offsets};
+#[doc(hidden)]
+pub use crate::coordinator::compat::groups_aliases::*;
 
 fn is_consumer(turn: &GroupTurn<'_>, group: &str) -> bool {
     matches!(turn.hard().groups.get(group), Some(HardGroup::Consumer(_)))
@@ -36,17 +38,17 @@ impl Groups {
             Command::Join(call) => classic::join(self, turn, call, token),
             Command::Sync(call) if is_consumer(turn, &call.request.group_id) => {
                 let reply = migration::sync(turn, &call);
-                turn.answer(token, reply);
+                turn.respond(token, reply);
             }
             Command::Sync(call) => classic::sync(self, turn, call, token),
             Command::Heartbeat(call) if is_consumer(turn, &call.request.group_id) => {
                 let reply = migration::heartbeat(turn, &call);
-                turn.answer(token, reply);
+                turn.respond(token, reply);
             }
             Command::Heartbeat(call) => classic::heartbeat(self, turn, call, token),
             Command::Leave(call) if is_consumer(turn, &call.request.group_id) => {
                 let reply = migration::leave(self, turn, &call);
-                turn.answer(token, reply);
+                turn.respond(token, reply);
             }
             Command::Leave(call) => classic::leave(self, turn, call, token),
             Command::ConsumerHeartbeat(call) => {
@@ -57,12 +59,12 @@ impl Groups {
                 offsets::commit_in_transaction(self, turn, call, token);
             }
             Command::TransactionVerified { errand, producer, verdict } => {
-                offsets::verified(self, turn, (producer, errand), verdict);
-                turn.answer(token, GroupReply::TransactionVerified);
+                offsets::complete_verification(self, turn, (producer, errand), verdict);
+                turn.respond(token, GroupReply::TransactionVerified);
             }
             Command::EndTransaction(marker) => {
-                let taken = offsets::end(self, turn, marker);
-                turn.answer(token, GroupReply::EndTransaction(taken));
+                let taken = offsets::write_marker(self, turn, marker);
+                turn.respond(token, GroupReply::EndTransaction(taken));
             }
             Command::FetchOffsets { version, group, require_stable } => {
                 offsets::fetch(
@@ -90,11 +92,11 @@ impl Machine for Groups {
     type Record = GroupRecord;
     type Hard = GroupsHard;
     type Timer = GroupTimer;
-    type Errand = GroupErrand;
+    type Errand = GroupEffect;
 
     fn decide(&mut self, turn: &mut GroupTurn<'_>, command: GroupCommand, token: Token) {
-        if let Some(refusal) = oversized::refusal(turn, &command) {
-            return turn.answer(token, refusal);
+        if let Some(refusal) = oversized::error_response(turn, &command) {
+            return turn.respond(token, refusal);
         }
         match command.group_id() {
             Some(id) => {
@@ -118,7 +120,7 @@ impl Machine for Groups {
                 });
             }
             GroupTimer::OffsetExpiry => offsets::expire(self, turn),
-            GroupTimer::Deletions => offsets::go_on(self, turn),
+            GroupTimer::Deletions => offsets::resume_deletions(self, turn),
             GroupTimer::ProducerExpiry => offsets::expire_producers(self, turn),
         }
     }

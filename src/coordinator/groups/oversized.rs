@@ -8,7 +8,7 @@ use crate::coordinator::classic::responses;
 use crate::types::error_code::ErrorCode;
 
 /// The error response for an oversized command, or `None` if its size is acceptable.
-pub(super) fn refusal(turn: &GroupTurn<'_>, command: &GroupCommand) -> Option<GroupReply> {
+pub(super) fn error_response(turn: &GroupTurn<'_>, command: &GroupCommand) -> Option<GroupReply> {
     let exceeded = |bytes| turn.exceeded_limit(bytes, |limits| limits.record_bytes_max);
     let error = ErrorCode::MessageTooLarge;
     match command {
@@ -17,7 +17,7 @@ pub(super) fn refusal(turn: &GroupTurn<'_>, command: &GroupCommand) -> Option<Gr
             exceeded(
                 protocols.map(|protocol| protocol.name.len() + protocol.metadata.len()).sum(),
             )?;
-            Some(responses::join_refused(&call.request.member_id, error))
+            Some(responses::join_error(&call.request.member_id, error))
         }
         GroupCommand::ConsumerHeartbeat(call) => {
             let topics = call.request.subscribed_topic_names.iter().flatten();

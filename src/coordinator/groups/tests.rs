@@ -30,7 +30,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::*;
 use crate::coordinator::GroupId;
-use crate::coordinator::test_groups::Stepper;
+use crate::coordinator::test_groups::TestGroups;
 use crate::coordinator::test_groups::error_of;
 use crate::types::error_code::ErrorCode;
 
@@ -54,7 +54,7 @@ impl Member {
     }
 
     /// This identity, and variants with one or two fields changed.
-    fn and_strangers(&self) -> Vec<Self> {
+    fn with_variants(&self) -> Vec<Self> {
         let next = self.generation.saturating_add(1);
         let generations = [self.generation - 1, next, 0, -1, -2, -3, i32::MIN, i32::MAX];
         let ids = ["", " ", "stranger", "\u{0}"];
@@ -203,7 +203,7 @@ impl Member {
 }
 
 /// Admin requests, which name no member.
-fn requests_of_nobody() -> Vec<GroupCommand> {
+fn admin_requests() -> Vec<GroupCommand> {
     use GroupCommand as Command;
     let mut all = Vec::new();
     for group in ["", " ", GROUP, "no such group"] {
@@ -228,10 +228,10 @@ fn requests_of_nobody() -> Vec<GroupCommand> {
 }
 
 /// Puts a new shard into some state and returns a member of the group.
-type Making = fn(&mut Stepper) -> Member;
+type Setup = fn(&mut TestGroups) -> Member;
 
 /// The group states under test.
-const STATES: [(&str, Making); 13] = [
+const STATES: [(&str, Setup); 13] = [
     ("nobody", |_| Member::new("stranger")),
     ("simple", simple),
     ("pending", pending),
@@ -248,164 +248,165 @@ const STATES: [(&str, Making); 13] = [
 ];
 
 #[test]
-fn a_request_that_is_refused_leaves_nothing_behind() {
-    let mut refusals = BTreeSet::new();
+fn rejected_request_changes_no_state() {
+    let mut rejections = BTreeSet::new();
     for (state, make) in STATES {
         let fresh = || {
-            let mut stepper = Stepper::new(GroupSettings::default());
-            stepper.topic(READ, 2);
-            stepper.topic(UNREAD, 1);
-            let member = make(&mut stepper);
-            (stepper, member)
+            let mut shard = TestGroups::new(GroupSettings::default());
+            shard.topic(READ, 2);
+            shard.topic(UNREAD, 1);
+            let member = make(&mut shard);
+            (shard, member)
         };
-        let (mut stepper, member) = fresh();
-        let mut before = stepper.state();
+        let (mut shard, member) = fresh();
+        let mut before = shard.state();
         for command in requests(&member) {
-            let asked = format!("{state}: {command:?}");
-            let token = stepper.send(command);
-            match stepper.take(token).as_ref().and_then(refusal) {
+            let description = format!("{state}: {command:?}");
+            let token = shard.send(command);
+            match shard.take(token).as_ref().and_then(rejection) {
                 Some(error) => {
-                    assert_eq!(stepper.state(), before, "{asked} was rejected with {error:?}");
-                    refusals.insert(error.number());
+                    assert_eq!(shard.state(), before, "{description} was rejected with {error:?}");
+                    rejections.insert(error.number());
                 }
                 // An accepted or pending request may change the group, so start the next one from a
                 // fresh shard.
                 None => {
-                    stepper = fresh().0;
-                    before = stepper.state();
+                    shard = fresh().0;
+                    before = shard.state();
                 }
             }
         }
     }
     // Kafka also returns -1 to a pending member that joins as a static one.
-    let seen: Vec<i16> = refusals.into_iter().collect();
+    let seen: Vec<i16> = rejections.into_iter().collect();
     assert_eq!(seen, [-1, 12, 22, 23, 24, 25, 26, 42, 68, 69, 82, 86, 110, 111, 112, 113, 128]);
 }
 
 fn requests(member: &Member) -> Vec<GroupCommand> {
-    let members = member.and_strangers();
-    members.iter().flat_map(Member::requests).chain(requests_of_nobody()).collect()
+    let members = member.with_variants();
+    members.iter().flat_map(Member::requests).chain(admin_requests()).collect()
 }
 
 /// The error code, if the response consists only of a rejection. `REBALANCE_IN_PROGRESS` and
 /// `MEMBER_ID_REQUIRED` are protocol steps, not rejections.
-fn refusal(reply: &GroupReply) -> Option<ErrorCode> {
+fn rejection(reply: &GroupReply) -> Option<ErrorCode> {
     let codes: Vec<i16> = match reply {
-        GroupReply::Join(answer) => vec![answer.error_code],
-        GroupReply::Sync(answer) => vec![answer.error_code],
-        GroupReply::Heartbeat(answer) => vec![answer.error_code],
-        GroupReply::Leave(answer) => match answer.error_code {
-            0 => answer.members.iter().map(|member| member.error_code).collect(),
+        GroupReply::Join(response) => vec![response.error_code],
+        GroupReply::Sync(response) => vec![response.error_code],
+        GroupReply::Heartbeat(response) => vec![response.error_code],
+        GroupReply::Leave(response) => match response.error_code {
+            0 => response.members.iter().map(|member| member.error_code).collect(),
             error => vec![error],
         },
-        GroupReply::ConsumerHeartbeat(answer) => vec![answer.error_code],
-        GroupReply::CommitOffsets(answer) => {
-            let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+        GroupReply::ConsumerHeartbeat(response) => vec![response.error_code],
+        GroupReply::CommitOffsets(response) => {
+            let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             partitions.map(|partition| partition.error_code).collect()
         }
-        GroupReply::FetchOffsets(answer) => vec![answer.error_code],
-        GroupReply::DeleteOffsets(answer) => match answer.error_code {
+        GroupReply::FetchOffsets(response) => vec![response.error_code],
+        GroupReply::DeleteOffsets(response) => match response.error_code {
             0 => {
-                let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+                let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
                 partitions.map(|partition| partition.error_code).collect()
             }
             error => vec![error],
         },
-        GroupReply::DeleteGroup(answer) => vec![answer.error_code],
-        GroupReply::DescribeClassic(answer) => vec![answer.error_code],
-        GroupReply::DescribeConsumer(answer) => vec![answer.error_code],
+        GroupReply::DeleteGroup(response) => vec![response.error_code],
+        GroupReply::DescribeClassic(response) => vec![response.error_code],
+        GroupReply::DescribeConsumer(response) => vec![response.error_code],
         GroupReply::List(_) | GroupReply::Overview(_) => Vec::new(),
         other => panic!("{other:?}"),
     };
     let first = error_of(*codes.first()?)?;
-    let goes_on = matches!(first, ErrorCode::RebalanceInProgress | ErrorCode::MemberIdRequired);
-    (!goes_on && codes.iter().all(|code| *code == first.number())).then_some(first)
+    let is_protocol_step =
+        matches!(first, ErrorCode::RebalanceInProgress | ErrorCode::MemberIdRequired);
+    (!is_protocol_step && codes.iter().all(|code| *code == first.number())).then_some(first)
 }
 
-fn simple(stepper: &mut Stepper) -> Member {
+fn simple(shard: &mut TestGroups) -> Member {
     let nobody = Member { generation: -1, ..Member::new("") };
-    stepper.ask(GroupCommand::CommitOffsets(call(9, nobody.commit(""))));
+    shard.call(GroupCommand::CommitOffsets(call(9, nobody.commit(""))));
     Member::new("stranger")
 }
 
-fn pending(stepper: &mut Stepper) -> Member {
-    Member::new(&new_member_id(stepper))
+fn pending(shard: &mut TestGroups) -> Member {
+    Member::new(&new_member_id(shard))
 }
 
-fn new_member_id(stepper: &mut Stepper) -> String {
-    let token = stepper.send(GroupCommand::Join(call(9, Member::new("").join())));
-    join_answer(stepper, token).member_id.to_string()
+fn new_member_id(shard: &mut TestGroups) -> String {
+    let token = shard.send(GroupCommand::Join(call(9, Member::new("").join())));
+    join_response(shard, token).member_id.to_string()
 }
 
-fn joined(stepper: &mut Stepper, instance: Option<&'static str>) -> Member {
+fn joined(shard: &mut TestGroups, instance: Option<&'static str>) -> Member {
     let mut member = Member { instance, ..Member::new("") };
     if instance.is_none() {
-        member.id = new_member_id(stepper);
+        member.id = new_member_id(shard);
     }
-    let token = stepper.send(GroupCommand::Join(call(9, member.join())));
-    let answer = join_answer(stepper, token);
-    Member { id: answer.member_id.to_string(), generation: answer.generation_id, ..member }
+    let token = shard.send(GroupCommand::Join(call(9, member.join())));
+    let response = join_response(shard, token);
+    Member { id: response.member_id.to_string(), generation: response.generation_id, ..member }
 }
 
-fn join_answer(stepper: &mut Stepper, token: Token) -> messages::JoinGroupResponse {
-    match stepper.take(token) {
-        Some(GroupReply::Join(answer)) => answer,
+fn join_response(shard: &mut TestGroups, token: Token) -> messages::JoinGroupResponse {
+    match shard.take(token) {
+        Some(GroupReply::Join(response)) => response,
         other => panic!("{other:?}"),
     }
 }
 
-fn stable(stepper: &mut Stepper, instance: Option<&'static str>) -> Member {
-    let member = joined(stepper, instance);
-    stepper.ask(GroupCommand::Sync(call(5, member.sync())));
+fn stable(shard: &mut TestGroups, instance: Option<&'static str>) -> Member {
+    let member = joined(shard, instance);
+    shard.call(GroupCommand::Sync(call(5, member.sync())));
     member
 }
 
-fn empty(stepper: &mut Stepper) -> Member {
-    let member = stable(stepper, None);
-    stepper.ask(GroupCommand::Leave(call(5, member.leave())));
+fn empty(shard: &mut TestGroups) -> Member {
+    let member = stable(shard, None);
+    shard.call(GroupCommand::Leave(call(5, member.leave())));
     member
 }
 
 /// A second member has joined and awaits its response.
-fn preparing(stepper: &mut Stepper) -> Member {
-    let member = stable(stepper, None);
-    let other = Member::new(&new_member_id(stepper));
-    let token = stepper.send(GroupCommand::Join(call(9, other.join())));
-    assert!(stepper.take(token).is_none());
+fn preparing(shard: &mut TestGroups) -> Member {
+    let member = stable(shard, None);
+    let other = Member::new(&new_member_id(shard));
+    let token = shard.send(GroupCommand::Join(call(9, other.join())));
+    assert!(shard.take(token).is_none());
     member
 }
 
 /// Returns the fenced member.
-fn replaced(stepper: &mut Stepper) -> Member {
-    let old = stable(stepper, Some("i"));
+fn replaced(shard: &mut TestGroups) -> Member {
+    let old = stable(shard, Some("i"));
     let restarted = Member { id: String::new(), ..old.clone() };
-    stepper.ask(GroupCommand::Join(call(9, restarted.join())));
+    shard.call(GroupCommand::Join(call(9, restarted.join())));
     old
 }
 
-fn consumer(stepper: &mut Stepper, instance: Option<&'static str>) -> Member {
+fn consumer(shard: &mut TestGroups, instance: Option<&'static str>) -> Member {
     let member = Member { instance, ..Member::new("m") };
     let request = member.consumer_join();
-    match stepper.ask(GroupCommand::ConsumerHeartbeat(call(1, request))) {
-        GroupReply::ConsumerHeartbeat(answer) => {
-            assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
-            Member { generation: answer.member_epoch, ..member }
+    match shard.call(GroupCommand::ConsumerHeartbeat(call(1, request))) {
+        GroupReply::ConsumerHeartbeat(response) => {
+            assert_eq!(response.error_code, 0, "{:?}", response.error_message);
+            Member { generation: response.member_epoch, ..member }
         }
         other => panic!("{other:?}"),
     }
 }
 
-fn away(stepper: &mut Stepper) -> Member {
-    let member = consumer(stepper, Some("i"));
+fn away(shard: &mut TestGroups) -> Member {
+    let member = consumer(shard, Some("i"));
     let leave = Member { generation: -2, ..member.clone() }.consumer_heartbeat();
-    stepper.ask(GroupCommand::ConsumerHeartbeat(call(1, leave)));
+    shard.call(GroupCommand::ConsumerHeartbeat(call(1, leave)));
     member
 }
 
 /// A classic member of a consumer group.
-fn mixed(stepper: &mut Stepper) -> Member {
-    consumer(stepper, None);
-    joined(stepper, None)
+fn mixed(shard: &mut TestGroups) -> Member {
+    consumer(shard, None);
+    joined(shard, None)
 }
 
 fn protocols(name: &str, subscription: &'static [u8]) -> Vec<JoinGroupRequestProtocol> {

@@ -11,13 +11,13 @@ use kafka_protocol::protocol::StrBytes;
 use super::consumer_protocol::{self, PROTOCOL_TYPE, Subscription};
 use super::downgrade;
 use crate::coordinator::classic::{self, responses};
-use crate::coordinator::consumer::admission::Visitor;
-use crate::coordinator::consumer::subscription::{self, Change};
+use crate::coordinator::consumer::admission::AdmittedMember;
+use crate::coordinator::consumer::subscription::{self, MemberUpdate};
 use crate::coordinator::consumer::{
     reconciliation, static_members, target_assignment, timers, tombstones,
 };
 use crate::coordinator::group_state::consumer::group::ConsumerGroup;
-use crate::coordinator::group_state::consumer::member::new_subscription;
+use crate::coordinator::group_state::consumer::member::empty_subscription;
 use crate::coordinator::group_state::consumer::partitions::TopicIdPartition;
 use crate::coordinator::group_state::{
     Call, GroupReply, GroupSettings, GroupTurn, Groups, Migration, consumer_group,
@@ -30,18 +30,18 @@ use crate::types::error_code::ErrorCode;
 
 /// From this version on, a new dynamic member first receives a member id and then joins with it
 /// (KIP-394).
-const KNOWN_ID_SINCE: i16 = 4;
+const MEMBER_ID_REQUIRED_SINCE: i16 = 4;
 
 /// A rejected join.
-struct Refused {
+struct JoinError {
     /// The member id to return in the response.
     member: String,
     error: ErrorCode,
 }
 
 /// A join that has passed validation.
-struct Joining {
-    visitor: Visitor,
+struct ValidatedJoin {
+    admitted_member: AdmittedMember,
     subscription: Subscription,
 }
 
@@ -54,30 +54,30 @@ pub(in crate::coordinator) fn join(
     let group = GroupId::new(&call.request.group_id);
     let is_empty = consumer_group(turn.hard(), group.as_str()).is_none_or(ConsumerGroup::is_empty);
     if is_empty {
-        make_room(shard, turn, &group, &call.request);
+        delete_empty_group(shard, turn, &group, &call.request);
         return classic::join(shard, turn, call, token);
     }
-    let answer = match check(shard, turn, &group, &call) {
+    let response = match check(shard, turn, &group, &call) {
         Ok(joining) => GroupReply::Join(admit(shard, turn, &group, &call, &joining)),
-        Err(Refused { member, error }) => responses::join_refused(&member, error),
+        Err(JoinError { member, error }) => responses::join_error(&member, error),
     };
-    turn.answer(token, answer);
+    turn.respond(token, response);
 }
 
 /// Deletes an empty consumer group if the request may create a classic group in its place.
-fn make_room(
+fn delete_empty_group(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     request: &JoinGroupRequest,
 ) {
-    if request.member_id.is_empty() && has_legal_session(&shard.settings, request) {
+    if request.member_id.is_empty() && has_valid_session_timeout(&shard.settings, request) {
         tombstones::write(turn, group);
         shard.consumer.remove(group);
     }
 }
 
-fn has_legal_session(settings: &GroupSettings, request: &JoinGroupRequest) -> bool {
+fn has_valid_session_timeout(settings: &GroupSettings, request: &JoinGroupRequest) -> bool {
     let (min, max) = (settings.group_min_session_timeout_ms, settings.group_max_session_timeout_ms);
     (min..=max).contains(&request.session_timeout_ms)
 }
@@ -88,69 +88,76 @@ fn check(
     turn: &GroupTurn<'_>,
     id: &GroupId,
     call: &Call<JoinGroupRequest>,
-) -> Result<Joining, Refused> {
+) -> Result<ValidatedJoin, JoinError> {
     let (settings, request) = (&shard.settings, &call.request);
-    if !has_legal_session(settings, request) {
+    if !has_valid_session_timeout(settings, request) {
         let member = request.member_id.to_string();
-        return Err(Refused { member, error: ErrorCode::InvalidSessionTimeout });
+        return Err(JoinError { member, error: ErrorCode::InvalidSessionTimeout });
     }
     // Kafka throws these errors as exceptions, so its response has no member id.
-    let refused = |error| Refused { member: String::new(), error };
+    let join_error = |error| JoinError { member: String::new(), error };
     let group = consumer_group(turn.hard(), id.as_str())
-        .ok_or_else(|| refused(ErrorCode::UnknownMemberId))?;
-    if settings.consumer_migration == Migration::Disabled || !speaks_with_all(group, request) {
-        return Err(refused(ErrorCode::InconsistentGroupProtocol));
+        .ok_or_else(|| join_error(ErrorCode::UnknownMemberId))?;
+    if settings.consumer_migration == Migration::Disabled
+        || !supports_common_protocol(group, request)
+    {
+        return Err(join_error(ErrorCode::InconsistentGroupProtocol));
     }
-    if !has_room(settings, group, request) {
-        return Err(refused(ErrorCode::GroupMaxSizeReached));
+    if !has_capacity(settings, group, request) {
+        return Err(join_error(ErrorCode::GroupMaxSizeReached));
     }
     let is_unknown = request.member_id.is_empty();
     let member = match is_unknown {
         true => MemberId::new(&turn.new_id().to_string()),
         false => MemberId::new(&request.member_id),
     };
-    if is_unknown && request.group_instance_id.is_none() && call.version >= KNOWN_ID_SINCE {
+    if is_unknown && request.group_instance_id.is_none() && call.version >= MEMBER_ID_REQUIRED_SINCE
+    {
         let error = ErrorCode::MemberIdRequired;
-        return Err(Refused { member: member.to_string(), error });
+        return Err(JoinError { member: member.to_string(), error });
     }
     let first = request.protocols.first().map(|protocol| &protocol.metadata);
     let subscription = consumer_protocol::read_subscription(first.map_or(&[][..], |bytes| bytes))
-        .map_err(|_| refused(ErrorCode::InconsistentGroupProtocol))?;
-    let visitor = visitor(group, request, member).map_err(refused)?;
-    Ok(Joining { visitor, subscription })
+        .map_err(|_| join_error(ErrorCode::InconsistentGroupProtocol))?;
+    let admitted_member = admitted_member(group, request, member).map_err(join_error)?;
+    Ok(ValidatedJoin { admitted_member, subscription })
 }
 
 /// True if all classic members of the group support one of the request's protocols.
-fn speaks_with_all(group: &ConsumerGroup, request: &JoinGroupRequest) -> bool {
-    let is_common = |name: &str| group.classic_speakers(name) == group.classic_members();
+fn supports_common_protocol(group: &ConsumerGroup, request: &JoinGroupRequest) -> bool {
+    let is_common = |name: &str| group.classic_protocol_supporters(name) == group.classic_members();
     &*request.protocol_type == PROTOCOL_TYPE
         && request.protocols.iter().any(|protocol| is_common(&protocol.name))
 }
 
-fn has_room(settings: &GroupSettings, group: &ConsumerGroup, request: &JoinGroupRequest) -> bool {
+fn has_capacity(
+    settings: &GroupSettings,
+    group: &ConsumerGroup,
+    request: &JoinGroupRequest,
+) -> bool {
     let instance = request.group_instance_id.as_deref();
     group.members().len() < settings.consumer_max_size
         || group.member(&request.member_id).is_some()
         || instance.is_some_and(|instance| group.static_member(instance).is_some())
 }
 
-fn visitor(
+fn admitted_member(
     group: &ConsumerGroup,
     request: &JoinGroupRequest,
     member: MemberId,
-) -> Result<Visitor, ErrorCode> {
+) -> Result<AdmittedMember, ErrorCode> {
     let Some(instance) = request.group_instance_id.as_deref() else {
-        return Ok(match group.named(member.as_str()) {
-            Some((id, _)) => Visitor::Member(id.clone()),
-            None => Visitor::New(member),
+        return Ok(match group.member_with_id(member.as_str()) {
+            Some((id, _)) => AdmittedMember::Existing(id.clone()),
+            None => AdmittedMember::New(member),
         });
     };
     match group.static_member(instance) {
         Some((old, _)) if request.member_id.is_empty() => {
-            Ok(Visitor::Replaces { old: old.clone(), new: member })
+            Ok(AdmittedMember::Replaces { old: old.clone(), new: member })
         }
-        None if request.member_id.is_empty() => Ok(Visitor::New(member)),
-        Some((id, _)) if *id == member => Ok(Visitor::Member(id.clone())),
+        None if request.member_id.is_empty() => Ok(AdmittedMember::New(member)),
+        Some((id, _)) if *id == member => Ok(AdmittedMember::Existing(id.clone())),
         Some(_) => Err(ErrorCode::FencedInstanceId),
         None => Err(ErrorCode::UnknownMemberId),
     }
@@ -161,20 +168,21 @@ fn admit(
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     call: &Call<JoinGroupRequest>,
-    joining: &Joining,
+    joining: &ValidatedJoin,
 ) -> JoinGroupResponse {
-    let id = joining.visitor.id();
-    let becomes_classic = downgrade::is_last_to_come_back(shard, turn, group, &joining.visitor);
-    if let Visitor::Replaces { old, new } = &joining.visitor {
+    let id = joining.admitted_member.id();
+    let becomes_classic =
+        downgrade::join_triggers_downgrade(shard, turn, group, &joining.admitted_member);
+    if let AdmittedMember::Replaces { old, new } = &joining.admitted_member {
         static_members::replace(turn, group, old, new);
     }
     let known =
         consumer_group(turn.hard(), group.as_str()).and_then(|group| group.member(id.as_str()));
     let is_known = known.is_some();
-    let before = known.map_or_else(new_subscription, |member| member.subscription.clone());
-    let after = heard(&before, call, &joining.subscription);
-    let change = Change { is_known, before, after };
-    let subscribed = subscription::take_over(shard, turn, group, id, change);
+    let before = known.map_or_else(empty_subscription, |member| member.subscription.clone());
+    let after = updated_metadata(&before, call, &joining.subscription);
+    let change = MemberUpdate { is_known, before, after };
+    let subscribed = subscription::apply_update(shard, turn, group, id, change);
     let has_target = has_target(turn, group);
     if !becomes_classic {
         target_assignment::update(shard, turn, group);
@@ -182,9 +190,9 @@ fn admit(
     if !becomes_classic || has_target {
         let image = turn.image;
         let reported = || Some(owned(image, &joining.subscription));
-        reconciliation::advance(turn, group, id, reported, subscribed);
+        reconciliation::reconcile(turn, group, id, reported, subscribed);
     }
-    let response = joined(turn, group, id);
+    let response = join_response(turn, group, id);
     if becomes_classic {
         downgrade::downgrade(shard, turn, group, &[], !has_target);
     } else {
@@ -202,7 +210,7 @@ fn has_target(turn: &GroupTurn<'_>, group: &GroupId) -> bool {
 }
 
 /// The member's metadata, updated from the request.
-fn heard(
+fn updated_metadata(
     before: &ConsumerMemberValue,
     call: &Call<JoinGroupRequest>,
     subscription: &Subscription,
@@ -222,7 +230,7 @@ fn heard(
         subscribed_topic_regex: Some(String::new()),
         rebalance_timeout_ms: match rebalance_timeout_ms(call) {
             -1 => before.rebalance_timeout_ms,
-            said => said,
+            requested => requested,
         },
         server_assignor: before.server_assignor.clone(),
         classic: Some(ClassicMemberMetadata {
@@ -252,7 +260,7 @@ fn owned(image: &Image, subscription: &Subscription) -> Vec<TopicIdPartition> {
 }
 
 /// Builds a follower's response: the coordinator computes the assignment, so no member leads.
-fn joined(turn: &GroupTurn<'_>, group: &GroupId, id: &MemberId) -> JoinGroupResponse {
+fn join_response(turn: &GroupTurn<'_>, group: &GroupId, id: &MemberId) -> JoinGroupResponse {
     let text = |text: &str| StrBytes::from_string(text.to_owned());
     let response = JoinGroupResponse::default()
         .with_member_id(text(id.as_str()))

@@ -7,12 +7,12 @@ use kafka_protocol::messages::{
 
 use super::consumer_protocol::{PROTOCOL_TYPE, member_assignment};
 use super::downgrade;
-use crate::coordinator::classic::leave::{leaving, left};
+use crate::coordinator::classic::leave::{leave_response, leaving_members};
 use crate::coordinator::classic::responses;
 use crate::coordinator::consumer::timers;
 use crate::coordinator::group_state::consumer::group::ConsumerGroup;
-use crate::coordinator::group_state::consumer::member::{Member, MemberState, Named};
-use crate::coordinator::group_state::consumer::partitions::{TopicIdPartition, holds};
+use crate::coordinator::group_state::consumer::member::{Member, MemberState, MemberWithId};
+use crate::coordinator::group_state::consumer::partitions::{TopicIdPartition, contains};
 use crate::coordinator::group_state::{Call, GroupReply, GroupTurn, Groups, consumer_group};
 use crate::coordinator::records::ClassicMemberMetadata;
 use crate::coordinator::{GroupId, MemberId};
@@ -24,20 +24,20 @@ pub(in crate::coordinator) fn sync(
     call: &Call<SyncGroupRequest>,
 ) -> GroupReply {
     let group = GroupId::new(&call.request.group_id);
-    match synced(turn, &group, &call.request) {
-        Ok((member, session_timeout_ms, answer)) => {
+    match sync_response(turn, &group, &call.request) {
+        Ok((member, session_timeout_ms, response)) => {
             timers::stop_sync(turn, &group, &member);
             timers::start_session(turn, &group, &member, session_timeout_ms);
-            GroupReply::Sync(answer)
+            GroupReply::Sync(response)
         }
         Err(error) => {
             expect_join(turn, &group, &call.request.member_id, error);
-            responses::sync_refused(error)
+            responses::sync_error(error)
         }
     }
 }
 
-fn synced(
+fn sync_response(
     turn: &GroupTurn<'_>,
     id: &GroupId,
     request: &SyncGroupRequest,
@@ -54,12 +54,12 @@ fn synced(
     if must_join && member.current.state != MemberState::UnrevokedPartitions {
         return Err(ErrorCode::RebalanceInProgress);
     }
-    let assigned: Vec<_> = member.current.assigned.iter().map(|held| held.at).collect();
-    let answer = SyncGroupResponse::default()
+    let assigned: Vec<_> = member.current.assigned.iter().map(|held| held.id).collect();
+    let response = SyncGroupResponse::default()
         .with_protocol_type(request.protocol_type.clone())
         .with_protocol_name(request.protocol_name.clone())
         .with_assignment(member_assignment(turn.image, classic, &assigned));
-    Ok((name.clone(), classic.session_timeout_ms, answer))
+    Ok((name.clone(), classic.session_timeout_ms, response))
 }
 
 /// From v5 on, the request names the protocol in which it expects the assignment.
@@ -67,9 +67,11 @@ fn check_protocol(
     classic: &ClassicMemberMetadata,
     request: &SyncGroupRequest,
 ) -> Result<(), ErrorCode> {
-    let spoken = classic.supported_protocols.first().map(|(name, _)| name.as_str());
-    let is_type = request.protocol_type.as_deref().is_none_or(|said| said == PROTOCOL_TYPE);
-    let is_name = request.protocol_name.as_deref().is_none_or(|said| Some(said) == spoken);
+    let preferred = classic.supported_protocols.first().map(|(name, _)| name.as_str());
+    let is_type =
+        request.protocol_type.as_deref().is_none_or(|requested| requested == PROTOCOL_TYPE);
+    let is_name =
+        request.protocol_name.as_deref().is_none_or(|requested| Some(requested) == preferred);
     if is_type && is_name { Ok(()) } else { Err(ErrorCode::InconsistentGroupProtocol) }
 }
 
@@ -79,8 +81,8 @@ pub(in crate::coordinator) fn heartbeat(
 ) -> GroupReply {
     let request = &call.request;
     let group = GroupId::new(&request.group_id);
-    let beat = beat(turn, &group, request);
-    let outcome = beat.and_then(|(member, session_timeout_ms, must_join)| {
+    let validate_heartbeat = validate_heartbeat(turn, &group, request);
+    let outcome = validate_heartbeat.and_then(|(member, session_timeout_ms, must_join)| {
         timers::start_session(turn, &group, &member, session_timeout_ms);
         if must_join { Err(ErrorCode::RebalanceInProgress) } else { Ok(()) }
     });
@@ -93,7 +95,7 @@ pub(in crate::coordinator) fn heartbeat(
 /// Returns the member id, its session timeout, and whether it must rejoin. It must rejoin if there
 /// is a new target assignment, it has partitions to revoke, or the partitions that it waits for
 /// were released.
-fn beat(
+fn validate_heartbeat(
     turn: &GroupTurn<'_>,
     id: &GroupId,
     request: &HeartbeatRequest,
@@ -107,26 +109,26 @@ fn beat(
     let must_join = member.current.epoch < group.target.epoch
         || match member.current.state {
             MemberState::UnrevokedPartitions => true,
-            MemberState::UnreleasedPartitions => !waits_for_others(group, name, member),
+            MemberState::UnreleasedPartitions => !awaits_unreleased_partitions(group, name, member),
             MemberState::Stable | MemberState::Unknown => false,
         };
     Ok((name.clone(), classic.session_timeout_ms, must_join))
 }
 
-fn waits_for_others(group: &ConsumerGroup, id: &MemberId, member: &Member) -> bool {
-    let is_missing = |at: &&TopicIdPartition| !holds(&member.current.assigned, **at);
+fn awaits_unreleased_partitions(group: &ConsumerGroup, id: &MemberId, member: &Member) -> bool {
+    let is_missing = |at: &&TopicIdPartition| !contains(&member.current.assigned, **at);
     let mut missing = group.target_of(id.as_str()).iter().filter(is_missing);
-    missing.any(|at| group.owners().is_held(*at))
+    missing.any(|at| group.owners().is_owned(*at))
 }
 
 /// Starts the rebalance timeout when a member first gets `REBALANCE_IN_PROGRESS`.
 fn expect_join(turn: &mut GroupTurn<'_>, group: &GroupId, member: &str, error: ErrorCode) {
     if error == ErrorCode::RebalanceInProgress
         && let Some(known) = consumer_group(turn.hard(), group.as_str())
-        && let Some((id, member)) = known.named(member)
+        && let Some((id, member)) = known.member_with_id(member)
     {
         let (id, timeout_ms) = (id.clone(), member.subscription.rebalance_timeout_ms);
-        timers::start_join_if_none(turn, group, &id, timeout_ms);
+        timers::ensure_join_timer(turn, group, &id, timeout_ms);
     }
 }
 
@@ -134,9 +136,9 @@ fn find<'a>(
     group: &'a ConsumerGroup,
     member: &str,
     instance: Option<&str>,
-) -> Result<Named<'a>, ErrorCode> {
+) -> Result<MemberWithId<'a>, ErrorCode> {
     let Some(instance) = instance else {
-        return group.named(member).ok_or(ErrorCode::UnknownMemberId);
+        return group.member_with_id(member).ok_or(ErrorCode::UnknownMemberId);
     };
     let known = group.static_member(instance).ok_or(ErrorCode::UnknownMemberId)?;
     if known.0.as_str() == member { Ok(known) } else { Err(ErrorCode::FencedInstanceId) }
@@ -150,25 +152,29 @@ pub(in crate::coordinator) fn leave(
     call: &Call<LeaveGroupRequest>,
 ) -> GroupReply {
     let id = GroupId::new(&call.request.group_id);
-    let mut gone = Vec::new();
-    let answer = left(call.version, &leaving(call), |who| {
-        let member = leaver(turn, &id, who)?;
-        gone.push(member);
+    let mut removed = Vec::new();
+    let response = leave_response(call.version, &leaving_members(call), |identity| {
+        let member = leaving_member(turn, &id, identity)?;
+        removed.push(member);
         Ok(())
     });
-    gone.sort_unstable();
-    gone.dedup();
-    downgrade::remove_members(shard, turn, &id, &gone);
-    answer
+    removed.sort_unstable();
+    removed.dedup();
+    downgrade::remove_members(shard, turn, &id, &removed);
+    response
 }
 
-fn leaver(turn: &GroupTurn<'_>, id: &GroupId, who: &MemberIdentity) -> Result<MemberId, ErrorCode> {
+fn leaving_member(
+    turn: &GroupTurn<'_>,
+    id: &GroupId,
+    identity: &MemberIdentity,
+) -> Result<MemberId, ErrorCode> {
     let group = consumer_group(turn.hard(), id.as_str()).ok_or(ErrorCode::UnknownMemberId)?;
-    let instance = who.group_instance_id.as_deref();
+    let instance = identity.group_instance_id.as_deref();
     let found = match instance.and_then(|instance| group.static_member(instance)) {
         // An admin client sends only the instance id.
-        Some(known) if who.member_id.is_empty() => known,
-        Some(_) | None => find(group, &who.member_id, instance)?,
+        Some(known) if identity.member_id.is_empty() => known,
+        Some(_) | None => find(group, &identity.member_id, instance)?,
     };
     Ok(found.0.clone())
 }

@@ -2,11 +2,11 @@
 //! gone.
 
 use super::consumer_protocol::member_assignment;
-use crate::coordinator::consumer::admission::Visitor;
+use crate::coordinator::consumer::admission::AdmittedMember;
 use crate::coordinator::consumer::{fencing, timers, tombstones};
 use crate::coordinator::group_state::classic::member::{Member as ClassicMember, Protocols};
 use crate::coordinator::group_state::consumer::group::ConsumerGroup;
-use crate::coordinator::group_state::consumer::member::Named;
+use crate::coordinator::group_state::consumer::member::MemberWithId;
 use crate::coordinator::group_state::{Client, GroupTurn, Groups, consumer_group};
 use crate::coordinator::{GroupId, MemberId, classic};
 use crate::metadata::Image;
@@ -22,7 +22,7 @@ pub(in crate::coordinator) fn remove_members(
     if leaving.is_empty() {
         return;
     }
-    if may_be_classic(shard, turn, group, leaving, leaving.len()) {
+    if can_downgrade(shard, turn, group, leaving, leaving.len()) {
         downgrade(shard, turn, group, leaving, true);
     } else {
         fencing::remove(shard, turn, group, leaving);
@@ -31,35 +31,35 @@ pub(in crate::coordinator) fn remove_members(
 
 /// True if the joining member is the last static member of the consumer protocol and rejoins with
 /// the classic protocol, so that the group is downgraded.
-pub(super) fn is_last_to_come_back(
+pub(super) fn join_triggers_downgrade(
     shard: &Groups,
     turn: &GroupTurn<'_>,
     group: &GroupId,
-    visitor: &Visitor,
+    admitted: &AdmittedMember,
 ) -> bool {
-    let Some(known) = consumer_group(turn.hard(), group.as_str()) else { return false };
-    let before = match visitor {
-        Visitor::Replaces { old, .. } => old,
-        Visitor::Member(id) => id,
-        Visitor::New(_) => return false,
+    let Some(state) = consumer_group(turn.hard(), group.as_str()) else { return false };
+    let before = match admitted {
+        AdmittedMember::Replaces { old, .. } => old,
+        AdmittedMember::Existing(id) => id,
+        AdmittedMember::New(_) => return false,
     };
-    let is_static = known.member(before.as_str()).is_some_and(|it| it.instance().is_some());
-    is_static && may_be_classic(shard, turn, group, std::slice::from_ref(before), 0)
+    let is_static = state.member(before.as_str()).is_some_and(|it| it.instance().is_some());
+    is_static && can_downgrade(shard, turn, group, std::slice::from_ref(before), 0)
 }
 
 /// True if all members outside `except` are classic, and the group may be downgraded once `leaving`
 /// members are removed.
-fn may_be_classic(
+fn can_downgrade(
     shard: &Groups,
     turn: &GroupTurn<'_>,
     group: &GroupId,
     except: &[MemberId],
     leaving: usize,
 ) -> bool {
-    let Some(known) = consumer_group(turn.hard(), group.as_str()) else { return false };
+    let Some(state) = consumer_group(turn.hard(), group.as_str()) else { return false };
     let others_are_classic =
-        known.members().all(|(id, member)| member.is_classic() || except.contains(id));
-    let staying = known.members().len().saturating_sub(leaving);
+        state.members().all(|(id, member)| member.is_classic() || except.contains(id));
+    let staying = state.members().len().saturating_sub(leaving);
     let settings = &shard.settings;
     others_are_classic
         && staying > 0
@@ -87,7 +87,7 @@ pub(super) fn downgrade(
     }
     tombstones::write(turn, id);
     shard.consumer.remove(id);
-    classic::begin(shard, turn, id, generation, members);
+    classic::create_from_downgrade(shard, turn, id, generation, members);
     if must_rebalance {
         classic::rebalance(shard, turn, id, "group was downgraded to classic");
     }
@@ -96,7 +96,7 @@ pub(super) fn downgrade(
 fn downgraded_member(
     image: &Image,
     group: &ConsumerGroup,
-    (id, member): Named<'_>,
+    (id, member): MemberWithId<'_>,
 ) -> Option<(MemberId, ClassicMember)> {
     let subscription = &member.subscription;
     let classic = subscription.classic.as_ref()?;

@@ -7,9 +7,11 @@ use crate::coordinator::consumer::error::HeartbeatError;
 use crate::coordinator::consumer::{metadata_hash, subscription, timers};
 use crate::coordinator::group_state::classic::group::ClassicGroup;
 use crate::coordinator::group_state::classic::member::Member as ClassicMember;
-use crate::coordinator::group_state::consumer::member::{Current, JOIN_EPOCH, MemberState};
+use crate::coordinator::group_state::consumer::member::{
+    CurrentAssignment, JOIN_EPOCH, MemberState,
+};
 use crate::coordinator::group_state::consumer::partitions::{
-    self, Held, Holding, Target, TopicIdPartition,
+    self, AssignedPartition, AssignedPartitions, Target, TopicIdPartition,
 };
 use crate::coordinator::group_state::{GroupTurn, Groups, HardGroup, consumer_group};
 use crate::coordinator::records::{
@@ -41,22 +43,23 @@ pub(in crate::coordinator) fn upgrade_if_classic(
             member: caller.member.to_string(),
         }),
         Some(group) if group.is_empty() => {
-            classic::end(shard, turn, id);
+            classic::remove_for_upgrade(shard, turn, id);
             Ok(())
         }
         Some(group) => {
             check_upgrade(shard, group, caller)?;
-            let members = upgraded(turn.image, group).map_err(|reason| not_upgraded(id, reason))?;
+            let members =
+                upgraded_members(turn.image, group).map_err(|reason| upgrade_error(id, reason))?;
             let generation = group.generation;
-            classic::end(shard, turn, id);
+            classic::remove_for_upgrade(shard, turn, id);
             write_upgraded(turn, id, generation, members);
             Ok(())
         }
     }
 }
 
-fn not_upgraded(group: &GroupId, reason: &'static str) -> HeartbeatError {
-    HeartbeatError::NotUpgraded { group: group.clone(), reason }
+fn upgrade_error(group: &GroupId, reason: &'static str) -> HeartbeatError {
+    HeartbeatError::UpgradeRejected { group: group.clone(), reason }
 }
 
 /// The user data of a custom assignor would be lost in the upgrade.
@@ -70,7 +73,7 @@ fn check_upgrade(
     caller: &Caller<'_>,
 ) -> Result<(), HeartbeatError> {
     let settings = &shard.settings;
-    let refused = |reason| Err(not_upgraded(caller.group, reason));
+    let refused = |reason| Err(upgrade_error(caller.group, reason));
     let count = group.members().len();
     let instance = caller.request.instance_id.as_deref();
     let is_known = group.members().any(|(id, member)| {
@@ -79,25 +82,28 @@ fn check_upgrade(
     });
     if !settings.consumer_migration.upgrades() {
         refused("online upgrade is disabled")
-    } else if !group.has_consumers() {
+    } else if !group.uses_consumer_protocol() {
         refused("the group does not use the consumer embedded protocol")
     } else if count > settings.consumer_max_size {
         refused("the group size exceeds the consumer group maximum size")
     } else if count == settings.consumer_max_size && !is_known {
-        Err(HeartbeatError::Full(count))
+        Err(HeartbeatError::GroupFull(count))
     } else {
         Ok(())
     }
 }
 
 /// A classic member converted for the consumer group.
-struct Upgraded {
+struct UpgradedMember {
     id: MemberId,
     subscription: ConsumerMemberValue,
     assigned: Target,
 }
 
-fn upgraded(image: &Image, group: &ClassicGroup) -> Result<Vec<Upgraded>, &'static str> {
+fn upgraded_members(
+    image: &Image,
+    group: &ClassicGroup,
+) -> Result<Vec<UpgradedMember>, &'static str> {
     group.members().map(|(id, member)| upgraded_member(image, group, id, member)).collect()
 }
 
@@ -106,21 +112,21 @@ fn upgraded_member(
     group: &ClassicGroup,
     id: &MemberId,
     member: &ClassicMember,
-) -> Result<Upgraded, &'static str> {
+) -> Result<UpgradedMember, &'static str> {
     let malformed = |Malformed| MALFORMED;
-    let spoken =
+    let selected =
         group.protocol.as_deref().and_then(|protocol| member.protocols.subscription(protocol));
-    let bytes = spoken.or_else(|| member.protocols.iter().next().map(|(_, bytes)| bytes));
-    let said = consumer_protocol::read_subscription(bytes.map_or(&[][..], |bytes| bytes))
+    let bytes = selected.or_else(|| member.protocols.iter().next().map(|(_, bytes)| bytes));
+    let parsed = consumer_protocol::read_subscription(bytes.map_or(&[][..], |bytes| bytes))
         .map_err(malformed)?;
     let assigned = assigned(image, &member.assignment)?;
     let protocols = member.protocols.iter();
     let subscription = ConsumerMemberValue {
         instance_id: member.instance.clone(),
-        rack_id: said.rack,
+        rack_id: parsed.rack,
         client_id: member.client.id.to_string(),
         client_host: member.client.host.to_string(),
-        subscribed_topic_names: subscription::topic_names(said.topics.iter().map(String::as_str)),
+        subscribed_topic_names: subscription::topic_names(parsed.topics.iter().map(String::as_str)),
         subscribed_topic_regex: Some(String::new()),
         rebalance_timeout_ms: member.rebalance_timeout_ms,
         server_assignor: None,
@@ -131,7 +137,7 @@ fn upgraded_member(
                 .collect(),
         }),
     };
-    Ok(Upgraded { id: id.clone(), subscription, assigned })
+    Ok(UpgradedMember { id: id.clone(), subscription, assigned })
 }
 
 /// Parses a classic assignment. It is empty if the member has not completed SyncGroup.
@@ -157,7 +163,12 @@ fn assigned(image: &Image, bytes: &[u8]) -> Result<Target, &'static str> {
 
 /// Writes the upgraded group in Kafka's record order. Each member's classic assignment becomes both
 /// its target and its current assignment.
-fn write_upgraded(turn: &mut GroupTurn<'_>, id: &GroupId, generation: i32, members: Vec<Upgraded>) {
+fn write_upgraded(
+    turn: &mut GroupTurn<'_>,
+    id: &GroupId,
+    generation: i32,
+    members: Vec<UpgradedMember>,
+) {
     let group = || id.clone();
     for member in &members {
         let (member, value) = (member.id.clone(), Some(member.subscription.clone()));
@@ -178,13 +189,17 @@ fn write_upgraded(turn: &mut GroupTurn<'_>, id: &GroupId, generation: i32, membe
         assignment_timestamp: Timestamp::new(0),
     });
     turn.write(GroupRecord::TargetAssignment { group: group(), value });
-    for Upgraded { id: member, subscription, assigned } in members {
+    for UpgradedMember { id: member, subscription, assigned } in members {
         let since_epoch = generation;
-        let assigned: Holding = assigned.into_iter().map(|at| Held { at, since_epoch }).collect();
+        let assigned: AssignedPartitions = assigned
+            .into_iter()
+            .map(|at| AssignedPartition { id: at, assignment_epoch: since_epoch })
+            .collect();
         let (epoch, previous_epoch) = (generation, generation);
         let state = MemberState::Stable;
-        let pending_revocation = Holding::new();
-        let current = Current { epoch, previous_epoch, state, assigned, pending_revocation };
+        let pending_revocation = AssignedPartitions::new();
+        let current =
+            CurrentAssignment { epoch, previous_epoch, state, assigned, pending_revocation };
         let value = Some(current.to_record());
         let session_ms = subscription.classic.map_or(0, |classic| classic.session_timeout_ms);
         timers::start_session(turn, id, &member, session_ms);

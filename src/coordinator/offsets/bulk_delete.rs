@@ -52,18 +52,18 @@ pub(super) enum Progress {
 }
 
 /// Starts deleting the offsets of these deleted topics, in this turn and as many more as needed.
-pub(super) fn add_topics(
+pub(super) fn start_topic_deletion(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
-    gone: impl IntoIterator<Item = (TopicName, TopicId)>,
+    deleted: impl IntoIterator<Item = (TopicName, TopicId)>,
 ) {
-    shard.deletions.topics.extend(gone);
+    shard.deletions.topics.extend(deleted);
     delete_topics(shard, turn);
 }
 
 /// Queues the deletion of a group that has too many offsets for one turn. The response to `token`
 /// is deferred.
-pub(super) fn add_group(
+pub(super) fn defer_group_deletion(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
@@ -74,7 +74,7 @@ pub(super) fn add_group(
 }
 
 /// Runs the next turn of the deletions in progress.
-pub(in crate::coordinator) fn go_on(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
+pub(in crate::coordinator) fn resume_deletions(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
     delete_topics(shard, turn);
     if let Some((group, token)) = shard.deletions.groups.pop_front() {
         with_group(shard, turn, group.as_str(), |shard, turn| {
@@ -90,12 +90,12 @@ fn delete_topics(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
     if shard.deletions.topics.is_empty() {
         return;
     }
-    let doomed = of_deleted_topics(&shard.deletions, turn);
-    for (group, topic, partition) in &doomed {
+    let to_delete = of_deleted_topics(&shard.deletions, turn);
+    for (group, topic, partition) in &to_delete {
         turn.write(tombstone(group, topic, *partition));
     }
-    shard.metrics.group_offset_deletions.add(doomed.len() as u64);
-    if doomed.len() == RECORDS_PER_TURN {
+    shard.metrics.group_offset_deletions.add(to_delete.len() as u64);
+    if to_delete.len() == RECORDS_PER_TURN {
         // There may be more.
         turn.set_timer(GroupTimer::Deletions, TURN_GAP_MS);
     } else {
@@ -112,19 +112,23 @@ fn of_deleted_topics(
     let is_deleted = |topic: &TopicName, id| deletions.is_deleted(topic, id);
     let pending = offsets.pending().all().filter(|(_, topic, id, _)| is_deleted(topic, *id));
     let pending = pending.map(|(group, topic, _, at)| (group.clone(), topic, at));
-    let mut doomed = BTreeSet::new();
+    let mut to_delete = BTreeSet::new();
     for (group, topic, partition) in offsets.of_topics(&is_deleted).chain(pending) {
-        if doomed.len() == RECORDS_PER_TURN {
+        if to_delete.len() == RECORDS_PER_TURN {
             break;
         }
-        doomed.insert((group, topic.clone(), partition));
+        to_delete.insert((group, topic.clone(), partition));
     }
-    doomed
+    to_delete
 }
 
 /// If the group has more than [`RECORDS_PER_TURN`] offsets, deletes that many. Otherwise deletes
 /// nothing.
-pub(super) fn delete_some(shard: &Groups, turn: &mut GroupTurn<'_>, group: &GroupId) -> Progress {
+pub(super) fn delete_next_chunk(
+    shard: &Groups,
+    turn: &mut GroupTurn<'_>,
+    group: &GroupId,
+) -> Progress {
     let offsets = &turn.hard().offsets;
     let pending = offsets.pending().of_group(group.as_str());
     let committed = offsets.of_group(group.as_str()).take(RECORDS_PER_TURN + 1);
@@ -134,9 +138,9 @@ pub(super) fn delete_some(shard: &Groups, turn: &mut GroupTurn<'_>, group: &Grou
     let committed = offsets.of_group(group.as_str()).map(|at| (at.topic.clone(), at.partition));
     let pending = offsets.pending().of_group(group.as_str());
     let pending = pending.map(|(topic, partition)| (topic.clone(), partition));
-    let doomed: Vec<_> = committed.chain(pending).take(RECORDS_PER_TURN).collect();
-    shard.metrics.group_offset_deletions.add(doomed.len() as u64);
-    for (topic, partition) in doomed {
+    let to_delete: Vec<_> = committed.chain(pending).take(RECORDS_PER_TURN).collect();
+    shard.metrics.group_offset_deletions.add(to_delete.len() as u64);
+    for (topic, partition) in to_delete {
         turn.write(tombstone(group, &topic, partition));
     }
     Progress::More

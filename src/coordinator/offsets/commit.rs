@@ -35,10 +35,10 @@ pub(in crate::coordinator) fn commit(
     let group = GroupId::new(&call.request.group_id);
     let topics = call.request.topics.iter().map(|topic| match allowed {
         Ok(()) => commit_topic(shard, turn, &group, call.request.retention_time_ms, topic),
-        Err(error) => answer(topic, |_| Err(error)),
+        Err(error) => topic_response(topic, |_| Err(error)),
     });
     let response = OffsetCommitResponse::default().with_topics(topics.collect());
-    turn.answer(token, GroupReply::CommitOffsets(response));
+    turn.respond(token, GroupReply::CommitOffsets(response));
 }
 
 fn check(
@@ -62,21 +62,22 @@ fn commit_topic(
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
     retention_ms: i64,
-    asked: &OffsetCommitRequestTopic,
+    requested: &OffsetCommitRequestTopic,
 ) -> OffsetCommitResponseTopic {
-    let known = turn.image.topic(&asked.name);
-    let topic = known.map(|known| known.name.clone()).or_else(|| TopicName::new(&asked.name).ok());
+    let known = turn.image.topic(&requested.name);
+    let topic =
+        known.map(|known| known.name.clone()).or_else(|| TopicName::new(&requested.name).ok());
     let now = turn.now.wall;
     let expire_timestamp = (retention_ms != DEFAULT_RETENTION)
         .then(|| Timestamp::new(now.get().saturating_add(retention_ms)));
     let topic_id = known.map_or(Uuid::ZERO, |known| known.id);
-    let asked_id = Uuid::from_bytes(asked.topic_id.into_bytes());
+    let requested_id = Uuid::from_bytes(requested.topic_id.into_bytes());
     // The topic was deleted, and possibly recreated, while the request was queued.
-    let topic = topic.filter(|_| asked_id.is_zero() || asked_id == topic_id);
-    answer(asked, |partition| {
+    let topic = topic.filter(|_| requested_id.is_zero() || requested_id == topic_id);
+    topic_response(requested, |partition| {
         let topic = topic.clone().ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let metadata = partition.committed_metadata.as_deref().unwrap_or("");
-        if is_longer(metadata, shard.settings.offset_metadata_max_bytes) {
+        if exceeds_length(metadata, shard.settings.offset_metadata_max_bytes) {
             return Err(ErrorCode::OffsetMetadataTooLarge);
         }
         let index = PartitionIndex::new(partition.partition_index);
@@ -100,22 +101,22 @@ fn commit_topic(
 }
 
 /// Compares the length in UTF-16 code units, as Kafka does. That never exceeds the byte length.
-pub(super) fn is_longer(text: &str, max: usize) -> bool {
+pub(super) fn exceeds_length(text: &str, max: usize) -> bool {
     text.len() > max && text.encode_utf16().count() > max
 }
 
 /// Builds the response for one topic, with partitions in request order.
-fn answer(
-    asked: &OffsetCommitRequestTopic,
+fn topic_response(
+    requested: &OffsetCommitRequestTopic,
     mut outcome: impl FnMut(&OffsetCommitRequestPartition) -> Result<(), ErrorCode>,
 ) -> OffsetCommitResponseTopic {
-    let partitions = asked.partitions.iter().map(|partition| {
+    let partitions = requested.partitions.iter().map(|partition| {
         OffsetCommitResponsePartition::default()
             .with_partition_index(partition.partition_index)
             .with_error_code(outcome(partition).err().map_or(0, |error| error.number()))
     });
     OffsetCommitResponseTopic::default()
-        .with_name(asked.name.clone())
-        .with_topic_id(asked.topic_id)
+        .with_name(requested.name.clone())
+        .with_topic_id(requested.topic_id)
         .with_partitions(partitions.collect())
 }

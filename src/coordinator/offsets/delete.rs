@@ -28,13 +28,13 @@ pub(in crate::coordinator) fn delete(
         Ok(kind) => {
             let topics = request.topics.iter().map(|topic| {
                 let outcome = delete_topic(shard, turn, kind, &group, topic);
-                answer(topic, outcome)
+                topic_response(topic, outcome)
             });
             OffsetDeleteResponse::default().with_topics(topics.collect())
         }
         Err(error) => OffsetDeleteResponse::default().with_error_code(error.number()),
     };
-    turn.answer(token, GroupReply::DeleteOffsets(response));
+    turn.respond(token, GroupReply::DeleteOffsets(response));
 }
 
 fn check(shard: &Groups, hard: &GroupsHard, group: &GroupId) -> Result<GroupKind, ErrorCode> {
@@ -50,14 +50,14 @@ fn delete_topic(
     turn: &mut GroupTurn<'_>,
     kind: GroupKind,
     group: &GroupId,
-    asked: &OffsetDeleteRequestTopic,
+    requested: &OffsetDeleteRequestTopic,
 ) -> Result<(), ErrorCode> {
     // An invalid topic name cannot have offsets.
-    let Ok(topic) = TopicName::new(&asked.name) else { return Ok(()) };
+    let Ok(topic) = TopicName::new(&requested.name) else { return Ok(()) };
     if kind.is_subscribed(shard, turn.hard(), group, &topic) {
         return Err(ErrorCode::GroupSubscribedToTopic);
     }
-    for partition in &asked.partitions {
+    for partition in &requested.partitions {
         let partition = PartitionIndex::new(partition.partition_index);
         let offsets = &turn.hard().offsets;
         let is_known = offsets.get(group.as_str(), topic.as_str(), partition).is_some()
@@ -70,18 +70,18 @@ fn delete_topic(
     Ok(())
 }
 
-fn answer(
-    asked: &OffsetDeleteRequestTopic,
+fn topic_response(
+    requested: &OffsetDeleteRequestTopic,
     outcome: Result<(), ErrorCode>,
 ) -> OffsetDeleteResponseTopic {
     let code = outcome.err().map_or(0, |error| error.number());
-    let partitions = asked.partitions.iter().map(|partition| {
+    let partitions = requested.partitions.iter().map(|partition| {
         OffsetDeleteResponsePartition::default()
             .with_partition_index(partition.partition_index)
             .with_error_code(code)
     });
     OffsetDeleteResponseTopic::default()
-        .with_name(asked.name.clone())
+        .with_name(requested.name.clone())
         .with_partitions(partitions.collect())
 }
 
@@ -91,9 +91,9 @@ pub(super) fn delete_all(shard: &Groups, turn: &mut GroupTurn<'_>, group: &Group
     let committed = offsets.of_group(group.as_str()).map(|at| (at.topic.clone(), at.partition));
     let pending = offsets.pending().of_group(group.as_str());
     let pending = pending.map(|(topic, partition)| (topic.clone(), partition));
-    let doomed: BTreeSet<_> = committed.chain(pending).collect();
-    shard.metrics.group_offset_deletions.add(doomed.len() as u64);
-    for (topic, partition) in doomed {
+    let to_delete: BTreeSet<_> = committed.chain(pending).collect();
+    shard.metrics.group_offset_deletions.add(to_delete.len() as u64);
+    for (topic, partition) in to_delete {
         turn.write(tombstone(group, &topic, partition));
     }
 }
@@ -103,19 +103,21 @@ pub(super) fn delete_all(shard: &Groups, turn: &mut GroupTurn<'_>, group: &Group
 /// Looks up every topic that has offsets in this shard, but only after a topic deletion.
 pub(super) fn drop_deleted_topics(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
     let (offsets, image) = (&turn.hard().offsets, turn.image);
-    if !shard.deletions.take_notice(image) {
-        return bulk_delete::add_topics(shard, turn, []);
+    if !shard.deletions.needs_topic_check(image) {
+        return bulk_delete::start_topic_deletion(shard, turn, []);
     }
     let committed = offsets.topics().map(|(topic, id)| (topic, *id));
     let pending = offsets.pending().all().map(|(_, topic, id, _)| (topic, id));
-    let mut gone = Vec::new();
+    let mut deleted = Vec::new();
     for (topic, id) in committed.chain(pending) {
         let current = image.topic(topic.as_str()).map(|known| known.id);
-        if current.is_none_or(|current| current != shard.deletions.identify(topic, id, current)) {
-            gone.push((topic.clone(), id));
+        if current
+            .is_none_or(|current| current != shard.deletions.resolve_topic_id(topic, id, current))
+        {
+            deleted.push((topic.clone(), id));
         }
     }
-    bulk_delete::add_topics(shard, turn, gone);
+    bulk_delete::start_topic_deletion(shard, turn, deleted);
 }
 
 /// The tombstone of a committed offset.

@@ -21,8 +21,8 @@ pub(in crate::coordinator) fn delete_group(
     let deleted = match GroupKind::of(shard, turn.hard(), group.as_str()) {
         Some(kind) => {
             let is_empty = kind.members(shard, turn.hard(), group) == 0;
-            if is_empty && bulk_delete::delete_some(shard, turn, group) == Progress::More {
-                return bulk_delete::add_group(shard, turn, group, token);
+            if is_empty && bulk_delete::delete_next_chunk(shard, turn, group) == Progress::More {
+                return bulk_delete::defer_group_deletion(shard, turn, group, token);
             }
             delete_group_metadata(shard, turn, kind, group)
         }
@@ -34,7 +34,7 @@ pub(in crate::coordinator) fn delete_group(
     let result = DeletableGroupResult::default()
         .with_group_id(StrBytes::from_string(group.as_str().to_owned()).into())
         .with_error_code(deleted.err().map_or(0, |error| error.number()));
-    turn.answer(token, GroupReply::DeleteGroup(result));
+    turn.respond(token, GroupReply::DeleteGroup(result));
 }
 
 /// Deletes a group but not its offsets. Fails with `NON_EMPTY_GROUP` if it has members.

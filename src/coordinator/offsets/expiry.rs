@@ -20,7 +20,7 @@ use crate::types::{PartitionIndex, Timestamp, TopicName};
 
 /// The number of groups and offsets that one turn checks. A larger group is still checked in one
 /// turn.
-const LOOKS_PER_TURN: usize = 1_000;
+const CHECKS_PER_TURN: usize = 1_000;
 
 /// The number of packed groups that are scanned at a time.
 const SCAN_STEP: usize = 64;
@@ -33,7 +33,7 @@ const TURN_GAP_MS: i64 = 1;
 pub(in crate::coordinator) fn loaded(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
     delete::drop_deleted_topics(shard, turn);
     turn.set_timer(GroupTimer::OffsetExpiry, shard.settings.offsets_retention_check_interval_ms);
-    producer_expiry::watch(shard, turn);
+    producer_expiry::schedule(shard, turn);
 }
 
 /// Runs one turn of an expiration round, starting a new round if none is in progress.
@@ -50,9 +50,9 @@ pub(in crate::coordinator) fn expire(shard: &mut Groups, turn: &mut GroupTurn<'_
             packed_offsets: ScanCursor::START,
         };
     }
-    let mut looks = 0;
-    while looks < LOOKS_PER_TURN && !round.is_finished() {
-        looks += match round.groups.pop() {
+    let mut checked = 0;
+    while checked < CHECKS_PER_TURN && !round.is_finished() {
+        checked += match round.groups.pop() {
             Some(id) => with_group(shard, turn, id.as_str(), |shard, turn| {
                 1 + expire_group(shard, turn, &id, &mut round)
             }),
@@ -109,12 +109,12 @@ fn expire_group(
 ) -> usize {
     let Some(kind) = GroupKind::of(shard, turn.hard(), group.as_str()) else { return 0 };
     let count = turn.hard().offsets.of_group(group.as_str()).count();
-    let doomed = expired(shard, turn, kind, group);
-    if doomed.len() == RECORDS_PER_TURN {
+    let to_expire = expired(shard, turn, kind, group);
+    if to_expire.len() == RECORDS_PER_TURN {
         // Requeue a large group to expire its remaining offsets.
         round.groups.push(group.clone());
     }
-    for (topic, partition) in doomed {
+    for (topic, partition) in to_expire {
         turn.write(tombstone(group, &topic, partition));
         shard.metrics.group_offset_expirations.increment();
     }
@@ -137,13 +137,13 @@ fn expired(
         GroupKind::Consumer | GroupKind::Simple => OffsetExpiry::Committed,
     };
     let mut is_subscribed = by_topic(|topic| kind.is_subscribed(shard, hard, group, topic));
-    let doomed = hard.offsets.of_group(group.as_str()).filter(|committed| {
+    let to_expire = hard.offsets.of_group(group.as_str()).filter(|committed| {
         let (topic, partition) = (committed.topic.as_str(), committed.partition);
         is_expired(committed, expiry, turn.now.wall, shard.settings.offsets_retention_ms)
             && !is_subscribed(committed.topic)
             && !hard.offsets.pending().is_unstable(group.as_str(), topic, partition)
     });
-    doomed
+    to_expire
         .take(RECORDS_PER_TURN)
         .map(|committed| (committed.topic.clone(), committed.partition))
         .collect()
@@ -167,14 +167,14 @@ fn is_expired(
 }
 
 /// Caches the result of `check` for consecutive offsets of the same topic.
-fn by_topic<'a>(ask: impl Fn(&TopicName) -> bool) -> impl FnMut(&'a TopicName) -> bool {
+fn by_topic<'a>(check: impl Fn(&TopicName) -> bool) -> impl FnMut(&'a TopicName) -> bool {
     let mut last: Option<(&TopicName, bool)> = None;
     move |topic| match last {
-        Some((known, answer)) if known == topic => answer,
+        Some((known, result)) if known == topic => result,
         _ => {
-            let answer = ask(topic);
-            last = Some((topic, answer));
-            answer
+            let result = check(topic);
+            last = Some((topic, result));
+            result
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::coordinator::consumer;
 use crate::coordinator::group_state::offsets::cleanup::Deletions;
 use crate::coordinator::group_state::offsets::committed::{CommittedOffset, CommittedOffsets};
 use crate::coordinator::group_state::{
-    GroupKind, GroupReply, GroupTurn, Groups, GroupsHard, check_reply,
+    GroupKind, GroupReply, GroupTurn, Groups, GroupsHard, check_response_size,
 };
 use crate::coordinator::machine::Token;
 use crate::types::error_code::ErrorCode;
@@ -41,13 +41,14 @@ pub(in crate::coordinator) fn fetch(
 ) {
     let hard = turn.hard();
     let group = OffsetFetchResponseGroup::default().with_group_id(fetch.group.group_id.clone());
-    let allowed = check(shard, hard, &fetch.group)
-        .and_then(|()| check_reply(turn, &fetch.group.group_id, fetch.reply_bytes(&hard.offsets)));
-    let answer = match allowed {
+    let allowed = check(shard, hard, &fetch.group).and_then(|()| {
+        check_response_size(turn, &fetch.group.group_id, fetch.response_bytes(&hard.offsets))
+    });
+    let response = match allowed {
         Ok(()) => group.with_topics(fetch.topics(&hard.offsets, &shard.deletions)),
         Err(error) => group.with_error_code(error.number()),
     };
-    turn.answer(token, GroupReply::FetchOffsets(answer));
+    turn.respond(token, GroupReply::FetchOffsets(response));
 }
 
 fn check(
@@ -65,7 +66,7 @@ fn check(
 impl Fetch {
     /// Estimates the memory of a response for all offsets of the group. Explicitly requested
     /// partitions are bounded by the handler, and their metadata by what the group stores.
-    fn reply_bytes(&self, offsets: &CommittedOffsets) -> usize {
+    fn response_bytes(&self, offsets: &CommittedOffsets) -> usize {
         let all = self.group.topics.is_none().then(|| offsets.of_group(&self.group.group_id));
         let row = |at: CommittedOffset<'_>| {
             size_of::<OffsetFetchResponsePartitions>() + at.metadata.len()
@@ -82,24 +83,24 @@ impl Fetch {
         let mut copies = MetadataCopies::default();
         topics
             .iter()
-            .map(|topic| self.asked_topic(offsets, deletions, topic, &mut copies))
+            .map(|topic| self.requested_topic(offsets, deletions, topic, &mut copies))
             .collect()
     }
 
-    fn asked_topic<'a>(
+    fn requested_topic<'a>(
         &self,
         offsets: &'a CommittedOffsets,
         deletions: &Deletions,
-        asked: &OffsetFetchRequestTopics,
+        requested: &OffsetFetchRequestTopics,
         copies: &mut MetadataCopies<'a>,
     ) -> OffsetFetchResponseTopics {
-        let id = Uuid::from_bytes(asked.topic_id.into_bytes());
-        let partitions = asked.partition_indexes.iter().map(|index| {
+        let id = Uuid::from_bytes(requested.topic_id.into_bytes());
+        let partitions = requested.partition_indexes.iter().map(|index| {
             let partition = PartitionIndex::new(*index);
-            if self.is_unstable(offsets, &asked.name, partition) {
+            if self.is_unstable(offsets, &requested.name, partition) {
                 return unstable(*index);
             }
-            let committed = offsets.get(&self.group.group_id, &asked.name, partition);
+            let committed = offsets.get(&self.group.group_id, &requested.name, partition);
             // Ignore an offset of a deleted topic with the same name.
             let same = |committed: &CommittedOffset<'_>| {
                 (id.is_zero() || committed.topic_id.is_zero() || id == committed.topic_id)
@@ -108,8 +109,8 @@ impl Fetch {
             committed.filter(same).map_or_else(|| absent(*index), |at| present(at, copies.of(at)))
         });
         OffsetFetchResponseTopics::default()
-            .with_name(asked.name.clone())
-            .with_topic_id(asked.topic_id)
+            .with_name(requested.name.clone())
+            .with_topic_id(requested.topic_id)
             .with_partitions(partitions.collect())
     }
 
@@ -122,7 +123,7 @@ impl Fetch {
         let mut last: Option<(&TopicName, Uuid)> = None;
         let all = offsets.of_group(&self.group.group_id);
         for committed in all.filter(|at| !deletions.is_deleted(at.topic, at.topic_id)) {
-            let key = (committed.topic, self.shown_id(&committed));
+            let key = (committed.topic, self.response_topic_id(&committed));
             if last != Some(key) {
                 topics.push(topic(key.0, key.1));
                 last = Some(key);
@@ -157,7 +158,7 @@ impl Fetch {
     }
 
     /// Versions without topic ids group offsets by topic name only.
-    fn shown_id(&self, committed: &CommittedOffset<'_>) -> Uuid {
+    fn response_topic_id(&self, committed: &CommittedOffset<'_>) -> Uuid {
         if self.version >= TOPIC_IDS_FROM { committed.topic_id } else { Uuid::ZERO }
     }
 }

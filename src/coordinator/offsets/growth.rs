@@ -16,7 +16,7 @@ pub(in crate::coordinator) fn commit_grows(
     request.topics.iter().any(|topic| {
         topic.partitions.iter().any(|at| {
             let metadata = at.committed_metadata.as_deref();
-            is_more(offsets, (&request.group_id, &topic.name, at.partition_index), metadata)
+            offset_grows(offsets, (&request.group_id, &topic.name, at.partition_index), metadata)
         })
     })
 }
@@ -30,12 +30,12 @@ pub(in crate::coordinator) fn transactional_commit_grows(
     request.topics.iter().any(|topic| {
         topic.partitions.iter().any(|at| {
             let metadata = at.committed_metadata.as_deref();
-            is_more(offsets, (&request.group_id, &topic.name, at.partition_index), metadata)
+            offset_grows(offsets, (&request.group_id, &topic.name, at.partition_index), metadata)
         })
     })
 }
 
-fn is_more(
+fn offset_grows(
     offsets: &CommittedOffsets,
     (group, topic, partition): (&str, &str, i32),
     metadata: Option<&str>,

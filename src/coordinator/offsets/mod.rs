@@ -29,7 +29,7 @@ mod producer_expiry;
 mod tests;
 mod transactional;
 
-pub(super) use bulk_delete::go_on;
+pub(super) use bulk_delete::resume_deletions;
 pub(super) use commit::commit;
 pub(super) use delete::delete;
 pub(super) use delete_group::delete_group;
@@ -37,7 +37,7 @@ pub(super) use expiry::{expire, loaded};
 pub(super) use fetch::{Fetch, fetch};
 pub(super) use growth::{commit_grows, transactional_commit_grows};
 pub(super) use producer_expiry::expire_producers;
-pub(super) use transactional::{commit_in_transaction, end, verified};
+pub(super) use transactional::{commit_in_transaction, complete_verification, write_marker};
 
 use super::group_state::{GroupTurn, Groups};
 

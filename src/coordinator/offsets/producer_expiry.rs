@@ -4,19 +4,19 @@ use crate::coordinator::group_state::{GroupTimer, GroupTurn, Groups};
 
 /// The log expires a producer up to this long after its time (Kafka's
 /// `producer.id.expiration.check.interval.ms`).
-const LOOK_INTERVAL_MS: i64 = 600_000;
+const EXPIRATION_CHECK_INTERVAL_MS: i64 = 600_000;
 
 /// Starts the producer expiration timer if there are producers and it is not running.
-pub(super) fn watch(shard: &Groups, turn: &mut GroupTurn<'_>) {
+pub(super) fn schedule(shard: &Groups, turn: &mut GroupTurn<'_>) {
     let timer = GroupTimer::ProducerExpiry;
     if !shard.producers.is_empty() && !turn.has_timer(&timer) {
         let expiration_ms = shard.settings.producer_id_expiration_ms(turn.image);
-        turn.set_timer(timer, expiration_ms.saturating_add(LOOK_INTERVAL_MS));
+        turn.set_timer(timer, expiration_ms.saturating_add(EXPIRATION_CHECK_INTERVAL_MS));
     }
 }
 
 /// Evicts the producers that the log has expired by now.
 pub(in crate::coordinator) fn expire_producers(shard: &mut Groups, turn: &mut GroupTurn<'_>) {
-    shard.producers.forget_silent();
-    watch(shard, turn);
+    shard.producers.evict_idle();
+    schedule(shard, turn);
 }

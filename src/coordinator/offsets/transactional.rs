@@ -15,20 +15,20 @@ use kafka_protocol::messages::txn_offset_commit_response::{
 };
 use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
-use super::commit::is_longer;
+use super::commit::exceeds_length;
 use super::{bulk_delete, commit_size, producer_expiry};
-use crate::coordinator::group_state::offsets::producer_state::Standing;
-use crate::coordinator::group_state::offsets::unverified_commit::{WaitingCommit, producer_of};
-use crate::coordinator::group_state::offsets::verifications::Admission;
+use crate::coordinator::group_state::offsets::producer_state::ProducerStatus;
+use crate::coordinator::group_state::offsets::unverified_commit::{UnverifiedCommit, producer_of};
+use crate::coordinator::group_state::offsets::verifications::Enqueued;
 use crate::coordinator::group_state::{
-    Call, GroupErrand, GroupKind, GroupReply, GroupTurn, Groups, MarkerError, with_group,
+    Call, GroupEffect, GroupKind, GroupReply, GroupTurn, Groups, MarkerError, with_group,
 };
 use crate::coordinator::machine::Token;
 use crate::coordinator::records::{GroupRecord, OffsetCommitValue};
 use crate::coordinator::transactions::TransactionError;
 use crate::coordinator::{GroupId, classic, consumer};
 use crate::types::error_code::ErrorCode;
-use crate::types::{LeaderEpoch, Marker, Offset, PartitionIndex, ProducerId, Uuid};
+use crate::types::{LeaderEpoch, Offset, PartitionIndex, ProducerId, TransactionMarker, Uuid};
 
 /// The first version that supports `TRANSACTION_ABORTABLE` (KIP-890).
 const ABORTABLE_SINCE: i16 = 4;
@@ -44,18 +44,20 @@ pub(in crate::coordinator) fn commit_in_transaction(
     token: Token,
 ) {
     if call.request.group_id.is_empty() {
-        return refuse(turn, &call, token, ErrorCode::InvalidGroupId);
+        return reject(turn, &call, token, ErrorCode::InvalidGroupId);
     }
-    match shard.producers.standing(producer_of(&call.request)) {
-        Standing::Fenced => refuse(turn, &call, token, ErrorCode::InvalidProducerEpoch),
-        Standing::InTransaction => commit(shard, turn, &call, token),
-        Standing::Outside => {
-            let waiting = WaitingCommit::of(call, token);
-            match shard.verifications.wait(waiting, || turn.new_id()) {
-                Admission::Asks(ask) => turn.send_out(GroupErrand::VerifyTransaction(ask)),
-                Admission::Waits => {}
-                Admission::Full(WaitingCommit { call, token }) => {
-                    refuse(turn, &call, token, ErrorCode::CoordinatorNotAvailable);
+    match shard.producers.status(producer_of(&call.request)) {
+        ProducerStatus::Fenced => reject(turn, &call, token, ErrorCode::InvalidProducerEpoch),
+        ProducerStatus::InTransaction => commit(shard, turn, &call, token),
+        ProducerStatus::NoTransaction => {
+            let waiting = UnverifiedCommit::of(call, token);
+            match shard.verifications.enqueue(waiting, || turn.new_id()) {
+                Enqueued::NeedsRequest(verification) => {
+                    turn.emit(GroupEffect::VerifyTransaction(verification))
+                }
+                Enqueued::AlreadyInFlight => {}
+                Enqueued::Full(UnverifiedCommit { call, token }) => {
+                    reject(turn, &call, token, ErrorCode::CoordinatorNotAvailable);
                 }
             }
         }
@@ -63,47 +65,47 @@ pub(in crate::coordinator) fn commit_in_transaction(
 }
 
 /// Completes the commits that waited for a verification result.
-pub(in crate::coordinator) fn verified(
+pub(in crate::coordinator) fn complete_verification(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
     (producer, errand): (ProducerId, Uuid),
-    verdict: Result<(), TransactionError>,
+    result: Result<(), TransactionError>,
 ) {
     // No commit is waiting if a marker arrived first, or if the shard was reloaded since.
-    for WaitingCommit { call, token } in shard.verifications.take(producer, errand) {
-        let standing = shard.producers.standing(producer_of(&call.request));
-        match verdict {
+    for UnverifiedCommit { call, token } in shard.verifications.take(producer, errand) {
+        let status = shard.producers.status(producer_of(&call.request));
+        match result {
             // A newer producer epoch was seen during verification.
-            Ok(()) if standing == Standing::Fenced => {
-                refuse(turn, &call, token, ErrorCode::InvalidProducerEpoch);
+            Ok(()) if status == ProducerStatus::Fenced => {
+                reject(turn, &call, token, ErrorCode::InvalidProducerEpoch);
             }
             Ok(()) => with_group(shard, turn, &call.request.group_id, |shard, turn| {
                 commit(shard, turn, &call, token);
             }),
-            Err(error) => refuse(turn, &call, token, refusal(error, call.version)),
+            Err(error) => reject(turn, &call, token, error_code(error, call.version)),
         }
     }
 }
 
 /// Writes a transaction marker, whether or not the transaction has offsets in this shard.
-pub(in crate::coordinator) fn end(
+pub(in crate::coordinator) fn write_marker(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,
-    marker: Marker,
+    marker: TransactionMarker,
 ) -> Result<(), MarkerError> {
     shard.producers.check_marker(&marker)?;
-    for WaitingCommit { call, token } in shard.verifications.take_ended(&marker) {
-        refuse(turn, &call, token, ErrorCode::InvalidTxnState);
+    for UnverifiedCommit { call, token } in shard.verifications.take_ended(&marker) {
+        reject(turn, &call, token, ErrorCode::InvalidTxnState);
     }
     turn.write_marker(marker);
-    shard.producers.ended(&marker);
-    producer_expiry::watch(shard, turn);
+    shard.producers.record_marker(&marker);
+    producer_expiry::schedule(shard, turn);
     Ok(())
 }
 
 /// Maps a verification error as Kafka does (`AddPartitionsToTxnManager` and
 /// `handleOperationException`).
-fn refusal(error: TransactionError, version: i16) -> ErrorCode {
+fn error_code(error: TransactionError, version: i16) -> ErrorCode {
     match error {
         TransactionError::InvalidRequest => ErrorCode::InvalidRequest,
         TransactionError::InvalidTimeout => ErrorCode::InvalidTransactionTimeout,
@@ -133,14 +135,14 @@ fn commit(
     let allowed = check(shard, turn, call)
         .and_then(|()| commit_size::check_size(turn, &call.request.group_id, sizes));
     if let Err(error) = allowed {
-        return refuse(turn, call, token, error);
+        return reject(turn, call, token, error);
     }
     let (group, topics) = (GroupId::new(&call.request.group_id), call.request.topics.iter());
     let topics =
         topics.map(|topic| commit_topic(shard, turn, &call.request, &group, topic)).collect();
-    producer_expiry::watch(shard, turn);
+    producer_expiry::schedule(shard, turn);
     let response = TxnOffsetCommitResponse::default().with_topics(topics);
-    turn.answer(token, GroupReply::CommitInTransaction(response));
+    turn.respond(token, GroupReply::CommitInTransaction(response));
 }
 
 /// Validates the commit against the group. Unlike OffsetCommit, this ignores the rebalance state,
@@ -169,15 +171,15 @@ fn commit_topic(
     turn: &mut GroupTurn<'_>,
     request: &TxnOffsetCommitRequest,
     group: &GroupId,
-    asked: &TxnOffsetCommitRequestTopic,
+    requested: &TxnOffsetCommitRequestTopic,
 ) -> TxnOffsetCommitResponseTopic {
     let producer = producer_of(request);
-    let topic = turn.image.topic(&asked.name);
-    answer(asked, |partition| {
+    let topic = turn.image.topic(&requested.name);
+    topic_response(requested, |partition| {
         // The topic was deleted after the request arrived.
         let topic = topic.ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let metadata = partition.committed_metadata.as_deref().unwrap_or("");
-        if is_longer(metadata, shard.settings.offset_metadata_max_bytes) {
+        if exceeds_length(metadata, shard.settings.offset_metadata_max_bytes) {
             return Err(ErrorCode::OffsetMetadataTooLarge);
         }
         let value = OffsetCommitValue {
@@ -197,34 +199,34 @@ fn commit_topic(
             value: Some(value),
         };
         turn.write_pending(producer, record);
-        shard.producers.wrote(producer);
+        shard.producers.record_write(producer);
         shard.metrics.group_offset_commits.increment();
         Ok(())
     })
 }
 
-fn refuse(
+fn reject(
     turn: &mut GroupTurn<'_>,
     call: &Call<TxnOffsetCommitRequest>,
     token: Token,
     error: ErrorCode,
 ) {
-    let topics = call.request.topics.iter().map(|topic| answer(topic, |_| Err(error)));
+    let topics = call.request.topics.iter().map(|topic| topic_response(topic, |_| Err(error)));
     let response = TxnOffsetCommitResponse::default().with_topics(topics.collect());
-    turn.answer(token, GroupReply::CommitInTransaction(response));
+    turn.respond(token, GroupReply::CommitInTransaction(response));
 }
 
 /// Builds the response for one topic, with partitions in request order.
-fn answer(
-    asked: &TxnOffsetCommitRequestTopic,
+fn topic_response(
+    requested: &TxnOffsetCommitRequestTopic,
     mut outcome: impl FnMut(&TxnOffsetCommitRequestPartition) -> Result<(), ErrorCode>,
 ) -> TxnOffsetCommitResponseTopic {
-    let partitions = asked.partitions.iter().map(|partition| {
+    let partitions = requested.partitions.iter().map(|partition| {
         TxnOffsetCommitResponsePartition::default()
             .with_partition_index(partition.partition_index)
             .with_error_code(outcome(partition).err().map_or(0, |error| error.number()))
     });
     TxnOffsetCommitResponseTopic::default()
-        .with_name(asked.name.clone())
+        .with_name(requested.name.clone())
         .with_partitions(partitions.collect())
 }

@@ -31,7 +31,7 @@ pub(crate) struct WorkBudget {
 /// The work budget is exhausted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("matching it against all names takes more than {STEPS_PER_PATTERN} steps")]
-pub(crate) struct TooCostly;
+pub(crate) struct WorkBudgetExceeded;
 
 impl WorkBudget {
     pub(super) const UNLIMITED: Self = Self::of_steps(usize::MAX);
@@ -44,13 +44,13 @@ impl WorkBudget {
         Self { steps: count.min(PATTERNS_WITH_BUDGET_MAX) * STEPS_PER_PATTERN }
     }
 
-    pub(super) fn spend_on_compiling(&mut self, pattern: &str) -> Result<(), TooCostly> {
+    pub(super) fn spend_on_compiling(&mut self, pattern: &str) -> Result<(), WorkBudgetExceeded> {
         self.spend(pattern.len().min(1 << 16) * OVERHEAD_STEPS)
     }
 
-    fn spend(&mut self, steps: usize) -> Result<(), TooCostly> {
+    fn spend(&mut self, steps: usize) -> Result<(), WorkBudgetExceeded> {
         self.steps = self.steps.saturating_sub(steps);
-        if self.steps > 0 { Ok(()) } else { Err(TooCostly) }
+        if self.steps > 0 { Ok(()) } else { Err(WorkBudgetExceeded) }
     }
 }
 
@@ -108,7 +108,7 @@ impl<'a> Matcher<'a> {
     }
 
     /// True if the whole of `name` matches.
-    pub(crate) fn is_match(&mut self, name: &str) -> Result<bool, TooCostly> {
+    pub(crate) fn is_match(&mut self, name: &str) -> Result<bool, WorkBudgetExceeded> {
         let mut state = 0;
         for character in name.chars() {
             let cached = match self.states[state].ascii.get(character as usize) {
@@ -128,7 +128,11 @@ impl<'a> Matcher<'a> {
         Ok(accepts)
     }
 
-    fn add_transition(&mut self, mut from: usize, character: char) -> Result<usize, TooCostly> {
+    fn add_transition(
+        &mut self,
+        mut from: usize,
+        character: char,
+    ) -> Result<usize, WorkBudgetExceeded> {
         if self.cache_bytes > CACHE_BYTES_MAX {
             let key = self.states[from].key.clone();
             self.reset();
@@ -152,7 +156,7 @@ impl<'a> Matcher<'a> {
         Ok(to)
     }
 
-    fn consumes(&mut self, at: usize, folded: &Folded) -> Result<bool, TooCostly> {
+    fn consumes(&mut self, at: usize, folded: &Folded) -> Result<bool, WorkBudgetExceeded> {
         Ok(match self.program.code.get(at) {
             Some(&Instruction::Literal { character, ignores_case }) => {
                 folded.variants(ignores_case).contains(&character)
@@ -168,7 +172,7 @@ impl<'a> Matcher<'a> {
 
     /// The epsilon closure of a state: the consuming instructions, and the end of the code, that it
     /// reaches without input.
-    fn reachable(&mut self, state: usize, after: Side) -> Result<Vec<usize>, TooCostly> {
+    fn reachable(&mut self, state: usize, after: Side) -> Result<Vec<usize>, WorkBudgetExceeded> {
         let (starts, before) = &self.states[state].key;
         let mut pending: Vec<usize> = starts.iter().map(|at| *at as usize).collect();
         let (mut found, mut steps) = (Vec::new(), OVERHEAD_STEPS);

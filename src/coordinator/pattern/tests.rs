@@ -15,7 +15,7 @@ fn verdicts() -> Vec<u8> {
 }
 
 fn verdict(pattern: &str, names: &[String]) -> Option<String> {
-    let pattern = Pattern::of_any_names(pattern).ok()?;
+    let pattern = Pattern::compile(pattern).ok()?;
     let mut matcher = pattern.matcher();
     let digit = |name: &String| if matcher.is_match(name).expect("cheap") { '1' } else { '0' };
     Some(names.iter().map(digit).collect())
@@ -43,40 +43,40 @@ fn patterns_are_accepted_and_match_as_in_re2j() {
 }
 
 #[test]
-fn the_longest_patterns_compile_to_bounded_programs_or_are_refused() {
+fn longest_patterns_compile_to_bounded_programs_or_are_rejected() {
     let folded = format!("(?i){}", r"\p{Any}".repeat(4_600));
-    let pattern = Pattern::of_any_names(&folded).expect("valid in RE2/J");
+    let pattern = Pattern::compile(&folded).expect("valid in RE2/J");
     assert_eq!(pattern.0.code.len(), 4_600);
     assert!(pattern.is_match(&"x".repeat(4_600)) && !pattern.is_match("x"));
     let deep = format!("{}a{}", "(".repeat(16_000), ")".repeat(16_000));
-    assert!(Pattern::of_any_names(&deep).expect("no recursion").is_match("a"));
+    assert!(Pattern::compile(&deep).expect("no recursion").is_match("a"));
     for refused in [
         "a".repeat(32_768),
         "(a{1000}){66}".to_owned(),
         "((a{1000}){60}){0}".repeat(1_000),
         format!("{}(a{{1000}}){{40}}{}", "(".repeat(10_000), ")*".repeat(10_000)),
     ] {
-        assert!(Pattern::of_any_names(&refused).is_err(), "{:.40}", refused);
+        assert!(Pattern::compile(&refused).is_err(), "{:.40}", refused);
     }
 }
 
 #[test]
 fn matching_stops_when_its_budget_is_spent_and_survives_a_full_cache() {
     // Needs a state for each combination of the last 21 characters.
-    let pattern = Pattern::of_any_names("[01]*1[01]{20}").unwrap();
+    let pattern = Pattern::compile("[01]*1[01]{20}").unwrap();
     let names = (1..400_u64).map(|n| format!("{:064b}", n.wrapping_mul(0x9e37_79b9_7f4a_7c15)));
     let mut matcher = pattern.matcher();
     for name in names.clone() {
         assert_eq!(matcher.is_match(&name), Ok(name.as_bytes()[64 - 21] == b'1'), "{name}");
     }
     let mut matcher = Matcher::new(&pattern.0, WorkBudget::of_steps(100_000));
-    assert!(names.clone().any(|name| matcher.is_match(&name) == Err(TooCostly)));
+    assert!(names.clone().any(|name| matcher.is_match(&name) == Err(WorkBudgetExceeded)));
 }
 
 #[test]
 fn a_long_list_of_alternatives_costs_little_for_each_topic() {
     let wanted: Vec<_> = (0..1_000).map(|n| format!(r"tenant-{}\.events", n * 7)).collect();
-    let pattern = Pattern::of_any_names(&wanted.join("|")).unwrap();
+    let pattern = Pattern::compile(&wanted.join("|")).unwrap();
     let mut matcher = Matcher::new(&pattern.0, WorkBudget::of_steps(5_000_000));
     let is_match = |n: &usize| matcher.is_match(&format!("tenant-{n}.events")).expect("cheap");
     assert_eq!((0..20_000).filter(is_match).count(), 1_000);
@@ -86,14 +86,14 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
     #[test]
-    fn no_text_makes_the_parser_or_the_matcher_panic(
+    fn no_input_makes_the_parser_or_matcher_panic(
         pattern in r"([ab0-9()\[\]{}*+?|\\^$.,:<>PpQExi-]|é|😁|\(\?|\[:|:\]|\\x\{|\\p\{){0,12}",
         name in "[ab0\né]{0,6}",
     ) {
-        if let Ok(compiled) = Pattern::of_any_names(&pattern) {
+        if let Ok(compiled) = Pattern::compile(&pattern) {
             prop_assert_eq!(compiled.matcher().is_match(&name), Ok(compiled.is_match(&name)));
         }
-        let quoted = Pattern::of_any_names(&format!(r"\Q{}", pattern.replace('E', "")));
+        let quoted = Pattern::compile(&format!(r"\Q{}", pattern.replace('E', "")));
         prop_assert!(quoted.expect("a literal").is_match(&pattern.replace('E', "")));
     }
 }

@@ -120,7 +120,7 @@ fn decode_type(
     kind: i16,
     key: &mut StructReader<'_>,
     value: Option<&[u8]>,
-) -> Result<Option<GroupRecord>, Unreadable> {
+) -> Result<Option<GroupRecord>, DecodeError> {
     use GroupRecord as R;
     if !matches!(kind, 0..=8 | 16) {
         return Ok(None);
@@ -150,7 +150,7 @@ fn decode_type(
 }
 
 #[derive(Debug, thiserror::Error)]
-enum Unreadable {
+enum DecodeError {
     #[error(transparent)]
     Malformed(#[from] WireError),
     #[error("unknown value version {0}; it was probably written by a newer Kafka")]
@@ -177,11 +177,11 @@ fn encode_value<V: RecordValue>(value: Option<&V>) -> Option<Vec<u8>> {
     Some(writer.into_bytes())
 }
 
-fn decode_value<V: RecordValue>(value: Option<&[u8]>) -> Result<Option<V>, Unreadable> {
+fn decode_value<V: RecordValue>(value: Option<&[u8]>) -> Result<Option<V>, DecodeError> {
     let Some(bytes) = value else { return Ok(None) };
     let version = StructReader::new(bytes).i16()?;
     if !(0..=V::NEWEST).contains(&version) {
-        return Err(Unreadable::Version(version));
+        return Err(DecodeError::Version(version));
     }
     let flexible = version >= V::FIRST_FLEXIBLE;
     // Cannot panic: the version was just read.

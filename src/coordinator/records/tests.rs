@@ -50,7 +50,7 @@ fn hex(text: &str) -> Vec<u8> {
 }
 
 #[test]
-fn what_kafka_wrote_is_read_as_kafka_reads_it() {
+fn kafkas_records_decode_as_in_kafka() {
     for golden in Golden::all() {
         let Some(record) = golden.decode() else {
             assert!(golden.kind() > 8 && golden.kind() != 16, "{}", golden.line);
@@ -66,7 +66,7 @@ fn what_kafka_wrote_is_read_as_kafka_reads_it() {
 }
 
 #[test]
-fn what_is_written_is_kafkas_to_the_byte() {
+fn encoding_matches_kafkas_bytes() {
     let mut compared = 0;
     for golden in Golden::all() {
         let Some(record) = golden.decode() else { continue };
@@ -89,7 +89,7 @@ fn what_is_written_is_kafkas_to_the_byte() {
 }
 
 #[test]
-fn every_version_ends_up_in_the_written_one_without_loss() {
+fn every_version_is_rewritten_without_loss() {
     for golden in Golden::all() {
         let Some(record) = golden.decode() else { continue };
         if golden.kind() == 4 {
@@ -101,7 +101,7 @@ fn every_version_ends_up_in_the_written_one_without_loss() {
 }
 
 #[test]
-fn a_record_cut_short_is_refused() {
+fn truncated_record_is_rejected() {
     for golden in Golden::all() {
         if golden.decode().is_none() {
             continue;
@@ -117,7 +117,7 @@ fn a_record_cut_short_is_refused() {
 }
 
 #[test]
-fn a_version_of_a_newer_kafka_is_refused_by_its_number() {
+fn unknown_value_version_is_rejected() {
     let key = key_of(2, &"group".into(), None).into_bytes();
     let error = decode(&key, Some(&[0, 5])).expect_err("unknown");
     assert!(error.to_string().contains("version 5"), "{error}");
@@ -125,7 +125,7 @@ fn a_version_of_a_newer_kafka_is_refused_by_its_number() {
 }
 
 #[test]
-fn names_that_no_topic_can_have_are_left_out() {
+fn offset_with_an_invalid_topic_name_is_skipped() {
     let record = GroupRecord::OffsetCommit {
         group: "group".into(),
         topic: TopicName::new("topic").expect("legal"),
@@ -139,7 +139,7 @@ fn names_that_no_topic_can_have_are_left_out() {
 }
 
 #[test]
-fn the_empty_list_of_partitions_of_kafka_4_0_is_written() {
+fn legacy_partition_metadata_is_encoded_as_an_empty_list() {
     let group = GroupId::new("group");
     let bytes = encode(&GroupRecord::ConsumerGroupPartitions { group, is_tombstone: false });
     assert_eq!(bytes.value, Some(vec![0, 0, 1, 0]));

@@ -21,13 +21,13 @@ const BATCH_BYTES_TARGET: usize = BATCH_BYTES_MAX / 2;
 const BATCH_BYTES_MAX: usize = DEFAULT_MESSAGE_BYTES_MAX - 1024;
 
 /// The output of turns that have run but are not yet appended.
-pub(super) struct Decided<M: Machine> {
+pub(super) struct TurnOutput<M: Machine> {
     pub(super) effects: Effects<M>,
     /// The number of writes after each turn, ascending.
     pub(super) turn_ends: Vec<usize>,
 }
 
-impl<M: Machine> Default for Decided<M> {
+impl<M: Machine> Default for TurnOutput<M> {
     fn default() -> Self {
         Self { effects: Effects::default(), turn_ends: Vec::new() }
     }

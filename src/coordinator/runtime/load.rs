@@ -12,23 +12,23 @@ use crate::types::Offset;
 
 impl<M: Machine> Shard<M> {
     /// Replays the log on the blocking pool. Returns `None` on failure, which has been logged.
-    pub(super) async fn read(self: &Arc<Self>) -> Option<Box<State<M>>> {
+    pub(super) async fn replay_log(self: &Arc<Self>) -> Option<Box<State<M>>> {
         if !self.log().exists() {
             return Some(self.state(Replay::default()));
         }
         let log = Arc::clone(self.log());
         let NewCoordinator { env, metrics, coordinates, .. } = &self.world.parts;
-        let (coordinator, shard) = (self.coordinates(), self.number.get());
-        let began = env.clock.monotonic();
+        let (coordinator, shard) = (self.coordinator_name(), self.number.get());
+        let started = env.clock.monotonic();
         let read = spawn_blocking(move || {
             let mut replay = Replay::<M>::default();
-            log.read(&mut |entry| replay.take(coordinator, shard, entry))?;
+            log.read(&mut |entry| replay.apply(coordinator, shard, entry))?;
             replay.producers = log.producers()?;
             Ok(replay)
         });
         match read.await {
             Ok(Ok(replay)) => {
-                let took = env.clock.monotonic().saturating_sub(began);
+                let took = env.clock.monotonic().saturating_sub(started);
                 metrics.coordinator_load_seconds.of(*coordinates).observe(took);
                 tracing::info!(
                     coordinator,
@@ -84,7 +84,7 @@ impl<M: Machine> Default for Replay<M> {
 }
 
 impl<M: Machine> Replay<M> {
-    fn take(&mut self, coordinator: &str, shard: i32, logged: LoggedEntry<'_>) {
+    fn apply(&mut self, coordinator: &str, shard: i32, logged: LoggedEntry<'_>) {
         self.entries += 1;
         let entry = match logged.entry {
             Logged::Marker { producer, outcome } => Entry::Ended { producer, outcome },

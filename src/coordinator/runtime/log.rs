@@ -4,8 +4,10 @@ use std::fmt::Debug;
 use std::future::Future;
 use std::pin::Pin;
 
-use crate::coordinator::machine::{DEFAULT_MESSAGE_BYTES_MAX, KeyValue, LogProducer, Outcome};
-use crate::types::{Marker, Offset, ProducerId, ProducerIdAndEpoch, Timestamp};
+use crate::coordinator::machine::{
+    DEFAULT_MESSAGE_BYTES_MAX, KeyValue, LogProducer, TransactionResult,
+};
+use crate::types::{Offset, ProducerId, ProducerIdAndEpoch, Timestamp, TransactionMarker};
 
 /// A boxed future returned by a [`ShardLog`].
 pub type LogFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -42,7 +44,7 @@ pub enum LogBatch {
     /// Records, which are transactional if a producer is given.
     Records(Option<ProducerIdAndEpoch>, Vec<KeyValue>),
     /// A transaction marker.
-    Marker(Marker),
+    Marker(TransactionMarker),
 }
 
 /// The log cannot be read or written. The cause has been logged.
@@ -86,5 +88,5 @@ pub enum Logged<'a> {
         transaction: Option<ProducerId>,
     },
     /// A transaction marker.
-    Marker { producer: ProducerId, outcome: Outcome },
+    Marker { producer: ProducerId, outcome: TransactionResult },
 }

@@ -38,7 +38,7 @@ pub struct StateMemory {
     pressure: Notify,
     evictions: Counter,
     eviction_warning: LogInterval<60>,
-    refusal_warning: LogInterval<60>,
+    rejection_warning: LogInterval<60>,
 }
 
 impl StateMemory {
@@ -54,7 +54,7 @@ impl StateMemory {
             pressure: Notify::new(),
             evictions: Counter::default(),
             eviction_warning: LogInterval::new(),
-            refusal_warning: LogInterval::new(),
+            rejection_warning: LogInterval::new(),
         })
     }
 
@@ -74,7 +74,7 @@ impl StateMemory {
     }
 
     /// False while the state of this coordinator may not grow.
-    pub(super) fn has_room(&self, coordinator: CoordinatorOf) -> bool {
+    pub(super) fn may_grow(&self, coordinator: CoordinatorOf) -> bool {
         let (all, transactions) = (self.bytes(), self.transaction_bytes.load(Ordering::Relaxed));
         let own = match coordinator {
             CoordinatorOf::Transactions => transactions,
@@ -119,8 +119,8 @@ impl StateMemory {
         }
     }
 
-    pub(super) fn report_refusal(&self, coordinator: &str, now: Duration) {
-        if self.refusal_warning.is_due(now.as_secs()) {
+    pub(super) fn report_rejection(&self, coordinator: &str, now: Duration) {
+        if self.rejection_warning.is_due(now.as_secs()) {
             tracing::warn!(
                 coordinator,
                 bytes = self.bytes(),
@@ -134,9 +134,14 @@ impl StateMemory {
     pub(super) fn share(
         self: &Arc<Self>,
         coordinator: CoordinatorOf,
-        shown: &Arc<AtomicUsize>,
+        published: &Arc<AtomicUsize>,
     ) -> StateShare {
-        StateShare { memory: Arc::clone(self), coordinator, bytes: 0, shown: Arc::clone(shown) }
+        StateShare {
+            memory: Arc::clone(self),
+            coordinator,
+            bytes: 0,
+            published: Arc::clone(published),
+        }
     }
 
     fn reserve_bytes(&self) -> usize {
@@ -167,7 +172,7 @@ pub(super) struct StateShare {
     memory: Arc<StateMemory>,
     coordinator: CoordinatorOf,
     bytes: usize,
-    shown: Arc<AtomicUsize>,
+    published: Arc<AtomicUsize>,
 }
 
 impl StateShare {
@@ -177,7 +182,7 @@ impl StateShare {
         if bytes != self.bytes {
             self.memory.change(self.coordinator, self.bytes, bytes);
             self.bytes = bytes;
-            self.shown.store(bytes, Ordering::Relaxed);
+            self.published.store(bytes, Ordering::Relaxed);
         }
     }
 }
@@ -195,55 +200,55 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_coordinator_that_fills_the_pool_does_not_lock_the_other_out() {
+    fn one_coordinator_filling_the_pool_does_not_starve_the_other() {
         let memory = StateMemory::new(ByteBudget::new(3_200));
         let mut groups = memory.share(Groups, &Arc::default());
         let mut transactions = memory.share(Transactions, &Arc::default());
         groups.set(1_600);
         transactions.set(50);
-        assert!(!memory.has_room(Groups) && memory.has_room(Transactions));
+        assert!(!memory.may_grow(Groups) && memory.may_grow(Transactions));
         assert!(!memory.needs_eviction(), "a few ids are not evicted for a flood of groups");
         transactions.set(100);
-        assert!(memory.needs_eviction() && !memory.has_room(Transactions));
+        assert!(memory.needs_eviction() && !memory.may_grow(Transactions));
         groups.set(0);
         assert!(!memory.needs_eviction());
         transactions.set(1_600);
-        assert!(memory.has_room(Groups) && memory.needs_eviction());
+        assert!(memory.may_grow(Groups) && memory.needs_eviction());
     }
 
     #[test]
-    fn states_take_from_the_budget_up_to_their_part_and_give_it_back() {
+    fn shards_charge_the_budget_up_to_the_pool_limit_and_release_on_drop() {
         let budget = ByteBudget::new(100);
         let memory = StateMemory::new(Arc::clone(&budget));
-        let shown = [Arc::default(), Arc::default()];
+        let published = [Arc::default(), Arc::default()];
         let (mut one, mut other) =
-            (memory.share(Groups, &shown[0]), memory.share(Groups, &shown[1]));
+            (memory.share(Groups, &published[0]), memory.share(Groups, &published[1]));
         one.set(30);
         other.set(10);
         assert_eq!((memory.bytes(), budget.used_bytes()), (40, 40));
-        assert!(memory.has_room(Groups));
+        assert!(memory.may_grow(Groups));
         other.set(70);
         assert_eq!(
             (memory.bytes(), budget.used_bytes()),
             (100, 50),
             "half of the budget is left for requests"
         );
-        assert!(!memory.has_room(Groups));
-        assert_eq!(shown[1].load(Ordering::Relaxed), 70);
+        assert!(!memory.may_grow(Groups));
+        assert_eq!(published[1].load(Ordering::Relaxed), 70);
         drop(other);
-        assert_eq!(shown[1].load(Ordering::Relaxed), 0);
-        assert!(memory.has_room(Groups));
+        assert_eq!(published[1].load(Ordering::Relaxed), 0);
+        assert!(memory.may_grow(Groups));
         one.set(5);
         assert_eq!((memory.bytes(), budget.used_bytes()), (5, 5));
     }
 
     #[test]
-    fn there_is_no_room_while_others_have_taken_everything() {
+    fn growth_is_rejected_while_the_whole_budget_is_in_use() {
         let budget = ByteBudget::new(100);
         let memory = StateMemory::new(Arc::clone(&budget));
         let all = budget.try_take(100);
-        assert!(!memory.has_room(Groups));
+        assert!(!memory.may_grow(Groups));
         drop(all);
-        assert!(memory.has_room(Groups));
+        assert!(memory.may_grow(Groups));
     }
 }

@@ -47,7 +47,7 @@ pub use self::log::{
     Append, LogBatch, LogFuture, Logged, LoggedEntry, ShardLog, ShardLogError, Written,
 };
 pub use self::memory::StateMemory;
-use self::scheduler::Alarms;
+use self::scheduler::Scheduler;
 use self::shard::Shard;
 use super::machine::Machine;
 use crate::env::{self, Env};
@@ -63,9 +63,9 @@ const EVICTION_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The shards of one internal topic.
 pub struct Coordinator<M: Machine> {
-    world: Arc<World<M>>,
+    shared: Arc<Shared<M>>,
     shards: RwLock<Vec<Arc<Shard<M>>>>,
-    alarm_task: JoinHandle<()>,
+    scheduler_task: JoinHandle<()>,
 }
 
 /// The dependencies of a [`Coordinator`].
@@ -87,9 +87,9 @@ pub struct NewCoordinator<M: Machine> {
 }
 
 /// The state shared by all shards.
-struct World<M: Machine> {
+struct Shared<M: Machine> {
     parts: NewCoordinator<M>,
-    alarms: Arc<Alarms>,
+    scheduler: Arc<Scheduler>,
 }
 
 /// Why a command got no response from the state machine. All of these are transient: clients look
@@ -111,33 +111,33 @@ pub enum CallError {
 }
 
 /// A response, and the append that must be durable before it is sent.
-type Answer<M> = Result<(<M as Machine>::Reply, Option<Written>), CallError>;
+type CallResult<M> = Result<(<M as Machine>::Reply, Option<Written>), CallError>;
 
 impl<M: Machine> Coordinator<M> {
     /// Creates a coordinator whose shards are loaded on first use. Must be called inside the async
     /// runtime.
     pub fn new(parts: NewCoordinator<M>) -> Arc<Self> {
-        let alarms = Arc::new(Alarms::new(Arc::clone(&parts.env.clock)));
-        let world = Arc::new(World { parts, alarms: Arc::clone(&alarms) });
+        let scheduler = Arc::new(Scheduler::new(Arc::clone(&parts.env.clock)));
+        let shared = Arc::new(Shared { parts, scheduler: Arc::clone(&scheduler) });
         Arc::new_cyclic(|this: &Weak<Self>| {
-            let memory = Arc::clone(&world.parts.memory);
-            let evicts = world.parts.coordinates == CoordinatorOf::Transactions;
-            let (ringing, evicting) = (this.clone(), this.clone());
-            let ring = async move {
+            let memory = Arc::clone(&shared.parts.memory);
+            let evicts = shared.parts.coordinates == CoordinatorOf::Transactions;
+            let (waking, evicting) = (this.clone(), this.clone());
+            let background = async move {
                 tokio::select! {
-                    () = Self::ring_alarms(ringing, alarms) => {}
+                    () = Self::run_scheduler(waking, scheduler) => {}
                     () = Self::evict_under_pressure(evicting, memory), if evicts => {}
                 }
             };
-            Self { world, shards: RwLock::default(), alarm_task: env::spawn(ring) }
+            Self { shared, shards: RwLock::default(), scheduler_task: env::spawn(background) }
         })
     }
 
-    async fn ring_alarms(this: Weak<Self>, alarms: Arc<Alarms>) {
+    async fn run_scheduler(this: Weak<Self>, scheduler: Arc<Scheduler>) {
         loop {
-            let due = alarms.next().await;
+            let due = scheduler.next().await;
             let Some(coordinator) = this.upgrade() else { return };
-            due.into_iter().for_each(|number| coordinator.shard(number).ring());
+            due.into_iter().for_each(|number| coordinator.shard(number).on_wakeup());
         }
     }
 
@@ -146,7 +146,7 @@ impl<M: Machine> Coordinator<M> {
             memory.eviction_needed().await;
             let Some(coordinator) = this.upgrade() else { return };
             coordinator.evict_from_large_shards();
-            let backoff = coordinator.world.parts.env.clock.sleep(EVICTION_INTERVAL);
+            let backoff = coordinator.shared.parts.env.clock.sleep(EVICTION_INTERVAL);
             // The sleeping task must not keep the coordinator alive.
             drop(coordinator);
             backoff.await;
@@ -202,7 +202,7 @@ impl<M: Machine> Coordinator<M> {
 
     /// Rejects further commands and fails all pending ones.
     pub fn close(&self) {
-        self.alarm_task.abort();
+        self.scheduler_task.abort();
         let shards = self.shards.read().clone();
         shards.iter().for_each(|shard| shard.close());
     }
@@ -215,7 +215,7 @@ impl<M: Machine> Coordinator<M> {
         let mut shards = self.shards.write();
         while shards.len() <= index {
             let next = i32::try_from(shards.len()).expect("a topic has fewer than 2^31 partitions");
-            shards.push(Shard::new(PartitionIndex::new(next), Arc::clone(&self.world)));
+            shards.push(Shard::new(PartitionIndex::new(next), Arc::clone(&self.shared)));
         }
         Arc::clone(&shards[index])
     }
@@ -223,7 +223,7 @@ impl<M: Machine> Coordinator<M> {
 
 impl<M: Machine> Drop for Coordinator<M> {
     fn drop(&mut self) {
-        self.alarm_task.abort();
+        self.scheduler_task.abort();
     }
 }
 

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use super::append::Decided;
+use super::append::TurnOutput;
 use super::inspect::{Inspection, ShardView};
-use super::shard::{Burst, Nudges, Queued, Rest, Shard, State};
-use super::{Answer, CallError, NewCoordinator, Written};
+use super::shard::{Burst, LoadState, PendingEvents, Queued, Shard, State};
+use super::{CallError, CallResult, NewCoordinator, Written};
 use crate::coordinator::machine::{Machine, Now, SizeLimits, Token, Turn, TurnParts};
 use crate::env;
 use crate::metadata::Image;
@@ -23,37 +23,37 @@ const PENDING_WRITES_MAX: usize = 16_384;
 
 /// After a failed load, commands are rejected for this long without another attempt, to spare a
 /// failing disk.
-const REST_AFTER_FAILURE: Duration = Duration::from_secs(1);
+const LOAD_BACKOFF: Duration = Duration::from_secs(1);
 
 /// After a failed append, the shard is reloaded after this long even if no command arrives.
-const READ_AFTER_FAILED_APPEND: Duration = Duration::from_secs(2);
+const RELOAD_DELAY_AFTER_APPEND_FAILURE: Duration = Duration::from_secs(2);
 
 /// The same delay after a failed load or a panic of the runner.
-const READ_AGAIN_AFTER: Duration = Duration::from_secs(30);
+const RELOAD_DELAY_AFTER_LOAD_FAILURE: Duration = Duration::from_secs(30);
 
 /// A response with the channel to its caller.
-type Addressed<M> = (oneshot::Sender<Answer<M>>, <M as Machine>::Reply);
+type PendingResponse<M> = (oneshot::Sender<CallResult<M>>, <M as Machine>::Reply);
 
 impl<M: Machine> Shard<M> {
     /// Processes bursts until the mailbox is empty.
     pub(super) async fn run(self: Arc<Self>) {
         let guard = CrashGuard(&self);
-        let mut work = self.wake();
+        let mut work = self.take_state();
         while let Some(burst) = self.next_burst(BURST_MAX, &mut work) {
             // A metadata change does not load a shard. A wakeup does, because the shard had timers
             // before it was unloaded.
-            let Nudges { load, timers, .. } = burst.nudges;
-            let is_asked = !burst.commands.is_empty() || !burst.inspections.is_empty();
-            let needed = load || timers || is_asked;
+            let PendingEvents { load, timers, .. } = burst.events;
+            let has_requests = !burst.commands.is_empty() || !burst.inspections.is_empty();
+            let needed = load || timers || has_requests;
             if work.state.is_none() && needed {
-                work = self.fetch_state(work.failed_at).await;
+                work = self.try_load(work.failed_at).await;
             }
             match work.state.take() {
-                Some(state) => work.state = self.work(state, burst).await,
-                None => refuse(burst),
+                Some(state) => work.state = self.process_burst(state, burst).await,
+                None => reject_burst(burst),
             }
             if work.state.is_none() && needed {
-                self.read_again_later(&work);
+                self.schedule_reload(&work);
             }
             // Let other tasks run, and more commands accumulate, between two bursts.
             tokio::task::yield_now().await;
@@ -63,39 +63,39 @@ impl<M: Machine> Shard<M> {
 
     /// Schedules a reload. Even if no command arrives, open transactions must time out and prepared
     /// ones must complete.
-    fn read_again_later(&self, work: &Rest<M>) {
+    fn schedule_reload(&self, work: &LoadState<M>) {
         let due = match work.failed_at {
-            Some(at) => at.saturating_add(READ_AGAIN_AFTER),
-            None => self.now().monotonic.saturating_add(READ_AFTER_FAILED_APPEND),
+            Some(at) => at.saturating_add(RELOAD_DELAY_AFTER_LOAD_FAILURE),
+            None => self.now().monotonic.saturating_add(RELOAD_DELAY_AFTER_APPEND_FAILURE),
         };
-        self.set_alarm(due);
+        self.schedule_wakeup(due);
     }
 
     /// Loads the shard, unless a load has failed within [`LOAD_BACKOFF`].
-    async fn fetch_state(self: &Arc<Self>, failed_at: Option<Duration>) -> Rest<M> {
+    async fn try_load(self: &Arc<Self>, failed_at: Option<Duration>) -> LoadState<M> {
         let now = self.now().monotonic;
-        if failed_at.is_some_and(|at| now < at + REST_AFTER_FAILURE) {
-            return Rest { state: None, failed_at };
+        if failed_at.is_some_and(|at| now < at + LOAD_BACKOFF) {
+            return LoadState { state: None, failed_at };
         }
-        let Some(mut state) = self.read().await else {
-            return Rest { state: None, failed_at: Some(now) };
+        let Some(mut state) = self.replay_log().await else {
+            return LoadState { state: None, failed_at: Some(now) };
         };
         let pinned = self.image_before_load.lock().take();
         let image = pinned.unwrap_or_else(|| (self.world.parts.image)());
         state.image_end = image.end_offset;
-        let mut decided = Decided::default();
-        self.turn(&mut state, (&image, self.now()), &mut decided, M::loaded);
-        Rest { state: self.finish(state, decided).await, failed_at: None }
+        let mut output = TurnOutput::default();
+        self.turn(&mut state, (&image, self.now()), &mut output, M::loaded);
+        LoadState { state: self.flush(state, output).await, failed_at: None }
     }
 
     /// Executes a burst, appends its records and responds. Returns `None` if an append failed.
-    async fn work(
+    async fn process_burst(
         self: &Arc<Self>,
         state: Box<State<M>>,
         mut burst: Burst<M>,
     ) -> Option<Box<State<M>>> {
-        let Some(state) = self.decide_all(state, &mut burst).await else {
-            refuse(burst);
+        let Some(state) = self.execute_commands(state, &mut burst).await else {
+            reject_burst(burst);
             return None;
         };
         if burst.inspections.is_empty() {
@@ -105,20 +105,20 @@ impl<M: Machine> Shard<M> {
         on_blocking_pool(move || inspect(state, burst.inspections, now)).await
     }
 
-    async fn decide_all(
+    async fn execute_commands(
         self: &Arc<Self>,
         mut state: Box<State<M>>,
         burst: &mut Burst<M>,
     ) -> Option<Box<State<M>>> {
-        let mut decided = Decided::default();
+        let mut output = TurnOutput::default();
         let image = (self.world.parts.image)();
         let NewCoordinator { metrics, coordinates, .. } = &self.world.parts;
         metrics.coordinator_bursts.of(*coordinates).increment();
         metrics.coordinator_commands.of(*coordinates).add(burst.commands.len() as u64);
-        self.heed(&mut state, &image, burst.nudges, &mut decided);
+        self.handle_events(&mut state, &image, burst.events, &mut output);
         while let Some(Queued { command, sender }) = burst.commands.pop_front() {
-            if !self.may_carry_out(&state, &command) {
-                answer(sender, Err(CallError::NoMemory));
+            if !self.may_execute(&state, &command) {
+                respond(sender, Err(CallError::NoMemory));
                 continue;
             }
             let token = Token(state.next_token);
@@ -130,25 +130,25 @@ impl<M: Machine> Shard<M> {
                 move |machine: &mut M, turn: &mut Turn<'_, M>| machine.decide(turn, command, token);
             if is_slow {
                 let (shard, image) = (Arc::clone(self), Arc::clone(&image));
-                (state, decided) = on_blocking_pool(move || {
-                    shard.turn(&mut state, (&image, now), &mut decided, decide);
-                    (state, decided)
+                (state, output) = on_blocking_pool(move || {
+                    shard.turn(&mut state, (&image, now), &mut output, decide);
+                    (state, output)
                 })
                 .await?;
             } else {
-                self.turn(&mut state, (&image, now), &mut decided, decide);
+                self.turn(&mut state, (&image, now), &mut output, decide);
             }
-            if decided.effects.writes.len() >= PENDING_WRITES_MAX {
-                state = self.finish(state, std::mem::take(&mut decided)).await?;
+            if output.effects.writes.len() >= PENDING_WRITES_MAX {
+                state = self.flush(state, std::mem::take(&mut output)).await?;
             }
         }
-        self.finish(state, decided).await
+        self.flush(state, output).await
     }
 
     /// False if the command would grow the state while the memory pool is full.
-    fn may_carry_out(&self, state: &State<M>, command: &M::Command) -> bool {
+    fn may_execute(&self, state: &State<M>, command: &M::Command) -> bool {
         let NewCoordinator { memory, coordinates, .. } = &self.world.parts;
-        memory.has_room(*coordinates)
+        memory.may_grow(*coordinates)
             || !state.machine.grows(&state.hard, command)
             || self.admit_growth()
     }
@@ -156,77 +156,84 @@ impl<M: Machine> Shard<M> {
     /// False while the memory pool is full. A rejection is counted and logged.
     fn admit_growth(&self) -> bool {
         let NewCoordinator { memory, metrics, coordinates, .. } = &self.world.parts;
-        if memory.has_room(*coordinates) {
+        if memory.may_grow(*coordinates) {
             return true;
         }
         metrics.coordinator_refusals.of(*coordinates).increment();
-        memory.report_refusal(self.coordinates(), self.now().monotonic);
+        memory.report_rejection(self.coordinator_name(), self.now().monotonic);
         false
     }
 
     /// Handles metadata changes, expired timers and memory pressure.
-    fn heed(&self, state: &mut State<M>, image: &Image, nudges: Nudges, decided: &mut Decided<M>) {
+    fn handle_events(
+        &self,
+        state: &mut State<M>,
+        image: &Image,
+        events: PendingEvents,
+        output: &mut TurnOutput<M>,
+    ) {
         let now = self.now();
         // A new image is published before its event arrives. No command may see it before
         // `image_changed` has run.
-        if nudges.image || state.image_end != image.end_offset {
+        if events.image || state.image_end != image.end_offset {
             state.image_end = image.end_offset;
-            self.turn(state, (image, now), decided, M::image_changed);
+            self.turn(state, (image, now), output, M::image_changed);
         }
         // Fire expired timers on every burst, so that they precede the commands that arrived after
         // their deadline.
         while let Some(timer) = state.timers.take_due(now.monotonic) {
-            self.turn(state, (image, self.now()), decided, |machine, turn| {
+            self.turn(state, (image, self.now()), output, |machine, turn| {
                 machine.expired(turn, timer);
             });
         }
         let memory = &self.world.parts.memory;
-        if nudges.evict && memory.needs_eviction() {
-            let evicted = self.turn(state, (image, now), decided, M::evict_idle);
+        if events.evict && memory.needs_eviction() {
+            let evicted = self.turn(state, (image, now), output, M::evict_idle);
             memory.report_evictions(evicted, now.monotonic);
         }
     }
 
     /// Appends the records of the turns and releases their responses. Returns `None` if the append
     /// failed.
-    async fn finish(
+    async fn flush(
         self: &Arc<Self>,
         mut state: Box<State<M>>,
-        decided: Decided<M>,
+        output: TurnOutput<M>,
     ) -> Option<Box<State<M>>> {
-        let Decided { effects, turn_ends } = decided;
+        let TurnOutput { effects, turn_ends } = output;
         let address = |(token, reply)| Some((state.waiting.remove(&token)?, reply));
-        let answers: Vec<Addressed<M>> = effects.replies.into_iter().filter_map(address).collect();
+        let responses: Vec<PendingResponse<M>> =
+            effects.replies.into_iter().filter_map(address).collect();
         if !effects.writes.is_empty() {
             match self.append(effects.writes, &turn_ends).await {
                 Ok(written) => state.written = Some(written),
                 Err(error) => {
-                    let (coordinator, shard) = (self.coordinates(), self.number.get());
+                    let (coordinator, shard) = (self.coordinator_name(), self.number.get());
                     tracing::error!(coordinator, shard, %error, "failed to append to the coordinator's log; reloading the shard");
-                    answers
+                    responses
                         .into_iter()
-                        .for_each(|(sender, _)| answer(sender, Err(CallError::NotAvailable)));
+                        .for_each(|(sender, _)| respond(sender, Err(CallError::NotAvailable)));
                     return None;
                 }
             }
         }
         let written = state.written;
-        answers.into_iter().for_each(|(sender, reply)| answer(sender, Ok((reply, written))));
-        self.send_out(effects.errands, written);
+        responses.into_iter().for_each(|(sender, reply)| respond(sender, Ok((reply, written))));
+        self.emit_effects(effects.errands, written);
         if let Some(due) = state.timers.next_due() {
-            self.set_alarm(due);
+            self.schedule_wakeup(due);
         }
         Some(state)
     }
 
     /// Emits effects once the log is durable up to `written`.
-    fn send_out(self: &Arc<Self>, errands: Vec<M::Errand>, written: Option<Written>) {
-        if errands.is_empty() {
+    fn emit_effects(self: &Arc<Self>, effects: Vec<M::Errand>, written: Option<Written>) {
+        if effects.is_empty() {
             return;
         }
         let Some(durable) = written.and_then(|written| self.log().durable(written)) else {
             let send = &self.world.parts.errands;
-            return errands.into_iter().for_each(|errand| send(self.number, errand));
+            return effects.into_iter().for_each(|effect| send(self.number, effect));
         };
         let shard = Arc::clone(self);
         // Detached: the task ends with the sync. If the sync fails, the log directory and the shard
@@ -234,7 +241,7 @@ impl<M: Machine> Shard<M> {
         drop(env::spawn(async move {
             if durable.await.is_ok() {
                 let send = &shard.world.parts.errands;
-                errands.into_iter().for_each(|errand| send(shard.number, errand));
+                effects.into_iter().for_each(|effect| send(shard.number, effect));
             }
         }));
     }
@@ -243,7 +250,7 @@ impl<M: Machine> Shard<M> {
         &self,
         state: &mut State<M>,
         (image, now): (&Image, Now),
-        decided: &mut Decided<M>,
+        output: &mut TurnOutput<M>,
         step: impl FnOnce(&mut M, &mut Turn<'_, M>) -> T,
     ) -> T {
         let ids = || -> Uuid { self.world.parts.env.random.uuid() };
@@ -253,12 +260,12 @@ impl<M: Machine> Shard<M> {
             image,
             ids: &ids,
             hard: &mut state.hard,
-            effects: &mut decided.effects,
+            effects: &mut output.effects,
             timers: &mut state.timers,
         });
         let result = step(&mut state.machine, &mut turn.with_limits(&limits, &admit_growth));
         state.memory.set(state.machine.state_bytes(&state.hard));
-        decided.turn_ends.push(decided.effects.writes.len());
+        output.turn_ends.push(output.effects.writes.len());
         result
     }
 
@@ -268,7 +275,7 @@ impl<M: Machine> Shard<M> {
         SizeLimits {
             message_bytes_max,
             record_bytes_max: message_bytes_max.max(memory.record_bytes_max()),
-            reply_bytes_max: memory.reply_bytes_max(),
+            response_bytes_max: memory.reply_bytes_max(),
         }
     }
 
@@ -301,14 +308,14 @@ fn inspect<M: Machine>(
     state
 }
 
-fn refuse<M: Machine>(burst: Burst<M>) {
+fn reject_burst<M: Machine>(burst: Burst<M>) {
     let error = CallError::NotAvailable;
-    burst.commands.into_iter().for_each(|queued| answer(queued.sender, Err(error)));
+    burst.commands.into_iter().for_each(|queued| respond(queued.sender, Err(error)));
     burst.inspections.into_iter().for_each(|inspection| inspection(Err(error)));
 }
 
 /// A caller that has dropped its future needs no response.
-fn answer<T>(sender: oneshot::Sender<T>, value: T) {
+fn respond<T>(sender: oneshot::Sender<T>, value: T) {
     drop(sender.send(value));
 }
 
@@ -319,10 +326,12 @@ impl<M: Machine> Drop for CrashGuard<'_, M> {
     fn drop(&mut self) {
         // Without a panic, the guard is dropped only when the async runtime shuts down.
         if std::thread::panicking() {
-            let (coordinator, shard) = (self.0.coordinates(), self.0.number.get());
+            let (coordinator, shard) = (self.0.coordinator_name(), self.0.number.get());
             tracing::error!(coordinator, shard, "coordinator panicked; reloading the shard");
-            self.0.set_alarm(self.0.now().monotonic.saturating_add(READ_AGAIN_AFTER));
+            self.0.schedule_wakeup(
+                self.0.now().monotonic.saturating_add(RELOAD_DELAY_AFTER_LOAD_FAILURE),
+            );
         }
-        self.0.crashed();
+        self.0.reset_after_panic();
     }
 }

@@ -14,19 +14,19 @@ use crate::types::PartitionIndex;
 /// Wakeups ordered by time. A shard has one for its next timer, and may have stale ones that find
 /// nothing to do.
 #[derive(Debug)]
-pub(super) struct Alarms {
+pub(super) struct Scheduler {
     clock: Arc<dyn Clock>,
     heap: Mutex<BinaryHeap<Reverse<(Duration, PartitionIndex)>>>,
     earlier: Notify,
 }
 
-impl Alarms {
+impl Scheduler {
     pub(super) fn new(clock: Arc<dyn Clock>) -> Self {
         Self { clock, heap: Mutex::default(), earlier: Notify::new() }
     }
 
     /// Schedules a wakeup of `shard` at `due`.
-    pub(super) fn set(&self, due: Duration, shard: PartitionIndex) {
+    pub(super) fn schedule(&self, due: Duration, shard: PartitionIndex) {
         let mut heap = self.heap.lock();
         let first = heap.peek().is_none_or(|Reverse((earliest, _))| due < *earliest);
         heap.push(Reverse((due, shard)));

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use super::inspect::Inspection;
 use super::log::ShardLog;
 use super::memory::StateShare;
-use super::{Answer, CallError, World, Written};
+use super::{CallError, CallResult, Shared, Written};
 use crate::coordinator::machine::{Machine, Timers, Token};
 use crate::env;
 use crate::metadata::Image;
@@ -24,7 +24,7 @@ const MAILBOX_MAX: usize = 16_384;
 /// One partition of the coordinator's internal topic.
 pub(super) struct Shard<M: Machine> {
     pub(super) number: PartitionIndex,
-    pub(super) world: Arc<World<M>>,
+    pub(super) world: Arc<Shared<M>>,
     log: Arc<dyn ShardLog>,
     mailbox: Mutex<Mailbox<M>>,
     /// The estimated memory used by the state, which callers read to size large responses.
@@ -33,11 +33,11 @@ pub(super) struct Shard<M: Machine> {
     /// replay must not be mistaken for a deleted topic of the same name.
     pub(super) image_before_load: Mutex<Option<Arc<Image>>>,
     /// Holds the state while no runner owns it.
-    resting: Mutex<Rest<M>>,
+    idle_state: Mutex<LoadState<M>>,
 }
 
 /// The load state of a shard, which passes from one runner to the next.
-pub(super) struct Rest<M: Machine> {
+pub(super) struct LoadState<M: Machine> {
     /// `None` while the shard is not loaded.
     pub(super) state: Option<Box<State<M>>>,
     /// The time of the last load attempt, if it failed.
@@ -48,16 +48,16 @@ pub(super) struct Rest<M: Machine> {
 pub(super) struct Mailbox<M: Machine> {
     commands: VecDeque<Queued<M>>,
     inspections: Vec<Inspection<M>>,
-    nudges: Nudges,
+    events: PendingEvents,
     running: bool,
     closed: bool,
     /// The earliest wakeup scheduled for the shard.
-    alarm: Option<Duration>,
+    next_wakeup: Option<Duration>,
 }
 
 /// Events for the runner other than commands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Nudges {
+pub(super) struct PendingEvents {
     /// Timers may have expired.
     pub(super) timers: bool,
     /// The metadata has changed.
@@ -71,14 +71,14 @@ pub(super) struct Nudges {
 /// A command and the channel for its response.
 pub(super) struct Queued<M: Machine> {
     pub(super) command: M::Command,
-    pub(super) sender: oneshot::Sender<Answer<M>>,
+    pub(super) sender: oneshot::Sender<CallResult<M>>,
 }
 
 /// The work that a runner takes from the mailbox at once.
 pub(super) struct Burst<M: Machine> {
     pub(super) commands: VecDeque<Queued<M>>,
     pub(super) inspections: Vec<Inspection<M>>,
-    pub(super) nudges: Nudges,
+    pub(super) events: PendingEvents,
 }
 
 /// A loaded shard. It is passed in a box to keep the runner's future small.
@@ -86,7 +86,7 @@ pub(super) struct State<M: Machine> {
     pub(super) machine: M,
     pub(super) hard: M::Hard,
     pub(super) timers: Timers<M::Timer>,
-    pub(super) waiting: HashMap<Token, oneshot::Sender<Answer<M>>>,
+    pub(super) waiting: HashMap<Token, oneshot::Sender<CallResult<M>>>,
     pub(super) next_token: u64,
     /// The end offset of the last metadata image that the state machine processed.
     pub(super) image_end: Offset,
@@ -102,7 +102,7 @@ impl<M: Machine> Mailbox<M> {
     }
 
     /// The error for a new command if the mailbox is closed or full.
-    fn refusal(&self) -> Option<CallError> {
+    fn rejection(&self) -> Option<CallError> {
         if self.closed {
             Some(CallError::GivenUp)
         } else {
@@ -112,15 +112,15 @@ impl<M: Machine> Mailbox<M> {
 }
 
 impl<M: Machine> Shard<M> {
-    pub(super) fn new(number: PartitionIndex, world: Arc<World<M>>) -> Arc<Self> {
+    pub(super) fn new(number: PartitionIndex, world: Arc<Shared<M>>) -> Arc<Self> {
         let log = (world.parts.log)(number);
         let mailbox = Mutex::new(Mailbox {
             commands: VecDeque::new(),
             inspections: Vec::new(),
-            nudges: Nudges::default(),
+            events: PendingEvents::default(),
             running: false,
             closed: false,
-            alarm: None,
+            next_wakeup: None,
         });
         let image_before_load = Mutex::new(log.exists().then(|| (world.parts.image)()));
         Arc::new(Self {
@@ -130,7 +130,7 @@ impl<M: Machine> Shard<M> {
             log,
             mailbox,
             state_bytes: Arc::default(),
-            resting: Mutex::new(Rest { state: None, failed_at: None }),
+            idle_state: Mutex::new(LoadState { state: None, failed_at: None }),
         })
     }
 
@@ -139,14 +139,18 @@ impl<M: Machine> Shard<M> {
     }
 
     /// The coordinator's name for log lines, since shard numbers repeat across coordinators.
-    pub(super) fn coordinates(&self) -> &'static str {
+    pub(super) fn coordinator_name(&self) -> &'static str {
         self.world.parts.coordinates.text()
     }
 
     /// Queues a command, or fails it immediately if the mailbox is closed or full.
-    pub(super) fn queue(self: &Arc<Self>, command: M::Command, sender: oneshot::Sender<Answer<M>>) {
+    pub(super) fn queue(
+        self: &Arc<Self>,
+        command: M::Command,
+        sender: oneshot::Sender<CallResult<M>>,
+    ) {
         let mut mailbox = self.mailbox.lock();
-        if let Some(refusal) = mailbox.refusal() {
+        if let Some(refusal) = mailbox.rejection() {
             // A caller that has dropped its future needs no response.
             let _ = sender.send(Err(refusal));
             return;
@@ -158,7 +162,7 @@ impl<M: Machine> Shard<M> {
     /// Queues an inspection, or fails it immediately if the mailbox is closed or full.
     pub(super) fn queue_inspection(self: &Arc<Self>, inspection: Inspection<M>) {
         let mut mailbox = self.mailbox.lock();
-        if let Some(refusal) = mailbox.refusal() {
+        if let Some(refusal) = mailbox.rejection() {
             return inspection(Err(refusal));
         }
         mailbox.inspections.push(inspection);
@@ -167,25 +171,25 @@ impl<M: Machine> Shard<M> {
 
     /// Requests early expiration of some idle state.
     pub(super) fn evict_idle(self: &Arc<Self>) {
-        self.nudge(|mailbox| mailbox.nudges.evict = true);
+        self.signal(|mailbox| mailbox.events.evict = true);
     }
 
     /// Requests a load.
     pub(super) fn load(self: &Arc<Self>) {
-        self.nudge(|mailbox| mailbox.nudges.load = true);
+        self.signal(|mailbox| mailbox.events.load = true);
     }
 
     /// Handles a scheduled wakeup.
-    pub(super) fn ring(self: &Arc<Self>) {
-        self.nudge(|mailbox| {
-            mailbox.alarm = None;
-            mailbox.nudges.timers = true;
+    pub(super) fn on_wakeup(self: &Arc<Self>) {
+        self.signal(|mailbox| {
+            mailbox.next_wakeup = None;
+            mailbox.events.timers = true;
         });
     }
 
     /// Signals a metadata change.
     pub(super) fn image_changed(self: &Arc<Self>) {
-        self.nudge(|mailbox| mailbox.nudges.image = true);
+        self.signal(|mailbox| mailbox.events.image = true);
     }
 
     /// Rejects further commands and drops the state. Pending callers get [`CallError::GivenUp`].
@@ -195,7 +199,7 @@ impl<M: Machine> Shard<M> {
         mailbox.commands.clear();
         mailbox.inspections.clear();
         if !mailbox.running {
-            self.resting.lock().state = None;
+            self.idle_state.lock().state = None;
         }
     }
 
@@ -204,49 +208,53 @@ impl<M: Machine> Shard<M> {
     }
 
     /// Schedules a wakeup at `due`, unless an earlier one is scheduled.
-    pub(super) fn set_alarm(&self, due: Duration) {
+    pub(super) fn schedule_wakeup(&self, due: Duration) {
         let mut mailbox = self.mailbox.lock();
-        if mailbox.alarm.is_none_or(|alarm| due < alarm) {
-            mailbox.alarm = Some(due);
-            self.world.alarms.set(due, self.number);
+        if mailbox.next_wakeup.is_none_or(|next_wakeup| due < next_wakeup) {
+            mailbox.next_wakeup = Some(due);
+            self.world.scheduler.schedule(due, self.number);
         }
     }
 
     /// Takes the next burst of at most `commands_max` commands. If there is none, stores the state
     /// in the shard and returns `None`, and the runner must exit. A closed shard drops its state.
-    pub(super) fn next_burst(&self, commands_max: usize, rest: &mut Rest<M>) -> Option<Burst<M>> {
+    pub(super) fn next_burst(
+        &self,
+        commands_max: usize,
+        load_state: &mut LoadState<M>,
+    ) -> Option<Burst<M>> {
         let mut mailbox = self.mailbox.lock();
-        if mailbox.len() == 0 && mailbox.nudges == Nudges::default() || mailbox.closed {
+        if mailbox.len() == 0 && mailbox.events == PendingEvents::default() || mailbox.closed {
             mailbox.running = false;
-            let state = rest.state.take().filter(|_| !mailbox.closed);
-            *self.resting.lock() = Rest { state, failed_at: rest.failed_at };
+            let state = load_state.state.take().filter(|_| !mailbox.closed);
+            *self.idle_state.lock() = LoadState { state, failed_at: load_state.failed_at };
             return None;
         }
-        let nudges = std::mem::take(&mut mailbox.nudges);
+        let events = std::mem::take(&mut mailbox.events);
         let commands = if mailbox.commands.len() <= commands_max {
             std::mem::take(&mut mailbox.commands)
         } else {
             mailbox.commands.drain(..commands_max).collect()
         };
-        Some(Burst { commands, inspections: std::mem::take(&mut mailbox.inspections), nudges })
+        Some(Burst { commands, inspections: std::mem::take(&mut mailbox.inspections), events })
     }
 
     /// Transfers the state to a starting runner, which owns it until it exits.
-    pub(super) fn wake(&self) -> Rest<M> {
-        let mut resting = self.resting.lock();
-        Rest { state: resting.state.take(), failed_at: resting.failed_at }
+    pub(super) fn take_state(&self) -> LoadState<M> {
+        let mut idle_state = self.idle_state.lock();
+        LoadState { state: idle_state.state.take(), failed_at: idle_state.failed_at }
     }
 
     /// Cleans up after a runner that panicked and lost the state. Queued commands fail, and the
     /// next one reloads the shard.
-    pub(super) fn crashed(&self) {
+    pub(super) fn reset_after_panic(&self) {
         let mut mailbox = self.mailbox.lock();
         mailbox.running = false;
         mailbox.commands.clear();
         mailbox.inspections.clear();
     }
 
-    fn nudge(self: &Arc<Self>, set: impl FnOnce(&mut Mailbox<M>)) {
+    fn signal(self: &Arc<Self>, set: impl FnOnce(&mut Mailbox<M>)) {
         let mut mailbox = self.mailbox.lock();
         set(&mut mailbox);
         if !mailbox.closed {

@@ -21,7 +21,7 @@ struct Words {
 #[derive(Debug)]
 enum Command {
     /// Writes a word and responds with all words.
-    Say(String),
+    Write(String),
     /// Responds with all words.
     All,
     /// Responds when the next word is written.
@@ -29,7 +29,7 @@ enum Command {
     /// Responds when a timer of this many milliseconds expires.
     After(i64),
     /// Writes a word, emits it as an effect, and responds with all words.
-    Tell(String),
+    WriteAndEmit(String),
     /// A slow command that responds with the id of the thread that runs it.
     Thread,
     Panic,
@@ -45,28 +45,28 @@ impl Machine for Words {
 
     fn decide(&mut self, turn: &mut Turn<'_, Self>, command: Command, token: Token) {
         match command {
-            Command::Say(word) => {
+            Command::Write(word) => {
                 turn.write(word);
                 for waiting in self.waiting.drain(..) {
-                    turn.answer(waiting, turn.hard().clone());
+                    turn.respond(waiting, turn.hard().clone());
                 }
-                turn.answer(token, turn.hard().clone());
+                turn.respond(token, turn.hard().clone());
             }
-            Command::All => turn.answer(token, turn.hard().clone()),
-            Command::Thread => turn.answer(token, vec![thread_id()]),
+            Command::All => turn.respond(token, turn.hard().clone()),
+            Command::Thread => turn.respond(token, vec![thread_id()]),
             Command::Wait => self.waiting.push(token),
             Command::After(delay_ms) => turn.set_timer(token, delay_ms),
-            Command::Tell(word) => {
-                turn.send_out(word.clone());
+            Command::WriteAndEmit(word) => {
+                turn.emit(word.clone());
                 turn.write(word);
-                turn.answer(token, turn.hard().clone());
+                turn.respond(token, turn.hard().clone());
             }
             Command::Panic => panic!("injected panic"),
         }
     }
 
     fn expired(&mut self, turn: &mut Turn<'_, Self>, token: Token) {
-        turn.answer(token, vec!["late".to_owned()]);
+        turn.respond(token, vec!["late".to_owned()]);
     }
 
     fn loaded(&mut self, _turn: &mut Turn<'_, Self>) {}
@@ -90,7 +90,7 @@ impl Machine for Words {
     }
 
     fn grows(&self, _hard: &Vec<String>, command: &Command) -> bool {
-        matches!(command, Command::Say(_))
+        matches!(command, Command::Write(_))
     }
 
     fn encode(word: &String) -> KeyValue {
@@ -148,9 +148,9 @@ impl MemoryLog {
 
 /// The [`ShardLog`] view of a [`MemoryLog`].
 #[derive(Debug)]
-struct Seen(Arc<MemoryLog>);
+struct LogView(Arc<MemoryLog>);
 
-impl ShardLog for Seen {
+impl ShardLog for LogView {
     fn exists(&self) -> bool {
         !self.0.batches.lock().is_empty()
     }
@@ -219,13 +219,13 @@ fn within(
         memory: Arc::clone(memory),
         image: Box::new(Arc::default),
         machine: Box::new(Words::default),
-        log: Box::new(move |_| Arc::new(Seen(Arc::clone(&log)))),
+        log: Box::new(move |_| Arc::new(LogView(Arc::clone(&log)))),
         errands: Box::new(|_, _| ()),
     })
 }
 
 /// A coordinator and the receiver of its effects.
-fn with_errands(
+fn with_effects(
     log: &Arc<MemoryLog>,
 ) -> (Arc<Coordinator<Words>>, mpsc::UnboundedReceiver<String>) {
     let (sender, receiver) = mpsc::unbounded_channel();
@@ -237,22 +237,22 @@ fn with_errands(
         memory: StateMemory::new(ByteBudget::new(usize::MAX)),
         image: Box::new(Arc::default),
         machine: Box::new(Words::default),
-        log: Box::new(move |_| Arc::new(Seen(Arc::clone(&log)))),
+        log: Box::new(move |_| Arc::new(LogView(Arc::clone(&log)))),
         errands: Box::new(move |_, word| sender.send(word).unwrap()),
     });
     (coordinator, receiver)
 }
 
-fn say(word: &str) -> Command {
-    Command::Say(word.to_owned())
+fn write(word: &str) -> Command {
+    Command::Write(word.to_owned())
 }
 
 #[tokio::test]
-async fn commands_that_gather_are_decided_in_order_and_appended_as_one_batch() {
+async fn queued_commands_execute_in_order_and_share_one_batch() {
     let log = MemoryLog::new(false);
     let coordinator = coordinator(&log);
-    let first = coordinator.call(SHARD, say("a"));
-    let second = coordinator.call(SHARD, say("b"));
+    let first = coordinator.call(SHARD, write("a"));
+    let second = coordinator.call(SHARD, write("b"));
     let third = coordinator.call(SHARD, Command::All);
     assert_eq!(first.await.unwrap(), ["a"]);
     assert_eq!(second.await.unwrap(), ["a", "b"]);
@@ -261,16 +261,16 @@ async fn commands_that_gather_are_decided_in_order_and_appended_as_one_batch() {
 }
 
 #[tokio::test]
-async fn work_is_counted() {
+async fn runtime_metrics_count_commands_batches_and_failures() {
     let (log, metrics) = (MemoryLog::with_keys(&[b"a"]), Arc::default());
     let coordinator = counted(&log, &metrics);
-    let calls = [say("b"), Command::All, say("c")].map(|say| coordinator.call(SHARD, say));
+    let calls = [write("b"), Command::All, write("c")].map(|write| coordinator.call(SHARD, write));
     for call in calls {
         call.await.unwrap();
     }
     coordinator.call(SHARD, Command::All).await.unwrap();
     log.full.store(true, Ordering::SeqCst);
-    coordinator.call(SHARD, say("lost")).await.unwrap_err();
+    coordinator.call(SHARD, write("lost")).await.unwrap_err();
     let kind = CoordinatorOf::Groups;
     assert_eq!(metrics.coordinator_commands.of(kind).get(), 5);
     assert_eq!(metrics.coordinator_bursts.of(kind).get(), 3);
@@ -281,54 +281,54 @@ async fn work_is_counted() {
 }
 
 #[tokio::test]
-async fn an_answer_waits_for_the_sync_of_what_it_tells_even_if_another_command_wrote_it() {
+async fn response_waits_for_the_sync_of_records_written_by_other_commands() {
     let log = MemoryLog::new(true);
     let coordinator = coordinator(&log);
-    let written = env::spawn(coordinator.call(SHARD, say("a")));
-    let told = env::spawn(coordinator.call(SHARD, Command::All));
+    let written = env::spawn(coordinator.call(SHARD, write("a")));
+    let observed = env::spawn(coordinator.call(SHARD, Command::All));
     log.appended.notified().await;
-    assert!(!written.is_finished() && !told.is_finished());
+    assert!(!written.is_finished() && !observed.is_finished());
     log.synced.add_permits(2);
     assert_eq!(written.await.unwrap().unwrap(), ["a"]);
-    assert_eq!(told.await.unwrap().unwrap(), ["a"]);
+    assert_eq!(observed.await.unwrap().unwrap(), ["a"]);
 }
 
 #[tokio::test]
-async fn what_could_not_be_appended_never_was() {
+async fn failed_append_rolls_back_the_state() {
     let log = MemoryLog::new(false);
     let coordinator = coordinator(&log);
-    coordinator.call(SHARD, say("a")).await.unwrap();
-    let told_of_it = coordinator.call(SHARD, Command::Wait);
+    coordinator.call(SHARD, write("a")).await.unwrap();
+    let waiting_for_write = coordinator.call(SHARD, Command::Wait);
     let waiting_for_more = coordinator.call(SHARD, Command::After(i64::MAX));
     coordinator.call(SHARD, Command::All).await.unwrap();
     log.full.store(true, Ordering::SeqCst);
-    assert_eq!(coordinator.call(SHARD, say("lost")).await, Err(CallError::NotAvailable));
-    assert_eq!(told_of_it.await, Err(CallError::NotAvailable));
+    assert_eq!(coordinator.call(SHARD, write("lost")).await, Err(CallError::NotAvailable));
+    assert_eq!(waiting_for_write.await, Err(CallError::NotAvailable));
     assert_eq!(waiting_for_more.await, Err(CallError::GivenUp));
     log.full.store(false, Ordering::SeqCst);
-    assert_eq!(coordinator.call(SHARD, say("b")).await.unwrap(), ["a", "b"]);
+    assert_eq!(coordinator.call(SHARD, write("b")).await.unwrap(), ["a", "b"]);
 }
 
 #[tokio::test]
-async fn a_shard_whose_append_failed_is_read_again_although_no_command_comes() {
+async fn shard_is_reloaded_after_a_failed_append_without_a_new_command() {
     let log = MemoryLog::with_keys(&[b"a"]);
     let coordinator = coordinator(&log);
     coordinator.call(SHARD, Command::All).await.unwrap();
     log.was_read.notified().await;
     log.full.store(true, Ordering::SeqCst);
-    assert_eq!(coordinator.call(SHARD, say("lost")).await, Err(CallError::NotAvailable));
+    assert_eq!(coordinator.call(SHARD, write("lost")).await, Err(CallError::NotAvailable));
     log.was_read.notified().await;
     assert_eq!(log.reads.load(Ordering::SeqCst), 2);
 }
 
 #[tokio::test]
-async fn a_shard_begins_with_what_its_log_holds() {
+async fn load_replays_the_log_and_skips_unknown_or_invalid_records() {
     let log = MemoryLog::with_keys(&[b"a", b"unknown", b"\xff", b"b"]);
     assert_eq!(coordinator(&log).call(SHARD, Command::All).await.unwrap(), ["a", "b"]);
 }
 
 #[tokio::test]
-async fn a_log_that_cannot_be_read_is_not_asked_for_each_command() {
+async fn failed_load_is_not_retried_for_every_command() {
     let log = MemoryLog::with_keys(&[b"a"]);
     log.unreadable.store(true, Ordering::SeqCst);
     let coordinator = coordinator(&log);
@@ -339,16 +339,16 @@ async fn a_log_that_cannot_be_read_is_not_asked_for_each_command() {
 }
 
 #[tokio::test]
-async fn a_caller_that_waits_is_answered_by_a_later_command() {
+async fn deferred_response_is_sent_by_a_later_command() {
     let log = MemoryLog::new(false);
     let coordinator = coordinator(&log);
     let waiting = coordinator.call(SHARD, Command::Wait);
-    coordinator.call(SHARD, say("a")).await.unwrap();
+    coordinator.call(SHARD, write("a")).await.unwrap();
     assert_eq!(waiting.await.unwrap(), ["a"]);
 }
 
 #[tokio::test]
-async fn timers_run_out_although_no_command_comes() {
+async fn timers_fire_without_a_command() {
     let log = MemoryLog::new(false);
     let coordinator = coordinator(&log);
     let late = coordinator.call(SHARD, Command::After(20));
@@ -358,20 +358,20 @@ async fn timers_run_out_although_no_command_comes() {
 }
 
 #[tokio::test]
-async fn changed_metadata_reaches_the_shards_in_memory() {
+async fn metadata_changes_reach_only_loaded_shards() {
     let log = MemoryLog::new(false);
     let coordinator = coordinator(&log);
     coordinator.image_changed();
-    coordinator.call(SHARD, say("a")).await.unwrap();
+    coordinator.call(SHARD, write("a")).await.unwrap();
     coordinator.image_changed();
     assert_eq!(coordinator.call(SHARD, Command::All).await.unwrap(), ["a", "image"]);
 }
 
 #[tokio::test]
-async fn a_panic_costs_the_shard_its_callers_and_nothing_else() {
+async fn panic_fails_pending_callers_and_reloads_the_shard() {
     let log = MemoryLog::new(false);
     let coordinator = coordinator(&log);
-    coordinator.call(SHARD, say("a")).await.unwrap();
+    coordinator.call(SHARD, write("a")).await.unwrap();
     let waiting = coordinator.call(SHARD, Command::Wait);
     assert_eq!(coordinator.call(SHARD, Command::Panic).await, Err(CallError::GivenUp));
     assert_eq!(waiting.await, Err(CallError::GivenUp));
@@ -379,7 +379,7 @@ async fn a_panic_costs_the_shard_its_callers_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn a_full_mailbox_refuses_and_goes_on() {
+async fn full_mailbox_rejects_commands_and_recovers() {
     let log = MemoryLog::new(false);
     let coordinator = coordinator(&log);
     let calls: Vec<_> = (0..20_000).map(|_| coordinator.call(SHARD, Command::All)).collect();
@@ -392,7 +392,7 @@ async fn a_full_mailbox_refuses_and_goes_on() {
 }
 
 #[tokio::test]
-async fn closing_sends_everyone_away() {
+async fn close_fails_pending_and_new_commands() {
     let log = MemoryLog::new(false);
     let coordinator = coordinator(&log);
     let waiting = coordinator.call(SHARD, Command::Wait);
@@ -404,15 +404,15 @@ async fn closing_sends_everyone_away() {
 }
 
 #[tokio::test]
-async fn without_memory_nothing_new_is_taken_and_what_is_known_goes_on() {
+async fn full_memory_pool_rejects_only_commands_that_grow_the_state() {
     let budget = ByteBudget::new(20);
     let memory = StateMemory::new(Arc::clone(&budget));
     let (log, metrics) = (MemoryLog::new(false), Arc::default());
     let coordinator = within(&log, &metrics, &memory);
-    coordinator.call(SHARD, say("1234567")).await.unwrap();
+    coordinator.call(SHARD, write("1234567")).await.unwrap();
     assert_eq!(memory.bytes(), 7);
     // Both commands are in one burst, and the first fills the pool.
-    let calls = ["890", "lost"].map(|word| coordinator.call(SHARD, say(word)));
+    let calls = ["890", "lost"].map(|word| coordinator.call(SHARD, write(word)));
     let [fits, refused] = calls;
     assert_eq!(fits.await.unwrap(), ["1234567", "890"]);
     assert_eq!(refused.await, Err(CallError::NoMemory));
@@ -422,41 +422,41 @@ async fn without_memory_nothing_new_is_taken_and_what_is_known_goes_on() {
 }
 
 #[tokio::test]
-async fn a_state_that_is_thrown_away_gives_its_memory_back_and_one_that_is_read_takes_it() {
+async fn unloading_releases_memory_and_reloading_charges_it() {
     let budget = ByteBudget::new(1_000);
     let memory = StateMemory::new(Arc::clone(&budget));
     let log = MemoryLog::with_keys(&[b"12345"]);
     let coordinator = within(&log, &Arc::default(), &memory);
-    coordinator.call(SHARD, say("678")).await.unwrap();
+    coordinator.call(SHARD, write("678")).await.unwrap();
     assert_eq!((memory.bytes(), budget.used_bytes()), (8, 8));
     log.full.store(true, Ordering::SeqCst);
-    coordinator.call(SHARD, say("lost")).await.unwrap_err();
+    coordinator.call(SHARD, write("lost")).await.unwrap_err();
     assert_eq!((memory.bytes(), budget.used_bytes()), (0, 0));
     coordinator.call(SHARD, Command::All).await.unwrap();
     assert_eq!((memory.bytes(), budget.used_bytes()), (8, 8));
 }
 
 #[tokio::test]
-async fn errands_leave_when_what_was_written_before_is_durable() {
+async fn effects_are_emitted_once_earlier_writes_are_durable() {
     let log = MemoryLog::new(true);
-    let (coordinator, mut told) = with_errands(&log);
-    let answer = coordinator.call(SHARD, Command::Tell("a".to_owned()));
+    let (coordinator, mut observed) = with_effects(&log);
+    let response = coordinator.call(SHARD, Command::WriteAndEmit("a".to_owned()));
     log.appended.notified().await;
-    assert!(told.try_recv().is_err(), "the write is not durable yet");
+    assert!(observed.try_recv().is_err(), "the write is not durable yet");
     // One permit for the effect and one for the response.
     log.synced.add_permits(2);
-    assert_eq!(told.recv().await.unwrap(), "a");
-    assert_eq!(answer.await.unwrap(), ["a"]);
+    assert_eq!(observed.recv().await.unwrap(), "a");
+    assert_eq!(response.await.unwrap(), ["a"]);
 }
 
 #[tokio::test]
-async fn errands_of_what_could_not_be_written_are_not_run() {
+async fn effects_of_a_failed_append_are_dropped() {
     let log = MemoryLog::new(false);
-    let (coordinator, mut told) = with_errands(&log);
+    let (coordinator, mut observed) = with_effects(&log);
     log.full.store(true, Ordering::SeqCst);
-    coordinator.call(SHARD, Command::Tell("lost".to_owned())).await.unwrap_err();
+    coordinator.call(SHARD, Command::WriteAndEmit("lost".to_owned())).await.unwrap_err();
     log.full.store(false, Ordering::SeqCst);
-    assert!(told.try_recv().is_err());
+    assert!(observed.try_recv().is_err());
 }
 
 fn thread_id() -> String {
@@ -466,9 +466,9 @@ fn thread_id() -> String {
 #[tokio::test]
 async fn slow_turns_and_inspections_run_in_order_but_not_on_the_async_thread() {
     let coordinator = coordinator(&MemoryLog::new(false));
-    let first = coordinator.call(SHARD, say("a"));
+    let first = coordinator.call(SHARD, write("a"));
     let slow = coordinator.call(SHARD, Command::Thread);
-    let last = coordinator.call(SHARD, say("b"));
+    let last = coordinator.call(SHARD, write("b"));
     let inspected = coordinator.inspect(SHARD, |shard| (shard.hard.len(), thread_id()));
     assert_eq!((first.await.unwrap().len(), last.await.unwrap().len()), (1, 2));
     assert_ne!(slow.await.unwrap(), [thread_id()]);
@@ -481,7 +481,7 @@ async fn a_burst_is_appended_in_batches_within_the_default_message_size() {
     let log = MemoryLog::new(false);
     let coordinator = coordinator(&log);
     let calls = [300_000, 300_000, 400_000, 900_000, 2_000_000, 1]
-        .map(|bytes| coordinator.call(SHARD, say(&"w".repeat(bytes))));
+        .map(|bytes| coordinator.call(SHARD, write(&"w".repeat(bytes))));
     for call in calls {
         call.await.unwrap();
     }

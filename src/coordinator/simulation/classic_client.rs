@@ -139,7 +139,7 @@ impl ClassicClient {
             Some(ErrorCode::MemberIdRequired) => {
                 self.member.id = response.member_id.to_string();
             }
-            Some(error) => self.refused(error),
+            Some(error) => self.on_error(error),
         }
     }
 
@@ -150,11 +150,11 @@ impl ClassicClient {
                 self.positions.clear();
                 self.phase = Phase::Consume;
             }
-            Some(error) => self.refused(error),
+            Some(error) => self.on_error(error),
         }
     }
 
-    fn refused(&mut self, error: ErrorCode) {
+    fn on_error(&mut self, error: ErrorCode) {
         self.owned.clear();
         self.positions.clear();
         self.phase = Phase::Join;
@@ -166,9 +166,9 @@ impl ClassicClient {
         }
     }
 
-    fn heard(&mut self, code: i16) {
+    fn on_error_code(&mut self, code: i16) {
         if let Some(error) = error_of(code) {
-            self.refused(error);
+            self.on_error(error);
         }
     }
 }
@@ -198,20 +198,20 @@ impl Client for ClassicClient {
         }
     }
 
-    fn answered(&mut self, _now_ms: u64, reply: GroupReply) {
+    fn on_response(&mut self, _now_ms: u64, reply: GroupReply) {
         match reply {
             GroupReply::Join(response) => self.joined(&response),
             GroupReply::Sync(response) => self.synced(&response),
-            GroupReply::Heartbeat(response) => self.heard(response.error_code),
+            GroupReply::Heartbeat(response) => self.on_error_code(response.error_code),
             GroupReply::CommitOffsets(response) => {
-                self.heard(response.topics[0].partitions[0].error_code);
+                self.on_error_code(response.topics[0].partitions[0].error_code);
             }
             GroupReply::FetchOffsets(group) => self.positions.begin(&group, &self.owned),
             other => panic!("unexpected response: {other:?}"),
         }
     }
 
-    fn gave_up(&mut self) {
+    fn on_timeout(&mut self) {
         // The client resends the same request, since it cannot know whether the first one arrived.
     }
 

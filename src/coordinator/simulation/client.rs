@@ -24,9 +24,9 @@ pub(super) trait Client {
     /// The next request to send, if any.
     fn next(&mut self, now_ms: u64) -> Option<Request>;
     /// Handles the response.
-    fn answered(&mut self, now_ms: u64, reply: GroupReply);
+    fn on_response(&mut self, now_ms: u64, reply: GroupReply);
     /// Handles a request timeout.
-    fn gave_up(&mut self);
+    fn on_timeout(&mut self);
     /// True if the last request may be delivered twice. Commits are ordered on one connection, so a
     /// duplicate never overtakes a later commit.
     fn may_repeat(&self) -> bool;

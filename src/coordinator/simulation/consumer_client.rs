@@ -27,13 +27,13 @@ pub(super) struct ConsumerClient {
     positions: Positions,
     next_heartbeat_ms: u64,
     /// The optional fields of the next heartbeat.
-    tells: Tells,
+    fields: HeartbeatFields,
     fenced: bool,
     commits: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Tells {
+enum HeartbeatFields {
     Nothing,
     Owned,
     Everything,
@@ -47,14 +47,14 @@ impl ConsumerClient {
             owned: BTreeSet::new(),
             positions: Positions::default(),
             next_heartbeat_ms: 0,
-            tells: Tells::Everything,
+            fields: HeartbeatFields::Everything,
             fenced: false,
             commits: false,
         }
     }
 
     fn heartbeat(&self) -> Request {
-        let (member, tells) = (self.member.clone(), self.tells);
+        let (member, fields) = (self.member.clone(), self.fields);
         let owned: Vec<i32> = self.owned.iter().copied().collect();
         let topic_id = uuid::Uuid::from_bytes(self.topic_id.to_bytes());
         Rc::new(move || {
@@ -66,12 +66,12 @@ impl ConsumerClient {
                 .with_rebalance_timeout_ms(-1)
                 .with_subscribed_topic_names(None)
                 .with_topic_partitions(None);
-            if tells == Tells::Everything {
+            if fields == HeartbeatFields::Everything {
                 request.rebalance_timeout_ms = REBALANCE_MS;
                 request.subscribed_topic_names =
                     Some(vec![TopicName(StrBytes::from_static_str(TOPIC))]);
             }
-            if tells != Tells::Nothing {
+            if fields != HeartbeatFields::Nothing {
                 let partitions = TopicPartitions::default()
                     .with_topic_id(topic_id)
                     .with_partitions(owned.clone());
@@ -82,30 +82,30 @@ impl ConsumerClient {
         })
     }
 
-    fn heard(&mut self, response: ConsumerGroupHeartbeatResponse) {
+    fn on_heartbeat_response(&mut self, response: ConsumerGroupHeartbeatResponse) {
         if let Some(error) = error_of(response.error_code) {
-            return self.refused(error);
+            return self.on_error(error);
         }
         self.member.epoch = response.member_epoch;
-        self.tells = Tells::Nothing;
+        self.fields = HeartbeatFields::Nothing;
         let Some(assignment) = response.assignment else { return };
         let topics = assignment.topic_partitions.iter();
         let given: BTreeSet<i32> = topics.flat_map(|topic| topic.partitions.clone()).collect();
         if given != self.owned {
             self.owned = given;
             self.positions.retain(&self.owned);
-            self.tells = Tells::Owned;
+            self.fields = HeartbeatFields::Owned;
             self.next_heartbeat_ms = 0;
         }
     }
 
-    fn refused(&mut self, error: ErrorCode) {
+    fn on_error(&mut self, error: ErrorCode) {
         match error {
             ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch => {
                 self.owned.clear();
                 self.positions.clear();
                 self.member.epoch = 0;
-                self.tells = Tells::Everything;
+                self.fields = HeartbeatFields::Everything;
                 self.next_heartbeat_ms = 0;
             }
             // The epoch has advanced; the next heartbeat response carries it.
@@ -130,7 +130,8 @@ impl Client for ConsumerClient {
         }
         // Commit before the next heartbeat, so that a client resuming from a stall commits with its
         // stale epoch.
-        let may_commit = !self.positions.is_empty() && self.tells == Tells::Nothing && !committed;
+        let may_commit =
+            !self.positions.is_empty() && self.fields == HeartbeatFields::Nothing && !committed;
         if self.member.epoch == 0 || (now_ms >= self.next_heartbeat_ms && !may_commit) {
             self.next_heartbeat_ms = now_ms + HEARTBEAT_MS;
             return Some(self.heartbeat());
@@ -144,9 +145,9 @@ impl Client for ConsumerClient {
         (!self.positions.is_empty()).then(|| self.positions.commit(&self.member))
     }
 
-    fn answered(&mut self, _now_ms: u64, reply: GroupReply) {
+    fn on_response(&mut self, _now_ms: u64, reply: GroupReply) {
         let code = match reply {
-            GroupReply::ConsumerHeartbeat(response) => return self.heard(response),
+            GroupReply::ConsumerHeartbeat(response) => return self.on_heartbeat_response(response),
             GroupReply::CommitOffsets(response) => response.topics[0].partitions[0].error_code,
             GroupReply::FetchOffsets(group) => {
                 if group.error_code == 0 {
@@ -157,13 +158,13 @@ impl Client for ConsumerClient {
             other => panic!("unexpected response: {other:?}"),
         };
         if let Some(error) = error_of(code) {
-            self.refused(error);
+            self.on_error(error);
         }
     }
 
-    fn gave_up(&mut self) {
+    fn on_timeout(&mut self) {
         // The client cannot know what the coordinator received, so it sends a full heartbeat.
-        self.tells = Tells::Everything;
+        self.fields = HeartbeatFields::Everything;
         self.next_heartbeat_ms = 0;
     }
 

@@ -24,7 +24,7 @@ use self::consumer_client::ConsumerClient;
 use self::oracle::Oracle;
 use super::groups::{GroupReply, GroupSettings};
 use super::machine::Token;
-use super::test_groups::Stepper;
+use super::test_groups::TestGroups;
 use super::test_schedule::{Schedule, seeds};
 
 const TOPIC: &str = "orders";
@@ -35,7 +35,7 @@ const MEMBERS: usize = 5;
 const FAULTS_MS: u64 = 300_000;
 const SETTLING_MS: u64 = 180_000;
 /// The clients' request timeout.
-const PATIENCE_MS: u64 = 30_000;
+const REQUEST_TIMEOUT_MS: u64 = 30_000;
 
 /// The protocols that the clients use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,17 +46,17 @@ enum Mix {
 }
 
 #[test]
-fn classic_groups_keep_their_promises_under_faults() {
+fn classic_groups_keep_their_invariants_under_faults() {
     run_seeds(Mix::Classic);
 }
 
 #[test]
-fn consumer_groups_keep_their_promises_under_faults() {
+fn consumer_groups_keep_their_invariants_under_faults() {
     run_seeds(Mix::Consumer);
 }
 
 #[test]
-fn groups_of_both_protocols_keep_their_promises_under_faults() {
+fn mixed_groups_keep_their_invariants_under_faults() {
     run_seeds(Mix::Both);
 }
 
@@ -69,18 +69,18 @@ fn run_seeds(mix: Mix) {
 
 struct Simulation {
     schedule: Schedule<Event>,
-    stepper: Stepper,
+    shard: TestGroups,
     mix: Mix,
     members: Vec<Member>,
     /// The sender of each request that the coordinator has not responded to.
-    asked: HashMap<Token, Exchange>,
+    in_flight: HashMap<Token, Exchange>,
     oracle: Oracle,
 }
 
 /// A client process. After a crash its next incarnation starts without state.
 struct Member {
     client: Box<dyn Client>,
-    life: u64,
+    incarnation: u64,
     stalled_until_ms: u64,
     /// The request in flight.
     waits_for: Option<u64>,
@@ -91,7 +91,7 @@ struct Member {
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Exchange {
     member: usize,
-    life: u64,
+    incarnation: u64,
     request: u64,
 }
 
@@ -101,9 +101,9 @@ enum Event {
     /// A request reaches the coordinator.
     Arrives(Exchange, Request),
     /// A response reaches the client.
-    Answered(Exchange, GroupReply),
+    Response(Exchange, GroupReply),
     /// A request times out.
-    Patience(Exchange),
+    Timeout(Exchange),
     /// A client crashes and restarts.
     Crash(usize),
     /// A client pauses.
@@ -114,21 +114,21 @@ enum Event {
 
 impl Simulation {
     fn new(mix: Mix, seed: u64) -> Self {
-        let mut stepper = Stepper::new(GroupSettings::default());
-        let topic_id = stepper.topic(TOPIC, usize::try_from(PARTITIONS).expect("positive"));
+        let mut shard = TestGroups::new(GroupSettings::default());
+        let topic_id = shard.topic(TOPIC, usize::try_from(PARTITIONS).expect("positive"));
         let mut simulation = Self {
             schedule: Schedule::new(seed),
-            stepper,
+            shard,
             mix,
             members: Vec::new(),
-            asked: HashMap::new(),
+            in_flight: HashMap::new(),
             oracle: Oracle::new(topic_id),
         };
         for index in 0..MEMBERS {
             let client = simulation.new_client(index, 0);
             simulation.members.push(Member {
                 client,
-                life: 0,
+                incarnation: 0,
                 stalled_until_ms: 0,
                 waits_for: None,
                 requests: 0,
@@ -149,40 +149,40 @@ impl Simulation {
 
     fn run_until(&mut self, end_ms: u64) {
         while let Some((step_ms, event)) = self.schedule.next_by(end_ms) {
-            self.stepper.advance_ms(step_ms);
-            self.happens(event);
-            self.collect_answers();
+            self.shard.advance_ms(step_ms);
+            self.handle(event);
+            self.collect_responses();
             let clients = self.members.iter().map(|member| member.client.as_ref());
-            self.oracle.check(&mut self.stepper, clients);
+            self.oracle.check(&mut self.shard, clients);
         }
-        self.stepper.advance_ms(self.schedule.pass_until(end_ms));
+        self.shard.advance_ms(self.schedule.pass_until(end_ms));
     }
 
-    fn happens(&mut self, event: Event) {
+    fn handle(&mut self, event: Event) {
         match event {
             Event::Tick(index) => self.tick(index),
             Event::Arrives(exchange, request) => {
-                let token = self.stepper.send(request());
-                self.asked.insert(token, exchange);
+                let token = self.shard.send(request());
+                self.in_flight.insert(token, exchange);
             }
-            Event::Answered(exchange, reply) => {
+            Event::Response(exchange, reply) => {
                 if let Some(member) = self.waiting(exchange) {
                     member.waits_for = None;
                     let now_ms = self.schedule.now_ms;
-                    self.members[exchange.member].client.answered(now_ms, reply);
+                    self.members[exchange.member].client.on_response(now_ms, reply);
                 }
             }
-            Event::Patience(exchange) => {
+            Event::Timeout(exchange) => {
                 if let Some(member) = self.waiting(exchange) {
                     member.waits_for = None;
-                    member.client.gave_up();
+                    member.client.on_timeout();
                 }
             }
             Event::Crash(index) => {
-                let life = self.members[index].life + 1;
-                let client = self.new_client(index, life);
+                let incarnation = self.members[index].incarnation + 1;
+                let client = self.new_client(index, incarnation);
                 let member = &mut self.members[index];
-                (member.client, member.life, member.waits_for) = (client, life, None);
+                (member.client, member.incarnation, member.waits_for) = (client, incarnation, None);
                 self.schedule_next_faults();
             }
             Event::Stall(index) => {
@@ -191,8 +191,8 @@ impl Simulation {
                 self.schedule_next_faults();
             }
             Event::Restart => {
-                self.stepper.restart();
-                self.asked.clear();
+                self.shard.restart();
+                self.in_flight.clear();
                 self.schedule_next_faults();
             }
         }
@@ -206,7 +206,11 @@ impl Simulation {
             && let Some(request) = member.client.next(now_ms)
         {
             member.requests += 1;
-            let exchange = Exchange { member: index, life: member.life, request: member.requests };
+            let exchange = Exchange {
+                member: index,
+                incarnation: member.incarnation,
+                request: member.requests,
+            };
             member.waits_for = Some(exchange.request);
             self.transmit(exchange, request);
         }
@@ -214,7 +218,7 @@ impl Simulation {
     }
 
     fn transmit(&mut self, exchange: Exchange, request: Request) {
-        self.schedule.add_in(PATIENCE_MS, 1, Event::Patience(exchange));
+        self.schedule.add_in(REQUEST_TIMEOUT_MS, 1, Event::Timeout(exchange));
         if self.schedule.one_in(20) {
             return;
         }
@@ -223,18 +227,18 @@ impl Simulation {
         }
         // Occasionally delay a request beyond a session timeout, so that it arrives from a fenced
         // member.
-        let spread_ms = if self.schedule.one_in(20) { PATIENCE_MS } else { 100 };
+        let spread_ms = if self.schedule.one_in(20) { REQUEST_TIMEOUT_MS } else { 100 };
         self.schedule.add_in(0, spread_ms, Event::Arrives(exchange, request));
     }
 
-    fn collect_answers(&mut self) {
-        let mut tokens: Vec<Token> = self.asked.keys().copied().collect();
+    fn collect_responses(&mut self) {
+        let mut tokens: Vec<Token> = self.in_flight.keys().copied().collect();
         tokens.sort_unstable();
         for token in tokens {
-            let Some(reply) = self.stepper.take(token) else { continue };
-            let exchange = self.asked.remove(&token).expect("it is among the keys");
+            let Some(reply) = self.shard.take(token) else { continue };
+            let exchange = self.in_flight.remove(&token).expect("it is among the keys");
             if !self.schedule.one_in(20) {
-                self.schedule.add_in(0, 100, Event::Answered(exchange, reply));
+                self.schedule.add_in(0, 100, Event::Response(exchange, reply));
             }
         }
     }
@@ -242,18 +246,19 @@ impl Simulation {
     /// The member, if it still awaits this request.
     fn waiting(&mut self, exchange: Exchange) -> Option<&mut Member> {
         let member = &mut self.members[exchange.member];
-        let waits = member.life == exchange.life && member.waits_for == Some(exchange.request);
+        let waits = member.incarnation == exchange.incarnation
+            && member.waits_for == Some(exchange.request);
         waits.then_some(member)
     }
 
-    fn new_client(&self, index: usize, life: u64) -> Box<dyn Client> {
+    fn new_client(&self, index: usize, incarnation: u64) -> Box<dyn Client> {
         // Every third client is a static member.
         let instance = (index % 3 == 2).then(|| format!("instance-{index}"));
-        let name = format!("member-{index}-{life}");
+        let name = format!("member-{index}-{incarnation}");
         let classic = match self.mix {
             Mix::Classic => true,
             Mix::Consumer => false,
-            Mix::Both => (index as u64 + life).is_multiple_of(2),
+            Mix::Both => (index as u64 + incarnation).is_multiple_of(2),
         };
         if classic {
             Box::new(ClassicClient::new(instance))

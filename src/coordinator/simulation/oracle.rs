@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use super::client::{Client, fetch_offsets};
 use super::{GROUP, PARTITIONS};
 use crate::coordinator::groups::{GroupCommand, GroupReply};
-use crate::coordinator::test_groups::Stepper;
+use crate::coordinator::test_groups::TestGroups;
 use crate::types::TopicId;
 
 pub(super) struct Oracle {
@@ -21,17 +21,17 @@ impl Oracle {
     /// Checks the invariants that hold after every step.
     pub(super) fn check<'a>(
         &mut self,
-        stepper: &mut Stepper,
+        shard: &mut TestGroups,
         clients: impl Iterator<Item = &'a dyn Client>,
     ) {
-        self.check_offsets(stepper);
-        check_owners(stepper, clients);
+        self.check_offsets(shard);
+        check_owners(shard, clients);
     }
 
     /// Asserts that no committed offset decreases.
-    fn check_offsets(&mut self, stepper: &mut Stepper) {
+    fn check_offsets(&mut self, shard: &mut TestGroups) {
         let ask = fetch_offsets((0..PARTITIONS).collect(), None);
-        let GroupReply::FetchOffsets(group) = stepper.ask(ask()) else {
+        let GroupReply::FetchOffsets(group) = shard.call(ask()) else {
             panic!("unexpected response type")
         };
         for partition in group.topics.iter().flat_map(|topic| &topic.partitions) {
@@ -60,8 +60,8 @@ impl Oracle {
 
 /// Asserts that no partition has two owners in a consumer group, both in the coordinator's view and
 /// in that of its current members.
-fn check_owners<'a>(stepper: &mut Stepper, clients: impl Iterator<Item = &'a dyn Client>) {
-    let described = stepper.ask(GroupCommand::DescribeConsumer(GROUP.into()));
+fn check_owners<'a>(shard: &mut TestGroups, clients: impl Iterator<Item = &'a dyn Client>) {
+    let described = shard.call(GroupCommand::DescribeConsumer(GROUP.into()));
     let GroupReply::DescribeConsumer(group) = described else { panic!("unexpected response type") };
     if group.error_code != 0 {
         return;

@@ -18,15 +18,15 @@ use kafka_protocol::messages::{GroupId, TopicName, TxnOffsetCommitRequest};
 
 use super::TOPIC;
 use super::client::{call, text};
-use super::transactions_model::{Coordinator, Truth};
-use crate::coordinator::groups::{GroupCommand, GroupErrand, GroupReply, GroupSettings};
-use crate::coordinator::machine::{Outcome, Token};
-use crate::coordinator::test_groups::Stepper;
+use super::transactions_model::{Coordinator, Oracle};
+use crate::coordinator::groups::{GroupCommand, GroupEffect, GroupReply, GroupSettings};
+use crate::coordinator::machine::{Token, TransactionResult};
+use crate::coordinator::test_groups::TestGroups;
 use crate::coordinator::test_groups::error_of;
 use crate::coordinator::test_schedule::{Schedule, seeds};
 use crate::env::Random;
 use crate::types::error_code::ErrorCode;
-use crate::types::{Marker, ProducerIdAndEpoch, TransactionVersion};
+use crate::types::{ProducerIdAndEpoch, TransactionMarker, TransactionVersion};
 
 pub(super) const GROUPS: [&str; 2] = ["g", "h"];
 pub(super) const PARTITIONS: i32 = 3;
@@ -35,10 +35,10 @@ const PRODUCERS: usize = 4;
 const FAULTS_MS: u64 = 120_000;
 const SETTLING_MS: u64 = 30_000;
 /// The timeout of a request or marker.
-const PATIENCE_MS: u64 = 2_000;
+const REQUEST_TIMEOUT_MS: u64 = 2_000;
 
 #[test]
-fn transactions_commit_their_offsets_as_a_whole_or_not_at_all_under_faults() {
+fn transactional_offset_commits_are_atomic_under_faults() {
     for seed in seeds(6) {
         println!("HIGHWATER_SEED={seed}");
         Simulation::new(seed).run();
@@ -47,7 +47,7 @@ fn transactions_commit_their_offsets_as_a_whole_or_not_at_all_under_faults() {
 
 struct Simulation {
     schedule: Schedule<Event>,
-    stepper: Stepper,
+    shard: TestGroups,
     /// True once no new transaction may start.
     is_over: bool,
     /// The number of requests that producers have sent.
@@ -55,8 +55,8 @@ struct Simulation {
     producers: Vec<Producer>,
     coordinator: Coordinator,
     /// The sender of each command that the shard has not responded to.
-    asked: HashMap<Token, Asked>,
-    truth: Truth,
+    sender: HashMap<Token, Sender>,
+    oracle: Oracle,
 }
 
 /// A producer process. After a crash it restarts with a new epoch.
@@ -67,7 +67,7 @@ struct Producer {
     /// The request in flight.
     waits_for: Option<u64>,
     /// The latest arrival time of its last request.
-    line_until_ms: u64,
+    last_arrival_ms: u64,
 }
 
 enum Phase {
@@ -84,9 +84,9 @@ enum Phase {
 }
 
 #[derive(Clone)]
-enum Asked {
+enum Sender {
     Commit { producer: usize, exchange: u64 },
-    Marker(Marker),
+    Marker(TransactionMarker),
     Other,
 }
 
@@ -94,13 +94,13 @@ enum Event {
     /// A producer may take its next step.
     Tick(usize),
     /// A command reaches the shard.
-    Arrives(Asked, Box<dyn Fn() -> GroupCommand>),
+    Arrives(Sender, Box<dyn Fn() -> GroupCommand>),
     /// A response reaches a producer.
-    Answered(usize, u64, Vec<i16>),
+    Response(usize, u64, Vec<i16>),
     /// A request times out.
-    Patience(usize, u64),
+    Timeout(usize, u64),
     /// The transaction coordinator sends a marker, unless it was already acknowledged.
-    SendMarker(Marker),
+    SendMarker(TransactionMarker),
     /// A producer crashes and restarts.
     Crash(usize),
     /// The shard crashes and is reloaded.
@@ -111,17 +111,17 @@ enum Event {
 
 impl Simulation {
     fn new(seed: u64) -> Self {
-        let mut stepper = Stepper::new(GroupSettings::default());
-        stepper.topic(TOPIC, usize::try_from(PARTITIONS).expect("positive"));
+        let mut shard = TestGroups::new(GroupSettings::default());
+        shard.topic(TOPIC, usize::try_from(PARTITIONS).expect("positive"));
         let mut simulation = Self {
             schedule: Schedule::new(seed),
-            stepper,
+            shard,
             is_over: false,
             exchanges: 0,
             producers: Vec::new(),
             coordinator: Coordinator::default(),
-            asked: HashMap::new(),
-            truth: Truth::default(),
+            sender: HashMap::new(),
+            oracle: Oracle::default(),
         };
         for index in 0..PRODUCERS {
             simulation.producers.push(Producer {
@@ -129,7 +129,7 @@ impl Simulation {
                 version: [TransactionVersion::V1, TransactionVersion::V2][index % 2],
                 phase: Phase::Init,
                 waits_for: None,
-                line_until_ms: 0,
+                last_arrival_ms: 0,
             });
             simulation.schedule.add_in(0, 1_000, Event::Tick(index));
         }
@@ -143,20 +143,21 @@ impl Simulation {
         self.run_until(FAULTS_MS);
         self.schedule.faulty = false;
         self.run_until(FAULTS_MS + SETTLING_MS);
-        let ended = [Outcome::Commit, Outcome::Abort].map(|outcome| self.truth.ended(outcome));
+        let ended = [TransactionResult::Commit, TransactionResult::Abort]
+            .map(|outcome| self.oracle.ended(outcome));
         assert!(ended[0] > 50 && ended[1] > 10, "too few were committed and aborted: {ended:?}");
         self.settle();
     }
 
     fn run_until(&mut self, end_ms: u64) {
         while let Some((step_ms, event)) = self.schedule.next_by(end_ms) {
-            self.stepper.advance_ms(step_ms);
-            self.happens(event);
-            self.truth.observe(&mut self.stepper);
-            self.carry_out_errands();
-            self.collect_answers();
+            self.shard.advance_ms(step_ms);
+            self.handle(event);
+            self.oracle.observe(&mut self.shard);
+            self.run_effects();
+            self.collect_responses();
         }
-        self.stepper.advance_ms(self.schedule.pass_until(end_ms));
+        self.shard.advance_ms(self.schedule.pass_until(end_ms));
     }
 
     /// Ends all open transactions and asserts that none hangs.
@@ -167,18 +168,18 @@ impl Simulation {
         }
         self.is_over = true;
         self.run_until(FAULTS_MS + 2 * SETTLING_MS);
-        self.truth.assert_nothing_hangs();
+        self.oracle.assert_nothing_hangs();
     }
 
-    fn happens(&mut self, event: Event) {
+    fn handle(&mut self, event: Event) {
         match event {
             Event::Tick(index) => self.tick(index),
-            Event::Arrives(asked, command) => {
-                let token = self.stepper.send(command());
-                self.asked.insert(token, asked);
+            Event::Arrives(sender, command) => {
+                let token = self.shard.send(command());
+                self.sender.insert(token, sender);
             }
-            Event::Answered(index, exchange, codes) => self.answered(index, exchange, &codes),
-            Event::Patience(index, exchange) => {
+            Event::Response(index, exchange, codes) => self.on_response(index, exchange, &codes),
+            Event::Timeout(index, exchange) => {
                 let gives_up = self.schedule.below(2) == 0;
                 let producer = &mut self.producers[index];
                 if producer.waits_for == Some(exchange) {
@@ -196,16 +197,16 @@ impl Simulation {
             }
             Event::Restart => {
                 if self.schedule.below(2) == 0 {
-                    self.truth.clean(&mut self.stepper);
+                    self.oracle.compact(&mut self.shard);
                 }
-                self.stepper.restart();
-                self.asked.clear();
+                self.shard.restart();
+                self.sender.clear();
                 self.again(Event::Restart);
             }
             Event::Bystander => {
-                let command = self.truth.bystander(self.schedule.random.next_u64());
-                let token = self.stepper.send(command);
-                self.asked.insert(token, Asked::Other);
+                let command = self.oracle.bystander(self.schedule.random.next_u64());
+                let token = self.shard.send(command);
+                self.sender.insert(token, Sender::Other);
                 self.schedule.add_in(50, 500, Event::Bystander);
             }
         }
@@ -236,7 +237,7 @@ impl Simulation {
                     producer.identity = identity;
                     producer.phase = Phase::Idle;
                 }
-                self.ends(former, marker, Outcome::Abort);
+                self.ends(former, marker, TransactionResult::Abort);
             }
             Phase::Idle if self.is_over => {}
             Phase::Idle => {
@@ -246,11 +247,13 @@ impl Simulation {
             }
             // A version 1 producer ends its transaction only when it has no request in flight.
             Phase::Open { to_go: 0, .. } | Phase::Abort
-                if producer.line_until_ms > self.schedule.now_ms => {}
+                if producer.last_arrival_ms > self.schedule.now_ms => {}
             Phase::Open { to_go: 0, .. } if !self.schedule.random.next_u64().is_multiple_of(3) => {
-                self.end(index, Outcome::Commit);
+                self.end(index, TransactionResult::Commit);
             }
-            Phase::Open { to_go: 0, .. } | Phase::Abort => self.end(index, Outcome::Abort),
+            Phase::Open { to_go: 0, .. } | Phase::Abort => {
+                self.end(index, TransactionResult::Abort)
+            }
             Phase::Open { .. } => self.send_commit(index),
             Phase::Ending => {
                 if let Some(identity) = self.coordinator.ended(name) {
@@ -261,7 +264,7 @@ impl Simulation {
         }
     }
 
-    fn end(&mut self, index: usize, outcome: Outcome) {
+    fn end(&mut self, index: usize, outcome: TransactionResult) {
         let producer = &mut self.producers[index];
         producer.phase = Phase::Ending;
         let marker = self.coordinator.end(index, producer.version, outcome);
@@ -269,14 +272,19 @@ impl Simulation {
         self.ends(identity, marker, outcome);
     }
 
-    fn ends(&mut self, of: ProducerIdAndEpoch, marker: Option<Marker>, outcome: Outcome) {
+    fn ends(
+        &mut self,
+        of: ProducerIdAndEpoch,
+        marker: Option<TransactionMarker>,
+        outcome: TransactionResult,
+    ) {
         match marker {
             Some(marker) => {
-                self.truth.decided(of.id, outcome);
+                self.oracle.decided(of.id, outcome);
                 self.schedule.add_in(0, 100, Event::SendMarker(marker));
             }
             // The shard is not part of the transaction, so none of its offsets may ever appear.
-            None => self.truth.decided(of.id, Outcome::Abort),
+            None => self.oracle.decided(of.id, TransactionResult::Abort),
         }
     }
 
@@ -290,7 +298,7 @@ impl Simulation {
                 let partitions = (0..PARTITIONS).filter(|at| (number >> (2 + at)) & 1 == 1);
                 let partitions: Vec<_> =
                     partitions.chain([i32::try_from(number % 3).expect("small")]).collect();
-                let offset = self.truth.next_offset(producer.identity);
+                let offset = self.oracle.next_offset(producer.identity);
                 request(index, producer.identity, group, &partitions, offset)
             })
             .clone();
@@ -301,16 +309,16 @@ impl Simulation {
             TransactionVersion::V1 => 3,
             TransactionVersion::V2 => 5,
         };
-        let asked = Asked::Commit { producer: index, exchange };
+        let sender = Sender::Commit { producer: index, exchange };
         let command = move || GroupCommand::CommitInTransaction(call(version, request.clone()));
-        self.transmit(index, asked, command);
-        self.schedule.add_in(PATIENCE_MS, 1, Event::Patience(index, exchange));
+        self.transmit(index, sender, command);
+        self.schedule.add_in(REQUEST_TIMEOUT_MS, 1, Event::Timeout(index, exchange));
     }
 
     fn transmit(
         &mut self,
         index: usize,
-        asked: Asked,
+        sender: Sender,
         command: impl Fn() -> GroupCommand + Clone + 'static,
     ) {
         if self.schedule.one_in(20) {
@@ -318,19 +326,19 @@ impl Simulation {
         }
         if self.producers[index].version == TransactionVersion::V2 {
             if self.schedule.one_in(10) {
-                let late = Event::Arrives(asked.clone(), Box::new(command.clone()));
-                self.schedule.add_in(0, 3 * PATIENCE_MS, late);
+                let late = Event::Arrives(sender.clone(), Box::new(command.clone()));
+                self.schedule.add_in(0, 3 * REQUEST_TIMEOUT_MS, late);
             }
-            return self.schedule.add_in(0, 100, Event::Arrives(asked, Box::new(command)));
+            return self.schedule.add_in(0, 100, Event::Arrives(sender, Box::new(command)));
         }
         // One connection: requests stay in order and arrive before the producer continues.
-        let line_ms = self.producers[index].line_until_ms.saturating_sub(self.schedule.now_ms);
+        let line_ms = self.producers[index].last_arrival_ms.saturating_sub(self.schedule.now_ms);
         let delay_ms = line_ms + self.schedule.below(100);
-        self.producers[index].line_until_ms = self.schedule.now_ms + delay_ms + 1;
-        self.schedule.add_in(delay_ms, 1, Event::Arrives(asked, Box::new(command)));
+        self.producers[index].last_arrival_ms = self.schedule.now_ms + delay_ms + 1;
+        self.schedule.add_in(delay_ms, 1, Event::Arrives(sender, Box::new(command)));
     }
 
-    fn answered(&mut self, index: usize, exchange: u64, codes: &[i16]) {
+    fn on_response(&mut self, index: usize, exchange: u64, codes: &[i16]) {
         let producer = &mut self.producers[index];
         if producer.waits_for != Some(exchange) {
             return;
@@ -341,7 +349,7 @@ impl Simulation {
             None => {
                 let request = last.take().expect("a commit is in flight");
                 *to_go -= 1;
-                self.truth.acknowledged(&request);
+                self.oracle.acknowledged(&request);
             }
             Some(ErrorCode::CoordinatorNotAvailable | ErrorCode::ConcurrentTransactions) => {}
             Some(ErrorCode::InvalidProducerEpoch) => producer.phase = Phase::Init,
@@ -352,51 +360,51 @@ impl Simulation {
         }
     }
 
-    fn send_marker(&mut self, marker: Marker) {
+    fn send_marker(&mut self, marker: TransactionMarker) {
         if self.coordinator.is_ending(&marker) {
             if !self.schedule.one_in(10) {
                 let command = Box::new(move || GroupCommand::EndTransaction(marker));
-                self.schedule.add_in(0, 100, Event::Arrives(Asked::Marker(marker), command));
+                self.schedule.add_in(0, 100, Event::Arrives(Sender::Marker(marker), command));
             }
-            self.schedule.add_in(PATIENCE_MS, 500, Event::SendMarker(marker));
+            self.schedule.add_in(REQUEST_TIMEOUT_MS, 500, Event::SendMarker(marker));
         }
     }
 
-    fn carry_out_errands(&mut self) {
-        for errand in std::mem::take(&mut self.stepper.errands) {
-            let GroupErrand::VerifyTransaction(asked) = errand;
-            let verdict = self.coordinator.join(&asked);
+    fn run_effects(&mut self) {
+        for effect in std::mem::take(&mut self.shard.effects_emitted) {
+            let GroupEffect::VerifyTransaction(sender) = effect;
+            let verdict = self.coordinator.verify(&sender);
             let command = Box::new(move || GroupCommand::TransactionVerified {
-                errand: asked.errand,
-                producer: asked.producer.id,
+                errand: sender.errand,
+                producer: sender.producer.id,
                 verdict,
             });
-            let spread_ms = if self.schedule.one_in(10) { 3 * PATIENCE_MS } else { 50 };
-            self.schedule.add_in(0, spread_ms, Event::Arrives(Asked::Other, command));
+            let spread_ms = if self.schedule.one_in(10) { 3 * REQUEST_TIMEOUT_MS } else { 50 };
+            self.schedule.add_in(0, spread_ms, Event::Arrives(Sender::Other, command));
         }
     }
 
-    fn collect_answers(&mut self) {
-        let mut tokens: Vec<Token> = self.asked.keys().copied().collect();
+    fn collect_responses(&mut self) {
+        let mut tokens: Vec<Token> = self.sender.keys().copied().collect();
         tokens.sort_unstable();
         for token in tokens {
-            let Some(reply) = self.stepper.take(token) else { continue };
-            let asked = self.asked.remove(&token).expect("it is among the keys");
+            let Some(reply) = self.shard.take(token) else { continue };
+            let sender = self.sender.remove(&token).expect("it is among the keys");
             let is_lost = self.schedule.one_in(20);
-            match (asked, reply) {
-                (Asked::Marker(marker), GroupReply::EndTransaction(taken)) => {
+            match (sender, reply) {
+                (Sender::Marker(marker), GroupReply::EndTransaction(taken)) => {
                     assert!(taken.is_ok() || !self.coordinator.is_ending(&marker), "{marker:?}");
                     if !is_lost {
                         self.coordinator.marked(&marker);
                     }
                 }
                 (
-                    Asked::Commit { producer, exchange },
+                    Sender::Commit { producer, exchange },
                     GroupReply::CommitInTransaction(response),
                 ) if !is_lost => {
                     let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
                     let codes = partitions.map(|partition| partition.error_code).collect();
-                    self.schedule.add_in(0, 100, Event::Answered(producer, exchange, codes));
+                    self.schedule.add_in(0, 100, Event::Response(producer, exchange, codes));
                 }
                 _ => {}
             }

@@ -18,11 +18,13 @@ use super::TOPIC;
 use super::client::{call, text};
 use super::transactions::{GROUPS, PARTITIONS};
 use crate::coordinator::groups::{GroupCommand, GroupReply, Groups, VerifyTransaction};
-use crate::coordinator::machine::{Machine, Outcome, Write};
+use crate::coordinator::machine::{Machine, TransactionResult, Write};
 use crate::coordinator::records::GroupRecord;
-use crate::coordinator::test_groups::Stepper;
+use crate::coordinator::test_groups::TestGroups;
 use crate::coordinator::transactions::TransactionError;
-use crate::types::{Marker, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionVersion};
+use crate::types::{
+    ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionMarker, TransactionVersion,
+};
 
 /// A model of the transaction coordinator. It never loses state or messages.
 #[derive(Default)]
@@ -40,7 +42,7 @@ enum State {
     Empty,
     /// The shard is part of the transaction.
     Ongoing,
-    Ending(Marker),
+    Ending(TransactionMarker),
 }
 
 impl Coordinator {
@@ -50,7 +52,7 @@ impl Coordinator {
         &mut self,
         name: usize,
         version: TransactionVersion,
-    ) -> (Option<ProducerIdAndEpoch>, Option<Marker>) {
+    ) -> (Option<ProducerIdAndEpoch>, Option<TransactionMarker>) {
         let id = ProducerId::new(1_000 + i64::try_from(name).expect("small"));
         let known = self.names.entry(name).or_insert_with(|| Name {
             producer: ProducerIdAndEpoch { id, epoch: ProducerEpoch::NONE },
@@ -59,12 +61,12 @@ impl Coordinator {
         match known.state {
             State::Ending(_) => (None, None),
             State::Empty => {
-                known.producer = raised(known.producer);
+                known.producer = bumped(known.producer);
                 (Some(known.producer), None)
             }
             State::Ongoing => {
-                known.producer = raised(known.producer);
-                (None, Some(known.end(known.producer, Outcome::Abort, version)))
+                known.producer = bumped(known.producer);
+                (None, Some(known.end(known.producer, TransactionResult::Abort, version)))
             }
         }
     }
@@ -86,14 +88,14 @@ impl Coordinator {
     }
 
     /// Verifies that the shard is part of the transaction.
-    pub(super) fn join(&mut self, asked: &VerifyTransaction) -> Result<(), TransactionError> {
+    pub(super) fn verify(&mut self, request: &VerifyTransaction) -> Result<(), TransactionError> {
         let mut known = self.names.values_mut();
-        let known = known.find(|known| known.producer.id == asked.producer.id);
+        let known = known.find(|known| known.producer.id == request.producer.id);
         let known = known.ok_or(TransactionError::InvalidProducerIdMapping)?;
-        if known.producer != asked.producer {
+        if known.producer != request.producer {
             return Err(TransactionError::ProducerFenced);
         }
-        match (&known.state, asked.version) {
+        match (&known.state, request.version) {
             (State::Ending(_), _) => Err(TransactionError::ConcurrentTransactions),
             (State::Ongoing, _) => Ok(()),
             (State::Empty, TransactionVersion::V1) => Err(TransactionError::Abortable),
@@ -109,12 +111,12 @@ impl Coordinator {
         &mut self,
         name: usize,
         version: TransactionVersion,
-        outcome: Outcome,
-    ) -> Option<Marker> {
+        outcome: TransactionResult,
+    ) -> Option<TransactionMarker> {
         let known = self.named(name);
         let of = known.producer;
         if version == TransactionVersion::V2 {
-            known.producer = raised(of);
+            known.producer = bumped(of);
         }
         let producer = known.producer;
         (known.state == State::Ongoing).then(|| known.end(producer, outcome, version))
@@ -127,12 +129,12 @@ impl Coordinator {
     }
 
     /// True while the marker has yet to be written.
-    pub(super) fn is_ending(&self, marker: &Marker) -> bool {
+    pub(super) fn is_ending(&self, marker: &TransactionMarker) -> bool {
         self.names.values().any(|known| known.state == State::Ending(*marker))
     }
 
     /// Records that the marker was written.
-    pub(super) fn marked(&mut self, marker: &Marker) {
+    pub(super) fn marked(&mut self, marker: &TransactionMarker) {
         let ending = State::Ending(*marker);
         let known = self.names.values_mut().find(|known| known.state == ending);
         known.into_iter().for_each(|known| known.state = State::Empty);
@@ -147,16 +149,16 @@ impl Name {
     fn end(
         &mut self,
         producer: ProducerIdAndEpoch,
-        outcome: Outcome,
+        outcome: TransactionResult,
         version: TransactionVersion,
-    ) -> Marker {
-        let marker = Marker { producer, outcome, coordinator_epoch: 0, version };
+    ) -> TransactionMarker {
+        let marker = TransactionMarker { producer, outcome, coordinator_epoch: 0, version };
         self.state = State::Ending(marker);
         marker
     }
 }
 
-fn raised(producer: ProducerIdAndEpoch) -> ProducerIdAndEpoch {
+fn bumped(producer: ProducerIdAndEpoch) -> ProducerIdAndEpoch {
     let epoch = ProducerEpoch::new(producer.epoch.get() + 1);
     ProducerIdAndEpoch { epoch, ..producer }
 }
@@ -169,7 +171,7 @@ type Transaction = (ProducerId, u64);
 
 /// The oracle: tracks which offsets must be visible.
 #[derive(Default)]
-pub(super) struct Truth {
+pub(super) struct Oracle {
     /// The number of log entries processed.
     seen: usize,
     position: u64,
@@ -181,10 +183,10 @@ pub(super) struct Truth {
     next_offset: i64,
     transactions: HashMap<i64, Transaction>,
     current: HashMap<ProducerId, u64>,
-    outcomes: HashMap<Transaction, Outcome>,
+    outcomes: HashMap<Transaction, TransactionResult>,
 }
 
-impl Truth {
+impl Oracle {
     /// Allocates an offset for the producer's open transaction.
     pub(super) fn next_offset(&mut self, producer: ProducerIdAndEpoch) -> i64 {
         self.next_offset += 1;
@@ -194,7 +196,7 @@ impl Truth {
     }
 
     /// Records the outcome of the producer's current transaction.
-    pub(super) fn decided(&mut self, producer: ProducerId, outcome: Outcome) {
+    pub(super) fn decided(&mut self, producer: ProducerId, outcome: TransactionResult) {
         let current = self.current.entry(producer).or_default();
         self.outcomes.insert((producer, *current), outcome);
         *current += 1;
@@ -209,7 +211,7 @@ impl Truth {
         }
     }
 
-    pub(super) fn ended(&self, outcome: Outcome) -> usize {
+    pub(super) fn ended(&self, outcome: TransactionResult) -> usize {
         self.outcomes.values().filter(|known| **known == outcome).count()
     }
 
@@ -218,14 +220,14 @@ impl Truth {
     }
 
     /// Compacts the log.
-    pub(super) fn clean(&mut self, stepper: &mut Stepper) {
-        stepper.log.clean();
-        self.seen = stepper.log.len();
+    pub(super) fn compact(&mut self, shard: &mut TestGroups) {
+        shard.log.compact();
+        self.seen = shard.log.len();
     }
 
     /// Processes new log entries and compares the fetched offsets with the model.
-    pub(super) fn observe(&mut self, stepper: &mut Stepper) {
-        for entry in &stepper.log.entries()[self.seen..] {
+    pub(super) fn observe(&mut self, shard: &mut TestGroups) {
+        for entry in &shard.log.entries()[self.seen..] {
             self.position += 1;
             match entry {
                 Write::Record(record) => self.take(&record.key, record.value.as_deref(), None),
@@ -235,9 +237,9 @@ impl Truth {
                 Write::Marker(marker) => self.end(marker),
             }
         }
-        self.seen = stepper.log.len();
+        self.seen = shard.log.len();
         for group in GROUPS {
-            self.compare(stepper, group);
+            self.compare(shard, group);
         }
     }
 
@@ -262,28 +264,33 @@ impl Truth {
         }
     }
 
-    fn end(&mut self, marker: &Marker) {
+    fn end(&mut self, marker: &TransactionMarker) {
         for (place, at) in self.pending.remove(&marker.producer.id).unwrap_or_default() {
             let decided = self.outcomes.get(&self.transactions[&at.1]);
             assert_eq!(decided, Some(&marker.outcome), "{place:?} {at:?} in another transaction");
             let known = self.visible.get(&place);
-            if marker.outcome == Outcome::Commit && known.is_none_or(|known| known.0 < at.0) {
+            if marker.outcome == TransactionResult::Commit
+                && known.is_none_or(|known| known.0 < at.0)
+            {
                 self.visible.insert(place, at);
             }
         }
     }
 
-    fn compare(&self, stepper: &mut Stepper, group: &str) {
-        let shown = fetch(stepper, group, false);
+    fn compare(&self, shard: &mut TestGroups, group: &str) {
+        let shown = fetch(shard, group, false);
         let must = |place: &Place| self.visible.get(place).map_or(-1, |at| at.1);
         for (at, offset, _) in shown {
             let place = (group.to_owned(), at);
             assert_eq!(offset, must(&place), "{place:?}");
             let transaction = self.transactions.get(&offset);
             let outcome = transaction.map(|transaction| self.outcomes.get(transaction));
-            assert!(matches!(outcome, None | Some(Some(Outcome::Commit))), "{place:?} {offset}");
+            assert!(
+                matches!(outcome, None | Some(Some(TransactionResult::Commit))),
+                "{place:?} {offset}"
+            );
         }
-        for (at, offset, code) in fetch(stepper, group, true) {
+        for (at, offset, code) in fetch(shard, group, true) {
             let place = (group.to_owned(), at);
             let is_pending = self.pending.values().any(|places| places.contains_key(&place));
             let expected = if is_pending { (-1, 88) } else { (must(&place), 0) };
@@ -326,7 +333,7 @@ impl Truth {
 }
 
 /// Returns the partition, offset and error code of each partition.
-fn fetch(stepper: &mut Stepper, group: &str, require_stable: bool) -> Vec<(i32, i64, i16)> {
+fn fetch(shard: &mut TestGroups, group: &str, require_stable: bool) -> Vec<(i32, i64, i16)> {
     use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopics;
     let topic = OffsetFetchRequestTopics::default()
         .with_name(TopicName(text(TOPIC)))
@@ -336,7 +343,7 @@ fn fetch(stepper: &mut Stepper, group: &str, require_stable: bool) -> Vec<(i32, 
         .with_member_epoch(-1)
         .with_topics(Some(vec![topic]));
     let command = GroupCommand::FetchOffsets { version: 9, group, require_stable };
-    let GroupReply::FetchOffsets(answer) = stepper.ask(command) else {
+    let GroupReply::FetchOffsets(answer) = shard.call(command) else {
         panic!("unexpected response type")
     };
     let partitions = answer.topics.into_iter().flat_map(|topic| topic.partitions);

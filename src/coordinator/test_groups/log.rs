@@ -4,19 +4,19 @@
 use std::collections::{BTreeMap, HashMap};
 
 use super::super::groups::Groups;
-use super::super::machine::{Entry, KeyValue, LogProducer, Machine, Outcome, Write};
+use super::super::machine::{Entry, KeyValue, LogProducer, Machine, TransactionResult, Write};
 use super::super::records::GroupRecord;
 use crate::coordinator::test_shard::Log;
 use crate::types::{ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionVersion};
 
 /// All entries written and not removed by compaction.
 #[derive(Clone, Debug, Default)]
-pub(in crate::coordinator) struct StepLog {
+pub(in crate::coordinator) struct TestLog {
     entries: Vec<Write<KeyValue>>,
     producers: BTreeMap<ProducerId, LogProducer>,
 }
 
-impl StepLog {
+impl TestLog {
     /// A log of non-transactional records.
     pub(in crate::coordinator) fn of(records: Vec<KeyValue>) -> Self {
         let entries = records.into_iter().map(Write::Record).collect();
@@ -53,12 +53,12 @@ impl StepLog {
         known.in_transaction = true;
     }
 
-    fn admit_marker(&mut self, marker: &crate::types::Marker) {
+    fn admit_marker(&mut self, marker: &crate::types::TransactionMarker) {
         let known = self.known(marker.producer);
         let (epoch, last) = (marker.producer.epoch, known.producer.epoch);
-        let ends_another =
+        let is_late =
             marker.version == TransactionVersion::V2 && epoch == last && known.in_transaction;
-        assert!(epoch >= last && !ends_another, "{marker:?} after {known:?}");
+        assert!(epoch >= last && !is_late, "{marker:?} after {known:?}");
         assert!(marker.coordinator_epoch >= known.coordinator_epoch, "{marker:?} after {known:?}");
         *known = LogProducer {
             producer: marker.producer,
@@ -82,8 +82,10 @@ impl StepLog {
         for (entry, outcome) in self.entries.iter().zip(outcomes) {
             let Some(KeyValue { key, value }) = record_of(entry) else { continue };
             match (outcome, value) {
-                (Some(Outcome::Commit), Some(value)) => newest.insert(key.clone(), value.clone()),
-                (Some(Outcome::Commit), None) => newest.remove(key),
+                (Some(TransactionResult::Commit), Some(value)) => {
+                    newest.insert(key.clone(), value.clone())
+                }
+                (Some(TransactionResult::Commit), None) => newest.remove(key),
                 _ => continue,
             };
         }
@@ -92,12 +94,14 @@ impl StepLog {
 
     /// Compacts the log up to the first open transaction, keeping the latest entry of each key and
     /// dropping tombstones. Producer state is retained.
-    pub(in crate::coordinator) fn clean(&mut self) {
+    pub(in crate::coordinator) fn compact(&mut self) {
         let outcomes = self.outcomes();
         let unstable = outcomes.iter().position(Option::is_none).unwrap_or(outcomes.len());
         let mut newest = HashMap::new();
         for (at, entry) in self.entries[..unstable].iter().enumerate() {
-            if let (Some(record), Some(Outcome::Commit)) = (record_of(entry), outcomes[at]) {
+            if let (Some(record), Some(TransactionResult::Commit)) =
+                (record_of(entry), outcomes[at])
+            {
                 newest.insert(record.key.clone(), at);
             }
         }
@@ -113,14 +117,14 @@ impl StepLog {
     }
 
     /// The outcome of each entry; `None` while its transaction is open.
-    fn outcomes(&self) -> Vec<Option<Outcome>> {
+    fn outcomes(&self) -> Vec<Option<TransactionResult>> {
         let mut ends = HashMap::new();
         let mut outcomes: Vec<_> = self
             .entries
             .iter()
             .rev()
             .map(|entry| match entry {
-                Write::Record(_) => Some(Outcome::Commit),
+                Write::Record(_) => Some(TransactionResult::Commit),
                 Write::Pending(producer, _) => ends.get(&producer.id).copied(),
                 Write::Marker(marker) => {
                     ends.insert(marker.producer.id, marker.outcome);
@@ -133,7 +137,7 @@ impl StepLog {
     }
 }
 
-impl Log<Groups> for StepLog {
+impl Log<Groups> for TestLog {
     fn append(&mut self, write: &Write<GroupRecord>) {
         let entry = match write {
             Write::Record(record) => Write::Record(Groups::encode(record)),

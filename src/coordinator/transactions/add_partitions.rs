@@ -2,7 +2,7 @@
 //! first write to a partition).
 
 use super::{
-    Partitions, Refusal, Transaction, TransactionError, TransactionState, TransactionTurn,
+    Partitions, Rejection, Transaction, TransactionError, TransactionState, TransactionTurn,
     Transactions, markers, write,
 };
 use crate::coordinator::TransactionalId;
@@ -20,26 +20,27 @@ const TOPIC_OVERHEAD: usize = 16;
 pub(super) fn add(
     shard: &mut Transactions,
     turn: &mut TransactionTurn<'_>,
-    asked: &Partitions,
-) -> Result<(), Refusal> {
-    let known = turn.hard().lookup(asked.id.as_str()).ok_or_else(|| unknown(&asked.id))?;
-    check_producer(known.settled(), asked.producer)?;
-    if known.state.is_ending() {
-        return Err(Refusal::UntilEnded);
+    request: &Partitions,
+) -> Result<(), Rejection> {
+    let metadata =
+        turn.hard().lookup(request.id.as_str()).ok_or_else(|| unknown_id_error(&request.id))?;
+    check_producer(metadata.producer_after_completion(), request.producer)?;
+    if metadata.state.is_ending() {
+        return Err(Rejection::RetryAfterCompletion);
     }
-    let is_open = known.state == TransactionState::Ongoing;
-    if is_open && asked.partitions.iter().all(|partition| known.contains(partition)) {
-        shard.topic_ids.bind(turn.image, &asked.id, &known.partitions, &asked.partitions);
+    let is_open = metadata.state == TransactionState::Ongoing;
+    if is_open && request.partitions.iter().all(|partition| metadata.contains(partition)) {
+        shard.topic_ids.bind(turn.image, &request.id, &metadata.partitions, &request.partitions);
         return Ok(());
     }
-    let next = known.with_partitions(&asked.partitions, asked.version, turn.now.wall);
+    let next = metadata.with_partitions(&request.partitions, request.version, turn.now.wall);
     if bytes_of(&next.partitions) > RECORD_BYTES_MAX {
         return Err(TransactionError::InvalidRequest.into());
     }
-    shard.topic_ids.bind(turn.image, &asked.id, &known.partitions, &asked.partitions);
-    write(turn, &asked.id, next);
+    shard.topic_ids.bind(turn.image, &request.id, &metadata.partitions, &request.partitions);
+    write(turn, &request.id, next);
     if !is_open {
-        markers::watch(turn, &asked.id);
+        markers::start_timeout(turn, &request.id);
     }
     Ok(())
 }
@@ -48,27 +49,27 @@ pub(super) fn add(
 pub(super) fn verify(
     shard: &mut Transactions,
     turn: &TransactionTurn<'_>,
-    asked: &Partitions,
+    request: &Partitions,
 ) -> Vec<Result<(), TransactionError>> {
-    let known = turn.hard().lookup(asked.id.as_str());
-    let known = known.as_ref().ok_or_else(|| unknown(&asked.id));
-    let known = known.and_then(|known| check_open(known, asked.producer));
-    if let Ok(open) = known
+    let metadata = turn.hard().lookup(request.id.as_str());
+    let metadata = metadata.as_ref().ok_or_else(|| unknown_id_error(&request.id));
+    let metadata = metadata.and_then(|metadata| check_open(metadata, request.producer));
+    if let Ok(open) = metadata
         && open.state == TransactionState::Ongoing
     {
-        let verified = asked.partitions.iter().filter(|partition| open.contains(partition));
-        shard.topic_ids.bind(turn.image, &asked.id, &open.partitions, verified);
+        let verified = request.partitions.iter().filter(|partition| open.contains(partition));
+        shard.topic_ids.bind(turn.image, &request.id, &open.partitions, verified);
     }
-    let verdict = |partition| match known {
-        Ok(known) if known.contains(partition) => Ok(()),
+    let result_of = |partition| match metadata {
+        Ok(metadata) if metadata.contains(partition) => Ok(()),
         Ok(_) => Err(TransactionError::Abortable),
         Err(error) => Err(error),
     };
-    asked.partitions.iter().map(verdict).collect()
+    request.partitions.iter().map(result_of).collect()
 }
 
 /// The error for an unknown transactional id.
-fn unknown(id: &TransactionalId) -> TransactionError {
+fn unknown_id_error(id: &TransactionalId) -> TransactionError {
     match id.as_str() {
         "" => TransactionError::InvalidRequest,
         _ => TransactionError::InvalidProducerIdMapping,
@@ -78,25 +79,25 @@ fn unknown(id: &TransactionalId) -> TransactionError {
 /// A write to a prepared transaction is too late. It is not delayed, because transaction version 1
 /// does not reveal whether it is meant for the next transaction.
 fn check_open(
-    known: &Transaction,
+    metadata: &Transaction,
     producer: ProducerIdAndEpoch,
 ) -> Result<&Transaction, TransactionError> {
-    check_producer(known.producer, producer)?;
-    match known.state.is_ending() {
+    check_producer(metadata.producer, producer)?;
+    match metadata.state.is_ending() {
         true => Err(TransactionError::ConcurrentTransactions),
-        false => Ok(known),
+        false => Ok(metadata),
     }
 }
 
 /// Checks that the request comes from the current producer of the transactional id.
 pub(super) fn check_producer(
-    known: ProducerIdAndEpoch,
-    asking: ProducerIdAndEpoch,
+    expected: ProducerIdAndEpoch,
+    producer: ProducerIdAndEpoch,
 ) -> Result<(), TransactionError> {
-    if known.id != asking.id {
+    if expected.id != producer.id {
         return Err(TransactionError::InvalidProducerIdMapping);
     }
-    if known.epoch != asking.epoch {
+    if expected.epoch != producer.epoch {
         return Err(TransactionError::ProducerFenced);
     }
     Ok(())

@@ -6,7 +6,7 @@ use super::{TransactionError, TransactionState};
 use crate::coordinator::TransactionalId;
 use crate::coordinator::pattern::Pattern;
 use crate::types::{
-    Outcome, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TopicPartition,
+    ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TopicPartition, TransactionResult,
     TransactionVersion, Uuid,
 };
 
@@ -68,7 +68,7 @@ pub struct Partitions {
 pub struct End {
     pub id: TransactionalId,
     pub producer: ProducerIdAndEpoch,
-    pub outcome: Outcome,
+    pub outcome: TransactionResult,
     /// The transaction version that the request uses: 2 for EndTxn v5 and later.
     pub version: TransactionVersion,
 }
@@ -136,7 +136,7 @@ pub struct TransactionOverview {
 
 /// Work that the transaction coordinator delegates to the broker.
 #[derive(Clone, Debug)]
-pub enum TransactionErrand {
+pub enum TransactionEffect {
     /// Writes transaction markers. The broker retries until it can report
     /// [`TransactionCommand::MarkersWritten`].
     WriteMarkers(WriteMarkers),
@@ -151,7 +151,7 @@ pub struct WriteMarkers {
     pub errand: Uuid,
     /// The producer id and epoch to write into the markers.
     pub producer: ProducerIdAndEpoch,
-    pub outcome: Outcome,
+    pub outcome: TransactionResult,
     pub version: TransactionVersion,
     pub partitions: Vec<TopicPartition>,
 }

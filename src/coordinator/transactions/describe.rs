@@ -8,7 +8,7 @@ use super::{
     TransactionOverview, TransactionState, TransactionTurn, Transactions, TransactionsHard,
 };
 use crate::coordinator::TransactionalId;
-use crate::coordinator::pattern::{Pattern, TooCostly};
+use crate::coordinator::pattern::{Pattern, WorkBudgetExceeded};
 use crate::types::Timestamp;
 
 /// Describes one transactional id. A prepared transaction lists only the partitions that still lack
@@ -21,14 +21,14 @@ pub(super) fn describe(
     if id.as_str().is_empty() {
         return Err(TransactionError::InvalidRequest);
     }
-    let known = hard.lookup(id.as_str()).ok_or(TransactionError::NotFound)?;
-    let missing = shard.endings.missing(id.as_str());
+    let metadata = hard.lookup(id.as_str()).ok_or(TransactionError::NotFound)?;
+    let missing = shard.pending_markers.missing(id.as_str());
     Ok(TransactionDescription {
-        state: known.state,
-        timeout_ms: known.timeout_ms,
-        start: known.start,
-        producer: known.producer,
-        partitions: missing.unwrap_or(&known.partitions).to_vec(),
+        state: metadata.state,
+        timeout_ms: metadata.timeout_ms,
+        start: metadata.start,
+        producer: metadata.producer,
+        partitions: missing.unwrap_or(&metadata.partitions).to_vec(),
     })
 }
 
@@ -36,7 +36,7 @@ pub(super) fn describe(
 /// exhausts its work budget.
 pub(super) fn list(turn: &TransactionTurn<'_>, filter: &ListFilter) -> Vec<TransactionListing> {
     let mut listed = Vec::new();
-    let push = |id: &str, known: &Transaction| listed.push(TransactionListing::of(id, known));
+    let push = |id: &str, metadata: &Transaction| listed.push(TransactionListing::of(id, metadata));
     if let Err(error) = for_each_listed(turn.hard(), filter, turn.now.wall, push) {
         tracing::warn!(%error, "ListTransactions pattern is too expensive; the response is incomplete");
     }
@@ -49,46 +49,46 @@ pub(crate) fn for_each_listed(
     filter: &ListFilter,
     now: Timestamp,
     mut visit: impl FnMut(&str, &Transaction),
-) -> Result<(), TooCostly> {
+) -> Result<(), WorkBudgetExceeded> {
     let mut matcher = filter.pattern.as_ref().map(Pattern::matcher);
     let producers: HashSet<_> = filter.producers.iter().collect();
     let states: HashSet<_> = filter.states.iter().collect();
     let wants_idle = states.is_empty() || states.iter().any(|state| state.is_idle());
-    let active = hard.active().map(|(id, known)| (id.as_str(), known.clone()));
-    for (id, known) in active.chain(wants_idle.then(|| hard.idle()).into_iter().flatten()) {
-        let is_wanted = (producers.is_empty() || producers.contains(&known.producer.id))
-            && (states.is_empty() || states.contains(&known.state))
-            && filter.longer_than.is_none_or(|least| is_older(&known, least, now));
+    let active = hard.active().map(|(id, metadata)| (id.as_str(), metadata.clone()));
+    for (id, metadata) in active.chain(wants_idle.then(|| hard.idle()).into_iter().flatten()) {
+        let is_wanted = (producers.is_empty() || producers.contains(&metadata.producer.id))
+            && (states.is_empty() || states.contains(&metadata.state))
+            && filter.longer_than.is_none_or(|least| is_older(&metadata, least, now));
         if is_wanted && matcher.as_mut().map_or(Ok(true), |matcher| matcher.is_match(id))? {
-            visit(id, &known);
+            visit(id, &metadata);
         }
     }
     Ok(())
 }
 
 impl TransactionListing {
-    fn of(id: &str, known: &Transaction) -> Self {
-        Self { id: id.into(), producer: known.producer.id, state: known.state }
+    fn of(id: &str, metadata: &Transaction) -> Self {
+        Self { id: id.into(), producer: metadata.producer.id, state: metadata.state }
     }
 }
 
 /// As in Kafka, an id that never started a transaction counts as very old.
-fn is_older(known: &Transaction, least: Duration, now: Timestamp) -> bool {
-    let age_ms = now.get().saturating_sub(known.start.get());
+fn is_older(metadata: &Transaction, least: Duration, now: Timestamp) -> bool {
+    let age_ms = now.get().saturating_sub(metadata.start.get());
     i64::try_from(least.as_millis()).is_ok_and(|least| age_ms > least)
 }
 
 /// Lists the ongoing and prepared transactions.
 pub(super) fn overview(hard: &TransactionsHard) -> Vec<TransactionOverview> {
-    let alive = hard
-        .active()
-        .filter(|(_, known)| known.state == TransactionState::Ongoing || known.state.is_ending());
-    alive
-        .map(|(id, known)| TransactionOverview {
+    let active = hard.active().filter(|(_, metadata)| {
+        metadata.state == TransactionState::Ongoing || metadata.state.is_ending()
+    });
+    active
+        .map(|(id, metadata)| TransactionOverview {
             id: id.clone(),
-            state: known.state,
-            start: known.start,
-            epoch: known.producer.epoch,
+            state: metadata.state,
+            start: metadata.start,
+            epoch: metadata.producer.epoch,
         })
         .collect()
 }

@@ -6,54 +6,56 @@
 //! aborting it is not an error (KIP-890).
 
 use super::add_partitions::check_producer;
-use super::metadata::is_last;
+use super::metadata::is_exhausted_epoch;
 use super::{
-    End, Refusal, Transaction, TransactionError, TransactionState, TransactionTurn, Transactions,
-    markers, own_version,
+    End, Rejection, Transaction, TransactionError, TransactionState, TransactionTurn, Transactions,
+    cluster_version, markers,
 };
 use crate::coordinator::TransactionalId;
 use crate::observe::AbortCause;
-use crate::types::{Outcome, ProducerId, ProducerIdAndEpoch, TransactionVersion};
+use crate::types::{ProducerId, ProducerIdAndEpoch, TransactionResult, TransactionVersion};
 
 /// How a valid EndTxn request is handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
+enum EndAction {
     /// The transaction is prepared now.
     Prepare,
     /// The request is a retry, and the transaction has already completed with this outcome.
-    Done,
+    AlreadyComplete,
 }
 
 /// Handles EndTxn. Returns the producer id and epoch for the next transaction.
 pub(super) fn end(
     shard: &mut Transactions,
     turn: &mut TransactionTurn<'_>,
-    asked: &End,
-) -> Result<ProducerIdAndEpoch, Refusal> {
-    let known = turn.hard().lookup(asked.id.as_str());
-    let known = &known.ok_or(TransactionError::InvalidProducerIdMapping)?;
-    if known.state.is_ending() {
-        check_may_wait(known, asked)?;
-        return Err(Refusal::UntilEnded);
+    request: &End,
+) -> Result<ProducerIdAndEpoch, Rejection> {
+    let metadata = turn.hard().lookup(request.id.as_str());
+    let metadata = &metadata.ok_or(TransactionError::InvalidProducerIdMapping)?;
+    if metadata.state.is_ending() {
+        check_can_delay(metadata, request)?;
+        return Err(Rejection::RetryAfterCompletion);
     }
-    let verdict = match asked.version {
-        TransactionVersion::V1 => judge_v1(known, asked)?,
-        TransactionVersion::V2 => judge_v2(known, asked)?,
+    let action = match request.version {
+        TransactionVersion::V1 => validate_v1(metadata, request)?,
+        TransactionVersion::V2 => validate_v2(metadata, request)?,
     };
-    if verdict == Verdict::Done {
-        return Ok(known.producer);
+    if action == EndAction::AlreadyComplete {
+        return Ok(metadata.producer);
     }
-    let next_id = match asked.version {
+    let next_id = match request.version {
         TransactionVersion::V1 => None,
-        TransactionVersion::V2 => next_id(shard, known)?,
+        TransactionVersion::V2 => next_id(shard, metadata)?,
     };
-    let prepared = known.prepared(asked.outcome, asked.version, next_id, turn.now.wall);
-    let producer = prepared.settled();
-    match asked.outcome {
-        Outcome::Commit => shard.metrics.transactions_committed.increment(),
-        Outcome::Abort => shard.metrics.transactions_aborted.of(AbortCause::Client).increment(),
+    let prepared = metadata.prepared(request.outcome, request.version, next_id, turn.now.wall);
+    let producer = prepared.producer_after_completion();
+    match request.outcome {
+        TransactionResult::Commit => shard.metrics.transactions_committed.increment(),
+        TransactionResult::Abort => {
+            shard.metrics.transactions_aborted.of(AbortCause::Client).increment()
+        }
     }
-    markers::prepare(shard, turn, &asked.id, prepared);
+    markers::prepare(shard, turn, &request.id, prepared);
     Ok(producer)
 }
 
@@ -64,15 +66,15 @@ pub(super) fn abort(
     id: &TransactionalId,
     cause: AbortCause,
 ) -> Result<(), TransactionError> {
-    let known = &turn.hard().lookup(id.as_str()).ok_or(TransactionError::NotFound)?;
+    let metadata = &turn.hard().lookup(id.as_str()).ok_or(TransactionError::NotFound)?;
     let now = turn.now.wall;
-    let prepared = match own_version(turn) {
-        TransactionVersion::V1 => known.fenced(now),
+    let prepared = match cluster_version(turn) {
+        TransactionVersion::V1 => metadata.fenced(now),
         // Kafka lets the epoch overflow here, and could then return that epoch to a retrying
         // producer.
         TransactionVersion::V2 => {
-            let next_id = next_id(shard, known)?;
-            known.prepared(Outcome::Abort, TransactionVersion::V2, next_id, now)
+            let next_id = next_id(shard, metadata)?;
+            metadata.prepared(TransactionResult::Abort, TransactionVersion::V2, next_id, now)
         }
     };
     shard.metrics.transactions_aborted.of(cause).increment();
@@ -83,58 +85,64 @@ pub(super) fn abort(
 /// Allocates a new producer id if the current one has exhausted its epochs.
 fn next_id(
     shard: &Transactions,
-    known: &Transaction,
+    metadata: &Transaction,
 ) -> Result<Option<ProducerId>, TransactionError> {
-    known.is_exhausted().then(|| shard.new_producer_id()).transpose()
+    metadata.is_exhausted().then(|| shard.new_producer_id()).transpose()
 }
 
 /// Only a request that can succeed later may wait for completion: a retry of the request that
 /// prepared the transaction, or a request for the next transaction.
-fn check_may_wait(known: &Transaction, asked: &End) -> Result<(), TransactionError> {
-    let repeats = asked.version == TransactionVersion::V2
-        && asked.producer.id == known.producer.id
-        && is_before(asked.producer, known.producer);
-    if repeats { Ok(()) } else { check_producer(known.settled(), asked.producer) }
+fn check_can_delay(metadata: &Transaction, request: &End) -> Result<(), TransactionError> {
+    let repeats = request.version == TransactionVersion::V2
+        && request.producer.id == metadata.producer.id
+        && is_previous_epoch(request.producer, metadata.producer);
+    if repeats {
+        Ok(())
+    } else {
+        check_producer(metadata.producer_after_completion(), request.producer)
+    }
 }
 
-fn judge_v1(known: &Transaction, asked: &End) -> Result<Verdict, TransactionError> {
+fn validate_v1(metadata: &Transaction, request: &End) -> Result<EndAction, TransactionError> {
     use TransactionState as S;
-    check_producer(known.producer, asked.producer)?;
-    match (known.state, asked.outcome) {
-        (S::Ongoing, _) => Ok(Verdict::Prepare),
-        (S::CompleteCommit, Outcome::Commit) | (S::CompleteAbort, Outcome::Abort) => {
-            Ok(Verdict::Done)
+    check_producer(metadata.producer, request.producer)?;
+    match (metadata.state, request.outcome) {
+        (S::Ongoing, _) => Ok(EndAction::Prepare),
+        (S::CompleteCommit, TransactionResult::Commit)
+        | (S::CompleteAbort, TransactionResult::Abort) => Ok(EndAction::AlreadyComplete),
+        _ => Err(TransactionError::InvalidState),
+    }
+}
+
+fn validate_v2(metadata: &Transaction, request: &End) -> Result<EndAction, TransactionError> {
+    use TransactionState as S;
+    let is_complete = matches!(metadata.state, S::CompleteCommit | S::CompleteAbort);
+    if is_complete && is_retry(metadata, request.producer) {
+        return match (metadata.state, request.outcome) {
+            (S::CompleteCommit, TransactionResult::Commit)
+            | (S::CompleteAbort, TransactionResult::Abort) => Ok(EndAction::AlreadyComplete),
+            _ => Err(TransactionError::InvalidState),
+        };
+    }
+    check_producer(metadata.producer, request.producer)?;
+    match (metadata.state, request.outcome) {
+        (S::Ongoing, _) => Ok(EndAction::Prepare),
+        (S::Empty | S::CompleteCommit | S::CompleteAbort, TransactionResult::Abort) => {
+            Ok(EndAction::Prepare)
         }
         _ => Err(TransactionError::InvalidState),
     }
 }
 
-fn judge_v2(known: &Transaction, asked: &End) -> Result<Verdict, TransactionError> {
-    use TransactionState as S;
-    let is_complete = matches!(known.state, S::CompleteCommit | S::CompleteAbort);
-    if is_complete && is_retry(known, asked.producer) {
-        return match (known.state, asked.outcome) {
-            (S::CompleteCommit, Outcome::Commit) | (S::CompleteAbort, Outcome::Abort) => {
-                Ok(Verdict::Done)
-            }
-            _ => Err(TransactionError::InvalidState),
-        };
-    }
-    check_producer(known.producer, asked.producer)?;
-    match (known.state, asked.outcome) {
-        (S::Ongoing, _) => Ok(Verdict::Prepare),
-        (S::Empty | S::CompleteCommit | S::CompleteAbort, Outcome::Abort) => Ok(Verdict::Prepare),
-        _ => Err(TransactionError::InvalidState),
-    }
-}
-
 /// True if the request carries the epoch from before the last bump.
-fn is_retry(known: &Transaction, asking: ProducerIdAndEpoch) -> bool {
-    let had_last_epoch =
-        asking.id == known.previous_id && is_last(asking.epoch) && known.producer.epoch.get() == 0;
-    had_last_epoch || asking.id == known.producer.id && is_before(asking, known.producer)
+fn is_retry(metadata: &Transaction, requester: ProducerIdAndEpoch) -> bool {
+    let had_last_epoch = requester.id == metadata.previous_id
+        && is_exhausted_epoch(requester.epoch)
+        && metadata.producer.epoch.get() == 0;
+    had_last_epoch
+        || requester.id == metadata.producer.id && is_previous_epoch(requester, metadata.producer)
 }
 
-fn is_before(asking: ProducerIdAndEpoch, known: ProducerIdAndEpoch) -> bool {
-    i32::from(asking.epoch.get()) + 1 == i32::from(known.epoch.get())
+fn is_previous_epoch(requester: ProducerIdAndEpoch, current: ProducerIdAndEpoch) -> bool {
+    i32::from(requester.epoch.get()) + 1 == i32::from(current.epoch.get())
 }

@@ -19,13 +19,13 @@ use crate::observe::AbortCause;
 use crate::types::Timestamp;
 
 /// The number of transactional ids that one turn checks.
-const LOOKS_PER_TURN: usize = 1_000;
+const CHECKS_PER_TURN: usize = 1_000;
 
 /// The delay between two turns of a round, which lets queued commands run.
 const TURN_GAP_MS: i64 = 1;
 
 /// The backoff before retrying an abort that failed because no producer id was available.
-const RETRY_AFTER_MS: i64 = 100;
+const ABORT_RETRY_BACKOFF_MS: i64 = 100;
 
 /// Idle ids that one eviction compares. They are scanned in hash order, so this is a random sample.
 const EVICTION_SAMPLE: usize = 8_192;
@@ -58,20 +58,20 @@ pub(super) fn timed_out(
     turn: &mut TransactionTurn<'_>,
     id: &TransactionalId,
 ) {
-    let Some(known) = turn.hard().lookup(id.as_str()) else { return };
-    if known.state != TransactionState::Ongoing {
+    let Some(metadata) = turn.hard().lookup(id.as_str()) else { return };
+    if metadata.state != TransactionState::Ongoing {
         return;
     }
-    if known.deadline().is_none_or(|deadline| deadline > turn.now.wall) {
+    if metadata.deadline().is_none_or(|deadline| deadline > turn.now.wall) {
         // The wall clock was set back.
-        return markers::watch(turn, id);
+        return markers::start_timeout(turn, id);
     }
-    let producer = known.producer;
+    let producer = metadata.producer;
     match abort(shard, turn, id, AbortCause::Timeout) {
         Ok(()) => {
             tracing::info!(transactional_id = id.as_str(), %producer, "aborting transaction that exceeded its transaction.timeout.ms");
         }
-        Err(_) => turn.set_timer(TransactionTimer::Timeout(id.clone()), RETRY_AFTER_MS),
+        Err(_) => turn.set_timer(TransactionTimer::Timeout(id.clone()), ABORT_RETRY_BACKOFF_MS),
     }
 }
 
@@ -81,7 +81,7 @@ pub(super) fn expire(shard: &mut Transactions, turn: &mut TransactionTurn<'_>) {
     if cursor.is_finished() {
         *cursor = ScanCursor::START;
     }
-    let scanned = turn.hard().scan_idle(cursor, LOOKS_PER_TURN);
+    let scanned = turn.hard().scan_idle(cursor, CHECKS_PER_TURN);
     let idle_min_ms = shard.settings.transactional_id_expiration_ms;
     let expired = longest_idle(scanned, usize::MAX, turn.now.wall, idle_min_ms);
     shard.metrics.transactional_ids_expired.add(expired.len() as u64);

@@ -1,9 +1,9 @@
 //! InitProducerId for transactional producers (KIP-98, KIP-360).
 
 use super::end_txn::abort;
-use super::metadata::is_last;
+use super::metadata::is_exhausted_epoch;
 use super::{
-    InitProducer, Refusal, Transaction, TransactionError, TransactionState, TransactionTurn,
+    InitProducer, Rejection, Transaction, TransactionError, TransactionState, TransactionTurn,
     Transactions, write,
 };
 use crate::observe::AbortCause;
@@ -14,35 +14,39 @@ use crate::types::{ProducerEpoch, ProducerIdAndEpoch, Timestamp};
 pub(super) fn init(
     shard: &mut Transactions,
     turn: &mut TransactionTurn<'_>,
-    asked: &InitProducer,
-) -> Result<ProducerIdAndEpoch, Refusal> {
-    if asked.id.as_str().is_empty() {
+    request: &InitProducer,
+) -> Result<ProducerIdAndEpoch, Rejection> {
+    if request.id.as_str().is_empty() {
         return Err(TransactionError::InvalidRequest.into());
     }
-    if !(1..=shard.settings.transaction_max_timeout_ms).contains(&asked.timeout_ms) {
+    if !(1..=shard.settings.transaction_max_timeout_ms).contains(&request.timeout_ms) {
         return Err(TransactionError::InvalidTimeout.into());
     }
-    let known = match turn.hard().lookup(asked.id.as_str()) {
-        Some(known) => known,
+    let metadata = match turn.hard().lookup(request.id.as_str()) {
+        Some(metadata) => metadata,
         None => Transaction::new(shard.new_producer_id()?),
     };
-    check_claim(&known, asked.current)?;
-    match known.state {
+    check_expected_producer(&metadata, request.current)?;
+    match metadata.state {
         TransactionState::PrepareCommit | TransactionState::PrepareAbort => {
-            return Err(Refusal::UntilEnded);
+            return Err(Rejection::RetryAfterCompletion);
         }
         TransactionState::Ongoing => {
-            abort(shard, turn, &asked.id, AbortCause::Fenced)?;
+            abort(shard, turn, &request.id, AbortCause::Fenced)?;
             let has_ended =
-                turn.hard().lookup(asked.id.as_str()).is_some_and(|it| it.state.is_idle());
-            return if has_ended { init(shard, turn, asked) } else { Err(Refusal::UntilEnded) };
+                turn.hard().lookup(request.id.as_str()).is_some_and(|it| it.state.is_idle());
+            return if has_ended {
+                init(shard, turn, request)
+            } else {
+                Err(Rejection::RetryAfterCompletion)
+            };
         }
         _ => {}
     }
-    let next = returned(shard, &known, asked.current, turn.now.wall)?;
-    let next = Transaction { timeout_ms: asked.timeout_ms, ..next };
+    let next = bump_epoch(shard, &metadata, request.current, turn.now.wall)?;
+    let next = Transaction { timeout_ms: request.timeout_ms, ..next };
     let producer = next.producer;
-    write(turn, &asked.id, next);
+    write(turn, &request.id, next);
     Ok(producer)
 }
 
@@ -51,56 +55,56 @@ pub(super) fn init(
 ///
 /// Kafka does not check the epoch while a transaction is open, which lets a fenced producer abort
 /// that transaction.
-fn check_claim(
-    known: &Transaction,
+fn check_expected_producer(
+    metadata: &Transaction,
     current: Option<ProducerIdAndEpoch>,
 ) -> Result<(), TransactionError> {
-    let Some(current) = current.filter(|_| known.producer.epoch != ProducerEpoch::NONE) else {
+    let Some(current) = current.filter(|_| metadata.producer.epoch != ProducerEpoch::NONE) else {
         return Ok(());
     };
-    let is_itself = match known.state {
-        TransactionState::Ongoing => current == known.producer,
-        _ => current.id == known.producer.id,
+    let is_current = match metadata.state {
+        TransactionState::Ongoing => current == metadata.producer,
+        _ => current.id == metadata.producer.id,
     };
     // The producer exhausted its epochs and missed the response with its new producer id.
-    let had_last_epoch = current.id == known.previous_id && is_last(current.epoch);
-    match is_itself || had_last_epoch {
+    let had_last_epoch = current.id == metadata.previous_id && is_exhausted_epoch(current.epoch);
+    match is_current || had_last_epoch {
         true => Ok(()),
         false => Err(TransactionError::ProducerFenced),
     }
 }
 
 /// The next state of an idle transactional id when its producer initializes.
-fn returned(
+fn bump_epoch(
     shard: &Transactions,
-    known: &Transaction,
+    metadata: &Transaction,
     current: Option<ProducerIdAndEpoch>,
     now: Timestamp,
 ) -> Result<Transaction, TransactionError> {
     let last_epoch = match current {
         None => ProducerEpoch::NONE,
-        Some(_) if known.producer.epoch == ProducerEpoch::NONE => ProducerEpoch::NONE,
-        Some(current) if current == known.producer => current.epoch,
-        Some(current) if current.epoch == known.last_epoch => {
-            return asked_again(shard, known, now);
+        Some(_) if metadata.producer.epoch == ProducerEpoch::NONE => ProducerEpoch::NONE,
+        Some(current) if current == metadata.producer => current.epoch,
+        Some(current) if current.epoch == metadata.last_epoch => {
+            return retry_init(shard, metadata, now);
         }
         Some(_) => return Err(TransactionError::ProducerFenced),
     };
-    match known.is_exhausted() {
-        true => Ok(known.with_producer_id(shard.new_producer_id()?, last_epoch, now)),
-        false => Ok(known.with_next_epoch(last_epoch, now)),
+    match metadata.is_exhausted() {
+        true => Ok(metadata.with_producer_id(shard.new_producer_id()?, last_epoch, now)),
+        false => Ok(metadata.with_next_epoch(last_epoch, now)),
     }
 }
 
 /// Handles a retry after a lost response by returning the same id and epoch. The reserved highest
 /// epoch is never returned, so a new producer id is allocated instead (Kafka fails in this case).
-fn asked_again(
+fn retry_init(
     shard: &Transactions,
-    known: &Transaction,
+    metadata: &Transaction,
     now: Timestamp,
 ) -> Result<Transaction, TransactionError> {
-    match known.is_beyond_last() {
-        true => Ok(known.with_producer_id(shard.new_producer_id()?, known.last_epoch, now)),
-        false => Ok(known.emptied(now)),
+    match metadata.has_reserved_epoch() {
+        true => Ok(metadata.with_producer_id(shard.new_producer_id()?, metadata.last_epoch, now)),
+        false => Ok(metadata.to_empty(now)),
     }
 }

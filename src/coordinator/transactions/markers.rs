@@ -4,30 +4,30 @@
 use std::collections::HashMap;
 
 use super::{
-    Transaction, TransactionErrand, TransactionState, TransactionTimer, TransactionTurn,
+    Transaction, TransactionEffect, TransactionState, TransactionTimer, TransactionTurn,
     Transactions, WriteMarkers, delayed, write,
 };
 use crate::coordinator::TransactionalId;
-use crate::types::{Outcome, TopicPartition, Uuid};
+use crate::types::{TopicPartition, TransactionResult, Uuid};
 
 /// The prepared transactions whose markers are being written.
 #[derive(Debug, Default)]
-pub(super) struct Endings {
-    by_id: HashMap<TransactionalId, Ending>,
+pub(super) struct PendingMarkers {
+    by_id: HashMap<TransactionalId, MarkerProgress>,
 }
 
 #[derive(Debug)]
-struct Ending {
+struct MarkerProgress {
     /// The id of the current effect. Results of other effects are ignored.
-    errand: Uuid,
+    effect_id: Uuid,
     /// The partitions that still lack a marker.
     missing: Vec<TopicPartition>,
 }
 
-impl Endings {
+impl PendingMarkers {
     /// The partitions that still lack a marker, or `None` if no markers are being written.
     pub(super) fn missing(&self, id: &str) -> Option<&[TopicPartition]> {
-        self.by_id.get(id).map(|ending| &ending.missing[..])
+        self.by_id.get(id).map(|progress| &progress.missing[..])
     }
 }
 
@@ -41,33 +41,33 @@ pub(super) fn prepare(
     shard.topic_ids.drop_deleted(turn.image, id, &mut prepared);
     turn.cancel_timer(&TransactionTimer::Timeout(id.clone()));
     write(turn, id, prepared);
-    finish(shard, turn, id);
+    request_markers(shard, turn, id);
 }
 
 /// After a load, resumes prepared transactions and starts the timeouts of ongoing ones.
 pub(super) fn loaded(shard: &mut Transactions, turn: &mut TransactionTurn<'_>) {
     let of = |wanted: fn(TransactionState) -> bool, turn: &TransactionTurn<'_>| {
-        let found = turn.hard().active().filter(|(_, known)| wanted(known.state));
+        let found = turn.hard().active().filter(|(_, metadata)| wanted(metadata.state));
         let mut ids: Vec<_> = found.map(|(id, _)| id.clone()).collect();
         // Sort, so that the same log always yields the same effects in the same order.
         ids.sort_unstable();
         ids
     };
     for id in of(|state| state == TransactionState::Ongoing, turn) {
-        watch(turn, &id);
+        start_timeout(turn, &id);
         if let Some(open) = turn.hard().lookup(id.as_str()) {
             shard.topic_ids.bind(turn.image, &id, &[], open.partitions.iter());
         }
     }
     for id in of(TransactionState::is_ending, turn) {
-        finish(shard, turn, &id);
+        request_markers(shard, turn, &id);
     }
 }
 
 /// Starts the timeout of an ongoing transaction.
-pub(super) fn watch(turn: &mut TransactionTurn<'_>, id: &TransactionalId) {
-    let known = turn.hard().lookup(id.as_str());
-    if let Some(deadline) = known.as_ref().and_then(Transaction::deadline) {
+pub(super) fn start_timeout(turn: &mut TransactionTurn<'_>, id: &TransactionalId) {
+    let metadata = turn.hard().lookup(id.as_str());
+    if let Some(deadline) = metadata.as_ref().and_then(Transaction::deadline) {
         let left_ms = deadline.get().saturating_sub(turn.now.wall.get());
         turn.set_timer(TransactionTimer::Timeout(id.clone()), left_ms);
     }
@@ -79,50 +79,52 @@ pub(super) fn markers_written(
     shard: &mut Transactions,
     turn: &mut TransactionTurn<'_>,
     id: &TransactionalId,
-    errand: Uuid,
+    effect_id: Uuid,
     written: &[TopicPartition],
 ) {
-    let ending = shard.endings.by_id.get_mut(id);
-    let Some(ending) = ending.filter(|ending| ending.errand == errand) else { return };
-    if written.len() >= ending.missing.len() && written == ending.missing {
-        ending.missing.clear();
+    let progress = shard.pending_markers.by_id.get_mut(id);
+    let Some(progress) = progress.filter(|progress| progress.effect_id == effect_id) else {
+        return;
+    };
+    if written.len() >= progress.missing.len() && written == progress.missing {
+        progress.missing.clear();
     } else {
-        ending.missing.retain(|partition| !written.contains(partition));
+        progress.missing.retain(|partition| !written.contains(partition));
     }
-    if ending.missing.is_empty() {
+    if progress.missing.is_empty() {
         complete(shard, turn, id);
     }
 }
 
 /// Requests the markers of a prepared transaction, or completes it if it has no partitions.
-fn finish(shard: &mut Transactions, turn: &mut TransactionTurn<'_>, id: &TransactionalId) {
-    let Some(known) = turn.hard().lookup(id.as_str()) else { return };
-    if known.partitions.is_empty() {
+fn request_markers(shard: &mut Transactions, turn: &mut TransactionTurn<'_>, id: &TransactionalId) {
+    let Some(metadata) = turn.hard().lookup(id.as_str()) else { return };
+    if metadata.partitions.is_empty() {
         return complete(shard, turn, id);
     }
-    let outcome = match known.state {
-        TransactionState::PrepareCommit => Outcome::Commit,
-        _ => Outcome::Abort,
+    let outcome = match metadata.state {
+        TransactionState::PrepareCommit => TransactionResult::Commit,
+        _ => TransactionResult::Abort,
     };
-    let errand = turn.new_id();
+    let effect_id = turn.new_id();
     let markers = WriteMarkers {
         id: id.clone(),
-        errand,
-        producer: known.producer,
+        errand: effect_id,
+        producer: metadata.producer,
         outcome,
-        version: known.version,
-        partitions: known.partitions.to_vec(),
+        version: metadata.version,
+        partitions: metadata.partitions.to_vec(),
     };
-    let ending = Ending { errand, missing: markers.partitions.clone() };
-    shard.endings.by_id.insert(id.clone(), ending);
-    turn.send_out(TransactionErrand::WriteMarkers(markers));
+    let progress = MarkerProgress { effect_id, missing: markers.partitions.clone() };
+    shard.pending_markers.by_id.insert(id.clone(), progress);
+    turn.emit(TransactionEffect::WriteMarkers(markers));
 }
 
 /// Writes the completion record and retries the commands that were delayed for it.
 fn complete(shard: &mut Transactions, turn: &mut TransactionTurn<'_>, id: &TransactionalId) {
-    shard.endings.by_id.remove(id);
-    let Some(known) = turn.hard().lookup(id.as_str()) else { return };
-    let completed = known.completed(turn.now.wall);
+    shard.pending_markers.by_id.remove(id);
+    let Some(metadata) = turn.hard().lookup(id.as_str()) else { return };
+    let completed = metadata.completed(turn.now.wall);
     write(turn, id, completed);
-    delayed::ended(shard, turn, id);
+    delayed::retry_delayed(shard, turn, id);
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::TransactionState;
 use crate::types::{
-    Outcome, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TopicPartition,
+    ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TopicPartition, TransactionResult,
     TransactionVersion,
 };
 
@@ -62,18 +62,18 @@ impl Transaction {
 
     /// True if no higher epoch may be given to a producer.
     pub(super) fn is_exhausted(&self) -> bool {
-        is_last(self.producer.epoch)
+        is_exhausted_epoch(self.producer.epoch)
     }
 
     /// True if the epoch is the reserved highest one, which no producer receives.
-    pub(super) fn is_beyond_last(&self) -> bool {
+    pub(super) fn has_reserved_epoch(&self) -> bool {
         self.producer.epoch == EPOCH_MAX
     }
 
     /// The producer id and epoch that apply once the current transaction has completed.
-    pub(super) fn settled(&self) -> ProducerIdAndEpoch {
+    pub(super) fn producer_after_completion(&self) -> ProducerIdAndEpoch {
         if self.version == TransactionVersion::V2 && self.next_id != ProducerId::NONE {
-            return first_of(self.next_id);
+            return with_epoch_zero(self.next_id);
         }
         self.producer
     }
@@ -91,7 +91,7 @@ impl Transaction {
 
     /// Reinitializes the producer with the next epoch. `last_epoch` is the epoch that may retry.
     pub(super) fn with_next_epoch(&self, last_epoch: ProducerEpoch, now: Timestamp) -> Self {
-        Self { producer: self.raised(), last_epoch, ..self.emptied(now) }
+        Self { producer: self.bumped_producer(), last_epoch, ..self.to_empty(now) }
     }
 
     /// Reinitializes the producer with a new producer id.
@@ -101,15 +101,15 @@ impl Transaction {
         last_epoch: ProducerEpoch,
         now: Timestamp,
     ) -> Self {
-        Self { producer: first_of(id), last_epoch, ..self.emptied(now) }
+        Self { producer: with_epoch_zero(id), last_epoch, ..self.to_empty(now) }
     }
 
     /// Transitions to `Empty`, keeping the producer id and epoch.
-    pub(super) fn emptied(&self, now: Timestamp) -> Self {
+    pub(super) fn to_empty(&self, now: Timestamp) -> Self {
         Self {
             partitions: Arc::default(),
             start: Timestamp::NONE,
-            ..self.changed(TransactionState::Empty, now)
+            ..self.transition(TransactionState::Empty, now)
         }
     }
 
@@ -125,26 +125,26 @@ impl Transaction {
         partitions.extend_from_slice(more);
         partitions.sort_unstable();
         partitions.dedup();
-        let changed = self.changed(TransactionState::Ongoing, now);
-        Self { partitions: partitions.into(), start, version, ..changed }
+        let transition = self.transition(TransactionState::Ongoing, now);
+        Self { partitions: partitions.into(), start, version, ..transition }
     }
 
     /// Transitions to `PrepareCommit` or `PrepareAbort`. Transaction version 2 bumps the epoch; if
     /// the epochs are exhausted, `next_id` takes over on completion.
     pub(super) fn prepared(
         &self,
-        outcome: Outcome,
+        outcome: TransactionResult,
         version: TransactionVersion,
         next_id: Option<ProducerId>,
         now: Timestamp,
     ) -> Self {
         let state = match outcome {
-            Outcome::Commit => TransactionState::PrepareCommit,
-            Outcome::Abort => TransactionState::PrepareAbort,
+            TransactionResult::Commit => TransactionState::PrepareCommit,
+            TransactionResult::Abort => TransactionState::PrepareAbort,
         };
-        let mut next = self.changed(state, now);
+        let mut next = self.transition(state, now);
         if version == TransactionVersion::V2 {
-            next.producer = self.raised();
+            next.producer = self.bumped_producer();
             next.last_epoch = self.producer.epoch;
         }
         if self.state != TransactionState::Ongoing {
@@ -155,8 +155,8 @@ impl Transaction {
 
     /// Prepares a coordinator-initiated abort under transaction version 1, and fences the producer.
     pub(super) fn fenced(&self, now: Timestamp) -> Self {
-        let prepared = self.prepared(Outcome::Abort, TransactionVersion::V1, None, now);
-        Self { producer: self.raised(), last_epoch: ProducerEpoch::NONE, ..prepared }
+        let prepared = self.prepared(TransactionResult::Abort, TransactionVersion::V1, None, now);
+        Self { producer: self.bumped_producer(), last_epoch: ProducerEpoch::NONE, ..prepared }
     }
 
     /// Transitions to `CompleteCommit` or `CompleteAbort` once all markers are written.
@@ -166,28 +166,28 @@ impl Transaction {
             _ => TransactionState::CompleteAbort,
         };
         Self {
-            producer: self.settled(),
+            producer: self.producer_after_completion(),
             next_id: ProducerId::NONE,
             partitions: Arc::default(),
-            ..self.changed(state, now)
+            ..self.transition(state, now)
         }
     }
 
-    fn changed(&self, state: TransactionState, now: Timestamp) -> Self {
+    fn transition(&self, state: TransactionState, now: Timestamp) -> Self {
         Self { previous_id: self.producer.id, state, last_update: now, ..self.clone() }
     }
 
-    fn raised(&self) -> ProducerIdAndEpoch {
+    fn bumped_producer(&self) -> ProducerIdAndEpoch {
         let ProducerIdAndEpoch { id, epoch } = self.producer;
         ProducerIdAndEpoch { id, epoch: ProducerEpoch::new(epoch.get().saturating_add(1)) }
     }
 }
 
 /// True for the highest epoch that a producer may receive, and above.
-pub(super) fn is_last(epoch: ProducerEpoch) -> bool {
+pub(super) fn is_exhausted_epoch(epoch: ProducerEpoch) -> bool {
     epoch.get() >= EPOCH_MAX.get() - 1
 }
 
-fn first_of(id: ProducerId) -> ProducerIdAndEpoch {
+fn with_epoch_zero(id: ProducerId) -> ProducerIdAndEpoch {
     ProducerIdAndEpoch { id, epoch: ProducerEpoch::new(0) }
 }

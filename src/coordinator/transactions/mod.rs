@@ -37,7 +37,7 @@ use std::sync::Arc;
 
 pub use commands::{
     End, InitProducer, ListFilter, Partitions, TransactionCommand, TransactionDescription,
-    TransactionErrand, TransactionListing, TransactionOverview, TransactionReply, WriteMarkers,
+    TransactionEffect, TransactionListing, TransactionOverview, TransactionReply, WriteMarkers,
 };
 pub(crate) use describe::for_each_listed;
 pub use error::TransactionError;
@@ -47,12 +47,14 @@ pub use record::{TRANSACTION_VERSION, TransactionRecord, ValueFormat, decode, en
 pub use settings::TransactionSettings;
 pub use state::TransactionState;
 
-use self::delayed::{Asked, Waiting};
+use self::delayed::{DelayedCommands, PendingCommand};
 use self::expiry::ExpiryRound;
-use self::markers::Endings;
+use self::markers::PendingMarkers;
 use self::topic_ids::TopicIds;
 use super::TransactionalId;
 use super::machine::{Entry, InvalidRecord, KeyValue, Machine, Now, Token, Turn};
+#[doc(hidden)]
+pub use crate::coordinator::compat::transactions_aliases::*;
 use crate::observe::Metrics;
 use crate::types::{ProducerId, TransactionVersion};
 
@@ -60,7 +62,7 @@ use crate::types::{ProducerId, TransactionVersion};
 pub type TransactionTurn<'a> = Turn<'a, Transactions>;
 
 /// The most partitions that a request may add without counting as growth; see [`Machine::grows`].
-const FEW_PARTITIONS: usize = 64;
+const GROWTH_PARTITIONS_MAX: usize = 64;
 
 /// Allocates producer ids.
 pub trait ProducerIdSource: Debug + Send + Sync + 'static {
@@ -77,9 +79,9 @@ pub struct Transactions {
     producer_ids: Arc<dyn ProducerIdSource>,
     metrics: Arc<Metrics>,
     /// Prepared transactions whose markers are being written.
-    endings: Endings,
+    pending_markers: PendingMarkers,
     /// Commands that wait for a prepared transaction to complete.
-    waiting: Waiting,
+    delayed: DelayedCommands,
     /// The progress of transactional id expiration.
     expiry: ExpiryRound,
     /// The ids of the topics that open transactions wrote to.
@@ -108,8 +110,8 @@ impl Transactions {
             settings,
             producer_ids,
             metrics,
-            endings: Endings::default(),
-            waiting: Waiting::default(),
+            pending_markers: PendingMarkers::default(),
+            delayed: DelayedCommands::default(),
             expiry: ExpiryRound::default(),
             topic_ids: TopicIds::default(),
         }
@@ -127,20 +129,20 @@ impl Transactions {
     }
 
     /// Executes a command and responds, or delays it until the prepared transaction has completed.
-    fn carry_out(&mut self, turn: &mut TransactionTurn<'_>, asked: Asked) {
+    fn execute(&mut self, turn: &mut TransactionTurn<'_>, pending: PendingCommand) {
         use TransactionCommand as Command;
         use TransactionReply as Reply;
-        let verdict = match &asked.command {
-            Command::InitProducer(ask) => {
-                init_producer_id::init(self, turn, ask).answered(Reply::InitProducer)
+        let response = match &pending.command {
+            Command::InitProducer(request) => {
+                init_producer_id::init(self, turn, request).into_response(Reply::InitProducer)
             }
-            Command::AddPartitions(ask) => {
-                add_partitions::add(self, turn, ask).answered(Reply::AddPartitions)
+            Command::AddPartitions(request) => {
+                add_partitions::add(self, turn, request).into_response(Reply::AddPartitions)
             }
-            Command::VerifyPartitions(ask) => {
-                Some(Reply::VerifyPartitions(add_partitions::verify(self, turn, ask)))
+            Command::VerifyPartitions(request) => {
+                Some(Reply::VerifyPartitions(add_partitions::verify(self, turn, request)))
             }
-            Command::End(ask) => end_txn::end(self, turn, ask).answered(Reply::End),
+            Command::End(request) => end_txn::end(self, turn, request).into_response(Reply::End),
             Command::MarkersWritten { id, errand, partitions } => {
                 markers::markers_written(self, turn, id, *errand, partitions);
                 Some(Reply::MarkersWritten)
@@ -151,46 +153,46 @@ impl Transactions {
             Command::List(filter) => Some(Reply::List(describe::list(turn, filter))),
             Command::Overview => Some(Reply::Overview(describe::overview(turn.hard()))),
         };
-        match verdict {
-            Some(reply) => turn.answer(asked.token, reply),
-            None => delayed::wait(self, turn, asked),
+        match response {
+            Some(reply) => turn.respond(pending.token, reply),
+            None => delayed::delay(self, turn, pending),
         }
     }
 }
 
 /// Why a command cannot be executed now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Refusal {
+enum Rejection {
     /// The command fails with this error.
     Final(TransactionError),
     /// The command must be retried when the prepared transaction has completed.
-    UntilEnded,
+    RetryAfterCompletion,
 }
 
-impl From<TransactionError> for Refusal {
+impl From<TransactionError> for Rejection {
     fn from(error: TransactionError) -> Self {
         Self::Final(error)
     }
 }
 
 /// Converts the result of a command into its response.
-trait Decided<T> {
+trait IntoResponse<T> {
     /// Returns `None` if the command must be delayed.
-    fn answered(
+    fn into_response(
         self,
         reply: impl FnOnce(Result<T, TransactionError>) -> TransactionReply,
     ) -> Option<TransactionReply>;
 }
 
-impl<T> Decided<T> for Result<T, Refusal> {
-    fn answered(
+impl<T> IntoResponse<T> for Result<T, Rejection> {
+    fn into_response(
         self,
         reply: impl FnOnce(Result<T, TransactionError>) -> TransactionReply,
     ) -> Option<TransactionReply> {
         match self {
             Ok(done) => Some(reply(Ok(done))),
-            Err(Refusal::Final(error)) => Some(reply(Err(error))),
-            Err(Refusal::UntilEnded) => None,
+            Err(Rejection::Final(error)) => Some(reply(Err(error))),
+            Err(Rejection::RetryAfterCompletion) => None,
         }
     }
 }
@@ -200,7 +202,7 @@ fn write(turn: &mut TransactionTurn<'_>, id: &TransactionalId, transaction: Tran
     if let Some(before) = turn.hard().lookup(id.as_str()) {
         let (state, before) = (transaction.state, before.state);
         assert!(
-            state.may_follow(before),
+            state.is_valid_transition_from(before),
             "illegal transition of {id:?} from {before:?} to {state:?}"
         );
     }
@@ -209,7 +211,7 @@ fn write(turn: &mut TransactionTurn<'_>, id: &TransactionalId, transaction: Tran
 }
 
 /// The transaction version for aborts that the coordinator initiates: the cluster's, as in Kafka.
-fn own_version(turn: &TransactionTurn<'_>) -> TransactionVersion {
+fn cluster_version(turn: &TransactionTurn<'_>) -> TransactionVersion {
     match turn.image.features.get(TRANSACTION_VERSION) {
         Some(2..) => TransactionVersion::V2,
         _ => TransactionVersion::V1,
@@ -222,7 +224,7 @@ impl Machine for Transactions {
     type Record = TransactionRecord;
     type Hard = TransactionsHard;
     type Timer = TransactionTimer;
-    type Errand = TransactionErrand;
+    type Errand = TransactionEffect;
 
     fn decide(
         &mut self,
@@ -230,13 +232,13 @@ impl Machine for Transactions {
         command: TransactionCommand,
         token: Token,
     ) {
-        self.carry_out(turn, Asked { command, token, until: None });
+        self.execute(turn, PendingCommand { command, token, deadline: None });
     }
 
     fn expired(&mut self, turn: &mut TransactionTurn<'_>, timer: TransactionTimer) {
         match timer {
             TransactionTimer::Timeout(id) => expiry::timed_out(self, turn, &id),
-            TransactionTimer::Waiting(id) => delayed::waited_enough(self, turn, id),
+            TransactionTimer::Waiting(id) => delayed::reject_expired(self, turn, id),
             TransactionTimer::Expiry => expiry::expire(self, turn),
         }
     }
@@ -270,8 +272,10 @@ impl Machine for Transactions {
 
     fn grows(&self, hard: &TransactionsHard, command: &TransactionCommand) -> bool {
         match command {
-            TransactionCommand::InitProducer(ask) => hard.lookup(ask.id.as_str()).is_none(),
-            TransactionCommand::AddPartitions(ask) => ask.partitions.len() > FEW_PARTITIONS,
+            TransactionCommand::InitProducer(request) => hard.lookup(request.id.as_str()).is_none(),
+            TransactionCommand::AddPartitions(request) => {
+                request.partitions.len() > GROWTH_PARTITIONS_MAX
+            }
             _ => false,
         }
     }

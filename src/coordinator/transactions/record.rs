@@ -98,8 +98,8 @@ fn tags(transaction: &Transaction) -> Tags {
     let known = |id: ProducerId| (id != ProducerId::NONE).then(|| id.get());
     tags.put_some(0, known(transaction.previous_id), StructWriter::i64);
     tags.put_some(1, known(transaction.next_id), StructWriter::i64);
-    let rules = (transaction.version == TransactionVersion::V2).then_some(2);
-    tags.put_some(2, rules, StructWriter::i16);
+    let client_version = (transaction.version == TransactionVersion::V2).then_some(2);
+    tags.put_some(2, client_version, StructWriter::i16);
     let next_epoch = transaction.next_epoch;
     let next_epoch = (next_epoch != ProducerEpoch::NONE).then(|| next_epoch.get());
     tags.put_some(3, next_epoch, StructWriter::i16);
@@ -114,7 +114,8 @@ pub fn decode(
     key: &[u8],
     value: Option<&[u8]>,
 ) -> Result<Option<TransactionRecord>, InvalidRecord> {
-    let invalid = |error: Unreadable| InvalidRecord(format!("invalid transaction record: {error}"));
+    let invalid =
+        |error: DecodeError| InvalidRecord(format!("invalid transaction record: {error}"));
     let mut key = StructReader::inflexible(key);
     if key.i16().map_err(|error| invalid(error.into()))? != TRANSACTION {
         return Ok(None);
@@ -125,7 +126,7 @@ pub fn decode(
 }
 
 #[derive(Debug, thiserror::Error)]
-enum Unreadable {
+enum DecodeError {
     #[error(transparent)]
     Malformed(#[from] WireError),
     #[error("unknown value version {0}; it was probably written by a newer Kafka")]
@@ -138,27 +139,27 @@ enum Unreadable {
     Topic,
 }
 
-fn decode_value(bytes: &[u8]) -> Result<(Transaction, ValueFormat), Unreadable> {
+fn decode_value(bytes: &[u8]) -> Result<(Transaction, ValueFormat), DecodeError> {
     let version = StructReader::new(bytes).i16()?;
     // Cannot panic: the version was just read.
     let body = &bytes[size_of::<i16>()..];
     match version {
         0 => Ok((decode_fields(&mut StructReader::inflexible(body))?, ValueFormat::V0)),
         1 => Ok((decode_fields(&mut StructReader::new(body))?, ValueFormat::V1)),
-        _ => Err(Unreadable::Version(version)),
+        _ => Err(DecodeError::Version(version)),
     }
 }
 
-fn decode_fields(r: &mut StructReader<'_>) -> Result<Transaction, Unreadable> {
+fn decode_fields(r: &mut StructReader<'_>) -> Result<Transaction, DecodeError> {
     let id = ProducerId::new(r.i64()?);
     let producer = ProducerIdAndEpoch { id, epoch: ProducerEpoch::new(r.i16()?) };
     if producer.id.get() < 0 || producer.epoch.get() < 0 {
-        return Err(Unreadable::Producer(producer));
+        return Err(DecodeError::Producer(producer));
     }
     let timeout_ms = r.i32()?;
     let state_id = r.i8()?;
-    let state = TransactionState::of_id(state_id).filter(|state| state.is_written());
-    let state = state.ok_or(Unreadable::State(state_id))?;
+    let state = TransactionState::of_id(state_id).filter(|state| state.is_persistent());
+    let state = state.ok_or(DecodeError::State(state_id))?;
     let mut partitions = decode_partitions(r)?;
     if state == TransactionState::Empty {
         partitions.clear();
@@ -177,7 +178,7 @@ fn decode_fields(r: &mut StructReader<'_>) -> Result<Transaction, Unreadable> {
     Ok(transaction)
 }
 
-fn decode_partitions(r: &mut StructReader<'_>) -> Result<Vec<TopicPartition>, Unreadable> {
+fn decode_partitions(r: &mut StructReader<'_>) -> Result<Vec<TopicPartition>, DecodeError> {
     let topics = r.nullable_array_of(|r| {
         let topic = TopicName::new(r.text()?);
         let partitions = r.array_of(StructReader::i32)?;
@@ -186,7 +187,7 @@ fn decode_partitions(r: &mut StructReader<'_>) -> Result<Vec<TopicPartition>, Un
     })?;
     let mut all = Vec::new();
     for (topic, partitions) in topics.unwrap_or_default() {
-        let topic = topic.map_err(|_| Unreadable::Topic)?;
+        let topic = topic.map_err(|_| DecodeError::Topic)?;
         let at = |partition| TopicPartition {
             topic: topic.clone(),
             partition: PartitionIndex::new(partition),
@@ -205,9 +206,9 @@ fn decode_tags(r: &mut StructReader<'_>, transaction: &mut Transaction) -> Resul
             1 => transaction.next_id = ProducerId::new(r.i64()?),
             2 => {
                 let level = r.i16()?;
-                let is_second = level >= 2;
+                let is_v2 = level >= 2;
                 transaction.version =
-                    if is_second { TransactionVersion::V2 } else { TransactionVersion::V1 };
+                    if is_v2 { TransactionVersion::V2 } else { TransactionVersion::V1 };
             }
             3 => transaction.next_epoch = ProducerEpoch::new(r.i16()?),
             _ => return Ok(TagUse::Unknown),

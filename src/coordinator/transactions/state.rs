@@ -69,7 +69,7 @@ impl TransactionState {
     }
 
     /// True if a record may have this state.
-    pub(super) fn is_written(self) -> bool {
+    pub(super) fn is_persistent(self) -> bool {
         !matches!(self, Dead | PrepareEpochFence)
     }
 
@@ -79,7 +79,7 @@ impl TransactionState {
     }
 
     /// True if the transition from `before` to this state is valid.
-    pub(super) fn may_follow(self, before: Self) -> bool {
+    pub(super) fn is_valid_transition_from(self, before: Self) -> bool {
         match self {
             Empty | Dead => before.is_idle(),
             Ongoing => before.is_idle() || before == Ongoing,

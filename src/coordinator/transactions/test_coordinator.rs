@@ -6,31 +6,31 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use super::*;
 use crate::coordinator::machine::{LogProducer, Write};
-use crate::coordinator::test_shard::{Log, Stepped};
+use crate::coordinator::test_shard::{Log, TestShard};
 use crate::metadata::Image;
 use crate::types::{
-    Outcome, PartitionIndex, ProducerEpoch, ProducerIdAndEpoch, TopicName, TopicPartition,
+    PartitionIndex, ProducerEpoch, ProducerIdAndEpoch, TopicName, TopicPartition, TransactionResult,
 };
 
 /// Allocates producer ids from 1000 upwards, until an optional limit is reached.
 #[derive(Debug)]
-pub(super) struct CountedIds {
+pub(super) struct SequentialIds {
     next: AtomicI64,
     left: AtomicI64,
 }
 
-impl CountedIds {
+impl SequentialIds {
     pub(super) fn new() -> Arc<Self> {
         Arc::new(Self { next: AtomicI64::new(1000), left: AtomicI64::new(i64::MAX) })
     }
 
     /// Limits the remaining ids to `count`.
-    pub(super) fn leave(&self, count: i64) {
+    pub(super) fn limit_to(&self, count: i64) {
         self.left.store(count, Ordering::Relaxed);
     }
 }
 
-impl ProducerIdSource for CountedIds {
+impl ProducerIdSource for SequentialIds {
     fn try_next(&self) -> Option<ProducerId> {
         if self.left.fetch_sub(1, Ordering::Relaxed) <= 0 {
             self.left.store(0, Ordering::Relaxed);
@@ -40,12 +40,12 @@ impl ProducerIdSource for CountedIds {
     }
 }
 
-type Shard = Stepped<Transactions, Vec<KeyValue>, WriteMarkers>;
+type Shard = TestShard<Transactions, Vec<KeyValue>, WriteMarkers>;
 
 /// A transaction coordinator shard under test, with its dependencies.
-pub(super) struct Stepper {
+pub(super) struct TestCoordinator {
     shard: Shard,
-    pub(super) ids: Arc<CountedIds>,
+    pub(super) ids: Arc<SequentialIds>,
     pub(super) metrics: Arc<Metrics>,
 }
 
@@ -58,28 +58,28 @@ pub(super) fn settings() -> TransactionSettings {
     }
 }
 
-impl Stepper {
+impl TestCoordinator {
     /// A cluster whose `transaction.version` is `level`.
     pub(super) fn new(level: i16) -> Self {
-        let (ids, metrics) = (CountedIds::new(), Arc::<Metrics>::default());
+        let (ids, metrics) = (SequentialIds::new(), Arc::<Metrics>::default());
         let source = Arc::clone(&ids) as Arc<dyn ProducerIdSource>;
         let mut image = Image::default();
         Arc::make_mut(&mut image.features).insert(TRANSACTION_VERSION.to_owned(), level);
         let transactions = Transactions::new(Arc::new(settings()), source, Arc::clone(&metrics));
-        Self { shard: Shard::begin(transactions, image), ids, metrics }
+        Self { shard: Shard::with_machine(transactions, image), ids, metrics }
     }
 
     /// Reports all requested markers as written.
     pub(super) fn write_markers(&mut self) {
-        for errand in std::mem::take(&mut self.errands) {
-            self.report(&errand, errand.partitions.clone());
+        for effect in std::mem::take(&mut self.effects_emitted) {
+            self.report(&effect, effect.partitions.clone());
         }
     }
 
     /// Reports the markers of some partitions as written.
-    pub(super) fn report(&mut self, errand: &WriteMarkers, partitions: Vec<TopicPartition>) {
-        let WriteMarkers { id, errand, .. } = errand.clone();
-        self.ask(TransactionCommand::MarkersWritten { id, errand, partitions });
+    pub(super) fn report(&mut self, effect: &WriteMarkers, partitions: Vec<TopicPartition>) {
+        let WriteMarkers { id, errand: effect, .. } = effect.clone();
+        self.call(TransactionCommand::MarkersWritten { id, errand: effect, partitions });
     }
 
     /// Simulates a crash and reload. Pending responses and effects are lost.
@@ -87,7 +87,7 @@ impl Stepper {
         let source = Arc::clone(&self.ids) as Arc<dyn ProducerIdSource>;
         let settings = Arc::clone(&self.machine.settings);
         let metrics = Arc::clone(&self.metrics);
-        self.read_log(Transactions::new(settings, source, metrics));
+        self.replay_log(Transactions::new(settings, source, metrics));
         self.loaded();
     }
 
@@ -104,7 +104,7 @@ impl Stepper {
     }
 }
 
-impl Deref for Stepper {
+impl Deref for TestCoordinator {
     type Target = Shard;
 
     fn deref(&self) -> &Shard {
@@ -112,7 +112,7 @@ impl Deref for Stepper {
     }
 }
 
-impl DerefMut for Stepper {
+impl DerefMut for TestCoordinator {
     fn deref_mut(&mut self) -> &mut Shard {
         &mut self.shard
     }
@@ -137,21 +137,21 @@ impl Log<Transactions> for Vec<KeyValue> {
     }
 }
 
-impl From<TransactionErrand> for WriteMarkers {
-    fn from(TransactionErrand::WriteMarkers(asked): TransactionErrand) -> Self {
-        asked
+impl From<TransactionEffect> for WriteMarkers {
+    fn from(TransactionEffect::WriteMarkers(markers): TransactionEffect) -> Self {
+        markers
     }
 }
 
 /// Shorthands for producer requests.
-impl Stepper {
+impl TestCoordinator {
     pub(super) fn init(
         &mut self,
         id: &str,
         current: Option<ProducerIdAndEpoch>,
     ) -> Result<ProducerIdAndEpoch, TransactionError> {
-        match self.ask(init(id, current)) {
-            TransactionReply::InitProducer(verdict) => verdict,
+        match self.call(init(id, current)) {
+            TransactionReply::InitProducer(result) => result,
             other => panic!("{other:?}"),
         }
     }
@@ -163,8 +163,8 @@ impl Stepper {
         partitions: &[TopicPartition],
         version: TransactionVersion,
     ) -> Result<(), TransactionError> {
-        match self.ask(add(id, producer, partitions, version)) {
-            TransactionReply::AddPartitions(verdict) => verdict,
+        match self.call(add(id, producer, partitions, version)) {
+            TransactionReply::AddPartitions(result) => result,
             other => panic!("{other:?}"),
         }
     }
@@ -173,11 +173,11 @@ impl Stepper {
         &mut self,
         id: &str,
         producer: ProducerIdAndEpoch,
-        outcome: Outcome,
+        outcome: TransactionResult,
         version: TransactionVersion,
     ) -> Result<ProducerIdAndEpoch, TransactionError> {
-        match self.ask(end(id, producer, outcome, version)) {
-            TransactionReply::End(verdict) => verdict,
+        match self.call(end(id, producer, outcome, version)) {
+            TransactionReply::End(result) => result,
             other => panic!("{other:?}"),
         }
     }
@@ -205,7 +205,7 @@ pub(super) fn add(
 pub(super) fn end(
     id: &str,
     producer: ProducerIdAndEpoch,
-    outcome: Outcome,
+    outcome: TransactionResult,
     version: TransactionVersion,
 ) -> TransactionCommand {
     TransactionCommand::End(End { id: id.into(), producer, outcome, version })

@@ -35,7 +35,7 @@ impl TopicIds {
         &mut self,
         image: &Image,
         id: &TransactionalId,
-        known: &[TopicPartition],
+        existing: &[TopicPartition],
         used: impl IntoIterator<Item = &'a TopicPartition>,
     ) {
         let bindings = self.by_transaction.entry(id.clone()).or_default();
@@ -43,7 +43,7 @@ impl TopicIds {
             let topic = &partition.topic;
             let current = id_of(image, topic);
             if bindings.topics.insert(topic.clone(), current).is_some_and(|old| old != current) {
-                bindings.deleted.extend(known.iter().filter(|it| it.topic == *topic).cloned());
+                bindings.deleted.extend(existing.iter().filter(|it| it.topic == *topic).cloned());
             }
             bindings.deleted.remove(partition);
         }

@@ -39,7 +39,7 @@ pub(super) struct Ledger {
     used_bytes: AtomicUsize,
     used_by_pool: [AtomicUsize; POOLS],
     waiters: [AtomicUsize; POOLS],
-    is_short: AtomicBool,
+    is_exhausted: AtomicBool,
     queues: Mutex<[Queue; POOLS]>,
     /// Notified when a waiter joins a queue.
     enqueued: Notify,
@@ -93,7 +93,7 @@ impl Ledger {
             used_bytes: AtomicUsize::new(0),
             used_by_pool: Default::default(),
             waiters: Default::default(),
-            is_short: AtomicBool::new(false),
+            is_exhausted: AtomicBool::new(false),
             queues: Mutex::default(),
             enqueued: Notify::new(),
         }
@@ -115,18 +115,18 @@ impl Ledger {
         self.waiters[pool as usize].load(Ordering::Acquire)
     }
 
-    pub(super) fn is_short(&self) -> bool {
-        self.is_short.load(Ordering::Acquire)
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.is_exhausted.load(Ordering::Acquire)
     }
 
-    pub(super) fn is_wanted(&self) -> bool {
+    pub(super) fn has_waiters(&self) -> bool {
         Pool::ALL.into_iter().any(|pool| self.waiters(pool) > 0)
     }
 
-    pub(super) async fn wanted(&self) {
+    pub(super) async fn wait_for_waiter(&self) {
         loop {
             let enqueued = self.enqueued.notified();
-            if self.is_wanted() {
+            if self.has_waiters() {
                 return;
             }
             enqueued.await;
@@ -147,7 +147,7 @@ impl Ledger {
         } else {
             self.shrink(pool, &mut queues[pool as usize], grant, bytes);
         }
-        self.serve(&mut queues);
+        self.grant_waiters(&mut queues);
     }
 
     pub(super) fn enqueue(&self, pool: Pool, bytes: usize) -> Ticket {
@@ -156,7 +156,7 @@ impl Ledger {
         let ticket = queue.next_ticket;
         queue.next_ticket += 1;
         queue.waiting.insert(ticket, Waiter { bytes, waker: None });
-        self.serve(&mut queues);
+        self.grant_waiters(&mut queues);
         drop(queues);
         self.enqueued.notify_waiters();
         ticket
@@ -180,26 +180,27 @@ impl Ledger {
         } else if queue.waiting.remove(&ticket).is_none() {
             return;
         }
-        self.serve(&mut queues);
+        self.grant_waiters(&mut queues);
     }
 
     /// Grants memory to waiters. Pools of later request stages go first, because completing them
     /// frees memory.
-    fn serve(&self, queues: &mut [Queue; POOLS]) {
-        let mut is_short = false;
+    fn grant_waiters(&self, queues: &mut [Queue; POOLS]) {
+        let mut is_exhausted = false;
         for pool in Pool::ALL.into_iter().rev() {
             let queue = &mut queues[pool as usize];
             if queue.waiting.is_empty() && self.waiters(pool) == 0 {
                 continue;
             }
-            self.serve_pool(pool, queue);
+            self.grant_pool_waiters(pool, queue);
             self.waiters[pool as usize].store(queue.waiting.len(), Ordering::Release);
-            is_short |= queue.protected.is_some_and(|first| !self.fits_budget(pool, first.bytes));
+            is_exhausted |=
+                queue.protected.is_some_and(|first| !self.fits_budget(pool, first.bytes));
         }
-        self.is_short.store(is_short, Ordering::Release);
+        self.is_exhausted.store(is_exhausted, Ordering::Release);
     }
 
-    fn serve_pool(&self, pool: Pool, queue: &mut Queue) {
+    fn grant_pool_waiters(&self, pool: Pool, queue: &mut Queue) {
         let capacity = self.capacity(pool);
         let previous = queue.protected.take();
         let mut after = Bound::Unbounded;
@@ -241,9 +242,9 @@ impl Ledger {
     /// Adds `bytes` to `grant` if they fit and the protected waiter, if any, does not need them.
     fn admit_later(&self, pool: Pool, queue: &mut Queue, grant: &mut Grant, bytes: usize) -> bool {
         let limit = pool.limit_bytes(self.limit_bytes);
-        let gives_way = pool.role() == Role::Cache && self.is_short();
+        let must_yield = pool.role() == Role::Cache && self.is_exhausted();
         let fits_pool = self.used_by(pool).saturating_add(bytes) <= limit;
-        if gives_way || !fits_pool || !self.fits_budget(pool, bytes) {
+        if must_yield || !fits_pool || !self.fits_budget(pool, bytes) {
             return false;
         }
         if let Some(first) = &mut queue.protected {

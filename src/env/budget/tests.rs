@@ -4,7 +4,7 @@ use std::task::{Context, Poll, Waker};
 use super::*;
 
 #[test]
-fn a_permit_grows_beyond_the_budget_and_everyone_else_is_refused_until_it_shrinks() {
+fn overcommitted_budget_rejects_requests_until_the_permit_shrinks() {
     let budget = ByteBudget::new(10);
     let mut permit = budget.try_take(4).expect("within the budget");
     permit.resize(14);
@@ -17,19 +17,19 @@ fn a_permit_grows_beyond_the_budget_and_everyone_else_is_refused_until_it_shrink
 }
 
 #[tokio::test]
-async fn whoever_waits_hears_of_a_permit_that_shrinks() {
+async fn shrinking_a_permit_wakes_waiters() {
     let budget = ByteBudget::new(10);
     let mut permit = budget.try_take(10).expect("within the budget");
     let waiting = crate::env::spawn({
         let budget = Arc::clone(&budget);
         async move { budget.take(5).await.map(|permit| permit.bytes()) }
     });
-    while !budget.is_wanted() {
+    while !budget.has_waiters() {
         tokio::task::yield_now().await;
     }
     permit.resize(5);
     assert_eq!(waiting.await.expect("no panic"), Some(5));
-    assert!(!budget.is_wanted());
+    assert!(!budget.has_waiters());
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn queued(budget: &Arc<ByteBudget>, bytes: usize) -> Taking<'_> {
 }
 
 #[test]
-fn a_steady_load_of_small_takers_does_not_starve_a_large_one() {
+fn small_requests_do_not_starve_a_large_one() {
     let budget = ByteBudget::new(1_000);
     let mut load: std::collections::VecDeque<_> = (0..90).map(|_| budget.try_take(10)).collect();
     let mut large = queued(&budget, 800);
@@ -88,7 +88,7 @@ fn waiters_of_equal_size_are_served_in_the_order_of_their_arrival() {
 }
 
 #[test]
-fn small_takers_pass_a_waiter_behind_a_stalled_holder_without_end() {
+fn small_requests_overtake_a_stalled_waiter_indefinitely() {
     let budget = ByteBudget::new(1_000);
     let _stalled = budget.try_take(600).expect("free");
     let _large = queued(&budget, 1_000);
@@ -98,12 +98,12 @@ fn small_takers_pass_a_waiter_behind_a_stalled_holder_without_end() {
 }
 
 #[test]
-fn a_waiter_that_cannot_fit_beside_long_lived_state_holds_up_nobody() {
+fn waiter_that_cannot_fit_does_not_block_others() {
     let budget = ByteBudget::new(1_000);
     let state = budget.pool(Pool::Coordinators).try_take(500).expect("half");
     let mut large = queued(&budget, 900);
     assert!(budget.try_take(500).is_some());
-    assert!(!budget.is_short(), "caches are not evicted for it");
+    assert!(!budget.is_exhausted(), "caches are not evicted for it");
     drop(state);
     assert!(poll(&mut large).is_some());
 }
@@ -131,7 +131,7 @@ fn state_and_caches_together_leave_an_eighth_to_requests() {
 }
 
 #[test]
-fn caches_do_not_grow_while_the_budget_is_short() {
+fn caches_do_not_grow_while_the_budget_is_exhausted() {
     let budget = ByteBudget::new(1_000);
     let _held = budget.try_take(600).expect("free");
     let large = queued(&budget, 600);
@@ -148,5 +148,5 @@ fn a_cancelled_waiter_returns_what_it_was_granted() {
     drop(held);
     drop(first);
     drop(poll(&mut second).expect("its turn"));
-    assert_eq!((budget.used_bytes(), budget.is_wanted()), (0, false));
+    assert_eq!((budget.used_bytes(), budget.has_waiters()), (0, false));
 }

@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_are_found_by_their_key_and_nothing_else_is() {
+    fn find_returns_supported_apis_and_rejects_other_keys() {
         for api in APIS {
             assert_eq!(Api::find(api.key).map(|found| found.name), Some(api.name));
         }
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_ascend_and_versions_are_not_empty() {
+    fn keys_are_ascending_and_version_ranges_are_not_empty() {
         assert!(APIS.windows(2).all(|pair| pair[0].key < pair[1].key));
         for api in APIS {
             assert!(!api.versions.is_empty() && api.advertised_from <= *api.versions.start());
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn header_versions_are_those_of_kafkas_definitions() {
+    fn header_versions_match_kafkas_message_definitions() {
         use kafka_protocol::messages::ApiKey;
         for api in APIS {
             let key = ApiKey::try_from(api.key).expect("a Kafka key");
@@ -195,7 +195,7 @@ mod tests {
 
     #[test]
     #[expect(clippy::disallowed_methods, reason = "the page is a file of the repository")]
-    fn the_page_of_apis_is_up_to_date() {
+    fn generated_api_page_is_up_to_date() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/apis.md");
         if std::env::var_os("HIGHWATER_WRITE_DOCS").is_some() {
             std::fs::write(path, markdown()).expect("docs/apis.md is writable");

@@ -5,7 +5,7 @@
 
 use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
-use super::shared::transactions::{self, Codes};
+use super::shared::transactions::{self, SupportedCodes};
 use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::{ErrorCode, Outcome, codec};
 
@@ -18,8 +18,8 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let producer = transactions::producer(body.producer_id.0, body.producer_epoch);
     let id = (&**body.transactional_id).into();
     let step = request.session.add_offsets_to_txn(id, producer, &body.group_id);
-    let codes = Codes::of(version, FENCED_FROM, ABORTABLE_FROM);
-    Ok(Outcome::of_step(step, move |added| {
+    let codes = SupportedCodes::for_version(version, FENCED_FROM, ABORTABLE_FROM);
+    Ok(Outcome::from_step(step, move |added| {
         let code = codes.translate(added).err().unwrap_or(ErrorCode::None);
         codec::encode(&AddOffsetsToTxnResponse::default().with_error_code(code.number()), version)
     }))

@@ -12,7 +12,7 @@ use kafka_protocol::messages::add_partitions_to_txn_response::{
 };
 use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
-use super::shared::transactions::{self, Codes};
+use super::shared::transactions::{self, SupportedCodes};
 use crate::broker::BoxFuture;
 use crate::broker::session::{
     MetadataView, Session, TxnPartition, TxnPartitionError, TxnPartitions, TxnRequester,
@@ -23,25 +23,26 @@ use crate::kafka::responses::coordinators;
 use crate::types::{PartitionIndex, TransactionVersion};
 
 /// The first version with several transactions.
-const SEVERAL_FROM: i16 = 4;
+const BATCHED_FROM: i16 = 4;
 const FENCED_FROM: i16 = 2;
 /// TRANSACTION_ABORTABLE results only from verification, and every version that can verify has the
 /// code.
-const ABORTABLE_FROM: i16 = SEVERAL_FROM;
+const ABORTABLE_FROM: i16 = BATCHED_FROM;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: AddPartitionsToTxnRequest = request.decode()?;
     let RequestContext { version, session, .. } = request;
-    let transactions = if version < SEVERAL_FROM { vec![alone(body)] } else { body.transactions };
+    let transactions =
+        if version < BATCHED_FROM { vec![single_transaction(body)] } else { body.transactions };
     let metadata = session.metadata();
-    let mut asked = Vec::with_capacity(transactions.len());
+    let mut pending = Vec::with_capacity(transactions.len());
     for transaction in transactions {
         let codes = add(&session, &metadata, &transaction, version);
-        asked.push((transaction, codes));
+        pending.push((transaction, codes));
     }
     Ok(coordinators::later(version, async move {
-        let mut results = Vec::with_capacity(asked.len());
-        for (transaction, codes) in asked {
+        let mut results = Vec::with_capacity(pending.len());
+        for (transaction, codes) in pending {
             results.push(result(transaction, codes.await));
         }
         response(results, version)
@@ -49,7 +50,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
 }
 
 /// Converts the fields of versions 0-3 into a transaction entry.
-fn alone(body: AddPartitionsToTxnRequest) -> AddPartitionsToTxnTransaction {
+fn single_transaction(body: AddPartitionsToTxnRequest) -> AddPartitionsToTxnTransaction {
     AddPartitionsToTxnTransaction::default()
         .with_transactional_id(body.v3_and_below_transactional_id)
         .with_producer_id(body.v3_and_below_producer_id)
@@ -65,8 +66,8 @@ fn add(
     transaction: &AddPartitionsToTxnTransaction,
     version: i16,
 ) -> BoxFuture<Vec<ErrorCode>> {
-    let several = version >= SEVERAL_FROM;
-    let requester = if several { TxnRequester::Broker } else { TxnRequester::Client };
+    let is_batched = version >= BATCHED_FROM;
+    let requester = if is_batched { TxnRequester::Broker } else { TxnRequester::Client };
     let found = lookup(metadata, &transaction.topics, requester);
     let count = found.len();
     if found.iter().any(Result::is_err) {
@@ -81,10 +82,10 @@ fn add(
         id,
         producer: transactions::producer(transaction.producer_id.0, transaction.producer_epoch),
         partitions: found.into_iter().flatten().collect(),
-        version: if several { TransactionVersion::V2 } else { TransactionVersion::V1 },
+        version: if is_batched { TransactionVersion::V2 } else { TransactionVersion::V1 },
     };
-    let codes = Codes::of(version, FENCED_FROM, ABORTABLE_FROM);
-    if several && transaction.verify_only {
+    let codes = SupportedCodes::for_version(version, FENCED_FROM, ABORTABLE_FROM);
+    if is_batched && transaction.verify_only {
         return verify(session, partitions, codes);
     }
     let added = session.add_partitions_to_txn(partitions);
@@ -112,16 +113,20 @@ fn lookup(
     found
 }
 
-fn verify(session: &Session, partitions: TxnPartitions, codes: Codes) -> BoxFuture<Vec<ErrorCode>> {
+fn verify(
+    session: &Session,
+    partitions: TxnPartitions,
+    codes: SupportedCodes,
+) -> BoxFuture<Vec<ErrorCode>> {
     let count = partitions.partitions.len();
     let verified = session.verify_txn_partitions(partitions);
     Box::pin(async move {
         match codes.translate(verified.await) {
-            Ok(verdicts) => {
-                let code = |verdict: Result<(), _>| {
-                    verdict.err().map_or(ErrorCode::None, |error| codes.code(error))
+            Ok(results) => {
+                let code = |result: Result<(), _>| {
+                    result.err().map_or(ErrorCode::None, |error| codes.code(error))
                 };
-                verdicts.into_iter().map(code).collect()
+                results.into_iter().map(code).collect()
             }
             Err(code) => vec![code; count],
         }
@@ -134,10 +139,11 @@ fn result(
 ) -> AddPartitionsToTxnResult {
     // Kafka includes a topic without partitions, unless the request only verifies or a lookup
     // failed.
-    let names_all = !transaction.verify_only && !codes.iter().any(is_refused_before_asking);
-    let is_named = |topic: &AddPartitionsToTxnTopic| names_all || !topic.partitions.is_empty();
+    let includes_empty_topics = !transaction.verify_only && !codes.iter().any(is_lookup_error);
+    let is_included =
+        |topic: &AddPartitionsToTxnTopic| includes_empty_topics || !topic.partitions.is_empty();
     let mut codes = codes.into_iter();
-    let topics = transaction.topics.into_iter().filter(is_named).map(|topic| {
+    let topics = transaction.topics.into_iter().filter(is_included).map(|topic| {
         let partitions = topic.partitions.into_iter().zip(codes.by_ref());
         let partitions = partitions.map(|(index, code)| {
             AddPartitionsToTxnPartitionResult::default()
@@ -154,7 +160,7 @@ fn result(
 }
 
 /// Whether `code` results from a failed [`lookup`]. These codes never occur together with others.
-fn is_refused_before_asking(code: &ErrorCode) -> bool {
+fn is_lookup_error(code: &ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::TopicAuthorizationFailed
@@ -165,7 +171,7 @@ fn is_refused_before_asking(code: &ErrorCode) -> bool {
 
 fn response(results: Vec<AddPartitionsToTxnResult>, version: i16) -> AddPartitionsToTxnResponse {
     let response = AddPartitionsToTxnResponse::default();
-    if version >= SEVERAL_FROM {
+    if version >= BATCHED_FROM {
         return response.with_results_by_transaction(results);
     }
     let topics = results.into_iter().flat_map(|result| result.topic_results);

@@ -30,8 +30,8 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         |topic| &mut topic.partitions,
         |partition| partition.partition_index,
     );
-    let bytes = blocking::bytes_like(request.body.len());
-    Ok(blocking::later_reply(request.session, request.version, bytes, move |session| {
+    let bytes = blocking::estimate_from_request(request.body.len());
+    Ok(blocking::later_message(request.session, request.version, bytes, move |session| {
         respond(session, &body)
     }))
 }
@@ -47,7 +47,8 @@ fn respond(
     let metadata = session.metadata();
     let topic = |topic: &ReassignableTopic| {
         let partitions = topic.partitions.iter();
-        let partitions = partitions.map(|asked| reassign(session, &metadata, &topic.name, asked));
+        let partitions =
+            partitions.map(|requested| reassign(session, &metadata, &topic.name, requested));
         ReassignableTopicResponse::default()
             .with_name(topic.name.clone())
             .with_partitions(partitions.collect())
@@ -62,10 +63,10 @@ fn reassign(
     session: &Session,
     metadata: &MetadataView,
     topic: &str,
-    asked: &ReassignablePartition,
+    requested: &ReassignablePartition,
 ) -> ReassignablePartitionResponse {
-    let index = asked.partition_index;
-    let (code, message) = match verdict(session, metadata, topic, asked) {
+    let index = requested.partition_index;
+    let (code, message) = match validate(session, metadata, topic, requested) {
         Ok(()) => (ErrorCode::None, None),
         Err((code, message)) => (code, message),
     };
@@ -75,23 +76,23 @@ fn reassign(
         .with_error_message(codec::optional_text(message.as_deref()))
 }
 
-type Refusal = (ErrorCode, Option<String>);
+type Rejection = (ErrorCode, Option<String>);
 
-fn verdict(
+fn validate(
     session: &Session,
     metadata: &MetadataView,
     topic: &str,
-    asked: &ReassignablePartition,
-) -> Result<(), Refusal> {
-    let index = asked.partition_index;
+    requested: &ReassignablePartition,
+) -> Result<(), Rejection> {
+    let index = requested.partition_index;
     let state = metadata.partition_for_describe(TopicRef::Name(topic), PartitionIndex::new(index));
     let Some(state) = state else {
-        let topic = codec::quoted(topic);
+        let topic = codec::truncate_topic_name(topic);
         let message =
             format!("Unable to find a topic named {topic}, or a partition {index} of it.");
         return Err((ErrorCode::UnknownTopicOrPartition, Some(message)));
     };
-    let Some(replicas) = &asked.replicas else {
+    let Some(replicas) = &requested.replicas else {
         return Err((ErrorCode::NoReassignmentInProgress, None));
     };
     let node = session.node_id().get();
@@ -103,7 +104,10 @@ fn verdict(
         return Err((ErrorCode::InvalidReplicaAssignment, Some(message)));
     }
     let same = replicas.len() == state.replicas.len()
-        && replicas.iter().zip(&state.replicas).all(|(asked, has)| asked.0 == has.get());
+        && replicas
+            .iter()
+            .zip(&state.replicas)
+            .all(|(requested, current)| requested.0 == current.get());
     if same {
         return Ok(());
     }

@@ -20,8 +20,8 @@ use crate::types::{PartitionIndex, TopicName};
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: AlterReplicaLogDirsRequest = request.decode()?;
     let (version, session) = (request.version, request.session.clone());
-    let bytes = blocking::bytes_like(request.body.len());
-    Ok(blocking::serial_reply(session, version, bytes, move |session| respond(session, &body)))
+    let bytes = blocking::estimate_from_request(request.body.len());
+    Ok(blocking::serial_message(session, version, bytes, move |session| respond(session, &body)))
 }
 
 fn respond(session: &Session, body: &AlterReplicaLogDirsRequest) -> AlterReplicaLogDirsResponse {
@@ -62,7 +62,7 @@ fn move_one(session: &Session, topic: &str, index: i32, path: &str) -> ErrorCode
     if TopicName::new(topic).is_ok() {
         tracing::warn!(
             partition = %format_args!("{topic}-{index}"),
-            log_dir = codec::quoted(path),
+            log_dir = codec::truncate_topic_name(path),
             %error,
             "rejected a request to move the partition to another log directory"
         );

@@ -17,20 +17,20 @@ use crate::kafka::{Disconnect, ErrorCode, Outcome, guard};
 use crate::types::BrokerId;
 
 /// A supported feature and its range of levels (Kafka's `Feature` and `MetadataVersion`).
-struct ServedFeature {
+struct SupportedFeature {
     name: &'static str,
     min: i16,
     max: i16,
 }
 
 /// Sorted by name.
-const FEATURES: [ServedFeature; 4] = [
-    ServedFeature { name: GROUP_VERSION, min: 0, max: 1 },
-    ServedFeature { name: "kraft.version", min: 0, max: 1 },
+const FEATURES: [SupportedFeature; 4] = [
+    SupportedFeature { name: GROUP_VERSION, min: 0, max: 1 },
+    SupportedFeature { name: "kraft.version", min: 0, max: 1 },
     // From 3.3-IV3, the lowest level that Kafka 4 supports, to 4.0-IV3, the level of a newly
     // formatted directory.
-    ServedFeature { name: "metadata.version", min: 7, max: 25 },
-    ServedFeature { name: TRANSACTION_VERSION, min: 0, max: 2 },
+    SupportedFeature { name: "metadata.version", min: 7, max: 25 },
+    SupportedFeature { name: TRANSACTION_VERSION, min: 0, max: 2 },
 ];
 
 /// The first version whose clients accept a minimum level of 0 (KIP-1022).
@@ -41,18 +41,21 @@ const CLIENT_NAMES_FROM: i16 = 3;
 /// `apis` is the advertised version range of every API.
 pub(crate) fn handle(request: RequestContext, apis: Vec<ApiVersion>) -> HandlerResult {
     let version = request.version;
-    let (asked, target) = read(&request)?;
-    let named = version >= CLIENT_NAMES_FROM;
-    if named && !(is_name(&asked.client_software_name) && is_name(&asked.client_software_version)) {
-        return Ok(newer_versions::reply(&failed(ErrorCode::InvalidRequest), version));
+    let (body, target) = read(&request)?;
+    let has_client_names = version >= CLIENT_NAMES_FROM;
+    if has_client_names
+        && !(is_valid_client_name(&body.client_software_name)
+            && is_valid_client_name(&body.client_software_version))
+    {
+        return Ok(newer_versions::respond(&failed(ErrorCode::InvalidRequest), version));
     }
     let session = &request.session;
-    let misrouted = target.refusal(session.metadata().cluster_id(), session.node_id());
-    if let Some(refusal) = misrouted {
-        return Ok(newer_versions::reply(&failed(refusal), version));
+    let misrouted = target.mismatch(session.metadata().cluster_id(), session.node_id());
+    if let Some(code) = misrouted {
+        return Ok(newer_versions::respond(&failed(code), version));
     }
     let response = ApiVersionsResponse::default().with_api_keys(apis);
-    Ok(newer_versions::reply(&with_features(response, &request), version))
+    Ok(newer_versions::respond(&with_features(response, &request), version))
 }
 
 /// The cluster and broker that the client intends to reach (version 5). An address may have been
@@ -69,7 +72,7 @@ impl Target {
     const ANY_NODE: i32 = -1;
 
     /// The error for a client that has reached the wrong broker. It must send both ids or neither.
-    fn refusal(&self, cluster_id: &str, node_id: BrokerId) -> Option<ErrorCode> {
+    fn mismatch(&self, cluster_id: &str, node_id: BrokerId) -> Option<ErrorCode> {
         match (self.cluster_id.as_deref(), self.node_id) {
             (None, Self::ANY_NODE) => None,
             (None, _) | (Some(_), Self::ANY_NODE) => Some(ErrorCode::InvalidRequest),
@@ -80,19 +83,19 @@ impl Target {
 }
 
 fn read(request: &RequestContext) -> Result<(ApiVersionsRequest, Target), Disconnect> {
-    let (asked, mut new_fields) =
+    let (body, mut new_fields) =
         newer_versions::body(request.body.clone(), request.version, guard::API_VERSIONS)?;
     let cluster_id = new_fields.next(|reader| Ok(reader.nullable_text()?.map(str::to_owned)))?;
     let node_id = new_fields.next(|reader| reader.int32())?;
     let target =
         Target { cluster_id: cluster_id.flatten(), node_id: node_id.unwrap_or(Target::ANY_NODE) };
-    Ok((asked, target))
+    Ok((body, target))
 }
 
 /// The response to an unsupported version. It is encoded as version 0, which every client can
 /// parse, and lists the supported versions of ApiVersions so that the client can retry (KIP-511).
 pub(crate) fn unsupported_version(own_range: ApiVersion) -> Outcome {
-    codec::reply(&failed(ErrorCode::UnsupportedVersion).with_api_keys(vec![own_range]), 0)
+    codec::respond(&failed(ErrorCode::UnsupportedVersion).with_api_keys(vec![own_range]), 0)
 }
 
 fn failed(error: ErrorCode) -> ApiVersionsResponse {
@@ -114,14 +117,14 @@ fn with_features(response: ApiVersionsResponse, request: &RequestContext) -> Api
 
 /// The metadata of an existing directory may have a higher level than the maximum here. That level
 /// is kept and reported as supported.
-fn supported(feature: &ServedFeature, level: Option<i16>) -> SupportedFeatureKey {
+fn supported(feature: &SupportedFeature, level: Option<i16>) -> SupportedFeatureKey {
     SupportedFeatureKey::default()
         .with_name(StrBytes::from_static_str(feature.name))
         .with_min_version(feature.min)
         .with_max_version(level.unwrap_or(0).max(feature.max))
 }
 
-fn at_level(feature: &ServedFeature, level: i16) -> FinalizedFeatureKey {
+fn at_level(feature: &SupportedFeature, level: i16) -> FinalizedFeatureKey {
     FinalizedFeatureKey::default()
         .with_name(StrBytes::from_static_str(feature.name))
         .with_min_version_level(level)
@@ -129,7 +132,7 @@ fn at_level(feature: &ServedFeature, level: i16) -> FinalizedFeatureKey {
 }
 
 /// Kafka's pattern for client names, `[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?`.
-fn is_name(text: &str) -> bool {
+fn is_valid_client_name(text: &str) -> bool {
     let inner = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'.');
     let outer = |b: Option<&u8>| b.is_some_and(u8::is_ascii_alphanumeric);
     let bytes = text.as_bytes();
@@ -141,12 +144,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn client_names_are_those_that_kafka_takes() {
+    fn client_names_are_validated_as_in_kafka() {
         for name in ["apache-kafka-java", "4.4.0", "a", "librdkafka", "v1.22.3", "a-.b"] {
-            assert!(is_name(name), "{name}");
+            assert!(is_valid_client_name(name), "{name}");
         }
         for name in ["", "-a", "a-", ".", "a b", "a_b", "caf\u{e9}", "a\0"] {
-            assert!(!is_name(name), "{name:?}");
+            assert!(!is_valid_client_name(name), "{name:?}");
         }
     }
 }

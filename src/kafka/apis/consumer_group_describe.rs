@@ -34,25 +34,25 @@ struct Groups {
 impl Entries for Groups {
     const API: &'static str = "ConsumerGroupDescribe";
     const FLEXIBLE_FROM: i16 = 0;
-    type Asked = GroupId;
+    type Key = GroupId;
     type Entry = DescribedGroup;
 
     fn size(&self, session: &Session, group: &GroupId) -> EntrySize {
         EntrySize { state_bytes: session.group_state_bytes(group), rows: 0 }
     }
 
-    fn ask(&self, session: &Session, group: &GroupId) -> BoxFuture<DescribedGroup> {
+    fn send(&self, session: &Session, group: &GroupId) -> BoxFuture<DescribedGroup> {
         let command = GroupCommand::DescribeConsumer((&***group).into());
         let (described, group) = (groups::send(session, group, command), group.clone());
         let operations = self.operations;
         Box::pin(async move {
-            shaped(described.await.unwrap_or_else(failed).with_group_id(group), operations)
+            with_operations(described.await.unwrap_or_else(failed).with_group_id(group), operations)
         })
     }
 
-    fn refuse(&self, group: GroupId) -> DescribedGroup {
-        let refused = failed(oversized::CODE).with_group_id(group);
-        refused.with_error_message(Some(oversized::MESSAGE.into()))
+    fn oversized_entry(&self, group: GroupId) -> DescribedGroup {
+        let entry = failed(oversized::CODE).with_group_id(group);
+        entry.with_error_message(Some(oversized::MESSAGE.into()))
     }
 }
 
@@ -60,7 +60,7 @@ fn failed(code: ErrorCode) -> DescribedGroup {
     DescribedGroup::default().with_error_code(code.number())
 }
 
-fn shaped(group: DescribedGroup, operations: Option<i32>) -> DescribedGroup {
+fn with_operations(group: DescribedGroup, operations: Option<i32>) -> DescribedGroup {
     if let Some(operations) = operations
         && group.error_code == 0
     {

@@ -12,8 +12,8 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: ConsumerGroupHeartbeatRequest = request.decode()?;
     let group = body.group_id.clone();
     let command = GroupCommand::ConsumerHeartbeat(groups::call(&request, body));
-    let heard = groups::send(&request.session, &group, command);
-    Ok(coordinators::later(request.version, async move { heard.await.unwrap_or_else(failed) }))
+    let pending = groups::send(&request.session, &group, command);
+    Ok(coordinators::later(request.version, async move { pending.await.unwrap_or_else(failed) }))
 }
 
 fn failed(code: ErrorCode) -> ConsumerGroupHeartbeatResponse {

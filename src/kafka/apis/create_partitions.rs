@@ -17,13 +17,13 @@ use crate::types::BrokerId;
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: CreatePartitionsRequest = request.decode()?;
     let RequestContext { version, session, body: frame, .. } = request;
-    let bytes = blocking::bytes_like(frame.len());
-    let wanted = CreatePartitions {
+    let bytes = blocking::estimate_from_request(frame.len());
+    let command = CreatePartitions {
         mode: if body.validate_only { Mode::ValidateOnly } else { Mode::Apply },
         topics: body.topics.iter().map(growth).collect(),
     };
-    Ok(blocking::serial_reply(session, version, bytes, move |session| {
-        let results = session.create_partitions(wanted).into_iter().map(result).collect();
+    Ok(blocking::serial_message(session, version, bytes, move |session| {
+        let results = session.create_partitions(command).into_iter().map(result).collect();
         CreatePartitionsResponse::default().with_results(results)
     }))
 }

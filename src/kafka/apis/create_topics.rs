@@ -29,18 +29,18 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let RequestContext { version, session, .. } = request;
     // Older versions return no configs, so their response is no larger than the request.
     let bytes = if version >= FLEXIBLE_FROM { body.topics.len() * TOPIC_BYTES } else { 0 };
-    if oversized::refuses(&session, "CreateTopics", bytes) {
-        let refused = |number: usize, _| too_many(&body.topics[number]);
-        return Ok(codec::encode_list(version, FLEXIBLE_FROM, body.topics.len(), refused).into());
+    if oversized::too_large(&session, "CreateTopics", bytes) {
+        let rejected = |number: usize, _| oversized_result(&body.topics[number]);
+        return Ok(codec::encode_list(version, FLEXIBLE_FROM, body.topics.len(), rejected).into());
     }
-    let wanted = CreateTopics {
+    let command = CreateTopics {
         mode: if body.validate_only { Mode::ValidateOnly } else { Mode::Apply },
         topics: body.topics.iter().map(spec).collect(),
     };
-    Ok(blocking::serial(session, bytes, move |session| respond(session, wanted, version)))
+    Ok(blocking::serial(session, bytes, move |session| respond(session, command, version)))
 }
 
-fn too_many(topic: &CreatableTopic) -> CreatableTopicResult {
+fn oversized_result(topic: &CreatableTopic) -> CreatableTopicResult {
     CreatableTopicResult::default()
         .with_name(topic.name.clone())
         .with_error_code(oversized::CODE.number())
@@ -73,8 +73,8 @@ fn spec(topic: &CreatableTopic) -> TopicSpec {
 
 /// Each result includes the topic's configs. For ten thousand topics that fits in memory only in
 /// encoded form, so results are encoded one at a time.
-fn respond(session: &Session, wanted: CreateTopics, version: i16) -> Result<Response, Disconnect> {
-    let outcomes = session.create_topics(wanted);
+fn respond(session: &Session, command: CreateTopics, version: i16) -> Result<Response, Disconnect> {
+    let outcomes = session.create_topics(command);
     let configs = session.created_topic_configs();
     codec::encode_list(version, FLEXIBLE_FROM, outcomes.len(), |number, _| {
         result(&outcomes[number], &configs, version)

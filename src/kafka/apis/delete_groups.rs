@@ -9,9 +9,9 @@ use kafka_protocol::messages::{DeleteGroupsRequest, GroupId};
 
 use super::shared::groups;
 use crate::coordinator::groups::GroupCommand;
-use crate::kafka::codec::newer_versions::Raised;
+use crate::kafka::codec::newer_versions::Extended;
 use crate::kafka::request::{HandlerResult, RequestContext};
-use crate::kafka::responses::coordinators::Asked;
+use crate::kafka::responses::coordinators::PendingResult;
 use crate::kafka::{Disconnect, ErrorCode, Outcome, Response, codec, guard};
 use crate::types::wire::Writer;
 
@@ -20,16 +20,16 @@ const FLEXIBLE_FROM: i16 = 2;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: DeleteGroupsRequest = request.decode_newer(guard::DELETE_GROUPS)?;
-    let doomed = unique(body.groups_names);
-    let mut asked: Vec<Asked<DeletableGroupResult>> = Vec::with_capacity(doomed.len());
-    for group in &doomed {
+    let group_ids = unique(body.groups_names);
+    let mut pending: Vec<PendingResult<DeletableGroupResult>> = Vec::with_capacity(group_ids.len());
+    for group in &group_ids {
         let command = GroupCommand::DeleteGroup((&***group).into());
-        asked.push(groups::send(&request.session, group, command));
+        pending.push(groups::send(&request.session, group, command));
     }
     Ok(Outcome::Later(Box::pin(async move {
-        let mut results = Vec::with_capacity(asked.len());
-        for (group, asked) in doomed.into_iter().zip(asked) {
-            results.push(asked.await.unwrap_or_else(failed).with_group_id(group));
+        let mut results = Vec::with_capacity(pending.len());
+        for (group, pending) in group_ids.into_iter().zip(pending) {
+            results.push(pending.await.unwrap_or_else(failed).with_group_id(group));
         }
         respond(results, request.version)
     })))
@@ -39,7 +39,7 @@ fn respond(results: Vec<DeletableGroupResult>, version: i16) -> Result<Response,
     let mut results = results.into_iter();
     codec::encode_list(version, FLEXIBLE_FROM, results.len(), |_, _| {
         let message = results.next().expect("`encode_list` requests one element per result");
-        Raised { message, new_fields: |writer: &mut Writer| writer.text(None) }
+        Extended { message, new_fields: |writer: &mut Writer| writer.text(None) }
     })
 }
 

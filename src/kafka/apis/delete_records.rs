@@ -39,7 +39,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let mut topics = body.topics;
     // Kafka omits topics without partitions from the response.
     topics.retain(|topic| !topic.partitions.is_empty());
-    Ok(Outcome::of_step(step, move |deleted| {
+    Ok(Outcome::from_step(step, move |deleted| {
         let deleted: Vec<_> = deleted.into_iter().map(|result| result.map_err(code)).collect();
         codec::encode(&response(topics, &deleted), version)
     }))
@@ -52,7 +52,8 @@ fn response(
     let mut results = deleted.iter();
     let topics = topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().zip(results.by_ref());
-        let partitions = partitions.map(|(asked, result)| partition(asked.partition_index, result));
+        let partitions =
+            partitions.map(|(requested, result)| partition(requested.partition_index, result));
         DeleteRecordsTopicResult::default()
             .with_partitions(partitions.collect())
             .with_name(topic.name)

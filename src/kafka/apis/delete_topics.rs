@@ -14,24 +14,26 @@ use crate::types::Uuid;
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: DeleteTopicsRequest = request.decode()?;
     let RequestContext { version, session, body: frame, .. } = request;
-    let bytes = blocking::bytes_like(frame.len());
-    let doomed = doomed(&body);
-    Ok(blocking::serial_reply(session, version, bytes, move |session| {
-        let results =
-            session.delete_topics(doomed).into_iter().map(|outcome| result(outcome, version));
+    let bytes = blocking::estimate_from_request(frame.len());
+    let topics_to_delete = topics_to_delete(&body);
+    Ok(blocking::serial_message(session, version, bytes, move |session| {
+        let results = session
+            .delete_topics(topics_to_delete)
+            .into_iter()
+            .map(|outcome| result(outcome, version));
         DeleteTopicsResponse::default().with_responses(results.collect())
     }))
 }
 
 /// Versions before 6 have only names.
-fn doomed(body: &DeleteTopicsRequest) -> Vec<TopicToDelete> {
+fn topics_to_delete(body: &DeleteTopicsRequest) -> Vec<TopicToDelete> {
     let by_name = |name: String| TopicToDelete { name: Some(name), id: Uuid::ZERO };
     let named = codec::names(&body.topic_names).into_iter().map(by_name);
-    let pointed_at = body.topics.iter().map(|topic| TopicToDelete {
+    let by_name_or_id = body.topics.iter().map(|topic| TopicToDelete {
         name: topic.name.as_ref().map(|name| name.to_string()),
         id: codec::id_from_wire(topic.topic_id),
     });
-    named.chain(pointed_at).collect()
+    named.chain(by_name_or_id).collect()
 }
 
 fn result(outcome: DeleteTopicOutcome, version: i16) -> DeletableTopicResult {

@@ -15,16 +15,16 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: DescribeClusterRequest = request.decode()?;
     let response = match body.endpoint_type {
         BROKERS => described(&request, &body),
-        CONTROLLERS => refused(
+        CONTROLLERS => error_response(
             ErrorCode::MismatchedEndpointType,
             "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER",
         ),
-        other => refused(
+        other => error_response(
             ErrorCode::UnsupportedEndpointType,
             &format!("Unsupported endpoint type {other}"),
         ),
     };
-    Ok(codec::reply(&response, request.version))
+    Ok(codec::respond(&response, request.version))
 }
 
 fn described(request: &RequestContext, body: &DescribeClusterRequest) -> DescribeClusterResponse {
@@ -48,7 +48,7 @@ fn described(request: &RequestContext, body: &DescribeClusterRequest) -> Describ
         .with_cluster_authorized_operations(operations)
 }
 
-fn refused(code: ErrorCode, message: &str) -> DescribeClusterResponse {
+fn error_response(code: ErrorCode, message: &str) -> DescribeClusterResponse {
     DescribeClusterResponse::default()
         .with_error_code(code.number())
         .with_error_message(Some(codec::text(message)))

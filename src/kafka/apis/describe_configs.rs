@@ -41,14 +41,18 @@ const FLEXIBLE_FROM: i16 = 4;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let mut body: DescribeConfigsRequest = request.decode()?;
-    duplicates::remove(&mut body.resources, |asked| {
-        (asked.resource_type, asked.resource_name.clone(), asked.configuration_keys.clone())
+    duplicates::remove(&mut body.resources, |requested| {
+        (
+            requested.resource_type,
+            requested.resource_name.clone(),
+            requested.configuration_keys.clone(),
+        )
     });
-    if is_short(&body) {
+    if is_small(&body) {
         return Ok(respond(&request.session, &body, request.version).into());
     }
     let version = request.version;
-    let bytes: usize = body.resources.iter().map(bytes_of).sum();
+    let bytes: usize = body.resources.iter().map(estimated_bytes).sum();
     let bytes = bytes.min(response_bytes_max(&request.session) + BROKER_BYTES);
     Ok(blocking::later(request.session, bytes, move |session| respond(session, &body, version)))
 }
@@ -57,7 +61,7 @@ fn response_bytes_max(session: &Session) -> usize {
     RESPONSE_BYTES_MAX.min(session.response_memory().limit_bytes())
 }
 
-fn is_short(body: &DescribeConfigsRequest) -> bool {
+fn is_small(body: &DescribeConfigsRequest) -> bool {
     body.resources.len() <= TOPICS_INLINE_MAX && !body.resources.iter().any(is_broker)
 }
 
@@ -65,7 +69,7 @@ fn is_broker(resource: &DescribeConfigsResource) -> bool {
     ResourceType::from_code(resource.resource_type) == Some(ResourceType::Broker)
 }
 
-fn bytes_of(resource: &DescribeConfigsResource) -> usize {
+fn estimated_bytes(resource: &DescribeConfigsResource) -> usize {
     if is_broker(resource) { BROKER_BYTES } else { TOPIC_BYTES }
 }
 
@@ -74,26 +78,26 @@ fn respond(
     body: &DescribeConfigsRequest,
     version: i16,
 ) -> Result<Response, Disconnect> {
-    let asked: Option<Vec<ResourceToDescribe>> = body.resources.iter().map(asked).collect();
+    let requested: Option<Vec<ResourceToDescribe>> = body.resources.iter().map(requested).collect();
     let metadata = session.metadata();
-    let (show, limit) = (Show::of(body, version), response_bytes_max(session));
+    let (details, limit) = (ConfigDetails::of(body, version), response_bytes_max(session));
     codec::encode_list(version, FLEXIBLE_FROM, body.resources.len(), |number, bytes_so_far| {
         let resource = &body.resources[number];
-        match &asked {
+        match &requested {
             Some(_) if oversized::exceeds(session, "DescribeConfigs", bytes_so_far, limit) => {
-                too_long(resource)
+                oversized_result(resource)
             }
-            Some(asked) => match session.describe_configs(&metadata, &asked[number]) {
-                Ok(configs) => show.resource(resource, &configs),
+            Some(requested) => match session.describe_configs(&metadata, &requested[number]) {
+                Ok(configs) => details.resource(resource, &configs),
                 Err(error) => failed(resource, &error),
             },
             // As in Kafka, one unknown resource type fails the whole request.
-            None => refused(resource),
+            None => invalid_request(resource),
         }
     })
 }
 
-fn asked(resource: &DescribeConfigsResource) -> Option<ResourceToDescribe> {
+fn requested(resource: &DescribeConfigsResource) -> Option<ResourceToDescribe> {
     let kind = ResourceType::from_code(resource.resource_type)?;
     let keys = resource.configuration_keys.as_ref();
     Some(ResourceToDescribe {
@@ -102,14 +106,14 @@ fn asked(resource: &DescribeConfigsResource) -> Option<ResourceToDescribe> {
     })
 }
 
-fn refused(resource: &DescribeConfigsResource) -> DescribeConfigsResult {
+fn invalid_request(resource: &DescribeConfigsResource) -> DescribeConfigsResult {
     let code = ErrorCode::InvalidRequest;
     result(resource)
         .with_error_code(code.number())
         .with_error_message(Some(codec::text(code.text())))
 }
 
-fn too_long(resource: &DescribeConfigsResource) -> DescribeConfigsResult {
+fn oversized_result(resource: &DescribeConfigsResource) -> DescribeConfigsResult {
     let message = "The response would be too large; request fewer resources at a time.";
     result(resource)
         .with_error_code(oversized::CODE.number())
@@ -136,13 +140,13 @@ fn failed(
 }
 
 /// The config details that the client requested and that its version supports.
-struct Show {
+struct ConfigDetails {
     synonyms: bool,
     kind: bool,
     documentation: bool,
 }
 
-impl Show {
+impl ConfigDetails {
     fn of(body: &DescribeConfigsRequest, version: i16) -> Self {
         Self {
             synonyms: body.include_synonyms,
@@ -153,33 +157,33 @@ impl Show {
 
     fn resource(
         &self,
-        asked: &DescribeConfigsResource,
+        requested: &DescribeConfigsResource,
         configs: &[DescribedConfig],
     ) -> DescribeConfigsResult {
-        let mut shown: Vec<_> = configs.iter().map(|config| self.config(config)).collect();
-        if asked.resource_type == ResourceType::BrokerLogger.code() {
-            shown.iter_mut().for_each(|config| config.config_source = LOGGER_SOURCE);
+        let mut described: Vec<_> = configs.iter().map(|config| self.config(config)).collect();
+        if requested.resource_type == ResourceType::BrokerLogger.code() {
+            described.iter_mut().for_each(|config| config.config_source = LOGGER_SOURCE);
         }
-        result(asked).with_configs(shown)
+        result(requested).with_configs(described)
     }
 
     fn config(&self, config: &DescribedConfig) -> DescribeConfigsResourceResult {
-        let shown = DescribeConfigsResourceResult::default()
+        let described = DescribeConfigsResourceResult::default()
             .with_name(codec::text(&config.name))
             .with_value(codec::optional_text(config.value.as_deref()))
             .with_read_only(config.read_only)
             .with_config_source(config.source.wire_code())
             .with_is_sensitive(config.sensitive);
-        let shown = if self.synonyms {
-            shown.with_synonyms(config.synonyms.iter().map(synonym).collect())
+        let described = if self.synonyms {
+            described.with_synonyms(config.synonyms.iter().map(synonym).collect())
         } else {
-            shown
+            described
         };
         let kind = config.kind.map_or(UNKNOWN_TYPE, Kind::wire_code);
-        let shown = if self.kind { shown.with_config_type(kind) } else { shown };
+        let described = if self.kind { described.with_config_type(kind) } else { described };
         let documentation =
             config.doc.filter(|_| self.documentation).map(StrBytes::from_static_str);
-        shown.with_documentation(documentation)
+        described.with_documentation(documentation)
     }
 }
 

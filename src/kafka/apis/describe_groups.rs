@@ -38,27 +38,27 @@ struct Groups {
 impl Entries for Groups {
     const API: &'static str = "DescribeGroups";
     const FLEXIBLE_FROM: i16 = 5;
-    type Asked = GroupId;
+    type Key = GroupId;
     type Entry = DescribedGroup;
 
     fn size(&self, session: &Session, group: &GroupId) -> EntrySize {
         EntrySize { state_bytes: session.group_state_bytes(group), rows: 0 }
     }
 
-    fn ask(&self, session: &Session, group: &GroupId) -> BoxFuture<DescribedGroup> {
+    fn send(&self, session: &Session, group: &GroupId) -> BoxFuture<DescribedGroup> {
         let Self { version, operations } = *self;
         let group = group.clone();
         let command = GroupCommand::DescribeClassic { version, group: (&**group).into() };
         let described = groups::send(session, &group, command);
         Box::pin(async move {
             let described = described.await.unwrap_or_else(failed).with_group_id(group);
-            shaped(described, operations, version)
+            for_version(described, operations, version)
         })
     }
 
-    fn refuse(&self, group: GroupId) -> DescribedGroup {
-        let refused = failed(oversized::CODE).with_group_id(group);
-        shaped(refused.with_error_message(Some(oversized::MESSAGE.into())), None, self.version)
+    fn oversized_entry(&self, group: GroupId) -> DescribedGroup {
+        let entry = failed(oversized::CODE).with_group_id(group);
+        for_version(entry.with_error_message(Some(oversized::MESSAGE.into())), None, self.version)
     }
 }
 
@@ -66,7 +66,7 @@ fn failed(code: ErrorCode) -> DescribedGroup {
     DescribedGroup::default().with_error_code(code.number())
 }
 
-fn shaped(mut group: DescribedGroup, operations: Option<i32>, version: i16) -> DescribedGroup {
+fn for_version(mut group: DescribedGroup, operations: Option<i32>, version: i16) -> DescribedGroup {
     if version < MESSAGE_FROM {
         group.error_message = None;
     }

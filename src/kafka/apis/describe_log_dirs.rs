@@ -16,7 +16,7 @@ use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
 use crate::broker::DirectoryUsage;
 use crate::broker::session::Session;
-use crate::kafka::codec::newer_versions::{self, Raised};
+use crate::kafka::codec::newer_versions::{self, Extended};
 use crate::kafka::codec::{self, LongList};
 use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::{blocking, oversized};
@@ -31,7 +31,7 @@ const PARTITION_BYTES: usize = 320;
 const FLEXIBLE_FROM: i16 = 2;
 
 /// The first version with a top-level error code.
-const ERROR_OF_ALL_FROM: i16 = 3;
+const TOP_LEVEL_ERROR_FROM: i16 = 3;
 
 /// `IsCordoned`.
 const NOT_CORDONED: u8 = 0;
@@ -43,10 +43,10 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: DescribeLogDirsRequest = request.decode_newer(guard::DESCRIBE_LOG_DIRS)?;
     let (version, session) = (request.version, request.session.clone());
     let bytes = session.metadata().partition_count() * PARTITION_BYTES;
-    if body.topics.is_none() && oversized::refuses(&session, "DescribeLogDirs", bytes) {
-        let refused = |code| DescribeLogDirsResponse::default().with_error_code(code);
-        let known = newer_versions::generated::<DescribeLogDirsResponse>(version);
-        return Ok(oversized::reply(version >= ERROR_OF_ALL_FROM, known, refused));
+    if body.topics.is_none() && oversized::too_large(&session, "DescribeLogDirs", bytes) {
+        let error_response = |code| DescribeLogDirsResponse::default().with_error_code(code);
+        let known = newer_versions::generated_version::<DescribeLogDirsResponse>(version);
+        return Ok(oversized::reject(version >= TOP_LEVEL_ERROR_FROM, known, error_response));
     }
     Ok(blocking::later(session, bytes, move |session| respond(session, &body, version)))
 }
@@ -56,8 +56,8 @@ fn respond(
     body: &DescribeLogDirsRequest,
     version: i16,
 ) -> Result<Response, Disconnect> {
-    let asked = Asked::of(body);
-    let directories = session.describe_log_dirs(|partition| asked.contains(partition));
+    let selection = PartitionSelection::of(body);
+    let directories = session.describe_log_dirs(|partition| selection.contains(partition));
     let usable = directories.iter().map(|usage| result(usage, version));
     let failed = session.failed_log_dirs().map(offline);
     let results: Vec<DescribeLogDirsResult> = usable.chain(failed).collect();
@@ -65,9 +65,9 @@ fn respond(
 }
 
 fn encode(results: Vec<DescribeLogDirsResult>, version: i16) -> Result<Response, Disconnect> {
-    let behind = usize::from(version >= FLEXIBLE_FROM);
-    let list = LongList { version, flexible_from: FLEXIBLE_FROM, behind };
-    let results = results.into_iter().map(|message| Raised {
+    let trailing_bytes = usize::from(version >= FLEXIBLE_FROM);
+    let list = LongList { version, flexible_from: FLEXIBLE_FROM, behind: trailing_bytes };
+    let results = results.into_iter().map(|message| Extended {
         message,
         new_fields: |writer: &mut Writer| writer.raw(&[NOT_CORDONED]),
     });
@@ -75,12 +75,12 @@ fn encode(results: Vec<DescribeLogDirsResult>, version: i16) -> Result<Response,
 }
 
 /// The partitions that a request selects.
-enum Asked<'a> {
+enum PartitionSelection<'a> {
     All,
     Some(HashSet<(&'a str, i32)>),
 }
 
-impl<'a> Asked<'a> {
+impl<'a> PartitionSelection<'a> {
     fn of(body: &'a DescribeLogDirsRequest) -> Self {
         let Some(topics) = &body.topics else { return Self::All };
         let named = topics
@@ -92,8 +92,8 @@ impl<'a> Asked<'a> {
     fn contains(&self, partition: &TopicPartition) -> bool {
         match self {
             Self::All => true,
-            Self::Some(asked) => {
-                asked.contains(&(partition.topic.as_str(), partition.partition.get()))
+            Self::Some(selection) => {
+                selection.contains(&(partition.topic.as_str(), partition.partition.get()))
             }
         }
     }

@@ -31,7 +31,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     // Without duplicates, the response is smaller than the producer state of all partitions.
     let bytes = request.session.memory_pool(Pool::ProducerState).used_bytes();
     let RequestContext { version, session, .. } = request;
-    Ok(blocking::later_reply(session, version, bytes, move |session| {
+    Ok(blocking::later_message(session, version, bytes, move |session| {
         response(session, body.topics)
     }))
 }
@@ -39,15 +39,15 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
 fn response(session: &Session, topics: Vec<TopicRequest>) -> DescribeProducersResponse {
     let mut bytes = 0;
     let topics = topics.into_iter().map(|topic| {
-        let refusal = refusal(session, &topic.name);
+        let topic_error = topic_error(session, &topic.name);
         let mut partitions = Vec::new();
         for &index in &topic.partition_indexes {
-            let mut described = match &refusal {
+            let mut described = match &topic_error {
                 Some((code, message)) => failed(index, *code, Some(message)),
                 None => partition(session, &topic.name, index),
             };
             let more = described.active_producers.len() * PRODUCER_BYTES;
-            if oversized::refuses(session, "DescribeProducers", bytes + more) {
+            if oversized::too_large(session, "DescribeProducers", bytes + more) {
                 described = failed(index, oversized::CODE, Some(oversized::MESSAGE));
             } else {
                 bytes += more;
@@ -60,12 +60,12 @@ fn response(session: &Session, topics: Vec<TopicRequest>) -> DescribeProducersRe
 }
 
 /// The error that applies to every partition of a topic, if any.
-fn refusal(session: &Session, name: &str) -> Option<(ErrorCode, String)> {
+fn topic_error(session: &Session, name: &str) -> Option<(ErrorCode, String)> {
     if let Err(invalid) = TopicName::new(name) {
         let mut message = format!("Topic name is invalid: {invalid}");
-        if codec::quoted(name) != name {
+        if codec::truncate_topic_name(name) != name {
             // The message is repeated for each partition, so shorten a long name.
-            message = message.replace(name, codec::quoted(name));
+            message = message.replace(name, codec::truncate_topic_name(name));
         }
         return Some((ErrorCode::InvalidTopicException, message));
     }

@@ -37,23 +37,23 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         if body.topics.is_empty() { page.metadata.topic_count() } else { body.topics.len() };
     let partitions = page.partitions_max.min(page.metadata.partition_count());
     if topics.max(partitions) <= INLINE_MAX {
-        return Ok(codec::reply(&respond(&page, &body), request.version));
+        return Ok(codec::respond(&respond(&page, &body), request.version));
     }
     let bytes = (body.topics.len() + partitions) * ELEMENT_BYTES;
-    Ok(blocking::later_reply(request.session, request.version, bytes, move |_| {
+    Ok(blocking::later_message(request.session, request.version, bytes, move |_| {
         respond(&page, &body)
     }))
 }
 
 fn partitions_max(request: &RequestContext, body: &DescribeTopicPartitionsRequest) -> usize {
-    let asked = usize::try_from(body.response_partition_limit).unwrap_or(0);
-    asked.min(request.session.partitions_per_page_max()).max(1)
+    let requested = usize::try_from(body.response_partition_limit).unwrap_or(0);
+    requested.min(request.session.partitions_per_page_max()).max(1)
 }
 
 fn respond(page: &Page, body: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
-    match start_of(body) {
-        Ok(start) => page.from(&start, body),
-        Err(OutOfPlace) => refused(body),
+    match page_start(body) {
+        Ok(start) => page.build(&start, body),
+        Err(InvalidCursor) => invalid_request(body),
     }
 }
 
@@ -64,25 +64,25 @@ struct Start<'a> {
 }
 
 /// The cursor has a topic that is not in the request, or a negative partition index.
-struct OutOfPlace;
+struct InvalidCursor;
 
-fn start_of(body: &DescribeTopicPartitionsRequest) -> Result<Start<'_>, OutOfPlace> {
+fn page_start(body: &DescribeTopicPartitionsRequest) -> Result<Start<'_>, InvalidCursor> {
     let Some(cursor) = &body.cursor else { return Ok(Start { topic: "", partition: 0 }) };
     let topic = cursor.topic_name.as_str();
-    let asked = body.topics.is_empty() || body.topics.iter().any(|t| t.name.as_str() == topic);
+    let requested = body.topics.is_empty() || body.topics.iter().any(|t| t.name.as_str() == topic);
     match usize::try_from(cursor.partition_index) {
-        Ok(partition) if asked => Ok(Start { topic, partition }),
-        Ok(_) | Err(_) => Err(OutOfPlace),
+        Ok(partition) if requested => Ok(Start { topic, partition }),
+        Ok(_) | Err(_) => Err(InvalidCursor),
     }
 }
 
-fn refused(body: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
+fn invalid_request(body: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
     let topic = |topic: &kafka_protocol::messages::TopicName| {
         DescribeTopicPartitionsResponseTopic::default()
             .with_error_code(ErrorCode::InvalidRequest.number())
             .with_name(Some(topic.clone()))
     };
-    let topics = body.topics.iter().map(|asked| topic(&asked.name)).collect();
+    let topics = body.topics.iter().map(|requested| topic(&requested.name)).collect();
     DescribeTopicPartitionsResponse::default().with_topics(topics)
 }
 
@@ -94,15 +94,15 @@ struct Page {
 }
 
 impl Page {
-    fn from(
+    fn build(
         &self,
         start: &Start<'_>,
         body: &DescribeTopicPartitionsRequest,
     ) -> DescribeTopicPartitionsResponse {
-        let mut room = self.partitions_max;
+        let mut remaining = self.partitions_max;
         let mut topics = Vec::new();
         for name in self.names(start, body) {
-            if room == 0 {
+            if remaining == 0 {
                 return finished(topics, Some(cursor(name, 0)));
             }
             let first = if name == start.topic { start.partition } else { 0 };
@@ -110,10 +110,10 @@ impl Page {
                 topics.push(unknown(name, self.operations()));
                 continue;
             };
-            let told = self.topic(topic, first, room);
-            let next = first + told.partitions.len();
-            room -= told.partitions.len();
-            topics.push(told);
+            let entry = self.topic(topic, first, remaining);
+            let next = first + entry.partitions.len();
+            remaining -= entry.partitions.len();
+            topics.push(entry);
             if next < topic.partitions.len() {
                 return finished(topics, Some(cursor(name, next)));
             }
@@ -143,9 +143,9 @@ impl Page {
         &self,
         topic: &Topic,
         first: usize,
-        room: usize,
+        remaining: usize,
     ) -> DescribeTopicPartitionsResponseTopic {
-        let partitions = topic.partitions.iter().zip(0..).skip(first).take(room);
+        let partitions = topic.partitions.iter().zip(0..).skip(first).take(remaining);
         DescribeTopicPartitionsResponseTopic::default()
             .with_name(Some(codec::topic_name(topic.name.as_str())))
             .with_topic_id(codec::id_to_wire(topic.id))

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
 };
 
 use super::shared::duplicates;
-use super::shared::transactions::{Codes, state_name};
+use super::shared::transactions::{SupportedCodes, state_name};
 use crate::broker::BoxFuture;
 use crate::broker::session::Session;
 use crate::coordinator::transactions::TransactionDescription;
@@ -31,21 +31,21 @@ struct Transactions;
 impl Entries for Transactions {
     const API: &'static str = "DescribeTransactions";
     const FLEXIBLE_FROM: i16 = 0;
-    type Asked = WireTransactionalId;
+    type Key = WireTransactionalId;
     type Entry = TransactionState;
 
     fn size(&self, session: &Session, id: &WireTransactionalId) -> EntrySize {
         EntrySize { state_bytes: session.transaction_state_bytes(id), rows: 0 }
     }
 
-    fn ask(&self, session: &Session, id: &WireTransactionalId) -> BoxFuture<TransactionState> {
+    fn send(&self, session: &Session, id: &WireTransactionalId) -> BoxFuture<TransactionState> {
         let (described, id) = (session.describe_transaction(id), id.clone());
-        Box::pin(
-            async move { state(Codes::ALL.translate(described.await)).with_transactional_id(id) },
-        )
+        Box::pin(async move {
+            state(SupportedCodes::ALL.translate(described.await)).with_transactional_id(id)
+        })
     }
 
-    fn refuse(&self, id: WireTransactionalId) -> TransactionState {
+    fn oversized_entry(&self, id: WireTransactionalId) -> TransactionState {
         state(Err(oversized::CODE)).with_transactional_id(id)
     }
 }

@@ -32,18 +32,19 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     }
     let metadata = request.session.metadata();
     let (version, session) = (request.version, request.session.clone());
-    let asked: usize = body.topic_partitions.iter().flatten().map(|t| 1 + t.partitions.len()).sum();
-    let elements = asked.max(metadata.topic_count());
+    let requested: usize =
+        body.topic_partitions.iter().flatten().map(|t| 1 + t.partitions.len()).sum();
+    let elements = requested.max(metadata.topic_count());
     if elements <= TOPICS_INLINE_MAX {
-        return Ok(codec::reply(&respond(&body, &metadata, &session, version), version));
+        return Ok(codec::respond(&respond(&body, &metadata, &session, version), version));
     }
     let bytes = elements * ELEMENT_BYTES;
-    if body.topic_partitions.is_none() && oversized::refuses(&session, "ElectLeaders", bytes) {
-        return Ok(oversized::reply(version >= 1, version, |code| {
+    if body.topic_partitions.is_none() && oversized::too_large(&session, "ElectLeaders", bytes) {
+        return Ok(oversized::reject(version >= 1, version, |code| {
             ElectLeadersResponse::default().with_error_code(code)
         }));
     }
-    Ok(blocking::later_reply(request.session, version, bytes, move |_| {
+    Ok(blocking::later_message(request.session, version, bytes, move |_| {
         respond(&body, &metadata, &session, version)
     }))
 }
@@ -55,10 +56,12 @@ fn respond(
     version: i16,
 ) -> ElectLeadersResponse {
     if !matches!(body.election_type, PREFERRED | UNCLEAN) {
-        return refused(body, version);
+        return invalid_election_type(body, version);
     }
     let results = match &body.topic_partitions {
-        Some(asked) => asked.iter().map(|topic| of_topic(topic, metadata, session)).collect(),
+        Some(requested) => {
+            requested.iter().map(|topic| topic_result(topic, metadata, session)).collect()
+        }
         // Kafka lists every topic, but only the partitions for which it attempted an election.
         None => {
             let topics = metadata.sorted_topics().into_iter();
@@ -69,7 +72,7 @@ fn respond(
     ElectLeadersResponse::default().with_replica_election_results(results)
 }
 
-fn refused(body: &ElectLeadersRequest, version: i16) -> ElectLeadersResponse {
+fn invalid_election_type(body: &ElectLeadersRequest, version: i16) -> ElectLeadersResponse {
     let message = format!("Unknown election type {}", body.election_type);
     let partition = |index: &i32| result(*index, ErrorCode::InvalidRequest, Some(&message));
     let topic = |topic: &TopicPartitions| {
@@ -85,29 +88,31 @@ fn refused(body: &ElectLeadersRequest, version: i16) -> ElectLeadersResponse {
     response
 }
 
-fn of_topic(
-    asked: &TopicPartitions,
+fn topic_result(
+    requested: &TopicPartitions,
     metadata: &MetadataView,
     session: &Session,
 ) -> ReplicaElectionResult {
-    let results =
-        asked.partitions.iter().map(|&index| of_partition(asked, index, metadata, session));
+    let results = requested
+        .partitions
+        .iter()
+        .map(|&index| partition_result(requested, index, metadata, session));
     ReplicaElectionResult::default()
-        .with_topic(asked.topic.clone())
+        .with_topic(requested.topic.clone())
         .with_partition_result(results.collect())
 }
 
-fn of_partition(
-    asked: &TopicPartitions,
+fn partition_result(
+    requested: &TopicPartitions,
     index: i32,
     metadata: &MetadataView,
     session: &Session,
 ) -> PartitionResult {
-    let name = asked.topic.as_str();
+    let name = requested.topic.as_str();
     let unknown =
         |message: String| result(index, ErrorCode::UnknownTopicOrPartition, Some(&message));
     let Some(topic) = metadata.topic_for_describe(TopicRef::Name(name)) else {
-        return unknown(format!("No such topic as {}", codec::quoted(name)));
+        return unknown(format!("No such topic as {}", codec::truncate_topic_name(name)));
     };
     let Some(state) = topic.partition(PartitionIndex::new(index)) else {
         return unknown(format!("No such partition as {name}-{index}"));

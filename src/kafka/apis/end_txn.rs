@@ -5,7 +5,7 @@
 
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId as WireProducerId};
 
-use super::shared::transactions::{self, Codes};
+use super::shared::transactions::{self, SupportedCodes};
 use crate::coordinator::transactions::End;
 use crate::kafka::ErrorCode;
 use crate::kafka::request::{HandlerResult, RequestContext};
@@ -20,7 +20,7 @@ const VERSION_2_FROM: i16 = 5;
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: EndTxnRequest = request.decode()?;
     let version = request.version;
-    let codes = Codes::of(version, FENCED_FROM, ABORTABLE_FROM);
+    let codes = SupportedCodes::for_version(version, FENCED_FROM, ABORTABLE_FROM);
     let ended = request.session.end_txn(end(&body, version));
     Ok(coordinators::later(version, async move { response(codes.translate(ended.await), version) }))
 }
@@ -30,7 +30,11 @@ fn end(body: &EndTxnRequest, version: i16) -> End {
     End {
         id: (&**body.transactional_id).into(),
         producer: transactions::producer(body.producer_id.0, body.producer_epoch),
-        outcome: if body.committed { types::Outcome::Commit } else { types::Outcome::Abort },
+        outcome: if body.committed {
+            types::TransactionResult::Commit
+        } else {
+            types::TransactionResult::Abort
+        },
         version: if is_version_2 { TransactionVersion::V2 } else { TransactionVersion::V1 },
     }
 }

@@ -18,7 +18,8 @@ use crate::broker::session::{FetchOptions, Node, Session};
 use crate::broker::{AnswerPermit, FetchError, Fetched, Reader, SessionFetched};
 use crate::env::Pool;
 use crate::kafka::codec::fetch::{
-    FetchHead, FetchPartition as PartitionData, FetchResponse, GENERATED_TO, LeaderEndpoint,
+    FetchHead, FetchPartition as PartitionData, FetchResponse, GENERATED_VERSION_MAX,
+    LeaderEndpoint,
 };
 use crate::kafka::codec::{self, LeaderIdAndEpoch, TopicKey};
 use crate::kafka::request::{HandlerResult, RequestContext};
@@ -46,11 +47,11 @@ const UNCOUNTED_BYTES_MAX: usize = 16 * 1024;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let RequestContext { version, body, session, .. } = request;
-    let body: FetchRequest = codec::decode_body(body, version.min(GENERATED_TO))?;
+    let body: FetchRequest = codec::decode_body(body, version.min(GENERATED_VERSION_MAX))?;
     let (reader, isolation) = (reader(&body), codec::isolation(body.isolation_level));
     let fetch = match session.begin_fetch(session_request(&body, version), reader, isolation) {
         Ok(fetch) => fetch,
-        Err(error) => return Ok(Outcome::Ready(refused(version, error))),
+        Err(error) => return Ok(Outcome::Ready(session_error_response(version, error))),
     };
     let all_unknown =
         || fetch.partitions.iter().all(|(partition, _)| !session.exists_for_read(partition));
@@ -58,7 +59,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         Some(isolation) => isolation,
         // Kafka only fails on an invalid isolation level once it has a partition to read.
         None if all_unknown() => Isolation::ReadUncommitted,
-        None => return Ok(Outcome::Ready(without_isolation(version, &body))),
+        None => return Ok(Outcome::Ready(invalid_isolation_response(version, &body))),
     };
     let options = FetchOptions {
         max_wait: Duration::from_millis(u64::try_from(body.max_wait_ms).unwrap_or(0)),
@@ -68,26 +69,26 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         isolation,
     };
     let is_large = fetch.partitions.len() > PARTITIONS_INLINE_MAX;
-    let reply = Reply { version, reader, session };
+    let responder = Responder { version, reader, session };
     let read = move || {
-        let step = reply.session.fetch(fetch, options);
-        Outcome::of_step(step, move |fetched| Ok(reply.response(fetched)))
+        let step = responder.session.fetch(fetch, options);
+        Outcome::from_step(step, move |fetched| Ok(responder.response(fetched)))
     };
     Ok(if is_large { Outcome::Serial(Box::pin(offload::handle(read))) } else { read() })
 }
 
 fn session_request(body: &FetchRequest, version: i16) -> SessionRequest {
-    let mut asked = Vec::new();
+    let mut requested = Vec::new();
     for topic in &body.topics {
         let key = session_topic(version, &topic.topic, topic.topic_id.into_bytes());
-        asked.extend(topic.partitions.iter().map(|partition| {
+        requested.extend(topic.partitions.iter().map(|partition| {
             let index = PartitionIndex::new(partition.partition);
             let key = SessionPartition { topic: key.clone(), partition: index };
-            (key, session_ask(partition))
+            (key, fetch_position(partition))
         }));
     }
     duplicates::merge(
-        &mut asked,
+        &mut requested,
         |(partition, _)| partition.clone(),
         |first, later| *first = later,
     );
@@ -104,7 +105,7 @@ fn session_request(body: &FetchRequest, version: i16) -> SessionRequest {
         session_id: if sessions { body.session_id } else { 0 },
         epoch: if sessions { body.session_epoch } else { -1 },
         uses_topic_ids: version >= TOPIC_IDS_FROM,
-        asked,
+        asked: requested,
         forgotten,
     }
 }
@@ -117,7 +118,7 @@ fn session_topic(version: i16, name: &str, id: [u8; 16]) -> SessionTopic {
     }
 }
 
-fn session_ask(partition: &RequestedPartition) -> SessionAsk {
+fn fetch_position(partition: &RequestedPartition) -> SessionAsk {
     SessionAsk {
         offset: Offset::new(partition.fetch_offset),
         current_leader_epoch: epoch(partition.current_leader_epoch),
@@ -127,13 +128,13 @@ fn session_ask(partition: &RequestedPartition) -> SessionAsk {
 }
 
 /// Any negative epoch means "no epoch".
-fn epoch(told: i32) -> LeaderEpoch {
-    LeaderEpoch::new(told.max(LeaderEpoch::NONE.get()))
+fn epoch(raw: i32) -> LeaderEpoch {
+    LeaderEpoch::new(raw.max(LeaderEpoch::NONE.get()))
 }
 
 /// Kafka's response to an invalid isolation level. It repeats the error for each partition only in
 /// versions that identify topics by name.
-fn without_isolation(version: i16, body: &FetchRequest) -> Response {
+fn invalid_isolation_response(version: i16, body: &FetchRequest) -> Response {
     let error = ErrorCode::UnknownServerError;
     let head = FetchHead { throttle_ms: 0, error, session_id: body.session_id };
     if version >= TOPIC_IDS_FROM {
@@ -143,8 +144,8 @@ fn without_isolation(version: i16, body: &FetchRequest) -> Response {
     let mut response = FetchResponse::new(version, head, body.topics.len(), partitions);
     for topic in &body.topics {
         response.topic(TopicKey::Name(&topic.topic), topic.partitions.len());
-        for asked in &topic.partitions {
-            let failed = PartitionData::failed(PartitionIndex::new(asked.partition), error);
+        for requested in &topic.partitions {
+            let failed = PartitionData::failed(PartitionIndex::new(requested.partition), error);
             response.partition(&PartitionData { aborted: Some(&[]), ..failed }, Default::default());
         }
     }
@@ -165,7 +166,7 @@ fn bytes(size: i32) -> usize {
     usize::try_from(size).unwrap_or(0)
 }
 
-fn refused(version: i16, error: SessionError) -> Response {
+fn session_error_response(version: i16, error: SessionError) -> Response {
     let error = match error {
         SessionError::NotFound => ErrorCode::FetchSessionIdNotFound,
         SessionError::WrongEpoch => ErrorCode::InvalidFetchSessionEpoch,
@@ -176,25 +177,25 @@ fn refused(version: i16, error: SessionError) -> Response {
 }
 
 /// Encodes the fetch results.
-struct Reply {
+struct Responder {
     version: i16,
     reader: Reader,
     session: Session,
 }
 
-impl Reply {
+impl Responder {
     fn response(&self, fetched: Result<SessionFetched, SessionError>) -> Response {
         let response = match fetched {
             Ok(fetched) => self.encode(fetched.session_id, fetched.partitions),
-            Err(error) => return refused(self.version, error),
+            Err(error) => return session_error_response(self.version, error),
         };
-        if response.uncovered_len() <= UNCOUNTED_BYTES_MAX {
+        if response.unaccounted_len() <= UNCOUNTED_BYTES_MAX {
             return response;
         }
         // A small request in a large fetch session has no admission permit that could cover its
         // response.
         let permit = self.session.memory_pool(Pool::DecodedRequests).empty_permit();
-        response.covered_by(AnswerPermit::of(permit))
+        response.with_permit(AnswerPermit::of(permit))
     }
 
     fn encode(
@@ -205,28 +206,28 @@ impl Reply {
         let runs = runs(&sent);
         let head = FetchHead { throttle_ms: 0, error: ErrorCode::None, session_id };
         let mut response = FetchResponse::new(self.version, head, runs.len(), sent.len());
-        let (mut sent, mut names_leader) = (sent.into_iter(), false);
+        let (mut sent, mut has_leader) = (sent.into_iter(), false);
         for run in runs {
             for (place, (partition, result)) in sent.by_ref().take(run).enumerate() {
                 if place == 0 {
                     response.topic(topic_key(&partition.topic), run);
                 }
                 match result {
-                    Ok(fetched) => answer(&mut response, &partition, fetched),
+                    Ok(fetched) => write_partition(&mut response, &partition, fetched),
                     Err(error) => {
                         let leader = self.leader(&partition, error);
-                        names_leader |= leader.is_some();
-                        self.refuse(&mut response, &partition, error, leader);
+                        has_leader |= leader.is_some();
+                        self.write_error(&mut response, &partition, error, leader);
                     }
                 }
             }
         }
         // Followers already know the addresses of the brokers.
-        let wants_endpoint = names_leader && self.reader == Reader::Consumer;
-        response.finish_naming(wants_endpoint.then(|| self.endpoint()))
+        let wants_endpoint = has_leader && self.reader == Reader::Consumer;
+        response.finish_with_leader(wants_endpoint.then(|| self.endpoint()))
     }
 
-    fn refuse(
+    fn write_error(
         &self,
         response: &mut FetchResponse,
         partition: &SessionPartition,
@@ -238,13 +239,15 @@ impl Reply {
         // otherwise.
         let aborted = (error == FetchError::UnknownPartition).then_some(&[][..]);
         let failed = PartitionData::failed(partition.partition, code);
-        response.partition(&PartitionData { aborted, current_leader, ..failed }, Default::default());
+        response
+            .partition(&PartitionData { aborted, current_leader, ..failed }, Default::default());
     }
 
     /// The current leader, for a client that has the wrong leader or an old leader epoch.
     fn leader(&self, partition: &SessionPartition, error: FetchError) -> Option<LeaderIdAndEpoch> {
-        let is_told = matches!(error, FetchError::UnknownReplica | FetchError::FencedLeaderEpoch);
-        if self.version < LEADER_FROM || !is_told {
+        let is_leadership_error =
+            matches!(error, FetchError::UnknownReplica | FetchError::FencedLeaderEpoch);
+        if self.version < LEADER_FROM || !is_leadership_error {
             return None;
         }
         let metadata = self.session.metadata();
@@ -276,9 +279,9 @@ impl Reply {
     }
 }
 
-fn answer(response: &mut FetchResponse, partition: &SessionPartition, fetched: Fetched) {
+fn write_partition(response: &mut FetchResponse, partition: &SessionPartition, fetched: Fetched) {
     let diverging = fetched.diverging.map(|epoch_end| (epoch_end.epoch, epoch_end.end));
-    let answered = PartitionData {
+    let data = PartitionData {
         high_watermark: fetched.high_watermark,
         last_stable_offset: fetched.last_stable_offset,
         log_start: fetched.log_start,
@@ -286,7 +289,7 @@ fn answer(response: &mut FetchResponse, partition: &SessionPartition, fetched: F
         diverging_epoch: diverging,
         ..PartitionData::failed(partition.partition, ErrorCode::None)
     };
-    response.partition(&answered, fetched.records);
+    response.partition(&data, fetched.records);
 }
 
 /// The lengths of the runs of consecutive partitions with the same topic. Each run is one topic

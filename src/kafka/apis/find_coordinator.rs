@@ -18,7 +18,7 @@ const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
 /// The first version with several keys.
-const SEVERAL_FROM: i16 = 4;
+const BATCHED_FROM: i16 = 4;
 /// The first version with an error message.
 const MESSAGE_FROM: i16 = 1;
 
@@ -27,8 +27,8 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     duplicates::remove(&mut body.coordinator_keys, StrBytes::clone);
     let known = matches!(body.key_type, GROUP | TRANSACTION);
     // A request without keys does not create the internal topic.
-    let nothing = request.version >= SEVERAL_FROM && body.coordinator_keys.is_empty();
-    if !known || nothing {
+    let has_no_keys = request.version >= BATCHED_FROM && body.coordinator_keys.is_empty();
+    if !known || has_no_keys {
         let code = if known { ErrorCode::None } else { ErrorCode::InvalidRequest };
         return Ok(respond(&request, &body, code).into());
     }
@@ -36,8 +36,8 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         TRANSACTION => request.session.find_transaction_coordinator(),
         _ => request.session.find_group_coordinator(),
     };
-    Ok(Outcome::of_step(step, move |made| {
-        let code = made.map_or_else(|error| coordinators::code(&error), |()| ErrorCode::None);
+    Ok(Outcome::from_step(step, move |found| {
+        let code = found.map_or_else(|error| coordinators::code(&error), |()| ErrorCode::None);
         respond(&request, &body, code)
     }))
 }
@@ -48,11 +48,11 @@ fn respond(
     code: ErrorCode,
 ) -> Result<Response, Disconnect> {
     let version = request.version;
-    let node = Node::of(request, code);
-    if version < SEVERAL_FROM {
-        return codec::encode(&node.alone(version), version);
+    let node = CoordinatorNode::of(request, code);
+    if version < BATCHED_FROM {
+        return codec::encode(&node.single_response(version), version);
     }
-    let coordinators = body.coordinator_keys.iter().map(|key| node.of_key(key.clone()));
+    let coordinators = body.coordinator_keys.iter().map(|key| node.key_result(key.clone()));
     let response = FindCoordinatorResponse::default()
         .with_coordinators(coordinators.collect())
         .with_error_message(None);
@@ -60,14 +60,14 @@ fn respond(
 }
 
 /// The coordinator's address, or the error that replaces it.
-struct Node {
+struct CoordinatorNode {
     code: ErrorCode,
     id: BrokerId,
     host: StrBytes,
     port: i32,
 }
 
-impl Node {
+impl CoordinatorNode {
     fn of(request: &RequestContext, code: ErrorCode) -> Self {
         if code.is_error() {
             return Self { code, id: BrokerId(-1), host: StrBytes::default(), port: -1 };
@@ -82,7 +82,7 @@ impl Node {
     }
 
     /// The response of versions 0-3. On success, Kafka's error message is the name of the code.
-    fn alone(&self, version: i16) -> FindCoordinatorResponse {
+    fn single_response(&self, version: i16) -> FindCoordinatorResponse {
         let message = if self.code.is_error() { self.code.text() } else { self.code.name() };
         FindCoordinatorResponse::default()
             .with_error_code(self.code.number())
@@ -92,18 +92,18 @@ impl Node {
             .with_port(self.port)
     }
 
-    fn of_key(&self, key: StrBytes) -> Coordinator {
+    fn key_result(&self, key: StrBytes) -> Coordinator {
         Coordinator::default()
             .with_key(key)
             .with_node_id(self.id)
             .with_host(self.host.clone())
             .with_port(self.port)
             .with_error_code(self.code.number())
-            .with_error_message(Some(self.message_of_key()))
+            .with_error_message(Some(self.key_error_message()))
     }
 
     /// Kafka sets a per-key error message only for INVALID_REQUEST.
-    fn message_of_key(&self) -> StrBytes {
+    fn key_error_message(&self) -> StrBytes {
         match self.code {
             ErrorCode::InvalidRequest => codec::text(self.code.text()),
             _ => StrBytes::default(),

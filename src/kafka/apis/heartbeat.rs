@@ -13,8 +13,8 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let version = request.version;
     let group = body.group_id.clone();
     let command = GroupCommand::Heartbeat(groups::call(&request, body));
-    let heard = groups::send(&request.session, &group, command);
-    Ok(coordinators::later(version, async move { heard.await.unwrap_or_else(failed) }))
+    let pending = groups::send(&request.session, &group, command);
+    Ok(coordinators::later(version, async move { pending.await.unwrap_or_else(failed) }))
 }
 
 fn failed(code: ErrorCode) -> HeartbeatResponse {

@@ -8,7 +8,7 @@ use kafka_protocol::messages::{
     InitProducerIdRequest, InitProducerIdResponse, ProducerId as WireProducerId,
 };
 
-use super::shared::transactions::{self, Codes};
+use super::shared::transactions::{self, SupportedCodes};
 use crate::coordinator::transactions::InitProducer;
 use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::{ErrorCode, Outcome, codec};
@@ -21,7 +21,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: InitProducerIdRequest = request.decode()?;
     let version = request.version;
     let Ok(current) = current(&body) else {
-        return Ok(codec::reply(&response(Err(ErrorCode::InvalidRequest)), version));
+        return Ok(codec::respond(&response(Err(ErrorCode::InvalidRequest)), version));
     };
     let step = match &body.transactional_id {
         Some(id) => {
@@ -31,8 +31,8 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         }
         None => request.session.init_idempotent_producer(),
     };
-    let codes = Codes::of(version, FENCED_FROM, ABORTABLE_FROM);
-    Ok(Outcome::of_step(step, move |result| {
+    let codes = SupportedCodes::for_version(version, FENCED_FROM, ABORTABLE_FROM);
+    Ok(Outcome::from_step(step, move |result| {
         codec::encode(&response(codes.translate(result)), version)
     }))
 }
@@ -47,9 +47,9 @@ fn current(body: &InitProducerIdRequest) -> Result<Option<ProducerIdAndEpoch>, E
     }
 }
 
-fn response(told: Result<ProducerIdAndEpoch, ErrorCode>) -> InitProducerIdResponse {
-    let producer = told.unwrap_or(ProducerIdAndEpoch::NONE);
-    let code = told.err().unwrap_or(ErrorCode::None);
+fn response(result: Result<ProducerIdAndEpoch, ErrorCode>) -> InitProducerIdResponse {
+    let producer = result.unwrap_or(ProducerIdAndEpoch::NONE);
+    let code = result.err().unwrap_or(ErrorCode::None);
     InitProducerIdResponse::default()
         .with_error_code(code.number())
         .with_producer_id(WireProducerId(producer.id.get()))

@@ -26,14 +26,14 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let joined = match groups::try_send(&request.session, &group, command) {
         Ok(joined) => joined,
         Err(code) => {
-            return Ok(codec::reply(
-                &shaped(failed(code).with_member_id(member_id), version),
+            return Ok(codec::respond(
+                &for_version(failed(code).with_member_id(member_id), version),
                 version,
             ));
         }
     };
-    let response = async move { shaped(joined.await.unwrap_or_else(failed), version) };
-    Ok(coordinators::later_covered(&request.session, version, response, members_len))
+    let response = async move { for_version(joined.await.unwrap_or_else(failed), version) };
+    Ok(coordinators::later_measured(&request.session, version, response, members_len))
 }
 
 /// The approximate size of the member list that the leader receives. The members' metadata is
@@ -49,7 +49,7 @@ fn failed(code: ErrorCode) -> JoinGroupResponse {
 
 /// A missing protocol name is empty up to version 6 and null from version 7 (Kafka's
 /// `JoinGroupResponse`).
-fn shaped(mut response: JoinGroupResponse, version: i16) -> JoinGroupResponse {
+fn for_version(mut response: JoinGroupResponse, version: i16) -> JoinGroupResponse {
     let name = response.protocol_name.take().filter(|name| !name.is_empty());
     response.protocol_name = match name {
         None if version < NULL_PROTOCOL_FROM => Some(StrBytes::default()),
@@ -63,15 +63,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_protocol_is_empty_before_version_7_and_null_from_there() {
-        for told in [None, Some(StrBytes::default())] {
-            let response = failed(ErrorCode::None).with_protocol_name(told);
-            assert_eq!(shaped(response.clone(), 6).protocol_name.as_deref(), Some(""));
-            assert_eq!(shaped(response, 7).protocol_name, None);
+    fn a_missing_protocol_name_is_empty_before_version_7_and_null_afterwards() {
+        for protocol_name in [None, Some(StrBytes::default())] {
+            let response = failed(ErrorCode::None).with_protocol_name(protocol_name);
+            assert_eq!(for_version(response.clone(), 6).protocol_name.as_deref(), Some(""));
+            assert_eq!(for_version(response, 7).protocol_name, None);
         }
         let range = Some(StrBytes::from_static_str("range"));
         let response = failed(ErrorCode::None).with_protocol_name(range.clone());
-        assert_eq!(shaped(response.clone(), 0).protocol_name, range);
-        assert_eq!(shaped(response, 9).protocol_name, range);
+        assert_eq!(for_version(response.clone(), 0).protocol_name, range);
+        assert_eq!(for_version(response, 9).protocol_name, range);
     }
 }

@@ -21,10 +21,9 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let group = body.group_id.clone();
     let command = GroupCommand::Leave(groups::call(&request, body));
     let left = groups::send(&request.session, &group, command);
-    Ok(coordinators::later(
-        version,
-        async move { shaped(left.await.unwrap_or_else(failed), version) },
-    ))
+    Ok(coordinators::later(version, async move {
+        for_version(left.await.unwrap_or_else(failed), version)
+    }))
 }
 
 fn failed(code: ErrorCode) -> LeaveGroupResponse {
@@ -32,12 +31,12 @@ fn failed(code: ErrorCode) -> LeaveGroupResponse {
 }
 
 /// Before version 3, the single member's error becomes the top-level error.
-fn shaped(response: LeaveGroupResponse, version: i16) -> LeaveGroupResponse {
+fn for_version(response: LeaveGroupResponse, version: i16) -> LeaveGroupResponse {
     if version >= MEMBERS_FROM {
         return response;
     }
-    let of_member = response.members.first().map_or(0, |member| member.error_code);
-    let error = if response.error_code == 0 { of_member } else { response.error_code };
+    let member_error = response.members.first().map_or(0, |member| member.error_code);
+    let error = if response.error_code == 0 { member_error } else { response.error_code };
     LeaveGroupResponse::default().with_error_code(error)
 }
 
@@ -48,14 +47,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_members_error_is_the_requests_before_version_3() {
+    fn the_member_error_is_the_top_level_error_before_version_3() {
         let unknown = ErrorCode::UnknownMemberId.number();
         let member = MemberResponse::default().with_error_code(unknown);
         let response = failed(ErrorCode::None).with_members(vec![member]);
-        let single = shaped(response.clone(), 2);
+        let single = for_version(response.clone(), 2);
         assert_eq!((single.error_code, single.members.len()), (unknown, 0));
-        assert_eq!(shaped(response.clone(), 3), response);
+        assert_eq!(for_version(response.clone(), 3), response);
         let whole = response.with_error_code(ErrorCode::NotCoordinator.number());
-        assert_eq!(shaped(whole, 0).error_code, ErrorCode::NotCoordinator.number());
+        assert_eq!(for_version(whole, 0).error_code, ErrorCode::NotCoordinator.number());
     }
 }

@@ -35,14 +35,14 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let metadata = request.session.metadata();
     let resources = metadata.config_resource_count();
     if resources <= RESOURCES_INLINE_MAX {
-        return Ok(codec::reply(&respond(&body, &metadata, version), version));
+        return Ok(codec::respond(&respond(&body, &metadata, version), version));
     }
     let bytes = resources * RESOURCE_BYTES;
-    if oversized::refuses(&request.session, "ListConfigResources", bytes) {
-        let refused = |code| ListConfigResourcesResponse::default().with_error_code(code);
-        return Ok(oversized::reply(true, version, refused));
+    if oversized::too_large(&request.session, "ListConfigResources", bytes) {
+        let error_response = |code| ListConfigResourcesResponse::default().with_error_code(code);
+        return Ok(oversized::reject(true, version, error_response));
     }
-    Ok(blocking::later_reply(request.session, version, bytes, move |_| {
+    Ok(blocking::later_message(request.session, version, bytes, move |_| {
         respond(&body, &metadata, version)
     }))
 }
@@ -56,8 +56,8 @@ fn respond(
     let Some(types) = types(body, version) else {
         return response.with_error_code(ErrorCode::UnsupportedVersion.number());
     };
-    let wanted = ALL.into_iter().filter(|kind| types.contains(kind));
-    let listed = wanted.flat_map(|kind| {
+    let selected = ALL.into_iter().filter(|kind| types.contains(kind));
+    let listed = selected.flat_map(|kind| {
         metadata.config_resources(kind).into_iter().map(move |name| {
             let code =
                 if version >= TYPES_FROM { kind.code() } else { Listed::default().resource_type };

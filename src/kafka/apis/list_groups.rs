@@ -28,8 +28,8 @@ impl Listing for GroupFilter {
         shard: &ShardView<'_, Groups>,
         emit: impl FnMut(ListedGroup),
     ) -> Result<(), ErrorCode> {
-        let wanted = shard.machine.summaries(shard.hard).filter(|group| self.matches(group));
-        wanted.map(GroupSummary::listed).for_each(emit);
+        let matching = shard.machine.summaries(shard.hard).filter(|group| self.matches(group));
+        matching.map(GroupSummary::to_listed_group).for_each(emit);
         Ok(())
     }
 

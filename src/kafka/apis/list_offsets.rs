@@ -33,19 +33,19 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let RequestContext { version, session, .. } = request;
     let isolation = isolation(&body);
     let mut topics = body.topics;
-    let (questions, refusals) = match isolation {
+    let (lookups, errors) = match isolation {
         Some(_) => {
-            let twice = take_out_repetition(&mut topics);
+            let repeated_partitions = remove_duplicates(&mut topics);
             // Kafka omits topics without partitions from the response.
             topics.retain(|topic| !topic.partitions.is_empty());
-            questions(&session, &topics, &twice, version)
+            lookups(&session, &topics, &repeated_partitions, version)
         }
         None => (Vec::new(), vec![Some(ErrorCode::UnknownServerError); partition_count(&topics)]),
     };
     let isolation = isolation.unwrap_or(Isolation::ReadUncommitted);
-    let ask = move || session.list_offsets(questions, isolation);
-    Ok(Outcome::in_turn(ask, move |offsets| {
-        newer_versions::encode(&Answers { version, offsets, refusals }.response(topics), version)
+    let run_lookups = move || session.list_offsets(lookups, isolation);
+    Ok(Outcome::after_earlier_responses(run_lookups, move |offsets| {
+        newer_versions::encode(&Results { version, offsets, errors }.response(topics), version)
     }))
 }
 
@@ -62,52 +62,58 @@ fn partition_count(topics: &[ListOffsetsTopic]) -> usize {
 
 /// Returns a lookup for each valid partition, and for every partition in request order the error
 /// that makes it invalid, if any.
-fn questions(
+fn lookups(
     session: &Session,
     topics: &[ListOffsetsTopic],
-    twice: &HashSet<(TopicName, i32)>,
+    repeated_partitions: &HashSet<(TopicName, i32)>,
     version: i16,
 ) -> (Vec<OffsetLookup>, Vec<Option<ErrorCode>>) {
-    let (mut questions, mut refusals) = (Vec::new(), Vec::new());
+    let (mut lookups, mut errors) = (Vec::new(), Vec::new());
     for topic in topics {
-        for asked in &topic.partitions {
-            let repeated = twice.contains(&(topic.name.clone(), asked.partition_index));
-            match query(asked.timestamp, version) {
-                _ if repeated => refusals.push(Some(ErrorCode::InvalidRequest)),
-                None => refusals.push(Some(ErrorCode::UnsupportedVersion)),
+        for requested in &topic.partitions {
+            let repeated =
+                repeated_partitions.contains(&(topic.name.clone(), requested.partition_index));
+            match query(requested.timestamp, version) {
+                _ if repeated => errors.push(Some(ErrorCode::InvalidRequest)),
+                None => errors.push(Some(ErrorCode::UnsupportedVersion)),
                 Some(query) => {
-                    refusals.push(None);
-                    questions.push(question(session, topic, asked, query));
+                    errors.push(None);
+                    lookups.push(lookup(session, topic, requested, query));
                 }
             }
         }
     }
-    (questions, refusals)
+    (lookups, errors)
 }
 
-fn question(
+fn lookup(
     session: &Session,
     topic: &ListOffsetsTopic,
-    asked: &ListOffsetsPartition,
+    requested: &ListOffsetsPartition,
     query: OffsetQuery,
 ) -> OffsetLookup {
-    let index = PartitionIndex::new(asked.partition_index);
-    session.offset_lookup(&topic.name, index, LeaderEpoch::new(asked.current_leader_epoch), query)
+    let index = PartitionIndex::new(requested.partition_index);
+    session.offset_lookup(
+        &topic.name,
+        index,
+        LeaderEpoch::new(requested.current_leader_epoch),
+        query,
+    )
 }
 
 /// Removes repeated partitions, so that each gets one result, and returns those that were repeated.
-fn take_out_repetition(topics: &mut [ListOffsetsTopic]) -> HashSet<(TopicName, i32)> {
-    let (mut seen, mut twice) = (HashSet::new(), HashSet::new());
+fn remove_duplicates(topics: &mut [ListOffsetsTopic]) -> HashSet<(TopicName, i32)> {
+    let (mut seen, mut repeated_partitions) = (HashSet::new(), HashSet::new());
     for ListOffsetsTopic { name, partitions, .. } in topics {
-        partitions.retain(|asked| {
-            let is_first = seen.insert((name.clone(), asked.partition_index));
+        partitions.retain(|requested| {
+            let is_first = seen.insert((name.clone(), requested.partition_index));
             if !is_first {
-                twice.insert((name.clone(), asked.partition_index));
+                repeated_partitions.insert((name.clone(), requested.partition_index));
             }
             is_first
         });
     }
-    twice
+    repeated_partitions
 }
 
 /// The query that a timestamp stands for; `None` for a special value that `version` does not
@@ -125,23 +131,23 @@ fn query(timestamp: i64, version: i16) -> Option<OffsetQuery> {
     }
 }
 
-struct Answers {
+struct Results {
     version: i16,
     offsets: ListedOffsets,
-    refusals: Vec<Option<ErrorCode>>,
+    errors: Vec<Option<ErrorCode>>,
 }
 
-impl Answers {
+impl Results {
     fn response(&self, topics: Vec<ListOffsetsTopic>) -> ListOffsetsResponse {
-        let (mut refusals, mut offsets) = (self.refusals.iter(), self.offsets.iter());
-        let mut partition = |asked: &ListOffsetsPartition| {
-            let answer = match refusals.next().copied().flatten() {
+        let (mut errors, mut offsets) = (self.errors.iter(), self.offsets.iter());
+        let mut partition = |requested: &ListOffsetsPartition| {
+            let result = match errors.next().copied().flatten() {
                 Some(error) => Err(error),
                 None => offsets.next().map_or(Err(ErrorCode::UnknownServerError), |listed| {
                     listed.map_err(|error: FetchError| read_errors::code(error))
                 }),
             };
-            self.partition(asked.partition_index, answer)
+            self.partition(requested.partition_index, result)
         };
         let topics = topics.into_iter().map(|topic| {
             let partitions = topic.partitions.iter().map(&mut partition).collect();
@@ -153,11 +159,11 @@ impl Answers {
     fn partition(
         &self,
         index: i32,
-        answer: Result<ListedOffset, ErrorCode>,
+        result: Result<ListedOffset, ErrorCode>,
     ) -> ListOffsetsPartitionResponse {
         let partition = ListOffsetsPartitionResponse::default().with_partition_index(index);
         // After an error, offset, timestamp and leader epoch keep their default of -1.
-        let listed = match answer {
+        let listed = match result {
             Ok(listed) => listed,
             Err(error) => return partition.with_error_code(error.number()),
         };

@@ -33,10 +33,10 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     }
     let metadata = request.session.metadata();
     if metadata.partition_count() <= PARTITIONS_INLINE_MAX {
-        return Ok(codec::reply(&respond(&body, &metadata), request.version));
+        return Ok(codec::respond(&respond(&body, &metadata), request.version));
     }
     let bytes = metadata.partition_count() / MOVING_SHARE * MOVING_BYTES;
-    Ok(blocking::later_reply(request.session, request.version, bytes, move |_| {
+    Ok(blocking::later_message(request.session, request.version, bytes, move |_| {
         respond(&body, &metadata)
     }))
 }
@@ -51,27 +51,30 @@ fn respond(
             .into_iter()
             .filter_map(|topic| ongoing(topic, |_| true))
             .collect(),
-        Some(asked) => asked
+        Some(requested) => requested
             .iter()
-            .filter_map(|asked| {
-                let topic = metadata.topic_for_describe(TopicRef::Name(asked.name.as_str()))?;
-                ongoing(topic, |index| asked.partition_indexes.binary_search(&index).is_ok())
+            .filter_map(|requested| {
+                let topic = metadata.topic_for_describe(TopicRef::Name(requested.name.as_str()))?;
+                ongoing(topic, |index| requested.partition_indexes.binary_search(&index).is_ok())
             })
             .collect(),
     };
     ListPartitionReassignmentsResponse::default().with_error_message(None).with_topics(topics)
 }
 
-fn ongoing(topic: &Topic, asked: impl Fn(i32) -> bool) -> Option<OngoingTopicReassignment> {
-    let moving =
-        topic.partitions.iter().zip(0..).filter(|(state, index)| is_moving(state) && asked(*index));
+fn ongoing(topic: &Topic, is_requested: impl Fn(i32) -> bool) -> Option<OngoingTopicReassignment> {
+    let moving = topic
+        .partitions
+        .iter()
+        .zip(0..)
+        .filter(|(state, index)| is_reassigning(state) && is_requested(*index));
     let partitions: Vec<_> = moving.map(|(state, index)| partition(index, state)).collect();
     let topic =
         OngoingTopicReassignment::default().with_name(codec::topic_name(topic.name.as_str()));
     (!partitions.is_empty()).then(|| topic.with_partitions(partitions))
 }
 
-fn is_moving(state: &PartitionState) -> bool {
+fn is_reassigning(state: &PartitionState) -> bool {
     !state.adding_replicas.is_empty() || !state.removing_replicas.is_empty()
 }
 

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::shared::transactions::{state_name, state_of};
+use super::shared::transactions::{parse_state, state_name};
 use crate::broker::off_thread;
 use crate::coordinator::pattern::Pattern;
 use crate::coordinator::runtime::ShardView;
@@ -30,10 +30,10 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
             // All requested states are unknown. An empty state filter would match every
             // transaction.
             Ok(query) if !query.unknown_states.is_empty() && query.filter.states.is_empty() => {
-                codec::reply(&query.empty(None), version)
+                codec::respond(&query.empty(None), version)
             }
             Ok(query) => listing::respond(session, version, query).await,
-            Err(code) => codec::reply(&failed(code), version),
+            Err(code) => codec::respond(&failed(code), version),
         }
     })))
 }
@@ -47,16 +47,16 @@ impl Query {
     /// Compiles the pattern, so it must run on the blocking pool.
     fn of(body: &ListTransactionsRequest) -> Result<Self, ErrorCode> {
         let pattern = body.transactional_id_pattern.as_deref().filter(|it| !it.is_empty());
-        let pattern = pattern.map(Pattern::of_any_names).transpose();
+        let pattern = pattern.map(Pattern::compile).transpose();
         let mut seen = HashSet::new();
         let names: Vec<_> = body.state_filters.iter().filter(|name| seen.insert(*name)).collect();
         let filter = ListFilter {
-            states: names.iter().filter_map(|name| state_of(name)).collect(),
+            states: names.iter().filter_map(|name| parse_state(name)).collect(),
             producers: body.producer_id_filters.iter().map(|id| ProducerId::new(id.0)).collect(),
             longer_than: u64::try_from(body.duration_filter).ok().map(Duration::from_millis),
             pattern: pattern.map_err(|_| ErrorCode::InvalidRegularExpression)?,
         };
-        let unknown = names.into_iter().filter(|name| state_of(name).is_none());
+        let unknown = names.into_iter().filter(|name| parse_state(name).is_none());
         Ok(Self { filter, unknown_states: unknown.cloned().collect() })
     }
 }

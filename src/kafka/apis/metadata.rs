@@ -39,7 +39,7 @@ const NULL_NAMES_FROM: i16 = 10;
 const IDS_FROM: i16 = 12;
 
 /// The first version with a top-level error code.
-const ERROR_OF_ALL_FROM: i16 = 13;
+const TOP_LEVEL_ERROR_FROM: i16 = 13;
 
 /// The first version with compact lengths and tagged fields.
 const FLEXIBLE_FROM: i16 = 9;
@@ -53,27 +53,31 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
             "malformed body: null topic list or name, which this version does not allow".to_owned(),
         ));
     }
-    let asked = match Asked::of(&body, version) {
-        Ok(asked) => asked,
-        Err(error) => return Ok(codec::reply(&refused(&body, version, error), version)),
+    let selection = match TopicSelection::parse(&body, version) {
+        Ok(selection) => selection,
+        Err(error) => return Ok(codec::respond(&error_response(&body, version, error), version)),
     };
     let metadata = request.session.metadata();
-    let size = asked.size(&metadata);
-    if oversized::refuses(&request.session, "Metadata", size * ELEMENT_BYTES) {
-        let has_code = version >= ERROR_OF_ALL_FROM || !matches!(asked, Asked::Everything);
-        return Ok(oversized::reply(has_code, version, |_| {
-            refused(&body, version, oversized::CODE)
+    let size = selection.size(&metadata);
+    if oversized::too_large(&request.session, "Metadata", size * ELEMENT_BYTES) {
+        let has_code = version >= TOP_LEVEL_ERROR_FROM || !matches!(selection, TopicSelection::All);
+        return Ok(oversized::reject(has_code, version, |_| {
+            error_response(&body, version, oversized::CODE)
         }));
     }
-    if creates(&request, &body, &metadata, &asked) {
+    if auto_creates(&request, &body, &metadata, &selection) {
         let session = request.session.clone();
         let partitions = session.default_partition_count();
-        let made = size.saturating_mul(1 + partitions);
-        return Ok(blocking::serial(session, made.saturating_mul(ELEMENT_BYTES), move |session| {
-            let names = named(&body);
-            let failed = session.auto_create_topics(names.iter().map(String::as_str));
-            respond(&request, &body, &session.metadata(), failed)
-        }));
+        let elements = size.saturating_mul(1 + partitions);
+        return Ok(blocking::serial(
+            session,
+            elements.saturating_mul(ELEMENT_BYTES),
+            move |session| {
+                let names = requested_names(&body);
+                let failed = session.auto_create_topics(names.iter().map(String::as_str));
+                respond(&request, &body, &session.metadata(), failed)
+            },
+        ));
     }
     if size <= INLINE_MAX {
         return Ok(respond(&request, &body, &metadata, Vec::new()).into());
@@ -85,19 +89,19 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
 }
 
 /// The topics that a request selects.
-enum Asked<'a> {
-    Everything,
+enum TopicSelection<'a> {
+    All,
     Names(Vec<&'a str>),
     Ids(Vec<TopicId>),
 }
 
-impl<'a> Asked<'a> {
+impl<'a> TopicSelection<'a> {
     /// Fails with INVALID_REQUEST if the version cannot request topics by id. A topic with neither
     /// name nor id gets UNKNOWN_SERVER_ERROR, as in Kafka.
-    fn of(body: &'a MetadataRequest, version: i16) -> Result<Self, ErrorCode> {
-        let Some(topics) = &body.topics else { return Ok(Self::Everything) };
+    fn parse(body: &'a MetadataRequest, version: i16) -> Result<Self, ErrorCode> {
+        let Some(topics) = &body.topics else { return Ok(Self::All) };
         if topics.is_empty() && version == 0 {
-            return Ok(Self::Everything);
+            return Ok(Self::All);
         }
         let by_id = topics.iter().any(|topic| !topic.topic_id.is_nil());
         let has_null = topics.iter().any(|topic| topic.name.is_none());
@@ -119,7 +123,7 @@ impl<'a> Asked<'a> {
     fn size(&self, metadata: &MetadataView) -> usize {
         let count = |topic: Option<&Topic>| topic.map_or(1, |topic| 1 + topic.partitions.len());
         match self {
-            Self::Everything => metadata.partition_count() + metadata.topic_count(),
+            Self::All => metadata.partition_count() + metadata.topic_count(),
             Self::Names(names) => names
                 .iter()
                 .map(|name| count(metadata.topic_for_describe(TopicRef::Name(name))))
@@ -141,37 +145,37 @@ fn unique<T: Copy + Eq + std::hash::Hash>(all: impl Iterator<Item = T>) -> Vec<T
 }
 
 /// Whether this request auto-creates any topic.
-fn creates(
+fn auto_creates(
     request: &RequestContext,
     body: &MetadataRequest,
     metadata: &MetadataView,
-    asked: &Asked<'_>,
+    selection: &TopicSelection<'_>,
 ) -> bool {
     // Versions before 4 cannot disable auto-creation; the decoder defaults the field to true.
     body.allow_auto_topic_creation
-        && match asked {
-            Asked::Names(names) => {
+        && match selection {
+            TopicSelection::Names(names) => {
                 request.session.would_auto_create(metadata, names.iter().copied())
             }
-            Asked::Everything | Asked::Ids(_) => false,
+            TopicSelection::All | TopicSelection::Ids(_) => false,
         }
 }
 
-fn named(body: &MetadataRequest) -> Vec<String> {
+fn requested_names(body: &MetadataRequest) -> Vec<String> {
     body.topics.iter().flatten().map(|topic| name(topic).to_owned()).collect()
 }
 
 /// Kafka's response when the whole request fails: the error in every topic, and nothing else.
-fn refused(body: &MetadataRequest, version: i16, error: ErrorCode) -> MetadataResponse {
+fn error_response(body: &MetadataRequest, version: i16, error: ErrorCode) -> MetadataResponse {
     let topics = body.topics.iter().flatten().map(|topic| {
-        let refused = MetadataResponseTopic::default()
+        let failed = MetadataResponseTopic::default()
             .with_error_code(error.number())
             .with_name(Some(codec::topic_name(name(topic))));
-        if version >= 10 { refused.with_topic_id(topic.topic_id) } else { refused }
+        if version >= 10 { failed.with_topic_id(topic.topic_id) } else { failed }
     });
-    let of_all = if version >= ERROR_OF_ALL_FROM { error } else { ErrorCode::None };
+    let top_level = if version >= TOP_LEVEL_ERROR_FROM { error } else { ErrorCode::None };
     MetadataResponse::default()
-        .with_error_code(of_all.number())
+        .with_error_code(top_level.number())
         .with_controller_id(kafka_protocol::messages::BrokerId(-1))
         .with_cluster_id(None)
         .with_topics(topics.collect())
@@ -184,7 +188,7 @@ fn respond(
     failed: Vec<NotCreated>,
 ) -> Result<Response, Disconnect> {
     let failed = failed.into_iter().map(|f| (f.name, create_topics::code(&f.error))).collect();
-    let answer = Answer {
+    let builder = ResponseBuilder {
         request,
         metadata,
         failed,
@@ -199,16 +203,16 @@ fn respond(
     } else {
         OPERATIONS_NOT_ASKED
     };
-    let around = MetadataResponse::default()
-        .with_brokers(vec![answer.broker()])
+    let envelope = MetadataResponse::default()
+        .with_brokers(vec![builder.broker()])
         .with_cluster_id((request.version >= 2).then(|| codec::text(metadata.cluster_id())))
         .with_controller_id(codec::broker(request.session.node_id()))
         .with_cluster_authorized_operations(cluster_operations);
-    answer.encode(&around, body)
+    builder.encode(&envelope, body)
 }
 
 /// The bytes that follow the topic list: authorized operations, error code and tagged fields.
-fn behind_topics(version: i16) -> usize {
+fn bytes_after_topics(version: i16) -> usize {
     match version {
         ..=7 => 0,
         8 => 4,
@@ -219,7 +223,7 @@ fn behind_topics(version: i16) -> usize {
 }
 
 /// Builds the parts of a response.
-struct Answer<'a> {
+struct ResponseBuilder<'a> {
     request: &'a RequestContext,
     metadata: &'a MetadataView,
     /// The topics that could not be auto-created.
@@ -227,7 +231,7 @@ struct Answer<'a> {
     topic_operations: i32,
 }
 
-impl Answer<'_> {
+impl ResponseBuilder<'_> {
     fn broker(&self) -> MetadataResponseBroker {
         let node = self.request.session.node();
         let rack = node.rack.filter(|_| self.request.version >= 1);
@@ -241,28 +245,29 @@ impl Answer<'_> {
     /// Encodes one topic at a time, so that only the encoded response is held in memory.
     fn encode(
         &self,
-        around: &MetadataResponse,
+        envelope: &MetadataResponse,
         body: &MetadataRequest,
     ) -> Result<Response, Disconnect> {
         let version = self.request.version;
         let list =
-            LongList { version, flexible_from: FLEXIBLE_FROM, behind: behind_topics(version) };
+            LongList { version, flexible_from: FLEXIBLE_FROM, behind: bytes_after_topics(version) };
         // `handle` has already rejected an invalid selection.
-        let asked = Asked::of(body, version).unwrap_or(Asked::Names(Vec::new()));
-        let capacity = asked.size(self.metadata) * ELEMENT_BYTES;
-        match asked {
-            Asked::Everything => {
+        let selection =
+            TopicSelection::parse(body, version).unwrap_or(TopicSelection::Names(Vec::new()));
+        let capacity = selection.size(self.metadata) * ELEMENT_BYTES;
+        match selection {
+            TopicSelection::All => {
                 let topics =
                     self.metadata.sorted_topics().into_iter().map(|topic| self.topic(topic));
-                codec::encode_around(around, list, capacity, topics)
+                codec::encode_around(envelope, list, capacity, topics)
             }
-            Asked::Names(names) => {
+            TopicSelection::Names(names) => {
                 let topics = names.into_iter().map(|name| self.by_name(name));
-                codec::encode_around(around, list, capacity, topics)
+                codec::encode_around(envelope, list, capacity, topics)
             }
-            Asked::Ids(ids) => {
+            TopicSelection::Ids(ids) => {
                 let topics = ids.into_iter().map(|id| self.by_id(id));
-                codec::encode_around(around, list, capacity, topics)
+                codec::encode_around(envelope, list, capacity, topics)
             }
         }
     }
@@ -299,14 +304,14 @@ impl Answer<'_> {
     fn topic(&self, topic: &Topic) -> MetadataResponseTopic {
         let version = self.request.version;
         let partitions = topic.partitions.iter().zip(0..);
-        let told = MetadataResponseTopic::default()
+        let entry = MetadataResponseTopic::default()
             .with_name(Some(codec::topic_name(topic.name.as_str())))
             .with_is_internal(version >= 1 && is_internal(topic.name.as_str()))
             .with_partitions(
                 partitions.map(|(state, index)| self.partition(index, state)).collect(),
             )
             .with_topic_authorized_operations(self.topic_operations);
-        if version >= 10 { told.with_topic_id(codec::id_to_wire(topic.id)) } else { told }
+        if version >= 10 { entry.with_topic_id(codec::id_to_wire(topic.id)) } else { entry }
     }
 
     fn partition(&self, index: i32, state: &PartitionState) -> MetadataResponsePartition {
@@ -316,18 +321,18 @@ impl Answer<'_> {
             LeaderState::Led => ErrorCode::None,
             LeaderState::NoLeader => ErrorCode::LeaderNotAvailable,
         };
-        let told = MetadataResponsePartition::default()
+        let entry = MetadataResponsePartition::default()
             .with_error_code(error.number())
             .with_partition_index(index)
             .with_leader_id(codec::broker(leadership.leader))
             .with_replica_nodes(codec::brokers(&state.replicas))
             .with_isr_nodes(codec::brokers(&state.isr));
-        let told =
-            if version >= 7 { told.with_leader_epoch(state.leader_epoch.get()) } else { told };
+        let entry =
+            if version >= 7 { entry.with_leader_epoch(state.leader_epoch.get()) } else { entry };
         if version < 5 {
-            return told;
+            return entry;
         }
-        told.with_offline_replicas(codec::brokers(&leadership.offline_replicas))
+        entry.with_offline_replicas(codec::brokers(&leadership.offline_replicas))
     }
 }
 
@@ -338,7 +343,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn topic_by_topic_is_the_same_as_the_whole_message_in_every_version() {
+    fn streamed_encoding_equals_whole_message_encoding_in_every_version() {
         for version in 0..=13 {
             let topic = |name: &str| {
                 let partitions = vec![MetadataResponsePartition::default().with_partition_index(7)];
@@ -347,15 +352,18 @@ mod tests {
                     .with_partitions(partitions)
             };
             let broker = MetadataResponseBroker::default().with_host(codec::text("host"));
-            let around = MetadataResponse::default()
+            let envelope = MetadataResponse::default()
                 .with_brokers(vec![broker])
                 .with_cluster_id((version >= 2).then(|| codec::text("cluster")));
-            let list =
-                LongList { version, flexible_from: FLEXIBLE_FROM, behind: behind_topics(version) };
+            let list = LongList {
+                version,
+                flexible_from: FLEXIBLE_FROM,
+                behind: bytes_after_topics(version),
+            };
             let topics = vec![topic("a"), topic("b")];
-            let streamed = codec::encode_around(&around, list, 0, topics.clone().into_iter());
+            let streamed = codec::encode_around(&envelope, list, 0, topics.clone().into_iter());
             let mut whole = bytes::BytesMut::new();
-            around.with_topics(topics).encode(&mut whole, version).expect("encodable");
+            envelope.with_topics(topics).encode(&mut whole, version).expect("encodable");
             let parts = streamed.expect("encodable").parts;
             let [crate::kafka::handler::ResponsePart::Inline(bytes)] = &parts[..] else {
                 panic!("{parts:?}");

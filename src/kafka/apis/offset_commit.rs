@@ -9,7 +9,7 @@ use kafka_protocol::messages::offset_commit_response::{
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 
 use super::shared::groups;
-use super::shared::requested_topics::AskedTopic;
+use super::shared::requested_topics::RequestedTopic;
 use crate::broker::session::MetadataView;
 use crate::coordinator::groups::GroupCommand;
 use crate::kafka::ErrorCode;
@@ -21,38 +21,38 @@ use crate::kafka::responses::coordinators;
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let version = request.version;
     let mut body = offsets::commit_request(request.body.clone(), version)?;
-    let asked = take_out_unknown(&mut body, &request.session.metadata(), version);
+    let requested = remove_unknown(&mut body, &request.session.metadata(), version);
     if body.topics.is_empty() {
         // With nothing to commit, the group is not validated.
-        return Ok(codec::reply(&response(&asked, || 0), version));
+        return Ok(codec::respond(&response(&requested, || 0), version));
     }
     let group = body.group_id.clone();
     let command = GroupCommand::CommitOffsets(groups::call(&request, body));
     let committed = groups::send(&request.session, &group, command);
     Ok(coordinators::later(version, async move {
         match committed.await {
-            Ok(committed) => merged(&asked, &committed),
-            Err(code) => response(&asked, || code.number()),
+            Ok(committed) => merged(&requested, &committed),
+            Err(code) => response(&requested, || code.number()),
         }
     }))
 }
 
 /// Removes unknown partitions from the request and sets both name and id of the remaining topics.
 /// Returns all requested topics.
-fn take_out_unknown(
+fn remove_unknown(
     body: &mut OffsetCommitRequest,
     metadata: &MetadataView,
     version: i16,
-) -> Vec<AskedTopic> {
+) -> Vec<RequestedTopic> {
     let mut all = Vec::with_capacity(body.topics.len());
     body.topics.retain_mut(|topic| {
         let indices = topic.partitions.iter().map(|partition| partition.partition_index);
-        let asked = AskedTopic::of(metadata, key(topic, version), indices);
-        asked.retain_existing(&mut topic.partitions);
-        topic.name = asked.name.clone();
-        topic.topic_id = asked.id;
-        if asked.is_answered() {
-            all.push(asked);
+        let requested = RequestedTopic::resolve(metadata, key(topic, version), indices);
+        requested.retain_existing(&mut topic.partitions);
+        topic.name = requested.name.clone();
+        topic.topic_id = requested.id;
+        if requested.is_in_response() {
+            all.push(requested);
         }
         !topic.partitions.is_empty()
     });
@@ -68,17 +68,17 @@ fn key(topic: &OffsetCommitRequestTopic, version: i16) -> TopicKey<'_> {
 }
 
 /// Merges the coordinator's results, which are in command order, with the rejected partitions.
-fn merged(asked: &[AskedTopic], committed: &OffsetCommitResponse) -> OffsetCommitResponse {
+fn merged(requested: &[RequestedTopic], committed: &OffsetCommitResponse) -> OffsetCommitResponse {
     let mut codes = committed.topics.iter().flat_map(|topic| &topic.partitions);
     let mut next = || codes.next().map(|partition| partition.error_code);
-    response(asked, || next().unwrap_or(ErrorCode::UnknownServerError.number()))
+    response(requested, || next().unwrap_or(ErrorCode::UnknownServerError.number()))
 }
 
-fn response(asked: &[AskedTopic], mut code: impl FnMut() -> i16) -> OffsetCommitResponse {
+fn response(requested: &[RequestedTopic], mut code: impl FnMut() -> i16) -> OffsetCommitResponse {
     let partition = |(index, code)| {
         OffsetCommitResponsePartition::default().with_partition_index(index).with_error_code(code)
     };
-    let topics = asked.iter().map(|topic| {
+    let topics = requested.iter().map(|topic| {
         OffsetCommitResponseTopic::default()
             .with_name(topic.name.clone())
             .with_topic_id(topic.id)

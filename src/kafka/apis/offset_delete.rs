@@ -8,7 +8,7 @@ use kafka_protocol::messages::offset_delete_response::{
 use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
 use super::shared::groups;
-use super::shared::requested_topics::AskedTopic;
+use super::shared::requested_topics::RequestedTopic;
 use crate::broker::session::MetadataView;
 use crate::coordinator::groups::GroupCommand;
 use crate::kafka::ErrorCode;
@@ -19,13 +19,13 @@ use crate::kafka::responses::coordinators;
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let mut body: OffsetDeleteRequest = request.decode()?;
     let version = request.version;
-    let asked = take_out_unknown(&mut body, &request.session.metadata());
+    let requested = remove_unknown(&mut body, &request.session.metadata());
     let group = body.group_id.clone();
     let command = GroupCommand::DeleteOffsets(body);
     let deleted = groups::send(&request.session, &group, command);
     Ok(coordinators::later(version, async move {
         match deleted.await {
-            Ok(deleted) => merged(&asked, &deleted),
+            Ok(deleted) => merged(&requested, &deleted),
             Err(code) => failed(code.number()),
         }
     }))
@@ -37,14 +37,14 @@ fn failed(code: i16) -> OffsetDeleteResponse {
 }
 
 /// Removes unknown partitions from the request. Returns all requested topics.
-fn take_out_unknown(body: &mut OffsetDeleteRequest, metadata: &MetadataView) -> Vec<AskedTopic> {
+fn remove_unknown(body: &mut OffsetDeleteRequest, metadata: &MetadataView) -> Vec<RequestedTopic> {
     let mut all = Vec::with_capacity(body.topics.len());
     body.topics.retain_mut(|topic| {
         let indices = topic.partitions.iter().map(|partition| partition.partition_index);
-        let asked = AskedTopic::of(metadata, TopicKey::Name(&topic.name), indices);
-        asked.retain_existing(&mut topic.partitions);
-        if asked.is_answered() {
-            all.push(asked);
+        let requested = RequestedTopic::resolve(metadata, TopicKey::Name(&topic.name), indices);
+        requested.retain_existing(&mut topic.partitions);
+        if requested.is_in_response() {
+            all.push(requested);
         }
         !topic.partitions.is_empty()
     });
@@ -52,7 +52,7 @@ fn take_out_unknown(body: &mut OffsetDeleteRequest, metadata: &MetadataView) -> 
 }
 
 /// Merges the coordinator's results, which are in command order, with the rejected partitions.
-fn merged(asked: &[AskedTopic], deleted: &OffsetDeleteResponse) -> OffsetDeleteResponse {
+fn merged(requested: &[RequestedTopic], deleted: &OffsetDeleteResponse) -> OffsetDeleteResponse {
     if deleted.error_code != 0 {
         return failed(deleted.error_code);
     }
@@ -64,7 +64,7 @@ fn merged(asked: &[AskedTopic], deleted: &OffsetDeleteResponse) -> OffsetDeleteR
     let partition = |(index, code)| {
         OffsetDeleteResponsePartition::default().with_partition_index(index).with_error_code(code)
     };
-    let topics = asked.iter().map(|topic| {
+    let topics = requested.iter().map(|topic| {
         OffsetDeleteResponseTopic::default()
             .with_name(topic.name.clone())
             .with_partitions(topic.codes(&mut next).map(partition).collect())

@@ -19,7 +19,7 @@ use crate::coordinator::groups::GroupCommand;
 use crate::kafka::codec;
 use crate::kafka::codec::offsets::{self, TOPIC_IDS_FROM};
 use crate::kafka::request::{HandlerResult, RequestContext};
-use crate::kafka::responses::coordinators::{self, Asked};
+use crate::kafka::responses::coordinators::{self, PendingResult};
 use crate::kafka::responses::describe_list::{self, Entries, EntrySize, ROW_BYTES};
 use crate::kafka::responses::oversized;
 use crate::kafka::{Disconnect, ErrorCode};
@@ -27,7 +27,7 @@ use crate::kafka::{Disconnect, ErrorCode};
 /// The first version with a group-level error code, and with null meaning all topics.
 const GROUP_ERROR_FROM: i16 = 2;
 /// The first version with several groups.
-const SEVERAL_FROM: i16 = 8;
+const BATCHED_FROM: i16 = 8;
 
 /// The most partitions that a request may list for one group. The coordinator processes them in one
 /// step.
@@ -37,10 +37,10 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let version = request.version;
     let body = offsets::fetch_request(request.body.clone(), version)?;
     let require_stable = body.require_stable;
-    let mut groups = groups_of(body, version)?;
-    remove_repeats(&mut groups);
+    let mut groups = requested_groups(body, version)?;
+    remove_duplicates(&mut groups);
     let (entries, session) = (Groups { version, require_stable }, request.session);
-    if version >= SEVERAL_FROM {
+    if version >= BATCHED_FROM {
         return Ok(describe_list::respond(&session, version, entries, groups));
     }
     let group = groups.pop().expect("versions before 8 have exactly one group");
@@ -49,27 +49,27 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         // fit.
         return Err(Disconnect(oversized::MESSAGE.to_owned()));
     }
-    let (bytes, answering) = (entries.size(&session, &group).reply_bytes(), session.clone());
-    Ok(coordinators::later_long(&session, version, bytes, move || {
-        let answer = entries.ask(&answering, &group);
+    let (bytes, owned_session) = (entries.size(&session, &group).result_bytes(), session.clone());
+    Ok(coordinators::later_large(&session, version, bytes, move || {
+        let result = entries.send(&owned_session, &group);
         async move {
-            let answer = answer.await;
-            let metadata = answer.topics.iter().flat_map(|topic| &topic.partitions);
+            let result = result.await;
+            let metadata = result.topics.iter().flat_map(|topic| &topic.partitions);
             let bytes = metadata.flat_map(|row| &row.metadata).map(|text| text.len()).sum();
-            if !oversized::refuses(&answering, Groups::API, bytes) {
-                return response_of_one(answer);
+            if !oversized::too_large(&owned_session, Groups::API, bytes) {
+                return single_group_response(result);
             }
             let topics = group.topics.clone().filter(|_| version < GROUP_ERROR_FROM);
-            let refused = entries.refuse(group);
-            response_of_one(match topics {
-                Some(topics) => error_in_partitions(refused, &topics),
-                None => refused,
+            let rejected = entries.oversized_entry(group);
+            single_group_response(match topics {
+                Some(topics) => error_in_partitions(rejected, &topics),
+                None => rejected,
             })
         }
     }))
 }
 
-fn remove_repeats(groups: &mut Vec<OffsetFetchRequestGroup>) {
+fn remove_duplicates(groups: &mut Vec<OffsetFetchRequestGroup>) {
     let join = |first: &mut OffsetFetchRequestGroup, later: OffsetFetchRequestGroup| {
         match (&mut first.topics, later.topics) {
             (Some(topics), Some(more)) => topics.extend(more),
@@ -102,10 +102,10 @@ struct Groups {
 impl Entries for Groups {
     const API: &'static str = "OffsetFetch";
     const FLEXIBLE_FROM: i16 = 6;
-    type Asked = OffsetFetchRequestGroup;
+    type Key = OffsetFetchRequestGroup;
     type Entry = OffsetFetchResponseGroup;
 
-    fn size(&self, session: &Session, group: &Self::Asked) -> EntrySize {
+    fn size(&self, session: &Session, group: &Self::Key) -> EntrySize {
         /// The default of `offset.metadata.max.bytes`.
         const METADATA_BYTES: usize = 4096;
         let (all, rows) = (session.group_state_bytes(&group.group_id), rows(group));
@@ -113,31 +113,31 @@ impl Entries for Groups {
         EntrySize { state_bytes, rows }
     }
 
-    fn ask(&self, session: &Session, group: &Self::Asked) -> BoxFuture<Self::Entry> {
+    fn send(&self, session: &Session, group: &Self::Key) -> BoxFuture<Self::Entry> {
         if has_too_many_rows(session, group) {
-            return Box::pin(std::future::ready(refused(group.group_id.clone())));
+            return Box::pin(std::future::ready(oversized_group(group.group_id.clone())));
         }
-        let (asked, version) = (AskedGroup::ask(session, *self, group.clone()), self.version);
+        let (pending, version) = (PendingGroup::send(session, *self, group.clone()), self.version);
         let session = session.clone();
-        Box::pin(async move { asked.answer(&session, version).await })
+        Box::pin(async move { pending.result(&session, version).await })
     }
 
-    fn refuse(&self, group: Self::Asked) -> Self::Entry {
-        refused(group.group_id)
+    fn oversized_entry(&self, group: Self::Key) -> Self::Entry {
+        oversized_group(group.group_id)
     }
 }
 
-fn refused(group: GroupId) -> OffsetFetchResponseGroup {
-    let refused = OffsetFetchResponseGroup::default().with_group_id(group);
-    refused.with_error_code(oversized::CODE.number())
+fn oversized_group(group: GroupId) -> OffsetFetchResponseGroup {
+    let entry = OffsetFetchResponseGroup::default().with_group_id(group);
+    entry.with_error_code(oversized::CODE.number())
 }
 
 /// The requested groups. Before version 8 there is one, in the top-level fields.
-fn groups_of(
+fn requested_groups(
     body: OffsetFetchRequest,
     version: i16,
 ) -> Result<Vec<OffsetFetchRequestGroup>, Disconnect> {
-    if version >= SEVERAL_FROM {
+    if version >= BATCHED_FROM {
         return Ok(body.groups);
     }
     if body.topics.is_none() && version < GROUP_ERROR_FROM {
@@ -156,17 +156,17 @@ fn groups_of(
 }
 
 /// A group whose command has been sent to its coordinator.
-struct AskedGroup {
+struct PendingGroup {
     id: GroupId,
     /// The requested topics, with the names of known topic ids filled in. `None` selects all
     /// topics.
     topics: Option<Vec<OffsetFetchRequestTopics>>,
-    answer: Asked<OffsetFetchResponseGroup>,
+    result: PendingResult<OffsetFetchResponseGroup>,
 }
 
-impl AskedGroup {
-    fn ask(session: &Session, asking: Groups, mut group: OffsetFetchRequestGroup) -> Self {
-        let Groups { version, require_stable } = asking;
+impl PendingGroup {
+    fn send(session: &Session, options: Groups, mut group: OffsetFetchRequestGroup) -> Self {
+        let Groups { version, require_stable } = options;
         let by_id = version >= TOPIC_IDS_FROM;
         if by_id {
             let metadata = session.metadata();
@@ -177,27 +177,27 @@ impl AskedGroup {
             topics.retain(|topic| !topic.name.is_empty());
         }
         let command = GroupCommand::FetchOffsets { version, group, require_stable };
-        let answer = groups::send(session, &id, command);
-        Self { id, topics, answer }
+        let result = groups::send(session, &id, command);
+        Self { id, topics, result }
     }
 
-    async fn answer(self, session: &Session, version: i16) -> OffsetFetchResponseGroup {
-        let answer = match self.answer.await {
-            Ok(answer) => answer.with_group_id(self.id),
+    async fn result(self, session: &Session, version: i16) -> OffsetFetchResponseGroup {
+        let result = match self.result.await {
+            Ok(result) => result.with_group_id(self.id),
             Err(code) => {
                 let group = OffsetFetchResponseGroup::default().with_group_id(self.id);
                 group.with_error_code(retriable(code).number())
             }
         };
         match self.topics {
-            Some(topics) if answer.error_code != 0 && version < GROUP_ERROR_FROM => {
-                error_in_partitions(answer, &topics)
+            Some(topics) if result.error_code != 0 && version < GROUP_ERROR_FROM => {
+                error_in_partitions(result, &topics)
             }
-            Some(topics) if answer.error_code == 0 && version >= TOPIC_IDS_FROM => {
-                with_unknown_ids(answer, &topics)
+            Some(topics) if result.error_code == 0 && version >= TOPIC_IDS_FROM => {
+                with_unknown_ids(result, &topics)
             }
-            None if version >= TOPIC_IDS_FROM => with_ids(answer, &session.metadata()),
-            _ => answer,
+            None if version >= TOPIC_IDS_FROM => with_ids(result, &session.metadata()),
+            _ => result,
         }
     }
 }
@@ -249,8 +249,8 @@ fn with_unknown_ids(
     topics: &[OffsetFetchRequestTopics],
 ) -> OffsetFetchResponseGroup {
     let (known, unknown): (Vec<_>, Vec<_>) = topics.iter().partition(|t| !t.name.is_empty());
-    for (answer, asked) in group.topics.iter_mut().zip(known) {
-        answer.topic_id = asked.topic_id;
+    for (result, requested) in group.topics.iter_mut().zip(known) {
+        result.topic_id = requested.topic_id;
     }
     let code = ErrorCode::UnknownTopicId.number();
     group.topics.extend(unknown.into_iter().map(|topic| failed(topic, code)));
@@ -275,13 +275,13 @@ fn with_ids(
 }
 
 /// The response of versions before 8, which have one group.
-fn response_of_one(group: OffsetFetchResponseGroup) -> OffsetFetchResponse {
+fn single_group_response(group: OffsetFetchResponseGroup) -> OffsetFetchResponse {
     OffsetFetchResponse::default()
         .with_error_code(group.error_code)
-        .with_topics(group.topics.into_iter().map(topic_of_one_group).collect())
+        .with_topics(group.topics.into_iter().map(single_group_topic).collect())
 }
 
-fn topic_of_one_group(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {
+fn single_group_topic(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {
     let partition = |partition: OffsetFetchResponsePartitions| {
         OffsetFetchResponsePartition::default()
             .with_partition_index(partition.partition_index)

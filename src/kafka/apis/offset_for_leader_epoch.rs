@@ -20,11 +20,11 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         &mut body.topics,
         |topic| topic.topic.clone(),
         |topic| &mut topic.partitions,
-        |asked| (asked.partition, asked.current_leader_epoch, asked.leader_epoch),
+        |requested| (requested.partition, requested.current_leader_epoch, requested.leader_epoch),
     );
-    let mut questions = Vec::new();
+    let mut lookups = Vec::new();
     for topic in &body.topics {
-        questions.extend(topic.partitions.iter().map(|partition| {
+        lookups.extend(topic.partitions.iter().map(|partition| {
             session.offset_lookup(
                 &topic.topic,
                 PartitionIndex::new(partition.partition),
@@ -34,8 +34,10 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         }));
     }
     let topics = body.topics;
-    let ask = move || session.list_offsets(questions, Isolation::ReadUncommitted);
-    Ok(Outcome::in_turn(ask, move |offsets| codec::encode(&response(topics, &offsets), version)))
+    let run_lookups = move || session.list_offsets(lookups, Isolation::ReadUncommitted);
+    Ok(Outcome::after_earlier_responses(run_lookups, move |offsets| {
+        codec::encode(&response(topics, &offsets), version)
+    }))
 }
 
 fn response(
@@ -45,7 +47,8 @@ fn response(
     let mut offsets = offsets.iter();
     let topics = topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().zip(offsets.by_ref());
-        let partitions = partitions.map(|(asked, listed)| partition(asked.partition, listed));
+        let partitions =
+            partitions.map(|(requested, listed)| partition(requested.partition, listed));
         OffsetForLeaderTopicResult::default()
             .with_partitions(partitions.collect())
             .with_topic(topic.topic)

@@ -16,7 +16,7 @@ use crate::broker::{Acks, PartitionAppendError, ProduceError, ProduceTransaction
 use crate::coordinator::TransactionalId;
 use crate::coordinator::transactions::TransactionError;
 use crate::kafka::codec::TopicKey;
-use crate::kafka::codec::produce::{PartitionAnswer, ProduceRequest, ProduceResponse};
+use crate::kafka::codec::produce::{PartitionResponse, ProduceRequest, ProduceResponse};
 use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::{Disconnect, ErrorCode, Outcome, Response};
 use crate::log::{AppendError, Appended, BatchRejection};
@@ -40,15 +40,20 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     };
     Ok(match step {
         Step::Now(produced) => {
-            let reply = Reply { request: &request, acks: body.acks };
-            reply.encode(topics(&body), body.topics, body.partitions, &produced)
+            let responder = Responder { request: &request, acks: body.acks };
+            responder.encode(topics(&body), body.topics, body.partitions, &produced)
         }
         // The response needs only topics and partition indexes. Release the frame with its records
         // instead of holding it during disk I/O.
         later => {
-            let (shape, acks) = (Shape::of(&body), body.acks);
+            let (requested, acks) = (RequestedPartitions::of(&body), body.acks);
             drop(body);
-            reply_later(later, RequestContext { body: bytes::Bytes::new(), ..request }, acks, shape)
+            respond_later(
+                later,
+                RequestContext { body: bytes::Bytes::new(), ..request },
+                acks,
+                requested,
+            )
         }
     })
 }
@@ -59,7 +64,7 @@ fn produce(
 ) -> Result<Step<Produced>, ProduceRequestError> {
     let options = ProduceOptions {
         client_id: &request.client_id,
-        acks: acks_of(body.acks),
+        acks: parse_acks(body.acks),
         timeout: Duration::from_millis(u64::try_from(body.timeout_ms).unwrap_or(0)),
         zstd_allowed: request.version >= ZSTD_FROM,
         transaction: transaction(request, body),
@@ -75,26 +80,29 @@ fn produce(
     request.session.produce(options, topics)
 }
 
-fn reply_later(step: Step<Produced>, request: RequestContext, acks: i16, shape: Shape) -> Outcome {
+fn respond_later(
+    step: Step<Produced>,
+    request: RequestContext,
+    acks: i16,
+    requested: RequestedPartitions,
+) -> Outcome {
     match step {
         Step::Now(produced) => {
-            let reply = Reply { request: &request, acks };
-            reply.encode(shape.topics(), shape.0.len(), produced.len(), &produced)
+            let responder = Responder { request: &request, acks };
+            responder.encode(requested.topics(), requested.0.len(), produced.len(), &produced)
         }
         Step::Later(produced) => Outcome::Later(Box::pin(async move {
             let produced = produced.await;
-            let reply = Reply { request: &request, acks };
-            Ok(reply.response(shape.topics(), shape.0.len(), produced.len(), &produced))
+            let responder = Responder { request: &request, acks };
+            Ok(responder.response(requested.topics(), requested.0.len(), produced.len(), &produced))
         })),
-        Step::Serial(effect) => {
-            Outcome::Serial(Box::pin(
-                async move { reply_later(effect.await, request, acks, shape) },
-            ))
-        }
+        Step::Serial(effect) => Outcome::Serial(Box::pin(async move {
+            respond_later(effect.await, request, acks, requested)
+        })),
     }
 }
 
-fn acks_of(acks: i16) -> Acks {
+fn parse_acks(acks: i16) -> Acks {
     match acks {
         0 => Acks::None,
         1 => Acks::Leader,
@@ -110,7 +118,7 @@ fn transaction(request: &RequestContext, body: &ProduceRequest) -> Option<Produc
 }
 
 /// The error code for a missing partition. An unknown topic id has a code of its own.
-fn unknown(session: &Session, topic: TopicKey<'_>) -> ErrorCode {
+fn unknown_partition_code(session: &Session, topic: TopicKey<'_>) -> ErrorCode {
     match topic {
         TopicKey::Id(id) if !session.metadata().has_topic_id(id) => ErrorCode::UnknownTopicId,
         TopicKey::Id(_) | TopicKey::Name(_) => ErrorCode::UnknownTopicOrPartition,
@@ -134,9 +142,9 @@ fn reject(request: &RequestContext, body: &ProduceRequest, error: &ProduceReques
     for topic in body.topics() {
         response.topic(topic.topic, topic.partitions);
         for partition in topic.partitions() {
-            response.partition(&PartitionAnswer {
+            response.partition(&PartitionResponse {
                 error_message: message.as_deref(),
-                ..PartitionAnswer::failed(partition.index, code)
+                ..PartitionResponse::failed(partition.index, code)
             });
         }
     }
@@ -144,9 +152,9 @@ fn reject(request: &RequestContext, body: &ProduceRequest, error: &ProduceReques
 }
 
 /// The topics and partitions of a request, without its records.
-struct Shape(SmallVec<[TopicShape; 1]>);
+struct RequestedPartitions(SmallVec<[RequestedTopic; 1]>);
 
-struct TopicShape {
+struct RequestedTopic {
     key: OwnedKey,
     partitions: SmallVec<[PartitionIndex; 4]>,
 }
@@ -156,16 +164,16 @@ enum OwnedKey {
     Id(TopicId),
 }
 
-impl Shape {
+impl RequestedPartitions {
     fn of(body: &ProduceRequest) -> Self {
-        let shape = |topic: crate::kafka::codec::produce::TopicData<'_>| TopicShape {
+        let requested = |topic: crate::kafka::codec::produce::TopicData<'_>| RequestedTopic {
             key: match topic.topic {
                 TopicKey::Name(name) => OwnedKey::Name(name.into()),
                 TopicKey::Id(id) => OwnedKey::Id(id),
             },
             partitions: topic.partitions().map(|partition| partition.index).collect(),
         };
-        Self(body.topics().map(shape).collect())
+        Self(body.topics().map(requested).collect())
     }
 
     fn topics(&self) -> impl Iterator<Item = (TopicKey<'_>, usize, PartitionIndices<'_>)> {
@@ -191,12 +199,12 @@ fn topics(
 }
 
 /// Encodes the append results.
-struct Reply<'a> {
+struct Responder<'a> {
     request: &'a RequestContext,
     acks: i16,
 }
 
-impl Reply<'_> {
+impl Responder<'_> {
     fn encode<'t, I>(
         &self,
         topics: impl Iterator<Item = (TopicKey<'t>, usize, I)>,
@@ -251,7 +259,9 @@ impl Reply<'_> {
         error: &ProduceError,
     ) {
         let code = match code(error, self.request.version) {
-            ErrorCode::UnknownTopicOrPartition => unknown(&self.request.session, key),
+            ErrorCode::UnknownTopicOrPartition => {
+                unknown_partition_code(&self.request.session, key)
+            }
             code => code,
         };
         let records: Vec<(i32, Option<&str>)> = record_errors(error)
@@ -259,26 +269,26 @@ impl Reply<'_> {
             .map(|(position, reason)| (*position, Some(reason.as_str())))
             .collect();
         let message = has_message(error, code).then(|| error.to_string());
-        let log_start = self
+        let log_start_offset = self
             .request
             .session
             .log_start_offset_for_write(topic_ref(key), index)
-            .filter(|_| tells_log_start(error));
-        response.partition(&PartitionAnswer {
+            .filter(|_| reports_log_start_offset(error));
+        response.partition(&PartitionResponse {
             record_errors: &records,
             error_message: message.as_deref(),
-            log_start: log_start.unwrap_or(Offset::NONE),
-            ..PartitionAnswer::failed(index, code)
+            log_start: log_start_offset.unwrap_or(Offset::NONE),
+            ..PartitionResponse::failed(index, code)
         });
     }
 }
 
-fn success(index: PartitionIndex, appended: &Appended) -> PartitionAnswer<'static> {
-    PartitionAnswer {
+fn success(index: PartitionIndex, appended: &Appended) -> PartitionResponse<'static> {
+    PartitionResponse {
         base_offset: appended.base_offset,
         log_append_time: appended.log_append_time,
         log_start: appended.log_start,
-        ..PartitionAnswer::failed(index, ErrorCode::None)
+        ..PartitionResponse::failed(index, ErrorCode::None)
     }
 }
 
@@ -298,7 +308,7 @@ fn has_message(error: &ProduceError, code: ErrorCode) -> bool {
 /// Kafka reports the log start offset if the log rejected the batch, except for a few errors. It
 /// does not if the request failed before it reached the log
 /// (`ReplicaManager.appendRecordsToLocalLog`).
-fn tells_log_start(error: &ProduceError) -> bool {
+fn reports_log_start_offset(error: &ProduceError) -> bool {
     match error {
         ProduceError::Rejected(rejection) => match rejection {
             BatchRejection::InvalidRecord { .. }
@@ -311,8 +321,8 @@ fn tells_log_start(error: &ProduceError) -> bool {
             | BatchRejection::LargerThanSegment(_)
             | BatchRejection::UnsupportedCompression(_) => false,
         },
-        ProduceError::Append(PartitionAppendError::Log(refusal)) => {
-            !matches!(refusal, AppendError::NoRoom(_) | AppendError::Io(_))
+        ProduceError::Append(PartitionAppendError::Log(cause)) => {
+            !matches!(cause, AppendError::NoRoom(_) | AppendError::Io(_))
         }
         ProduceError::Append(PartitionAppendError::Retired | PartitionAppendError::Offline)
         | ProduceError::UnknownPartition
@@ -352,11 +362,11 @@ fn code(error: &ProduceError, version: i16) -> ErrorCode {
                 ErrorCode::UnsupportedCompressionType
             }
         },
-        ProduceError::Append(refusal) => append_errors::code(refusal),
+        ProduceError::Append(cause) => append_errors::code(cause),
         ProduceError::Open(error) if error.is_not_leader() => ErrorCode::NotLeaderOrFollower,
         ProduceError::Open(_) | ProduceError::SyncFailed => ErrorCode::KafkaStorageError,
         ProduceError::TimedOut => ErrorCode::RequestTimedOut,
-        ProduceError::Transaction(refusal) => transaction_code(*refusal, version),
+        ProduceError::Transaction(cause) => transaction_code(*cause, version),
         ProduceError::SeveralProducers => ErrorCode::InvalidProducerIdMapping,
         ProduceError::UndefinedAcks => ErrorCode::InvalidRequiredAcks,
         ProduceError::InternalTopic => ErrorCode::InvalidTopicException,
@@ -365,8 +375,8 @@ fn code(error: &ProduceError, version: i16) -> ErrorCode {
 
 /// Producers expect different codes here than from the coordinator. Transient errors become
 /// NOT_ENOUGH_REPLICAS, which every producer retries without refreshing its metadata.
-fn transaction_code(refusal: TransactionError, version: i16) -> ErrorCode {
-    match refusal {
+fn transaction_code(cause: TransactionError, version: i16) -> ErrorCode {
+    match cause {
         TransactionError::InvalidRequest => ErrorCode::InvalidRequest,
         TransactionError::InvalidTimeout => ErrorCode::InvalidTransactionTimeout,
         TransactionError::InvalidProducerIdMapping => ErrorCode::InvalidProducerIdMapping,

@@ -17,7 +17,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let version = request.version;
     let has_protocol = body.protocol_type.is_some() && body.protocol_name.is_some();
     if version >= PROTOCOL_FROM && !has_protocol {
-        return Ok(codec::reply(&failed(ErrorCode::InconsistentGroupProtocol), version));
+        return Ok(codec::respond(&failed(ErrorCode::InconsistentGroupProtocol), version));
     }
     let group = body.group_id.clone();
     let command = GroupCommand::Sync(groups::call(&request, body));

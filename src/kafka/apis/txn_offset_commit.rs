@@ -6,7 +6,7 @@
 use kafka_protocol::messages::TxnOffsetCommitResponse;
 
 use super::shared::groups;
-use super::shared::requested_topics::AskedTopic;
+use super::shared::requested_topics::RequestedTopic;
 use crate::broker::session::MetadataView;
 use crate::coordinator::groups::GroupCommand;
 use crate::kafka::codec::TopicKey;
@@ -17,26 +17,26 @@ use crate::kafka::{ErrorCode, Outcome};
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let version = request.version;
     let mut commit = txn_offsets::request(request.body.clone(), version)?;
-    let asked = take_out_unknown(&mut commit, &request.session.metadata());
+    let requested = remove_unknown(&mut commit, &request.session.metadata());
     let group = commit.request.group_id.clone();
     if commit.request.topics.is_empty() {
         // With nothing to commit, neither the group nor the producer is validated.
-        return Ok(txn_offsets::encode(&response(&asked, || 0), version).into());
+        return Ok(txn_offsets::encode(&response(&requested, || 0), version).into());
     }
     let command = GroupCommand::CommitInTransaction(groups::call(&request, commit.request));
     let committed = groups::send(&request.session, &group, command);
     Ok(Outcome::Later(Box::pin(async move {
-        let answer = match committed.await {
-            Ok(committed) => merged(&asked, &committed),
-            Err(code) => response(&asked, || code.number()),
+        let message = match committed.await {
+            Ok(committed) => merged(&requested, &committed),
+            Err(code) => response(&requested, || code.number()),
         };
-        txn_offsets::encode(&answer, version)
+        txn_offsets::encode(&message, version)
     })))
 }
 
 /// Removes unknown partitions from the request and sets the names of the remaining topics. Returns
 /// all requested topics.
-fn take_out_unknown(commit: &mut TxnOffsetCommit, metadata: &MetadataView) -> Vec<AskedTopic> {
+fn remove_unknown(commit: &mut TxnOffsetCommit, metadata: &MetadataView) -> Vec<RequestedTopic> {
     let mut all = Vec::with_capacity(commit.request.topics.len());
     let mut ids = commit.topic_ids.iter();
     commit.request.topics.retain_mut(|topic| {
@@ -45,11 +45,11 @@ fn take_out_unknown(commit: &mut TxnOffsetCommit, metadata: &MetadataView) -> Ve
             None => TopicKey::Name(&topic.name),
         };
         let indices = topic.partitions.iter().map(|partition| partition.partition_index);
-        let asked = AskedTopic::of(metadata, key, indices);
-        asked.retain_existing(&mut topic.partitions);
-        topic.name = asked.name.clone();
-        if asked.is_answered() {
-            all.push(asked);
+        let requested = RequestedTopic::resolve(metadata, key, indices);
+        requested.retain_existing(&mut topic.partitions);
+        topic.name = requested.name.clone();
+        if requested.is_in_response() {
+            all.push(requested);
         }
         !topic.partitions.is_empty()
     });
@@ -57,14 +57,14 @@ fn take_out_unknown(commit: &mut TxnOffsetCommit, metadata: &MetadataView) -> Ve
 }
 
 /// Merges the coordinator's results, which are in command order, with the rejected partitions.
-fn merged(asked: &[AskedTopic], committed: &TxnOffsetCommitResponse) -> Committed {
+fn merged(requested: &[RequestedTopic], committed: &TxnOffsetCommitResponse) -> Committed {
     let mut codes = committed.topics.iter().flat_map(|topic| &topic.partitions);
     let mut next = || codes.next().map(|partition| partition.error_code);
-    response(asked, || next().unwrap_or(ErrorCode::UnknownServerError.number()))
+    response(requested, || next().unwrap_or(ErrorCode::UnknownServerError.number()))
 }
 
-fn response(asked: &[AskedTopic], mut code: impl FnMut() -> i16) -> Committed {
-    let topics = asked.iter().map(|topic| CommittedTopic {
+fn response(requested: &[RequestedTopic], mut code: impl FnMut() -> i16) -> Committed {
+    let topics = requested.iter().map(|topic| CommittedTopic {
         name: topic.name.clone(),
         id: topic.id,
         partitions: topic.codes(&mut code).collect(),

@@ -16,7 +16,9 @@ use crate::kafka::codec::newer_versions;
 use crate::kafka::codec::txn_markers::{self, WritableMarker};
 use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::{ErrorCode, Outcome};
-use crate::types::{self, Marker, PartitionIndex, TopicName, TopicPartition, TransactionVersion};
+use crate::types::{
+    self, PartitionIndex, TopicName, TopicPartition, TransactionMarker, TransactionVersion,
+};
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let version = request.version;
@@ -27,20 +29,24 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     }
     // Kafka omits markers without partitions from the response.
     markers.retain(|marker| marker.marker.topics.iter().any(|t| !t.partition_indexes.is_empty()));
-    let written = request.session.write_txn_markers(markers.iter().map(asked).collect());
+    let written = request.session.write_txn_markers(markers.iter().map(to_write_marker).collect());
     Ok(Outcome::Serial(Box::pin(async move {
-        newer_versions::reply(&response(markers, written.await), version)
+        newer_versions::respond(&response(markers, written.await), version)
     })))
 }
 
-fn asked(marker: &WritableMarker) -> WriteMarker {
+fn to_write_marker(marker: &WritableMarker) -> WriteMarker {
     let WritableMarker { marker, transaction_version } = marker;
     let is_commit = marker.transaction_result;
     let is_version_2 = *transaction_version >= 2;
     WriteMarker {
-        marker: Marker {
+        marker: TransactionMarker {
             producer: transactions::producer(marker.producer_id.0, marker.producer_epoch),
-            outcome: if is_commit { types::Outcome::Commit } else { types::Outcome::Abort },
+            outcome: if is_commit {
+                types::TransactionResult::Commit
+            } else {
+                types::TransactionResult::Abort
+            },
             coordinator_epoch: marker.coordinator_epoch,
             version: if is_version_2 { TransactionVersion::V2 } else { TransactionVersion::V1 },
         },
@@ -69,13 +75,13 @@ fn response(
         let mut written = written.into_iter();
         let producer = marker.marker.producer_id;
         let topics = marker.marker.topics.into_iter().map(|topic| {
-            let is_legal = TopicName::new(&topic.name).is_ok();
-            let mut verdict = || if is_legal { written.next() } else { None };
+            let is_valid = TopicName::new(&topic.name).is_ok();
+            let mut next_result = || if is_valid { written.next() } else { None };
             let partitions = topic.partition_indexes.iter();
             let partitions = partitions.map(|index| {
                 WritableTxnMarkerPartitionResult::default()
                     .with_partition_index(*index)
-                    .with_error_code(code(verdict()).number())
+                    .with_error_code(code(next_result()).number())
             });
             WritableTxnMarkerTopicResult::default()
                 .with_partitions(partitions.collect())
@@ -86,8 +92,8 @@ fn response(
     WriteTxnMarkersResponse::default().with_markers(results.collect())
 }
 
-fn code(verdict: Option<Result<(), MarkError>>) -> ErrorCode {
-    match verdict {
+fn code(result: Option<Result<(), MarkError>>) -> ErrorCode {
+    match result {
         Some(Ok(())) => ErrorCode::None,
         Some(Err(error)) => error_code(&error),
         None => ErrorCode::UnknownTopicOrPartition,

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
     CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest, MetadataResponse, TopicName,
 };
 
-use super::retry::Patience;
+use super::retry::RetryPolicy;
 use super::{Client, ClientError};
 use crate::kafka::codec;
 use crate::types::Uuid;
@@ -135,23 +135,23 @@ impl Client {
         let request = MetadataRequest::default()
             .with_topics(topics)
             .with_allow_auto_topic_creation(auto_create == AutoCreate::Allowed);
-        let answer = self.link.call(&request, METADATA_VERSION).await?;
-        describe(answer)
+        let response = self.connection.call(&request, METADATA_VERSION).await?;
+        describe(response)
     }
 
     /// Creates a topic and waits, for a bounded time, until this broker knows a leader for each of
     /// its partitions.
     pub async fn create_topic(&mut self, topic: &NewTopic<'_>) -> Result<(), ClientError> {
-        self.ask_for_topic(topic).await?;
+        self.send_create_topic(topic).await?;
         if topic.validate_only {
             return Ok(());
         }
-        let mut patience = Patience::default();
-        while !self.is_led(topic.name).await? && patience.has_more().await {}
+        let mut retry = RetryPolicy::default();
+        while !self.has_leaders(topic.name).await? && retry.wait_for_retry().await {}
         Ok(())
     }
 
-    async fn is_led(&mut self, topic: &str) -> Result<bool, ClientError> {
+    async fn has_leaders(&mut self, topic: &str) -> Result<bool, ClientError> {
         match self.describe(Topics::Named(&[topic])).await {
             Ok(cluster) => {
                 let mut partitions = cluster.topics.iter().flat_map(|topic| &topic.partitions);
@@ -163,7 +163,7 @@ impl Client {
         }
     }
 
-    async fn ask_for_topic(&mut self, topic: &NewTopic<'_>) -> Result<(), ClientError> {
+    async fn send_create_topic(&mut self, topic: &NewTopic<'_>) -> Result<(), ClientError> {
         let config = |(key, value): &(String, String)| {
             CreatableTopicConfig::default()
                 .with_name(codec::text(key))
@@ -178,9 +178,9 @@ impl Client {
             .with_topics(vec![new])
             .with_timeout_ms(CHANGE_TIMEOUT_MS)
             .with_validate_only(topic.validate_only);
-        let answer = self.link.call(&request, CREATE_TOPICS_VERSION).await?;
-        let Some(result) = answer.topics.first() else {
-            return Err(self.link.malformed("the response contains no topic"));
+        let response = self.connection.call(&request, CREATE_TOPICS_VERSION).await?;
+        let Some(result) = response.topics.first() else {
+            return Err(self.connection.malformed("the response contains no topic"));
         };
         let message = result.error_message.as_ref().map(|text| text.as_str());
         ClientError::check(result.error_code, message, || format!("topic {}", topic.name))
@@ -189,15 +189,16 @@ impl Client {
     /// Deletes a topic with all its records.
     pub async fn delete_topic(&mut self, name: &str) -> Result<(), ClientError> {
         let mut request = DeleteTopicsRequest::default().with_timeout_ms(CHANGE_TIMEOUT_MS);
-        let version = self.link.version_of::<DeleteTopicsRequest>(DELETE_TOPICS_VERSION)?;
+        let version =
+            self.connection.negotiate_version::<DeleteTopicsRequest>(DELETE_TOPICS_VERSION)?;
         if version >= DELETE_BY_STATE_FROM {
             request.topics = vec![DeleteTopicState::default().with_name(Some(topic_name(name)))];
         } else {
             request.topic_names = vec![topic_name(name)];
         }
-        let answer = self.link.call(&request, version).await?;
-        let Some(result) = answer.responses.first() else {
-            return Err(self.link.malformed("the response contains no topic"));
+        let response = self.connection.call(&request, version).await?;
+        let Some(result) = response.responses.first() else {
+            return Err(self.connection.malformed("the response contains no topic"));
         };
         let message = result.error_message.as_ref().map(|text| text.as_str());
         ClientError::check(result.error_code, message, || format!("topic {name}"))
@@ -208,18 +209,18 @@ pub(super) fn topic_name(name: &str) -> TopicName {
     codec::text(name).into()
 }
 
-fn describe(answer: MetadataResponse) -> Result<ClusterDescription, ClientError> {
-    let brokers = answer.brokers.iter().map(|broker| BrokerAddress {
+fn describe(response: MetadataResponse) -> Result<ClusterDescription, ClientError> {
+    let brokers = response.brokers.iter().map(|broker| BrokerAddress {
         id: broker.node_id.0,
         host: broker.host.to_string(),
         port: broker.port,
         rack: broker.rack.as_ref().map(ToString::to_string),
     });
     Ok(ClusterDescription {
-        cluster_id: answer.cluster_id.as_ref().map(ToString::to_string),
-        controller: answer.controller_id.0,
+        cluster_id: response.cluster_id.as_ref().map(ToString::to_string),
+        controller: response.controller_id.0,
         brokers: brokers.collect(),
-        topics: answer.topics.iter().map(describe_topic).collect::<Result<_, _>>()?,
+        topics: response.topics.iter().map(describe_topic).collect::<Result<_, _>>()?,
     })
 }
 

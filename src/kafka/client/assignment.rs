@@ -46,14 +46,14 @@ mod tests {
     }
 
     #[test]
-    fn partitions_are_read_and_user_data_is_left_alone() {
+    fn partitions_are_parsed_and_user_data_is_ignored() {
         let expected = [partition("t", 0), partition("t", 2), partition("u", 1)];
         assert_eq!(assigned_partitions(KAFKA).unwrap(), expected);
         assert_eq!(assigned_partitions(b"").unwrap(), []);
     }
 
     #[test]
-    fn bytes_that_end_too_early_are_an_error() {
+    fn truncated_assignment_is_an_error() {
         let before_user_data = KAFKA.len() - 4;
         for len in 1..before_user_data {
             assert!(assigned_partitions(&KAFKA[..len]).is_err(), "{len} bytes");
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_that_the_bytes_cannot_hold_are_an_error() {
+    fn count_larger_than_the_input_is_an_error() {
         let mut bytes = KAFKA.to_vec();
         bytes[2..6].copy_from_slice(&i32::MAX.to_be_bytes());
         assert!(assigned_partitions(&bytes).is_err());

@@ -36,7 +36,7 @@ pub struct Connect<'a> {
 
 /// A connection with the API versions that the broker supports.
 #[derive(Debug)]
-pub(super) struct Link {
+pub(super) struct Connection {
     address: String,
     client_id: String,
     timeout: Duration,
@@ -46,12 +46,12 @@ pub(super) struct Link {
     versions: HashMap<i16, (i16, i16)>,
 }
 
-impl Link {
+impl Connection {
     pub(super) async fn open(args: Connect<'_>) -> Result<Self, ClientError> {
         let mut failures = Vec::new();
         for address in bootstrap_addresses(args.address) {
             match Self::open_one(Connect { address, ..args }).await {
-                Ok(link) => return Ok(link),
+                Ok(connection) => return Ok(connection),
                 Err(error) => failures.push(error),
             }
         }
@@ -73,7 +73,7 @@ impl Link {
             Ok(Err(source)) => return Err(ClientError::Connect { address, source }),
             Err(_) => return Err(ClientError::Timeout { address, after: args.timeout }),
         };
-        let mut link = Self {
+        let mut connection = Self {
             address,
             client_id: args.client_id.to_owned(),
             timeout: args.timeout,
@@ -81,9 +81,9 @@ impl Link {
             next_correlation_id: 0,
             versions: HashMap::new(),
         };
-        link.stream.set_nodelay(true).map_err(|source| link.broken(source))?;
-        link.versions = link.ask_versions().await?;
-        Ok(link)
+        connection.stream.set_nodelay(true).map_err(|source| connection.io_error(source))?;
+        connection.versions = connection.request_api_versions().await?;
+        Ok(connection)
     }
 
     /// Sends `request` in the highest version that both sides support, up to `version_max`, and
@@ -93,19 +93,19 @@ impl Link {
         request: &R,
         version_max: i16,
     ) -> Result<R::Response, ClientError> {
-        self.call_within(request, version_max, Duration::ZERO).await
+        self.call_with_wait(request, version_max, Duration::ZERO).await
     }
 
     /// Like [`Connection::call`], for a request whose response the broker may delay by up to
     /// `broker_wait`.
-    pub(super) async fn call_within<R: Request>(
+    pub(super) async fn call_with_wait<R: Request>(
         &mut self,
         request: &R,
         version_max: i16,
-        held: Duration,
+        broker_wait: Duration,
     ) -> Result<R::Response, ClientError> {
-        let version = self.version_of::<R>(version_max)?;
-        self.exchange(R::KEY, version, request, held).await
+        let version = self.negotiate_version::<R>(version_max)?;
+        self.exchange(R::KEY, version, request, broker_wait).await
     }
 
     /// Sends a request that has no response, in the highest version that both sides support.
@@ -114,13 +114,16 @@ impl Link {
         request: &R,
         version_max: i16,
     ) -> Result<(), ClientError> {
-        let version = self.version_of::<R>(version_max)?;
+        let version = self.negotiate_version::<R>(version_max)?;
         let frame = self.frame(R::KEY, version, request)?;
         self.write(&frame).await
     }
 
     /// The version in which a request would be sent.
-    pub(super) fn version_of<R: Request>(&self, version_max: i16) -> Result<i16, ClientError> {
+    pub(super) fn negotiate_version<R: Request>(
+        &self,
+        version_max: i16,
+    ) -> Result<i16, ClientError> {
         let unsupported = || {
             let api = ApiKey::try_from(R::KEY).map_or("an API", name_of);
             ClientError::Unsupported { api }
@@ -137,7 +140,7 @@ impl Link {
 
     /// Sends ApiVersions version 3. A broker that does not support it responds in version 0
     /// (KIP-511).
-    async fn ask_versions(&mut self) -> Result<HashMap<i16, (i16, i16)>, ClientError> {
+    async fn request_api_versions(&mut self) -> Result<HashMap<i16, (i16, i16)>, ClientError> {
         const VERSION: i16 = 3;
         let request = ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_static_str(env!("CARGO_PKG_NAME")))
@@ -146,16 +149,16 @@ impl Link {
         let frame = self.frame(key, VERSION, &request)?;
         let body = self.roundtrip(&frame, 0, Duration::ZERO).await?;
         let unsupported = ErrorCode::UnsupportedVersion.number().to_be_bytes();
-        let answer: ApiVersionsResponse = if body.starts_with(&unsupported) {
+        let response: ApiVersionsResponse = if body.starts_with(&unsupported) {
             self.exchange(key, 0, &ApiVersionsRequest::default(), Duration::ZERO).await?
         } else {
             self.decode(body, VERSION)?
         };
-        ClientError::check(answer.error_code, None, || "ApiVersions request".to_owned())?;
+        ClientError::check(response.error_code, None, || "ApiVersions request".to_owned())?;
         let entry = |api: &kafka_protocol::messages::api_versions_response::ApiVersion| {
             (api.api_key, (api.min_version, api.max_version))
         };
-        Ok(answer.api_keys.iter().map(entry).collect())
+        Ok(response.api_keys.iter().map(entry).collect())
     }
 
     async fn exchange<M: Encodable + HeaderVersion, A: Decodable + HeaderVersion>(
@@ -163,10 +166,10 @@ impl Link {
         key: i16,
         version: i16,
         request: &M,
-        held: Duration,
+        broker_wait: Duration,
     ) -> Result<A, ClientError> {
         let frame = self.frame(key, version, request)?;
-        let body = self.roundtrip(&frame, A::header_version(version), held).await?;
+        let body = self.roundtrip(&frame, A::header_version(version), broker_wait).await?;
         self.decode(body, version)
     }
 
@@ -208,36 +211,36 @@ impl Link {
         &mut self,
         frame: &[u8],
         header_version: i16,
-        held: Duration,
+        broker_wait: Duration,
     ) -> Result<Bytes, ClientError> {
         self.write(frame).await?;
-        let after = self.timeout + held;
-        let answer = match timeout(after, read_frame(&mut self.stream)).await {
-            Ok(answer) => answer.map_err(|source| self.broken(source))?,
+        let after = self.timeout + broker_wait;
+        let response = match timeout(after, read_frame(&mut self.stream)).await {
+            Ok(response) => response.map_err(|source| self.io_error(source))?,
             Err(_) => {
                 return Err(ClientError::Timeout { address: self.address.clone(), after });
             }
         };
-        let mut header = Reader::new(&answer, false);
+        let mut header = Reader::new(&response, false);
         let correlation_id = header.int32().map_err(|error| self.malformed(error.to_string()))?;
         if correlation_id != self.next_correlation_id {
             return Err(self.malformed("the response has an unexpected correlation id"));
         }
-        let mut tags = Reader::at(&answer, header.position(), header_version >= 1);
+        let mut tags = Reader::at(&response, header.position(), header_version >= 1);
         tags.skip_tags().map_err(|error| self.malformed(error.to_string()))?;
-        Ok(answer.slice(tags.position()..))
+        Ok(response.slice(tags.position()..))
     }
 
     async fn write(&mut self, frame: &[u8]) -> Result<(), ClientError> {
         let after = self.timeout;
         let written = timeout(after, self.stream.write_all(frame)).await;
         match written {
-            Ok(written) => written.map_err(|source| self.broken(source)),
+            Ok(written) => written.map_err(|source| self.io_error(source)),
             Err(_) => Err(ClientError::Timeout { address: self.address.clone(), after }),
         }
     }
 
-    fn broken(&self, source: io::Error) -> ClientError {
+    fn io_error(&self, source: io::Error) -> ClientError {
         let address = self.address.clone();
         match source.kind() {
             io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {

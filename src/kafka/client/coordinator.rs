@@ -4,13 +4,13 @@ use std::fmt;
 
 use kafka_protocol::messages::FindCoordinatorRequest;
 
-use super::retry::Patience;
+use super::retry::RetryPolicy;
 use super::{Client, ClientError};
 use crate::kafka::codec;
 
 const FIND_COORDINATOR_VERSION: i16 = 5;
 /// The first version that takes a list of keys.
-const SEVERAL_FROM: i16 = 4;
+const BATCHED_FROM: i16 = 4;
 
 /// The key whose coordinator is requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,10 +50,10 @@ impl Client {
     /// Returns the node id and address of the coordinator. The request makes the broker create the
     /// coordinator's internal topic if it does not exist yet.
     pub async fn coordinator(&mut self, of: Coordinated<'_>) -> Result<(i32, String), ClientError> {
-        let mut patience = Patience::default();
+        let mut retry = RetryPolicy::default();
         loop {
             match self.coordinator_once(of).await {
-                Err(error) if patience.allows(&error).await => {}
+                Err(error) if retry.should_retry(&error).await => {}
                 result => return result,
             }
         }
@@ -63,22 +63,24 @@ impl Client {
         &mut self,
         of: Coordinated<'_>,
     ) -> Result<(i32, String), ClientError> {
-        let version = self.link.version_of::<FindCoordinatorRequest>(FIND_COORDINATOR_VERSION)?;
+        let version = self
+            .connection
+            .negotiate_version::<FindCoordinatorRequest>(FIND_COORDINATOR_VERSION)?;
         let mut request = FindCoordinatorRequest::default().with_key_type(of.key_type());
-        if version >= SEVERAL_FROM {
+        if version >= BATCHED_FROM {
             request.coordinator_keys = vec![codec::text(of.key())];
         } else {
             request.key = codec::text(of.key());
         }
-        let answer = self.link.call(&request, version).await?;
+        let response = self.connection.call(&request, version).await?;
         let what = || format!("coordinator of {of}");
         let address = |host: &str, port: i32| format!("{host}:{port}");
-        if version < SEVERAL_FROM {
-            ClientError::check(answer.error_code, None, what)?;
-            return Ok((answer.node_id.0, address(&answer.host, answer.port)));
+        if version < BATCHED_FROM {
+            ClientError::check(response.error_code, None, what)?;
+            return Ok((response.node_id.0, address(&response.host, response.port)));
         }
-        let Some(found) = answer.coordinators.first() else {
-            return Err(self.link.malformed("the response contains no coordinator"));
+        let Some(found) = response.coordinators.first() else {
+            return Err(self.connection.malformed("the response contains no coordinator"));
         };
         ClientError::check(found.error_code, found.error_message.as_deref(), what)?;
         Ok((found.node_id.0, address(&found.host, found.port)))

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest}
 
 use super::admin::topic_name;
 use super::error::is_retriable;
-use super::retry::Patience;
+use super::retry::RetryPolicy;
 use super::{Client, ClientError};
 use crate::log::Isolation;
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp};
@@ -134,10 +134,10 @@ impl Client {
         to: ProduceTo<'_>,
         batch: Bytes,
     ) -> Result<Offset, ClientError> {
-        let mut patience = Patience::default();
+        let mut retry = RetryPolicy::default();
         loop {
             match self.produce_once(to, batch.clone()).await {
-                Err(error) if patience.allows(&error).await => {}
+                Err(error) if retry.should_retry(&error).await => {}
                 result => return result,
             }
         }
@@ -192,16 +192,18 @@ impl Client {
             .with_timeout_ms(PRODUCE_TIMEOUT.as_millis() as i32)
             .with_topic_data(vec![data]);
         if acks == Acks::None {
-            self.link.send(&request, PRODUCE_VERSION).await?;
+            self.connection.send(&request, PRODUCE_VERSION).await?;
             return Ok(batches.iter().map(|_| Ok(Offset::NONE)).collect());
         }
-        let answer = self.link.call_within(&request, PRODUCE_VERSION, PRODUCE_TIMEOUT).await?;
-        let results = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
+        let response =
+            self.connection.call_with_wait(&request, PRODUCE_VERSION, PRODUCE_TIMEOUT).await?;
+        let results = response.responses.iter().flat_map(|topic| &topic.partition_responses);
         let results: HashMap<i32, _> = results.map(|result| (result.index, result)).collect();
         let outcome = |(partition, _): &(PartitionIndex, Bytes)| {
             let result = results.get(&partition.get());
-            let result = result
-                .ok_or_else(|| self.link.malformed("the response lacks a requested partition"))?;
+            let result = result.ok_or_else(|| {
+                self.connection.malformed("the response lacks a requested partition")
+            })?;
             let message = result.error_message.as_ref().map(|text| text.as_str());
             ClientError::check(result.error_code, message, || name(topic, *partition))?;
             Ok(Offset::new(result.base_offset))
@@ -220,10 +222,10 @@ impl Client {
         &mut self,
         from: FetchFrom<'_>,
     ) -> Result<(Fetched, Aborted), ClientError> {
-        let mut patience = Patience::default();
+        let mut retry = RetryPolicy::default();
         loop {
             match self.fetch_once(from).await {
-                Err(error) if patience.allows(&error).await => {}
+                Err(error) if retry.should_retry(&error).await => {}
                 result => return result,
             }
         }
@@ -244,12 +246,12 @@ impl Client {
             .with_isolation_level(isolation_number(from.isolation))
             .with_session_epoch(-1)
             .with_topics(vec![topic]);
-        let answer = self.link.call_within(&request, FETCH_VERSION, from.wait).await?;
+        let response = self.connection.call_with_wait(&request, FETCH_VERSION, from.wait).await?;
         let what = || name(from.topic, from.partition);
-        ClientError::check(answer.error_code, None, what)?;
-        let result = answer.responses.first().and_then(|topic| topic.partitions.first());
+        ClientError::check(response.error_code, None, what)?;
+        let result = response.responses.first().and_then(|topic| topic.partitions.first());
         let Some(result) = result else {
-            return Err(self.link.malformed("the response contains no partition"));
+            return Err(self.connection.malformed("the response contains no partition"));
         };
         ClientError::check(result.error_code, None, what)?;
         let aborted = result.aborted_transactions.iter().flatten();
@@ -270,21 +272,21 @@ impl Client {
         partition: PartitionIndex,
         at: OffsetAt,
     ) -> Result<ListedOffset, ClientError> {
-        self.list_visible_offset(topic, partition, at, Isolation::ReadUncommitted).await
+        self.list_offset_with_isolation(topic, partition, at, Isolation::ReadUncommitted).await
     }
 
     /// Like [`Client::list_offset`], at the given isolation level.
-    pub(crate) async fn list_visible_offset(
+    pub(crate) async fn list_offset_with_isolation(
         &mut self,
         topic: &str,
         partition: PartitionIndex,
         at: OffsetAt,
         isolation: Isolation,
     ) -> Result<ListedOffset, ClientError> {
-        let mut patience = Patience::default();
+        let mut retry = RetryPolicy::default();
         loop {
             match self.list_offset_once(topic, partition, at, isolation).await {
-                Err(error) if patience.allows(&error).await => {}
+                Err(error) if retry.should_retry(&error).await => {}
                 result => return result,
             }
         }
@@ -300,7 +302,7 @@ impl Client {
         let listed = self.list_offsets_request(topic, &[partition], at, isolation).await?;
         match listed.into_iter().next() {
             Some((_, result)) => result,
-            None => Err(self.link.malformed("the response contains no partition")),
+            None => Err(self.connection.malformed("the response contains no partition")),
         }
     }
 
@@ -321,19 +323,19 @@ impl Client {
         at: OffsetAt,
         isolation: Isolation,
     ) -> Result<Vec<ListedPartition>, ClientError> {
-        let asked = partitions.iter().map(|partition| {
+        let requested = partitions.iter().map(|partition| {
             ListOffsetsPartition::default()
                 .with_partition_index(partition.get())
                 .with_timestamp(at.number())
         });
         let topics = ListOffsetsTopic::default()
             .with_name(topic_name(topic))
-            .with_partitions(asked.collect());
+            .with_partitions(requested.collect());
         let request = ListOffsetsRequest::default()
             .with_replica_id((-1).into())
             .with_isolation_level(isolation_number(isolation))
             .with_topics(vec![topics]);
-        let answer = self.link.call(&request, LIST_OFFSETS_VERSION).await?;
+        let response = self.connection.call(&request, LIST_OFFSETS_VERSION).await?;
         let listed = |result: &ListOffsetsPartitionResponse| {
             let partition = PartitionIndex::new(result.partition_index);
             ClientError::check(result.error_code, None, || name(topic, partition))?;
@@ -343,7 +345,7 @@ impl Client {
                 leader_epoch: LeaderEpoch::new(result.leader_epoch),
             })
         };
-        let results = answer.topics.iter().flat_map(|topic| &topic.partitions);
+        let results = response.topics.iter().flat_map(|topic| &topic.partitions);
         Ok(results
             .map(|result| (PartitionIndex::new(result.partition_index), listed(result)))
             .collect())

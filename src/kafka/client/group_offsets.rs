@@ -10,7 +10,7 @@ use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest};
 
 use super::admin::topic_name;
-use super::groups::{group_id, what};
+use super::groups::{group_id, group_label};
 use super::{Client, ClientError};
 use crate::kafka::ErrorCode;
 use crate::types::{LeaderEpoch, Offset, PartitionIndex};
@@ -55,21 +55,22 @@ pub struct PartitionOutcome {
 impl Client {
     /// All committed offsets of a group, sorted by topic and partition.
     pub async fn committed(&mut self, group: &str) -> Result<Vec<CommittedOffset>, ClientError> {
-        let version = self.link.version_of::<OffsetFetchRequest>(OFFSET_FETCH_VERSION)?;
+        let version =
+            self.connection.negotiate_version::<OffsetFetchRequest>(OFFSET_FETCH_VERSION)?;
         if version < OFFSET_FETCH_VERSION_MIN {
             return Err(ClientError::Unsupported { api: "OffsetFetch" });
         }
-        let asked = OffsetFetchRequestGroup::default()
+        let requested = OffsetFetchRequestGroup::default()
             .with_group_id(group_id(group))
             .with_member_id(None)
             .with_member_epoch(-1)
             .with_topics(None);
-        let request = OffsetFetchRequest::default().with_groups(vec![asked]);
-        let answer = self.link.call(&request, version).await?;
-        let Some(result) = answer.groups.first() else {
-            return Err(self.link.malformed("the response contains no group"));
+        let request = OffsetFetchRequest::default().with_groups(vec![requested]);
+        let response = self.connection.call(&request, version).await?;
+        let Some(result) = response.groups.first() else {
+            return Err(self.connection.malformed("the response contains no group"));
         };
-        ClientError::check(result.error_code, None, || what(group))?;
+        ClientError::check(result.error_code, None, || group_label(group))?;
         let mut committed = Vec::new();
         for topic in &result.topics {
             for partition in &topic.partitions {
@@ -94,7 +95,8 @@ impl Client {
         group: &str,
         offsets: &[CommittedOffset],
     ) -> Result<Vec<PartitionOutcome>, ClientError> {
-        let version = self.link.version_of::<OffsetCommitRequest>(OFFSET_COMMIT_VERSION)?;
+        let version =
+            self.connection.negotiate_version::<OffsetCommitRequest>(OFFSET_COMMIT_VERSION)?;
         let topics = by_topic(offsets, |entry| &entry.topic).map(|(topic, entries)| {
             let partitions = entries.iter().map(|entry| {
                 let epoch =
@@ -113,8 +115,8 @@ impl Client {
             .with_group_id(group_id(group))
             .with_generation_id_or_member_epoch(NO_GENERATION)
             .with_topics(topics.collect());
-        let answer = self.link.call(&request, version).await?;
-        let results = answer.topics.iter().flat_map(|topic| {
+        let response = self.connection.call(&request, version).await?;
+        let results = response.topics.iter().flat_map(|topic| {
             let name = topic.name.to_string();
             topic.partitions.iter().map(move |partition| {
                 (name.clone(), partition.partition_index, partition.error_code)
@@ -140,9 +142,9 @@ impl Client {
         let request = OffsetDeleteRequest::default()
             .with_group_id(group_id(group))
             .with_topics(topics.collect());
-        let answer = self.link.call(&request, OFFSET_DELETE_VERSION).await?;
-        ClientError::check(answer.error_code, None, || what(group))?;
-        let results = answer.topics.iter().flat_map(|topic| {
+        let response = self.connection.call(&request, OFFSET_DELETE_VERSION).await?;
+        ClientError::check(response.error_code, None, || group_label(group))?;
+        let results = response.topics.iter().flat_map(|topic| {
             let name = topic.name.to_string();
             topic.partitions.iter().map(move |partition| {
                 (name.clone(), partition.partition_index, partition.error_code)

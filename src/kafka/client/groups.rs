@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
 };
 
 use super::assignment::assigned_partitions;
-use super::retry::Patience;
+use super::retry::RetryPolicy;
 use super::{Client, ClientError};
 use crate::kafka::{ErrorCode, codec};
 use crate::types::PartitionIndex;
@@ -96,7 +96,8 @@ impl Client {
         states: &[String],
         types: &[String],
     ) -> Result<Vec<ListedGroup>, ClientError> {
-        let version = self.link.version_of::<ListGroupsRequest>(LIST_GROUPS_VERSION)?;
+        let version =
+            self.connection.negotiate_version::<ListGroupsRequest>(LIST_GROUPS_VERSION)?;
         if version < TYPES_FROM && !types.is_empty() {
             return Err(ClientError::Unsupported { api: "ListGroups with types" });
         }
@@ -104,9 +105,9 @@ impl Client {
         let request = ListGroupsRequest::default()
             .with_states_filter(texts(states))
             .with_types_filter(texts(types));
-        let answer = self.link.call(&request, version).await?;
-        ClientError::check(answer.error_code, None, || "listing groups".to_owned())?;
-        let mut groups: Vec<ListedGroup> = answer
+        let response = self.connection.call(&request, version).await?;
+        ClientError::check(response.error_code, None, || "listing groups".to_owned())?;
+        let mut groups: Vec<ListedGroup> = response
             .groups
             .iter()
             .map(|group| ListedGroup {
@@ -122,10 +123,10 @@ impl Client {
 
     /// Describes a classic or consumer group. Fails with GROUP_ID_NOT_FOUND if it does not exist.
     pub async fn describe_group(&mut self, group: &str) -> Result<GroupDescription, ClientError> {
-        let mut patience = Patience::default();
+        let mut retry = RetryPolicy::default();
         loop {
             match self.describe_group_once(group).await {
-                Err(error) if patience.allows(&error).await => {}
+                Err(error) if retry.should_retry(&error).await => {}
                 result => return result,
             }
         }
@@ -144,13 +145,13 @@ impl Client {
         group: &str,
     ) -> Result<GroupDescription, ClientError> {
         let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group_id(group)]);
-        let answer = self.link.call(&request, CONSUMER_GROUP_DESCRIBE_VERSION).await?;
-        let Some(described) = answer.groups.first() else {
-            return Err(self.link.malformed("the response contains no group"));
+        let response = self.connection.call(&request, CONSUMER_GROUP_DESCRIBE_VERSION).await?;
+        let Some(described) = response.groups.first() else {
+            return Err(self.connection.malformed("the response contains no group"));
         };
         let message = described.error_message.as_deref();
-        ClientError::check(described.error_code, message, || what(group))?;
-        Ok(of_consumer_group(described))
+        ClientError::check(described.error_code, message, || group_label(group))?;
+        Ok(from_consumer_group(described))
     }
 
     async fn describe_classic_group(
@@ -158,28 +159,28 @@ impl Client {
         group: &str,
     ) -> Result<GroupDescription, ClientError> {
         let request = DescribeGroupsRequest::default().with_groups(vec![group_id(group)]);
-        let answer = self.link.call(&request, DESCRIBE_GROUPS_VERSION).await?;
-        let Some(described) = answer.groups.first() else {
-            return Err(self.link.malformed("the response contains no group"));
+        let response = self.connection.call(&request, DESCRIBE_GROUPS_VERSION).await?;
+        let Some(described) = response.groups.first() else {
+            return Err(self.connection.malformed("the response contains no group"));
         };
         let message = described.error_message.as_deref();
-        ClientError::check(described.error_code, message, || what(group))?;
+        ClientError::check(described.error_code, message, || group_label(group))?;
         if described.group_state.as_str() == DEAD {
             // Before version 6, a group that does not exist is reported as `Dead` without an error.
             let code = ErrorCode::GroupIdNotFound;
-            return Err(ClientError::Broker { what: what(group), code, message: None });
+            return Err(ClientError::Broker { what: group_label(group), code, message: None });
         }
-        of_classic_group(described).map_err(|damage| self.link.malformed(damage))
+        from_classic_group(described).map_err(|damage| self.connection.malformed(damage))
     }
 
     /// Deletes a group and its offsets. Fails with NON_EMPTY_GROUP while it has members.
     pub async fn delete_group(&mut self, group: &str) -> Result<(), ClientError> {
         let request = DeleteGroupsRequest::default().with_groups_names(vec![group_id(group)]);
-        let answer = self.link.call(&request, DELETE_GROUPS_VERSION).await?;
-        let Some(result) = answer.results.first() else {
-            return Err(self.link.malformed("the response contains no group"));
+        let response = self.connection.call(&request, DELETE_GROUPS_VERSION).await?;
+        let Some(result) = response.results.first() else {
+            return Err(self.connection.malformed("the response contains no group"));
         };
-        ClientError::check(result.error_code, None, || what(group))
+        ClientError::check(result.error_code, None, || group_label(group))
     }
 }
 
@@ -194,22 +195,22 @@ pub(super) fn group_id(group: &str) -> GroupId {
     codec::text(group).into()
 }
 
-pub(super) fn what(group: &str) -> String {
+pub(super) fn group_label(group: &str) -> String {
     format!("group {group}")
 }
 
-fn of_consumer_group(described: &DescribedConsumerGroup) -> GroupDescription {
+fn from_consumer_group(described: &DescribedConsumerGroup) -> GroupDescription {
     GroupDescription {
         group: described.group_id.to_string(),
         group_type: GroupType::Consumer,
         state: described.group_state.to_string(),
         assignor: described.assignor_name.to_string(),
         epochs: Some((described.group_epoch, described.assignment_epoch)),
-        members: described.members.iter().map(of_consumer_member).collect(),
+        members: described.members.iter().map(from_consumer_member).collect(),
     }
 }
 
-fn of_consumer_member(member: &Member) -> GroupMember {
+fn from_consumer_member(member: &Member) -> GroupMember {
     let assignment = partitions(&member.assignment);
     let target = partitions(&member.target_assignment);
     GroupMember {
@@ -236,9 +237,9 @@ fn partitions(assignment: &Assignment) -> Vec<(String, PartitionIndex)> {
     all
 }
 
-fn of_classic_group(described: &DescribedGroup) -> Result<GroupDescription, String> {
+fn from_classic_group(described: &DescribedGroup) -> Result<GroupDescription, String> {
     let is_consumer = described.protocol_type.as_str() == CONSUMER_PROTOCOL;
-    let members = described.members.iter().map(|member| of_classic_member(member, is_consumer));
+    let members = described.members.iter().map(|member| from_classic_member(member, is_consumer));
     Ok(GroupDescription {
         group: described.group_id.to_string(),
         group_type: GroupType::Classic,
@@ -249,7 +250,7 @@ fn of_classic_group(described: &DescribedGroup) -> Result<GroupDescription, Stri
     })
 }
 
-fn of_classic_member(
+fn from_classic_member(
     member: &DescribedGroupMember,
     is_consumer: bool,
 ) -> Result<GroupMember, String> {

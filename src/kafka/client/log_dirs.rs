@@ -47,9 +47,9 @@ impl Client {
     /// Describes all log directories of the broker.
     pub async fn describe_log_dirs(&mut self) -> Result<Vec<LogDirDescription>, ClientError> {
         let request = DescribeLogDirsRequest::default().with_topics(None);
-        let answer = self.link.call(&request, DESCRIBE_VERSION).await?;
-        ClientError::check(answer.error_code, None, || "describing log directories".to_owned())?;
-        Ok(answer.results.iter().map(directory).collect())
+        let response = self.connection.call(&request, DESCRIBE_VERSION).await?;
+        ClientError::check(response.error_code, None, || "describing log directories".to_owned())?;
+        Ok(response.results.iter().map(directory).collect())
     }
 
     /// Starts moving partitions of a topic to a log directory. Returns the first error; partitions
@@ -66,8 +66,8 @@ impl Client {
         let dir =
             AlterReplicaLogDir::default().with_path(codec::text(path)).with_topics(vec![moved]);
         let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
-        let answer = self.link.call(&request, ALTER_VERSION).await?;
-        for result in answer.results.iter().flat_map(|topic| &topic.partitions) {
+        let response = self.connection.call(&request, ALTER_VERSION).await?;
+        for result in response.results.iter().flat_map(|topic| &topic.partitions) {
             let what = || format!("partition {topic}-{}", result.partition_index);
             ClientError::check(result.error_code, None, what)?;
         }

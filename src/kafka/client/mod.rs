@@ -17,7 +17,7 @@ mod retry;
 mod topic;
 mod transactions;
 
-use self::connection::Link;
+use self::connection::Connection;
 pub use self::connection::{Connect, REQUEST_TIMEOUT};
 pub use self::group_offsets::{CommittedOffset, PartitionOutcome};
 pub(crate) use self::retry::Backoff;
@@ -36,12 +36,12 @@ pub use transactions::{
 /// A connection to one broker, with negotiated API versions.
 #[derive(Debug)]
 pub struct Client {
-    link: Link,
+    connection: Connection,
 }
 
 impl Client {
     /// Connects and requests the API versions that the broker supports.
     pub async fn connect(args: Connect<'_>) -> Result<Self, ClientError> {
-        Ok(Self { link: Link::open(args).await? })
+        Ok(Self { connection: Connection::open(args).await? })
     }
 }

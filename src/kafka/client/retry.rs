@@ -7,35 +7,36 @@ use super::error::{ClientError, is_retriable};
 use crate::env::{Clock, SystemClock};
 
 /// The first backoff; each later one is twice as long.
-const PAUSE: Duration = Duration::from_millis(20);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(20);
 
 /// The maximum number of retries. Their backoffs add up to about ten seconds.
-const TRIES_MAX: u32 = 9;
+const RETRIES_MAX: u32 = 9;
 
 /// A bounded number of retries with exponential backoff.
 #[derive(Debug, Default)]
-pub(super) struct Patience {
-    tries: u32,
+pub(super) struct RetryPolicy {
+    retries: u32,
 }
 
-impl Patience {
+impl RetryPolicy {
     /// If the error is retriable and retries remain, waits for the backoff and returns true.
-    pub(super) async fn allows(&mut self, error: &ClientError) -> bool {
-        error.code().is_some_and(is_retriable) && self.has_more().await
+    pub(super) async fn should_retry(&mut self, error: &ClientError) -> bool {
+        error.code().is_some_and(is_retriable) && self.wait_for_retry().await
     }
 
     /// If retries remain, waits for the backoff and returns true.
-    pub(super) async fn has_more(&mut self) -> bool {
-        let Some(pause) = self.next_pause() else { return false };
+    pub(super) async fn wait_for_retry(&mut self) -> bool {
+        let Some(backoff) = self.next_backoff() else { return false };
         // The protocol has no notification for these conditions, so the client must poll.
-        SystemClock::default().sleep(pause).await;
+        SystemClock::default().sleep(backoff).await;
         true
     }
 
-    fn next_pause(&mut self) -> Option<Duration> {
-        let pause = (self.tries < TRIES_MAX).then(|| PAUSE * 2_u32.pow(self.tries))?;
-        self.tries += 1;
-        Some(pause)
+    fn next_backoff(&mut self) -> Option<Duration> {
+        let backoff =
+            (self.retries < RETRIES_MAX).then(|| INITIAL_BACKOFF * 2_u32.pow(self.retries))?;
+        self.retries += 1;
+        Some(backoff)
     }
 }
 
@@ -45,7 +46,7 @@ pub(crate) struct Backoff(Duration);
 
 impl Default for Backoff {
     fn default() -> Self {
-        Self(PAUSE)
+        Self(INITIAL_BACKOFF)
     }
 }
 
@@ -61,21 +62,33 @@ mod tests {
     use super::*;
     use crate::kafka::ErrorCode;
 
-    fn refusal(code: ErrorCode) -> ClientError {
+    fn broker_error(code: ErrorCode) -> ClientError {
         ClientError::Broker { what: "t-0".to_owned(), code, message: None }
     }
 
     #[test]
-    fn it_lasts_about_ten_seconds() {
-        let mut patience = Patience::default();
-        let pauses: Duration = std::iter::from_fn(|| patience.next_pause()).sum();
-        assert_eq!(pauses.as_secs(), 10);
+    fn backoffs_add_up_to_ten_seconds() {
+        let mut retry = RetryPolicy::default();
+        let total: Duration = std::iter::from_fn(|| retry.next_backoff()).sum();
+        assert_eq!(total.as_secs(), 10);
     }
 
     #[tokio::test]
-    async fn only_what_passes_is_tried_again() {
-        assert!(Patience::default().allows(&refusal(ErrorCode::NotLeaderOrFollower)).await);
-        assert!(!Patience::default().allows(&refusal(ErrorCode::InvalidTopicException)).await);
-        assert!(!Patience::default().allows(&refusal(ErrorCode::UnknownTopicOrPartition)).await);
+    async fn only_retriable_errors_are_retried() {
+        assert!(
+            RetryPolicy::default()
+                .should_retry(&broker_error(ErrorCode::NotLeaderOrFollower))
+                .await
+        );
+        assert!(
+            !RetryPolicy::default()
+                .should_retry(&broker_error(ErrorCode::InvalidTopicException))
+                .await
+        );
+        assert!(
+            !RetryPolicy::default()
+                .should_retry(&broker_error(ErrorCode::UnknownTopicOrPartition))
+                .await
+        );
     }
 }

@@ -52,7 +52,7 @@ impl Client {
             .with_resource_name(codec::text(topic))
             .with_configuration_keys(Some(LIMITS.map(codec::text).to_vec()));
         let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-        let response = match self.link.call(&request, DESCRIBE_CONFIGS_VERSION).await {
+        let response = match self.connection.call(&request, DESCRIBE_CONFIGS_VERSION).await {
             Err(ClientError::Unsupported { .. }) => return Ok(None),
             response => response?,
         };

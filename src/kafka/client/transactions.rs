@@ -15,12 +15,12 @@ use kafka_protocol::messages::{
 };
 
 use super::admin::topic_name;
-use super::retry::Patience;
+use super::retry::RetryPolicy;
 use super::{Client, ClientError, Coordinated};
 use crate::kafka::codec;
 use crate::types::{
-    Marker, Offset, Outcome, PartitionIndex, ProducerEpoch, ProducerId, ProducerIdAndEpoch,
-    Timestamp,
+    Offset, PartitionIndex, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp,
+    TransactionMarker, TransactionResult,
 };
 
 const LIST_TRANSACTIONS_VERSION: i16 = 2;
@@ -94,10 +94,10 @@ impl Client {
         &mut self,
         filter: &TransactionFilter,
     ) -> Result<Vec<ListedTransaction>, ClientError> {
-        let mut patience = Patience::default();
+        let mut retry = RetryPolicy::default();
         loop {
             match self.list_transactions_once(filter).await {
-                Err(error) if patience.allows(&error).await => {}
+                Err(error) if retry.should_retry(&error).await => {}
                 result => return result,
             }
         }
@@ -107,7 +107,9 @@ impl Client {
         &mut self,
         filter: &TransactionFilter,
     ) -> Result<Vec<ListedTransaction>, ClientError> {
-        let version = self.link.version_of::<ListTransactionsRequest>(LIST_TRANSACTIONS_VERSION)?;
+        let version = self
+            .connection
+            .negotiate_version::<ListTransactionsRequest>(LIST_TRANSACTIONS_VERSION)?;
         if version < DURATION_FROM && filter.longer_than_ms.is_some() {
             return Err(ClientError::Unsupported { api: "ListTransactions with a duration" });
         }
@@ -119,9 +121,9 @@ impl Client {
             .with_producer_id_filters(filter.producers.iter().map(|id| id.get().into()).collect())
             .with_duration_filter(filter.longer_than_ms.unwrap_or(-1))
             .with_transactional_id_pattern(filter.pattern.as_deref().map(codec::text));
-        let answer = self.link.call(&request, version).await?;
-        ClientError::check(answer.error_code, None, || "listing transactions".to_owned())?;
-        let mut listed: Vec<ListedTransaction> = answer
+        let response = self.connection.call(&request, version).await?;
+        ClientError::check(response.error_code, None, || "listing transactions".to_owned())?;
+        let mut listed: Vec<ListedTransaction> = response
             .transaction_states
             .iter()
             .map(|listed| ListedTransaction {
@@ -143,10 +145,10 @@ impl Client {
         // Like Kafka's tools, find the coordinator first: there is none until `__transaction_state`
         // has been created.
         self.coordinator(Coordinated::Transactions(id)).await?;
-        let mut patience = Patience::default();
+        let mut retry = RetryPolicy::default();
         loop {
             match self.describe_transaction_once(id).await {
-                Err(error) if patience.allows(&error).await => {}
+                Err(error) if retry.should_retry(&error).await => {}
                 result => return result,
             }
         }
@@ -158,9 +160,9 @@ impl Client {
     ) -> Result<TransactionDescription, ClientError> {
         let request = DescribeTransactionsRequest::default()
             .with_transactional_ids(vec![TransactionalId(codec::text(id))]);
-        let answer = self.link.call(&request, DESCRIBE_TRANSACTIONS_VERSION).await?;
-        let Some(described) = answer.transaction_states.first() else {
-            return Err(self.link.malformed("the response contains no transactional id"));
+        let response = self.connection.call(&request, DESCRIBE_TRANSACTIONS_VERSION).await?;
+        let Some(described) = response.transaction_states.first() else {
+            return Err(self.connection.malformed("the response contains no transactional id"));
         };
         ClientError::check(described.error_code, None, || format!("transactional id {id}"))?;
         Ok(description(described))
@@ -172,14 +174,14 @@ impl Client {
         topic: &str,
         partition: PartitionIndex,
     ) -> Result<Vec<ActiveProducer>, ClientError> {
-        let asked = TopicRequest::default()
+        let requested = TopicRequest::default()
             .with_name(topic_name(topic))
             .with_partition_indexes(vec![partition.get()]);
-        let request = DescribeProducersRequest::default().with_topics(vec![asked]);
-        let answer = self.link.call(&request, DESCRIBE_PRODUCERS_VERSION).await?;
-        let partitions = answer.topics.first().and_then(|topic| topic.partitions.first());
+        let request = DescribeProducersRequest::default().with_topics(vec![requested]);
+        let response = self.connection.call(&request, DESCRIBE_PRODUCERS_VERSION).await?;
+        let partitions = response.topics.first().and_then(|topic| topic.partitions.first());
         let Some(described) = partitions else {
-            return Err(self.link.malformed("the response contains no partition"));
+            return Err(self.connection.malformed("the response contains no partition"));
         };
         let message = described.error_message.as_deref();
         ClientError::check(described.error_code, message, || format!("{topic}-{partition}"))?;
@@ -191,7 +193,7 @@ impl Client {
         &mut self,
         topic: &str,
         partition: PartitionIndex,
-        marker: &Marker,
+        marker: &TransactionMarker,
     ) -> Result<(), ClientError> {
         let written = WritableTxnMarkerTopic::default()
             .with_name(topic_name(topic))
@@ -199,14 +201,14 @@ impl Client {
         let written = WritableTxnMarker::default()
             .with_producer_id(marker.producer.id.get().into())
             .with_producer_epoch(marker.producer.epoch.get())
-            .with_transaction_result(marker.outcome == Outcome::Commit)
+            .with_transaction_result(marker.outcome == TransactionResult::Commit)
             .with_topics(vec![written])
             .with_coordinator_epoch(marker.coordinator_epoch);
         let request = WriteTxnMarkersRequest::default().with_markers(vec![written]);
-        let answer = self.link.call(&request, WRITE_TXN_MARKERS_VERSION).await?;
-        let topics = answer.markers.first().and_then(|marker| marker.topics.first());
+        let response = self.connection.call(&request, WRITE_TXN_MARKERS_VERSION).await?;
+        let topics = response.markers.first().and_then(|marker| marker.topics.first());
         let Some(result) = topics.and_then(|topic| topic.partitions.first()) else {
-            return Err(self.link.malformed("the response contains no partition"));
+            return Err(self.connection.malformed("the response contains no partition"));
         };
         ClientError::check(result.error_code, None, || format!("{topic}-{partition}"))
     }

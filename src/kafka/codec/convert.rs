@@ -11,7 +11,7 @@ pub fn optional_text(value: Option<&str>) -> Option<StrBytes> {
 }
 
 /// Truncates a topic name to the legal maximum, for error messages that are repeated per partition.
-pub(in crate::kafka) fn quoted(name: &str) -> &str {
+pub(in crate::kafka) fn truncate_topic_name(name: &str) -> &str {
     const TOPIC_NAME_BYTES_MAX: usize = 249;
     &name[..name.floor_char_boundary(TOPIC_NAME_BYTES_MAX)]
 }

@@ -2,8 +2,10 @@
 
 use kafka_protocol::messages::FetchRequest;
 
-use super::{LeaderIdAndEpoch, Progress, TopicKey, decode_body};
+use super::{LeaderIdAndEpoch, ResponseCursor, TopicKey, decode_body};
 use crate::kafka::ErrorCode;
+#[doc(hidden)]
+pub use crate::kafka::compat::codec_fetch_aliases::*;
 use crate::kafka::handler::{Disconnect, Request, Response, ResponsePart};
 use crate::log::{AbortedTransaction, Slice};
 use crate::types::wire::Writer;
@@ -20,10 +22,10 @@ const LEADER_ENDPOINT_BYTES: usize = 64;
 
 /// The latest version that the generated codec supports. Version 18 only adds a tagged field that
 /// followers send (KIP-1166), so it is decoded as version 17.
-pub const GENERATED_TO: i16 = 17;
+pub const GENERATED_VERSION_MAX: i16 = 17;
 
 pub fn request(request: &Request) -> Result<FetchRequest, Disconnect> {
-    decode_body(request.body.clone(), request.version.min(GENERATED_TO))
+    decode_body(request.body.clone(), request.version.min(GENERATED_VERSION_MAX))
 }
 
 /// The top-level fields of a Fetch response.
@@ -91,7 +93,7 @@ pub struct FetchResponse {
     writer: Writer,
     response: Response,
     version: i16,
-    progress: Progress,
+    progress: ResponseCursor,
 }
 
 impl FetchResponse {
@@ -108,7 +110,12 @@ impl FetchResponse {
             writer.int32(head.session_id);
         }
         writer.len(Some(topics));
-        Self { writer, response: Response::default(), version, progress: Progress::new(topics) }
+        Self {
+            writer,
+            response: Response::default(),
+            version,
+            progress: ResponseCursor::new(topics),
+        }
     }
 
     /// Starts a topic with `partitions` partitions.
@@ -136,11 +143,11 @@ impl FetchResponse {
     }
 
     pub fn finish(self) -> Response {
-        self.finish_naming(None)
+        self.finish_with_leader(None)
     }
 
     /// Finishes the response, including the endpoint of `leader` if there is one.
-    pub fn finish_naming(mut self, leader: Option<LeaderEndpoint<'_>>) -> Response {
+    pub fn finish_with_leader(mut self, leader: Option<LeaderEndpoint<'_>>) -> Response {
         self.progress.finish();
         match leader {
             Some(leader) if self.version >= LEADER_ENDPOINTS_FROM => self.endpoint(leader),

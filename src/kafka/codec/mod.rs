@@ -10,16 +10,18 @@ pub mod produce;
 pub mod txn_markers;
 pub mod txn_offsets;
 
-pub(super) use convert::quoted;
-pub use convert::{broker, brokers, names, optional_text, topic_name};
 #[doc(hidden)]
-pub use newer_versions as lift;
+pub use super::compat::lift;
+pub(super) use convert::truncate_topic_name;
+pub use convert::{broker, brokers, names, optional_text, topic_name};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::protocol::{Decodable, Encodable, Message, StrBytes};
 
 use self::newer_versions::Element;
 use super::handler::{Disconnect, Outcome, Request, Response};
+#[doc(hidden)]
+pub use crate::kafka::compat::codec_aliases::*;
 use crate::log::Isolation;
 use crate::types::wire::{Malformed, Writer};
 use crate::types::{BrokerId, LeaderEpoch, TopicId, Uuid};
@@ -91,7 +93,7 @@ pub fn encode_around<M: Encodable + Message, E: Element>(
     let LongList { version, flexible_from, behind } = list;
     let flexible = version >= flexible_from;
     let mut frame = BytesMut::new();
-    around.put(&mut frame, newer_versions::generated::<M>(version))?;
+    around.put(&mut frame, newer_versions::generated_version::<M>(version))?;
     let end = frame.split_off(frame.len() - behind);
     // Remove the length of the empty list.
     frame.truncate(frame.len() - if flexible { 1 } else { 4 });
@@ -107,7 +109,7 @@ pub fn encode_around<M: Encodable + Message, E: Element>(
 }
 
 /// Encodes `message` as a handler's immediate outcome.
-pub fn reply<M: Encodable>(message: &M, version: i16) -> Outcome {
+pub fn respond<M: Encodable>(message: &M, version: i16) -> Outcome {
     encode(message, version).into()
 }
 
@@ -172,12 +174,12 @@ impl LeaderIdAndEpoch {
 /// asserts that the announced counts are met, since the client could not parse the response
 /// otherwise.
 #[derive(Debug)]
-struct Progress {
+struct ResponseCursor {
     topics_left: usize,
     partitions_left: usize,
 }
 
-impl Progress {
+impl ResponseCursor {
     fn new(topics: usize) -> Self {
         Self { topics_left: topics, partitions_left: 0 }
     }

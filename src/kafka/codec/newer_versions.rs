@@ -22,7 +22,7 @@ use crate::kafka::handler::{Disconnect, Outcome, Request, Response};
 use crate::types::wire::{Malformed, Reader, Writer};
 
 /// Returns `version`, capped at the latest one that the generated codec supports.
-pub fn generated<M: Message>(version: i16) -> i16 {
+pub fn generated_version<M: Message>(version: i16) -> i16 {
     version.min(M::VERSIONS.max)
 }
 
@@ -40,13 +40,13 @@ pub fn body<M: Decodable + Message>(
     version: i16,
     layout: &[Field],
 ) -> Result<(M, NewFields), Disconnect> {
-    let known = generated::<M>(version);
+    let known = generated_version::<M>(version);
     if known == version {
         return Ok((decode_body(body, version)?, NewFields::default()));
     }
-    let lowered = guard::lower(layout, version, known, &body).map_err(malformed)?;
-    let message = decode_body(lowered.body.freeze(), known)?;
-    Ok((message, NewFields(lowered.cut.into_iter())))
+    let stripped = guard::strip_new_fields(layout, version, known, &body).map_err(malformed)?;
+    let message = decode_body(stripped.body.freeze(), known)?;
+    Ok((message, NewFields(stripped.cut.into_iter())))
 }
 
 /// The values of the request fields that the generated message lacks, in wire order. Empty for
@@ -67,17 +67,17 @@ impl NewFields {
 
 /// Encodes a response that has not changed since the latest generated version.
 pub fn encode<M: Encodable + Message>(message: &M, version: i16) -> Result<Response, Disconnect> {
-    super::encode(message, generated::<M>(version))
+    super::encode(message, generated_version::<M>(version))
 }
 
 /// Encodes `message` as a handler's immediate outcome.
-pub fn reply<M: Encodable + Message>(message: &M, version: i16) -> Outcome {
+pub fn respond<M: Encodable + Message>(message: &M, version: i16) -> Outcome {
     encode(message, version).into()
 }
 
 /// A response struct extended with fields that the generated one lacks.
 #[derive(Debug)]
-pub struct Raised<M, F> {
+pub struct Extended<M, F> {
     /// The generated part, which must have no tagged fields.
     pub message: M,
     /// Writes the new fields. It is only called for versions newer than the generated codec.
@@ -96,9 +96,9 @@ impl<M: Encodable> Element for M {
     }
 }
 
-impl<M: Encodable + Message, F: Fn(&mut Writer)> Element for Raised<M, F> {
+impl<M: Encodable + Message, F: Fn(&mut Writer)> Element for Extended<M, F> {
     fn put(&self, buffer: &mut BytesMut, version: i16) -> Result<(), Disconnect> {
-        self.message.put(buffer, generated::<M>(version))?;
+        self.message.put(buffer, generated_version::<M>(version))?;
         if version > M::VERSIONS.max {
             // The new fields go before the tagged fields, which end every flexible struct.
             let tags = buffer.split_off(buffer.len() - NO_TAGS.len());

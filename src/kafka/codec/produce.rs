@@ -6,8 +6,10 @@
 
 use bytes::Bytes;
 
-use super::{LeaderIdAndEpoch, Progress, TopicKey};
+use super::{LeaderIdAndEpoch, ResponseCursor, TopicKey};
 use crate::kafka::ErrorCode;
+#[doc(hidden)]
+pub use crate::kafka::compat::codec_produce_aliases::*;
 use crate::kafka::handler::{Disconnect, Request, Response};
 use crate::types::wire::{Malformed, Reader, Writer};
 use crate::types::{Offset, PartitionIndex, Timestamp};
@@ -156,12 +158,12 @@ fn skip_partitions(reader: &mut Reader<'_>, count: usize) -> Result<(), Malforme
 pub struct ProduceResponse {
     writer: Writer,
     version: i16,
-    progress: Progress,
+    progress: ResponseCursor,
 }
 
 /// The response for one partition. [`PartitionResponse::failed`] has Kafka's values for an error.
 #[derive(Clone, Copy, Debug)]
-pub struct PartitionAnswer<'a> {
+pub struct PartitionResponse<'a> {
     pub index: PartitionIndex,
     pub error: ErrorCode,
     /// Offset of the first record, −1 on error.
@@ -178,7 +180,7 @@ pub struct PartitionAnswer<'a> {
     pub current_leader: Option<LeaderIdAndEpoch>,
 }
 
-impl PartitionAnswer<'_> {
+impl PartitionResponse<'_> {
     /// Returns the response for a partition error without details.
     pub const fn failed(index: PartitionIndex, error: ErrorCode) -> Self {
         Self {
@@ -196,7 +198,7 @@ impl PartitionAnswer<'_> {
 
 impl ProduceResponse {
     /// Starts the response to `request`.
-    pub fn answering(request: &ProduceRequest) -> Self {
+    pub fn for_request(request: &ProduceRequest) -> Self {
         Self::new(request.version, request.topics, request.partitions)
     }
 
@@ -208,7 +210,7 @@ impl ProduceResponse {
         let capacity = HEAD_AND_TAIL_BYTES + topics * TOPIC_BYTES + partitions * PARTITION_BYTES;
         let mut writer = Writer::new(capacity, version >= FLEXIBLE_FROM);
         writer.len(Some(topics));
-        Self { writer, version, progress: Progress::new(topics) }
+        Self { writer, version, progress: ResponseCursor::new(topics) }
     }
 
     /// Starts a topic with `partitions` partitions.
@@ -221,25 +223,25 @@ impl ProduceResponse {
     }
 
     /// Adds the next partition of the topic.
-    pub fn partition(&mut self, answer: &PartitionAnswer<'_>) {
+    pub fn partition(&mut self, response: &PartitionResponse<'_>) {
         let writer = &mut self.writer;
-        writer.int32(answer.index.get());
-        writer.int16(answer.error.number());
-        writer.int64(answer.base_offset.get());
-        writer.int64(answer.log_append_time.get());
+        writer.int32(response.index.get());
+        writer.int16(response.error.number());
+        writer.int64(response.base_offset.get());
+        writer.int64(response.log_append_time.get());
         if self.version >= 5 {
-            writer.int64(answer.log_start.get());
+            writer.int64(response.log_start.get());
         }
         if self.version >= 8 {
-            writer.len(Some(answer.record_errors.len()));
-            for (position, message) in answer.record_errors {
+            writer.len(Some(response.record_errors.len()));
+            for (position, message) in response.record_errors {
                 writer.int32(*position);
                 writer.text(*message);
                 writer.tag_count(0);
             }
-            writer.text(answer.error_message);
+            writer.text(response.error_message);
         }
-        match answer.current_leader {
+        match response.current_leader {
             Some(leader) if self.version >= 10 => {
                 writer.tag_count(1);
                 leader.write_tag(writer, 0);

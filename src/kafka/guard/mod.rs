@@ -18,8 +18,10 @@ mod walk;
 pub(super) use footprint::{Footprint, Weights};
 pub use requests::*;
 pub use schema::{Field, Kind};
-pub use walk::{ELEMENTS_MAX, Lowered, check, lower};
+pub use walk::{ELEMENTS_MAX, Stripped, check, strip_new_fields};
 pub(super) use walk::{measure, with_valid_text};
 
 #[cfg(test)]
 mod tests;
+#[doc(hidden)]
+pub use crate::kafka::compat::guard_aliases::*;

@@ -35,7 +35,7 @@ proptest! {
 
     /// Mostly small bytes, so that lengths and counts are often plausible.
     #[test]
-    fn whatever_passes_the_guard_passes_it_as_valid_text_after_repair(
+    fn repaired_body_passes_the_guard_as_valid_utf8(
         body in prop::collection::vec(prop_oneof![4 => 0..4_u8, 1 => any::<u8>()], 0..120),
     ) {
         for api in APIS {

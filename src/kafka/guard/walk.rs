@@ -56,7 +56,7 @@ pub(in crate::kafka) fn with_valid_text(
 
 /// A request body converted to an older version, and the fields that were removed.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Lowered {
+pub struct Stripped {
     /// The body in the older version, including tagged fields.
     pub body: BytesMut,
     /// The encoded values of the removed fields, in wire order.
@@ -65,12 +65,17 @@ pub struct Lowered {
 
 /// Converts `body` from the flexible `version` to the older flexible version `to` by removing the
 /// fields added since. This does not work if `version` has dropped a field that `to` has.
-pub fn lower(fields: &[Field], version: i16, to: i16, body: &Bytes) -> Result<Lowered, Malformed> {
-    let lowering = Lowering { to, whole: body, kept_from: 0, lowered: Lowered::default() };
-    let mut walk = Walk { lowering: Some(lowering), ..Walk::new(body, version, true) };
+pub fn strip_new_fields(
+    fields: &[Field],
+    version: i16,
+    to: i16,
+    body: &Bytes,
+) -> Result<Stripped, Malformed> {
+    let stripper = Stripper { to, whole: body, kept_from: 0, stripped: Stripped::default() };
+    let mut walk = Walk { stripper: Some(stripper), ..Walk::new(body, version, true) };
     walk.fields(fields)?;
     let end = walk.reader.position();
-    Ok(walk.lowering.map(|lowering| lowering.finish(end)).unwrap_or_default())
+    Ok(walk.stripper.map(|stripper| stripper.finish(end)).unwrap_or_default())
 }
 
 struct Walk<'a> {
@@ -80,7 +85,7 @@ struct Walk<'a> {
     weights: Weights,
     bytes_max: usize,
     footprint: Footprint,
-    lowering: Option<Lowering<'a>>,
+    stripper: Option<Stripper<'a>>,
     repair: Option<Repair>,
 }
 
@@ -92,27 +97,27 @@ struct Repair {
 }
 
 /// The state of stripping new fields from a body.
-struct Lowering<'a> {
+struct Stripper<'a> {
     to: i16,
     whole: &'a Bytes,
     /// The start of the retained bytes that have not been copied yet.
     kept_from: usize,
-    lowered: Lowered,
+    stripped: Stripped,
 }
 
-impl Lowering<'_> {
+impl Stripper<'_> {
     /// Removes the field at `range` if the older version lacks it.
-    fn passed(&mut self, field: &Field, range: Range<usize>) {
+    fn visit(&mut self, field: &Field, range: Range<usize>) {
         if !field.is_in(self.to) {
-            self.lowered.body.extend_from_slice(&self.whole[self.kept_from..range.start]);
+            self.stripped.body.extend_from_slice(&self.whole[self.kept_from..range.start]);
             self.kept_from = range.end;
-            self.lowered.cut.push(self.whole.slice(range));
+            self.stripped.cut.push(self.whole.slice(range));
         }
     }
 
-    fn finish(mut self, end: usize) -> Lowered {
-        self.lowered.body.extend_from_slice(&self.whole[self.kept_from..end]);
-        self.lowered
+    fn finish(mut self, end: usize) -> Stripped {
+        self.stripped.body.extend_from_slice(&self.whole[self.kept_from..end]);
+        self.stripped
     }
 }
 
@@ -125,7 +130,7 @@ impl<'a> Walk<'a> {
             weights: Weights::COUNT,
             bytes_max: usize::MAX,
             footprint: Footprint::EMPTY,
-            lowering: None,
+            stripper: None,
             repair: None,
         }
     }
@@ -136,8 +141,8 @@ impl<'a> Walk<'a> {
             let start = self.reader.position();
             self.value(&field.kind)?;
             let end = self.reader.position();
-            if let Some(lowering) = &mut self.lowering {
-                lowering.passed(field, start..end);
+            if let Some(stripper) = &mut self.stripper {
+                stripper.visit(field, start..end);
             }
         }
         self.tags()
@@ -149,13 +154,13 @@ impl<'a> Walk<'a> {
             Kind::Text => self.text(),
             Kind::Blob => self.reader.nullable_bytes().map(|_| ()),
             Kind::Structs(fields) => {
-                let count = self.elements(self.least_of_fields(fields), self.weights.element)?;
+                let count = self.elements(self.min_struct_size(fields), self.weights.element)?;
                 (0..count).try_for_each(|_| self.fields(fields))
             }
             Kind::List(element) => {
                 let is_number = matches!(element, Kind::Fixed(_));
                 let weight = if is_number { self.weights.number } else { self.weights.element };
-                let count = self.elements(self.least(element), weight)?;
+                let count = self.elements(self.min_size(element), weight)?;
                 match element {
                     // Cannot overflow: `elements` compared the product with the remaining bytes.
                     Kind::Fixed(len) => self.skip(count * len),
@@ -225,7 +230,7 @@ impl<'a> Walk<'a> {
     }
 
     /// Returns the minimum encoded size of a value.
-    fn least(&self, kind: &Kind) -> usize {
+    fn min_size(&self, kind: &Kind) -> usize {
         match kind {
             Kind::Fixed(len) => *len,
             Kind::Optional(_) => 1,
@@ -239,9 +244,9 @@ impl<'a> Walk<'a> {
         }
     }
 
-    fn least_of_fields(&self, fields: &[Field]) -> usize {
+    fn min_struct_size(&self, fields: &[Field]) -> usize {
         let present = fields.iter().filter(|field| field.is_in(self.version));
         let tags = usize::from(self.reader.is_flexible());
-        present.map(|field| self.least(&field.kind)).sum::<usize>() + tags
+        present.map(|field| self.min_size(&field.kind)).sum::<usize>() + tags
     }
 }

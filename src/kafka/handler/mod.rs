@@ -61,13 +61,13 @@ impl Response {
     }
 
     /// Attaches `permit`, resized to the inline bytes of the response.
-    pub(super) fn covered_by(self, mut permit: AnswerPermit) -> Self {
-        permit.resize(self.uncovered_len());
+    pub(super) fn with_permit(self, mut permit: AnswerPermit) -> Self {
+        permit.resize(self.unaccounted_len());
         Self { memory: Some(permit), ..self }
     }
 
     /// The inline bytes that no permit accounts for.
-    pub fn uncovered_len(&self) -> usize {
+    pub fn unaccounted_len(&self) -> usize {
         let inline = |part: &ResponsePart| match part {
             ResponsePart::Inline(bytes) => bytes.len(),
             ResponsePart::Records(_) => 0,
@@ -131,26 +131,29 @@ pub struct Disconnect(pub String);
 
 impl Outcome {
     /// A `Serial` outcome whose effect yields the response.
-    pub fn serial<F>(reply: F) -> Self
+    pub fn serial<F>(response: F) -> Self
     where
         F: Future<Output = Result<Response, Disconnect>> + Send + 'static,
     {
-        Self::Serial(Box::pin(async move { reply.await.into() }))
+        Self::Serial(Box::pin(async move { response.await.into() }))
     }
 
     /// Runs a read-only `query` only after the responses to earlier requests. An earlier delayed
     /// fetch may return new records, and a result computed before it would appear to move the log
     /// backwards.
-    pub fn in_turn<T, E>(ask: impl FnOnce() -> Step<T> + Send + 'static, encode: E) -> Self
+    pub fn after_earlier_responses<T, E>(
+        query: impl FnOnce() -> Step<T> + Send + 'static,
+        encode: E,
+    ) -> Self
     where
         T: Send + 'static,
         E: FnOnce(T) -> Result<Response, Disconnect> + Send + 'static,
     {
-        Self::Later(Box::pin(async move { encode(ask().finish().await) }))
+        Self::Later(Box::pin(async move { encode(query().finish().await) }))
     }
 
     /// Converts a broker operation into an outcome. `encode` builds the response from its result.
-    pub fn of_step<T, E>(step: Step<T>, encode: E) -> Self
+    pub fn from_step<T, E>(step: Step<T>, encode: E) -> Self
     where
         T: Send + 'static,
         E: FnOnce(T) -> Result<Response, Disconnect> + Send + 'static,
@@ -159,15 +162,15 @@ impl Outcome {
             Step::Now(result) => encode(result).into(),
             Step::Later(result) => Self::Later(Box::pin(async move { encode(result.await) })),
             Step::Serial(effect) => {
-                Self::Serial(Box::pin(async move { Self::of_step(effect.await, encode) }))
+                Self::Serial(Box::pin(async move { Self::from_step(effect.await, encode) }))
             }
         }
     }
 }
 
 impl From<Result<Response, Disconnect>> for Outcome {
-    fn from(reply: Result<Response, Disconnect>) -> Self {
-        match reply {
+    fn from(result: Result<Response, Disconnect>) -> Self {
+        match result {
             Ok(response) => Self::Ready(response),
             Err(disconnect) => Self::Close(disconnect),
         }

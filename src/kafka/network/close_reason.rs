@@ -8,15 +8,15 @@ use crate::kafka::handler::Disconnect;
 
 /// Why a connection was closed.
 #[derive(Debug, thiserror::Error)]
-pub enum End {
+pub enum CloseReason {
     #[error("closed by the client")]
-    Peer,
+    ClientClosed,
     #[error("{0}")]
     Io(#[from] io::Error),
     #[error("idle for connections.max.idle.ms")]
     Idle,
     #[error("the broker is shutting down")]
-    Stopped,
+    Shutdown,
     /// The input is not a valid frame.
     #[error("{0}")]
     Frame(#[from] FrameError),
@@ -30,7 +30,7 @@ pub enum End {
     Memory,
     /// A partial frame held memory that others were waiting for.
     #[error("a request arrived too slowly while others waited for memory (highwater.memory.bytes)")]
-    Slow,
+    SlowSender,
     /// An unread response held memory that others were waiting for.
     #[error(
         "a response was read too slowly while others waited for memory (highwater.memory.bytes)"

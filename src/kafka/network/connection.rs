@@ -25,14 +25,14 @@ use std::time::Duration;
 
 use tokio::net::TcpStream;
 
-use super::close_reason::End;
-use super::control::{Control, Wish};
+use super::close_reason::CloseReason;
+use super::control::{ShutdownMode, ShutdownSignal};
 use super::dispatch::{Dispatch, FindApi};
 use super::frame::{FrameLimits, FrameReader};
-use super::idle::{Due, Idle, Standing};
-use super::metrics::Tally;
+use super::idle::{IdleAction, IdleTimer, WaitingFor};
+use super::metrics::RequestMetrics;
 use super::outbox::Outbox;
-use super::response_queue::{Progress, Replies};
+use super::response_queue::{Progress, ResponseQueue};
 use crate::broker::Broker;
 use crate::env::{ByteBudget, BytePermit, Pool, Sleep};
 use crate::kafka::handler::Peer;
@@ -45,7 +45,7 @@ const UNSENT_BYTES_FREE: usize = 16 * 1024;
 
 /// Responses up to this total may be held back to share a write. It covers acknowledgements but not
 /// fetched records.
-const KEPT_BACK_BYTES_MAX: usize = 4 * 1024;
+const COALESCED_BYTES_MAX: usize = 4 * 1024;
 
 /// The granularity of the permit for unsent bytes.
 const UNSENT_BYTES_STEP: usize = 64 * 1024;
@@ -53,48 +53,48 @@ const UNSENT_BYTES_STEP: usize = 64 * 1024;
 /// The bytes read before the task yields. Yielding wakes another thread, which steals the task. At
 /// 128 KiB that costs 15 to 19% of the CPU time of 64 KiB Produce requests without improving the
 /// latency of other connections.
-const TURN_BYTES: usize = 512 * 1024;
+const YIELD_AFTER_BYTES: usize = 512 * 1024;
 
 /// A connection that waits longer than this for memory is closed, because its partial frames may
 /// hold memory that others need. This is shorter than the 30 seconds for which a large response
 /// waits.
-const MEMORY_WAIT: Duration = Duration::from_secs(15);
+const MEMORY_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// While others wait for memory, a partial frame must receive this many bytes per progress check
 /// (five seconds).
-const ARRIVING_BYTES_MIN: usize = 64 * 1024;
+const READ_PROGRESS_BYTES_MIN: usize = 64 * 1024;
 
 /// The same minimum for sending a response that holds memory.
-const LEAVING_BYTES_MIN: usize = 64 * 1024;
+const WRITE_PROGRESS_BYTES_MIN: usize = 64 * 1024;
 
 /// How long a delayed fetch may keep waiting after the client has stopped sending. A client that
 /// has disconnected is indistinguishable from one that has half-closed.
 const HALF_CLOSED_POLL_MAX: Duration = Duration::from_secs(2);
 
 /// Polling a connection completes only with the reason for closing it.
-type PollEnd = Poll<Result<Infallible, End>>;
+type PollClose = Poll<Result<Infallible, CloseReason>>;
 
 pub struct Connection {
     stream: TcpStream,
     frames: FrameReader,
     dispatch: Dispatch,
-    replies: Replies,
+    responses: ResponseQueue,
     outbox: Outbox,
-    idle: Idle,
-    control: Arc<Control>,
+    idle: IdleTimer,
+    shutdown: Arc<ShutdownSignal>,
     broker: Arc<Broker>,
     /// The memory pool for request frames.
     budget: Arc<ByteBudget>,
     /// The permit for unsent responses.
     unsent: Option<BytePermit>,
     /// A pending wait for memory for the read buffer.
-    memory: Option<Pin<Box<dyn Future<Output = Option<BytePermit>> + Send>>>,
+    pending_permit: Option<Pin<Box<dyn Future<Output = Option<BytePermit>> + Send>>>,
     /// If set, nothing more is read or started, and the connection closes once the outbox is empty.
-    ending: Option<End>,
+    closing: Option<CloseReason>,
     /// The bytes read since the last progress check.
     read_bytes: usize,
     /// At the last check, the connection was reading a partial frame.
-    held_part: bool,
+    held_partial_frame: bool,
     /// The bytes written since the last progress check.
     written_bytes: usize,
     /// At the last check, a response held memory.
@@ -108,7 +108,7 @@ impl Connection {
         stream: TcpStream,
         peer: Peer,
         broker: Arc<Broker>,
-        control: Arc<Control>,
+        shutdown: Arc<ShutdownSignal>,
         find: FindApi,
     ) -> Self {
         let settings = &broker.settings;
@@ -120,20 +120,20 @@ impl Connection {
                 frame_bytes: settings.socket_request_max_bytes,
                 budget_bytes: broker.budget.limit_bytes(),
             }),
-            replies: Replies::new(Tally::new(
+            responses: ResponseQueue::new(RequestMetrics::new(
                 Arc::clone(&broker.metrics),
                 Arc::clone(&broker.env.clock),
             )),
             outbox: Outbox::new(Arc::clone(&broker.answer_memory)),
-            idle: Idle::new(&*broker.env.clock, max_idle),
-            control,
+            idle: IdleTimer::new(&*broker.env.clock, max_idle),
+            shutdown,
             broker: Arc::clone(&broker),
             budget: broker.budget.pool(Pool::Requests),
             unsent: None,
-            memory: None,
-            ending: None,
+            pending_permit: None,
+            closing: None,
             read_bytes: 0,
-            held_part: false,
+            held_partial_frame: false,
             written_bytes: 0,
             held_response: false,
             half_closed: None,
@@ -142,53 +142,54 @@ impl Connection {
     }
 
     /// Serves the client until the connection closes.
-    pub async fn run(mut self) -> End {
+    pub async fn run(mut self) -> CloseReason {
         poll_fn(|cx| {
             // A panic closes only this connection, and any inconsistent state is dropped with it.
             let polled = catch_unwind(AssertUnwindSafe(|| self.poll(cx)));
-            let polled = polled
-                .unwrap_or_else(|panic| Poll::Ready(Err(End::Panic(text_of(panic.as_ref())))));
-            polled.map(|Err(end)| end)
+            let polled = polled.unwrap_or_else(|panic| {
+                Poll::Ready(Err(CloseReason::Panic(panic_message(panic.as_ref()))))
+            });
+            polled.map(|Err(reason)| reason)
         })
         .await
     }
 
-    fn poll(&mut self, cx: &mut Context<'_>) -> PollEnd {
+    fn poll(&mut self, cx: &mut Context<'_>) -> PollClose {
         let (mut read, mut has_more) = (0, false);
         loop {
             // Checked after every read, so that requests arriving after shutdown are not started.
-            if self.control.wish(cx) != Wish::Serve {
-                return self.poll_stop(cx);
+            if self.shutdown.mode(cx) != ShutdownMode::Running {
+                return self.poll_shutdown(cx);
             }
-            let all_started = self.ending.is_some() || self.poll_requests(cx);
-            let turn_is_over = read >= TURN_BYTES;
-            let keeps_back = has_more
-                && !turn_is_over
+            let all_started = self.closing.is_some() || self.poll_requests(cx);
+            let should_yield = read >= YIELD_AFTER_BYTES;
+            let coalesce = has_more
+                && !should_yield
                 && all_started
-                && self.ending.is_none()
-                && self.outbox.len() <= KEPT_BACK_BYTES_MAX;
-            let flushed = if keeps_back { Poll::Ready(()) } else { self.poll_flush(cx)? };
-            if self.ending.is_some() {
-                return self.poll_ending(flushed, cx);
+                && self.closing.is_none()
+                && self.outbox.len() <= COALESCED_BYTES_MAX;
+            let flushed = if coalesce { Poll::Ready(()) } else { self.poll_flush(cx)? };
+            if self.closing.is_some() {
+                return self.poll_closing(flushed, cx);
             }
             if !all_started {
-                if flushed.is_ready() && self.replies.have_room() {
+                if flushed.is_ready() && self.responses.has_capacity() {
                     continue;
                 }
                 return self.poll_idle(cx);
             }
-            if turn_is_over {
+            if should_yield {
                 cx.waker().wake_by_ref();
                 return self.poll_idle(cx);
             }
             match self.poll_fill(cx)? {
-                Poll::Pending | Poll::Ready(0) if keeps_back => {
+                Poll::Pending | Poll::Ready(0) if coalesce => {
                     // No further request has arrived, so flush the responses that were held back.
                     has_more = false;
                     continue;
                 }
                 Poll::Ready(0) => {
-                    self.replies.end(End::Peer);
+                    self.responses.end(CloseReason::ClientClosed);
                     let deadline = self.broker.env.clock.sleep(HALF_CLOSED_POLL_MAX);
                     self.half_closed = Some(Box::pin(deadline));
                     continue;
@@ -209,15 +210,15 @@ impl Connection {
     fn poll_requests(&mut self, cx: &mut Context<'_>) -> bool {
         loop {
             let all_started = self.start_requests();
-            match self.replies.poll(&mut self.outbox, cx) {
+            match self.responses.poll(&mut self.outbox, cx) {
                 Progress::Some if !all_started => {}
                 Progress::Some | Progress::None if self.is_poll_abandoned(cx) => {
-                    self.ending = Some(End::Peer);
+                    self.closing = Some(CloseReason::ClientClosed);
                     return true;
                 }
                 Progress::Some | Progress::None => return all_started,
-                Progress::End(end) => {
-                    self.ending = Some(end);
+                Progress::Close(reason) => {
+                    self.closing = Some(reason);
                     return true;
                 }
             }
@@ -227,31 +228,31 @@ impl Connection {
     /// True if a fetch is still waiting for data well after its client stopped sending.
     fn is_poll_abandoned(&mut self, cx: &mut Context<'_>) -> bool {
         let Some(deadline) = &mut self.half_closed else { return false };
-        self.replies.is_long_poll() && deadline.as_mut().poll(cx).is_ready()
+        self.responses.is_long_poll() && deadline.as_mut().poll(cx).is_ready()
     }
 
     /// Calls the handlers of the complete buffered requests. Returns true if none remains.
     fn start_requests(&mut self) -> bool {
         loop {
-            let is_slow = self.outbox.len() > UNSENT_BYTES_MAX || !self.covers_unsent();
-            if is_slow || !self.replies.have_room() {
+            let is_slow = self.outbox.len() > UNSENT_BYTES_MAX || !self.reserve_unsent();
+            if is_slow || !self.responses.has_capacity() {
                 return false;
             }
             match self.frames.next_frame() {
                 Ok(Some(frame)) => {
                     let bytes = frame.len();
                     let started = self.dispatch.start(frame);
-                    self.replies.push(started, bytes, &mut self.outbox);
+                    self.responses.push(started, bytes, &mut self.outbox);
                 }
                 Ok(None) => return true,
-                Err(error) => self.replies.end(error.into()),
+                Err(error) => self.responses.end(error.into()),
             }
         }
     }
 
     /// Acquires a permit for a large backlog of unsent responses. Returns false if the budget is
     /// exhausted, in which case no request is started until the client reads some.
-    fn covers_unsent(&mut self) -> bool {
+    fn reserve_unsent(&mut self) -> bool {
         let unsent = self.outbox.uncovered_len();
         if unsent <= UNSENT_BYTES_FREE {
             // The hot path: responses are sent as soon as they are ready.
@@ -278,58 +279,67 @@ impl Connection {
 
     /// Closes once the last responses are sent. A client that does not read them hits the idle
     /// timeout.
-    fn poll_ending(&mut self, flushed: Poll<()>, cx: &mut Context<'_>) -> PollEnd {
-        match self.ending.take_if(|_| flushed.is_ready()) {
-            Some(end) => Poll::Ready(Err(end)),
+    fn poll_closing(&mut self, flushed: Poll<()>, cx: &mut Context<'_>) -> PollClose {
+        match self.closing.take_if(|_| flushed.is_ready()) {
+            Some(reason) => Poll::Ready(Err(reason)),
             None => self.poll_idle(cx),
         }
     }
 
     /// Reads the available bytes.
-    fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<Result<usize, End>> {
-        if self.budget.is_short() && self.memory.is_none() {
+    fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<Result<usize, CloseReason>> {
+        if self.budget.is_exhausted() && self.pending_permit.is_none() {
             self.frames.shrink(&self.budget);
         }
-        self.frames.reclaim_lent();
+        self.frames.reclaim_retired();
         if self.frames.is_released() {
             // A silent connection holds no buffer.
             ready!(self.stream.poll_read_ready(cx))?;
         }
-        while let Some(size) = self.frames.room() {
+        while let Some(size) = self.frames.prepare_read() {
             let permit = ready!(self.poll_permit(size, cx))?;
             self.frames.grow(permit);
         }
-        self.frames.poll_read(&mut self.stream, cx).map_err(End::from)
+        self.frames.poll_read(&mut self.stream, cx).map_err(CloseReason::from)
     }
 
     /// Acquires memory for the read buffer, waiting if necessary.
-    fn poll_permit(&mut self, size: usize, cx: &mut Context<'_>) -> Poll<Result<BytePermit, End>> {
-        let Some(waiting) = &mut self.memory else {
+    fn poll_permit(
+        &mut self,
+        size: usize,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<BytePermit, CloseReason>> {
+        let Some(waiting) = &mut self.pending_permit else {
             if let Some(permit) = self.budget.try_take(size) {
                 return Poll::Ready(Ok(permit));
             }
             let budget = Arc::clone(&self.budget);
             let clock = Arc::clone(&self.broker.env.clock);
-            let take =
-                async move { clock.timeout(MEMORY_WAIT, budget.take(size)).await.ok().flatten() };
-            self.memory = Some(Box::pin(take));
+            let take = async move {
+                clock.timeout(MEMORY_TIMEOUT, budget.take(size)).await.ok().flatten()
+            };
+            self.pending_permit = Some(Box::pin(take));
             let queued = self.poll_permit(size, cx);
             self.broker.evict_caches_if_short();
             return queued;
         };
         let permit = ready!(waiting.as_mut().poll(cx));
-        self.memory = None;
-        Poll::Ready(permit.ok_or(End::Memory))
+        self.pending_permit = None;
+        Poll::Ready(permit.ok_or(CloseReason::Memory))
     }
 
-    fn poll_idle(&mut self, cx: &mut Context<'_>) -> PollEnd {
+    fn poll_idle(&mut self, cx: &mut Context<'_>) -> PollClose {
         loop {
-            match ready!(self.idle.poll(self.standing(), cx)) {
-                Due::Look if self.is_slow() => return Poll::Ready(Err(End::Slow)),
-                Due::Look if self.is_slow_reader() => return Poll::Ready(Err(End::SlowReader)),
-                Due::Look => self.frames.reclaim_lent(),
-                Due::Close => return Poll::Ready(Err(End::Idle)),
-                Due::Release => {
+            match ready!(self.idle.poll(self.waiting_for(), cx)) {
+                IdleAction::CheckProgress if self.is_slow_sender() => {
+                    return Poll::Ready(Err(CloseReason::SlowSender));
+                }
+                IdleAction::CheckProgress if self.is_slow_reader() => {
+                    return Poll::Ready(Err(CloseReason::SlowReader));
+                }
+                IdleAction::CheckProgress => self.frames.reclaim_retired(),
+                IdleAction::Close => return Poll::Ready(Err(CloseReason::Idle)),
+                IdleAction::Release => {
                     self.frames.release();
                     self.outbox.release();
                 }
@@ -337,26 +347,26 @@ impl Connection {
         }
     }
 
-    fn standing(&self) -> Standing {
-        if self.ending.is_none() && !self.replies.is_empty() {
-            Standing::Owed
-        } else if self.frames.holds_part() || self.holds_response() {
-            Standing::InFrame
+    fn waiting_for(&self) -> WaitingFor {
+        if self.closing.is_none() && !self.responses.is_empty() {
+            WaitingFor::Responses
+        } else if self.frames.holds_partial_frame() || self.holds_response() {
+            WaitingFor::Transfer
         } else {
-            Standing::AtRest
+            WaitingFor::NextRequest
         }
     }
 
     /// True if a barely progressing frame holds memory that others are waiting for.
-    fn is_slow(&mut self) -> bool {
+    fn is_slow_sender(&mut self) -> bool {
         // The client is not at fault if the connection has stopped reading.
-        let reads = self.memory.is_none()
-            && self.replies.have_room()
+        let reads = self.pending_permit.is_none()
+            && self.responses.has_capacity()
             && self.outbox.len() <= UNSENT_BYTES_MAX;
-        let holds = reads && self.frames.holds_part();
-        let held = std::mem::replace(&mut self.held_part, holds);
+        let holds = reads && self.frames.holds_partial_frame();
+        let held = std::mem::replace(&mut self.held_partial_frame, holds);
         let read = std::mem::take(&mut self.read_bytes);
-        held && holds && read < ARRIVING_BYTES_MIN && self.budget.is_wanted()
+        held && holds && read < READ_PROGRESS_BYTES_MIN && self.budget.has_waiters()
     }
 
     /// True if a barely read response holds memory that others are waiting for.
@@ -364,7 +374,7 @@ impl Connection {
         let holds = self.holds_response();
         let held = std::mem::replace(&mut self.held_response, holds);
         let written = std::mem::take(&mut self.written_bytes);
-        held && holds && written < LEAVING_BYTES_MIN && self.budget.is_wanted()
+        held && holds && written < WRITE_PROGRESS_BYTES_MIN && self.budget.has_waiters()
     }
 
     fn holds_response(&self) -> bool {
@@ -373,21 +383,21 @@ impl Connection {
 
     /// Handles shutdown: sends the pending responses and starts no new request. Delayed fetches are
     /// dropped.
-    fn poll_stop(&mut self, cx: &mut Context<'_>) -> PollEnd {
-        if self.control.wish(cx) == Wish::Abort {
-            return Poll::Ready(Err(End::Stopped));
+    fn poll_shutdown(&mut self, cx: &mut Context<'_>) -> PollClose {
+        if self.shutdown.mode(cx) == ShutdownMode::Abort {
+            return Poll::Ready(Err(CloseReason::Shutdown));
         }
-        let progress = self.replies.poll(&mut self.outbox, cx);
+        let progress = self.responses.poll(&mut self.outbox, cx);
         let flushed = self.outbox.poll_flush(&mut self.stream, cx)?;
-        let owed = !self.replies.is_empty() && !self.replies.is_long_poll();
-        if flushed.is_pending() || (owed && !matches!(progress, Progress::End(..))) {
+        let has_pending = !self.responses.is_empty() && !self.responses.is_long_poll();
+        if flushed.is_pending() || (has_pending && !matches!(progress, Progress::Close(..))) {
             return Poll::Pending;
         }
-        Poll::Ready(Err(End::Stopped))
+        Poll::Ready(Err(CloseReason::Shutdown))
     }
 }
 
-fn text_of(panic: &(dyn Any + Send)) -> String {
+fn panic_message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_default()
 }

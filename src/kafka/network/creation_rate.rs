@@ -22,52 +22,52 @@ const BURST: Duration = Duration::from_secs(10);
 pub struct CreationRate {
     settings: Arc<SettingsInForce>,
     clock: Arc<dyn Clock>,
-    arrivals: Mutex<Arrivals>,
+    limiters: Mutex<Limiters>,
 }
 
 #[derive(Debug)]
-struct Arrivals {
-    of_broker: Paid,
-    of_listeners: Vec<Paid>,
+struct Limiters {
+    of_broker: RateLimiter,
+    of_listeners: Vec<RateLimiter>,
 }
 
 /// Holds the theoretical arrival time of the next connection.
 #[derive(Clone, Copy, Debug, Default)]
-struct Paid(Duration);
+struct RateLimiter(Duration);
 
 impl CreationRate {
     pub fn new(settings: Arc<SettingsInForce>, clock: Arc<dyn Clock>) -> Self {
         let listeners = settings.get().listeners.len();
-        let of_listeners = vec![Paid::default(); listeners];
-        let arrivals = Mutex::new(Arrivals { of_broker: Paid::default(), of_listeners });
-        Self { settings, clock, arrivals }
+        let of_listeners = vec![RateLimiter::default(); listeners];
+        let limiters = Mutex::new(Limiters { of_broker: RateLimiter::default(), of_listeners });
+        Self { settings, clock, limiters }
     }
 
     /// Records a new connection on `listener` and returns how long it must be delayed.
-    pub fn arrive(&self, listener: usize) -> Duration {
+    pub fn record_connection(&self, listener: usize) -> Duration {
         let settings = self.settings.get();
         let of_broker = settings.max_connection_creation_rate;
         let of_listener = settings.listener_creation_rates.get(listener).copied();
         let now = self.clock.monotonic();
-        let mut arrivals = self.arrivals.lock();
-        let wait = arrivals.of_broker.pay(now, of_broker);
-        match (arrivals.of_listeners.get_mut(listener), of_listener) {
-            (Some(paid), Some(rate)) => wait.max(paid.pay(now, rate)),
+        let mut limiters = self.limiters.lock();
+        let wait = limiters.of_broker.acquire(now, of_broker);
+        match (limiters.of_listeners.get_mut(listener), of_listener) {
+            (Some(limiter), Some(rate)) => wait.max(limiter.acquire(now, rate)),
             _ => wait,
         }
     }
 }
 
-impl Paid {
-    fn pay(&mut self, now: Duration, per_second: u32) -> Duration {
+impl RateLimiter {
+    fn acquire(&mut self, now: Duration, per_second: u32) -> Duration {
         if per_second == UNLIMITED_CREATION_RATE {
             // Forget what was recorded under an earlier rate.
             *self = Self::default();
             return Duration::ZERO;
         }
         // A rate of zero allows one connection per second. Kafka rejects zero as a dynamic value.
-        let price = Duration::from_secs(1) / per_second.max(1);
-        self.0 = self.0.max(now).saturating_add(price);
+        let interval = Duration::from_secs(1) / per_second.max(1);
+        self.0 = self.0.max(now).saturating_add(interval);
         self.0.saturating_sub(now).saturating_sub(BURST)
     }
 }
@@ -94,38 +94,42 @@ mod tests {
     }
 
     #[test]
-    fn ten_seconds_worth_may_come_at_once_and_then_one_after_the_other() {
+    fn burst_of_ten_seconds_is_followed_by_the_steady_rate() {
         let (rate, clock) = rate(5, vec![UNLIMITED_CREATION_RATE]);
         for _ in 0..50 {
-            assert_eq!(rate.arrive(0), Duration::ZERO);
+            assert_eq!(rate.record_connection(0), Duration::ZERO);
         }
-        assert_eq!(rate.arrive(0), Duration::from_millis(200));
-        assert_eq!(rate.arrive(0), Duration::from_millis(400));
+        assert_eq!(rate.record_connection(0), Duration::from_millis(200));
+        assert_eq!(rate.record_connection(0), Duration::from_millis(400));
         clock.advance_ms(400);
-        assert_eq!(rate.arrive(0), Duration::from_millis(200));
+        assert_eq!(rate.record_connection(0), Duration::from_millis(200));
         clock.advance_ms(60_000);
         for _ in 0..50 {
-            assert_eq!(rate.arrive(0), Duration::ZERO, "an idle period restores one burst");
+            assert_eq!(
+                rate.record_connection(0),
+                Duration::ZERO,
+                "an idle period restores one burst"
+            );
         }
-        assert_ne!(rate.arrive(0), Duration::ZERO);
+        assert_ne!(rate.record_connection(0), Duration::ZERO);
     }
 
     #[test]
-    fn a_listener_has_a_rate_of_its_own_beside_that_of_the_broker() {
+    fn listener_and_broker_rates_both_apply() {
         let (rate, _) = rate(4, vec![1, UNLIMITED_CREATION_RATE]);
         for _ in 0..10 {
-            assert_eq!(rate.arrive(0), Duration::ZERO);
+            assert_eq!(rate.record_connection(0), Duration::ZERO);
         }
-        assert_eq!(rate.arrive(0), Duration::from_secs(1));
+        assert_eq!(rate.record_connection(0), Duration::from_secs(1));
         for _ in 0..29 {
-            assert_eq!(rate.arrive(1), Duration::ZERO, "only the broker's rate applies");
+            assert_eq!(rate.record_connection(1), Duration::ZERO, "only the broker's rate applies");
         }
-        assert_eq!(rate.arrive(1), Duration::from_millis(250));
+        assert_eq!(rate.record_connection(1), Duration::from_millis(250));
     }
 
     #[test]
-    fn without_a_rate_nobody_waits() {
+    fn unlimited_rate_never_delays() {
         let (rate, _) = rate(UNLIMITED_CREATION_RATE, vec![UNLIMITED_CREATION_RATE]);
-        assert!((0..100_000).all(|_| rate.arrive(0).is_zero()));
+        assert!((0..100_000).all(|_| rate.record_connection(0).is_zero()));
     }
 }

@@ -59,10 +59,10 @@ impl Dispatch {
         let read_at = self.session.clock().monotonic();
         let head = match RequestHead::parse(&frame) {
             Ok(head) => head,
-            Err(malformed) => return refused(read_at, format!("malformed header: {malformed}")),
+            Err(malformed) => return rejected(read_at, format!("malformed header: {malformed}")),
         };
         let Some(route) = (self.find)(head.key) else {
-            return refused(read_at, format!("unsupported API key {}", head.key));
+            return rejected(read_at, format!("unsupported API key {}", head.key));
         };
         let api = route.api;
         let response_head = ResponseHead {
@@ -76,7 +76,7 @@ impl Dispatch {
             // Only ApiVersions responds to an unsupported version (KIP-511).
             Admitted { outcome: api_table::unsupported_api_versions(), uncounted_bytes: 0 }
         } else {
-            return refused(read_at, format!("unsupported version {version} of {}", api.name));
+            return rejected(read_at, format!("unsupported version {version} of {}", api.name));
         };
         Started { api: Some(api), version, head: response_head, read_at, outcome, uncounted_bytes }
     }
@@ -118,8 +118,8 @@ impl Dispatch {
     }
 }
 
-fn refused(read_at: Duration, why: String) -> Started {
+fn rejected(read_at: Duration, reason: String) -> Started {
     let head = ResponseHead { correlation_id: 0, tagged: false };
-    let outcome = Outcome::Close(Disconnect(why));
+    let outcome = Outcome::Close(Disconnect(reason));
     Started { api: None, version: -1, head, read_at, outcome, uncounted_bytes: 0 }
 }

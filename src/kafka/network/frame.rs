@@ -34,7 +34,7 @@ const READ_AHEAD_BYTES: usize = 1024;
 
 /// A connection that has already sent frames up to this size gets a buffer of that size in one
 /// step.
-const KEPT_BYTES: usize = 1024 * 1024;
+const TRUSTED_BYTES_MAX: usize = 1024 * 1024;
 
 const LENGTH_BYTES: usize = 4;
 
@@ -68,14 +68,14 @@ pub struct FrameReader {
     /// Covers `capacity`, or the whole need of the frame being received.
     permit: Option<BytePermit>,
     /// Earlier allocations that frames still refer to.
-    lent: Vec<Lent>,
+    retired: Vec<RetiredBuffer>,
     was_filled: bool,
     limits: FrameLimits,
 }
 
 /// An allocation that the reader no longer uses.
 #[derive(Debug)]
-struct Lent {
+struct RetiredBuffer {
     /// A handle whose reference count shows whether frames still use it.
     memory: Bytes,
     _permit: BytePermit,
@@ -98,7 +98,7 @@ impl FrameReader {
             buffer: BytesMut::new(),
             capacity: 0,
             permit: None,
-            lent: Vec::new(),
+            retired: Vec::new(),
             was_filled: false,
             limits,
         }
@@ -122,8 +122,8 @@ impl FrameReader {
 
     /// Prepares the buffer for the next read. If this returns a size, the caller must acquire a
     /// permit of that size and pass it to [`FrameReader::grow`].
-    pub fn room(&mut self) -> Option<usize> {
-        let target = self.target();
+    pub fn prepare_read(&mut self) -> Option<usize> {
+        let target = self.target_capacity();
         // Rewind to the start of the allocation if no frame uses it, to stay in the CPU cache.
         if self.buffer.is_empty() && self.buffer.try_reclaim(self.capacity.max(target)) {
             return None;
@@ -137,7 +137,7 @@ impl FrameReader {
             drop(self.move_to(target));
             return None;
         }
-        let whole = self.whole().unwrap_or(target);
+        let whole = self.frame_capacity().unwrap_or(target);
         if target >= whole || target <= READ_BYTES {
             return Some(target);
         }
@@ -147,8 +147,8 @@ impl FrameReader {
 
     /// Moves to a new allocation covered by `permit`.
     pub fn grow(&mut self, permit: BytePermit) {
-        let memory = self.move_to(self.target());
-        self.lend(memory);
+        let memory = self.move_to(self.target_capacity());
+        self.retire(memory);
         self.permit = Some(permit);
     }
 
@@ -161,22 +161,22 @@ impl FrameReader {
     }
 
     /// Keeps the permit of an old allocation until no frame refers to it.
-    fn lend(&mut self, memory: BytesMut) {
+    fn retire(&mut self, memory: BytesMut) {
         let memory = memory.freeze();
         if let Some(permit) = self.permit.take()
             && !memory.is_unique()
         {
-            self.lent.push(Lent { memory, _permit: permit });
+            self.retired.push(RetiredBuffer { memory, _permit: permit });
         }
     }
 
     /// Releases the old allocations that no frame refers to any more.
-    pub fn reclaim_lent(&mut self) {
-        self.lent.retain(|lent| !lent.memory.is_unique());
+    pub fn reclaim_retired(&mut self) {
+        self.retired.retain(|retired| !retired.memory.is_unique());
     }
 
     /// True while a partial frame holds more memory than the initial buffer.
-    pub fn holds_part(&self) -> bool {
+    pub fn holds_partial_frame(&self) -> bool {
         self.capacity > READ_BYTES && !self.buffer.is_empty()
     }
 
@@ -186,10 +186,10 @@ impl FrameReader {
         stream: &mut (impl AsyncRead + Unpin),
         cx: &mut Context<'_>,
     ) -> Poll<std::io::Result<usize>> {
-        let most = self.read_bytes_max();
-        let mut room = (&mut self.buffer).limit(most);
-        let read = pin!(stream.read_buf(&mut room)).poll(cx);
-        self.was_filled = matches!(read, Poll::Ready(Ok(bytes)) if bytes == most);
+        let limit = self.read_bytes_max();
+        let mut unfilled = (&mut self.buffer).limit(limit);
+        let read = pin!(stream.read_buf(&mut unfilled)).poll(cx);
+        self.was_filled = matches!(read, Poll::Ready(Ok(bytes)) if bytes == limit);
         read
     }
 
@@ -208,7 +208,7 @@ impl FrameReader {
         if self.buffer.is_empty() {
             self.capacity = 0;
             let memory = std::mem::take(&mut self.buffer);
-            self.lend(memory);
+            self.retire(memory);
         }
     }
 
@@ -219,7 +219,7 @@ impl FrameReader {
             let mut permit = pool.empty_permit();
             permit.resize(READ_BYTES);
             let memory = self.move_to(READ_BYTES);
-            self.lend(memory);
+            self.retire(memory);
             self.permit = Some(permit);
         }
     }
@@ -230,17 +230,17 @@ impl FrameReader {
         let FrameLimits { frame_bytes, budget_bytes } = self.limits;
         let in_budget = budget_bytes / 2;
         match usize::try_from(i32::from_be_bytes(*length)) {
-            Ok(len) if len > frame_bytes => Err(refusal(*length, frame_bytes)),
+            Ok(len) if len > frame_bytes => Err(length_error(*length, frame_bytes)),
             Ok(len) if len > in_budget => {
                 Err(FrameError::Budget { length: i32::from_be_bytes(*length), limit: in_budget })
             }
             Ok(len) => Ok(Some(len)),
-            Err(_) => Err(refusal(*length, frame_bytes)),
+            Err(_) => Err(length_error(*length, frame_bytes)),
         }
     }
 
     /// Returns the buffer size that the current frame needs, once its prefix has arrived.
-    fn whole(&self) -> Option<usize> {
+    fn frame_capacity(&self) -> Option<usize> {
         let len = self.frame_len().ok().flatten()?;
         Some(LENGTH_BYTES + len + READ_AHEAD_BYTES)
     }
@@ -248,9 +248,9 @@ impl FrameReader {
     /// Returns the buffer size for the next read: the frame's need, capped at twice the bytes
     /// received. The cap is at least the previous size, up to [`TRUSTED_BYTES_MAX`], so that a
     /// stream of large frames does not regrow the buffer each time.
-    fn target(&self) -> usize {
-        let Some(whole) = self.whole() else { return READ_BYTES };
-        let trusted = self.capacity.min(KEPT_BYTES);
+    fn target_capacity(&self) -> usize {
+        let Some(whole) = self.frame_capacity() else { return READ_BYTES };
+        let trusted = self.capacity.min(TRUSTED_BYTES_MAX);
         whole.clamp(READ_BYTES, READ_BYTES.max(2 * self.buffer.len()).max(trusted))
     }
 
@@ -266,7 +266,7 @@ impl FrameReader {
 }
 
 /// Builds the error for an invalid length, recognizing TLS and HTTP by their first bytes.
-fn refusal(length: [u8; LENGTH_BYTES], limit: usize) -> FrameError {
+fn length_error(length: [u8; LENGTH_BYTES], limit: usize) -> FrameError {
     const HTTP_METHODS: [&[u8; 4]; 9] =
         [b"GET ", b"HEAD", b"POST", b"PUT ", b"DELE", b"CONN", b"OPTI", b"TRAC", b"PRI "];
     const TLS_HANDSHAKE: [u8; 2] = [22, 3];
@@ -299,7 +299,7 @@ mod tests {
 
     /// Simulates one read and returns how many of `bytes` it consumed.
     fn arrive_some(reader: &mut FrameReader, bytes: &[u8]) -> usize {
-        if let Some(size) = reader.room() {
+        if let Some(size) = reader.prepare_read() {
             let budget = ByteBudget::new(usize::MAX);
             reader.grow(budget.try_take(size).expect("an unlimited budget"));
         }
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_of_one_segment_come_one_by_one() {
+    fn frames_of_one_read_are_returned_in_order() {
         let mut reader = reader_with(&[0, 0, 0, 1, 7, 0, 0, 0, 0, 0, 0, 0, 2, 8]);
         assert_eq!(reader.next_frame(), Ok(Some(Bytes::from_static(&[7]))));
         assert_eq!(reader.next_frame(), Ok(Some(Bytes::new())));
@@ -320,14 +320,14 @@ mod tests {
     }
 
     #[test]
-    fn frames_cut_into_any_segments_come_out_as_they_were_sent() {
+    fn arbitrarily_split_frames_are_reassembled() {
         let seed = SystemRandom.next_u64();
         println!("seed {seed}");
-        let dice = SeededRandom::new(seed);
-        let below = |end: usize| (dice.next_u64() % end as u64) as usize;
+        let random = SeededRandom::new(seed);
+        let below = |end: usize| (random.next_u64() % end as u64) as usize;
         for _ in 0..100 {
             let sizes = [below(20), below(3 * READ_BYTES), below(200_000), below(100), READ_BYTES];
-            let frames: Vec<Vec<u8>> = sizes.map(|size| vec![dice.next_u64() as u8; size]).into();
+            let frames: Vec<Vec<u8>> = sizes.map(|size| vec![random.next_u64() as u8; size]).into();
             let framed =
                 |frame: &Vec<u8>| [&(frame.len() as i32).to_be_bytes()[..], frame].concat();
             let sent: Vec<u8> = frames.iter().flat_map(framed).collect();
@@ -348,7 +348,7 @@ mod tests {
     #[test]
     fn an_announced_frame_reserves_only_what_has_arrived() {
         let mut reader = reader_with(&(100_i32 << 20).to_be_bytes());
-        assert_eq!(reader.room(), None);
+        assert_eq!(reader.prepare_read(), None);
         assert_eq!(reader.buffer.capacity(), READ_BYTES);
         let mut largest = 0;
         for sent in (0..100 * 1024).step_by(1024) {
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_that_were_let_go_leave_their_memory_to_the_next() {
+    fn dropped_frames_free_their_memory_for_reuse() {
         let mut reader = reader_with(&[]);
         arrive(&mut reader, &[0, 0, 0, 1, 7]);
         let first = reader.next_frame().expect("well formed").expect("whole");
@@ -373,12 +373,12 @@ mod tests {
     }
 
     #[test]
-    fn memory_counts_while_a_frame_uses_it_and_no_longer() {
+    fn memory_is_charged_only_while_a_frame_uses_it() {
         let budget = ByteBudget::new(1 << 20);
         let limits = FrameLimits { frame_bytes: 100 << 20, budget_bytes: budget.limit_bytes() };
         let mut reader = FrameReader::new(limits);
         let frame_of = |reader: &mut FrameReader, byte| {
-            if let Some(size) = reader.room() {
+            if let Some(size) = reader.prepare_read() {
                 reader.grow(budget.try_take(size).expect("within the budget"));
             }
             reader.buffer.extend_from_slice(&[0, 0, 0x30, 0]);
@@ -393,15 +393,15 @@ mod tests {
         reader.release();
         assert_eq!(budget.used_bytes(), 2 * READ_BYTES, "a part of a frame keeps all of it");
         drop(first);
-        reader.reclaim_lent();
+        reader.reclaim_retired();
         assert_eq!((budget.used_bytes(), &part[..]), (READ_BYTES, &[2][..]));
         drop(part);
-        reader.reclaim_lent();
+        reader.reclaim_retired();
         assert_eq!(budget.used_bytes(), 0);
     }
 
     #[test]
-    fn lengths_that_no_frame_may_have_are_refused() {
+    fn invalid_lengths_are_rejected() {
         let refused = |bytes: &[u8; 4]| reader_with(bytes).next_frame().expect_err("refused");
         let limit = 100 * 1024 * 1024;
         assert_eq!(refused(&[0xff; 4]), FrameError::Length { length: -1, limit });
@@ -413,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_that_the_budget_never_holds_is_refused_when_it_is_announced() {
+    fn frame_larger_than_the_budget_is_rejected_at_its_prefix() {
         let limits = FrameLimits { frame_bytes: 100 << 20, budget_bytes: 1 << 20 };
         let mut reader = FrameReader::new(limits);
         arrive(&mut reader, &(1_i32 << 20).to_be_bytes());

@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_cut_anywhere_are_refused() {
+    fn truncated_headers_are_rejected() {
         let frame = [0, 3, 0, 12, 0, 0, 0, 7, 0, 2, b'a', b'b', 1, 5, 1, 0xee];
         for len in 0..frame.len() {
             let cut = &frame[..len];

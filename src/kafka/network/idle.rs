@@ -15,24 +15,24 @@ use tokio::task::unconstrained;
 use crate::env::{Clock, Sleep};
 
 /// The idle time after which a connection releases its buffers.
-const BUFFERS_KEPT: Duration = Duration::from_secs(5);
+const BUFFER_RELEASE_DELAY: Duration = Duration::from_secs(5);
 
 /// What a connection is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum WaitingFor {
     /// The next request.
-    AtRest,
+    NextRequest,
     /// The rest of a frame, or the client's read of a response that holds memory.
-    InFrame,
+    Transfer,
     /// Pending responses, so it is not idle.
-    Owed,
+    Responses,
 }
 
 /// What the connection must do when the timer fires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Due {
+pub enum IdleAction {
     /// Check that enough bytes were transferred since the last check.
-    Look,
+    CheckProgress,
     /// Release the buffers.
     Release,
     /// Close the connection.
@@ -41,35 +41,36 @@ pub enum Due {
 
 /// The idle timer of one connection.
 #[derive(Debug)]
-pub struct Idle {
+pub struct IdleTimer {
     timer: Pin<Box<Sleep>>,
     /// There was a read or write since the timer was set.
     active: bool,
     /// The buffers have been released.
-    cold: bool,
-    buffers_kept: Duration,
+    is_released: bool,
+    release_delay: Duration,
     /// The additional idle time after which the connection is closed; `None` for never.
-    then_closed: Option<Duration>,
+    close_delay: Option<Duration>,
     /// The time without activity in the middle of a frame.
-    silent: Duration,
+    stalled_for: Duration,
     /// The timer has fired and must not be polled again.
-    off: bool,
+    is_disabled: bool,
     /// The timer has been polled since it was set, so it will wake the task.
     armed: bool,
 }
 
-impl Idle {
+impl IdleTimer {
     /// Starts the timer. If `max_idle` is `None`, idle connections are never closed.
     pub fn new(clock: &dyn Clock, max_idle: Option<Duration>) -> Self {
-        let buffers_kept = max_idle.map_or(BUFFERS_KEPT, |max| BUFFERS_KEPT.min(max / 2));
+        let release_delay =
+            max_idle.map_or(BUFFER_RELEASE_DELAY, |max| BUFFER_RELEASE_DELAY.min(max / 2));
         Self {
-            timer: Box::pin(clock.sleep(buffers_kept)),
+            timer: Box::pin(clock.sleep(release_delay)),
             active: false,
-            cold: false,
-            buffers_kept,
-            then_closed: max_idle.map(|max| max - buffers_kept),
-            silent: Duration::ZERO,
-            off: false,
+            is_released: false,
+            release_delay,
+            close_delay: max_idle.map(|max| max - release_delay),
+            stalled_for: Duration::ZERO,
+            is_disabled: false,
             armed: false,
         }
     }
@@ -77,17 +78,17 @@ impl Idle {
     /// Records activity.
     pub fn touch(&mut self) {
         self.active = true;
-        if self.cold {
-            self.cold = false;
-            self.set(Some(self.buffers_kept));
+        if self.is_released {
+            self.is_released = false;
+            self.set(Some(self.release_delay));
         }
     }
 
     /// Returns the due action once the timer fires. Poll again after handling it, to arm the next
     /// timer.
-    pub fn poll(&mut self, standing: Standing, cx: &mut Context<'_>) -> Poll<Due> {
+    pub fn poll(&mut self, waiting_for: WaitingFor, cx: &mut Context<'_>) -> Poll<IdleAction> {
         // Poll the timer only once after it is set, because `is_elapsed` is cheaper.
-        if self.off || (self.armed && !self.timer.is_elapsed()) {
+        if self.is_disabled || (self.armed && !self.timer.is_elapsed()) {
             return Poll::Pending;
         }
         self.armed = true;
@@ -95,33 +96,33 @@ impl Idle {
         if pin!(unconstrained(self.timer.as_mut())).poll(cx).is_pending() {
             return Poll::Pending;
         }
-        if std::mem::take(&mut self.active) || standing == Standing::Owed {
-            self.silent = Duration::ZERO;
-            self.set(Some(if self.cold {
-                self.then_closed.unwrap_or(self.buffers_kept)
+        if std::mem::take(&mut self.active) || waiting_for == WaitingFor::Responses {
+            self.stalled_for = Duration::ZERO;
+            self.set(Some(if self.is_released {
+                self.close_delay.unwrap_or(self.release_delay)
             } else {
-                self.buffers_kept
+                self.release_delay
             }));
-            return Poll::Ready(Due::Look);
+            return Poll::Ready(IdleAction::CheckProgress);
         }
-        if self.cold {
-            return Poll::Ready(Due::Close);
+        if self.is_released {
+            return Poll::Ready(IdleAction::Close);
         }
-        if standing == Standing::InFrame {
-            self.silent += self.buffers_kept;
-            if self.then_closed.is_some_and(|then| self.silent > then) {
-                return Poll::Ready(Due::Close);
+        if waiting_for == WaitingFor::Transfer {
+            self.stalled_for += self.release_delay;
+            if self.close_delay.is_some_and(|then| self.stalled_for > then) {
+                return Poll::Ready(IdleAction::Close);
             }
-            self.set(Some(self.buffers_kept));
-            return Poll::Ready(Due::Look);
+            self.set(Some(self.release_delay));
+            return Poll::Ready(IdleAction::CheckProgress);
         }
-        self.cold = true;
-        self.set(self.then_closed);
-        Poll::Ready(Due::Release)
+        self.is_released = true;
+        self.set(self.close_delay);
+        Poll::Ready(IdleAction::Release)
     }
 
     fn set(&mut self, after: Option<Duration>) {
-        self.off = after.is_none();
+        self.is_disabled = after.is_none();
         self.armed = false;
         if let Some(after) = after {
             self.timer.as_mut().reset(after);

@@ -16,7 +16,7 @@ use crate::broker::SettingsInForce;
 
 /// Counts connections.
 #[derive(Debug)]
-pub struct Limits {
+pub struct ConnectionLimits {
     settings: Arc<SettingsInForce>,
     descriptors_max: usize,
     open: Mutex<Open>,
@@ -31,7 +31,7 @@ struct Open {
 
 /// Why new connections must wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Full {
+pub enum LimitReached {
     /// `max.connections` is reached.
     #[error(
         "connection limit reached with {open} open (max.connections); new connections wait in the backlog"
@@ -46,12 +46,12 @@ pub enum Full {
 
 /// Counts one connection against the limits until it is dropped.
 #[derive(Debug)]
-pub struct Admission {
-    limits: Arc<Limits>,
+pub struct ConnectionSlot {
+    limits: Arc<ConnectionLimits>,
     address: IpAddr,
 }
 
-impl Limits {
+impl ConnectionLimits {
     /// `descriptor_limit` is the process's limit on file descriptors; `None` means unlimited.
     pub fn new(settings: Arc<SettingsInForce>, descriptor_limit: Option<usize>) -> Arc<Self> {
         let descriptors_max = descriptor_limit.map_or(usize::MAX, |limit| (limit / 2).max(1));
@@ -59,12 +59,12 @@ impl Limits {
     }
 
     /// Returns why no connection can be accepted now, if that is so.
-    pub fn full(&self) -> Option<Full> {
+    pub fn limit_reached(&self) -> Option<LimitReached> {
         let open = self.open.lock().total;
         if open >= self.settings.get().max_connections {
-            Some(Full::Setting { open })
+            Some(LimitReached::Setting { open })
         } else if open >= self.descriptors_max {
-            Some(Full::Descriptors { open })
+            Some(LimitReached::Descriptors { open })
         } else {
             None
         }
@@ -72,14 +72,14 @@ impl Limits {
 
     /// Waits until another connection may be accepted. As in Kafka, new ones stay in the backlog
     /// meanwhile.
-    pub async fn room(&self) {
+    pub async fn wait_for_slot(&self) {
         loop {
             let (freed, changed) = (self.freed.notified(), self.settings.changed());
             tokio::pin!(freed, changed);
             // Register before checking, so that no notification is missed.
             freed.as_mut().enable();
             changed.as_mut().enable();
-            if self.full().is_none() {
+            if self.limit_reached().is_none() {
                 return;
             }
             tokio::select! {
@@ -91,15 +91,15 @@ impl Limits {
 
     /// Admits a connection from `address`, or returns `None` if that address is at its limit. Waits
     /// if another listener took the last slot.
-    pub async fn admit(self: &Arc<Self>, address: IpAddr) -> Option<Admission> {
+    pub async fn admit(self: &Arc<Self>, address: IpAddr) -> Option<ConnectionSlot> {
         let address = address.to_canonical();
         loop {
             match self.try_admit(address) {
                 Verdict::Admitted => {
-                    return Some(Admission { limits: Arc::clone(self), address });
+                    return Some(ConnectionSlot { limits: Arc::clone(self), address });
                 }
-                Verdict::TooManyFromThere => return None,
-                Verdict::TooMany => self.room().await,
+                Verdict::TooManyFromAddress => return None,
+                Verdict::TooMany => self.wait_for_slot().await,
             }
         }
     }
@@ -111,12 +111,12 @@ impl Limits {
         if open.total >= settings.max_connections.min(self.descriptors_max) {
             return Verdict::TooMany;
         }
-        let from_there = open.per_address.get(&address).copied().unwrap_or(0);
-        if from_there >= own_limit.unwrap_or(settings.max_connections_per_ip) {
-            return Verdict::TooManyFromThere;
+        let from_address = open.per_address.get(&address).copied().unwrap_or(0);
+        if from_address >= own_limit.unwrap_or(settings.max_connections_per_ip) {
+            return Verdict::TooManyFromAddress;
         }
         open.total += 1;
-        open.per_address.insert(address, from_there + 1);
+        open.per_address.insert(address, from_address + 1);
         Verdict::Admitted
     }
 }
@@ -124,10 +124,10 @@ impl Limits {
 enum Verdict {
     Admitted,
     TooMany,
-    TooManyFromThere,
+    TooManyFromAddress,
 }
 
-impl Drop for Admission {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         let mut open = self.limits.open.lock();
         open.total -= 1;
@@ -149,19 +149,23 @@ mod tests {
     use crate::config::BrokerSettings;
     use crate::metadata::Image;
 
-    fn limits(total: usize, per_address: usize, overrides: &[(IpAddr, usize)]) -> Arc<Limits> {
+    fn limits(
+        total: usize,
+        per_address: usize,
+        overrides: &[(IpAddr, usize)],
+    ) -> Arc<ConnectionLimits> {
         let settings = BrokerSettings {
             max_connections: total,
             max_connections_per_ip: per_address,
             max_connections_per_ip_overrides: overrides.iter().copied().collect(),
             ..BrokerSettings::default()
         };
-        let in_force = SettingsInForce::new(Arc::new(settings), &Image::default());
-        Limits::new(Arc::new(in_force), None)
+        let config = SettingsInForce::new(Arc::new(settings), &Image::default());
+        ConnectionLimits::new(Arc::new(config), None)
     }
 
     #[tokio::test]
-    async fn an_address_gets_its_share_and_a_closed_connection_gives_it_back() {
+    async fn per_address_limit_is_enforced_and_released_on_close() {
         let (one, other) = (IpAddr::from([10, 0, 0, 1]), IpAddr::from([10, 0, 0, 2]));
         let barred = IpAddr::from([10, 0, 0, 3]);
         let limits = limits(10, 2, &[(barred, 0)]);
@@ -180,21 +184,21 @@ mod tests {
     #[tokio::test]
     async fn half_of_the_descriptors_is_left_to_files() {
         let settings = Arc::new(BrokerSettings::default());
-        let in_force = Arc::new(SettingsInForce::new(settings, &Image::default()));
-        let limits = Limits::new(in_force, Some(5));
+        let config = Arc::new(SettingsInForce::new(settings, &Image::default()));
+        let limits = ConnectionLimits::new(config, Some(5));
         let address = IpAddr::from([10, 0, 0, 1]);
         let (first, _second) = (limits.admit(address).await, limits.admit(address).await);
-        assert_eq!(limits.full(), Some(Full::Descriptors { open: 2 }));
+        assert_eq!(limits.limit_reached(), Some(LimitReached::Descriptors { open: 2 }));
         drop(first);
-        assert_eq!(limits.full(), None);
+        assert_eq!(limits.limit_reached(), None);
     }
 
     #[tokio::test]
-    async fn listeners_that_race_for_the_last_place_take_turns() {
+    async fn only_one_listener_gets_the_last_slot() {
         let address = IpAddr::from([10, 0, 0, 1]);
         let limits = limits(1, 10, &[]);
-        limits.room().await;
-        limits.room().await;
+        limits.wait_for_slot().await;
+        limits.wait_for_slot().await;
         let first = limits.admit(address).await;
         let second = crate::env::spawn({
             let limits = Arc::clone(&limits);

@@ -19,13 +19,13 @@ pub enum BindError {
 
 /// The bound listeners, which are not accepting yet. Connections wait in the backlog.
 #[derive(Debug)]
-pub struct Bound {
+pub struct BoundListeners {
     /// In the order of the settings.
     pub(super) sockets: Vec<TcpListener>,
     addresses: Vec<SocketAddr>,
 }
 
-impl Bound {
+impl BoundListeners {
     /// Returns the bound addresses in the order of the settings, with the actual port in place of
     /// 0.
     pub fn addresses(&self) -> &[SocketAddr] {
@@ -34,8 +34,8 @@ impl Bound {
 }
 
 /// Binds all listeners of `settings`.
-pub async fn bind(settings: &BrokerSettings) -> Result<Bound, BindError> {
-    let mut bound = Bound { sockets: Vec::new(), addresses: Vec::new() };
+pub async fn bind(settings: &BrokerSettings) -> Result<BoundListeners, BindError> {
+    let mut bound = BoundListeners { sockets: Vec::new(), addresses: Vec::new() };
     for listener in &settings.listeners {
         let address = resolve(listener).await?;
         let to_error = |source| BindError::Bind { name: listener.name.clone(), address, source };

@@ -21,8 +21,10 @@ mod response_queue;
 mod sendfile;
 mod server;
 
-pub use listener::{BindError, Bound, bind};
+pub use listener::{BindError, BoundListeners, bind};
 pub use server::{Server, serve};
 
 #[cfg(test)]
 mod tests;
+#[doc(hidden)]
+pub use crate::kafka::compat::network_aliases::*;

@@ -17,7 +17,7 @@ use tokio::io::AsyncWrite;
 use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::sendfile::{self, FileRun, STEP_BYTES};
+use super::sendfile::{self, FileRange, STEP_BYTES};
 use crate::broker::{AnswerMemory, AnswerPermit};
 use crate::kafka::handler::{Response, ResponsePart};
 use crate::log::Part;
@@ -44,23 +44,23 @@ pub struct Outbox {
     /// The unsent bytes in owned memory that no permit covers.
     uncovered_len: usize,
     /// The disk read for the file range at the front, running on the blocking pool.
-    loading: Option<sendfile::Loading>,
+    loading: Option<sendfile::DiskRead>,
     memory: Arc<AnswerMemory>,
     /// The permit to use `sendfile`. It is kept until the connection closes, because there is no
     /// notification when the client has read the last page.
-    borrows: Option<OwnedSemaphorePermit>,
+    sendfile_permit: Option<OwnedSemaphorePermit>,
 }
 
 #[derive(Debug)]
 enum Chunk {
-    Inline(BytesMut, Cover),
+    Inline(BytesMut, ChargedTo),
     Shared(Bytes),
-    File(FileRun),
+    File(FileRange),
 }
 
 /// What accounts for the memory of a chunk.
 #[derive(Debug)]
-enum Cover {
+enum ChargedTo {
     /// The permit that came with a large response.
     Own { _permit: Arc<AnswerPermit> },
     /// The connection, through [`Outbox::uncovered_len`].
@@ -71,7 +71,15 @@ impl Outbox {
     /// Creates an empty outbox whose disk reads are charged to `memory`.
     pub fn new(memory: Arc<AnswerMemory>) -> Self {
         let (chunks, small) = Default::default();
-        Self { chunks, small, len: 0, uncovered_len: 0, loading: None, memory, borrows: None }
+        Self {
+            chunks,
+            small,
+            len: 0,
+            uncovered_len: 0,
+            loading: None,
+            memory,
+            sendfile_permit: None,
+        }
     }
 
     /// Returns the total unsent bytes.
@@ -86,7 +94,7 @@ impl Outbox {
 
     /// True if an unsent response holds a permit.
     pub fn holds_permit(&self) -> bool {
-        self.chunks.iter().any(|chunk| matches!(chunk, Chunk::Inline(_, Cover::Own { .. })))
+        self.chunks.iter().any(|chunk| matches!(chunk, Chunk::Inline(_, ChargedTo::Own { .. })))
     }
 
     /// Appends a response: its length and header, then its body.
@@ -102,14 +110,14 @@ impl Outbox {
                     self.small.extend_from_slice(&bytes);
                 }
                 ResponsePart::Inline(bytes) => {
-                    let cover = match permit.clone() {
-                        Some(permit) => Cover::Own { _permit: permit },
+                    let charged_to = match permit.clone() {
+                        Some(permit) => ChargedTo::Own { _permit: permit },
                         None => {
                             self.uncovered_len += bytes.len();
-                            Cover::Connection
+                            ChargedTo::Connection
                         }
                     };
-                    self.push_chunk(Chunk::Inline(bytes, cover));
+                    self.push_chunk(Chunk::Inline(bytes, charged_to));
                 }
                 ResponsePart::Records(slice) => {
                     slice.parts.into_iter().for_each(|part| self.push_part(part));
@@ -127,14 +135,14 @@ impl Outbox {
             Part::Shared(bytes) => self.push_chunk(Chunk::Shared(bytes)),
             Part::File { len: 0, .. } => {}
             Part::File { file, position, len } => {
-                self.push_chunk(Chunk::File(FileRun { file, position, len }));
+                self.push_chunk(Chunk::File(FileRange { file, position, len }));
             }
         }
     }
 
     fn push_chunk(&mut self, chunk: Chunk) {
         if !self.small.is_empty() {
-            self.chunks.push_back(Chunk::Inline(self.small.split(), Cover::Connection));
+            self.chunks.push_back(Chunk::Inline(self.small.split(), ChargedTo::Connection));
         }
         self.chunks.push_back(chunk);
     }
@@ -199,9 +207,9 @@ impl Outbox {
                 Chunk::Shared(bytes) => bytes,
                 Chunk::File(_) => return slices,
             };
-            let room = STEP_BYTES - len;
-            slices.push(IoSlice::new(&bytes[..bytes.len().min(room)]));
-            len += bytes.len().min(room);
+            let remaining = STEP_BYTES - len;
+            slices.push(IoSlice::new(&bytes[..bytes.len().min(remaining)]));
+            len += bytes.len().min(remaining);
             if len == STEP_BYTES || slices.len() == SLICES_MAX {
                 return slices;
             }
@@ -217,8 +225,8 @@ impl Outbox {
                 return self.advance_small(written);
             };
             let left = match chunk {
-                Chunk::Inline(bytes, Cover::Own { .. }) => advance_buf(bytes, &mut written),
-                Chunk::Inline(bytes, Cover::Connection) => {
+                Chunk::Inline(bytes, ChargedTo::Own { .. }) => advance_buf(bytes, &mut written),
+                Chunk::Inline(bytes, ChargedTo::Connection) => {
                     let before = bytes.len();
                     let left = advance_buf(bytes, &mut written);
                     self.uncovered_len -= before - left;
@@ -249,27 +257,30 @@ impl Outbox {
         stream: &mut TcpStream,
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<usize>> {
-        let Some(Chunk::File(run)) = self.chunks.front_mut() else {
+        let Some(Chunk::File(range)) = self.chunks.front_mut() else {
             return Poll::Ready(Ok(0));
         };
-        if self.borrows.is_none() {
-            self.borrows = self.memory.try_borrow_pages();
+        if self.sendfile_permit.is_none() {
+            self.sendfile_permit = self.memory.try_borrow_pages();
         }
-        let poll_write =
-            if self.borrows.is_some() { sendfile::poll_lend } else { sendfile::poll_copy };
+        let poll_write = if self.sendfile_permit.is_some() {
+            sendfile::poll_sendfile
+        } else {
+            sendfile::poll_copy
+        };
         let written = loop {
             if let Some(loading) = &mut self.loading {
                 let written = ready!(loading.poll_write(stream, cx));
                 self.loading = None;
                 break written?;
             }
-            match ready!(poll_write(run, stream, cx))? {
+            match ready!(poll_write(range, stream, cx))? {
                 Some(written) => break written,
-                None => self.loading = Some(run.load(&self.memory)),
+                None => self.loading = Some(range.load(&self.memory)),
             }
         };
-        run.advance(written);
-        if run.len == 0 {
+        range.advance(written);
+        if range.len == 0 {
             self.chunks.pop_front();
         }
         Poll::Ready(Ok(written))

@@ -10,10 +10,10 @@ use dashmap::{DashMap, Entry};
 use crate::env::Clock;
 
 /// The minimum interval between two lines for the same cause and address.
-const REPEATED_AFTER: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// The maximum number of tracked (address, cause) pairs. Beyond it, new ones are logged only at
 /// debug level. Concurrent insertions may exceed it by one entry per thread.
-const REMEMBERED_MAX: usize = 1024;
+const ENTRIES_MAX: usize = 1024;
 
 /// The kind of error, which is rate-limited separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -31,52 +31,52 @@ pub enum Cause {
     /// A handler panicked, which is a bug.
     Panic,
     /// The address has too many connections.
-    Connections,
+    PerIpLimit,
     /// The connection waited too long for memory, or held it for too long.
     Memory,
     /// The broker's connection limit is reached.
-    NoRoom,
+    ConnectionLimit,
     /// The system is out of file descriptors or memory.
-    NotAccepted,
+    AcceptFailed,
 }
 
 /// Tracks which errors were logged recently.
 #[derive(Debug)]
-pub struct Complaints {
+pub struct RateLimitedLog {
     clock: Arc<dyn Clock>,
-    made: DashMap<(IpAddr, Cause), Made>,
+    entries: DashMap<(IpAddr, Cause), LastLogged>,
 }
 
 #[derive(Debug)]
-struct Made {
+struct LastLogged {
     at: Duration,
-    since: u64,
+    suppressed: u64,
 }
 
-impl Complaints {
+impl RateLimitedLog {
     pub fn new(clock: Arc<dyn Clock>) -> Self {
-        Self { clock, made: DashMap::new() }
+        Self { clock, entries: DashMap::new() }
     }
 
     /// Logs why the connection of `peer` is being closed.
-    pub fn closed(&self, peer: SocketAddr, cause: Cause, why: &dyn std::fmt::Display) {
+    pub fn closed(&self, peer: SocketAddr, cause: Cause, reason: &dyn std::fmt::Display) {
         match self.admit(peer.ip(), cause) {
             Some(suppressed) if cause == Cause::Panic => {
-                tracing::error!(%peer, suppressed, "connection closed: {why}");
+                tracing::error!(%peer, suppressed, "connection closed: {reason}");
             }
-            Some(0) => tracing::warn!(%peer, "connection closed: {why}"),
-            Some(suppressed) => tracing::warn!(%peer, suppressed, "connection closed: {why}"),
-            None => tracing::debug!(%peer, "connection closed: {why}"),
+            Some(0) => tracing::warn!(%peer, "connection closed: {reason}"),
+            Some(suppressed) => tracing::warn!(%peer, suppressed, "connection closed: {reason}"),
+            None => tracing::debug!(%peer, "connection closed: {reason}"),
         }
     }
 
     /// Logs why new connections are not being accepted.
-    pub fn waiting(&self, cause: Cause, why: &dyn std::fmt::Display) {
-        const ANYBODY: IpAddr = IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED);
-        match self.admit(ANYBODY, cause) {
-            Some(0) => tracing::error!("{why}"),
-            Some(suppressed) => tracing::error!(suppressed, "{why}"),
-            None => tracing::debug!("{why}"),
+    pub fn not_accepting(&self, cause: Cause, reason: &dyn std::fmt::Display) {
+        const ANY_ADDRESS: IpAddr = IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED);
+        match self.admit(ANY_ADDRESS, cause) {
+            Some(0) => tracing::error!("{reason}"),
+            Some(suppressed) => tracing::error!(suppressed, "{reason}"),
+            None => tracing::debug!("{reason}"),
         }
     }
 
@@ -85,25 +85,25 @@ impl Complaints {
         let now = self.clock.monotonic();
         let key = (address, cause);
         // No entry may be held here, because `len` and `retain` lock every shard.
-        if !self.made.contains_key(&key) && self.made.len() >= REMEMBERED_MAX {
-            self.made.retain(|_, last| now.saturating_sub(last.at) < REPEATED_AFTER);
-            if self.made.len() >= REMEMBERED_MAX {
+        if !self.entries.contains_key(&key) && self.entries.len() >= ENTRIES_MAX {
+            self.entries.retain(|_, last| now.saturating_sub(last.at) < LOG_INTERVAL);
+            if self.entries.len() >= ENTRIES_MAX {
                 return None;
             }
         }
-        let mut last = match self.made.entry(key) {
+        let mut last = match self.entries.entry(key) {
             Entry::Occupied(entry) => entry.into_ref(),
             Entry::Vacant(entry) => {
-                entry.insert(Made { at: now, since: 0 });
+                entry.insert(LastLogged { at: now, suppressed: 0 });
                 return Some(0);
             }
         };
-        if now.saturating_sub(last.at) < REPEATED_AFTER {
-            last.since += 1;
+        if now.saturating_sub(last.at) < LOG_INTERVAL {
+            last.suppressed += 1;
             return None;
         }
         last.at = now;
-        Some(std::mem::take(&mut last.since))
+        Some(std::mem::take(&mut last.suppressed))
     }
 }
 
@@ -114,24 +114,24 @@ mod tests {
     use crate::types::Timestamp;
 
     #[test]
-    fn the_same_cause_of_the_same_peer_is_logged_once_in_a_while() {
+    fn same_cause_and_address_is_logged_once_per_interval() {
         let clock = Arc::new(ManualClock::new(Timestamp::new(0)));
-        let complaints = Complaints::new(clock.clone());
+        let log = RateLimitedLog::new(clock.clone());
         let (one, other) = (IpAddr::from([10, 0, 0, 1]), IpAddr::from([10, 0, 0, 2]));
-        assert_eq!(complaints.admit(one, Cause::Http), Some(0));
-        assert_eq!(complaints.admit(one, Cause::Http), None);
-        assert_eq!(complaints.admit(one, Cause::Request(3)), Some(0));
-        assert_eq!(complaints.admit(other, Cause::Http), Some(0));
+        assert_eq!(log.admit(one, Cause::Http), Some(0));
+        assert_eq!(log.admit(one, Cause::Http), None);
+        assert_eq!(log.admit(one, Cause::Request(3)), Some(0));
+        assert_eq!(log.admit(other, Cause::Http), Some(0));
         clock.advance_ms(60_000);
-        assert_eq!(complaints.admit(one, Cause::Http), Some(1));
+        assert_eq!(log.admit(one, Cause::Http), Some(1));
     }
 
     #[test]
-    fn what_is_remembered_is_bounded() {
-        let complaints = Complaints::new(Arc::new(ManualClock::new(Timestamp::new(0))));
+    fn tracked_entries_are_bounded() {
+        let log = RateLimitedLog::new(Arc::new(ManualClock::new(Timestamp::new(0))));
         for i in 0..10_000_u32 {
-            complaints.admit(IpAddr::from(i.to_be_bytes()), Cause::Http);
+            log.admit(IpAddr::from(i.to_be_bytes()), Cause::Http);
         }
-        assert_eq!(complaints.made.len(), REMEMBERED_MAX);
+        assert_eq!(log.entries.len(), ENTRIES_MAX);
     }
 }

@@ -4,22 +4,22 @@ use std::collections::VecDeque;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use super::close_reason::End;
+use super::close_reason::CloseReason;
 use super::dispatch::Started;
 use super::header::ResponseHead;
-use super::metrics::Tally;
+use super::metrics::RequestMetrics;
 use super::outbox::Outbox;
 use crate::kafka::api_table::Api;
 use crate::kafka::handler::{Disconnect, Effect, Outcome, Pending, Response};
 
 /// The maximum number of requests with a pending response.
-const WAITING_MAX: usize = 64;
+const IN_FLIGHT_MAX: usize = 64;
 /// The maximum number of delayed fetches among them. Each holds per-partition state of about ten
 /// times its request size for as long as the client chooses. Two are allowed so that requests after
 /// a delayed fetch are started and a disconnect is noticed.
 const LONG_POLLS_MAX: usize = 2;
 /// The maximum total size of requests with a pending response.
-const WAITING_BYTES_MAX: usize = 32 * 1024 * 1024;
+const IN_FLIGHT_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The maximum memory that those requests hold outside the budget; one request may exceed it.
 const UNCOUNTED_BYTES_MAX: usize = 128 * 1024;
 /// The maximum size of ready responses queued after a pending one; one response may exceed it.
@@ -27,9 +27,9 @@ const READY_BYTES_MAX: usize = 64 * 1024;
 
 /// Responses in request order. Only the first is polled: the requests have already taken effect,
 /// and a later response cannot be sent earlier.
-pub struct Replies {
-    tally: Tally,
-    waiting: VecDeque<Waiting>,
+pub struct ResponseQueue {
+    metrics: RequestMetrics,
+    waiting: VecDeque<InFlight>,
     /// An effect that must complete before the next request starts. Its response comes after all
     /// queued ones.
     effect: Option<(Request, Effect)>,
@@ -42,7 +42,7 @@ pub struct Replies {
     /// The total size of the ready responses in `waiting`.
     ready_bytes: usize,
     /// If set, the connection closes after the queued responses are sent.
-    end: Option<End>,
+    end: Option<CloseReason>,
 }
 
 /// The part of a request that is needed to send its response.
@@ -62,12 +62,12 @@ impl Request {
     }
 }
 
-struct Waiting {
+struct InFlight {
     request: Request,
-    reply: Reply,
+    response: QueuedResponse,
 }
 
-enum Reply {
+enum QueuedResponse {
     Ready(Response),
     Later(Pending),
 }
@@ -80,13 +80,13 @@ pub enum Progress {
     /// Everything is still pending.
     None,
     /// The connection must close once the outbox is empty.
-    End(End),
+    Close(CloseReason),
 }
 
-impl Replies {
-    pub fn new(tally: Tally) -> Self {
+impl ResponseQueue {
+    pub fn new(metrics: RequestMetrics) -> Self {
         Self {
-            tally,
+            metrics,
             waiting: VecDeque::new(),
             effect: None,
             bytes: 0,
@@ -98,12 +98,12 @@ impl Replies {
     }
 
     /// True if another request may be started.
-    pub fn have_room(&self) -> bool {
+    pub fn has_capacity(&self) -> bool {
         self.effect.is_none()
             && self.end.is_none()
-            && self.waiting.len() < WAITING_MAX
+            && self.waiting.len() < IN_FLIGHT_MAX
             && self.long_polls < LONG_POLLS_MAX
-            && self.bytes < WAITING_BYTES_MAX
+            && self.bytes < IN_FLIGHT_BYTES_MAX
             && self.uncounted_bytes < UNCOUNTED_BYTES_MAX
             && self.ready_bytes < READY_BYTES_MAX
     }
@@ -119,16 +119,16 @@ impl Replies {
     }
 
     /// Closes the connection after the responses queued so far.
-    pub fn end(&mut self, end: End) {
+    pub fn end(&mut self, end: CloseReason) {
         self.end = Some(end);
     }
 
     /// Queues the handler's outcome for a request of `bytes`.
     pub fn push(&mut self, started: Started, bytes: usize, outbox: &mut Outbox) {
         let Started { api, version, head, read_at, outcome, uncounted_bytes } = started;
-        self.tally.read(api, version, bytes);
+        self.metrics.record_request(api, version, bytes);
         let request = Request { api, head, bytes, uncounted_bytes, read_at };
-        self.settle(request, outcome, outbox);
+        self.handle_outcome(request, outcome, outbox);
     }
 
     /// Moves responses to `outbox` in order as they become ready.
@@ -139,16 +139,16 @@ impl Replies {
         {
             let request = *request;
             self.effect = None;
-            self.settle(request, outcome, outbox);
+            self.handle_outcome(request, outcome, outbox);
             progress = Progress::Some;
         }
         while let Some(first) = self.waiting.front_mut() {
-            let response = match &mut first.reply {
-                Reply::Ready(response) => {
-                    self.ready_bytes -= response.uncovered_len();
+            let response = match &mut first.response {
+                QueuedResponse::Ready(response) => {
+                    self.ready_bytes -= response.unaccounted_len();
                     Ok(std::mem::take(response))
                 }
-                Reply::Later(pending) => match pending.as_mut().poll(cx) {
+                QueuedResponse::Later(pending) => match pending.as_mut().poll(cx) {
                     Poll::Ready(response) => response,
                     Poll::Pending => return progress,
                 },
@@ -160,55 +160,55 @@ impl Replies {
             self.long_polls -= usize::from(request.is_long_poll());
             progress = Progress::Some;
             if let Err(disconnect) =
-                response.and_then(|response| send(&self.tally, request, response, outbox))
+                response.and_then(|response| send(&self.metrics, request, response, outbox))
             {
-                return Progress::End(End::Request(request.api, disconnect));
+                return Progress::Close(CloseReason::Request(request.api, disconnect));
             }
         }
-        self.end.take().map_or(progress, Progress::End)
+        self.end.take().map_or(progress, Progress::Close)
     }
 
-    fn settle(&mut self, request: Request, outcome: Outcome, outbox: &mut Outbox) {
+    fn handle_outcome(&mut self, request: Request, outcome: Outcome, outbox: &mut Outbox) {
         match outcome {
             // The hot path bypasses the empty queue.
             Outcome::Ready(response) if self.waiting.is_empty() => {
-                if let Err(disconnect) = send(&self.tally, request, response, outbox) {
-                    self.end(End::Request(request.api, disconnect));
+                if let Err(disconnect) = send(&self.metrics, request, response, outbox) {
+                    self.end(CloseReason::Request(request.api, disconnect));
                 }
             }
             Outcome::Ready(response) => {
-                self.ready_bytes += response.uncovered_len();
-                self.wait(request, Reply::Ready(response));
+                self.ready_bytes += response.unaccounted_len();
+                self.enqueue(request, QueuedResponse::Ready(response));
             }
-            Outcome::Later(pending) => self.wait(request, Reply::Later(pending)),
+            Outcome::Later(pending) => self.enqueue(request, QueuedResponse::Later(pending)),
             Outcome::Serial(effect) => self.effect = Some((request, effect)),
             Outcome::NoReply => {}
-            Outcome::Close(disconnect) => self.end(End::Request(request.api, disconnect)),
+            Outcome::Close(disconnect) => self.end(CloseReason::Request(request.api, disconnect)),
         }
     }
 
-    fn wait(&mut self, request: Request, reply: Reply) {
+    fn enqueue(&mut self, request: Request, response: QueuedResponse) {
         self.bytes += request.bytes;
         self.uncounted_bytes += request.uncounted_bytes;
         self.long_polls += usize::from(request.is_long_poll());
-        self.waiting.push_back(Waiting { request, reply });
+        self.waiting.push_back(InFlight { request, response });
     }
 }
 
 fn send(
-    tally: &Tally,
+    metrics: &RequestMetrics,
     request: Request,
     response: Response,
     outbox: &mut Outbox,
 ) -> Result<(), Disconnect> {
     let too_long = || Disconnect(format!("a response of {} bytes is too long", response.len()));
     let (head, len) = request.head.encode(response.len()).ok_or_else(too_long)?;
-    tally.answered(request.api, request.read_at, len + response.len());
+    metrics.record_response(request.api, request.read_at, len + response.len());
     outbox.push(&head[..len], response);
     Ok(())
 }
 
-impl std::fmt::Debug for Replies {
+impl std::fmt::Debug for ResponseQueue {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Replies")
             .field("waiting", &self.waiting.len())

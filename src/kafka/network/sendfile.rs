@@ -30,13 +30,13 @@ thread_local! {
 
 /// A range of a segment file that remains to be sent.
 #[derive(Debug)]
-pub struct FileRun {
+pub struct FileRange {
     pub file: Arc<dyn File>,
     pub position: u64,
     pub len: usize,
 }
 
-impl FileRun {
+impl FileRange {
     /// Skips the bytes that were sent.
     pub fn advance(&mut self, bytes: usize) {
         self.position += bytes as u64;
@@ -45,23 +45,27 @@ impl FileRun {
 
     /// Starts reading on the blocking pool: a full step if `memory` grants a permit, otherwise
     /// [`LOAD_BYTES_FREE`].
-    pub fn load(&self, memory: &AnswerMemory) -> Loading {
+    pub fn load(&self, memory: &AnswerMemory) -> DiskRead {
         let step = self.len.min(STEP_BYTES);
         let permit = memory.try_take(step);
         let len = if permit.is_some() { step } else { step.min(LOAD_BYTES_FREE) };
         let (file, position) = (Arc::clone(&self.file), self.position);
-        Loading(env::spawn_blocking(move || {
+        DiskRead(env::spawn_blocking(move || {
             let mut bytes = vec![0; len];
             let read = file.read_at(&mut bytes, position)?;
             bytes.truncate(read);
-            if bytes.is_empty() { Err(cut_short()) } else { Ok(Loaded { bytes, _permit: permit }) }
+            if bytes.is_empty() {
+                Err(truncated_segment())
+            } else {
+                Ok(Loaded { bytes, _permit: permit })
+            }
         }))
     }
 }
 
 /// A read on the blocking pool.
 #[derive(Debug)]
-pub struct Loading(JoinHandle<io::Result<Loaded>>);
+pub struct DiskRead(JoinHandle<io::Result<Loaded>>);
 
 #[derive(Debug)]
 struct Loaded {
@@ -69,7 +73,7 @@ struct Loaded {
     _permit: Option<AnswerPermit>,
 }
 
-impl Loading {
+impl DiskRead {
     /// Makes one attempt to write the loaded bytes and returns how many the socket accepted,
     /// possibly zero. The rest is dropped, since it is now in the page cache and the client may
     /// never read it. Must not be polled after completion.
@@ -88,30 +92,30 @@ impl Loading {
 
 /// Sends the next step of `range` with `sendfile` if it is in the page cache. Returns the bytes
 /// sent, or `None` if it must be read from disk.
-pub fn poll_lend(
-    run: &FileRun,
+pub fn poll_sendfile(
+    range: &FileRange,
     stream: &mut TcpStream,
     cx: &mut Context<'_>,
 ) -> Poll<io::Result<Option<usize>>> {
     loop {
         // Do no work until the socket is writable.
         ready!(stream.poll_write_ready(cx))?;
-        let len = run.len.min(STEP_BYTES);
-        match run.file.cached(run.position, len) {
+        let len = range.len.min(STEP_BYTES);
+        match range.file.cached(range.position, len) {
             Ok(Cached::All) => {}
             Ok(Cached::Part) => return Poll::Ready(Ok(None)),
-            Ok(Cached::Unknown) | Err(_) => return poll_copy(run, stream, cx),
+            Ok(Cached::Unknown) | Err(_) => return poll_copy(range, stream, cx),
         }
         // Zero-copy takes a third less CPU than a read and a write.
-        let lend = || run.file.send_to(stream.as_fd(), run.position, len);
-        match stream.try_io(Interest::WRITABLE, lend) {
-            Ok(0) => return Poll::Ready(Err(cut_short())),
+        let sendfile = || range.file.send_to(stream.as_fd(), range.position, len);
+        match stream.try_io(Interest::WRITABLE, sendfile) {
+            Ok(0) => return Poll::Ready(Err(truncated_segment())),
             Ok(sent) => return Poll::Ready(Ok(Some(sent))),
             // The socket is full, and `try_io` has cleared its readiness.
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             // The file system does not support `sendfile`.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
-                return poll_copy(run, stream, cx);
+                return poll_copy(range, stream, cx);
             }
             Err(error) => return Poll::Ready(Err(error)),
         }
@@ -121,18 +125,18 @@ pub fn poll_lend(
 /// Like [`poll_sendfile`], but copies. Used if zero-copy is not permitted or the system does not
 /// report page cache residency.
 pub fn poll_copy(
-    run: &FileRun,
+    range: &FileRange,
     stream: &mut TcpStream,
     cx: &mut Context<'_>,
 ) -> Poll<io::Result<Option<usize>>> {
     ready!(stream.poll_write_ready(cx))?;
     SCRATCH.with_borrow_mut(|scratch| {
         scratch.resize(STEP_BYTES, 0);
-        let step = &mut scratch[..run.len.min(STEP_BYTES)];
+        let step = &mut scratch[..range.len.min(STEP_BYTES)];
         // Some kernels return 0 for a non-blocking read anywhere in a file, and a seccomp filter
         // may reject the call. The blocking read then determines whether the file has ended or
         // failed.
-        let Ok(Some(read @ 1..)) = run.file.read_resident_at(step, run.position) else {
+        let Ok(Some(read @ 1..)) = range.file.read_resident_at(step, range.position) else {
             return Poll::Ready(Ok(None));
         };
         Pin::new(stream).poll_write(cx, &step[..read]).map_ok(Some)
@@ -140,6 +144,6 @@ pub fn poll_copy(
 }
 
 /// The response can no longer have the length that its frame announced.
-fn cut_short() -> io::Error {
+fn truncated_segment() -> io::Error {
     io::Error::new(io::ErrorKind::UnexpectedEof, "a segment is shorter than the range being sent")
 }

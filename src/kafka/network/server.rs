@@ -12,15 +12,15 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
-use super::close_reason::End;
+use super::close_reason::CloseReason;
 use super::connection::Connection;
-use super::control::{Control, Wish};
+use super::control::{ShutdownMode, ShutdownSignal};
 use super::creation_rate::CreationRate;
 use super::frame::FrameError;
-use super::limits::{Admission, Limits};
-use super::listener::Bound;
+use super::limits::{ConnectionLimits, ConnectionSlot};
+use super::listener::BoundListeners;
 use super::metrics;
-use super::rate_limited_log::{Cause, Complaints};
+use super::rate_limited_log::{Cause, RateLimitedLog};
 use crate::broker::Broker;
 use crate::env::{Shutdown, descriptor_limit, spawn};
 use crate::kafka::api_table::Route;
@@ -28,10 +28,10 @@ use crate::kafka::handler::Peer;
 
 /// The backoff after `accept` ran out of file descriptors or memory. A closing connection ends it
 /// early.
-const ACCEPT_PAUSE: Duration = Duration::from_secs(1);
+const ACCEPT_BACKOFF: Duration = Duration::from_secs(1);
 
 /// How long to wait for aborted connections, each of which needs only one poll.
-const ABORT_WAIT: Duration = Duration::from_secs(1);
+const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A running socket server.
 #[derive(Debug)]
@@ -45,27 +45,27 @@ pub struct Server {
 #[derive(Debug)]
 struct Connections {
     broker: Arc<Broker>,
-    limits: Arc<Limits>,
+    limits: Arc<ConnectionLimits>,
     creation_rate: CreationRate,
-    complaints: Complaints,
+    rate_limited_log: RateLimitedLog,
     next_id: AtomicU64,
-    open: DashMap<u64, Arc<Control>>,
+    open: DashMap<u64, Arc<ShutdownSignal>>,
     /// Notified whenever a connection closes.
-    ended: Notify,
+    closed: Notify,
 }
 
 /// Accepts connections on `bound` and serves them with `broker`.
-pub fn serve(bound: Bound, broker: Arc<Broker>) -> Server {
+pub fn serve(bound: BoundListeners, broker: Arc<Broker>) -> Server {
     let connections = Arc::new(Connections {
-        limits: Limits::new(Arc::clone(&broker.in_force), descriptor_limit()),
+        limits: ConnectionLimits::new(Arc::clone(&broker.in_force), descriptor_limit()),
         creation_rate: CreationRate::new(
             Arc::clone(&broker.in_force),
             Arc::clone(&broker.env.clock),
         ),
-        complaints: Complaints::new(Arc::clone(&broker.env.clock)),
+        rate_limited_log: RateLimitedLog::new(Arc::clone(&broker.env.clock)),
         next_id: AtomicU64::new(0),
         open: DashMap::new(),
-        ended: Notify::new(),
+        closed: Notify::new(),
         broker,
     });
     let stop = Shutdown::default();
@@ -85,20 +85,20 @@ pub fn serve(bound: Bound, broker: Arc<Broker>) -> Server {
 impl Server {
     /// Stops accepting, lets connections complete their in-flight requests for at most `timeout`,
     /// then closes them. Delayed fetches are not waited for.
-    pub async fn stop(self, within: Duration) {
+    pub async fn stop(self, timeout: Duration) {
         self.stop.request();
         for acceptor in self.acceptors {
             // The acceptor exits on the shutdown signal. A panic in it has already been reported.
             let _ = acceptor.await;
         }
-        self.connections.ask(Wish::Finish);
+        self.connections.request_shutdown(ShutdownMode::Drain);
         let clock = &self.connections.broker.env.clock;
-        if clock.timeout(within, self.connections.all_ended()).await.is_err() {
-            tracing::warn!(timeout = ?within, "shutdown timed out; closing connections with in-flight requests");
-            self.connections.ask(Wish::Abort);
+        if clock.timeout(timeout, self.connections.all_closed()).await.is_err() {
+            tracing::warn!(timeout = ?timeout, "shutdown timed out; closing connections with in-flight requests");
+            self.connections.request_shutdown(ShutdownMode::Abort);
             // A task that has not exited by then is stuck in a handler, and shutdown continues
             // without it.
-            let _ = clock.timeout(ABORT_WAIT, self.connections.all_ended()).await;
+            let _ = clock.timeout(ABORT_TIMEOUT, self.connections.all_closed()).await;
         }
     }
 
@@ -111,30 +111,30 @@ impl Server {
 impl Connections {
     async fn accept_all(self: &Arc<Self>, listener: usize, socket: &TcpListener) {
         loop {
-            if let Some(full) = self.limits.full() {
-                self.complaints.waiting(Cause::NoRoom, &full);
-                self.limits.room().await;
+            if let Some(full) = self.limits.limit_reached() {
+                self.rate_limited_log.not_accepting(Cause::ConnectionLimit, &full);
+                self.limits.wait_for_slot().await;
             }
             match socket.accept().await {
                 Ok((stream, mut address)) => {
                     // A dual-stack socket reports IPv4 clients as ::ffff:a.b.c.d.
                     address.set_ip(address.ip().to_canonical());
-                    self.hold_back(listener).await;
+                    self.throttle(listener).await;
                     match self.limits.admit(address.ip()).await {
                         Some(admission) => {
                             self.start(stream, Peer { address, listener }, admission);
                         }
-                        None => self.refuse(address),
+                        None => self.reject(address),
                     }
                 }
-                Err(error) => self.pause_after(error).await,
+                Err(error) => self.back_off(error).await,
             }
         }
     }
 
     /// Delays a connection that exceeds the creation rate, and with it those in the backlog.
-    async fn hold_back(&self, listener: usize) {
-        let wait = self.creation_rate.arrive(listener);
+    async fn throttle(&self, listener: usize) {
+        let wait = self.creation_rate.record_connection(listener);
         if !wait.is_zero() {
             self.broker.metrics.connections_held_back.increment();
             self.broker.env.clock.sleep(wait).await;
@@ -143,28 +143,28 @@ impl Connections {
 
     /// Handles an `accept` error. If the client aborted, retries at once. If file descriptors or
     /// memory are exhausted, backs off instead of spinning.
-    async fn pause_after(&self, error: io::Error) {
+    async fn back_off(&self, error: io::Error) {
         use io::ErrorKind::{ConnectionAborted, ConnectionReset, Interrupted};
         if matches!(error.kind(), ConnectionAborted | ConnectionReset | Interrupted) {
             return;
         }
-        self.complaints.waiting(Cause::NotAccepted, &NotAccepted(error));
+        self.rate_limited_log.not_accepting(Cause::AcceptFailed, &AcceptError(error));
         // Retry in either case.
-        let _ = self.broker.env.clock.timeout(ACCEPT_PAUSE, self.ended.notified()).await;
+        let _ = self.broker.env.clock.timeout(ACCEPT_BACKOFF, self.closed.notified()).await;
     }
 
-    fn refuse(&self, address: SocketAddr) {
+    fn reject(&self, address: SocketAddr) {
         self.broker.metrics.connections_refused.increment();
         let why = "too many connections from this address (max.connections.per.ip)";
-        self.complaints.closed(address, Cause::Connections, &why);
+        self.rate_limited_log.closed(address, Cause::PerIpLimit, &why);
     }
 
-    fn start(self: &Arc<Self>, stream: TcpStream, peer: Peer, admission: Admission) {
-        if let Err(error) = prepare(&stream) {
+    fn start(self: &Arc<Self>, stream: TcpStream, peer: Peer, admission: ConnectionSlot) {
+        if let Err(error) = configure_socket(&stream) {
             tracing::debug!(peer = %peer.address, %error, "connection closed before its first request");
             return;
         }
-        let control = Arc::new(Control::default());
+        let control = Arc::new(ShutdownSignal::default());
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         self.open.insert(id, Arc::clone(&control));
         let address = peer.address;
@@ -175,40 +175,47 @@ impl Connections {
         self.broker.metrics.connections.increment();
         // The task is not joined: `run` catches panics, and `open` shows when it has exited.
         spawn(async move {
-            let end = connection.run().await;
-            connections.log(address, &end);
+            let reason = connection.run().await;
+            connections.log_close(address, &reason);
             connections.broker.metrics.connections.decrement();
-            metrics::closed(&connections.broker.metrics, &end);
+            metrics::record_close(&connections.broker.metrics, &reason);
             drop(admission);
             connections.open.remove(&id);
-            connections.ended.notify_waiters();
+            connections.closed.notify_waiters();
         });
     }
 
-    fn log(&self, peer: SocketAddr, end: &End) {
-        let cause = match end {
-            End::Io(error) if !is_network_error(error) => Cause::Io,
-            End::Peer | End::Io(_) | End::Idle | End::Stopped => {
-                return tracing::debug!(%peer, "connection closed: {end}");
+    fn log_close(&self, peer: SocketAddr, reason: &CloseReason) {
+        let cause = match reason {
+            CloseReason::Io(error) if !is_network_error(error) => Cause::Io,
+            CloseReason::ClientClosed
+            | CloseReason::Io(_)
+            | CloseReason::Idle
+            | CloseReason::Shutdown => {
+                return tracing::debug!(%peer, "connection closed: {reason}");
             }
-            End::Frame(FrameError::Length { .. } | FrameError::Budget { .. }) => Cause::Length,
-            End::Frame(FrameError::Tls) => Cause::Tls,
-            End::Frame(FrameError::Http) => Cause::Http,
-            End::Request(api, _) => Cause::Request(api.map_or(-1, |api| api.key)),
-            End::Panic(_) => Cause::Panic,
-            End::Memory | End::Slow | End::SlowReader => Cause::Memory,
+            CloseReason::Frame(FrameError::Length { .. } | FrameError::Budget { .. }) => {
+                Cause::Length
+            }
+            CloseReason::Frame(FrameError::Tls) => Cause::Tls,
+            CloseReason::Frame(FrameError::Http) => Cause::Http,
+            CloseReason::Request(api, _) => Cause::Request(api.map_or(-1, |api| api.key)),
+            CloseReason::Panic(_) => Cause::Panic,
+            CloseReason::Memory | CloseReason::SlowSender | CloseReason::SlowReader => {
+                Cause::Memory
+            }
         };
-        self.complaints.closed(peer, cause, end);
+        self.rate_limited_log.closed(peer, cause, reason);
     }
 
-    fn ask(&self, wish: Wish) {
+    fn request_shutdown(&self, mode: ShutdownMode) {
         let open: Vec<_> = self.open.iter().map(|entry| Arc::clone(entry.value())).collect();
-        open.iter().for_each(|control| control.ask(wish));
+        open.iter().for_each(|control| control.request_shutdown(mode));
     }
 
-    async fn all_ended(&self) {
+    async fn all_closed(&self) {
         loop {
-            let ended = self.ended.notified();
+            let ended = self.closed.notified();
             tokio::pin!(ended);
             ended.as_mut().enable();
             if self.open.is_empty() {
@@ -235,7 +242,7 @@ fn is_network_error(error: &io::Error) -> bool {
     )
 }
 
-fn prepare(stream: &TcpStream) -> io::Result<()> {
+fn configure_socket(stream: &TcpStream) -> io::Result<()> {
     // Responses are written whole, so Nagle's algorithm would only delay them.
     stream.set_nodelay(true)?;
     SockRef::from(stream).set_keepalive(true)
@@ -244,4 +251,4 @@ fn prepare(stream: &TcpStream) -> io::Result<()> {
 /// An error from `accept`.
 #[derive(Debug, thiserror::Error)]
 #[error("failed to accept a connection: {0}; retrying")]
-struct NotAccepted(io::Error);
+struct AcceptError(io::Error);

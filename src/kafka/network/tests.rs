@@ -16,9 +16,9 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use super::close_reason::End;
+use super::close_reason::CloseReason;
 use super::connection::Connection;
-use super::control::{Control, Wish};
+use super::control::{ShutdownMode, ShutdownSignal};
 use super::frame::READ_BYTES;
 use crate::app::{Running, StartArgs, start};
 use crate::broker::Broker;
@@ -41,7 +41,7 @@ const PANIC_LATER: i16 = 106;
 const RECORDS: i16 = 107;
 const STORED: i16 = 108;
 const LARGE: i16 = 109;
-const PARKED: i16 = 110;
+const RETAINED: i16 = 110;
 const THREADS: i16 = 111;
 const COVERED: i16 = 112;
 
@@ -86,7 +86,7 @@ static ROWS: [(Api, Handler); 13] = [
         LARGE_STARTED.fetch_add(1, Ordering::Relaxed);
         Ok(Outcome::Ready(Response::from(BytesMut::zeroed(LARGE_BYTES))))
     }),
-    row(PARKED, |request| {
+    row(RETAINED, |request| {
         let mut parked = PARKED_LAST.lock();
         PARKED_BYTES.fetch_add(request.body.len(), Ordering::Relaxed);
         *parked = request.body;
@@ -103,7 +103,7 @@ static ROWS: [(Api, Handler); 13] = [
         let memory = request.session.response_memory();
         let permit = memory.try_take(memory.limit_bytes()).expect("the pool is unused");
         let response = Response::from(BytesMut::zeroed(memory.limit_bytes()));
-        Ok(Outcome::Ready(response.covered_by(permit)))
+        Ok(Outcome::Ready(response.with_permit(permit)))
     }),
 ];
 
@@ -147,25 +147,25 @@ fn is_started(body: &'static [u8]) -> bool {
     !SIGNALS.lock().receive.contains_key(body)
 }
 
-fn go_on(body: &'static [u8]) {
+fn release(body: &'static [u8]) {
     let sender = SIGNALS.lock().send.remove(body).expect("prepared by the test");
     sender.send(()).expect("the handler waits");
 }
 
 /// A broker whose connections the test creates itself.
-struct Bench {
+struct TestBroker {
     running: Running,
     directory: TempDir,
 }
 
 /// Both ends of one connection.
-struct Served {
+struct TestConnection {
     peer: TcpStream,
-    control: Arc<Control>,
-    end: JoinHandle<End>,
+    control: Arc<ShutdownSignal>,
+    end: JoinHandle<CloseReason>,
 }
 
-impl Bench {
+impl TestBroker {
     async fn start() -> Self {
         Self::start_with(BrokerSettings::default()).await
     }
@@ -188,20 +188,20 @@ impl Bench {
         Self { running, directory }
     }
 
-    async fn connect(&self) -> Served {
+    async fn connect(&self) -> TestConnection {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("an address");
         let (peer, accepted) = tokio::join!(TcpStream::connect(address), listener.accept());
         let (stream, address) = accepted.expect("accepted");
-        let control = Arc::new(Control::default());
+        let control = Arc::new(ShutdownSignal::default());
         let broker: Arc<Broker> = Arc::clone(self.running.broker());
         let peer_of = Peer { address, listener: 0 };
         let connection = Connection::new(stream, peer_of, broker, Arc::clone(&control), find);
-        Served { peer: peer.expect("connected"), control, end: spawn(connection.run()) }
+        TestConnection { peer: peer.expect("connected"), control, end: spawn(connection.run()) }
     }
 }
 
-impl Served {
+impl TestConnection {
     async fn send(&mut self, requests: &[(i16, &[u8])]) {
         let mut bytes = Vec::new();
         for (id, (key, body)) in requests.iter().enumerate() {
@@ -215,7 +215,7 @@ impl Served {
 
     /// Returns the correlation id and body of the next response, or `None` at the end of the
     /// stream.
-    async fn answer(&mut self) -> Option<(i32, Vec<u8>)> {
+    async fn response(&mut self) -> Option<(i32, Vec<u8>)> {
         let length = self.peer.read_i32().await.ok()?;
         let id = self.peer.read_i32().await.expect("a correlation id");
         let mut body = vec![0; length as usize - 4];
@@ -223,162 +223,162 @@ impl Served {
         Some((id, body))
     }
 
-    async fn end(self) -> End {
+    async fn end(self) -> CloseReason {
         self.end.await.expect("a connection never panics")
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reply_that_is_ready_waits_for_the_one_before_it() {
-    let bench = Bench::start().await;
-    let mut served = bench.connect().await;
+async fn ready_response_waits_for_earlier_ones() {
+    let bench = TestBroker::start().await;
+    let mut client = bench.connect().await;
     expect_wait(b"reply order");
-    served.send(&[(LATER, b"reply order"), (READY, b"b"), (SILENT, b""), (READY, b"c")]).await;
+    client.send(&[(LATER, b"reply order"), (READY, b"b"), (SILENT, b""), (READY, b"c")]).await;
     while !is_started(b"reply order") {
         tokio::task::yield_now().await;
     }
     let mut byte = [0];
-    let early = served.peer.try_read(&mut byte);
+    let early = client.peer.try_read(&mut byte);
     assert_eq!(early.map_err(|error| error.kind()), Err(io::ErrorKind::WouldBlock));
-    go_on(b"reply order");
-    assert_eq!(served.answer().await, Some((0, b"reply order".to_vec())));
-    assert_eq!(served.answer().await, Some((1, b"b".to_vec())));
-    assert_eq!(served.answer().await, Some((3, b"c".to_vec())));
+    release(b"reply order");
+    assert_eq!(client.response().await, Some((0, b"reply order".to_vec())));
+    assert_eq!(client.response().await, Some((1, b"b".to_vec())));
+    assert_eq!(client.response().await, Some((3, b"c".to_vec())));
 }
 
 /// After a read that fills the buffer, the connection expects more requests.
 #[tokio::test(flavor = "multi_thread")]
-async fn replies_leave_though_nothing_follows_requests_that_fill_a_read() {
+async fn responses_are_flushed_when_requests_exactly_fill_a_read() {
     const HEAD_BYTES: usize = 14;
-    let bench = Bench::start().await;
+    let bench = TestBroker::start().await;
     for closes in [false, true] {
-        let mut served = bench.connect().await;
+        let mut client = bench.connect().await;
         let silent = vec![7; READ_BYTES - 2 * HEAD_BYTES - b"last".len()];
-        served.send(&[(SILENT, &silent), (READY, b"last")]).await;
+        client.send(&[(SILENT, &silent), (READY, b"last")]).await;
         if closes {
-            served.peer.shutdown().await.expect("still open");
+            client.peer.shutdown().await.expect("still open");
         }
         // A connection that held the responses back would only wake at the buffer release timeout.
-        let answer = timeout(Duration::from_secs(4), served.answer()).await;
-        assert_eq!(answer.expect("not held back"), Some((1, b"last".to_vec())));
+        let response = timeout(Duration::from_secs(4), client.response()).await;
+        assert_eq!(response.expect("not held back"), Some((1, b"last".to_vec())));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn effects_of_requests_behind_a_pending_reply_happen_meanwhile() {
-    let bench = Bench::start().await;
-    let mut served = bench.connect().await;
+async fn later_requests_start_while_a_response_is_pending() {
+    let bench = TestBroker::start().await;
+    let mut client = bench.connect().await;
     expect_wait(b"first effect");
     expect_wait(b"second effect");
-    served.send(&[(LATER, b"first effect"), (LATER, b"second effect")]).await;
+    client.send(&[(LATER, b"first effect"), (LATER, b"second effect")]).await;
     while !is_started(b"second effect") {
         tokio::task::yield_now().await;
     }
-    go_on(b"second effect");
-    go_on(b"first effect");
-    assert_eq!(served.answer().await, Some((0, b"first effect".to_vec())));
-    assert_eq!(served.answer().await, Some((1, b"second effect".to_vec())));
+    release(b"second effect");
+    release(b"first effect");
+    assert_eq!(client.response().await, Some((0, b"first effect".to_vec())));
+    assert_eq!(client.response().await, Some((1, b"second effect".to_vec())));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_starts_while_a_serial_effect_is_under_way() {
-    let bench = Bench::start().await;
-    let mut served = bench.connect().await;
+    let bench = TestBroker::start().await;
+    let mut client = bench.connect().await;
     expect_wait(b"pending before serial");
     expect_wait(b"serial");
     expect_wait(b"after serial");
     let requests: [(i16, &[u8]); 3] =
         [(LATER, b"pending before serial"), (SERIAL, b"serial"), (LATER, b"after serial")];
-    served.send(&requests).await;
+    client.send(&requests).await;
     while !is_started(b"serial") {
         tokio::task::yield_now().await;
     }
     // The earlier response can be sent, which shows that the connection has been polled.
-    go_on(b"pending before serial");
-    assert_eq!(served.answer().await, Some((0, b"pending before serial".to_vec())));
+    release(b"pending before serial");
+    assert_eq!(client.response().await, Some((0, b"pending before serial".to_vec())));
     assert!(!is_started(b"after serial"));
-    go_on(b"serial");
-    assert_eq!(served.answer().await, Some((1, b"serial".to_vec())));
-    go_on(b"after serial");
-    assert_eq!(served.answer().await, Some((2, b"after serial".to_vec())));
+    release(b"serial");
+    assert_eq!(client.response().await, Some((1, b"serial".to_vec())));
+    release(b"after serial");
+    assert_eq!(client.response().await, Some((2, b"after serial".to_vec())));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_close_leaves_the_replies_before_it_and_nothing_behind_it() {
-    let bench = Bench::start().await;
-    let mut served = bench.connect().await;
+async fn close_sends_earlier_responses_and_drops_later_requests() {
+    let bench = TestBroker::start().await;
+    let mut client = bench.connect().await;
     expect_wait(b"before close");
-    served.send(&[(LATER, b"before close"), (CLOSE, b""), (READY, b"never")]).await;
+    client.send(&[(LATER, b"before close"), (CLOSE, b""), (READY, b"never")]).await;
     while !is_started(b"before close") {
         tokio::task::yield_now().await;
     }
-    go_on(b"before close");
-    assert_eq!(served.answer().await, Some((0, b"before close".to_vec())));
-    assert_eq!(served.answer().await, None);
-    assert!(matches!(served.end().await, End::Request(Some(_), _)));
+    release(b"before close");
+    assert_eq!(client.response().await, Some((0, b"before close".to_vec())));
+    assert_eq!(client.response().await, None);
+    assert!(matches!(client.end().await, CloseReason::Request(Some(_), _)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_panic_ends_its_connection_and_no_other() {
-    let bench = Bench::start().await;
+    let bench = TestBroker::start().await;
     let mut other = bench.connect().await;
     for key in [PANIC, PANIC_LATER] {
-        let mut served = bench.connect().await;
-        served.send(&[(READY, b"a"), (key, b"")]).await;
+        let mut client = bench.connect().await;
+        client.send(&[(READY, b"a"), (key, b"")]).await;
         // A response that was ready in the same poll as the panic may be lost.
-        while served.answer().await.is_some() {}
-        let end = served.end().await;
-        assert!(matches!(&end, End::Panic(text) if text == "scripted"), "{end}");
+        while client.response().await.is_some() {}
+        let end = client.end().await;
+        assert!(matches!(&end, CloseReason::Panic(text) if text == "scripted"), "{end}");
     }
     other.send(&[(READY, b"still here")]).await;
-    assert_eq!(other.answer().await, Some((0, b"still here".to_vec())));
+    assert_eq!(other.response().await, Some((0, b"still here".to_vec())));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stop_answers_what_is_owed_and_starts_nothing() {
-    let bench = Bench::start().await;
-    let mut served = bench.connect().await;
+async fn shutdown_sends_pending_responses_and_starts_no_request() {
+    let bench = TestBroker::start().await;
+    let mut client = bench.connect().await;
     expect_wait(b"owed at stop");
-    served.send(&[(LATER, b"owed at stop")]).await;
+    client.send(&[(LATER, b"owed at stop")]).await;
     while !is_started(b"owed at stop") {
         tokio::task::yield_now().await;
     }
-    served.control.ask(Wish::Finish);
-    served.send(&[(READY, b"too late")]).await;
-    go_on(b"owed at stop");
-    assert_eq!(served.answer().await, Some((0, b"owed at stop".to_vec())));
-    assert_eq!(served.answer().await, None);
-    assert!(matches!(served.end().await, End::Stopped));
+    client.control.request_shutdown(ShutdownMode::Drain);
+    client.send(&[(READY, b"too late")]).await;
+    release(b"owed at stop");
+    assert_eq!(client.response().await, Some((0, b"owed at stop".to_vec())));
+    assert_eq!(client.response().await, None);
+    assert!(matches!(client.end().await, CloseReason::Shutdown));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_abort_does_not_wait_for_what_is_owed() {
-    let bench = Bench::start().await;
-    let mut served = bench.connect().await;
+async fn abort_does_not_wait_for_pending_responses() {
+    let bench = TestBroker::start().await;
+    let mut client = bench.connect().await;
     expect_wait(b"owed at abort");
-    served.send(&[(LATER, b"owed at abort")]).await;
+    client.send(&[(LATER, b"owed at abort")]).await;
     while !is_started(b"owed at abort") {
         tokio::task::yield_now().await;
     }
-    served.control.ask(Wish::Abort);
-    assert_eq!(served.answer().await, None);
-    assert!(matches!(served.end().await, End::Stopped));
+    client.control.request_shutdown(ShutdownMode::Abort);
+    assert_eq!(client.response().await, None);
+    assert!(matches!(client.end().await, CloseReason::Shutdown));
 }
 
 /// Opens connections that each announce a large frame, send up to half of it and then stall.
-async fn stalled(bench: &Bench, count: usize) -> Vec<Served> {
+async fn stalled(bench: &TestBroker, count: usize) -> Vec<TestConnection> {
     let mut peers = Vec::new();
     for _ in 0..count {
-        let mut served = bench.connect().await;
-        served.peer.write_i32(LARGE_FRAME_BYTES as i32).await.expect("sent");
+        let mut client = bench.connect().await;
+        client.peer.write_i32(LARGE_FRAME_BYTES as i32).await.expect("sent");
         let half = vec![7; LARGE_FRAME_BYTES / 2];
         let mut sent = 0;
-        while let Ok(bytes) = served.peer.try_write(&half[sent..])
+        while let Ok(bytes) = client.peer.try_write(&half[sent..])
             && bytes > 0
         {
             sent += bytes;
         }
-        peers.push(served);
+        peers.push(client);
     }
     peers
 }
@@ -386,7 +386,7 @@ async fn stalled(bench: &Bench, count: usize) -> Vec<Served> {
 /// Two complete frames of this size need more than [`small_budget`] allows.
 const LARGE_FRAME_BYTES: usize = 2 << 20;
 
-async fn soon(holds: impl Fn() -> bool) {
+async fn wait_until(holds: impl Fn() -> bool) {
     let wait = async {
         while !holds() {
             tokio::task::yield_now().await;
@@ -400,32 +400,32 @@ fn small_budget() -> BrokerSettings {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn frames_that_wait_for_memory_keep_none_from_short_requests() {
-    let bench = Bench::start_with(small_budget()).await;
+async fn frames_waiting_for_memory_do_not_block_small_requests() {
+    let bench = TestBroker::start_with(small_budget()).await;
     let stalled = stalled(&bench, 20).await;
     let budget = &bench.running.broker().budget;
-    soon(|| budget.is_wanted()).await;
+    wait_until(|| budget.has_waiters()).await;
     for _ in 0..20 {
-        let mut served = bench.connect().await;
-        served.send(&[(READY, b"short")]).await;
-        let answer = timeout(Duration::from_secs(4), served.answer()).await;
-        assert_eq!(answer.expect("at once"), Some((0, b"short".to_vec())));
+        let mut client = bench.connect().await;
+        client.send(&[(READY, b"short")]).await;
+        let response = timeout(Duration::from_secs(4), client.response()).await;
+        assert_eq!(response.expect("at once"), Some((0, b"short".to_vec())));
     }
     drop(stalled);
 }
 
 /// Each frame needs memory that another holds, which must not deadlock.
 #[tokio::test(flavor = "multi_thread")]
-async fn large_frames_that_arrive_together_all_arrive() {
-    let bench = Arc::new(Bench::start_with(small_budget()).await);
+async fn concurrent_large_frames_do_not_deadlock() {
+    let bench = Arc::new(TestBroker::start_with(small_budget()).await);
     let body = Arc::new(vec![7; LARGE_FRAME_BYTES]);
     let send = |_| {
         let (bench, body) = (Arc::clone(&bench), Arc::clone(&body));
         spawn(async move {
-            let mut served = bench.connect().await;
+            let mut client = bench.connect().await;
             for _ in 0..3 {
-                served.send(&[(SILENT, &body), (READY, b"next")]).await;
-                assert_eq!(served.answer().await, Some((1, b"next".to_vec())));
+                client.send(&[(SILENT, &body), (READY, b"next")]).await;
+                assert_eq!(client.response().await, Some((1, b"next".to_vec())));
             }
         })
     };
@@ -438,16 +438,16 @@ async fn large_frames_that_arrive_together_all_arrive() {
 
 /// Like the requests of a group member that waits for a rebalance.
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_that_wait_for_their_answer_keep_only_the_memory_that_their_handlers_use() {
-    let bench = Bench::start_with(small_budget()).await;
+async fn pending_requests_hold_only_the_memory_that_handlers_retain() {
+    let bench = TestBroker::start_with(small_budget()).await;
     let budget = &bench.running.broker().budget;
     let before = budget.used_bytes();
     let body = vec![7; 200_000];
-    let mut served = bench.connect().await;
-    served.send(&[(PARKED, &body[..]); 60]).await;
+    let mut client = bench.connect().await;
+    client.send(&[(RETAINED, &body[..]); 60]).await;
     let sent = 60 * body.len();
     assert!(sent > budget.limit_bytes(), "more than there is memory for");
-    soon(|| PARKED_BYTES.load(Ordering::Relaxed) == sent).await;
+    wait_until(|| PARKED_BYTES.load(Ordering::Relaxed) == sent).await;
     let kept = budget.used_bytes() - before;
     assert!(kept <= 2 * (body.len() + READ_BYTES), "{kept} bytes for dropped requests");
 }
@@ -458,13 +458,13 @@ static PARKED_LAST: Mutex<Bytes> = Mutex::new(Bytes::new());
 
 /// This applies whether the client sends nothing or an occasional byte.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_frame_that_does_not_come_is_given_up_when_others_need_its_memory() {
+async fn stalled_frame_is_closed_under_memory_pressure() {
     // This timeout gives a progress check every second.
     let settings = BrokerSettings { connections_max_idle_ms: 2_000, ..small_budget() };
-    let bench = Bench::start_with(settings).await;
+    let bench = TestBroker::start_with(settings).await;
     let mut first = stalled(&bench, 1).await.remove(0);
     let budget = &bench.running.broker().budget;
-    soon(|| budget.used_bytes() >= LARGE_FRAME_BYTES).await;
+    wait_until(|| budget.used_bytes() >= LARGE_FRAME_BYTES).await;
     let drips = async {
         let mut pause = tokio::time::interval(Duration::from_millis(100));
         while first.peer.write_all(&[7]).await.is_ok() {
@@ -472,27 +472,27 @@ async fn a_frame_that_does_not_come_is_given_up_when_others_need_its_memory() {
         }
     };
     let honest = async {
-        let mut served = bench.connect().await;
-        served.send(&[(READY, &vec![7; LARGE_FRAME_BYTES])]).await;
-        served.answer().await
+        let mut client = bench.connect().await;
+        client.send(&[(READY, &vec![7; LARGE_FRAME_BYTES])]).await;
+        client.response().await
     };
     let both = async { tokio::join!(honest, drips) };
-    let (answer, ()) =
+    let (response, ()) =
         timeout(Duration::from_secs(20), both).await.expect("the stalled connection is closed");
-    assert_eq!(answer.map(|(_, body)| body.len()), Some(LARGE_FRAME_BYTES));
-    assert!(matches!(first.end().await, End::Slow));
+    assert_eq!(response.map(|(_, body)| body.len()), Some(LARGE_FRAME_BYTES));
+    assert!(matches!(first.end().await, CloseReason::SlowSender));
 }
 
 /// A file whose reads may miss the page cache. Byte `i` is `i % 251`.
 #[derive(Debug)]
-struct Cold {
+struct UncachedFile {
     len: usize,
     /// Every n-th non-blocking read misses.
     missing_each: usize,
-    looks: Mutex<usize>,
+    reads: Mutex<usize>,
 }
 
-impl File for Cold {
+impl File for UncachedFile {
     fn write_all_at(&self, _: &[u8], _: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
@@ -507,11 +507,11 @@ impl File for Cold {
     }
 
     fn read_resident_at(&self, buffer: &mut [u8], position: u64) -> io::Result<Option<usize>> {
-        let mut looks = self.looks.lock();
-        *looks += 1;
-        if looks.is_multiple_of(self.missing_each) {
+        let mut reads = self.reads.lock();
+        *reads += 1;
+        if reads.is_multiple_of(self.missing_each) {
             // Report a miss in each of the ways that systems do.
-            return match *looks / self.missing_each % 3 {
+            return match *reads / self.missing_each % 3 {
                 0 => Ok(None),
                 1 => Ok(Some(0)),
                 _ => Err(io::ErrorKind::PermissionDenied.into()),
@@ -548,7 +548,7 @@ impl File for Cold {
 fn records(body: &[u8]) -> Response {
     const ANNOUNCED: usize = 3_000_000;
     let len = if body == b"cut" { ANNOUNCED - 1 } else { ANNOUNCED };
-    let file = Cold { len: len + 1000, missing_each: 3, looks: Mutex::new(0) };
+    let file = UncachedFile { len: len + 1000, missing_each: 3, reads: Mutex::new(0) };
     let large = Bytes::from(vec![b's'; 700_000]);
     let mut slice = Slice { len: large.len() + 3 + ANNOUNCED, ..Slice::default() };
     slice.parts.push(Part::Shared(large));
@@ -563,26 +563,26 @@ fn records(body: &[u8]) -> Response {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn records_from_memory_and_files_arrive_whole_and_in_order() {
-    let bench = Bench::start().await;
-    let mut served = bench.connect().await;
-    served.send(&[(RECORDS, b"whole"), (READY, b"next")]).await;
-    let (_, body) = served.answer().await.expect("a response");
+    let bench = TestBroker::start().await;
+    let mut client = bench.connect().await;
+    client.send(&[(RECORDS, b"whole"), (READY, b"next")]).await;
+    let (_, body) = client.response().await.expect("a response");
     let file: Vec<_> = (1000..3_001_000).map(|at| (at % 251) as u8).collect();
     let expected = [b"head", &vec![b's'; 700_000][..], b"sml", &file, b"tail"].concat();
     assert!(body == expected, "{} of {} bytes", body.len(), expected.len());
-    assert_eq!(served.answer().await, Some((1, b"next".to_vec())));
+    assert_eq!(client.response().await, Some((1, b"next".to_vec())));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_shorter_than_announced_ends_the_connection() {
-    let bench = Bench::start().await;
-    let mut served = bench.connect().await;
-    served.send(&[(RECORDS, b"cut")]).await;
+    let bench = TestBroker::start().await;
+    let mut client = bench.connect().await;
+    client.send(&[(RECORDS, b"cut")]).await;
     let mut received = Vec::new();
-    let _ = served.peer.read_to_end(&mut received).await;
-    let end = served.end().await;
+    let _ = client.peer.read_to_end(&mut received).await;
+    let end = client.end().await;
     assert!(
-        matches!(&end, End::Io(error) if error.kind() == io::ErrorKind::UnexpectedEof),
+        matches!(&end, CloseReason::Io(error) if error.kind() == io::ErrorKind::UnexpectedEof),
         "{end}"
     );
 }
@@ -602,19 +602,19 @@ fn stored(path: &[u8]) -> Response {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pages_of_a_file_are_lent_to_the_socket_in_order() {
-    let bench = Bench::start().await;
-    let mut served = bench.connect().await;
+async fn sendfile_preserves_response_order() {
+    let bench = TestBroker::start().await;
+    let mut client = bench.connect().await;
     let content: Vec<_> = (0..3_001_000).map(|at| (at % 251) as u8).collect();
     let path = bench.directory.path().join("stored");
     let file = Disk.open(&path, OpenMode::CreateNew).expect("a new file");
     file.write_all_at(&content, 0).expect("written");
     let path = path.to_str().expect("a path in text").as_bytes();
-    served.send(&[(STORED, path), (READY, b"next")]).await;
-    let (_, body) = served.answer().await.expect("a response");
+    client.send(&[(STORED, path), (READY, b"next")]).await;
+    let (_, body) = client.response().await.expect("a response");
     let expected = [b"head", &content[1000..], b"tail"].concat();
     assert!(body == expected, "{} of {} bytes", body.len(), expected.len());
-    assert_eq!(served.answer().await, Some((1, b"next".to_vec())));
+    assert_eq!(client.response().await, Some((1, b"next".to_vec())));
 }
 
 const LARGE_BYTES: usize = 1 << 20;
@@ -624,17 +624,17 @@ static LARGE_STARTED: AtomicUsize = AtomicUsize::new(0);
 async fn a_peer_that_never_reads_holds_little_and_is_closed_as_idle() {
     const REQUESTS: usize = 200;
     let settings = BrokerSettings { connections_max_idle_ms: 300, ..BrokerSettings::default() };
-    let bench = Bench::start_with(settings).await;
-    let mut deaf = bench.connect().await;
+    let bench = TestBroker::start_with(settings).await;
+    let mut non_reader = bench.connect().await;
     let mut other = bench.connect().await;
-    deaf.send(&[(LARGE, &b""[..]); REQUESTS]).await;
+    non_reader.send(&[(LARGE, &b""[..]); REQUESTS]).await;
     while LARGE_STARTED.load(Ordering::Relaxed) == 0 {
         tokio::task::yield_now().await;
     }
     other.send(&[(READY, b"not held up")]).await;
-    assert_eq!(other.answer().await, Some((0, b"not held up".to_vec())));
-    let Served { peer, end, .. } = deaf;
-    assert!(matches!(end.await.expect("no panic"), End::Idle));
+    assert_eq!(other.response().await, Some((0, b"not held up".to_vec())));
+    let TestConnection { peer, end, .. } = non_reader;
+    assert!(matches!(end.await.expect("no panic"), CloseReason::Idle));
     // Only the responses in the socket buffer and the outbox, plus the one that filled it, were
     // built.
     let started = LARGE_STARTED.load(Ordering::Relaxed);
@@ -646,29 +646,29 @@ async fn a_peer_that_never_reads_holds_little_and_is_closed_as_idle() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_idle_connection_gives_its_buffer_back_and_serves_on() {
+async fn idle_connection_releases_its_buffer_and_stays_usable() {
     let settings = BrokerSettings { connections_max_idle_ms: 2_000, ..BrokerSettings::default() };
-    let bench = Bench::start_with(settings).await;
+    let bench = TestBroker::start_with(settings).await;
     let budget = Arc::clone(&bench.running.broker().budget);
     let before = budget.used_bytes();
-    let mut served = bench.connect().await;
-    served.send(&[(READY, b"a")]).await;
-    assert_eq!(served.answer().await, Some((0, b"a".to_vec())));
+    let mut client = bench.connect().await;
+    client.send(&[(READY, b"a")]).await;
+    assert_eq!(client.response().await, Some((0, b"a".to_vec())));
     assert!(budget.used_bytes() > before, "the buffer counts");
     // This much is free only after the buffer has been released.
     drop(budget.take(budget.limit_bytes() - before).await.expect("within the limit"));
-    served.send(&[(READY, b"b")]).await;
-    assert_eq!(served.answer().await, Some((0, b"b".to_vec())));
+    client.send(&[(READY, b"b")]).await;
+    assert_eq!(client.response().await, Some((0, b"b".to_vec())));
 }
 
 /// This test's runtime has a single async thread, the test's own.
 #[tokio::test]
 async fn a_large_request_is_handled_and_encoded_off_the_async_threads() {
-    let bench = Bench::start().await;
-    let mut served = bench.connect().await;
-    served.send(&[(THREADS, b"short"), (THREADS, &vec![7; 5 << 20])]).await;
+    let bench = TestBroker::start().await;
+    let mut client = bench.connect().await;
+    client.send(&[(THREADS, b"short"), (THREADS, &vec![7; 5 << 20])]).await;
     for inline in [2, 0] {
-        let (_, threads) = served.answer().await.expect("a response");
+        let (_, threads) = client.response().await.expect("a response");
         let threads = String::from_utf8(threads).expect("text");
         assert_eq!(threads.matches(&thread_name()).count(), inline, "{threads}");
     }
@@ -677,16 +677,16 @@ async fn a_large_request_is_handled_and_encoded_off_the_async_threads() {
 /// A busy connection would otherwise keep its buffer indefinitely.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_frame_is_not_starved_by_a_steady_load_of_smaller_ones() {
-    let bench = Bench::start_with(small_budget()).await;
+    let bench = TestBroker::start_with(small_budget()).await;
     let body = vec![7; 300_000];
     let mut busy = Vec::new();
     for _ in 0..12 {
         busy.push(bench.connect().await);
     }
     let mut round = async || {
-        for served in &mut busy {
-            served.send(&[(SILENT, &body), (READY, b"next")]).await;
-            assert_eq!(served.answer().await, Some((1, b"next".to_vec())));
+        for client in &mut busy {
+            client.send(&[(SILENT, &body), (READY, b"next")]).await;
+            assert_eq!(client.response().await, Some((1, b"next".to_vec())));
         }
     };
     round().await;
@@ -696,25 +696,25 @@ async fn a_large_frame_is_not_starved_by_a_steady_load_of_smaller_ones() {
         }
     };
     let large = async {
-        let mut served = bench.connect().await;
-        served.send(&[(SILENT, &vec![7; LARGE_FRAME_BYTES]), (READY, b"large")]).await;
-        served.answer().await
+        let mut client = bench.connect().await;
+        client.send(&[(SILENT, &vec![7; LARGE_FRAME_BYTES]), (READY, b"large")]).await;
+        client.response().await
     };
     tokio::select! {
-        answer = large => assert_eq!(answer, Some((1, b"large".to_vec()))),
+        response = large => assert_eq!(response, Some((1, b"large".to_vec()))),
         () = load => {}
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_response_that_is_not_read_is_given_up_when_others_need_its_memory() {
+async fn unread_response_is_closed_under_memory_pressure() {
     // This timeout gives a progress check every second.
     let settings = BrokerSettings { connections_max_idle_ms: 2_000, ..BrokerSettings::default() };
-    let bench = Bench::start_with(settings).await;
+    let bench = TestBroker::start_with(settings).await;
     let mut silent = bench.connect().await;
     silent.send(&[(COVERED, b"")]).await;
     let memory = &bench.running.broker().answer_memory;
-    soon(|| memory.used_bytes() > 0).await;
+    wait_until(|| memory.used_bytes() > 0).await;
     assert!(memory.take(1 << 20).await.is_some());
-    assert!(matches!(silent.end().await, End::SlowReader));
+    assert!(matches!(silent.end().await, CloseReason::SlowReader));
 }

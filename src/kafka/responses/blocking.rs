@@ -19,7 +19,7 @@ const MESSAGE_BYTES_PER_REQUEST_BYTE: usize = 8;
 
 /// Estimates the memory of a response with one element for each element of a request of `len`
 /// bytes.
-pub fn bytes_like(len: usize) -> usize {
+pub fn estimate_from_request(len: usize) -> usize {
     len.saturating_mul(MESSAGE_BYTES_PER_REQUEST_BYTE)
 }
 
@@ -28,7 +28,7 @@ pub fn serial<F>(session: Session, bytes: usize, work: F) -> Outcome
 where
     F: FnOnce(&Session) -> Result<Response, Disconnect> + Send + 'static,
 {
-    Outcome::serial(in_turn(session, bytes, work))
+    Outcome::serial(run_with_permits(session, bytes, work))
 }
 
 /// Runs a long read without side effects. The connection continues with other requests meanwhile.
@@ -36,11 +36,11 @@ pub fn later<F>(session: Session, bytes: usize, work: F) -> Outcome
 where
     F: FnOnce(&Session) -> Result<Response, Disconnect> + Send + 'static,
 {
-    Outcome::Later(Box::pin(in_turn(session, bytes, work)))
+    Outcome::Later(Box::pin(run_with_permits(session, bytes, work)))
 }
 
 /// Like [`serial`], for work that returns a message to encode.
-pub fn serial_reply<M, F>(session: Session, version: i16, bytes: usize, work: F) -> Outcome
+pub fn serial_message<M, F>(session: Session, version: i16, bytes: usize, work: F) -> Outcome
 where
     M: Encodable,
     F: FnOnce(&Session) -> M + Send + 'static,
@@ -49,7 +49,7 @@ where
 }
 
 /// Like [`later`], for work that returns a message to encode.
-pub fn later_reply<M, F>(session: Session, version: i16, bytes: usize, work: F) -> Outcome
+pub fn later_message<M, F>(session: Session, version: i16, bytes: usize, work: F) -> Outcome
 where
     M: Encodable,
     F: FnOnce(&Session) -> M + Send + 'static,
@@ -57,7 +57,11 @@ where
     later(session, bytes, move |session| codec::encode(&work(session), version))
 }
 
-async fn in_turn<F>(session: Session, bytes: usize, work: F) -> Result<Response, Disconnect>
+async fn run_with_permits<F>(
+    session: Session,
+    bytes: usize,
+    work: F,
+) -> Result<Response, Disconnect>
 where
     F: FnOnce(&Session) -> Result<Response, Disconnect> + Send + 'static,
 {
@@ -66,14 +70,14 @@ where
     let Some(memory) = session.response_memory().take(bytes).await else {
         return Err(oversized::out_of_memory(bytes));
     };
-    let turn = session.admin_permit().await;
-    let reply = env::spawn_blocking(move || {
+    let permit = session.admin_permit().await;
+    let job = env::spawn_blocking(move || {
         // The job owns both permits, because it keeps running if the connection is closed.
-        let _turn = turn;
-        work(&session).map(|response| response.covered_by(memory))
+        let _permit = permit;
+        work(&session).map(|response| response.with_permit(memory))
     });
-    match reply.await {
-        Ok(reply) => reply,
+    match job.await {
+        Ok(job) => job,
         // The panic has already been logged. Close the connection so that the client does not wait
         // forever.
         Err(_) => Err(Disconnect("the request handler panicked".to_owned())),

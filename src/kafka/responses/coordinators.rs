@@ -12,7 +12,7 @@ use crate::kafka::handler::{Disconnect, Outcome, Pending};
 use crate::kafka::{ErrorCode, codec};
 
 /// A coordinator's pending result, or the error code that replaces it.
-pub type Asked<A> = BoxFuture<Result<A, ErrorCode>>;
+pub type PendingResult<A> = BoxFuture<Result<A, ErrorCode>>;
 
 /// The error code for a coordinator shard that did not respond. COORDINATOR_LOAD_IN_PROGRESS is
 /// never used: commands wait while a shard loads, and the Java client treats that code as fatal in
@@ -32,20 +32,20 @@ const BYTES_PER_STATE_BYTE: usize = 2;
 
 /// Responds with up to about `state_bytes` of coordinator state. The response memory is reserved
 /// before `send` is called. If that has to wait, the connection starts no other request meanwhile.
-pub fn later_long<M, A>(
+pub fn later_large<M, A>(
     session: &Session,
     version: i16,
     state_bytes: usize,
-    ask: impl FnOnce() -> A + Send + 'static,
+    send: impl FnOnce() -> A + Send + 'static,
 ) -> Outcome
 where
     M: Encodable + Send,
     A: Future<Output = M> + Send + 'static,
 {
     let bytes = state_bytes.saturating_mul(BYTES_PER_STATE_BYTE);
-    let answering = session.clone();
+    let owned_session = session.clone();
     with_memory(session, bytes, move |memory| {
-        Outcome::Later(covered(answering, version, memory, ask()))
+        Outcome::Later(encode_with_permit(owned_session, version, memory, send()))
     })
 }
 
@@ -74,7 +74,7 @@ pub(crate) fn with_memory(
 /// Like [`later`], for a response whose size is known only once the coordinator has produced it.
 /// `len` estimates the size from the message, whose large fields share the coordinator's state.
 /// Memory is reserved before the message is encoded.
-pub fn later_covered<M: Encodable + Send + 'static>(
+pub fn later_measured<M: Encodable + Send + 'static>(
     session: &Session,
     version: i16,
     response: impl Future<Output = M> + Send + 'static,
@@ -89,12 +89,16 @@ pub fn later_covered<M: Encodable + Send + 'static>(
             .take(bytes)
             .await
             .ok_or_else(|| oversized::out_of_memory(bytes))?;
-        let reply = covered(session, version, memory, std::future::ready(response));
-        if bytes > INLINE_BYTES_MAX { offload::drive(reply).await } else { reply.await }
+        let pending = encode_with_permit(session, version, memory, std::future::ready(response));
+        if bytes > INLINE_BYTES_MAX {
+            offload::poll_off_thread(pending).await
+        } else {
+            pending.await
+        }
     }))
 }
 
-fn covered<M: Encodable>(
+fn encode_with_permit<M: Encodable>(
     session: Session,
     version: i16,
     memory: AnswerPermit,
@@ -107,7 +111,7 @@ fn covered<M: Encodable>(
         if bytes > session.response_memory().response_bytes_max() {
             return Err(Disconnect(format!("{bytes} bytes: {}", oversized::MESSAGE)));
         }
-        Ok(codec::encode(&response, version)?.covered_by(memory))
+        Ok(codec::encode(&response, version)?.with_permit(memory))
     })
 }
 

@@ -31,7 +31,7 @@ const WINDOW_ENTRIES_MAX: usize = 64;
 const WINDOW_SHARE: usize = 4;
 
 /// The response is built in chunks of about this size, so that no buffer is copied as it grows.
-const PIECE_BYTES: usize = 64 * 1024;
+const CHUNK_BYTES: usize = 64 * 1024;
 
 /// An upper bound on the size of the coordinator's result for one entry.
 #[derive(Clone, Copy, Debug)]
@@ -43,7 +43,7 @@ pub(crate) struct EntrySize {
 }
 
 impl EntrySize {
-    pub(crate) fn reply_bytes(self) -> usize {
+    pub(crate) fn result_bytes(self) -> usize {
         self.state_bytes + self.rows * ROW_BYTES
     }
 }
@@ -54,14 +54,14 @@ pub(crate) trait Entries: Send + 'static {
     const API: &'static str;
     /// The first version with compact lengths and tagged fields.
     const FLEXIBLE_FROM: i16;
-    type Asked: Send + 'static;
+    type Key: Send + 'static;
     type Entry: Encodable + Send + 'static;
 
-    fn size(&self, session: &Session, asked: &Self::Asked) -> EntrySize;
+    fn size(&self, session: &Session, key: &Self::Key) -> EntrySize;
     /// Must queue the command at its coordinator before returning.
-    fn ask(&self, session: &Session, asked: &Self::Asked) -> BoxFuture<Self::Entry>;
+    fn send(&self, session: &Session, key: &Self::Key) -> BoxFuture<Self::Entry>;
     /// Builds an entry with the error [`oversized::CODE`].
-    fn refuse(&self, asked: Self::Asked) -> Self::Entry;
+    fn oversized_entry(&self, key: Self::Key) -> Self::Entry;
 }
 
 /// Responds with an entry for each of `keys`, which must be free of duplicates.
@@ -69,24 +69,24 @@ pub(crate) fn respond<E: Entries>(
     session: &Session,
     version: i16,
     entries: E,
-    asked: Vec<E::Asked>,
+    keys: Vec<E::Key>,
 ) -> Outcome {
-    let sized = |asked| (entries.size(session, &asked), asked);
-    let unasked: VecDeque<_> = asked.into_iter().map(sized).collect();
+    let sized = |keys| (entries.size(session, &keys), keys);
+    let unsent: VecDeque<_> = keys.into_iter().map(sized).collect();
     let window_bytes_max = session.response_memory().limit_bytes() / WINDOW_SHARE;
-    let bytes = memory_bytes(session, unasked.iter().map(|(size, _)| *size), window_bytes_max);
-    let mut list = List {
+    let bytes = memory_bytes(session, unsent.iter().map(|(size, _)| *size), window_bytes_max);
+    let mut list = ListBuilder {
         session: session.clone(),
         version,
         entries,
-        unasked,
+        unsent,
         window: VecDeque::new(),
         window_bytes_max,
     };
     coordinators::with_memory(session, bytes, move |memory| {
         list.fill_window();
         // Later requests on the connection must not overtake commands that have not been sent yet.
-        if list.unasked.is_empty() {
+        if list.unsent.is_empty() {
             Outcome::Later(Box::pin(list.encode(memory)))
         } else {
             Outcome::serial(list.encode(memory))
@@ -100,75 +100,75 @@ fn memory_bytes(
     sizes: impl Iterator<Item = EntrySize>,
     window_bytes_max: usize,
 ) -> usize {
-    let (mut state, mut encoded, mut replies, mut largest) = (0, 0, 0, 0);
+    let (mut state, mut encoded, mut results, mut largest) = (0, 0, 0, 0);
     for size in sizes {
         state += size.state_bytes;
         encoded += ENCODED_ENTRY_BYTES + size.rows * ENCODED_ROW_BYTES;
-        replies += size.reply_bytes();
-        largest = size.reply_bytes().max(largest);
+        results += size.result_bytes();
+        largest = size.result_bytes().max(largest);
     }
     encoded
         + state.min(session.coordinator_state_bytes())
-        + replies.min(window_bytes_max.max(largest))
+        + results.min(window_bytes_max.max(largest))
 }
 
-struct List<E: Entries> {
+struct ListBuilder<E: Entries> {
     session: Session,
     version: i16,
     entries: E,
-    unasked: VecDeque<(EntrySize, E::Asked)>,
-    window: VecDeque<(EntrySize, E::Asked, BoxFuture<E::Entry>)>,
+    unsent: VecDeque<(EntrySize, E::Key)>,
+    window: VecDeque<(EntrySize, E::Key, BoxFuture<E::Entry>)>,
     window_bytes_max: usize,
 }
 
-impl<E: Entries> List<E> {
+impl<E: Entries> ListBuilder<E> {
     fn fill_window(&mut self) {
-        let mut bytes: usize = self.window.iter().map(|(size, ..)| size.reply_bytes()).sum();
+        let mut bytes: usize = self.window.iter().map(|(size, ..)| size.result_bytes()).sum();
         while self.window.len() < WINDOW_ENTRIES_MAX
-            && let Some((size, asked)) = self.unasked.pop_front()
+            && let Some((size, key)) = self.unsent.pop_front()
         {
-            bytes += size.reply_bytes();
+            bytes += size.result_bytes();
             if bytes > self.window_bytes_max && !self.window.is_empty() {
-                return self.unasked.push_front((size, asked));
+                return self.unsent.push_front((size, key));
             }
-            let reply = self.entries.ask(&self.session, &asked);
-            self.window.push_back((size, asked, reply));
+            let result = self.entries.send(&self.session, &key);
+            self.window.push_back((size, key, result));
         }
     }
 
     async fn encode(mut self, mut memory: AnswerPermit) -> Result<Response, Disconnect> {
         let (version, flexible) = (self.version, self.version >= E::FLEXIBLE_FROM);
-        let mut pieces = Pieces::begin(version, flexible, self.window.len() + self.unasked.len());
-        while let Some((_, asked, reply)) = self.window.pop_front() {
-            let entry = reply.await;
+        let mut chunks = Chunks::begin(version, flexible, self.window.len() + self.unsent.len());
+        while let Some((_, key, result)) = self.window.pop_front() {
+            let entry = result.await;
             // If the size cannot be computed, encoding fails below and reports the cause.
             let len = entry.compute_size(version).unwrap_or(0);
-            if oversized::refuses(&self.session, E::API, pieces.len + len) {
-                pieces.put(&self.entries.refuse(asked), 0)?;
+            if oversized::too_large(&self.session, E::API, chunks.len + len) {
+                chunks.put(&self.entries.oversized_entry(key), 0)?;
                 break;
             }
-            memory.resize(memory.bytes().max(pieces.len + len));
-            pieces.put(&entry, len)?;
+            memory.resize(memory.bytes().max(chunks.len + len));
+            chunks.put(&entry, len)?;
             drop(entry);
             self.fill_window();
         }
-        let outstanding = self.window.into_iter().map(|(_, asked, _)| asked);
-        for asked in outstanding.chain(self.unasked.into_iter().map(|(_, asked)| asked)) {
-            pieces.put(&self.entries.refuse(asked), 0)?;
+        let outstanding = self.window.into_iter().map(|(_, key, _)| key);
+        for key in outstanding.chain(self.unsent.into_iter().map(|(_, key)| key)) {
+            chunks.put(&self.entries.oversized_entry(key), 0)?;
         }
-        Ok(pieces.finish(flexible).covered_by(memory))
+        Ok(chunks.finish(flexible).with_permit(memory))
     }
 }
 
 /// A partly encoded response.
-struct Pieces {
+struct Chunks {
     version: i16,
     response: Response,
     last: BytesMut,
     len: usize,
 }
 
-impl Pieces {
+impl Chunks {
     /// Starts with the throttle time, which only DescribeGroups v0 lacks, and the number of
     /// entries.
     fn begin(version: i16, flexible: bool, entries: usize) -> Self {
@@ -182,7 +182,7 @@ impl Pieces {
 
     /// Appends an entry of about `len` bytes.
     fn put(&mut self, entry: &impl Element, len: usize) -> Result<(), Disconnect> {
-        if self.last.len() + len > PIECE_BYTES {
+        if self.last.len() + len > CHUNK_BYTES {
             // One extra byte for the trailing tagged fields.
             let full = std::mem::replace(&mut self.last, BytesMut::with_capacity(len + 1));
             self.response.parts.push(ResponsePart::Inline(full));

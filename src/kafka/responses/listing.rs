@@ -67,7 +67,7 @@ async fn build<L: Listing>(
     if let Some(code) = measured.error {
         return failed(code);
     }
-    if oversized::refuses(session, L::API, measured.bytes) {
+    if oversized::too_large(session, L::API, measured.bytes) {
         return failed(oversized::CODE);
     }
     let Some(memory) = session.response_memory().take(measured.bytes).await else {
@@ -78,21 +78,26 @@ async fn build<L: Listing>(
         .empty(None)
         .encode(&mut empty, version)
         .map_err(|error| Disconnect(error.to_string()))?;
-    let head_room = empty.len() + LENGTH_BYTES_MAX;
+    let header_len = empty.len() + LENGTH_BYTES_MAX;
     // The slack leaves space for rows that were added after the first pass.
-    let mut buffer = BytesMut::with_capacity(head_room + measured.bytes + measured.bytes / 64 + 1);
-    buffer.resize(head_room, 0);
+    let mut buffer = BytesMut::with_capacity(header_len + measured.bytes + measured.bytes / 64 + 1);
+    buffer.resize(header_len, 0);
     let Rows { buffer, count, error, .. } = visit(session, version, &listing, Some(buffer)).await;
     if let Some(code) = error {
         return failed(code);
     }
     let is_flexible = version >= L::FLEXIBLE_FROM;
-    let body = framed(buffer.unwrap_or_default(), count, &empty, is_flexible);
-    Ok(Response::from(body).covered_by(memory))
+    let body = add_header_and_tags(buffer.unwrap_or_default(), count, &empty, is_flexible);
+    Ok(Response::from(body).with_permit(memory))
 }
 
 /// Writes the fields of the `empty` response around the rows, using the space reserved before them.
-fn framed(mut buffer: BytesMut, count: usize, empty: &[u8], is_flexible: bool) -> BytesMut {
+fn add_header_and_tags(
+    mut buffer: BytesMut,
+    count: usize,
+    empty: &[u8],
+    is_flexible: bool,
+) -> BytesMut {
     let (empty_list_bytes, tag_bytes) = if is_flexible { (1, 1) } else { (4, 0) };
     let (fields, tags) = empty.split_at(empty.len() - tag_bytes);
     let mut head = Writer::new(empty.len(), is_flexible);
@@ -127,14 +132,14 @@ async fn visit<L: Listing>(
         };
         rows.error = rows
             .error
-            .or(visited.err().and_then(|error| failure(coordinators::code(&error.into()))));
+            .or(visited.err().and_then(|error| request_error(coordinators::code(&error.into()))));
     }
     rows
 }
 
 /// A shard that this broker no longer coordinates contributes no rows. Any other error fails the
 /// whole request.
-fn failure(code: ErrorCode) -> Option<ErrorCode> {
+fn request_error(code: ErrorCode) -> Option<ErrorCode> {
     (code != ErrorCode::NotCoordinator).then_some(code)
 }
 
@@ -156,9 +161,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shard_that_cannot_answer_fails_the_request_and_a_lost_one_is_left_out() {
-        assert_eq!(failure(ErrorCode::NotCoordinator), None);
+    fn an_unavailable_shard_fails_the_request_and_a_moved_shard_is_skipped() {
+        assert_eq!(request_error(ErrorCode::NotCoordinator), None);
         let code = ErrorCode::CoordinatorNotAvailable;
-        assert_eq!(failure(code), Some(code));
+        assert_eq!(request_error(code), Some(code));
     }
 }

@@ -22,16 +22,16 @@ pub(crate) async fn handle(handler: impl FnOnce() -> Outcome + Send + 'static) -
 /// Wraps an outcome so that its futures are polled on the blocking pool.
 pub(crate) fn outcome(inline: Outcome) -> Outcome {
     match inline {
-        Outcome::Later(pending) => Outcome::Later(Box::pin(drive(pending))),
+        Outcome::Later(pending) => Outcome::Later(Box::pin(poll_off_thread(pending))),
         Outcome::Serial(effect) => {
-            Outcome::Serial(Box::pin(async move { outcome(drive(effect).await) }))
+            Outcome::Serial(Box::pin(async move { outcome(poll_off_thread(effect).await) }))
         }
         Outcome::Ready(_) | Outcome::NoReply | Outcome::Close(_) => inline,
     }
 }
 
 /// Runs `future` to completion, polling it only on the blocking pool.
-pub(crate) async fn drive<T: Send + 'static>(
+pub(crate) async fn poll_off_thread<T: Send + 'static>(
     mut future: Pin<Box<dyn Future<Output = T> + Send>>,
 ) -> T {
     let woken = Arc::new(Woken(Notify::new()));

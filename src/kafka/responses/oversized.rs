@@ -13,7 +13,7 @@ pub(crate) const MESSAGE: &str = "The response would be too large for the broker
     (highwater.memory.bytes); request less data at a time.";
 
 /// Returns true, and logs a rate-limited warning, if a response of `bytes` is too large to build.
-pub(crate) fn refuses(session: &Session, api: &str, bytes: usize) -> bool {
+pub(crate) fn too_large(session: &Session, api: &str, bytes: usize) -> bool {
     exceeds(session, api, bytes, session.response_memory().response_bytes_max())
 }
 
@@ -36,13 +36,13 @@ pub(crate) fn exceeds(session: &Session, api: &str, bytes: usize, limit: usize) 
 
 /// Fails a whole request with the response that `message` builds from [`CODE`]. If the version has
 /// no field for the code, the connection is closed, because an empty response would be wrong.
-pub(crate) fn reply<M: Encodable>(
+pub(crate) fn reject<M: Encodable>(
     has_code: bool,
     version: i16,
     message: impl FnOnce(i16) -> M,
 ) -> Outcome {
     if has_code {
-        codec::reply(&message(CODE.number()), version)
+        codec::respond(&message(CODE.number()), version)
     } else {
         Outcome::Close(Disconnect(MESSAGE.to_owned()))
     }

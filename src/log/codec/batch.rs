@@ -168,7 +168,7 @@ impl BatchHeader {
 
     /// The header of the empty batch that compaction retains for the producer state (Kafka's
     /// `writeEmptyHeader`). The caller must set the checksum.
-    pub(in crate::log) fn emptied(self) -> Self {
+    pub(in crate::log) fn without_records(self) -> Self {
         Self {
             batch_length: (HEADER_LEN - LENGTH_PREFIX) as i32,
             attributes: self.attributes & !(CODEC_MASK | DELETE_HORIZON),
@@ -210,7 +210,7 @@ pub fn codec_of(attributes: i16) -> Result<Codec, UnknownCodec> {
 }
 
 /// Encodes the attributes field.
-pub(in crate::log) fn make_attributes(
+pub(in crate::log) fn encode_attributes(
     codec: Codec,
     timestamp_type: TimestampType,
     transactional: bool,
@@ -260,11 +260,11 @@ pub fn set_offset_and_epoch(batch: &mut [u8], base_offset: Offset, epoch: Leader
 pub fn set_timestamps(batch: &mut [u8], timestamp_type: TimestampType, max_timestamp: Timestamp) {
     let (head, records) =
         batch.split_first_chunk_mut().expect("the batch is at least as long as a header");
-    set_timestamps_apart(head, records, timestamp_type, max_timestamp);
+    set_timestamps_split(head, records, timestamp_type, max_timestamp);
 }
 
 /// As [`set_timestamps`], for a header that is stored separately from its records.
-pub(in crate::log) fn set_timestamps_apart(
+pub(in crate::log) fn set_timestamps_split(
     head: &mut [u8; HEADER_LEN],
     records: &[u8],
     timestamp_type: TimestampType,

@@ -4,7 +4,7 @@
 use std::io;
 
 use super::batch::{
-    BatchHeader, HEADER_LEN, LENGTH_PREFIX, MAGIC_V2, compute_crc, make_attributes, set_crc,
+    BatchHeader, HEADER_LEN, LENGTH_PREFIX, MAGIC_V2, compute_crc, encode_attributes, set_crc,
 };
 use super::compress::Compression;
 use super::cursor::{put_len, put_nullable, put_varint, put_varlong};
@@ -132,9 +132,9 @@ impl BatchBuilder {
     pub fn build(mut self) -> io::Result<Vec<u8>> {
         assert!(self.count > 0, "a batch has records");
         if self.template.compression.codec != Codec::None {
-            let packed = self.template.compression.compress(&self.bytes[HEADER_LEN..])?;
+            let compressed = self.template.compression.compress(&self.bytes[HEADER_LEN..])?;
             self.bytes.truncate(HEADER_LEN);
-            self.bytes.extend_from_slice(&packed);
+            self.bytes.extend_from_slice(&compressed);
         }
         let mut header = [0; HEADER_LEN];
         self.header().write(&mut header);
@@ -166,6 +166,6 @@ impl BatchBuilder {
     fn attributes(&self) -> i16 {
         let BatchTemplate { compression, timestamp_type, transactional, control, .. } =
             self.template;
-        make_attributes(compression.codec, timestamp_type, transactional, control)
+        encode_attributes(compression.codec, timestamp_type, transactional, control)
     }
 }

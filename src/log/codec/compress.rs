@@ -21,7 +21,7 @@ pub use lz4::HeaderChecksum;
 
 /// The minimum output space that a streaming codec gets per call. A zstd frame that fits is
 /// decompressed in one pass, without a copy.
-const PIECE_LEN: usize = 128 * 1024;
+const CHUNK_LEN: usize = 128 * 1024;
 
 /// A codec and its level (`compression.<codec>.level`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +70,7 @@ pub enum DecompressError {
 pub struct Decompressor<'a>(Stream<'a>);
 
 enum Stream<'a> {
-    Stored(&'a [u8]),
+    Uncompressed(&'a [u8]),
     Gzip(gzip::Stream<'a>),
     Snappy(snappy::Stream<'a>),
     Lz4(lz4::Stream<'a>),
@@ -81,7 +81,7 @@ impl<'a> Decompressor<'a> {
     /// Starts to decompress `input`.
     pub fn new(codec: Codec, input: &'a [u8]) -> Result<Self, DecompressError> {
         Ok(Self(match codec {
-            Codec::None => Stream::Stored(input),
+            Codec::None => Stream::Uncompressed(input),
             Codec::Gzip => Stream::Gzip(gzip::Stream::new(input)),
             Codec::Snappy => Stream::Snappy(snappy::Stream::new(input)),
             Codec::Lz4 => Stream::Lz4(lz4::Stream::new(input, HeaderChecksum::Right)?),
@@ -98,7 +98,7 @@ impl<'a> Decompressor<'a> {
     /// or `CHUNK_LEN`, or one block. Returns false at the end.
     pub fn read_more(&mut self, to: &mut Vec<u8>) -> Result<bool, DecompressError> {
         match &mut self.0 {
-            Stream::Stored(bytes) => {
+            Stream::Uncompressed(bytes) => {
                 to.extend_from_slice(bytes);
                 Ok(!std::mem::take(bytes).is_empty())
             }
@@ -112,13 +112,13 @@ impl<'a> Decompressor<'a> {
     /// An approximate upper bound for the memory that `to` and the codec use after the next
     /// [`Decompressor::read_more`].
     pub fn held_bytes_max(&self, to: &Vec<u8>) -> usize {
-        let piece = room_for_piece(to);
+        let chunk = chunk_capacity(to);
         let more = match &self.0 {
-            Stream::Stored(bytes) => bytes.len(),
-            Stream::Gzip(_) => piece,
+            Stream::Uncompressed(bytes) => bytes.len(),
+            Stream::Gzip(_) => chunk,
             Stream::Snappy(stream) => stream.next_len(),
             Stream::Lz4(stream) => stream.next_len_max(),
-            Stream::Zstd(stream) => piece + stream.history_bytes(piece),
+            Stream::Zstd(stream) => chunk + stream.history_bytes(chunk),
         };
         to.len() + more
     }
@@ -136,13 +136,13 @@ impl<'a> Decompressor<'a> {
 }
 
 /// Reserves capacity for one more chunk.
-fn reserve_piece(to: &mut Vec<u8>) {
-    to.reserve_exact(room_for_piece(to));
+fn reserve_chunk(to: &mut Vec<u8>) {
+    to.reserve_exact(chunk_capacity(to));
 }
 
 /// The spare capacity that `to` has when it is passed to a codec. It grows by only a quarter,
 /// because a codec fills all of it.
-fn room_for_piece(to: &Vec<u8>) -> usize {
+fn chunk_capacity(to: &Vec<u8>) -> usize {
     let spare = to.capacity() - to.len();
-    if spare >= PIECE_LEN { spare } else { PIECE_LEN.max(to.len() / 4) }
+    if spare >= CHUNK_LEN { spare } else { CHUNK_LEN.max(to.len() / 4) }
 }

@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn varints_are_those_of_protocol_buffers() {
+    fn varints_match_protocol_buffers() {
         let cases: [(i64, &[u8]); 9] = [
             (0, &[0]),
             (-1, &[1]),
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn takes_end_with_the_bytes() {
+    fn reads_past_the_end_fail() {
         let mut cursor = Cursor::new(&[1, 2, 3]);
         assert_eq!(cursor.take(2), Ok(&[1, 2][..]));
         assert_eq!(cursor.take(2), Err(CursorError::Short));

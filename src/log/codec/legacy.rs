@@ -93,8 +93,8 @@ impl<'a> LegacyMessages<'a> {
         let (offset, message) = next_message(&mut Cursor::new(batch.bytes()))?;
         let outer = Message::parse(message)?;
         match outer.codec()? {
-            Codec::None => Ok(Self::of_one(&outer, offset)),
-            codec => Self::unwrap(offset, &outer, codec, decompressed_bytes_max),
+            Codec::None => Ok(Self::from_single(&outer, offset)),
+            codec => Self::from_wrapper(offset, &outer, codec, decompressed_bytes_max),
         }
     }
 
@@ -119,7 +119,7 @@ impl<'a> LegacyMessages<'a> {
         self.timestamp_type
     }
 
-    fn of_one(message: &Message<'a>, offset: i64) -> Self {
+    fn from_single(message: &Message<'a>, offset: i64) -> Self {
         Self {
             single: Some(message.record(offset)),
             wrapped: Vec::new(),
@@ -129,7 +129,7 @@ impl<'a> LegacyMessages<'a> {
         }
     }
 
-    fn unwrap(
+    fn from_wrapper(
         wrapper_offset: i64,
         outer: &Message<'_>,
         codec: Codec,
@@ -145,14 +145,14 @@ impl<'a> LegacyMessages<'a> {
         let timestamp_type = outer.timestamp_type();
         let append_time =
             (timestamp_type == TimestampType::LogAppendTime).then_some(outer.timestamp);
-        let base = if outer.magic == 0 { 0 } else { base_of(wrapper_offset, last)? };
+        let base = if outer.magic == 0 { 0 } else { base_offset_of(wrapper_offset, last)? };
         Ok(Self { single: None, wrapped, base, timestamp_type, append_time })
     }
 }
 
 /// The base of the relative offsets of magic 1. Old versions of librdkafka sent wrappers with
 /// offset 0.
-fn base_of(wrapper: i64, last_inner: i64) -> Result<i64, LegacyDamage> {
+fn base_offset_of(wrapper: i64, last_inner: i64) -> Result<i64, LegacyDamage> {
     if wrapper == 0 {
         return Ok(0);
     }

@@ -9,16 +9,16 @@ use std::io;
 use super::batch::{BatchHeader, HEADER_LEN};
 use super::builder::{BatchBuilder, BatchTemplate};
 use super::cursor::Cursor;
-use crate::types::{Marker, Outcome, Timestamp};
+use crate::types::{Timestamp, TransactionMarker, TransactionResult};
 
 const ABORT: i16 = 0;
 const COMMIT: i16 = 1;
 
 /// Builds the batch for a transaction marker. The append assigns its offset and leader epoch.
-pub fn build_marker(marker: &Marker, now: Timestamp) -> io::Result<Vec<u8>> {
+pub fn build_marker(marker: &TransactionMarker, now: Timestamp) -> io::Result<Vec<u8>> {
     let kind = match marker.outcome {
-        Outcome::Abort => ABORT,
-        Outcome::Commit => COMMIT,
+        TransactionResult::Abort => ABORT,
+        TransactionResult::Commit => COMMIT,
     };
     let mut key = [0; 4];
     key[2..].copy_from_slice(&kind.to_be_bytes());
@@ -48,8 +48,8 @@ pub(in crate::log) fn read_marker(header: &BatchHeader, batch: &[u8]) -> Option<
     let _offset_delta = record.varint().ok()?;
     let key = non_null_field(&mut record)?;
     let outcome = match i16::from_be_bytes(*key.get(2..)?.first_chunk()?) {
-        ABORT => Outcome::Abort,
-        COMMIT => Outcome::Commit,
+        ABORT => TransactionResult::Abort,
+        COMMIT => TransactionResult::Commit,
         _ => return None,
     };
     let value = non_null_field(&mut record)?;
@@ -60,7 +60,7 @@ pub(in crate::log) fn read_marker(header: &BatchHeader, batch: &[u8]) -> Option<
 /// The content of a transaction marker's control record (Kafka's `EndTransactionMarker`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::log) struct EndMarker {
-    pub(in crate::log) outcome: Outcome,
+    pub(in crate::log) outcome: TransactionResult,
     pub(in crate::log) coordinator_epoch: i32,
 }
 
@@ -84,21 +84,21 @@ mod tests {
     }
 
     #[test]
-    fn kafkas_commit_marker() {
+    fn parses_kafkas_commit_marker() {
         assert_eq!(
             read(COMMIT_MARKER),
-            Some(EndMarker { outcome: Outcome::Commit, coordinator_epoch: 2 })
+            Some(EndMarker { outcome: TransactionResult::Commit, coordinator_epoch: 2 })
         );
     }
 
     #[test]
-    fn a_marker_is_built_as_kafkas() {
-        let marker = Marker {
+    fn builds_the_same_marker_as_kafka() {
+        let marker = TransactionMarker {
             producer: ProducerIdAndEpoch {
                 id: ProducerId::new(4000),
                 epoch: ProducerEpoch::new(5),
             },
-            outcome: Outcome::Commit,
+            outcome: TransactionResult::Commit,
             coordinator_epoch: 2,
             version: TransactionVersion::V1,
         };
@@ -111,10 +111,10 @@ mod tests {
     fn other_batches_hold_no_marker() {
         assert_eq!(read(TWO_RECORDS), None);
         assert_eq!(read(LEADER_CHANGE), None);
-        let cut = from_hex(COMMIT_MARKER);
-        let header = BatchHeader::parse(&cut).expect("a header");
-        for len in HEADER_LEN..cut.len() - 1 {
-            assert_eq!(read_marker(&header, &cut[..len]), None, "{len}");
+        let batch = from_hex(COMMIT_MARKER);
+        let header = BatchHeader::parse(&batch).expect("a header");
+        for len in HEADER_LEN..batch.len() - 1 {
+            assert_eq!(read_marker(&header, &batch[..len]), None, "{len}");
         }
     }
 }

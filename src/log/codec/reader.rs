@@ -12,7 +12,7 @@ use super::compress::{DecompressError, Decompressor};
 use super::cursor::{Cursor, CursorError};
 use super::record::{Record, RecordDamage, Records, end_of_records};
 use crate::config::Codec;
-use crate::env::{ByteBudget, GrowingPermit, NotCovered};
+use crate::env::{ByteBudget, GrowError, GrowingPermit};
 
 #[cfg(test)]
 mod tests;
@@ -23,7 +23,7 @@ const WINDOW_KEPT_MAX: usize = 256 * 1024;
 /// Window and codec memory that a thread may use outside the budget. It suffices for the 1 MB
 /// batches that clients send, so these are validated even when the budget is exhausted. The number
 /// of threads is bounded.
-const HELD_BYTES_FREE: usize = 1536 * 1024;
+const UNCOUNTED_BYTES_MAX: usize = 1536 * 1024;
 
 /// The maximum decompressed size of a stored batch, which was validated when it was appended.
 /// Records pass through a window, so this bounds time, not memory.
@@ -56,7 +56,7 @@ pub enum ReadRecordError {
     },
     /// The memory budget does not allow the window or the copies.
     #[error("cannot decompress or recompress the batch: {0}")]
-    Memory(#[from] NotCovered),
+    Memory(#[from] GrowError),
 }
 
 /// Iterates over the records of one magic 2 batch. Ends after the first error.
@@ -67,11 +67,11 @@ pub struct RecordReader<'a> {
 }
 
 enum Source<'a> {
-    Plain(Cursor<'a>),
-    Packed(Box<Packed<'a>>),
+    Uncompressed(Cursor<'a>),
+    Compressed(Box<Compressed<'a>>),
 }
 
-struct Packed<'a> {
+struct Compressed<'a> {
     stream: Decompressor<'a>,
     window: Vec<u8>,
     /// The position of the next record in the window.
@@ -87,13 +87,13 @@ struct Packed<'a> {
 }
 
 /// Calls `visit` for each record of a batch, in order.
-pub(in crate::log) fn each_record(
+pub(in crate::log) fn for_each_record(
     header: &BatchHeader,
     records: &[u8],
     decompressed_bytes_max: usize,
-    look: impl FnMut(&Record<'_>),
+    visit: impl FnMut(&Record<'_>),
 ) -> Result<(), ReadRecordError> {
-    RecordReader::new(header, records, decompressed_bytes_max)?.for_each(look)
+    RecordReader::new(header, records, decompressed_bytes_max)?.for_each(visit)
 }
 
 impl<'a> RecordReader<'a> {
@@ -105,8 +105,8 @@ impl<'a> RecordReader<'a> {
         decompressed_bytes_max: usize,
     ) -> Result<Self, ReadRecordError> {
         let source = match header.codec()? {
-            Codec::None => Source::Plain(Cursor::new(records)),
-            codec => Source::Packed(Box::new(Packed {
+            Codec::None => Source::Uncompressed(Cursor::new(records)),
+            codec => Source::Compressed(Box::new(Compressed {
                 stream: Decompressor::new(codec, records)?,
                 window: WINDOW.take(),
                 at: 0,
@@ -124,16 +124,16 @@ impl<'a> RecordReader<'a> {
     /// Rejects larger records in a compressed batch before decompressing them
     /// (`max.decompressed.message.bytes`).
     pub fn with_record_bytes_max(mut self, record_bytes_max: usize) -> Self {
-        if let Source::Packed(packed) = &mut self.source {
-            packed.record_limit = record_bytes_max;
+        if let Source::Compressed(compressed) = &mut self.source {
+            compressed.record_limit = record_bytes_max;
         }
         self
     }
 
     /// Charges window and codec memory to `budget` before allocating it.
     pub fn with_budget(mut self, budget: Option<&'a Arc<ByteBudget>>) -> Self {
-        if let Source::Packed(packed) = &mut self.source {
-            packed.memory = GrowingPermit::of(budget);
+        if let Source::Compressed(compressed) = &mut self.source {
+            compressed.memory = GrowingPermit::new(budget);
         }
         self
     }
@@ -142,24 +142,24 @@ impl<'a> RecordReader<'a> {
     /// permit covers both, since two could each be within the limit and yet never be granted
     /// together.
     pub fn counting_copies(mut self, copies: usize) -> Self {
-        if let Source::Packed(packed) = &mut self.source {
-            packed.copies = copies;
+        if let Source::Compressed(compressed) = &mut self.source {
+            compressed.copies = copies;
         }
         self
     }
 
     /// Calls `visit` for each record up to the first error. Faster than [`RecordReader::next`].
-    pub fn for_each(mut self, mut look: impl FnMut(&Record<'_>)) -> Result<(), ReadRecordError> {
-        if let (Source::Plain(from), false) = (&self.source, self.ended) {
+    pub fn for_each(mut self, mut visit: impl FnMut(&Record<'_>)) -> Result<(), ReadRecordError> {
+        if let (Source::Uncompressed(from), false) = (&self.source, self.ended) {
             for record in Records::new(from.rest(), self.left) {
-                look(&record?);
+                visit(&record?);
             }
             return Ok(());
         }
         while let Some(record) = self.next() {
-            look(&record?);
-            if let Source::Packed(packed) = &mut self.source {
-                self.left -= packed.each_in_window(self.left, &mut look);
+            visit(&record?);
+            if let Source::Compressed(compressed) = &mut self.source {
+                self.left -= compressed.each_in_window(self.left, &mut visit);
             }
         }
         Ok(())
@@ -173,8 +173,8 @@ impl<'a> RecordReader<'a> {
         }
         self.left -= 1;
         let record = match &mut self.source {
-            Source::Plain(from) => Record::read(from).map_err(ReadRecordError::from),
-            Source::Packed(packed) => packed.next(),
+            Source::Uncompressed(from) => Record::read(from).map_err(ReadRecordError::from),
+            Source::Compressed(compressed) => compressed.next(),
         };
         self.ended = record.is_err();
         Some(record)
@@ -182,24 +182,24 @@ impl<'a> RecordReader<'a> {
 
     fn end(&mut self) -> Option<ReadRecordError> {
         let rest = match &mut self.source {
-            Source::Plain(from) => from.rest(),
+            Source::Uncompressed(from) => from.rest(),
             // This also verifies the trailing checksum of codecs that have one.
-            Source::Packed(packed) if !self.ended => match packed.rest() {
+            Source::Compressed(compressed) if !self.ended => match compressed.rest() {
                 Ok(rest) => rest,
                 Err(error) => {
                     self.ended = true;
                     return Some(error);
                 }
             },
-            Source::Packed(_) => &[],
+            Source::Compressed(_) => &[],
         };
         end_of_records(&mut self.ended, self.left, rest).map(ReadRecordError::from)
     }
 }
 
-impl Packed<'_> {
+impl Compressed<'_> {
     fn next(&mut self) -> Result<Record<'_>, ReadRecordError> {
-        while !self.holds_record()? && !self.at_end {
+        while !self.has_complete_record()? && !self.at_end {
             self.refill()?;
         }
         let mut from = Cursor::new(&self.window[self.at..]);
@@ -210,13 +210,13 @@ impl Packed<'_> {
 
     /// Visits up to `max` records that are complete in the window, in place, and returns their
     /// number. An incomplete or malformed record is left to [`Compressed::next`].
-    fn each_in_window(&mut self, most: i32, look: &mut impl FnMut(&Record<'_>)) -> i32 {
+    fn each_in_window(&mut self, max: i32, visit: &mut impl FnMut(&Record<'_>)) -> i32 {
         let mut rest = &self.window[self.at..];
         let mut count = 0;
-        while count < most {
+        while count < max {
             let mut from = Cursor::new(rest);
             match Record::read(&mut from) {
-                Ok(record) if rest.len() - from.rest().len() <= self.record_limit => look(&record),
+                Ok(record) if rest.len() - from.rest().len() <= self.record_limit => visit(&record),
                 Ok(_) | Err(_) => break,
             }
             rest = from.rest();
@@ -228,7 +228,7 @@ impl Packed<'_> {
 
     /// True if the window continues with a complete record, or with bytes that no further input can
     /// make valid.
-    fn holds_record(&self) -> Result<bool, ReadRecordError> {
+    fn has_complete_record(&self) -> Result<bool, ReadRecordError> {
         let mut from = Cursor::new(&self.window[self.at..]);
         match from.varint() {
             Ok(size) => match usize::try_from(size) {
@@ -257,19 +257,19 @@ impl Packed<'_> {
     fn refill(&mut self) -> Result<(), ReadRecordError> {
         self.window.drain(..self.at);
         self.at = 0;
-        let held = self.stream.held_bytes_max(&self.window).saturating_sub(HELD_BYTES_FREE);
-        self.memory.cover(held + self.copies * self.decompressed)?;
+        let held = self.stream.held_bytes_max(&self.window).saturating_sub(UNCOUNTED_BYTES_MAX);
+        self.memory.grow_to(held + self.copies * self.decompressed)?;
         let before = self.window.len();
         self.at_end = !self.stream.read_more(&mut self.window)?;
         self.decompressed += self.window.len() - before;
         if self.decompressed > self.limit {
             return Err(DecompressError::TooLarge { limit: self.limit }.into());
         }
-        Ok(self.memory.cover(held + self.copies * self.decompressed)?)
+        Ok(self.memory.grow_to(held + self.copies * self.decompressed)?)
     }
 }
 
-impl Drop for Packed<'_> {
+impl Drop for Compressed<'_> {
     fn drop(&mut self) {
         if self.window.capacity() <= WINDOW_KEPT_MAX {
             self.window.clear();

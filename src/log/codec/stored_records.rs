@@ -14,13 +14,13 @@ pub(in crate::log) fn first_record(
     is_hit: impl Fn(Offset, Timestamp) -> bool,
 ) -> io::Result<Option<(Offset, Timestamp)>> {
     let Some(stored) = StoredBatch::first(batch) else {
-        return Err(damaged("the batch is incomplete"));
+        return Err(invalid_data("the batch is incomplete"));
     };
     let Some(header) = stored.header() else { return first_message(&stored, is_hit) };
     let records = &stored.bytes()[HEADER_LEN..];
-    let mut reader = RecordReader::new(&header, records, STORED_BYTES_MAX).map_err(damaged)?;
+    let mut reader = RecordReader::new(&header, records, STORED_BYTES_MAX).map_err(invalid_data)?;
     while let Some(record) = reader.next() {
-        let record = record.map_err(damaged)?;
+        let record = record.map_err(invalid_data)?;
         let (offset, timestamp) = (record.offset(&header), record.timestamp(&header));
         if is_hit(offset, timestamp) {
             return Ok(Some((offset, timestamp)));
@@ -33,11 +33,11 @@ fn first_message(
     stored: &StoredBatch<'_>,
     is_hit: impl Fn(Offset, Timestamp) -> bool,
 ) -> io::Result<Option<(Offset, Timestamp)>> {
-    let messages = LegacyMessages::read(stored, STORED_BYTES_MAX).map_err(damaged)?;
+    let messages = LegacyMessages::read(stored, STORED_BYTES_MAX).map_err(invalid_data)?;
     let mut found = messages.iter().map(|message| (message.offset, message.timestamp));
     Ok(found.find(|(offset, timestamp)| is_hit(*offset, *timestamp)))
 }
 
-fn damaged(reason: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
+fn invalid_data(reason: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason)
 }

@@ -10,7 +10,7 @@ use crate::types::{Offset, Timestamp};
 
 /// The inputs of an assessment that are not in the log's view.
 #[derive(Clone, Copy, Debug)]
-pub struct Standing {
+pub struct CleanerState {
     /// From `cleaner-offset-checkpoint`.
     pub checkpoint: Option<Offset>,
     /// The exclusive end of the records that are both durable and outside open transactions. A
@@ -42,7 +42,7 @@ pub struct Assessment {
 /// The properties of a sealed segment that the plan uses.
 #[derive(Clone, Copy, Debug)]
 struct SegmentFacts {
-    base: Offset,
+    base_offset: Offset,
     /// The base offset of the next segment.
     end: Offset,
     len: u64,
@@ -70,13 +70,13 @@ impl Assessment {
 pub fn assess(
     view: &LogView,
     settings: &TopicSettings,
-    standing: &Standing,
+    state: &CleanerState,
 ) -> io::Result<Assessment> {
-    let (from, checkpoint_invalid) = first_dirty(view, standing.checkpoint);
+    let (from, checkpoint_invalid) = first_dirty(view, state.checkpoint);
     let facts = gather(view, settings, from)?;
-    let active_base = view.segments.active.base;
-    let plan = Plan { facts: &facts, active_base, settings, standing, from };
-    Ok(Assessment { checkpoint_invalid, ..plan.make() })
+    let active_base = view.segments.active.base_offset;
+    let plan = Plan { facts: &facts, active_base, settings, state, from };
+    Ok(Assessment { checkpoint_invalid, ..plan.assess() })
 }
 
 /// Returns the first dirty offset, and whether the checkpoint was invalid.
@@ -94,10 +94,12 @@ fn gather(view: &LogView, settings: &TopicSettings, from: Offset) -> io::Result<
     let sealed = &view.segments.sealed;
     let mut facts = Vec::with_capacity(sealed.len());
     for (number, segment) in sealed.iter().enumerate() {
-        let end = sealed.get(number + 1).map_or(view.segments.active.base, |next| next.base);
+        let end = sealed
+            .get(number + 1)
+            .map_or(view.segments.active.base_offset, |next| next.base_offset);
         let dirty = end > from;
         let mut segment_facts = SegmentFacts {
-            base: segment.base,
+            base_offset: segment.base_offset,
             end,
             len: segment.sealed_len,
             largest: Timestamp::NONE,
@@ -108,7 +110,7 @@ fn gather(view: &LogView, settings: &TopicSettings, from: Offset) -> io::Result<
                 segment.verified_largest(segment.largest_timestamp()?)?.timestamp;
         }
         if dirty && settings.max_compaction_lag_ms < i64::MAX {
-            let first = segment.scan_once(segment.base, segment.sealed_len)?.next()?;
+            let first = segment.scan_once(segment.base_offset, segment.sealed_len)?.next()?;
             segment_facts.first_batch = first.map_or(Timestamp::NONE, |first| first.max_timestamp);
         }
         facts.push(segment_facts);
@@ -120,30 +122,31 @@ struct Plan<'p> {
     facts: &'p [SegmentFacts],
     active_base: Offset,
     settings: &'p TopicSettings,
-    standing: &'p Standing,
+    state: &'p CleanerState,
     from: Offset,
 }
 
 impl Plan<'_> {
-    fn make(&self) -> Assessment {
+    fn assess(&self) -> Assessment {
         let too_young = self.first_too_young();
-        let bound = too_young.map_or(self.active_base, |young| young.base);
-        let to = self.segment_start(self.standing.settled.min(bound)).max(self.from);
+        let bound = too_young.map_or(self.active_base, |young| young.base_offset);
+        let to = self.segment_start(self.state.settled.min(bound)).max(self.from);
         let is_empty = to <= self.from;
-        let dirty = |facts: &&SegmentFacts| !is_empty && facts.end > self.from && facts.base < to;
-        let clean = |facts: &&SegmentFacts| facts.base < self.from;
+        let dirty =
+            |facts: &&SegmentFacts| !is_empty && facts.end > self.from && facts.base_offset < to;
+        let clean = |facts: &&SegmentFacts| facts.base_offset < self.from;
         let bytes = |facts: &SegmentFacts| facts.len;
         let oldest = self.oldest_dirty_batch();
         let lag_ms = self.settings.max_compaction_lag_ms;
-        let wanted = oldest.map(|oldest| Timestamp::new(oldest.get().saturating_add(lag_ms)));
+        let due_at = oldest.map(|oldest| Timestamp::new(oldest.get().saturating_add(lag_ms)));
         let old_enough = too_young.map(|young| {
             let lag_ms = self.settings.min_compaction_lag_ms;
             Timestamp::new(young.largest.get().saturating_add(lag_ms))
         });
-        let now = self.standing.now;
-        let overdue_ms = wanted.map_or(0, |wanted| now.get().saturating_sub(wanted.get()).max(0));
-        let is_to_come = |look: &Timestamp| *look >= now && look.get() < i64::MAX;
-        let looks = [wanted, old_enough].into_iter().flatten().filter(is_to_come);
+        let now = self.state.now;
+        let overdue_ms = due_at.map_or(0, |due_at| now.get().saturating_sub(due_at.get()).max(0));
+        let is_in_future = |time: &Timestamp| *time >= now && time.get() < i64::MAX;
+        let times = [due_at, old_enough].into_iter().flatten().filter(is_in_future);
         Assessment {
             range: DirtyRange { from: self.from, to },
             clean_bytes: self.facts.iter().filter(clean).map(bytes).sum(),
@@ -151,7 +154,7 @@ impl Plan<'_> {
             overdue_ms,
             checkpoint_invalid: false,
             // A lag expires once it is exceeded, not when it is reached.
-            next_look: looks.min().map(|look| Timestamp::new(look.get() + 1)),
+            next_look: times.min().map(|time| Timestamp::new(time.get() + 1)),
             waits_for_settled: self.from < self.active_base && to < bound,
         }
     }
@@ -162,7 +165,7 @@ impl Plan<'_> {
         if lag_ms <= 0 {
             return None;
         }
-        let old_before = self.standing.now.get().saturating_sub(lag_ms);
+        let old_before = self.state.now.get().saturating_sub(lag_ms);
         let mut dirty = self.facts.iter().filter(|facts| facts.end > self.from);
         dirty.find(|facts| facts.largest.get() > old_before)
     }
@@ -180,8 +183,8 @@ impl Plan<'_> {
         if offset >= self.active_base {
             return self.active_base;
         }
-        let mut holders = self.facts.iter().rev().filter(|facts| facts.base <= offset);
-        holders.next().map_or(self.from, |holder| holder.base)
+        let mut holders = self.facts.iter().rev().filter(|facts| facts.base_offset <= offset);
+        holders.next().map_or(self.from, |holder| holder.base_offset)
     }
 }
 

@@ -13,16 +13,16 @@
 //!
 //! A retained message of magic 0 or 1 is converted to a magic 2 batch, as in Kafka 4.
 
-use super::key_map::{KEYS_AT_A_TIME, KeyHash, KeyMap};
+use super::key_map::{KeyHash, KeyMap, PREFETCH_KEYS};
 use super::last_records::LastRecords;
 use super::rewrite::{self, rewrite_batch, rewrite_messages};
 use super::spill::NumberedRecords;
 use super::superseded::Superseded;
-use super::transactions::{MarkerFate, Transactions};
+use super::transactions::{CleanedTransactions, MarkerRetention};
 use crate::log::codec::batch::{BatchHeader, HEADER_LEN};
 use crate::log::codec::legacy::{LegacyDamage, LegacyMessages};
 use crate::log::codec::marker::read_marker;
-use crate::log::codec::reader::{ReadRecordError, STORED_BYTES_MAX, each_record};
+use crate::log::codec::reader::{ReadRecordError, STORED_BYTES_MAX, for_each_record};
 use crate::log::codec::record::Record;
 use crate::log::codec::scan::{BatchDamage, StoredBatch};
 use crate::log::format::aborted_index::AbortedEntry;
@@ -44,12 +44,12 @@ pub(super) struct Rules<'r> {
     pub(super) keys: &'r KeyMap,
     /// The offsets that the map has shown to be superseded.
     pub(super) superseded: &'r Superseded,
-    pub(super) producers: &'r LastRecords,
+    pub(super) last_records: &'r LastRecords,
 }
 
 /// Why a batch cannot be read.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum BatchProblem {
+pub(super) enum FilterError {
     #[error(transparent)]
     Damage(#[from] BatchDamage),
     #[error(transparent)]
@@ -62,7 +62,7 @@ pub(super) enum BatchProblem {
 
 /// Statistics of a round.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
+pub struct CleanerStats {
     /// Bytes of batches read.
     pub bytes_read: u64,
     /// Bytes of batches retained.
@@ -84,12 +84,12 @@ enum Empty {
 #[derive(Debug)]
 pub(super) struct Filter<'r> {
     rules: Rules<'r>,
-    transactions: &'r mut Transactions,
+    transactions: &'r mut CleanedTransactions,
     /// The records of the current batch and which are retained; fields so that their buffers are
     /// reused.
     records: Vec<Candidate>,
     kept: Vec<bool>,
-    tally: &'r mut Tally,
+    stats: &'r mut CleanerStats,
     /// Set if the keys did not fit the map. Every record of the log must then be filtered in order.
     numbered: Option<&'r mut NumberedRecords>,
 }
@@ -104,7 +104,7 @@ struct Candidate {
 
 /// A summary of the retained records of a batch; `Filter::kept` has the decision for each.
 #[derive(Clone, Copy, Debug, Default)]
-struct Found {
+struct Retained {
     kept: usize,
     tombstones: bool,
 }
@@ -112,10 +112,10 @@ struct Found {
 impl<'r> Filter<'r> {
     pub(super) fn new(
         rules: Rules<'r>,
-        transactions: &'r mut Transactions,
-        tally: &'r mut Tally,
+        transactions: &'r mut CleanedTransactions,
+        stats: &'r mut CleanerStats,
     ) -> Self {
-        Self { rules, transactions, records: Vec::new(), kept: Vec::new(), tally, numbered: None }
+        Self { rules, transactions, records: Vec::new(), kept: Vec::new(), stats, numbered: None }
     }
 
     /// Uses `numbered`, if present, instead of the map.
@@ -124,47 +124,47 @@ impl<'r> Filter<'r> {
     }
 
     /// As [`CleanedTransactions::add_aborted`].
-    pub(super) fn announce(&mut self, entries: Vec<AbortedEntry>) {
-        self.transactions.announce(entries);
+    pub(super) fn add_aborted(&mut self, entries: Vec<AbortedEntry>) {
+        self.transactions.add_aborted(entries);
     }
 
     /// Appends the retained part of `batch`, if any, to `out`. Returns the entry for the
     /// transaction index, if one is needed.
-    pub(super) fn pass(
+    pub(super) fn filter_batch(
         &mut self,
         batch: &StoredBatch<'_>,
         out: &mut Vec<u8>,
-    ) -> Result<Option<AbortedEntry>, BatchProblem> {
+    ) -> Result<Option<AbortedEntry>, FilterError> {
         let before = out.len();
-        self.tally.bytes_read += batch.bytes().len() as u64;
+        self.stats.bytes_read += batch.bytes().len() as u64;
         let aborted = match batch.header() {
             None => {
                 batch.verify()?;
-                self.pass_messages(batch, out)?;
+                self.filter_messages(batch, out)?;
                 None
             }
             Some(header) if header.is_control() => {
                 batch.verify()?;
-                self.pass_control(&header, batch, out)?
+                self.filter_control(&header, batch, out)?
             }
             Some(header) => {
-                self.pass_data(&header, batch, out)?;
+                self.filter_data(&header, batch, out)?;
                 None
             }
         };
-        self.tally.bytes_kept += (out.len() - before) as u64;
+        self.stats.bytes_kept += (out.len() - before) as u64;
         Ok(aborted)
     }
 
-    fn pass_data(
+    fn filter_data(
         &mut self,
         header: &BatchHeader,
         batch: &StoredBatch<'_>,
         out: &mut Vec<u8>,
-    ) -> Result<(), BatchProblem> {
+    ) -> Result<(), FilterError> {
         let first_number = self.advance(header.records_count.unsigned_abs().into());
-        let is_aborted = self.transactions.pass_data(header);
-        if !is_aborted && self.rules.supersede_all_of(header) {
+        let is_aborted = self.transactions.on_data_batch(header);
+        if !is_aborted && self.rules.is_fully_superseded(header) {
             // The checksum was verified when the keys were mapped, and no record of the batch is
             // rewritten.
             self.count(header.records_count, 0);
@@ -181,31 +181,33 @@ impl<'r> Filter<'r> {
             out.extend_from_slice(batch.bytes());
             return Ok(());
         }
-        let found = self.look_at_records(header, batch, first_number)?;
-        self.count(header.records_count, found.kept as i32);
-        if found.kept == 0 {
+        let retained = self.decide_records(header, batch, first_number)?;
+        self.count(header.records_count, retained.kept as i32);
+        if retained.kept == 0 {
             self.finish_empty(header, out);
             return Ok(());
         }
-        let horizon = self.new_horizon(header, found.tombstones);
-        if horizon.is_none() && found.kept == self.kept.len() {
+        let horizon = self.new_horizon(header, retained.tombstones);
+        if horizon.is_none() && retained.kept == self.kept.len() {
             out.extend_from_slice(batch.bytes());
             return Ok(());
         }
         Ok(rewrite_batch(header, batch, &self.kept, horizon, out)?)
     }
 
-    fn pass_control(
+    fn filter_control(
         &mut self,
         header: &BatchHeader,
         batch: &StoredBatch<'_>,
         out: &mut Vec<u8>,
-    ) -> Result<Option<AbortedEntry>, BatchProblem> {
-        let fate = self.transactions.pass_control(header, read_marker(header, batch.bytes()));
-        let unneeded = fate == MarkerFate::Unneeded;
-        let goes = unneeded && header.delete_horizon().is_some_and(|due| due <= self.rules.now);
-        self.count(header.records_count, if goes { 0 } else { header.records_count });
-        if goes || header.records_count == 0 {
+    ) -> Result<Option<AbortedEntry>, FilterError> {
+        let retention =
+            self.transactions.on_control_batch(header, read_marker(header, batch.bytes()));
+        let unneeded = retention == MarkerRetention::Unneeded;
+        let is_removed =
+            unneeded && header.delete_horizon().is_some_and(|due| due <= self.rules.now);
+        self.count(header.records_count, if is_removed { 0 } else { header.records_count });
+        if is_removed || header.records_count == 0 {
             self.finish_empty(header, out);
         } else if let Some(horizon) = self.new_horizon(header, unneeded) {
             self.kept.clear();
@@ -214,73 +216,73 @@ impl<'r> Filter<'r> {
         } else {
             out.extend_from_slice(batch.bytes());
         }
-        match fate {
-            MarkerFate::NeededAbort(entry) => Ok(Some(entry)),
-            MarkerFate::Needed | MarkerFate::Unneeded => Ok(None),
+        match retention {
+            MarkerRetention::NeededAbort(entry) => Ok(Some(entry)),
+            MarkerRetention::Needed | MarkerRetention::Unneeded => Ok(None),
         }
     }
 
-    fn pass_messages(
+    fn filter_messages(
         &mut self,
         batch: &StoredBatch<'_>,
         out: &mut Vec<u8>,
-    ) -> Result<(), BatchProblem> {
+    ) -> Result<(), FilterError> {
         let messages = LegacyMessages::read(batch, STORED_BYTES_MAX)?;
         self.records.clear();
         let candidates = messages.iter().map(|m| self.rules.candidate(m.offset, m.key, m.value));
         self.records.extend(candidates);
         let first_number = self.advance(self.records.len() as u64);
-        let found = self.judge(first_number, self.rules.keep_legacy_tombstones);
-        self.count(self.kept.len() as i32, found.kept as i32);
-        if batch.last_offset() >= self.rules.clean_end && found.kept == self.kept.len() {
+        let retained = self.decide_by_key(first_number, self.rules.keep_legacy_tombstones);
+        self.count(self.kept.len() as i32, retained.kept as i32);
+        if batch.last_offset() >= self.rules.clean_end && retained.kept == self.kept.len() {
             out.extend_from_slice(batch.bytes());
-        } else if found.kept > 0 {
-            let horizon = found.tombstones.then(|| self.rules.horizon());
+        } else if retained.kept > 0 {
+            let horizon = retained.tombstones.then(|| self.rules.horizon());
             rewrite_messages(batch, &messages, &self.kept, horizon, out)?;
         }
         Ok(())
     }
 
-    fn look_at_records(
+    fn decide_records(
         &mut self,
         header: &BatchHeader,
         batch: &StoredBatch<'_>,
         first_number: u64,
-    ) -> Result<Found, ReadRecordError> {
+    ) -> Result<Retained, ReadRecordError> {
         let records = &batch.bytes()[HEADER_LEN..];
         let keep_tombstones = header.delete_horizon().is_none_or(|due| self.rules.now < due);
-        if self.rules.know_all_of(header) {
-            return self.look_up_offsets(header, records, keep_tombstones);
+        if self.rules.covers(header) {
+            return self.decide_by_offset(header, records, keep_tombstones);
         }
         self.records.clear();
         let (rules, candidates) = (self.rules, &mut self.records);
-        each_record(header, records, STORED_BYTES_MAX, |record| {
+        for_each_record(header, records, STORED_BYTES_MAX, |record| {
             let offset = record.offset(header);
             candidates.push(rules.candidate(offset, record.key, record.value));
         })?;
-        Ok(self.judge(first_number, keep_tombstones))
+        Ok(self.decide_by_key(first_number, keep_tombstones))
     }
 
     /// Decides for each record of a batch whose offsets are covered by the bitmap of superseded
     /// records.
-    fn look_up_offsets(
+    fn decide_by_offset(
         &mut self,
         header: &BatchHeader,
         records: &[u8],
         keep_tombstones: bool,
-    ) -> Result<Found, ReadRecordError> {
+    ) -> Result<Retained, ReadRecordError> {
         self.kept.clear();
-        let mut found = Found::default();
+        let mut retained = Retained::default();
         let (superseded, kept) = (self.rules.superseded, &mut self.kept);
-        each_record(header, records, STORED_BYTES_MAX, |record: &Record<'_>| {
+        for_each_record(header, records, STORED_BYTES_MAX, |record: &Record<'_>| {
             let is_tombstone = record.value.is_none();
-            let keep = !superseded.has(record.offset(header))
+            let keep = !superseded.contains(record.offset(header))
                 && record.key.is_some()
                 && (!is_tombstone || keep_tombstones);
-            found.add(keep, is_tombstone);
+            retained.add(keep, is_tombstone);
             kept.push(keep);
         })?;
-        Ok(found)
+        Ok(retained)
     }
 
     /// Returns the number of the first of the next `count` records.
@@ -289,7 +291,7 @@ impl<'r> Filter<'r> {
     }
 
     /// Decides for each record whether it is retained.
-    fn judge(&mut self, first_number: u64, keep_tombstones: bool) -> Found {
+    fn decide_by_key(&mut self, first_number: u64, keep_tombstones: bool) -> Retained {
         if let Some(numbered) = &self.numbered {
             for (number, record) in (first_number..).zip(&mut self.records) {
                 // Dropping the key removes the record, as a lookup in the map would.
@@ -297,16 +299,16 @@ impl<'r> Filter<'r> {
             }
         }
         self.kept.clear();
-        let mut found = Found::default();
-        for records in self.records.chunks(KEYS_AT_A_TIME) {
-            self.rules.keys.fetch(records.iter().filter_map(|record| record.key));
+        let mut retained = Retained::default();
+        for records in self.records.chunks(PREFETCH_KEYS) {
+            self.rules.keys.prefetch(records.iter().filter_map(|record| record.key));
             for record in records {
                 let keep = self.rules.keep(record, keep_tombstones);
-                found.add(keep, record.is_tombstone);
+                retained.add(keep, record.is_tombstone);
                 self.kept.push(keep);
             }
         }
-        found
+        retained
     }
 
     /// Returns the delete horizon to set now, if the batch needs one. None is set beyond the mapped
@@ -317,18 +319,18 @@ impl<'r> Filter<'r> {
     }
 
     fn finish_empty(&self, header: &BatchHeader, out: &mut Vec<u8>) {
-        if self.rules.fate_if_empty(header) == Empty::Kept {
+        if self.rules.retention_if_empty(header) == Empty::Kept {
             rewrite::write_empty(header, out);
         }
     }
 
     fn count(&mut self, read: i32, kept: i32) {
-        self.tally.records_read += u64::from(read.unsigned_abs());
-        self.tally.records_kept += u64::from(kept.unsigned_abs());
+        self.stats.records_read += u64::from(read.unsigned_abs());
+        self.stats.records_kept += u64::from(kept.unsigned_abs());
     }
 }
 
-impl Found {
+impl Retained {
     fn add(&mut self, kept: bool, is_tombstone: bool) {
         self.kept += usize::from(kept);
         self.tombstones |= kept && is_tombstone;
@@ -342,14 +344,14 @@ impl Rules<'_> {
     }
 
     /// True if every record of the batch is superseded.
-    fn supersede_all_of(&self, header: &BatchHeader) -> bool {
-        self.know_all_of(header)
+    fn is_fully_superseded(&self, header: &BatchHeader) -> bool {
+        self.covers(header)
             && self.superseded.count(header) == u64::from(header.records_count.unsigned_abs())
     }
 
     /// True if the bitmap of superseded records covers the whole batch.
-    fn know_all_of(&self, header: &BatchHeader) -> bool {
-        header.last_offset() < self.clean_end && self.superseded.knows(header)
+    fn covers(&self, header: &BatchHeader) -> bool {
+        header.last_offset() < self.clean_end && self.superseded.covers(header)
     }
 
     #[inline]
@@ -358,17 +360,21 @@ impl Rules<'_> {
             return true;
         }
         let is_newest = |key| self.keys.get(key).is_none_or(|newest| record.offset >= newest);
-        let may_stay = !record.is_tombstone || keep_tombstones;
-        may_stay && record.key.is_some_and(is_newest)
+        let may_be_kept = !record.is_tombstone || keep_tombstones;
+        may_be_kept && record.key.is_some_and(is_newest)
     }
 
     fn horizon(&self) -> Timestamp {
         Timestamp::new(self.now.get().saturating_add(self.delete_retention_ms))
     }
 
-    fn fate_if_empty(&self, header: &BatchHeader) -> Empty {
+    fn retention_if_empty(&self, header: &BatchHeader) -> Empty {
         let ends_round = header.last_offset().plus(1) == self.round_end;
-        if ends_round || self.producers.need(header) { Empty::Kept } else { Empty::Dropped }
+        if ends_round || self.last_records.is_last_batch(header) {
+            Empty::Kept
+        } else {
+            Empty::Dropped
+        }
     }
 }
 

@@ -19,7 +19,7 @@ pub(super) struct SegmentSize {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Sum {
+struct GroupSize {
     base: Offset,
     len: u64,
     entries: EntryCounts,
@@ -28,35 +28,39 @@ struct Sum {
 /// Partitions the segments into consecutive groups.
 pub(super) fn group(segments: &[SegmentSize], settings: &TopicSettings) -> Vec<Range<usize>> {
     let mut groups: Vec<Range<usize>> = Vec::new();
-    let mut sum: Option<Sum> = None;
+    let mut size: Option<GroupSize> = None;
     for (number, segment) in segments.iter().enumerate() {
-        match (&mut sum, groups.last_mut()) {
-            (Some(sum), Some(group)) if fits(sum, segment, settings) => {
+        match (&mut size, groups.last_mut()) {
+            (Some(size), Some(group)) if fits(size, segment, settings) => {
                 group.end = number + 1;
-                sum.len += segment.len;
-                sum.entries.offsets += segment.entries.offsets;
-                sum.entries.times += segment.entries.times;
+                size.len += segment.len;
+                size.entries.offsets += segment.entries.offsets;
+                size.entries.times += segment.entries.times;
             }
             _ => {
                 groups.push(number..number + 1);
-                sum = Some(Sum { base: segment.base, len: segment.len, entries: segment.entries });
+                size = Some(GroupSize {
+                    base: segment.base,
+                    len: segment.len,
+                    entries: segment.entries,
+                });
             }
         }
     }
     groups
 }
 
-fn fits(sum: &Sum, next: &SegmentSize, settings: &TopicSettings) -> bool {
+fn fits(size: &GroupSize, next: &SegmentSize, settings: &TopicSettings) -> bool {
     let segment_bytes = u64::try_from(settings.segment_bytes).unwrap_or(0);
     let index_bytes = usize::try_from(settings.segment_index_bytes).unwrap_or(0);
-    let offsets = sum.entries.offsets + next.entries.offsets;
-    let times = sum.entries.times + next.entries.times;
-    let reach = next.end.get() - 1 - sum.base.get();
-    sum.len + next.len <= segment_bytes
+    let offsets = size.entries.offsets + next.entries.offsets;
+    let times = size.entries.times + next.entries.times;
+    let relative_offset = next.end.get() - 1 - size.base.get();
+    size.len + next.len <= segment_bytes
         && offsets * offset_index::ENTRY_LEN <= index_bytes
         && times * time_index::ENTRY_LEN <= index_bytes
         // An empty segment needs no index entry, so its offsets do not matter.
-        && (next.len == 0 || reach <= i64::from(i32::MAX))
+        && (next.len == 0 || relative_offset <= i64::from(i32::MAX))
 }
 
 #[cfg(test)]
@@ -81,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn neighbours_join_up_to_the_size_of_a_segment() {
+    fn adjacent_segments_are_grouped_up_to_the_segment_size() {
         let segments = [segment(0, 10, 40), segment(10, 20, 60), segment(20, 30, 1)];
         assert_eq!(ends(&segments, &settings(100, 1000)), [2, 3]);
         assert_eq!(ends(&segments, &settings(101, 1000)), [3]);

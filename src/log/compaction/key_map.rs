@@ -14,14 +14,14 @@ use std::sync::Arc;
 
 use twox_hash::XxHash3_128;
 
-use crate::env::{ByteBudget, BytePermit, give_way};
+use crate::env::{ByteBudget, BytePermit, yield_now};
 use crate::types::Offset;
 
 const SLOT_BYTES: usize = size_of::<Slot>();
 /// The size of a prefetch group, whose slots stay in the L1 cache until they are used.
-pub(super) const KEYS_AT_A_TIME: usize = 128;
+pub(super) const PREFETCH_KEYS: usize = 128;
 /// Slots that are initialised or moved between two yields; a large map takes 100 ms to grow.
-const SLOTS_AT_A_TIME: usize = 4096;
+const SLOTS_PER_YIELD: usize = 4096;
 /// The size of the first allocation, in slots.
 const SLOTS_MIN: usize = 1 << 10;
 /// The map grows at this load, even if the configured load factor is higher, to keep probe
@@ -61,14 +61,14 @@ impl KeyHash {
 struct Slot {
     hash: KeyHash,
     /// The offset plus one; zero for a free slot.
-    offset_and_one: u64,
+    offset_plus_one: u64,
 }
 
 impl Slot {
     /// `None` for a free slot.
     #[inline]
     fn offset(&self) -> Option<Offset> {
-        self.offset_and_one.checked_sub(1).map(|offset| Offset::new(offset.cast_signed()))
+        self.offset_plus_one.checked_sub(1).map(|offset| Offset::new(offset.cast_signed()))
     }
 }
 
@@ -124,14 +124,14 @@ impl KeyMap {
     /// Prefetches the slots of up to [`PREFETCH_KEYS`] keys. The loads are independent, so the
     /// processor overlaps their cache misses.
     #[inline]
-    pub(super) fn fetch(&self, hashes: impl Iterator<Item = KeyHash>) {
+    pub(super) fn prefetch(&self, hashes: impl Iterator<Item = KeyHash>) {
         if self.slots.is_empty() {
             return;
         }
         let touched = hashes.fold(0, |touched, hash| {
             let slot = &self.slots[self.first_slot(hash)];
             // Touch both ends, since a slot may span two cache lines.
-            touched ^ slot.hash.0[0] ^ slot.offset_and_one
+            touched ^ slot.hash.0[0] ^ slot.offset_plus_one
         });
         black_box(touched);
     }
@@ -155,12 +155,12 @@ impl KeyMap {
         let older = self.slots[at].offset();
         if older.is_none() {
             if self.used >= self.keys_before_growth() {
-                self.make_room()?;
+                self.ensure_capacity()?;
                 at = self.find(hash);
             }
             self.used += 1;
         }
-        self.slots[at] = Slot { hash, offset_and_one: offset.get().cast_unsigned() + 1 };
+        self.slots[at] = Slot { hash, offset_plus_one: offset.get().cast_unsigned() + 1 };
         Ok(older)
     }
 
@@ -177,7 +177,7 @@ impl KeyMap {
         let mut at = self.first_slot(hash);
         loop {
             let slot = &self.slots[at];
-            if slot.offset_and_one == 0 || slot.hash == hash {
+            if slot.offset_plus_one == 0 || slot.hash == hash {
                 return at;
             }
             at += 1;
@@ -198,7 +198,7 @@ impl KeyMap {
     }
 
     /// Grows the map or, if it cannot grow, allows it to fill up to the load factor.
-    fn make_room(&mut self) -> Result<(), Full> {
+    fn ensure_capacity(&mut self) -> Result<(), Full> {
         let Err(full) = self.grow() else { return Ok(()) };
         if self.used < self.keys_at(self.limits.load_factor) { Ok(()) } else { Err(full) }
     }
@@ -214,15 +214,15 @@ impl KeyMap {
         let permit = self.budget.try_take(len * SLOT_BYTES).ok_or(Full::Memory)?;
         let old = std::mem::replace(&mut self.slots, Vec::with_capacity(len));
         while self.slots.len() < len {
-            self.slots.resize(len.min(self.slots.len() + SLOTS_AT_A_TIME), Slot::default());
-            give_way();
+            self.slots.resize(len.min(self.slots.len() + SLOTS_PER_YIELD), Slot::default());
+            yield_now();
         }
-        for some in old.chunks(SLOTS_AT_A_TIME) {
-            for slot in some.iter().filter(|slot| slot.offset_and_one != 0) {
+        for slots in old.chunks(SLOTS_PER_YIELD) {
+            for slot in slots.iter().filter(|slot| slot.offset_plus_one != 0) {
                 let at = self.find(slot.hash);
                 self.slots[at] = *slot;
             }
-            give_way();
+            yield_now();
         }
         self.permit = Some(permit);
         Ok(())
@@ -239,7 +239,7 @@ mod tests {
         }
 
         fn get_key(&self, key: &[u8]) -> Option<Offset> {
-            self.fetch([self.hash(key)].into_iter());
+            self.prefetch([self.hash(key)].into_iter());
             self.get(self.hash(key))
         }
     }
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn offset_zero_and_the_empty_key_count() {
+    fn offset_zero_and_the_empty_key_are_stored() {
         let mut map = map(1 << 20, 1 << 20);
         assert_eq!(map.get_key(b""), None);
         map.put_key(b"", Offset::ZERO).expect("the map has capacity");
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_map_takes_no_memory_and_a_dropped_one_gives_it_back() {
+    fn memory_is_taken_on_first_insert_and_released_on_drop() {
         let budget = ByteBudget::new(1 << 20);
         let limits = KeyMapLimits { bytes_max: 1 << 20, load_factor: 0.9 };
         let mut map = KeyMap::new(limits, Arc::clone(&budget), 7);
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_map_takes_known_keys_and_refuses_new_ones() {
+    fn a_full_map_updates_known_keys_and_rejects_new_ones() {
         let mut map = map(2_000 * SLOT_BYTES, 1 << 20);
         let fits =
             (0..).take_while(|key: &u32| map.put_key(&key.to_be_bytes(), Offset::ZERO).is_ok());

@@ -23,7 +23,7 @@ impl LastRecords {
     }
 
     /// True if a producer's state depends on this batch.
-    pub(super) fn need(&self, header: &BatchHeader) -> bool {
+    pub(super) fn is_last_batch(&self, header: &BatchHeader) -> bool {
         let at = self.0.binary_search_by_key(&header.producer_id, |(id, _)| *id);
         header.has_producer_id()
             && match at.ok().map(|at| &self.0[at].1) {

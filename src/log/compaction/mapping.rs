@@ -1,16 +1,16 @@
 //! The first pass of a round: finds the newest offset of each key in the dirty part of a log
 //! (Kafka's `buildOffsetMap`).
 
-use super::key_map::{Full, KEYS_AT_A_TIME, KeyHash, KeyMap};
+use super::key_map::{Full, KeyHash, KeyMap, PREFETCH_KEYS};
 use super::source::{CleaningSource, SegmentScan};
 use super::spill::Spill;
 use super::superseded::Superseded;
-use super::transactions::Transactions;
-use super::{CleanError, DirtyRange, Pace};
+use super::transactions::CleanedTransactions;
+use super::{CleanError, DirtyRange, Throttler};
 use crate::log::codec::batch::{BatchHeader, HEADER_LEN};
 use crate::log::codec::legacy::LegacyMessages;
 use crate::log::codec::marker::read_marker;
-use crate::log::codec::reader::each_record;
+use crate::log::codec::reader::for_each_record;
 use crate::log::codec::record::Record;
 use crate::log::codec::scan::StoredBatch;
 use crate::log::segment::Segment;
@@ -24,9 +24,9 @@ pub(super) struct Mapping<'m> {
     pub(super) keys: &'m mut KeyMap,
     pub(super) target: Target<'m>,
     pub(super) read_bytes: usize,
-    pub(super) pace: &'m dyn Pace,
+    pub(super) throttler: &'m dyn Throttler,
     /// The keys of the current batch; a field so that its buffer is reused.
-    pub(super) found: Vec<FoundKey>,
+    pub(super) found: Vec<RecordKey>,
 }
 
 /// The destination of the keys.
@@ -38,7 +38,7 @@ pub(super) enum Target<'m> {
 }
 
 /// The key of one record.
-pub(super) struct FoundKey {
+pub(super) struct RecordKey {
     hash: KeyHash,
     offset: Offset,
     /// The index of the record in its batch.
@@ -46,13 +46,13 @@ pub(super) struct FoundKey {
 }
 
 /// The map became full within a batch.
-struct Stopped(Full);
+struct MapFull(Full);
 
 /// The progress of the pass.
-struct Place {
+struct Progress {
     /// The offset after the last batch whose keys are all in the map.
     end: Offset,
-    transactions: Transactions,
+    transactions: CleanedTransactions,
 }
 
 impl Mapping<'_> {
@@ -60,61 +60,61 @@ impl Mapping<'_> {
     /// batch. Blocks.
     pub(super) fn run(mut self) -> Result<Offset, CleanError> {
         let DirtyRange { from, to } = self.range;
-        let mut place = Place { end: from, transactions: Transactions::default() };
+        let mut progress = Progress { end: from, transactions: CleanedTransactions::default() };
         for (segment, end) in self.source.segments_between(from, to) {
-            if let Some(Stopped(full)) = self.map_segment(&segment, end, &mut place)? {
+            if let Some(MapFull(full)) = self.map_segment(&segment, end, &mut progress)? {
                 return match full {
-                    _ if place.end > from => Ok(place.end),
-                    Full::Limit => Err(CleanError::KeysDoNotFit { offset: place.end }),
+                    _ if progress.end > from => Ok(progress.end),
+                    Full::Limit => Err(CleanError::KeysDoNotFit { offset: progress.end }),
                     Full::Memory => Err(CleanError::NoMemory),
                 };
             }
             // An earlier cleaning may have left a gap before the next segment.
-            place.end = place.end.max(end);
+            progress.end = progress.end.max(end);
         }
-        Ok(place.end)
+        Ok(progress.end)
     }
 
     fn map_segment(
         &mut self,
         segment: &Segment,
         end: Offset,
-        place: &mut Place,
-    ) -> Result<Option<Stopped>, CleanError> {
+        progress: &mut Progress,
+    ) -> Result<Option<MapFull>, CleanError> {
         let mut scan =
             SegmentScan::begin(self.source, segment, end, self.range.from, self.read_bytes)?;
-        let mut aborted = self.source.aborted_in(segment.base.max(self.range.from)..end);
+        let mut aborted = self.source.aborted_in(segment.base_offset.max(self.range.from)..end);
         loop {
             let Some(batch) = scan.next()? else { return Ok(None) };
             let (len, last_offset) = (batch.bytes().len(), batch.last_offset());
             if matches!(self.target, Target::Map(_)) {
                 // Count the dirty part only once for this pass, even if it is read again for the
                 // spill file.
-                self.pace.has_read(len as u64);
+                self.throttler.has_read(len as u64);
             }
-            self.pace.go_on(len as u64).map_err(|_| CleanError::Stopped)?;
+            self.throttler.go_on(len as u64).map_err(|_| CleanError::Stopped)?;
             if let Err(damage) = batch.verify() {
                 return Err(scan.damaged(len, damage));
             }
-            place.transactions.announce(aborted.due_at(&batch)?);
+            progress.transactions.add_aborted(aborted.due_at(&batch)?);
             self.found.clear();
             let records = match batch.header() {
                 None => self.find_in_messages(&batch),
                 Some(header) if header.is_control() => {
                     let marker = read_marker(&header, batch.bytes());
-                    place.transactions.pass_control(&header, marker);
+                    progress.transactions.on_control_batch(&header, marker);
                     Ok(0)
                 }
-                Some(header) if place.transactions.pass_data(&header) => {
+                Some(header) if progress.transactions.on_data_batch(&header) => {
                     Ok(header.records_count.unsigned_abs())
                 }
                 Some(header) => self.find_in_records(&header, &batch),
             };
             let records = records.map_err(|reason| scan.damaged(len, reason))?;
             if let Err(full) = self.put_found(records)? {
-                return Ok(Some(Stopped(full)));
+                return Ok(Some(MapFull(full)));
             }
-            place.end = place.end.max(last_offset.plus(1));
+            progress.end = progress.end.max(last_offset.plus(1));
         }
     }
 
@@ -130,15 +130,14 @@ impl Mapping<'_> {
             self.found(record.offset(header), count, record.key);
             count += 1;
         };
-        each_record(header, records, bytes_max, found).map_err(|problem| problem.to_string())?;
+        for_each_record(header, records, bytes_max, found).map_err(|error| error.to_string())?;
         Ok(count)
     }
 
     /// Returns the number of messages.
     fn find_in_messages(&mut self, batch: &StoredBatch<'_>) -> Result<u32, String> {
         let bytes_max = compacted_bytes_max(&self.source.settings);
-        let messages =
-            LegacyMessages::read(batch, bytes_max).map_err(|problem| problem.to_string())?;
+        let messages = LegacyMessages::read(batch, bytes_max).map_err(|error| error.to_string())?;
         let mut count = 0;
         for message in messages.iter() {
             self.found(message.offset, count, message.key);
@@ -152,7 +151,7 @@ impl Mapping<'_> {
         if let Some(key) = key
             && offset >= self.range.from
         {
-            self.found.push(FoundKey { hash: self.keys.hash(key), offset, index });
+            self.found.push(RecordKey { hash: self.keys.hash(key), offset, index });
         }
     }
 
@@ -162,8 +161,8 @@ impl Mapping<'_> {
             Target::Map(superseded) => Ok(put_in_map(&self.found, self.keys, superseded)),
             Target::Spill(spill) => match spill.number(records.into()) {
                 Ok(first) => {
-                    let put = |key: &FoundKey| spill.put(key.hash, first + u64::from(key.index));
-                    self.found.iter().try_for_each(put).map(Ok).map_err(CleanError::of_write)
+                    let put = |key: &RecordKey| spill.put(key.hash, first + u64::from(key.index));
+                    self.found.iter().try_for_each(put).map(Ok).map_err(CleanError::from_write)
                 }
                 Err(full) => Ok(Err(full)),
             },
@@ -172,12 +171,12 @@ impl Mapping<'_> {
 }
 
 fn put_in_map(
-    found: &[FoundKey],
+    found: &[RecordKey],
     keys: &mut KeyMap,
     superseded: &mut Superseded,
 ) -> Result<(), Full> {
-    for found in found.chunks(KEYS_AT_A_TIME) {
-        keys.fetch(found.iter().map(|key| key.hash));
+    for found in found.chunks(PREFETCH_KEYS) {
+        keys.prefetch(found.iter().map(|key| key.hash));
         for key in found {
             if let Some(older) = keys.put(key.hash, key.offset)? {
                 superseded.mark(older);

@@ -31,13 +31,15 @@ mod transactions;
 use std::fmt::Debug;
 use std::io;
 
-pub use self::assess::{Assessment, Standing, assess};
-pub use self::filter::Tally;
+pub use self::assess::{Assessment, CleanerState, assess};
+pub use self::filter::CleanerStats;
 pub use self::key_map::KeyMapLimits;
 pub use self::round::Round;
 pub use self::source::CleaningSource;
 pub use self::swap::{ReplaceError, Replacement};
-use crate::env::is_no_room;
+use crate::env::is_resource_exhausted;
+#[doc(hidden)]
+pub use crate::log::compat::compaction_aliases::*;
 use crate::types::Offset;
 
 /// The offsets that a round maps: from the end of the previous round to the first uncleanable
@@ -60,10 +62,10 @@ pub struct CleaningLimits {
 }
 
 /// Throttles and cancels background I/O. It is called between batches.
-pub trait Pace: Debug {
+pub trait Throttler: Debug {
     /// Accounts for bytes read or written, and sleeps as the rate limit requires. An error cancels
     /// the work.
-    fn go_on(&self, bytes: u64) -> Result<(), Stop>;
+    fn go_on(&self, bytes: u64) -> Result<(), Cancelled>;
 
     /// Reports progress in bytes read. A round counts the dirty part twice and the clean part once.
     fn has_read(&self, _bytes: u64) {}
@@ -71,7 +73,7 @@ pub trait Pace: Debug {
 
 /// The work has been cancelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stop;
+pub struct Cancelled;
 
 /// Why a log was not cleaned completely. Groups that [`Log::replace`](super::Log::replace) has
 /// swapped in remain.
@@ -111,12 +113,12 @@ pub enum CleanError {
 
 impl CleanError {
     /// Classifies a write error.
-    pub fn of_write(error: io::Error) -> Self {
-        if is_no_room(&error) { Self::NoRoom } else { Self::Write(error) }
+    pub fn from_write(error: io::Error) -> Self {
+        if is_resource_exhausted(&error) { Self::NoRoom } else { Self::Write(error) }
     }
 
     /// Classifies an error from opening or reading a file.
-    pub fn of_read(error: io::Error) -> Self {
-        if is_no_room(&error) { Self::NoRoom } else { Self::Read(error) }
+    pub fn from_read(error: io::Error) -> Self {
+        if is_resource_exhausted(&error) { Self::NoRoom } else { Self::Read(error) }
     }
 }

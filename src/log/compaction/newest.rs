@@ -8,17 +8,17 @@ use super::mapping::{Mapping, Target};
 use super::source::CleaningSource;
 use super::spill::{NumberedRecords, SPILL_MEMORY_BYTES_MIN, Spill};
 use super::superseded::Superseded;
-use super::{CleanError, CleaningLimits, DirtyRange, Pace};
+use super::{CleanError, CleaningLimits, DirtyRange, Throttler};
 use crate::env::ByteBudget;
 use crate::types::Offset;
 
 /// The bitmap of superseded records may use this fraction of the key map's memory in addition. A
 /// 128 MiB map, which is full at five million keys, gets bits for 67 million records.
-const BITS_SHARE: usize = 16;
+const BITMAP_DIVISOR: usize = 16;
 
 /// The result of the first pass.
 #[derive(Debug)]
-pub(super) struct Newest {
+pub(super) struct NewestRecords {
     pub(super) keys: KeyMap,
     pub(super) superseded: Superseded,
     /// Replaces the other two fields, which are then empty.
@@ -33,12 +33,12 @@ pub(super) struct FirstPass<'p> {
     pub(super) range: DirtyRange,
     pub(super) limits: CleaningLimits,
     pub(super) budget: &'p Arc<ByteBudget>,
-    pub(super) pace: &'p dyn Pace,
+    pub(super) throttler: &'p dyn Throttler,
 }
 
 impl FirstPass<'_> {
     /// Maps as much of the range as possible. Blocks.
-    pub(super) fn run(&self) -> Result<Newest, CleanError> {
+    pub(super) fn run(&self) -> Result<NewestRecords, CleanError> {
         let mapped = self.map()?;
         let mapped_to = mapped.end;
         if mapped_to >= self.range.to || self.limits.keys.bytes_max < SPILL_MEMORY_BYTES_MIN {
@@ -58,22 +58,22 @@ impl FirstPass<'_> {
         self.map()
     }
 
-    fn map(&self) -> Result<Newest, CleanError> {
+    fn map(&self) -> Result<NewestRecords, CleanError> {
         let mut keys = self.empty_map();
-        let bits_max = self.limits.keys.bytes_max / BITS_SHARE;
+        let bits_max = self.limits.keys.bytes_max / BITMAP_DIVISOR;
         let mut superseded = Superseded::new(self.range.from, bits_max, Arc::clone(self.budget));
         let end = self.read(self.range, &mut keys, Target::Map(&mut superseded))?;
-        Ok(Newest { keys, superseded, numbered: None, end })
+        Ok(NewestRecords { keys, superseded, numbered: None, end })
     }
 
     /// Reads the clean part too, since no map will remain in which to look up its keys.
-    fn spill(&self) -> Result<Newest, CleanError> {
+    fn spill(&self) -> Result<NewestRecords, CleanError> {
         let mut keys = self.empty_map();
         let mut spill = Spill::create(self.source, self.limits.keys, self.budget)?;
         let whole = DirtyRange { from: Offset::ZERO, to: self.range.to };
         let end = self.read(whole, &mut keys, Target::Spill(&mut spill))?;
         let superseded = Superseded::new(self.range.from, 0, Arc::clone(self.budget));
-        Ok(Newest { keys, superseded, numbered: Some(spill.resolve(self.pace)?), end })
+        Ok(NewestRecords { keys, superseded, numbered: Some(spill.resolve(self.throttler)?), end })
     }
 
     fn empty_map(&self) -> KeyMap {
@@ -86,7 +86,8 @@ impl FirstPass<'_> {
         keys: &mut KeyMap,
         target: Target<'_>,
     ) -> Result<Offset, CleanError> {
-        let (source, pace, read_bytes) = (self.source, self.pace, self.limits.buffer_bytes);
-        Mapping { source, range, keys, target, read_bytes, pace, found: Vec::new() }.run()
+        let (source, throttler, read_bytes) =
+            (self.source, self.throttler, self.limits.buffer_bytes);
+        Mapping { source, range, keys, target, read_bytes, throttler, found: Vec::new() }.run()
     }
 }

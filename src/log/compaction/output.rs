@@ -8,17 +8,17 @@ use super::CleanError;
 use super::source::CleaningSource;
 use crate::env::File;
 use crate::log::format::aborted_index::AbortedEntry;
-use crate::log::segment::active::{ActiveSegment, ActiveState, Incoming};
-use crate::log::segment::header_scan::BatchStart;
+use crate::log::segment::active::{ActiveSegment, ActiveState, IncomingBatch};
+use crate::log::segment::header_scan::LocatedBatch;
 use crate::log::segment::index::{EntryCounts, SegmentIndex};
-use crate::log::segment::txn_index::writer::put_empty_index;
+use crate::log::segment::txn_index::writer::create_empty_txn_index;
 use crate::log::segment::{FileKind, Segment, SegmentFiles, Suffix};
 use crate::types::{Offset, Timestamp};
 
 /// If producers wait for fsync, output is written back in chunks of this size, one at a time. Their
 /// syncs queue behind it in the device: with 1 MiB queued, their p99 latency was up to three times
 /// as high.
-const PIECE_BYTES: usize = 64 << 10;
+const WRITE_BACK_BYTES: usize = 64 << 10;
 
 /// Writes one segment, or several if the offsets or the size exceed the limits of an index.
 pub(super) struct Output<'s> {
@@ -26,7 +26,7 @@ pub(super) struct Output<'s> {
     /// The last one is being written.
     segments: Vec<ActiveSegment>,
     /// Batches of that segment that are not yet in its file.
-    waiting: Vec<u8>,
+    buffer: Vec<u8>,
     write_bytes: usize,
     /// Files to be synced.
     unsynced: Vec<Arc<dyn File>>,
@@ -38,47 +38,53 @@ impl<'s> Output<'s> {
     /// Starts a segment at `base_offset`. Writes are buffered up to about `write_bytes`.
     pub(super) fn begin(
         source: &'s CleaningSource,
-        base: Offset,
+        base_offset: Offset,
         write_bytes: usize,
     ) -> Result<Self, CleanError> {
         let mut output = Self {
             source,
             segments: Vec::new(),
-            waiting: Vec::new(),
-            write_bytes: if source.has_syncs() {
-                write_bytes.min(PIECE_BYTES)
+            buffer: Vec::new(),
+            write_bytes: if source.producers_wait_for_fsync() {
+                write_bytes.min(WRITE_BACK_BYTES)
             } else {
                 write_bytes
             },
             unsynced: Vec::new(),
             has_marker: false,
         };
-        match output.add_segment(base) {
+        match output.add_segment(base_offset) {
             Ok(()) => Ok(output),
-            Err(error) => Err(output.failed(error)),
+            Err(error) => Err(output.abandon_with(error)),
         }
     }
 
     /// Appends a batch. Blocks when the buffer is flushed.
     pub(super) fn append(&mut self, batch: &[u8]) -> Result<(), CleanError> {
-        let start = BatchStart::parse(batch, 0).expect("the filter writes whole batches");
-        let (incoming, base) = (Incoming::from(&start), start.base_offset);
-        self.append_parsed(batch, &incoming, base).map_err(|error| self.failed(error))?;
+        let start = LocatedBatch::parse(batch, 0).expect("the filter writes whole batches");
+        let (incoming, base_offset) = (IncomingBatch::from(&start), start.base_offset);
+        self.append_parsed(batch, &incoming, base_offset)
+            .map_err(|error| self.abandon_with(error))?;
         self.has_marker |= start.header.is_some_and(|header| header.is_control());
         Ok(())
     }
 
-    fn append_parsed(&mut self, batch: &[u8], incoming: &Incoming, base: Offset) -> io::Result<()> {
+    fn append_parsed(
+        &mut self,
+        batch: &[u8],
+        incoming: &IncomingBatch,
+        base_offset: Offset,
+    ) -> io::Result<()> {
         if !self.fits(incoming) {
             self.finish_segment()?;
-            self.add_segment(base)?;
+            self.add_segment(base_offset)?;
         }
-        self.waiting.extend_from_slice(batch);
+        self.buffer.extend_from_slice(batch);
         self.segments
             .last_mut()
             .expect("the output has a segment")
-            .written(incoming, &self.source.settings);
-        if self.waiting.len() >= self.write_bytes { self.write_waiting() } else { Ok(()) }
+            .record_append(incoming, &self.source.settings);
+        if self.buffer.len() >= self.write_bytes { self.flush() } else { Ok(()) }
     }
 
     /// Adds an aborted transaction, whose marker was just appended, to the transaction index.
@@ -86,10 +92,10 @@ impl<'s> Output<'s> {
         let segment = self.segments.last_mut().expect("the output has a segment");
         match segment.write_aborted(entry) {
             Ok(()) => {
-                segment.keep_aborted(entry);
+                segment.commit_aborted(entry);
                 Ok(())
             }
-            Err(error) => Err(self.failed(error)),
+            Err(error) => Err(self.abandon_with(error)),
         }
     }
 
@@ -98,7 +104,7 @@ impl<'s> Output<'s> {
     pub(super) fn finish(mut self, modified: Timestamp) -> Result<Vec<Arc<Segment>>, CleanError> {
         match self.complete(modified) {
             Ok(segments) => Ok(segments),
-            Err(error) => Err(self.failed(error)),
+            Err(error) => Err(self.abandon_with(error)),
         }
     }
 
@@ -114,8 +120,8 @@ impl<'s> Output<'s> {
         // The `.cleaned` names must be durable before any `.swap` name can be.
         files.sync_dir(&self.source.directory)?;
         for segment in self.segments.iter_mut().rev() {
-            segment.rest()?;
-            segment.segment.files.rename(&FileKind::OF_A_SEGMENT, Suffix::Swap)?;
+            segment.release_files()?;
+            segment.segment.files.rename(&FileKind::SEGMENT_FILES, Suffix::Swap)?;
         }
         files.sync_dir(&self.source.directory)?;
         Ok(self.segments.iter().map(|segment| Arc::new(segment.sealed())).collect())
@@ -126,20 +132,20 @@ impl<'s> Output<'s> {
         remove_all(self.segments.iter().map(|segment| segment.segment.as_ref()));
     }
 
-    fn failed(&self, error: io::Error) -> CleanError {
+    fn abandon_with(&self, error: io::Error) -> CleanError {
         self.abandon();
-        CleanError::of_write(error)
+        CleanError::from_write(error)
     }
 
-    fn add_segment(&mut self, base: Offset) -> io::Result<()> {
+    fn add_segment(&mut self, base_offset: Offset) -> io::Result<()> {
         let env = &self.source.env;
         let directory = Arc::clone(&self.source.directory);
-        let files = SegmentFiles::cleaned(Arc::clone(&env.files), directory, base);
+        let files = SegmentFiles::cleaned(Arc::clone(&env.files), directory, base_offset);
         // Delete the leftovers of an earlier round.
         files.remove()?;
-        let index = SegmentIndex::new(base, EntryCounts::default());
-        let segment = Arc::new(Segment::new(base, Arc::new(files), Arc::new(index), 0));
-        let state = ActiveState::empty(base, env.clock.wall());
+        let index = SegmentIndex::new(base_offset, EntryCounts::default());
+        let segment = Arc::new(Segment::new(base_offset, Arc::new(files), Arc::new(index), 0));
+        let state = ActiveState::empty(base_offset, env.clock.wall());
         let mut active = ActiveSegment::new(segment, state, &self.source.settings, 0);
         active.log()?;
         self.segments.push(active);
@@ -147,20 +153,20 @@ impl<'s> Output<'s> {
         Ok(())
     }
 
-    fn fits(&self, incoming: &Incoming) -> bool {
+    fn fits(&self, incoming: &IncomingBatch) -> bool {
         self.segments.last().is_some_and(|last| last.position == 0 || last.can_index(incoming))
     }
 
-    fn write_waiting(&mut self) -> io::Result<()> {
+    fn flush(&mut self) -> io::Result<()> {
         let Some(segment) = self.segments.last_mut() else { return Ok(()) };
-        let position = segment.position - self.waiting.len() as u64;
+        let position = segment.position - self.buffer.len() as u64;
         let log = segment.log()?;
-        if self.source.has_syncs() {
-            write_piece_by_piece(log.as_ref(), &self.waiting, position)?;
+        if self.source.producers_wait_for_fsync() {
+            write_in_chunks(log.as_ref(), &self.buffer, position)?;
         } else {
-            log.write_all_at(&self.waiting, position)?;
+            log.write_all_at(&self.buffer, position)?;
         }
-        self.waiting.clear();
+        self.buffer.clear();
         if segment.has_many_unsaved_entries() {
             segment.save_index()?;
         }
@@ -168,11 +174,11 @@ impl<'s> Output<'s> {
     }
 
     fn finish_segment(&mut self) -> io::Result<()> {
-        self.write_waiting()?;
+        self.flush()?;
         let Some(segment) = self.segments.last_mut() else { return Ok(()) };
         self.unsynced.extend(segment.finish()?);
         if self.has_marker {
-            put_empty_index(&segment.segment)?;
+            create_empty_txn_index(&segment.segment)?;
         }
         Ok(())
     }
@@ -180,14 +186,14 @@ impl<'s> Output<'s> {
 
 /// Waits for the write-back of each complete chunk. Chunks are aligned, so that no page is written
 /// twice.
-fn write_piece_by_piece(log: &dyn File, mut bytes: &[u8], mut position: u64) -> io::Result<()> {
-    let piece_bytes = PIECE_BYTES as u64;
+fn write_in_chunks(log: &dyn File, mut bytes: &[u8], mut position: u64) -> io::Result<()> {
+    let chunk_bytes = WRITE_BACK_BYTES as u64;
     while let Some((part, rest)) =
-        bytes.split_at_checked((piece_bytes - position % piece_bytes) as usize)
+        bytes.split_at_checked((chunk_bytes - position % chunk_bytes) as usize)
     {
         log.write_all_at(part, position)?;
         (bytes, position) = (rest, position + part.len() as u64);
-        log.write_back(position - piece_bytes, piece_bytes)?;
+        log.write_back(position - chunk_bytes, chunk_bytes)?;
     }
     log.write_all_at(bytes, position)
 }

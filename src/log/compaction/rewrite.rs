@@ -8,12 +8,12 @@ use std::io;
 
 use crate::config::{Codec, TimestampType};
 use crate::log::codec::batch::{
-    BatchHeader, HEADER_LEN, LENGTH_PREFIX, MAGIC_V2, codec_of, compute_crc, make_attributes,
+    BatchHeader, HEADER_LEN, LENGTH_PREFIX, MAGIC_V2, codec_of, compute_crc, encode_attributes,
     set_crc,
 };
 use crate::log::codec::compress::Compression;
 use crate::log::codec::legacy::{LegacyMessages, LegacyRecord};
-use crate::log::codec::reader::{ReadRecordError, STORED_BYTES_MAX, each_record};
+use crate::log::codec::reader::{ReadRecordError, STORED_BYTES_MAX, for_each_record};
 use crate::log::codec::record::{Headers, Record};
 use crate::log::codec::scan::StoredBatch;
 use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
@@ -43,7 +43,7 @@ pub(super) fn rewrite_batch(
     let records = &batch.bytes()[HEADER_LEN..];
     let mut new = NewBatch::begin(new_horizon.or(header.delete_horizon()), out);
     let mut kept = kept.iter();
-    each_record(header, records, STORED_BYTES_MAX, |record| {
+    for_each_record(header, records, STORED_BYTES_MAX, |record| {
         if kept.next().is_some_and(|kept| *kept) {
             new.add(record, record.timestamp(header), out);
         }
@@ -85,7 +85,7 @@ pub(super) fn rewrite_messages(
 pub(super) fn write_empty(header: &BatchHeader, out: &mut Vec<u8>) {
     let start = out.len();
     out.resize(start + HEADER_LEN, 0);
-    write_header(&header.emptied(), &mut out[start..]);
+    write_header(&header.without_records(), &mut out[start..]);
 }
 
 fn to_record<'m>(message: &LegacyRecord<'m>, offset_delta: i32) -> Record<'m> {
@@ -112,7 +112,7 @@ fn legacy_header(
         partition_leader_epoch: LeaderEpoch::NONE,
         magic: MAGIC_V2,
         crc: 0,
-        attributes: make_attributes(codec, timestamp_type, false, false),
+        attributes: encode_attributes(codec, timestamp_type, false, false),
         last_offset_delta: 0,
         base_timestamp: Timestamp::NONE,
         max_timestamp: batch.max_timestamp(),
@@ -152,10 +152,10 @@ impl NewBatch {
         let records = self.start + HEADER_LEN;
         let codec = codec_of(header.attributes).unwrap_or(Codec::None);
         if codec != Codec::None {
-            let packed = Compression::default_of(codec).compress(&out[records..]);
-            let packed = packed.map_err(RewriteError::Compress)?;
+            let compressed = Compression::default_of(codec).compress(&out[records..]);
+            let compressed = compressed.map_err(RewriteError::Compress)?;
             out.truncate(records);
-            out.extend_from_slice(&packed);
+            out.extend_from_slice(&compressed);
         }
         let length = out.len() - self.start - LENGTH_PREFIX;
         let max_timestamp = match header.timestamp_type() {

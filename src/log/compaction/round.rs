@@ -8,14 +8,14 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::filter::{Filter, Rules, Tally};
+use super::filter::{CleanerStats, Filter, Rules};
 use super::groups::{SegmentSize, group};
-use super::newest::{FirstPass, Newest};
+use super::newest::{FirstPass, NewestRecords};
 use super::output::Output;
 use super::source::{CleaningSource, SegmentScan};
 use super::swap::Replacement;
-use super::transactions::Transactions;
-use super::{CleanError, CleaningLimits, DirtyRange, Pace};
+use super::transactions::CleanedTransactions;
+use super::{CleanError, CleaningLimits, DirtyRange, Throttler};
 use crate::env::{ByteBudget, BytePermit};
 use crate::log::segment::Segment;
 use crate::types::{Offset, Timestamp};
@@ -26,19 +26,19 @@ pub struct Round {
     source: CleaningSource,
     range: DirtyRange,
     limits: CleaningLimits,
-    newest: Newest,
+    newest: NewestRecords,
     /// Accounts for the copy of the producer state in `source`.
     _producers_permit: BytePermit,
     now: Timestamp,
     /// Tombstones of magic 0 and 1 are removed from segments that were last modified by this time.
     legacy_horizon: i64,
-    groups: VecDeque<Vec<Sealed>>,
-    transactions: Transactions,
-    tally: Tally,
+    groups: VecDeque<Vec<SealedSegment>>,
+    transactions: CleanedTransactions,
+    stats: CleanerStats,
 }
 
 /// A segment and the base offset of the next one.
-type Sealed = (Arc<Segment>, Offset);
+type SealedSegment = (Arc<Segment>, Offset);
 
 impl Round {
     /// Builds the key map and the groups. Blocks while it reads the dirty part.
@@ -47,12 +47,12 @@ impl Round {
         range: DirtyRange,
         limits: CleaningLimits,
         budget: &Arc<ByteBudget>,
-        pace: &dyn Pace,
+        throttler: &dyn Throttler,
     ) -> Result<Self, CleanError> {
         let now = source.env.clock.wall();
         let mut producers_permit = budget.empty_permit();
-        producers_permit.resize(source.producers.bytes());
-        let newest = FirstPass { source: &source, range, limits, budget, pace }.run()?;
+        producers_permit.resize(source.last_records.bytes());
+        let newest = FirstPass { source: &source, range, limits, budget, throttler }.run()?;
         let segments = source.segments_between(Offset::ZERO, newest.end);
         let sizes: Vec<SegmentSize> = segments.iter().map(to_size).collect();
         let groups = group(&sizes, &source.settings);
@@ -66,20 +66,20 @@ impl Round {
             _producers_permit: producers_permit,
             now,
             groups,
-            transactions: Transactions::default(),
-            tally: Tally::default(),
+            transactions: CleanedTransactions::default(),
+            stats: CleanerStats::default(),
         })
     }
 
     /// Cleans the next group; `None` after the last. Blocks while it reads and writes the group.
-    pub fn next(&mut self, pace: &dyn Pace) -> Result<Option<Replacement>, CleanError> {
+    pub fn next(&mut self, throttler: &dyn Throttler) -> Result<Option<Replacement>, CleanError> {
         let Some(group) = self.groups.pop_front() else { return Ok(None) };
-        let base = group.first().map_or(Offset::ZERO, |(first, _)| first.base);
+        let base = group.first().map_or(Offset::ZERO, |(first, _)| first.base_offset);
         let mut output = Output::begin(&self.source, base, self.limits.buffer_bytes)?;
         let mut modified = Timestamp::NONE;
         for segment in &group {
             modified = self.source.modified(&segment.0)?;
-            let work = SegmentWork { source: &self.source, limits: &self.limits, pace };
+            let cleaner = SegmentCleaner { source: &self.source, limits: &self.limits, throttler };
             let rules = Rules {
                 now: self.now,
                 delete_retention_ms: self.source.settings.delete_retention_ms,
@@ -88,11 +88,11 @@ impl Round {
                 round_end: self.range.to,
                 keys: &self.newest.keys,
                 superseded: &self.newest.superseded,
-                producers: &self.source.producers,
+                last_records: &self.source.last_records,
             };
-            let filter = Filter::new(rules, &mut self.transactions, &mut self.tally)
+            let filter = Filter::new(rules, &mut self.transactions, &mut self.stats)
                 .with_numbered(self.newest.numbered.as_mut());
-            if let Err(error) = work.clean(segment, filter, &mut output) {
+            if let Err(error) = cleaner.clean(segment, filter, &mut output) {
                 output.abandon();
                 return Err(error);
             }
@@ -108,8 +108,8 @@ impl Round {
     }
 
     /// The statistics so far.
-    pub fn tally(&self) -> Tally {
-        self.tally
+    pub fn stats(&self) -> CleanerStats {
+        self.stats
     }
 
     /// The number of keys in the map, and its memory in bytes.
@@ -122,30 +122,35 @@ impl Round {
 }
 
 /// The context for cleaning one segment into the output.
-struct SegmentWork<'w> {
+struct SegmentCleaner<'w> {
     source: &'w CleaningSource,
     limits: &'w CleaningLimits,
-    pace: &'w dyn Pace,
+    throttler: &'w dyn Throttler,
 }
 
-impl SegmentWork<'_> {
+impl SegmentCleaner<'_> {
     fn clean(
         &self,
-        (segment, end): &Sealed,
+        (segment, end): &SealedSegment,
         mut filter: Filter<'_>,
         output: &mut Output<'_>,
     ) -> Result<(), CleanError> {
-        let mut ahead = self.source.aborted_in(segment.base..*end);
-        let mut scan =
-            SegmentScan::begin(self.source, segment, *end, segment.base, self.limits.buffer_bytes)?;
+        let mut aborted_lookup = self.source.aborted_in(segment.base_offset..*end);
+        let mut scan = SegmentScan::begin(
+            self.source,
+            segment,
+            *end,
+            segment.base_offset,
+            self.limits.buffer_bytes,
+        )?;
         let mut kept = Vec::new();
         while let Some(batch) = scan.next()? {
             let len = batch.bytes().len();
             kept.clear();
-            filter.announce(ahead.due_at(&batch)?);
-            let aborted = match filter.pass(&batch, &mut kept) {
+            filter.add_aborted(aborted_lookup.due_at(&batch)?);
+            let aborted = match filter.filter_batch(&batch, &mut kept) {
                 Ok(aborted) => aborted,
-                Err(problem) => return Err(scan.damaged(len, problem)),
+                Err(error) => return Err(scan.damaged(len, error)),
             };
             if !kept.is_empty() {
                 output.append(&kept)?;
@@ -153,17 +158,17 @@ impl SegmentWork<'_> {
             if let Some(entry) = aborted {
                 output.append_aborted(&entry)?;
             }
-            self.pace.has_read(len as u64);
-            let moved = (len + kept.len()) as u64;
-            self.pace.go_on(moved).map_err(|_| CleanError::Stopped)?;
+            self.throttler.has_read(len as u64);
+            let io_bytes = (len + kept.len()) as u64;
+            self.throttler.go_on(io_bytes).map_err(|_| CleanError::Stopped)?;
         }
         Ok(())
     }
 }
 
-fn to_size((segment, end): &Sealed) -> SegmentSize {
+fn to_size((segment, end): &SealedSegment) -> SegmentSize {
     let entries = segment.index.counts();
-    SegmentSize { base: segment.base, end: *end, len: segment.sealed_len, entries }
+    SegmentSize { base: segment.base_offset, end: *end, len: segment.sealed_len, entries }
 }
 
 /// Tombstones of magic 0 and 1 have no delete horizon. They are removed once the last segment that

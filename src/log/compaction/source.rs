@@ -20,7 +20,7 @@ use crate::log::write::log::Log;
 use crate::types::{Offset, Timestamp};
 
 /// If producers wait for fsync, the cleaner reads at most this much at a time, without read-ahead.
-const READ_BYTES_BESIDE_SYNCS: usize = 128 << 10;
+const READ_BYTES_WITH_FSYNC: usize = 128 << 10;
 
 /// A snapshot of a log at the start of a round, so that the cleaner needs no lock.
 #[derive(Debug)]
@@ -29,14 +29,14 @@ pub struct CleaningSource {
     pub(super) directory: Arc<Path>,
     pub(super) settings: Arc<TopicSettings>,
     pub(super) view: Arc<LogView>,
-    pub(super) producers: LastRecords,
+    pub(super) last_records: LastRecords,
 }
 
 impl Log {
     /// Takes the snapshot for a cleaning round. Costs a few words per producer.
     pub fn cleaning_source(&self) -> CleaningSource {
-        let producers = self.producers.sorted().map(|(id, producer)| {
-            let last = match producer.recent.last() {
+        let producers = self.producer_state.sorted().map(|(id, producer)| {
+            let last = match producer.recent_batches.last() {
                 Some(batch) => LastRecord::Data(batch.last_offset),
                 None => LastRecord::Marker(producer.epoch),
             };
@@ -47,47 +47,48 @@ impl Log {
             directory: Arc::clone(&self.directory),
             settings: Arc::clone(&self.settings),
             view: Arc::clone(&self.view),
-            producers: producers.collect(),
+            last_records: producers.collect(),
         }
     }
 }
 
 impl CleaningSource {
     /// True if producers wait for fsync, and so for any I/O that the cleaner has queued before it.
-    pub(super) fn has_syncs(&self) -> bool {
+    pub(super) fn producers_wait_for_fsync(&self) -> bool {
         self.settings.durability != Durability::Os
     }
 
     /// The sealed segments that overlap `from..to`, with their end offsets.
     pub(super) fn segments_between(&self, from: Offset, to: Offset) -> Vec<(Arc<Segment>, Offset)> {
         let segments = &self.view.segments;
-        let ends = segments.sealed.iter().skip(1).map(|next| next.base);
-        let with_ends = segments.sealed.iter().zip(ends.chain([segments.active.base]));
-        let overlapping = with_ends.filter(|(segment, end)| segment.base < to && *end > from);
+        let ends = segments.sealed.iter().skip(1).map(|next| next.base_offset);
+        let with_ends = segments.sealed.iter().zip(ends.chain([segments.active.base_offset]));
+        let overlapping =
+            with_ends.filter(|(segment, end)| segment.base_offset < to && *end > from);
         overlapping.map(|(segment, end)| (Arc::clone(segment), end)).collect()
     }
 
     /// The modification time of a segment; −1 if its file is missing.
     pub(super) fn modified(&self, segment: &Segment) -> Result<Timestamp, CleanError> {
         let path = segment.files.path(FileKind::Log);
-        let stat = self.env.files.stat(&path).map_err(CleanError::of_read)?;
+        let stat = self.env.files.stat(&path).map_err(CleanError::from_read)?;
         Ok(stat.map_or(Timestamp::NONE, |stat| stat.modified))
     }
 
     /// Prepares the lookup of the aborted transactions in `range`, before a scan of its batches.
-    pub(super) fn aborted_in(&self, range: Range<Offset>) -> AbortedAhead<'_> {
-        AbortedAhead { view: &self.view, range: Some(range) }
+    pub(super) fn aborted_in(&self, range: Range<Offset>) -> AbortedLookup<'_> {
+        AbortedLookup { view: &self.view, range: Some(range) }
     }
 }
 
 /// Looks up the aborted transactions of a range at its first transactional batch, so that a log
 /// without transactions needs no lookup.
-pub(super) struct AbortedAhead<'s> {
+pub(super) struct AbortedLookup<'s> {
     view: &'s LogView,
     range: Option<Range<Offset>>,
 }
 
-impl AbortedAhead<'_> {
+impl AbortedLookup<'_> {
     /// Returns the aborted transactions that must be registered before this batch.
     pub(super) fn due_at(
         &mut self,
@@ -96,7 +97,7 @@ impl AbortedAhead<'_> {
         match self.range.take_if(|_| batch.header().is_some_and(|header| header.is_transactional()))
         {
             Some(range) => {
-                self.view.aborted_entries(range.start, range.end).map_err(CleanError::of_read)
+                self.view.aborted_entries(range.start, range.end).map_err(CleanError::from_read)
             }
             None => Ok(Vec::new()),
         }
@@ -124,22 +125,23 @@ impl<'s> SegmentScan<'s> {
         mut read_bytes: usize,
     ) -> Result<Self, CleanError> {
         // The cleaner uses its own descriptor, so that consumers keep their read-ahead.
-        let scan = segment.scan_once(from, segment.sealed_len).map_err(CleanError::of_read)?;
+        let scan = segment.scan_once(from, segment.sealed_len).map_err(CleanError::from_read)?;
         let (file, position) = (Arc::clone(scan.file()), scan.position());
-        if source.has_syncs() {
+        if source.producers_wait_for_fsync() {
             file.stop_reading_ahead();
-            read_bytes = read_bytes.min(READ_BYTES_BESIDE_SYNCS);
+            read_bytes = read_bytes.min(READ_BYTES_WITH_FSYNC);
         }
-        let reader = BatchReader::new(file, position, segment.sealed_len).reading(read_bytes);
-        Ok(Self { segment, end, reader, next_offset: segment.base })
+        let reader =
+            BatchReader::new(file, position, segment.sealed_len).with_read_bytes(read_bytes);
+        Ok(Self { segment, end, reader, next_offset: segment.base_offset })
     }
 
     /// Returns the next batch after checking its offsets. The caller verifies the checksum.
     pub(super) fn next(&mut self) -> Result<Option<StoredBatch<'_>>, CleanError> {
         let at = self.reader.position();
-        let base = self.segment.base;
+        let base = self.segment.base_offset;
         let damaged = |reason: String| CleanError::Damaged { base, position: at, reason };
-        let Some((_, batch)) = self.reader.next().map_err(CleanError::of_read)? else {
+        let Some((_, batch)) = self.reader.next().map_err(CleanError::from_read)? else {
             if at < self.segment.sealed_len {
                 return Err(damaged("invalid batch length or magic".to_owned()));
             }
@@ -158,7 +160,7 @@ impl<'s> SegmentScan<'s> {
     /// Creates the error for the batch that was read last.
     pub(super) fn damaged(&self, batch_bytes: usize, reason: impl ToString) -> CleanError {
         CleanError::Damaged {
-            base: self.segment.base,
+            base: self.segment.base_offset,
             position: self.reader.position() - batch_bytes as u64,
             reason: reason.to_string(),
         }

@@ -13,9 +13,9 @@
 use std::io;
 use std::sync::Arc;
 
-use super::key_map::{Full, KEYS_AT_A_TIME, KeyHash, KeyMap, KeyMapLimits};
+use super::key_map::{Full, KeyHash, KeyMap, KeyMapLimits, PREFETCH_KEYS};
 use super::source::CleaningSource;
-use super::{CleanError, Pace};
+use super::{CleanError, Throttler};
 use crate::env::{ByteBudget, BytePermit, File, OpenMode};
 use crate::log::codec::batch::crc32c;
 use crate::types::Offset;
@@ -77,8 +77,8 @@ impl Spill {
         let buffers = budget.try_take(BUCKETS * buffer_bytes).ok_or(CleanError::NoMemory)?;
         let chunk_entries = (buffer_bytes - LINK_BYTES - CHECKSUM_BYTES) / ENTRY_BYTES;
         let (files, path) = (&source.env.files, source.directory.join(FILE_NAME));
-        let file = files.open(&path, OpenMode::CreateOrTruncate).map_err(CleanError::of_write)?;
-        files.remove_file(&path).map_err(CleanError::of_write)?;
+        let file = files.open(&path, OpenMode::CreateOrTruncate).map_err(CleanError::from_write)?;
+        files.remove_file(&path).map_err(CleanError::from_write)?;
         let size = chunk_bytes(chunk_entries);
         let bucket = |number| {
             let mut chunk = Vec::with_capacity(size);
@@ -132,10 +132,13 @@ impl Spill {
     }
 
     /// Finds the superseded records by loading each bucket into a key map. Blocks.
-    pub(super) fn resolve(mut self, pace: &dyn Pace) -> Result<NumberedRecords, CleanError> {
+    pub(super) fn resolve(
+        mut self,
+        throttler: &dyn Throttler,
+    ) -> Result<NumberedRecords, CleanError> {
         for at in 0..BUCKETS {
             if self.buckets[at].chunk.len() > LINK_BYTES {
-                self.flush(at).map_err(CleanError::of_write)?;
+                self.flush(at).map_err(CleanError::from_write)?;
             }
             self.buckets[at].chunk = Vec::new();
         }
@@ -151,7 +154,7 @@ impl Spill {
             self.resolve_bucket(at, &mut keys, &mut records)?;
             records.keys += keys.len();
             let written_and_read = 2 * self.buckets[at].entries * ENTRY_BYTES;
-            pace.go_on(written_and_read as u64).map_err(|_| CleanError::Stopped)?;
+            throttler.go_on(written_and_read as u64).map_err(|_| CleanError::Stopped)?;
         }
         Ok(records)
     }
@@ -168,10 +171,10 @@ impl Spill {
             let count = left.min(self.chunk_entries);
             chunk.resize(chunk_bytes(count), 0);
             let entries =
-                self.read_chunk(&mut chunk, &mut position).map_err(CleanError::of_read)?;
-            for some in entries.chunks(KEYS_AT_A_TIME) {
-                keys.fetch(some.iter().map(|entry| decode(entry).0));
-                for (hash, number) in some.iter().map(decode) {
+                self.read_chunk(&mut chunk, &mut position).map_err(CleanError::from_read)?;
+            for group in entries.chunks(PREFETCH_KEYS) {
+                keys.prefetch(group.iter().map(|entry| decode(entry).0));
+                for (hash, number) in group.iter().map(decode) {
                     // Record numbers increase like offsets, which is all that the map requires.
                     let older = keys.put(hash, Offset::new(number.cast_signed()));
                     if let Some(older) = older.map_err(|_| CleanError::NoMemory)? {

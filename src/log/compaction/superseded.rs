@@ -12,7 +12,7 @@ use crate::log::codec::batch::BatchHeader;
 use crate::types::Offset;
 
 /// Bits per word.
-const WORD: u64 = u64::BITS as u64;
+const WORD_BITS: u64 = u64::BITS as u64;
 /// The size of the first allocation, in words.
 const WORDS_MIN: usize = 1 << 10;
 
@@ -37,7 +37,7 @@ impl Superseded {
 
     /// Marks the record at `offset` as superseded.
     pub(super) fn mark(&mut self, offset: Offset) {
-        let Some((word, bit)) = self.place(offset) else { return };
+        let Some((word, bit)) = self.locate(offset) else { return };
         if word >= self.words.len() && !self.grow(word + 1) {
             return;
         }
@@ -47,21 +47,21 @@ impl Superseded {
     /// True if the record at `offset` is superseded. Valid only where [`Superseded::covers`] is
     /// true.
     #[inline]
-    pub(super) fn has(&self, offset: Offset) -> bool {
-        let Some((word, bit)) = self.place(offset) else { return false };
+    pub(super) fn contains(&self, offset: Offset) -> bool {
+        let Some((word, bit)) = self.locate(offset) else { return false };
         self.words.get(word).is_some_and(|word| word & bit != 0)
     }
 
     /// True if the bitmap covers every offset of the batch.
-    pub(super) fn knows(&self, batch: &BatchHeader) -> bool {
-        self.place(batch.base_offset).is_some() && self.place(batch.last_offset()).is_some()
+    pub(super) fn covers(&self, batch: &BatchHeader) -> bool {
+        self.locate(batch.base_offset).is_some() && self.locate(batch.last_offset()).is_some()
     }
 
     /// The number of superseded records in a covered batch.
     pub(super) fn count(&self, batch: &BatchHeader) -> u64 {
-        let Some((first, _)) = self.place(batch.base_offset) else { return 0 };
-        let Some((last, _)) = self.place(batch.last_offset()) else { return 0 };
-        let relative = |offset: Offset| offset.get().abs_diff(self.from.get()) % WORD;
+        let Some((first, _)) = self.locate(batch.base_offset) else { return 0 };
+        let Some((last, _)) = self.locate(batch.last_offset()) else { return 0 };
+        let relative = |offset: Offset| offset.get().abs_diff(self.from.get()) % WORD_BITS;
         let mut marked = 0;
         for at in first..(last + 1).min(self.words.len()) {
             let mut word = self.words[at];
@@ -69,7 +69,7 @@ impl Superseded {
                 word &= u64::MAX << relative(batch.base_offset);
             }
             if at == last {
-                word &= u64::MAX >> (WORD - 1 - relative(batch.last_offset()));
+                word &= u64::MAX >> (WORD_BITS - 1 - relative(batch.last_offset()));
             }
             marked += u64::from(word.count_ones());
         }
@@ -78,10 +78,11 @@ impl Superseded {
 
     /// The word and bit for an offset, if it is covered.
     #[inline]
-    fn place(&self, offset: Offset) -> Option<(usize, u64)> {
+    fn locate(&self, offset: Offset) -> Option<(usize, u64)> {
         let relative = u64::try_from(offset.get().checked_sub(self.from.get())?).ok()?;
-        let word = usize::try_from(relative / WORD).ok().filter(|word| *word < self.words_max)?;
-        Some((word, 1 << (relative % WORD)))
+        let word =
+            usize::try_from(relative / WORD_BITS).ok().filter(|word| *word < self.words_max)?;
+        Some((word, 1 << (relative % WORD_BITS)))
     }
 
     /// Grows to at least `words`. If the budget is exhausted, coverage ends at the current size.
@@ -116,12 +117,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_marked_is_found_and_counted_within_the_bounds_of_a_batch() {
+    fn marked_offsets_are_found_and_counted_per_batch() {
         let mut bits = bits(1 << 20, 1 << 20);
         let marked = [FROM, FROM + 63, FROM + 64, FROM + 130, FROM + 100_000];
         marked.iter().for_each(|offset| bits.mark(Offset::new(*offset)));
         for offset in FROM..FROM + 200 {
-            assert_eq!(bits.has(Offset::new(offset)), marked.contains(&offset), "{offset}");
+            assert_eq!(bits.contains(Offset::new(offset)), marked.contains(&offset), "{offset}");
         }
         let count = |base, last| bits.count(&batch(base, last));
         assert_eq!(count(FROM, FROM + 63), 2);
@@ -134,26 +135,26 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_before_the_dirty_part_or_out_of_reach_is_not_known() {
+    fn offsets_outside_the_bitmap_are_not_covered() {
         let mut bits = bits(16, 1 << 20);
         bits.mark(Offset::new(FROM + 127));
         bits.mark(Offset::new(FROM + 128));
-        assert!(bits.knows(&batch(FROM, FROM + 127)));
-        assert!(!bits.knows(&batch(FROM, FROM + 128)));
-        assert!(!bits.knows(&batch(FROM - 1, FROM)));
-        assert!(!bits.knows(&batch(0, i64::from(i32::MAX))));
-        assert!(bits.has(Offset::new(FROM + 127)));
+        assert!(bits.covers(&batch(FROM, FROM + 127)));
+        assert!(!bits.covers(&batch(FROM, FROM + 128)));
+        assert!(!bits.covers(&batch(FROM - 1, FROM)));
+        assert!(!bits.covers(&batch(0, i64::from(i32::MAX))));
+        assert!(bits.contains(Offset::new(FROM + 127)));
     }
 
     #[test]
-    fn without_memory_less_is_known_and_nothing_that_is_wrong() {
+    fn an_exhausted_budget_only_reduces_coverage() {
         let words = WORDS_MIN as i64;
         let mut bits = bits(1 << 20, WORDS_MIN * size_of::<u64>());
         bits.mark(Offset::new(FROM));
-        assert!(bits.knows(&batch(FROM, FROM + 64 * words)), "not marked, so not superseded");
+        assert!(bits.covers(&batch(FROM, FROM + 64 * words)), "not marked, so not superseded");
         bits.mark(Offset::new(FROM + 64 * words));
-        assert!(!bits.knows(&batch(FROM, FROM + 64 * words)));
-        assert!(bits.knows(&batch(FROM, FROM + 64 * words - 1)));
-        assert!(bits.has(Offset::new(FROM)));
+        assert!(!bits.covers(&batch(FROM, FROM + 64 * words)));
+        assert!(bits.covers(&batch(FROM, FROM + 64 * words - 1)));
+        assert!(bits.contains(Offset::new(FROM)));
     }
 }

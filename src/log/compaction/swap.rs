@@ -68,16 +68,16 @@ impl Log {
     }
 
     fn rename(&mut self, replacement: &Replacement, now: Timestamp) -> io::Result<()> {
-        let bases: BTreeSet<Offset> = replacement.new.iter().map(|new| new.base).collect();
+        let bases: BTreeSet<Offset> = replacement.new.iter().map(|new| new.base_offset).collect();
         for old in &replacement.old {
             // Keep the producer snapshot at a base offset that still exists.
-            let kept = bases.contains(&old.base);
-            let kinds: &[FileKind] = if kept { &FileKind::OF_A_SEGMENT } else { &FileKind::ALL };
+            let kept = bases.contains(&old.base_offset);
+            let kinds: &[FileKind] = if kept { &FileKind::SEGMENT_FILES } else { &FileKind::ALL };
             self.delete_later(old, kinds, now)?;
         }
         for new in &replacement.new {
-            new.files.report_like(&self.segments.active.files);
-            new.files.rename(&FileKind::OF_A_SEGMENT, Suffix::None)?;
+            new.files.inherit_health(&self.segments.active.files);
+            new.files.rename(&FileKind::SEGMENT_FILES, Suffix::None)?;
         }
         Ok(())
     }
@@ -87,6 +87,6 @@ impl Log {
 fn position_of(sealed: &[Arc<Segment>], old: &[Arc<Segment>]) -> Option<usize> {
     let first = old.first()?;
     let at = sealed.iter().position(|segment| Arc::ptr_eq(segment, first))?;
-    let there = sealed.get(at..at + old.len())?;
-    there.iter().zip(old).all(|(a, b)| Arc::ptr_eq(a, b)).then_some(at)
+    let candidates = sealed.get(at..at + old.len())?;
+    candidates.iter().zip(old).all(|(a, b)| Arc::ptr_eq(a, b)).then_some(at)
 }

@@ -11,15 +11,15 @@ use std::collections::{BinaryHeap, HashMap, HashSet};
 use crate::log::codec::batch::BatchHeader;
 use crate::log::codec::marker::EndMarker;
 use crate::log::format::aborted_index::AbortedEntry;
-use crate::types::{Offset, Outcome, ProducerId};
+use crate::types::{Offset, ProducerId, TransactionResult};
 
 /// The transaction state at the current position of a scan.
 #[derive(Debug, Default)]
-pub(super) struct Transactions {
+pub(super) struct CleanedTransactions {
     committed: HashSet<ProducerId>,
     aborted: HashMap<ProducerId, Aborted>,
     /// Aborted transactions that start later, ordered by first offset.
-    coming: BinaryHeap<Reverse<Coming>>,
+    upcoming: BinaryHeap<Reverse<Upcoming>>,
 }
 
 #[derive(Debug)]
@@ -31,7 +31,7 @@ struct Aborted {
 
 /// Ordered by first offset.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Coming {
+struct Upcoming {
     first_offset: Offset,
     last_offset: Offset,
     producer_id: ProducerId,
@@ -40,7 +40,7 @@ struct Coming {
 
 /// Whether a control batch must be retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum MarkerFate {
+pub(super) enum MarkerRetention {
     /// Its transaction still has data.
     Needed,
     /// As `Needed`, and the transaction index needs this entry.
@@ -49,13 +49,13 @@ pub(super) enum MarkerFate {
     Unneeded,
 }
 
-impl Transactions {
+impl CleanedTransactions {
     /// Registers aborted transactions whose data may follow. Several segments may register the same
     /// one; the duplicate is ignored, because it is processed before the marker, while the
     /// transaction is open.
-    pub(super) fn announce(&mut self, entries: impl IntoIterator<Item = AbortedEntry>) {
+    pub(super) fn add_aborted(&mut self, entries: impl IntoIterator<Item = AbortedEntry>) {
         for entry in entries {
-            self.coming.push(Reverse(Coming {
+            self.upcoming.push(Reverse(Upcoming {
                 first_offset: entry.first_offset,
                 last_offset: entry.last_offset,
                 producer_id: entry.producer_id,
@@ -65,7 +65,7 @@ impl Transactions {
     }
 
     /// Processes a data batch; returns true if it was aborted.
-    pub(super) fn pass_data(&mut self, header: &BatchHeader) -> bool {
+    pub(super) fn on_data_batch(&mut self, header: &BatchHeader) -> bool {
         self.begin_up_to(header.last_offset());
         if !header.is_transactional() {
             return false;
@@ -83,32 +83,32 @@ impl Transactions {
     }
 
     /// Processes a control batch with the content `marker`.
-    pub(super) fn pass_control(
+    pub(super) fn on_control_batch(
         &mut self,
         header: &BatchHeader,
         marker: Option<EndMarker>,
-    ) -> MarkerFate {
+    ) -> MarkerRetention {
         self.begin_up_to(header.last_offset());
         let outcome = marker.map(|marker| marker.outcome);
         match outcome {
-            Some(Outcome::Abort) => match self.aborted.remove(&header.producer_id) {
-                Some(Aborted { entry, has_data: true }) => MarkerFate::NeededAbort(entry),
-                _ => MarkerFate::Unneeded,
+            Some(TransactionResult::Abort) => match self.aborted.remove(&header.producer_id) {
+                Some(Aborted { entry, has_data: true }) => MarkerRetention::NeededAbort(entry),
+                _ => MarkerRetention::Unneeded,
             },
-            Some(Outcome::Commit) if self.committed.remove(&header.producer_id) => {
-                MarkerFate::Needed
+            Some(TransactionResult::Commit) if self.committed.remove(&header.producer_id) => {
+                MarkerRetention::Needed
             }
-            Some(Outcome::Commit) => MarkerFate::Unneeded,
+            Some(TransactionResult::Commit) => MarkerRetention::Unneeded,
             // An earlier cleaning emptied this marker, and retained it for the producer state.
-            None if header.records_count == 0 => MarkerFate::Unneeded,
-            None => MarkerFate::Needed,
+            None if header.records_count == 0 => MarkerRetention::Unneeded,
+            None => MarkerRetention::Needed,
         }
     }
 
     fn begin_up_to(&mut self, offset: Offset) {
-        while let Some(Reverse(next)) = self.coming.peek()
+        while let Some(Reverse(next)) = self.upcoming.peek()
             && next.first_offset <= offset
-            && let Some(Reverse(next)) = self.coming.pop()
+            && let Some(Reverse(next)) = self.upcoming.pop()
         {
             let entry = AbortedEntry {
                 producer_id: next.producer_id,
@@ -146,56 +146,56 @@ mod tests {
     }
 
     const ABORT: Option<EndMarker> =
-        Some(EndMarker { outcome: Outcome::Abort, coordinator_epoch: 0 });
+        Some(EndMarker { outcome: TransactionResult::Abort, coordinator_epoch: 0 });
     const COMMIT: Option<EndMarker> =
-        Some(EndMarker { outcome: Outcome::Commit, coordinator_epoch: 0 });
+        Some(EndMarker { outcome: TransactionResult::Commit, coordinator_epoch: 0 });
 
     #[test]
     fn aborted_data_is_known_from_its_first_offset_to_its_marker() {
-        let mut open = Transactions::default();
-        open.announce([aborted(1, 10, 30)]);
-        assert!(!open.pass_data(&header(1, 5, true)), "an earlier transaction of the producer");
-        assert_eq!(open.pass_control(&header(1, 6, true), COMMIT), MarkerFate::Needed);
-        assert!(open.pass_data(&header(1, 10, true)));
-        assert!(!open.pass_data(&header(2, 11, true)), "another producer");
-        assert!(!open.pass_data(&header(1, 12, false)), "not transactional");
-        let fate = open.pass_control(&header(1, 30, true), ABORT);
-        assert_eq!(fate, MarkerFate::NeededAbort(aborted(1, 10, 30)));
-        assert!(!open.pass_data(&header(1, 31, true)), "the next one");
+        let mut open = CleanedTransactions::default();
+        open.add_aborted([aborted(1, 10, 30)]);
+        assert!(!open.on_data_batch(&header(1, 5, true)), "an earlier transaction of the producer");
+        assert_eq!(open.on_control_batch(&header(1, 6, true), COMMIT), MarkerRetention::Needed);
+        assert!(open.on_data_batch(&header(1, 10, true)));
+        assert!(!open.on_data_batch(&header(2, 11, true)), "another producer");
+        assert!(!open.on_data_batch(&header(1, 12, false)), "not transactional");
+        let retention = open.on_control_batch(&header(1, 30, true), ABORT);
+        assert_eq!(retention, MarkerRetention::NeededAbort(aborted(1, 10, 30)));
+        assert!(!open.on_data_batch(&header(1, 31, true)), "the next one");
     }
 
     #[test]
-    fn markers_without_data_in_front_of_them_are_not_needed() {
-        let mut open = Transactions::default();
-        open.announce([aborted(1, 10, 30)]);
-        assert_eq!(open.pass_control(&header(1, 30, true), ABORT), MarkerFate::Unneeded);
-        assert_eq!(open.pass_control(&header(2, 31, true), COMMIT), MarkerFate::Unneeded);
+    fn markers_without_data_are_not_needed() {
+        let mut open = CleanedTransactions::default();
+        open.add_aborted([aborted(1, 10, 30)]);
+        assert_eq!(open.on_control_batch(&header(1, 30, true), ABORT), MarkerRetention::Unneeded);
+        assert_eq!(open.on_control_batch(&header(2, 31, true), COMMIT), MarkerRetention::Unneeded);
         let emptied = BatchHeader { records_count: 0, ..header(3, 32, true) };
-        assert_eq!(open.pass_control(&emptied, None), MarkerFate::Unneeded);
-        assert_eq!(open.pass_control(&header(3, 33, true), None), MarkerFate::Needed);
+        assert_eq!(open.on_control_batch(&emptied, None), MarkerRetention::Unneeded);
+        assert_eq!(open.on_control_batch(&header(3, 33, true), None), MarkerRetention::Needed);
     }
 
     #[test]
     fn a_transaction_within_a_longer_one_of_another_producer_is_known() {
-        let mut open = Transactions::default();
-        open.announce([aborted(1, 5, 60)]);
-        assert!(open.pass_data(&header(1, 5, true)));
-        open.announce([aborted(2, 36, 50), aborted(1, 5, 60)]);
-        assert!(open.pass_data(&header(2, 36, true)));
-        let fate = open.pass_control(&header(2, 50, true), ABORT);
-        assert_eq!(fate, MarkerFate::NeededAbort(aborted(2, 36, 50)));
-        let fate = open.pass_control(&header(1, 60, true), ABORT);
-        assert_eq!(fate, MarkerFate::NeededAbort(aborted(1, 5, 60)));
+        let mut open = CleanedTransactions::default();
+        open.add_aborted([aborted(1, 5, 60)]);
+        assert!(open.on_data_batch(&header(1, 5, true)));
+        open.add_aborted([aborted(2, 36, 50), aborted(1, 5, 60)]);
+        assert!(open.on_data_batch(&header(2, 36, true)));
+        let retention = open.on_control_batch(&header(2, 50, true), ABORT);
+        assert_eq!(retention, MarkerRetention::NeededAbort(aborted(2, 36, 50)));
+        let retention = open.on_control_batch(&header(1, 60, true), ABORT);
+        assert_eq!(retention, MarkerRetention::NeededAbort(aborted(1, 5, 60)));
     }
 
     #[test]
-    fn a_transaction_that_several_segments_announce_begins_once() {
-        let mut open = Transactions::default();
-        open.announce([aborted(1, 10, 30)]);
-        assert!(open.pass_data(&header(1, 10, true)));
-        open.announce([aborted(1, 10, 30), aborted(1, 40, 50)]);
-        open.pass_control(&header(1, 30, true), ABORT);
-        assert!(!open.pass_data(&header(1, 31, true)));
-        assert!(open.pass_data(&header(1, 40, true)));
+    fn a_transaction_registered_twice_is_opened_once() {
+        let mut open = CleanedTransactions::default();
+        open.add_aborted([aborted(1, 10, 30)]);
+        assert!(open.on_data_batch(&header(1, 10, true)));
+        open.add_aborted([aborted(1, 10, 30), aborted(1, 40, 50)]);
+        open.on_control_batch(&header(1, 30, true), ABORT);
+        assert!(!open.on_data_batch(&header(1, 31, true)));
+        assert!(open.on_data_batch(&header(1, 40, true)));
     }
 }

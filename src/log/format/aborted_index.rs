@@ -114,7 +114,7 @@ mod tests {
     const ENTRY: &str = "00000000000000000fa0000000000000000a00000000000000140000000000000015";
 
     #[test]
-    fn kafkas_entry() {
+    fn encodes_and_decodes_kafkas_entry() {
         let entry = AbortedEntry {
             producer_id: ProducerId::new(4000),
             first_offset: Offset::new(10),
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_named() {
+    fn each_kind_of_corruption_has_its_own_error() {
         let entry = from_hex(ENTRY);
         assert_eq!(decode(&entry[..33], Offset::ZERO), Err(AbortedIndexDamage::Length(33)));
         let twice = [entry.clone(), entry.clone()].concat();

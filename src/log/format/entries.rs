@@ -52,8 +52,8 @@ impl<'a, E: Entry<LEN>, const LEN: usize> Entries<'a, E, LEN> {
 
     /// Returns the last entry for which `predicate` is true; it must be true for a prefix of the
     /// entries.
-    pub(super) fn last_where(&self, holds: impl Fn(&E) -> bool) -> Option<E> {
-        let after = self.raw.partition_point(|raw| holds(&E::decode(raw, self.base)));
+    pub(super) fn last_where(&self, predicate: impl Fn(&E) -> bool) -> Option<E> {
+        let after = self.raw.partition_point(|raw| predicate(&E::decode(raw, self.base)));
         after.checked_sub(1).map(|at| E::decode(&self.raw[at], self.base))
     }
 }

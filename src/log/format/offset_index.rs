@@ -58,16 +58,16 @@ impl OffsetIndex<'_> {
 
     /// The number of leading entries that increase strictly and point into a `.log` of `log_len`
     /// bytes. Preallocated zeros and leftovers of a crash follow them.
-    pub fn sound_entries(&self, log_len: u64) -> usize {
+    pub fn valid_entries(&self, log_len: u64) -> usize {
         let mut before = OffsetEntry { offset: Offset::new(self.base.get() - 1), position: 0 };
-        let sound = |entry: &OffsetEntry| {
-            let sound = entry.offset > before.offset
+        let is_valid = |entry: &OffsetEntry| {
+            let is_valid = entry.offset > before.offset
                 && entry.position > before.position
                 && u64::from(entry.position) < log_len;
             before = *entry;
-            sound
+            is_valid
         };
-        self.iter().take_while(sound).count()
+        self.iter().take_while(is_valid).count()
     }
 }
 
@@ -107,23 +107,23 @@ mod tests {
     }
 
     #[test]
-    fn sound_entries_end_at_zeros_falls_and_the_end_of_the_log() {
+    fn valid_entries_end_at_zeros_a_decrease_or_the_end_of_the_log() {
         let good = [entry(1010, 100), entry(1020, 200)];
-        let sound = |more: &[OffsetEntry]| {
+        let is_valid = |more: &[OffsetEntry]| {
             let bytes = bytes(&[&good[..], more].concat());
-            OffsetIndex::new(&bytes, BASE).sound_entries(1000)
+            OffsetIndex::new(&bytes, BASE).valid_entries(1000)
         };
-        assert_eq!(sound(&[]), 2);
-        assert_eq!(sound(&[entry(1030, 999)]), 3);
-        assert_eq!(sound(&[entry(1030, 1000)]), 2);
-        assert_eq!(sound(&[entry(1020, 300)]), 2);
-        assert_eq!(sound(&[entry(1030, 200)]), 2);
-        assert_eq!(sound(&[entry(1000, 0), entry(1030, 300)]), 2);
-        assert_eq!(OffsetIndex::new(&[0; 80], BASE).sound_entries(1000), 0);
+        assert_eq!(is_valid(&[]), 2);
+        assert_eq!(is_valid(&[entry(1030, 999)]), 3);
+        assert_eq!(is_valid(&[entry(1030, 1000)]), 2);
+        assert_eq!(is_valid(&[entry(1020, 300)]), 2);
+        assert_eq!(is_valid(&[entry(1030, 200)]), 2);
+        assert_eq!(is_valid(&[entry(1000, 0), entry(1030, 300)]), 2);
+        assert_eq!(OffsetIndex::new(&[0; 80], BASE).valid_entries(1000), 0);
     }
 
     #[test]
-    fn a_cut_entry_is_left_out() {
+    fn a_partial_entry_is_ignored() {
         let mut bytes = bytes(&[entry(1010, 100), entry(1020, 200)]);
         bytes.pop();
         assert_eq!(OffsetIndex::new(&bytes, BASE).len(), 1);

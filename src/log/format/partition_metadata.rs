@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_refused() {
+    fn malformed_files_are_rejected() {
         use PartitionMetadataDamage::{MoreLines, NotText, TopicId, Version};
         let cases: [(&[u8], _); 8] = [
             (b"", Version),

@@ -61,7 +61,7 @@ pub fn encode(producers: impl ExactSizeIterator<Item = ProducerEntry>) -> Vec<u8
     for producer in producers {
         push(&mut bytes, &producer);
     }
-    header.cover(&bytes[HEADER_LEN..]);
+    header.update(&bytes[HEADER_LEN..]);
     bytes[..HEADER_LEN].copy_from_slice(&header.encode());
     bytes
 }
@@ -69,7 +69,7 @@ pub fn encode(producers: impl ExactSizeIterator<Item = ProducerEntry>) -> Vec<u8
 /// Reads a snapshot.
 pub fn decode(bytes: &[u8]) -> Result<Vec<ProducerEntry>, SnapshotDamage> {
     let mut header = Header::decode(bytes)?;
-    header.cover(&bytes[HEADER_LEN..]);
+    header.update(&bytes[HEADER_LEN..]);
     header.verify()?;
     Ok(decode_entries(&bytes[HEADER_LEN..]).collect())
 }
@@ -107,7 +107,7 @@ impl Header {
     }
 
     /// Adds the next entry bytes to the checksum and the length.
-    pub(in crate::log) fn cover(&mut self, entries: &[u8]) {
+    pub(in crate::log) fn update(&mut self, entries: &[u8]) {
         self.checksum = ::crc32c::crc32c_append(self.checksum, entries);
         self.entry_bytes += entries.len();
     }
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn kafkas_snapshot() {
+    fn encodes_and_decodes_kafkas_snapshot() {
         assert_eq!(decode(&from_hex(SNAPSHOT)), Ok(vec![producer()]));
         assert_eq!(encode([producer()].into_iter()), from_hex(SNAPSHOT));
     }
@@ -201,10 +201,10 @@ mod tests {
     }
 
     #[test]
-    fn every_cut_and_every_flipped_bit_is_damage() {
+    fn every_truncation_and_flipped_bit_is_detected() {
         let bytes = from_hex(SNAPSHOT);
-        for cut in 0..bytes.len() {
-            assert!(decode(&bytes[..cut]).is_err(), "truncated at {cut}");
+        for len in 0..bytes.len() {
+            assert!(decode(&bytes[..len]).is_err(), "truncated at {len}");
         }
         for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes.clone();
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_count_under_a_right_checksum_is_not_believed() {
+    fn a_wrong_count_is_detected_despite_a_valid_checksum() {
         let mut bytes = from_hex(SNAPSHOT);
         bytes[6..10].copy_from_slice(&i32::MAX.to_be_bytes());
         let crc = crc32c(&bytes[6..]);

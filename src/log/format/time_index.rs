@@ -59,18 +59,18 @@ impl TimeIndex<'_> {
 
     /// The number of leading entries that are plausible for a segment that ends with `last_offset`.
     /// Preallocated zeros and leftovers of a crash follow them.
-    pub fn sound_entries(&self, last_offset: Offset) -> usize {
+    pub fn valid_entries(&self, last_offset: Offset) -> usize {
         let mut before = TimeEntry { timestamp: Timestamp::NONE, offset: self.base };
-        let sound = |raw: &&[u8; ENTRY_LEN]| {
+        let is_valid = |raw: &&[u8; ENTRY_LEN]| {
             let entry = TimeEntry::decode(raw, self.base);
-            let sound = entry.timestamp > before.timestamp
+            let is_valid = entry.timestamp > before.timestamp
                 && entry.offset >= before.offset
                 && entry.offset <= last_offset
                 && **raw != [0; ENTRY_LEN];
             before = entry;
-            sound
+            is_valid
         };
-        self.raw.iter().take_while(sound).count()
+        self.raw.iter().take_while(is_valid).count()
     }
 }
 
@@ -108,18 +108,18 @@ mod tests {
     }
 
     #[test]
-    fn sound_entries_end_at_zeros_falls_and_the_end_of_the_log() {
+    fn valid_entries_end_at_zeros_a_decrease_or_the_end_of_the_log() {
         let good = [entry(50, 1010), entry(60, 1020)];
-        let sound = |more: &[TimeEntry]| {
+        let is_valid = |more: &[TimeEntry]| {
             let bytes = bytes(&[&good[..], more].concat());
-            TimeIndex::new(&bytes, BASE).sound_entries(Offset::new(1100))
+            TimeIndex::new(&bytes, BASE).valid_entries(Offset::new(1100))
         };
-        assert_eq!(sound(&[]), 2);
-        assert_eq!(sound(&[entry(61, 1020), entry(62, 1100)]), 4);
-        assert_eq!(sound(&[entry(60, 1030)]), 2);
-        assert_eq!(sound(&[entry(70, 1019)]), 2);
-        assert_eq!(sound(&[entry(70, 1101)]), 2);
-        assert_eq!(sound(&[entry(0, 1000)]), 2);
-        assert_eq!(TimeIndex::new(&[0; 120], BASE).sound_entries(Offset::new(1100)), 0);
+        assert_eq!(is_valid(&[]), 2);
+        assert_eq!(is_valid(&[entry(61, 1020), entry(62, 1100)]), 4);
+        assert_eq!(is_valid(&[entry(60, 1030)]), 2);
+        assert_eq!(is_valid(&[entry(70, 1019)]), 2);
+        assert_eq!(is_valid(&[entry(70, 1101)]), 2);
+        assert_eq!(is_valid(&[entry(0, 1000)]), 2);
+        assert_eq!(TimeIndex::new(&[0; 120], BASE).valid_entries(Offset::new(1100)), 0);
     }
 }

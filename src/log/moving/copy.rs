@@ -5,19 +5,19 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::segment_copy::{IndexTail, SegmentCopy, Target, copy_snapshot, is_of};
+use super::segment_copy::{IndexTail, SegmentCopy, Target, copy_snapshot, is_copy_of};
 use super::{CopyError, CopySource};
 use crate::env::{File, FileSystem, write_atomically};
-use crate::log::compaction::Pace;
+use crate::log::compaction::Throttler;
 use crate::log::format::partition_metadata;
 use crate::log::read::view::LogView;
-use crate::log::segment::{FileKind, Segment, SegmentFilesRef, base_of, file_name};
-use crate::log::write::append::{LEADER_EPOCHS, PARTITION_METADATA};
+use crate::log::segment::{FileKind, Segment, SegmentFilesRef, base_offset_of, file_name};
+use crate::log::write::append::{LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use crate::types::{Offset, TopicId};
 
 /// A future log, owned by one thread.
 #[derive(Debug)]
-pub struct LogCopy {
+pub struct FutureLog {
     target: Target,
     segments: BTreeMap<Offset, SegmentCopy>,
     snapshots: BTreeSet<Offset>,
@@ -26,7 +26,7 @@ pub struct LogCopy {
     end: Offset,
 }
 
-impl LogCopy {
+impl FutureLog {
     /// Starts a future log in `directory`, discarding any earlier attempt. Blocks.
     pub fn begin(
         files: &Arc<dyn FileSystem>,
@@ -41,25 +41,25 @@ impl LogCopy {
             unsynced: Vec::new(),
             end: Offset::ZERO,
         };
-        files.create_dir_all(directory).map_err(CopyError::of_target)?;
-        copy.remove_remains()?;
+        files.create_dir_all(directory).map_err(CopyError::from_target)?;
+        copy.remove_leftovers()?;
         // Identifies the topic of the future log after a restart.
         let metadata = directory.join(PARTITION_METADATA);
         write_atomically(files.as_ref(), &metadata, &partition_metadata::encode(topic))
-            .map_err(CopyError::of_target)?;
+            .map_err(CopyError::from_target)?;
         if let Some(parent) = directory.parent() {
-            files.sync_dir(parent).map_err(CopyError::of_target)?;
+            files.sync_dir(parent).map_err(CopyError::from_target)?;
         }
         Ok(copy)
     }
 
     /// Nothing from an earlier attempt can be trusted: after a failed sync, the page cache has
     /// bytes that are not on disk and that no later sync writes.
-    fn remove_remains(&self) -> Result<(), CopyError> {
+    fn remove_leftovers(&self) -> Result<(), CopyError> {
         let Target { files, directory } = &self.target;
-        let entries = files.list(directory).map_err(CopyError::of_target)?;
-        let mut remains = entries.iter().filter(|entry| entry.name != PARTITION_METADATA);
-        remains.try_for_each(|entry| self.target.remove(&directory.join(&entry.name)))
+        let entries = files.list(directory).map_err(CopyError::from_target)?;
+        let mut leftovers = entries.iter().filter(|entry| entry.name != PARTITION_METADATA);
+        leftovers.try_for_each(|entry| self.target.remove(&directory.join(&entry.name)))
     }
 
     /// The directory of the future log.
@@ -79,22 +79,26 @@ impl LogCopy {
 
     /// Runs one pass: copies what is new in the source, and deletes what the source no longer has.
     /// Returns the `.log` bytes copied. Blocks.
-    pub fn catch_up(&mut self, source: &CopySource, pace: &dyn Pace) -> Result<u64, CopyError> {
+    pub fn catch_up(
+        &mut self,
+        source: &CopySource,
+        throttler: &dyn Throttler,
+    ) -> Result<u64, CopyError> {
         let view = &source.view;
-        self.take_out_gone(view)?;
+        self.remove_deleted_segments(view)?;
         let mut copied = 0;
         for segment in &view.segments.sealed {
             let copy = self.copy_of(segment)?;
-            if !copy.whole {
-                copied += copy.complete(segment.sealed_len, pace)?;
+            if !copy.is_complete {
+                copied += copy.complete(segment.sealed_len, throttler)?;
             }
         }
         let active = &view.segments.active;
-        if view.active_end > 0 {
-            copied += self.copy_of(active)?.copy_log(view.active_end, pace)?;
+        if view.active_len > 0 {
+            copied += self.copy_of(active)?.copy_log(view.active_len, throttler)?;
         }
         // Later snapshots may be incomplete.
-        self.copy_snapshots(&source.directory, Some(active.base))?;
+        self.copy_snapshots(&source.directory, Some(active.base_offset))?;
         self.end = view.log_end;
         Ok(copied)
     }
@@ -103,9 +107,12 @@ impl LogCopy {
     pub fn missing_bytes(&self, source: &CopySource) -> u64 {
         let segments = &source.view.segments;
         let sealed = segments.sealed.iter().map(|segment| (segment, segment.sealed_len));
-        let all = sealed.chain([(&segments.active, source.view.active_end)]);
+        let all = sealed.chain([(&segments.active, source.view.active_len)]);
         let missing = all.map(|(segment, len)| {
-            let copy = self.segments.get(&segment.base).filter(|copy| is_of(copy, &segment.files));
+            let copy = self
+                .segments
+                .get(&segment.base_offset)
+                .filter(|copy| is_copy_of(copy, &segment.files));
             len.saturating_sub(copy.map_or(0, SegmentCopy::log_bytes))
         });
         missing.sum()
@@ -114,12 +121,12 @@ impl LogCopy {
     /// Syncs everything that has been copied. Blocks.
     pub fn sync(&mut self) -> Result<(), CopyError> {
         let files = std::mem::take(&mut self.unsynced);
-        files.iter().try_for_each(|file| file.sync()).map_err(CopyError::of_target)?;
-        let active = self.segments.values().filter(|copy| !copy.whole);
+        files.iter().try_for_each(|file| file.sync()).map_err(CopyError::from_target)?;
+        let active = self.segments.values().filter(|copy| !copy.is_complete);
         for log in active.filter_map(SegmentCopy::open_log) {
-            log.sync().map_err(CopyError::of_target)?;
+            log.sync().map_err(CopyError::from_target)?;
         }
-        self.target.files.sync_dir(&self.target.directory).map_err(CopyError::of_target)
+        self.target.files.sync_dir(&self.target.directory).map_err(CopyError::from_target)
     }
 
     /// Finishes the future log after the last pass, while the caller holds the log: copies the
@@ -130,19 +137,19 @@ impl LogCopy {
         source: &CopySource,
         indexes: Option<&[(FileKind, IndexTail)]>,
         epochs: Option<&[u8]>,
-        pace: &dyn Pace,
+        throttler: &dyn Throttler,
     ) -> Result<(), CopyError> {
         // An empty segment keeps its file, because the file name records the log end offset.
         if let Some(indexes) = indexes {
             let copy = self.copy_of(&source.view.segments.active)?;
-            let unsynced = copy.complete_active(indexes, pace)?;
+            let unsynced = copy.complete_active(indexes, throttler)?;
             self.unsynced.extend(unsynced);
         }
         self.copy_snapshots(&source.directory, None)?;
-        let path = self.target.directory.join(LEADER_EPOCHS);
+        let path = self.target.directory.join(LEADER_EPOCH_CHECKPOINT);
         match epochs {
             Some(bytes) => write_atomically(self.target.files.as_ref(), &path, bytes)
-                .map_err(CopyError::of_target)?,
+                .map_err(CopyError::from_target)?,
             None => self.target.remove(&path)?,
         }
         self.sync()
@@ -156,16 +163,16 @@ impl LogCopy {
         }
     }
 
-    fn take_out_gone(&mut self, view: &LogView) -> Result<(), CopyError> {
+    fn remove_deleted_segments(&mut self, view: &LogView) -> Result<(), CopyError> {
         let segments = &view.segments;
         let all = segments.sealed.iter().chain([&segments.active]);
-        let there: BTreeMap<Offset, &SegmentFilesRef> =
-            all.map(|segment| (segment.base, &segment.files)).collect();
-        let is_gone = |(base, copy): &(&Offset, &SegmentCopy)| {
-            there.get(base).is_none_or(|files| !is_of(copy, files))
+        let current: BTreeMap<Offset, &SegmentFilesRef> =
+            all.map(|segment| (segment.base_offset, &segment.files)).collect();
+        let is_deleted = |(base, copy): &(&Offset, &SegmentCopy)| {
+            current.get(base).is_none_or(|files| !is_copy_of(copy, files))
         };
-        let gone = self.segments.iter().filter(is_gone).map(|(base, _)| *base);
-        for base in gone.collect::<Vec<_>>() {
+        let deleted = self.segments.iter().filter(is_deleted).map(|(base, _)| *base);
+        for base in deleted.collect::<Vec<_>>() {
             self.segments.remove(&base);
             self.target.remove_segment(base)?;
         }
@@ -173,7 +180,7 @@ impl LogCopy {
     }
 
     fn copy_of(&mut self, segment: &Segment) -> Result<&mut SegmentCopy, CopyError> {
-        let base = segment.base;
+        let base = segment.base_offset;
         if !self.segments.contains_key(&base) {
             let files = Arc::clone(&segment.files);
             let copy = SegmentCopy::begin(files, base, self.target.clone())?;
@@ -184,21 +191,21 @@ impl LogCopy {
 
     /// Copies new snapshots at or below `up_to`, and deletes those that the log has deleted.
     fn copy_snapshots(&mut self, source: &Path, up_to: Option<Offset>) -> Result<(), CopyError> {
-        let listed = self.target.files.list(source).map_err(CopyError::of_source)?;
+        let listed = self.target.files.list(source).map_err(CopyError::from_source)?;
         let snapshot = |name: &String| {
-            base_of(name).filter(|base| *name == file_name(*base, FileKind::Snapshot))
+            base_offset_of(name).filter(|base| *name == file_name(*base, FileKind::Snapshot))
         };
-        let there: BTreeSet<Offset> =
+        let current: BTreeSet<Offset> =
             listed.iter().filter_map(|entry| snapshot(&entry.name)).collect();
-        for base in self.snapshots.difference(&there).copied().collect::<Vec<_>>() {
+        for base in self.snapshots.difference(&current).copied().collect::<Vec<_>>() {
             self.target.remove(&self.target.directory.join(file_name(base, FileKind::Snapshot)))?;
             self.snapshots.remove(&base);
         }
-        let new = there.difference(&self.snapshots).copied();
+        let new = current.difference(&self.snapshots).copied();
         for base in new.filter(|base| up_to.is_none_or(|end| *base <= end)).collect::<Vec<_>>() {
             if let Some(file) = copy_snapshot(source, &self.target, base)? {
                 // Sync at once: there is one snapshot per segment, which is too many to keep open.
-                file.sync().map_err(CopyError::of_target)?;
+                file.sync().map_err(CopyError::from_target)?;
                 self.snapshots.insert(base);
             }
         }

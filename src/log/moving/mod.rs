@@ -35,11 +35,13 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-pub use self::copy::LogCopy;
+pub use self::copy::FutureLog;
 use super::read::view::LogView;
 pub use super::write::append::PARTITION_METADATA;
 use super::write::log::Log;
-use crate::env::is_no_room;
+use crate::env::is_resource_exhausted;
+#[doc(hidden)]
+pub use crate::log::compat::moving_aliases::*;
 
 /// The snapshot of a log that one pass copies.
 #[derive(Clone, Debug)]
@@ -57,7 +59,7 @@ impl Log {
 
 impl CopySource {
     /// The log start offset of the snapshot.
-    pub fn log_start(&self) -> crate::types::Offset {
+    pub fn log_start_offset(&self) -> crate::types::Offset {
         self.view.log_start
     }
 }
@@ -84,15 +86,15 @@ pub enum CopyError {
 
 impl CopyError {
     /// Classifies an error of the future log.
-    pub(crate) fn of_target(error: io::Error) -> Self {
-        if is_no_room(&error) { Self::NoRoom } else { Self::Target(error) }
+    pub(crate) fn from_target(error: io::Error) -> Self {
+        if is_resource_exhausted(&error) { Self::NoRoom } else { Self::Target(error) }
     }
 
     /// Classifies an error of a source file that must exist.
-    pub(super) fn of_source(error: io::Error) -> Self {
+    pub(super) fn from_source(error: io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::NotFound => Self::Changed,
-            _ if is_no_room(&error) => Self::NoRoom,
+            _ if is_resource_exhausted(&error) => Self::NoRoom,
             _ => Self::Source(error),
         }
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::CopyError;
 use crate::env::{File, FileSystem, OpenMode};
-use crate::log::compaction::Pace;
+use crate::log::compaction::Throttler;
 use crate::log::segment::{FileKind, SegmentFiles, SegmentFilesRef, Suffix, file_name};
 use crate::types::{Offset, Timestamp};
 
@@ -17,15 +17,15 @@ const CHUNK_BYTES: usize = 1 << 20;
 #[derive(Debug)]
 pub(super) struct SegmentCopy {
     /// The source files, which stay the same when the active segment is sealed.
-    pub(super) of: SegmentFilesRef,
-    base: Offset,
+    pub(super) source_files: SegmentFilesRef,
+    base_offset: Offset,
     target: Target,
     log: Option<Arc<dyn File>>,
     log_bytes: u64,
     /// The `.log` has been renamed to its final name.
-    named: bool,
+    is_renamed: bool,
     /// The segment is sealed and completely copied.
-    pub(super) whole: bool,
+    pub(super) is_complete: bool,
 }
 
 /// The directory of the future log.
@@ -36,20 +36,20 @@ pub(super) struct Target {
 }
 
 impl Target {
-    pub(super) fn path(&self, base: Offset, kind: FileKind, suffix: Suffix) -> PathBuf {
-        self.directory.join(format!("{}{}", file_name(base, kind), suffix.text()))
+    pub(super) fn path(&self, base_offset: Offset, kind: FileKind, suffix: Suffix) -> PathBuf {
+        self.directory.join(format!("{}{}", file_name(base_offset, kind), suffix.as_str()))
     }
 
     /// Deletes a file if it exists.
     pub(super) fn remove(&self, path: &Path) -> Result<(), CopyError> {
-        self.files.remove_if_there(path).map_err(CopyError::of_target)
+        self.files.remove_if_there(path).map_err(CopyError::from_target)
     }
 
     /// Deletes all files of a segment except its producer snapshot.
-    pub(super) fn remove_segment(&self, base: Offset) -> Result<(), CopyError> {
-        self.remove(&self.path(base, FileKind::Log, Suffix::Cleaned))?;
-        for kind in FileKind::OF_A_SEGMENT {
-            self.remove(&self.path(base, kind, Suffix::None))?;
+    pub(super) fn remove_segment(&self, base_offset: Offset) -> Result<(), CopyError> {
+        self.remove(&self.path(base_offset, FileKind::Log, Suffix::Cleaned))?;
+        for kind in FileKind::SEGMENT_FILES {
+            self.remove(&self.path(base_offset, kind, Suffix::None))?;
         }
         Ok(())
     }
@@ -57,14 +57,22 @@ impl Target {
 
 impl SegmentCopy {
     pub(super) fn begin(
-        of: SegmentFilesRef,
-        base: Offset,
+        source_files: SegmentFilesRef,
+        base_offset: Offset,
         target: Target,
     ) -> Result<Self, CopyError> {
-        let path = target.path(base, FileKind::Log, Suffix::Cleaned);
-        let log = target.files.open(&path, OpenMode::CreateOrKeep).map_err(CopyError::of_target)?;
-        let copy =
-            Self { of, base, target, log: Some(log), log_bytes: 0, named: false, whole: false };
+        let path = target.path(base_offset, FileKind::Log, Suffix::Cleaned);
+        let log =
+            target.files.open(&path, OpenMode::CreateOrKeep).map_err(CopyError::from_target)?;
+        let copy = Self {
+            source_files,
+            base_offset,
+            target,
+            log: Some(log),
+            log_bytes: 0,
+            is_renamed: false,
+            is_complete: false,
+        };
         Ok(copy)
     }
 
@@ -79,33 +87,41 @@ impl SegmentCopy {
     }
 
     /// Copies the `.log` up to position `end`, and returns the bytes copied. Blocks.
-    pub(super) fn copy_log(&mut self, end: u64, pace: &dyn Pace) -> Result<u64, CopyError> {
+    pub(super) fn copy_log(
+        &mut self,
+        end: u64,
+        throttler: &dyn Throttler,
+    ) -> Result<u64, CopyError> {
         if self.log_bytes >= end {
             return Ok(0);
         }
-        let source = self.of.open_once(FileKind::Log).map_err(CopyError::of_source)?;
+        let source = self.source_files.open_once(FileKind::Log).map_err(CopyError::from_source)?;
         let target = self.log.as_ref().expect("the file is open until the segment is complete");
         let from = self.log_bytes;
-        copy_range(source.as_ref(), target.as_ref(), from..end, pace)?;
+        copy_range(source.as_ref(), target.as_ref(), from..end, throttler)?;
         self.log_bytes = end;
         Ok(end - from)
     }
 
     /// Copies the rest of a sealed segment, syncs it and gives it its final name. Blocks.
-    pub(super) fn complete(&mut self, len: u64, pace: &dyn Pace) -> Result<u64, CopyError> {
-        let copied = self.copy_log(len, pace)?;
+    pub(super) fn complete(
+        &mut self,
+        len: u64,
+        throttler: &dyn Throttler,
+    ) -> Result<u64, CopyError> {
+        let copied = self.copy_log(len, throttler)?;
         for kind in [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TransactionIndex] {
-            self.copy_whole(kind, pace)?
+            self.copy_whole(kind, throttler)?
                 .into_iter()
                 .try_for_each(|file| file.sync())
-                .map_err(CopyError::of_target)?;
+                .map_err(CopyError::from_target)?;
         }
-        self.keep_age()?;
-        let log = self.cut_log()?;
-        log.sync().map_err(CopyError::of_target)?;
-        self.name_log()?;
+        self.copy_modified_time()?;
+        let log = self.truncate_log()?;
+        log.sync().map_err(CopyError::from_target)?;
+        self.rename_log()?;
         self.log = None;
-        self.whole = true;
+        self.is_complete = true;
         Ok(copied)
     }
 
@@ -114,15 +130,15 @@ impl SegmentCopy {
     pub(super) fn complete_active(
         &mut self,
         indexes: &[(FileKind, IndexTail)],
-        pace: &dyn Pace,
+        throttler: &dyn Throttler,
     ) -> Result<Vec<Arc<dyn File>>, CopyError> {
         let mut unsynced = Vec::new();
         for (kind, tail) in indexes {
-            unsynced.extend(self.copy_index(*kind, tail, pace)?);
+            unsynced.extend(self.copy_index(*kind, tail, throttler)?);
         }
-        unsynced.extend(self.copy_whole(FileKind::TransactionIndex, pace)?);
-        unsynced.push(self.cut_log()?);
-        self.name_log()?;
+        unsynced.extend(self.copy_whole(FileKind::TransactionIndex, throttler)?);
+        unsynced.push(self.truncate_log()?);
+        self.rename_log()?;
         Ok(unsynced)
     }
 
@@ -130,80 +146,80 @@ impl SegmentCopy {
         &self,
         kind: FileKind,
         tail: &IndexTail,
-        pace: &dyn Pace,
+        throttler: &dyn Throttler,
     ) -> Result<Option<Arc<dyn File>>, CopyError> {
         let is_empty = tail.on_disk == 0 && tail.entries.is_empty();
         // An existing empty index is copied too: Highwater and Kafka both recover a segment without
         // an index at startup.
         if is_empty && !self.has_source(kind)? {
-            self.target.remove(&self.target.path(self.base, kind, Suffix::None))?;
+            self.target.remove(&self.target.path(self.base_offset, kind, Suffix::None))?;
             return Ok(None);
         }
         let target = self.open_target(kind)?;
         if tail.on_disk > 0 {
-            let source = self.of.open_once(kind).map_err(CopyError::of_source)?;
-            copy_range(source.as_ref(), target.as_ref(), 0..tail.on_disk, pace)?;
+            let source = self.source_files.open_once(kind).map_err(CopyError::from_source)?;
+            copy_range(source.as_ref(), target.as_ref(), 0..tail.on_disk, throttler)?;
         }
         let end = tail.on_disk + tail.entries.len() as u64;
         let written = target.write_all_at(&tail.entries, tail.on_disk);
-        written.and_then(|()| target.set_len(end)).map_err(CopyError::of_target)?;
+        written.and_then(|()| target.set_len(end)).map_err(CopyError::from_target)?;
         Ok(Some(target))
     }
 
     fn has_source(&self, kind: FileKind) -> Result<bool, CopyError> {
-        let stat = self.target.files.stat(&self.of.path(kind));
-        stat.map(|stat| stat.is_some()).map_err(CopyError::of_source)
+        let stat = self.target.files.stat(&self.source_files.path(kind));
+        stat.map(|stat| stat.is_some()).map_err(CopyError::from_source)
     }
 
     /// Copies a whole file if it exists.
     fn copy_whole(
         &self,
         kind: FileKind,
-        pace: &dyn Pace,
+        throttler: &dyn Throttler,
     ) -> Result<Option<Arc<dyn File>>, CopyError> {
-        let source = match self.of.open_once(kind) {
+        let source = match self.source_files.open_once(kind) {
             Ok(source) => source,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                self.target.remove(&self.target.path(self.base, kind, Suffix::None))?;
+                self.target.remove(&self.target.path(self.base_offset, kind, Suffix::None))?;
                 return Ok(None);
             }
-            Err(error) => return Err(CopyError::of_source(error)),
+            Err(error) => return Err(CopyError::from_source(error)),
         };
-        let len = source.len().map_err(CopyError::of_source)?;
+        let len = source.len().map_err(CopyError::from_source)?;
         let target = self.open_target(kind)?;
-        copy_range(source.as_ref(), target.as_ref(), 0..len, pace)?;
-        target.set_len(len).map_err(CopyError::of_target)?;
+        copy_range(source.as_ref(), target.as_ref(), 0..len, throttler)?;
+        target.set_len(len).map_err(CopyError::from_target)?;
         Ok(Some(target))
     }
 
     fn open_target(&self, kind: FileKind) -> Result<Arc<dyn File>, CopyError> {
-        let path = self.target.path(self.base, kind, Suffix::None);
-        self.target.files.open(&path, OpenMode::CreateOrKeep).map_err(CopyError::of_target)
+        let path = self.target.path(self.base_offset, kind, Suffix::None);
+        self.target.files.open(&path, OpenMode::CreateOrKeep).map_err(CopyError::from_target)
     }
 
     /// Truncates the target `.log` to the copied length.
-    fn cut_log(&self) -> Result<Arc<dyn File>, CopyError> {
+    fn truncate_log(&self) -> Result<Arc<dyn File>, CopyError> {
         let log = self.log.as_ref().expect("the file is open until the segment is complete");
-        log.set_len(self.log_bytes).map_err(CopyError::of_target)?;
+        log.set_len(self.log_bytes).map_err(CopyError::from_target)?;
         Ok(Arc::clone(log))
     }
 
     /// Retention uses the modification time for records without timestamps.
-    fn keep_age(&self) -> Result<(), CopyError> {
-        let stat = self.target.files.stat(&self.of.path(FileKind::Log));
-        let modified = stat.map_err(CopyError::of_source)?.map(|stat| stat.modified);
+    fn copy_modified_time(&self) -> Result<(), CopyError> {
+        let stat = self.target.files.stat(&self.source_files.path(FileKind::Log));
+        let modified = stat.map_err(CopyError::from_source)?.map(|stat| stat.modified);
         match (modified.filter(|at| *at > Timestamp::NONE), &self.log) {
-            (Some(at), Some(log)) => log.set_modified(at).map_err(CopyError::of_target),
+            (Some(at), Some(log)) => log.set_modified(at).map_err(CopyError::from_target),
             _ => Ok(()),
         }
     }
 
-    fn name_log(&mut self) -> Result<(), CopyError> {
-        if !self.named {
-            let path = |suffix| self.target.path(self.base, FileKind::Log, suffix);
+    fn rename_log(&mut self) -> Result<(), CopyError> {
+        if !self.is_renamed {
+            let path = |suffix| self.target.path(self.base_offset, FileKind::Log, suffix);
             let renamed = self.target.files.rename(&path(Suffix::Cleaned), &path(Suffix::None));
-            renamed.map_err(CopyError::of_target)?;
-            self.named = true;
+            renamed.map_err(CopyError::from_target)?;
+            self.is_renamed = true;
         }
         Ok(())
     }
@@ -223,7 +239,7 @@ fn copy_range(
     source: &dyn File,
     target: &dyn File,
     range: std::ops::Range<u64>,
-    pace: &dyn Pace,
+    throttler: &dyn Throttler,
 ) -> Result<(), CopyError> {
     let size = CHUNK_BYTES.min(usize::try_from(range.end - range.start).unwrap_or(CHUNK_BYTES));
     let mut buffer = vec![0; size];
@@ -231,13 +247,13 @@ fn copy_range(
     while at < range.end {
         let left = usize::try_from(range.end - at).unwrap_or(usize::MAX);
         let chunk = &mut buffer[..size.min(left)];
-        let read = source.read_at(chunk, at).map_err(CopyError::of_source)?;
+        let read = source.read_at(chunk, at).map_err(CopyError::from_source)?;
         if read == 0 {
             return Err(CopyError::Source(io::ErrorKind::UnexpectedEof.into()));
         }
-        target.write_all_at(&chunk[..read], at).map_err(CopyError::of_target)?;
+        target.write_all_at(&chunk[..read], at).map_err(CopyError::from_target)?;
         at += read as u64;
-        pace.go_on(read as u64).map_err(|_| CopyError::Stopped)?;
+        throttler.go_on(read as u64).map_err(|_| CopyError::Stopped)?;
     }
     Ok(())
 }
@@ -246,20 +262,21 @@ fn copy_range(
 pub(super) fn copy_snapshot(
     source: &Path,
     target: &Target,
-    base: Offset,
+    base_offset: Offset,
 ) -> Result<Option<Arc<dyn File>>, CopyError> {
-    let name = file_name(base, FileKind::Snapshot);
-    let Some(bytes) = target.files.read(&source.join(&name)).map_err(CopyError::of_source)? else {
+    let name = file_name(base_offset, FileKind::Snapshot);
+    let Some(bytes) = target.files.read(&source.join(&name)).map_err(CopyError::from_source)?
+    else {
         return Ok(None);
     };
     let path = target.directory.join(name);
     let opened = target.files.open(&path, OpenMode::CreateOrTruncate);
-    let file = opened.map_err(CopyError::of_target)?;
-    file.write_all_at(&bytes, 0).map_err(CopyError::of_target)?;
+    let file = opened.map_err(CopyError::from_target)?;
+    file.write_all_at(&bytes, 0).map_err(CopyError::from_target)?;
     Ok(Some(file))
 }
 
 /// True if `copy` is the copy of the segment with these files.
-pub(super) fn is_of(copy: &SegmentCopy, files: &Arc<SegmentFiles>) -> bool {
-    Arc::ptr_eq(&copy.of, files)
+pub(super) fn is_copy_of(copy: &SegmentCopy, files: &Arc<SegmentFiles>) -> bool {
+    Arc::ptr_eq(&copy.source_files, files)
 }

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::segment_copy::IndexTail;
-use super::{CopyError, LogCopy};
-use crate::log::compaction::{Pace, Stop};
+use super::{CopyError, FutureLog};
+use crate::log::compaction::{Cancelled, Throttler};
 use crate::log::format::{leader_epochs, offset_index, time_index};
 use crate::log::segment::FileKind;
 use crate::log::write::log::Log;
@@ -14,10 +14,10 @@ use crate::log::write::unsynced::Unsynced;
 
 /// The last pass is not throttled: little is left to copy, and appends are blocked meanwhile.
 #[derive(Debug)]
-struct Unhurried;
+struct Unthrottled;
 
-impl Pace for Unhurried {
-    fn go_on(&self, _bytes: u64) -> Result<(), Stop> {
+impl Throttler for Unthrottled {
+    fn go_on(&self, _bytes: u64) -> Result<(), Cancelled> {
         Ok(())
     }
 }
@@ -25,12 +25,12 @@ impl Pace for Unhurried {
 impl Log {
     /// Copies the rest and syncs the future log, which then equals the log until the next append.
     /// Writes nothing to the log itself, whose disk may be full. Blocks.
-    pub fn complete_copy(&mut self, copy: &mut LogCopy) -> Result<(), CopyError> {
+    pub fn complete_future_log(&mut self, future_log: &mut FutureLog) -> Result<(), CopyError> {
         if let Some(failure) = &self.failure {
             return Err(CopyError::Source(failure.to_error()));
         }
         let source = self.copy_source();
-        copy.catch_up(&source, &Unhurried)?;
+        future_log.catch_up(&source, &Unthrottled)?;
         let unsaved = self.active.unsaved_entries();
         let tail = |saved: usize, entry_len: usize, entries| IndexTail {
             on_disk: (saved * entry_len) as u64,
@@ -43,10 +43,10 @@ impl Log {
             ),
             (FileKind::TimeIndex, tail(unsaved.saved.times, time_index::ENTRY_LEN, unsaved.times)),
         ];
-        let entries = self.epochs.entries();
+        let entries = self.leader_epoch_cache.entries();
         let epochs = (!entries.is_empty()).then(|| leader_epochs::encode(entries));
-        let indexes = (!self.active.is_unborn()).then_some(indexes.as_slice());
-        copy.complete(&source, indexes, epochs.as_deref(), &Unhurried)
+        let indexes = (!self.active.lacks_log_file()).then_some(indexes.as_slice());
+        future_log.complete(&source, indexes, epochs.as_deref(), &Unthrottled)
     }
 
     /// Runs `rename`, after which the log's files are in `to`. No file can be opened meanwhile, and
@@ -57,37 +57,37 @@ impl Log {
         rename: impl FnOnce() -> io::Result<()>,
     ) -> io::Result<()> {
         let segments = self.segments.sealed.iter().chain([&self.segments.active]);
-        let mut held: Vec<_> = segments.map(|segment| segment.files.hold()).collect();
+        let mut locks: Vec<_> = segments.map(|segment| segment.files.lock()).collect();
         rename()?;
-        held.iter_mut().for_each(|files| files.move_to(to));
-        drop(held);
+        locks.iter_mut().for_each(|files| files.move_to(to));
+        drop(locks);
         self.directory = Arc::clone(to);
         Ok(())
     }
 
     /// Runs `rename`, which renames the log's old directory to `old_directory`. Readers of segments
     /// that await deletion find them there.
-    pub fn leave(
+    pub fn retire_directory(
         &mut self,
-        gone: &Arc<Path>,
+        old_directory: &Arc<Path>,
         rename: impl FnOnce() -> io::Result<()>,
     ) -> io::Result<()> {
-        let mut held: Vec<_> =
-            self.waiting.iter().map(|waiting| waiting.segment().hold()).collect();
+        let mut locks: Vec<_> =
+            self.pending_deletions.iter().map(|waiting| waiting.segment().lock()).collect();
         rename()?;
-        held.iter_mut().for_each(|files| files.move_to(gone));
+        locks.iter_mut().for_each(|files| files.move_to(old_directory));
         Ok(())
     }
 
     /// Resets the sync state after the switch, since everything in the future log is durable.
-    pub fn moved(&mut self) {
-        self.active.moved();
+    pub fn finish_move(&mut self) {
+        self.active.reset_after_move();
         self.unsynced = Unsynced::default();
         // These files are deleted with the old directory.
-        self.waiting.clear();
-        self.recovery_point = self.log_end;
-        self.settled = self.active_base();
-        self.saved_epochs = Arc::clone(&self.epochs);
+        self.pending_deletions.clear();
+        self.recovery_point = self.log_end_offset;
+        self.sealed_synced_offset = self.active_base_offset();
+        self.checkpointed_epochs = Arc::clone(&self.leader_epoch_cache);
         self.has_metadata = true;
         self.directory_is_new = false;
     }

@@ -6,35 +6,35 @@
 //! being open or verified, its sequence number, and not being a non-transactional write within an
 //! open transaction. A marker is checked for its producer epoch, then its coordinator epoch.
 
-use super::verification::Join;
-use super::{Producer, Producers, RecentBatch};
+use super::verification::VerificationEntry;
+use super::{ProducerState, ProducerStateEntry, RecentBatch};
 use crate::log::codec::batch::BatchHeader;
 use crate::log::codec::marker::{EndMarker, read_marker};
 use crate::log::error::AppendError;
-use crate::log::validation::{Admission, CheckedBatch, Origin};
+use crate::log::validation::{Admission, Origin, ValidatedBatch};
 use crate::types::{Offset, ProducerEpoch, TransactionVersion};
 
 /// Kafka's `RecordBatch.NO_SEQUENCE`.
 const NO_SEQUENCE: i32 = -1;
 
 /// The highest producer epoch, which the end of a transaction cannot bump.
-const LAST_EPOCH: ProducerEpoch = ProducerEpoch::new(i16::MAX);
+const MAX_EPOCH: ProducerEpoch = ProducerEpoch::new(i16::MAX);
 
 /// The result of a successful check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::log) enum Verdict {
+pub(in crate::log) enum AppendCheck {
     New,
     /// A retry of this batch, which is already in the log.
     Duplicate(RecentBatch),
 }
 
-impl Producers {
+impl ProducerState {
     /// Checks whether `batch`, which has a producer id, may be appended at offset `at`.
     pub(in crate::log) fn check(
         &self,
-        batch: &CheckedBatch<'_>,
+        batch: &ValidatedBatch<'_>,
         at: Offset,
-    ) -> Result<Verdict, AppendError> {
+    ) -> Result<AppendCheck, AppendError> {
         let header = &batch.header;
         match batch.origin {
             Origin::Marker(version) => {
@@ -45,7 +45,7 @@ impl Producers {
             Origin::Coordinator => self.check_data(header, at)?,
             Origin::Client(admission) => return self.check_client(header, admission, at),
         }
-        Ok(Verdict::New)
+        Ok(AppendCheck::New)
     }
 
     fn check_client(
@@ -53,43 +53,45 @@ impl Producers {
         header: &BatchHeader,
         admission: Admission,
         at: Offset,
-    ) -> Result<Verdict, AppendError> {
-        let known = self.standing(header.producer_id);
-        if let Some(duplicate) = known.find_duplicate(header) {
-            return Ok(Verdict::Duplicate(duplicate));
+    ) -> Result<AppendCheck, AppendError> {
+        let current = self.get_or_unknown(header.producer_id);
+        if let Some(duplicate) = current.find_duplicate(header) {
+            return Ok(AppendCheck::Duplicate(duplicate));
         }
         // The epoch is checked first: a fenced producer can recover from this error, but not from
         // the ones below.
-        known.check_epoch(header, at)?;
+        current.check_epoch(header, at)?;
         if header.is_transactional() {
-            self.check_admission(header, &known, admission, at)?;
+            self.check_transaction_verified(header, &current, admission, at)?;
         }
-        if let Some(join) = self.joins().get(header.producer_id) {
-            join.check_sequence(header, &known, at)?;
+        if let Some(verification) = self.verifications().get(header.producer_id) {
+            verification.check_sequence(header, &current, at)?;
         }
-        known.check_sequence(header, at)?;
-        known.check_transaction(header, at)?;
-        Ok(Verdict::New)
+        current.check_sequence(header, at)?;
+        current.check_transaction(header, at)?;
+        Ok(AppendCheck::New)
     }
 
     /// Checks that a transactional batch belongs to a transaction that the coordinator will end.
-    fn check_admission(
+    fn check_transaction_verified(
         &self,
         header: &BatchHeader,
-        known: &Producer,
+        current: &ProducerStateEntry,
         admission: Admission,
         at: Offset,
     ) -> Result<(), AppendError> {
-        if known.is_in_transaction(header.producer_epoch) {
+        if current.is_in_transaction(header.producer_epoch) {
             return Ok(());
         }
-        let join = self.joins().get(header.producer_id);
-        let is_admitted = match admission {
+        let verification = self.verifications().get(header.producer_id);
+        let is_verified = match admission {
             Admission::Open => false,
-            Admission::Joined(guard) => join.is_some_and(|join| join.guard == guard),
+            Admission::Joined(guard) => {
+                verification.is_some_and(|verification| verification.guard == guard)
+            }
             Admission::Unverified => true,
         };
-        if is_admitted {
+        if is_verified {
             return Ok(());
         }
         Err(AppendError::InvalidTransactionState(format!(
@@ -99,9 +101,9 @@ impl Producers {
     }
 
     fn check_data(&self, header: &BatchHeader, at: Offset) -> Result<(), AppendError> {
-        let known = self.standing(header.producer_id);
-        known.check_epoch(header, at)?;
-        known.check_transaction(header, at)
+        let current = self.get_or_unknown(header.producer_id);
+        current.check_epoch(header, at)?;
+        current.check_transaction(header, at)
     }
 
     fn check_marker(
@@ -111,20 +113,20 @@ impl Producers {
         version: TransactionVersion,
         at: Offset,
     ) -> Result<(), AppendError> {
-        let known = self.standing(header.producer_id);
-        known.check_marker_epoch(header, version, at)?;
-        let Some(marker) = marker.filter(|new| new.coordinator_epoch < known.coordinator_epoch)
+        let current = self.get_or_unknown(header.producer_id);
+        current.check_marker_epoch(header, version, at)?;
+        let Some(marker) = marker.filter(|new| new.coordinator_epoch < current.coordinator_epoch)
         else {
             return Ok(());
         };
         Err(AppendError::CoordinatorFenced(format!(
             "Invalid coordinator epoch for producer {} at offset {at}: {} (zombie), {} (current)",
-            header.producer_id, marker.coordinator_epoch, known.coordinator_epoch
+            header.producer_id, marker.coordinator_epoch, current.coordinator_epoch
         )))
     }
 }
 
-impl Producer {
+impl ProducerStateEntry {
     fn find_duplicate(&self, header: &BatchHeader) -> Option<RecentBatch> {
         if header.producer_epoch != self.epoch {
             return None;
@@ -132,7 +134,7 @@ impl Producer {
         let (first, last) = (header.base_sequence, header.last_sequence());
         let same =
             |batch: &&RecentBatch| batch.last_sequence == last && batch.first_sequence() == first;
-        self.recent.iter().find(same).copied()
+        self.recent_batches.iter().find(same).copied()
     }
 
     fn check_epoch(&self, header: &BatchHeader, at: Offset) -> Result<(), AppendError> {
@@ -153,7 +155,8 @@ impl Producer {
     ) -> Result<(), AppendError> {
         let is_higher = header.producer_epoch > self.epoch;
         let is_same = header.producer_epoch == self.epoch;
-        let has_ended = self.transaction_start.is_none() || header.producer_epoch == LAST_EPOCH;
+        let has_ended =
+            self.transaction_first_offset.is_none() || header.producer_epoch == MAX_EPOCH;
         match version {
             TransactionVersion::V1 if is_higher || is_same => Ok(()),
             TransactionVersion::V1 => Err(self.stale_epoch(header, "smaller than", at)),
@@ -170,7 +173,7 @@ impl Producer {
     }
 
     fn check_sequence(&self, header: &BatchHeader, at: Offset) -> Result<(), AppendError> {
-        if self.is_forgotten() {
+        if self.has_unknown_sequence() {
             return Ok(());
         }
         let first = header.base_sequence;
@@ -185,7 +188,7 @@ impl Producer {
             )));
         }
         // After a marker has bumped the epoch, the sequence restarts at 0.
-        let last = self.recent.last().map_or(NO_SEQUENCE, |batch| batch.last_sequence);
+        let last = self.recent_batches.last().map_or(NO_SEQUENCE, |batch| batch.last_sequence);
         if first == last.wrapping_add(1) & i32::MAX {
             return Ok(());
         }
@@ -198,12 +201,12 @@ impl Producer {
 
     /// True if only a compacted, empty marker of this producer remains, so any sequence is
     /// possible.
-    fn is_forgotten(&self) -> bool {
-        self.recent.is_empty() && self.coordinator_epoch < 0
+    fn has_unknown_sequence(&self) -> bool {
+        self.recent_batches.is_empty() && self.coordinator_epoch < 0
     }
 
     fn check_transaction(&self, header: &BatchHeader, at: Offset) -> Result<(), AppendError> {
-        if self.transaction_start.is_none() || header.is_transactional() {
+        if self.transaction_first_offset.is_none() || header.is_transactional() {
             return Ok(());
         }
         Err(AppendError::InvalidTransactionState(format!(
@@ -213,18 +216,18 @@ impl Producer {
     }
 }
 
-impl Join {
+impl VerificationEntry {
     /// In transaction version 2 every transaction starts at sequence 0, so a producer without state
     /// must too.
     fn check_sequence(
         &self,
         header: &BatchHeader,
-        known: &Producer,
+        current: &ProducerStateEntry,
         at: Offset,
     ) -> Result<(), AppendError> {
         let first = header.base_sequence;
         let expected = match self.version {
-            TransactionVersion::V2 if first != 0 && known.recent.is_empty() => 0,
+            TransactionVersion::V2 if first != 0 && current.recent_batches.is_empty() => 0,
             _ if first > self.lowest_sequence => self.lowest_sequence,
             _ => return Ok(()),
         };

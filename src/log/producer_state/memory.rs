@@ -18,11 +18,11 @@ use std::sync::{Arc, OnceLock};
 use std::{fmt, io};
 
 use super::table::{Entry, Seconds};
-use super::{Activity, Producers};
+use super::{Activity, ProducerState};
 use crate::env::{ByteBudget, Pool};
 use crate::log::codec::batch::BatchHeader;
 use crate::log::error::AppendError;
-use crate::log::validation::{CheckedBatch, Origin};
+use crate::log::validation::{Origin, ValidatedBatch};
 use crate::observe::{Counter, LogInterval};
 use crate::types::Timestamp;
 
@@ -159,7 +159,7 @@ impl IdleCensus {
         Self { eviction, wanted_bytes, bytes_by_idle_class: BTreeMap::new() }
     }
 
-    pub(in crate::log) fn count(&mut self, producers: &Producers) {
+    pub(in crate::log) fn count(&mut self, producers: &ProducerState) {
         for entry in producers.table.iter() {
             if let Some(class) = self.eviction.idle_class(entry) {
                 *self.bytes_by_idle_class.entry(class).or_default() += entry.bytes();
@@ -169,7 +169,7 @@ impl IdleCensus {
 
     /// Selects the longest-idle producers that together free the wanted bytes, or else all
     /// evictable ones.
-    pub(crate) fn choose(self) -> Eviction {
+    pub(crate) fn select(self) -> Eviction {
         let Self { mut eviction, mut wanted_bytes, bytes_by_idle_class } = self;
         for (class, bytes) in bytes_by_idle_class.into_iter().rev() {
             if wanted_bytes > 0 {
@@ -190,24 +190,24 @@ impl Eviction {
         let dropped_bits = (Seconds::BITS - idle.leading_zeros()).saturating_sub(8);
         // Markers cannot be rejected, so an entry that only markers created is not protected.
         let is_protected = idle < self.protected_seconds && !entry.has_no_batch();
-        let may_go = !is_protected && !entry.has_open_transaction();
-        may_go.then_some(idle >> dropped_bits << dropped_bits)
+        let is_evictable = !is_protected && !entry.has_open_transaction();
+        is_evictable.then_some(idle >> dropped_bits << dropped_bits)
     }
 
-    fn takes(&mut self, entry: &Entry) -> bool {
-        let goes = match self.idle_class(entry) {
+    fn should_evict(&mut self, entry: &Entry) -> bool {
+        let is_evicted = match self.idle_class(entry) {
             Some(class) if class == self.idle_class_min && self.class_bytes_left > 0 => {
                 self.class_bytes_left = self.class_bytes_left.saturating_sub(entry.bytes());
                 true
             }
             class => class > Some(self.idle_class_min),
         };
-        self.evicted += u64::from(goes);
-        goes
+        self.evicted += u64::from(is_evicted);
+        is_evicted
     }
 }
 
-impl Producers {
+impl ProducerState {
     /// Creates an empty state for a log that is being opened at `now`.
     pub(in crate::log) fn loading(memory: &Arc<ProducerMemory>, now: Timestamp) -> Self {
         Self {
@@ -221,7 +221,7 @@ impl Producers {
     /// coordinator batches are never rejected.
     pub(in crate::log) fn admit_batch(
         &mut self,
-        batch: &CheckedBatch<'_>,
+        batch: &ValidatedBatch<'_>,
         now: Timestamp,
     ) -> Result<(), AppendError> {
         if !batch.header.has_producer_id() {
@@ -264,7 +264,7 @@ impl Producers {
     }
 
     /// Resizes the permit to the table's current size.
-    pub(super) fn account(&mut self) {
+    pub(super) fn update_permit(&mut self) {
         let bytes = self.table.bytes();
         let Some((memory, permit)) = &mut self.memory else { return };
         if permit.bytes() == bytes {
@@ -289,14 +289,14 @@ impl Producers {
         let excess = memory.pool.used_bytes().saturating_sub(memory.pool.limit_bytes() / 4 * 3);
         let mut census = IdleCensus::new(opened_at, protected_seconds, excess);
         census.count(self);
-        let mut eviction = census.choose();
+        let mut eviction = census.select();
         self.evict(&mut eviction);
         memory.count_evicted(&eviction);
         self.activity = Activity::Replayed { opened_at, trimmed_bytes: self.table.bytes() };
     }
 
     fn evict(&mut self, eviction: &mut Eviction) {
-        self.table.retain(|entry| !eviction.takes(entry));
+        self.table.retain(|entry| !eviction.should_evict(entry));
         if let Some((_, permit)) = &mut self.memory {
             permit.resize(self.table.bytes());
         }
@@ -304,11 +304,11 @@ impl Producers {
 }
 
 #[test]
-fn a_recent_producer_of_which_no_batch_is_known_may_be_forgotten() {
-    let (mut producers, now) = (Producers::default(), 1_000);
+fn a_recent_producer_without_batches_may_be_evicted() {
+    let (mut producers, now) = (ProducerState::default(), 1_000);
     producers.table.update(crate::types::ProducerId::new(1), now, |_| ());
     let mut census = IdleCensus::new(now, PROTECTED_SECONDS, 1);
     census.count(&producers);
-    producers.evict(&mut census.choose());
+    producers.evict(&mut census.select());
     assert_eq!(producers.table.len(), 0);
 }

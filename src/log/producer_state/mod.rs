@@ -24,15 +24,16 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 
-use self::table::{Entry, Seconds, Table};
-use self::verification::{Joins, StaleEpoch};
+use self::table::{Entry, ProducerTable, Seconds};
+use self::verification::{StaleEpoch, Verifications};
 use super::codec::batch::BatchHeader;
 use super::codec::marker::EndMarker;
 use super::format::aborted_index::AbortedEntry;
-use super::validation::verification_guard::JoinGuard;
+use super::validation::verification_guard::VerificationGuard;
 use crate::env::BytePermit;
 use crate::types::{
-    Offset, Outcome, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TransactionVersion,
+    Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TransactionResult,
+    TransactionVersion,
 };
 
 pub(crate) use self::memory::ProducerMemory;
@@ -62,40 +63,40 @@ impl RecentBatch {
 
 /// The state of one producer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Producer {
+pub(super) struct ProducerStateEntry {
     pub(super) epoch: ProducerEpoch,
     /// −1 until the first marker.
     pub(super) coordinator_epoch: i32,
     pub(super) last_timestamp: Timestamp,
     /// First offset of its open transaction.
-    pub(super) transaction_start: Option<Offset>,
+    pub(super) transaction_first_offset: Option<Offset>,
     /// Oldest first; empty if only markers were seen in this epoch.
-    pub(super) recent: SmallVec<[RecentBatch; RECENT_BATCHES_MAX]>,
+    pub(super) recent_batches: SmallVec<[RecentBatch; RECENT_BATCHES_MAX]>,
 }
 
 /// A transaction that a marker has completed (Kafka's `CompletedTxn`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct EndedTransaction {
+pub(super) struct CompletedTransaction {
     /// Its offsets, in the form of a transaction index entry.
     pub(super) entry: AbortedEntry,
-    pub(super) outcome: Outcome,
+    pub(super) outcome: TransactionResult,
 }
 
-impl EndedTransaction {
+impl CompletedTransaction {
     /// Returns the transaction index entry if the transaction was aborted.
     pub(super) fn aborted(&self) -> Option<AbortedEntry> {
-        (self.outcome == Outcome::Abort).then_some(self.entry)
+        (self.outcome == TransactionResult::Abort).then_some(self.entry)
     }
 }
 
 /// The state of all producers of a partition.
 #[derive(Debug, Default)]
-pub(super) struct Producers {
-    table: Table,
+pub(super) struct ProducerState {
+    table: ProducerTable,
     /// Open transactions by first offset.
-    open: BTreeMap<Offset, ProducerId>,
+    open_transactions: BTreeMap<Offset, ProducerId>,
     /// Transaction verifications in progress.
-    joins: Joins,
+    verifications: Verifications,
     /// The pool and the table's permit in it; `None` if the memory is not accounted.
     memory: Option<(Arc<ProducerMemory>, BytePermit)>,
     activity: Activity,
@@ -123,17 +124,17 @@ impl Default for Activity {
     }
 }
 
-impl Producers {
+impl ProducerState {
     /// Inserts a producer from a snapshot.
-    pub(super) fn restore(&mut self, id: ProducerId, producer: Producer) {
-        if let Some(start) = producer.transaction_start {
-            self.open.insert(start, id);
+    pub(super) fn restore(&mut self, id: ProducerId, producer: ProducerStateEntry) {
+        if let Some(start) = producer.transaction_first_offset {
+            self.open_transactions.insert(start, id);
         }
         self.update(id, producer.last_timestamp, |known| *known = producer);
     }
 
     /// Iterates over all producers in id order.
-    pub(super) fn sorted(&self) -> impl Iterator<Item = (ProducerId, Cow<'_, Producer>)> {
+    pub(super) fn sorted(&self) -> impl Iterator<Item = (ProducerId, Cow<'_, ProducerStateEntry>)> {
         self.table.iter().map(|entry| (entry.id, entry.producer()))
     }
 
@@ -141,13 +142,13 @@ impl Producers {
         self.table.len()
     }
 
-    fn get(&self, id: ProducerId) -> Option<Cow<'_, Producer>> {
+    fn get(&self, id: ProducerId) -> Option<Cow<'_, ProducerStateEntry>> {
         self.table.get(id).map(Entry::producer)
     }
 
     /// Returns the state of a producer; an unknown one has no epoch.
-    pub(super) fn standing(&self, id: ProducerId) -> Cow<'_, Producer> {
-        self.get(id).unwrap_or_else(|| Cow::Owned(Producer::unknown()))
+    pub(super) fn get_or_unknown(&self, id: ProducerId) -> Cow<'_, ProducerStateEntry> {
+        self.get(id).unwrap_or_else(|| Cow::Owned(ProducerStateEntry::unknown()))
     }
 
     /// Applies `change` to a producer, for a batch with this timestamp.
@@ -155,31 +156,31 @@ impl Producers {
         &mut self,
         id: ProducerId,
         timestamp: Timestamp,
-        change: impl FnOnce(&mut Producer) -> T,
+        change: impl FnOnce(&mut ProducerStateEntry) -> T,
     ) -> T {
         let active_at = match self.activity {
             Activity::Replayed { .. } => memory::seconds(timestamp),
             Activity::Appended { now } => now,
         };
         let result = self.table.update(id, active_at, change);
-        self.account();
+        self.update_permit();
         result
     }
 
-    pub(super) fn joins(&self) -> &Joins {
-        &self.joins
+    pub(super) fn verifications(&self) -> &Verifications {
+        &self.verifications
     }
 
     /// Starts transaction verification for a producer whose first batch has this sequence number.
     /// Returns the guard that the append must present once the coordinator has confirmed, or `None`
     /// if the transaction is already open in this partition.
-    pub(super) fn begin_join(
+    pub(super) fn start_verification(
         &mut self,
         producer: ProducerIdAndEpoch,
         sequence: i32,
         version: TransactionVersion,
         now: Timestamp,
-    ) -> Result<Option<JoinGuard>, StaleEpoch> {
+    ) -> Result<Option<VerificationGuard>, StaleEpoch> {
         let known = self.get(producer.id);
         if known.as_ref().is_some_and(|known| producer.epoch < known.epoch) {
             return Err(StaleEpoch);
@@ -187,12 +188,12 @@ impl Producers {
         if known.is_some_and(|known| known.is_in_transaction(producer.epoch)) {
             return Ok(None);
         }
-        Ok(Some(self.joins.begin(producer, sequence, version, now)))
+        Ok(Some(self.verifications.start(producer, sequence, version, now)))
     }
 
     /// Cancels the verification with this guard after the coordinator has rejected it.
-    pub(super) fn give_up_join(&mut self, id: ProducerId, guard: JoinGuard) {
-        self.joins.give_up(id, guard);
+    pub(super) fn cancel_verification(&mut self, id: ProducerId, guard: VerificationGuard) {
+        self.verifications.cancel(id, guard);
     }
 
     /// True if any known producer has written a transaction marker.
@@ -201,13 +202,13 @@ impl Producers {
     }
 
     /// First offset of the oldest open transaction.
-    pub(super) fn first_unstable(&self) -> Option<Offset> {
-        self.open.keys().next().copied()
+    pub(super) fn first_unstable_offset(&self) -> Option<Offset> {
+        self.open_transactions.keys().next().copied()
     }
 
     /// The time of the last write by the producer of the oldest open transaction.
-    pub(super) fn oldest_open_written(&self) -> Option<Timestamp> {
-        let (_, id) = self.open.first_key_value()?;
+    pub(super) fn oldest_transaction_last_write(&self) -> Option<Timestamp> {
+        let (_, id) = self.open_transactions.first_key_value()?;
         Some(self.get(*id)?.last_timestamp)
     }
 
@@ -217,32 +218,32 @@ impl Producers {
         &mut self,
         header: &BatchHeader,
         marker: Option<EndMarker>,
-    ) -> Option<EndedTransaction> {
+    ) -> Option<CompletedTransaction> {
         if !header.has_producer_id() {
             return None;
         }
         if header.is_transactional() {
             // Data opens the transaction and a marker ends it; either invalidates a pending
             // verification.
-            self.joins.end(header.producer_id);
+            self.verifications.clear(header.producer_id);
         }
         if header.is_control() {
             return match marker {
                 Some(marker) => self.apply_marker(header, marker),
-                None if header.records_count == 0 => self.apply_emptied_marker(header),
+                None if header.records_count == 0 => self.apply_compacted_marker(header),
                 None => None,
             };
         }
         let opens_transaction = self.update(header.producer_id, header.max_timestamp, |producer| {
             producer.add_batch(header);
-            let opens = header.is_transactional() && producer.transaction_start.is_none();
+            let opens = header.is_transactional() && producer.transaction_first_offset.is_none();
             if opens {
-                producer.transaction_start = Some(header.base_offset);
+                producer.transaction_first_offset = Some(header.base_offset);
             }
             opens
         });
         if opens_transaction {
-            self.open.insert(header.base_offset, header.producer_id);
+            self.open_transactions.insert(header.base_offset, header.producer_id);
         }
         None
     }
@@ -250,7 +251,7 @@ impl Producers {
     /// Applies a marker whose record was removed by compaction because its transaction has no data
     /// left. The batch is retained for its producer epoch. Kafka loses that epoch when it recovers
     /// such a log, and then no longer fences older ones.
-    fn apply_emptied_marker(&mut self, header: &BatchHeader) -> Option<EndedTransaction> {
+    fn apply_compacted_marker(&mut self, header: &BatchHeader) -> Option<CompletedTransaction> {
         self.end_transaction(header, None);
         None
     }
@@ -259,8 +260,8 @@ impl Producers {
         &mut self,
         header: &BatchHeader,
         marker: EndMarker,
-    ) -> Option<EndedTransaction> {
-        let ended = self.ended_by(header, marker);
+    ) -> Option<CompletedTransaction> {
+        let ended = self.completed_by(header, marker);
         self.end_transaction(header, Some(marker.coordinator_epoch));
         ended
     }
@@ -270,75 +271,76 @@ impl Producers {
             producer.enter_epoch(header.producer_epoch);
             producer.coordinator_epoch = coordinator_epoch.unwrap_or(producer.coordinator_epoch);
             producer.last_timestamp = header.max_timestamp;
-            producer.transaction_start.take()
+            producer.transaction_first_offset.take()
         });
         if let Some(start) = start {
-            self.open.remove(&start);
+            self.open_transactions.remove(&start);
         }
     }
 
     /// Returns the transaction that a marker would complete, or `None` if none is open. The offsets
     /// in `header` must be final.
-    pub(super) fn ended_by(
+    pub(super) fn completed_by(
         &self,
         header: &BatchHeader,
         marker: EndMarker,
-    ) -> Option<EndedTransaction> {
-        let first_offset = self.get(header.producer_id)?.transaction_start?;
+    ) -> Option<CompletedTransaction> {
+        let first_offset = self.get(header.producer_id)?.transaction_first_offset?;
         let last_offset = header.last_offset();
-        let next_open = self.open.keys().find(|start| **start != first_offset).copied();
+        let next_open =
+            self.open_transactions.keys().find(|start| **start != first_offset).copied();
         let entry = AbortedEntry {
             producer_id: header.producer_id,
             first_offset,
             last_offset,
             last_stable_offset: next_open.unwrap_or(last_offset.plus(1)),
         };
-        Some(EndedTransaction { entry, outcome: marker.outcome })
+        Some(CompletedTransaction { entry, outcome: marker.outcome })
     }
 
     /// Removes producers that have been idle for `expiration_ms` and have no open transaction.
     pub(super) fn expire(&mut self, now: Timestamp, expiration_ms: i64) {
         self.table.retain(|entry| !entry.producer().is_expired(now, expiration_ms));
-        self.account();
-        self.joins.expire(now, expiration_ms);
+        self.update_permit();
+        self.verifications.expire(now, expiration_ms);
     }
 }
 
-impl Producer {
+impl ProducerStateEntry {
     fn unknown() -> Self {
         Self {
             epoch: ProducerEpoch::NONE,
             coordinator_epoch: -1,
             last_timestamp: Timestamp::NONE,
-            transaction_start: None,
-            recent: SmallVec::new(),
+            transaction_first_offset: None,
+            recent_batches: SmallVec::new(),
         }
     }
 
     /// True if the producer has an open transaction in this epoch.
     pub(super) fn is_in_transaction(&self, epoch: ProducerEpoch) -> bool {
-        self.transaction_start.is_some() && self.epoch == epoch
+        self.transaction_first_offset.is_some() && self.epoch == epoch
     }
 
     pub(super) fn is_expired(&self, now: Timestamp, expiration_ms: i64) -> bool {
         let idle_ms = now.get().saturating_sub(self.last_timestamp.get());
-        self.transaction_start.is_none() && idle_ms >= expiration_ms
+        self.transaction_first_offset.is_none() && idle_ms >= expiration_ms
     }
 
     /// Switches to `epoch`. Batches of another epoch say nothing about its sequence numbers.
     fn enter_epoch(&mut self, epoch: ProducerEpoch) {
         if self.epoch != epoch {
             self.epoch = epoch;
-            self.recent.clear();
+            self.recent_batches.clear();
         }
     }
 
     fn add_batch(&mut self, header: &BatchHeader) {
         self.enter_epoch(header.producer_epoch);
-        if self.recent.len() == RECENT_BATCHES_MAX {
-            self.recent.remove(0);
+        if self.recent_batches.len() == RECENT_BATCHES_MAX {
+            self.recent_batches.remove(0);
         }
-        self.recent.push(RecentBatch {
+        self.recent_batches.push(RecentBatch {
             last_sequence: header.last_sequence(),
             last_offset: header.last_offset(),
             offset_delta: header.last_offset_delta,
@@ -353,11 +355,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn memory_of_producers_that_were_forgotten_is_given_back() {
-        let mut producers = Producers::default();
+    fn expiring_producers_frees_their_memory() {
+        let mut producers = ProducerState::default();
         for id in 0..10_000 {
             let last_timestamp = Timestamp::new(if id == 7 { 1_000 } else { 0 });
-            let producer = Producer { last_timestamp, ..Producer::unknown() };
+            let producer = ProducerStateEntry { last_timestamp, ..ProducerStateEntry::unknown() };
             producers.restore(ProducerId::new(id), producer);
         }
         producers.expire(Timestamp::new(1_000), 1_000);

@@ -5,7 +5,7 @@
 
 use std::io;
 
-use super::{Producer, Producers, RECENT_BATCHES_MAX, RecentBatch};
+use super::{ProducerState, ProducerStateEntry, RECENT_BATCHES_MAX, RecentBatch};
 use crate::env::File;
 use crate::log::format::producer_snapshot::{
     self, ENTRY_LEN, HEADER_LEN, Header, ProducerEntry, SnapshotDamage,
@@ -14,11 +14,11 @@ use crate::log::segment::txn_index::open_transactions::OpenTransactions;
 use crate::types::{Offset, ProducerId, Timestamp};
 
 /// Bytes of entries that are read or written at a time.
-const PIECE_BYTES: usize = 1024 * ENTRY_LEN;
+const CHUNK_BYTES: usize = 1024 * ENTRY_LEN;
 
 /// Which batches of each producer a snapshot holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::log) enum Batches {
+pub(in crate::log) enum SnapshotBatches {
     /// Only the newest, as in Kafka's snapshots.
     Newest,
     /// All recent ones, for interim snapshots: an entry for each older batch precedes the
@@ -26,11 +26,13 @@ pub(in crate::log) enum Batches {
     AllRecent,
 }
 
-impl Batches {
-    fn older(self, producer: &Producer) -> &[RecentBatch] {
+impl SnapshotBatches {
+    fn older(self, producer: &ProducerStateEntry) -> &[RecentBatch] {
         match self {
             Self::Newest => &[],
-            Self::AllRecent => &producer.recent[..producer.recent.len().saturating_sub(1)],
+            Self::AllRecent => {
+                &producer.recent_batches[..producer.recent_batches.len().saturating_sub(1)]
+            }
         }
     }
 }
@@ -38,44 +40,53 @@ impl Batches {
 /// Writes a snapshot into an empty file. The header is written last, with the first chunk.
 pub(in crate::log) fn write(
     file: &dyn File,
-    producers: &Producers,
-    batches: Batches,
+    producers: &ProducerState,
+    batches: SnapshotBatches,
 ) -> io::Result<()> {
     let older: usize = producers.sorted().map(|(_, producer)| batches.older(&producer).len()).sum();
     let mut header = Header::new(producers.len() + older);
-    let (mut first_piece, mut piece) = (vec![0; HEADER_LEN], Vec::new());
+    let (mut first_chunk, mut chunk) = (vec![0; HEADER_LEN], Vec::new());
     let mut rest = producers.sorted();
-    let mut fill = |piece: &mut Vec<u8>| {
-        while piece.len() < PIECE_BYTES
+    let mut fill = |chunk: &mut Vec<u8>| {
+        while chunk.len() < CHUNK_BYTES
             && let Some((id, producer)) = rest.next()
         {
-            push_entries(piece, id, &producer, batches);
+            push_entries(chunk, id, &producer, batches);
         }
     };
-    fill(&mut first_piece);
-    header.cover(&first_piece[HEADER_LEN..]);
-    let mut position = first_piece.len() as u64;
-    fill(&mut piece);
-    while !piece.is_empty() {
-        header.cover(&piece);
-        file.write_all_at(&piece, position)?;
-        position += piece.len() as u64;
-        piece.clear();
-        fill(&mut piece);
+    fill(&mut first_chunk);
+    header.update(&first_chunk[HEADER_LEN..]);
+    let mut position = first_chunk.len() as u64;
+    fill(&mut chunk);
+    while !chunk.is_empty() {
+        header.update(&chunk);
+        file.write_all_at(&chunk, position)?;
+        position += chunk.len() as u64;
+        chunk.clear();
+        fill(&mut chunk);
     }
-    first_piece[..HEADER_LEN].copy_from_slice(&header.encode());
-    file.write_all_at(&first_piece, 0)
+    first_chunk[..HEADER_LEN].copy_from_slice(&header.encode());
+    file.write_all_at(&first_chunk, 0)
 }
 
-fn push_entries(bytes: &mut Vec<u8>, id: ProducerId, producer: &Producer, batches: Batches) {
+fn push_entries(
+    bytes: &mut Vec<u8>,
+    id: ProducerId,
+    producer: &ProducerStateEntry,
+    batches: SnapshotBatches,
+) {
     for batch in batches.older(producer) {
         let entry = to_entry(id, producer, Some(batch));
         producer_snapshot::push(bytes, &ProducerEntry { timestamp: batch.timestamp, ..entry });
     }
-    producer_snapshot::push(bytes, &to_entry(id, producer, producer.recent.last()));
+    producer_snapshot::push(bytes, &to_entry(id, producer, producer.recent_batches.last()));
 }
 
-fn to_entry(id: ProducerId, producer: &Producer, batch: Option<&RecentBatch>) -> ProducerEntry {
+fn to_entry(
+    id: ProducerId,
+    producer: &ProducerStateEntry,
+    batch: Option<&RecentBatch>,
+) -> ProducerEntry {
     ProducerEntry {
         producer_id: id,
         producer_epoch: producer.epoch,
@@ -84,7 +95,7 @@ fn to_entry(id: ProducerId, producer: &Producer, batch: Option<&RecentBatch>) ->
         offset_delta: batch.map_or(0, |batch| batch.offset_delta),
         timestamp: producer.last_timestamp,
         coordinator_epoch: producer.coordinator_epoch,
-        transaction_first_offset: producer.transaction_start,
+        transaction_first_offset: producer.transaction_first_offset,
     }
 }
 
@@ -95,68 +106,68 @@ fn read_entries(
     mut each: impl FnMut(ProducerEntry),
 ) -> io::Result<Result<(), SnapshotDamage>> {
     let len = file.len()?;
-    let mut piece = vec![0; len.min((HEADER_LEN + PIECE_BYTES) as u64) as usize];
-    let mut read = file.read_at(&mut piece, 0)?;
-    let mut header = match Header::decode(&piece[..read]) {
+    let mut chunk = vec![0; len.min((HEADER_LEN + CHUNK_BYTES) as u64) as usize];
+    let mut read = file.read_at(&mut chunk, 0)?;
+    let mut header = match Header::decode(&chunk[..read]) {
         Ok(header) => header,
         Err(damage) => return Ok(Err(damage)),
     };
     let (mut position, mut start) = (0, HEADER_LEN);
     loop {
-        header.cover(&piece[start..read]);
-        producer_snapshot::decode_entries(&piece[start..read]).for_each(&mut each);
+        header.update(&chunk[start..read]);
+        producer_snapshot::decode_entries(&chunk[start..read]).for_each(&mut each);
         position += read as u64;
         if position >= len || read == 0 {
             return Ok(header.verify());
         }
-        piece.resize(PIECE_BYTES, 0);
-        (start, read) = (0, file.read_at(&mut piece, position)?);
+        chunk.resize(CHUNK_BYTES, 0);
+        (start, read) = (0, file.read_at(&mut chunk, position)?);
     }
 }
 
 /// Restores the unexpired producers of a snapshot into `producers`.
-pub(in crate::log) fn read_producers(
+pub(in crate::log) fn read_producer_state(
     file: &dyn File,
-    producers: &mut Producers,
+    producers: &mut ProducerState,
     (now, expiration_ms): (Timestamp, i64),
 ) -> io::Result<Result<(), SnapshotDamage>> {
-    let mut restore = |(id, producer): (ProducerId, Producer)| {
+    let mut restore = |(id, producer): (ProducerId, ProducerStateEntry)| {
         if !producer.is_expired(now, expiration_ms) {
             producers.restore(id, producer);
         }
     };
-    let mut current: Option<(ProducerId, Producer)> = None;
-    let verdict = read_entries(file, |entry| {
+    let mut current: Option<(ProducerId, ProducerStateEntry)> = None;
+    let verified = read_entries(file, |entry| {
         if let Some(complete) = current.take_if(|(id, _)| *id != entry.producer_id) {
             restore(complete);
         }
-        let mut recent = current.take().map(|(_, older)| older.recent).unwrap_or_default();
+        let mut recent = current.take().map(|(_, older)| older.recent_batches).unwrap_or_default();
         if recent.len() == RECENT_BATCHES_MAX {
             recent.remove(0);
         }
         recent.extend(to_batch(&entry));
-        let producer = Producer {
+        let producer = ProducerStateEntry {
             epoch: entry.producer_epoch,
             coordinator_epoch: entry.coordinator_epoch,
             last_timestamp: entry.timestamp,
-            transaction_start: entry.transaction_first_offset,
-            recent,
+            transaction_first_offset: entry.transaction_first_offset,
+            recent_batches: recent,
         };
         current = Some((entry.producer_id, producer));
     })?;
     current.into_iter().for_each(restore);
-    Ok(verdict)
+    Ok(verified)
 }
 
 /// Returns the transactions that are open in a snapshot, or `None` if it is corrupt.
 pub(in crate::log) fn open_transactions(file: &dyn File) -> io::Result<Option<OpenTransactions>> {
     let mut open = OpenTransactions::default();
-    let verdict = read_entries(file, |entry| {
+    let verified = read_entries(file, |entry| {
         if let Some(first_offset) = entry.transaction_first_offset {
             open.add(entry.producer_id, first_offset);
         }
     })?;
-    Ok(verdict.ok().map(|()| open))
+    Ok(verified.ok().map(|()| open))
 }
 
 /// An entry without an offset belongs to a producer that has written only a marker.

@@ -8,7 +8,7 @@ use std::borrow::Cow;
 
 use smallvec::SmallVec;
 
-use super::{Producer, RecentBatch};
+use super::{ProducerStateEntry, RecentBatch};
 use crate::types::{Offset, ProducerEpoch, ProducerId, Timestamp};
 
 /// Maximum entries in a chunk, which bounds what an insertion moves.
@@ -18,14 +18,14 @@ const CHUNK_STEP_ENTRIES: usize = 16;
 /// The allocator's overhead per allocation.
 const ALLOCATION_BYTES: usize = 16;
 const CHUNK_BYTES: usize = 2 * size_of::<Vec<Entry>>() + ALLOCATION_BYTES;
-const BOXED_BYTES: usize = size_of::<Producer>() + ALLOCATION_BYTES;
+const BOXED_BYTES: usize = size_of::<ProducerStateEntry>() + ALLOCATION_BYTES;
 
 /// Seconds since the Unix epoch, by the broker's clock.
 pub(super) type Seconds = u32;
 
 /// A sorted map from producer id to producer state.
 #[derive(Debug, Default)]
-pub(super) struct Table {
+pub(super) struct ProducerTable {
     /// No chunk is empty.
     chunks: Vec<Vec<Entry>>,
     len: usize,
@@ -54,10 +54,10 @@ enum State {
         /// How much older the batch is than `last_timestamp`.
         batch_age_ms: i32,
     },
-    Boxed(Box<Producer>),
+    Boxed(Box<ProducerStateEntry>),
 }
 
-impl Table {
+impl ProducerTable {
     pub(super) fn len(&self) -> usize {
         self.len
     }
@@ -82,12 +82,12 @@ impl Table {
         &mut self,
         id: ProducerId,
         active_at: Seconds,
-        change: impl FnOnce(&mut Producer) -> T,
+        change: impl FnOnce(&mut ProducerStateEntry) -> T,
     ) -> T {
         let (chunk, at) = match self.position(id) {
             (chunk, Ok(at)) => (chunk, at),
             (chunk, Err(at)) => {
-                let state = State::of(Producer::unknown());
+                let state = State::of(ProducerStateEntry::unknown());
                 self.insert(chunk, at, Entry { id, active_at, state })
             }
         };
@@ -173,7 +173,7 @@ fn chunk_bytes(chunk: &Vec<Entry>) -> usize {
 }
 
 impl Entry {
-    pub(super) fn producer(&self) -> Cow<'_, Producer> {
+    pub(super) fn producer(&self) -> Cow<'_, ProducerStateEntry> {
         self.state.expand()
     }
 
@@ -183,7 +183,7 @@ impl Entry {
     }
 
     pub(super) fn has_open_transaction(&self) -> bool {
-        matches!(&self.state, State::Boxed(producer) if producer.transaction_start.is_some())
+        matches!(&self.state, State::Boxed(producer) if producer.transaction_first_offset.is_some())
     }
 
     /// True if only a marker is known for the current epoch, so no retry depends on the entry.
@@ -198,16 +198,16 @@ impl Entry {
 }
 
 impl State {
-    fn of(producer: Producer) -> Self {
+    fn of(producer: ProducerStateEntry) -> Self {
         Self::compact(&producer).unwrap_or_else(|| Self::Boxed(Box::new(producer)))
     }
 
-    fn compact(producer: &Producer) -> Option<Self> {
-        if producer.recent.len() > 1 || producer.transaction_start.is_some() {
+    fn compact(producer: &ProducerStateEntry) -> Option<Self> {
+        if producer.recent_batches.len() > 1 || producer.transaction_first_offset.is_some() {
             return None;
         }
-        let Producer { epoch, coordinator_epoch, last_timestamp, .. } = *producer;
-        let batch = match producer.recent.first() {
+        let ProducerStateEntry { epoch, coordinator_epoch, last_timestamp, .. } = *producer;
+        let batch = match producer.recent_batches.first() {
             Some(batch) if batch.last_offset < Offset::ZERO => return None,
             Some(batch) => *batch,
             None => RecentBatch {
@@ -229,7 +229,7 @@ impl State {
         })
     }
 
-    fn expand(&self) -> Cow<'_, Producer> {
+    fn expand(&self) -> Cow<'_, ProducerStateEntry> {
         match *self {
             Self::Boxed(ref producer) => Cow::Borrowed(producer),
             Self::Compact {
@@ -252,18 +252,18 @@ impl State {
                     });
                 }
                 let transaction_start = None;
-                Cow::Owned(Producer {
+                Cow::Owned(ProducerStateEntry {
                     epoch,
                     coordinator_epoch,
                     last_timestamp,
-                    transaction_start,
-                    recent,
+                    transaction_first_offset: transaction_start,
+                    recent_batches: recent,
                 })
             }
         }
     }
 
-    fn update<T>(&mut self, change: impl FnOnce(&mut Producer) -> T) -> T {
+    fn update<T>(&mut self, change: impl FnOnce(&mut ProducerStateEntry) -> T) -> T {
         if let Self::Boxed(producer) = self {
             let result = change(producer);
             if let Some(compact) = Self::compact(producer) {
@@ -289,13 +289,13 @@ mod tests {
     use super::*;
     use crate::env::{Random, SeededRandom};
 
-    fn change(producer: &mut Producer, draw: u64) {
+    fn change(producer: &mut ProducerStateEntry, draw: u64) {
         let timestamp = Timestamp::new((draw.cast_signed()) >> (draw % 64));
         producer.last_timestamp = timestamp;
         match draw / 64 % 4 {
-            0 => producer.recent.clear(),
-            1 => producer.transaction_start = (draw & 1 == 0).then_some(Offset::new(7)),
-            2 if producer.recent.len() < 5 => producer.recent.push(RecentBatch {
+            0 => producer.recent_batches.clear(),
+            1 => producer.transaction_first_offset = (draw & 1 == 0).then_some(Offset::new(7)),
+            2 if producer.recent_batches.len() < 5 => producer.recent_batches.push(RecentBatch {
                 last_sequence: 9,
                 last_offset: Offset::new((draw >> 40).cast_signed()),
                 offset_delta: 3,
@@ -306,14 +306,14 @@ mod tests {
     }
 
     #[test]
-    fn a_table_holds_what_a_map_holds() {
+    fn the_table_behaves_like_a_btree_map() {
         let random = SeededRandom::new(1);
-        let (mut table, mut map) = (Table::default(), BTreeMap::new());
+        let (mut table, mut map) = (ProducerTable::default(), BTreeMap::new());
         for step in 1..=20_000 {
             let id = ProducerId::new((random.next_u64() % 3_000).cast_signed());
             let draw = random.next_u64();
             table.update(id, 0, |producer| change(producer, draw));
-            change(map.entry(id).or_insert_with(Producer::unknown), draw);
+            change(map.entry(id).or_insert_with(ProducerStateEntry::unknown), draw);
             assert_eq!(table.get(id).map(Entry::producer).as_deref(), map.get(&id));
             if step % 4_000 == 0 {
                 let counted = table.bytes();
@@ -330,7 +330,7 @@ mod tests {
 
     #[test]
     fn a_producer_that_wrote_once_takes_under_sixty_bytes() {
-        let mut table = Table::default();
+        let mut table = ProducerTable::default();
         for id in 0..10_000 {
             table.update(ProducerId::new(id), 0, |producer| change(producer, 128));
         }

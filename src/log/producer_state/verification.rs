@@ -11,7 +11,7 @@
 
 use std::collections::HashMap;
 
-use crate::log::validation::verification_guard::JoinGuard;
+use crate::log::validation::verification_guard::VerificationGuard;
 use crate::types::{ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TransactionVersion};
 
 /// Verification is pointless, because the partition has seen a newer epoch of the producer.
@@ -21,66 +21,67 @@ pub struct StaleEpoch;
 
 /// The pending verifications of one partition.
 #[derive(Clone, Debug, Default)]
-pub(in crate::log) struct Joins {
-    by_id: HashMap<ProducerId, Join>,
+pub(in crate::log) struct Verifications {
+    by_id: HashMap<ProducerId, VerificationEntry>,
 }
 
 /// The pending verification of one producer.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::log) struct Join {
-    pub(in crate::log) guard: JoinGuard,
+pub(in crate::log) struct VerificationEntry {
+    pub(in crate::log) guard: VerificationGuard,
     /// The lowest sequence announced in this epoch. A higher one must not be appended first, or the
     /// lower one could never follow.
     pub(in crate::log) lowest_sequence: i32,
     pub(in crate::log) version: TransactionVersion,
     epoch: ProducerEpoch,
-    since: Timestamp,
+    started_at: Timestamp,
 }
 
-impl Joins {
+impl Verifications {
     /// Returns the producer's guard, reusing the existing one if it is still valid.
-    pub(in crate::log) fn begin(
+    pub(in crate::log) fn start(
         &mut self,
         producer: ProducerIdAndEpoch,
         sequence: i32,
         version: TransactionVersion,
         now: Timestamp,
-    ) -> JoinGuard {
-        let join = self.by_id.entry(producer.id).or_insert_with(|| Join {
-            guard: JoinGuard::new(),
+    ) -> VerificationGuard {
+        let entry = self.by_id.entry(producer.id).or_insert_with(|| VerificationEntry {
+            guard: VerificationGuard::new(),
             lowest_sequence: sequence,
             version,
             epoch: producer.epoch,
-            since: now,
+            started_at: now,
         });
-        if producer.epoch > join.epoch {
-            join.epoch = producer.epoch;
-            join.lowest_sequence = sequence;
-        } else if producer.epoch == join.epoch {
-            join.lowest_sequence = join.lowest_sequence.min(sequence);
+        if producer.epoch > entry.epoch {
+            entry.epoch = producer.epoch;
+            entry.lowest_sequence = sequence;
+        } else if producer.epoch == entry.epoch {
+            entry.lowest_sequence = entry.lowest_sequence.min(sequence);
         }
-        join.guard
+        entry.guard
     }
 
-    pub(in crate::log) fn get(&self, id: ProducerId) -> Option<&Join> {
+    pub(in crate::log) fn get(&self, id: ProducerId) -> Option<&VerificationEntry> {
         self.by_id.get(&id)
     }
 
     /// Removes the entry after a definitive rejection, unless it has a newer guard.
-    pub(in crate::log) fn give_up(&mut self, id: ProducerId, guard: JoinGuard) {
-        if self.by_id.get(&id).is_some_and(|join| join.guard == guard) {
+    pub(in crate::log) fn cancel(&mut self, id: ProducerId, guard: VerificationGuard) {
+        if self.by_id.get(&id).is_some_and(|entry| entry.guard == guard) {
             self.by_id.remove(&id);
         }
     }
 
     /// Removes the entry once the producer's transaction has opened or ended.
-    pub(in crate::log) fn end(&mut self, id: ProducerId) {
+    pub(in crate::log) fn clear(&mut self, id: ProducerId) {
         self.by_id.remove(&id);
     }
 
     /// Removes entries that are older than `expiration_ms`.
     pub(in crate::log) fn expire(&mut self, now: Timestamp, expiration_ms: i64) {
-        self.by_id.retain(|_, join| now.get().saturating_sub(join.since.get()) < expiration_ms);
+        self.by_id
+            .retain(|_, entry| now.get().saturating_sub(entry.started_at.get()) < expiration_ms);
     }
 }
 
@@ -94,54 +95,54 @@ mod tests {
         ProducerIdAndEpoch { id: ProducerId::new(7), epoch: ProducerEpoch::new(epoch) }
     }
 
-    fn begin(joins: &mut Joins, epoch: i16, sequence: i32) -> JoinGuard {
-        joins.begin(producer(epoch), sequence, TransactionVersion::V1, NOW)
+    fn begin(verifications: &mut Verifications, epoch: i16, sequence: i32) -> VerificationGuard {
+        verifications.start(producer(epoch), sequence, TransactionVersion::V1, NOW)
     }
 
-    fn lowest(joins: &Joins) -> Option<i32> {
-        joins.get(ProducerId::new(7)).map(|join| join.lowest_sequence)
+    fn lowest(verifications: &Verifications) -> Option<i32> {
+        verifications.get(ProducerId::new(7)).map(|entry| entry.lowest_sequence)
     }
 
     #[test]
-    fn batches_that_are_sent_together_share_a_guard_until_one_is_in() {
-        let mut joins = Joins::default();
-        let first = begin(&mut joins, 0, 0);
-        assert_eq!(begin(&mut joins, 0, 10), first);
-        joins.end(ProducerId::new(7));
-        assert_ne!(begin(&mut joins, 0, 10), first);
+    fn concurrent_batches_share_a_guard_until_one_is_appended() {
+        let mut verifications = Verifications::default();
+        let first = begin(&mut verifications, 0, 0);
+        assert_eq!(begin(&mut verifications, 0, 10), first);
+        verifications.clear(ProducerId::new(7));
+        assert_ne!(begin(&mut verifications, 0, 10), first);
     }
 
     #[test]
     fn the_lowest_sequence_of_the_newest_epoch_counts() {
-        let mut joins = Joins::default();
-        begin(&mut joins, 1, 5);
-        begin(&mut joins, 1, 9);
-        begin(&mut joins, 1, 3);
-        assert_eq!(lowest(&joins), Some(3));
-        begin(&mut joins, 0, 0);
-        assert_eq!(lowest(&joins), Some(3), "an older epoch");
-        begin(&mut joins, 2, 8);
-        assert_eq!(lowest(&joins), Some(8));
+        let mut verifications = Verifications::default();
+        begin(&mut verifications, 1, 5);
+        begin(&mut verifications, 1, 9);
+        begin(&mut verifications, 1, 3);
+        assert_eq!(lowest(&verifications), Some(3));
+        begin(&mut verifications, 0, 0);
+        assert_eq!(lowest(&verifications), Some(3), "an older epoch");
+        begin(&mut verifications, 2, 8);
+        assert_eq!(lowest(&verifications), Some(8));
     }
 
     #[test]
-    fn who_is_refused_leaves_nothing_behind() {
-        let mut joins = Joins::default();
-        let refused = begin(&mut joins, 0, 0);
-        joins.give_up(ProducerId::new(7), refused);
-        assert_eq!(lowest(&joins), None);
-        begin(&mut joins, 0, 0);
-        joins.give_up(ProducerId::new(7), refused);
-        assert_eq!(lowest(&joins), Some(0), "a newer verification is kept");
+    fn a_rejected_verification_is_removed() {
+        let mut verifications = Verifications::default();
+        let refused = begin(&mut verifications, 0, 0);
+        verifications.cancel(ProducerId::new(7), refused);
+        assert_eq!(lowest(&verifications), None);
+        begin(&mut verifications, 0, 0);
+        verifications.cancel(ProducerId::new(7), refused);
+        assert_eq!(lowest(&verifications), Some(0), "a newer verification is kept");
     }
 
     #[test]
-    fn who_never_writes_is_forgotten() {
-        let mut joins = Joins::default();
-        begin(&mut joins, 0, 0);
-        joins.expire(Timestamp::new(1_099), 100);
-        assert_eq!(lowest(&joins), Some(0));
-        joins.expire(Timestamp::new(1_100), 100);
-        assert_eq!(lowest(&joins), None);
+    fn an_unused_verification_expires() {
+        let mut verifications = Verifications::default();
+        begin(&mut verifications, 0, 0);
+        verifications.expire(Timestamp::new(1_099), 100);
+        assert_eq!(lowest(&verifications), Some(0));
+        verifications.expire(Timestamp::new(1_100), 100);
+        assert_eq!(lowest(&verifications), None);
     }
 }

@@ -12,7 +12,7 @@ use super::view::{AbortedTransaction, LogView};
 use crate::log::format::aborted_index::AbortedEntry;
 use crate::log::segment::access::Access;
 use crate::log::segment::findings::is_damage;
-use crate::log::segment::txn_index::reader::FileEntries;
+use crate::log::segment::txn_index::reader::EntryReader;
 use crate::log::segment::txn_index::state::Trust;
 use crate::log::segment::{FileKind, Segment};
 use crate::types::Offset;
@@ -39,13 +39,13 @@ impl LogView {
         len: usize,
         end: Offset,
     ) -> io::Result<Vec<AbortedTransaction>> {
-        self.aborted_between(from, self.reach(from, len)?.min(end))
+        self.aborted_between(from, self.upper_bound_offset(from, len)?.min(end))
     }
 
     /// False if no transaction was aborted at or after `from`; [`LogView::aborted_between`] then
     /// returns nothing and does not block.
     pub fn may_have_aborted(&self, from: Offset) -> bool {
-        self.with_aborted(from).next().is_some()
+        self.segments_with_aborts(from).next().is_some()
     }
 
     /// Returns the index entries that overlap `from..to`, a range that the caller knows to contain
@@ -58,13 +58,13 @@ impl LogView {
         self.run(Query { range: from..to, has_transactional: Some(true), found: Vec::new() })
     }
 
-    fn with_aborted(&self, from: Offset) -> impl Iterator<Item = (usize, &Segment)> {
-        self.segments.holding(from).filter(move |(_, segment)| segment.may_have_aborted(from))
+    fn segments_with_aborts(&self, from: Offset) -> impl Iterator<Item = (usize, &Segment)> {
+        self.segments.iter_from(from).filter(move |(_, segment)| segment.may_have_aborted(from))
     }
 
     /// Collects entries in marker order (Kafka's `TransactionIndex.collectAbortedTxns`).
     fn run(&self, mut query: Query) -> io::Result<Vec<AbortedEntry>> {
-        for (number, _) in self.with_aborted(query.range.start) {
+        for (number, _) in self.segments_with_aborts(query.range.start) {
             if self.collect(number, &mut query)? >= Some(query.range.end) {
                 break;
             }
@@ -76,7 +76,7 @@ impl LogView {
     /// transaction of the range ends in a later segment, if one is known.
     fn collect(&self, number: usize, query: &mut Query) -> io::Result<Option<Offset>> {
         let segment = &self.segments[number];
-        if segment.unverified_for(query.range.start).is_some() && query.is_worth_a_scan(self)? {
+        if segment.unverified_for(query.range.start).is_some() && query.needs_scan(self)? {
             self.verify_aborted(number, query.range.start)?;
         }
         let found_before = query.found.len();
@@ -92,23 +92,23 @@ impl LogView {
             }
             Err(error) => return Err(error),
         }
-        if !query.is_worth_a_scan(self)? {
+        if !query.needs_scan(self)? {
             return Ok(None);
         }
-        let Some(searched) = self.searched(number)? else { return Ok(None) };
+        let Some(searched) = self.rebuilt_txn_index(number)? else { return Ok(None) };
         query.found.extend(searched.overlapping(&query.range)?);
         Ok(Some(searched.stable_to))
     }
 
     /// Returns an upper bound for the offsets in the `len` bytes from the batch that contains
     /// `from`.
-    fn reach(&self, from: Offset, len: usize) -> io::Result<Offset> {
-        for (number, segment) in self.segments.holding(from) {
+    fn upper_bound_offset(&self, from: Offset, len: usize) -> io::Result<Offset> {
+        for (number, segment) in self.segments.iter_from(from) {
             // Compaction may have left nothing at or above `from` in a segment.
             if let Some(first) = self.locate(number, from, Access::Blocking)?.transpose()? {
                 let above =
-                    segment.offset_above(first.position + len as u64, self.len_of(number))?;
-                return Ok(above.unwrap_or(self.end_of(number)));
+                    segment.offset_above(first.position + len as u64, self.segment_len(number))?;
+                return Ok(above.unwrap_or(self.segment_end_offset(number)));
             }
         }
         Ok(self.log_end)
@@ -124,7 +124,7 @@ struct Query {
 
 impl Query {
     /// Segments are scanned only if the range contains a transactional batch.
-    fn is_worth_a_scan(&mut self, view: &LogView) -> io::Result<bool> {
+    fn needs_scan(&mut self, view: &LogView) -> io::Result<bool> {
         if self.has_transactional.is_none() {
             self.has_transactional =
                 Some(view.has_transactional(self.range.start, self.range.end)?);
@@ -134,7 +134,7 @@ impl Query {
 
     /// As [`LogView::collect`]; `None` if the segment has no usable file.
     fn collect_from_file(&mut self, segment: &Segment) -> io::Result<Option<Offset>> {
-        let state = segment.aborts.state();
+        let state = segment.txn_index.state();
         let stable_to = match state.trust {
             Trust::Preexisting(verified) if self.range.start < verified.end => verified.stable_to,
             Trust::Written | Trust::Preexisting(_) => {
@@ -143,7 +143,7 @@ impl Query {
             Trust::Unusable { .. } => return Ok(None),
         };
         drop(state);
-        let mut entries = FileEntries::overlapping(segment, self.range.clone());
+        let mut entries = EntryReader::overlapping(segment, self.range.clone());
         while let Some(entry) = entries.next()? {
             self.found.push(entry);
         }

@@ -10,12 +10,12 @@ use crate::env::{Cached, File};
 use crate::log::segment::FileKind;
 use crate::log::segment::access::Access;
 use crate::log::segment::checked_scan::{CheckedScan, CorruptBatch, Gaps};
-use crate::log::segment::header_scan::{BatchStart, StartScan};
+use crate::log::segment::header_scan::{HeaderScan, LocatedBatch};
 use crate::log::slice::{Part, Slice};
 use crate::types::Offset;
 
 /// The step in which a range is prefetched into the page cache.
-const TOUCH_BYTES: usize = 64 << 10;
+const PREFETCH_STEP_BYTES: usize = 64 << 10;
 /// Maximum bytes whose batch headers are checked on a thread that must not block.
 const CACHED_CHECK_BYTES_MAX: u64 = 1 << 20;
 
@@ -27,10 +27,10 @@ impl LogView {
         if from >= end {
             return Ok(Some(Slice::default()));
         }
-        self.tail.want();
+        self.tail.mark_read();
         let Some(first) = self.find_in_tail(from) else { return Ok(None) };
         let Some(end) = self.end_in_tail(end) else { return Ok(None) };
-        let range = cut(&first, end, &limit);
+        let range = limit_range(&first, end, &limit);
         let mut parts = SmallVec::new();
         if !self.tail.share(range.0, range.1, &mut parts) {
             return Ok(None);
@@ -71,16 +71,16 @@ impl LogView {
         if from >= end {
             return Ok(Slice::default());
         }
-        for (number, segment) in self.segments.holding(from) {
+        for (number, segment) in self.segments.iter_from(from) {
             if let Some(first) = self.locate(number, from, access)? {
                 let first = first.map_err(io::Error::from)?;
-                self.close_before(number, access)?;
-                let range = cut(&first, self.end_in_file(number, end, access)?, &limit);
+                self.close_previous_segment(number, access)?;
+                let range = limit_range(&first, self.end_in_file(number, end, access)?, &limit);
                 return Ok(self.read_segment(number, range, access)?);
             }
             // Compaction may have left nothing at or above `from` in this segment.
             if !self.may_have_gaps {
-                segment.tell_of_gap(from);
+                segment.report_gap_once(from);
             }
         }
         Ok(Slice::default())
@@ -93,17 +93,17 @@ impl LogView {
         number: usize,
         offset: Offset,
         access: Access,
-    ) -> io::Result<Option<Result<BatchStart, CorruptBatch>>> {
+    ) -> io::Result<Option<Result<LocatedBatch, CorruptBatch>>> {
         let segment = &self.segments[number];
-        let mut scan = segment.scan_from(offset, self.len_of(number), access)?;
+        let mut scan = segment.scan_from(offset, self.segment_len(number), access)?;
         scan.skip_large_batches();
-        let begun_at = scan.position();
-        let found = self.checked(number, scan)?.find(offset)?;
+        let scan_start = scan.position();
+        let found = self.checked_scan(number, scan)?.find(offset)?;
         if let Some(Ok(batch)) = &found
-            && batch.position - begun_at > self.index_gap_bytes_max
+            && batch.position - scan_start > self.index_gap_bytes_max
         {
             // The index has lost entries, and every read would scan this far.
-            segment.distrust(FileKind::OffsetIndex, self.len_of(number), access)?;
+            segment.fall_back_to_scan(FileKind::OffsetIndex, self.segment_len(number), access)?;
         }
         if let Some(Err(corrupt)) = &found {
             if access == Access::Cached {
@@ -115,18 +115,22 @@ impl LogView {
     }
 
     /// Wraps a scan of segment `number` so that it detects corrupt batch headers.
-    pub(in crate::log) fn checked(
+    pub(in crate::log) fn checked_scan(
         &self,
         number: usize,
-        scan: StartScan,
+        scan: HeaderScan,
     ) -> io::Result<CheckedScan> {
         let gaps = if self.may_have_gaps { Gaps::Expected } else { Gaps::Unusual };
-        CheckedScan::new(scan, self.segments[number].base..self.end_of(number), gaps)
+        CheckedScan::new(
+            scan,
+            self.segments[number].base_offset..self.segment_end_offset(number),
+            gaps,
+        )
     }
 
     /// The exclusive end offset of segment `number`.
-    pub(in crate::log) fn end_of(&self, number: usize) -> Offset {
-        self.segments.get(number + 1).map_or(self.log_end, |next| next.base)
+    pub(in crate::log) fn segment_end_offset(&self, number: usize) -> Offset {
+        self.segments.get(number + 1).map_or(self.log_end, |next| next.base_offset)
     }
 
     fn read_segment(
@@ -141,18 +145,18 @@ impl LogView {
         let file = self.segments[number].open_log(access)?;
         match (file.cached(start, (end - start) as usize)?, access) {
             (Cached::All, _) => {}
-            (Cached::Part | Cached::Unknown, Access::Blocking) => touch(&file, start, end)?,
+            (Cached::Part | Cached::Unknown, Access::Blocking) => prefetch(&file, start, end)?,
             (Cached::Part | Cached::Unknown, Access::Cached) => {
                 return Err(io::ErrorKind::WouldBlock.into());
             }
         }
-        let len = (self.sound_end(number, (start, end), access)? - start) as usize;
+        let len = (self.valid_end(number, (start, end), access)? - start) as usize;
         Ok(Slice { parts: smallvec![Part::File { file, position: start, len }], len })
     }
 
     /// Returns `end`, or the position of the first corrupt batch after the valid one at `start`.
     /// Only data from before the log was opened is checked, and only once for sequential readers.
-    fn sound_end(
+    fn valid_end(
         &self,
         number: usize,
         (start, end): (u64, u64),
@@ -160,29 +164,29 @@ impl LogView {
     ) -> io::Result<u64> {
         let segment = &self.segments[number];
         let unchecked = start..end.min(segment.checks.unscanned_len.get().copied().unwrap_or(0));
-        if unchecked.is_empty() || segment.checks.sound_batches.covers(&unchecked) {
+        if unchecked.is_empty() || segment.checks.checked_positions.covers(&unchecked) {
             return Ok(end);
         }
         if access == Access::Cached && unchecked.end - start > CACHED_CHECK_BYTES_MAX {
             return Err(io::ErrorKind::WouldBlock.into());
         }
         let log = segment.open_log(access)?;
-        let mut scan = StartScan::with_access(access, log, start, self.len_of(number));
+        let mut scan = HeaderScan::with_access(access, log, start, self.segment_len(number));
         scan.skip_large_batches();
-        let mut scan = self.checked(number, scan)?;
-        let mut sound_end = start;
-        while sound_end < unchecked.end {
+        let mut scan = self.checked_scan(number, scan)?;
+        let mut valid_end = start;
+        while valid_end < unchecked.end {
             // The consumer gets the error when it fetches that batch.
-            let Some(Ok(batch)) = scan.next()? else { return Ok(sound_end) };
-            sound_end = batch.end();
+            let Some(Ok(batch)) = scan.next()? else { return Ok(valid_end) };
+            valid_end = batch.end();
         }
-        segment.checks.sound_batches.add(start..sound_end);
+        segment.checks.checked_positions.add(start..valid_end);
         Ok(end)
     }
 
     /// Closes the segment before `number`, so that a reader that passes through many segments does
     /// not accumulate descriptors. Other readers reopen it on demand.
-    fn close_before(&self, number: usize, access: Access) -> io::Result<()> {
+    fn close_previous_segment(&self, number: usize, access: Access) -> io::Result<()> {
         let before = number.checked_sub(1).and_then(|before| self.segments.sealed.get(before));
         match (before, access) {
             (Some(before), Access::Blocking) => before.files.close(),
@@ -204,8 +208,8 @@ impl LogView {
     }
 
     /// Finds the first batch whose last offset is at or above `offset`, if the tail cache has it.
-    fn find_in_tail(&self, offset: Offset) -> Option<BatchStart> {
-        if offset < self.segments.active.base {
+    fn find_in_tail(&self, offset: Offset) -> Option<LocatedBatch> {
+        if offset < self.segments.active.base_offset {
             return None;
         }
         let chunk = self.tail.chunk_of(offset)?;
@@ -214,7 +218,7 @@ impl LogView {
         let mut rest = chunk.bytes().get((position - chunk.position) as usize..)?;
         let mut position = position;
         loop {
-            let start = BatchStart::parse(rest, position)?;
+            let start = LocatedBatch::parse(rest, position)?;
             if start.last_offset >= offset {
                 return Some(start);
             }
@@ -226,7 +230,7 @@ impl LogView {
     /// Position of the batch that holds `end`, or the end of the segment.
     fn end_in_tail(&self, end: Offset) -> Option<u64> {
         if end >= self.log_end {
-            return Some(self.active_end);
+            return Some(self.active_len);
         }
         self.find_in_tail(end).map(|start| start.position)
     }
@@ -234,20 +238,20 @@ impl LogView {
     /// The position in segment `number` at which a read that excludes the batch containing `end`
     /// stops.
     fn end_in_file(&self, number: usize, end: Offset, access: Access) -> io::Result<u64> {
-        if end >= self.end_of(number) {
-            return Ok(self.len_of(number));
+        if end >= self.segment_end_offset(number) {
+            return Ok(self.segment_len(number));
         }
         Ok(match self.locate(number, end, access)? {
-            Some(Ok(holder)) => holder.position,
+            Some(Ok(batch)) => batch.position,
             Some(Err(corrupt)) => corrupt.position,
-            None => self.len_of(number),
+            None => self.segment_len(number),
         })
     }
 }
 
 /// Returns the byte range to send, starting at `first`. Only the first batch may exceed the limit,
 /// and only if `first_batch_whole` is set.
-fn cut(first: &BatchStart, end: u64, limit: &ReadLimit) -> (u64, u64) {
+fn limit_range(first: &LocatedBatch, end: u64, limit: &ReadLimit) -> (u64, u64) {
     let start = first.position;
     if first.end() > end {
         return (start, start);
@@ -261,7 +265,7 @@ fn cut(first: &BatchStart, end: u64, limit: &ReadLimit) -> (u64, u64) {
 
 /// Prefetches a range into the page cache, so that sending it does not block. Cached pages come in
 /// runs, so one probe per step suffices, and only missing steps are read.
-fn touch(file: &Arc<dyn File>, start: u64, end: u64) -> io::Result<()> {
+fn prefetch(file: &Arc<dyn File>, start: u64, end: u64) -> io::Result<()> {
     // The header at `start` has just been read. If the probe misses it, the file system does not
     // support probes (overlayfs), and every step would be read twice.
     if file.read_resident_at(&mut [0], start)?.is_none() {
@@ -270,9 +274,9 @@ fn touch(file: &Arc<dyn File>, start: u64, end: u64) -> io::Result<()> {
     let mut buffer = Vec::new();
     let mut position = start;
     while position < end {
-        let len = TOUCH_BYTES.min((end - position) as usize);
+        let len = PREFETCH_STEP_BYTES.min((end - position) as usize);
         if file.read_resident_at(&mut [0], position + len as u64 - 1)?.is_none() {
-            buffer.resize(TOUCH_BYTES, 0);
+            buffer.resize(PREFETCH_STEP_BYTES, 0);
             file.read_at(&mut buffer[..len], position)?;
         }
         position += len as u64;

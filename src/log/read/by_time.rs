@@ -5,7 +5,7 @@ use std::io;
 use super::view::{LogView, OffsetAtTime, TimeQuery};
 use crate::log::codec::stored_records::first_record;
 use crate::log::segment::access::Access;
-use crate::log::segment::header_scan::BatchStart;
+use crate::log::segment::header_scan::LocatedBatch;
 use crate::log::segment::{LargestTimestamp, Segment};
 use crate::types::{Offset, Timestamp};
 
@@ -14,7 +14,7 @@ impl LogView {
     pub fn offset_at(&self, query: TimeQuery, end: Offset) -> io::Result<Option<OffsetAtTime>> {
         let found = match query {
             TimeQuery::At(time) => self.first_at_or_after(time)?,
-            TimeQuery::Max => self.latest()?,
+            TimeQuery::Max => self.max_timestamp_record()?,
         };
         Ok(found.filter(|hit| hit.offset < end))
     }
@@ -22,7 +22,7 @@ impl LogView {
     fn first_at_or_after(&self, time: Timestamp) -> io::Result<Option<OffsetAtTime>> {
         let mut number = self.segments.number_of(self.log_start);
         while let Some(segment) = self.segments.get(number) {
-            let largest = self.largest_of(number, segment)?.timestamp;
+            let largest = self.largest_timestamp_of(number, segment)?.timestamp;
             if largest >= time && largest > Timestamp::NONE {
                 let hit = self.search_segment(number, segment, time)?;
                 if hit.is_some() {
@@ -42,9 +42,10 @@ impl LogView {
         segment: &Segment,
         time: Timestamp,
     ) -> io::Result<Option<OffsetAtTime>> {
-        let len = self.len_of(number);
+        let len = self.segment_len(number);
         let from = segment.time_floor(time, len)?.max(self.log_start);
-        let mut scan = self.checked(number, segment.scan_from(from, len, Access::Blocking)?)?;
+        let mut scan =
+            self.checked_scan(number, segment.scan_from(from, len, Access::Blocking)?)?;
         while let Some(start) = scan.next()? {
             let start = start
                 .inspect_err(|corrupt| segment.files.report_corruption(&corrupt.to_string()))?;
@@ -61,11 +62,11 @@ impl LogView {
     }
 
     /// Finds the first record with the largest timestamp in the log.
-    fn latest(&self) -> io::Result<Option<OffsetAtTime>> {
+    fn max_timestamp_record(&self) -> io::Result<Option<OffsetAtTime>> {
         let mut best: Option<(usize, LargestTimestamp)> = None;
         let mut number = 0;
         while let Some(segment) = self.segments.get(number) {
-            let largest = self.largest_of(number, segment)?;
+            let largest = self.largest_timestamp_of(number, segment)?;
             if best.is_none_or(|(_, best)| largest.timestamp > best.timestamp) {
                 best = Some((number, largest));
             }
@@ -75,14 +76,19 @@ impl LogView {
             return Ok(None);
         };
         let Some(segment) = self.segments.get(number) else { return Ok(None) };
-        let Some(start) = segment.find(largest.offset, self.len_of(number), Access::Blocking)?
+        let Some(start) =
+            segment.find(largest.offset, self.segment_len(number), Access::Blocking)?
         else {
             return Ok(None);
         };
         find_record(segment, &start, |_, timestamp| timestamp == largest.timestamp)
     }
 
-    fn largest_of(&self, number: usize, segment: &Segment) -> io::Result<LargestTimestamp> {
+    fn largest_timestamp_of(
+        &self,
+        number: usize,
+        segment: &Segment,
+    ) -> io::Result<LargestTimestamp> {
         let is_active = number == self.segments.sealed.len();
         let indexed = if is_active { self.active_largest } else { segment.largest_timestamp()? };
         segment.verified_largest(indexed)
@@ -92,7 +98,7 @@ impl LogView {
 /// Finds the first record of a batch that satisfies `is_hit`.
 fn find_record(
     segment: &Segment,
-    start: &BatchStart,
+    start: &LocatedBatch,
     is_hit: impl Fn(Offset, Timestamp) -> bool,
 ) -> io::Result<Option<OffsetAtTime>> {
     let batch = start.read_batch(segment.open_log(Access::Blocking)?.as_ref())?;

@@ -10,7 +10,7 @@ use crate::log::codec::reader::{RecordReader, STORED_BYTES_MAX};
 use crate::log::codec::scan::StoredBatch;
 use crate::log::segment::FileKind;
 use crate::log::segment::batch_reader::BatchReader;
-use crate::types::{Offset, Outcome, ProducerId};
+use crate::types::{Offset, ProducerId, TransactionResult};
 
 /// A record or transaction marker with its offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,18 +40,18 @@ impl LogView {
         let mut number = self.segments.number_of(self.log_start);
         while let Some(segment) = self.segments.get(number) {
             number += 1;
-            let len = self.len_of(number - 1);
+            let len = self.segment_len(number - 1);
             if len == 0 {
                 // An empty segment may not have a file yet.
                 continue;
             }
             let file = segment.files.open(FileKind::Log)?;
             let mut batches = BatchReader::new(file, 0, len);
-            let mut remaining = segment.base..self.end_of(number - 1);
+            let mut remaining = segment.base_offset..self.segment_end_offset(number - 1);
             while let Some((position, batch)) = batches.next()? {
                 let first = batch.header().map_or(batch.last_offset(), |header| header.base_offset);
                 if first < remaining.start || !remaining.contains(&batch.last_offset()) {
-                    return Err(corrupt_batch(segment.base, position));
+                    return Err(corrupt_batch(segment.base_offset, position));
                 }
                 remaining.start = batch.last_offset().plus(1);
                 if batch.last_offset() >= self.log_start {
@@ -59,7 +59,7 @@ impl LogView {
                 }
             }
             if batches.position() < len && !remaining.is_empty() {
-                return Err(corrupt_batch(segment.base, batches.position()));
+                return Err(corrupt_batch(segment.base_offset, batches.position()));
             }
             if number <= self.segments.sealed.len() {
                 segment.files.close();
@@ -74,13 +74,13 @@ fn read_batch(
     from: Offset,
     each: &mut dyn FnMut(LogEntry<'_>),
 ) -> io::Result<()> {
-    batch.verify().map_err(damaged)?;
+    batch.verify().map_err(invalid_data)?;
     let Some(header) = batch.header() else { return read_legacy(batch, from, each) };
     if header.is_control() {
         if let Some(marker) = read_marker(&header, batch.bytes()) {
             let kind = match marker.outcome {
-                Outcome::Commit => LogEntryKind::Commit(header.producer_id),
-                Outcome::Abort => LogEntryKind::Abort(header.producer_id),
+                TransactionResult::Commit => LogEntryKind::Commit(header.producer_id),
+                TransactionResult::Abort => LogEntryKind::Abort(header.producer_id),
             };
             each(LogEntry { offset: header.base_offset, kind });
         }
@@ -96,9 +96,9 @@ fn read_records(
     each: &mut dyn FnMut(LogEntry<'_>),
 ) -> io::Result<()> {
     let transaction = header.is_transactional().then_some(header.producer_id);
-    let mut reader = RecordReader::new(header, records, STORED_BYTES_MAX).map_err(damaged)?;
+    let mut reader = RecordReader::new(header, records, STORED_BYTES_MAX).map_err(invalid_data)?;
     while let Some(record) = reader.next() {
-        let record = record.map_err(damaged)?;
+        let record = record.map_err(invalid_data)?;
         let offset = record.offset(header);
         if offset >= from {
             let (key, value) = (record.key, record.value);
@@ -113,7 +113,7 @@ fn read_legacy(
     from: Offset,
     each: &mut dyn FnMut(LogEntry<'_>),
 ) -> io::Result<()> {
-    let messages = LegacyMessages::read(batch, STORED_BYTES_MAX).map_err(damaged)?;
+    let messages = LegacyMessages::read(batch, STORED_BYTES_MAX).map_err(invalid_data)?;
     for message in messages.iter().filter(|message| message.offset >= from) {
         let (key, value) = (message.key, message.value);
         let kind = LogEntryKind::Record { key, value, transaction: None };
@@ -123,9 +123,9 @@ fn read_legacy(
 }
 
 fn corrupt_batch(base: Offset, position: u64) -> io::Error {
-    damaged(format!("segment {base} has a corrupt batch at or before position {position}"))
+    invalid_data(format!("segment {base} has a corrupt batch at or before position {position}"))
 }
 
-fn damaged(reason: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
+fn invalid_data(reason: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason)
 }

@@ -7,12 +7,12 @@ use crate::config::TimestampType;
 use crate::env::File;
 use crate::log::codec::batch::BatchHeader;
 use crate::log::codec::stored_records::first_record;
-use crate::log::segment::header_scan::BatchStart;
+use crate::log::segment::header_scan::LocatedBatch;
 use crate::types::{Offset, Timestamp};
 
 /// Maximum batches without a usable record (transaction markers, batches emptied by compaction) to
 /// skip before giving up.
-const LOOKS_MAX: usize = 64;
+const BATCHES_MAX: usize = 64;
 
 /// The largest batch that is read in full; for a larger one the base timestamp is used.
 const BATCH_BYTES_MAX: u64 = 1 << 20;
@@ -27,9 +27,9 @@ impl LogView {
             return Ok(None);
         }
         let mut number = self.segments.number_of(from);
-        let mut looks = 0;
+        let mut batches = 0;
         while let Some(segment) = self.segments.get(number) {
-            let end = self.len_of(number);
+            let end = self.segment_len(number);
             number += 1;
             if end == 0 {
                 // The active segment may have no file before its first batch.
@@ -40,9 +40,9 @@ impl LogView {
                 if start.last_offset < from {
                     continue;
                 }
-                let time = time_in(scan.file().as_ref(), &start, from)?;
-                looks += 1;
-                if time.is_some() || looks == LOOKS_MAX {
+                let time = timestamp_in_batch(scan.file().as_ref(), &start, from)?;
+                batches += 1;
+                if time.is_some() || batches == BATCHES_MAX {
                     return Ok(time.filter(|time| *time > Timestamp::NONE));
                 }
             }
@@ -52,12 +52,16 @@ impl LogView {
 }
 
 /// Timestamp of the first record of a batch at or after `from`; `None` if it has no such record.
-fn time_in(log: &dyn File, start: &BatchStart, from: Offset) -> io::Result<Option<Timestamp>> {
+fn timestamp_in_batch(
+    log: &dyn File,
+    start: &LocatedBatch,
+    from: Offset,
+) -> io::Result<Option<Timestamp>> {
     if let Some(header) = &start.header {
         if header.is_control() {
             return Ok(None);
         }
-        if let Some(time) = time_by_header(header, start.base_offset >= from) {
+        if let Some(time) = timestamp_from_header(header, start.base_offset >= from) {
             return Ok(Some(time));
         }
         if start.size > BATCH_BYTES_MAX {
@@ -70,11 +74,11 @@ fn time_in(log: &dyn File, start: &BatchStart, from: Offset) -> io::Result<Optio
 
 /// Returns the timestamp if the header alone determines it: always with LogAppendTime, otherwise
 /// only for the first record, and only if compaction has changed neither it nor the base timestamp.
-fn time_by_header(header: &BatchHeader, from_its_start: bool) -> Option<Timestamp> {
+fn timestamp_from_header(header: &BatchHeader, is_first_record_wanted: bool) -> Option<Timestamp> {
     if header.timestamp_type() == TimestampType::LogAppendTime {
         return Some(header.max_timestamp);
     }
     let whole = header.records_count.checked_sub(1) == Some(header.last_offset_delta);
-    let is_first = from_its_start && whole && header.delete_horizon().is_none();
+    let is_first = is_first_record_wanted && whole && header.delete_horizon().is_none();
     is_first.then_some(header.base_timestamp)
 }

@@ -16,12 +16,12 @@ use crate::log::segment::access::Access;
 use crate::log::segment::checked_scan::has_valid_checksum;
 use crate::log::segment::findings::is_damage;
 use crate::log::segment::txn_index::open_transactions::OpenTransactions;
-use crate::log::segment::txn_index::reader::FileEntries;
+use crate::log::segment::txn_index::reader::EntryReader;
 use crate::log::segment::txn_index::state::{Trust, Verified};
-use crate::types::{Offset, Outcome, ProducerId};
+use crate::types::{Offset, ProducerId, TransactionResult};
 
 /// The result of a comparison.
-enum Verdict {
+enum Comparison {
     /// The index is correct, and these transactions are open at the end of the segment.
     Matches(OpenTransactions),
     Differs,
@@ -32,8 +32,10 @@ enum Verdict {
 impl Segment {
     /// Returns the verified range of the transaction index if it does not cover a reader at `from`.
     pub(in crate::log) fn unverified_for(&self, from: Offset) -> Option<Verified> {
-        match self.aborts.state().trust {
-            Trust::Preexisting(verified) if from.max(self.base) < verified.from => Some(verified),
+        match self.txn_index.state().trust {
+            Trust::Preexisting(verified) if from.max(self.base_offset) < verified.from => {
+                Some(verified)
+            }
             _ => None,
         }
     }
@@ -42,28 +44,28 @@ impl Segment {
 impl LogView {
     /// Verifies the whole transaction index of segment `number`, or rebuilds a missing one.
     pub(in crate::log) fn verify_transaction_index(&self, number: usize) -> io::Result<()> {
-        self.verify_aborted(number, self.segments[number].base)?;
-        self.searched(number).map(drop)
+        self.verify_aborted(number, self.segments[number].base_offset)?;
+        self.rebuilt_txn_index(number).map(drop)
     }
 
     /// Ensures that the transaction index of segment `number` is either correct for a reader at
     /// `from` or marked unusable. Blocks.
     pub(in crate::log) fn verify_aborted(&self, number: usize, from: Offset) -> io::Result<()> {
         let segment = &self.segments[number];
-        let _one_at_a_time = segment.aborts.scanning.lock();
+        let _scan_lock = segment.txn_index.scan_lock.lock();
         let Some(Verified { from: verified_from, end, .. }) = segment.unverified_for(from) else {
             return Ok(());
         };
         // At least double the verified range; otherwise a consumer that seeks backwards causes
         // quadratic work.
         let doubled = verified_from.plus(verified_from.get() - end.get());
-        let from = from.min(doubled).max(segment.base);
+        let from = from.min(doubled).max(segment.base_offset);
         let stable_to = match self.compare(number, from, end) {
-            Ok(Verdict::Matches(open)) => open.first_offset().unwrap_or(end),
-            Ok(Verdict::LogIsCorrupt) => segment.base,
-            Ok(Verdict::Differs) if !self.has_valid_checksums(number)? => segment.base,
+            Ok(Comparison::Matches(open)) => open.first_offset().unwrap_or(end),
+            Ok(Comparison::LogIsCorrupt) => segment.base_offset,
+            Ok(Comparison::Differs) if !self.has_valid_checksums(number)? => segment.base_offset,
             Err(error) if !is_damage(&error) => return Err(error),
-            Ok(Verdict::Differs) | Err(_) => {
+            Ok(Comparison::Differs) | Err(_) => {
                 // This fails if the whole segment was deleted, in which case the index is not at
                 // fault.
                 segment.open_log(Access::Blocking)?;
@@ -72,20 +74,21 @@ impl LogView {
                 return Ok(());
             }
         };
-        if let Trust::Preexisting(verified) = &mut segment.aborts.state().trust {
+        if let Trust::Preexisting(verified) = &mut segment.txn_index.state().trust {
             *verified = Verified { from, end, stable_to };
         }
         Ok(())
     }
 
-    fn compare(&self, number: usize, from: Offset, end: Offset) -> io::Result<Verdict> {
+    fn compare(&self, number: usize, from: Offset, end: Offset) -> io::Result<Comparison> {
         let segment = &self.segments[number];
         let mut replay = self.begin_replay(number, from)?;
-        let mut entries = FileEntries::overlapping(segment, from..end);
+        let mut entries = EntryReader::overlapping(segment, from..end);
         let mut next_entry = entries.next()?;
-        let mut scan = self.checked(number, segment.scan_once(from, self.len_of(number))?)?;
+        let mut scan =
+            self.checked_scan(number, segment.scan_once(from, self.segment_len(number))?)?;
         while let Some(batch) = scan.next()? {
-            let Ok(batch) = batch else { return Ok(Verdict::LogIsCorrupt) };
+            let Ok(batch) = batch else { return Ok(Comparison::LogIsCorrupt) };
             if batch.base_offset >= end {
                 break;
             }
@@ -103,29 +106,31 @@ impl LogView {
                 next_entry = entries.next()?;
             }
             if !replay.end_transaction(&header, outcome, entry) {
-                return Ok(Verdict::Differs);
+                return Ok(Comparison::Differs);
             }
         }
         if next_entry.is_some_and(|entry| entry.last_offset < end) {
-            return Ok(Verdict::Differs);
+            return Ok(Comparison::Differs);
         }
-        if from == segment.base && self.segments.get(number + 1).is_some_and(|n| n.base == end) {
-            segment.aborts.state().open_at_end = Some(Box::new(replay.all_open()));
+        if from == segment.base_offset
+            && self.segments.get(number + 1).is_some_and(|n| n.base_offset == end)
+        {
+            segment.txn_index.state().open_at_end = Some(Box::new(replay.all_open()));
         }
-        Ok(Verdict::Matches(replay.all_open()))
+        Ok(Comparison::Matches(replay.all_open()))
     }
 
     /// Starts with the transactions that are open at the segment's base offset, because readers of
     /// earlier segments depend on the first offsets of the transactions that end here.
     fn begin_replay(&self, number: usize, from: Offset) -> io::Result<Replay> {
         let mut replay = Replay::default();
-        if number == 0 || from > self.segments[number].base {
+        if number == 0 || from > self.segments[number].base_offset {
             return Ok(replay);
         }
         replay.lowest_first_offset = Some(from);
         for (producer, first_offset) in self.open_before(number)?.iter() {
             replay.inherited.insert(producer, first_offset);
-            if self.may_still_have(producer, first_offset)? {
+            if self.has_first_batch(producer, first_offset)? {
                 replay.open.add(producer, first_offset);
             }
         }
@@ -134,13 +139,13 @@ impl LogView {
 
     /// False if compaction has removed the first batch of a transaction. It may then have removed
     /// the marker and the index entry too, while a snapshot still lists the transaction as open.
-    fn may_still_have(&self, producer: ProducerId, first_offset: Offset) -> io::Result<bool> {
-        if first_offset < self.segments[0].base {
+    fn has_first_batch(&self, producer: ProducerId, first_offset: Offset) -> io::Result<bool> {
+        if first_offset < self.segments[0].base_offset {
             return Ok(!self.may_have_gaps);
         }
         let number = self.segments.number_of(first_offset);
-        let mut scan = self.segments[number].scan_once(first_offset, self.len_of(number))?;
-        let batch = crate::log::segment::first_reaching(&mut scan, first_offset)?;
+        let mut scan = self.segments[number].scan_once(first_offset, self.segment_len(number))?;
+        let batch = crate::log::segment::advance_to(&mut scan, first_offset)?;
         let header = batch.and_then(|batch| batch.header);
         Ok(header.is_some_and(|h| h.base_offset == first_offset && h.producer_id == producer))
     }
@@ -149,7 +154,7 @@ impl LogView {
     /// entry.
     fn has_valid_checksums(&self, number: usize) -> io::Result<bool> {
         let segment = &self.segments[number];
-        let mut scan = segment.scan_once(segment.base, self.len_of(number))?;
+        let mut scan = segment.scan_once(segment.base_offset, self.segment_len(number))?;
         while let Some(batch) = scan.next()? {
             if !has_valid_checksum(scan.file().as_ref(), &batch)? {
                 return Ok(false);
@@ -176,7 +181,7 @@ impl Replay {
     fn end_transaction(
         &mut self,
         marker: &BatchHeader,
-        outcome: Option<Outcome>,
+        outcome: Option<TransactionResult>,
         entry: Option<AbortedEntry>,
     ) -> bool {
         let (producer, offset) = (marker.producer_id, marker.last_offset());
@@ -184,13 +189,13 @@ impl Replay {
         let inherited = self.inherited.remove(&producer);
         let previous_marker = self.last_markers.insert(producer, offset);
         let Some(entry) = entry else {
-            return outcome != Some(Outcome::Abort) || first_batch.is_none();
+            return outcome != Some(TransactionResult::Abort) || first_batch.is_none();
         };
         // Compaction removes batches but leaves the first offset, so only bounds are known.
         let lowest = previous_marker.map(|marker| marker.plus(1)).or(self.lowest_first_offset);
         let begins_in_bounds = first_batch.is_none_or(|first| entry.first_offset <= first)
             && (lowest <= Some(entry.first_offset) || inherited == Some(entry.first_offset));
-        outcome != Some(Outcome::Commit)
+        outcome != Some(TransactionResult::Commit)
             && (entry.producer_id, entry.last_offset) == (producer, offset)
             && begins_in_bounds
             && self.open.first_offset().is_none_or(|first| entry.last_stable_offset <= first)

@@ -16,19 +16,21 @@ use crate::log::format::aborted_index::AbortedEntry;
 use crate::log::producer_state::snapshots;
 use crate::log::segment::FileKind;
 use crate::log::segment::access::Access;
-use crate::log::segment::header_scan::StartScan;
+use crate::log::segment::header_scan::HeaderScan;
 use crate::log::segment::txn_index::blocks::Blocks;
 use crate::log::segment::txn_index::open_transactions::OpenTransactions;
-use crate::log::segment::txn_index::rebuilt::Searched;
+use crate::log::segment::txn_index::rebuilt::RebuiltTxnIndex;
 use crate::log::segment::txn_index::state::Trust;
-use crate::types::{Offset, Outcome};
+use crate::types::{Offset, TransactionResult};
 
 impl LogView {
     /// True if any batch in `from..to` is transactional. Intended for a range that a read has just
     /// brought into the page cache. Blocks.
     pub(in crate::log) fn has_transactional(&self, from: Offset, to: Offset) -> io::Result<bool> {
-        for (number, segment) in self.segments.holding(from).take_while(|(_, s)| s.base < to) {
-            let range = from.max(segment.base)..to.min(self.log_end);
+        for (number, segment) in
+            self.segments.iter_from(from).take_while(|(_, s)| s.base_offset < to)
+        {
+            let range = from.max(segment.base_offset)..to.min(self.log_end);
             if self.has_transactional_in(number, range)? {
                 return Ok(true);
             }
@@ -37,7 +39,7 @@ impl LogView {
     }
 
     fn has_transactional_in(&self, number: usize, range: Range<Offset>) -> io::Result<bool> {
-        let (segment, len) = (&self.segments[number], self.len_of(number));
+        let (segment, len) = (&self.segments[number], self.segment_len(number));
         if len == 0 || segment.without_transactions.covers(&range) {
             return Ok(false);
         }
@@ -47,41 +49,47 @@ impl LogView {
             None => return Ok(false),
         };
         let log = segment.open_log(Access::Blocking)?;
-        let mut scan = StartScan::of_cached(log, first.position, len);
-        let mut seen_to = range.start;
+        let mut scan = HeaderScan::with_small_reads(log, first.position, len);
+        let mut checked_to = range.start;
         while let Some(start) = scan.next()?.filter(|start| start.base_offset < range.end) {
             if start.header.is_some_and(|header| header.is_transactional()) {
                 return Ok(true);
             }
-            seen_to = start.last_offset.plus(1);
+            checked_to = start.last_offset.plus(1);
         }
-        segment.without_transactions.add(range.start..seen_to);
+        segment.without_transactions.add(range.start..checked_to);
         Ok(false)
     }
 
     /// Returns the rebuilt index of segment `number`, or `None` if its file is usable. Blocks; the
     /// first call scans all batch headers.
-    pub(in crate::log) fn searched(&self, number: usize) -> io::Result<Option<Arc<Searched>>> {
+    pub(in crate::log) fn rebuilt_txn_index(
+        &self,
+        number: usize,
+    ) -> io::Result<Option<Arc<RebuiltTxnIndex>>> {
         let segment = &self.segments[number];
-        let _one_at_a_time = segment.aborts.scanning.lock();
-        let state = segment.aborts.state();
-        let Trust::Unusable { searched, .. } = &state.trust else { return Ok(None) };
-        // An abort may have been appended while the index was found to be damaged.
-        let is_current = |known: &&Arc<Searched>| {
-            state.last_appended < Some(known.end) || known.len >= self.len_of(number)
+        let _scan_lock = segment.txn_index.scan_lock.lock();
+        let state = segment.txn_index.state();
+        let Trust::Unusable { rebuilt: rebuilt_txn_index, .. } = &state.trust else {
+            return Ok(None);
         };
-        if let Some(known) = searched.as_ref().filter(is_current) {
+        // An abort may have been appended while the index was found to be damaged.
+        let is_current = |known: &&Arc<RebuiltTxnIndex>| {
+            state.last_appended < Some(known.end_offset) || known.len >= self.segment_len(number)
+        };
+        if let Some(known) = rebuilt_txn_index.as_ref().filter(is_current) {
             return Ok(Some(Arc::clone(known)));
         }
         drop(state);
-        let searched = Arc::new(self.search(number, &mut self.open_before(number)?)?);
-        if !searched.aborted.is_empty() {
+        let rebuilt_txn_index =
+            Arc::new(self.scan_for_aborts(number, &mut self.open_before(number)?)?);
+        if !rebuilt_txn_index.aborted.is_empty() {
             segment.files.report_index(FileKind::TransactionIndex, "the index is missing");
         }
-        let is_unsaved = searched.corrupt.is_none();
-        segment.aborts.state().trust =
-            Trust::Unusable { searched: Some(Arc::clone(&searched)), is_unsaved };
-        Ok(Some(searched))
+        let is_unsaved = rebuilt_txn_index.corrupt.is_none();
+        segment.txn_index.state().trust =
+            Trust::Unusable { rebuilt: Some(Arc::clone(&rebuilt_txn_index)), is_unsaved };
+        Ok(Some(rebuilt_txn_index))
     }
 
     /// Returns the transactions that are open at the start of segment `number`, scanning forward
@@ -96,7 +104,7 @@ impl LogView {
             }
         };
         for earlier in first..number {
-            self.search(earlier, &mut open)?;
+            self.scan_for_aborts(earlier, &mut open)?;
         }
         Ok(open)
     }
@@ -110,17 +118,21 @@ impl LogView {
             Err(error) => return Err(error),
         };
         Ok(snapshot.or_else(|| {
-            let before = self.segments[number.checked_sub(1)?].aborts.state();
+            let before = self.segments[number.checked_sub(1)?].txn_index.state();
             before.open_at_end.as_deref().cloned()
         }))
     }
 
     /// Scans segment `number`. `open` holds the open transactions at its start, and afterwards
     /// those at its end.
-    fn search(&self, number: usize, open: &mut OpenTransactions) -> io::Result<Searched> {
-        let (segment, len) = (&self.segments[number], self.len_of(number));
-        let (mut aborted, mut end, mut corrupt) = (Vec::new(), segment.base, None);
-        let mut scan = self.checked(number, segment.scan_once(segment.base, len)?)?;
+    fn scan_for_aborts(
+        &self,
+        number: usize,
+        open: &mut OpenTransactions,
+    ) -> io::Result<RebuiltTxnIndex> {
+        let (segment, len) = (&self.segments[number], self.segment_len(number));
+        let (mut aborted, mut end, mut corrupt) = (Vec::new(), segment.base_offset, None);
+        let mut scan = self.checked_scan(number, segment.scan_once(segment.base_offset, len)?)?;
         while let Some(batch) = scan.next()? {
             let Ok(batch) = batch.inspect_err(|found| corrupt = Some(*found)) else { break };
             end = batch.last_offset.plus(1);
@@ -131,7 +143,7 @@ impl LogView {
                 continue;
             }
             let marker = batch.read_marker(scan.inner().file().as_ref())?;
-            let is_abort = marker.is_some_and(|marker| marker.outcome == Outcome::Abort);
+            let is_abort = marker.is_some_and(|marker| marker.outcome == TransactionResult::Abort);
             if let Some(first_offset) = open.remove(producer_id).filter(|_| is_abort) {
                 let (last_offset, last_stable_offset) =
                     (batch.last_offset, open.first_offset().unwrap_or(end));
@@ -146,11 +158,11 @@ impl LogView {
         match corrupt {
             Some(corrupt) => segment.files.report_corruption(&corrupt.to_string()),
             None if number < self.segments.sealed.len() => {
-                segment.aborts.state().open_at_end = Some(Box::new(open.clone()));
+                segment.txn_index.state().open_at_end = Some(Box::new(open.clone()));
             }
             None => {}
         }
         let (blocks, stable_to) = (Blocks::of(&aborted), open.first_offset().unwrap_or(end));
-        Ok(Searched { aborted, blocks, stable_to, end, len, corrupt })
+        Ok(RebuiltTxnIndex { aborted, blocks, stable_to, end_offset: end, len, corrupt })
     }
 }

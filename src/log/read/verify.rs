@@ -8,11 +8,11 @@ use crate::types::Offset;
 impl LogView {
     /// Compares all indexes with the batches, and describes each file that is damaged or was
     /// rebuilt when the log was opened. Reads every batch header; blocks.
-    pub(crate) fn verify_side_files(&self) -> io::Result<Vec<String>> {
+    pub(crate) fn verify_indexes(&self) -> io::Result<Vec<String>> {
         let mut findings = Vec::new();
-        for (number, segment) in self.segments.holding(Offset::NONE) {
-            if self.len_of(number) > 0 {
-                segment.verify_indexes(self.len_of(number))?;
+        for (number, segment) in self.segments.iter_from(Offset::NONE) {
+            if self.segment_len(number) > 0 {
+                segment.verify_indexes(self.segment_len(number))?;
                 self.verify_transaction_index(number)?;
                 segment.files.close();
             }

@@ -8,7 +8,7 @@ use std::io;
 use std::sync::Arc;
 
 use crate::config::TopicSettings;
-use crate::log::leader_epochs::Epochs;
+use crate::log::leader_epochs::LeaderEpochCache;
 use crate::log::segment::{LargestTimestamp, SegmentList};
 use crate::log::tail::Tail;
 use crate::types::{LeaderEpoch, Offset, ProducerId, Timestamp};
@@ -81,10 +81,10 @@ pub struct LogView {
     pub first_open: Option<Offset>,
     pub(in crate::log) segments: Arc<SegmentList>,
     /// The length of the active segment in bytes.
-    pub(in crate::log) active_end: u64,
+    pub(in crate::log) active_len: u64,
     pub(in crate::log) active_largest: LargestTimestamp,
     pub(in crate::log) tail: Arc<Tail>,
-    pub(in crate::log) epochs: Arc<Epochs>,
+    pub(in crate::log) leader_epoch_cache: Arc<LeaderEpochCache>,
     /// The topic is compacted, so offsets may be missing.
     pub(in crate::log) may_have_gaps: bool,
     /// See [`index_gap_bytes_max`].
@@ -103,12 +103,12 @@ impl LogView {
     /// offset. Returns `None` for an epoch newer than all that have written; if that is the current
     /// epoch, it ends at the log end offset.
     pub fn end_of_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
-        self.epochs.end_of(epoch, self.log_end)
+        self.leader_epoch_cache.end_offset_for(epoch, self.log_end)
     }
 
     /// The leader epoch in which `offset` was written.
     pub fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
-        self.epochs.at(offset)
+        self.leader_epoch_cache.epoch_at(offset)
     }
 
     /// True if `offset` is in an older segment than `end`.
@@ -118,11 +118,11 @@ impl LogView {
 
     /// The total size of all segments.
     pub fn size_bytes(&self) -> u64 {
-        self.segments.sealed_bytes + self.active_end
+        self.segments.sealed_bytes + self.active_len
     }
 
     /// The length of segment `number` in bytes.
-    pub(in crate::log) fn len_of(&self, number: usize) -> u64 {
-        self.segments.sealed.get(number).map_or(self.active_end, |segment| segment.sealed_len)
+    pub(in crate::log) fn segment_len(&self, number: usize) -> u64 {
+        self.segments.sealed.get(number).map_or(self.active_len, |segment| segment.sealed_len)
     }
 }

@@ -9,7 +9,7 @@
 use std::io;
 use std::ops::Range;
 
-use super::discover::FoundSegment;
+use super::discover::DiscoveredSegment;
 use crate::log::format::time_index::TimeEntry;
 use crate::log::segment::access::Access;
 use crate::log::segment::index::{read_offset_entry, read_time_entry};
@@ -20,8 +20,8 @@ use crate::types::{Offset, Timestamp};
 #[derive(Clone, Copy, Debug)]
 pub(in crate::log) struct TailCheck {
     /// The position after the last complete batch.
-    pub(in crate::log) end: u64,
-    pub(in crate::log) log_end: Offset,
+    pub(in crate::log) len: u64,
+    pub(in crate::log) log_end_offset: Offset,
     pub(in crate::log) largest: LargestTimestamp,
     /// −1 for none.
     pub(in crate::log) last_time_entry: Timestamp,
@@ -30,29 +30,29 @@ pub(in crate::log) struct TailCheck {
 /// Checks the end of a segment with O(1) reads. The inner error is the reason why it must be
 /// rebuilt.
 pub(in crate::log) fn check_tail(
-    found: &FoundSegment,
+    found: &DiscoveredSegment,
 ) -> io::Result<Result<TailCheck, &'static str>> {
     let segment = &found.segment;
     if found.len == 0 {
         return Ok(Ok(TailCheck {
-            end: 0,
-            log_end: segment.base,
-            largest: LargestTimestamp::none(segment.base),
+            len: 0,
+            log_end_offset: segment.base_offset,
+            largest: LargestTimestamp::none(segment.base_offset),
             last_time_entry: Timestamp::NONE,
         }));
     }
-    if !last_offset_entry_fits(segment, found.len)? || segment.has_damaged_index() {
+    if !is_last_offset_entry_valid(segment, found.len)? || segment.has_damaged_index() {
         segment.files.report_index(FileKind::OffsetIndex, "its last entry points at no batch");
         return Ok(Err("the last entry of the offset index points at no batch"));
     }
     let last_times = last_time_entries(segment)?;
-    let mut largest = LargestTimestamp::by_entry(last_times.last().copied(), segment.base);
+    let mut largest = LargestTimestamp::from_entry(last_times.last().copied(), segment.base_offset);
     let last_time_entry = largest.timestamp;
     let mut scan = segment.scan_from(Offset::new(i64::MAX), found.len, Access::Blocking)?;
     let mut end = scan.position();
-    let mut log_end = segment.base;
+    let mut log_end_offset = segment.base_offset;
     while let Some(start) = scan.next()? {
-        if start.base_offset < log_end || start.last_offset < start.base_offset {
+        if start.base_offset < log_end_offset || start.last_offset < start.base_offset {
             break;
         }
         if !fits_segment(segment, start.last_offset) {
@@ -64,12 +64,12 @@ pub(in crate::log) fn check_tail(
                 LargestTimestamp { timestamp: start.max_timestamp, offset: start.last_offset };
         }
         end = start.end();
-        log_end = start.last_offset.plus(1);
+        log_end_offset = start.last_offset.plus(1);
     }
-    if log_end == segment.base {
+    if log_end_offset == segment.base_offset {
         return Ok(Err("there is no valid batch at the last indexed position"));
     }
-    if !time_index_fits(&last_times, segment.base..log_end, largest.timestamp)
+    if !is_time_index_valid(&last_times, segment.base_offset..log_end_offset, largest.timestamp)
         || !segment.ends_with_largest(largest.timestamp, end)?
     {
         segment
@@ -77,21 +77,22 @@ pub(in crate::log) fn check_tail(
             .report_index(FileKind::TimeIndex, "its last entry does not match the segment");
         return Ok(Err("the time index does not match the segment"));
     }
-    Ok(Ok(TailCheck { end, log_end, largest, last_time_entry }))
+    Ok(Ok(TailCheck { len: end, log_end_offset, largest, last_time_entry }))
 }
 
 /// The last entry must be above the previous one and have the last offset of the batch that it
 /// points at.
-fn last_offset_entry_fits(segment: &Segment, len: u64) -> io::Result<bool> {
+fn is_last_offset_entry_valid(segment: &Segment, len: u64) -> io::Result<bool> {
     let count = segment.index.counts().offsets;
     let Some(last) = count.checked_sub(1) else { return Ok(true) };
     let file = segment.files.open(FileKind::OffsetIndex)?;
-    let entry = read_offset_entry(file.as_ref(), Access::Blocking, segment.base, last)?;
+    let entry = read_offset_entry(file.as_ref(), Access::Blocking, segment.base_offset, last)?;
     if entry.position == 0 || u64::from(entry.position) >= len {
         return Ok(false);
     }
     if let Some(before) = last.checked_sub(1) {
-        let before = read_offset_entry(file.as_ref(), Access::Blocking, segment.base, before)?;
+        let before =
+            read_offset_entry(file.as_ref(), Access::Blocking, segment.base_offset, before)?;
         if before.offset >= entry.offset || before.position >= entry.position {
             return Ok(false);
         }
@@ -107,16 +108,18 @@ fn last_time_entries(segment: &Segment) -> io::Result<Vec<TimeEntry>> {
         return Ok(Vec::new());
     }
     let file = segment.files.open_once(FileKind::TimeIndex)?;
-    let read = |at| read_time_entry(file.as_ref(), segment.base, at);
+    let read = |at| read_time_entry(file.as_ref(), segment.base_offset, at);
     (count.saturating_sub(2)..count).map(read).collect()
 }
 
 /// A closed segment with timestamps has a final entry, whose offset is within the segment.
-fn time_index_fits(last: &[TimeEntry], offsets: Range<Offset>, largest: Timestamp) -> bool {
-    let rise = last.is_sorted_by(|a, b| a.timestamp < b.timestamp && a.offset <= b.offset);
-    last.last().map_or(largest == Timestamp::NONE, |entry| rise && offsets.contains(&entry.offset))
+fn is_time_index_valid(last: &[TimeEntry], offsets: Range<Offset>, largest: Timestamp) -> bool {
+    let is_increasing = last.is_sorted_by(|a, b| a.timestamp < b.timestamp && a.offset <= b.offset);
+    last.last().map_or(largest == Timestamp::NONE, |entry| {
+        is_increasing && offsets.contains(&entry.offset)
+    })
 }
 
 fn fits_segment(segment: &Segment, last_offset: Offset) -> bool {
-    last_offset.get().saturating_sub(segment.base.get()) <= i64::from(i32::MAX)
+    last_offset.get().saturating_sub(segment.base_offset.get()) <= i64::from(i32::MAX)
 }

@@ -7,20 +7,20 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::env::{FileSystem, OpenMode};
-use crate::log::segment::header_scan::StartScan;
-use crate::log::segment::{FileKind, Suffix, base_of, file_name};
+use crate::log::segment::header_scan::HeaderScan;
+use crate::log::segment::{FileKind, Suffix, base_offset_of, file_name};
 use crate::types::Offset;
 
-const CLEANED_SUFFIX: &str = Suffix::Cleaned.text();
-const SWAP_SUFFIX: &str = Suffix::Swap.text();
-const DELETED_SUFFIX: &str = Suffix::Deleted.text();
+const CLEANED_SUFFIX: &str = Suffix::Cleaned.as_str();
+const SWAP_SUFFIX: &str = Suffix::Swap.as_str();
+const DELETED_SUFFIX: &str = Suffix::Deleted.as_str();
 
 /// Deletes `.deleted` and `.cleaned` files and completes swaps. Returns the remaining names.
 ///
 /// A `.cleaned` file means that a swap had not finished its renames, so the `.swap` files from its
 /// base offset on are deleted too. Every other `.swap` file is complete: the segments in its range
 /// are deleted and it replaces them. This function is idempotent, so a crash within it is harmless.
-pub(in crate::log) fn finish_replacements(
+pub(in crate::log) fn complete_swaps(
     files: &dyn FileSystem,
     directory: &Path,
     mut names: BTreeSet<String>,
@@ -29,19 +29,20 @@ pub(in crate::log) fn finish_replacements(
         return Ok(names);
     }
     let cleaned_from =
-        names.iter().filter(|name| name.ends_with(CLEANED_SUFFIX)).filter_map(base_of);
+        names.iter().filter(|name| name.ends_with(CLEANED_SUFFIX)).filter_map(base_offset_of);
     if let Some(from) = cleaned_from.min() {
         // These go before the `.cleaned` files, which are the only evidence that they are
         // incomplete.
         let is_unfinished = |name: &String| {
-            name.ends_with(SWAP_SUFFIX) && base_of(name).is_some_and(|base| base >= from)
+            name.ends_with(SWAP_SUFFIX) && base_offset_of(name).is_some_and(|base| base >= from)
         };
         remove(files, directory, &mut names, is_unfinished)?;
     }
     remove_indexes_of_deleted(files, directory, &mut names)?;
-    let goes = |name: &String| name.ends_with(DELETED_SUFFIX) || name.ends_with(CLEANED_SUFFIX);
-    remove(files, directory, &mut names, goes)?;
-    take_places(files, directory, &mut names)?;
+    let should_delete =
+        |name: &String| name.ends_with(DELETED_SUFFIX) || name.ends_with(CLEANED_SUFFIX);
+    remove(files, directory, &mut names, should_delete)?;
+    apply_swaps(files, directory, &mut names)?;
     files.sync_dir(directory)?;
     Ok(names)
 }
@@ -54,7 +55,7 @@ fn remove_indexes_of_deleted(
     names: &mut BTreeSet<String>,
 ) -> io::Result<()> {
     let interrupted_deletion = |name: &String| {
-        let base = base_of(name).filter(|_| name.ends_with(DELETED_SUFFIX))?;
+        let base = base_offset_of(name).filter(|_| name.ends_with(DELETED_SUFFIX))?;
         let (log, index) = (file_name(base, FileKind::Log), file_name(base, FileKind::OffsetIndex));
         // `.deleted`, or `.<number>.deleted` for a segment that the cleaner wrote.
         let suffix = name.strip_prefix(&log)?;
@@ -63,14 +64,14 @@ fn remove_indexes_of_deleted(
         (!names.contains(&log) && !has_successor).then_some(base)
     };
     let deleted: BTreeSet<Offset> = names.iter().filter_map(interrupted_deletion).collect();
-    let goes = |name: &String| {
-        is_segment_file(name) && base_of(name).is_some_and(|base| deleted.contains(&base))
+    let should_delete = |name: &String| {
+        is_segment_file(name) && base_offset_of(name).is_some_and(|base| deleted.contains(&base))
     };
-    remove(files, directory, names, goes)
+    remove(files, directory, names, should_delete)
 }
 
 /// Replaces the segments in the range of the complete `.swap` files.
-fn take_places(
+fn apply_swaps(
     files: &dyn FileSystem,
     directory: &Path,
     names: &mut BTreeSet<String>,
@@ -78,7 +79,7 @@ fn take_places(
     if let Some(range) = swap_range(files, directory, names)? {
         let replaced = |name: &String| {
             let segment_file = !name.ends_with(SWAP_SUFFIX) && is_segment_file(name);
-            segment_file && base_of(name).is_some_and(|base| range.covers(base))
+            segment_file && base_offset_of(name).is_some_and(|base| range.covers(base))
         };
         remove(files, directory, names, replaced)?;
     }
@@ -98,7 +99,7 @@ fn has_any_suffix(name: &str) -> bool {
 
 /// True for the files that are deleted with a replaced segment; its producer snapshot is kept.
 fn is_segment_file(name: &str) -> bool {
-    FileKind::OF_A_SEGMENT.iter().any(|kind| name.ends_with(&format!(".{}", kind.extension())))
+    FileKind::SEGMENT_FILES.iter().any(|kind| name.ends_with(&format!(".{}", kind.extension())))
 }
 
 /// The segments that complete swaps replace: those from the smallest base offset to the largest end
@@ -124,17 +125,17 @@ fn swap_range(
     let mut bases = BTreeSet::new();
     let mut to = Offset::ZERO;
     for name in names.iter().filter(|name| name.ends_with(&suffix)) {
-        let Some(base) = base_of(name) else { continue };
-        to = to.max(end_of(files, &directory.join(name), base)?);
+        let Some(base) = base_offset_of(name) else { continue };
+        to = to.max(end_offset_of(files, &directory.join(name), base)?);
         bases.insert(base);
     }
     Ok(bases.first().copied().map(|from| SwapRange { from, to, bases }))
 }
 
 /// The offset after the last complete batch of a file.
-fn end_of(files: &dyn FileSystem, path: &Path, base: Offset) -> io::Result<Offset> {
+fn end_offset_of(files: &dyn FileSystem, path: &Path, base: Offset) -> io::Result<Offset> {
     let file = files.open(path, OpenMode::ReadOnly)?;
-    let mut scan = StartScan::new(Arc::clone(&file), 0, file.len()?);
+    let mut scan = HeaderScan::new(Arc::clone(&file), 0, file.len()?);
     let mut end = base;
     while let Some(start) = scan.next()? {
         end = start.last_offset.plus(1);
@@ -146,10 +147,10 @@ fn remove(
     files: &dyn FileSystem,
     directory: &Path,
     names: &mut BTreeSet<String>,
-    goes: impl Fn(&String) -> bool,
+    should_delete: impl Fn(&String) -> bool,
 ) -> io::Result<()> {
-    let gone: Vec<String> = names.iter().filter(|name| goes(name)).cloned().collect();
-    for name in gone {
+    let doomed: Vec<String> = names.iter().filter(|name| should_delete(name)).cloned().collect();
+    for name in doomed {
         files.remove_file(&directory.join(&name))?;
         names.remove(&name);
     }
@@ -169,7 +170,7 @@ mod tests {
         for name in &names {
             files.open(&directory.join(name), OpenMode::CreateNew).unwrap();
         }
-        let names = finish_replacements(&files, directory, names).unwrap();
+        let names = complete_swaps(&files, directory, names).unwrap();
         names.iter().map(|name| name[21..].to_owned()).collect()
     }
 

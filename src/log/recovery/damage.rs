@@ -11,22 +11,22 @@ use crate::env::{File, FileSystem, OpenMode};
 use crate::log::codec::batch::BatchHeader;
 use crate::log::codec::scan::StoredBatch;
 use crate::log::codec::scan::resync::BadRange;
-use crate::log::segment::header_scan::StartScan;
-use crate::log::segment::{FileKind, base_of, file_name};
+use crate::log::segment::header_scan::HeaderScan;
+use crate::log::segment::{FileKind, base_offset_of, file_name};
 use crate::types::Offset;
 
 /// What the log directory's checkpoints record about the previous run of a log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Evidence {
     /// The checkpointed recovery point, even after a clean shutdown. The log must reach it.
-    pub(crate) synced_to: Offset,
+    pub(crate) synced_offset: Offset,
     /// The machine has not rebooted and no fsync has failed, so no write can have been lost.
     pub(crate) cache_survived: bool,
 }
 
 impl Evidence {
     /// Nothing is known.
-    pub(crate) const NONE: Self = Self { synced_to: Offset::ZERO, cache_survived: false };
+    pub(crate) const NONE: Self = Self { synced_offset: Offset::ZERO, cache_survived: false };
 }
 
 /// Corruption that prevents a log from being opened. Nothing was removed from the log.
@@ -50,9 +50,9 @@ impl Corruption {
 /// The inputs that decide how an invalid batch in one log is treated.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DamageRules {
-    start: StartMode,
-    synced_to: Offset,
-    log_start: Offset,
+    start_mode: StartMode,
+    synced_offset: Offset,
+    log_start_offset: Offset,
     /// Compaction may have removed offsets below this one.
     gaps_below: Offset,
     /// Unsynced writes may be missing, or the topic does not promise to keep them.
@@ -64,32 +64,32 @@ impl DamageRules {
         settings: &TopicSettings,
         start: StartMode,
         evidence: Evidence,
-        log_start: Offset,
+        log_start_offset: Offset,
         cleaned_to: Offset,
     ) -> Self {
         let compact = settings.cleanup_policy.compact;
         Self {
-            start,
-            synced_to: evidence.synced_to,
-            log_start,
+            start_mode: start,
+            synced_offset: evidence.synced_offset,
+            log_start_offset,
             gaps_below: if compact { Offset::new(i64::MAX) } else { cleaned_to },
             holes_expected: !evidence.cache_survived || settings.durability != Durability::Fsync,
         }
     }
 
     /// The offset that the log must reach.
-    pub(in crate::log) fn synced_to(&self) -> Offset {
-        self.synced_to
+    pub(in crate::log) fn synced_offset(&self) -> Offset {
+        self.synced_offset
     }
 
     /// True if a log that ends at `log_end` has lost synced records.
-    pub(in crate::log) fn ends_early(&self, log_end: Offset) -> bool {
-        log_end.max(self.log_start) < self.synced_to
+    pub(in crate::log) fn ends_early(&self, log_end_offset: Offset) -> bool {
+        log_end_offset.max(self.log_start_offset) < self.synced_offset
     }
 
     /// True if a crash may have lost the write of the batch at `offset` and kept later ones.
     pub(in crate::log) fn may_be_unwritten(&self, offset: Offset) -> bool {
-        let is_unsynced = match self.start {
+        let is_unsynced = match self.start_mode {
             StartMode::Clean => false,
             StartMode::Unclean { recovery_point } => offset >= recovery_point,
         };
@@ -98,12 +98,12 @@ impl DamageRules {
 
     /// True if neither compaction nor deletion explains a gap that ends at `next_base`.
     pub(in crate::log) fn is_unexplained_gap(&self, next_base: Offset) -> bool {
-        next_base > self.gaps_below.max(self.log_start)
+        next_base > self.gaps_below.max(self.log_start_offset)
     }
 
     /// True if all records below `offset` were deleted.
     pub(in crate::log) fn is_deleted_below(&self, offset: Offset) -> bool {
-        offset <= self.log_start
+        offset <= self.log_start_offset
     }
 
     /// True if the log may be truncated at `bad`, where it has reached `log_end_offset`, without an
@@ -111,26 +111,26 @@ impl DamageRules {
     pub(in crate::log) fn is_torn(
         &self,
         bad: &BadRange,
-        log_end: Offset,
+        log_end_offset: Offset,
         next_base: Option<Offset>,
     ) -> bool {
-        if bad.hides_valid_data() || next_base.is_some_and(|next| next != log_end) {
-            return bad.looks_unwritten && self.may_be_unwritten(log_end);
+        if bad.hides_valid_data() || next_base.is_some_and(|next| next != log_end_offset) {
+            return bad.looks_unwritten && self.may_be_unwritten(log_end_offset);
         }
-        next_base.is_some() || !self.ends_early(log_end)
+        next_base.is_some() || !self.ends_early(log_end_offset)
     }
 
     /// Returns the header of a damaged batch that can stay in the log and be served as stored: its
     /// neighbours confirm its length and offsets, and no transaction depends on it.
-    pub(in crate::log) fn servable(
+    pub(in crate::log) fn servable_header(
         &self,
         bad: &BadRange,
-        log_end: Offset,
+        log_end_offset: Offset,
         next_base: Option<Offset>,
     ) -> Option<BatchHeader> {
-        let following = bad.resumes_at.or(next_base).unwrap_or(self.synced_to);
+        let following = bad.resumes_at.or(next_base).unwrap_or(self.synced_offset);
         bad.framed().filter(|header| {
-            let fits = header.base_offset == log_end
+            let fits = header.base_offset == log_end_offset
                 && header.last_offset_delta >= 0
                 && header.last_offset().plus(1) == following;
             fits && !header.is_transactional() && !header.is_control()
@@ -143,7 +143,7 @@ impl DamageRules {
         &self,
         (file, position): (&dyn File, u64),
         batch: &StoredBatch<'_>,
-        log_end: Offset,
+        log_end_offset: Offset,
         next_base: Option<Offset>,
     ) -> io::Result<Option<String>> {
         if let Err(damage) = batch.verify() {
@@ -157,26 +157,33 @@ impl DamageRules {
             ));
         }
         let is_misplaced = match batch.header() {
-            Some(header) if first > log_end => {
-                self.is_displaced(&header, log_end, offset_at(file, end)?.or(next_base))
-            }
-            _ => first < log_end,
+            Some(header) if first > log_end_offset => self.has_corrupt_base_offset(
+                &header,
+                log_end_offset,
+                offset_at(file, end)?.or(next_base),
+            ),
+            _ => first < log_end_offset,
         };
-        Ok(is_misplaced.then(|| format!("offsets {first}..={last} do not follow {log_end}")))
+        Ok(is_misplaced.then(|| format!("offsets {first}..={last} do not follow {log_end_offset}")))
     }
 
     /// No checksum covers the base offset. Corruption that raises it shows as a gap that the
     /// following batch does not share or, in the last batch of a log, as a gap caused by one
     /// changed byte.
-    fn is_displaced(&self, header: &BatchHeader, log_end: Offset, next: Option<Offset>) -> bool {
-        let end_without_gap = log_end.plus(i64::from(header.last_offset_delta) + 1);
+    fn has_corrupt_base_offset(
+        &self,
+        header: &BatchHeader,
+        log_end_offset: Offset,
+        next: Option<Offset>,
+    ) -> bool {
+        let end_without_gap = log_end_offset.plus(i64::from(header.last_offset_delta) + 1);
         if let Some(next) = next {
             return (end_without_gap..=header.last_offset()).contains(&next);
         }
-        let changed = (header.base_offset.get() ^ log_end.get()).to_be_bytes();
+        let changed = (header.base_offset.get() ^ log_end_offset.get()).to_be_bytes();
         let is_one_byte = changed.iter().filter(|byte| **byte != 0).count() == 1;
-        let is_confirmed = header.last_offset().plus(1) == self.synced_to;
-        end_without_gap == self.synced_to
+        let is_confirmed = header.last_offset().plus(1) == self.synced_offset;
+        end_without_gap == self.synced_offset
             || (is_one_byte && !is_confirmed && self.is_unexplained_gap(header.base_offset))
     }
 
@@ -188,14 +195,14 @@ impl DamageRules {
         directory: &Path,
         names: &BTreeSet<String>,
     ) -> io::Result<Option<Offset>> {
-        let logs = bases_of(names, FileKind::Log);
-        for base in bases_of(names, FileKind::OffsetIndex).difference(&logs) {
+        let logs = base_offsets_of(names, FileKind::Log);
+        for base in base_offsets_of(names, FileKind::OffsetIndex).difference(&logs) {
             let (Some(before), Some(next)) = (logs.range(..base).last(), logs.range(base..).next())
             else {
                 continue;
             };
             let path = directory.join(file_name(*before, FileKind::Log));
-            if !self.is_deleted_below(*next) && end_of(files, &path, *before)? <= *base {
+            if !self.is_deleted_below(*next) && end_offset_of(files, &path, *before)? <= *base {
                 return Ok(Some(*base));
             }
         }
@@ -204,15 +211,18 @@ impl DamageRules {
 }
 
 /// The base offsets of the files of one kind.
-pub(in crate::log) fn bases_of(names: &BTreeSet<String>, kind: FileKind) -> BTreeSet<Offset> {
+pub(in crate::log) fn base_offsets_of(
+    names: &BTreeSet<String>,
+    kind: FileKind,
+) -> BTreeSet<Offset> {
     let of_kind = names.iter().filter(|name| name.get(21..) == Some(kind.extension()));
-    of_kind.filter_map(base_of).collect()
+    of_kind.filter_map(base_offset_of).collect()
 }
 
-fn end_of(files: &dyn FileSystem, path: &Path, base: Offset) -> io::Result<Offset> {
+fn end_offset_of(files: &dyn FileSystem, path: &Path, base: Offset) -> io::Result<Offset> {
     let file = files.open(path, OpenMode::ReadOnly)?;
     let len = file.len()?;
-    let (mut scan, mut end) = (StartScan::new(file, 0, len), base);
+    let (mut scan, mut end) = (HeaderScan::new(file, 0, len), base);
     while let Some(start) = scan.next()? {
         end = start.last_offset.plus(1);
     }

@@ -10,8 +10,8 @@
 use std::io;
 use std::sync::Arc;
 
-use super::discover::FoundSegment;
-use super::loader::{Ended, Rebuilt, Recovery};
+use super::discover::DiscoveredSegment;
+use super::loader::{RebuiltSegment, RecoveredSegment, Recovery};
 use super::open::StartMode;
 use crate::log::format::offset_index::{self, OffsetIndex};
 use crate::log::format::time_index::{self, TimeIndex};
@@ -24,60 +24,68 @@ const SMALL_INDEX_BYTES_MAX: usize = 4 << 10;
 impl Recovery<'_> {
     /// True if the index and snapshot files of the last segment, which has just been scanned, can
     /// stay as they are.
-    pub(in crate::log) fn may_stay_unfinished(
+    pub(in crate::log) fn can_defer_indexes(
         &self,
-        found: &FoundSegment,
-        rebuilt: &Rebuilt,
+        found: &DiscoveredSegment,
+        rebuilt: &RebuiltSegment,
     ) -> io::Result<bool> {
         let StartMode::Unclean { recovery_point } = self.args.start else { return Ok(false) };
-        let (base, log_end) = (found.segment.base, rebuilt.log_end);
-        let is_whole =
-            found.len > 0 && rebuilt.active.position == found.len && log_end >= recovery_point;
+        let (base, log_end_offset) = (found.segment.base_offset, rebuilt.log_end_offset);
+        let is_complete = found.len > 0
+            && rebuilt.active.position == found.len
+            && log_end_offset >= recovery_point;
         let has_aborts = found.has_transaction_index || !rebuilt.aborted.is_empty();
-        if !is_whole || has_aborts || self.snapshots.newest().is_some_and(|at| at > log_end) {
+        if !is_complete
+            || has_aborts
+            || self.snapshots.newest().is_some_and(|at| at > log_end_offset)
+        {
             return Ok(false);
         }
         let offsets = |bytes: &[u8]| {
-            OffsetIndex::new(bytes, base).sound_entries(found.len) * offset_index::ENTRY_LEN
+            OffsetIndex::new(bytes, base).valid_entries(found.len) * offset_index::ENTRY_LEN
         };
         let times = |bytes: &[u8]| {
-            TimeIndex::new(bytes, base).sound_entries(log_end.plus(-1)) * time_index::ENTRY_LEN
+            TimeIndex::new(bytes, base).valid_entries(log_end_offset.plus(-1))
+                * time_index::ENTRY_LEN
         };
-        Ok(self.is_sound(found, FileKind::OffsetIndex, offsets)?
-            && self.is_sound(found, FileKind::TimeIndex, times)?)
+        Ok(self.is_index_valid(found, FileKind::OffsetIndex, offsets)?
+            && self.is_index_valid(found, FileKind::TimeIndex, times)?)
     }
 
     /// Finishes the segment without writing anything; only the batches above the recovery point
     /// need an fsync.
-    pub(in crate::log) fn leave_unfinished(&mut self, rebuilt: Rebuilt) -> io::Result<Ended> {
-        let Rebuilt { mut active, log_end, producers, .. } = rebuilt;
-        if self.args.start != (StartMode::Unclean { recovery_point: log_end }) {
-            if self.read_from_disk != Some(active.segment.base) {
+    pub(in crate::log) fn defer_indexes(
+        &mut self,
+        rebuilt: RebuiltSegment,
+    ) -> io::Result<RecoveredSegment> {
+        let RebuiltSegment { mut active, log_end_offset, producer_state: producers, .. } = rebuilt;
+        if self.args.start != (StartMode::Unclean { recovery_point: log_end_offset }) {
+            if self.read_from_disk != Some(active.segment.base_offset) {
                 self.unsynced.files.push(Arc::clone(active.log()?));
             }
             self.unsynced.directories.push(self.directory.to_path_buf());
         }
-        if self.snapshots.newest().is_some_and(|at| at > active.segment.base) {
+        if self.snapshots.newest().is_some_and(|at| at > active.segment.base_offset) {
             // Loading deletes the snapshot if it is torn.
-            self.load_snapshot(log_end)?;
+            self.load_snapshot(log_end_offset)?;
         }
-        self.carried = Some((log_end, producers));
+        self.carried_state = Some((log_end_offset, producers));
         self.progress.segment_done();
-        Ok(Ended { active, log_end, was_cut: false, is_in_memory: true })
+        Ok(RecoveredSegment { active, log_end_offset, was_truncated: false, is_in_memory: true })
     }
 
     /// True if the index does not exist, or is small and valid to its end.
-    fn is_sound(
+    fn is_index_valid(
         &self,
-        found: &FoundSegment,
+        found: &DiscoveredSegment,
         kind: FileKind,
-        sound_bytes: impl Fn(&[u8]) -> usize,
+        valid_bytes: impl Fn(&[u8]) -> usize,
     ) -> io::Result<bool> {
-        if !self.names.contains(&file_name(found.segment.base, kind)) {
+        if !self.names.contains(&file_name(found.segment.base_offset, kind)) {
             return Ok(true);
         }
         let file = found.segment.files.open_once(kind)?;
         let bytes = read_index_prefix(file.as_ref(), SMALL_INDEX_BYTES_MAX + 1)?;
-        Ok(bytes.len() <= SMALL_INDEX_BYTES_MAX && sound_bytes(&bytes) == bytes.len())
+        Ok(bytes.len() <= SMALL_INDEX_BYTES_MAX && valid_bytes(&bytes) == bytes.len())
     }
 }

@@ -9,12 +9,12 @@ use crate::env::FileSystem;
 use crate::log::format::{offset_index, time_index};
 use crate::log::segment::findings::is_damage;
 use crate::log::segment::index::{EntryCounts, SegmentIndex};
-use crate::log::segment::{FileKind, Segment, SegmentFiles, base_of, file_name, txn_index};
+use crate::log::segment::{FileKind, Segment, SegmentFiles, base_offset_of, file_name, txn_index};
 use crate::types::Offset;
 
 /// A segment as found on disk, before recovery.
 #[derive(Clone, Debug)]
-pub(in crate::log) struct FoundSegment {
+pub(in crate::log) struct DiscoveredSegment {
     pub(in crate::log) segment: Arc<Segment>,
     /// The length of the `.log` file.
     pub(in crate::log) len: u64,
@@ -23,7 +23,7 @@ pub(in crate::log) struct FoundSegment {
     pub(in crate::log) has_transaction_index: bool,
 }
 
-impl FoundSegment {
+impl DiscoveredSegment {
     /// Accepts the segment, which ends at offset `end`, without a scan. Readers verify what they
     /// use.
     pub(in crate::log) fn trust_up_to(&self, end: Offset) {
@@ -32,18 +32,18 @@ impl FoundSegment {
 }
 
 /// Returns all segments in order, and deletes index files that have no `.log`.
-pub(in crate::log) fn find_segments(
+pub(in crate::log) fn discover_segments(
     files: &Arc<dyn FileSystem>,
     directory: &Arc<Path>,
     names: &BTreeSet<String>,
-) -> io::Result<Vec<FoundSegment>> {
-    let is_log = |base: Offset| names.contains(&file_name(base, FileKind::Log));
+) -> io::Result<Vec<DiscoveredSegment>> {
+    let is_log = |base_offset: Offset| names.contains(&file_name(base_offset, FileKind::Log));
     let mut found = Vec::new();
     for name in names {
-        let Some(base) = base_of(name) else { continue };
-        if *name == file_name(base, FileKind::Log) {
-            found.push(find_segment(files, directory, names, base)?);
-        } else if !is_log(base) && is_index(name) {
+        let Some(base_offset) = base_offset_of(name) else { continue };
+        if *name == file_name(base_offset, FileKind::Log) {
+            found.push(discover_segment(files, directory, names, base_offset)?);
+        } else if !is_log(base_offset) && is_index(name) {
             tracing::warn!(directory = %directory.display(), name, "deleting an orphaned index file that has no .log file");
             files.remove_file(&directory.join(name))?;
         }
@@ -56,15 +56,15 @@ fn is_index(name: &str) -> bool {
     kinds.iter().any(|kind| name.ends_with(&format!(".{}", kind.extension())))
 }
 
-fn find_segment(
+fn discover_segment(
     files: &Arc<dyn FileSystem>,
     directory: &Arc<Path>,
     names: &BTreeSet<String>,
-    base: Offset,
-) -> io::Result<FoundSegment> {
-    let segment_files = SegmentFiles::new(Arc::clone(files), Arc::clone(directory), base);
+    base_offset: Offset,
+) -> io::Result<DiscoveredSegment> {
+    let segment_files = SegmentFiles::new(Arc::clone(files), Arc::clone(directory), base_offset);
     let len_of = |kind| -> io::Result<Option<u64>> {
-        if !names.contains(&file_name(base, kind)) {
+        if !names.contains(&file_name(base_offset, kind)) {
             return Ok(None);
         }
         Ok(files.stat(&segment_files.path(kind))?.map(|stat| stat.len_bytes))
@@ -76,9 +76,9 @@ fn find_segment(
     // An empty segment has no index files yet.
     let mut must_be_rebuilt = len > 0 && (offsets.is_none() || times.is_none());
     let counts = EntryCounts { offsets: offsets.unwrap_or(0), times: times.unwrap_or(0) };
-    let index = Arc::new(SegmentIndex::new(base, counts));
-    let segment = Segment::new(base, Arc::new(segment_files), index, len);
-    let has_transaction_index = names.contains(&file_name(base, FileKind::TransactionIndex));
+    let index = Arc::new(SegmentIndex::new(base_offset, counts));
+    let segment = Segment::new(base_offset, Arc::new(segment_files), index, len);
+    let has_transaction_index = names.contains(&file_name(base_offset, FileKind::TransactionIndex));
     if has_transaction_index {
         match txn_index::reader::read(&segment) {
             Ok(aborted) => segment.set_aborted(&aborted),
@@ -86,7 +86,12 @@ fn find_segment(
             Err(error) => return Err(error),
         }
     }
-    Ok(FoundSegment { segment: Arc::new(segment), len, must_be_rebuilt, has_transaction_index })
+    Ok(DiscoveredSegment {
+        segment: Arc::new(segment),
+        len,
+        must_be_rebuilt,
+        has_transaction_index,
+    })
 }
 
 /// Number of entries, `None` if the last one is torn.
@@ -95,7 +100,7 @@ fn entries(len: u64, entry_len: usize) -> Option<usize> {
     len.is_multiple_of(entry_len).then_some(len / entry_len)
 }
 
-impl FoundSegment {
+impl DiscoveredSegment {
     /// Reports each missing or malformed index of a segment that was completely synced.
     pub(in crate::log) fn report_unusable_indexes(&self) -> io::Result<()> {
         let files = &self.segment.files;

@@ -6,32 +6,32 @@
 use std::io;
 use std::sync::Arc;
 
-use super::loader::{Rebuilt, Recovery};
+use super::loader::{RebuiltSegment, Recovery};
 use crate::log::segment::{FileKind, file_name};
 
 impl Recovery<'_> {
     /// Keeps the indexes of a fully scanned segment in memory after writing them has failed.
     pub(in crate::log) fn keep_in_memory(
         &mut self,
-        rebuilt: &mut Rebuilt,
+        rebuilt: &mut RebuiltSegment,
         error: &io::Error,
     ) -> io::Result<()> {
         let segment = Arc::clone(&rebuilt.active.segment);
         tracing::warn!(
-            directory = %self.directory.display(), base = %segment.base, %error,
+            directory = %self.directory.display(), base = %segment.base_offset, %error,
             "writing the rebuilt indexes failed; serving the segment with indexes in memory"
         );
         for kind in [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TransactionIndex] {
             self.env.files.remove_if_there(&segment.files.path(kind))?;
         }
-        rebuilt.active.forget_index_files();
+        rebuilt.active.mark_indexes_deleted();
         if !rebuilt.aborted.is_empty() {
-            segment.set_unindexed(rebuilt.log_end);
+            segment.set_txn_index_missing(rebuilt.log_end_offset);
         }
-        let snapshot = file_name(rebuilt.log_end, FileKind::Snapshot);
+        let snapshot = file_name(rebuilt.log_end_offset, FileKind::Snapshot);
         if self.names.contains(&snapshot) {
             // Loading deletes the snapshot if the failed write has torn it.
-            self.load_snapshot(rebuilt.log_end)?;
+            self.load_snapshot(rebuilt.log_end_offset)?;
         } else {
             self.env.files.remove_if_there(&self.directory.join(snapshot))?;
         }

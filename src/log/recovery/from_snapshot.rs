@@ -9,17 +9,17 @@
 use std::io;
 use std::sync::Arc;
 
-use super::discover::FoundSegment;
-use super::loader::{Rebuilt, Recovery};
+use super::discover::DiscoveredSegment;
+use super::loader::{RebuiltSegment, Recovery};
 use super::open::StartMode;
 use super::recover_segment::bypass_cache;
 use crate::log::format::offset_index::{self, OffsetEntry, OffsetIndex};
 use crate::log::format::time_index::{self, TimeEntry, TimeIndex};
 use crate::log::segment::active::{ActiveSegment, ActiveState};
-use crate::log::segment::header_scan::StartScan;
+use crate::log::segment::header_scan::HeaderScan;
 use crate::log::segment::index::{EntryCounts, read_index_prefix};
 use crate::log::segment::{FileKind, LargestTimestamp, Segment, txn_index};
-use crate::log::write::interim_snapshot::step_bytes;
+use crate::log::write::interim_snapshot::snapshot_interval_bytes;
 use crate::types::Offset;
 
 /// Maximum bytes read from an index, which covers all of it with default settings. Later entries
@@ -29,39 +29,46 @@ const KEPT_PREFIX_BYTES_MAX: usize = 3 << 20;
 impl Recovery<'_> {
     /// Restores the segment that contains the recovery point up to its newest usable snapshot, if
     /// there is one.
-    pub(in crate::log) fn resume(&mut self, all: &[FoundSegment]) -> io::Result<Option<Rebuilt>> {
+    pub(in crate::log) fn restore_from_snapshot(
+        &mut self,
+        all: &[DiscoveredSegment],
+    ) -> io::Result<Option<RebuiltSegment>> {
         let StartMode::Unclean { recovery_point } = self.args.start else { return Ok(None) };
         let (below, above) =
-            all.split_at(all.partition_point(|found| found.segment.base < recovery_point));
+            all.split_at(all.partition_point(|found| found.segment.base_offset < recovery_point));
         let Some(found) = below.last() else { return Ok(None) };
-        let is_whole = !found.must_be_rebuilt && !self.epochs.entries().is_empty();
-        if !is_whole || found.len < step_bytes(&self.args.settings) {
+        let is_usable = !found.must_be_rebuilt && !self.leader_epoch_cache.entries().is_empty();
+        if !is_usable || found.len < snapshot_interval_bytes(&self.args.settings) {
             return Ok(None);
         }
         // Exclude the snapshot written at the next roll, which has only one batch per producer.
         let up_to = above
             .first()
-            .map_or(recovery_point, |next| recovery_point.min(next.segment.base.plus(-1)));
-        let (log_end, producers) = self.load_snapshot(up_to)?;
-        if log_end <= found.segment.base {
+            .map_or(recovery_point, |next| recovery_point.min(next.segment.base_offset.plus(-1)));
+        let (log_end_offset, producer_state) = self.load_snapshot(up_to)?;
+        if log_end_offset <= found.segment.base_offset {
             return Ok(None);
         }
-        let Some(active) = self.index_up_to(found, log_end)? else { return Ok(None) };
+        let Some(active) = self.index_up_to(found, log_end_offset)? else { return Ok(None) };
         let mut aborted = if found.has_transaction_index {
             txn_index::reader::read(&found.segment)?
         } else {
             Vec::new()
         };
-        aborted.retain(|entry| entry.last_offset < log_end);
-        Ok(Some(Rebuilt { active, log_end, producers, aborted }))
+        aborted.retain(|entry| entry.last_offset < log_end_offset);
+        Ok(Some(RebuiltSegment { active, log_end_offset, producer_state, aborted }))
     }
 
     /// Restores the segment as it was when it ended at offset `end`. Returns `None` if its batches
     /// contradict the indexes or do not end there.
-    fn index_up_to(&self, found: &FoundSegment, end: Offset) -> io::Result<Option<ActiveSegment>> {
-        let base = found.segment.base;
+    fn index_up_to(
+        &self,
+        found: &DiscoveredSegment,
+        end: Offset,
+    ) -> io::Result<Option<ActiveSegment>> {
+        let base_offset = found.segment.base_offset;
         let KeptEntries { counts, mut offset, mut time } = KeptEntries::read(found, end)?;
-        let largest = LargestTimestamp::by_entry(time, base);
+        let largest = LargestTimestamp::from_entry(time, base_offset);
         let position = offset.map_or(0, |entry| u64::from(entry.position));
         let mut active = self.activate(
             Arc::new(found.segment.with_entries(counts)),
@@ -71,32 +78,36 @@ impl Recovery<'_> {
                 last_time_entry: largest.timestamp,
                 saved: counts,
                 created: true,
-                begun: self.env.clock.wall(),
+                started_at: self.env.clock.wall(),
             },
         );
         let mut scan =
-            StartScan::new(found.segment.files.open(FileKind::Log)?, position, found.len);
+            HeaderScan::new(found.segment.files.open(FileKind::Log)?, position, found.len);
         active.segment.set_unscanned(found.len);
-        let mut next = base;
+        let mut next = base_offset;
         while let Some(batch) =
             scan.next()?.filter(|batch| (next..end).contains(&batch.last_offset))
         {
             let reached = time.take_if(|entry| entry.offset <= batch.last_offset);
-            let fits = offset.take().is_none_or(|entry| entry.offset == batch.last_offset)
+            let matches_index = offset.take().is_none_or(|entry| entry.offset == batch.last_offset)
                 && reached.is_none_or(|entry| {
                     entry == TimeEntry { timestamp: batch.max_timestamp, offset: batch.last_offset }
                 });
-            if !fits || !active.can_index(&(&batch).into()) {
+            if !matches_index || !active.can_index(&(&batch).into()) {
                 return Ok(None);
             }
-            active.written(&(&batch).into(), &self.args.settings);
+            active.record_append(&(&batch).into(), &self.args.settings);
             next = batch.last_offset.plus(1);
         }
         if next < end {
             return Ok(None);
         }
-        cut_index(&found.segment, FileKind::OffsetIndex, counts.offsets * offset_index::ENTRY_LEN)?;
-        cut_index(&found.segment, FileKind::TimeIndex, counts.times * time_index::ENTRY_LEN)?;
+        truncate_index(
+            &found.segment,
+            FileKind::OffsetIndex,
+            counts.offsets * offset_index::ENTRY_LEN,
+        )?;
+        truncate_index(&found.segment, FileKind::TimeIndex, counts.times * time_index::ENTRY_LEN)?;
         Ok(Some(active))
     }
 }
@@ -112,17 +123,17 @@ struct KeptEntries {
 impl KeptEntries {
     /// Reads the valid entries below `end`. Offset entries are kept only up to the last time entry,
     /// since later time entries may have been lost.
-    fn read(found: &FoundSegment, end: Offset) -> io::Result<Self> {
-        let base = found.segment.base;
+    fn read(found: &DiscoveredSegment, end: Offset) -> io::Result<Self> {
+        let base_offset = found.segment.base_offset;
         let bytes = read_index(&found.segment, FileKind::TimeIndex)?;
-        let index = TimeIndex::new(&bytes, base);
-        let times = index.sound_entries(end.plus(-1));
+        let index = TimeIndex::new(&bytes, base_offset);
+        let times = index.valid_entries(end.plus(-1));
         let Some(time) = index.prefix(times).last() else { return Ok(Self::default()) };
         drop(bytes);
         let bytes = read_index(&found.segment, FileKind::OffsetIndex)?;
-        let index = OffsetIndex::new(&bytes, base);
-        let sound = index.iter().take(index.sound_entries(found.len));
-        let offsets = sound.take_while(|entry| entry.offset <= time.offset).count();
+        let index = OffsetIndex::new(&bytes, base_offset);
+        let valid = index.iter().take(index.valid_entries(found.len));
+        let offsets = valid.take_while(|entry| entry.offset <= time.offset).count();
         let offset = index.prefix(offsets).last();
         Ok(Self { counts: EntryCounts { offsets, times }, offset, time: Some(time) })
     }
@@ -135,6 +146,6 @@ fn read_index(segment: &Segment, kind: FileKind) -> io::Result<Vec<u8>> {
     read_index_prefix(file.as_ref(), KEPT_PREFIX_BYTES_MAX)
 }
 
-fn cut_index(segment: &Segment, kind: FileKind, len_bytes: usize) -> io::Result<()> {
+fn truncate_index(segment: &Segment, kind: FileKind, len_bytes: usize) -> io::Result<()> {
     segment.files.open(kind)?.set_len(len_bytes as u64)
 }

@@ -12,19 +12,19 @@ use std::sync::Arc;
 
 use super::clean_shutdown::{TailCheck, check_tail};
 use super::damage::{Corruption, DamageRules, Evidence};
-use super::discover::{FoundSegment, find_segments};
-use super::open::{OpenLog, StartMode, unborn_segment};
+use super::discover::{DiscoveredSegment, discover_segments};
+use super::open::{OpenLog, StartMode, empty_segment};
 use super::progress::RecoveryProgress;
-use super::rebuild_checkpoints::Stored;
+use super::rebuild_checkpoints::StoredSegments;
 use super::snapshot_files::SnapshotFiles;
-use crate::env::{Env, is_no_room};
+use crate::env::{Env, is_resource_exhausted};
 use crate::log::format::aborted_index::AbortedEntry;
-use crate::log::leader_epochs::Epochs;
-use crate::log::producer_state::Producers;
+use crate::log::leader_epochs::LeaderEpochCache;
+use crate::log::producer_state::ProducerState;
 use crate::log::segment::active::{ActiveSegment, ActiveState};
 use crate::log::segment::index::EntryCounts;
 use crate::log::segment::{FileKind, Segment, file_name};
-use crate::log::write::interim_snapshot::Interim;
+use crate::log::write::interim_snapshot::InterimSnapshots;
 use crate::log::write::unsynced::{Unsynced, sync_or_drop_cache};
 use crate::storage::quarantine;
 use crate::types::Offset;
@@ -46,15 +46,15 @@ impl SyncFailed {
 
 /// The result of recovery.
 #[derive(Debug)]
-pub(in crate::log) struct Loaded {
+pub(in crate::log) struct LoadedLog {
     pub(in crate::log) sealed: Vec<Arc<Segment>>,
     pub(in crate::log) active: ActiveSegment,
-    pub(in crate::log) log_start: Offset,
-    pub(in crate::log) log_end: Offset,
-    pub(in crate::log) producers: Producers,
+    pub(in crate::log) log_start_offset: Offset,
+    pub(in crate::log) log_end_offset: Offset,
+    pub(in crate::log) producer_state: ProducerState,
     /// The offset of the producer snapshot at the end of the log, if there is one.
-    pub(in crate::log) snapshot_at: Option<Offset>,
-    pub(in crate::log) interim: Interim,
+    pub(in crate::log) snapshot_offset: Option<Offset>,
+    pub(in crate::log) interim: InterimSnapshots,
     /// The base offset of the first damaged batch that was kept.
     pub(in crate::log) first_damaged: Option<Offset>,
 }
@@ -66,10 +66,10 @@ pub(in crate::log) struct Recovery<'a> {
     pub(in crate::log) env: &'a Env,
     pub(in crate::log) directory: Arc<Path>,
     pub(in crate::log) names: BTreeSet<String>,
-    pub(in crate::log) epochs: Epochs,
+    pub(in crate::log) leader_epoch_cache: LeaderEpochCache,
     pub(in crate::log) snapshots: SnapshotFiles,
     /// The producer state at an offset, carried from one recovered segment to the next.
-    pub(in crate::log) carried: Option<(Offset, Producers)>,
+    pub(in crate::log) carried_state: Option<(Offset, ProducerState)>,
     pub(in crate::log) unsynced: Unsynced,
     pub(in crate::log) progress: &'a dyn RecoveryProgress,
     pub(in crate::log) rules: DamageRules,
@@ -81,19 +81,19 @@ pub(in crate::log) struct Recovery<'a> {
 }
 
 /// A segment and its derived state, as far as it has been scanned.
-pub(in crate::log) struct Rebuilt {
+pub(in crate::log) struct RebuiltSegment {
     pub(in crate::log) active: ActiveSegment,
-    pub(in crate::log) log_end: Offset,
-    pub(in crate::log) producers: Producers,
+    pub(in crate::log) log_end_offset: Offset,
+    pub(in crate::log) producer_state: ProducerState,
     pub(in crate::log) aborted: Vec<AbortedEntry>,
 }
 
 /// A recovered segment and its end offset.
-pub(in crate::log) struct Ended {
+pub(in crate::log) struct RecoveredSegment {
     pub(in crate::log) active: ActiveSegment,
-    pub(in crate::log) log_end: Offset,
+    pub(in crate::log) log_end_offset: Offset,
     /// The segment was truncated, so the next one does not continue it.
-    pub(in crate::log) was_cut: bool,
+    pub(in crate::log) was_truncated: bool,
     /// The rebuilt indexes and producer state are in memory only: writing them was deferred, or
     /// failed on a full disk.
     pub(super) is_in_memory: bool,
@@ -103,19 +103,19 @@ impl<'a> Recovery<'a> {
     pub(in crate::log) fn new(
         args: &'a OpenLog,
         (directory, names): (Arc<Path>, BTreeSet<String>),
-        epochs: &Epochs,
+        leader_epoch_cache: &LeaderEpochCache,
         evidence: Evidence,
         progress: &'a dyn RecoveryProgress,
     ) -> Self {
-        let snapshots = SnapshotFiles::among(&names, args);
+        let snapshots = SnapshotFiles::from_names(&names, args);
         Self {
             args,
             env: &args.env,
             directory,
             names,
-            epochs: epochs.clone(),
+            leader_epoch_cache: leader_epoch_cache.clone(),
             snapshots,
-            carried: None,
+            carried_state: None,
             unsynced: Unsynced::default(),
             progress,
             rules: DamageRules::new(
@@ -132,44 +132,53 @@ impl<'a> Recovery<'a> {
     }
 
     /// Loads the segments, truncates a torn tail and rebuilds all derived state. Blocks.
-    pub(in crate::log) fn run(&mut self) -> io::Result<Loaded> {
-        self.refuse_missing_segment()?;
-        let found = find_segments(&self.env.files, &self.directory, &self.names)?;
-        let lacks_epochs = self.epochs.entries().is_empty();
-        let resumed = self.resume(&found)?;
-        let resumed_at = resumed.as_ref().map(|resumed| resumed.log_end);
-        let (mut sealed, ended) = self.load(found, resumed)?;
-        let mut ended = ended.unwrap_or_else(|| self.empty_at(self.args.log_start));
-        self.refuse_early_end(ended.log_end)?;
-        if ended.log_end < self.args.log_start {
-            ended = self.restart_at_log_start(&std::mem::take(&mut sealed), &ended.active)?;
+    pub(in crate::log) fn run(&mut self) -> io::Result<LoadedLog> {
+        self.check_no_missing_segment()?;
+        let found = discover_segments(&self.env.files, &self.directory, &self.names)?;
+        let lacks_epochs = self.leader_epoch_cache.entries().is_empty();
+        let resumed = self.restore_from_snapshot(&found)?;
+        let resumed_at = resumed.as_ref().map(|resumed| resumed.log_end_offset);
+        let (mut sealed, recovered) = self.load(found, resumed)?;
+        let mut recovered = recovered.unwrap_or_else(|| self.empty_at(self.args.log_start));
+        self.check_reaches_synced_offset(recovered.log_end_offset)?;
+        if recovered.log_end_offset < self.args.log_start {
+            recovered =
+                self.restart_at_log_start_offset(&std::mem::take(&mut sealed), &recovered.active)?;
         }
-        let first_base = sealed.first().map_or(ended.active.segment.base, |first| first.base);
-        let stored = Stored::of(&sealed, &ended.active);
+        let first_base =
+            sealed.first().map_or(recovered.active.segment.base_offset, |first| first.base_offset);
+        let stored = StoredSegments::of(&sealed, &recovered.active);
         if lacks_epochs {
-            self.epochs = stored.epochs()?;
+            self.leader_epoch_cache = stored.rebuild_leader_epoch_cache()?;
         }
-        let log_start =
-            self.log_start(&stored, self.args.log_start.max(first_base), ended.log_end)?;
-        let producers = self.producers_at(ended.log_end, &stored)?;
-        let bases = sealed.iter().map(|segment| segment.base).chain([ended.active.segment.base]);
-        let (snapshot_at, interim) = self.sort_snapshots(bases.collect(), &ended, resumed_at)?;
-        ended.active.rest()?;
-        let Ended { active, log_end, .. } = ended;
+        let log_start_offset = self.recover_log_start_offset(
+            &stored,
+            self.args.log_start.max(first_base),
+            recovered.log_end_offset,
+        )?;
+        let producer_state = self.producer_state_at_end(recovered.log_end_offset, &stored)?;
+        let bases = sealed
+            .iter()
+            .map(|segment| segment.base_offset)
+            .chain([recovered.active.segment.base_offset]);
+        let (snapshot_offset, interim) =
+            self.prune_snapshots(bases.collect(), &recovered, resumed_at)?;
+        recovered.active.release_files()?;
+        let RecoveredSegment { active, log_end_offset, .. } = recovered;
         let first_damaged = self.first_damaged;
-        Ok(Loaded {
+        Ok(LoadedLog {
             sealed,
             active,
-            log_start,
-            log_end,
-            producers,
-            snapshot_at,
+            log_start_offset,
+            log_end_offset,
+            producer_state,
+            snapshot_offset,
             interim,
             first_damaged,
         })
     }
 
-    fn refuse_missing_segment(&self) -> io::Result<()> {
+    fn check_no_missing_segment(&self) -> io::Result<()> {
         let files = self.env.files.as_ref();
         let Some(base) = self.rules.missing_segment(files, &self.directory, &self.names)? else {
             return Ok(());
@@ -179,56 +188,56 @@ impl<'a> Recovery<'a> {
     }
 
     /// Fails if synced records are missing, since appends would reuse their offsets.
-    fn refuse_early_end(&self, log_end: Offset) -> io::Result<()> {
-        if !self.rules.ends_early(log_end) {
+    fn check_reaches_synced_offset(&self, log_end_offset: Offset) -> io::Result<()> {
+        if !self.rules.ends_early(log_end_offset) {
             return Ok(());
         }
-        let synced_to = self.rules.synced_to();
+        let synced_offset = self.rules.synced_offset();
         let cause = format!(
-            "records are lost: the log ends at offset {log_end} and was synced up to {synced_to}"
+            "records are lost: the log ends at offset {log_end_offset} and was synced up to {synced_offset}"
         );
         Err(Corruption::error(self.directory.to_path_buf(), &cause))
     }
 
     /// Replaces a log that ends below its log start offset with an empty log at that offset.
-    fn restart_at_log_start(
+    fn restart_at_log_start_offset(
         &mut self,
         sealed: &[Arc<Segment>],
         active: &ActiveSegment,
-    ) -> io::Result<Ended> {
+    ) -> io::Result<RecoveredSegment> {
         // The producer state ends before the lost records, so the next batches would appear to skip
         // sequence numbers.
         self.snapshots.remove_all()?;
-        self.carried = None;
+        self.carried_state = None;
         // Create the new segment first, so that the directory always has one.
-        let mut ended = self.empty_at(self.args.log_start);
-        ended.active.log()?;
+        let mut recovered = self.empty_at(self.args.log_start);
+        recovered.active.log()?;
         self.unsynced.directories.push(self.directory.to_path_buf());
-        self.drop_segments(sealed.iter().chain([&active.segment]))?;
-        Ok(ended)
+        self.quarantine_segments(sealed.iter().chain([&active.segment]))?;
+        Ok(recovered)
     }
 
     /// Deletes unneeded snapshots. Returns the offset of the snapshot at the end of the log, and
     /// the interim snapshots, which the shutdown deletes.
-    fn sort_snapshots(
+    fn prune_snapshots(
         &mut self,
         mut needed: BTreeSet<Offset>,
-        Ended { active, log_end, is_in_memory, .. }: &Ended,
+        RecoveredSegment { active, log_end_offset, is_in_memory, .. }: &RecoveredSegment,
         resumed_at: Option<Offset>,
-    ) -> io::Result<(Option<Offset>, Interim)> {
-        let base = active.segment.base;
+    ) -> io::Result<(Option<Offset>, InterimSnapshots)> {
+        let base = active.segment.base_offset;
         // Until the recovery point advances, the next recovery needs this snapshot too.
-        let resumed_at = resumed_at.filter(|at| (base..*log_end).contains(at));
+        let resumed_at = resumed_at.filter(|at| (base..*log_end_offset).contains(at));
         needed.extend(resumed_at);
-        self.snapshots.remove_stray(&needed, *log_end)?;
+        self.snapshots.delete_stray(&needed, *log_end_offset)?;
         let newest = self.snapshots.newest();
         let (at_end, interim_at) = match is_in_memory {
             // Recovery wrote no snapshot, and an existing one may not have been synced.
             true => (None, newest.filter(|at| *at > base)),
-            false => (newest.filter(|at| at == log_end), resumed_at),
+            false => (newest.filter(|at| at == log_end_offset), resumed_at),
         };
         let covered_bytes = if self.args.start == StartMode::Clean { active.position } else { 0 };
-        Ok((at_end, Interim { offsets: Vec::from_iter(interim_at), covered_bytes }))
+        Ok((at_end, InterimSnapshots { offsets: Vec::from_iter(interim_at), covered_bytes }))
     }
 
     /// Takes the files and directories that recovery has written and not yet synced.
@@ -237,35 +246,36 @@ impl<'a> Recovery<'a> {
     }
 
     /// The leader epochs from the checkpoint and from the scanned batches.
-    pub(in crate::log) fn into_epochs(self) -> Epochs {
-        self.epochs
+    pub(in crate::log) fn into_leader_epoch_cache(self) -> LeaderEpochCache {
+        self.leader_epoch_cache
     }
 
     /// Recovers the segments in order, up to the last one or the first that the next does not
     /// continue. Returns the sealed segments and the active one.
     fn load(
         &mut self,
-        found: Vec<FoundSegment>,
-        mut resumed: Option<Rebuilt>,
-    ) -> io::Result<(Vec<Arc<Segment>>, Option<Ended>)> {
-        self.tell_what_is_to_be_scanned(&found, resumed.as_ref().map_or(0, |r| r.active.position));
+        found: Vec<DiscoveredSegment>,
+        mut resumed: Option<RebuiltSegment>,
+    ) -> io::Result<(Vec<Arc<Segment>>, Option<RecoveredSegment>)> {
+        self.report_scan_size(&found, resumed.as_ref().map_or(0, |r| r.active.position));
         let mut sealed = Vec::new();
         let mut rest = found.into_iter().peekable();
         while let Some(segment) = rest.next() {
-            let next_base = rest.peek().map(|next| next.segment.base);
+            let next_base = rest.peek().map(|next| next.segment.base_offset);
             self.next_base = next_base;
-            let is_here =
-                |resumed: &mut Rebuilt| resumed.active.segment.base == segment.segment.base;
-            let ended = if let Some(resumed) = resumed.take_if(is_here) {
-                self.go_on(resumed, &segment, &sealed)?
-            } else if segment.must_be_rebuilt || self.is_dirty(next_base) {
-                if !self.is_dirty(next_base) {
+            let is_here = |resumed: &mut RebuiltSegment| {
+                resumed.active.segment.base_offset == segment.segment.base_offset
+            };
+            let recovered = if let Some(resumed) = resumed.take_if(is_here) {
+                self.recover_from_snapshot(resumed, &segment, &sealed)?
+            } else if segment.must_be_rebuilt || self.may_be_unsynced(next_base) {
+                if !self.may_be_unsynced(next_base) {
                     segment.report_unusable_indexes()?;
                 }
                 let rebuilt = self.scan_whole(&segment, &sealed)?;
-                match next_base.is_none() && self.may_stay_unfinished(&segment, &rebuilt)? {
-                    true => self.leave_unfinished(rebuilt)?,
-                    false => self.write_anew(rebuilt, segment.len)?,
+                match next_base.is_none() && self.can_defer_indexes(&segment, &rebuilt)? {
+                    true => self.defer_indexes(rebuilt)?,
+                    false => self.write_rebuilt_files(rebuilt, segment.len)?,
                 }
             } else if let Some(next_base) = next_base {
                 segment.trust_up_to(next_base);
@@ -273,19 +283,19 @@ impl<'a> Recovery<'a> {
                 sealed.push(segment.segment);
                 continue;
             } else {
-                self.look_at_end(&segment, &sealed)?
+                self.load_after_clean_shutdown(&segment, &sealed)?
             };
             let Some(next_base) = next_base else {
-                self.release_preallocated(&ended.active);
-                return Ok((sealed, Some(ended)));
+                self.release_preallocated(&recovered.active);
+                return Ok((sealed, Some(recovered)));
             };
-            if !self.continues_at(&ended, next_base)? {
+            if !self.continues_at(&recovered, next_base)? {
                 let dropped: Vec<_> = rest.map(|dropped| dropped.segment).collect();
-                self.drop_segments(dropped.iter())?;
-                return Ok((sealed, Some(ended)));
+                self.quarantine_segments(dropped.iter())?;
+                return Ok((sealed, Some(recovered)));
             }
-            sealed.push(Arc::new(ended.active.sealed()));
-            ended.active.segment.files.close();
+            sealed.push(Arc::new(recovered.active.sealed()));
+            recovered.active.segment.files.close();
             self.sync_if_many_are_open()?;
         }
         Ok((sealed, None))
@@ -305,10 +315,11 @@ impl<'a> Recovery<'a> {
         files.try_for_each(|file| sync_or_drop_cache(file.as_ref())).map_err(SyncFailed::wrap)
     }
 
-    fn tell_what_is_to_be_scanned(&self, found: &[FoundSegment], spared_bytes: u64) {
-        let next_bases = found.iter().skip(1).map(|next| Some(next.segment.base)).chain([None]);
-        let is_scanned = |(segment, next_base): &(&FoundSegment, Option<Offset>)| {
-            segment.must_be_rebuilt || self.is_dirty(*next_base)
+    fn report_scan_size(&self, found: &[DiscoveredSegment], skipped_bytes: u64) {
+        let next_bases =
+            found.iter().skip(1).map(|next| Some(next.segment.base_offset)).chain([None]);
+        let is_scanned = |(segment, next_base): &(&DiscoveredSegment, Option<Offset>)| {
+            segment.must_be_rebuilt || self.may_be_unsynced(*next_base)
         };
         let scanned = found.iter().zip(next_bases).filter(is_scanned);
         let (mut segments, mut bytes) = (0, 0);
@@ -317,14 +328,14 @@ impl<'a> Recovery<'a> {
             bytes += segment.len;
         }
         if segments > 0 {
-            self.progress.begins(segments, bytes - spared_bytes);
+            self.progress.begins(segments, bytes - skipped_bytes);
         }
     }
 
     /// True if the segment before `next_base` (the last segment if `None`) may have unsynced
     /// writes. A segment that ends exactly at the recovery point may have been active then, and was
     /// sealed later.
-    fn is_dirty(&self, next_base: Option<Offset>) -> bool {
+    fn may_be_unsynced(&self, next_base: Option<Offset>) -> bool {
         match self.args.start {
             StartMode::Clean => false,
             StartMode::Unclean { recovery_point } => {
@@ -335,74 +346,81 @@ impl<'a> Recovery<'a> {
 
     /// False if the next segment does not continue this one, because a crash lost the last writes
     /// to this one but kept later ones.
-    fn continues_at(&self, ended: &Ended, next_base: Offset) -> io::Result<bool> {
-        let log_end = ended.log_end;
-        if log_end == next_base || (log_end < next_base && !self.has_lost_its_end(ended, next_base))
+    fn continues_at(&self, recovered: &RecoveredSegment, next_base: Offset) -> io::Result<bool> {
+        let log_end_offset = recovered.log_end_offset;
+        if log_end_offset == next_base
+            || (log_end_offset < next_base && !self.has_lost_tail(recovered, next_base))
         {
             return Ok(true);
         }
-        if log_end < next_base && self.rules.may_be_unwritten(log_end) {
+        if log_end_offset < next_base && self.rules.may_be_unwritten(log_end_offset) {
             return Ok(false);
         }
-        let cause =
-            format!("it ends at offset {log_end}, but the next segment begins at {next_base}");
-        Err(Corruption::error(ended.active.segment.files.path(FileKind::Log), &cause))
+        let cause = format!(
+            "it ends at offset {log_end_offset}, but the next segment begins at {next_base}"
+        );
+        Err(Corruption::error(recovered.active.segment.files.path(FileKind::Log), &cause))
     }
 
     /// Compaction leaves legitimate gaps between segments. Its output is synced before it replaces
     /// anything, and is below the recovery point or the cleaner checkpoint. A gap below the log
     /// start offset loses nothing.
-    fn has_lost_its_end(&self, ended: &Ended, next_base: Offset) -> bool {
+    fn has_lost_tail(&self, recovered: &RecoveredSegment, next_base: Offset) -> bool {
         let StartMode::Unclean { recovery_point } = self.args.start else { return false };
-        ended.was_cut || (next_base > recovery_point && self.rules.is_unexplained_gap(next_base))
+        recovered.was_truncated
+            || (next_base > recovery_point && self.rules.is_unexplained_gap(next_base))
     }
 
     /// A killed broker leaves its preallocated space after the last batch.
     fn release_preallocated(&self, active: &ActiveSegment) {
         if self.args.start != StartMode::Clean
-            && let Err(error) = active.release_earlier_reserve()
+            && let Err(error) = active.release_previous_preallocation()
         {
             let directory = self.directory.display();
             tracing::warn!(%directory, %error, "failed to release preallocated space");
         }
     }
 
-    fn empty_at(&self, base: Offset) -> Ended {
-        let active = unborn_segment(self.args, &self.directory, base);
-        Ended { active, log_end: base, was_cut: false, is_in_memory: false }
+    fn empty_at(&self, base: Offset) -> RecoveredSegment {
+        let active = empty_segment(self.args, &self.directory, base);
+        RecoveredSegment { active, log_end_offset: base, was_truncated: false, is_in_memory: false }
     }
 
     /// Loads the last segment after a clean shutdown.
-    fn look_at_end(&mut self, found: &FoundSegment, sealed: &[Arc<Segment>]) -> io::Result<Ended> {
+    fn load_after_clean_shutdown(
+        &mut self,
+        found: &DiscoveredSegment,
+        sealed: &[Arc<Segment>],
+    ) -> io::Result<RecoveredSegment> {
         let checked = check_tail(found)?.and_then(|check| {
-            let synced_to = self.rules.synced_to();
-            if check.end < found.len {
+            let synced_offset = self.rules.synced_offset();
+            if check.len < found.len {
                 Err("it does not end with a whole batch")
-            } else if synced_to > Offset::ZERO && check.log_end != synced_to {
+            } else if synced_offset > Offset::ZERO && check.log_end_offset != synced_offset {
                 Err("it does not end at the recovery point")
             } else {
                 Ok(check)
             }
         });
-        let TailCheck { end, log_end, largest, last_time_entry } = match checked {
+        let TailCheck { len: end, log_end_offset, largest, last_time_entry } = match checked {
             Ok(check) => check,
             Err(reason) => {
-                let base = found.segment.base;
+                let base = found.segment.base_offset;
                 tracing::warn!(directory = %self.directory.display(), %base, reason, "inconsistent files after a clean shutdown; scanning the last segment and rebuilding its indexes");
                 return self.rebuild(found, sealed);
             }
         };
-        found.trust_up_to(log_end);
+        found.trust_up_to(log_end_offset);
         let state = ActiveState {
             position: end,
             largest,
             last_time_entry,
             saved: found.segment.index.counts(),
             created: true,
-            begun: self.env.clock.wall(),
+            started_at: self.env.clock.wall(),
         };
         let active = self.activate(Arc::clone(&found.segment), state);
-        Ok(Ended { active, log_end, was_cut: false, is_in_memory: false })
+        Ok(RecoveredSegment { active, log_end_offset, was_truncated: false, is_in_memory: false })
     }
 
     pub(in crate::log) fn activate(
@@ -414,101 +432,122 @@ impl<'a> Recovery<'a> {
     }
 
     /// Scans a whole segment and rewrites its indexes and snapshot.
-    fn rebuild(&mut self, found: &FoundSegment, before: &[Arc<Segment>]) -> io::Result<Ended> {
+    fn rebuild(
+        &mut self,
+        found: &DiscoveredSegment,
+        before: &[Arc<Segment>],
+    ) -> io::Result<RecoveredSegment> {
         let rebuilt = self.scan_whole(found, before)?;
-        self.write_anew(rebuilt, found.len)
+        self.write_rebuilt_files(rebuilt, found.len)
     }
 
-    fn scan_whole(&mut self, found: &FoundSegment, before: &[Arc<Segment>]) -> io::Result<Rebuilt> {
-        let base = found.segment.base;
-        let producers = self.producers_at_base(base, before)?;
+    fn scan_whole(
+        &mut self,
+        found: &DiscoveredSegment,
+        before: &[Arc<Segment>],
+    ) -> io::Result<RebuiltSegment> {
+        let base = found.segment.base_offset;
+        let producer_state = self.producer_state_at_base(base, before)?;
         let segment = Arc::new(found.segment.with_entries(EntryCounts::default()));
         let state =
             ActiveState { created: true, ..ActiveState::empty(base, self.env.clock.wall()) };
         let active = self.activate(segment, state);
-        let mut rebuilt = Rebuilt { active, log_end: base, producers, aborted: Vec::new() };
+        let mut rebuilt =
+            RebuiltSegment { active, log_end_offset: base, producer_state, aborted: Vec::new() };
         self.scan_rest(&mut rebuilt, found.len)?;
         Ok(rebuilt)
     }
 
     /// Writes the indexes and snapshot of a fully scanned segment whose original length was `len`.
-    fn write_anew(&mut self, mut rebuilt: Rebuilt, len: u64) -> io::Result<Ended> {
+    fn write_rebuilt_files(
+        &mut self,
+        mut rebuilt: RebuiltSegment,
+        len: u64,
+    ) -> io::Result<RecoveredSegment> {
         // Later recoveries trust all indexes below the recovery point, and the transaction index of
         // the segment that contains it (`from_snapshot`).
-        let written = if !self.is_dirty(Some(rebuilt.log_end)) || !rebuilt.aborted.is_empty() {
-            self.write_beside_in_order(&mut rebuilt)
-        } else {
-            self.write_aborted(&rebuilt)
-        };
+        let written =
+            if !self.may_be_unsynced(Some(rebuilt.log_end_offset)) || !rebuilt.aborted.is_empty() {
+                self.write_trusted_indexes(&mut rebuilt)
+            } else {
+                self.write_txn_index(&rebuilt)
+            };
         match written.and_then(|()| self.write_indexes_and_snapshot(&mut rebuilt)) {
-            Err(error) if is_no_room(&error) => {
+            Err(error) if is_resource_exhausted(&error) => {
                 self.keep_in_memory(&mut rebuilt, &error)?;
-                Ok(Ended { is_in_memory: true, ..self.finish(rebuilt, len) })
+                Ok(RecoveredSegment { is_in_memory: true, ..self.finish(rebuilt, len) })
             }
             written => written.map(|()| self.finish(rebuilt, len)),
         }
     }
 
     /// Scans the rest of a segment that was restored from a snapshot.
-    fn go_on(
+    fn recover_from_snapshot(
         &mut self,
-        mut rebuilt: Rebuilt,
-        found: &FoundSegment,
+        mut rebuilt: RebuiltSegment,
+        found: &DiscoveredSegment,
         before: &[Arc<Segment>],
-    ) -> io::Result<Ended> {
-        let resumed_at = rebuilt.log_end;
+    ) -> io::Result<RecoveredSegment> {
+        let resumed_at = rebuilt.log_end_offset;
         self.scan_rest(&mut rebuilt, found.len)?;
         // A lost transaction index may have had entries for the part that was not scanned.
         if found.has_transaction_index || rebuilt.aborted.is_empty() {
             let written = if found.has_transaction_index {
-                self.write_aborted(&rebuilt)
-                    .inspect(|()| rebuilt.active.segment.set_unverified(resumed_at))
+                self.write_txn_index(&rebuilt)
+                    .inspect(|()| rebuilt.active.segment.set_txn_index_unverified(resumed_at))
             } else {
-                rebuilt.active.segment.set_unindexed(resumed_at);
+                rebuilt.active.segment.set_txn_index_missing(resumed_at);
                 Ok(())
             };
             match written.and_then(|()| self.write_indexes_and_snapshot(&mut rebuilt)) {
                 // Only a scan of the whole segment produces indexes that need no files.
-                Err(error) if is_no_room(&error) => {}
+                Err(error) if is_resource_exhausted(&error) => {}
                 written => return written.map(|()| self.finish(rebuilt, found.len)),
             }
         }
         let len = rebuilt.active.position;
-        let whole = self.rebuild(&FoundSegment { len, ..found.clone() }, before)?;
-        Ok(Ended { was_cut: whole.was_cut || len < found.len, ..whole })
+        let whole = self.rebuild(&DiscoveredSegment { len, ..found.clone() }, before)?;
+        Ok(RecoveredSegment { was_truncated: whole.was_truncated || len < found.len, ..whole })
     }
 
-    fn write_indexes_and_snapshot(&mut self, rebuilt: &mut Rebuilt) -> io::Result<()> {
+    fn write_indexes_and_snapshot(&mut self, rebuilt: &mut RebuiltSegment) -> io::Result<()> {
         self.unsynced.files.extend(rebuilt.active.finish()?);
-        self.snapshots.write(rebuilt.log_end, &rebuilt.producers, &mut self.unsynced)
+        self.snapshots.write(rebuilt.log_end_offset, &rebuilt.producer_state, &mut self.unsynced)
     }
 
     /// Completes the recovery of a scanned segment whose original length was `len`.
-    fn finish(&mut self, rebuilt: Rebuilt, len: u64) -> Ended {
-        let Rebuilt { active, log_end, producers, .. } = rebuilt;
+    fn finish(&mut self, rebuilt: RebuiltSegment, len: u64) -> RecoveredSegment {
+        let RebuiltSegment { active, log_end_offset, producer_state, .. } = rebuilt;
         self.unsynced.directories.push(self.directory.to_path_buf());
-        self.carried = Some((log_end, producers));
+        self.carried_state = Some((log_end_offset, producer_state));
         self.progress.segment_done();
-        Ended { was_cut: active.position < len, active, log_end, is_in_memory: false }
+        RecoveredSegment {
+            was_truncated: active.position < len,
+            active,
+            log_end_offset,
+            is_in_memory: false,
+        }
     }
 
     /// Writes and syncs the time and transaction indexes of a segment that the next recovery may
     /// trust. Until then the segment has no offset index, which makes both Highwater and Kafka
     /// rebuild it. A partial offset index only slows readers down.
-    fn write_beside_in_order(&mut self, rebuilt: &mut Rebuilt) -> io::Result<()> {
+    fn write_trusted_indexes(&mut self, rebuilt: &mut RebuiltSegment) -> io::Result<()> {
         self.env
             .files
             .remove_if_there(&rebuilt.active.segment.files.path(FileKind::OffsetIndex))?;
         self.env.files.sync_dir(&self.directory).map_err(SyncFailed::wrap)?;
-        self.write_aborted(rebuilt)?;
+        self.write_txn_index(rebuilt)?;
         self.unsynced.files.push(rebuilt.active.finish_times()?);
         self.sync_files()
     }
 
-    fn write_aborted(&mut self, rebuilt: &Rebuilt) -> io::Result<()> {
-        let Rebuilt { active: ActiveSegment { segment, .. }, producers, aborted, .. } = rebuilt;
+    fn write_txn_index(&mut self, rebuilt: &RebuiltSegment) -> io::Result<()> {
+        let RebuiltSegment {
+            active: ActiveSegment { segment, .. }, producer_state, aborted, ..
+        } = rebuilt;
         let files = &segment.files;
-        if aborted.is_empty() && !producers.have_seen_markers() {
+        if aborted.is_empty() && !producer_state.have_seen_markers() {
             self.env.files.remove_if_there(&files.path(FileKind::TransactionIndex))?;
         } else {
             // Never truncate first: after a crash here, the entries below the recovery point are
@@ -526,16 +565,16 @@ impl<'a> Recovery<'a> {
     /// Quarantines the `.log` files of these segments and deletes their indexes. The newest segment
     /// goes first, and its `.log` last, so that a crash leaves nothing that looks like a lost
     /// segment.
-    fn drop_segments<'s>(
+    fn quarantine_segments<'s>(
         &mut self,
         dropped: impl DoubleEndedIterator<Item = &'s Arc<Segment>>,
     ) -> io::Result<()> {
         for segment in dropped.rev() {
-            tracing::warn!(directory = %self.directory.display(), base = %segment.base, "removing a segment that follows lost records or is below the log start offset; its .log file is quarantined");
+            tracing::warn!(directory = %self.directory.display(), base = %segment.base_offset, "removing a segment that follows lost records or is below the log start offset; its .log file is quarantined");
             for kind in [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TransactionIndex] {
                 self.env.files.remove_if_there(&segment.files.path(kind))?;
             }
-            quarantine::move_away(self.env.files.as_ref(), &segment.files.path(FileKind::Log))?;
+            quarantine::move_file(self.env.files.as_ref(), &segment.files.path(FileKind::Log))?;
             segment.files.close();
             self.unsynced.directories.push(self.directory.to_path_buf());
         }

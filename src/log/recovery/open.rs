@@ -5,24 +5,24 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::complete_swaps::finish_replacements;
+use super::complete_swaps::complete_swaps;
 use super::damage::{Corruption, Evidence};
-use super::loader::{Loaded, Recovery, SyncFailed};
+use super::loader::{LoadedLog, Recovery, SyncFailed};
 use super::partition_directory::PartitionDirectory;
-use super::progress::{RecoveryProgress, Unwatched};
+use super::progress::{NoProgress, RecoveryProgress};
 use crate::config::TopicSettings;
-use crate::env::{Env, FileSystem, is_no_room};
+use crate::env::{Env, FileSystem, is_resource_exhausted};
 use crate::log::error::OpenError;
 use crate::log::format::leader_epochs;
-use crate::log::leader_epochs::Epochs;
-use crate::log::producer_state::unreplicated::Unseen;
+use crate::log::leader_epochs::LeaderEpochCache;
+use crate::log::producer_state::unreplicated::UnreplicatedTxns;
 use crate::log::read::view::{LogView, index_gap_bytes_max};
 use crate::log::segment::active::{ActiveSegment, ActiveState};
 use crate::log::segment::index::{EntryCounts, SegmentIndex};
 use crate::log::segment::{Segment, SegmentFiles, SegmentList};
 use crate::log::tail::TailWriter;
 use crate::log::tail::pool::TailPool;
-use crate::log::write::append::LEADER_EPOCHS;
+use crate::log::write::append::LEADER_EPOCH_CHECKPOINT;
 use crate::log::write::log::Log;
 use crate::log::write::unsynced::Unsynced;
 use crate::types::{LeaderEpoch, Offset, TopicId};
@@ -75,7 +75,7 @@ pub struct OpenLog {
 }
 
 impl OpenError {
-    fn of(error: io::Error, directory: &Path) -> Self {
+    fn from_io(error: io::Error, directory: &Path) -> Self {
         let directory = directory.to_owned();
         let error = match error.downcast() {
             Ok(Corruption { file, reason }) => return Self::Damaged { file, reason },
@@ -83,7 +83,9 @@ impl OpenError {
         };
         match error.downcast() {
             // Retriable: the next attempt rereads the disk and rewrites everything.
-            Ok(SyncFailed(source)) if is_no_room(&source) => Self::Io { directory, source },
+            Ok(SyncFailed(source)) if is_resource_exhausted(&source) => {
+                Self::Io { directory, source }
+            }
             Ok(SyncFailed(source)) => Self::Sync { directory, source },
             Err(source) => Self::Io { directory, source },
         }
@@ -94,11 +96,14 @@ impl Log {
     /// Opens the log in a directory and recovers it according to `args.start`. For a new log,
     /// creates the directory and an empty first segment. Blocks.
     pub fn open(args: OpenLog) -> Result<Self, OpenError> {
-        Self::open_watched(args, &Unwatched)
+        Self::open_with_progress(args, &NoProgress)
     }
 
     /// As [`Log::open`], and reports the progress of recovery to `progress`.
-    pub fn open_watched(args: OpenLog, progress: &dyn RecoveryProgress) -> Result<Self, OpenError> {
+    pub fn open_with_progress(
+        args: OpenLog,
+        progress: &dyn RecoveryProgress,
+    ) -> Result<Self, OpenError> {
         Self::open_checked(args, Evidence::NONE, progress)
     }
 
@@ -111,28 +116,28 @@ impl Log {
         let directory: Arc<Path> = args.directory.clone().into();
         let failed = |source| OpenError::Io { directory: args.directory.clone(), source };
         let files = args.env.files.as_ref();
-        let found = PartitionDirectory::find_or_make(&args)?;
-        let names = finish_replacements(files, &directory, found.names).map_err(failed)?;
-        let saved_epochs = Arc::new(read_epochs(files, &directory)?);
+        let found = PartitionDirectory::find_or_create(&args)?;
+        let names = complete_swaps(files, &directory, found.names).map_err(failed)?;
+        let saved_epochs = Arc::new(read_leader_epoch_checkpoint(files, &directory)?);
 
         let listed = (Arc::clone(&directory), names);
         let mut recovery = Recovery::new(&args, listed, &saved_epochs, evidence, progress);
-        let loaded = recovery.run().map_err(|error| OpenError::of(error, &args.directory))?;
-        let log_end = loaded.log_end;
+        let loaded = recovery.run().map_err(|error| OpenError::from_io(error, &args.directory))?;
+        let log_end_offset = loaded.log_end_offset;
         let unsynced = recovery.take_unsynced();
         // The initial epoch of a new log starts at the log end offset, and must not be truncated.
-        let cut = |epochs: &Epochs| match found.is_new {
+        let truncate = |epochs: &LeaderEpochCache| match found.is_new {
             true => epochs.clone(),
-            false => epochs.cut(loaded.log_start, log_end),
+            false => epochs.truncated(loaded.log_start_offset, log_end_offset),
         };
-        let epochs = Arc::new(cut(&recovery.into_epochs()));
+        let epochs = Arc::new(truncate(&recovery.into_leader_epoch_cache()));
         let recovery_point = match args.start {
-            StartMode::Clean => log_end,
-            StartMode::Unclean { recovery_point } => recovery_point.min(log_end),
+            StartMode::Clean => log_end_offset,
+            StartMode::Unclean { recovery_point } => recovery_point.min(log_end_offset),
         };
-        let rewrite_epochs = epochs != saved_epochs && recovery_point < log_end;
+        let rewrite_epochs = epochs != saved_epochs && recovery_point < log_end_offset;
         // Entries that are merely outside the log are no reason to rewrite the checkpoint.
-        let saved_epochs = Arc::new(cut(&saved_epochs));
+        let saved_epochs = Arc::new(truncate(&saved_epochs));
         let mut log = Self::from_loaded(args, directory, loaded, epochs, unsynced);
         log.has_metadata = found.has_metadata;
         // A directory that a previous run created but never wrote to may not have been synced;
@@ -140,22 +145,22 @@ impl Log {
         log.directory_is_new = found.is_new || saved_epochs.entries().is_empty();
         log.recovery_point = recovery_point;
         if log.unsynced.is_empty() {
-            log.settled = log.active_base();
+            log.sealed_synced_offset = log.active_base_offset();
         }
-        log.saved_epochs = saved_epochs;
+        log.checkpointed_epochs = saved_epochs;
         let directory = log.directory.to_path_buf();
-        log.mend_metadata().map_err(|source| OpenError::Io { directory, source })?;
+        log.repair_partition_metadata().map_err(|source| OpenError::Io { directory, source })?;
         if rewrite_epochs {
             // These epochs were found above the recovery point, and once it advances the next
             // recovery will not scan those batches. On a full disk they are written with the next
             // leader epoch or at shutdown.
-            if let Err(source) = log.save_epochs()
-                && !is_no_room(&source)
+            if let Err(source) = log.save_leader_epochs()
+                && !is_resource_exhausted(&source)
             {
                 return Err(OpenError::Io { directory: log.directory.to_path_buf(), source });
             }
         }
-        if log.has_grown_a_step() {
+        if log.is_snapshot_interval_reached() {
             // Replace recovery's snapshot with one that has all recent batches: producers may not
             // have retried theirs before the next crash.
             log.take_interim_snapshot();
@@ -167,27 +172,27 @@ impl Log {
     fn from_loaded(
         args: OpenLog,
         directory: Arc<Path>,
-        loaded: Loaded,
-        epochs: Arc<Epochs>,
+        loaded: LoadedLog,
+        epochs: Arc<LeaderEpochCache>,
         unsynced: Unsynced,
     ) -> Self {
         let active = Arc::clone(&loaded.active.segment);
-        let bases = loaded.sealed.iter().chain([&active]).map(|segment| segment.base);
+        let bases = loaded.sealed.iter().chain([&active]).map(|segment| segment.base_offset);
         assert!(bases.is_sorted_by(|a, b| a < b), "segment base offsets must increase");
         let segments = Arc::new(SegmentList::new(loaded.sealed, active));
         let tail = TailWriter::new(args.tail_pool);
         Self {
             view: Arc::new(LogView {
-                log_start: loaded.log_start,
-                log_end: loaded.log_end,
+                log_start: loaded.log_start_offset,
+                log_end: loaded.log_end_offset,
                 first_open: None,
                 segments: Arc::clone(&segments),
-                active_end: loaded.active.position,
+                active_len: loaded.active.position,
                 active_largest: loaded.active.largest,
                 tail: Arc::clone(tail.tail()),
                 may_have_gaps: args.settings.cleanup_policy.compact,
                 index_gap_bytes_max: index_gap_bytes_max(&args.settings),
-                epochs: Arc::clone(&epochs),
+                leader_epoch_cache: Arc::clone(&epochs),
             }),
             env: args.env,
             directory,
@@ -196,50 +201,55 @@ impl Log {
             segments,
             active: loaded.active,
             tail,
-            log_start: loaded.log_start,
-            log_end: loaded.log_end,
-            saved_epochs: Arc::clone(&epochs),
-            epochs,
-            producers: loaded.producers,
-            unseen: Unseen::default(),
-            recovery_point: loaded.log_end,
-            settled: Offset::ZERO,
+            log_start_offset: loaded.log_start_offset,
+            log_end_offset: loaded.log_end_offset,
+            checkpointed_epochs: Arc::clone(&epochs),
+            leader_epoch_cache: epochs,
+            producer_state: loaded.producer_state,
+            unreplicated_txns: UnreplicatedTxns::default(),
+            recovery_point: loaded.log_end_offset,
+            sealed_synced_offset: Offset::ZERO,
             unsynced,
             has_metadata: false,
             directory_is_new: false,
-            snapshot_at: loaded.snapshot_at,
-            interim: loaded.interim,
-            waiting: Vec::new(),
+            snapshot_offset: loaded.snapshot_offset,
+            interim_snapshots: loaded.interim,
+            pending_deletions: Vec::new(),
             failure: None,
-            first_damaged: loaded.first_damaged,
+            first_damaged_offset: loaded.first_damaged,
         }
     }
 }
 
 /// Creates an empty active segment at `base_offset`, without files.
-pub(in crate::log) fn unborn_segment(
+pub(in crate::log) fn empty_segment(
     args: &OpenLog,
     directory: &Arc<Path>,
-    base: Offset,
+    base_offset: Offset,
 ) -> ActiveSegment {
-    let files = SegmentFiles::new(Arc::clone(&args.env.files), Arc::clone(directory), base);
-    let index = SegmentIndex::new(base, EntryCounts::default());
-    let segment = Arc::new(Segment::new(base, Arc::new(files), Arc::new(index), 0));
-    let state = ActiveState::empty(base, args.env.clock.wall());
+    let files = SegmentFiles::new(Arc::clone(&args.env.files), Arc::clone(directory), base_offset);
+    let index = SegmentIndex::new(base_offset, EntryCounts::default());
+    let segment = Arc::new(Segment::new(base_offset, Arc::new(files), Arc::new(index), 0));
+    let state = ActiveState::empty(base_offset, args.env.clock.wall());
     ActiveSegment::new(segment, state, &args.settings, args.env.random.next_u64())
 }
 
-fn read_epochs(files: &dyn FileSystem, directory: &Path) -> Result<Epochs, OpenError> {
-    let file = directory.join(LEADER_EPOCHS);
+fn read_leader_epoch_checkpoint(
+    files: &dyn FileSystem,
+    directory: &Path,
+) -> Result<LeaderEpochCache, OpenError> {
+    let file = directory.join(LEADER_EPOCH_CHECKPOINT);
     let io = |source| OpenError::Io { directory: directory.to_owned(), source };
-    let Some(bytes) = files.read(&file).map_err(io)? else { return Ok(Epochs::default()) };
-    leader_epochs::decode(&bytes).map(Epochs::new).or_else(|damage| {
+    let Some(bytes) = files.read(&file).map_err(io)? else {
+        return Ok(LeaderEpochCache::default());
+    };
+    leader_epochs::decode(&bytes).map(LeaderEpochCache::new).or_else(|damage| {
         tracing::warn!(file = %file.display(), %damage, "corrupt leader epoch checkpoint; rebuilding the leader epoch cache from the log");
         // Kafka takes the whole log directory offline for a corrupt checkpoint, but starts without
         // one.
         if let Err(error) = files.remove_file(&file) {
             tracing::warn!(file = %file.display(), %error, "failed to delete the corrupt leader epoch checkpoint");
         }
-        Ok(Epochs::default())
+        Ok(LeaderEpochCache::default())
     })
 }

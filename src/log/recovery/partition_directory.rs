@@ -12,12 +12,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::open::OpenLog;
-use crate::env::{DirEntry, EntryKind, FileSystem, OpenMode, is_no_room};
+use crate::env::{DirEntry, EntryKind, FileSystem, OpenMode, is_resource_exhausted};
 use crate::log::error::OpenError;
 use crate::log::format::leader_epochs::{self, EpochStart};
 use crate::log::format::partition_metadata;
-use crate::log::segment::{FileKind, base_of, file_name};
-use crate::log::write::append::{LEADER_EPOCHS, PARTITION_METADATA};
+use crate::log::segment::{FileKind, base_offset_of, file_name};
+use crate::log::write::append::{LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use crate::log::write::log::Log;
 use crate::storage::{DirectoryName, deleted_name};
 use crate::types::{Offset, TopicId, Uuid};
@@ -39,16 +39,16 @@ pub(in crate::log) struct PartitionDirectory {
 
 impl PartitionDirectory {
     /// Creates the directory if it is missing. Fails if it belongs to another topic.
-    pub(in crate::log) fn find_or_make(args: &OpenLog) -> Result<Self, OpenError> {
+    pub(in crate::log) fn find_or_create(args: &OpenLog) -> Result<Self, OpenError> {
         let failed = |source| OpenError::Io { directory: args.directory.clone(), source };
         match args.env.files.list(&args.directory) {
             Ok(entries) => Ok(Self {
                 names: names_of_files(args, entries)?,
                 is_new: false,
-                has_metadata: names_topic(args)?,
+                has_metadata: check_topic_id(args)?,
             }),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                make(args).map_err(failed)?;
+                create(args).map_err(failed)?;
                 let names = BTreeSet::from([PARTITION_METADATA.to_owned()]);
                 Ok(Self { names, is_new: true, has_metadata: true })
             }
@@ -60,7 +60,7 @@ impl PartitionDirectory {
 impl Log {
     /// Writes a missing `partition.metadata`. A full disk must not prevent reads, so in that case
     /// the first append retries.
-    pub(in crate::log) fn mend_metadata(&mut self) -> io::Result<()> {
+    pub(in crate::log) fn repair_partition_metadata(&mut self) -> io::Result<()> {
         if self.has_metadata {
             return Ok(());
         }
@@ -69,7 +69,7 @@ impl Log {
                 tracing::warn!(directory = %self.directory.display(), "rewrote a missing or corrupt partition.metadata; Kafka would have treated the partition as a stray");
                 Ok(())
             }
-            Err(error) if is_no_room(&error) => {
+            Err(error) if is_resource_exhausted(&error) => {
                 tracing::warn!(directory = %self.directory.display(), %error, "failed to write partition.metadata: out of disk space or file descriptors; the first append will retry");
                 Ok(())
             }
@@ -79,7 +79,10 @@ impl Log {
 
     fn write_metadata(&mut self) -> io::Result<()> {
         self.sync_new_directory()?;
-        self.write_together(&[(PARTITION_METADATA, partition_metadata::encode(self.topic_id))])?;
+        self.write_files_atomically(&[(
+            PARTITION_METADATA,
+            partition_metadata::encode(self.topic_id),
+        )])?;
         self.has_metadata = true;
         Ok(())
     }
@@ -87,9 +90,10 @@ impl Log {
 
 /// Returns the names of the entries. A directory with the name of a segment file is corruption.
 fn names_of_files(args: &OpenLog, entries: Vec<DirEntry>) -> Result<BTreeSet<String>, OpenError> {
-    let is_no_file =
-        |entry: &&DirEntry| entry.kind == EntryKind::Directory && base_of(&entry.name).is_some();
-    if let Some(entry) = entries.iter().find(is_no_file) {
+    let is_misplaced_directory = |entry: &&DirEntry| {
+        entry.kind == EntryKind::Directory && base_offset_of(&entry.name).is_some()
+    };
+    if let Some(entry) = entries.iter().find(is_misplaced_directory) {
         let (file, reason) = (args.directory.join(&entry.name), "it is a directory".to_owned());
         return Err(OpenError::Damaged { file, reason });
     }
@@ -97,46 +101,49 @@ fn names_of_files(args: &OpenLog, entries: Vec<DirEntry>) -> Result<BTreeSet<Str
 }
 
 /// Builds the directory under a temporary name, then renames it.
-fn make(args: &OpenLog) -> io::Result<()> {
+fn create(args: &OpenLog) -> io::Result<()> {
     let files = args.env.files.as_ref();
-    let making = name_while_made(&args.directory, args.env.random.uuid());
-    let made = fill(files, &making, args).and_then(|()| files.rename(&making, &args.directory));
-    if made.is_err() {
+    let temporary = temporary_path(&args.directory, args.env.random.uuid());
+    let created =
+        populate(files, &temporary, args).and_then(|()| files.rename(&temporary, &args.directory));
+    if created.is_err() {
         // The original error is returned; the next startup removes what is left.
-        let _ = files.remove_dir_all(&making);
+        let _ = files.remove_dir_all(&temporary);
     }
-    made
+    created
 }
 
 /// Writes all files first and syncs them together. With the sync of the parent directory, the first
 /// append then waits for two sequential disk flushes instead of four.
-fn fill(files: &dyn FileSystem, making: &Path, args: &OpenLog) -> io::Result<()> {
-    files.create_dir_all(making)?;
+fn populate(files: &dyn FileSystem, temporary: &Path, args: &OpenLog) -> io::Result<()> {
+    files.create_dir_all(temporary)?;
     let mut contents = vec![(PARTITION_METADATA, partition_metadata::encode(args.topic_id))];
     if let Some(epoch) = args.leader_epoch {
         let first = EpochStart { epoch, start: Offset::ZERO };
-        contents.push((LEADER_EPOCHS, leader_epochs::encode(&[first])));
+        contents.push((LEADER_EPOCH_CHECKPOINT, leader_epochs::encode(&[first])));
     }
     let write = |(name, bytes): &(&str, Vec<u8>)| {
-        let file = files.open(&making.join(name), OpenMode::CreateOrTruncate)?;
+        let file = files.open(&temporary.join(name), OpenMode::CreateOrTruncate)?;
         file.write_all_at(bytes, 0)?;
         file.begin_sync();
         Ok(file)
     };
     let written = contents.iter().map(write).collect::<io::Result<Vec<_>>>()?;
     // As in Kafka, a log always has a segment, so a directory without one has lost files.
-    create_empty_segment(files, making, args.log_start)?;
+    create_empty_segment(files, temporary, args.log_start)?;
     written.iter().try_for_each(|file| file.sync())?;
-    files.sync_dir(making)
+    files.sync_dir(temporary)
 }
 
 /// Creates the `.log` file of a segment; the caller syncs the directory.
 pub(crate) fn create_empty_segment(
     files: &dyn FileSystem,
     directory: &Path,
-    base: Offset,
+    base_offset: Offset,
 ) -> io::Result<()> {
-    files.open(&directory.join(file_name(base, FileKind::Log)), OpenMode::CreateOrKeep).map(drop)
+    files
+        .open(&directory.join(file_name(base_offset, FileKind::Log)), OpenMode::CreateOrKeep)
+        .map(drop)
 }
 
 /// Returns the base offset and path of each `.log` file in a partition directory, in order. Blocks.
@@ -145,8 +152,8 @@ pub(crate) fn segment_bases(
     directory: &Path,
 ) -> io::Result<Vec<(Offset, PathBuf)>> {
     let segment = |entry: DirEntry| {
-        let is_log = |base: &Offset| entry.name == file_name(*base, FileKind::Log);
-        Some((base_of(&entry.name).filter(is_log)?, directory.join(&entry.name)))
+        let is_log = |base_offset: &Offset| entry.name == file_name(*base_offset, FileKind::Log);
+        Some((base_offset_of(&entry.name).filter(is_log)?, directory.join(&entry.name)))
     };
     let mut segments: Vec<_> = files.list(directory)?.into_iter().filter_map(segment).collect();
     segments.sort_unstable();
@@ -157,7 +164,7 @@ pub(crate) fn segment_bases(
 /// remains of an interrupted deletion are not mistaken for another topic's log. Blocks.
 pub(crate) fn remove_log_files(files: &dyn FileSystem, directory: &Path) -> io::Result<()> {
     for entry in files.list(directory)? {
-        if base_of(&entry.name).is_some() || entry.name == LEADER_EPOCHS {
+        if base_offset_of(&entry.name).is_some() || entry.name == LEADER_EPOCH_CHECKPOINT {
             files.remove_if_there(&directory.join(entry.name))?;
         }
     }
@@ -165,7 +172,7 @@ pub(crate) fn remove_log_files(files: &dyn FileSystem, directory: &Path) -> io::
     files.remove_if_there(&directory.join(PARTITION_METADATA))
 }
 
-fn name_while_made(directory: &Path, id: Uuid) -> PathBuf {
+fn temporary_path(directory: &Path, id: Uuid) -> PathBuf {
     let name = directory.file_name().unwrap_or_default().to_string_lossy();
     match DirectoryName::parse(&name).partition() {
         Some(partition) => directory.with_file_name(deleted_name(&partition, id)),
@@ -176,7 +183,7 @@ fn name_while_made(directory: &Path, id: Uuid) -> PathBuf {
 }
 
 /// True if `partition.metadata` exists and is valid. Fails if it has another topic's id.
-fn names_topic(args: &OpenLog) -> Result<bool, OpenError> {
+fn check_topic_id(args: &OpenLog) -> Result<bool, OpenError> {
     let file = args.directory.join(PARTITION_METADATA);
     let io = |source| OpenError::Io { directory: args.directory.clone(), source };
     let Some(bytes) = args.env.files.read(&file).map_err(io)? else { return Ok(false) };

@@ -14,9 +14,9 @@ pub trait RecoveryProgress: Debug {
 
 /// Discards all progress reports.
 #[derive(Debug)]
-pub(in crate::log) struct Unwatched;
+pub(in crate::log) struct NoProgress;
 
-impl RecoveryProgress for Unwatched {
+impl RecoveryProgress for NoProgress {
     fn begins(&self, _segments: usize, _bytes: u64) {}
     fn scanned(&self, _bytes: u64) {}
     fn segment_done(&self) {}

@@ -11,15 +11,15 @@ use std::sync::Arc;
 
 use super::loader::Recovery;
 use super::open::LogStartCheckpoint;
-use crate::log::leader_epochs::Epochs;
+use crate::log::leader_epochs::LeaderEpochCache;
 use crate::log::segment::Segment;
 use crate::log::segment::active::ActiveSegment;
 use crate::types::{LeaderEpoch, Offset};
 
 /// The segments of a log in order, each with the length of its complete batches.
-pub(in crate::log) struct Stored<'s>(Vec<(&'s Segment, u64)>);
+pub(in crate::log) struct StoredSegments<'s>(Vec<(&'s Segment, u64)>);
 
-impl<'s> Stored<'s> {
+impl<'s> StoredSegments<'s> {
     pub(in crate::log) fn of(sealed: &'s [Arc<Segment>], active: &'s ActiveSegment) -> Self {
         let sealed = sealed.iter().map(|segment| (segment.as_ref(), segment.sealed_len));
         Self(sealed.chain([(active.segment.as_ref(), active.position)]).collect())
@@ -31,21 +31,21 @@ impl<'s> Stored<'s> {
 
     /// Rebuilds the leader epoch cache from batch headers. Scans only the last segment and those in
     /// which the epoch changes. Blocks.
-    pub(in crate::log) fn epochs(&self) -> io::Result<Epochs> {
-        let mut filled = Vec::new();
+    pub(in crate::log) fn rebuild_leader_epoch_cache(&self) -> io::Result<LeaderEpochCache> {
+        let mut non_empty = Vec::new();
         for &(segment, len) in self.0.iter().filter(|(_, len)| *len > 0) {
-            let first = segment.scan_once(segment.base, len)?.next()?;
-            filled.push((segment, len, first.map(|first| first.leader_epoch)));
+            let first = segment.scan_once(segment.base_offset, len)?.next()?;
+            non_empty.push((segment, len, first.map(|first| first.leader_epoch)));
         }
-        let mut epochs = Epochs::default();
-        for (number, &(segment, len, _)) in filled.iter().enumerate() {
-            let next_begins_in = filled.get(number + 1).and_then(|(_, _, epoch)| *epoch);
-            let mut scan = segment.scan_once(segment.base, len)?;
-            while next_begins_in.is_none_or(|next| epochs.is_newer(next))
+        let mut epochs = LeaderEpochCache::default();
+        for (number, &(segment, len, _)) in non_empty.iter().enumerate() {
+            let next_first_epoch = non_empty.get(number + 1).and_then(|(_, _, epoch)| *epoch);
+            let mut scan = segment.scan_once(segment.base_offset, len)?;
+            while next_first_epoch.is_none_or(|next| epochs.is_newer(next))
                 && let Some(batch) = scan.next()?
             {
                 if epochs.is_newer(batch.leader_epoch) {
-                    epochs = epochs.with(batch.leader_epoch, batch.base_offset);
+                    epochs = epochs.with_epoch(batch.leader_epoch, batch.base_offset);
                 }
             }
         }
@@ -55,7 +55,7 @@ impl<'s> Stored<'s> {
     /// Returns the epoch of the last batch that starts below `offset`, if `offset` is inside that
     /// batch's segment or at the end of the log.
     fn epoch_before(&self, offset: Offset) -> io::Result<Option<LeaderEpoch>> {
-        let holding = self.0.iter().rfind(|(segment, _)| segment.base <= offset);
+        let holding = self.0.iter().rfind(|(segment, _)| segment.base_offset <= offset);
         let Some(&(segment, len)) = holding.filter(|(_, len)| *len > 0) else { return Ok(None) };
         let mut scan = segment.scan_once(offset.plus(-1), len)?;
         let mut epoch = None;
@@ -69,24 +69,24 @@ impl<'s> Stored<'s> {
 impl Recovery<'_> {
     /// Returns the log start offset: `known`, unless the leader epoch cache was truncated to a
     /// higher offset. Reads the log only if the cache starts higher.
-    pub(in crate::log) fn log_start(
+    pub(in crate::log) fn recover_log_start_offset(
         &self,
-        stored: &Stored<'_>,
+        stored: &StoredSegments<'_>,
         known: Offset,
-        log_end: Offset,
+        log_end_offset: Offset,
     ) -> io::Result<Offset> {
-        let Some(first) = self.epochs.entries().first() else { return Ok(known) };
+        let Some(first) = self.leader_epoch_cache.entries().first() else { return Ok(known) };
         // After losing its cache, Kafka starts a new one at a segment's base offset, and the
         // cleaner may since have merged that segment into the previous one. In the cleaned range
         // the checkpoint therefore takes precedence.
-        let in_doubt_to = match self.args.log_start_checkpoint {
+        let ambiguous_to = match self.args.log_start_checkpoint {
             LogStartCheckpoint::Read => known.max(self.args.cleaned_to),
             LogStartCheckpoint::Lost => known,
         };
-        let may_be_cut = self.args.settings.cleanup_policy.delete
-            && first.start > in_doubt_to
-            && first.start <= log_end;
-        if !may_be_cut || stored.epoch_before(first.start)? != Some(first.epoch) {
+        let may_be_truncated = self.args.settings.cleanup_policy.delete
+            && first.start > ambiguous_to
+            && first.start <= log_end_offset;
+        if !may_be_truncated || stored.epoch_before(first.start)? != Some(first.epoch) {
             return Ok(known);
         }
         tracing::warn!(

@@ -5,59 +5,65 @@ use std::io;
 use std::sync::Arc;
 
 use super::loader::Recovery;
-use super::rebuild_checkpoints::Stored;
-use crate::log::producer_state::Producers;
+use super::rebuild_checkpoints::StoredSegments;
+use crate::log::producer_state::ProducerState;
 use crate::log::segment::Segment;
 use crate::types::Offset;
 
 impl Recovery<'_> {
     /// Returns the producer state at the base offset of a segment.
-    pub(in crate::log) fn producers_at_base(
+    pub(in crate::log) fn producer_state_at_base(
         &mut self,
-        base: Offset,
+        base_offset: Offset,
         before: &[Arc<Segment>],
-    ) -> io::Result<Producers> {
-        if let Some((at, producers)) = self.carried.take_if(|(at, _)| *at == base) {
-            debug_assert_eq!(at, base);
-            return Ok(producers);
+    ) -> io::Result<ProducerState> {
+        if let Some((at, producer_state)) = self.carried_state.take_if(|(at, _)| *at == base_offset)
+        {
+            debug_assert_eq!(at, base_offset);
+            return Ok(producer_state);
         }
-        self.load_producers(
-            base,
+        self.rebuild_producer_state(
+            base_offset,
             before.iter().map(|segment| (segment.as_ref(), segment.sealed_len)),
         )
     }
 
     /// Returns the producer state at the log end offset.
-    pub(in crate::log) fn producers_at(
+    pub(in crate::log) fn producer_state_at_end(
         &mut self,
-        log_end: Offset,
-        stored: &Stored<'_>,
-    ) -> io::Result<Producers> {
-        if let Some((_, producers)) = self.carried.take_if(|(at, _)| *at == log_end) {
-            return Ok(producers);
+        log_end_offset: Offset,
+        stored: &StoredSegments<'_>,
+    ) -> io::Result<ProducerState> {
+        if let Some((_, producer_state)) =
+            self.carried_state.take_if(|(at, _)| *at == log_end_offset)
+        {
+            return Ok(producer_state);
         }
-        self.load_producers(log_end, stored.iter())
+        self.rebuild_producer_state(log_end_offset, stored.iter())
     }
 
     /// Loads the newest valid snapshot at or below `at`; returns its offset and its unexpired
     /// producers.
-    pub(in crate::log) fn load_snapshot(&mut self, at: Offset) -> io::Result<(Offset, Producers)> {
+    pub(in crate::log) fn load_snapshot(
+        &mut self,
+        at: Offset,
+    ) -> io::Result<(Offset, ProducerState)> {
         self.snapshots.load(at, self.env.clock.wall(), self.args.producer_id_expiration_ms)
     }
 
     /// Loads the newest valid snapshot at or below `at`, and replays the batches in `segments` from
     /// there.
-    fn load_producers<'s>(
+    fn rebuild_producer_state<'s>(
         &mut self,
         at: Offset,
         segments: impl Iterator<Item = (&'s Segment, u64)>,
-    ) -> io::Result<Producers> {
-        let (mut from, mut producers) = self.load_snapshot(at)?;
+    ) -> io::Result<ProducerState> {
+        let (mut from, mut producer_state) = self.load_snapshot(at)?;
         for (segment, len) in segments {
-            from = replay(segment, len, from, at, &mut producers)?.max(from);
+            from = replay(segment, len, from, at, &mut producer_state)?.max(from);
         }
-        producers.expire(self.env.clock.wall(), self.args.producer_id_expiration_ms);
-        Ok(producers)
+        producer_state.expire(self.env.clock.wall(), self.args.producer_id_expiration_ms);
+        Ok(producer_state)
     }
 }
 
@@ -67,7 +73,7 @@ fn replay(
     len: u64,
     from: Offset,
     to: Offset,
-    producers: &mut Producers,
+    producer_state: &mut ProducerState,
 ) -> io::Result<Offset> {
     let mut end = from;
     if len == 0 || from >= to {
@@ -76,7 +82,7 @@ fn replay(
     let mut scan = segment.scan_once(from, len)?;
     while let Some(start) = scan.next()?.filter(|start| start.base_offset < to) {
         let Some(header) = start.header.filter(|_| start.last_offset >= from) else { continue };
-        producers.apply(&header, start.read_marker(scan.file().as_ref())?);
+        producer_state.apply(&header, start.read_marker(scan.file().as_ref())?);
         end = start.last_offset.plus(1);
     }
     Ok(end)
@@ -112,10 +118,10 @@ mod tests {
         let index = SegmentIndex::new(Offset::ZERO, EntryCounts::default());
         let len = log.len() as u64;
         let segment = Segment::new(Offset::ZERO, Arc::new(files), Arc::new(index), len);
-        let mut state = Producers::default();
+        let mut state = ProducerState::default();
         let end = replay(&segment, len, Offset::ZERO, Offset::new(2), &mut state).unwrap();
         assert_eq!(end, Offset::new(2));
-        state.first_unstable()
+        state.first_unstable_offset()
     }
 
     #[test]

@@ -6,14 +6,14 @@ use std::io;
 use std::sync::Arc;
 
 use super::damage::Corruption;
-use super::loader::{Rebuilt, Recovery, SyncFailed};
+use super::loader::{RebuiltSegment, Recovery, SyncFailed};
 use super::open::StartMode;
 use crate::env::File;
 use crate::log::codec::batch::BatchHeader;
 use crate::log::codec::marker::read_marker;
 use crate::log::codec::scan::StoredBatch;
 use crate::log::codec::scan::resync::examine;
-use crate::log::segment::active::Incoming;
+use crate::log::segment::active::IncomingBatch;
 use crate::log::segment::batch_reader::BatchReader;
 use crate::log::segment::{FileKind, Segment};
 use crate::log::write::unsynced::sync_or_drop_cache;
@@ -41,30 +41,35 @@ pub(in crate::log) fn bypass_cache(file: &dyn File) -> io::Result<()> {
 
 impl Recovery<'_> {
     /// Scans the rest of a segment of `len` bytes, and truncates a torn tail.
-    pub(in crate::log) fn scan_rest(&mut self, so_far: &mut Rebuilt, len: u64) -> io::Result<()> {
-        let segment = Arc::clone(&so_far.active.segment);
+    pub(in crate::log) fn scan_rest(
+        &mut self,
+        rebuilt: &mut RebuiltSegment,
+        len: u64,
+    ) -> io::Result<()> {
+        let segment = Arc::clone(&rebuilt.active.segment);
         let log = segment.files.open(FileKind::Log)?;
-        while let Some(defect) = self.scan_valid(so_far, &log, len)? {
-            let (position, log_end) = (so_far.active.position, so_far.log_end);
-            let bad = examine(log.as_ref(), position..len, log_end)?;
-            if self.rules.is_torn(&bad, log_end, self.next_base) {
+        while let Some(defect) = self.scan_valid(rebuilt, &log, len)? {
+            let (position, log_end_offset) = (rebuilt.active.position, rebuilt.log_end_offset);
+            let bad = examine(log.as_ref(), position..len, log_end_offset)?;
+            if self.rules.is_torn(&bad, log_end_offset, self.next_base) {
                 return self.truncate(&segment, position, len, &defect);
             }
             let file = segment.files.path(FileKind::Log);
-            let Some(header) = self.rules.servable(&bad, log_end, self.next_base) else {
+            let Some(header) = self.rules.servable_header(&bad, log_end_offset, self.next_base)
+            else {
                 let cause = format!(
-                    "invalid batch at byte {position}, offset {log_end} ({defect}), which is not a \
+                    "invalid batch at byte {position}, offset {log_end_offset} ({defect}), which is not a \
                      torn tail"
                 );
                 return Err(Corruption::error(file, &cause));
             };
             let last = header.last_offset();
             tracing::error!(
-                file = %file.display(), position, first_offset = %log_end, last_offset = %last, defect,
+                file = %file.display(), position, first_offset = %log_end_offset, last_offset = %last, defect,
                 "damaged batch is kept and served as stored, and so are the batches after it; \
                  `highwater repair` removes it"
             );
-            self.keep_damaged(so_far, &header)?;
+            self.keep_damaged(rebuilt, &header)?;
         }
         Ok(())
     }
@@ -73,75 +78,87 @@ impl Recovery<'_> {
     /// batch's defect.
     fn scan_valid(
         &mut self,
-        so_far: &mut Rebuilt,
+        rebuilt: &mut RebuiltSegment,
         log: &Arc<dyn File>,
         len: u64,
     ) -> io::Result<Option<String>> {
-        let mut reader = BatchReader::new(Arc::clone(log), so_far.active.position, len);
-        while so_far.active.position < len {
-            if self.reaches_unsynced(so_far) {
+        let mut reader = BatchReader::new(Arc::clone(log), rebuilt.active.position, len);
+        while rebuilt.active.position < len {
+            if self.reaches_unsynced(rebuilt) {
                 bypass_cache(log.as_ref())?;
-                self.read_from_disk = Some(so_far.active.segment.base);
-                reader = BatchReader::new(Arc::clone(log), so_far.active.position, len);
+                self.read_from_disk = Some(rebuilt.active.segment.base_offset);
+                reader = BatchReader::new(Arc::clone(log), rebuilt.active.position, len);
             }
             let Some((position, batch)) = reader.next()? else {
                 return Ok(Some("no whole batch begins here".to_owned()));
             };
-            let place = (log.as_ref(), position);
+            let location = (log.as_ref(), position);
             if let Some(defect) =
-                self.rules.defect(place, &batch, so_far.log_end, self.next_base)?
+                self.rules.defect(location, &batch, rebuilt.log_end_offset, self.next_base)?
             {
                 return Ok(Some(defect));
             }
-            self.apply(so_far, &batch)?;
+            self.apply(rebuilt, &batch)?;
         }
         Ok(None)
     }
 
-    fn reaches_unsynced(&self, so_far: &Rebuilt) -> bool {
+    fn reaches_unsynced(&self, rebuilt: &RebuiltSegment) -> bool {
         let StartMode::Unclean { recovery_point } = self.args.start else { return false };
-        so_far.log_end >= recovery_point && self.read_from_disk != Some(so_far.active.segment.base)
+        rebuilt.log_end_offset >= recovery_point
+            && self.read_from_disk != Some(rebuilt.active.segment.base_offset)
     }
 
     /// Updates the indexes, leader epoch cache and producer state for one valid batch.
-    fn apply(&mut self, so_far: &mut Rebuilt, batch: &StoredBatch<'_>) -> io::Result<()> {
+    fn apply(&mut self, rebuilt: &mut RebuiltSegment, batch: &StoredBatch<'_>) -> io::Result<()> {
         let size = batch.bytes().len() as u64;
         let (last_offset, max_timestamp) = (batch.last_offset(), batch.max_timestamp());
-        self.advance(so_far, &Incoming { size, last_offset, max_timestamp })?;
+        self.advance(rebuilt, &IncomingBatch { size, last_offset, max_timestamp })?;
         let Some(header) = batch.header() else { return Ok(()) };
-        if self.epochs.is_newer(header.partition_leader_epoch) {
-            self.epochs = self.epochs.with(header.partition_leader_epoch, header.base_offset);
+        if self.leader_epoch_cache.is_newer(header.partition_leader_epoch) {
+            self.leader_epoch_cache = self
+                .leader_epoch_cache
+                .with_epoch(header.partition_leader_epoch, header.base_offset);
         }
-        let ended = so_far.producers.apply(&header, read_marker(&header, batch.bytes()));
-        so_far.aborted.extend(ended.and_then(|ended| ended.aborted()));
+        let completed = rebuilt.producer_state.apply(&header, read_marker(&header, batch.bytes()));
+        rebuilt.aborted.extend(completed.and_then(|completed| completed.aborted()));
         Ok(())
     }
 
     /// Keeps a damaged batch. Its producer's sequence advances, as it would had recovery not read
     /// the batch. Its timestamp is ignored, since a wrong one could block retention forever.
-    fn keep_damaged(&mut self, so_far: &mut Rebuilt, header: &BatchHeader) -> io::Result<()> {
+    fn keep_damaged(
+        &mut self,
+        rebuilt: &mut RebuiltSegment,
+        header: &BatchHeader,
+    ) -> io::Result<()> {
         let (size, last_offset) = (header.size() as u64, header.last_offset());
-        self.advance(so_far, &Incoming { size, last_offset, max_timestamp: Timestamp::NONE })?;
-        so_far.producers.apply(header, None);
+        self.advance(
+            rebuilt,
+            &IncomingBatch { size, last_offset, max_timestamp: Timestamp::NONE },
+        )?;
+        rebuilt.producer_state.apply(header, None);
         self.first_damaged.get_or_insert(header.base_offset);
         Ok(())
     }
 
-    fn advance(&self, so_far: &mut Rebuilt, batch: &Incoming) -> io::Result<()> {
-        if !so_far.active.can_index(batch) {
-            let overflow =
-                OffsetOverflow { base: so_far.active.segment.base, last: batch.last_offset };
+    fn advance(&self, rebuilt: &mut RebuiltSegment, batch: &IncomingBatch) -> io::Result<()> {
+        if !rebuilt.active.can_index(batch) {
+            let overflow = OffsetOverflow {
+                base: rebuilt.active.segment.base_offset,
+                last: batch.last_offset,
+            };
             return Err(io::Error::new(io::ErrorKind::InvalidData, overflow));
         }
-        so_far.log_end = batch.last_offset.plus(1);
-        so_far.active.written(batch, &self.args.settings);
+        rebuilt.log_end_offset = batch.last_offset.plus(1);
+        rebuilt.active.record_append(batch, &self.args.settings);
         self.progress.scanned(batch.size);
         Ok(())
     }
 
     fn truncate(&mut self, segment: &Segment, at: u64, len: u64, reason: &str) -> io::Result<()> {
         tracing::warn!(
-            directory = %self.directory.display(), base = %segment.base, position = at, bytes = len - at, reason,
+            directory = %self.directory.display(), base = %segment.base_offset, position = at, bytes = len - at, reason,
             "truncating the torn tail of the log"
         );
         let path = segment.files.path(FileKind::Log);

@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use super::open::OpenLog;
 use crate::env::{FileSystem, OpenMode};
-use crate::log::producer_state::snapshots::{self, Batches};
-use crate::log::producer_state::{ProducerMemory, Producers};
-use crate::log::segment::{FileKind, base_of, file_name};
+use crate::log::producer_state::snapshots::{self, SnapshotBatches};
+use crate::log::producer_state::{ProducerMemory, ProducerState};
+use crate::log::segment::{FileKind, base_offset_of, file_name};
 use crate::log::write::unsynced::Unsynced;
 use crate::types::{Offset, Timestamp};
 
@@ -25,10 +25,10 @@ pub(in crate::log) struct SnapshotFiles {
 
 impl SnapshotFiles {
     /// Selects the snapshots among the file `names` of the log that `args` opens.
-    pub(in crate::log) fn among(names: &BTreeSet<String>, args: &OpenLog) -> Self {
+    pub(in crate::log) fn from_names(names: &BTreeSet<String>, args: &OpenLog) -> Self {
         let is_snapshot =
             |(name, base): &(&String, Offset)| **name == file_name(*base, FileKind::Snapshot);
-        let named = names.iter().filter_map(|name| Some((name, base_of(name)?)));
+        let named = names.iter().filter_map(|name| Some((name, base_offset_of(name)?)));
         let offsets = named.filter(is_snapshot).map(|(_, base)| base).collect();
         Self {
             files: Arc::clone(&args.env.files),
@@ -50,12 +50,16 @@ impl SnapshotFiles {
         at: Offset,
         now: Timestamp,
         expiration_ms: i64,
-    ) -> io::Result<(Offset, Producers)> {
+    ) -> io::Result<(Offset, ProducerState)> {
         while let Some(&offset) = self.offsets.range(..=at).next_back() {
             let path = self.path(offset);
             let file = self.files.open(&path, OpenMode::ReadOnly)?;
-            let mut producers = Producers::loading(&self.memory, now);
-            match snapshots::read_producers(file.as_ref(), &mut producers, (now, expiration_ms))? {
+            let mut producers = ProducerState::loading(&self.memory, now);
+            match snapshots::read_producer_state(
+                file.as_ref(),
+                &mut producers,
+                (now, expiration_ms),
+            )? {
                 Ok(()) => return Ok((offset, producers)),
                 Err(damage) => {
                     tracing::warn!(file = %path.display(), %damage, "deleting a corrupt producer snapshot; rebuilding producer state from an older one or from the log");
@@ -63,21 +67,21 @@ impl SnapshotFiles {
                 }
             }
         }
-        Ok((Offset::ZERO, Producers::loading(&self.memory, now)))
+        Ok((Offset::ZERO, ProducerState::loading(&self.memory, now)))
     }
 
     /// Writes a snapshot at `at`, unless the log is empty.
     pub(in crate::log) fn write(
         &mut self,
         at: Offset,
-        producers: &Producers,
+        producers: &ProducerState,
         unsynced: &mut Unsynced,
     ) -> io::Result<()> {
         if at == Offset::ZERO {
             return Ok(());
         }
         let file = self.files.open(&self.path(at), OpenMode::CreateOrTruncate)?;
-        snapshots::write(file.as_ref(), producers, Batches::Newest)?;
+        snapshots::write(file.as_ref(), producers, SnapshotBatches::Newest)?;
         unsynced.files.push(file);
         self.offsets.insert(at);
         Ok(())
@@ -85,14 +89,14 @@ impl SnapshotFiles {
 
     /// Deletes the snapshots beyond the log end offset, and those at no segment's base offset
     /// except the newest.
-    pub(in crate::log) fn remove_stray(
+    pub(in crate::log) fn delete_stray(
         &mut self,
         bases: &BTreeSet<Offset>,
-        log_end: Offset,
+        log_end_offset: Offset,
     ) -> io::Result<()> {
-        let newest = self.offsets.range(..=log_end).next_back().copied();
+        let newest = self.offsets.range(..=log_end_offset).next_back().copied();
         let is_stray = |offset: &&Offset| {
-            **offset > log_end || (!bases.contains(offset) && Some(**offset) != newest)
+            **offset > log_end_offset || (!bases.contains(offset) && Some(**offset) != newest)
         };
         let stray: Vec<Offset> = self.offsets.iter().filter(is_stray).copied().collect();
         stray.into_iter().try_for_each(|offset| self.remove(offset))

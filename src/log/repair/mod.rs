@@ -14,7 +14,7 @@ use std::path::PathBuf;
 
 use super::codec::batch::BatchHeader;
 use super::segment::{FileKind, file_name};
-use crate::types::{LeaderEpoch, Marker, Offset, ProducerId};
+use crate::types::{LeaderEpoch, Offset, ProducerId, TransactionMarker};
 
 pub(crate) use survey::survey;
 
@@ -47,9 +47,9 @@ pub(crate) struct Finding {
     /// The leader epoch of the preceding batch.
     leader_epoch: LeaderEpoch,
     /// The markers in it whose outcome is known, by offset.
-    markers: Vec<(Offset, Marker)>,
+    markers: Vec<(Offset, TransactionMarker)>,
     /// The later markers that ended the transactions in doubt.
-    later_markers: Vec<(Offset, Marker)>,
+    later_markers: Vec<(Offset, TransactionMarker)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -49,7 +49,7 @@ impl Survey {
             for kind in &FileKind::ALL[1..] {
                 files.remove_if_there(&self.path(*base, *kind))?;
             }
-            saved.extend(quarantine::move_away(files, &self.path(*base, FileKind::Log))?);
+            saved.extend(quarantine::move_file(files, &self.path(*base, FileKind::Log))?);
         }
         for (base, len) in &self.segments {
             let is_inside =
@@ -64,8 +64,11 @@ impl Survey {
             for base in
                 (start.get()..end.get()).step_by(SEGMENT_OFFSETS_MAX as usize).map(Offset::new)
             {
-                let batches =
-                    stand_ins(finding, base..end.min(base.plus(SEGMENT_OFFSETS_MAX)), now)?;
+                let batches = placeholder_batches(
+                    finding,
+                    base..end.min(base.plus(SEGMENT_OFFSETS_MAX)),
+                    now,
+                )?;
                 self.replace(files, base, |output| output.write(&batches))?;
             }
         }
@@ -93,7 +96,7 @@ impl Survey {
                     output.write(&encode(&header))?;
                     finding.bytes.start + HEADER_LEN as u64
                 } else {
-                    output.write(&stand_ins(finding, finding.offsets.clone(), now)?)?;
+                    output.write(&placeholder_batches(finding, finding.offsets.clone(), now)?)?;
                     finding.bytes.end
                 };
             }
@@ -110,7 +113,7 @@ impl Survey {
         write: impl FnOnce(&mut Output) -> io::Result<()>,
     ) -> io::Result<()> {
         let temporary =
-            self.directory.join(file_name(base, FileKind::Log) + Suffix::Cleaned.text());
+            self.directory.join(file_name(base, FileKind::Log) + Suffix::Cleaned.as_str());
         let mut output =
             Output { file: files.open(&temporary, OpenMode::CreateOrTruncate)?, len: 0 };
         if let Err(error) = write(&mut output).and_then(|()| output.file.sync()) {
@@ -159,7 +162,11 @@ impl Output {
 }
 
 /// Builds the batches that cover lost `offsets`: the known markers, and empty batches around them.
-fn stand_ins(finding: &Finding, offsets: Range<Offset>, now: Timestamp) -> io::Result<Vec<u8>> {
+fn placeholder_batches(
+    finding: &Finding,
+    offsets: Range<Offset>,
+    now: Timestamp,
+) -> io::Result<Vec<u8>> {
     let (mut batches, mut next) = (Vec::new(), offsets.start);
     for (offset, marker) in finding.markers.iter().filter(|(offset, _)| offsets.contains(offset)) {
         batches.extend(empty_batch(next..*offset, finding.leader_epoch)?);

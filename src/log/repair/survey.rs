@@ -14,13 +14,13 @@ use crate::log::codec::marker::read_marker;
 use crate::log::codec::scan::StoredBatch;
 use crate::log::codec::scan::resync::{BadRange, examine};
 use crate::log::format::aborted_index;
-use crate::log::recovery::complete_swaps::finish_replacements;
-use crate::log::recovery::damage::{DamageRules, bases_of};
+use crate::log::recovery::complete_swaps::complete_swaps;
+use crate::log::recovery::damage::{DamageRules, base_offsets_of};
 use crate::log::segment::batch_reader::BatchReader;
 use crate::log::segment::{FileKind, file_name};
 use crate::types::{
-    LeaderEpoch, Marker, Offset, Outcome, ProducerEpoch, ProducerId, ProducerIdAndEpoch,
-    TransactionVersion,
+    LeaderEpoch, Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionMarker,
+    TransactionResult, TransactionVersion,
 };
 
 /// The size of a transaction marker.
@@ -36,17 +36,18 @@ pub(crate) fn survey(
     rules: &DamageRules,
 ) -> io::Result<Survey> {
     let names = files.list(directory)?.into_iter().map(|entry| entry.name).collect();
-    let names = finish_replacements(files, directory, names)?;
-    let bases: Vec<Offset> = bases_of(&names, FileKind::Log).into_iter().collect();
+    let names = complete_swaps(files, directory, names)?;
+    let bases: Vec<Offset> = base_offsets_of(&names, FileKind::Log).into_iter().collect();
     let mut surveyor = Surveyor {
         files,
         directory,
         rules,
-        indexes: bases_of(&names, FileKind::OffsetIndex),
-        orphans: &bases_of(&names, FileKind::OffsetIndex) - &bases_of(&names, FileKind::Log),
+        indexes: base_offsets_of(&names, FileKind::OffsetIndex),
+        orphans: &base_offsets_of(&names, FileKind::OffsetIndex)
+            - &base_offsets_of(&names, FileKind::Log),
         findings: Vec::new(),
         first_loss: None,
-        log_end: bases.first().copied().unwrap_or(Offset::ZERO),
+        log_end_offset: bases.first().copied().unwrap_or(Offset::ZERO),
         leader_epoch: LeaderEpoch::new(0),
         open: BTreeMap::new(),
         has_gaps: false,
@@ -57,16 +58,16 @@ pub(crate) fn survey(
         segments.push((*base, stat.map_or(0, |stat| stat.len_bytes)));
     }
     for (number, (base, len)) in segments.iter().enumerate() {
-        if !surveyor.reaches(*base)?
-            || !surveyor.segment(*base, *len, bases.get(number + 1).copied())?
+        if !surveyor.advance_to_segment(*base)?
+            || !surveyor.survey_segment(*base, *len, bases.get(number + 1).copied())?
         {
             break;
         }
     }
-    if !bases.is_empty() && rules.ends_early(surveyor.log_end) {
-        surveyor.missing(rules.synced_to(), "the log ends below its recovery point")?;
+    if !bases.is_empty() && rules.ends_early(surveyor.log_end_offset) {
+        surveyor.add_missing(rules.synced_offset(), "the log ends below its recovery point")?;
     }
-    let Surveyor { findings, log_end: end, .. } = surveyor;
+    let Surveyor { findings, log_end_offset: end, .. } = surveyor;
     Ok(Survey { directory: directory.to_owned(), findings, end, segments, discarded: Vec::new() })
 }
 
@@ -81,7 +82,7 @@ struct Surveyor<'a> {
     findings: Vec<Finding>,
     /// The index of the first finding that loses records.
     first_loss: Option<usize>,
-    log_end: Offset,
+    log_end_offset: Offset,
     leader_epoch: LeaderEpoch,
     /// Producers with an open transaction, and its first offset that still exists.
     open: BTreeMap<ProducerId, (ProducerEpoch, Offset)>,
@@ -92,45 +93,51 @@ struct Surveyor<'a> {
 impl Surveyor<'_> {
     /// Advances to the segment at `base`. Returns false if recovery would drop it after a power
     /// failure.
-    fn reaches(&mut self, base: Offset) -> io::Result<bool> {
-        if base < self.log_end {
+    fn advance_to_segment(&mut self, base: Offset) -> io::Result<bool> {
+        if base < self.log_end_offset {
             let text = format!(
                 "the segment {base} overlaps the one before it, which ends at offset {}: move one \
                  of them away",
-                self.log_end
+                self.log_end_offset
             );
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
         if self.orphan_below(base).is_some() && !self.rules.is_deleted_below(base) {
-            self.missing(base, "a segment is gone")?;
-        } else if base > self.log_end && self.rules.is_unexplained_gap(base) {
-            let has_index = self.indexes.range(self.log_end..base).next().is_some();
-            if !has_index && self.rules.may_be_unwritten(self.log_end) {
+            self.add_missing(base, "a segment is gone")?;
+        } else if base > self.log_end_offset && self.rules.is_unexplained_gap(base) {
+            let has_index = self.indexes.range(self.log_end_offset..base).next().is_some();
+            if !has_index && self.rules.may_be_unwritten(self.log_end_offset) {
                 return Ok(false);
             }
-            if has_index || !self.has_gaps || base > self.rules.synced_to() {
-                self.missing(base, "a segment is gone or has lost its end")?;
+            if has_index || !self.has_gaps || base > self.rules.synced_offset() {
+                self.add_missing(base, "a segment is gone or has lost its end")?;
             }
         }
-        self.log_end = base;
+        self.log_end_offset = base;
         Ok(true)
     }
 
     /// False if the log ends in this segment with a torn tail.
-    fn segment(&mut self, base: Offset, len: u64, next_base: Option<Offset>) -> io::Result<bool> {
+    fn survey_segment(
+        &mut self,
+        base: Offset,
+        len: u64,
+        next_base: Option<Offset>,
+    ) -> io::Result<bool> {
         let path = self.directory.join(file_name(base, FileKind::Log));
         let file = self.files.open(&path, OpenMode::ReadOnly)?;
         let mut position = 0;
         while let Some((at, cause)) = self.valid_batches(&file, position..len, next_base)? {
-            let bad = examine(file.as_ref(), at..len, self.log_end)?;
+            let bad = examine(file.as_ref(), at..len, self.log_end_offset)?;
             // Recovery may truncate synced records that are all deleted, but it may also resume
             // from a snapshot after them and append, which turns them into damage in mid-log.
-            let was_synced = self.log_end < self.rules.synced_to() && !bad.looks_unwritten;
-            if !was_synced && self.rules.is_torn(&bad, self.log_end, next_base) {
-                return Ok(next_base == Some(self.log_end) && !bad.hides_valid_data());
+            let was_synced =
+                self.log_end_offset < self.rules.synced_offset() && !bad.looks_unwritten;
+            if !was_synced && self.rules.is_torn(&bad, self.log_end_offset, next_base) {
+                return Ok(next_base == Some(self.log_end_offset) && !bad.hides_valid_data());
             }
             position = bad.bytes.end;
-            self.damaged(file.as_ref(), base, &bad, next_base, cause)?;
+            self.on_damaged_range(file.as_ref(), base, &bad, next_base, cause)?;
         }
         Ok(true)
     }
@@ -144,26 +151,28 @@ impl Surveyor<'_> {
     ) -> io::Result<Option<(u64, String)>> {
         let mut reader = BatchReader::new(Arc::clone(file), bytes.start, bytes.end);
         while let Some((position, batch)) = reader.next()? {
-            let place = (file.as_ref(), position);
-            if let Some(defect) = self.rules.defect(place, &batch, self.log_end, next_base)? {
+            let location = (file.as_ref(), position);
+            if let Some(defect) =
+                self.rules.defect(location, &batch, self.log_end_offset, next_base)?
+            {
                 return Ok(Some((position, defect)));
             }
-            self.valid(&batch);
+            self.on_valid_batch(&batch);
         }
         let position = reader.position();
         Ok((position < bytes.end).then(|| (position, "no whole batch begins here".to_owned())))
     }
 
-    fn valid(&mut self, batch: &StoredBatch<'_>) {
+    fn on_valid_batch(&mut self, batch: &StoredBatch<'_>) {
         if let Some(header) = batch.header() {
-            self.has_gaps |= header.base_offset > self.log_end;
-            self.follow(&header, batch.bytes());
+            self.has_gaps |= header.base_offset > self.log_end_offset;
+            self.track(&header, batch.bytes());
         }
-        self.log_end = batch.last_offset().plus(1);
+        self.log_end_offset = batch.last_offset().plus(1);
     }
 
     /// Tracks leader epochs and transactions.
-    fn follow(&mut self, header: &BatchHeader, batch: &[u8]) {
+    fn track(&mut self, header: &BatchHeader, batch: &[u8]) {
         self.leader_epoch = self.leader_epoch.max(header.partition_leader_epoch);
         let id = header.producer_id;
         if !header.is_control() {
@@ -183,7 +192,7 @@ impl Surveyor<'_> {
         }
     }
 
-    fn damaged(
+    fn on_damaged_range(
         &mut self,
         file: &dyn File,
         segment: Offset,
@@ -191,12 +200,13 @@ impl Surveyor<'_> {
         next_base: Option<Offset>,
         cause: String,
     ) -> io::Result<()> {
-        let synced_to = Some(self.rules.synced_to()).filter(|synced| *synced > self.log_end);
-        let following = bad.resumes_at.or(next_base).or(synced_to);
+        let synced_offset =
+            Some(self.rules.synced_offset()).filter(|synced| *synced > self.log_end_offset);
+        let following = bad.resumes_at.or(next_base).or(synced_offset);
         let mut bytes = vec![0; MARKER_BYTES.min(bad.bytes.end - bad.bytes.start) as usize];
         file.read_at(&mut bytes, bad.bytes.start)?;
-        if let Some(header) = bad.intact.and_then(|intact| self.restored(intact, following)) {
-            self.follow(&header, &bytes);
+        if let Some(header) = bad.intact.and_then(|intact| self.restore_header(intact, following)) {
+            self.track(&header, &bytes);
             let offsets = header.base_offset..header.last_offset().plus(1);
             self.add(self.finding(
                 segment,
@@ -207,30 +217,36 @@ impl Surveyor<'_> {
             ));
             return Ok(());
         }
-        let offsets = self.log_end..following.unwrap_or(self.log_end).max(self.log_end);
+        let offsets =
+            self.log_end_offset..following.unwrap_or(self.log_end_offset).max(self.log_end_offset);
         let mut finding = self.finding(segment, bad.bytes.clone(), offsets, Kind::Invalid, cause);
         finding.markers = self.aborts_in(segment, &finding.offsets)?;
         let len = bad.bytes.end - bad.bytes.start;
         if finding.markers.is_empty() && len == MARKER_BYTES && finding.loses_records() {
-            finding.markers.extend(self.commit_in(&bytes).map(|marker| (self.log_end, marker)));
+            finding
+                .markers
+                .extend(self.commit_in(&bytes).map(|marker| (self.log_end_offset, marker)));
         }
         self.add(finding);
         Ok(())
     }
 
     /// Restores the header of an intact batch, if its neighbours determine its offsets.
-    fn restored(&self, intact: BatchHeader, following: Option<Offset>) -> Option<BatchHeader> {
+    fn restore_header(
+        &self,
+        intact: BatchHeader,
+        following: Option<Offset>,
+    ) -> Option<BatchHeader> {
         let step = intact.partition_leader_epoch.get().saturating_sub(self.leader_epoch.get());
         let intact = match (0..=EPOCH_STEP_MAX).contains(&step) {
             true => intact,
             false => BatchHeader { partition_leader_epoch: self.leader_epoch, ..intact },
         };
-        let contiguous = BatchHeader { base_offset: self.log_end, ..intact };
+        let contiguous = BatchHeader { base_offset: self.log_end_offset, ..intact };
         match following {
             Some(next) if contiguous.last_offset().plus(1) == next => Some(contiguous),
-            Some(next) => {
-                Some(intact).filter(|it| it.base_offset >= self.log_end && it.last_offset() < next)
-            }
+            Some(next) => Some(intact)
+                .filter(|it| it.base_offset >= self.log_end_offset && it.last_offset() < next),
             None => Some(contiguous),
         }
     }
@@ -241,7 +257,7 @@ impl Surveyor<'_> {
         &self,
         base: Offset,
         offsets: &Range<Offset>,
-    ) -> io::Result<Vec<(Offset, Marker)>> {
+    ) -> io::Result<Vec<(Offset, TransactionMarker)>> {
         let path = self.directory.join(file_name(base, FileKind::TransactionIndex));
         let bytes = self.files.read(&path)?.unwrap_or_default();
         let entries = aborted_index::decode(&bytes, base).unwrap_or_default();
@@ -249,7 +265,7 @@ impl Surveyor<'_> {
         let abort = lost.filter_map(|entry| {
             // An aborted transaction that starts later is a different one.
             let (epoch, first) = *self.open.get(&entry.producer_id)?;
-            let marker = marker(entry.producer_id, epoch, Outcome::Abort);
+            let marker = marker(entry.producer_id, epoch, TransactionResult::Abort);
             (entry.first_offset <= first).then_some((entry.last_offset, marker))
         });
         // Only a producer's first abort ends its open transaction.
@@ -259,15 +275,15 @@ impl Surveyor<'_> {
 
     /// Recognizes a corrupt marker as a commit by its own bytes; the transaction index lists no
     /// abort for it.
-    fn commit_in(&self, bytes: &[u8]) -> Option<Marker> {
+    fn commit_in(&self, bytes: &[u8]) -> Option<TransactionMarker> {
         let header = BatchHeader::parse(bytes)?;
         let (epoch, _) = *self.open.get(&header.producer_id)?;
-        let is_commit = read_marker(&header, bytes)?.outcome == Outcome::Commit;
-        is_commit.then(|| marker(header.producer_id, epoch, Outcome::Commit))
+        let is_commit = read_marker(&header, bytes)?.outcome == TransactionResult::Commit;
+        is_commit.then(|| marker(header.producer_id, epoch, TransactionResult::Commit))
     }
 
-    fn missing(&mut self, up_to: Offset, cause: &str) -> io::Result<()> {
-        let (base, offsets) = (self.log_end, self.log_end..up_to);
+    fn add_missing(&mut self, up_to: Offset, cause: &str) -> io::Result<()> {
+        let (base, offsets) = (self.log_end_offset, self.log_end_offset..up_to);
         let mut finding = self.finding(base, 0..0, offsets, Kind::Missing, cause.to_owned());
         // In a compacted log the lost segment may begin after a gap.
         let lost = self.orphan_below(up_to).unwrap_or(base);
@@ -278,7 +294,7 @@ impl Surveyor<'_> {
 
     /// The first index without a `.log` from the log end offset up to `end`.
     fn orphan_below(&self, end: Offset) -> Option<Offset> {
-        self.orphans.range(self.log_end..).next().copied().filter(|base| *base < end)
+        self.orphans.range(self.log_end_offset..).next().copied().filter(|base| *base < end)
     }
 
     fn finding(
@@ -310,13 +326,18 @@ impl Surveyor<'_> {
             finding.transactions_in_doubt = self.open.keys().copied().collect();
             self.first_loss.get_or_insert(self.findings.len());
         }
-        self.log_end = finding.offsets.end;
+        self.log_end_offset = finding.offsets.end;
         self.findings.push(finding);
     }
 }
 
 /// Uses coordinator epoch 0, so that the marker fences no coordinator.
-fn marker(id: ProducerId, epoch: ProducerEpoch, outcome: Outcome) -> Marker {
+fn marker(id: ProducerId, epoch: ProducerEpoch, outcome: TransactionResult) -> TransactionMarker {
     let producer = ProducerIdAndEpoch { id, epoch };
-    Marker { producer, outcome, coordinator_epoch: 0, version: TransactionVersion::default() }
+    TransactionMarker {
+        producer,
+        outcome,
+        coordinator_epoch: 0,
+        version: TransactionVersion::default(),
+    }
 }

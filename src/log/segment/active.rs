@@ -4,9 +4,9 @@
 use std::io;
 use std::sync::Arc;
 
-use super::header_scan::{BatchStart, StartScan};
+use super::header_scan::{HeaderScan, LocatedBatch};
 use super::index::{EntryCounts, SegmentIndex};
-use super::txn_index::writer::AbortedWriter;
+use super::txn_index::writer::TxnIndexWriter;
 use super::{FileKind, LargestTimestamp, Segment};
 use crate::config::TopicSettings;
 use crate::env::File;
@@ -18,9 +18,9 @@ use crate::log::format::time_index::TimeEntry;
 use crate::types::{Offset, Timestamp};
 
 /// The first preallocation, made once a segment has grown to this size.
-const RESERVE_BYTES_MIN: u64 = 64 << 10;
+const PREALLOCATE_BYTES_MIN: u64 = 64 << 10;
 /// The largest preallocation step.
-const RESERVE_BYTES_MAX: u64 = 32 << 20;
+const PREALLOCATE_BYTES_MAX: u64 = 32 << 20;
 /// Index entries are written once this many are pending: every 4 MiB of log with the default
 /// interval.
 const UNSAVED_ENTRIES_MAX: usize = 1024;
@@ -39,19 +39,19 @@ pub(in crate::log) struct ActiveSegment {
     log: Option<Arc<dyn File>>,
     /// The `.log` exists on disk.
     created: bool,
-    reserved_to: u64,
-    reserve_step: u64,
+    preallocated_to: u64,
+    preallocate_step: u64,
     bytes_since_entry: u64,
     /// Timestamp of the newest time index entry, −1 for none.
     last_time_entry: Timestamp,
     /// Max timestamp of the first batch, once known; time-based rolling is measured from it.
     first_timestamp: Option<Timestamp>,
-    begun: Timestamp,
+    started_at: Timestamp,
     jitter_ms: i64,
     saved: EntryCounts,
     /// Batches were appended since the index files were last completed.
     dirty: bool,
-    pub(in crate::log) aborted: AbortedWriter,
+    pub(in crate::log) txn_index: TxnIndexWriter,
 }
 
 /// The initial state of a segment that becomes active.
@@ -66,19 +66,19 @@ pub(in crate::log) struct ActiveState {
     /// The `.log` exists on disk.
     pub(in crate::log) created: bool,
     /// When the segment was created or opened.
-    pub(in crate::log) begun: Timestamp,
+    pub(in crate::log) started_at: Timestamp,
 }
 
 impl ActiveState {
     /// The state of a segment without batches or files.
-    pub(in crate::log) fn empty(base: Offset, begun: Timestamp) -> Self {
+    pub(in crate::log) fn empty(base_offset: Offset, started_at: Timestamp) -> Self {
         Self {
             position: 0,
-            largest: LargestTimestamp::none(base),
+            largest: LargestTimestamp::none(base_offset),
             last_time_entry: Timestamp::NONE,
             saved: EntryCounts::default(),
             created: false,
-            begun,
+            started_at,
         }
     }
 }
@@ -94,14 +94,14 @@ pub(in crate::log) struct UnsavedEntries {
 
 /// The fields of a batch that rolling and indexing need.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::log) struct Incoming {
+pub(in crate::log) struct IncomingBatch {
     pub(in crate::log) size: u64,
     pub(in crate::log) last_offset: Offset,
     pub(in crate::log) max_timestamp: Timestamp,
 }
 
-impl From<&BatchStart> for Incoming {
-    fn from(start: &BatchStart) -> Self {
+impl From<&LocatedBatch> for IncomingBatch {
+    fn from(start: &LocatedBatch) -> Self {
         Self {
             size: start.size,
             last_offset: start.last_offset,
@@ -124,21 +124,21 @@ impl ActiveSegment {
             largest: state.largest,
             log: None,
             created: state.created,
-            reserved_to: state.position,
-            reserve_step: RESERVE_BYTES_MIN,
+            preallocated_to: state.position,
+            preallocate_step: PREALLOCATE_BYTES_MIN,
             bytes_since_entry: 0,
             last_time_entry: state.last_time_entry,
             first_timestamp: None,
-            begun: state.begun,
+            started_at: state.started_at,
             jitter_ms: jitter(settings, random),
             saved: state.saved,
             dirty: false,
-            aborted: AbortedWriter::default(),
+            txn_index: TxnIndexWriter::default(),
         }
     }
 
     /// True if the `.log` must be created before the next append.
-    pub(in crate::log) fn is_unborn(&self) -> bool {
+    pub(in crate::log) fn lacks_log_file(&self) -> bool {
         !self.created
     }
 
@@ -156,7 +156,7 @@ impl ActiveSegment {
     pub(in crate::log) fn log(&mut self) -> io::Result<&Arc<dyn File>> {
         if self.log.is_none() {
             let files = &self.segment.files;
-            self.aborted.wake(files)?;
+            self.txn_index.reopen_if_unsynced(files)?;
             let file =
                 if self.created { files.open(FileKind::Log) } else { files.create(FileKind::Log) };
             self.log = Some(file?);
@@ -167,9 +167,9 @@ impl ActiveSegment {
 
     /// True if the segment must be rolled before this batch (Kafka's `LogSegment.shouldRoll`). May
     /// read the first batch.
-    pub(in crate::log) fn must_roll(
+    pub(in crate::log) fn should_roll(
         &mut self,
-        incoming: &Incoming,
+        incoming: &IncomingBatch,
         settings: &TopicSettings,
         now: Timestamp,
     ) -> io::Result<bool> {
@@ -185,9 +185,10 @@ impl ActiveSegment {
     }
 
     /// True if the batch's position and relative offset fit the 31 bits of an index entry.
-    pub(in crate::log) fn can_index(&self, incoming: &Incoming) -> bool {
-        let reach = incoming.last_offset.get().saturating_sub(self.segment.base.get());
-        self.position + incoming.size <= i32::MAX as u64 && reach <= i64::from(i32::MAX)
+    pub(in crate::log) fn can_index(&self, incoming: &IncomingBatch) -> bool {
+        let relative_offset =
+            incoming.last_offset.get().saturating_sub(self.segment.base_offset.get());
+        self.position + incoming.size <= i32::MAX as u64 && relative_offset <= i64::from(i32::MAX)
     }
 
     fn is_too_old(
@@ -197,12 +198,12 @@ impl ActiveSegment {
         now: Timestamp,
     ) -> io::Result<bool> {
         let first = self.first_timestamp()?;
-        let waited_ms = if first.get() >= 0 {
+        let age_ms = if first.get() >= 0 {
             incoming.get().saturating_sub(first.get())
         } else {
-            now.get().saturating_sub(self.begun.get())
+            now.get().saturating_sub(self.started_at.get())
         };
-        Ok(waited_ms > segment_ms(settings) - self.jitter_ms)
+        Ok(age_ms > segment_ms(settings) - self.jitter_ms)
     }
 
     fn index_is_full(&self, settings: &TopicSettings) -> bool {
@@ -218,7 +219,7 @@ impl ActiveSegment {
             return Ok(known);
         }
         let first =
-            StartScan::new(self.segment.files.open(FileKind::Log)?, 0, self.position).next()?;
+            HeaderScan::new(self.segment.files.open(FileKind::Log)?, 0, self.position).next()?;
         let timestamp = first.map_or(Timestamp::NONE, |start| start.max_timestamp);
         Ok(*self.first_timestamp.insert(timestamp))
     }
@@ -226,46 +227,46 @@ impl ActiveSegment {
     /// Preallocates space ahead of the next `size` bytes, in steps that grow with the segment.
     /// Writes into preallocated space are 1.4 times (64 KiB) to 20 times (1 MiB) cheaper. Best
     /// effort: a full disk is detected by the write itself.
-    pub(in crate::log) fn reserve(&mut self, size: u64, settings: &TopicSettings) {
+    pub(in crate::log) fn preallocate(&mut self, size: u64, settings: &TopicSettings) {
         let end = self.position + size;
-        if end <= self.reserved_to || end < RESERVE_BYTES_MIN {
+        if end <= self.preallocated_to || end < PREALLOCATE_BYTES_MIN {
             return;
         }
         let segment_bytes = u64::try_from(settings.segment_bytes).unwrap_or(0);
-        let to = (end + self.reserve_step).min(segment_bytes.max(end));
-        self.reserve_step = (self.reserve_step * 2).min(RESERVE_BYTES_MAX);
+        let to = (end + self.preallocate_step).min(segment_bytes.max(end));
+        self.preallocate_step = (self.preallocate_step * 2).min(PREALLOCATE_BYTES_MAX);
         if let Some(log) = &self.log {
-            let from = self.reserved_to.max(self.position);
+            let from = self.preallocated_to.max(self.position);
             // A failure is not retried before the next step.
             let _ = log.reserve(from, to - from);
-            self.reserved_to = to;
+            self.preallocated_to = to;
         }
     }
 
     /// Releases preallocated space by truncating the file after the last complete batch.
-    pub(in crate::log) fn release_reserve(&mut self) -> io::Result<()> {
+    pub(in crate::log) fn release_preallocated(&mut self) -> io::Result<()> {
         if let Some(log) = &self.log
-            && self.reserved_to > self.position
+            && self.preallocated_to > self.position
         {
             log.set_len(self.position)?;
-            self.reserved_to = self.position;
+            self.preallocated_to = self.position;
         }
         Ok(())
     }
 
     /// Releases space that a previous run preallocated, which the file's length does not show.
-    pub(in crate::log) fn release_earlier_reserve(&self) -> io::Result<()> {
-        if self.position < RESERVE_BYTES_MIN {
+    pub(in crate::log) fn release_previous_preallocation(&self) -> io::Result<()> {
+        if self.position < PREALLOCATE_BYTES_MIN {
             return Ok(());
         }
         self.segment.files.open(FileKind::Log)?.set_len(self.position)
     }
 
     /// Truncates whatever a failed write left after the last complete batch.
-    pub(in crate::log) fn cut_failed_write(&mut self) -> io::Result<()> {
-        self.reserved_to = self.position;
-        self.reserve_step = RESERVE_BYTES_MIN;
-        self.aborted.cut()?;
+    pub(in crate::log) fn truncate_failed_write(&mut self) -> io::Result<()> {
+        self.preallocated_to = self.position;
+        self.preallocate_step = PREALLOCATE_BYTES_MIN;
+        self.txn_index.truncate_uncommitted()?;
         match &self.log {
             Some(log) => log.set_len(self.position),
             None => Ok(()),
@@ -274,7 +275,11 @@ impl ActiveSegment {
 
     /// Accounts for an appended batch: adds index entries at the same points as Kafka, and advances
     /// the position.
-    pub(in crate::log) fn written(&mut self, batch: &Incoming, settings: &TopicSettings) {
+    pub(in crate::log) fn record_append(
+        &mut self,
+        batch: &IncomingBatch,
+        settings: &TopicSettings,
+    ) {
         if batch.max_timestamp > self.largest.timestamp {
             self.largest =
                 LargestTimestamp { timestamp: batch.max_timestamp, offset: batch.last_offset };
@@ -338,13 +343,13 @@ impl ActiveSegment {
     /// If many index entries are in memory and all are written, switches to a [`Segment`] that
     /// reads them from the files. Returns true if it did; the caller must then publish the new
     /// segment.
-    pub(in crate::log) fn forget_saved_entries(&mut self) -> bool {
+    pub(in crate::log) fn evict_saved_entries(&mut self) -> bool {
         let old = &self.segment;
         if old.index.len_in_memory() < ENTRIES_IN_MEMORY_MAX || old.index.counts() != self.saved {
             return false;
         }
-        let index = Arc::new(SegmentIndex::new(old.base, self.saved));
-        let new = Segment::new(old.base, Arc::clone(&old.files), index, old.sealed_len);
+        let index = Arc::new(SegmentIndex::new(old.base_offset, self.saved));
+        let new = Segment::new(old.base_offset, Arc::clone(&old.files), index, old.sealed_len);
         self.segment = Arc::new(new.inheriting(old));
         true
     }
@@ -360,11 +365,11 @@ impl ActiveSegment {
 
     /// Resets the state after a move to a future log, whose files have all index entries and no
     /// preallocated space.
-    pub(in crate::log) fn moved(&mut self) {
+    pub(in crate::log) fn reset_after_move(&mut self) {
         self.log = None;
-        self.aborted = AbortedWriter::default();
-        self.reserved_to = self.position;
-        self.reserve_step = RESERVE_BYTES_MIN;
+        self.txn_index = TxnIndexWriter::default();
+        self.preallocated_to = self.position;
+        self.preallocate_step = PREALLOCATE_BYTES_MIN;
         self.saved = self.segment.index.counts();
     }
 
@@ -377,26 +382,26 @@ impl ActiveSegment {
 
     /// Writes the next transaction index entry, which is then either committed or truncated.
     pub(in crate::log) fn write_aborted(&mut self, entry: &AbortedEntry) -> io::Result<()> {
-        self.aborted.write(&self.segment.files, entry)
+        self.txn_index.write(&self.segment.files, entry)
     }
 
     /// Commits that entry, once its marker is in the log.
-    pub(in crate::log) fn keep_aborted(&mut self, entry: &AbortedEntry) {
-        self.aborted.keep();
+    pub(in crate::log) fn commit_aborted(&mut self, entry: &AbortedEntry) {
+        self.txn_index.commit();
         self.segment.add_aborted(entry);
     }
 
     /// Releases preallocated space and closes the files until they are needed again.
-    pub(in crate::log) fn rest(&mut self) -> io::Result<()> {
-        self.release_reserve()?;
+    pub(in crate::log) fn release_files(&mut self) -> io::Result<()> {
+        self.release_preallocated()?;
         self.log = None;
-        self.aborted.rest();
+        self.txn_index.close();
         self.segment.files.close();
         Ok(())
     }
 
     /// Closes files that were opened temporarily while the segment is idle.
-    pub(in crate::log) fn close_if_resting(&self) {
+    pub(in crate::log) fn close_if_idle(&self) {
         if self.log.is_none() {
             self.segment.files.close();
         }
@@ -405,7 +410,7 @@ impl ActiveSegment {
     /// Completes the files for a roll or shutdown. Returns the files to sync.
     pub(in crate::log) fn finish(&mut self) -> io::Result<Vec<Arc<dyn File>>> {
         self.push_time_entry();
-        self.release_reserve()?;
+        self.release_preallocated()?;
         let indexes = self.save_index()?;
         let mut files = self.finish_log()?;
         files.extend(indexes);
@@ -415,15 +420,15 @@ impl ActiveSegment {
 
     /// The part of [`ActiveSegment::finish`] that needs no disk space. Returns the files to sync.
     pub(in crate::log) fn finish_log(&mut self) -> io::Result<Vec<Arc<dyn File>>> {
-        self.release_reserve()?;
+        self.release_preallocated()?;
         let mut files = vec![Arc::clone(self.log()?)];
-        files.extend(self.aborted.take_unsynced().map(|aborted| aborted.file));
+        files.extend(self.txn_index.take_unsynced().map(|aborted| aborted.file));
         Ok(files)
     }
 
     /// Records that the index files were deleted. All entries must be in memory; they are rewritten
     /// later.
-    pub(in crate::log) fn forget_index_files(&mut self) {
+    pub(in crate::log) fn mark_indexes_deleted(&mut self) {
         self.segment.files.close();
         self.log = None;
         self.saved = EntryCounts::default();
@@ -435,19 +440,19 @@ impl ActiveSegment {
     pub(in crate::log) fn sealed(&self) -> Segment {
         self.sealed_with(match self.dirty {
             true => Arc::clone(&self.segment.index),
-            false => Arc::new(SegmentIndex::new(self.segment.base, self.saved)),
+            false => Arc::new(SegmentIndex::new(self.segment.base_offset, self.saved)),
         })
     }
 
     /// As [`ActiveSegment::sealed`], after the time index was deleted.
     pub(in crate::log) fn sealed_without_time_index(&self) -> Segment {
         let counts = EntryCounts { times: 0, ..self.saved };
-        self.sealed_with(Arc::new(SegmentIndex::new(self.segment.base, counts)))
+        self.sealed_with(Arc::new(SegmentIndex::new(self.segment.base_offset, counts)))
     }
 
     fn sealed_with(&self, index: Arc<SegmentIndex>) -> Segment {
         let files = Arc::clone(&self.segment.files);
-        Segment::sealed(self.segment.base, files, index, self.position, self.largest)
+        Segment::sealed(self.segment.base_offset, files, index, self.position, self.largest)
             .inheriting(&self.segment)
     }
 }

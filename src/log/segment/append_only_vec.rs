@@ -16,12 +16,12 @@ type Bucket = Box<[AtomicU64]>;
 
 /// Only one thread may push at a time. Concurrent pushes would lose words, but are memory-safe.
 #[derive(Debug, Default)]
-pub(in crate::log) struct AppendOnlyWords {
+pub(in crate::log) struct AppendOnlyVec {
     buckets: OnceLock<Box<[OnceLock<Bucket>; BUCKETS]>>,
     len: AtomicUsize,
 }
 
-impl AppendOnlyWords {
+impl AppendOnlyVec {
     pub(in crate::log) fn len(&self) -> usize {
         self.len.load(Ordering::Acquire)
     }
@@ -30,7 +30,7 @@ impl AppendOnlyWords {
     pub(in crate::log) fn push<const N: usize>(&self, words: [u64; N]) {
         let len = self.len.load(Ordering::Relaxed);
         for (at, word) in (len..).zip(words) {
-            let (bucket, slot) = place(at);
+            let (bucket, slot) = locate(at);
             let buckets = self.buckets.get_or_init(Box::default);
             let bucket = buckets[bucket].get_or_init(|| new_bucket(FIRST_BUCKET << bucket));
             bucket[slot].store(word, Ordering::Relaxed);
@@ -42,7 +42,7 @@ impl AppendOnlyWords {
     /// If `at` is not below [`AppendOnlyVec::len`].
     pub(in crate::log) fn get(&self, at: usize) -> u64 {
         assert!(at < self.len());
-        let (bucket, slot) = place(at);
+        let (bucket, slot) = locate(at);
         let buckets = self.buckets.get().expect("there is a word, so there are buckets");
         let bucket =
             buckets[bucket].get().expect("a bucket is allocated before the length covers it");
@@ -55,7 +55,7 @@ fn new_bucket(len: usize) -> Bucket {
 }
 
 /// Returns the bucket of index `at` and the slot within it.
-fn place(at: usize) -> (usize, usize) {
+fn locate(at: usize) -> (usize, usize) {
     let shifted = at + FIRST_BUCKET;
     let bucket = shifted.ilog2() - FIRST_BUCKET.ilog2();
     (bucket as usize, shifted - (FIRST_BUCKET << bucket))
@@ -66,8 +66,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_keep_their_places_across_buckets() {
-        let words = AppendOnlyWords::default();
+    fn words_keep_their_indexes_across_buckets() {
+        let words = AppendOnlyVec::default();
         for n in 0..1_000_u64 {
             words.push([n, n * n]);
         }
@@ -79,11 +79,11 @@ mod tests {
     }
 
     #[test]
-    fn buckets_join_without_gap() {
-        assert_eq!(place(0), (0, 0));
-        assert_eq!(place(15), (0, 15));
-        assert_eq!(place(16), (1, 0));
-        assert_eq!(place(47), (1, 31));
-        assert_eq!(place(48), (2, 0));
+    fn buckets_are_contiguous() {
+        assert_eq!(locate(0), (0, 0));
+        assert_eq!(locate(15), (0, 15));
+        assert_eq!(locate(16), (1, 0));
+        assert_eq!(locate(47), (1, 31));
+        assert_eq!(locate(48), (2, 0));
     }
 }

@@ -31,7 +31,7 @@ impl BatchReader {
     }
 
     /// Sets the read size. A larger batch is still read whole.
-    pub(in crate::log) fn reading(self, read_bytes: usize) -> Self {
+    pub(in crate::log) fn with_read_bytes(self, read_bytes: usize) -> Self {
         Self { read_bytes, ..self }
     }
 

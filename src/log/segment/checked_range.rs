@@ -7,9 +7,9 @@ use parking_lot::Mutex;
 /// A single range of offsets or positions that grows as a reader advances, so that the next reader
 /// can skip the check.
 #[derive(Debug, Default)]
-pub(in crate::log) struct Stretch<T>(Mutex<Range<T>>);
+pub(in crate::log) struct CheckedRange<T>(Mutex<Range<T>>);
 
-impl<T: Copy + Ord> Stretch<T> {
+impl<T: Copy + Ord> CheckedRange<T> {
     pub(in crate::log) fn empty_at(point: T) -> Self {
         Self(Mutex::new(point..point))
     }
@@ -36,13 +36,13 @@ mod tests {
     use crate::types::Offset;
 
     #[test]
-    fn a_stretch_covers_nothing_that_was_skipped() {
+    fn a_skipped_range_is_not_covered() {
         let range = |from, to| Offset::new(from)..Offset::new(to);
         for order in [[(0, 5), (5, 9), (10, 20)], [(10, 20), (5, 9), (0, 5)]] {
-            let stretch = Stretch::empty_at(Offset::NONE);
-            order.into_iter().for_each(|(from, to)| stretch.add(range(from, to)));
-            assert!(stretch.covers(&range(0, 9)));
-            assert!(!stretch.covers(&range(9, 10)));
+            let checked = CheckedRange::empty_at(Offset::NONE);
+            order.into_iter().for_each(|(from, to)| checked.add(range(from, to)));
+            assert!(checked.covers(&range(0, 9)));
+            assert!(!checked.covers(&range(9, 10)));
         }
     }
 }

@@ -9,7 +9,7 @@ use std::io;
 use std::ops::Range;
 
 use super::access::Access;
-use super::header_scan::{BatchStart, StartScan};
+use super::header_scan::{HeaderScan, LocatedBatch};
 use crate::env::File;
 use crate::log::codec::batch::MAGIC_V2;
 use crate::types::Offset;
@@ -50,7 +50,7 @@ pub(in crate::log) enum Gaps {
 /// The batches of a segment in order. Continues after a corrupt one if its end is known.
 #[derive(Debug)]
 pub(in crate::log) struct CheckedScan {
-    scan: StartScan,
+    scan: HeaderScan,
     /// The offsets that the remaining batches may have.
     remaining: Range<Offset>,
     gaps: Gaps,
@@ -61,7 +61,7 @@ impl CheckedScan {
     /// `scan` must be at the start of a segment that holds `offsets`, or at a confirmed index
     /// entry.
     pub(in crate::log) fn new(
-        mut scan: StartScan,
+        mut scan: HeaderScan,
         mut offsets: Range<Offset>,
         gaps: Gaps,
     ) -> io::Result<Self> {
@@ -73,12 +73,14 @@ impl CheckedScan {
         Ok(Self { scan, remaining: offsets, gaps, is_at_end: false })
     }
 
-    pub(in crate::log) fn inner(&mut self) -> &mut StartScan {
+    pub(in crate::log) fn inner(&mut self) -> &mut HeaderScan {
         &mut self.scan
     }
 
     /// Returns the next batch or its corruption; `None` at the end.
-    pub(in crate::log) fn next(&mut self) -> io::Result<Option<Result<BatchStart, CorruptBatch>>> {
+    pub(in crate::log) fn next(
+        &mut self,
+    ) -> io::Result<Option<Result<LocatedBatch, CorruptBatch>>> {
         // Bytes after the last offset of a segment, such as preallocated zeros, hide nothing.
         if self.is_at_end || self.remaining.is_empty() || self.scan.is_at_end() {
             return Ok(None);
@@ -90,7 +92,7 @@ impl CheckedScan {
             return corrupt("its length or magic is invalid");
         };
         let following = self.scan.peek()?;
-        if !self.fits(&batch, following.as_ref()) {
+        if !self.is_consistent(&batch, following.as_ref()) {
             if !self.has_valid_checksum(&batch)? {
                 self.is_at_end = following.is_none_or(|next| !self.is_within(&next));
                 return corrupt("its length or its content is damaged");
@@ -109,7 +111,7 @@ impl CheckedScan {
     pub(in crate::log) fn find(
         &mut self,
         offset: Offset,
-    ) -> io::Result<Option<Result<BatchStart, CorruptBatch>>> {
+    ) -> io::Result<Option<Result<LocatedBatch, CorruptBatch>>> {
         let mut corrupt = None;
         while let Some(next) = self.next()? {
             match next {
@@ -124,13 +126,13 @@ impl CheckedScan {
         Ok(corrupt.map(Err))
     }
 
-    fn is_within(&self, batch: &BatchStart) -> bool {
+    fn is_within(&self, batch: &LocatedBatch) -> bool {
         (self.remaining.start..=batch.last_offset).contains(&batch.base_offset)
             && batch.last_offset < self.remaining.end
     }
 
     /// True if the headers alone confirm the offsets and the length of `batch`.
-    fn fits(&self, batch: &BatchStart, following: Option<&BatchStart>) -> bool {
+    fn is_consistent(&self, batch: &LocatedBatch, following: Option<&LocatedBatch>) -> bool {
         let next_offset = match following {
             Some(next) => next.base_offset,
             None if self.scan.is_at_end() => self.remaining.end,
@@ -143,7 +145,7 @@ impl CheckedScan {
             && (may_skip || next_offset == batch.last_offset.plus(1))
     }
 
-    fn has_valid_checksum(&self, batch: &BatchStart) -> io::Result<bool> {
+    fn has_valid_checksum(&self, batch: &LocatedBatch) -> io::Result<bool> {
         match self.scan.access() {
             Access::Blocking => has_valid_checksum(self.scan.file().as_ref(), batch),
             Access::Cached => Err(io::ErrorKind::WouldBlock.into()),
@@ -152,7 +154,10 @@ impl CheckedScan {
 }
 
 /// Verifies the checksum of a batch, reading it in chunks. Blocks.
-pub(in crate::log) fn has_valid_checksum(file: &dyn File, batch: &BatchStart) -> io::Result<bool> {
+pub(in crate::log) fn has_valid_checksum(
+    file: &dyn File,
+    batch: &LocatedBatch,
+) -> io::Result<bool> {
     let is_v2 = batch.header.is_some_and(|header| header.magic == MAGIC_V2);
     // In both formats the checksum covers everything after its own field.
     let mut position = batch.position + if is_v2 { 17 } else { 12 };

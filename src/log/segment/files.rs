@@ -32,7 +32,7 @@ pub(in crate::log) enum FileKind {
 
 impl FileKind {
     /// The files that belong to a segment, with the `.log` first.
-    pub(in crate::log) const OF_A_SEGMENT: [Self; 4] =
+    pub(in crate::log) const SEGMENT_FILES: [Self; 4] =
         [Self::Log, Self::OffsetIndex, Self::TimeIndex, Self::TransactionIndex];
     pub(in crate::log) const ALL: [Self; 5] =
         [Self::Log, Self::OffsetIndex, Self::TimeIndex, Self::TransactionIndex, Self::Snapshot];
@@ -49,21 +49,21 @@ impl FileKind {
 }
 
 /// The name of a segment file: the base offset in twenty digits, and the extension.
-pub(in crate::log) fn file_name(base: Offset, kind: FileKind) -> String {
+pub(in crate::log) fn file_name(base_offset: Offset, kind: FileKind) -> String {
     // `{:020}` pads one zero at a time, which was 5% of the time to open a log.
     const ZEROS: &str = "00000000000000000000";
-    let digits = base.get().to_string();
+    let digits = base_offset.get().to_string();
     [&ZEROS[digits.len()..], &digits, ".", kind.extension()].concat()
 }
 
 /// Parses the base offset at the start of a segment file's name.
-pub(in crate::log) fn base_of(name: &String) -> Option<Offset> {
+pub(in crate::log) fn base_offset_of(name: &String) -> Option<Offset> {
     let digits = name.get(..20)?;
     let named =
         digits.bytes().all(|b| b.is_ascii_digit()) && name.as_bytes().get(20) == Some(&b'.');
-    let base = digits.parse().ok().filter(|_| named).map(Offset::new)?;
-    debug_assert!(name.starts_with(&file_name(base, FileKind::Log)[..20]));
-    Some(base)
+    let base_offset = digits.parse().ok().filter(|_| named).map(Offset::new)?;
+    debug_assert!(name.starts_with(&file_name(base_offset, FileKind::Log)[..20]));
+    Some(base_offset)
 }
 
 /// The suffix that follows the extension in the names of a segment's files.
@@ -81,7 +81,7 @@ pub(in crate::log) enum Suffix {
 }
 
 impl Suffix {
-    pub(in crate::log) const fn text(self) -> &'static str {
+    pub(in crate::log) const fn as_str(self) -> &'static str {
         match self {
             Self::None => "",
             Self::Cleaned => ".cleaned",
@@ -94,13 +94,13 @@ impl Suffix {
 /// The files of one segment, opened on first use.
 #[derive(Debug)]
 pub(in crate::log) struct SegmentFiles {
-    files: Arc<dyn FileSystem>,
-    base: Offset,
+    file_system: Arc<dyn FileSystem>,
+    base_offset: Offset,
     /// A number that is unique in this run for a segment that the cleaner wrote, and 0 for others.
     /// Several such segments can succeed each other at one base offset, and when both are deleted,
     /// readers of the older one must not find the files of the newer one.
     cleaned: u64,
-    opened: Mutex<Opened>,
+    opened: Mutex<OpenFiles>,
     pub(in crate::log) findings: Findings,
 }
 
@@ -109,7 +109,7 @@ static CLEANED: AtomicU64 = AtomicU64::new(0);
 
 /// The location of a segment's files and their open descriptors.
 #[derive(Debug)]
-pub(in crate::log) struct Opened {
+pub(in crate::log) struct OpenFiles {
     /// Changes when the log moves to another log directory.
     directory: Arc<Path>,
     /// The current suffix of the file names.
@@ -126,21 +126,21 @@ impl SegmentFiles {
     pub(in crate::log) fn new(
         files: Arc<dyn FileSystem>,
         directory: Arc<Path>,
-        base: Offset,
+        base_offset: Offset,
     ) -> Self {
-        let opened = Mutex::new(Opened::closed(directory, Suffix::None));
-        Self { files, base, cleaned: 0, opened, findings: Findings::default() }
+        let opened = Mutex::new(OpenFiles::closed(directory, Suffix::None));
+        Self { file_system: files, base_offset, cleaned: 0, opened, findings: Findings::default() }
     }
 
     /// For a segment that the cleaner is about to write.
     pub(in crate::log) fn cleaned(
         files: Arc<dyn FileSystem>,
         directory: Arc<Path>,
-        base: Offset,
+        base_offset: Offset,
     ) -> Self {
-        let opened = Mutex::new(Opened::closed(directory, Suffix::Cleaned));
+        let opened = Mutex::new(OpenFiles::closed(directory, Suffix::Cleaned));
         let cleaned = CLEANED.fetch_add(1, Ordering::Relaxed) + 1;
-        Self { files, base, cleaned, opened, findings: Findings::default() }
+        Self { file_system: files, base_offset, cleaned, opened, findings: Findings::default() }
     }
 
     /// The current path of a file.
@@ -150,12 +150,12 @@ impl SegmentFiles {
     }
 
     /// Blocks all opens until the guard is dropped.
-    pub(in crate::log) fn hold(&self) -> MutexGuard<'_, Opened> {
+    pub(in crate::log) fn lock(&self) -> MutexGuard<'_, OpenFiles> {
         self.opened.lock()
     }
 
-    fn path_with(&self, kind: FileKind, opened: &Opened, suffix: Suffix) -> PathBuf {
-        let (name, suffix_text) = (file_name(self.base, kind), suffix.text());
+    fn path_with(&self, kind: FileKind, opened: &OpenFiles, suffix: Suffix) -> PathBuf {
+        let (name, suffix_text) = (file_name(self.base_offset, kind), suffix.as_str());
         opened.directory.join(match suffix {
             Suffix::Deleted if self.cleaned > 0 => format!("{name}.{}{suffix_text}", self.cleaned),
             _ => name + suffix_text,
@@ -201,11 +201,11 @@ impl SegmentFiles {
 
     /// Opens a file, and names it in the error if it is missing or a dangling symbolic link.
     fn open_existing(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        self.files.open(path, mode).map_err(|error| {
+        self.file_system.open(path, mode).map_err(|error| {
             if error.kind() != io::ErrorKind::NotFound {
                 return error;
             }
-            let target = self.files.link_target(path).ok().flatten();
+            let target = self.file_system.link_target(path).ok().flatten();
             let link = target.map(|target| format!(" is a symbolic link to {}", target.display()));
             let message = format!("{}{}: {error}", path.display(), link.unwrap_or_default());
             io::Error::new(error.kind(), message)
@@ -240,12 +240,12 @@ impl SegmentFiles {
 
     /// Opens a file for writing, creating it if necessary.
     pub(in crate::log) fn open_or_create(&self, kind: FileKind) -> io::Result<Arc<dyn File>> {
-        self.files.open(&self.path(kind), OpenMode::CreateOrKeep)
+        self.file_system.open(&self.path(kind), OpenMode::CreateOrKeep)
     }
 
     /// Creates a file, or truncates an existing one.
     pub(in crate::log) fn create(&self, kind: FileKind) -> io::Result<Arc<dyn File>> {
-        let file = self.files.open(&self.path(kind), OpenMode::CreateOrTruncate)?;
+        let file = self.file_system.open(&self.path(kind), OpenMode::CreateOrTruncate)?;
         if let Some(slot) = self.opened.lock().slot(kind) {
             *slot = Some(Arc::clone(&file));
         }
@@ -271,7 +271,7 @@ impl SegmentFiles {
         for kind in kinds {
             let (from, to) =
                 (self.path_with(*kind, &opened, opened.suffix), self.path_with(*kind, &opened, to));
-            match self.files.rename(&from, &to) {
+            match self.file_system.rename(&from, &to) {
                 Ok(()) => renamed.push(to),
                 Err(e) if e.kind() == io::ErrorKind::NotFound => {}
                 Err(e) => return Err(e),
@@ -284,14 +284,14 @@ impl SegmentFiles {
     /// Deletes the segment's files under their current names, except the producer snapshot.
     pub(in crate::log) fn remove(&self) -> io::Result<()> {
         self.close();
-        for kind in FileKind::OF_A_SEGMENT {
-            self.files.remove_if_there(&self.path(kind))?;
+        for kind in FileKind::SEGMENT_FILES {
+            self.file_system.remove_if_there(&self.path(kind))?;
         }
         Ok(())
     }
 }
 
-impl Opened {
+impl OpenFiles {
     fn closed(directory: Arc<Path>, suffix: Suffix) -> Self {
         Self {
             directory,

@@ -51,7 +51,7 @@ impl SegmentFiles {
     }
 
     /// Reports all past and future findings to the same [`Health`] as `other`.
-    pub(in crate::log) fn report_like(&self, other: &Self) {
+    pub(in crate::log) fn inherit_health(&self, other: &Self) {
         let health = other.findings.0.lock().health.clone();
         if let Some(health) = health {
             self.report_to(&health);
@@ -67,7 +67,7 @@ impl SegmentFiles {
 
     /// Returns false if the file has already been reported.
     fn add_finding(&self, kind: FileKind, problem: String) -> bool {
-        let file = self.subject(kind);
+        let file = self.relative_path(kind);
         let mut state = self.findings.0.lock();
         if state.problems.iter().any(|(known, _)| *known == kind) {
             return false;
@@ -82,11 +82,11 @@ impl SegmentFiles {
     /// Returns each damaged file with its problem.
     pub(in crate::log) fn findings(&self) -> Vec<(String, String)> {
         let problems = self.findings.0.lock().problems.clone();
-        problems.into_iter().map(|(kind, problem)| (self.subject(kind), problem)).collect()
+        problems.into_iter().map(|(kind, problem)| (self.relative_path(kind), problem)).collect()
     }
 
     /// `<partition>/<file>`.
-    fn subject(&self, kind: FileKind) -> String {
+    fn relative_path(&self, kind: FileKind) -> String {
         let path = self.path(kind);
         let log_directory = path.parent().and_then(Path::parent);
         let relative = log_directory.and_then(|parent| path.strip_prefix(parent).ok());

@@ -24,7 +24,7 @@ const HEADER_READ_BYTES: usize = 128;
 
 /// The position and header fields of a stored batch of any magic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::log) struct BatchStart {
+pub(in crate::log) struct LocatedBatch {
     /// The position in its file, or in the bytes it was parsed from.
     pub(in crate::log) position: u64,
     /// Bytes of the whole batch.
@@ -41,7 +41,7 @@ pub(in crate::log) struct BatchStart {
     pub(in crate::log) header: Option<BatchHeader>,
 }
 
-impl BatchStart {
+impl LocatedBatch {
     /// The position of the next batch.
     pub(in crate::log) fn end(&self) -> u64 {
         self.position + self.size
@@ -106,7 +106,7 @@ fn i64_at(bytes: &[u8], at: usize) -> Option<i64> {
 /// Iterates over the batch headers in a range of a file. Ends at the first incomplete or malformed
 /// batch.
 #[derive(Debug)]
-pub(in crate::log) struct StartScan {
+pub(in crate::log) struct HeaderScan {
     file: Arc<dyn File>,
     access: Access,
     position: u64,
@@ -118,7 +118,7 @@ pub(in crate::log) struct StartScan {
     skips_large_batches: bool,
 }
 
-impl StartScan {
+impl HeaderScan {
     /// Scans from `position`, which must be a batch boundary, to `end`.
     pub(in crate::log) fn new(file: Arc<dyn File>, position: u64, end: u64) -> Self {
         Self::with_access(Access::Blocking, file, position, end)
@@ -147,7 +147,7 @@ impl StartScan {
 
     /// As [`HeaderScan::new`], for data that is probably in the page cache: uses small reads, which
     /// skip most of a large batch.
-    pub(in crate::log) fn of_cached(file: Arc<dyn File>, position: u64, end: u64) -> Self {
+    pub(in crate::log) fn with_small_reads(file: Arc<dyn File>, position: u64, end: u64) -> Self {
         Self { block_len_max: BLOCK_BYTES_MIN, ..Self::new(file, position, end) }
     }
 
@@ -179,32 +179,32 @@ impl StartScan {
     }
 
     /// Returns the next header and advances past its batch.
-    pub(in crate::log) fn next(&mut self) -> io::Result<Option<BatchStart>> {
-        let start = self.peek()?;
-        if let Some(start) = &start {
-            self.position = start.end();
-            if self.skips_large_batches && start.size >= BLOCK_BYTES_MIN as u64 {
+    pub(in crate::log) fn next(&mut self) -> io::Result<Option<LocatedBatch>> {
+        let batch = self.peek()?;
+        if let Some(batch) = &batch {
+            self.position = batch.end();
+            if self.skips_large_batches && batch.size >= BLOCK_BYTES_MIN as u64 {
                 self.block_len = HEADER_READ_BYTES;
             }
         }
-        Ok(start)
+        Ok(batch)
     }
 
     /// Returns the next header without advancing.
-    pub(in crate::log) fn peek(&mut self) -> io::Result<Option<BatchStart>> {
+    pub(in crate::log) fn peek(&mut self) -> io::Result<Option<LocatedBatch>> {
         if self.is_at_end() {
             return Ok(None);
         }
-        if !self.holds((HEADER_LEN as u64).min(self.end - self.position) as usize) {
+        if !self.is_buffered((HEADER_LEN as u64).min(self.end - self.position) as usize) {
             self.read_block()?;
         }
         let from = (self.position - self.block_position) as usize;
-        let start =
-            self.block.get(from..).and_then(|bytes| BatchStart::parse(bytes, self.position));
-        Ok(start.filter(|start| start.end() <= self.end))
+        let batch =
+            self.block.get(from..).and_then(|bytes| LocatedBatch::parse(bytes, self.position));
+        Ok(batch.filter(|batch| batch.end() <= self.end))
     }
 
-    fn holds(&self, wanted: usize) -> bool {
+    fn is_buffered(&self, wanted: usize) -> bool {
         let block_end = self.block_position + self.block.len() as u64;
         self.position >= self.block_position && self.position + wanted as u64 <= block_end
     }

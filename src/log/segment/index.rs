@@ -7,7 +7,7 @@
 use std::io;
 
 use super::access::Access;
-use super::append_only_vec::AppendOnlyWords;
+use super::append_only_vec::AppendOnlyVec;
 use super::index_file::{IndexFile, read_entry};
 use crate::env::File;
 use crate::log::format::offset_index::{self, OffsetEntry, OffsetIndex};
@@ -24,19 +24,19 @@ pub(in crate::log) struct EntryCounts {
 /// Both indexes of a segment.
 #[derive(Debug)]
 pub(in crate::log) struct SegmentIndex {
-    base: Offset,
+    base_offset: Offset,
     on_disk: EntryCounts,
     /// Each word has the relative offset in its upper half and the position in its lower half.
-    offsets: AppendOnlyWords,
+    offsets: AppendOnlyVec,
     /// Two words per entry.
-    times: AppendOnlyWords,
+    times: AppendOnlyVec,
 }
 
 impl SegmentIndex {
     /// Creates an index whose existing entries are all on disk.
-    pub(in crate::log) fn new(base: Offset, on_disk: EntryCounts) -> Self {
+    pub(in crate::log) fn new(base_offset: Offset, on_disk: EntryCounts) -> Self {
         let (offsets, times) = Default::default();
-        Self { base, on_disk, offsets, times }
+        Self { base_offset, on_disk, offsets, times }
     }
 
     /// The number of entries on disk and in memory.
@@ -82,8 +82,9 @@ impl SegmentIndex {
         }
         let file = file()?;
         let read = |at| {
-            let entry = decode_offset_entry(file.entry(at)?, self.base)?;
-            let is_inside = entry.offset >= self.base && (1..len).contains(&entry.position.into());
+            let entry = decode_offset_entry(file.entry(at)?, self.base_offset)?;
+            let is_inside =
+                entry.offset >= self.base_offset && (1..len).contains(&entry.position.into());
             if is_inside { Ok(entry) } else { Err(io::Error::from(io::ErrorKind::InvalidData)) }
         };
         let after = partition_point(self.on_disk.offsets, |at| Ok(read(at)?.offset <= offset))?;
@@ -97,16 +98,16 @@ impl SegmentIndex {
         position: u64,
         file: impl FnOnce() -> io::Result<IndexFile>,
     ) -> io::Result<Option<OffsetEntry>> {
-        let in_front = |entry: OffsetEntry| u64::from(entry.position) < position;
+        let is_before = |entry: OffsetEntry| u64::from(entry.position) < position;
         let in_memory = self.offsets.len();
-        let at = partition_point(in_memory, |at| Ok(in_front(self.offset_in_memory(at))))?;
+        let at = partition_point(in_memory, |at| Ok(is_before(self.offset_in_memory(at))))?;
         let ceiling_in_memory = (at < in_memory).then(|| self.offset_in_memory(at));
         if at > 0 || self.on_disk.offsets == 0 {
             return Ok(ceiling_in_memory);
         }
         let file = file()?;
-        let read = |at| decode_offset_entry(file.entry(at)?, self.base);
-        let on_disk = partition_point(self.on_disk.offsets, |at| Ok(in_front(read(at)?)))?;
+        let read = |at| decode_offset_entry(file.entry(at)?, self.base_offset);
+        let on_disk = partition_point(self.on_disk.offsets, |at| Ok(is_before(read(at)?)))?;
         if on_disk < self.on_disk.offsets { read(on_disk).map(Some) } else { Ok(ceiling_in_memory) }
     }
 
@@ -119,7 +120,9 @@ impl SegmentIndex {
     ) -> io::Result<Vec<TimeEntry>> {
         let file = (self.on_disk.times > 0).then(file).transpose()?;
         let entry = |at: usize| match &file {
-            Some(file) if at < self.on_disk.times => decode_time_entry(file.entry(at)?, self.base),
+            Some(file) if at < self.on_disk.times => {
+                decode_time_entry(file.entry(at)?, self.base_offset)
+            }
             _ => Ok(self.time_in_memory(at - self.on_disk.times)),
         };
         let after =
@@ -139,7 +142,7 @@ impl SegmentIndex {
     pub(in crate::log) fn encode_offsets_from(&self, from: usize) -> Vec<u8> {
         let first = from - self.on_disk.offsets;
         let entries = (first..self.offsets.len()).map(|at| self.offset_in_memory(at));
-        entries.flat_map(|entry| entry.encode(self.base)).collect()
+        entries.flat_map(|entry| entry.encode(self.base_offset)).collect()
     }
 
     /// Encodes the time entries from number `from` on, for position `from` × 12 of the
@@ -150,24 +153,24 @@ impl SegmentIndex {
     pub(in crate::log) fn encode_times_from(&self, from: usize) -> Vec<u8> {
         let first = from - self.on_disk.times;
         let entries = (first..self.times.len() / 2).map(|at| self.time_in_memory(at));
-        entries.flat_map(|entry| entry.encode(self.base)).collect()
+        entries.flat_map(|entry| entry.encode(self.base_offset)).collect()
     }
 
     fn offset_in_memory(&self, at: usize) -> OffsetEntry {
         let word = self.offsets.get(at);
-        OffsetEntry { offset: self.base.plus((word >> 32) as i64), position: word as u32 }
+        OffsetEntry { offset: self.base_offset.plus((word >> 32) as i64), position: word as u32 }
     }
 
     fn time_in_memory(&self, at: usize) -> TimeEntry {
         TimeEntry {
             timestamp: Timestamp::new(self.times.get(2 * at).cast_signed()),
-            offset: self.base.plus(self.times.get(2 * at + 1).cast_signed()),
+            offset: self.base_offset.plus(self.times.get(2 * at + 1).cast_signed()),
         }
     }
 
     /// A segment is rolled before an offset exceeds its base offset by more than 2³¹−1.
     fn relative(&self, offset: Offset) -> u64 {
-        let relative = offset.get() - self.base.get();
+        let relative = offset.get() - self.base_offset.get();
         debug_assert!((0..=i64::from(i32::MAX)).contains(&relative));
         relative.cast_unsigned()
     }
@@ -185,42 +188,45 @@ pub(in crate::log) fn read_index_prefix(file: &dyn File, bytes_max: usize) -> io
 pub(in crate::log) fn read_offset_entry(
     file: &dyn File,
     access: Access,
-    base: Offset,
+    base_offset: Offset,
     at: usize,
 ) -> io::Result<OffsetEntry> {
-    decode_offset_entry(read_entry(file, access, at)?, base)
+    decode_offset_entry(read_entry(file, access, at)?, base_offset)
 }
 
 fn decode_offset_entry(
     entry: [u8; offset_index::ENTRY_LEN],
-    base: Offset,
+    base_offset: Offset,
 ) -> io::Result<OffsetEntry> {
-    OffsetIndex::new(&entry, base).last().ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+    OffsetIndex::new(&entry, base_offset).last().ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
 }
 
 /// Reads entry number `at` of a `.timeindex`.
 pub(in crate::log) fn read_time_entry(
     file: &dyn File,
-    base: Offset,
+    base_offset: Offset,
     at: usize,
 ) -> io::Result<TimeEntry> {
-    decode_time_entry(read_entry(file, Access::Blocking, at)?, base)
+    decode_time_entry(read_entry(file, Access::Blocking, at)?, base_offset)
 }
 
-fn decode_time_entry(entry: [u8; time_index::ENTRY_LEN], base: Offset) -> io::Result<TimeEntry> {
-    TimeIndex::new(&entry, base).last().ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+fn decode_time_entry(
+    entry: [u8; time_index::ENTRY_LEN],
+    base_offset: Offset,
+) -> io::Result<TimeEntry> {
+    TimeIndex::new(&entry, base_offset).last().ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
 }
 
 /// A fallible binary search: returns the first index in `0..len` for which `predicate` is false. It
 /// must be true for a prefix and false for the rest.
 pub(in crate::log) fn partition_point(
     len: usize,
-    holds: impl Fn(usize) -> io::Result<bool>,
+    predicate: impl Fn(usize) -> io::Result<bool>,
 ) -> io::Result<usize> {
     let (mut low, mut high) = (0, len);
     while low < high {
         let middle = low + (high - low) / 2;
-        if holds(middle)? {
+        if predicate(middle)? {
             low = middle + 1;
         } else {
             high = middle;

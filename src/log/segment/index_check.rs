@@ -13,13 +13,13 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 
 use super::access::Access;
-use super::checked_range::Stretch;
+use super::checked_range::CheckedRange;
 use super::findings::is_damage;
-use super::header_scan::StartScan;
+use super::header_scan::HeaderScan;
 use super::index::read_time_entry;
 use super::index_file::IndexFile;
 use super::index_rebuild::ScannedIndex;
-use super::{FileKind, LargestTimestamp, Segment, first_reaching};
+use super::{FileKind, LargestTimestamp, Segment, advance_to};
 use crate::env::File;
 use crate::log::format::offset_index::OffsetEntry;
 use crate::log::format::time_index::TimeEntry;
@@ -39,7 +39,7 @@ pub(in crate::log) struct IndexChecks {
     /// Bytes at the start of the segment that were neither written nor scanned in this run.
     pub(in crate::log) unscanned_len: OnceLock<u64>,
     /// The positions within those bytes whose batch headers a reader has checked.
-    pub(in crate::log) sound_batches: Stretch<u64>,
+    pub(in crate::log) checked_positions: CheckedRange<u64>,
     /// The largest timestamp of the preexisting part, verified against its batches.
     verified_largest: OnceLock<LargestTimestamp>,
     /// Locked during the scan, so that concurrent readers share one scan.
@@ -55,7 +55,7 @@ pub(in crate::log) struct IndexChecks {
 pub(in crate::log) struct Preexisting {
     pub(in crate::log) len: u64,
     /// An exclusive upper bound for its offsets.
-    pub(in crate::log) end: Offset,
+    pub(in crate::log) end_offset: Offset,
     pub(in crate::log) time_entries: usize,
 }
 
@@ -72,20 +72,20 @@ impl Segment {
         (offset, len): (Offset, u64),
         access: Access,
         open_index: impl FnOnce() -> io::Result<IndexFile>,
-    ) -> io::Result<StartScan> {
+    ) -> io::Result<HeaderScan> {
         let hint = match self.has_damaged_index() {
             true => self.index.offset_floor_in_memory(offset).map(Some),
             false => unless_damaged(self.index.offset_floor(offset, len, open_index))?,
         };
         if let Some(hint) = hint {
             let position = hint.map_or(0, |entry| u64::from(entry.position));
-            let mut scan = StartScan::with_access(access, Arc::clone(&log), position, len);
+            let mut scan = HeaderScan::with_access(access, Arc::clone(&log), position, len);
             if hint.map_or(Ok(true), |entry| confirms(&mut scan, entry))? {
                 return Ok(scan);
             }
         }
-        let scanned = self.distrust(FileKind::OffsetIndex, len, access)?;
-        Ok(StartScan::with_access(access, log, scanned.position_floor(offset), len))
+        let scanned = self.fall_back_to_scan(FileKind::OffsetIndex, len, access)?;
+        Ok(HeaderScan::with_access(access, log, scanned.position_floor(offset), len))
     }
 
     /// Returns an upper bound for the offsets of the batches before `position`, or `None` if no
@@ -105,7 +105,9 @@ impl Segment {
                 Some(Some(_)) | None => {}
             }
         }
-        Ok(self.distrust(FileKind::OffsetIndex, len, Access::Blocking)?.offset_ceiling(position))
+        Ok(self
+            .fall_back_to_scan(FileKind::OffsetIndex, len, Access::Blocking)?
+            .offset_ceiling(position))
     }
 
     fn confirms_ceiling(&self, entry: OffsetEntry, at_least: u64, len: u64) -> io::Result<bool> {
@@ -115,7 +117,7 @@ impl Segment {
         if position >= len {
             return Ok(self.index.offset_floor_in_memory(entry.offset) == Some(entry));
         }
-        Ok(position >= at_least && confirms(&mut StartScan::new(log, position, len), entry)?)
+        Ok(position >= at_least && confirms(&mut HeaderScan::new(log, position, len), entry)?)
     }
 
     /// Returns an offset before whose batch all records are older than `time`. Blocks.
@@ -125,19 +127,19 @@ impl Segment {
             if let Some(floors) = unless_damaged(self.index.time_floors(time, open_index))? {
                 // Equal timestamps can make one wrong entry look right, so the search starts at
                 // the entry before it.
-                let rise =
+                let is_increasing =
                     floors.is_sorted_by(|a, b| a.timestamp < b.timestamp && a.offset <= b.offset);
-                if rise && self.confirms_times(&floors, len)? {
+                if is_increasing && self.confirms_times(&floors, len)? {
                     return Ok(if let [before, _] = floors[..] {
                         before.offset
                     } else {
-                        self.base
+                        self.base_offset
                     });
                 }
             }
         }
-        let scanned = self.distrust(FileKind::TimeIndex, len, Access::Blocking)?;
-        Ok(scanned.time_floor(time).unwrap_or(self.base))
+        let scanned = self.fall_back_to_scan(FileKind::TimeIndex, len, Access::Blocking)?;
+        Ok(scanned.time_floor(time).unwrap_or(self.base_offset))
     }
 
     fn confirms_times(&self, entries: &[TimeEntry], len: u64) -> io::Result<bool> {
@@ -211,11 +213,11 @@ impl Segment {
         &self,
         entries: usize,
         len: u64,
-    ) -> io::Result<Option<(LargestTimestamp, StartScan)>> {
+    ) -> io::Result<Option<(LargestTimestamp, HeaderScan)>> {
         let Some(last) = self.last_time_entry(entries)? else { return Ok(None) };
-        let largest = LargestTimestamp::by_entry(last, self.base);
+        let largest = LargestTimestamp::from_entry(last, self.base_offset);
         let mut scan = self.scan_once(largest.offset, len)?;
-        let is_confirmed = match first_reaching(&mut scan, largest.offset)? {
+        let is_confirmed = match advance_to(&mut scan, largest.offset)? {
             Some(batch) => batch.max_timestamp.max(Timestamp::NONE) == largest.timestamp,
             None => len == 0 && last.is_none(),
         };
@@ -228,26 +230,32 @@ impl Segment {
             return Ok(None);
         }
         let read = |at| {
-            read_time_entry(self.files.open_once(FileKind::TimeIndex)?.as_ref(), self.base, at)
+            read_time_entry(
+                self.files.open_once(FileKind::TimeIndex)?.as_ref(),
+                self.base_offset,
+                at,
+            )
         };
         unless_damaged(entries.checked_sub(1).map(read).transpose())
     }
 
     fn scanned_largest(&self, len: u64) -> io::Result<LargestTimestamp> {
-        let scanned = self.distrust(FileKind::TimeIndex, len, Access::Blocking)?;
-        if scanned.is_whole {
+        let scanned = self.fall_back_to_scan(FileKind::TimeIndex, len, Access::Blocking)?;
+        if scanned.is_complete {
             return Ok(scanned.largest);
         }
         // Retention must not treat the batches that the scan did not reach as old.
         let entries = self.checks.preexisting.get().map_or(0, |found| found.time_entries);
-        let indexed =
-            LargestTimestamp::by_entry(self.last_time_entry(entries)?.flatten(), self.base);
+        let indexed = LargestTimestamp::from_entry(
+            self.last_time_entry(entries)?.flatten(),
+            self.base_offset,
+        );
         Ok(if indexed.timestamp > scanned.largest.timestamp { indexed } else { scanned.largest })
     }
 
     /// Handles an entry of the `kind` index that does not match the log, and returns the index to
     /// use instead.
-    pub(in crate::log) fn distrust(
+    pub(in crate::log) fn fall_back_to_scan(
         &self,
         kind: FileKind,
         len: u64,
@@ -267,7 +275,7 @@ impl Segment {
         }
         let interval = (len / COARSE_ENTRIES_MAX).max(COARSE_INTERVAL_BYTES_MIN);
         let index = Arc::new(ScannedIndex::of(self, len, interval)?);
-        if index.is_whole && !self.checks.is_damaged.swap(true, Ordering::AcqRel) {
+        if index.is_complete && !self.checks.is_damaged.swap(true, Ordering::AcqRel) {
             self.checks.is_unsaved.store(true, Ordering::Release);
             self.files.report_index(kind, "the index does not match the segment's batches");
         }
@@ -278,7 +286,7 @@ impl Segment {
 /// True if `scan`, which is at the position of `entry`, reaches a batch that ends at the entry's
 /// offset. When Kafka appends several batches together, it may index the first one's position with
 /// the last one's offset.
-fn confirms(scan: &mut StartScan, entry: OffsetEntry) -> io::Result<bool> {
+fn confirms(scan: &mut HeaderScan, entry: OffsetEntry) -> io::Result<bool> {
     let position = scan.position();
     let mut next_offset = Offset::NONE;
     while let Some(batch) = scan.next()?.filter(|batch| batch.base_offset >= next_offset) {

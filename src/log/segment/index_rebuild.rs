@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 
 use super::access::Access;
 use super::checked_scan::{CheckedScan, Gaps};
-use super::header_scan::BatchStart;
+use super::header_scan::LocatedBatch;
 use super::{FileKind, LargestTimestamp, Segment};
 use crate::log::format::offset_index::{OffsetEntry, OffsetIndex};
 use crate::log::format::time_index::{TimeEntry, TimeIndex};
@@ -22,20 +22,20 @@ pub(in crate::log) struct ScannedIndex {
     /// The bytes of log that the index covers.
     pub(in crate::log) len: u64,
     /// No batch was corrupt.
-    pub(in crate::log) is_whole: bool,
+    pub(in crate::log) is_complete: bool,
 }
 
 impl ScannedIndex {
     /// Scans `len` bytes, adding entries as Kafka does with `index.interval.bytes`. Blocks.
     pub(in crate::log) fn of(segment: &Segment, len: u64, interval_bytes: u64) -> io::Result<Self> {
-        let largest = LargestTimestamp::none(segment.base);
+        let largest = LargestTimestamp::none(segment.base_offset);
         let mut index =
-            Self { offsets: Vec::new(), times: Vec::new(), largest, len, is_whole: true };
+            Self { offsets: Vec::new(), times: Vec::new(), largest, len, is_complete: true };
         let mut scan = segment.scan_all(len)?;
         let mut last_entry_position = 0;
         while let Some(batch) = scan.next()? {
             let Some((batch, position)) = batch.ok().and_then(with_index_position) else {
-                index.is_whole = false;
+                index.is_complete = false;
                 continue;
             };
             if batch.max_timestamp > index.largest.timestamp {
@@ -78,31 +78,35 @@ impl ScannedIndex {
     }
 }
 
-fn with_index_position(batch: BatchStart) -> Option<(BatchStart, u32)> {
+fn with_index_position(batch: LocatedBatch) -> Option<(LocatedBatch, u32)> {
     Some((batch, i32::try_from(batch.position).ok()?.cast_unsigned()))
 }
 
 impl Segment {
     /// A checked scan of the first `len` bytes, through a descriptor of its own.
     fn scan_all(&self, len: u64) -> io::Result<CheckedScan> {
-        let indexable_end = Offset::new(self.base.get().saturating_add(1 << 31));
+        let indexable_end = Offset::new(self.base_offset.get().saturating_add(1 << 31));
         let end = match self.checks.preexisting.get() {
-            Some(found) if found.len == len => found.end.min(indexable_end),
+            Some(found) if found.len == len => found.end_offset.min(indexable_end),
             _ => indexable_end,
         };
-        CheckedScan::new(self.scan_once(self.base, len)?, self.base..end, Gaps::Expected)
+        CheckedScan::new(
+            self.scan_once(self.base_offset, len)?,
+            self.base_offset..end,
+            Gaps::Expected,
+        )
     }
 
     /// Compares every entry of both preexisting indexes with the batches, and reports mismatches.
     /// Blocks.
     pub(in crate::log) fn verify_indexes(&self, len: u64) -> io::Result<()> {
         // The index files of a segment that has grown since it was opened may lag.
-        let is_as_found = self.checks.preexisting.get().is_some_and(|found| found.len == len);
-        if !is_as_found || self.has_damaged_index() {
+        let is_unchanged = self.checks.preexisting.get().is_some_and(|found| found.len == len);
+        if !is_unchanged || self.has_damaged_index() {
             return Ok(());
         }
         if let Some(kind) = self.first_wrong_index(len)? {
-            self.distrust(kind, len, Access::Blocking)?;
+            self.fall_back_to_scan(kind, len, Access::Blocking)?;
         }
         Ok(())
     }
@@ -110,8 +114,8 @@ impl Segment {
     fn first_wrong_index(&self, len: u64) -> io::Result<Option<FileKind>> {
         let read = |kind| self.files.open_once(kind)?.read_all();
         let (offsets, times) = (read(FileKind::OffsetIndex)?, read(FileKind::TimeIndex)?);
-        let mut offsets = OffsetIndex::new(&offsets, self.base).iter().peekable();
-        let mut times = TimeIndex::new(&times, self.base).iter().peekable();
+        let mut offsets = OffsetIndex::new(&offsets, self.base_offset).iter().peekable();
+        let mut times = TimeIndex::new(&times, self.base_offset).iter().peekable();
         let (mut largest, mut indexed_largest) = (Timestamp::NONE, Timestamp::NONE);
         let mut is_at_batch = false;
         let mut scan = self.scan_all(len)?;

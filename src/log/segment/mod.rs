@@ -29,36 +29,36 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use self::access::Access;
-use self::checked_range::Stretch;
-use self::header_scan::{BatchStart, StartScan};
+use self::checked_range::CheckedRange;
+use self::header_scan::{HeaderScan, LocatedBatch};
 use self::index::{EntryCounts, SegmentIndex};
 use self::index_check::{IndexChecks, Preexisting};
 use self::index_file::IndexFile;
-use self::txn_index::state::SegmentAborts;
+use self::txn_index::state::TxnIndex;
 use super::format::time_index::TimeEntry;
 use crate::env::File;
 use crate::types::{Offset, Timestamp};
 
-pub(super) use self::files::{FileKind, SegmentFiles, Suffix, base_of, file_name};
+pub(super) use self::files::{FileKind, SegmentFiles, Suffix, base_offset_of, file_name};
 
 /// A segment as readers see it. Immutable, except that the appender adds to the active segment's
 /// index.
 #[derive(Debug)]
 pub(super) struct Segment {
     /// At or below the offset of its first record.
-    pub(super) base: Offset,
+    pub(super) base_offset: Offset,
     /// The length of a sealed segment's `.log`; the view has that of the active segment.
     pub(super) sealed_len: u64,
     pub(super) files: SegmentFilesRef,
     pub(super) index: Arc<SegmentIndex>,
     /// The largest timestamp of a sealed segment, loaded on first use.
     largest: OnceLock<LargestTimestamp>,
-    pub(super) aborts: Arc<SegmentAborts>,
+    pub(super) txn_index: Arc<TxnIndex>,
     pub(super) checks: Arc<IndexChecks>,
     /// Offsets in which readers have found no transactional batch.
-    pub(super) without_transactions: Stretch<Offset>,
+    pub(super) without_transactions: CheckedRange<Offset>,
     /// Missing records have been reported.
-    told_of_gap: AtomicBool,
+    is_gap_reported: AtomicBool,
 }
 
 /// Shared between an active segment and its sealed form.
@@ -74,53 +74,59 @@ pub(super) struct LargestTimestamp {
 
 impl LargestTimestamp {
     /// From the last time index entry of the segment at `base_offset`.
-    pub(super) fn by_entry(last: Option<TimeEntry>, base: Offset) -> Self {
-        last.map_or(Self::none(base), |TimeEntry { timestamp, offset }| Self { timestamp, offset })
+    pub(super) fn from_entry(last: Option<TimeEntry>, base_offset: Offset) -> Self {
+        last.map_or(Self::none(base_offset), |TimeEntry { timestamp, offset }| Self {
+            timestamp,
+            offset,
+        })
     }
 
     /// For a segment without timestamps.
-    pub(super) const fn none(base: Offset) -> Self {
-        Self { timestamp: Timestamp::NONE, offset: base }
+    pub(super) const fn none(base_offset: Offset) -> Self {
+        Self { timestamp: Timestamp::NONE, offset: base_offset }
     }
 }
 
 impl Segment {
     pub(super) fn new(
-        base: Offset,
+        base_offset: Offset,
         files: SegmentFilesRef,
         index: Arc<SegmentIndex>,
         sealed_len: u64,
     ) -> Self {
         Self {
-            base,
+            base_offset,
             sealed_len,
             files,
             index,
             largest: OnceLock::new(),
-            aborts: Arc::default(),
+            txn_index: Arc::default(),
             checks: Arc::default(),
-            without_transactions: Stretch::empty_at(Offset::NONE),
-            told_of_gap: AtomicBool::new(false),
+            without_transactions: CheckedRange::empty_at(Offset::NONE),
+            is_gap_reported: AtomicBool::new(false),
         }
     }
 
     /// A sealed segment whose largest timestamp is known.
     pub(super) fn sealed(
-        base: Offset,
+        base_offset: Offset,
         files: SegmentFilesRef,
         index: Arc<SegmentIndex>,
         sealed_len: u64,
         largest: LargestTimestamp,
     ) -> Self {
         files.mark_sealed();
-        Self { largest: OnceLock::from(largest), ..Self::new(base, files, index, sealed_len) }
+        Self {
+            largest: OnceLock::from(largest),
+            ..Self::new(base_offset, files, index, sealed_len)
+        }
     }
 
     /// Returns a segment with the same files, these index entry counts and no transaction index
     /// state.
     pub(super) fn with_entries(&self, counts: EntryCounts) -> Self {
-        let index = Arc::new(SegmentIndex::new(self.base, counts));
-        Self::new(self.base, Arc::clone(&self.files), index, self.sealed_len)
+        let index = Arc::new(SegmentIndex::new(self.base_offset, counts));
+        Self::new(self.base_offset, Arc::clone(&self.files), index, self.sealed_len)
     }
 
     /// Marks the first `len` bytes, which end at offset `end`, and their indexes as loaded without
@@ -129,16 +135,20 @@ impl Segment {
         self.set_unscanned(len);
         if len > 0 {
             let time_entries = self.index.counts().times;
-            self.checks.preexisting.get_or_init(|| Preexisting { len, end, time_entries });
+            self.checks.preexisting.get_or_init(|| Preexisting {
+                len,
+                end_offset: end,
+                time_entries,
+            });
         }
         if has_transaction_index {
-            self.set_unverified(end);
-            let last_marker = self.aborts.state().blocks.last_marker();
+            self.set_txn_index_unverified(end);
+            let last_marker = self.txn_index.state().blocks.last_marker();
             if last_marker >= Some(end) {
                 self.distrust_transaction_index("the index names a marker outside the segment");
             }
-        } else if end > self.base {
-            self.set_unindexed(end);
+        } else if end > self.base_offset {
+            self.set_txn_index_missing(end);
         }
     }
 
@@ -149,13 +159,13 @@ impl Segment {
 
     /// Shares the verification state of `other`, which this segment replaces.
     pub(super) fn inheriting(self, other: &Self) -> Self {
-        Self { aborts: Arc::clone(&other.aborts), checks: Arc::clone(&other.checks), ..self }
+        Self { txn_index: Arc::clone(&other.txn_index), checks: Arc::clone(&other.checks), ..self }
     }
 
     /// Reports, once, that a read at `from` found its next batch in a later segment. Only
     /// compaction can cause that legitimately.
-    pub(super) fn tell_of_gap(&self, from: Offset) {
-        if !self.told_of_gap.swap(true, Ordering::Relaxed) {
+    pub(super) fn report_gap_once(&self, from: Offset) {
+        if !self.is_gap_reported.swap(true, Ordering::Relaxed) {
             self.files.report_gap(from);
         }
     }
@@ -181,8 +191,8 @@ impl Segment {
         offset: Offset,
         end: u64,
         access: Access,
-    ) -> io::Result<Option<BatchStart>> {
-        first_reaching(&mut self.scan_from(offset, end, access)?, offset)
+    ) -> io::Result<Option<LocatedBatch>> {
+        advance_to(&mut self.scan_from(offset, end, access)?, offset)
     }
 
     /// Starts a header scan up to position `end`, at the last index entry at or below `offset`.
@@ -191,17 +201,17 @@ impl Segment {
         offset: Offset,
         end: u64,
         access: Access,
-    ) -> io::Result<StartScan> {
+    ) -> io::Result<HeaderScan> {
         let open_index = || self.open_offset_index(access);
         self.scan_by_index(self.open_log(access)?, (offset, end), access, open_index)
     }
 
     /// As [`Segment::scan_from`], but with descriptors that are closed with the scan. A scan from
     /// the base offset does not use the index. Blocks.
-    pub(super) fn scan_once(&self, offset: Offset, end: u64) -> io::Result<StartScan> {
+    pub(super) fn scan_once(&self, offset: Offset, end: u64) -> io::Result<HeaderScan> {
         let log = self.files.open_once(FileKind::Log)?;
-        if offset <= self.base {
-            return Ok(StartScan::new(log, 0, end));
+        if offset <= self.base_offset {
+            return Ok(HeaderScan::new(log, 0, end));
         }
         let open_index = || {
             let file = self.files.open_once(FileKind::OffsetIndex)?;
@@ -222,13 +232,13 @@ impl Segment {
 }
 
 /// Advances to the first batch whose last offset is at or above `offset`.
-pub(super) fn first_reaching(
-    scan: &mut StartScan,
+pub(super) fn advance_to(
+    scan: &mut HeaderScan,
     offset: Offset,
-) -> io::Result<Option<BatchStart>> {
-    while let Some(start) = scan.next()? {
-        if start.last_offset >= offset {
-            return Ok(Some(start));
+) -> io::Result<Option<LocatedBatch>> {
+    while let Some(batch) = scan.next()? {
+        if batch.last_offset >= offset {
+            return Ok(Some(batch));
         }
     }
     Ok(None)
@@ -252,14 +262,14 @@ impl SegmentList {
     /// The number of the segment with the largest base offset at or below `offset`. The active
     /// segment has the number `sealed.len()`.
     pub(super) fn number_of(&self, offset: Offset) -> usize {
-        if offset >= self.active.base {
+        if offset >= self.active.base_offset {
             return self.sealed.len();
         }
-        self.sealed.partition_point(|segment| segment.base <= offset).saturating_sub(1)
+        self.sealed.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1)
     }
 
     /// Iterates over the segment that contains `offset` and all later ones, with their numbers.
-    pub(super) fn holding(&self, offset: Offset) -> impl Iterator<Item = (usize, &Segment)> {
+    pub(super) fn iter_from(&self, offset: Offset) -> impl Iterator<Item = (usize, &Segment)> {
         (self.number_of(offset)..=self.sealed.len()).map(|number| (number, &self[number]))
     }
 

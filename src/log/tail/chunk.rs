@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn readers_see_only_what_is_published() {
+    fn readers_see_only_published_bytes() {
         let mut writer = writer(16 << 10);
         writer.free()[..3].copy_from_slice(b"abc");
         assert!(writer.chunk().published().is_empty());
@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "assertion")]
-    fn a_range_beyond_what_is_published_is_refused() {
+    fn sharing_an_unpublished_range_panics() {
         let writer = writer(16 << 10);
         let _ = writer.chunk().share(0..1);
     }

@@ -38,7 +38,7 @@ pub(super) struct Tail {
     chunks: SmallVec<[TailChunk; 4]>,
     /// Set by readers and cleared by the appender. Only a hint: a lost update costs a read from the
     /// page cache.
-    is_wanted: AtomicBool,
+    has_reader: AtomicBool,
 }
 
 #[derive(Clone, Debug)]
@@ -52,8 +52,8 @@ pub(super) struct TailChunk {
 
 impl Tail {
     /// Records that the log has a reader, so that further appends are cached.
-    pub(super) fn want(&self) {
-        self.is_wanted.store(true, Ordering::Relaxed);
+    pub(super) fn mark_read(&self) {
+        self.has_reader.store(true, Ordering::Relaxed);
     }
 
     /// The chunk that contains `offset`, if it is cached.
@@ -95,7 +95,7 @@ pub(super) struct TailWriter {
     tail: Arc<Tail>,
     writer: Option<ChunkWriter>,
     next_chunk_bytes: usize,
-    chunk_begun: Timestamp,
+    chunk_started_at: Timestamp,
     /// Bytes appended since the last read.
     unread_bytes: usize,
 }
@@ -108,7 +108,7 @@ impl TailWriter {
             tail: Arc::default(),
             writer: None,
             next_chunk_bytes: CHUNK_BYTES_FIRST,
-            chunk_begun: Timestamp::NONE,
+            chunk_started_at: Timestamp::NONE,
             unread_bytes: 0,
         }
     }
@@ -121,14 +121,14 @@ impl TailWriter {
     /// Returns a buffer for a batch of `len` bytes with this file position and base offset. It is
     /// invisible until [`TailWriter::publish`]. Without memory or readers, clears the cache and
     /// returns `None`.
-    pub(super) fn room(
+    pub(super) fn reserve(
         &mut self,
         len: usize,
         position: u64,
         offset: Offset,
         now: Timestamp,
     ) -> Option<&mut [u8]> {
-        if self.tail.is_wanted.swap(false, Ordering::Relaxed) {
+        if self.tail.has_reader.swap(false, Ordering::Relaxed) {
             self.unread_bytes = 0;
         }
         if self.unread_bytes >= UNREAD_BYTES_MAX {
@@ -157,7 +157,7 @@ impl TailWriter {
     }
 
     /// As [`TailWriter::clear`], and also frees the pool's unused memory.
-    pub(super) fn give_back(&mut self) {
+    pub(super) fn release_memory(&mut self) {
         self.clear();
         self.pool.trim();
     }
@@ -176,7 +176,7 @@ impl TailWriter {
         let chunk = Arc::clone(writer.chunk());
         self.tail = Arc::new(self.tail.with(TailChunk { position, first_offset: offset, chunk }));
         self.writer = Some(writer);
-        self.chunk_begun = now;
+        self.chunk_started_at = now;
     }
 
     fn adapt_chunk_size(&mut self, now: Timestamp) {
@@ -188,7 +188,7 @@ impl TailWriter {
             self.next_chunk_bytes = CHUNK_BYTES_MIN;
             return;
         }
-        let filled_in_ms = now.get().saturating_sub(self.chunk_begun.get());
+        let filled_in_ms = now.get().saturating_sub(self.chunk_started_at.get());
         if filled_in_ms < FAST_FILL_MS {
             self.next_chunk_bytes = (self.next_chunk_bytes * 2).min(CHUNK_BYTES_MAX);
         } else if filled_in_ms > SLOW_FILL_MS {

@@ -30,17 +30,17 @@ pub struct TailPool {
     budget: Arc<ByteBudget>,
     free: Mutex<FreeChunks>,
     /// Stored here because this pool is how every log of a broker reaches the memory budget.
-    producers: Arc<ProducerMemory>,
+    producer_memory: Arc<ProducerMemory>,
 }
 
 #[derive(Default)]
 struct FreeChunks {
-    by_class: [Vec<Counted>; CLASSES],
+    by_class: [Vec<Allocation>; CLASSES],
     bytes: usize,
 }
 
 /// An allocation with its permit.
-struct Counted {
+struct Allocation {
     memory: Memory,
     _permit: BytePermit,
 }
@@ -57,13 +57,13 @@ impl TailPool {
         Arc::new(Self {
             budget: budget.pool(Pool::TailCache),
             free: Mutex::default(),
-            producers: ProducerMemory::new(&budget),
+            producer_memory: ProducerMemory::new(&budget),
         })
     }
 
     /// The producer state pool of the same logs.
     pub(crate) fn producer_memory(&self) -> &Arc<ProducerMemory> {
-        &self.producers
+        &self.producer_memory
     }
 
     /// Bytes allocated, both leased and free.
@@ -79,52 +79,52 @@ impl TailPool {
 
     /// Leases a chunk of at least `len` bytes; `None` if the budget is exhausted.
     pub(in crate::log) fn lease(self: &Arc<Self>, len: usize) -> Option<Lease> {
-        if self.budget.is_short() {
+        if self.budget.is_exhausted() {
             self.trim();
         }
         let capacity = capacity_for(len);
-        if let Some(counted) = self.free.lock().pop(capacity) {
-            return Some(Lease { counted: Some(counted), pool: Arc::clone(self) });
+        if let Some(allocation) = self.free.lock().pop(capacity) {
+            return Some(Lease { allocation: Some(allocation), pool: Arc::clone(self) });
         }
-        let counted = self.allocate(capacity).or_else(|| {
+        let allocation = self.allocate(capacity).or_else(|| {
             // Freeing unused chunks of other sizes may release enough budget.
             self.trim();
             self.allocate(capacity)
         })?;
-        Some(Lease { counted: Some(counted), pool: Arc::clone(self) })
+        Some(Lease { allocation: Some(allocation), pool: Arc::clone(self) })
     }
 
-    fn allocate(&self, capacity: usize) -> Option<Counted> {
+    fn allocate(&self, capacity: usize) -> Option<Allocation> {
         let permit = self.budget.try_take(capacity)?;
-        Some(Counted { memory: Memory::zeroed(capacity), _permit: permit })
+        Some(Allocation { memory: Memory::zeroed(capacity), _permit: permit })
     }
 
-    fn take_back(&self, counted: Counted) {
-        if !self.budget.is_short() {
-            let surplus = self.free.lock().push(counted);
+    fn release(&self, allocation: Allocation) {
+        if !self.budget.is_exhausted() {
+            let surplus = self.free.lock().push(allocation);
             drop(surplus);
         }
     }
 }
 
 impl FreeChunks {
-    fn pop(&mut self, capacity: usize) -> Option<Counted> {
-        let counted = self.by_class.get_mut(class_of(capacity)?)?.pop()?;
+    fn pop(&mut self, capacity: usize) -> Option<Allocation> {
+        let allocation = self.by_class.get_mut(class_of(capacity)?)?.pop()?;
         self.bytes -= capacity;
-        Some(counted)
+        Some(allocation)
     }
 
     /// Keeps the allocation for reuse, or returns it if it has no size class or enough is kept
     /// already.
-    fn push(&mut self, counted: Counted) -> Option<Counted> {
-        let capacity = counted.memory.capacity();
+    fn push(&mut self, allocation: Allocation) -> Option<Allocation> {
+        let capacity = allocation.memory.capacity();
         match class_of(capacity) {
             Some(class) if self.bytes + capacity <= FREE_BYTES_MAX => {
-                self.by_class[class].push(counted);
+                self.by_class[class].push(allocation);
                 self.bytes += capacity;
                 None
             }
-            _ => Some(counted),
+            _ => Some(allocation),
         }
     }
 }
@@ -132,20 +132,20 @@ impl FreeChunks {
 /// A leased allocation, which returns to the pool on drop.
 pub(in crate::log) struct Lease {
     /// `None` only while being dropped.
-    counted: Option<Counted>,
+    allocation: Option<Allocation>,
     pool: Arc<TailPool>,
 }
 
 impl Lease {
     pub(in crate::log) fn memory(&self) -> &Memory {
-        &self.counted.as_ref().expect("taken only in drop").memory
+        &self.allocation.as_ref().expect("taken only in drop").memory
     }
 }
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        if let Some(counted) = self.counted.take() {
-            self.pool.take_back(counted);
+        if let Some(allocation) = self.allocation.take() {
+            self.pool.release(allocation);
         }
     }
 }
@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn memory_comes_back_and_is_lent_again() {
+    fn released_memory_is_reused() {
         let budget = ByteBudget::new(4 << 20);
         let pool = TailPool::new(Arc::clone(&budget));
         let lease = pool.lease(20_000).expect("the budget has 32 KiB");
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_budget_gives_nothing_and_takes_nothing() {
+    fn an_exhausted_budget_denies_a_lease() {
         let budget = ByteBudget::new(4 << 20);
         let pool = TailPool::new(Arc::clone(&budget));
         let all = pool.lease(1 << 20).expect("a quarter of the budget");

@@ -21,19 +21,19 @@ mod tests;
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use records::{Walk, walk};
+use records::{RecordsSummary, validate_records};
 
 use self::rewrite::rewrite;
-use self::verification_guard::JoinGuard;
+use self::verification_guard::VerificationGuard;
 use super::codec::batch::{
     BatchHeader, HEADER_LEN, MAGIC_V2, compute_crc, set_offset_and_epoch, set_timestamps,
-    set_timestamps_apart,
+    set_timestamps_split,
 };
 use super::codec::compress::{Compression, DecompressError};
 use super::codec::reader::{ReadRecordError, RecordReader, STORED_BYTES_MAX};
 use super::codec::scan::{Framing, FramingError, frame};
 use crate::config::{Codec, TargetCodec, TimestampType, TopicSettings, Validation};
-use crate::env::{ByteBudget, NotCovered};
+use crate::env::{ByteBudget, GrowError};
 use crate::observe::LogInterval;
 use crate::types::{LeaderEpoch, Offset, Timestamp, TransactionVersion};
 
@@ -169,7 +169,7 @@ fn compression_level(settings: &TopicSettings) -> i32 {
 
 /// A validated batch. The append sets only its base offset, leader epoch and log append time.
 #[derive(Clone, Debug)]
-pub struct CheckedBatch<'a> {
+pub struct ValidatedBatch<'a> {
     /// The header as it will be stored, except for the base offset, leader epoch and, with
     /// LogAppendTime, the checksum.
     pub header: BatchHeader,
@@ -199,15 +199,15 @@ pub enum Admission {
     Open,
     /// The coordinator has confirmed the partition since this guard was issued. A marker
     /// invalidates the guard.
-    Joined(JoinGuard),
+    Joined(VerificationGuard),
     /// Verification is disabled (`transaction.partition.verification.enable`).
     Unverified,
 }
 
-impl CheckedBatch<'_> {
+impl ValidatedBatch<'_> {
     /// Sets the log append time, for a LogAppendTime topic.
     #[must_use]
-    pub fn stamped(mut self, now: Timestamp) -> Self {
+    pub fn with_log_append_time(mut self, now: Timestamp) -> Self {
         self.header = self.header.with_timestamps(TimestampType::LogAppendTime, now);
         self.log_append_time = Some(now);
         self
@@ -231,7 +231,7 @@ impl CheckedBatch<'_> {
         let mut head = *head;
         set_offset_and_epoch(&mut head, base_offset, epoch);
         if let Some(time) = self.log_append_time {
-            set_timestamps_apart(&mut head, records, TimestampType::LogAppendTime, time);
+            set_timestamps_split(&mut head, records, TimestampType::LogAppendTime, time);
         }
         (head, records)
     }
@@ -292,8 +292,8 @@ impl BatchRejection {
 impl From<ReadRecordError> for BatchRejection {
     fn from(error: ReadRecordError) -> Self {
         match error {
-            ReadRecordError::Memory(NotCovered::Now) => Self::NoMemory,
-            ReadRecordError::Memory(NotCovered::Ever { .. })
+            ReadRecordError::Memory(GrowError::Now) => Self::NoMemory,
+            ReadRecordError::Memory(GrowError::Ever { .. })
             | ReadRecordError::Decompress(DecompressError::TooLarge { .. }) => {
                 Self::TooLarge(format!("{error}{OWN_LIMIT}"))
             }
@@ -311,14 +311,14 @@ impl From<ReadRecordError> for BatchRejection {
 /// its CRC, counts, codec and every record. Never panics. Decompresses at most
 /// `decompressed_bytes_max`, and buffers no more than the largest record unless the batch must be
 /// rewritten.
-pub fn check_batch<'a>(
+pub fn validate_batch<'a>(
     records: &'a [u8],
     rules: &BatchRules,
     now: Timestamp,
-) -> Result<CheckedBatch<'a>, BatchRejection> {
-    let header = check_envelope(records, rules)?;
-    let walked = inspect(&header, records, rules, now, rules.decompressed_bytes_max);
-    finish(records, header, walked, rules, now)
+) -> Result<ValidatedBatch<'a>, BatchRejection> {
+    let header = check_header(records, rules)?;
+    let summary_result = inspect(&header, records, rules, now, rules.decompressed_bytes_max);
+    finish(records, header, summary_result, rules, now)
         .inspect_err(|rejection| warn_of_own_limit(rejection, now))
 }
 
@@ -332,15 +332,15 @@ fn warn_of_own_limit(rejection: &BatchRejection, now: Timestamp) {
 
 /// As [`validate_batch`], for an async thread. Returns `None` if the batch is large and compressed,
 /// expands too much, or needs recompression; the caller then validates it on the CPU pool.
-pub fn check_batch_inline<'a>(
+pub fn validate_batch_inline<'a>(
     records: &'a [u8],
     rules: &BatchRules,
     now: Timestamp,
-) -> Option<Result<CheckedBatch<'a>, BatchRejection>> {
+) -> Option<Result<ValidatedBatch<'a>, BatchRejection>> {
     if needs_cpu_pool(records, rules, now) {
         return None;
     }
-    let header = match check_envelope(records, rules) {
+    let header = match check_header(records, rules) {
         Ok(header) => header,
         Err(rejection) => return Some(Err(rejection)),
     };
@@ -348,21 +348,24 @@ pub fn check_batch_inline<'a>(
         return None;
     }
     let limit = rules.decompressed_bytes_max.min(INLINE_DECOMPRESSED_MAX);
-    let walked = inspect(&header, records, rules, now, limit);
+    let summary_result = inspect(&header, records, rules, now, limit);
     if limit < rules.decompressed_bytes_max
-        && matches!(walked, Err(ReadRecordError::Decompress(DecompressError::TooLarge { .. })))
+        && matches!(
+            summary_result,
+            Err(ReadRecordError::Decompress(DecompressError::TooLarge { .. }))
+        )
     {
         return None;
     }
-    Some(finish(records, header, walked, rules, now))
+    Some(finish(records, header, summary_result, rules, now))
 }
 
 /// Estimates from the header alone whether the batch is too expensive to validate inline.
 fn needs_cpu_pool(records: &[u8], rules: &BatchRules, now: Timestamp) -> bool {
-    let is_work = |header: BatchHeader| {
+    let is_expensive = |header: BatchHeader| {
         header.codec() != Ok(Codec::None) && !rules.header_suffices(&header, now)
     };
-    records.len() > INLINE_COMPRESSED_MAX && BatchHeader::parse(records).is_some_and(is_work)
+    records.len() > INLINE_COMPRESSED_MAX && BatchHeader::parse(records).is_some_and(is_expensive)
 }
 
 /// Summarizes the records from the header if that suffices, and otherwise by validating each.
@@ -372,18 +375,18 @@ fn inspect(
     rules: &BatchRules,
     now: Timestamp,
     limit: usize,
-) -> Result<Walk, ReadRecordError> {
+) -> Result<RecordsSummary, ReadRecordError> {
     if rules.header_suffices(header, now) {
-        return Ok(Walk::trusting(header));
+        return Ok(RecordsSummary::from_header(header));
     }
-    walk(header, &batch[HEADER_LEN..], rules, now, limit)
+    validate_records(header, &batch[HEADER_LEN..], rules, now, limit)
 }
 
 /// True if the first batch is complete and transactional; an error if its framing is corrupt
 /// (Kafka's `RequestUtils.hasTransactionalRecords`).
 pub fn begins_transactional(records: &[u8]) -> Result<bool, BatchRejection> {
     match frame(records) {
-        Framing::Corrupt(error) => Err(not_framed(error)),
+        Framing::Corrupt(error) => Err(framing_rejection(error)),
         Framing::Partial(_) => Ok(false),
         Framing::Whole(_) => Ok(BatchHeader::parse(records)
             .is_some_and(|header| header.magic == MAGIC_V2 && header.is_transactional())),
@@ -392,8 +395,8 @@ pub fn begins_transactional(records: &[u8]) -> Result<bool, BatchRejection> {
 
 /// The checks that precede the partition lookup: exactly one magic 2 batch, in a codec that the
 /// request version allows (Kafka's `ProduceRequest.validateRecords`).
-pub fn check_form(records: &[u8], zstd_allowed: bool) -> Result<BatchHeader, BatchRejection> {
-    let header = only_batch(records)?;
+pub fn validate_framing(records: &[u8], zstd_allowed: bool) -> Result<BatchHeader, BatchRejection> {
+    let header = single_batch(records)?;
     if header.codec() == Ok(Codec::Zstd) && !zstd_allowed {
         return Err(BatchRejection::UnsupportedCompression(
             "Produce requests before version 7 are not allowed to use ZStandard compression"
@@ -404,8 +407,8 @@ pub fn check_form(records: &[u8], zstd_allowed: bool) -> Result<BatchHeader, Bat
 }
 
 /// All checks that need only the header and the checksum.
-fn check_envelope(records: &[u8], rules: &BatchRules) -> Result<BatchHeader, BatchRejection> {
-    let header = check_form(records, rules.zstd_allowed)?;
+fn check_header(records: &[u8], rules: &BatchRules) -> Result<BatchHeader, BatchRejection> {
+    let header = validate_framing(records, rules.zstd_allowed)?;
     if header.base_offset != Offset::ZERO {
         let reason = format!(
             "The baseOffset of the record batch in the append should be 0, but it is {}",
@@ -432,14 +435,14 @@ fn check_envelope(records: &[u8], rules: &BatchRules) -> Result<BatchHeader, Bat
 }
 
 /// Returns the header if the bytes are exactly one magic 2 batch.
-fn only_batch(records: &[u8]) -> Result<BatchHeader, BatchRejection> {
+fn single_batch(records: &[u8]) -> Result<BatchHeader, BatchRejection> {
     let not_one = |reason: &str| Err(BatchRejection::NotOneBatch(reason.to_owned()));
     let len = match frame(records) {
         Framing::Whole(len) => len,
         Framing::Partial(_) => {
             return not_one("Produce requests must have at least one record batch per partition");
         }
-        Framing::Corrupt(error) => return Err(not_framed(error)),
+        Framing::Corrupt(error) => return Err(framing_rejection(error)),
     };
     let magic_2 = BatchHeader::parse(records).filter(|header| header.magic == MAGIC_V2);
     let Some(header) = magic_2 else {
@@ -455,7 +458,7 @@ fn only_batch(records: &[u8]) -> Result<BatchHeader, BatchRejection> {
     Ok(header)
 }
 
-fn not_framed(error: FramingError) -> BatchRejection {
+fn framing_rejection(error: FramingError) -> BatchRejection {
     BatchRejection::Corrupt(match error {
         FramingError::Magic(magic) => format!("Invalid magic found in record: {magic}"),
         FramingError::SizeTooSmall { size, minimum } => {
@@ -494,22 +497,22 @@ fn check_counts(header: &BatchHeader) -> Result<(), BatchRejection> {
 fn finish<'a>(
     records: &'a [u8],
     header: BatchHeader,
-    walked: Result<Walk, ReadRecordError>,
+    summary_result: Result<RecordsSummary, ReadRecordError>,
     rules: &BatchRules,
     now: Timestamp,
-) -> Result<CheckedBatch<'a>, BatchRejection> {
-    let walk = walked?;
-    walk.faults.verdict()?;
+) -> Result<ValidatedBatch<'a>, BatchRejection> {
+    let summary = summary_result?;
+    summary.errors.into_result()?;
     let codec = header.codec().map_err(|error| BatchRejection::invalid(error.to_string()))?;
     let bytes = match rules.recompression(codec) {
-        None if walk.offsets_in_order => Cow::Borrowed(records),
+        None if summary.offsets_in_order => Cow::Borrowed(records),
         target => {
             let compression = target.unwrap_or(Compression::default_of(codec));
             Cow::Owned(rewrite(&header, &records[HEADER_LEN..], compression, rules)?)
         }
     };
     check_size(bytes.len(), rules)?;
-    Ok(with_timestamps(bytes, walk.max_timestamp, rules.timestamp_type, now))
+    Ok(with_timestamps(bytes, summary.max_timestamp, rules.timestamp_type, now))
 }
 
 fn check_size(len: usize, rules: &BatchRules) -> Result<(), BatchRejection> {
@@ -536,16 +539,17 @@ fn with_timestamps(
     max_timestamp: Timestamp,
     timestamp_type: TimestampType,
     now: Timestamp,
-) -> CheckedBatch<'_> {
+) -> ValidatedBatch<'_> {
     let parse = |bytes: &[u8]| BatchHeader::parse(bytes).expect("checked batches have a header");
     let mut header = parse(&bytes);
     let origin = Origin::Client(Admission::Open);
     if timestamp_type == TimestampType::LogAppendTime {
-        return CheckedBatch { header, bytes, log_append_time: None, origin }.stamped(now);
+        return ValidatedBatch { header, bytes, log_append_time: None, origin }
+            .with_log_append_time(now);
     }
     if header.timestamp_type() != timestamp_type || header.max_timestamp != max_timestamp {
         set_timestamps(bytes.to_mut(), timestamp_type, max_timestamp);
         header = parse(&bytes);
     }
-    CheckedBatch { header, bytes, log_append_time: None, origin }
+    ValidatedBatch { header, bytes, log_append_time: None, origin }
 }

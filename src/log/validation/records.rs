@@ -9,41 +9,41 @@ use crate::types::Timestamp;
 
 /// The maximum record errors in a response. Kafka lists all, with which a client could amplify its
 /// request a thousandfold.
-const FAULTS_LISTED_MAX: usize = 1000;
+const ERRORS_LISTED_MAX: usize = 1000;
 
 /// The result of validating all records of a batch.
 #[derive(Debug)]
-pub(super) struct Walk {
+pub(super) struct RecordsSummary {
     /// Largest timestamp; −1 if no record has one.
     pub(super) max_timestamp: Timestamp,
     /// The offset deltas are 0, 1, 2, ...
     pub(super) offsets_in_order: bool,
-    pub(super) faults: Faults,
+    pub(super) errors: RecordErrors,
 }
 
-impl Walk {
+impl RecordsSummary {
     /// The summary that the header implies.
-    pub(super) fn trusting(header: &BatchHeader) -> Self {
+    pub(super) fn from_header(header: &BatchHeader) -> Self {
         let max_timestamp = header.max_timestamp;
-        Self { max_timestamp, offsets_in_order: true, faults: Faults::default() }
+        Self { max_timestamp, offsets_in_order: true, errors: RecordErrors::default() }
     }
 }
 
 /// Validates the records, decompressing at most `limit` bytes. Uncompressed records are read in
 /// place.
-pub(super) fn walk(
+pub(super) fn validate_records(
     header: &BatchHeader,
     records: &[u8],
     rules: &BatchRules,
     now: Timestamp,
     limit: usize,
-) -> Result<Walk, ReadRecordError> {
-    let mut visit = Visit::new(header, rules, now);
-    rules.reader(header, records, limit)?.for_each(|record| visit.record(record))?;
-    Ok(visit.walk)
+) -> Result<RecordsSummary, ReadRecordError> {
+    let mut validator = RecordValidator::new(header, rules, now);
+    rules.reader(header, records, limit)?.for_each(|record| validator.record(record))?;
+    Ok(validator.summary)
 }
 
-struct Visit {
+struct RecordValidator {
     index: i32,
     keys_required: bool,
     topic_time: TimestampType,
@@ -51,10 +51,10 @@ struct Visit {
     base_timestamp: i64,
     earliest: i64,
     latest: i64,
-    walk: Walk,
+    summary: RecordsSummary,
 }
 
-impl Visit {
+impl RecordValidator {
     fn new(header: &BatchHeader, rules: &BatchRules, now: Timestamp) -> Self {
         Self {
             index: 0,
@@ -64,10 +64,10 @@ impl Visit {
             base_timestamp: header.base_timestamp.get(),
             earliest: now.get().saturating_sub(rules.timestamp_before_max_ms),
             latest: rules.latest_timestamp(now),
-            walk: Walk {
+            summary: RecordsSummary {
                 max_timestamp: Timestamp::NONE,
                 offsets_in_order: true,
-                faults: Faults::default(),
+                errors: RecordErrors::default(),
             },
         }
     }
@@ -80,40 +80,40 @@ impl Visit {
         if let Some(fault) = self.fault(record, timestamp) {
             self.add(fault, *record, timestamp);
         }
-        self.walk.offsets_in_order &= record.offset_delta == self.index;
-        self.walk.max_timestamp = self.walk.max_timestamp.max(Timestamp::new(timestamp));
+        self.summary.offsets_in_order &= record.offset_delta == self.index;
+        self.summary.max_timestamp = self.summary.max_timestamp.max(Timestamp::new(timestamp));
         self.index += 1;
     }
 
     #[inline(always)]
-    fn fault(&self, record: &Record<'_>, timestamp: i64) -> Option<Fault> {
+    fn fault(&self, record: &Record<'_>, timestamp: i64) -> Option<RecordError> {
         if self.keys_required && record.key.is_none() {
-            return Some(Fault::NoKey);
+            return Some(RecordError::NoKey);
         }
         if self.topic_time == TimestampType::CreateTime && timestamp != Timestamp::NONE.get() {
             let outside = timestamp < self.earliest || timestamp > self.latest;
-            return outside.then_some(Fault::Timestamp);
+            return outside.then_some(RecordError::Timestamp);
         }
-        (self.batch_time == TimestampType::LogAppendTime).then_some(Fault::TimestampType)
+        (self.batch_time == TimestampType::LogAppendTime).then_some(RecordError::TimestampType)
     }
 
     /// Takes the record by value, so that valid records never need to be materialized in memory.
     #[cold]
-    fn add(&mut self, fault: Fault, record: Record<'_>, timestamp: i64) {
-        if self.walk.faults.count(fault) {
+    fn add(&mut self, fault: RecordError, record: Record<'_>, timestamp: i64) {
+        if self.summary.errors.count(fault) {
             let text = self.describe(fault, &record, timestamp);
-            self.walk.faults.listed.push((self.index, text));
+            self.summary.errors.listed.push((self.index, text));
         }
     }
 
-    fn describe(&self, fault: Fault, record: &Record<'_>, timestamp: i64) -> String {
+    fn describe(&self, fault: RecordError, record: &Record<'_>, timestamp: i64) -> String {
         match fault {
-            Fault::NoKey => "Compacted topic cannot accept message without key".to_owned(),
-            Fault::Timestamp => format!(
+            RecordError::NoKey => "Compacted topic cannot accept message without key".to_owned(),
+            RecordError::Timestamp => format!(
                 "Timestamp {timestamp} of message with offset {} is out of range. The timestamp should be within [{}, {}]",
                 record.offset_delta, self.earliest, self.latest,
             ),
-            Fault::TimestampType => format!(
+            RecordError::TimestampType => format!(
                 "Invalid timestamp type in message DefaultRecord(offset={}, timestamp={timestamp}, key={} bytes, value={} bytes). \
                  Producer should not set timestamp type to LogAppendTime.",
                 record.offset_delta,
@@ -126,7 +126,7 @@ impl Visit {
 
 /// Why a well-formed record is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fault {
+enum RecordError {
     NoKey,
     Timestamp,
     TimestampType,
@@ -134,27 +134,27 @@ enum Fault {
 
 /// The record errors of a batch.
 #[derive(Debug, Default)]
-pub(super) struct Faults {
+pub(super) struct RecordErrors {
     listed: Vec<(i32, String)>,
     total: usize,
-    of_time: bool,
+    has_timestamp_error: bool,
 }
 
-impl Faults {
+impl RecordErrors {
     /// Counts an error; returns true if it should also be listed.
-    fn count(&mut self, fault: Fault) -> bool {
+    fn count(&mut self, fault: RecordError) -> bool {
         self.total += 1;
-        self.of_time |= fault != Fault::NoKey;
-        self.listed.len() < FAULTS_LISTED_MAX
+        self.has_timestamp_error |= fault != RecordError::NoKey;
+        self.listed.len() < ERRORS_LISTED_MAX
     }
 
     /// Any invalid record rejects the batch; any invalid timestamp makes the error
     /// INVALID_TIMESTAMP.
-    pub(super) fn verdict(self) -> Result<(), BatchRejection> {
+    pub(super) fn into_result(self) -> Result<(), BatchRejection> {
         if self.total == 0 {
             return Ok(());
         }
-        if self.of_time {
+        if self.has_timestamp_error {
             let reason =
                 "One or more records have been rejected due to invalid timestamp".to_owned();
             return Err(BatchRejection::InvalidTimestamp { reason, records: self.listed });

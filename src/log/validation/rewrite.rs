@@ -34,9 +34,9 @@ pub(super) fn rewrite(
     });
     let mut reader =
         rules.reader(header, records, rules.decompressed_bytes_max)?.counting_copies(COPIES);
-    let mut of_plain = GrowingPermit::of(rules.memory.as_ref());
+    let mut uncompressed_permit = GrowingPermit::new(rules.memory.as_ref());
     if matches!(header.codec(), Ok(Codec::None)) {
-        of_plain.cover(COPIES * records.len()).map_err(ReadRecordError::Memory)?;
+        uncompressed_permit.grow_to(COPIES * records.len()).map_err(ReadRecordError::Memory)?;
     }
     while let Some(record) = reader.next() {
         let record = record?;

@@ -47,11 +47,11 @@ fn patched(batch: &[u8], at: usize, bytes: &[u8]) -> Vec<u8> {
     batch
 }
 
-fn check(batch: &[u8]) -> Result<CheckedBatch<'_>, BatchRejection> {
-    check_batch(batch, &rules(), NOW)
+fn check(batch: &[u8]) -> Result<ValidatedBatch<'_>, BatchRejection> {
+    validate_batch(batch, &rules(), NOW)
 }
 
-fn reason(result: Result<CheckedBatch<'_>, BatchRejection>) -> String {
+fn reason(result: Result<ValidatedBatch<'_>, BatchRejection>) -> String {
     let rejection = result.unwrap_err();
     let class = match &rejection {
         BatchRejection::Corrupt(_) => "CORRUPT_MESSAGE",
@@ -68,13 +68,13 @@ fn reason(result: Result<CheckedBatch<'_>, BatchRejection>) -> String {
 }
 
 #[track_caller]
-fn assert_refused(result: Result<CheckedBatch<'_>, BatchRejection>, expected: &str) {
+fn assert_rejected(result: Result<ValidatedBatch<'_>, BatchRejection>, expected: &str) {
     let reason = reason(result);
     assert!(reason.starts_with(expected), "{reason}");
 }
 
 #[test]
-fn a_good_batch_is_taken_as_it_is() {
+fn a_valid_batch_is_accepted_unchanged() {
     for codec in CODECS {
         let batch = batch(codec);
         let checked = check(&batch).unwrap();
@@ -85,7 +85,7 @@ fn a_good_batch_is_taken_as_it_is() {
 }
 
 #[test]
-fn it_is_copied_to_its_place_with_offset_and_epoch() {
+fn write_to_sets_the_offset_and_leader_epoch() {
     let batch = batch(Codec::None);
     let checked = check(&batch).unwrap();
     let mut stored = vec![0; batch.len()];
@@ -98,24 +98,24 @@ fn it_is_copied_to_its_place_with_offset_and_epoch() {
 }
 
 #[test]
-fn exactly_one_batch_of_magic_2() {
+fn exactly_one_magic_2_batch_is_required() {
     let good = batch(Codec::None);
     let none = "INVALID_RECORD: Produce requests must have at least one record batch";
-    assert_refused(check(&[]), none);
-    for cut in 1..good.len() {
-        assert_refused(check(&good[..cut]), none);
+    assert_rejected(check(&[]), none);
+    for len in 1..good.len() {
+        assert_rejected(check(&good[..len]), none);
     }
     let one = "INVALID_RECORD: Produce requests are only allowed to contain exactly one";
-    assert_refused(check(&[&good[..], &good[..]].concat()), one);
-    assert_refused(check(&[&good[..], &[0]].concat()), one);
+    assert_rejected(check(&[&good[..], &good[..]].concat()), one);
+    assert_rejected(check(&[&good[..], &[0]].concat()), one);
     let magic = "INVALID_RECORD: Produce requests are only allowed to contain record batches with magic version 2";
-    assert_refused(check(&patched(&good, 16, &[1])), magic);
-    assert_refused(check(&patched(&good, 16, &[0])), magic);
-    assert_refused(
+    assert_rejected(check(&patched(&good, 16, &[1])), magic);
+    assert_rejected(check(&patched(&good, 16, &[0])), magic);
+    assert_rejected(
         check(&patched(&good, 16, &[3])),
         "CORRUPT_MESSAGE: Invalid magic found in record: 3",
     );
-    assert_refused(
+    assert_rejected(
         check(&patched(&good, 8, &5i32.to_be_bytes())),
         "CORRUPT_MESSAGE: Record size 5 is less than",
     );
@@ -124,7 +124,7 @@ fn exactly_one_batch_of_magic_2() {
             .replace(' ', "")
             .as_str(),
     );
-    assert_refused(check(&old), magic);
+    assert_rejected(check(&old), magic);
 }
 
 #[test]
@@ -145,65 +145,65 @@ fn sizes_are_limited() {
     let good = batch(Codec::None);
     let len = i32::try_from(good.len()).unwrap();
     let with = |max_message_bytes, segment_bytes| {
-        check_batch(&good, &BatchRules { max_message_bytes, segment_bytes, ..rules() }, NOW)
+        validate_batch(&good, &BatchRules { max_message_bytes, segment_bytes, ..rules() }, NOW)
     };
     assert!(with(len, len).is_ok());
-    assert_refused(with(len - 1, len), "MESSAGE_TOO_LARGE");
-    assert_refused(with(len, len - 1), "RECORD_LIST_TOO_LARGE");
-    assert_refused(with(0, len), "MESSAGE_TOO_LARGE");
+    assert_rejected(with(len - 1, len), "MESSAGE_TOO_LARGE");
+    assert_rejected(with(len, len - 1), "RECORD_LIST_TOO_LARGE");
+    assert_rejected(with(0, len), "MESSAGE_TOO_LARGE");
 }
 
 #[test]
-fn header_fields_must_fit_each_other() {
+fn inconsistent_header_fields_are_rejected() {
     let good = batch(Codec::None);
     let i32_at = |at, value: i32| patched(&good, at, &value.to_be_bytes());
-    assert_refused(
+    assert_rejected(
         check(&patched(&good, 7, &[9])),
         "INVALID_RECORD: The baseOffset of the record batch in the append should be 0, but it is 9",
     );
-    assert_refused(
+    assert_rejected(
         check(&i32_at(23, -1)),
         "INVALID_RECORD: Batch has an invalid offset range: [0, -1]",
     );
-    assert_refused(
+    assert_rejected(
         check(&i32_at(57, 0)),
         "INVALID_RECORD: Invalid reported count for record batch: 0",
     );
-    assert_refused(
+    assert_rejected(
         check(&i32_at(57, -1)),
         "INVALID_RECORD: Invalid reported count for record batch: -1",
     );
-    assert_refused(
+    assert_rejected(
         check(&i32_at(57, 2)),
         "INVALID_RECORD: Inconsistent batch offset range [0, 2] and count of records 2",
     );
-    assert_refused(
+    assert_rejected(
         check(&patched(&good, 22, &[0x20])),
         "INVALID_RECORD: Clients are not allowed to write control records",
     );
-    assert_refused(
+    assert_rejected(
         check(&patched(&good, 43, &4000i64.to_be_bytes())),
         "INVALID_RECORD: Invalid sequence number -1 in record batch with producerId 4000",
     );
 }
 
 #[test]
-fn a_count_must_be_that_of_the_records() {
+fn a_wrong_record_count_is_rejected() {
     for codec in CODECS {
         let good = batch(codec);
         let counted = |count: i32| {
             let batch = patched(&good, 57, &count.to_be_bytes());
             patched(&batch, 23, &(count - 1).to_be_bytes())
         };
-        assert_refused(
+        assert_rejected(
             check(&counted(4)),
             "INVALID_RECORD: Incorrect declared batch size, premature EOF reached",
         );
-        assert_refused(
+        assert_rejected(
             check(&counted(2)),
             "INVALID_RECORD: Incorrect declared batch size, records still remaining",
         );
-        assert_refused(
+        assert_rejected(
             check(&counted(i32::MAX)),
             "INVALID_RECORD: Incorrect declared batch size, premature EOF reached",
         );
@@ -211,26 +211,29 @@ fn a_count_must_be_that_of_the_records() {
 }
 
 #[test]
-fn codecs_that_may_not_be() {
+fn disallowed_and_unknown_codecs_are_rejected() {
     let zstd = batch(Codec::Zstd);
     let old = BatchRules { zstd_allowed: false, ..rules() };
-    assert_refused(check_batch(&zstd, &old, NOW), "UNSUPPORTED_COMPRESSION_TYPE");
-    assert!(check_batch(&batch(Codec::Lz4), &old, NOW).is_ok());
+    assert_rejected(validate_batch(&zstd, &old, NOW), "UNSUPPORTED_COMPRESSION_TYPE");
+    assert!(validate_batch(&batch(Codec::Lz4), &old, NOW).is_ok());
     let unknown = patched(&batch(Codec::None), 22, &[5]);
-    assert_refused(check(&unknown), "UNSUPPORTED_COMPRESSION_TYPE: Unknown compression type id: 5");
+    assert_rejected(
+        check(&unknown),
+        "UNSUPPORTED_COMPRESSION_TYPE: Unknown compression type id: 5",
+    );
     let not_gzip = patched(&batch(Codec::None), 22, &[1]);
-    assert_refused(check(&not_gzip), "INVALID_RECORD: Gzip data is corrupt");
+    assert_rejected(check(&not_gzip), "INVALID_RECORD: Gzip data is corrupt");
 }
 
 #[test]
-fn compacted_topics_want_keys() {
+fn compacted_topics_require_keys() {
     let settings = TopicSettings {
         cleanup_policy: CleanupPolicy { delete: false, compact: true },
         ..TopicSettings::default()
     };
     let rules = BatchRules::of(&settings);
     for codec in CODECS {
-        assert!(check_batch(&batch(codec), &rules, NOW).is_ok());
+        assert!(validate_batch(&batch(codec), &rules, NOW).is_ok());
         let mut builder = BatchBuilder::new(template(codec));
         builder.append(NOW, Some(b"k"), None);
         for _ in 0..4 {
@@ -239,7 +242,7 @@ fn compacted_topics_want_keys() {
         let bytes = builder.build().unwrap();
         assert!(check(&bytes).is_ok(), "other topics do not");
         let Err(BatchRejection::InvalidRecord { reason, records }) =
-            check_batch(&bytes, &rules, NOW)
+            validate_batch(&bytes, &rules, NOW)
         else {
             panic!("{codec:?} was accepted");
         };
@@ -259,12 +262,12 @@ fn compacted_topics_want_keys() {
 }
 
 #[test]
-fn create_times_stay_in_their_window() {
+fn timestamps_outside_the_allowed_range_are_rejected() {
     let rules =
         BatchRules { timestamp_before_max_ms: 1000, timestamp_after_max_ms: 500, ..rules() };
     let with = |offsets: &[i64]| {
         let timestamps: Vec<_> = offsets.iter().map(|offset| NOW.get() + offset).collect();
-        check_batch(&batch_of(template(Codec::None), &timestamps), &rules, NOW).map(|_| ())
+        validate_batch(&batch_of(template(Codec::None), &timestamps), &rules, NOW).map(|_| ())
     };
     assert_eq!(with(&[-1000, 500]), Ok(()));
     let text = format!(
@@ -280,7 +283,7 @@ fn create_times_stay_in_their_window() {
     );
     assert!(with(&[501]).is_err());
     let without = batch_of(template(Codec::None), &[-1, -1]);
-    assert!(check_batch(&without, &rules, NOW).is_ok(), "no timestamp is no fault");
+    assert!(validate_batch(&without, &rules, NOW).is_ok(), "no timestamp is no fault");
 }
 
 #[test]
@@ -304,14 +307,14 @@ fn a_wrong_max_timestamp_is_corrected() {
 }
 
 #[test]
-fn a_claim_of_the_brokers_time_is_cleared_or_refused() {
+fn a_clients_log_append_time_flag_is_cleared_or_rejected() {
     let good = batch(Codec::None);
     let claims = patched(&good, 22, &[0x08]);
     assert_eq!(check(&claims).unwrap().bytes, good, "CreateTime topic with timestamps");
     let without = patched(&batch_of(template(Codec::None), &[-1]), 22, &[0x08]);
-    assert_refused(check(&without), "INVALID_TIMESTAMP");
+    assert_rejected(check(&without), "INVALID_TIMESTAMP");
     let Err(BatchRejection::InvalidTimestamp { records, .. }) =
-        check_batch(&claims, &log_append_rules(), NOW)
+        validate_batch(&claims, &log_append_rules(), NOW)
     else {
         panic!("a LogAppendTime topic takes the claim");
     };
@@ -329,7 +332,7 @@ fn log_append_time_is_stamped_when_written() {
     for codec in CODECS {
         // Far in the future, which a LogAppendTime topic ignores.
         let batch = batch_of(template(codec), &[NOW.get() * 2]);
-        let checked = check_batch(&batch, &log_append_rules(), NOW).unwrap();
+        let checked = validate_batch(&batch, &log_append_rules(), NOW).unwrap();
         assert_eq!(checked.log_append_time, Some(NOW));
         assert!(matches!(checked.bytes, Cow::Borrowed(_)), "no copy before it is written");
         let mut stored = vec![0; batch.len()];
@@ -364,11 +367,11 @@ fn a_fixed_codec_rewrites_the_batch() {
             let batch =
                 batch_of(BatchTemplate { compression, ..source }, &[NOW.get(), NOW.get() + 1]);
             let rules = BatchRules { compression: TargetCodec::Fixed(target), ..rules() };
-            let checked = check_batch(&batch, &rules, NOW).unwrap();
+            let checked = validate_batch(&batch, &rules, NOW).unwrap();
             assert_eq!(matches!(checked.bytes, Cow::Borrowed(_)), from == target);
             assert_eq!(checked.header.codec(), Ok(target));
             assert_eq!(checked.header.last_sequence(), 18);
-            let plain = check_batch(
+            let plain = validate_batch(
                 &checked.bytes,
                 &BatchRules { compression: TargetCodec::Fixed(Codec::None), ..rules.clone() },
                 NOW,
@@ -384,16 +387,19 @@ fn a_fixed_codec_rewrites_the_batch() {
 }
 
 #[test]
-fn what_is_rewritten_is_measured_again() {
+fn size_limits_apply_after_recompression() {
     let small = batch(Codec::Zstd);
     let limits = BatchRules { max_message_bytes: small.len() as i32, ..rules() };
-    assert!(check_batch(&small, &limits, NOW).is_ok());
+    assert!(validate_batch(&small, &limits, NOW).is_ok());
     let unpack = BatchRules { compression: TargetCodec::Fixed(Codec::None), ..limits };
-    assert_refused(check_batch(&small, &unpack, NOW), "MESSAGE_TOO_LARGE: Message batch size is");
+    assert_rejected(
+        validate_batch(&small, &unpack, NOW),
+        "MESSAGE_TOO_LARGE: Message batch size is",
+    );
 }
 
 #[test]
-fn offsets_inside_are_made_consecutive() {
+fn offset_deltas_are_made_consecutive() {
     let good = batch(Codec::None);
     let second = HEADER_LEN + 2 + 209; // length varint and body of the first record
     // The second record's offset delta, 1, follows its length, attributes and timestamp delta.
@@ -415,8 +421,8 @@ fn a_decompression_bomb_is_refused() {
     assert!(bomb.len() < 10_000);
     assert!(check(&bomb).is_ok(), "as in Kafka");
     let rules = BatchRules { decompressed_bytes_max: 20_000_000, ..rules() };
-    assert_refused(
-        check_batch(&bomb, &rules, NOW),
+    assert_rejected(
+        validate_batch(&bomb, &rules, NOW),
         "MESSAGE_TOO_LARGE: the records decompress to more than 20000000 bytes",
     );
 }
@@ -428,23 +434,23 @@ fn a_highly_compressible_batch_is_accepted_within_a_small_budget() {
     let batch = builder.build().unwrap();
     let settings = TopicSettings { max_message_bytes: 100_000, ..TopicSettings::default() };
     let rules = BatchRules { memory: Some(ByteBudget::new(8 << 20)), ..BatchRules::of(&settings) };
-    assert!(check_batch(&batch, &rules, NOW).is_ok());
+    assert!(validate_batch(&batch, &rules, NOW).is_ok());
     assert!(rules.decompressed_bytes_max > 150_000_000, "Kafka takes that at its defaults");
     let bounded = BatchRules { decompressed_bytes_max: 1 << 20, ..rules };
-    assert!(check_batch(&batch, &bounded, NOW).unwrap_err().is_own_limit());
+    assert!(validate_batch(&batch, &bounded, NOW).unwrap_err().is_own_limit());
 }
 
 #[test]
-fn what_is_rewritten_counts_against_the_budget_while_it_is() {
+fn rewriting_counts_against_the_memory_budget() {
     let mut builder = BatchBuilder::new(template(Codec::Zstd));
     for _ in 0..30 {
         builder.append(NOW, None, Some(&vec![0; 100_000]));
     }
-    let packed = builder.build().unwrap();
+    let compressed = builder.build().unwrap();
     let rewritten = |budget: &Arc<ByteBudget>| {
         let memory = Some(Arc::clone(budget));
         let rules = BatchRules { compression: TargetCodec::Fixed(Codec::Gzip), memory, ..rules() };
-        check_batch(&packed, &rules, NOW).map(|_| budget.used_bytes())
+        validate_batch(&compressed, &rules, NOW).map(|_| budget.used_bytes())
     };
     let budget = ByteBudget::new(16_000_000);
     assert_eq!(rewritten(&budget), Ok(0), "the memory is released");
@@ -463,7 +469,7 @@ fn what_is_rewritten_counts_against_the_budget_while_it_is() {
 }
 
 #[test]
-fn with_half_of_the_budget_free_a_rewrite_is_done_or_refused_for_good() {
+fn with_half_the_budget_free_a_rewrite_never_fails_retriably() {
     for codec in [Codec::None, Codec::Zstd, Codec::Lz4] {
         let mut builder = BatchBuilder::new(template(codec));
         builder.append(NOW, None, Some(&vec![0; 3 << 20]));
@@ -478,7 +484,7 @@ fn with_half_of_the_budget_free_a_rewrite_is_done_or_refused_for_good() {
                 max_message_bytes: 4 << 20,
                 ..rules()
             };
-            check_batch(&batch, &rules, NOW).err()
+            validate_batch(&batch, &rules, NOW).err()
         });
         assert!(!outcomes.contains(&Some(BatchRejection::NoMemory)), "{codec:?}: {outcomes:?}");
         assert!(
@@ -489,35 +495,36 @@ fn with_half_of_the_budget_free_a_rewrite_is_done_or_refused_for_good() {
 }
 
 #[test]
-fn heavy_work_is_left_to_the_pool() {
+fn expensive_batches_are_left_to_the_cpu_pool() {
     let rules = rules();
     for codec in CODECS {
         let batch = batch(codec);
-        let inline = check_batch_inline(&batch, &rules, NOW).unwrap().unwrap();
+        let inline = validate_batch_inline(&batch, &rules, NOW).unwrap().unwrap();
         assert_eq!(inline.header, check(&batch).unwrap().header);
     }
     let mut builder = BatchBuilder::new(template(Codec::Zstd));
     builder.append(NOW, None, Some(&vec![0; 10_000_000]));
     let bomb = builder.build().unwrap();
     assert!(!needs_cpu_pool(&bomb, &rules, NOW));
-    assert!(check_batch_inline(&bomb, &rules, NOW).is_none());
+    assert!(validate_batch_inline(&bomb, &rules, NOW).is_none());
     let other_codec = BatchRules { compression: TargetCodec::Fixed(Codec::Gzip), ..rules.clone() };
-    assert!(check_batch_inline(&batch(Codec::None), &other_codec, NOW).is_none());
+    assert!(validate_batch_inline(&batch(Codec::None), &other_codec, NOW).is_none());
     let big = patched(&vec![0; 70_000], 22, &[1]);
     assert!(needs_cpu_pool(&big, &rules, NOW));
-    assert!(check_batch_inline(&big, &rules, NOW).is_none());
+    assert!(validate_batch_inline(&big, &rules, NOW).is_none());
     assert!(!needs_cpu_pool(&vec![0; 70_000], &rules, NOW), "uncompressed");
 }
 
 #[test]
-fn faults_named_are_limited() {
+fn the_number_of_listed_record_errors_is_limited() {
     let mut builder = BatchBuilder::new(template(Codec::None));
     for _ in 0..5000 {
         builder.append(NOW, None, None);
     }
     let bytes = builder.build().unwrap();
     let rules = BatchRules { keys_required: true, ..rules() };
-    let Err(BatchRejection::InvalidRecord { reason, records }) = check_batch(&bytes, &rules, NOW)
+    let Err(BatchRejection::InvalidRecord { reason, records }) =
+        validate_batch(&bytes, &rules, NOW)
     else {
         panic!("the batch was accepted");
     };
@@ -526,45 +533,45 @@ fn faults_named_are_limited() {
 }
 
 #[test]
-fn what_decompressing_holds_counts_against_the_budget_in_every_codec() {
+fn decompression_counts_against_the_memory_budget_in_every_codec() {
     let zeros = vec![0; 4 << 20];
     for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
         let mut builder = BatchBuilder::new(template(codec));
         builder.append(NOW, None, Some(&zeros));
         let large = builder.build().unwrap();
         let small = BatchRules { memory: Some(ByteBudget::new(2 << 20)), ..rules() };
-        assert_refused(
-            check_batch(&large, &small, NOW),
+        assert_rejected(
+            validate_batch(&large, &small, NOW),
             "MESSAGE_TOO_LARGE: cannot decompress or recompress the batch",
         );
 
         let budget = ByteBudget::new(32 << 20);
         let ample = BatchRules { memory: Some(Arc::clone(&budget)), ..rules() };
         let others = budget.try_take(budget.limit_bytes());
-        assert_refused(check_batch(&large, &ample, NOW), "KAFKA_STORAGE_ERROR");
+        assert_rejected(validate_batch(&large, &ample, NOW), "KAFKA_STORAGE_ERROR");
         let usual = batch_of(template(codec), &[NOW.get(); 4_500]);
-        assert!(check_batch(&usual, &ample, NOW).is_ok(), "{codec:?}: 1 MB needs no budget");
+        assert!(validate_batch(&usual, &ample, NOW).is_ok(), "{codec:?}: 1 MB needs no budget");
         drop(others);
-        assert!(check_batch(&large, &ample, NOW).is_ok(), "{codec:?}");
+        assert!(validate_batch(&large, &ample, NOW).is_ok(), "{codec:?}");
         assert_eq!(budget.used_bytes(), 0);
     }
 }
 
 #[test]
-fn memory_that_a_codec_takes_for_many_small_records_counts_too() {
+fn codec_buffers_count_against_the_memory_budget() {
     let plain = batch_of(template(Codec::None), &[NOW.get(); 40_000]);
     let (head, records) = plain.split_at(HEADER_LEN);
     let one_block = snap::raw::Encoder::new().compress_vec(records).unwrap();
     let mut long_window = zstd::bulk::Compressor::new(1).unwrap();
     long_window.window_log(27).unwrap();
     let small = BatchRules { memory: Some(ByteBudget::new(4 << 20)), ..rules() };
-    for (codec, packed) in [(2, one_block), (4, long_window.compress(records).unwrap())] {
-        let batch = [head, &packed].concat();
+    for (codec, compressed) in [(2, one_block), (4, long_window.compress(records).unwrap())] {
+        let batch = [head, &compressed].concat();
         let batch = patched(&batch, 8, &(batch.len() as i32 - 12).to_be_bytes());
         let batch = patched(&batch, 22, &[codec]);
         assert!(check(&batch).is_ok());
-        assert_refused(
-            check_batch(&batch, &small, NOW),
+        assert_rejected(
+            validate_batch(&batch, &small, NOW),
             "MESSAGE_TOO_LARGE: cannot decompress or recompress the batch",
         );
     }

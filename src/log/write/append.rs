@@ -6,23 +6,23 @@ use std::io;
 use std::sync::Arc;
 
 use super::log::Log;
-use crate::env::{File, FileSystem, OpenMode, is_no_room};
+use crate::env::{File, FileSystem, OpenMode, is_resource_exhausted};
 use crate::log::codec::batch::BatchHeader;
 use crate::log::codec::marker::read_marker;
 use crate::log::error::AppendError;
 use crate::log::format::aborted_index::AbortedEntry;
 use crate::log::format::{leader_epochs, partition_metadata};
-use crate::log::producer_state::checks::Verdict;
-use crate::log::segment::active::{ActiveSegment, ActiveState, Incoming};
+use crate::log::producer_state::checks::AppendCheck;
+use crate::log::segment::active::{ActiveSegment, ActiveState, IncomingBatch};
 use crate::log::segment::index::{EntryCounts, SegmentIndex};
 use crate::log::segment::{Segment, SegmentFiles, SegmentList};
-use crate::log::validation::CheckedBatch;
+use crate::log::validation::ValidatedBatch;
 use crate::types::{LeaderEpoch, Offset, Timestamp};
 
 /// Name of the file that ties a partition's directory to its topic.
 pub const PARTITION_METADATA: &str = "partition.metadata";
 /// Name of the leader epoch checkpoint.
-pub(in crate::log) const LEADER_EPOCHS: &str = "leader-epoch-checkpoint";
+pub(in crate::log) const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 
 /// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +42,7 @@ pub struct Appended {
 impl Log {
     /// True if an append in `epoch` needs no preparation: [`Log::prepare`] would write nothing.
     pub fn is_prepared(&self, epoch: LeaderEpoch) -> bool {
-        self.has_metadata && !self.directory_is_new && !self.epochs.is_newer(epoch)
+        self.has_metadata && !self.directory_is_new && !self.leader_epoch_cache.is_newer(epoch)
     }
 
     /// Writes and syncs what must be durable before the first append to a log (its directory and
@@ -52,7 +52,7 @@ impl Log {
         if self.is_prepared(epoch) {
             return Ok(());
         }
-        self.write_preparation(epoch).map_err(|error| self.failed(error))
+        self.write_preparation(epoch).map_err(|error| self.classify_error(error))
     }
 
     fn write_preparation(&mut self, epoch: LeaderEpoch) -> io::Result<()> {
@@ -60,22 +60,22 @@ impl Log {
         if !self.has_metadata {
             contents.push((PARTITION_METADATA, partition_metadata::encode(self.topic_id)));
         }
-        let mut epochs = Arc::clone(&self.epochs);
+        let mut epochs = Arc::clone(&self.leader_epoch_cache);
         if epochs.is_newer(epoch) {
-            epochs = Arc::new(epochs.with(epoch, self.log_end));
+            epochs = Arc::new(epochs.with_epoch(epoch, self.log_end_offset));
         }
-        if epochs != self.saved_epochs {
-            contents.push((LEADER_EPOCHS, leader_epochs::encode(epochs.entries())));
+        if epochs != self.checkpointed_epochs {
+            contents.push((LEADER_EPOCH_CHECKPOINT, leader_epochs::encode(epochs.entries())));
         }
         // Sync the parent directory first: after a restart, a non-empty leader epoch checkpoint is
         // taken as proof of that sync.
         self.sync_new_directory()?;
         if !contents.is_empty() {
-            self.write_together(&contents)?;
+            self.write_files_atomically(&contents)?;
         }
         self.has_metadata = true;
-        self.saved_epochs = Arc::clone(&epochs);
-        self.epochs = epochs;
+        self.checkpointed_epochs = Arc::clone(&epochs);
+        self.leader_epoch_cache = epochs;
         self.publish();
         Ok(())
     }
@@ -92,14 +92,20 @@ impl Log {
     }
 
     /// Writes the leader epoch checkpoint.
-    pub(in crate::log) fn save_epochs(&mut self) -> io::Result<()> {
-        self.write_together(&[(LEADER_EPOCHS, leader_epochs::encode(self.epochs.entries()))])?;
-        self.saved_epochs = Arc::clone(&self.epochs);
+    pub(in crate::log) fn save_leader_epochs(&mut self) -> io::Result<()> {
+        self.write_files_atomically(&[(
+            LEADER_EPOCH_CHECKPOINT,
+            leader_epochs::encode(self.leader_epoch_cache.entries()),
+        )])?;
+        self.checkpointed_epochs = Arc::clone(&self.leader_epoch_cache);
         Ok(())
     }
 
     /// Replaces small files, each atomically, with a single directory sync for all of them.
-    pub(in crate::log) fn write_together(&self, contents: &[(&str, Vec<u8>)]) -> io::Result<()> {
+    pub(in crate::log) fn write_files_atomically(
+        &self,
+        contents: &[(&str, Vec<u8>)],
+    ) -> io::Result<()> {
         let files: &dyn FileSystem = self.env.files.as_ref();
         let temporary = |name: &str| self.directory.join(format!("{name}.tmp"));
         for (name, bytes) in contents {
@@ -117,7 +123,7 @@ impl Log {
     /// the page cache, updates the indexes and publishes a new view. Does not sync.
     pub fn append(
         &mut self,
-        batch: &CheckedBatch<'_>,
+        batch: &ValidatedBatch<'_>,
         epoch: LeaderEpoch,
         now: Timestamp,
     ) -> Result<Appended, AppendError> {
@@ -125,51 +131,52 @@ impl Log {
             return Err(AppendError::Io(failure.to_error()));
         }
         if batch.header.has_producer_id()
-            && let Verdict::Duplicate(original) = self.producers.check(batch, self.log_end)?
+            && let AppendCheck::Duplicate(original) =
+                self.producer_state.check(batch, self.log_end_offset)?
         {
             return Ok(Appended {
                 base_offset: original.base_offset(),
                 end_offset: original.last_offset.plus(1),
                 log_append_time: original.timestamp,
-                log_start: self.log_start,
+                log_start: self.log_start_offset,
                 duplicate: true,
             });
         }
-        self.producers.admit_batch(batch, now)?;
+        self.producer_state.admit_batch(batch, now)?;
         let header = self.final_header(batch, epoch);
-        let incoming = Incoming {
+        let incoming = IncomingBatch {
             size: batch.bytes.len() as u64,
             last_offset: header.last_offset(),
             max_timestamp: header.max_timestamp,
         };
         self.prepare(epoch)?;
-        self.roll_for(&incoming, now).map_err(|error| self.failed(error))?;
-        if let Some(aborted) = self.aborted_by(batch, &header) {
+        self.maybe_roll(&incoming, now).map_err(|error| self.classify_error(error))?;
+        if let Some(aborted) = self.abort_entry_for(batch, &header) {
             self.index_aborted(&aborted, now)?;
         }
-        self.write(batch, &header, now).map_err(|error| self.write_failed(error))?;
-        self.written(batch, &header, &incoming);
+        self.write(batch, &header, now).map_err(|error| self.roll_back_write(error))?;
+        self.apply_append(batch, &header, &incoming);
         Ok(Appended {
             base_offset: header.base_offset,
             end_offset: header.last_offset().plus(1),
             log_append_time: batch.log_append_time.unwrap_or(Timestamp::NONE),
-            log_start: self.log_start,
+            log_start: self.log_start_offset,
             duplicate: false,
         })
     }
 
     /// The header as it will be stored, except for a recomputed checksum.
-    fn final_header(&self, batch: &CheckedBatch<'_>, epoch: LeaderEpoch) -> BatchHeader {
+    fn final_header(&self, batch: &ValidatedBatch<'_>, epoch: LeaderEpoch) -> BatchHeader {
         BatchHeader {
-            base_offset: self.log_end,
+            base_offset: self.log_end_offset,
             partition_leader_epoch: epoch,
             max_timestamp: batch.log_append_time.unwrap_or(batch.header.max_timestamp),
             ..batch.header
         }
     }
 
-    fn roll_for(&mut self, incoming: &Incoming, now: Timestamp) -> io::Result<()> {
-        if self.active.must_roll(incoming, &self.settings, now)? {
+    fn maybe_roll(&mut self, incoming: &IncomingBatch, now: Timestamp) -> io::Result<()> {
+        if self.active.should_roll(incoming, &self.settings, now)? {
             self.roll(now)?;
         }
         Ok(())
@@ -177,9 +184,9 @@ impl Log {
 
     /// Seals the active segment and starts a new one at the log end offset.
     pub(in crate::log) fn roll(&mut self, now: Timestamp) -> io::Result<()> {
-        self.spare_search()?;
+        self.ensure_txn_index_file()?;
         let finished = self.active.finish()?;
-        self.snapshot_producers()?;
+        self.take_producer_snapshot()?;
         let next = self.create_next_segment(now)?;
         self.switch_segment(self.active.sealed(), next, finished);
         Ok(())
@@ -188,11 +195,11 @@ impl Log {
     /// Creates an empty segment at the log end offset.
     pub(in crate::log) fn create_next_segment(&self, now: Timestamp) -> io::Result<ActiveSegment> {
         let files = Arc::clone(&self.env.files);
-        let files = SegmentFiles::new(files, Arc::clone(&self.directory), self.log_end);
-        files.report_like(&self.active.segment.files);
-        let index = SegmentIndex::new(self.log_end, EntryCounts::default());
-        let next = Arc::new(Segment::new(self.log_end, Arc::new(files), Arc::new(index), 0));
-        let state = ActiveState::empty(self.log_end, now);
+        let files = SegmentFiles::new(files, Arc::clone(&self.directory), self.log_end_offset);
+        files.inherit_health(&self.active.segment.files);
+        let index = SegmentIndex::new(self.log_end_offset, EntryCounts::default());
+        let next = Arc::new(Segment::new(self.log_end_offset, Arc::new(files), Arc::new(index), 0));
+        let state = ActiveState::empty(self.log_end_offset, now);
         let random = self.env.random.next_u64();
         let mut active = ActiveSegment::new(next, state, &self.settings, random);
         active.log()?;
@@ -212,7 +219,7 @@ impl Log {
         self.active.segment.files.close();
         self.segments = Arc::new(SegmentList::new(all_sealed, Arc::clone(&next.segment)));
         self.active = next;
-        self.interim.covered_bytes = 0;
+        self.interim_snapshots.covered_bytes = 0;
         self.tail.clear();
         self.unsynced.files.extend(finished);
         self.unsynced.directories.push(self.directory.to_path_buf());
@@ -223,37 +230,43 @@ impl Log {
     /// from there. Without a tail cache, the records are written directly from the request buffer.
     fn write(
         &mut self,
-        batch: &CheckedBatch<'_>,
+        batch: &ValidatedBatch<'_>,
         header: &BatchHeader,
         now: Timestamp,
     ) -> io::Result<()> {
-        if self.active.is_unborn() {
+        if self.active.lacks_log_file() {
             self.unsynced.directories.push(self.directory.to_path_buf());
         }
         let position = self.active.position;
         let len = batch.bytes.len();
         let log = Arc::clone(self.active.log()?);
-        self.active.reserve(len as u64, &self.settings);
-        if let Some(room) = self.tail.room(len, position, header.base_offset, now) {
-            batch.write_to(room, header.base_offset, header.partition_leader_epoch);
-            return log.write_all_at(room, position);
+        self.active.preallocate(len as u64, &self.settings);
+        if let Some(buffer) = self.tail.reserve(len, position, header.base_offset, now) {
+            batch.write_to(buffer, header.base_offset, header.partition_leader_epoch);
+            return log.write_all_at(buffer, position);
         }
         let (head, records) = batch.stored(header.base_offset, header.partition_leader_epoch);
         log.write_both_at(&head, records, position)
     }
 
     /// Updates the in-memory state after the batch has been written. Cannot fail.
-    fn written(&mut self, batch: &CheckedBatch<'_>, header: &BatchHeader, incoming: &Incoming) {
+    fn apply_append(
+        &mut self,
+        batch: &ValidatedBatch<'_>,
+        header: &BatchHeader,
+        incoming: &IncomingBatch,
+    ) {
         self.tail.publish(batch.bytes.len());
-        self.active.written(incoming, &self.settings);
+        self.active.record_append(incoming, &self.settings);
         self.unsynced.active = true;
-        self.log_end = incoming.last_offset.plus(1);
+        self.log_end_offset = incoming.last_offset.plus(1);
         if header.has_producer_id() {
             let marker = read_marker(header, &batch.bytes);
-            if let Some(ended) = self.producers.apply(header, marker) {
-                self.unseen.push(ended.entry.first_offset, ended.entry.last_offset);
-                if let Some(aborted) = ended.aborted() {
-                    self.active.keep_aborted(&aborted);
+            if let Some(completed) = self.producer_state.apply(header, marker) {
+                self.unreplicated_txns
+                    .push(completed.entry.first_offset, completed.entry.last_offset);
+                if let Some(aborted) = completed.aborted() {
+                    self.active.commit_aborted(&aborted);
                 }
             }
         }
@@ -261,7 +274,7 @@ impl Log {
             // After a failure the entries are written again when the segment is sealed, which
             // reports the error.
             let _ = self.active.save_index();
-            if self.active.forget_saved_entries() {
+            if self.active.evict_saved_entries() {
                 let (sealed, active) = (self.segments.sealed.clone(), &self.active.segment);
                 self.segments = Arc::new(SegmentList::new(sealed, Arc::clone(active)));
             }
@@ -270,30 +283,34 @@ impl Log {
     }
 
     /// Returns the transaction index entry that this batch requires, if it is an abort marker.
-    fn aborted_by(&self, batch: &CheckedBatch<'_>, header: &BatchHeader) -> Option<AbortedEntry> {
+    fn abort_entry_for(
+        &self,
+        batch: &ValidatedBatch<'_>,
+        header: &BatchHeader,
+    ) -> Option<AbortedEntry> {
         if !header.is_control() {
             return None;
         }
-        self.producers.ended_by(header, read_marker(header, &batch.bytes)?)?.aborted()
+        self.producer_state.completed_by(header, read_marker(header, &batch.bytes)?)?.aborted()
     }
 
     fn index_aborted(&mut self, aborted: &AbortedEntry, now: Timestamp) -> Result<(), AppendError> {
         // An index that started with this entry would permanently hide the loss of earlier entries.
-        if self.active.segment.is_unindexed() {
-            self.roll(now).map_err(|error| self.failed(error))?;
+        if self.active.segment.is_txn_index_unusable() {
+            self.roll(now).map_err(|error| self.classify_error(error))?;
         }
-        self.active.write_aborted(aborted).map_err(|error| self.write_failed(error))
+        self.active.write_aborted(aborted).map_err(|error| self.roll_back_write(error))
     }
 
-    fn write_failed(&mut self, error: io::Error) -> AppendError {
-        match self.active.cut_failed_write() {
-            Ok(()) => self.failed(error),
-            Err(cut) => self.fail(cut),
+    fn roll_back_write(&mut self, error: io::Error) -> AppendError {
+        match self.active.truncate_failed_write() {
+            Ok(()) => self.classify_error(error),
+            Err(truncate_error) => self.fail(truncate_error),
         }
     }
 
     /// Running out of disk space or file descriptors is retriable; any other error fails the log.
-    fn failed(&mut self, error: io::Error) -> AppendError {
-        if is_no_room(&error) { AppendError::NoRoom(error) } else { self.fail(error) }
+    fn classify_error(&mut self, error: io::Error) -> AppendError {
+        if is_resource_exhausted(&error) { AppendError::NoRoom(error) } else { self.fail(error) }
     }
 }

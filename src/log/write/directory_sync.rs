@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use super::log::Log;
 use crate::config::Durability;
-use crate::env::is_no_room;
+use crate::env::is_resource_exhausted;
 use crate::log::error::OpenError;
 use crate::log::segment::FileKind;
 
@@ -29,7 +29,7 @@ impl Log {
 
     /// True if [`Log::release_idle`] would close the active segment.
     pub(crate) fn may_close_files(&self) -> bool {
-        self.recovery_point == self.log_end || self.settings.durability == Durability::Os
+        self.recovery_point == self.log_end_offset || self.settings.durability == Durability::Os
     }
 
     /// Syncs what recovery has written. [`OpenError::Sync`] is fatal; after [`OpenError::Io`] the
@@ -46,8 +46,10 @@ impl Log {
             .try_for_each(|file| file.sync().inspect_err(|_| _ = file.drop_cache()))
             .map_err(fatal)?;
         let synced = work.directories.iter().try_for_each(|path| self.env.files.sync_dir(path));
-        synced.map_err(|error| if is_no_room(&error) { retriable(error) } else { fatal(error) })?;
-        self.synced(&work);
+        synced.map_err(|error| {
+            if is_resource_exhausted(&error) { retriable(error) } else { fatal(error) }
+        })?;
+        self.mark_synced(&work);
         Ok(())
     }
 
@@ -55,13 +57,13 @@ impl Log {
     /// proves that they were deleted. Blocks.
     pub(crate) fn persist_directory(&mut self) -> io::Result<()> {
         let segment = self.segments.active.files.path(FileKind::Log);
-        if self.active.is_unborn() && self.env.files.stat(&segment)?.is_some() {
+        if self.active.lacks_log_file() && self.env.files.stat(&segment)?.is_some() {
             // The file was created and synced with the directory, so the first append needs no
             // directory sync.
             self.active.mark_created();
-        } else if self.active.is_unborn() {
+        } else if self.active.lacks_log_file() {
             self.active.log()?;
-            self.active.rest()?;
+            self.active.release_files()?;
             if let Err(error) = self.env.files.sync_dir(&self.directory) {
                 self.unsynced.directories.push(self.directory.to_path_buf());
                 return Err(error);

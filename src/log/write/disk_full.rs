@@ -12,7 +12,10 @@ use crate::types::Timestamp;
 impl Log {
     /// Seals the active segment if all of its records are deleted, so that retention can remove it.
     pub(crate) fn roll_if_all_deleted(&mut self, now: Timestamp) -> io::Result<()> {
-        if self.log_start < self.log_end || self.active.position == 0 || self.failure.is_some() {
+        if self.log_start_offset < self.log_end_offset
+            || self.active.position == 0
+            || self.failure.is_some()
+        {
             return Ok(());
         }
         self.roll_for_deletion(now)
@@ -31,9 +34,9 @@ impl Log {
         self.env.files.remove_if_there(&self.active.segment.files.path(FileKind::TimeIndex))?;
         let sealed = self.active.sealed_without_time_index();
         self.switch_segment(sealed, next, unsynced);
-        match self.snapshot_producers() {
+        match self.take_producer_snapshot() {
             Err(error) if is_disk_full(&error) => {
-                let snapshot = file_name(self.log_end, FileKind::Snapshot);
+                let snapshot = file_name(self.log_end_offset, FileKind::Snapshot);
                 self.env.files.remove_if_there(&self.directory.join(snapshot))
             }
             written => written,

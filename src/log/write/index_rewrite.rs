@@ -7,24 +7,26 @@ use std::sync::atomic::Ordering;
 use super::log::Log;
 use crate::log::format::aborted_index::AbortedEntry;
 use crate::log::segment::index_rebuild::ScannedIndex;
-use crate::log::segment::txn_index::rebuilt::Searched;
+use crate::log::segment::txn_index::rebuilt::RebuiltTxnIndex;
 use crate::log::segment::txn_index::state::Trust;
-use crate::log::segment::txn_index::writer::put_empty_index;
+use crate::log::segment::txn_index::writer::create_empty_txn_index;
 use crate::log::segment::{FileKind, Segment, file_name};
 
 impl Log {
     /// True if [`Log::save_rebuilt_indexes`] has something to write.
-    pub fn has_searched_indexes(&self) -> bool {
+    pub fn has_rebuilt_indexes(&self) -> bool {
         let has_unsaved = |(_, segment): (usize, &Segment)| {
-            segment.has_unsaved_indexes() || unsaved_search(segment).is_some()
+            segment.has_unsaved_indexes() || unsaved_txn_index(segment).is_some()
         };
-        self.failure.is_none() && self.segments.holding(self.log_start).any(has_unsaved)
+        self.failure.is_none() && self.segments.iter_from(self.log_start_offset).any(has_unsaved)
     }
 
     /// Writes the indexes that readers have found missing or corrupt. A failure only costs another
     /// scan after the next startup. Blocks, but syncs only where an index was lost.
-    pub fn save_searched_indexes(&mut self) {
-        if let Err(error) = self.rewrite_damaged_indexes().and_then(|()| self.save_searches()) {
+    pub fn save_rebuilt_indexes(&mut self) {
+        if let Err(error) =
+            self.rewrite_damaged_indexes().and_then(|()| self.save_rebuilt_txn_indexes())
+        {
             tracing::warn!(directory = %self.directory.display(), %error, "failed to write a rebuilt index; serving it from memory");
         }
     }
@@ -40,11 +42,11 @@ impl Log {
         let interval = u64::try_from(self.settings.index_interval_bytes).unwrap_or(0);
         for segment in self.segments.sealed.iter().filter(|s| s.has_unsaved_indexes()) {
             let (base, index) =
-                (segment.base, ScannedIndex::of(segment, segment.sealed_len, interval)?);
-            if index.is_whole {
+                (segment.base_offset, ScannedIndex::of(segment, segment.sealed_len, interval)?);
+            if index.is_complete {
                 let offsets = index.offsets.iter().flat_map(|entry| entry.encode(base)).collect();
                 let times = index.times.iter().flat_map(|entry| entry.encode(base)).collect();
-                self.write_together(&[
+                self.write_files_atomically(&[
                     (&file_name(base, FileKind::OffsetIndex), offsets),
                     (&file_name(base, FileKind::TimeIndex), times),
                 ])?;
@@ -55,44 +57,47 @@ impl Log {
         Ok(())
     }
 
-    fn save_searches(&self) -> io::Result<()> {
-        for (_, segment) in self.segments.holding(self.log_start) {
-            let Some(searched) = unsaved_search(segment) else { continue };
-            self.write_index(segment, &searched.aborted)?;
-            if let Trust::Unusable { is_unsaved, .. } = &mut segment.aborts.state().trust {
+    fn save_rebuilt_txn_indexes(&self) -> io::Result<()> {
+        for (_, segment) in self.segments.iter_from(self.log_start_offset) {
+            let Some(rebuilt) = unsaved_txn_index(segment) else { continue };
+            self.write_txn_index(segment, &rebuilt.aborted)?;
+            if let Trust::Unusable { is_unsaved, .. } = &mut segment.txn_index.state().trust {
                 *is_unsaved = false;
             }
         }
         Ok(())
     }
 
-    fn write_index(&self, segment: &Segment, aborted: &[AbortedEntry]) -> io::Result<()> {
+    fn write_txn_index(&self, segment: &Segment, aborted: &[AbortedEntry]) -> io::Result<()> {
         if aborted.is_empty() {
             let file = segment.files.open_or_create(FileKind::TransactionIndex)?;
             return if file.len()? == 0 { Ok(()) } else { file.set_len(0) };
         }
         // Written atomically, because Kafka trusts any index that exists.
-        let name = file_name(segment.base, FileKind::TransactionIndex);
-        self.write_together(&[(&name, aborted.iter().flat_map(AbortedEntry::encode).collect())])
+        let name = file_name(segment.base_offset, FileKind::TransactionIndex);
+        self.write_files_atomically(&[(
+            &name,
+            aborted.iter().flat_map(AbortedEntry::encode).collect(),
+        )])
     }
 
     /// In a log with transactions, gives an active segment without aborts an empty transaction
     /// index, so that it need not be scanned after the next startup.
-    pub(in crate::log) fn spare_search(&self) -> io::Result<()> {
+    pub(in crate::log) fn ensure_txn_index_file(&self) -> io::Result<()> {
         let segment = &self.active.segment;
-        let is_known_empty = !segment.may_have_aborted(segment.base);
-        if is_known_empty && self.producers.have_seen_markers() {
-            put_empty_index(segment)?;
+        let is_known_empty = !segment.may_have_aborted(segment.base_offset);
+        if is_known_empty && self.producer_state.have_seen_markers() {
+            create_empty_txn_index(segment)?;
         }
         Ok(())
     }
 }
 
 /// Returns the rebuilt transaction index if it is complete and not yet written.
-fn unsaved_search(segment: &Segment) -> Option<Arc<Searched>> {
-    let state = segment.aborts.state();
-    let Trust::Unusable { searched: Some(searched), is_unsaved: true } = &state.trust else {
+fn unsaved_txn_index(segment: &Segment) -> Option<Arc<RebuiltTxnIndex>> {
+    let state = segment.txn_index.state();
+    let Trust::Unusable { rebuilt: Some(rebuilt), is_unsaved: true } = &state.trust else {
         return None;
     };
-    (state.last_appended < Some(searched.end)).then(|| Arc::clone(searched))
+    (state.last_appended < Some(rebuilt.end_offset)).then(|| Arc::clone(rebuilt))
 }

@@ -9,18 +9,18 @@ use std::io;
 
 use super::log::Log;
 use crate::config::{Durability, TopicSettings};
-use crate::log::producer_state::snapshots::Batches;
+use crate::log::producer_state::snapshots::SnapshotBatches;
 use crate::log::segment::{FileKind, file_name};
 use crate::types::Offset;
 
 /// Less than this is scanned in a millisecond, which does not justify a file.
-const STEP_BYTES: u64 = 1 << 20;
+const INTERVAL_BYTES: u64 = 1 << 20;
 /// Two are kept because the newest may still be above the recovery point.
 const KEPT_MAX: usize = 2;
 
 /// The interim snapshots of a log.
 #[derive(Debug)]
-pub(in crate::log) struct Interim {
+pub(in crate::log) struct InterimSnapshots {
     /// Oldest first.
     pub(in crate::log) offsets: Vec<Offset>,
     /// The bytes of the active segment that precede the newest snapshot.
@@ -28,47 +28,50 @@ pub(in crate::log) struct Interim {
 }
 
 /// Minimum bytes of log between two interim snapshots.
-pub(in crate::log) fn step_bytes(settings: &TopicSettings) -> u64 {
-    STEP_BYTES.min(u64::from(settings.segment_bytes.unsigned_abs()) / 4).max(1)
+pub(in crate::log) fn snapshot_interval_bytes(settings: &TopicSettings) -> u64 {
+    INTERVAL_BYTES.min(u64::from(settings.segment_bytes.unsigned_abs()) / 4).max(1)
 }
 
 impl Log {
     /// True if an interim snapshot would shorten recovery significantly.
     pub fn wants_interim_snapshot(&self) -> bool {
-        let will_be_reached =
-            self.settings.durability != Durability::Os || self.recovery_point == self.log_end;
-        will_be_reached && self.has_grown_a_step() && self.failure.is_none()
+        let will_be_reached = self.settings.durability != Durability::Os
+            || self.recovery_point == self.log_end_offset;
+        will_be_reached && self.is_snapshot_interval_reached() && self.failure.is_none()
     }
 
-    pub(in crate::log) fn has_grown_a_step(&self) -> bool {
-        self.active.position >= self.interim.covered_bytes + step_bytes(&self.settings)
+    pub(in crate::log) fn is_snapshot_interval_reached(&self) -> bool {
+        self.active.position
+            >= self.interim_snapshots.covered_bytes + snapshot_interval_bytes(&self.settings)
     }
 
     /// Writes the index entries and producer state up to the log end offset. Call it before
     /// checkpointing recovery points. Blocks, but does not sync.
     pub fn take_interim_snapshot(&mut self) {
-        if let Err(error) = self.write_interim().and_then(|()| self.remove_interim_but(KEPT_MAX)) {
+        if let Err(error) =
+            self.write_interim().and_then(|()| self.prune_interim_snapshots(KEPT_MAX))
+        {
             tracing::warn!(directory = %self.directory.display(), %error, "failed to write an interim producer snapshot; recovery after a crash will take longer");
         }
-        self.active.close_if_resting();
+        self.active.close_if_idle();
     }
 
     fn write_interim(&mut self) -> io::Result<()> {
         self.active.save_index()?;
-        self.spare_search()?;
+        self.ensure_txn_index_file()?;
         // A roll or shutdown at this offset must rewrite the snapshot in Kafka's form.
-        self.snapshot_at = None;
-        self.interim.offsets.push(self.log_end);
-        self.interim.offsets.dedup();
-        self.write_snapshot(Batches::AllRecent)?;
-        self.interim.covered_bytes = self.active.position;
+        self.snapshot_offset = None;
+        self.interim_snapshots.offsets.push(self.log_end_offset);
+        self.interim_snapshots.offsets.dedup();
+        self.write_snapshot(SnapshotBatches::AllRecent)?;
+        self.interim_snapshots.covered_bytes = self.active.position;
         Ok(())
     }
 
     /// Deletes all but the newest `kept` interim snapshots.
-    pub(in crate::log) fn remove_interim_but(&mut self, kept: usize) -> io::Result<()> {
-        let count = self.interim.offsets.len().saturating_sub(kept);
-        self.interim.offsets.drain(..count).try_for_each(|offset| {
+    pub(in crate::log) fn prune_interim_snapshots(&mut self, kept: usize) -> io::Result<()> {
+        let count = self.interim_snapshots.offsets.len().saturating_sub(kept);
+        self.interim_snapshots.offsets.drain(..count).try_for_each(|offset| {
             self.env
                 .files
                 .remove_if_there(&self.directory.join(file_name(offset, FileKind::Snapshot)))

@@ -8,23 +8,23 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::interim_snapshot::Interim;
-use super::retention::WaitingFiles;
+use super::interim_snapshot::InterimSnapshots;
+use super::retention::PendingDeletion;
 use super::unsynced::{Unsynced, sync_or_drop_cache};
 use crate::config::TopicSettings;
 use crate::env::{Env, File, FileSystem};
 use crate::log::error::AppendError;
-use crate::log::leader_epochs::Epochs;
-use crate::log::producer_state::Producers;
+use crate::log::leader_epochs::LeaderEpochCache;
+use crate::log::producer_state::ProducerState;
 use crate::log::producer_state::memory::{Eviction, IdleCensus};
-use crate::log::producer_state::snapshots::{self, Batches};
-use crate::log::producer_state::unreplicated::Unseen;
+use crate::log::producer_state::snapshots::{self, SnapshotBatches};
+use crate::log::producer_state::unreplicated::UnreplicatedTxns;
 use crate::log::producer_state::verification::StaleEpoch;
 use crate::log::read::view::{LogView, index_gap_bytes_max};
 use crate::log::segment::active::ActiveSegment;
 use crate::log::segment::{FileKind, SegmentFiles, SegmentList};
 use crate::log::tail::TailWriter;
-use crate::log::validation::verification_guard::JoinGuard;
+use crate::log::validation::verification_guard::VerificationGuard;
 use crate::observe::Health;
 use crate::types::{
     Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TopicId, TransactionVersion,
@@ -40,47 +40,47 @@ pub struct Log {
     pub(in crate::log) segments: Arc<SegmentList>,
     pub(in crate::log) active: ActiveSegment,
     pub(in crate::log) tail: TailWriter,
-    pub(in crate::log) log_start: Offset,
-    pub(in crate::log) log_end: Offset,
-    pub(in crate::log) epochs: Arc<Epochs>,
+    pub(in crate::log) log_start_offset: Offset,
+    pub(in crate::log) log_end_offset: Offset,
+    pub(in crate::log) leader_epoch_cache: Arc<LeaderEpochCache>,
     /// The content of `leader-epoch-checkpoint`.
-    pub(in crate::log) saved_epochs: Arc<Epochs>,
-    pub(in crate::log) producers: Producers,
-    pub(in crate::log) unseen: Unseen,
+    pub(in crate::log) checkpointed_epochs: Arc<LeaderEpochCache>,
+    pub(in crate::log) producer_state: ProducerState,
+    pub(in crate::log) unreplicated_txns: UnreplicatedTxns,
     pub(in crate::log) recovery_point: Offset,
     /// Segments that end at or below this offset are sealed and fully synced, including their
     /// producer snapshots.
-    pub(in crate::log) settled: Offset,
+    pub(in crate::log) sealed_synced_offset: Offset,
     pub(in crate::log) unsynced: Unsynced,
     /// `partition.metadata` is on disk.
     pub(in crate::log) has_metadata: bool,
     /// The directory is new, and its parent may not have been synced.
     pub(in crate::log) directory_is_new: bool,
     /// A producer snapshot at this offset is on disk.
-    pub(in crate::log) snapshot_at: Option<Offset>,
-    pub(in crate::log) interim: Interim,
+    pub(in crate::log) snapshot_offset: Option<Offset>,
+    pub(in crate::log) interim_snapshots: InterimSnapshots,
     /// `.deleted` files that await deletion.
-    pub(in crate::log) waiting: Vec<WaitingFiles>,
+    pub(in crate::log) pending_deletions: Vec<PendingDeletion>,
     /// Set after a fatal write error; all further appends fail.
     pub(in crate::log) failure: Option<Failure>,
     pub(in crate::log) view: Arc<LogView>,
-    pub(in crate::log) first_damaged: Option<Offset>,
+    pub(in crate::log) first_damaged_offset: Option<Offset>,
 }
 
 /// The error that failed the log.
 #[derive(Clone, Debug)]
 pub(in crate::log) struct Failure {
     kind: io::ErrorKind,
-    text: String,
+    message: String,
 }
 
 impl Failure {
     pub(in crate::log) fn of(error: &io::Error) -> Self {
-        Self { kind: error.kind(), text: error.to_string() }
+        Self { kind: error.kind(), message: error.to_string() }
     }
 
     pub(in crate::log) fn to_error(&self) -> io::Error {
-        io::Error::new(self.kind, self.text.clone())
+        io::Error::new(self.kind, self.message.clone())
     }
 }
 
@@ -118,13 +118,13 @@ impl Log {
     }
 
     /// The base offset of the first damaged batch that recovery has met and kept.
-    pub(crate) fn first_damaged(&self) -> Option<Offset> {
-        self.first_damaged
+    pub(crate) fn first_damaged_offset(&self) -> Option<Offset> {
+        self.first_damaged_offset
     }
 
     /// The base offset of the active segment.
-    pub fn active_base(&self) -> Offset {
-        self.segments.active.base
+    pub fn active_base_offset(&self) -> Offset {
+        self.segments.active.base_offset
     }
 
     /// Takes what must be synced to make the log durable up to its end offset; `None` if nothing
@@ -135,7 +135,7 @@ impl Log {
         let log =
             if self.unsynced.active { Some(Arc::clone(self.active.log().ok()?)) } else { None };
         let Unsynced { mut files, mut directories, .. } = std::mem::take(&mut self.unsynced);
-        if let Some(aborted) = self.active.aborted.take_unsynced() {
+        if let Some(aborted) = self.active.txn_index.take_unsynced() {
             files.push(aborted.file);
             directories.extend(aborted.is_new.then(|| self.directory.to_path_buf()));
         }
@@ -144,13 +144,18 @@ impl Log {
         if files.is_empty() && directories.is_empty() {
             return None;
         }
-        Some(SyncWork { files, directories, end: self.log_end, sealed_to: self.active_base() })
+        Some(SyncWork {
+            files,
+            directories,
+            end: self.log_end_offset,
+            sealed_to: self.active_base_offset(),
+        })
     }
 
     /// Records that `work` has been synced, and advances the recovery point to its end.
-    pub fn synced(&mut self, work: &SyncWork) {
-        self.recovery_point = self.recovery_point.max(work.end.min(self.log_end));
-        self.settled = self.settled.max(work.sealed_to);
+    pub fn mark_synced(&mut self, work: &SyncWork) {
+        self.recovery_point = self.recovery_point.max(work.end.min(self.log_end_offset));
+        self.sealed_synced_offset = self.sealed_synced_offset.max(work.sealed_to);
     }
 
     /// Syncs everything on the calling thread. Blocks; a failure is fatal.
@@ -164,7 +169,7 @@ impl Log {
         work.files.iter().for_each(|file| file.begin_sync());
         work.files.iter().try_for_each(|file| sync_or_drop_cache(file.as_ref()))?;
         work.directories.iter().try_for_each(|path| self.env.files.sync_dir(path))?;
-        self.synced(&work);
+        self.mark_synced(&work);
         Ok(())
     }
 
@@ -180,13 +185,14 @@ impl Log {
 
     /// Raises the log start offset, at most to the log end offset, for DeleteRecords. Returns true
     /// if it changed. The next [`Log::apply_retention`] deletes the segments below it.
-    pub fn raise_log_start(&mut self, to: Offset) -> bool {
-        let to = to.min(self.log_end);
-        if to <= self.log_start {
+    pub fn raise_log_start_offset(&mut self, to: Offset) -> bool {
+        let to = to.min(self.log_end_offset);
+        if to <= self.log_start_offset {
             return false;
         }
-        self.log_start = to;
-        self.epochs = Arc::new(self.epochs.cut(to, Offset::new(i64::MAX)));
+        self.log_start_offset = to;
+        self.leader_epoch_cache =
+            Arc::new(self.leader_epoch_cache.truncated(to, Offset::new(i64::MAX)));
         self.publish();
         true
     }
@@ -195,59 +201,60 @@ impl Log {
     /// (Kafka's `maybeStartTransactionVerification`). Returns the guard that the append must
     /// present once the coordinator has confirmed, or `None` if the transaction is already open
     /// here.
-    pub fn begin_join(
+    pub fn start_verification(
         &mut self,
         producer: ProducerIdAndEpoch,
         sequence: i32,
         version: TransactionVersion,
         now: Timestamp,
-    ) -> Result<Option<JoinGuard>, StaleEpoch> {
-        self.producers.begin_join(producer, sequence, version, now)
+    ) -> Result<Option<VerificationGuard>, StaleEpoch> {
+        self.producer_state.start_verification(producer, sequence, version, now)
     }
 
     /// Cancels the verification with this guard after the coordinator has rejected it.
-    pub fn give_up_join(&mut self, producer: ProducerId, guard: JoinGuard) {
-        self.producers.give_up_join(producer, guard);
+    pub fn cancel_verification(&mut self, producer: ProducerId, guard: VerificationGuard) {
+        self.producer_state.cancel_verification(producer, guard);
     }
 
     /// The first offset of the oldest transaction that is open or whose marker is not below
     /// `high_watermark`; `None` if there is none. This bounds the last stable offset. It never
     /// decreases, and is never below the log start offset.
-    pub fn first_unstable(&mut self, high_watermark: Offset) -> Option<Offset> {
-        let unseen = self.unseen.first(high_watermark);
-        let first = self.producers.first_unstable().into_iter().chain(unseen).min();
-        first.map(|first| self.within_log(first))
+    pub fn first_unstable_offset(&mut self, high_watermark: Offset) -> Option<Offset> {
+        let unreplicated_txns = self.unreplicated_txns.first_unstable_offset(high_watermark);
+        let first =
+            self.producer_state.first_unstable_offset().into_iter().chain(unreplicated_txns).min();
+        first.map(|first| self.clamp_to_log(first))
     }
 
     /// A transaction may have begun below the log start offset, and a corrupt batch may claim any
     /// offset.
-    fn within_log(&self, offset: Offset) -> Offset {
-        offset.max(self.log_start).min(self.log_end)
+    fn clamp_to_log(&self, offset: Offset) -> Offset {
+        offset.max(self.log_start_offset).min(self.log_end_offset)
     }
 
     /// The time of the last write by the producer of the oldest open transaction, if there is one.
-    pub fn oldest_open_written(&self) -> Option<Timestamp> {
-        self.producers.oldest_open_written()
+    pub fn oldest_transaction_last_write(&self) -> Option<Timestamp> {
+        self.producer_state.oldest_transaction_last_write()
     }
 
     /// Drops the state of producers that have been idle for `idle_ms`.
     pub fn expire_producers(&mut self, now: Timestamp, idle_ms: i64) {
-        self.producers.expire(now, idle_ms);
+        self.producer_state.expire(now, idle_ms);
     }
 
     /// Adds this log's producers to a census. Linear in the number of producers.
     pub(crate) fn count_idle_producers(&self, census: &mut IdleCensus) {
-        census.count(&self.producers);
+        census.count(&self.producer_state);
     }
 
     /// Evicts the producers of this log that `eviction` has selected.
     pub(crate) fn evict_producers(&mut self, eviction: &mut Eviction) {
-        self.producers.evict_selected(eviction);
+        self.producer_state.evict_selected(eviction);
     }
 
     /// Reports to `health` the damage that recovery has found, and any that readers find later.
     pub(crate) fn report_to(&self, health: &Arc<Health>) {
-        for (_, segment) in self.segments.holding(Offset::NONE) {
+        for (_, segment) in self.segments.iter_from(Offset::NONE) {
             segment.files.report_to(health);
         }
     }
@@ -259,15 +266,18 @@ impl Log {
 
     /// All producers with state in this log, in id order.
     pub fn active_producers(&self) -> Vec<ActiveProducer> {
-        let producers = self.producers.sorted();
+        let producers = self.producer_state.sorted();
         producers
             .map(|(id, producer)| ActiveProducer {
                 id,
                 epoch: producer.epoch,
-                last_sequence: producer.recent.last().map_or(-1, |batch| batch.last_sequence),
+                last_sequence: producer
+                    .recent_batches
+                    .last()
+                    .map_or(-1, |batch| batch.last_sequence),
                 last_timestamp: producer.last_timestamp,
                 coordinator_epoch: producer.coordinator_epoch,
-                transaction_start: producer.transaction_start,
+                transaction_start: producer.transaction_first_offset,
             })
             .collect()
     }
@@ -281,17 +291,17 @@ impl Log {
     /// Releases the resources of an idle log: its tail cache and, once everything is durable, its
     /// files. Reads reopen the files on demand. Returns true if everything was released. Costs a
     /// few system calls.
-    pub fn rest(&mut self) -> bool {
-        self.tail.give_back();
+    pub fn release_idle(&mut self) -> bool {
+        self.tail.release_memory();
         self.view.close_files();
         // A pending fsync must use the descriptor that was written through, so that it sees write
         // errors. With `os` durability no fsync is pending.
-        let is_settled = self.may_close_files();
-        if is_settled && let Err(error) = self.active.rest() {
+        let can_close = self.may_close_files();
+        if can_close && let Err(error) = self.active.release_files() {
             tracing::warn!(directory = %self.directory.display(), %error, "failed to release preallocated space");
         }
         self.publish();
-        is_settled
+        can_close
     }
 
     /// Writes the final index entries and a producer snapshot, syncs everything and closes all
@@ -300,81 +310,90 @@ impl Log {
         if let Some(failure) = &self.failure {
             return Err(failure.to_error());
         }
-        self.save_searched_indexes();
+        self.save_rebuilt_indexes();
         if self.active.is_dirty() {
-            self.spare_search()?;
+            self.ensure_txn_index_file()?;
             let finished = self.active.finish()?;
             self.unsynced.files.extend(finished);
             self.unsynced.directories.push(self.directory.to_path_buf());
         }
-        self.snapshot_producers()?;
-        self.remove_interim_but(0)?;
-        if self.epochs != self.saved_epochs {
-            self.save_epochs()?;
+        self.take_producer_snapshot()?;
+        self.prune_interim_snapshots(0)?;
+        if self.leader_epoch_cache != self.checkpointed_epochs {
+            self.save_leader_epochs()?;
         }
         self.sync()?;
-        self.recovery_point = self.log_end;
-        self.settled = self.active_base();
+        self.recovery_point = self.log_end_offset;
+        self.sealed_synced_offset = self.active_base_offset();
         self.view.close_files();
-        self.active.rest()
+        self.active.release_files()
     }
 
     /// Writes a producer snapshot at the log end offset, unless one exists or the log is empty.
-    pub(in crate::log) fn snapshot_producers(&mut self) -> io::Result<()> {
-        let at = self.log_end;
+    pub(in crate::log) fn take_producer_snapshot(&mut self) -> io::Result<()> {
+        let at = self.log_end_offset;
         // This snapshot is permanent, even if it replaces an interim one.
-        self.interim.offsets.retain(|interim| *interim != at);
-        if self.snapshot_at == Some(at) || at == Offset::ZERO {
+        self.interim_snapshots.offsets.retain(|interim| *interim != at);
+        if self.snapshot_offset == Some(at) || at == Offset::ZERO {
             return Ok(());
         }
-        let file = self.write_snapshot(Batches::Newest)?;
+        let file = self.write_snapshot(SnapshotBatches::Newest)?;
         self.unsynced.files.push(file);
         self.unsynced.directories.push(self.directory.to_path_buf());
-        self.snapshot_at = Some(at);
+        self.snapshot_offset = Some(at);
         Ok(())
     }
 
     /// Writes a snapshot at the log end offset, and returns the unsynced file.
-    pub(in crate::log) fn write_snapshot(&self, batches: Batches) -> io::Result<Arc<dyn File>> {
+    pub(in crate::log) fn write_snapshot(
+        &self,
+        batches: SnapshotBatches,
+    ) -> io::Result<Arc<dyn File>> {
         let files = SegmentFiles::new(
             Arc::clone(&self.env.files),
             Arc::clone(&self.directory),
-            self.log_end,
+            self.log_end_offset,
         );
         let file = files.create(FileKind::Snapshot)?;
-        snapshots::write(file.as_ref(), &self.producers, batches)?;
+        snapshots::write(file.as_ref(), &self.producer_state, batches)?;
         Ok(file)
     }
 
     /// Publishes the current state to readers. Costs one allocation; the rest of a view is shared.
     pub(in crate::log) fn publish(&mut self) {
-        assert!(self.log_start <= self.log_end, "the log start offset is above the log end offset");
         assert!(
-            self.recovery_point <= self.log_end,
+            self.log_start_offset <= self.log_end_offset,
+            "the log start offset is above the log end offset"
+        );
+        assert!(
+            self.recovery_point <= self.log_end_offset,
             "the recovery point is above the log end offset"
         );
         assert!(
-            self.active_base() <= self.log_end,
+            self.active_base_offset() <= self.log_end_offset,
             "the active segment begins above the log end offset"
         );
         self.view = Arc::new(LogView {
-            log_start: self.log_start,
-            log_end: self.log_end,
-            first_open: self.producers.first_unstable().map(|first| self.within_log(first)),
+            log_start: self.log_start_offset,
+            log_end: self.log_end_offset,
+            first_open: self
+                .producer_state
+                .first_unstable_offset()
+                .map(|first| self.clamp_to_log(first)),
             segments: Arc::clone(&self.segments),
-            active_end: self.active.position,
+            active_len: self.active.position,
             active_largest: self.active.largest,
             tail: Arc::clone(self.tail.tail()),
             may_have_gaps: self.settings.cleanup_policy.compact,
             index_gap_bytes_max: index_gap_bytes_max(&self.settings),
-            epochs: Arc::clone(&self.epochs),
+            leader_epoch_cache: Arc::clone(&self.leader_epoch_cache),
         });
     }
 
     /// True if the active segment's file still exists with all its bytes, and so was not deleted or
     /// truncated externally. Costs a system call.
-    pub fn is_there(&self) -> io::Result<bool> {
-        if self.active.is_unborn() {
+    pub fn is_active_file_intact(&self) -> io::Result<bool> {
+        if self.active.lacks_log_file() {
             return Ok(true);
         }
         let stat = self.env.files.stat(&self.segments.active.files.path(FileKind::Log))?;
@@ -382,7 +401,7 @@ impl Log {
     }
 
     /// Fails the log because its files are unusable. All further appends return `error`.
-    pub fn end(&mut self, error: &io::Error) {
+    pub fn mark_failed(&mut self, error: &io::Error) {
         self.failure.get_or_insert(Failure::of(error));
     }
 

@@ -14,7 +14,7 @@ use crate::log::segment::{
 use crate::types::{Offset, Timestamp};
 
 /// The retry interval for files that are due but still in use by a reader.
-const LOOK_AGAIN_MS: i64 = 100;
+const RETRY_MS: i64 = 100;
 
 /// Files that are due for deletion. They are deleted without the appender's lock, because a file
 /// system can take a second to free a GiB.
@@ -22,7 +22,7 @@ const LOOK_AGAIN_MS: i64 = 100;
 #[must_use = "nothing is removed before it runs"]
 pub struct Removal {
     files: Arc<dyn FileSystem>,
-    going: Vec<WaitingFiles>,
+    ready: Vec<PendingDeletion>,
     next: Option<Timestamp>,
 }
 
@@ -30,9 +30,9 @@ impl Removal {
     /// Deletes the files, and returns when the next ones are due. Blocks. After an error, pass the
     /// removal to [`Log::requeue_removal`].
     pub fn run(&mut self) -> io::Result<Option<Timestamp>> {
-        while let Some(last) = self.going.last() {
+        while let Some(last) = self.ready.last() {
             last.paths.iter().try_for_each(|path| self.files.remove_if_there(path))?;
-            self.going.pop();
+            self.ready.pop();
         }
         Ok(self.next)
     }
@@ -40,7 +40,7 @@ impl Removal {
 
 /// The renamed files of a segment, which are kept for readers with an old view.
 #[derive(Debug)]
-pub(in crate::log) struct WaitingFiles {
+pub(in crate::log) struct PendingDeletion {
     /// Shared with every view that contains the segment.
     segment: SegmentFilesRef,
     paths: Vec<PathBuf>,
@@ -48,13 +48,13 @@ pub(in crate::log) struct WaitingFiles {
     due: Timestamp,
 }
 
-impl WaitingFiles {
+impl PendingDeletion {
     pub(in crate::log) fn segment(&self) -> &SegmentFilesRef {
         &self.segment
     }
 
     /// True once the delay has passed and no view contains the segment.
-    fn can_go(&self, now: Timestamp) -> bool {
+    fn is_deletable(&self, now: Timestamp) -> bool {
         self.due <= now && Arc::strong_count(&self.segment) == 1
     }
 }
@@ -64,7 +64,7 @@ impl WaitingFiles {
 pub(in crate::log) struct SegmentAge {
     pub(in crate::log) len: u64,
     /// The base offset of the next segment, or the log end offset for the last one.
-    pub(in crate::log) end: Offset,
+    pub(in crate::log) end_offset: Offset,
     /// The largest record timestamp, or the file's modification time if the records have none.
     pub(in crate::log) newest: Timestamp,
 }
@@ -73,7 +73,7 @@ pub(in crate::log) struct SegmentAge {
 #[derive(Clone, Copy, Debug)]
 pub(in crate::log) struct Bounds {
     pub(in crate::log) now: Timestamp,
-    pub(in crate::log) log_start: Offset,
+    pub(in crate::log) log_start_offset: Offset,
     pub(in crate::log) high_watermark: Offset,
 }
 
@@ -86,32 +86,32 @@ pub(in crate::log) fn plan(
 ) -> usize {
     let deletable = segments.iter().enumerate().take_while(|(number, segment)| {
         let is_empty_last = *number + 1 == segments.len() && segment.len == 0;
-        segment.end <= bounds.high_watermark && !is_empty_last
+        segment.end_offset <= bounds.high_watermark && !is_empty_last
     });
     let deletable = deletable.count();
-    let below_start = |segment: &&SegmentAge| segment.end <= bounds.log_start;
+    let below_start = |segment: &&SegmentAge| segment.end_offset <= bounds.log_start_offset;
     // The active segment is never entirely below the log start offset, since future appends go into
     // it.
     let not_last = &segments[..segments.len().saturating_sub(1)];
-    let mut gone = not_last.iter().take(deletable).take_while(below_start).count();
+    let mut count = not_last.iter().take(deletable).take_while(below_start).count();
     if !settings.cleanup_policy.delete {
-        return gone;
+        return count;
     }
     if let Ok(keep) = u64::try_from(settings.retention_bytes) {
-        let total: u64 = segments[gone..].iter().map(|segment| segment.len).sum();
+        let total: u64 = segments[count..].iter().map(|segment| segment.len).sum();
         let mut excess = total.saturating_sub(keep);
-        while gone < deletable && segments[gone].len <= excess && excess > 0 {
-            excess -= segments[gone].len;
-            gone += 1;
+        while count < deletable && segments[count].len <= excess && excess > 0 {
+            excess -= segments[count].len;
+            count += 1;
         }
     }
     if settings.retention_ms >= 0 {
         let too_old = |segment: &&SegmentAge| {
             bounds.now.get().saturating_sub(segment.newest.get()) > settings.retention_ms
         };
-        gone += segments[gone..deletable.max(gone)].iter().take_while(too_old).count();
+        count += segments[count..deletable.max(count)].iter().take_while(too_old).count();
     }
-    gone
+    count
 }
 
 /// The result of a retention pass.
@@ -136,27 +136,27 @@ impl Log {
     ) -> io::Result<Deleted> {
         // Close the files that past readers left open.
         self.segments.sealed.iter().for_each(|segment| segment.files.close());
-        let bounds = Bounds { now, log_start: self.log_start, high_watermark };
+        let bounds = Bounds { now, log_start_offset: self.log_start_offset, high_watermark };
         let due = plan(&self.verified_ages(now)?, &self.settings, &bounds);
         if due > self.segments.sealed.len() {
             self.roll_for_deletion(now)?;
         }
-        let count = self.count_settled(due);
+        let count = self.count_synced(due);
         let deleted = Deleted { segments: count, more_after_sync: count < due };
         if count == 0 {
             return Ok(deleted);
         }
-        let (gone, kept) = self.segments.sealed.split_at(count);
-        let gone = gone.to_vec();
+        let (removed, kept) = self.segments.sealed.split_at(count);
+        let removed = removed.to_vec();
         let active = Arc::clone(&self.segments.active);
         let list = Arc::new(SegmentList::new(kept.to_vec(), active));
-        let new_start = list.get(0).map_or(self.log_end, |first| first.base);
+        let new_start = list.get(0).map_or(self.log_end_offset, |first| first.base_offset);
         // Publish first, so that no new view contains a segment whose files are renamed.
         self.segments = list;
-        if !self.raise_log_start(new_start) {
+        if !self.raise_log_start_offset(new_start) {
             self.publish();
         }
-        for segment in &gone {
+        for segment in &removed {
             self.delete_later(segment, &FileKind::ALL, now)?;
         }
         self.unsynced.directories.push(self.directory.to_path_buf());
@@ -164,24 +164,25 @@ impl Log {
     }
 
     /// Returns how many of the first `due` segments are sealed and fully synced.
-    fn count_settled(&self, due: usize) -> usize {
-        let ends = (1..=due).filter_map(|next| Some(self.segments.get(next)?.base));
-        ends.take_while(|end| *end <= self.settled).count()
+    fn count_synced(&self, due: usize) -> usize {
+        let ends = (1..=due).filter_map(|next| Some(self.segments.get(next)?.base_offset));
+        ends.take_while(|end| *end <= self.sealed_synced_offset).count()
     }
 
     /// Takes the `.deleted` files that are older than `file.delete.delay.ms` and have no readers.
     /// Does not block.
     pub fn take_removal(&mut self, now: Timestamp) -> Removal {
-        let going = self.waiting.extract_if(.., |waiting| waiting.can_go(now)).collect();
-        let again = Timestamp::new(now.get().saturating_add(LOOK_AGAIN_MS));
-        let due = self.waiting.iter().map(|waiting| waiting.due).min();
-        let next = due.map(|due| if due <= now { again } else { due });
-        Removal { files: Arc::clone(&self.env.files), going, next }
+        let ready =
+            self.pending_deletions.extract_if(.., |pending| pending.is_deletable(now)).collect();
+        let retry_at = Timestamp::new(now.get().saturating_add(RETRY_MS));
+        let due = self.pending_deletions.iter().map(|pending| pending.due).min();
+        let next = due.map(|due| if due <= now { retry_at } else { due });
+        Removal { files: Arc::clone(&self.env.files), ready, next }
     }
 
     /// Adds the files that a failed removal has left to the next one.
-    pub fn put_back(&mut self, removal: Removal) {
-        self.waiting.extend(removal.going);
+    pub fn requeue_removal(&mut self, removal: Removal) {
+        self.pending_deletions.extend(removal.ready);
     }
 
     /// Renames the files of a segment that has left the log, and schedules their deletion.
@@ -196,7 +197,11 @@ impl Log {
         let paths = segment.files.rename(kinds, Suffix::Deleted)?;
         // Remaining readers reopen them on demand.
         segment.files.close();
-        self.waiting.push(WaitingFiles { segment: Arc::clone(&segment.files), paths, due });
+        self.pending_deletions.push(PendingDeletion {
+            segment: Arc::clone(&segment.files),
+            paths,
+            due,
+        });
         Ok(())
     }
 
@@ -211,7 +216,8 @@ impl Log {
         for (number, age) in ages.iter_mut().enumerate() {
             let segment = &self.segments[number];
             if now.get().saturating_sub(age.newest.get()) > retention_ms {
-                let indexed = LargestTimestamp { timestamp: age.newest, offset: segment.base };
+                let indexed =
+                    LargestTimestamp { timestamp: age.newest, offset: segment.base_offset };
                 age.newest = segment.verified_largest(indexed)?.timestamp;
             }
         }
@@ -221,17 +227,18 @@ impl Log {
     fn ages(&self) -> io::Result<Vec<SegmentAge>> {
         let mut ages = Vec::with_capacity(self.segments.sealed.len() + 1);
         for (number, segment) in self.segments.sealed.iter().enumerate() {
-            let end = self.segments.get(number + 1).map_or(self.log_end, |next| next.base);
+            let end =
+                self.segments.get(number + 1).map_or(self.log_end_offset, |next| next.base_offset);
             let largest = segment.largest_timestamp()?.timestamp;
             ages.push(SegmentAge {
                 len: segment.sealed_len,
-                end,
+                end_offset: end,
                 newest: self.newest(segment, largest)?,
             });
         }
         ages.push(SegmentAge {
             len: self.active.position,
-            end: self.log_end,
+            end_offset: self.log_end_offset,
             newest: self.newest(&self.active.segment, self.active.largest.timestamp)?,
         });
         Ok(ages)
@@ -257,7 +264,7 @@ mod tests {
         let ends = (1..).map(|n| Offset::new(n * 10));
         let segments = newest.iter().zip(ends);
         segments
-            .map(|(&ms, end)| SegmentAge { len: 100, end, newest: Timestamp::new(ms) })
+            .map(|(&ms, end)| SegmentAge { len: 100, end_offset: end, newest: Timestamp::new(ms) })
             .collect()
     }
 
@@ -265,16 +272,16 @@ mod tests {
         TopicSettings { retention_bytes, retention_ms, ..TopicSettings::default() }
     }
 
-    fn bounds(log_start: i64, high_watermark: i64) -> Bounds {
+    fn bounds(log_start_offset: i64, high_watermark: i64) -> Bounds {
         Bounds {
             now: Timestamp::new(1_000),
-            log_start: Offset::new(log_start),
+            log_start_offset: Offset::new(log_start_offset),
             high_watermark: Offset::new(high_watermark),
         }
     }
 
     #[test]
-    fn segments_below_the_log_start_go_whatever_the_policy() {
+    fn segments_below_the_log_start_offset_are_deleted_under_any_policy() {
         let compact = TopicSettings {
             cleanup_policy: CleanupPolicy { delete: false, compact: true },
             ..settings(0, 0)
@@ -286,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn size_keeps_at_least_what_is_asked_for() {
+    fn size_retention_keeps_at_least_retention_bytes() {
         let segments = segments(&[0, 0, 0]);
         for (keep, gone) in [(-1, 0), (300, 0), (250, 0), (200, 1), (199, 1), (100, 2), (0, 3)] {
             assert_eq!(plan(&segments, &settings(keep, -1), &bounds(0, 30)), gone, "{keep}");
@@ -294,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn time_stops_at_the_first_young_segment() {
+    fn time_retention_stops_at_the_first_unexpired_segment() {
         let segments = segments(&[100, 950, 100]);
         assert_eq!(plan(&segments, &settings(-1, 500), &bounds(0, 30)), 1);
         assert_eq!(
@@ -306,14 +313,14 @@ mod tests {
     }
 
     #[test]
-    fn nothing_above_the_high_watermark_goes() {
+    fn nothing_above_the_high_watermark_is_deleted() {
         assert_eq!(plan(&segments(&[0, 0, 0]), &settings(0, 0), &bounds(0, 25)), 2);
     }
 
     #[test]
-    fn an_empty_last_segment_stays() {
+    fn an_empty_active_segment_is_kept() {
         let mut segments = segments(&[0, 0]);
-        segments[1] = SegmentAge { len: 0, end: Offset::new(10), ..segments[1] };
+        segments[1] = SegmentAge { len: 0, end_offset: Offset::new(10), ..segments[1] };
         assert_eq!(plan(&segments, &settings(0, 0), &bounds(0, 10)), 1);
     }
 }

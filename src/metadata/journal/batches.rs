@@ -62,7 +62,7 @@ impl BatchWriter {
             let (key, value) = record.encode();
             batch.append(self.now, Some(&key), Some(&value));
         }
-        self.close(batch);
+        self.finish_batch(batch);
     }
 
     /// Adds the records of one change, encoded for `metadata.version` `level`. A change too large
@@ -89,13 +89,13 @@ impl BatchWriter {
         for value in values {
             let full = batch.len() + value.len() + RECORD_OVERHEAD > HEADER_LEN + BATCH_BYTES_MAX;
             if full && !batch.is_empty() {
-                self.close(batch);
+                self.finish_batch(batch);
                 batch = self.batch(Kind::Data);
             }
             batch.append(self.now, None, Some(value));
         }
         if !batch.is_empty() {
-            self.close(batch);
+            self.finish_batch(batch);
         }
     }
 
@@ -108,7 +108,7 @@ impl BatchWriter {
         })
     }
 
-    fn close(&mut self, batch: BatchBuilder) {
+    fn finish_batch(&mut self, batch: BatchBuilder) {
         self.next = self.next.plus(i64::from(batch.count()));
         self.bytes.extend(batch.build().expect("only compression can fail"));
     }
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_control_batch_is_kafkas() {
+    fn control_batch_matches_kafka() {
         let record = ControlRecord::LeaderChange {
             leader: BrokerId::new(1),
             voters: vec![BrokerId::new(1)],
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cut_and_every_changed_length_is_refused() {
+    fn corrupt_records_never_panic_and_gaps_are_rejected() {
         let bytes = hex(LEADER_CHANGE);
         for at in HEADER_LEN..bytes.len() {
             let mut changed = bytes.clone();

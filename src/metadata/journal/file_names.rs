@@ -15,7 +15,7 @@ pub enum FileKind {
     /// `<base>.log`.
     Segment(Offset),
     /// An index or producer snapshot: `<offset>.index`, `.timeindex`, `.txnindex` or `.snapshot`.
-    BesideSegment(Offset),
+    SegmentSidecar(Offset),
     /// `<end>-<epoch>.checkpoint`.
     Snapshot(SnapshotId),
     /// Left by a crash: `.part`, `.deleted`, `.tmp`.
@@ -36,7 +36,7 @@ impl FileKind {
         let parsed = match extension {
             "log" => offset(stem).map(Self::Segment),
             "index" | "timeindex" | "txnindex" | "snapshot" => {
-                offset(stem).map(Self::BesideSegment)
+                offset(stem).map(Self::SegmentSidecar)
             }
             "checkpoint" => snapshot(stem).map(Self::Snapshot),
             _ => None,
@@ -74,14 +74,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_kafkas() {
+    fn file_names_match_kafka() {
         let id = SnapshotId { end: Offset::new(42), epoch: LeaderEpoch::new(3) };
         assert_eq!(id.file_name(), "00000000000000000042-0000000003.checkpoint");
         assert_eq!(segment(Offset::new(42)), "00000000000000000042.log");
         let cases = [
             ("00000000000000000042-0000000003.checkpoint", FileKind::Snapshot(id)),
             ("00000000000000000042.log", FileKind::Segment(Offset::new(42))),
-            ("00000000000000000042.snapshot", FileKind::BesideSegment(Offset::new(42))),
+            ("00000000000000000042.snapshot", FileKind::SegmentSidecar(Offset::new(42))),
             ("00000000000000000042-0000000003.checkpoint.part", FileKind::Leftover),
             ("00000000000000000042.log.deleted", FileKind::Leftover),
             ("quorum-state", FileKind::Other),

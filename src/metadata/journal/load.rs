@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::file_names::{FileKind, SnapshotId, segment};
-use super::torn_tail::{self, Tail};
+use super::torn_tail::{self, InvalidTail};
 use super::walk::{Verdict, WalkError, walk};
 use super::{quorum_state, snapshot};
 use crate::env::{File, FileSystem, OpenMode};
@@ -22,7 +22,7 @@ use crate::storage::{CleanShutdown, boot_mark};
 use crate::types::{LeaderEpoch, Offset};
 
 /// The end of every error message about corruption.
-const WAY_OUT: &str = "nothing was changed: restore it from a backup, or run `highwater repair`";
+const REMEDY: &str = "nothing was changed: restore it from a backup, or run `highwater repair`";
 
 /// Why the metadata log cannot be loaded.
 #[derive(Debug, thiserror::Error)]
@@ -50,7 +50,7 @@ pub struct ActiveSegment {
 
 /// The result of loading the metadata log.
 #[derive(Debug)]
-pub struct Loaded {
+pub struct LoadedLog {
     /// The state at the end of the log.
     pub image: Image,
     /// The highest leader epoch in the log, the snapshot and `quorum-state`.
@@ -73,26 +73,32 @@ pub fn load(
     files: &dyn FileSystem,
     directory: &Path,
     cluster_id: &str,
-) -> Result<Loaded, LoadError> {
-    load_names(files, directory, cluster_id, &Names::list(files, directory)?, Ending::Unknown)
+) -> Result<LoadedLog, LoadError> {
+    load_files(
+        files,
+        directory,
+        cluster_id,
+        &LogFiles::list(files, directory)?,
+        PreviousRun::Unknown,
+    )
 }
 
 /// Like [`load`], for a node that is about to append. Also checks the log against the clean
 /// shutdown marker. Without a marker, reads from disk rather than from the page cache.
-pub(crate) fn load_stopped(
+pub(crate) fn load_for_startup(
     files: &dyn FileSystem,
     directory: &Path,
     cluster_id: &str,
-) -> Result<Loaded, LoadError> {
-    let names = Names::list(files, directory)?;
-    let ending = match clean_shutdown(files, directory)? {
-        Some(mark) => Ending::Clean(mark),
+) -> Result<LoadedLog, LoadError> {
+    let names = LogFiles::list(files, directory)?;
+    let previous_run = match clean_shutdown(files, directory)? {
+        Some(marker) => PreviousRun::Clean(marker),
         None if directory.parent().is_some_and(|root| boot_mark::is_current(files, root)) => {
-            Ending::Killed
+            PreviousRun::Killed
         }
-        None => Ending::Unknown,
+        None => PreviousRun::Unknown,
     };
-    if !matches!(ending, Ending::Clean(_)) {
+    if !matches!(previous_run, PreviousRun::Clean(_)) {
         // After a failed fsync, Linux keeps the pages that it could not write and marks them clean.
         // Drop two segments, because the last may be the empty result of a failed roll.
         for base in names.segments.iter().rev().take(2) {
@@ -102,12 +108,12 @@ pub(crate) fn load_stopped(
             dropped.map_err(|source| LoadError::Io { path, source })?;
         }
     }
-    load_names(files, directory, cluster_id, &names, ending)
+    load_files(files, directory, cluster_id, &names, previous_run)
 }
 
 /// What is known about how the previous run ended.
 #[derive(Clone, Copy, Debug)]
-enum Ending {
+enum PreviousRun {
     Clean(CleanShutdown),
     /// The process crashed, but there was no reboot or failed fsync, so no write is missing.
     Killed,
@@ -119,8 +125,8 @@ pub(super) fn clean_shutdown(
     files: &dyn FileSystem,
     directory: &Path,
 ) -> Result<Option<CleanShutdown>, LoadError> {
-    let mark = read(files, &directory.with_file_name(CleanShutdown::FILE_NAME))?;
-    Ok(mark.map(|bytes| CleanShutdown::decode(&bytes)))
+    let marker = read(files, &directory.with_file_name(CleanShutdown::FILE_NAME))?;
+    Ok(marker.map(|bytes| CleanShutdown::decode(&bytes)))
 }
 
 /// Loads only the latest snapshot.
@@ -128,19 +134,19 @@ pub(super) fn load_snapshot(
     files: &dyn FileSystem,
     directory: &Path,
     cluster_id: &str,
-    names: &Names,
-) -> Result<Loaded, LoadError> {
-    let names = Names { segments: Vec::new(), snapshots: names.snapshots.clone() };
-    load_names(files, directory, cluster_id, &names, Ending::Unknown)
+    names: &LogFiles,
+) -> Result<LoadedLog, LoadError> {
+    let names = LogFiles { segments: Vec::new(), snapshots: names.snapshots.clone() };
+    load_files(files, directory, cluster_id, &names, PreviousRun::Unknown)
 }
 
-fn load_names(
+fn load_files(
     files: &dyn FileSystem,
     directory: &Path,
     cluster_id: &str,
-    names: &Names,
-    ending: Ending,
-) -> Result<Loaded, LoadError> {
+    names: &LogFiles,
+    previous_run: PreviousRun,
+) -> Result<LoadedLog, LoadError> {
     let quorum_file = read(files, &directory.join(quorum_state::FILE_NAME))?;
     let quorum = quorum_file.and_then(|bytes| quorum_state::decode(&bytes));
     let (epoch, electors) =
@@ -157,16 +163,16 @@ fn load_names(
     reader.segments(files, directory, &names.segments)?;
     let tail = reader.tail.take();
     let loaded = reader.finish(directory)?;
-    match (ending, &tail) {
-        (Ending::Clean(mark), tail) => {
-            refuse_after_clean_stop(directory, &loaded.image, tail.as_ref(), mark)?;
+    match (previous_run, &tail) {
+        (PreviousRun::Clean(marker), tail) => {
+            check_clean_shutdown(directory, &loaded.image, tail.as_ref(), marker)?;
         }
-        (Ending::Killed, Some(tail)) if tail.bad.hides_valid_data() => {
+        (PreviousRun::Killed, Some(tail)) if tail.bad.hides_valid_data() => {
             return Err(damaged(tail, "valid batches follow"));
         }
-        (Ending::Killed | Ending::Unknown, _) => {}
+        (PreviousRun::Killed | PreviousRun::Unknown, _) => {}
     }
-    if let Some(Tail { path, bad, damage }) = tail {
+    if let Some(InvalidTail { path, bad, damage }) = tail {
         tracing::warn!(
             file = %path.display(), position = bad.bytes.start, damage,
             "the metadata log has a torn tail; startup truncates it and saves a copy"
@@ -176,18 +182,19 @@ fn load_names(
 }
 
 /// After a clean shutdown the log has no torn tail and must contain the shutdown records.
-fn refuse_after_clean_stop(
+fn check_clean_shutdown(
     directory: &Path,
     image: &Image,
-    tail: Option<&Tail>,
-    mark: CleanShutdown,
+    tail: Option<&InvalidTail>,
+    marker: CleanShutdown,
 ) -> Result<(), LoadError> {
-    if let Some(tail) = tail.filter(|tail| !torn_tail::follows_clean_stop(tail, image, mark)) {
+    if let Some(tail) = tail.filter(|tail| !torn_tail::follows_clean_shutdown(tail, image, marker))
+    {
         return Err(damaged(tail, "the node was shut down cleanly"));
     }
-    if torn_tail::lacks_clean_stop(image, mark) {
+    if torn_tail::lacks_clean_shutdown(image, marker) {
         let reason = format!(
-            "the log ends at offset {}, before the records of the clean shutdown; {WAY_OUT}",
+            "the log ends at offset {}, before the records of the clean shutdown; {REMEDY}",
             image.end_offset
         );
         return Err(LoadError::Unusable { path: directory.to_owned(), reason });
@@ -195,20 +202,20 @@ fn refuse_after_clean_stop(
     Ok(())
 }
 
-fn damaged(Tail { path, bad, damage }: &Tail, although: &str) -> LoadError {
+fn damaged(InvalidTail { path, bad, damage }: &InvalidTail, although: &str) -> LoadError {
     let position = bad.bytes.start;
-    let reason = format!("damaged at byte {position} ({damage}) although {although}; {WAY_OUT}");
+    let reason = format!("damaged at byte {position} ({damage}) although {although}; {REMEDY}");
     LoadError::Unusable { path: path.clone(), reason }
 }
 
 /// The segments and snapshots in the directory, in ascending order.
 #[derive(Debug, Default)]
-pub(super) struct Names {
+pub(super) struct LogFiles {
     pub(super) segments: Vec<Offset>,
     pub(super) snapshots: Vec<SnapshotId>,
 }
 
-impl Names {
+impl LogFiles {
     pub(super) fn list(files: &dyn FileSystem, directory: &Path) -> Result<Self, LoadError> {
         let mut names = Self::default();
         let entries = match files.list(directory) {
@@ -221,7 +228,7 @@ impl Names {
             match FileKind::parse(&entry.name) {
                 FileKind::Segment(base) => names.segments.push(base),
                 FileKind::Snapshot(id) => names.snapshots.push(id),
-                FileKind::BesideSegment(_) | FileKind::Leftover | FileKind::Other => {}
+                FileKind::SegmentSidecar(_) | FileKind::Leftover | FileKind::Other => {}
             }
         }
         names.segments.sort();
@@ -236,14 +243,14 @@ struct LogReader {
     snapshot: Option<SnapshotId>,
     /// Records below this offset are already in the snapshot.
     snapshot_end: Offset,
-    next: Offset,
+    next_offset: Offset,
     last_epoch: LeaderEpoch,
     quorum_epoch: LeaderEpoch,
     epochs: Vec<EpochStart>,
     active: Option<ActiveSegment>,
     bytes_since_snapshot: u64,
     /// The invalid bytes after the valid batches of the last segment.
-    tail: Option<Tail>,
+    tail: Option<InvalidTail>,
 }
 
 impl LogReader {
@@ -252,7 +259,7 @@ impl LogReader {
             replay,
             snapshot: None,
             snapshot_end: Offset::ZERO,
-            next: Offset::ZERO,
+            next_offset: Offset::ZERO,
             last_epoch: LeaderEpoch::new(0),
             quorum_epoch,
             epochs: Vec::new(),
@@ -291,14 +298,14 @@ impl LogReader {
         };
         if *first > self.snapshot_end {
             let reason = format!(
-                "the log starts at offset {first} but the newest snapshot ends at {}: the files in between are missing; {WAY_OUT}",
+                "the log starts at offset {first} but the newest snapshot ends at {}: the files in between are missing; {REMEDY}",
                 self.snapshot_end
             );
             return Err(LoadError::Unusable { path: directory.to_owned(), reason });
         }
         // Epochs below the snapshot may be lower than the snapshot's.
         let snapshot_epoch = std::mem::replace(&mut self.last_epoch, LeaderEpoch::new(0));
-        self.next = *first;
+        self.next_offset = *first;
         for base in bases {
             self.segment(files, &directory.join(segment(*base)), *base)?;
         }
@@ -314,7 +321,8 @@ impl LogReader {
     ) -> Result<(), LoadError> {
         let io = |source| LoadError::Io { path: path.to_owned(), source };
         let file = files.open(path, OpenMode::ReadOnly).map_err(io)?;
-        let is_inside = base < self.next || (base == self.next && self.tail.is_some());
+        let is_inside =
+            base < self.next_offset || (base == self.next_offset && self.tail.is_some());
         if is_inside && file.len().map_err(io)? == 0 {
             // A roll failed, and appends continued in the previous segment.
             return Ok(());
@@ -322,10 +330,10 @@ impl LogReader {
         if let Some(tail) = &self.tail {
             return Err(damaged(tail, "more of the log follows"));
         }
-        if base != self.next {
+        if base != self.next_offset {
             let reason = format!(
-                "the segment before it ends at offset {}, not here: a segment is missing or damaged; {WAY_OUT}",
-                self.next
+                "the segment before it ends at offset {}, not here: a segment is missing or damaged; {REMEDY}",
+                self.next_offset
             );
             return Err(LoadError::Unusable { path: path.to_owned(), reason });
         }
@@ -334,15 +342,15 @@ impl LogReader {
             WalkError::Fatal(e) => e,
         })?;
         if let Some(damage) = walked.damage {
-            let rest = walked.good_bytes..walked.file_bytes;
-            let bad = examine(file.as_ref(), rest, self.next).map_err(io)?;
-            let tail = Tail { path: path.to_owned(), bad, damage };
+            let rest = walked.valid_bytes..walked.file_bytes;
+            let bad = examine(file.as_ref(), rest, self.next_offset).map_err(io)?;
+            let tail = InvalidTail { path: path.to_owned(), bad, damage };
             if !torn_tail::is_last_append(file.as_ref(), &tail.bad).map_err(io)? {
                 return Err(damaged(&tail, "valid batches follow"));
             }
             self.tail = Some(tail);
         }
-        self.active = Some(ActiveSegment { base, file, good_bytes: walked.good_bytes });
+        self.active = Some(ActiveSegment { base, file, good_bytes: walked.valid_bytes });
         Ok(())
     }
 
@@ -354,7 +362,7 @@ impl LogReader {
             return Verdict::Damaged(e.to_string());
         }
         let epoch = header.partition_leader_epoch;
-        if header.base_offset != self.next || epoch < self.last_epoch {
+        if header.base_offset != self.next_offset || epoch < self.last_epoch {
             let found = header.base_offset;
             return Verdict::Damaged(format!(
                 "offset {found} with epoch {epoch} is out of sequence"
@@ -364,34 +372,34 @@ impl LogReader {
             if let Err(reason) = snapshot::replay_batch(batch, &mut self.replay) {
                 let reason = format!(
                     "at offset {}: {reason}; if a newer Kafka wrote it, start that release, or restore a backup",
-                    self.next
+                    self.next_offset
                 );
                 return Verdict::Fatal(LoadError::Unusable { path: path.to_owned(), reason });
             }
             self.bytes_since_snapshot += batch.bytes().len() as u64;
         }
         if epoch > self.last_epoch {
-            self.epochs.push(EpochStart { epoch, start: self.next });
+            self.epochs.push(EpochStart { epoch, start: self.next_offset });
             self.last_epoch = epoch;
         }
-        self.next = header.last_offset().plus(1);
-        Verdict::Good
+        self.next_offset = header.last_offset().plus(1);
+        Verdict::Valid
     }
 
-    fn finish(self, directory: &Path) -> Result<Loaded, LoadError> {
-        let end = self.next.max(self.snapshot_end);
+    fn finish(self, directory: &Path) -> Result<LoadedLog, LoadError> {
+        let end = self.next_offset.max(self.snapshot_end);
         let transaction_open = self.replay.is_transaction_open();
         let misleads_kafka = self.replay.removed_credential();
         let image = self.replay.finish(end).map_err(|e| LoadError::Unusable {
             path: directory.to_owned(),
             reason: format!("{e}; restore the directory from a backup"),
         })?;
-        Ok(Loaded {
+        Ok(LoadedLog {
             image,
             last_epoch: self.last_epoch.max(self.quorum_epoch),
             epochs: self.epochs,
             snapshot: self.snapshot,
-            active: self.active.filter(|_| self.next == end),
+            active: self.active.filter(|_| self.next_offset == end),
             transaction_open,
             bytes_since_snapshot: self.bytes_since_snapshot,
             misleads_kafka,

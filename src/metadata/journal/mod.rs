@@ -27,16 +27,18 @@ use std::sync::Arc;
 
 pub use self::file_names::SnapshotId;
 pub use batches::BatchWriter;
-pub(crate) use load::load_stopped;
-pub use load::{ActiveSegment, LoadError, Loaded, load};
+pub(crate) use load::load_for_startup;
+pub use load::{ActiveSegment, LoadError, LoadedLog, load};
 pub use snapshot::replay as replay_snapshot;
 
 use self::file_names::{FileKind, segment};
 use super::image::Image;
 pub use super::records::{ControlRecord, Voter};
-use crate::env::{FileSystem, OpenMode, is_no_room, write_atomically};
+use crate::env::{FileSystem, OpenMode, is_resource_exhausted, write_atomically};
 use crate::log::format::leader_epochs::{self, EpochStart};
 use crate::log::format::partition_metadata;
+#[doc(hidden)]
+pub use crate::metadata::compat::journal_aliases::*;
 use crate::storage::{boot_mark, quarantine};
 use crate::types::{BrokerId, LeaderEpoch, Offset, Timestamp, Uuid};
 
@@ -49,7 +51,7 @@ const SEGMENT_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 
 /// Space preallocated after the end of the log, so that a topic can still be deleted on a full
 /// disk. A clean shutdown releases it.
-const RESERVED_BYTES: u64 = 256 << 10;
+const PREALLOCATED_BYTES: u64 = 256 << 10;
 
 /// Why an append failed.
 #[derive(Debug, thiserror::Error)]
@@ -65,7 +67,7 @@ pub enum AppendError {
 
 impl AppendError {
     fn of(error: io::Error) -> Self {
-        if is_no_room(&error) { Self::NoRoom(error) } else { Self::Failed(error) }
+        if is_resource_exhausted(&error) { Self::NoRoom(error) } else { Self::Failed(error) }
     }
 }
 
@@ -85,12 +87,12 @@ pub struct Journal {
     epoch: LeaderEpoch,
     epochs: Vec<EpochStart>,
     active: ActiveSegment,
-    end: Offset,
+    end_offset: Offset,
     last_timestamp: Timestamp,
     bytes_since_snapshot: u64,
-    misleads_kafka: bool,
+    needs_snapshot_for_kafka: bool,
     /// The end of the preallocated space.
-    reserved_to: u64,
+    preallocated_to: u64,
 }
 
 impl Journal {
@@ -99,18 +101,18 @@ impl Journal {
     pub fn resume(
         files: Arc<dyn FileSystem>,
         directory: PathBuf,
-        loaded: Loaded,
+        loaded: LoadedLog,
         epoch: LeaderEpoch,
     ) -> io::Result<Self> {
         let end = loaded.image.end_offset;
         let active = match loaded.active {
             Some(active) => reopen(files.as_ref(), &directory, active)?,
             None => {
-                let active = begin_segment(files.as_ref(), &directory, end)?;
+                let active = create_segment(files.as_ref(), &directory, end)?;
                 // Segments that end below the snapshot are obsolete and would leave a gap.
                 loaded
                     .snapshot
-                    .map_or(Ok(()), |id| retire_below(files.as_ref(), &directory, id))?;
+                    .map_or(Ok(()), |id| delete_below_snapshot(files.as_ref(), &directory, id))?;
                 active
             }
         };
@@ -127,17 +129,17 @@ impl Journal {
             epoch,
             epochs: loaded.epochs,
             active,
-            end,
+            end_offset: end,
             last_timestamp: Timestamp::NONE,
             bytes_since_snapshot: loaded.bytes_since_snapshot,
-            misleads_kafka: loaded.misleads_kafka,
-            reserved_to: 0,
+            needs_snapshot_for_kafka: loaded.misleads_kafka,
+            preallocated_to: 0,
         })
     }
 
     /// Returns a writer for batches at the end of the log, with the timestamp `now`.
     pub fn writer(&self, now: Timestamp) -> BatchWriter {
-        BatchWriter::new(self.end, self.epoch, now)
+        BatchWriter::new(self.end_offset, self.epoch, now)
     }
 
     /// Appends the batches of a [`Journal::writer`] with one write and one fsync.
@@ -150,11 +152,11 @@ impl Journal {
         self.write(bytes)?;
         self.sync()?;
         if self.epochs.last().is_none_or(|last| last.epoch < self.epoch) {
-            self.epochs.push(EpochStart { epoch: self.epoch, start: self.end });
+            self.epochs.push(EpochStart { epoch: self.epoch, start: self.end_offset });
         }
         self.active.good_bytes += bytes.len() as u64;
         self.bytes_since_snapshot += bytes.len() as u64;
-        self.end = batches.next_offset();
+        self.end_offset = batches.next_offset();
         self.last_timestamp = now;
         Ok(())
     }
@@ -165,7 +167,7 @@ impl Journal {
         let written = self.active.file.write_all_at(bytes, at).map_err(AppendError::of);
         if matches!(written, Err(AppendError::NoRoom(_))) {
             self.active.file.set_len(at).map_err(AppendError::Failed)?;
-            self.reserved_to = at;
+            self.preallocated_to = at;
         }
         written
     }
@@ -178,8 +180,8 @@ impl Journal {
         // If this fails too, the next startup drops the pages.
         let _ = file.drop_cache();
         let at = self.active.good_bytes;
-        if is_no_room(&error) && file.set_len(at).and_then(|()| file.sync()).is_ok() {
-            self.reserved_to = at;
+        if is_resource_exhausted(&error) && file.set_len(at).and_then(|()| file.sync()).is_ok() {
+            self.preallocated_to = at;
             return Err(AppendError::NoRoom(error));
         }
         if let Some(log_directory) = self.directory.parent() {
@@ -190,20 +192,20 @@ impl Journal {
 
     /// Preallocates space for the next changes, if possible. Best called when no caller waits for
     /// it.
-    pub fn reserve(&mut self) {
+    pub fn preallocate(&mut self) {
         let end = self.active.good_bytes;
-        if end + RESERVED_BYTES / 2 > self.reserved_to {
+        if end + PREALLOCATED_BYTES / 2 > self.preallocated_to {
             // A failure is retried after the next change.
-            let reserved = self.active.file.reserve(end, RESERVED_BYTES);
-            self.reserved_to = if reserved.is_ok() { end + RESERVED_BYTES } else { end };
+            let reserved = self.active.file.reserve(end, PREALLOCATED_BYTES);
+            self.preallocated_to = if reserved.is_ok() { end + PREALLOCATED_BYTES } else { end };
         }
     }
 
     /// Releases the preallocated space.
-    pub fn release(&mut self) -> io::Result<()> {
-        if self.reserved_to > self.active.good_bytes {
+    pub fn release_preallocated(&mut self) -> io::Result<()> {
+        if self.preallocated_to > self.active.good_bytes {
             self.active.file.set_len(self.active.good_bytes)?;
-            self.reserved_to = 0;
+            self.preallocated_to = 0;
         }
         Ok(())
     }
@@ -215,39 +217,41 @@ impl Journal {
 
     /// True if Kafka needs a snapshot to load the correct state. Kafka loses SCRAM credentials when
     /// it replays the removal of another one.
-    pub fn misleads_kafka(&self) -> bool {
-        self.misleads_kafka
+    pub fn needs_snapshot_for_kafka(&self) -> bool {
+        self.needs_snapshot_for_kafka
     }
 
     /// Writes a snapshot of `image`, which must cover exactly the whole log. An error changes
     /// nothing.
     pub fn write_snapshot(&mut self, image: &Image, now: Timestamp) -> io::Result<()> {
-        assert_eq!(image.end_offset, self.end, "a snapshot covers the whole log");
+        assert_eq!(image.end_offset, self.end_offset, "a snapshot covers the whole log");
         let bytes = snapshot::encode(image, self.epoch, self.last_timestamp, now);
-        put_snapshot(self.files.as_ref(), &self.directory, self.snapshot_id(), &bytes)
+        write_snapshot_file(self.files.as_ref(), &self.directory, self.snapshot_id(), &bytes)
     }
 
     /// Rolls to a new segment after [`Journal::write_snapshot`] and deletes the files that the
     /// snapshot covers. An error changes nothing.
-    pub fn begin_after_snapshot(&mut self) -> io::Result<()> {
-        if self.active.base < self.end {
+    pub fn roll_after_snapshot(&mut self) -> io::Result<()> {
+        if self.active.base < self.end_offset {
             self.roll()?;
         }
         self.bytes_since_snapshot = 0;
-        self.misleads_kafka = false;
-        self.epochs = vec![EpochStart { epoch: self.epoch, start: self.end }];
-        if let Err(e) = retire_below(self.files.as_ref(), &self.directory, self.snapshot_id()) {
+        self.needs_snapshot_for_kafka = false;
+        self.epochs = vec![EpochStart { epoch: self.epoch, start: self.end_offset }];
+        if let Err(e) =
+            delete_below_snapshot(self.files.as_ref(), &self.directory, self.snapshot_id())
+        {
             tracing::warn!(error = %e, "failed to delete metadata files below the latest snapshot; will retry after the next snapshot");
         }
         Ok(())
     }
 
     fn snapshot_id(&self) -> SnapshotId {
-        SnapshotId { end: self.end, epoch: self.epoch }
+        SnapshotId { end: self.end_offset, epoch: self.epoch }
     }
 
     /// Writes the auxiliary files that only Kafka needs.
-    pub fn settle(&self, image: &Image, node_id: BrokerId) -> io::Result<()> {
+    pub fn write_auxiliary_files(&self, image: &Image, node_id: BrokerId) -> io::Result<()> {
         let put = |name: &str, bytes: &[u8]| {
             write_atomically(self.files.as_ref(), &self.directory.join(name), bytes)
         };
@@ -259,7 +263,7 @@ impl Journal {
 
     /// Writes the checkpoint at offset 0 in which Kafka's formatter stores the voters of a dynamic
     /// quorum.
-    pub fn put_bootstrap_checkpoint(&self, image: &Image, now: Timestamp) -> io::Result<()> {
+    pub fn write_bootstrap_checkpoint(&self, image: &Image, now: Timestamp) -> io::Result<()> {
         let id = SnapshotId { end: Offset::ZERO, epoch: LeaderEpoch::new(0) };
         let path = self.directory.join(id.file_name());
         if self.files.stat(&path)?.is_some() {
@@ -267,20 +271,22 @@ impl Journal {
         }
         let quorum = Image { quorum: Arc::clone(&image.quorum), ..Image::default() };
         let bytes = snapshot::encode(&quorum, id.epoch, Timestamp::new(0), now);
-        put_snapshot(self.files.as_ref(), &self.directory, id, &bytes)
+        write_snapshot_file(self.files.as_ref(), &self.directory, id, &bytes)
     }
 
     /// True if the log still starts at offset 0, so that a bootstrap checkpoint applies.
-    pub fn begins_at_zero(&self) -> bool {
+    pub fn starts_at_zero(&self) -> bool {
         self.epochs.first().is_some_and(|first| first.start == Offset::ZERO)
     }
 
     /// Rolls to a new segment. The old one is already synced, because every append is.
     fn roll(&mut self) -> io::Result<()> {
-        let next = begin_segment(self.files.as_ref(), &self.directory, self.end)?;
-        if let Err(error) = self.files.sync_dir(&self.directory).and_then(|()| self.release()) {
+        let next = create_segment(self.files.as_ref(), &self.directory, self.end_offset)?;
+        if let Err(error) =
+            self.files.sync_dir(&self.directory).and_then(|()| self.release_preallocated())
+        {
             // Continue in the old segment. If the empty one cannot be deleted, loading skips it.
-            let _ = self.files.remove_file(&self.directory.join(segment(self.end)));
+            let _ = self.files.remove_file(&self.directory.join(segment(self.end_offset)));
             return Err(error);
         }
         self.active = next;
@@ -288,7 +294,7 @@ impl Journal {
     }
 }
 
-fn put_snapshot(
+fn write_snapshot_file(
     files: &dyn FileSystem,
     directory: &Path,
     id: SnapshotId,
@@ -322,21 +328,25 @@ fn reopen(
 }
 
 /// Deletes the files that a snapshot covers, oldest first, so that a crash leaves no gap.
-fn retire_below(files: &dyn FileSystem, directory: &Path, id: SnapshotId) -> io::Result<()> {
-    let is_retired = |name: &String| match FileKind::parse(name) {
-        FileKind::Segment(base) | FileKind::BesideSegment(base) => base < id.end,
+fn delete_below_snapshot(
+    files: &dyn FileSystem,
+    directory: &Path,
+    id: SnapshotId,
+) -> io::Result<()> {
+    let is_obsolete = |name: &String| match FileKind::parse(name) {
+        FileKind::Segment(base) | FileKind::SegmentSidecar(base) => base < id.end,
         FileKind::Snapshot(other) => other < id,
         FileKind::Leftover => true,
         FileKind::Other => false,
     };
     let names = files.list(directory)?.into_iter().map(|entry| entry.name);
-    let mut retired: Vec<String> = names.filter(is_retired).collect();
-    retired.sort();
-    retired.iter().try_for_each(|name| files.remove_file(&directory.join(name)))
+    let mut obsolete: Vec<String> = names.filter(is_obsolete).collect();
+    obsolete.sort();
+    obsolete.iter().try_for_each(|name| files.remove_file(&directory.join(name)))
 }
 
 /// Creates an empty segment without syncing the directory.
-fn begin_segment(
+fn create_segment(
     files: &dyn FileSystem,
     directory: &Path,
     base: Offset,

@@ -43,9 +43,9 @@ pub fn encode(kraft_version: i16, leader: BrokerId, epoch: LeaderEpoch) -> Vec<u
             "{{\"clusterId\":\"\",\"leaderId\":{leader},\"leaderEpoch\":{epoch},\"votedId\":-1,\"appliedOffset\":0,\"currentVoters\":[{{\"voterId\":{leader}}}],\"data_version\":0}}"
         )
     } else {
-        let nobody = Uuid::ZERO;
+        let no_directory = Uuid::ZERO;
         format!(
-            "{{\"leaderId\":{leader},\"leaderEpoch\":{epoch},\"votedId\":-1,\"votedDirectoryId\":\"{nobody}\",\"data_version\":1}}"
+            "{{\"leaderId\":{leader},\"leaderEpoch\":{epoch},\"votedId\":-1,\"votedDirectoryId\":\"{no_directory}\",\"data_version\":1}}"
         )
     };
     text.into_bytes()
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn other_content_is_not_guessed_at() {
+    fn malformed_content_is_rejected() {
         for text in [
             "",
             "{",

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use super::BatchWriter;
 use super::batches;
 use super::file_names::{FileKind, SnapshotId, segment};
-use super::load::{LoadError, Loaded, load};
+use super::load::{LoadError, LoadedLog, load};
 use super::walk::{Verdict, WalkError, walk};
 use crate::env::{FileSystem, OpenMode};
 use crate::log::scan::{StoredBatch, scan};
@@ -67,49 +67,50 @@ pub fn rewind(
     at: Timestamp,
 ) -> Result<Rewound, RewindError> {
     let latest = load(files, directory, cluster_id)?;
-    let found = Found::read(files, directory)?;
-    let mut point = Point { at, first: None, cut: None, removed: BTreeMap::new() };
+    let found = LogFiles::read(files, directory)?;
+    let mut point =
+        PointInTimeScan { at, first_timestamp: None, truncation: None, removed: BTreeMap::new() };
     for base in &found.segments {
         point.segment(files, &directory.join(segment(*base)), *base)?;
     }
-    let cut = point.cut.as_ref().map_or(latest.image.end_offset, |cut| cut.offset);
-    found.refuse_uncovered(cut, &point)?;
-    if let Some(cut) = point.cut {
-        cut.apply(files, directory, &found).map_err(failed(directory))?;
+    let cut = point.truncation.as_ref().map_or(latest.image.end_offset, |cut| cut.offset);
+    found.check_reachable(cut, &point)?;
+    if let Some(cut) = point.truncation {
+        cut.apply(files, directory, &found).map_err(io_error(directory))?;
     }
     let loaded = load(files, directory, cluster_id)?;
     let (image, end) = (loaded.image.clone(), latest.image);
     if image.next_producer_id < end.next_producer_id {
         let epoch = loaded.last_epoch.max(latest.last_epoch);
-        keep_given(files, directory, loaded, epoch, end.next_producer_id, at)
-            .map_err(failed(directory))?;
+        preserve_producer_ids(files, directory, loaded, epoch, end.next_producer_id, at)
+            .map_err(io_error(directory))?;
     }
     Ok(Rewound { image, latest: end, removed: point.removed })
 }
 
-fn failed(path: &Path) -> impl FnOnce(io::Error) -> RewindError + '_ {
+fn io_error(path: &Path) -> impl FnOnce(io::Error) -> RewindError + '_ {
     move |source| RewindError::Io { path: path.to_owned(), source }
 }
 
 /// The segments and snapshots in the directory, in ascending order.
-struct Found {
+struct LogFiles {
     segments: Vec<Offset>,
     /// Each with the timestamp of its last record.
     snapshots: Vec<(SnapshotId, Timestamp)>,
 }
 
-impl Found {
+impl LogFiles {
     fn read(files: &dyn FileSystem, directory: &Path) -> Result<Self, RewindError> {
         let mut found = Self { segments: Vec::new(), snapshots: Vec::new() };
-        for entry in files.list(directory).map_err(failed(directory))? {
+        for entry in files.list(directory).map_err(io_error(directory))? {
             match FileKind::parse(&entry.name) {
                 FileKind::Segment(base) => found.segments.push(base),
                 FileKind::Snapshot(id) => {
                     let path = directory.join(&entry.name);
-                    let bytes = files.read(&path).map_err(failed(&path))?.unwrap_or_default();
-                    found.snapshots.push((id, last_time(&bytes)));
+                    let bytes = files.read(&path).map_err(io_error(&path))?.unwrap_or_default();
+                    found.snapshots.push((id, last_timestamp(&bytes)));
                 }
-                FileKind::BesideSegment(_) | FileKind::Leftover | FileKind::Other => {}
+                FileKind::SegmentSidecar(_) | FileKind::Leftover | FileKind::Other => {}
             }
         }
         found.segments.sort();
@@ -118,22 +119,27 @@ impl Found {
     }
 
     /// The state at `truncation_offset` must be reachable from a snapshot or from offset 0.
-    fn refuse_uncovered(&self, cut: Offset, point: &Point) -> Result<(), RewindError> {
+    fn check_reachable(
+        &self,
+        truncation_offset: Offset,
+        point: &PointInTimeScan,
+    ) -> Result<(), RewindError> {
         let begins_at_zero = self.segments.first() == Some(&Offset::ZERO);
         // A snapshot at offset 0 contains only the voters.
-        let mut told = self.snapshots.iter().filter(|(id, _)| id.end > Offset::ZERO);
-        let is_base = |(id, time): &(SnapshotId, Timestamp)| id.end <= cut && *time <= point.at;
-        if (begins_at_zero && cut > Offset::ZERO) || told.clone().any(is_base) {
+        let mut snapshots = self.snapshots.iter().filter(|(id, _)| id.end > Offset::ZERO);
+        let is_base =
+            |(id, time): &(SnapshotId, Timestamp)| id.end <= truncation_offset && *time <= point.at;
+        if (begins_at_zero && truncation_offset > Offset::ZERO) || snapshots.clone().any(is_base) {
             return Ok(());
         }
-        let first = point.first.filter(|_| begins_at_zero);
-        let from = first.or_else(|| told.next().map(|(_, time)| *time));
+        let first = point.first_timestamp.filter(|_| begins_at_zero);
+        let from = first.or_else(|| snapshots.next().map(|(_, time)| *time));
         Err(RewindError::TooEarly { from: from.unwrap_or(Timestamp::NONE) })
     }
 }
 
 /// Returns the timestamp in a snapshot's header, or `NONE` if it has no header.
-fn last_time(snapshot: &[u8]) -> Timestamp {
+fn last_timestamp(snapshot: &[u8]) -> Timestamp {
     let first = scan(snapshot).next().and_then(|(_, batch)| {
         let records = batches::records(&batch).ok()?;
         let record = records.first()?;
@@ -149,40 +155,40 @@ fn last_time(snapshot: &[u8]) -> Timestamp {
 
 /// The location of the first batch appended after the point in time.
 #[derive(Clone, Copy, Debug)]
-struct Cut {
+struct Truncation {
     segment: Offset,
     position: u64,
     offset: Offset,
     time: Timestamp,
 }
 
-struct Point {
+struct PointInTimeScan {
     at: Timestamp,
     /// The timestamp of the first batch.
-    first: Option<Timestamp>,
-    cut: Option<Cut>,
+    first_timestamp: Option<Timestamp>,
+    truncation: Option<Truncation>,
     removed: BTreeMap<TopicId, Timestamp>,
 }
 
-impl Point {
+impl PointInTimeScan {
     fn segment(
         &mut self,
         files: &dyn FileSystem,
         path: &Path,
         base: Offset,
     ) -> Result<(), RewindError> {
-        let file = files.open(path, OpenMode::ReadOnly).map_err(failed(path))?;
+        let file = files.open(path, OpenMode::ReadOnly).map_err(io_error(path))?;
         let mut position = 0;
         let walked = walk(file.as_ref(), |batch| {
             let begin = position;
             position += batch.bytes().len() as u64;
             match self.batch(batch, base, begin) {
-                Ok(()) => Verdict::Good,
+                Ok(()) => Verdict::Valid,
                 Err(error) => Verdict::Fatal(error),
             }
         });
         walked.map(drop).map_err(|error| match error {
-            WalkError::Io(source) => failed(path)(source),
+            WalkError::Io(source) => io_error(path)(source),
             WalkError::Fatal(error) => error,
         })
     }
@@ -194,11 +200,11 @@ impl Point {
         position: u64,
     ) -> Result<(), RewindError> {
         let time = batch.max_timestamp();
-        self.first.get_or_insert(time);
-        match self.cut {
+        self.first_timestamp.get_or_insert(time);
+        match self.truncation {
             None if time > self.at => {
                 let offset = batch.offset_field();
-                self.cut = Some(Cut { segment, position, offset, time });
+                self.truncation = Some(Truncation { segment, position, offset, time });
             }
             None => return Ok(()),
             Some(cut) if time <= self.at && cut.time.get() - time.get() > CLOCK_TOLERANCE_MS => {
@@ -217,9 +223,9 @@ impl Point {
     }
 }
 
-impl Cut {
+impl Truncation {
     /// Deletes the newest files first, so that a crash leaves no gap.
-    fn apply(self, files: &dyn FileSystem, directory: &Path, found: &Found) -> io::Result<()> {
+    fn apply(self, files: &dyn FileSystem, directory: &Path, found: &LogFiles) -> io::Result<()> {
         for (id, _) in found.snapshots.iter().rev().filter(|(id, _)| id.end > self.offset) {
             files.remove_file(&directory.join(id.file_name()))?;
         }
@@ -234,10 +240,10 @@ impl Cut {
 
 /// Appends a record that restores the next producer id, so that the ids of removed records and of
 /// live producers are not reused.
-fn keep_given(
+fn preserve_producer_ids(
     files: &dyn FileSystem,
     directory: &Path,
-    loaded: Loaded,
+    loaded: LoadedLog,
     epoch: LeaderEpoch,
     next_producer_id: ProducerId,
     at: Timestamp,

@@ -9,10 +9,10 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use super::file_names::{SnapshotId, segment};
-use super::load::{LoadError, Names, clean_shutdown, load_snapshot};
-use super::torn_tail::lacks_clean_stop;
+use super::load::{LoadError, LogFiles, clean_shutdown, load_snapshot};
+use super::torn_tail::lacks_clean_shutdown;
 use super::walk::{Verdict, WalkError, walk_from};
-use super::{batches, begin_segment, put_snapshot, retire_below, snapshot};
+use super::{batches, create_segment, delete_below_snapshot, snapshot, write_snapshot_file};
 use crate::env::{File, FileSystem, OpenMode};
 use crate::log::batch::{BatchHeader, HEADER_LEN};
 use crate::log::scan::StoredBatch;
@@ -47,7 +47,7 @@ pub(crate) struct Salvage {
     pub(crate) orphaned_records: usize,
     pub(crate) image: Image,
     epoch: LeaderEpoch,
-    names: Names,
+    names: LogFiles,
 }
 
 impl Salvage {
@@ -57,10 +57,10 @@ impl Salvage {
         directory: &Path,
         later: LaterRecords,
     ) -> Result<Self, LoadError> {
-        let names = Names::list(files, directory)?;
+        let names = LogFiles::list(files, directory)?;
         let base = load_snapshot(files, directory, "", &names)?;
         let snapshot_end = base.image.end_offset;
-        let mut reader = Reader {
+        let mut reader = SalvageReader {
             builder: ImageBuilder::new(base.image),
             later,
             snapshot_end,
@@ -74,12 +74,12 @@ impl Salvage {
         };
         for (number, base) in names.segments.iter().enumerate() {
             let path = directory.join(segment(*base));
-            reader.missing_below(*base);
-            let file = files.open(&path, OpenMode::ReadOnly).map_err(failed(&path))?;
+            reader.check_gap_below(*base);
+            let file = files.open(&path, OpenMode::ReadOnly).map_err(io_error(&path))?;
             reader.segment(file.as_ref(), &path, names.segments.get(number + 1).copied())?;
         }
-        if let Some(mark) = clean_shutdown(files, directory)? {
-            reader.missing_before_stop(mark);
+        if let Some(marker) = clean_shutdown(files, directory)? {
+            reader.check_shutdown_records(marker);
         }
         reader.finish(directory, names)
     }
@@ -92,7 +92,12 @@ impl Salvage {
         now: Timestamp,
     ) -> io::Result<Vec<PathBuf>> {
         let id = SnapshotId { end: self.image.end_offset, epoch: self.epoch };
-        put_snapshot(files, directory, id, &snapshot::encode(&self.image, id.epoch, now, now))?;
+        write_snapshot_file(
+            files,
+            directory,
+            id,
+            &snapshot::encode(&self.image, id.epoch, now, now),
+        )?;
         let segments = self.names.segments.iter().map(|base| segment(*base));
         let snapshots = self.names.snapshots.iter().filter(|old| **old != id);
         // The log will no longer end with the records of that shutdown.
@@ -100,16 +105,16 @@ impl Salvage {
         directory.parent().map_or(Ok(()), |parent| files.sync_dir(parent))?;
         let mut saved = Vec::new();
         for name in segments.chain(snapshots.map(|old| old.file_name())) {
-            saved.extend(quarantine::move_away(files, &directory.join(name))?);
+            saved.extend(quarantine::move_file(files, &directory.join(name))?);
         }
-        retire_below(files, directory, id)?;
-        begin_segment(files, directory, id.end)?;
+        delete_below_snapshot(files, directory, id)?;
+        create_segment(files, directory, id.end)?;
         files.sync_dir(directory)?;
         Ok(saved)
     }
 }
 
-struct Reader {
+struct SalvageReader {
     builder: ImageBuilder,
     later: LaterRecords,
     snapshot_end: Offset,
@@ -124,7 +129,7 @@ struct Reader {
     orphaned_records: usize,
 }
 
-impl Reader {
+impl SalvageReader {
     fn segment(
         &mut self,
         file: &dyn File,
@@ -136,22 +141,24 @@ impl Reader {
         loop {
             let walked = walk_from(file, position, |batch| self.batch(batch));
             let walked = walked.map_err(|error| match error {
-                WalkError::Io(source) => failed(path)(source),
+                WalkError::Io(source) => io_error(path)(source),
                 WalkError::Fatal(reason) => unusable(reason),
             })?;
             let Some(damage) = walked.damage else { return Ok(()) };
-            let rest = walked.good_bytes..walked.file_bytes;
-            let bad = examine(file, rest, self.next).map_err(failed(path))?;
+            let rest = walked.valid_bytes..walked.file_bytes;
+            let bad = examine(file, rest, self.next).map_err(io_error(path))?;
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             let (first, last) = (bad.bytes.start, bad.bytes.end - 1);
             self.findings.push(format!("{name}, bytes {first} to {last}: {damage}"));
             match bad.intact {
                 Some(header) => {
-                    let bytes = self.restore(file, &bad, header).map_err(failed(path))?;
+                    let bytes = self.restore(file, &bad, header).map_err(io_error(path))?;
                     let batch = StoredBatch::first(&bytes).expect("its length was corrected");
                     self.replay(&batch).map_err(unusable)?;
                 }
-                None => self.lose_below(bad.resumes_at.or(next_base).unwrap_or(self.end_of(&bad))),
+                None => self.mark_lost_below(
+                    bad.resumes_at.or(next_base).unwrap_or(self.end_offset_bound(&bad)),
+                ),
             }
             position = bad.bytes.end;
         }
@@ -167,7 +174,7 @@ impl Reader {
     }
 
     /// Returns an upper bound for the end offset of a corrupt tail.
-    fn end_of(&self, bad: &BadRange) -> Offset {
+    fn end_offset_bound(&self, bad: &BadRange) -> Offset {
         let most = ((bad.bytes.end - bad.bytes.start) / RECORD_BYTES_MIN).max(1) as i64;
         let confirmed =
             |header: &BatchHeader| header.records_count == header.last_offset_delta.wrapping_add(1);
@@ -189,7 +196,7 @@ impl Reader {
         if epoch.get() <= self.epoch.get().saturating_add(1024) {
             self.epoch = self.epoch.max(epoch);
         }
-        self.replay(batch).map_or_else(Verdict::Fatal, |()| Verdict::Good)
+        self.replay(batch).map_or_else(Verdict::Fatal, |()| Verdict::Valid)
     }
 
     /// The checksum does not cover the epoch. Loading rejects a decreasing epoch, also in
@@ -257,24 +264,26 @@ impl Reader {
     }
 
     /// Detects a log truncated at a batch boundary, where the number of lost records is unknown.
-    fn missing_before_stop(&mut self, mark: CleanShutdown) {
-        if self.findings.is_empty() && lacks_clean_stop(self.builder.image_but_topics(), mark) {
+    fn check_shutdown_records(&mut self, marker: CleanShutdown) {
+        if self.findings.is_empty()
+            && lacks_clean_shutdown(self.builder.image_without_topic_changes(), marker)
+        {
             let next = self.next;
             self.findings.push(format!("an unknown number of offsets from {next} on is missing"));
-            let reached = next.max(Offset::new(mark.broker_epoch.unwrap_or(0)));
-            self.lose_below(reached.plus(UNKNOWN_RECORDS));
+            let reached = next.max(Offset::new(marker.broker_epoch.unwrap_or(0)));
+            self.mark_lost_below(reached.plus(UNKNOWN_RECORDS));
         }
     }
 
-    fn missing_below(&mut self, offset: Offset) {
+    fn check_gap_below(&mut self, offset: Offset) {
         let next = self.next;
         if next < offset {
             self.findings.push(format!("offsets {next} to {} are missing", offset.plus(-1)));
-            self.lose_below(offset);
+            self.mark_lost_below(offset);
         }
     }
 
-    fn lose_below(&mut self, offset: Offset) {
+    fn mark_lost_below(&mut self, offset: Offset) {
         let lost = self.next.max(self.snapshot_end)..offset;
         if !lost.is_empty() {
             self.lost.push(lost);
@@ -286,7 +295,7 @@ impl Reader {
         self.next = self.next.max(offset);
     }
 
-    fn finish(mut self, directory: &Path, names: Names) -> Result<Salvage, LoadError> {
+    fn finish(mut self, directory: &Path, names: LogFiles) -> Result<Salvage, LoadError> {
         let end = self.next.max(self.snapshot_end);
         if let (LaterRecords::Discard, Some(first)) = (self.later, self.lost.first()) {
             self.lost = Vec::from([first.start..end]);
@@ -320,6 +329,6 @@ fn skip_ahead(mut image: Image, lost_records: i64) -> Result<Image, ApplyError> 
     builder.finish(end)
 }
 
-fn failed(path: &Path) -> impl FnOnce(io::Error) -> LoadError + '_ {
+fn io_error(path: &Path) -> impl FnOnce(io::Error) -> LoadError + '_ {
     move |source| LoadError::Io { path: path.to_owned(), source }
 }

@@ -79,60 +79,60 @@ pub fn replay_batch(batch: &StoredBatch<'_>, replay: &mut Replay) -> Result<bool
 pub fn records_of(image: &Image) -> Vec<Versioned> {
     let mut out = Vec::new();
     let level = image.metadata_version();
-    let mut put = |record: MetadataRecord| out.push(record.at_level(level));
-    features(image, &mut put);
+    let mut emit = |record: MetadataRecord| out.push(record.at_level(level));
+    features(image, &mut emit);
     for broker in image.brokers.values() {
-        put(MetadataRecord::RegisterBroker(broker.as_ref().clone()));
+        emit(MetadataRecord::RegisterBroker(broker.as_ref().clone()));
     }
-    kept(image, &mut put, |key| matches!(key, OpaqueKey::Controller(_)));
-    topics(image, &mut put);
-    configs(image, &mut put);
-    kept(image, &mut put, |key| matches!(key, OpaqueKey::Quota(..)));
+    opaque_records(image, &mut emit, |key| matches!(key, OpaqueKey::Controller(_)));
+    topics(image, &mut emit);
+    configs(image, &mut emit);
+    opaque_records(image, &mut emit, |key| matches!(key, OpaqueKey::Quota(..)));
     if image.next_producer_id > ProducerId::new(0) {
-        put(MetadataRecord::ProducerIds(ProducerIds {
+        emit(MetadataRecord::ProducerIds(ProducerIds {
             broker_id: BrokerId::new(-1),
             broker_epoch: -1,
             next_producer_id: image.next_producer_id,
         }));
     }
-    kept(image, &mut put, |key| {
+    opaque_records(image, &mut emit, |key| {
         matches!(key, OpaqueKey::Acl(_) | OpaqueKey::Scram(..) | OpaqueKey::Token(_))
     });
     out
 }
 
 /// `metadata.version` comes first, because it determines how the other records are read.
-fn features(image: &Image, put: &mut impl FnMut(MetadataRecord)) {
+fn features(image: &Image, emit: &mut impl FnMut(MetadataRecord)) {
     let record =
         |(name, level): (&String, &i16)| FeatureLevel { name: name.clone(), level: *level };
     let (version, others): (Vec<_>, Vec<_>) =
         image.features.iter().map(record).partition(|feature| feature.name == METADATA_VERSION);
     for feature in version.into_iter().chain(others) {
-        put(MetadataRecord::FeatureLevel(feature));
+        emit(MetadataRecord::FeatureLevel(feature));
     }
 }
 
-fn topics(image: &Image, put: &mut impl FnMut(MetadataRecord)) {
+fn topics(image: &Image, emit: &mut impl FnMut(MetadataRecord)) {
     let mut topics: Vec<_> = image.topics.values().collect();
     topics.sort_by(|a, b| a.name.cmp(&b.name));
     for topic in topics {
-        put(MetadataRecord::Topic(TopicRecord {
+        emit(MetadataRecord::Topic(TopicRecord {
             name: topic.name.to_string(),
             topic_id: topic.id,
         }));
         for (index, state) in (0..).map(PartitionIndex::new).zip(&topic.partitions) {
-            put(MetadataRecord::Partition(state.to_record(topic, index)));
+            emit(MetadataRecord::Partition(state.to_record(topic, index)));
         }
     }
 }
 
-fn configs(image: &Image, put: &mut impl FnMut(MetadataRecord)) {
+fn configs(image: &Image, emit: &mut impl FnMut(MetadataRecord)) {
     let mut resources: Vec<_> = image.configs.iter().collect();
     resources.sort();
     for (resource, overrides) in resources {
         let (resource_type, resource_name) = resource.to_type_and_name();
         for (name, value) in overrides.iter() {
-            put(MetadataRecord::Config(ConfigRecord {
+            emit(MetadataRecord::Config(ConfigRecord {
                 resource_type,
                 resource_name: resource_name.clone(),
                 name: name.clone(),
@@ -142,11 +142,15 @@ fn configs(image: &Image, put: &mut impl FnMut(MetadataRecord)) {
     }
 }
 
-fn kept(image: &Image, put: &mut impl FnMut(MetadataRecord), which: impl Fn(&OpaqueKey) -> bool) {
+fn opaque_records(
+    image: &Image,
+    emit: &mut impl FnMut(MetadataRecord),
+    which: impl Fn(&OpaqueKey) -> bool,
+) {
     for (_, value) in image.opaque.iter().filter(|(key, _)| which(key)) {
         // The image only holds values that have been decoded before.
         if let Ok(record) = Versioned::decode(value) {
-            put(record.record);
+            emit(record.record);
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::storage::CleanShutdown;
 
 /// The first invalid bytes of a segment.
 #[derive(Debug)]
-pub(super) struct Tail {
+pub(super) struct InvalidTail {
     pub(super) path: PathBuf,
     pub(super) bad: BadRange,
     /// Describes why they are invalid.
@@ -40,11 +40,11 @@ pub(super) fn is_last_append(file: &dyn File, bad: &BadRange) -> io::Result<bool
             };
             next = header.last_offset().plus(1);
             let is_same_append = *append.get_or_insert(stamp(header)) == stamp(header);
-            if is_same_append { Verdict::Good } else { Verdict::Fatal(()) }
+            if is_same_append { Verdict::Valid } else { Verdict::Fatal(()) }
         });
         match walked {
             Ok(walked) if walked.damage.is_none() => break,
-            Ok(walked) => bad = examine(file, walked.good_bytes..walked.file_bytes, next)?,
+            Ok(walked) => bad = examine(file, walked.valid_bytes..walked.file_bytes, next)?,
             Err(WalkError::Fatal(())) => return Ok(false),
             Err(WalkError::Io(error)) => return Err(error),
         }
@@ -54,9 +54,13 @@ pub(super) fn is_last_append(file: &dyn File, bad: &BadRange) -> io::Result<bool
 
 /// True if `tail` is not a batch and `image`, which ends before it, contains the shutdown that
 /// `marker` records. The bytes were then added later, and dropping them loses nothing.
-pub(super) fn follows_clean_stop(tail: &Tail, image: &Image, mark: CleanShutdown) -> bool {
+pub(super) fn follows_clean_shutdown(
+    tail: &InvalidTail,
+    image: &Image,
+    marker: CleanShutdown,
+) -> bool {
     let has_stopped = image.brokers.values().any(|broker| {
-        Some(broker.broker_epoch) == mark.broker_epoch
+        Some(broker.broker_epoch) == marker.broker_epoch
             && broker.fenced
             && broker.in_controlled_shutdown
     });
@@ -65,8 +69,8 @@ pub(super) fn follows_clean_stop(tail: &Tail, image: &Image, mark: CleanShutdown
 
 /// True if the log has lost its end. Highwater fences its registration before it writes `marker`;
 /// Kafka does not always.
-pub(super) fn lacks_clean_stop(image: &Image, mark: CleanShutdown) -> bool {
-    let Some(epoch) = mark.broker_epoch else { return false };
+pub(super) fn lacks_clean_shutdown(image: &Image, marker: CleanShutdown) -> bool {
+    let Some(epoch) = marker.broker_epoch else { return false };
     let mut ours = image.brokers.values().filter(|broker| broker.is_by_highwater());
     ours.any(|broker| {
         broker.broker_epoch < epoch || (broker.broker_epoch == epoch && !broker.fenced)

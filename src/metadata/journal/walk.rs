@@ -9,7 +9,7 @@ const CHUNK_BYTES: u64 = 1024 * 1024;
 
 /// A visitor's result for one batch.
 pub enum Verdict<E> {
-    Good,
+    Valid,
     /// The batch is corrupt, and the walk ends before it.
     Damaged(String),
     /// The walk fails with this error.
@@ -18,9 +18,9 @@ pub enum Verdict<E> {
 
 /// The result of a walk.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Walked {
+pub struct WalkResult {
     /// The length of the valid batches from the start of the file.
-    pub good_bytes: u64,
+    pub valid_bytes: u64,
     pub file_bytes: u64,
     /// Describes the invalid bytes after them, if there are any.
     pub damage: Option<String>,
@@ -37,7 +37,7 @@ pub enum WalkError<E> {
 pub fn walk<E>(
     file: &dyn File,
     visit: impl FnMut(&StoredBatch<'_>) -> Verdict<E>,
-) -> Result<Walked, WalkError<E>> {
+) -> Result<WalkResult, WalkError<E>> {
     walk_from(file, 0, visit)
 }
 
@@ -46,37 +46,37 @@ pub fn walk_from<E>(
     file: &dyn File,
     position: u64,
     mut visit: impl FnMut(&StoredBatch<'_>) -> Verdict<E>,
-) -> Result<Walked, WalkError<E>> {
+) -> Result<WalkResult, WalkError<E>> {
     let file_bytes = file.len().map_err(WalkError::Io)?;
-    let mut good_bytes = position;
+    let mut valid_bytes = position;
     let mut wanted = CHUNK_BYTES;
     let mut chunk = Vec::new();
-    let ended = |good_bytes, damage| Ok(Walked { good_bytes, file_bytes, damage });
-    while good_bytes < file_bytes {
-        read_chunk(file, good_bytes, wanted.min(file_bytes - good_bytes), &mut chunk)
+    let ended = |valid_bytes, damage| Ok(WalkResult { valid_bytes, file_bytes, damage });
+    while valid_bytes < file_bytes {
+        read_chunk(file, valid_bytes, wanted.min(file_bytes - valid_bytes), &mut chunk)
             .map_err(WalkError::Io)?;
         let mut batches = scan(&chunk);
         for (position, batch) in batches.by_ref() {
             match visit(&batch) {
-                Verdict::Good => {}
-                Verdict::Damaged(why) => return ended(good_bytes + position as u64, Some(why)),
+                Verdict::Valid => {}
+                Verdict::Damaged(why) => return ended(valid_bytes + position as u64, Some(why)),
                 Verdict::Fatal(e) => return Err(WalkError::Fatal(e)),
             }
         }
-        good_bytes += batches.position() as u64;
+        valid_bytes += batches.position() as u64;
         wanted = CHUNK_BYTES;
         match batches.ending() {
-            Some(ScanEnd::Partial(needed)) if good_bytes + needed as u64 <= file_bytes => {
+            Some(ScanEnd::Partial(needed)) if valid_bytes + needed as u64 <= file_bytes => {
                 wanted = wanted.max(needed as u64);
             }
             Some(ScanEnd::Partial(_)) => {
-                return ended(good_bytes, Some("the last batch is truncated".to_owned()));
+                return ended(valid_bytes, Some("the last batch is truncated".to_owned()));
             }
-            Some(ScanEnd::Corrupt(e)) => return ended(good_bytes, Some(e.to_string())),
+            Some(ScanEnd::Corrupt(e)) => return ended(valid_bytes, Some(e.to_string())),
             Some(ScanEnd::Exhausted) | None => {}
         }
     }
-    ended(good_bytes, None)
+    ended(valid_bytes, None)
 }
 
 fn read_chunk(file: &dyn File, at: u64, bytes: u64, chunk: &mut Vec<u8>) -> io::Result<()> {

@@ -212,15 +212,15 @@ fn decode_body(
         4 => MetadataRecord::Config(ConfigRecord::decode(r)?),
         5 => MetadataRecord::PartitionChange(PartitionChange::decode(r)?),
         7 | 8 => MetadataRecord::Fence(FencedChange::decode(r, kind == 7)?),
-        9 => MetadataRecord::RemoveTopic(alone(r, StructReader::uuid)?),
+        9 => MetadataRecord::RemoveTopic(single_field(r, StructReader::uuid)?),
         12 => MetadataRecord::FeatureLevel(FeatureLevel::decode(r)?),
         15 => MetadataRecord::ProducerIds(ProducerIds::decode(r)?),
         17 => MetadataRecord::BrokerRegistrationChange(BrokerRegistrationChange::decode(r)?),
-        20 => alone(r, |_| Ok(MetadataRecord::NoOp))?,
+        20 => single_field(r, |_| Ok(MetadataRecord::NoOp))?,
         23 => MetadataRecord::BeginTransaction { name: tagged_text(r)? },
-        24 => alone(r, |_| Ok(MetadataRecord::EndTransaction))?,
+        24 => single_field(r, |_| Ok(MetadataRecord::EndTransaction))?,
         25 => MetadataRecord::AbortTransaction { reason: tagged_text(r)? },
-        28 => MetadataRecord::ClearElr { topic: alone(r, StructReader::string)? },
+        28 => MetadataRecord::ClearElr { topic: single_field(r, StructReader::string)? },
         _ => MetadataRecord::Opaque(OpaqueChange::decode(kind, value, r)?),
     })
 }
@@ -258,7 +258,7 @@ fn encode_body(record: &MetadataRecord, version: u32, w: &mut StructWriter) {
 }
 
 /// Decodes a body with a single field.
-fn alone<'a, T>(
+fn single_field<'a, T>(
     r: &mut StructReader<'a>,
     field: impl FnOnce(&mut StructReader<'a>) -> Result<T, WireError>,
 ) -> Result<T, WireError> {

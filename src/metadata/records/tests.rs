@@ -42,7 +42,7 @@ fn the_reference_vectors_are_read_and_written() {
 }
 
 #[test]
-fn every_cut_of_a_record_is_refused() {
+fn truncated_and_overlong_records_are_rejected() {
     let whole = hex(
         "01030200000000000102030405060708090a0b0c0d0e0f02000000010200000001010100000001000000000000000002101112131415161718191a1b1c1d1e1f00",
     );
@@ -55,7 +55,7 @@ fn every_cut_of_a_record_is_refused() {
 }
 
 #[test]
-fn records_of_a_later_kafka_are_named_as_such() {
+fn records_of_a_newer_kafka_are_reported_as_unknown() {
     assert_eq!(Versioned::decode(&[2, 2, 0]), Err(RecordError::Frame(2)));
     assert_eq!(Versioned::decode(&[1, 99, 0]), Err(RecordError::Unknown { kind: 99, version: 0 }));
     assert_eq!(Versioned::decode(&[1, 3, 3]), Err(RecordError::Unknown { kind: 3, version: 3 }));

@@ -41,7 +41,7 @@ fn a_fresh_directory_has_the_levels_of_kafka_4_0() {
 }
 
 #[test]
-fn what_was_changed_is_there_after_a_restart() {
+fn changes_survive_a_restart() {
     let root = tempfile::tempdir().unwrap();
     let node = open(root.path());
     let created = node.store.create_topics(vec![topic("a", 3), topic("b", 1), topic("a", 1)]);

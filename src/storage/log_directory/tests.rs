@@ -14,31 +14,31 @@ fn partition(topic: &str, index: i32) -> TopicPartition {
 }
 
 #[test]
-fn a_missing_directory_is_made_and_keeps_its_identity() {
+fn missing_directory_is_created_and_keeps_its_identity() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("a/b");
     let first = open(&path).unwrap();
-    assert_eq!(first.last_stop(), LastStop::Fresh);
+    assert_eq!(first.last_shutdown(), LastShutdown::Fresh);
     let identity = (first.cluster_id().to_owned(), first.directory_id());
     assert_eq!(identity.0.len(), 22);
     drop(first);
     let second = open(&path).unwrap();
     assert_eq!((second.cluster_id().to_owned(), second.directory_id()), identity);
-    assert_eq!(second.last_stop(), LastStop::Unclean);
+    assert_eq!(second.last_shutdown(), LastShutdown::Unclean);
 }
 
 #[test]
-fn a_clean_stop_is_seen_once() {
+fn clean_shutdown_marker_is_consumed_on_open() {
     let root = tempfile::tempdir().unwrap();
     let mark = CleanShutdown { broker_epoch: Some(7) };
     open(root.path()).unwrap().close_cleanly(mark).unwrap();
     assert!(!root.path().join(".lock").exists());
-    assert_eq!(open(root.path()).unwrap().last_stop(), LastStop::Clean(mark));
-    assert_eq!(open(root.path()).unwrap().last_stop(), LastStop::Unclean);
+    assert_eq!(open(root.path()).unwrap().last_shutdown(), LastShutdown::Clean(mark));
+    assert_eq!(open(root.path()).unwrap().last_shutdown(), LastShutdown::Unclean);
 }
 
 #[test]
-fn a_second_owner_is_refused_with_the_directory() {
+fn locked_directory_is_rejected_by_name() {
     let root = tempfile::tempdir().unwrap();
     let owner = open(root.path()).unwrap();
     let refused = open(root.path()).unwrap_err();
@@ -49,7 +49,7 @@ fn a_second_owner_is_refused_with_the_directory() {
 }
 
 #[test]
-fn another_node_or_cluster_is_refused_with_what_to_do() {
+fn directory_of_another_node_or_cluster_is_rejected() {
     let root = tempfile::tempdir().unwrap();
     let env = Env::system();
     drop(LogDirectory::open(&env, root.path(), NODE, Some("ours")).unwrap());
@@ -60,7 +60,7 @@ fn another_node_or_cluster_is_refused_with_what_to_do() {
 }
 
 #[test]
-fn data_without_an_identity_is_not_formatted_over() {
+fn data_without_meta_properties_is_not_formatted() {
     let root = tempfile::tempdir().unwrap();
     fs::create_dir(root.path().join("topic-0")).unwrap();
     let refused = open(root.path()).unwrap_err();
@@ -69,7 +69,7 @@ fn data_without_an_identity_is_not_formatted_over() {
 }
 
 #[test]
-fn a_missing_directory_id_is_made_once() {
+fn missing_directory_id_is_generated_once() {
     let root = tempfile::tempdir().unwrap();
     let file = root.path().join("meta.properties");
     fs::write(&file, "version=1\ncluster.id=c\nnode.id=1\n").unwrap();
@@ -79,7 +79,7 @@ fn a_missing_directory_id_is_made_once() {
 }
 
 #[test]
-fn directories_are_told_apart() {
+fn subdirectories_are_classified_by_name() {
     let root = tempfile::tempdir().unwrap();
     drop(open(root.path()).unwrap());
     let hex = "00112233445566778899aabbccddeeff";
@@ -92,7 +92,7 @@ fn directories_are_told_apart() {
     let mut partitions = directory.partitions().to_vec();
     partitions.sort();
     assert_eq!(partitions, [partition("a", 0), partition("a-b", 11)]);
-    assert_eq!(directory.being_deleted(), [deleted]);
+    assert_eq!(directory.pending_deletion(), [deleted]);
 }
 
 #[test]

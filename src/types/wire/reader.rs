@@ -144,14 +144,14 @@ impl<'a> Reader<'a> {
     pub fn elements(&mut self, least: usize) -> Result<usize, Malformed> {
         let at = self.at;
         let count = self.len()?.unwrap_or(0);
-        self.fits(count, least, at)
+        self.check_count(count, least, at)
     }
 
     /// Like [`Reader::elements`], for a non-nullable array.
     pub fn elements_not_null(&mut self, least: usize) -> Result<usize, Malformed> {
         let at = self.at;
         let count = self.len()?.ok_or(Malformed::Null { at })?;
-        self.fits(count, least, at)
+        self.check_count(count, least, at)
     }
 
     /// Reads the number of tagged fields, which must fit in the remaining input. Returns 0 for an
@@ -163,7 +163,7 @@ impl<'a> Reader<'a> {
         let at = self.at;
         let count = self.varint()? as usize;
         // A tagged field has a tag and a size, so it takes at least two bytes.
-        self.fits(count, 2, at)
+        self.check_count(count, 2, at)
     }
 
     /// Skips one tagged field.
@@ -205,7 +205,7 @@ impl<'a> Reader<'a> {
         Err(Malformed::Varint { at })
     }
 
-    fn fits(&self, count: usize, least: usize, at: usize) -> Result<usize, Malformed> {
+    fn check_count(&self, count: usize, least: usize, at: usize) -> Result<usize, Malformed> {
         let remaining = self.remaining();
         match count.checked_mul(least.max(1)) {
             Some(bytes) if bytes <= remaining => Ok(count),
@@ -234,7 +234,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn classic_and_compact_lengths_know_null_and_empty() {
+    fn null_and_empty_are_distinct_in_both_encodings() {
         let classic = [0xff, 0xff, 0, 0, 0, 1, b'a', 0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0];
         let mut reader = Reader::new(&classic, false);
         assert_eq!(reader.nullable_text(), Ok(None));
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_compact_string_is_no_longer_than_a_classic_one() {
+    fn compact_strings_have_the_same_length_limit() {
         let with_length = |len: usize| {
             // The length plus one, in three groups of seven bits.
             let varint = [len as u8 | 0x80, (len >> 7) as u8 | 0x80, (len >> 14) as u8];

@@ -335,7 +335,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unsigned_varints_are_kafkas() {
+    fn unsigned_varints_match_kafka() {
         for (value, bytes) in [
             (0, &[0][..]),
             (127, &[0x7f]),
@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_beyond_the_bytes_is_refused_before_anything_is_reserved() {
+    fn oversized_length_is_rejected_before_allocating() {
         let huge = [0xff, 0xff, 0xff, 0xff, 0x0f, 1, 2];
         assert_eq!(StructReader::new(&huge).bytes(), Err(WireError::Truncated));
         assert_eq!(StructReader::new(&huge).string(), Err(WireError::Truncated));
@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn inflexible_lengths_are_kafkas() {
+    fn inflexible_lengths_match_kafka() {
         let mut writer = StructWriter::inflexible();
         writer.string("ab");
         writer.nullable_string(None);

@@ -9,7 +9,7 @@ use highwater::log::builder::{BatchBuilder, BatchTemplate};
 use highwater::log::scan::scan;
 use highwater::types::Timestamp;
 
-use crate::support::broker::{Life, Node, now};
+use crate::support::broker::{BrokerRun, Node, now};
 use crate::support::logs::bytes_of;
 
 const KEYS: usize = 5;
@@ -39,7 +39,7 @@ fn keyed(key: usize, value: &str) -> Vec<u8> {
 }
 
 /// Sends `count` records with rotating keys and consecutive values starting at `from`.
-async fn send(life: &Life, topic: &str, from: usize, count: usize) {
+async fn send(life: &BrokerRun, topic: &str, from: usize, count: usize) {
     for number in from..from + count {
         let batch = keyed(number % KEYS, &format!("{number}"));
         life.send(topic, 0, Acks::All, &batch).await.expect("acknowledged");
@@ -47,7 +47,7 @@ async fn send(life: &Life, topic: &str, from: usize, count: usize) {
 }
 
 /// Waits until `done` accepts the number of records that remain in the topic.
-async fn cleaned(node: &Node, life: &Life, topic: &str, done: impl Fn(usize) -> bool) {
+async fn cleaned(node: &Node, life: &BrokerRun, topic: &str, done: impl Fn(usize) -> bool) {
     let mut checkpoints = node.faults.cleaner_checkpoints.subscribe();
     while !done(life.values(topic, 0, 0).await.len()) {
         checkpoints.changed().await.expect("the faults outlive the broker");
@@ -190,7 +190,7 @@ async fn nothing_is_cleaned_before_it_is_synced() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_log_is_left_alone_and_the_others_are_cleaned() {
     let node = node(&[]);
-    node.directories.are_spoilt();
+    node.directories.skip_verification();
     let life = node.start();
     // A dirty ratio of 1.0 keeps the cleaner away until the log is damaged.
     let lazy: Vec<(&str, &str)> = COMPACT
@@ -236,7 +236,7 @@ async fn a_log_with_more_keys_than_the_map_takes_is_cleaned_in_several_passes() 
         (95..100).map(|number: usize| (number % KEYS, number.to_string())).collect();
     assert_eq!(newest(&life.values("t", 0, 0).await), expected);
     assert!(*node.faults.cleaner_checkpoints.borrow() > 10, "each pass writes a checkpoint");
-    assert_eq!(life.broker.metrics.cleaner_uncleanable.of_all(), 0);
+    assert_eq!(life.broker.metrics.cleaner_uncleanable.sum(), 0);
     life.stop().await;
     node.check();
 }
@@ -279,7 +279,7 @@ async fn without_room_a_log_is_cleaned_later() {
     assert!(life.values("t", 0, 0).await.len() == 100, "nothing was replaced");
     node.faults.full_when_cleaning.store(false, Ordering::SeqCst);
     cleaned(&node, &life, "t", |left| left < 30).await;
-    assert!(life.broker.metrics.cleaner_uncleanable.of_all() == 0);
+    assert!(life.broker.metrics.cleaner_uncleanable.sum() == 0);
     life.stop().await;
 }
 

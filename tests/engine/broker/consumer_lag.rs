@@ -10,7 +10,7 @@ use highwater::coordinator::runtime::CallError;
 use highwater::types::Timestamp;
 
 use crate::support::batches::batch;
-use crate::support::broker::{Life, Node};
+use crate::support::broker::{BrokerRun, Node};
 use crate::support::group_requests::{call, commit_request, offset_of};
 
 /// The timestamp of the record at `offset`.
@@ -19,7 +19,7 @@ fn time_of(offset: i64) -> Timestamp {
 }
 
 /// Creates the single-partition topic `t` with offsets 0 to 4 in two batches.
-async fn filled(life: &Life) {
+async fn filled(life: &BrokerRun) {
     life.create("t", 1, &[]);
     for offsets in [0..2, 2..5] {
         let records: Vec<(&[u8], i64)> =
@@ -28,7 +28,7 @@ async fn filled(life: &Life) {
     }
 }
 
-async fn commit(life: &Life, group: &str, topic: &str, offset: i64) {
+async fn commit(life: &BrokerRun, group: &str, topic: &str, offset: i64) {
     let GroupReply::CommitOffsets(answer) = try_commit(life, group, topic, offset).await.unwrap()
     else {
         panic!("unexpected reply type");
@@ -37,7 +37,7 @@ async fn commit(life: &Life, group: &str, topic: &str, offset: i64) {
 }
 
 async fn try_commit(
-    life: &Life,
+    life: &BrokerRun,
     group: &str,
     topic: &str,
     offset: i64,
@@ -46,14 +46,14 @@ async fn try_commit(
     life.broker.group_call(group, GroupCommand::CommitOffsets(call(8, request))).await
 }
 
-async fn lags(life: &Life) -> GroupLags {
+async fn lags(life: &BrokerRun) -> GroupLags {
     let lags = life.broker.group_lags().await;
     assert_eq!(lags.shards_failed, 0);
     lags
 }
 
 /// Returns the lag of the only committed offset, and the timestamp of the first unconsumed record.
-async fn lag(life: &Life) -> (Option<i64>, Option<Timestamp>) {
+async fn lag(life: &BrokerRun) -> (Option<i64>, Option<Timestamp>) {
     let lags = lags(life).await;
     let [group] = &lags.groups[..] else { panic!("{lags:?}") };
     let [PartitionLag { lag, waiting_since, .. }] = &group.partitions[..] else {
@@ -170,7 +170,7 @@ async fn groups_take_their_part_of_the_byte_budget_and_known_ones_go_on_when_it_
 }
 
 /// Fails a write to unload the shard, so that the next command reloads it from its log.
-async fn forget_the_shard(life: &Life, node: &Node) {
+async fn forget_the_shard(life: &BrokerRun, node: &Node) {
     node.faults.full.store(true, Ordering::SeqCst);
     let refused = try_commit(life, "g", "t", 2).await;
     assert!(matches!(refused, Err(CoordinatorError::Call(CallError::NotAvailable))), "{refused:?}");

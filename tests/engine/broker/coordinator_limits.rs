@@ -10,12 +10,12 @@ use highwater::coordinator::runtime::CallError;
 use highwater::coordinator::transactions::{InitProducer, TransactionCommand, TransactionReply};
 use highwater::gateway::BoundGateway;
 use highwater::observe::Phase;
-use highwater::types::{Outcome, TransactionVersion};
+use highwater::types::{TransactionResult, TransactionVersion};
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 use kafka_protocol::protocol::StrBytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::support::broker::{Life, Node};
+use crate::support::broker::{BrokerRun, Node};
 use crate::support::group_requests::{call, commit_request, join_request, offsets_with};
 use crate::support::transactions::Producer;
 
@@ -25,7 +25,7 @@ fn settings(flags: &[(&str, &str)]) -> BrokerSettings {
 }
 
 /// Commits the first partitions of `t`; returns the error code of the first.
-async fn commit(life: &Life, group: &str, partitions: i32) -> Result<i16, CoordinatorError> {
+async fn commit(life: &BrokerRun, group: &str, partitions: i32) -> Result<i16, CoordinatorError> {
     let request =
         commit_request(group, "t", offsets_with(partitions, "")).with_retention_time_ms(-1);
     let reply =
@@ -34,7 +34,7 @@ async fn commit(life: &Life, group: &str, partitions: i32) -> Result<i16, Coordi
     Ok(response.topics[0].partitions[0].error_code)
 }
 
-async fn get(life: &Life, path: &str) -> String {
+async fn get(life: &BrokerRun, path: &str) -> String {
     let gateway = BoundGateway::bind("127.0.0.1:0").await.unwrap().serve(Arc::clone(&life.broker));
     let mut stream = tokio::net::TcpStream::connect(gateway.address()).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nhost: test\r\nconnection: close\r\n\r\n");
@@ -47,7 +47,7 @@ async fn get(life: &Life, path: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_transactional_ids_make_room_for_new_ones_once_they_are_not_recent() {
-    let (node, clock) = Node::in_frozen_time();
+    let (node, clock) = Node::with_manual_clock();
     let settings = settings(&[("transaction.state.log.num.partitions", "1")]);
     let node = Node { budget_bytes: 100_000, settings, ..node };
     let life = node.start();
@@ -147,14 +147,14 @@ async fn a_recreated_topic_inherits_neither_offsets_nor_the_marker_of_an_open_tr
     let life = node.start();
     life.create("t", 1, &[]);
     commit(&life, "g", 1).await.unwrap();
-    let mut producer = Producer::begin(&life, "id", TransactionVersion::V1).await;
+    let mut producer = Producer::init(&life, "id", TransactionVersion::V1).await;
     producer.add(&life, &[("t", 0)]).await;
     producer.send(&life).await.unwrap();
     // Stop the group coordinator so that it writes no offset tombstones.
     life.broker.stop_groups();
     life.delete("t");
     life.create("t", 1, &[]);
-    producer.end(&life, Outcome::Commit).await;
+    producer.end(&life, TransactionResult::Commit).await;
     assert_eq!(life.send_value("t", "first").await.get(), 0);
     life.crash().await;
 

@@ -6,12 +6,12 @@ use std::sync::atomic::Ordering::SeqCst;
 use highwater::broker::{Acks, FetchError, ProduceError};
 use highwater::env::ManualClock;
 use highwater::observe::Phase;
-use highwater::types::{Offset, Outcome, Timestamp, TransactionVersion};
+use highwater::types::{Offset, Timestamp, TransactionResult, TransactionVersion};
 
 use crate::support::batches::batch;
 use crate::support::broker::{Node, now};
 use crate::support::data_directories::DataDirectories;
-use crate::support::simulated_disk::{Fault, SimulatedDisk, Touch};
+use crate::support::simulated_disk::{DiskOp, Fault, SimulatedDisk};
 use crate::support::transactions::Producer;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -27,7 +27,7 @@ async fn a_directory_sync_is_retried_and_nothing_is_visible_before_it_succeeds()
     assert!(matches!(sent, Err(ProduceError::TimedOut)), "{sent:?}");
     let sent = life.send("t", 0, Acks::All, &record).await;
     assert!(matches!(sent, Err(ProduceError::Append(_))), "{sent:?}");
-    assert_eq!(life.synced_end("t", 0), Offset::new(1));
+    assert_eq!(life.synced_offset("t", 0), Offset::new(1));
     assert!(!life.is_offline());
     node.faults.no_descriptor_for_directory_sync.store(false, SeqCst);
     let waited = life.fetch(life.fetch_of("t", 0, 1), Some(1)).finish().await;
@@ -38,7 +38,7 @@ async fn a_directory_sync_is_retried_and_nothing_is_visible_before_it_succeeds()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_that_cannot_be_opened_is_reported_and_comes_back_by_itself() {
-    let (node, clock) = Node::in_frozen_time();
+    let (node, clock) = Node::with_manual_clock();
     let life = node.start();
     life.create("t", 1, &[]);
     life.send_value("t", "first").await;
@@ -57,7 +57,7 @@ async fn a_log_that_cannot_be_opened_is_reported_and_comes_back_by_itself() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_directory_of_a_deleted_topic_is_removed_once_descriptors_are_back() {
-    let (node, clock) = Node::in_frozen_time();
+    let (node, clock) = Node::with_manual_clock();
     let life = node.start();
     life.create("t", 1, &[]);
     life.send_value("t", "first").await;
@@ -78,7 +78,7 @@ async fn a_transactional_batch_whose_log_fails_to_open_gets_a_storage_error() {
     let node = Node::new();
     let life = node.start();
     life.create("t", 1, &[]);
-    let mut producer = Producer::begin(&life, "p", TransactionVersion::V2).await;
+    let mut producer = Producer::init(&life, "p", TransactionVersion::V2).await;
     // Both attempts before the verification fail; a third one, by the append, would succeed.
     for is_lacking in [true, true, false] {
         let faults = Arc::clone(&node.faults);
@@ -88,25 +88,26 @@ async fn a_transactional_batch_whose_log_fails_to_open_gets_a_storage_error() {
     let sent = producer.send(&life).await;
     assert!(matches!(sent, Err(ProduceError::Open(_))), "{sent:?}");
     producer.send(&life).await.unwrap();
-    producer.end(&life, Outcome::Commit).await;
+    producer.end(&life, TransactionResult::Commit).await;
     life.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_start_that_finds_no_descriptor_is_refused_or_leaves_no_log_directory_offline() {
     let (disk, clock) = (SimulatedDisk::new(), Arc::new(ManualClock::new(Timestamp::new(now()))));
-    let node = Node { directories: DataDirectories::several(2), ..Node::on(&disk, &clock) };
+    let node =
+        Node { directories: DataDirectories::several(2), ..Node::on_simulated_disk(&disk, &clock) };
     node.start().stop().await;
     for after in 0.. {
-        disk.break_at(Some(Fault {
-            what: Touch::Open,
+        disk.inject_fault(Some(Fault {
+            op: DiskOp::Open,
             after,
-            lasting: false,
+            persistent: false,
             errno: libc::EMFILE,
         }));
-        let started = node.begin();
-        let was_hit = disk.count(Touch::Open) > after;
-        disk.break_at(None);
+        let started = node.try_open();
+        let was_hit = disk.count(DiskOp::Open) > after;
+        disk.inject_fault(None);
         if let Ok(life) = started {
             assert_eq!(life.broker.partitions.placement().offline_count(), 0, "at file {after}");
             life.stop().await;

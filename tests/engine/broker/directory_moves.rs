@@ -10,7 +10,7 @@ use highwater::env::{Random, SeededRandom};
 use highwater::types::{PartitionIndex, TopicName, TopicPartition};
 
 use crate::support::batches::{Sender, batch};
-use crate::support::broker::{Life, NODE, Node, now};
+use crate::support::broker::{BrokerRun, NODE, Node, now};
 use crate::support::tier;
 
 fn sequenced(text: &str, sequence: i32) -> Vec<u8> {
@@ -22,7 +22,7 @@ fn name(topic: &str) -> TopicPartition {
     TopicPartition { topic: TopicName::new(topic).unwrap(), partition: PartitionIndex::new(0) }
 }
 
-fn open(life: &Life, topic: &str) -> Arc<Partition> {
+fn open(life: &BrokerRun, topic: &str) -> Arc<Partition> {
     match life.find(topic, 0) {
         Lookup::Open(partition) => partition,
         Lookup::Closed(closed) => closed.open().unwrap(),
@@ -30,22 +30,22 @@ fn open(life: &Life, topic: &str) -> Arc<Partition> {
     }
 }
 
-fn place(life: &Life, topic: &str) -> PathBuf {
+fn place(life: &BrokerRun, topic: &str) -> PathBuf {
     open(life, topic).directory().path().to_owned()
 }
 
-fn begin_move(life: &Life, topic: &str, to: &std::path::Path) -> Result<(), MoveRequestError> {
+fn begin_move(life: &BrokerRun, topic: &str, to: &std::path::Path) -> Result<(), MoveRequestError> {
     life.broker.move_partition(&name(topic), &to.to_string_lossy())
 }
 
 /// Waits until a move has completed, failed or been cancelled.
-async fn ended(life: &Life, topic: &str) {
+async fn ended(life: &BrokerRun, topic: &str) {
     let broker = Arc::clone(&life.broker);
     let name = name(topic);
     tokio::task::spawn_blocking(move || broker.moves.wait_for(&name)).await.unwrap();
 }
 
-fn elsewhere(node: &Node, life: &Life, topic: &str) -> PathBuf {
+fn elsewhere(node: &Node, life: &BrokerRun, topic: &str) -> PathBuf {
     let here = place(life, topic);
     node.paths().into_iter().find(|path| *path != here).unwrap()
 }
@@ -67,7 +67,7 @@ fn directories(node: &Node, topic: &str) -> (Vec<PathBuf>, Vec<String>) {
     (current, others)
 }
 
-fn named(life: &Life, topic: &str) -> PathBuf {
+fn named(life: &BrokerRun, topic: &str) -> PathBuf {
     let image = life.broker.metadata.image();
     let id = image.topic(topic).unwrap().partitions[0].directory_of(NODE).unwrap();
     let mut all = life.broker.partitions.directories().iter();
@@ -122,8 +122,11 @@ async fn a_kill_after_a_move_loses_nothing_and_deleted_records_stay_deleted() {
     }
     let before = highwater::types::Offset::new(17);
     let asked = highwater::broker::DeleteRecords { partition: life.find("t", 0), before };
-    let deleted =
-        life.broker.delete_records(vec![asked], crate::support::broker::LONG).finish().await;
+    let deleted = life
+        .broker
+        .delete_records(vec![asked], crate::support::broker::LONG_TIMEOUT)
+        .finish()
+        .await;
     assert_eq!(deleted[0].as_ref().unwrap(), &before);
     let to = elsewhere(&node, &life, "t");
     begin_move(&life, "t", &to).unwrap();
@@ -216,13 +219,13 @@ async fn a_kill_at_any_step_of_a_move_leaves_one_whole_partition() {
             life.send("t", 0, Acks::All, &record).await.unwrap();
         }
         let to = elsewhere(&node, &life, "t");
-        node.faults.die_after(Some(steps));
+        node.faults.kill_after(Some(steps));
         let begun = begin_move(&life, "t", &to);
         ended(&life, "t").await;
         let alive = node.faults.is_alive();
         assert!(begun.is_ok() || !alive);
         life.crash().await;
-        node.faults.die_after(None);
+        node.faults.kill_after(None);
 
         let life = node.start();
         let values = life.values("t", 0, 0).await;
@@ -318,7 +321,7 @@ async fn a_target_that_fails_or_is_full_leaves_the_partition_where_it_is() {
     assert!(life.broker.health.offline().is_empty(), "a full disk stays online");
 
     if to != node.path() {
-        node.faults.break_below(Some(&to));
+        node.faults.fail_directory(Some(&to));
         let failed = begin_move(&life, "t", &to);
         assert!(matches!(failed, Err(MoveRequestError::Failed(_))), "{failed:?}");
         assert_eq!(life.broker.health.offline().len(), 1);
@@ -327,7 +330,7 @@ async fn a_target_that_fails_or_is_full_leaves_the_partition_where_it_is() {
         let refused = begin_move(&life, "t", &to);
         assert!(matches!(refused, Err(MoveRequestError::Offline)), "{refused:?}");
     }
-    node.faults.break_below(None);
+    node.faults.fail_directory(None);
     life.crash().await;
 }
 

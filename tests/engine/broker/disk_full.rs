@@ -7,7 +7,7 @@ use highwater::broker::DeleteRecords;
 use highwater::env::ManualClock;
 use highwater::types::{Offset, Timestamp};
 
-use crate::support::broker::{LONG, Node, now, only};
+use crate::support::broker::{LONG_TIMEOUT, Node, now, only};
 use crate::support::simulated_disk::SimulatedDisk;
 
 const HANGS: Duration = Duration::from_secs(60);
@@ -15,7 +15,7 @@ const HANGS: Duration = Duration::from_secs(60);
 #[tokio::test(flavor = "multi_thread")]
 async fn deleting_all_records_frees_the_only_segment_and_then_succeeds() {
     let disk = SimulatedDisk::new();
-    let node = Node::on(&disk, &Arc::new(ManualClock::new(Timestamp::new(now()))));
+    let node = Node::on_simulated_disk(&disk, &Arc::new(ManualClock::new(Timestamp::new(now()))));
     let life = node.start();
     life.create("t", 1, &[("file.delete.delay.ms", "0")]);
     for _ in 0..5 {
@@ -24,10 +24,10 @@ async fn deleting_all_records_frees_the_only_segment_and_then_succeeds() {
     life.crash().await;
     let life = node.start();
     let full = disk.used_bytes();
-    disk.limit(full);
+    disk.set_capacity(full);
     let delete = || async {
         let asked = DeleteRecords { partition: life.find("t", 0), before: Offset::new(5) };
-        only(life.broker.delete_records(vec![asked], LONG).finish().await)
+        only(life.broker.delete_records(vec![asked], LONG_TIMEOUT).finish().await)
     };
     delete().await.expect_err("the checkpoint cannot be written");
     // The clock is stopped, so no retention check runs. One step happens on the sync thread, so

@@ -8,7 +8,7 @@ use highwater::env::ManualClock;
 use highwater::types::Offset;
 
 use crate::support::batches::batch;
-use crate::support::broker::{LONG, Life, Node, now, only};
+use crate::support::broker::{BrokerRun, LONG_TIMEOUT, Node, now, only};
 
 const DURABILITIES: [&str; 2] = ["fsync", "os"];
 const PARTITIONS: i32 = 30;
@@ -23,12 +23,12 @@ fn open_files(node: &Node) -> usize {
     files.filter(|file| file.to_string_lossy().starts_with(&topic)).count()
 }
 
-async fn send(life: &Life, partition: i32) -> Offset {
+async fn send(life: &BrokerRun, partition: i32) -> Offset {
     let records = batch(&[(&[b'v'; 100], now())], None);
     life.send("t", partition, Acks::All, &records).await.expect("acknowledged").base_offset
 }
 
-async fn with_a_record_in_each(node: &Node, durability: &str) -> Life {
+async fn with_a_record_in_each(node: &Node, durability: &str) -> BrokerRun {
     let life = node.start();
     life.create("t", PARTITIONS as usize, &[("highwater.durability", durability)]);
     for partition in 0..PARTITIONS {
@@ -38,7 +38,7 @@ async fn with_a_record_in_each(node: &Node, durability: &str) -> Life {
 }
 
 /// Triggers the idle check, which runs either here or on the housekeeping thread.
-fn look(life: &Life, clock: &ManualClock) {
+fn look(life: &BrokerRun, clock: &ManualClock) {
     clock.advance_ms(REST_MS);
     life.broker.run_due_jobs();
 }
@@ -47,7 +47,7 @@ fn look(life: &Life, clock: &ManualClock) {
 fn await_open_files(node: &Node, count: usize) {
     let began = Instant::now();
     while open_files(node) != count {
-        assert!(began.elapsed() < LONG / 20, "{} files are open", open_files(node));
+        assert!(began.elapsed() < LONG_TIMEOUT / 20, "{} files are open", open_files(node));
         std::thread::yield_now();
     }
 }
@@ -55,7 +55,7 @@ fn await_open_files(node: &Node, count: usize) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partition_that_nobody_writes_to_holds_no_descriptor_and_no_tail() {
     for durability in DURABILITIES {
-        let (node, clock) = Node::in_frozen_time();
+        let (node, clock) = Node::with_manual_clock();
         let life = with_a_record_in_each(&node, durability).await;
         assert_eq!(open_files(&node), PARTITIONS as usize, "one per recently written partition");
         let tails = life.broker.partitions.tail_bytes();
@@ -82,7 +82,7 @@ async fn a_stop_keeps_no_descriptor_of_the_logs_that_it_has_closed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recovered_log_holds_no_descriptor() {
-    let (node, _clock) = Node::in_frozen_time();
+    let (node, _clock) = Node::with_manual_clock();
     with_a_record_in_each(&node, "fsync").await.crash().await;
     let life = node.start();
     while life.broker.metrics.recovery_logs_left.get() > 0 {
@@ -94,7 +94,7 @@ async fn a_recovered_log_holds_no_descriptor() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_readers_have_opened_is_closed_at_the_next_look() {
-    let (node, clock) = Node::in_frozen_time();
+    let (node, clock) = Node::with_manual_clock();
     with_a_record_in_each(&node, "fsync").await.stop().await;
     let life = node.start();
     only(life.list("t", OffsetQuery::MaxTimestamp).finish().await).unwrap();
@@ -110,7 +110,7 @@ async fn what_readers_have_opened_is_closed_at_the_next_look() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_that_is_never_idle_holds_no_descriptor_of_its_sealed_segments() {
     for durability in DURABILITIES {
-        let (node, _clock) = Node::in_frozen_time();
+        let (node, _clock) = Node::with_manual_clock();
         let life = node.start();
         life.create("t", 1, &[("highwater.durability", durability), ("segment.ms", "1")]);
         for step in 0..20 {
@@ -125,7 +125,7 @@ async fn a_log_that_is_never_idle_holds_no_descriptor_of_its_sealed_segments() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_checkpoint_of_a_resting_log_leaves_a_snapshot_and_no_descriptor() {
-    let (node, clock) = Node::in_frozen_time();
+    let (node, clock) = Node::with_manual_clock();
     let life = node.start();
     life.create("t", 1, &[]);
     for _ in 0..2 {
@@ -133,7 +133,7 @@ async fn the_checkpoint_of_a_resting_log_leaves_a_snapshot_and_no_descriptor() {
     }
     let began = Instant::now();
     while !node.path().join("t-0/00000000000000000002.snapshot").exists() || open_files(&node) > 0 {
-        assert!(began.elapsed() < LONG / 20, "{} files are open", open_files(&node));
+        assert!(began.elapsed() < LONG_TIMEOUT / 20, "{} files are open", open_files(&node));
         look(&life, &clock);
     }
     life.stop().await;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use highwater::coordinator::groups::{GroupCommand, GroupReply};
 use highwater::types::{
-    Outcome, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionVersion,
+    ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionResult, TransactionVersion,
 };
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
@@ -12,7 +12,7 @@ use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use kafka_protocol::protocol::StrBytes;
 use serde_json::{Value, json};
 
-use crate::support::broker::{Life, Node};
+use crate::support::broker::{BrokerRun, Node};
 use crate::support::golden::Golden;
 use crate::support::transactions::Producer;
 
@@ -25,15 +25,15 @@ fn taken(fixture: &str) -> (Node, Value) {
         Some(groups) => groups.clone(),
         None => expected["afterKafkaStart"]["answers"]["groups"].clone(),
     };
-    let node = Node::taking_over(directory);
+    let node = Node::on_kafka_directory(directory);
     if fixture.starts_with("killed") {
         // Logs that this test does not open keep the preallocated indexes of the killed Kafka.
-        node.directories.are_spoilt();
+        node.directories.skip_verification();
     }
     (node, groups)
 }
 
-async fn listed(life: &Life) -> BTreeMap<String, ListedGroup> {
+async fn listed(life: &BrokerRun) -> BTreeMap<String, ListedGroup> {
     let command = || GroupCommand::List { states: Vec::new(), types: Vec::new() };
     let mut all = BTreeMap::new();
     for reply in life.broker.group_call_each(command).await {
@@ -43,7 +43,7 @@ async fn listed(life: &Life) -> BTreeMap<String, ListedGroup> {
     all
 }
 
-async fn fetched(life: &Life, group: &str, require_stable: bool) -> OffsetFetchResponseGroup {
+async fn fetched(life: &BrokerRun, group: &str, require_stable: bool) -> OffsetFetchResponseGroup {
     let asked = OffsetFetchRequestGroup::default()
         .with_group_id(StrBytes::from_string(group.to_owned()).into())
         .with_member_epoch(-1)
@@ -56,7 +56,7 @@ async fn fetched(life: &Life, group: &str, require_stable: bool) -> OffsetFetchR
 }
 
 /// Describes a group in the format recorded from Kafka's admin client.
-async fn printed(life: &Life, group: &ListedGroup) -> Value {
+async fn printed(life: &BrokerRun, group: &ListedGroup) -> Value {
     let mut offsets = serde_json::Map::new();
     for topic in fetched(life, &group.group_id, false).await.topics {
         for at in topic.partitions {
@@ -106,24 +106,24 @@ async fn groups_and_offsets_of_kafka_are_what_kafka_said_they_were() {
 
 /// Returns the offset and error code of two partitions of the group that has a pending
 /// transactional commit.
-async fn pending(life: &Life) -> [(i64, i16); 2] {
+async fn pending(life: &BrokerRun) -> [(i64, i16); 2] {
     life.committed("g-pending", "offsets", true).await
 }
 
 /// Ends the transaction that Kafka left open, and waits until it is complete.
-async fn end_open(life: &Life, outcome: Outcome) {
+async fn end_open(life: &BrokerRun, outcome: TransactionResult) {
     let id = "txn-left-open";
     let me = ProducerIdAndEpoch { id: ProducerId::new(2_001), epoch: ProducerEpoch::new(0) };
     let mut producer = Producer::known(id, me, TransactionVersion::V2);
     producer.end(life, outcome).await;
-    assert_eq!(producer.me.epoch, ProducerEpoch::new(1));
+    assert_eq!(producer.identity.epoch, ProducerEpoch::new(1));
     // InitProducerId responds only after all markers are written.
-    Producer::begin(life, id, TransactionVersion::V2).await;
+    Producer::init(life, id, TransactionVersion::V2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_offset_of_a_transaction_that_kafka_left_open_is_not_stable_until_it_ends_here() {
-    for (outcome, offset) in [(Outcome::Commit, 1), (Outcome::Abort, -1)] {
+    for (outcome, offset) in [(TransactionResult::Commit, 1), (TransactionResult::Abort, -1)] {
         let (node, _) = taken("clean-4.4");
         let life = node.start();
         assert_eq!(pending(&life).await, [(-1, 0), (-1, UNSTABLE_OFFSET_COMMIT)]);

@@ -9,13 +9,13 @@ use highwater::coordinator::transactions::{ListFilter, TransactionCommand, Trans
 use highwater::env::ManualClock;
 use highwater::log::Isolation;
 use highwater::types::{
-    Outcome, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TransactionVersion,
+    ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TransactionResult, TransactionVersion,
 };
 use serde_json::{Value, json};
 
 use TransactionVersion::{V1, V2};
 
-use crate::support::broker::{Life, Node, PASS_MS, only};
+use crate::support::broker::{BrokerRun, Node, RETENTION_CHECK_MS, only};
 use crate::support::golden::Golden;
 use crate::support::transactions::{Producer, describe};
 
@@ -35,16 +35,16 @@ fn taken(fixture: &str) -> (Node, BTreeMap<String, Value>) {
     };
     let transactions = transactions.as_object().expect("transactions").iter();
     let transactions = transactions.map(|(id, told)| (id.clone(), told.clone())).collect();
-    let node = Node::taking_over(directory);
+    let node = Node::on_kafka_directory(directory);
     if fixture.starts_with("killed") {
         // Logs that this test does not open keep the preallocated indexes of the killed Kafka.
-        node.directories.are_spoilt();
+        node.directories.skip_verification();
     }
     (node, transactions)
 }
 
 /// Describes every transactional id in the format recorded from Kafka's admin client.
-async fn printed(life: &Life) -> BTreeMap<String, Value> {
+async fn printed(life: &BrokerRun) -> BTreeMap<String, Value> {
     let list = || TransactionCommand::List(ListFilter::default());
     let mut ids = Vec::new();
     for reply in life.broker.transaction_call_each(list).await {
@@ -83,7 +83,7 @@ async fn transactions_of_kafka_are_what_kafka_said_they_were() {
 }
 
 /// Returns the last stable offset and the high watermark.
-async fn ends(life: &Life) -> [i64; 2] {
+async fn ends(life: &BrokerRun) -> [i64; 2] {
     let mut ends = [0; 2];
     for (end, isolation) in
         ends.iter_mut().zip([Isolation::ReadCommitted, Isolation::ReadUncommitted])
@@ -95,7 +95,7 @@ async fn ends(life: &Life) -> [i64; 2] {
 }
 
 /// Returns the producer ids of the aborted transactions in a `read_committed` fetch.
-async fn aborted(life: &Life) -> Vec<i64> {
+async fn aborted(life: &BrokerRun) -> Vec<i64> {
     let asked = life.fetch_of(OPEN.1, 0, 0);
     let fetched = life.fetch_as(Isolation::ReadCommitted, asked, None).finish().await;
     let aborted = only(fetched).unwrap().aborted.expect("a list");
@@ -105,7 +105,7 @@ async fn aborted(life: &Life) -> Vec<i64> {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_kafka_left_open_goes_on_and_ends_here() {
     for (fixture, version) in FIXTURES {
-        for outcome in [Outcome::Commit, Outcome::Abort] {
+        for outcome in [TransactionResult::Commit, TransactionResult::Abort] {
             let (node, expected) = taken(fixture);
             let id = expected[OPEN.0]["producerId"].as_i64().expect("an id");
             let life = node.start();
@@ -121,8 +121,8 @@ async fn what_kafka_left_open_goes_on_and_ends_here() {
             );
             producer.end(&life, outcome).await;
             // InitProducerId responds only after all markers are written.
-            Producer::begin(&life, OPEN.0, version).await;
-            let skipped = if outcome == Outcome::Abort { vec![id] } else { Vec::new() };
+            Producer::init(&life, OPEN.0, version).await;
+            let skipped = if outcome == TransactionResult::Abort { vec![id] } else { Vec::new() };
             let ended = ([end + 2; 2], skipped);
             assert_eq!((ends(&life).await, aborted(&life).await), ended, "{fixture}");
             life.stop().await;
@@ -144,7 +144,7 @@ async fn a_lost_transaction_index_is_back_soon_after_it_was_needed() {
     let life = node.start();
     let fetch = life.fetch_as(Isolation::ReadCommitted, life.fetch_of("txn", 0, 0), None);
     assert!(!only(fetch.finish().await).unwrap().aborted.expect("a list").is_empty());
-    clock.advance_ms(PASS_MS);
+    clock.advance_ms(RETENTION_CHECK_MS);
     life.broker.run_due_jobs();
     assert_eq!(std::fs::read(&index).unwrap(), kafkas);
     life.stop().await;

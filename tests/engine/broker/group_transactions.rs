@@ -5,7 +5,7 @@ use highwater::config::Sources;
 use highwater::coordinator::groups::{GroupCommand, GroupReply};
 use highwater::log::scan;
 use highwater::observe::CoordinatorOf;
-use highwater::types::{Outcome, TransactionVersion};
+use highwater::types::{TransactionResult, TransactionVersion};
 use kafka_protocol::messages::TxnOffsetCommitRequest;
 use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
@@ -13,7 +13,7 @@ use kafka_protocol::messages::txn_offset_commit_request::{
 
 use TransactionVersion::{V1, V2};
 
-use crate::support::broker::{Life, Node};
+use crate::support::broker::{BrokerRun, Node};
 use crate::support::group_requests::{call, text};
 use crate::support::logs::bytes_of;
 use crate::support::transactions::Producer;
@@ -27,13 +27,13 @@ struct Committer(Producer);
 
 impl Committer {
     /// Initializes the producer. Any open transaction of its id is complete when this returns.
-    async fn init(life: &Life, id: &str, version: TransactionVersion) -> Self {
-        Self(Producer::begin(life, id, version).await)
+    async fn init(life: &BrokerRun, id: &str, version: TransactionVersion) -> Self {
+        Self(Producer::init(life, id, version).await)
     }
 
     /// Adds the group's offsets partition to the transaction, which version 1 requires before a
     /// commit.
-    async fn begin(&self, life: &Life) {
+    async fn begin(&self, life: &BrokerRun) {
         if self.0.version == V2 {
             return;
         }
@@ -43,8 +43,8 @@ impl Committer {
     }
 
     /// Commits one offset of topic `t` and returns the error code.
-    async fn commit(&self, life: &Life, partition: i32, offset: i64) -> i16 {
-        let Producer { id, me, version, .. } = &self.0;
+    async fn commit(&self, life: &BrokerRun, partition: i32, offset: i64) -> i16 {
+        let Producer { id, identity: me, version, .. } = &self.0;
         let partition = TxnOffsetCommitRequestPartition::default()
             .with_partition_index(partition)
             .with_committed_offset(offset);
@@ -66,7 +66,7 @@ impl Committer {
     }
 
     /// Ends the transaction and waits until it is complete.
-    async fn end(&mut self, life: &Life, outcome: Outcome) {
+    async fn end(&mut self, life: &BrokerRun, outcome: TransactionResult) {
         self.0.end(life, outcome).await;
         // InitProducerId waits for the previous transaction to complete.
         *self = Self::init(life, self.0.id.as_str(), self.0.version).await;
@@ -74,12 +74,12 @@ impl Committer {
 }
 
 /// Returns the offset and error code of both partitions.
-async fn fetch(life: &Life, require_stable: bool) -> [(i64, i16); 2] {
+async fn fetch(life: &BrokerRun, require_stable: bool) -> [(i64, i16); 2] {
     life.committed(GROUP, "t", require_stable).await
 }
 
 /// Asserts that no shard failed to append its records, which would have unloaded it.
-fn assert_nothing_was_refused(life: &Life) {
+fn assert_nothing_was_refused(life: &BrokerRun) {
     assert_eq!(life.broker.metrics.coordinator_append_failures.of(CoordinatorOf::Groups).get(), 0);
 }
 
@@ -88,7 +88,7 @@ enum Between {
     Crash,
 }
 
-async fn next_life(node: &Node, life: Life, between: &Between) -> Life {
+async fn next_life(node: &Node, life: BrokerRun, between: &Between) -> BrokerRun {
     match between {
         Between::Stop => life.stop().await,
         Between::Crash => life.crash().await,
@@ -110,13 +110,13 @@ async fn offsets_count_when_their_transaction_is_committed_in_a_later_life() {
             let life = next_life(&node, life, &between).await;
             assert_eq!(fetch(&life, true).await, [(-1, UNSTABLE_OFFSET_COMMIT), (-1, 0)]);
             assert_eq!(producer.commit(&life, 1, 6).await, 0, "the transaction is still open");
-            producer.end(&life, Outcome::Commit).await;
+            producer.end(&life, TransactionResult::Commit).await;
             assert_eq!(fetch(&life, true).await, [(5, 0), (6, 0)]);
 
             producer.begin(&life).await;
             assert_eq!(producer.commit(&life, 0, 7).await, 0);
             let life = next_life(&node, life, &between).await;
-            producer.end(&life, Outcome::Abort).await;
+            producer.end(&life, TransactionResult::Abort).await;
             let life = next_life(&node, life, &between).await;
             assert_eq!(fetch(&life, true).await, [(5, 0), (6, 0)]);
             assert_nothing_was_refused(&life);
@@ -141,7 +141,7 @@ async fn a_fenced_producer_is_told_so_and_costs_the_shard_nothing() {
             heir.begin(&life).await;
             assert_eq!(heir.commit(&life, 1, 7).await, 0);
             assert_eq!(zombie.commit(&life, 0, 6).await, INVALID_PRODUCER_EPOCH);
-            heir.end(&life, Outcome::Abort).await;
+            heir.end(&life, TransactionResult::Abort).await;
             assert_nothing_was_refused(&life);
             life = next_life(&node, life, &Between::Stop).await;
         }
@@ -150,7 +150,7 @@ async fn a_fenced_producer_is_told_so_and_costs_the_shard_nothing() {
 }
 
 /// Counts the data records in the group's `__consumer_offsets` partition.
-async fn records_left(life: &Life) -> usize {
+async fn records_left(life: &BrokerRun) -> usize {
     let shard = life.broker.group_shard(GROUP).expect("a shard").get();
     let (mut count, mut from) = (0, 0);
     loop {
@@ -192,7 +192,8 @@ async fn the_cleaner_changes_nothing_of_what_counts_and_what_is_pending() {
             let offset = i64::try_from(10 * round).unwrap() + i64::from(at);
             assert_eq!(producer.commit(&life, at, offset).await, 0);
         }
-        let outcome = if round % 3 == 0 { Outcome::Abort } else { Outcome::Commit };
+        let outcome =
+            if round % 3 == 0 { TransactionResult::Abort } else { TransactionResult::Commit };
         producer.end(&life, outcome).await;
     }
     let mut open = Committer::init(&life, "open", V1).await;
@@ -212,7 +213,7 @@ async fn the_cleaner_changes_nothing_of_what_counts_and_what_is_pending() {
         let after = (fetch(&life, false).await, fetch(&life, true).await);
         assert_eq!(after, before);
     }
-    open.end(&life, Outcome::Commit).await;
+    open.end(&life, TransactionResult::Commit).await;
     assert_eq!(fetch(&life, true).await, [(590, 0), (9_999, 0)]);
     assert_nothing_was_refused(&life);
     life.stop().await;

@@ -9,14 +9,14 @@ use highwater::storage::OpenDirectoryError;
 use highwater::types::{BrokerId, DirectoryId};
 
 use crate::support::batches::batch;
-use crate::support::broker::{Life, NODE, Node, now};
+use crate::support::broker::{BrokerRun, NODE, Node, now};
 use crate::support::data_directories::DataDirectories;
 
 fn value(text: &str) -> Vec<u8> {
     batch(&[(text.as_bytes(), now())], None)
 }
 
-async fn write_all(life: &Life, topic: &str, partitions: i32) {
+async fn write_all(life: &BrokerRun, topic: &str, partitions: i32) {
     for partition in 0..partitions {
         life.send(topic, partition, Acks::All, &value("kept")).await.expect("acknowledged");
     }
@@ -37,25 +37,25 @@ fn held(node: &Node, topic: &str) -> BTreeMap<PathBuf, Vec<i32>> {
 }
 
 /// Returns the directory that the metadata assigns to each partition of `topic`.
-fn named(life: &Life, topic: &str) -> Vec<DirectoryId> {
+fn named(life: &BrokerRun, topic: &str) -> Vec<DirectoryId> {
     let image = life.broker.metadata.image();
     let states = &image.topic(topic).unwrap().partitions;
     states.iter().map(|state| state.directory_of(NODE).expect("a directory")).collect()
 }
 
-fn leader(life: &Life, topic: &str, partition: usize) -> (LeaderState, Vec<BrokerId>) {
+fn leader(life: &BrokerRun, topic: &str, partition: usize) -> (LeaderState, Vec<BrokerId>) {
     let image = life.broker.metadata.image();
     let told = life.broker.leadership(&image.topic(topic).unwrap().partitions[partition]);
     (told.state, told.offline_replicas)
 }
 
-fn path_of(life: &Life, id: DirectoryId) -> PathBuf {
+fn path_of(life: &BrokerRun, id: DirectoryId) -> PathBuf {
     let mut directories = life.broker.partitions.directories().iter();
     directories.find(|directory| directory.id() == id).unwrap().path().to_owned()
 }
 
 /// Returns the partitions of `t` that the metadata assigns to the directory `path`.
-fn in_directory(life: &Life, path: &Path) -> Vec<i32> {
+fn in_directory(life: &BrokerRun, path: &Path) -> Vec<i32> {
     let named = named(life, "t");
     (0..).zip(named).filter(|(_, id)| path_of(life, *id) == path).map(|(index, _)| index).collect()
 }
@@ -107,7 +107,7 @@ fn copy(from: &Path, to: &Path) {
 #[tokio::test(flavor = "multi_thread")]
 async fn of_two_directories_of_one_partition_the_one_counts_that_the_metadata_names() {
     let node = Node::with_directories(2);
-    node.directories.are_spoilt();
+    node.directories.skip_verification();
     let life = node.start();
     life.create("t", 1, &[]);
     write_all(&life, "t", 1).await;
@@ -124,7 +124,7 @@ async fn of_two_directories_of_one_partition_the_one_counts_that_the_metadata_na
 }
 
 /// Spreads `t` over two log directories and returns the partitions in the first and in the second.
-async fn broken(node: &Node) -> (Life, Vec<i32>, Vec<i32>) {
+async fn broken(node: &Node) -> (BrokerRun, Vec<i32>, Vec<i32>) {
     let life = node.start();
     life.create("t", 4, &[]);
     write_all(&life, "t", 4).await;
@@ -134,7 +134,7 @@ async fn broken(node: &Node) -> (Life, Vec<i32>, Vec<i32>) {
     (life, kept, lost)
 }
 
-async fn assert_offline(life: &Life, partition: i32) {
+async fn assert_offline(life: &BrokerRun, partition: i32) {
     let sent = life.send("t", partition, Acks::All, &value("lost")).await;
     assert!(
         matches!(
@@ -150,7 +150,7 @@ async fn assert_offline(life: &Life, partition: i32) {
     assert_eq!(leader(life, "t", partition as usize), (LeaderState::NoLeader, vec![NODE]));
 }
 
-async fn assert_served(life: &Life, partition: i32, records: usize) {
+async fn assert_served(life: &BrokerRun, partition: i32, records: usize) {
     assert_eq!(life.values("t", partition, 0).await.len(), records);
     assert_eq!(leader(life, "t", partition as usize), (LeaderState::Led, vec![]));
 }
@@ -159,7 +159,7 @@ async fn assert_served(life: &Life, partition: i32, records: usize) {
 async fn a_directory_that_fails_takes_only_its_partitions_offline_until_the_next_start() {
     let node = Node::with_directories(2);
     let (life, kept, lost) = broken(&node).await;
-    node.faults.break_below(Some(&node.paths()[1]));
+    node.faults.fail_directory(Some(&node.paths()[1]));
     let sent = life.send("t", lost[0], Acks::All, &value("lost")).await;
     assert!(sent.is_err(), "{sent:?}");
     for &partition in &lost {
@@ -176,7 +176,7 @@ async fn a_directory_that_fails_takes_only_its_partitions_offline_until_the_next
     write_all(&life, "later", 2).await;
     life.stop().await;
 
-    node.faults.break_below(None);
+    node.faults.fail_directory(None);
     let life = node.start();
     for &partition in &lost {
         assert_served(&life, partition, 1).await;
@@ -190,7 +190,7 @@ async fn a_directory_that_cannot_be_used_at_the_start_takes_only_its_partitions_
     let node = Node::with_directories(2);
     let (life, kept, lost) = broken(&node).await;
     life.stop().await;
-    node.faults.break_below(Some(&node.paths()[1]));
+    node.faults.fail_directory(Some(&node.paths()[1]));
     let life = node.start();
     for &partition in &lost {
         assert_offline(&life, partition).await;
@@ -202,7 +202,7 @@ async fn a_directory_that_cannot_be_used_at_the_start_takes_only_its_partitions_
     assert_eq!(life.broker.partitions.placement().offline_count(), 1);
     life.stop().await;
 
-    node.faults.break_below(None);
+    node.faults.fail_directory(None);
     let life = node.start();
     for &partition in &lost {
         assert_served(&life, partition, 1).await;
@@ -238,10 +238,10 @@ async fn partitions_of_a_directory_that_comes_back_empty_are_offline_and_not_mad
 async fn a_failure_of_the_directory_with_the_metadata_ends_the_broker() {
     let node = Node::with_directories(2);
     let (life, kept, _) = broken(&node).await;
-    node.faults.break_below(Some(node.path()));
+    node.faults.fail_directory(Some(node.path()));
     assert!(life.send("t", kept[0], Acks::All, &value("lost")).await.is_err());
     life.shutdown.requested().await;
-    node.faults.break_below(None);
+    node.faults.fail_directory(None);
     life.crash().await;
 }
 
@@ -269,7 +269,7 @@ async fn directories_of_another_node_or_cluster_or_named_twice_refuse_the_start(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_identity_takes_a_directory_offline_but_for_the_one_with_the_metadata() {
     let node = Node::with_directories(2);
-    node.directories.are_spoilt();
+    node.directories.skip_verification();
     node.start().stop().await;
     let [first, second] = [0, 1].map(|at: usize| node.paths()[at].join("meta.properties"));
     let right = std::fs::read(&second).unwrap();
@@ -285,7 +285,7 @@ async fn a_damaged_identity_takes_a_directory_offline_but_for_the_one_with_the_m
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_metadata_directory_is_not_formatted_beside_a_directory_without_partitions() {
     let node = Node::with_directories(2);
-    node.directories.are_spoilt();
+    node.directories.skip_verification();
     let life = node.start();
     life.create("t", 1, &[]);
     life.stop().await;
@@ -297,7 +297,7 @@ async fn a_lost_metadata_directory_is_not_formatted_beside_a_directory_without_p
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_metadata_may_have_a_directory_of_its_own_which_holds_no_partition() {
-    let node = Node { directories: DataDirectories::with_metadata_apart(2), ..Node::new() };
+    let node = Node { directories: DataDirectories::with_metadata_dir(2), ..Node::new() };
     let metadata = node.directories.metadata();
     for stop in ["clean", "crash", "clean"] {
         let life = node.start();
@@ -328,7 +328,7 @@ async fn the_metadata_may_have_a_directory_of_its_own_which_holds_no_partition()
         assert!(node.paths().iter().all(|path| !path.join("__cluster_metadata-0").exists()));
     }
     // Its `meta.properties` is validated like that of a log directory.
-    node.directories.are_spoilt();
+    node.directories.skip_verification();
     let identity = metadata.join("meta.properties");
     let other = std::fs::read_to_string(&identity).unwrap().replace("node.id=1", "node.id=2");
     std::fs::write(&identity, other).unwrap();

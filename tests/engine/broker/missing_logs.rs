@@ -13,7 +13,7 @@ use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use tempfile::TempDir;
 
 use crate::support::batches::batch;
-use crate::support::broker::{Life, Node, now, only};
+use crate::support::broker::{BrokerRun, Node, now, only};
 use crate::support::group_requests::{call, commit_request, offset_of, text};
 
 const MANIFEST: &str = "highwater-partition-manifest";
@@ -26,7 +26,7 @@ enum End {
 }
 
 impl End {
-    async fn apply(self, life: Life) {
+    async fn apply(self, life: BrokerRun) {
         match self {
             Self::Stop => life.stop().await,
             Self::Kill => life.crash().await,
@@ -44,12 +44,12 @@ async fn fill(node: &Node, end: End) {
     end.apply(life).await;
 }
 
-fn not_ready(life: &Life) -> Option<String> {
+fn not_ready(life: &BrokerRun) -> Option<String> {
     life.broker.health.enter(Phase::Ready);
     life.broker.health.why_not_ready()
 }
 
-async fn assert_offline(life: &Life, cause: &str) {
+async fn assert_offline(life: &BrokerRun, cause: &str) {
     let reason = not_ready(life).expect("reported before the first request");
     assert!(reason.starts_with("t-0 is offline") && reason.contains(cause), "{reason}");
     assert_eq!(reason.lines().count(), 1, "{reason}");
@@ -79,7 +79,7 @@ async fn a_removed_or_emptied_partition_is_offline_at_every_start_until_its_topi
     for (end, (harm, cause)) in
         [End::Stop, End::Kill].into_iter().flat_map(|e| harms.map(|h| (e, h)))
     {
-        let (node, clock) = Node::in_frozen_time();
+        let (node, clock) = Node::with_manual_clock();
         fill(&node, end).await;
         harm(&node.path().join("t-0"));
         for (number, end) in [End::Stop, End::Kill].into_iter().enumerate() {
@@ -105,7 +105,7 @@ async fn a_removed_or_emptied_partition_is_offline_at_every_start_until_its_topi
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_manifest_the_checkpoints_reveal_the_loss_and_the_directory_may_come_back() {
-    let (node, clock) = Node::in_frozen_time();
+    let (node, clock) = Node::with_manual_clock();
     fill(&node, End::Stop).await;
     fs::remove_file(node.path().join(MANIFEST)).unwrap();
     let elsewhere = take_away(&node);
@@ -138,13 +138,13 @@ async fn a_directory_that_is_removed_before_its_first_use_in_a_run_is_not_create
 #[tokio::test(flavor = "multi_thread")]
 async fn a_creation_that_is_killed_at_any_step_leaves_the_partition_online() {
     for changes in 0.. {
-        let (node, _clock) = Node::in_frozen_time();
+        let (node, _clock) = Node::with_manual_clock();
         let life = node.start();
         life.create("t", 1, &[]);
-        node.faults.die_after(Some(changes));
+        node.faults.kill_after(Some(changes));
         let sent = life.send("t", 0, Acks::All, &batch(&[(b"v", now())], None)).await;
         life.crash().await;
-        node.faults.die_after(None);
+        node.faults.kill_after(None);
         let life = node.start();
         assert_eq!(not_ready(&life), None, "killed after {changes} changes");
         assert_eq!(life.send_value("t", "value").await, Offset::new(sent.is_ok().into()));
@@ -158,7 +158,7 @@ async fn a_creation_that_is_killed_at_any_step_leaves_the_partition_online() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_linked_partition_is_served_recovered_and_deleted() {
     for end in [End::Stop, End::Kill] {
-        let (node, clock) = Node::in_frozen_time();
+        let (node, clock) = Node::with_manual_clock();
         fill(&node, end).await;
         let target = take_away(&node);
         symlink(target.path(), node.path().join("t-0")).unwrap();
@@ -182,7 +182,7 @@ async fn a_linked_partition_is_served_recovered_and_deleted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_link_spares_a_successor_at_its_target_however_that_is_spelled() {
-    let (node, clock) = Node::in_frozen_time();
+    let (node, clock) = Node::with_manual_clock();
     fill(&node, End::Stop).await;
     let target = take_away(&node);
     symlink(target.path(), node.path().join(format!("t-0.{:032}-delete", 1))).unwrap();
@@ -235,7 +235,7 @@ async fn a_linked_partition_moves_and_is_missed_in_its_new_place() {
 
 /// Returns the number of topics with committed offsets, or `None` if the coordinator is
 /// unavailable.
-async fn fetch_offsets(life: &Life, group: &str) -> Option<usize> {
+async fn fetch_offsets(life: &BrokerRun, group: &str) -> Option<usize> {
     let asked = OffsetFetchRequestGroup::default()
         .with_group_id(text(group).into())
         .with_member_epoch(-1)
@@ -250,7 +250,7 @@ async fn fetch_offsets(life: &Life, group: &str) -> Option<usize> {
 #[tokio::test(flavor = "multi_thread")]
 async fn committed_offsets_whose_log_is_missing_or_unavailable_are_not_reported_as_absent() {
     let node = Node::with_directories(2);
-    node.directories.are_spoilt();
+    node.directories.skip_verification();
     let life = node.start();
     life.create("t", 1, &[]);
     // The hash codes of these names are consecutive, so their shards alternate between directories.
@@ -261,7 +261,7 @@ async fn committed_offsets_whose_log_is_missing_or_unavailable_are_not_reported_
     }
     life.stop().await;
     fs::remove_dir_all(node.path().join(only(node.names("__consumer_offsets-")))).unwrap();
-    node.faults.break_below(Some(&node.paths()[1]));
+    node.faults.fail_directory(Some(&node.paths()[1]));
     let life = node.start();
     for group in ["a", "b"] {
         assert_eq!(fetch_offsets(&life, group).await, None, "{group}");

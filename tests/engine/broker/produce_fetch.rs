@@ -13,7 +13,7 @@ use highwater::log::AppendError;
 use highwater::types::{LeaderEpoch, Offset};
 
 use crate::support::batches::{Sender, batch};
-use crate::support::broker::{LONG, Life, Node, now, only};
+use crate::support::broker::{BrokerRun, LONG_TIMEOUT, Node, now, only};
 
 const OS: &[(&str, &str)] = &[("highwater.durability", "os")];
 
@@ -32,7 +32,7 @@ fn is_pending<T>(step: &Step<T>) -> bool {
 
 /// Starts a broker with topic `t` and writes one record to each partition, which opens and prepares
 /// its log.
-async fn started(node: &Node, partitions: usize, configs: &[(&str, &str)]) -> Life {
+async fn started(node: &Node, partitions: usize, configs: &[(&str, &str)]) -> BrokerRun {
     let life = node.start();
     life.create("t", partitions, configs);
     for partition in 0..partitions {
@@ -84,8 +84,8 @@ async fn durability_os_neither_waits_nor_syncs() {
 }
 
 /// Starts a broker with a manual clock and topic `t`.
-async fn started_in_frozen_time(configs: &[(&str, &str)]) -> (Node, Arc<ManualClock>, Life) {
-    let (node, clock) = Node::in_frozen_time();
+async fn started_in_frozen_time(configs: &[(&str, &str)]) -> (Node, Arc<ManualClock>, BrokerRun) {
+    let (node, clock) = Node::with_manual_clock();
     let life = started(&node, 1, configs).await;
     life.create("probe", 1, &[]);
     (node, clock, life)
@@ -99,10 +99,10 @@ async fn durability_interval_bounds_the_time_without_a_sync() {
         ("highwater.durability.interval.bytes", "1000000000"),
     ];
     let (_node, clock, life) = started_in_frozen_time(&configs).await;
-    let synced = async |life: &Life| {
+    let synced = async |life: &BrokerRun| {
         life.broker.run_due_jobs();
-        life.synced_so_far().await;
-        life.synced_end("t", 0)
+        life.wait_for_syncs().await;
+        life.synced_offset("t", 0)
     };
     let begin = synced(&life).await;
     assert!(matches!(life.produce("t", 0, Acks::All, &value("second")), Step::Now(_)));
@@ -125,18 +125,18 @@ async fn durability_interval_bounds_the_bytes_without_a_sync() {
         ("highwater.durability.interval.bytes", &most),
     ];
     let (_node, _clock, life) = started_in_frozen_time(&configs).await;
-    life.synced_so_far().await;
-    let begin = life.synced_end("t", 0);
+    life.wait_for_syncs().await;
+    let begin = life.synced_offset("t", 0);
     for sent in 1..=2 {
         assert!(matches!(life.produce("t", 0, Acks::All, &batch), Step::Now(_)));
-        life.synced_so_far().await;
-        assert_eq!(life.synced_end("t", 0), begin, "{sent} are below the bound");
+        life.wait_for_syncs().await;
+        assert_eq!(life.synced_offset("t", 0), begin, "{sent} are below the bound");
     }
     for _ in 0..2 {
         assert!(matches!(life.produce("t", 0, Acks::All, &batch), Step::Now(_)), "none waits");
     }
-    life.synced_so_far().await;
-    assert!(life.synced_end("t", 0) > begin);
+    life.wait_for_syncs().await;
+    assert!(life.synced_offset("t", 0) > begin);
     life.stop().await;
 }
 
@@ -144,7 +144,7 @@ async fn durability_interval_bounds_the_bytes_without_a_sync() {
 async fn a_disk_that_stalls_is_kept_off_the_async_threads_for_a_while() {
     const A_WHILE_MS: i64 = 100;
     let (node, clock, life) = started_in_frozen_time(OS).await;
-    let send = |life: &Life| life.produce("t", 0, Acks::All, &value("x"));
+    let send = |life: &BrokerRun| life.produce("t", 0, Acks::All, &value("x"));
     node.faults.slow_writes(&clock, 5);
     assert!(matches!(send(&life), Step::Now(_)));
     assert!(matches!(send(&life), Step::Now(_)), "5 ms is not a stall");
@@ -248,14 +248,14 @@ async fn idle_producers_are_forgotten_after_the_time_that_was_set_last() {
             life.broker.run_due_jobs();
         }
     };
-    tokio::time::timeout(LONG, forgotten).await.expect("the producer expires");
+    tokio::time::timeout(LONG_TIMEOUT, forgotten).await.expect("the producer expires");
     life.stop().await;
 }
 
 /// Kafka's `ProducerIdExpirationTest` allows five seconds beyond an expiration of ten.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_idle_producer_is_known_for_half_its_time_longer_at_most() {
-    let (mut node, clock) = Node::in_frozen_time();
+    let (mut node, clock) = Node::with_manual_clock();
     node.settings.producer_id_expiration_ms = 10_000;
     let life = started(&node, 1, &[]).await;
     // The producer's last write falls between two expiry checks.
@@ -272,7 +272,7 @@ async fn an_idle_producer_is_known_for_half_its_time_longer_at_most() {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(LONG, forgotten).await.expect("the producer expires");
+    tokio::time::timeout(LONG_TIMEOUT, forgotten).await.expect("the producer expires");
     life.stop().await;
 }
 
@@ -360,7 +360,7 @@ async fn a_parked_fetch_is_answered_by_the_append_that_it_lacks() {
     let life = started(&node, 2, OS).await;
     let one_size = life.read("t", 0, 0).await.unwrap().records.len;
     let fetch = highwater::broker::Fetch {
-        wait: LONG,
+        wait: LONG_TIMEOUT,
         bytes_min: 2 * one_size,
         bytes_max: 1 << 20,
         reader: highwater::broker::Reader::Consumer,
@@ -479,7 +479,7 @@ async fn many_producers_and_consumers_agree_on_one_order() {
 }
 
 /// Long-polls until `count` records have been read.
-async fn consume(life: &Life, partition: i32, count: usize) -> Vec<(i64, String)> {
+async fn consume(life: &BrokerRun, partition: i32, count: usize) -> Vec<(i64, String)> {
     let mut read: Vec<(i64, String)> = Vec::new();
     while read.len() < count {
         let from = read.len() as i64;
@@ -517,9 +517,9 @@ async fn deleted_records_stay_deleted_after_a_crash() {
     for text in ["a", "b", "c"] {
         life.send_value("t", text).await;
     }
-    let delete = |life: &Life, before| {
+    let delete = |life: &BrokerRun, before| {
         let asked = DeleteRecords { partition: life.find("t", 0), before: Offset::new(before) };
-        life.broker.delete_records(vec![asked], LONG)
+        life.broker.delete_records(vec![asked], LONG_TIMEOUT)
     };
     assert_eq!(only(delete(&life, 2).finish().await), Ok(Offset::new(2)));
     assert_eq!(life.read("t", 0, 1).await.unwrap_err(), FetchError::OutOfRange);
@@ -540,7 +540,7 @@ async fn checkpoints_that_are_damaged_count_as_lost() {
     let life = started(&node, 1, &[]).await;
     life.send_value("t", "a").await;
     let delete = DeleteRecords { partition: life.find("t", 0), before: Offset::new(1) };
-    assert!(only(life.broker.delete_records(vec![delete], LONG).finish().await).is_ok());
+    assert!(only(life.broker.delete_records(vec![delete], LONG_TIMEOUT).finish().await).is_ok());
     life.stop().await;
     for is_clean in [true, false] {
         for name in node.names("").iter().filter(|name| name.ends_with("-checkpoint")) {
@@ -562,7 +562,9 @@ async fn log_starts_that_are_lost_are_found_also_of_logs_that_nobody_asks_for() 
     for partition in 0..3 {
         life.send("t", partition, Acks::All, &value("kept")).await.expect("acknowledged");
         let delete = DeleteRecords { partition: life.find("t", partition), before: Offset::new(1) };
-        assert!(only(life.broker.delete_records(vec![delete], LONG).finish().await).is_ok());
+        assert!(
+            only(life.broker.delete_records(vec![delete], LONG_TIMEOUT).finish().await).is_ok()
+        );
     }
     life.stop().await;
     std::fs::remove_file(node.path().join("log-start-offset-checkpoint")).unwrap();
@@ -592,7 +594,7 @@ async fn a_topic_made_again_under_its_name_has_none_of_the_old_data() {
     let late = highwater::broker::ProduceBatch::new(Lookup::Open(old), checked.into());
     let late = life.broker.produce(highwater::broker::Produce {
         acks: Acks::All,
-        timeout: LONG,
+        timeout: LONG_TIMEOUT,
         zstd_allowed: true,
         transaction: None,
         batches: vec![late],
@@ -611,7 +613,7 @@ async fn a_topic_made_again_under_its_name_has_none_of_the_old_data() {
 #[tokio::test(flavor = "multi_thread")]
 async fn directories_that_the_metadata_does_not_know_are_set_aside() {
     let node = Node::new();
-    node.directories.are_spoilt();
+    node.directories.skip_verification();
     let life = started(&node, 1, &[]).await;
     life.stop().await;
     std::fs::create_dir(node.path().join("unknown-0")).unwrap();
@@ -626,7 +628,7 @@ async fn directories_that_the_metadata_does_not_know_are_set_aside() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_directory_of_an_older_topic_of_the_name_is_not_served() {
     let node = Node::new();
-    node.directories.are_spoilt();
+    node.directories.skip_verification();
     let life = started(&node, 1, &[]).await;
     life.stop().await;
     // A topic id that is not in the metadata log.
@@ -712,14 +714,14 @@ fn rendezvous() -> [impl FnOnce() + Send + use<>; 2] {
 }
 
 /// Produces one record to each of three partitions of `t` in a single request.
-async fn produce_to_three(life: &Life) {
+async fn produce_to_three(life: &BrokerRun) {
     let batches = (0..3).map(|partition| {
         let text = format!("of {partition}");
         ProduceBatch::new(life.find("t", partition), value(&text).into())
     });
     let request = Produce {
         acks: Acks::All,
-        timeout: LONG,
+        timeout: LONG_TIMEOUT,
         zstd_allowed: true,
         transaction: None,
         batches: batches.collect(),
@@ -781,7 +783,7 @@ async fn a_fetch_sleeps_whose_partition_somebody_else_has_opened_since_it_was_lo
             // The second future is polled only after the first has yielded.
             tokio::join!(biased; step.finish(), async { tell.send(()) }).0
         });
-        let slept = asleep.recv_timeout(LONG / 60).is_ok();
+        let slept = asleep.recv_timeout(LONG_TIMEOUT / 60).is_ok();
         life.send_value("t", "wakes it").await;
         assert!(only(fetch.await.unwrap()).unwrap().records.len > 0);
         assert!(slept, "the fetch did not yield its thread");
@@ -803,7 +805,7 @@ async fn deleted_records_are_checkpointed_although_the_checkpoint_was_lost_and_o
     std::fs::remove_file(&checkpoint).unwrap();
     let life = node.start();
     let delete = DeleteRecords { partition: life.find("a", 0), before: Offset::new(1) };
-    assert!(only(life.broker.delete_records(vec![delete], LONG).finish().await).is_ok());
+    assert!(only(life.broker.delete_records(vec![delete], LONG_TIMEOUT).finish().await).is_ok());
     assert_eq!(std::fs::read_to_string(checkpoint).unwrap(), "0\n1\na 0 1\n");
     life.stop().await;
 }

@@ -4,12 +4,17 @@ use highwater::broker::{Acks, Lookup, PartitionAppendError, ProduceError};
 use highwater::log::{AppendError, Appended};
 
 use crate::support::batches::{Sender, batch};
-use crate::support::broker::{Life, Node};
+use crate::support::broker::{BrokerRun, Node};
 
 /// A quarter of it is for producer state: about 4,000 producers.
 const BUDGET_BYTES: usize = 1 << 20;
 
-async fn send(life: &Life, topic: &str, id: i64, sequence: i32) -> Result<Appended, ProduceError> {
+async fn send(
+    life: &BrokerRun,
+    topic: &str,
+    id: i64,
+    sequence: i32,
+) -> Result<Appended, ProduceError> {
     // Record timestamps say nothing about when a producer was active.
     let hour_ago = life.broker.env.clock.wall().get() - 3_600_000;
     let sender = Sender { id, epoch: 0, sequence, transactional: false };
@@ -18,7 +23,7 @@ async fn send(life: &Life, topic: &str, id: i64, sequence: i32) -> Result<Append
 
 /// Writes once from each new producer id, starting at `first_id`, and returns the first id that is
 /// rejected.
-async fn flood(life: &Life, topic: &str, first_id: i64) -> i64 {
+async fn flood(life: &BrokerRun, topic: &str, first_id: i64) -> i64 {
     for id in first_id..first_id + 10_000 {
         match send(life, topic, id, 0).await {
             Ok(_) => {}
@@ -33,7 +38,7 @@ async fn flood(life: &Life, topic: &str, first_id: i64) -> i64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_producers_of_any_partition_make_way_and_active_ones_never_do() {
-    let (node, clock) = Node::in_frozen_time();
+    let (node, clock) = Node::with_manual_clock();
     let node = Node { budget_bytes: BUDGET_BYTES, ..node };
     let life = node.start();
     life.create("flooded", 1, &[]);
@@ -62,7 +67,7 @@ async fn idle_producers_of_any_partition_make_way_and_active_ones_never_do() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_in_flight_does_not_overtake_the_refused_one_before_it() {
-    let (node, clock) = Node::in_frozen_time();
+    let (node, clock) = Node::with_manual_clock();
     let node = Node { budget_bytes: BUDGET_BYTES, ..node };
     let life = node.start();
     life.create("t", 1, &[]);
@@ -81,7 +86,7 @@ async fn a_batch_in_flight_does_not_overtake_the_refused_one_before_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_start_loads_no_more_producers_than_fit_and_keeps_the_newest() {
     for is_clean in [true, false] {
-        let (node, clock) = Node::in_frozen_time();
+        let (node, clock) = Node::with_manual_clock();
         let life = node.start();
         life.create("t", 1, &[]);
         for id in 0..8_000 {

@@ -10,11 +10,11 @@ use highwater::log::Isolation;
 use tokio::time::timeout;
 
 use crate::support::batches::one;
-use crate::support::broker::{Life, Node, now};
+use crate::support::broker::{BrokerRun, Node, now};
 use crate::support::gate::Gate;
 
 /// The numbers of logs, segments and bytes that are still to be recovered.
-fn left(life: &Life) -> [i64; 3] {
+fn left(life: &BrokerRun) -> [i64; 3] {
     let metrics = &life.broker.metrics;
     let gauges = [
         &metrics.recovery_logs_left,

@@ -5,11 +5,11 @@ use std::path::Path;
 use highwater::broker::{Acks, DeleteRecords, OffsetQuery};
 use highwater::metadata::TopicRef;
 use highwater::types::{
-    Offset, Outcome, PartitionIndex, TopicName, TopicPartition, TransactionVersion,
+    Offset, PartitionIndex, TopicName, TopicPartition, TransactionResult, TransactionVersion,
 };
 
 use crate::support::batches::batch;
-use crate::support::broker::{LONG, Life, Node, now, only};
+use crate::support::broker::{BrokerRun, LONG_TIMEOUT, Node, now, only};
 use crate::support::transactions::Producer;
 
 const CHECKPOINTS: [&str; 4] = [
@@ -20,19 +20,19 @@ const CHECKPOINTS: [&str; 4] = [
 ];
 
 /// Leaves topic `t` with log start offset 5 and an entry in all four checkpoints, and restarts.
-async fn with_predecessor(node: &Node) -> Life {
+async fn with_predecessor(node: &Node) -> BrokerRun {
     let life = node.start();
     life.create("t", 1, &[]);
     send(&life, 5).await;
     let asked = DeleteRecords { partition: life.find("t", 0), before: Offset::new(5) };
-    only(life.broker.delete_records(vec![asked], LONG).finish().await).unwrap();
+    only(life.broker.delete_records(vec![asked], LONG_TIMEOUT).finish().await).unwrap();
     life.stop().await;
     std::fs::write(node.path().join("cleaner-offset-checkpoint"), "0\n1\nt 0 5\n").unwrap();
     assert_eq!(entries(node.path()), ["t 0 5"; 4]);
     node.start()
 }
 
-async fn send(life: &Life, count: i64) {
+async fn send(life: &BrokerRun, count: i64) {
     for offset in 0..count {
         assert_eq!(life.send_value("t", "value").await, Offset::new(offset));
     }
@@ -45,7 +45,7 @@ fn entries(root: &Path) -> Vec<String> {
     text.lines().filter(|line| line.starts_with("t ")).map(str::to_owned).collect()
 }
 
-async fn assert_holds(life: &Life, count: usize) {
+async fn assert_holds(life: &BrokerRun, count: usize) {
     let earliest = only(life.list("t", OffsetQuery::Earliest).finish().await).unwrap();
     assert_eq!(earliest.offset, Offset::ZERO);
     assert_eq!(life.values("t", 0, 0).await.len(), count);
@@ -54,7 +54,7 @@ async fn assert_holds(life: &Life, count: usize) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_successor_keeps_its_records_after_a_kill_whether_or_not_the_old_log_was_open() {
     for (was_open, count) in [(false, 3), (true, 3), (true, 7)] {
-        let (node, _clock) = Node::in_frozen_time();
+        let (node, _clock) = Node::with_manual_clock();
         let life = with_predecessor(&node).await;
         if was_open {
             life.send_value("t", "old").await;
@@ -73,7 +73,7 @@ async fn a_successor_keeps_its_records_after_a_kill_whether_or_not_the_old_log_w
 #[tokio::test(flavor = "multi_thread")]
 async fn a_successor_keeps_its_records_if_a_crash_interrupted_the_deletion() {
     for is_created_before_the_crash in [false, true] {
-        let (node, _clock) = Node::in_frozen_time();
+        let (node, _clock) = Node::with_manual_clock();
         let life = with_predecessor(&node).await;
         let topic = TopicRef::Name(TopicName::new("t").unwrap());
         only(life.broker.metadata.delete_topics(vec![topic])).unwrap();
@@ -96,7 +96,7 @@ async fn a_successor_keeps_its_records_if_a_crash_interrupted_the_deletion() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unwritten_successor_is_empty_and_online_after_a_kill() {
-    let (node, _clock) = Node::in_frozen_time();
+    let (node, _clock) = Node::with_manual_clock();
     let life = with_predecessor(&node).await;
     life.delete("t");
     life.create("t", 1, &[]);
@@ -110,7 +110,7 @@ async fn an_unwritten_successor_is_empty_and_online_after_a_kill() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_entries_leave_the_checkpoints_within_a_second_of_the_deletion() {
-    let (node, clock) = Node::in_frozen_time();
+    let (node, clock) = Node::with_manual_clock();
     let life = with_predecessor(&node).await;
     life.delete("t");
     clock.advance_ms(1_000);
@@ -142,7 +142,7 @@ async fn a_successor_in_another_log_directory_purges_the_first_and_may_move_ther
 
 #[tokio::test(flavor = "multi_thread")]
 async fn many_recreated_partitions_share_one_rewrite_of_the_checkpoints() {
-    let (node, _clock) = Node::in_frozen_time();
+    let (node, _clock) = Node::with_manual_clock();
     let life = node.start();
     let record = batch(&[(b"v", now())], None);
     for rewrites in [0, 1] {
@@ -160,7 +160,7 @@ async fn many_recreated_partitions_share_one_rewrite_of_the_checkpoints() {
 #[tokio::test(flavor = "multi_thread")]
 async fn entries_that_the_first_release_left_behind_are_recognised() {
     for count in [0, 3] {
-        let (node, _clock) = Node::in_frozen_time();
+        let (node, _clock) = Node::with_manual_clock();
         let life = with_predecessor(&node).await;
         life.delete("t");
         life.create("t", 1, &[]);
@@ -179,7 +179,7 @@ async fn entries_that_the_first_release_left_behind_are_recognised() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_with_the_longest_name_is_deleted_and_created_again() {
-    let (node, clock) = Node::in_frozen_time();
+    let (node, clock) = Node::with_manual_clock();
     let life = node.start();
     let name = "x".repeat(249);
     for _ in 0..2 {
@@ -200,7 +200,7 @@ async fn a_successor_gets_a_marker_only_if_the_transaction_has_written_to_it() {
         let node = Node::new();
         let life = node.start();
         life.create("t", 1, &[]);
-        let mut producer = Producer::begin(&life, "p", TransactionVersion::V2).await;
+        let mut producer = Producer::init(&life, "p", TransactionVersion::V2).await;
         producer.send(&life).await.unwrap();
         life.delete("t");
         life.create("t", 1, &[]);
@@ -208,9 +208,9 @@ async fn a_successor_gets_a_marker_only_if_the_transaction_has_written_to_it() {
             producer = producer.with_sequence(0);
             producer.send(&life).await.unwrap();
         }
-        producer.end(&life, Outcome::Commit).await;
+        producer.end(&life, TransactionResult::Commit).await;
         // Returns once the markers of the last transaction are written.
-        Producer::begin(&life, "p", TransactionVersion::V2).await;
+        Producer::init(&life, "p", TransactionVersion::V2).await;
         let read = life.read("t", 0, 0).await.unwrap();
         assert_eq!((read.high_watermark.get(), read.last_stable_offset.get()), (end, end));
         life.stop().await;

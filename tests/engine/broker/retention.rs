@@ -12,25 +12,25 @@ use highwater::log::builder::{BatchBuilder, BatchTemplate};
 use highwater::types::{Offset, Timestamp};
 
 use crate::support::batches::batch;
-use crate::support::broker::{LONG, Life, Node, PASS_MS, only, values_in};
+use crate::support::broker::{BrokerRun, LONG_TIMEOUT, Node, RETENTION_CHECK_MS, only, values_in};
 use crate::support::gate::Gate;
 use crate::support::logs::bytes_of;
 
 /// Far more than any test needs.
 const PASSES_MAX: usize = 100_000;
 
-async fn offset(life: &Life, topic: &str, query: OffsetQuery) -> i64 {
+async fn offset(life: &BrokerRun, topic: &str, query: OffsetQuery) -> i64 {
     only(life.list(topic, query).finish().await).unwrap().offset.get()
 }
 
 /// Triggers retention checks until the log start offset is `start`. Each check runs either here or
 /// on the housekeeping thread.
-async fn passes_until(life: &Life, clock: &ManualClock, topic: &str, start: i64) {
+async fn passes_until(life: &BrokerRun, clock: &ManualClock, topic: &str, start: i64) {
     for _ in 0..PASSES_MAX {
         if offset(life, topic, OffsetQuery::Earliest).await == start {
             return;
         }
-        clock.advance_ms(PASS_MS);
+        clock.advance_ms(RETENTION_CHECK_MS);
         life.broker.run_due_jobs();
     }
     panic!("retention does not get to {start}");
@@ -38,7 +38,7 @@ async fn passes_until(life: &Life, clock: &ManualClock, topic: &str, start: i64)
 
 /// Reads all of `t` from the log start offset, and starts over if retention deletes a segment
 /// meanwhile.
-async fn read_whole(life: &Life) -> Vec<(i64, String)> {
+async fn read_whole(life: &BrokerRun) -> Vec<(i64, String)> {
     'again: loop {
         let mut from = offset(life, "t", OffsetQuery::Earliest).await;
         let mut values = Vec::new();
@@ -53,7 +53,7 @@ async fn read_whole(life: &Life) -> Vec<(i64, String)> {
     }
 }
 
-async fn send_at(life: &Life, partition: i32, timestamp: i64) {
+async fn send_at(life: &BrokerRun, partition: i32, timestamp: i64) {
     let records = batch(&[(&[b'v'; 100], timestamp)], None);
     life.send("t", partition, Acks::All, &records).await.expect("acknowledged");
 }
@@ -75,7 +75,7 @@ fn files(node: &Node, partition: i32, suffix: &str) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_segment_ends_when_a_record_is_segment_ms_younger_than_its_first() {
-    let (node, clock) = Node::in_frozen_time();
+    let (node, clock) = Node::with_manual_clock();
     let life = node.start();
     life.create("t", 1, &[("segment.ms", "10000")]);
     let begin = clock.wall().get();
@@ -89,7 +89,7 @@ async fn a_segment_ends_when_a_record_is_segment_ms_younger_than_its_first() {
 #[tokio::test(flavor = "multi_thread")]
 async fn jitter_lets_segments_of_one_age_end_apart_and_never_later_than_segment_ms() {
     const PARTITIONS: i32 = 24;
-    let (node, clock) = Node::in_frozen_time();
+    let (node, clock) = Node::with_manual_clock();
     let life = node.start();
     let configs = [("segment.ms", "10000"), ("segment.jitter.ms", "10000")];
     life.create("t", PARTITIONS as usize, &configs);
@@ -111,7 +111,7 @@ async fn jitter_lets_segments_of_one_age_end_apart_and_never_later_than_segment_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn old_segments_go_after_retention_ms_and_their_files_after_the_delay() {
-    let (node, clock) = Node::in_frozen_time();
+    let (node, clock) = Node::with_manual_clock();
     let life = node.start();
     let configs =
         [("segment.ms", "1000"), ("retention.ms", "600000"), ("file.delete.delay.ms", "60000")];
@@ -148,7 +148,7 @@ async fn old_segments_go_after_retention_ms_and_their_files_after_the_delay() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_topic_waits_as_a_delete_directory_and_a_restart_ends_the_wait() {
-    let (node, clock) = Node::in_frozen_time();
+    let (node, clock) = Node::with_manual_clock();
     let life = node.start();
     life.create("t", 1, &[("file.delete.delay.ms", "60000")]);
     send_at(&life, 0, clock.wall().get()).await;
@@ -177,7 +177,7 @@ async fn a_deleted_topic_waits_as_a_delete_directory_and_a_restart_ends_the_wait
 /// The active segment expires too: it is rolled and then deleted.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partition_whose_records_have_all_expired_begins_where_it_ends() {
-    let (node, clock) = Node::in_frozen_time();
+    let (node, clock) = Node::with_manual_clock();
     let life = node.start();
     life.create("t", 1, &[("retention.ms", "5000")]);
     for n in 0..10 {
@@ -198,13 +198,13 @@ async fn a_partition_whose_records_have_all_expired_begins_where_it_ends() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_changed_retention_acts_without_a_restart() {
-    let (node, clock) = Node::in_frozen_time();
+    let (node, clock) = Node::with_manual_clock();
     let life = node.start();
     life.create("t", 1, &[("retention.ms", "-1")]);
     life.create("kept", 1, &[("retention.ms", "-1")]);
     life.send_value("t", "old").await;
     life.send_value("kept", "old").await;
-    clock.advance_ms(1_000 * PASS_MS);
+    clock.advance_ms(1_000 * RETENTION_CHECK_MS);
     life.broker.run_due_jobs();
     assert_eq!(life.values("t", 0, 0).await.len(), 1, "unlimited retention deletes nothing");
     life.configure("t", &[("retention.ms", "5000")]);
@@ -216,7 +216,7 @@ async fn a_changed_retention_acts_without_a_restart() {
 /// Retention applies to a compacted log only if its policy also includes `delete`.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_compacted_log_loses_old_segments_where_its_policy_says_so_too() {
-    let (node, clock) = Node::in_frozen_time();
+    let (node, clock) = Node::with_manual_clock();
     let life = node.start();
     let begin = clock.wall().get();
     let configs = [("segment.ms", "1000"), ("retention.ms", "600000"), ("retention.bytes", "0")];
@@ -240,7 +240,7 @@ async fn a_compacted_log_loses_old_segments_where_its_policy_says_so_too() {
 /// A segment without timestamps expires by its file's modification time.
 #[tokio::test(flavor = "multi_thread")]
 async fn segments_without_timestamps_go_by_the_age_of_their_files() {
-    let (node, clock) = Node::in_frozen_time();
+    let (node, clock) = Node::with_manual_clock();
     let life = node.start();
     life.create("t", 1, &[("internal.segment.bytes", "200"), ("retention.ms", "600000")]);
     for _ in 0..4 {
@@ -266,7 +266,7 @@ async fn records_of_internal_topics_cannot_be_deleted() {
     life.broker.ensure_transaction_topic().finish().await.expect("a topic");
     life.configure(TRANSACTION_STATE, &[("cleanup.policy", "delete")]);
     let asked = DeleteRecords { partition: life.find(TRANSACTION_STATE, 0), before: Offset::ZERO };
-    let answer = only(life.broker.delete_records(vec![asked], LONG).finish().await);
+    let answer = only(life.broker.delete_records(vec![asked], LONG_TIMEOUT).finish().await);
     assert_eq!(answer, Err(DeleteRecordsError::InternalTopic));
     life.stop().await;
 }
@@ -275,7 +275,7 @@ async fn records_of_internal_topics_cannot_be_deleted() {
 /// and restarts.
 #[tokio::test(flavor = "multi_thread")]
 async fn retention_moves_no_offset() {
-    let (node, clock) = Node::in_frozen_time();
+    let (node, clock) = Node::with_manual_clock();
     let mut life = node.start();
     let configs = [("retention.bytes", "3000"), ("internal.segment.bytes", "1000")];
     life.create("t", 1, &configs);
@@ -285,7 +285,7 @@ async fn retention_moves_no_offset() {
             assert_eq!(life.send_value("t", &end.to_string()).await.get(), end, "round {round}");
             end += 1;
         }
-        clock.advance_ms(PASS_MS);
+        clock.advance_ms(RETENTION_CHECK_MS);
         life.broker.run_due_jobs();
         let values = read_whole(&life).await;
         let first = values.first().expect("the newest records stay").0;
@@ -306,13 +306,13 @@ async fn retention_moves_no_offset() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn producers_do_not_wait_while_the_disk_frees_deleted_segments() {
-    let (node, clock) = Node::in_frozen_time();
+    let (node, clock) = Node::with_manual_clock();
     let life = node.start();
     life.create("t", 1, &[("retention.ms", "1"), ("file.delete.delay.ms", "0")]);
     send_at(&life, 0, clock.wall().get()).await;
     let (mut removal, wait) = Gate::closed();
     node.faults.before_removal(wait);
-    clock.advance_ms(PASS_MS);
+    clock.advance_ms(RETENTION_CHECK_MS);
     let broker = std::sync::Arc::clone(&life.broker);
     tokio::task::spawn_blocking(move || broker.run_due_jobs());
     removal.reached().await;
@@ -324,14 +324,14 @@ async fn producers_do_not_wait_while_the_disk_frees_deleted_segments() {
 /// Copying a directory gives every file the current time.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unopened_log_expires_by_its_record_timestamps_not_by_the_age_of_its_files() {
-    let (node, clock) = Node::in_frozen_time();
+    let (node, clock) = Node::with_manual_clock();
     let life = node.start();
     life.create("t", 2, &[("retention.ms", "3600000")]);
     send_at(&life, 0, clock.wall().get() - 7_200_000).await;
     send_at(&life, 1, clock.wall().get()).await;
     life.stop().await;
     let life = node.start();
-    clock.advance_ms(PASS_MS);
+    clock.advance_ms(RETENTION_CHECK_MS);
     life.broker.run_due_jobs();
     assert!(matches!(life.find("t", 0), Lookup::Open(_)), "opened by retention");
     assert!(matches!(life.find("t", 1), Lookup::Closed(_)), "nothing in it has expired");

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use highwater::broker::{Lookup, OpenPartitionError};
 
-use crate::support::broker::{Life, Node, PASS_MS};
+use crate::support::broker::{BrokerRun, Node, RETENTION_CHECK_MS};
 use crate::support::gate::Gate;
 
 /// A shutdown that does not wait completes within this time. On a slower machine the tests prove
@@ -15,7 +15,7 @@ const QUICK_STOP: Duration = Duration::from_millis(500);
 
 /// Asserts that a shutdown does not complete while background work is blocked at `gate`, and that
 /// it is clean once the work continues.
-async fn assert_delays_shutdown(mut gate: Gate, node: &Node, life: Life) {
+async fn assert_delays_shutdown(mut gate: Gate, node: &Node, life: BrokerRun) {
     gate.reached().await;
     let mut stop = tokio::spawn(life.stop());
     let early = tokio::time::timeout(QUICK_STOP, &mut stop).await;
@@ -27,13 +27,13 @@ async fn assert_delays_shutdown(mut gate: Gate, node: &Node, life: Life) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn it_waits_for_housekeeping() {
-    let (node, clock) = Node::in_frozen_time();
+    let (node, clock) = Node::with_manual_clock();
     let life = node.start();
     life.create("t", 1, &[("retention.ms", "1"), ("file.delete.delay.ms", "0")]);
     life.send_value("t", "expires").await;
     let (removal, wait) = Gate::closed();
     node.faults.before_removal(wait);
-    clock.advance_ms(PASS_MS);
+    clock.advance_ms(RETENTION_CHECK_MS);
     let broker = Arc::clone(&life.broker);
     tokio::task::spawn_blocking(move || broker.run_due_jobs());
     assert_delays_shutdown(removal, &node, life).await;
@@ -54,7 +54,7 @@ async fn it_waits_for_a_log_that_is_being_recovered_and_closes_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn it_waits_for_a_deletion() {
     // Stop the clock so that no checkpoint syncs the directory too.
-    let (node, _clock) = Node::in_frozen_time();
+    let (node, _clock) = Node::with_manual_clock();
     let life = node.start();
     life.create("t", 1, &[]);
     life.send_value("t", "goes").await;
@@ -66,7 +66,7 @@ async fn it_waits_for_a_deletion() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_comes_too_late_changes_nothing() {
-    let (node, clock) = Node::in_frozen_time();
+    let (node, clock) = Node::with_manual_clock();
     let life = node.start();
     life.create("t", 1, &[]);
     life.create("gone", 1, &[]);
@@ -77,7 +77,7 @@ async fn what_comes_too_late_changes_nothing() {
     life.stop().await;
 
     let left = node.names("");
-    clock.advance_ms(PASS_MS);
+    clock.advance_ms(RETENTION_CHECK_MS);
     broker.run_due_jobs();
     assert_eq!(node.names(""), left);
     assert!(matches!(closed.open(), Err(OpenPartitionError::Stopped)));

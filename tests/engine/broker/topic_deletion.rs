@@ -6,15 +6,15 @@ use highwater::metadata::TopicRef;
 use highwater::types::{Timestamp, TopicName};
 
 use crate::support::batches::batch;
-use crate::support::broker::{Life, Node, now, only};
+use crate::support::broker::{BrokerRun, Node, now, only};
 
-async fn send(life: &Life, topic: &str) {
+async fn send(life: &BrokerRun, topic: &str) {
     let value = batch(&[(b"value", now())], None);
     life.send(topic, 0, Acks::All, &value).await.expect("acknowledged");
 }
 
 /// Asserts that the log directory is online and that other topics work, then stops the broker.
-async fn goes_on(life: Life) {
+async fn goes_on(life: BrokerRun) {
     assert!(!life.is_offline(), "the log directory went offline");
     life.create("other", 1, &[]);
     send(&life, "other").await;
@@ -36,7 +36,7 @@ async fn while_its_directory_is_synced() {
 }
 
 /// Restarts the broker so that the first record is in a file but not in the tail cache.
-async fn with_records_in_files() -> (Node, Life) {
+async fn with_records_in_files() -> (Node, BrokerRun) {
     let node = Node::new();
     let life = node.start();
     life.create("t", 1, &[]);
@@ -95,7 +95,7 @@ async fn one_that_a_crash_has_cut_short_is_finished_by_the_next_start() {
 async fn a_directory_that_somebody_has_put_back_after_a_stop_is_not_removed() {
     for is_made_again in [false, true] {
         let node = Node::new();
-        node.directories.are_spoilt();
+        node.directories.skip_verification();
         let life = node.start();
         life.create("t", 1, &[]);
         send(&life, "t").await;

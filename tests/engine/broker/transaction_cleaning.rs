@@ -9,11 +9,11 @@ use highwater::coordinator::transactions::TransactionState;
 use highwater::log::batch::HEADER_LEN;
 use highwater::log::record::Records;
 use highwater::log::{AbortedTransaction, Isolation, scan};
-use highwater::types::{Outcome, TransactionVersion};
+use highwater::types::{TransactionResult, TransactionVersion};
 
 use TransactionVersion::{V1, V2};
 
-use crate::support::broker::{Life, Node, only};
+use crate::support::broker::{BrokerRun, Node, only};
 use crate::support::logs::bytes_of;
 use crate::support::transactions::{Producer, describe};
 
@@ -34,18 +34,23 @@ fn node() -> Node {
     Node { settings, ..Node::new() }
 }
 
-async fn after_stop(node: &Node, life: Life) -> Life {
+async fn after_stop(node: &Node, life: BrokerRun) -> BrokerRun {
     life.stop().await;
     node.start()
 }
 
-async fn after_crash(node: &Node, life: Life) -> Life {
+async fn after_crash(node: &Node, life: BrokerRun) -> BrokerRun {
     life.crash().await;
     node.start()
 }
 
 /// Runs a transaction of two records with consecutive values and rotating keys.
-async fn transact(life: &Life, producer: &mut Producer, number: usize, outcome: Outcome) {
+async fn transact(
+    life: &BrokerRun,
+    producer: &mut Producer,
+    number: usize,
+    outcome: TransactionResult,
+) {
     if producer.version == V1 {
         producer.add(life, &[("t", 0)]).await;
     }
@@ -56,9 +61,9 @@ async fn transact(life: &Life, producer: &mut Producer, number: usize, outcome: 
 }
 
 /// Waits for the markers of the producers' last transactions by re-initializing each producer.
-async fn settled(life: &Life, producers: &mut [Producer]) {
+async fn settled(life: &BrokerRun, producers: &mut [Producer]) {
     for producer in producers {
-        *producer = Producer::begin(life, producer.id.as_str(), producer.version).await;
+        *producer = Producer::init(life, producer.id.as_str(), producer.version).await;
     }
 }
 
@@ -75,7 +80,7 @@ struct Seen {
 }
 
 /// Reads a partition with `read_committed` and filters aborted records as Kafka's clients do.
-async fn read(life: &Life, topic: &str) -> Seen {
+async fn read(life: &BrokerRun, topic: &str) -> Seen {
     let (mut seen, mut from) = (Seen::default(), 0);
     loop {
         let asked = life.fetch_of(topic, 0, from);
@@ -123,7 +128,7 @@ impl Seen {
 }
 
 /// Waits until cleaning has left at most `most` records in the topic.
-async fn cleaned(node: &Node, life: &Life, topic: &str, most: usize) -> Seen {
+async fn cleaned(node: &Node, life: &BrokerRun, topic: &str, most: usize) -> Seen {
     let mut checkpoints = node.faults.cleaner_checkpoints.subscribe();
     loop {
         let seen = read(life, topic).await;
@@ -141,24 +146,27 @@ async fn of_each_key_the_newest_committed_value_stays_and_what_was_aborted_goes(
     let configs = [&SMALL[..], &[("cleanup.policy", "compact")]].concat();
     life.create("t", 1, &configs);
     let mut producers =
-        [Producer::begin(&life, "one", V1).await, Producer::begin(&life, "two", V2).await];
+        [Producer::init(&life, "one", V1).await, Producer::init(&life, "two", V2).await];
     let (mut newest, mut aborted) = (BTreeMap::new(), BTreeSet::new());
     for number in (0..300).step_by(2) {
-        let outcome = if number % 3 == 0 { Outcome::Abort } else { Outcome::Commit };
+        let outcome =
+            if number % 3 == 0 { TransactionResult::Abort } else { TransactionResult::Commit };
         transact(&life, &mut producers[number / 2 % 2], number, outcome).await;
         for number in [number, number + 1] {
             match outcome {
-                Outcome::Abort => drop(aborted.insert(number)),
-                Outcome::Commit => drop(newest.insert(format!("k{}", number % KEYS), number)),
+                TransactionResult::Abort => drop(aborted.insert(number)),
+                TransactionResult::Commit => {
+                    drop(newest.insert(format!("k{}", number % KEYS), number))
+                }
             }
         }
     }
     settled(&life, &mut producers).await;
     // Nothing from the first offset of an open transaction onwards is cleaned.
-    let mut open = Producer::begin(&life, "open", V2).await;
+    let mut open = Producer::init(&life, "open", V2).await;
     open.send_keyed(&life, "k0", "1000").await;
     for number in (300..400).step_by(2) {
-        transact(&life, &mut producers[0], number, Outcome::Commit).await;
+        transact(&life, &mut producers[0], number, TransactionResult::Commit).await;
     }
     let seen = cleaned(&node, &life, "t", 30).await;
     assert_eq!(seen.newest, newest);
@@ -169,9 +177,9 @@ async fn of_each_key_the_newest_committed_value_stays_and_what_was_aborted_goes(
     let life = after_crash(&node, life).await;
     assert_eq!(read(&life, "t").await.newest, newest, "after a crash");
 
-    open.end(&life, Outcome::Commit).await;
+    open.end(&life, TransactionResult::Commit).await;
     settled(&life, std::slice::from_mut(&mut open)).await;
-    transact(&life, &mut producers[1], 400, Outcome::Commit).await;
+    transact(&life, &mut producers[1], 400, TransactionResult::Commit).await;
     settled(&life, &mut producers).await;
     newest.extend((395..402).map(|number| (format!("k{}", number % KEYS), number)));
     let seen = cleaned(&node, &life, "t", 30).await;
@@ -180,7 +188,7 @@ async fn of_each_key_the_newest_committed_value_stays_and_what_was_aborted_goes(
     life.stop().await;
 }
 
-async fn records_of_coordinator(life: &Life) -> usize {
+async fn records_of_coordinator(life: &BrokerRun) -> usize {
     let (mut count, mut from) = (0, 0);
     loop {
         let fetched = life.read(TRANSACTION_STATE, 0, from).await.expect("readable");
@@ -206,14 +214,15 @@ async fn the_cleaner_changes_nothing_of_what_the_coordinator_of_transactions_kno
     let ids = ["a", "b", "c", "d"];
     let mut producers = Vec::new();
     for (id, version) in ids.into_iter().zip([V1, V2, V1, V2]) {
-        producers.push(Producer::begin(&life, id, version).await);
+        producers.push(Producer::init(&life, id, version).await);
     }
     for round in 0..60 {
-        let outcome = if round % 3 == 0 { Outcome::Abort } else { Outcome::Commit };
+        let outcome =
+            if round % 3 == 0 { TransactionResult::Abort } else { TransactionResult::Commit };
         transact(&life, &mut producers[round % 4], 2 * round, outcome).await;
     }
     settled(&life, &mut producers).await;
-    let mut open = Producer::begin(&life, "open", V1).await;
+    let mut open = Producer::init(&life, "open", V1).await;
     open.add(&life, &[("t", 0)]).await;
     open.send_keyed(&life, "k0", "1000").await;
     let mut checkpoints = node.faults.cleaner_checkpoints.subscribe();
@@ -225,24 +234,24 @@ async fn the_cleaner_changes_nothing_of_what_the_coordinator_of_transactions_kno
     let mut life = after_crash(&node, life).await;
     for producer in &producers {
         let described = describe(&life, producer.id.as_str()).await;
-        assert_eq!(described.producer, producer.me, "{}", producer.id);
+        assert_eq!(described.producer, producer.identity, "{}", producer.id);
         assert!(described.partitions.is_empty());
         assert_eq!(described.state, TransactionState::Empty);
     }
     let described = describe(&life, "open").await;
     assert_eq!((described.state, described.partitions.len()), (TransactionState::Ongoing, 1));
-    open.end(&life, Outcome::Commit).await;
-    let mut known: BTreeSet<_> = producers.iter().map(|producer| producer.me.id).collect();
-    known.insert(open.me.id);
+    open.end(&life, TransactionResult::Commit).await;
+    let mut known: BTreeSet<_> = producers.iter().map(|producer| producer.identity.id).collect();
+    known.insert(open.identity.id);
     assert_eq!(known.len(), 5, "every transactional id has a producer id of its own");
     for producer in &mut producers {
-        let next = Producer::begin(&life, producer.id.as_str(), producer.version).await;
-        assert_eq!(next.me.id, producer.me.id);
-        assert!(next.me.epoch > producer.me.epoch, "the old epoch is fenced");
+        let next = Producer::init(&life, producer.id.as_str(), producer.version).await;
+        assert_eq!(next.identity.id, producer.identity.id);
+        assert!(next.identity.epoch > producer.identity.epoch, "the old epoch is fenced");
         *producer = next;
     }
     life = after_stop(&node, life).await;
-    let new = Producer::begin(&life, "new", V2).await;
-    assert!(!known.contains(&new.me.id), "no producer id is given twice");
+    let new = Producer::init(&life, "new", V2).await;
+    assert!(!known.contains(&new.identity.id), "no producer id is given twice");
     life.stop().await;
 }

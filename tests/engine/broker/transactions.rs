@@ -10,18 +10,20 @@ use highwater::broker::{
 use highwater::coordinator::transactions::TransactionError;
 use highwater::env::ManualClock;
 use highwater::log::{AppendError, Isolation};
-use highwater::types::{Marker, Offset, Outcome, Timestamp, TransactionVersion};
+use highwater::types::{
+    Offset, Timestamp, TransactionMarker, TransactionResult, TransactionVersion,
+};
 
 use TransactionVersion::{V1, V2};
 
-use crate::support::broker::{Life, Node, now, only};
+use crate::support::broker::{BrokerRun, Node, now, only};
 use crate::support::transactions::{Producer, partition};
 
 const OS: (&str, &str) = ("highwater.durability", "os");
 
 /// Starts a broker with the single-partition topic `t` and a transactional producer that can write
 /// to it.
-async fn begun(version: TransactionVersion) -> (Node, Life, Producer) {
+async fn begun(version: TransactionVersion) -> (Node, BrokerRun, Producer) {
     let node = Node::new();
     let life = node.start();
     life.create("t", 1, &[]);
@@ -30,8 +32,8 @@ async fn begun(version: TransactionVersion) -> (Node, Life, Producer) {
 }
 
 /// Initializes a producer and, in version 1, adds `t-0` to its transaction.
-async fn joined(life: &Life, version: TransactionVersion) -> Producer {
-    let producer = Producer::begin(life, "x", version).await;
+async fn joined(life: &BrokerRun, version: TransactionVersion) -> Producer {
+    let producer = Producer::init(life, "x", version).await;
     if version == V1 {
         producer.add(life, &[("t", 0)]).await;
     }
@@ -39,12 +41,12 @@ async fn joined(life: &Life, version: TransactionVersion) -> Producer {
 }
 
 /// Waits until a `read_committed` fetch at `from` returns data.
-async fn committed(life: &Life, topic: &str, from: i64) -> Fetched {
+async fn committed(life: &BrokerRun, topic: &str, from: i64) -> Fetched {
     let asked = life.fetch_of(topic, 0, from);
     only(life.fetch_as(Isolation::ReadCommitted, asked, Some(1)).finish().await).unwrap()
 }
 
-async fn stable_end(life: &Life, topic: &str) -> i64 {
+async fn stable_end(life: &BrokerRun, topic: &str) -> i64 {
     let listed = life.list_as(Isolation::ReadCommitted, topic, OffsetQuery::Latest);
     only(listed.finish().await).unwrap().offset.get()
 }
@@ -54,7 +56,7 @@ async fn in_version_1_a_partition_must_have_been_added() {
     let node = Node::new();
     let life = node.start();
     life.create("t", 2, &[]);
-    let mut producer = Producer::begin(&life, "x", V1).await;
+    let mut producer = Producer::init(&life, "x", V1).await;
     let refused = producer.send(&life).await;
     assert!(matches!(refused, Err(ProduceError::Transaction(_))), "{refused:?}");
     producer.add(&life, &[("t", 0)]).await;
@@ -64,7 +66,7 @@ async fn in_version_1_a_partition_must_have_been_added() {
         matches!(other, Err(ProduceError::Transaction(TransactionError::Abortable))),
         "{other:?}"
     );
-    producer.end(&life, Outcome::Commit).await;
+    producer.end(&life, TransactionResult::Commit).await;
     assert_eq!(committed(&life, "t", 0).await.last_stable_offset, Offset::new(2));
     let late = producer.send(&life).await;
     assert!(matches!(late, Err(ProduceError::Transaction(_))), "{late:?}");
@@ -77,7 +79,12 @@ async fn in_version_2_writing_adds_the_partition_and_the_next_transaction_needs_
     for round in 0..20 {
         assert_eq!(producer.send(&life).await.unwrap().base_offset, Offset::new(3 * round));
         producer.send(&life).await.unwrap();
-        producer.end(&life, if round % 2 == 0 { Outcome::Commit } else { Outcome::Abort }).await;
+        producer
+            .end(
+                &life,
+                if round % 2 == 0 { TransactionResult::Commit } else { TransactionResult::Abort },
+            )
+            .await;
     }
     let last = committed(&life, "t", 59).await;
     assert_eq!(last.last_stable_offset, Offset::new(60));
@@ -94,13 +101,13 @@ async fn a_request_joins_each_of_its_partitions() {
     let life = node.start();
     life.create("t", 3, &[]);
     life.create("u", 1, &[]);
-    let mut producer = Producer::begin(&life, "x", V1).await;
+    let mut producer = Producer::init(&life, "x", V1).await;
     producer.add(&life, &[("t", 0), ("u", 0)]).await;
     let sent = producer.produce(&life, &[("t", 0), ("t", 2), ("u", 0), ("gone", 0)]).finish().await;
     assert!(sent[0].is_ok() && sent[2].is_ok(), "{sent:?}");
     assert!(matches!(sent[1], Err(ProduceError::Transaction(TransactionError::Abortable))));
     assert!(matches!(sent[3], Err(ProduceError::UnknownPartition)));
-    producer.end(&life, Outcome::Abort).await;
+    producer.end(&life, TransactionResult::Abort).await;
     for topic in ["t", "u"] {
         committed(&life, topic, 1).await;
         assert_eq!(stable_end(&life, topic).await, 2);
@@ -113,12 +120,12 @@ async fn consumers_that_wait_for_a_transaction_are_woken_by_its_end() {
     let node = Node::new();
     let life = node.start();
     life.create("t", 1, &[OS]);
-    let mut producer = Producer::begin(&life, "x", V2).await;
+    let mut producer = Producer::init(&life, "x", V2).await;
     producer.send(&life).await.unwrap();
     life.send_value("t", "held back").await;
     assert_eq!(stable_end(&life, "t").await, 0);
     let waiting = committed(&life, "t", 0);
-    let (fetched, ()) = tokio::join!(waiting, producer.end(&life, Outcome::Commit));
+    let (fetched, ()) = tokio::join!(waiting, producer.end(&life, TransactionResult::Commit));
     assert_eq!(fetched.last_stable_offset, Offset::new(3));
     life.stop().await;
 }
@@ -128,7 +135,7 @@ async fn the_records_of_a_transaction_are_not_shown_before_its_marker_is_durable
     let (node, life, mut producer) = begun(V1).await;
     producer.send(&life).await.unwrap();
     node.faults.hold_syncs();
-    let marker = marker(&producer, Outcome::Commit, 0);
+    let marker = marker(&producer, TransactionResult::Commit, 0);
     let asked = vec![WriteMarker { marker, partitions: vec![partition("t", 0)] }];
     let written = tokio::spawn(life.broker.write_transaction_markers(asked));
     let ends = loop {
@@ -148,8 +155,17 @@ async fn the_records_of_a_transaction_are_not_shown_before_its_marker_is_durable
     life.stop().await;
 }
 
-fn marker(producer: &Producer, outcome: Outcome, coordinator_epoch: i32) -> Marker {
-    Marker { producer: producer.me, outcome, coordinator_epoch, version: producer.version }
+fn marker(
+    producer: &Producer,
+    outcome: TransactionResult,
+    coordinator_epoch: i32,
+) -> TransactionMarker {
+    TransactionMarker {
+        producer: producer.identity,
+        outcome,
+        coordinator_epoch,
+        version: producer.version,
+    }
 }
 
 #[tokio::test]
@@ -159,7 +175,7 @@ async fn a_deleted_topic_does_not_keep_a_transaction_from_ending() {
     let sent = producer.produce(&life, &[("gone", 0), ("t", 0)]).finish().await;
     assert!(sent.iter().all(Result::is_ok), "{sent:?}");
     life.delete("gone");
-    producer.end(&life, Outcome::Commit).await;
+    producer.end(&life, TransactionResult::Commit).await;
     committed(&life, "t", 0).await;
     producer.send(&life).await.expect("the next transaction can begin");
     life.stop().await;
@@ -169,7 +185,7 @@ async fn a_deleted_topic_does_not_keep_a_transaction_from_ending() {
 async fn what_was_prepared_ends_in_the_next_life() {
     let (node, life, mut producer) = begun(V2).await;
     producer.send(&life).await.unwrap();
-    producer.end(&life, Outcome::Abort).await;
+    producer.end(&life, TransactionResult::Abort).await;
     // The markers may or may not have been written.
     life.crash().await;
     let life = node.start();
@@ -177,7 +193,7 @@ async fn what_was_prepared_ends_in_the_next_life() {
     assert_eq!(committed(&life, "t", 0).await.aborted.unwrap().len(), 1);
     let mut again = joined(&life, V2).await;
     again.send(&life).await.unwrap();
-    again.end(&life, Outcome::Commit).await;
+    again.end(&life, TransactionResult::Commit).await;
     life.stop().await;
 }
 
@@ -190,7 +206,7 @@ async fn an_open_transaction_holds_consumers_back_in_the_next_life_too() {
     let life = node.start();
     assert_eq!(stable_end(&life, "t").await, 0);
     producer.send(&life).await.expect("the transaction continues");
-    producer.end(&life, Outcome::Commit).await;
+    producer.end(&life, TransactionResult::Commit).await;
     committed(&life, "t", 1).await;
     assert_eq!(stable_end(&life, "t").await, 4);
     life.stop().await;
@@ -202,13 +218,16 @@ async fn a_transaction_that_nobody_knows_of_is_found_and_ended_by_an_admin() {
     let life = node.start();
     life.create("t", 1, &[]);
     life.set_for_all_brokers("transaction.partition.verification.enable", "false");
-    let mut producer = Producer::begin(&life, "x", V1).await;
+    let mut producer = Producer::init(&life, "x", V1).await;
     producer.send(&life).await.expect("verification is disabled");
     let known = |index| life.broker.describe_producers(life.find("t", index));
     let open = known(0).unwrap()[0];
-    assert_eq!((open.id, open.transaction_start), (producer.me.id, Some(Offset::ZERO)));
+    assert_eq!((open.id, open.transaction_start), (producer.identity.id, Some(Offset::ZERO)));
     assert!(known(7).is_err());
-    let zombie = Marker { coordinator_epoch: -2, ..marker(&producer, Outcome::Abort, 0) };
+    let zombie = TransactionMarker {
+        coordinator_epoch: -2,
+        ..marker(&producer, TransactionResult::Abort, 0)
+    };
     let partitions = vec![partition("t", 0), partition("gone", 0)];
     let end = |marker| vec![WriteMarker { marker, partitions: partitions.clone() }];
     let verdicts = life.broker.write_transaction_markers(end(zombie)).await;
@@ -218,7 +237,7 @@ async fn a_transaction_that_nobody_knows_of_is_found_and_ended_by_an_admin() {
         panic!("{verdicts:?}");
     };
     assert!(matches!(refusal, AppendError::CoordinatorFenced(_)), "{refusal}");
-    let abort = marker(&producer, Outcome::Abort, 0);
+    let abort = marker(&producer, TransactionResult::Abort, 0);
     assert!(life.broker.write_transaction_markers(end(abort)).await[0][0].is_ok());
     assert_eq!(stable_end(&life, "t").await, 2);
     life.set_for_all_brokers("transaction.partition.verification.enable", "true");
@@ -241,7 +260,7 @@ async fn a_transaction_that_should_have_ended_long_ago_is_counted_until_it_ends(
         producer.send(&life).await.unwrap();
         life.send_value("t", "held back").await;
         assert_eq!(life.broker.partitions_with_late_transactions(), late);
-        producer.end(&life, Outcome::Commit).await;
+        producer.end(&life, TransactionResult::Commit).await;
         committed(&life, "t", 1).await;
         assert_eq!(life.broker.partitions_with_late_transactions(), 0);
         life.stop().await;
@@ -255,7 +274,7 @@ async fn a_marker_that_the_disk_does_not_take_is_refused_and_ends_nothing() {
     let (node, life, mut producer) = begun(V1).await;
     producer.send(&life).await.unwrap();
     let end = || {
-        let marker = marker(&producer, Outcome::Commit, 0);
+        let marker = marker(&producer, TransactionResult::Commit, 0);
         vec![WriteMarker { marker, partitions: vec![partition("t", 0)] }]
     };
     node.faults.sync_fails.store(true, Ordering::SeqCst);
@@ -281,18 +300,18 @@ async fn a_fenced_producer_writes_nothing() {
     for version in [V1, V2] {
         let mut first = joined(&life, version).await;
         first.send(&life).await.unwrap();
-        let mut second = Producer::begin(&life, "x", version).await;
+        let mut second = Producer::init(&life, "x", version).await;
         let refused = first.send(&life).await;
         assert!(refused.is_err(), "{refused:?}");
         assert_eq!(
-            first.try_end(&life, Outcome::Commit).await,
+            first.try_end(&life, TransactionResult::Commit).await,
             Err(TransactionError::ProducerFenced)
         );
         if version == V1 {
             second.add(&life, &[("t", 0)]).await;
         }
         second.send(&life).await.unwrap();
-        second.end(&life, Outcome::Commit).await;
+        second.end(&life, TransactionResult::Commit).await;
     }
     life.stop().await;
 }

@@ -12,7 +12,7 @@ use highwater::log::builder::{BatchBuilder, BatchTemplate};
 use highwater::types::Timestamp;
 
 use super::panics;
-use crate::support::broker::{Life, Node};
+use crate::support::broker::{BrokerRun, Node};
 use crate::support::faulty_files::Faults;
 use crate::support::simulated_disk::SimulatedDisk;
 use crate::support::tier;
@@ -67,7 +67,7 @@ async fn live(node: &Node, disk: &SimulatedDisk) -> BTreeMap<usize, i64> {
 
 /// Reads all records. Asserts that each value is at its offset and that no key is older than
 /// acknowledged.
-async fn look(life: &Life, told: &BTreeMap<usize, i64>, when: &str) -> Vec<(i64, String)> {
+async fn look(life: &BrokerRun, told: &BTreeMap<usize, i64>, when: &str) -> Vec<(i64, String)> {
     let values = life.values("t", 0, 0).await;
     let mut newest = BTreeMap::new();
     for (offset, value) in &values {
@@ -84,7 +84,7 @@ async fn look(life: &Life, told: &BTreeMap<usize, i64>, when: &str) -> Vec<(i64,
 }
 
 /// Whether the topic exists, which it must if a record was acknowledged.
-fn is_there(life: &Life, told: &BTreeMap<usize, i64>) -> bool {
+fn is_there(life: &BrokerRun, told: &BTreeMap<usize, i64>) -> bool {
     let image = life.broker.metadata.image();
     assert!(told.is_empty() || image.topic("t").is_some(), "the topic is gone");
     image.topic("t").is_some()
@@ -112,7 +112,7 @@ async fn at_any_step_of_a_cleaning_a_power_cut_takes_nothing_and_gaps_are_no_los
     let panics = panics::watch();
     for at in (0..).step_by(tier::sweep_stride()) {
         let (disk, clock) = (SimulatedDisk::new(), Arc::new(ManualClock::new(BEGIN)));
-        let mut node = Node { settings: settings(), ..Node::on(&disk, &clock) };
+        let mut node = Node { settings: settings(), ..Node::on_simulated_disk(&disk, &clock) };
         disk.cut_power_at(at);
         let told = live(&node, &disk).await;
         if disk.has_power() {
@@ -121,7 +121,7 @@ async fn at_any_step_of_a_cleaning_a_power_cut_takes_nothing_and_gaps_are_no_los
             return;
         }
         let when = format!("power cut at change {at}");
-        let left = disk.when_power_went(at as u64).expect("the power was cut");
+        let left = disk.after_power_cut(at as u64).expect("the power was cut");
         node.faults = Arc::new(Faults::of(Arc::new(left)));
         check(&node, &told, &when).await;
         panics.assert_quiet(&when);

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use highwater::broker::{Acks, OffsetQuery, ProduceError};
 use highwater::env::{Clock, ManualClock};
 use highwater::log::Isolation;
-use highwater::types::{Outcome, TransactionVersion};
+use highwater::types::{TransactionResult, TransactionVersion};
 
 use crate::support::batches::{Sender, batch};
-use crate::support::broker::{Life, Node, PASS_MS, only};
+use crate::support::broker::{BrokerRun, Node, RETENTION_CHECK_MS, only};
 use crate::support::transactions::Producer;
 
 const HOUR_MS: i64 = 3_600_000;
@@ -18,21 +18,21 @@ const EXPIRY_PASS_MS: i64 = 600_000;
 const STEPS: [i64; 2] = [6 * HOUR_MS, -6 * HOUR_MS];
 
 /// Starts a broker with one record in topic `t`.
-async fn started(configs: &[(&str, &str)]) -> (Node, Arc<ManualClock>, Life) {
-    let (node, clock) = Node::in_frozen_time();
+async fn started(configs: &[(&str, &str)]) -> (Node, Arc<ManualClock>, BrokerRun) {
+    let (node, clock) = Node::with_manual_clock();
     let life = node.start();
     life.create("t", 1, configs);
     life.send_value("t", "first").await;
     (node, clock, life)
 }
 
-async fn offset(life: &Life, query: OffsetQuery) -> i64 {
+async fn offset(life: &BrokerRun, query: OffsetQuery) -> i64 {
     only(life.list("t", query).finish().await).unwrap().offset.get()
 }
 
 /// Runs a retention check. The probe record waits out any sync that retention depends on.
-async fn pass(life: &Life, clock: &ManualClock) {
-    clock.advance_ms(PASS_MS);
+async fn pass(life: &BrokerRun, clock: &ManualClock) {
+    clock.advance_ms(RETENTION_CHECK_MS);
     life.broker.run_due_jobs();
     life.send_value("probe", "synced").await;
     life.broker.run_due_jobs();
@@ -137,11 +137,11 @@ async fn an_idle_producer_is_known_as_long_as_the_wall_clock_says() {
 async fn an_open_transaction_is_not_cut_short_and_commits() {
     for step in STEPS {
         let (_node, clock, life) = started(&[]).await;
-        let mut producer = Producer::begin(&life, "p", TransactionVersion::V2).await;
+        let mut producer = Producer::init(&life, "p", TransactionVersion::V2).await;
         producer.send_at(&life, clock.wall().get()).await;
         clock.step_wall_ms(step);
         life.broker.run_due_jobs();
-        producer.end(&life, Outcome::Commit).await;
+        producer.end(&life, TransactionResult::Commit).await;
         let asked = life.fetch_of("t", 0, 0);
         let fetched = only(life.fetch_as(Isolation::ReadCommitted, asked, None).finish().await);
         assert_eq!(fetched.unwrap().aborted, Some(Vec::new()), "{step}");

@@ -15,7 +15,7 @@ use highwater::broker::{Acks, FetchError, OffsetQuery};
 use highwater::coordinator::groups::{GroupCommand, GroupReply};
 use highwater::env::{FileSystem, OpenMode};
 use highwater::log::{Isolation, scan};
-use highwater::types::{Outcome, TransactionVersion};
+use highwater::types::{TransactionResult, TransactionVersion};
 use kafka_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
@@ -23,7 +23,7 @@ use kafka_protocol::messages::offset_fetch_request::{
 use super::captured_log;
 use super::panics;
 use crate::support::batches::batch;
-use crate::support::broker::{Life, Node, now, only, values_in};
+use crate::support::broker::{BrokerRun, Node, now, only, values_in};
 use crate::support::faulty_files::Faults;
 use crate::support::group_requests::{call, commit_request, offset_of, text};
 use crate::support::isolation::is_isolated;
@@ -138,7 +138,7 @@ struct Consumed {
 }
 
 impl Served {
-    async fn of(life: &Life) -> Self {
+    async fn of(life: &BrokerRun) -> Self {
         let mut topics = BTreeMap::new();
         for topic in ["t", "other"] {
             topics.insert(topic, consume(life, topic).await);
@@ -167,7 +167,7 @@ impl Served {
 }
 
 /// Reads a partition from its log start offset until no more batches are returned.
-async fn consume(life: &Life, topic: &str) -> Result<Consumed, FetchError> {
+async fn consume(life: &BrokerRun, topic: &str) -> Result<Consumed, FetchError> {
     let mut consumed = Consumed::default();
     let mut from = 0;
     loop {
@@ -198,12 +198,12 @@ async fn consume(life: &Life, topic: &str) -> Result<Consumed, FetchError> {
     }
 }
 
-async fn start_of(life: &Life, topic: &str) -> i64 {
+async fn start_of(life: &BrokerRun, topic: &str) -> i64 {
     only(life.list(topic, OffsetQuery::Earliest).finish().await)
         .map_or(0, |listed| listed.offset.get())
 }
 
-async fn committed(life: &Life) -> Option<i64> {
+async fn committed(life: &BrokerRun) -> Option<i64> {
     let topic = OffsetFetchRequestTopics::default()
         .with_name(text("other").into())
         .with_partition_indexes(vec![0]);
@@ -227,8 +227,8 @@ async fn filled(node: &mut Node) -> SimulatedDisk {
     for topic in ["t", "other"] {
         life.create(topic, 1, &[SEGMENTS]);
     }
-    let mut producer = Producer::begin(&life, "p", TransactionVersion::V2).await;
-    for outcome in [Outcome::Abort, Outcome::Commit, Outcome::Abort] {
+    let mut producer = Producer::init(&life, "p", TransactionVersion::V2).await;
+    for outcome in [TransactionResult::Abort, TransactionResult::Commit, TransactionResult::Abort] {
         for _ in 0..2 {
             producer.send(&life).await.unwrap();
         }
@@ -307,7 +307,7 @@ impl Case<'_> {
     /// Starts a broker on the damaged disk, checks it, and returns a summary of the outcome.
     async fn try_out(&mut self, node: &Node, whole: &Served) -> String {
         captured_log::forget();
-        let life = match node.begin() {
+        let life = match node.try_open() {
             Ok(life) => life,
             Err(error) => return self.refused(&error.to_string()),
         };
@@ -351,7 +351,7 @@ impl Case<'_> {
     }
 
     /// Checks that a new topic and the undamaged topics accept writes.
-    async fn go_on(&mut self, life: &Life) {
+    async fn go_on(&mut self, life: &BrokerRun) {
         life.create("new", 1, &[]);
         life.send_value("new", "as if nothing had happened").await;
         for topic in ["t", "other"] {

@@ -11,10 +11,10 @@ use highwater::types::{PartitionIndex, Timestamp, TopicName, TopicPartition};
 
 use super::panics;
 use crate::support::batches::{Sender, batch};
-use crate::support::broker::{Life, NODE, Node};
+use crate::support::broker::{BrokerRun, NODE, Node};
 use crate::support::data_directories::DataDirectories;
 use crate::support::faulty_files::Faults;
-use crate::support::simulated_disk::{Fault, SimulatedDisk, Touch};
+use crate::support::simulated_disk::{DiskOp, Fault, SimulatedDisk};
 use crate::support::tier;
 
 const BEGIN: Timestamp = Timestamp::new(1_700_000_000_000);
@@ -38,7 +38,7 @@ fn name() -> TopicPartition {
     TopicPartition { topic: TopicName::new("t").unwrap(), partition: PartitionIndex::new(0) }
 }
 
-fn opened(life: &Life) -> Arc<Partition> {
+fn opened(life: &BrokerRun) -> Arc<Partition> {
     match life.find("t", 0) {
         Lookup::Open(partition) => partition,
         Lookup::Closed(closed) => closed.open().unwrap(),
@@ -46,7 +46,7 @@ fn opened(life: &Life) -> Arc<Partition> {
     }
 }
 
-async fn move_ended(life: &Life) {
+async fn move_ended(life: &BrokerRun) {
     let broker = Arc::clone(&life.broker);
     tokio::task::spawn_blocking(move || broker.moves.wait_for(&name())).await.unwrap();
 }
@@ -56,7 +56,7 @@ async fn move_ended(life: &Life) {
 fn directories(node: &Node) -> (Vec<PathBuf>, Vec<String>) {
     let (mut current, mut others) = (Vec::new(), Vec::new());
     for path in node.paths() {
-        for entry in node.faults.below().list(&path).unwrap() {
+        for entry in node.faults.inner().list(&path).unwrap() {
             if entry.name == "t-0" {
                 current.push(path.clone());
             } else if let Some(kind) = entry.name.strip_prefix("t-0.") {
@@ -90,7 +90,12 @@ async fn live(node: &Node, disk: &SimulatedDisk, cut_at: usize) -> (BTreeMap<i64
     (told, to)
 }
 
-async fn send(life: &Life, disk: &SimulatedDisk, sequence: i32, told: &mut BTreeMap<i64, i32>) {
+async fn send(
+    life: &BrokerRun,
+    disk: &SimulatedDisk,
+    sequence: i32,
+    told: &mut BTreeMap<i64, i32>,
+) {
     let sent = life.send("t", 0, Acks::All, &sequenced(sequence)).await.unwrap();
     if disk.has_power() {
         told.insert(sent.base_offset.get(), sequence);
@@ -122,7 +127,7 @@ async fn check(node: &Node, told: &BTreeMap<i64, i32>, when: &str) -> PathBuf {
 }
 
 /// Returns the directory that the metadata assigns to the partition.
-fn named(life: &Life) -> PathBuf {
+fn named(life: &BrokerRun) -> PathBuf {
     let image = life.broker.metadata.image();
     let id = image.topic("t").unwrap().partitions[0].directory_of(NODE).unwrap();
     let mut all = life.broker.partitions.directories().iter();
@@ -136,7 +141,7 @@ async fn a_power_cut_at_any_step_of_a_move_leaves_one_whole_partition() {
     for at in (0..).step_by(tier::sweep_stride()) {
         let (disk, clock) = (SimulatedDisk::new(), Arc::new(ManualClock::new(BEGIN)));
         let directories = DataDirectories::several(2);
-        let mut node = Node { directories, ..Node::on(&disk, &clock) };
+        let mut node = Node { directories, ..Node::on_simulated_disk(&disk, &clock) };
         let (told, to) = live(&node, &disk, at).await;
         if disk.has_power() {
             println!("{at} changes; the partition was found in the new place or not: {places:?}");
@@ -146,7 +151,7 @@ async fn a_power_cut_at_any_step_of_a_move_leaves_one_whole_partition() {
         }
         for crash in 0..CRASHES {
             let when = format!("power cut at change {at}, crash {crash}");
-            let left = disk.when_power_went(at as u64 * 31 + crash).expect("the power was cut");
+            let left = disk.after_power_cut(at as u64 * 31 + crash).expect("the power was cut");
             node.faults = Arc::new(Faults::of(Arc::new(left)));
             let place: &Path = &check(&node, &told, &when).await;
             *places.entry(place == to).or_default() += 1;
@@ -159,21 +164,24 @@ async fn a_power_cut_at_any_step_of_a_move_leaves_one_whole_partition() {
 async fn a_lack_of_descriptors_or_space_at_any_step_of_a_move_takes_nothing_offline() {
     let panics = panics::watch();
     for (what, errno, lasting) in
-        [(Touch::Open, libc::EMFILE, true), (Touch::Change, libc::ENOSPC, false)]
+        [(DiskOp::Open, libc::EMFILE, true), (DiskOp::Change, libc::ENOSPC, false)]
     {
         for step in (0..).step_by(tier::sweep_stride()) {
             let (disk, clock) = (SimulatedDisk::new(), Arc::new(ManualClock::new(BEGIN)));
-            let node = Node { directories: DataDirectories::several(2), ..Node::on(&disk, &clock) };
+            let node = Node {
+                directories: DataDirectories::several(2),
+                ..Node::on_simulated_disk(&disk, &clock)
+            };
             let life = node.start();
             life.create("t", 1, &[]);
             let mut told = BTreeMap::new();
             send(&life, &disk, 0, &mut told).await;
             let (after, when) = (step, format!("error {errno} at step {step}"));
-            disk.break_at(Some(Fault { what, after, lasting, errno }));
+            disk.inject_fault(Some(Fault { op: what, after, persistent: lasting, errno }));
             _ = life.broker.move_partition(&name(), &node.paths()[1].to_string_lossy());
             move_ended(&life).await;
             let was_hit = disk.count(what) > after;
-            disk.break_at(None);
+            disk.inject_fault(None);
             assert!(!life.is_offline(), "{when}");
             send(&life, &disk, 1, &mut told).await;
             life.crash().await;

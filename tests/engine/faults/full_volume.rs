@@ -9,7 +9,7 @@ use highwater::log::AppendError;
 use tempfile::TempDir;
 
 use crate::support::batches::batch;
-use crate::support::broker::{Life, Node, now};
+use crate::support::broker::{BrokerRun, Node, now};
 use crate::support::isolation::current_test;
 
 /// Passes the mount point to the child process.
@@ -99,7 +99,7 @@ async fn start_without_room(node: &Node, volume: &Path) {
     let filler = volume.join("filler");
     let full = std::fs::write(&filler, vec![1; VOLUME_BYTES]);
     assert!(full.is_err(), "the volume is smaller than that");
-    match node.begin() {
+    match node.try_open() {
         Ok(life) => {
             assert_eq!(life.values("t", 0, 0).await.len(), 2);
             life.crash().await;
@@ -117,7 +117,7 @@ async fn start_without_room(node: &Node, volume: &Path) {
 }
 
 /// Produces until even a small record is rejected for lack of space.
-async fn fill(life: &Life, topic: &str) {
+async fn fill(life: &BrokerRun, topic: &str) {
     life.create(topic, 1, &[("segment.bytes", "2000000"), ("file.delete.delay.ms", "0")]);
     for bytes in [500_000, 20_000, 500] {
         let records = batch(&[(&vec![b'v'; bytes], now())], None);
@@ -129,7 +129,7 @@ async fn fill(life: &Life, topic: &str) {
     }
 }
 
-async fn is_taken(life: &Life, topic: &str, records: &[u8]) -> bool {
+async fn is_taken(life: &BrokerRun, topic: &str, records: &[u8]) -> bool {
     match life.send(topic, 0, Acks::All, records).await {
         Ok(_) => true,
         Err(ProduceError::Append(PartitionAppendError::Log(AppendError::NoRoom(_)))) => false,
@@ -138,7 +138,7 @@ async fn is_taken(life: &Life, topic: &str, records: &[u8]) -> bool {
 }
 
 /// Retries a produce until the deleted topic's files have been removed in the background.
-async fn sent_once_there_is_room(life: &Life) -> highwater::types::Offset {
+async fn sent_once_there_is_room(life: &BrokerRun) -> highwater::types::Offset {
     let records = batch(&[(b"again", now())], None);
     loop {
         match life.send("t", 0, Acks::All, &records).await {

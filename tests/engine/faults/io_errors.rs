@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::panics;
 use super::workload::Machine;
 use crate::support::faulty_files::Faults;
-use crate::support::simulated_disk::{Fault, Touch};
+use crate::support::simulated_disk::{DiskOp, Fault};
 use crate::support::tier;
 
 /// After a transient failure the broker must not assume that the write happened.
@@ -36,13 +36,18 @@ async fn fail_each(errno: i32, lasting: bool, first: usize) {
     let mut after = first;
     loop {
         let mut machine = Machine::new();
-        machine.disk.break_at(Some(Fault { what: Touch::Change, after, lasting, errno }));
+        machine.disk.inject_fault(Some(Fault {
+            op: DiskOp::Change,
+            after,
+            persistent: lasting,
+            errno,
+        }));
         let when = format!("error {errno} at change {after}, persistent: {lasting}");
-        if let Ok(life) = machine.node.begin() {
+        if let Ok(life) = machine.node.try_open() {
             machine.live(&life).await;
             life.stop().await;
         }
-        if machine.disk.count(Touch::Change) <= after {
+        if machine.disk.count(DiskOp::Change) <= after {
             break;
         }
         // Discard all unsynced data, including that of failed syncs.
@@ -68,15 +73,15 @@ async fn a_read_that_fails_harms_nothing_but_what_it_was_for() {
         let when = format!("read {after} fails");
         let disk = machine.disk.crashed(0);
         machine.node.faults = Arc::new(Faults::of(Arc::new(disk.clone())));
-        disk.break_at(Some(Fault { what: Touch::Read, after, lasting: false, errno }));
-        if let Ok(life) = machine.node.begin() {
+        disk.inject_fault(Some(Fault { op: DiskOp::Read, after, persistent: false, errno }));
+        if let Ok(life) = machine.node.try_open() {
             for topic in ["kept", "cut", "expiring", "gone"] {
                 let _ = life.read(topic, 0, 4).await;
             }
             life.crash().await;
         }
-        let reads = disk.count(Touch::Read);
-        disk.break_at(None);
+        let reads = disk.count(DiskOp::Read);
+        disk.inject_fault(None);
         machine.told.check(&machine.node, &machine.clock, &when).await;
         panics.assert_quiet(&when);
         if reads <= after {

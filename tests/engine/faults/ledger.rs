@@ -8,7 +8,7 @@ use highwater::broker::{Acks, Lookup, OffsetQuery};
 use highwater::env::ManualClock;
 
 use crate::support::batches::{Sender, batch};
-use crate::support::broker::{Life, Node, only};
+use crate::support::broker::{BrokerRun, Node, only};
 
 /// The topic and id of each idempotent producer. The first topic keeps all its records; those of
 /// the second soon expire.
@@ -54,7 +54,7 @@ pub fn record(topic: &str, value: &str, sequence: usize, timestamp: i64) -> Vec<
 impl Told {
     /// Starts the node, verifies it against the ledger, and stops it.
     pub async fn check(&self, node: &Node, clock: &ManualClock, when: &str) {
-        let life = node.begin().unwrap_or_else(|error| panic!("{when}: {error}"));
+        let life = node.try_open().unwrap_or_else(|error| panic!("{when}: {error}"));
         for (topic, incarnations) in &self.0 {
             check_topic(&life, topic, incarnations, when).await;
         }
@@ -73,7 +73,7 @@ impl Told {
     }
 
     /// Checks that the producer's last batch is detected as a duplicate at its original offset.
-    async fn check_producer(&self, life: &Life, topic: &str, when: &str) {
+    async fn check_producer(&self, life: &BrokerRun, topic: &str, when: &str) {
         let Some(one) = self.0.get(topic).and_then(|incarnations| incarnations.last()) else {
             return;
         };
@@ -92,13 +92,13 @@ impl Told {
 }
 
 /// Checks that a new topic can be created and written to.
-async fn goes_on(life: &Life, when: &str) {
+async fn goes_on(life: &BrokerRun, when: &str) {
     life.create("next", 1, &[]);
     let sent = life.send("next", 0, Acks::All, &record("next", "v", 0, 1_700_000_000_000)).await;
     assert_eq!(sent.expect(when).base_offset.get(), 0, "{when}");
 }
 
-async fn check_topic(life: &Life, topic: &str, incarnations: &[Incarnation], when: &str) {
+async fn check_topic(life: &BrokerRun, topic: &str, incarnations: &[Incarnation], when: &str) {
     let must_live = incarnations.iter().rposition(|one| one.told_created && !one.tried_delete);
     if matches!(life.find(topic, 0), Lookup::Unknown) {
         assert_eq!(must_live, None, "{when}: {topic} is gone");

@@ -38,7 +38,7 @@ async fn cut_at_each_of(share: usize) {
         for crash in 0..CRASHES {
             let when = format!("power cut at change {at}, crash {crash}");
             let seed = at as u64 * 31 + crash;
-            let left = machine.disk.when_power_went(seed).expect("the power was cut");
+            let left = machine.disk.after_power_cut(seed).expect("the power was cut");
             machine.node.faults = Arc::new(Faults::of(Arc::new(left)));
             machine.told.check(&machine.node, &machine.clock, &when).await;
             panics.assert_quiet(&when);

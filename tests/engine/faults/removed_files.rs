@@ -9,7 +9,7 @@ use highwater::observe::Phase;
 
 use super::panics;
 use crate::support::batches::batch;
-use crate::support::broker::{Life, Node, now};
+use crate::support::broker::{BrokerRun, Node, now};
 
 /// A log is checked this long after a write.
 const LOOK_MS: i64 = 10_000;
@@ -17,8 +17,8 @@ const LOOK_MS: i64 = 10_000;
 const CHECKPOINT_MS: i64 = 60_000;
 
 /// Starts a broker with one record each in the topics `t` and `other`.
-async fn started() -> (Node, Arc<ManualClock>, Life) {
-    let (node, clock) = Node::in_frozen_time();
+async fn started() -> (Node, Arc<ManualClock>, BrokerRun) {
+    let (node, clock) = Node::with_manual_clock();
     let life = node.start();
     for topic in ["t", "other"] {
         life.create(topic, 1, &[]);
@@ -27,7 +27,7 @@ async fn started() -> (Node, Arc<ManualClock>, Life) {
     (node, clock, life)
 }
 
-async fn is_refused(life: &Life, topic: &str) -> bool {
+async fn is_refused(life: &BrokerRun, topic: &str) -> bool {
     match life.send(topic, 0, Acks::All, &batch(&[(b"more", now())], None)).await {
         Ok(_) => false,
         Err(ProduceError::Append(PartitionAppendError::Offline)) => true,
@@ -36,7 +36,7 @@ async fn is_refused(life: &Life, topic: &str) -> bool {
 }
 
 /// Triggers log checks until the topic rejects appends.
-async fn looks_until_refused(life: &Life, clock: &ManualClock, topic: &str) {
+async fn looks_until_refused(life: &BrokerRun, clock: &ManualClock, topic: &str) {
     while !is_refused(life, topic).await {
         clock.advance_ms(LOOK_MS);
         life.broker.run_due_jobs();

@@ -3,8 +3,8 @@
 
 use super::panics;
 use super::workload::Machine;
-use crate::support::broker::Life;
-use crate::support::simulated_disk::{Fault, Touch};
+use crate::support::broker::BrokerRun;
+use crate::support::simulated_disk::{DiskOp, Fault};
 use crate::support::tier;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -13,11 +13,11 @@ async fn a_disk_that_is_full_at_any_byte_is_waited_for() {
     let mut limit = 0;
     loop {
         let mut machine = Machine::new();
-        machine.disk.limit(limit);
+        machine.disk.set_capacity(limit);
         let when = format!("full at {limit} bytes");
         let full = live_and_recover(&mut machine, &when, |machine| {
             let full = machine.disk.used_bytes() + 200 > limit;
-            machine.disk.limit(usize::MAX);
+            machine.disk.set_capacity(usize::MAX);
             full
         });
         if !full.await {
@@ -34,11 +34,11 @@ async fn descriptors_that_run_out_at_any_file_are_waited_for() {
     loop {
         let mut machine = Machine::new();
         let errno = libc::EMFILE;
-        machine.disk.break_at(Some(Fault { what: Touch::Open, after, lasting: true, errno }));
+        machine.disk.inject_fault(Some(Fault { op: DiskOp::Open, after, persistent: true, errno }));
         let when = format!("no descriptor from file {after} on");
         let hit = live_and_recover(&mut machine, &when, |machine| {
-            let hit = machine.disk.count(Touch::Open) > after;
-            machine.disk.break_at(None);
+            let hit = machine.disk.count(DiskOp::Open) > after;
+            machine.disk.inject_fault(None);
             hit
         });
         if !hit.await {
@@ -55,10 +55,10 @@ async fn a_stop_without_room_is_not_clean_and_loses_nothing() {
     let mut machine = Machine::new();
     let life = machine.node.start();
     machine.live(&life).await;
-    machine.disk.limit(machine.disk.used_bytes());
+    machine.disk.set_capacity(machine.disk.used_bytes());
     life.stop().await;
     assert!(machine.node.names(".kafka_cleanshutdown").is_empty());
-    machine.disk.limit(usize::MAX);
+    machine.disk.set_capacity(usize::MAX);
     machine.told.check(&machine.node, &machine.clock, "shutdown on a full disk").await;
 }
 
@@ -87,6 +87,6 @@ async fn live_and_recover(
     ran_out
 }
 
-fn try_start(machine: &Machine) -> Option<Life> {
-    machine.node.begin().ok()
+fn try_start(machine: &Machine) -> Option<BrokerRun> {
+    machine.node.try_open().ok()
 }

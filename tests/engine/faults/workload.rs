@@ -7,7 +7,7 @@ use highwater::metadata::{NewTopic, TopicRef};
 use highwater::types::{Offset, Timestamp, TopicName};
 
 use super::ledger::{Incarnation, SharedClock, Told, record, value};
-use crate::support::broker::{LONG, Life, NODE, Node, PASS_MS, only};
+use crate::support::broker::{BrokerRun, LONG_TIMEOUT, NODE, Node, RETENTION_CHECK_MS, only};
 use crate::support::simulated_disk::SimulatedDisk;
 
 const BEGIN: Timestamp = Timestamp::new(1_700_000_000_000);
@@ -26,12 +26,12 @@ pub struct Machine {
 impl Machine {
     pub fn new() -> Self {
         let (disk, clock) = (SimulatedDisk::new(), SharedClock::new(ManualClock::new(BEGIN)));
-        let node = Node::on(&disk, &clock);
+        let node = Node::on_simulated_disk(&disk, &clock);
         Self { disk, clock, node, told: Told::default() }
     }
 
     /// Runs the whole workload.
-    pub async fn live(&mut self, life: &Life) {
+    pub async fn live(&mut self, life: &BrokerRun) {
         self.create(life, "kept", &[SEGMENTS]);
         self.send(life, "kept", 5).await;
         self.create(life, "cut", &[SEGMENTS]);
@@ -64,7 +64,7 @@ impl Machine {
         (all.len() - 1, all.last_mut().expect("the topic was created"))
     }
 
-    fn create(&mut self, life: &Life, name: &'static str, configs: &[(&str, &str)]) {
+    fn create(&mut self, life: &BrokerRun, name: &'static str, configs: &[(&str, &str)]) {
         let topic = NewTopic {
             name: TopicName::new(name).unwrap(),
             partitions: vec![vec![NODE]],
@@ -80,7 +80,7 @@ impl Machine {
         self.told.0.entry(name).or_default().push(one);
     }
 
-    fn delete(&mut self, life: &Life, name: &'static str) {
+    fn delete(&mut self, life: &BrokerRun, name: &'static str) {
         self.incarnation(name).1.tried_delete = true;
         let topic = TopicRef::Name(TopicName::new(name).unwrap());
         let deleted = only(life.broker.metadata.delete_topics(vec![topic])).is_ok();
@@ -89,7 +89,7 @@ impl Machine {
         self.incarnation(name).1.told_deleted = told_deleted;
     }
 
-    async fn send(&mut self, life: &Life, topic: &'static str, count: usize) {
+    async fn send(&mut self, life: &BrokerRun, topic: &'static str, count: usize) {
         for _ in 0..count {
             let timestamp = BEGIN.get();
             let (incarnation, one) = self.incarnation(topic);
@@ -108,22 +108,22 @@ impl Machine {
         }
     }
 
-    async fn delete_records(&mut self, life: &Life, topic: &'static str, before: i64) {
+    async fn delete_records(&mut self, life: &BrokerRun, topic: &'static str, before: i64) {
         self.incarnation(topic).1.start_tried = before;
         let asked = DeleteRecords { partition: life.find(topic, 0), before: Offset::new(before) };
-        let deleted = only(life.broker.delete_records(vec![asked], LONG).finish().await);
+        let deleted = only(life.broker.delete_records(vec![asked], LONG_TIMEOUT).finish().await);
         if deleted.is_ok() && self.hears() {
             self.incarnation(topic).1.start_told = before;
         }
     }
 
     /// Runs retention, file removal and checkpoints.
-    fn pass(&mut self, life: &Life) {
+    fn pass(&mut self, life: &BrokerRun) {
         for topic in ["expiring", "expired"] {
             let one = self.incarnation(topic).1;
             one.start_tried = one.tried as i64;
         }
-        self.clock.advance_ms(PASS_MS);
+        self.clock.advance_ms(RETENTION_CHECK_MS);
         life.broker.run_due_jobs();
     }
 }

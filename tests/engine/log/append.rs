@@ -72,7 +72,7 @@ fn what_the_page_cache_holds_is_read_without_waiting_and_no_more() {
     for _ in 0..100 {
         log.append(&checked(&one(200, NOW.get())), EPOCH, NOW).unwrap();
     }
-    log.rest();
+    log.release_idle();
     let view = log.view();
     let all = limit(view.log_end, 1 << 20);
     let from = Offset::new(3);
@@ -208,7 +208,7 @@ fn sync_work_covers_everything_once() {
     assert_eq!((work.end, work.files.len(), work.directories.len()), (Offset::new(1), 1, 1));
     assert!(log.take_sync_work().is_none());
     assert_eq!(log.recovery_point(), Offset::ZERO);
-    log.synced(&work);
+    log.mark_synced(&work);
     assert_eq!(log.recovery_point(), Offset::new(1));
     for _ in 0..20 {
         log.append(&checked(&one(200, 1)), EPOCH, NOW).unwrap();
@@ -271,9 +271,9 @@ fn an_idle_log_gives_memory_and_files_back_and_goes_on() {
         log.append(&checked(&large), EPOCH, NOW).unwrap();
     }
     let work = log.take_sync_work().unwrap();
-    log.synced(&work);
+    log.mark_synced(&work);
     assert!(args.tail_pool.held_bytes() > 0);
-    log.rest();
+    log.release_idle();
     args.tail_pool.trim();
     assert_eq!(args.tail_pool.held_bytes(), 0);
     let view = log.view();

@@ -15,7 +15,7 @@ use highwater::env::{
 use highwater::log::batch::HEADER_LEN;
 use highwater::log::builder::{BatchBuilder, BatchTemplate};
 use highwater::log::compaction::{
-    CleanError, CleaningLimits, KeyMapLimits, Pace, Round, Standing, Stop, assess,
+    Cancelled, CleanError, CleanerState, CleaningLimits, KeyMapLimits, Round, Throttler, assess,
 };
 use highwater::log::compress::Compression;
 use highwater::log::reader::RecordReader;
@@ -42,8 +42,8 @@ const SLOT_BYTES: usize = 24;
 #[derive(Debug)]
 struct NoPace;
 
-impl Pace for NoPace {
-    fn go_on(&self, _bytes: u64) -> Result<(), Stop> {
+impl Throttler for NoPace {
+    fn go_on(&self, _bytes: u64) -> Result<(), Cancelled> {
         Ok(())
     }
 }
@@ -217,7 +217,7 @@ impl World {
         }
         let bytes = builder.build().expect("small");
         let epoch = LeaderEpoch::new(self.epoch);
-        let active_base = log.active_base();
+        let active_base = log.active_base_offset();
         let appended = log
             .append(&checked(&bytes), epoch, self.clock.wall())
             .unwrap_or_else(|error| panic!("seed {}: producer {producer:?}: {error}", self.seed));
@@ -238,7 +238,7 @@ impl World {
         let commit = self.below(2) == 0;
         let bytes = marker(producer as i64, 0, commit, self.now());
         let epoch = LeaderEpoch::new(self.epoch);
-        let active_base = log.active_base();
+        let active_base = log.active_base_offset();
         let appended = log.append(&checked(&bytes), epoch, self.clock.wall()).expect("fits");
         for (offset, record) in self.written.range_mut(first..) {
             if record.producer == Some(producer) && record.fate == Fate::Open {
@@ -252,7 +252,7 @@ impl World {
     /// Syncs after a roll. A hole left in a sealed segment by a power cut would be
     /// indistinguishable from cleaning.
     fn sync_sealed(&mut self, log: &mut Log, active_base: Offset) {
-        if log.active_base() != active_base {
+        if log.active_base_offset() != active_base {
             self.sync(log);
         }
     }
@@ -263,7 +263,7 @@ impl World {
         for directory in &work.directories {
             log.file_system().sync_dir(directory).expect("the disk works");
         }
-        log.synced(&work);
+        log.mark_synced(&work);
         self.synced = work.end;
     }
 
@@ -275,7 +275,8 @@ impl World {
     /// Runs one cleaning round as the broker does.
     fn clean(&mut self, log: &mut Log) -> Result<(), CleanError> {
         let settled = log.view().first_open.unwrap_or(self.synced).min(self.synced);
-        let standing = Standing { checkpoint: self.checkpoint, settled, now: self.clock.wall() };
+        let standing =
+            CleanerState { checkpoint: self.checkpoint, settled, now: self.clock.wall() };
         let assessment = assess(log.view(), &self.settings, &standing).expect("readable");
         if !assessment.is_due(&self.settings) {
             return Ok(());
@@ -551,7 +552,7 @@ fn gaps_that_the_cleaner_left_are_no_losses_under_another_policy() {
 fn cut_short(world: &mut World, log: &mut Log) -> bool {
     let settled = log.view().first_open.unwrap_or(world.synced);
     let (checkpoint, now) = (world.checkpoint, world.clock.wall());
-    let standing = Standing { checkpoint, settled, now };
+    let standing = CleanerState { checkpoint, settled, now };
     let assessment = assess(log.view(), &world.settings, &standing).expect("readable");
     assert!(assessment.is_due(&world.settings));
     let tried = world.written.range_mut(..assessment.range.to.get());
@@ -575,7 +576,7 @@ fn cut_short(world: &mut World, log: &mut Log) -> bool {
 #[test]
 fn a_cleaned_segment_is_as_old_as_the_last_one_it_was_made_of() {
     let (mut world, mut log) = dirty(0);
-    let sealed = log.active_base();
+    let sealed = log.active_base_offset();
     let mut ages = BTreeMap::new();
     for (number, base) in (1..).zip(log_files(&world.disk)) {
         let path = directory().join(format!("{base:020}.log"));
@@ -607,11 +608,11 @@ fn log_files(disk: &SimulatedDisk) -> impl Iterator<Item = i64> {
 #[test]
 fn a_checkpoint_outside_the_log_counts_for_nothing() {
     let (mut world, mut log) = dirty(0);
-    log.raise_log_start(Offset::new(7));
+    log.raise_log_start_offset(Offset::new(7));
     let end = log.view().log_end.get();
     let dirty_from = |checkpoint: i64| {
         let checkpoint = Some(Offset::new(checkpoint));
-        let standing = Standing { checkpoint, settled: world.synced, now: world.clock.wall() };
+        let standing = CleanerState { checkpoint, settled: world.synced, now: world.clock.wall() };
         let assessment = assess(log.view(), &world.settings, &standing).expect("readable");
         (assessment.range.from.get(), assessment.checkpoint_invalid)
     };

@@ -8,7 +8,9 @@ use highwater::config::{CleanupPolicy, TopicSettings};
 use highwater::env::{ByteBudget, FileSystem, OpenMode, Random, SeededRandom};
 use highwater::log::Isolation::{ReadCommitted, ReadUncommitted};
 use highwater::log::builder::{BatchBuilder, BatchTemplate};
-use highwater::log::compaction::{CleaningLimits, DirtyRange, KeyMapLimits, Pace, Round, Stop};
+use highwater::log::compaction::{
+    Cancelled, CleaningLimits, DirtyRange, KeyMapLimits, Round, Throttler,
+};
 use highwater::log::{Log, OpenLog};
 use highwater::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
@@ -24,8 +26,8 @@ const MAP_BYTES: usize = 1 << 20;
 #[derive(Debug, Default)]
 struct Moved(Cell<u64>);
 
-impl Pace for Moved {
-    fn go_on(&self, bytes: u64) -> Result<(), Stop> {
+impl Throttler for Moved {
+    fn go_on(&self, bytes: u64) -> Result<(), Cancelled> {
         self.0.set(self.0.get() + bytes);
         Ok(())
     }
@@ -85,7 +87,7 @@ impl Keyed {
     /// Cleans from `from` up to the active segment. Returns the number of rounds and the bytes of
     /// I/O.
     fn clean(&mut self, mut from: Offset) -> (usize, u64) {
-        let (to, pace, mut rounds) = (self.log.active_base(), Moved::default(), 0);
+        let (to, pace, mut rounds) = (self.log.active_base_offset(), Moved::default(), 0);
         let keys = KeyMapLimits { bytes_max: MAP_BYTES, load_factor: 0.9 };
         let limits = CleaningLimits { keys, buffer_bytes: 64 << 10 };
         let budget = ByteBudget::new(MAP_BYTES * 8 / 5);
@@ -121,7 +123,7 @@ fn keys_that_do_not_fit_the_map_are_cleaned_in_one_round_and_a_few_passes() {
     keyed.write(&random_keys(10_000, 200_000));
     keyed.seal();
     keyed.clean(Offset::ZERO);
-    let clean_end = keyed.log.active_base();
+    let clean_end = keyed.log.active_base_offset();
     keyed.write(&random_keys(100_000, 200_000));
     keyed.seal();
     let log_bytes = keyed.log.view().size_bytes();

@@ -90,7 +90,7 @@ impl World {
             }
             18 => {
                 let to = below(&self.random, log.view().log_end.get() as usize + 1);
-                log.raise_log_start(Offset::new(to as i64).min(self.synced));
+                log.raise_log_start_offset(Offset::new(to as i64).min(self.synced));
             }
             _ => self.checkpoint(log),
         }
@@ -145,7 +145,7 @@ impl World {
         for directory in &work.directories {
             self.files(log).sync_dir(directory).expect("the disk works");
         }
-        log.synced(&work);
+        log.mark_synced(&work);
         self.synced = work.end;
     }
 
@@ -159,7 +159,7 @@ impl World {
         for directory in &work.directories {
             self.files(log).sync_dir(directory).expect("the disk works");
         }
-        log.synced(&work);
+        log.mark_synced(&work);
         self.synced = work.end;
     }
 
@@ -298,7 +298,7 @@ fn a_recovery_from_the_midst_of_a_segment_finds_what_one_from_its_beginning_woul
                 world.step(&mut log, epoch);
                 if step % 3 == 0 {
                     world.checkpoint(&mut log);
-                    log.rest();
+                    log.release_idle();
                 }
             }
             world.deleted_to = world.deleted_to.max(log.view().log_start);
@@ -331,7 +331,7 @@ fn kills_stops_and_power_cuts_in_any_order_leave_nothing_stale() {
                 _ => {
                     disk.cut_power_at(below(&world.random, 16));
                     log.close().expect("the disk works");
-                    if let Some(left) = disk.when_power_went(world.random.next_u64()) {
+                    if let Some(left) = disk.after_power_cut(world.random.next_u64()) {
                         disk = left;
                         continue;
                     }
@@ -352,7 +352,7 @@ fn a_full_disk_refuses_appends_and_nothing_else() {
         let mut log =
             Log::open(args(&disk, 1, StartMode::Clean, Offset::ZERO)).expect("the disk works");
         let mut kept = Vec::new();
-        disk.limit(limit_bytes);
+        disk.set_capacity(limit_bytes);
         let mut refused = 0;
         for round in 0..40 {
             let bytes = one(200, NOW.get() + round);
@@ -363,7 +363,7 @@ fn a_full_disk_refuses_appends_and_nothing_else() {
             }
             // Free some space from time to time.
             if refused > 3 {
-                disk.limit(disk.used_bytes() + limit_bytes);
+                disk.set_capacity(disk.used_bytes() + limit_bytes);
                 refused = 0;
             }
         }
@@ -371,7 +371,7 @@ fn a_full_disk_refuses_appends_and_nothing_else() {
         assert_eq!(log.view().log_end, Offset::new(kept.len() as i64), "{limit_bytes}");
         let before = read_all(log.view(), Offset::ZERO);
         assert_eq!(scan(&before).count(), kept.len());
-        disk.limit(usize::MAX);
+        disk.set_capacity(usize::MAX);
         log.close().expect("space is free again");
         check(&disk, &directory(), Closed::Yes, Offset::ZERO);
         let log = Log::open(args(&disk, 1, StartMode::Clean, Offset::ZERO)).expect("opens");
@@ -388,13 +388,13 @@ fn a_full_disk_takes_no_marker_that_readers_would_not_know_of() {
         let sender = Sender { id: 10, epoch: 0, sequence: 0, transactional: true };
         let bytes = batch(&[(&[b'v'; 50], NOW.get())], Some(sender));
         log.append(&checked(&bytes), LeaderEpoch::new(0), NOW).expect("space is free");
-        disk.limit(disk.used_bytes() + free);
+        disk.set_capacity(disk.used_bytes() + free);
         let abort = marker(10, 0, false, NOW.get());
         let tried = log.append(&checked(&abort), LeaderEpoch::new(0), NOW);
         let first_open = tried.is_err().then_some(Offset::ZERO);
         assert!(matches!(tried, Ok(_) | Err(AppendError::NoRoom(_))), "{free}: {tried:?}");
         assert_eq!(log.view().first_open, first_open, "{free}");
-        disk.limit(usize::MAX);
+        disk.set_capacity(usize::MAX);
         if first_open.is_some() {
             log.append(&checked(&abort), LeaderEpoch::new(0), NOW).expect("space is free again");
         }
@@ -431,7 +431,7 @@ fn a_broken_disk_ends_the_log_for_writers_but_not_for_readers() {
 #[test]
 fn what_recovery_cuts_off_is_cut_without_room_to_keep_it_too() {
     let (disk, whole) = without_the_second_of_three();
-    disk.limit(disk.used_bytes());
+    disk.set_capacity(disk.used_bytes());
     let start = StartMode::Unclean { recovery_point: Offset::ZERO };
     let log = Log::open(args(&disk, 1, start, Offset::ZERO)).expect("opens");
     assert_eq!(log.view().log_end, Offset::new(1));

@@ -11,7 +11,7 @@ use highwater::types::{LeaderEpoch, Offset};
 
 use crate::support::batches::{Sender, batch, checked, marker, one};
 use crate::support::logs::{NOW, env, open, open_args, read_all};
-use crate::support::simulated_disk::{Fault, SimulatedDisk, Touch};
+use crate::support::simulated_disk::{DiskOp, Fault, SimulatedDisk};
 use crate::support::strict_check::{Closed, check};
 
 const DIRECTORY: &str = "/data/t-0";
@@ -217,12 +217,12 @@ fn recovery_on_a_full_disk_serves_from_memory_and_leaves_nothing_half_written() 
     let whole = killed_with_aborts();
     for free in (0..260).step_by(4) {
         let disk = whole.copy();
-        disk.limit(disk.used_bytes() + free);
+        disk.set_capacity(disk.used_bytes() + free);
         let mut log = open(&args(&disk, killed(0)));
         log.sync().unwrap();
         assert_whole(&log);
         assert_whole(&open(&args(&disk.crashed(free as u64), killed(10))));
-        disk.limit(usize::MAX);
+        disk.set_capacity(usize::MAX);
         log.close().unwrap();
         assert_whole(&open(&args(&disk, StartMode::Clean)));
     }
@@ -231,7 +231,7 @@ fn recovery_on_a_full_disk_serves_from_memory_and_leaves_nothing_half_written() 
 #[test]
 fn retention_frees_a_full_disk_of_the_active_segment_too() {
     let disk = killed_with_aborts();
-    disk.limit(disk.used_bytes());
+    disk.set_capacity(disk.used_bytes());
     let mut log = open(&args(&disk, killed(0)));
     let keeps_nothing =
         TopicSettings { retention_bytes: 0, file_delete_delay_ms: 0, ..TopicSettings::default() };
@@ -249,11 +249,11 @@ fn recovery_without_descriptors_can_be_tried_again() {
     let whole = killed_with_aborts();
     for after in 0.. {
         let disk = whole.copy();
-        disk.break_at(Some(Fault { what: Touch::Open, after, lasting: true, errno: EMFILE }));
+        disk.inject_fault(Some(Fault { op: DiskOp::Open, after, persistent: true, errno: EMFILE }));
         let opened = Log::open(args(&disk, killed(0))).map(drop);
         assert!(matches!(opened, Ok(()) | Err(OpenError::Io { .. })), "{after}: {opened:?}");
-        let was_struck = disk.count(Touch::Open) > after;
-        disk.break_at(None);
+        let was_struck = disk.count(DiskOp::Open) > after;
+        disk.inject_fault(None);
         assert_whole(&open(&args(&disk, killed(0))));
         if !was_struck {
             break;

@@ -50,7 +50,7 @@ fn sync(log: &mut Log, disk: &SimulatedDisk) {
     let work = log.take_sync_work().expect("something was appended");
     work.files.iter().for_each(|file| file.sync().unwrap());
     work.directories.iter().for_each(|path| disk.sync_dir(path).unwrap());
-    log.synced(&work);
+    log.mark_synced(&work);
 }
 
 /// Lists the entries of the log directory.
@@ -163,12 +163,12 @@ fn a_disk_without_room_for_the_file_keeps_nobody_from_reading() {
     sync(&mut log, &disk);
     log.close().unwrap();
     disk.remove_file(&metadata()).unwrap();
-    disk.limit(disk.used_bytes());
+    disk.set_capacity(disk.used_bytes());
     // Skip recovery, which would also need disk space for indexes.
     let mut log = open(&OpenLog { start: StartMode::Clean, ..args(&disk) });
     assert_eq!(log.view().log_end, Offset::new(1));
     assert_eq!(disk.read(&metadata()).unwrap(), None);
-    disk.limit(1 << 20);
+    disk.set_capacity(1 << 20);
     append(&mut log);
     assert_eq!(disk.read(&metadata()).unwrap().as_deref(), Some(METADATA));
 }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use highwater::config::TopicSettings;
 use highwater::env::{Env, FileSystem, ManualClock, SeededRandom};
-use highwater::log::compaction::{Pace, Stop};
-use highwater::log::moving::{CopyError, LogCopy};
+use highwater::log::compaction::{Cancelled, Throttler};
+use highwater::log::moving::{CopyError, FutureLog};
 use highwater::log::{Log, OpenLog, StartMode};
 use highwater::types::{LeaderEpoch, Offset};
 
@@ -47,7 +47,7 @@ fn sync(disk: &SimulatedDisk, log: &mut Log) {
     let Some(work) = log.take_sync_work() else { return };
     work.files.iter().for_each(|file| file.sync().unwrap());
     work.directories.iter().for_each(|path| disk.sync_dir(path).unwrap());
-    log.synced(&work);
+    log.mark_synced(&work);
 }
 
 /// Applies random operations to a log.
@@ -75,7 +75,7 @@ impl Writer {
             14 => self.epoch += 2,
             _ => {
                 let to = below(&self.random, log.view().log_end.get() as usize + 1);
-                log.raise_log_start(Offset::new(to as i64));
+                log.raise_log_start_offset(Offset::new(to as i64));
             }
         }
     }
@@ -101,10 +101,10 @@ impl Steps {
     }
 }
 
-impl Pace for Steps {
-    fn go_on(&self, _bytes: u64) -> Result<(), Stop> {
+impl Throttler for Steps {
+    fn go_on(&self, _bytes: u64) -> Result<(), Cancelled> {
         match self.0.fetch_sub(1, std::sync::atomic::Ordering::Relaxed) {
-            0 => Err(Stop),
+            0 => Err(Cancelled),
             _ => Ok(()),
         }
     }
@@ -150,12 +150,12 @@ fn shared(disk: &SimulatedDisk) -> Arc<dyn FileSystem> {
     Arc::new(disk.clone())
 }
 
-fn begin(disk: &SimulatedDisk) -> LogCopy {
-    LogCopy::begin(&shared(disk), &target(), topic_id()).unwrap()
+fn begin(disk: &SimulatedDisk) -> FutureLog {
+    FutureLog::begin(&shared(disk), &target(), topic_id()).unwrap()
 }
 
 /// Runs several copy passes while the log keeps changing.
-fn copy_along(disk: &SimulatedDisk, copy: &mut LogCopy, writer: &mut Writer, log: &mut Log) {
+fn copy_along(disk: &SimulatedDisk, copy: &mut FutureLog, writer: &mut Writer, log: &mut Log) {
     for _ in 0..1 + below(&writer.random, 4) {
         let seen = log.copy_source();
         for _ in 0..below(&writer.random, 12) {
@@ -169,10 +169,10 @@ fn copy_along(disk: &SimulatedDisk, copy: &mut LogCopy, writer: &mut Writer, log
 }
 
 /// Builds a complete future log while the log keeps changing.
-fn copied(disk: &SimulatedDisk, writer: &mut Writer, log: &mut Log) -> LogCopy {
+fn copied(disk: &SimulatedDisk, writer: &mut Writer, log: &mut Log) -> FutureLog {
     let mut copy = begin(disk);
     copy_along(disk, &mut copy, writer, log);
-    log.complete_copy(&mut copy).unwrap();
+    log.complete_future_log(&mut copy).unwrap();
     copy
 }
 
@@ -195,7 +195,7 @@ fn a_completed_copy_is_the_log_in_every_byte_and_the_log_goes_on_in_it() {
         let old_view = Arc::clone(log.view());
 
         log.relocate(&target().into(), || Ok(())).unwrap();
-        log.moved();
+        log.finish_move();
         assert_eq!(log.recovery_point(), log.view().log_end);
         assert_eq!(state(&log), before);
         assert_eq!(read_all(&old_view, old_view.log_start), before.3, "an old view stays readable");
@@ -334,13 +334,13 @@ fn a_target_without_room_or_that_fails_leaves_the_log_as_it_is() {
         let mut copy = begin(&disk);
         let full = seed % 2 == 0;
         if full {
-            disk.limit(disk.used_bytes() + below(&writer.random, 4_000));
+            disk.set_capacity(disk.used_bytes() + below(&writer.random, 4_000));
         } else {
             disk.fail_after(below(&writer.random, 10));
         }
         let done = copy
             .catch_up(&log.copy_source(), &Steps::all())
-            .and_then(|_| log.complete_copy(&mut copy));
+            .and_then(|_| log.complete_future_log(&mut copy));
         match done {
             Ok(()) => {}
             Err(CopyError::NoRoom) => assert!(full),
@@ -349,8 +349,8 @@ fn a_target_without_room_or_that_fails_leaves_the_log_as_it_is() {
         }
         assert_eq!(state(&log), before);
         if full {
-            disk.limit(usize::MAX);
-            LogCopy::remove(&disk, &target()).unwrap();
+            disk.set_capacity(usize::MAX);
+            FutureLog::remove(&disk, &target()).unwrap();
             for _ in 0..10 {
                 writer.step(&disk, &mut log);
             }

@@ -16,7 +16,7 @@ use highwater::log::legacy::LegacyMessages;
 use highwater::log::reader::RecordReader;
 use highwater::log::record::Record;
 use highwater::log::scan::{ScanEnd, StoredBatch, scan};
-use highwater::log::{BatchRejection, BatchRules, check_batch};
+use highwater::log::{BatchRejection, BatchRules, validate_batch};
 use highwater::types::{Offset, Timestamp};
 use serde_json::{Map, Value, json};
 
@@ -252,7 +252,7 @@ fn what_kafka_took_from_clients_passes_the_checks() {
                 continue;
             }
             let sent = as_sent(&batch);
-            let result = check_batch(&sent, &rules, Timestamp::new(1_800_000_000_000));
+            let result = validate_batch(&sent, &rules, Timestamp::new(1_800_000_000_000));
             // The broker set `LogAppendTime` on the stored batch; a client must not send it.
             match header.timestamp_type() {
                 TimestampType::CreateTime => {
@@ -263,7 +263,7 @@ fn what_kafka_took_from_clients_passes_the_checks() {
                         timestamp_type: TimestampType::LogAppendTime,
                         ..rules.clone()
                     };
-                    let result = check_batch(&sent, &log_append, Timestamp::new(0));
+                    let result = validate_batch(&sent, &log_append, Timestamp::new(0));
                     assert!(
                         matches!(result, Err(BatchRejection::InvalidTimestamp { .. })),
                         "{name} at {position}"
@@ -298,7 +298,7 @@ fn offset_indexes_point_at_batches() {
     for (name, base, bytes) in files(".index") {
         let log = bytes_of(&name.replace(".index", ".log"));
         let index = offset_index::OffsetIndex::new(bytes, base);
-        let sound = index.sound_entries(log.len() as u64);
+        let sound = index.valid_entries(log.len() as u64);
         assert_eq!(sound, written(bytes, offset_index::ENTRY_LEN), "{name}");
         let index = index.prefix(sound);
         for (entry, raw) in index.iter().zip(bytes.chunks(offset_index::ENTRY_LEN)) {
@@ -317,7 +317,7 @@ fn time_indexes_know_the_largest_timestamps() {
         let batches: Vec<_> = scan(log).map(|(_, batch)| batch).collect();
         let last = batches.last().map_or(base, StoredBatch::last_offset);
         let index = time_index::TimeIndex::new(bytes, base);
-        let sound = index.sound_entries(last);
+        let sound = index.valid_entries(last);
         assert_eq!(sound, written(bytes, time_index::ENTRY_LEN), "{name}");
         let index = index.prefix(sound);
         for (entry, raw) in index.iter().zip(bytes.chunks(time_index::ENTRY_LEN)) {

@@ -9,7 +9,7 @@ use highwater::config::{CleanupPolicy, Codec, TopicSettings};
 use highwater::env::{ByteBudget, Env, ManualClock};
 use highwater::log::batch::{BatchHeader, HEADER_LEN};
 use highwater::log::compaction::{
-    CleaningLimits, KeyMapLimits, Pace, Round, Standing, Stop, assess,
+    Cancelled, CleanerState, CleaningLimits, KeyMapLimits, Round, Throttler, assess,
 };
 use highwater::log::reader::RecordReader;
 use highwater::log::scan::{StoredBatch, scan};
@@ -36,8 +36,8 @@ const TOPICS: [&str; 8] = [
 #[derive(Debug)]
 struct NoPace;
 
-impl Pace for NoPace {
-    fn go_on(&self, _bytes: u64) -> Result<(), Stop> {
+impl Throttler for NoPace {
+    fn go_on(&self, _bytes: u64) -> Result<(), Cancelled> {
         Ok(())
     }
 }
@@ -102,7 +102,7 @@ impl Cleaning {
     /// Runs one round over all segments before the active one.
     fn run(&self) -> Log {
         let mut log = self.open();
-        let standing = Standing {
+        let standing = CleanerState {
             checkpoint: cleaned_to(&self.before, self.topic),
             settled: log.view().log_end,
             now: self.time(),
@@ -124,7 +124,7 @@ impl Cleaning {
 
     fn compare(&self) {
         let log = self.run();
-        let active = format!("{:020}", log.active_base().get());
+        let active = format!("{:020}", log.active_base_offset().get());
         let sealed = |side: &Path, suffix: &str| -> BTreeMap<String, Vec<u8>> {
             let mut files = files(&self.partition(side), suffix);
             files.retain(|name, bytes| {

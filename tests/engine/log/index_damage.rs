@@ -12,9 +12,9 @@ use highwater::log::{Log, LogView, OpenLog, ReadError, StartMode, TimeQuery};
 use highwater::types::{LeaderEpoch, Offset, Timestamp};
 
 use crate::support::batches::{Sender, batch, checked, marker};
-use crate::support::consumer::Skipping;
+use crate::support::consumer::AbortFilter;
 use crate::support::logs::{NOW, bytes_of, limit, open, open_args};
-use crate::support::simulated_disk::{SimulatedDisk, Touch};
+use crate::support::simulated_disk::{DiskOp, SimulatedDisk};
 
 /// One letter per offset: `p` is a plain record, `a` and `b` are transactional records of two
 /// producers, `A` and `B` their abort markers, `C` and `D` their commit markers.
@@ -110,11 +110,12 @@ fn consume(view: &LogView, from: usize) -> Vec<i64> {
     let (mut next, mut shown) = (Offset::new(from as i64), Vec::new());
     while next < view.log_end {
         let bytes = bytes_of(&view.read_files(next, limit(view.log_end, 400)).unwrap());
-        let mut skipping = Skipping::of(view.aborted_in(next, bytes.len(), view.log_end).unwrap());
+        let mut skipping =
+            AbortFilter::of(view.aborted_in(next, bytes.len(), view.log_end).unwrap());
         assert!(!bytes.is_empty(), "no progress at {next}");
         for (_, batch) in scan(&bytes) {
             assert_eq!(batch.last_offset(), next);
-            shown.extend(skipping.shows(&batch.header().unwrap()).then_some(next.get()));
+            shown.extend(skipping.delivers(&batch.header().unwrap()).then_some(next.get()));
             next = next.plus(1);
         }
     }
@@ -187,7 +188,7 @@ fn sound_indexes_are_not_rewritten() {
     consume(log.view(), 0);
     assert_times(log.view(), "none");
     append(&mut log, 'p', NOW.get());
-    assert!(!log.has_searched_indexes());
+    assert!(!log.has_rebuilt_indexes());
 }
 
 #[test]
@@ -300,12 +301,12 @@ fn with_long_transaction(aborts: usize) -> (SimulatedDisk, OpenLog) {
 fn reads_under_one_long_transaction_grow_no_faster_than_the_log() {
     let [short, long] = [500, 5_000].map(|aborts| {
         let (disk, args) = with_long_transaction(aborts);
-        let (log, before) = (open(&args), disk.count(Touch::Read));
+        let (log, before) = (open(&args), disk.count(DiskOp::Read));
         for from in (0..2 * aborts as i64).step_by(50) {
             let listed = log.view().aborted_between(Offset::new(from), Offset::new(from + 50));
             assert_eq!(listed.unwrap().len(), if from == 0 { 26 } else { 27 });
         }
-        disk.count(Touch::Read) - before
+        disk.count(DiskOp::Read) - before
     });
     assert!(long <= 11 * short, "{short} reads, and {long} for ten times the work");
 }
@@ -314,10 +315,10 @@ fn reads_under_one_long_transaction_grow_no_faster_than_the_log() {
 fn a_consumer_near_the_end_pays_for_its_lag_only() {
     let [short, long] = [500, 5_000].map(|aborts| {
         let (disk, args) = with_long_transaction(aborts);
-        let (log, before) = (open(&args), disk.count(Touch::Read));
+        let (log, before) = (open(&args), disk.count(DiskOp::Read));
         let end = log.view().log_end;
         assert_eq!(log.view().aborted_between(end.plus(-3), end).unwrap().len(), 2);
-        disk.count(Touch::Read) - before
+        disk.count(DiskOp::Read) - before
     });
     // Binary searches of the offset index add a logarithmic number of reads.
     assert!(long <= short + 12, "{short} reads, and {long} in a log ten times as long");

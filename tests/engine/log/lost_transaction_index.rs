@@ -14,7 +14,7 @@ use highwater::types::{LeaderEpoch, Offset};
 use crate::support::batches::{Sender, batch, checked, marker};
 use crate::support::consumer::consume;
 use crate::support::logs::{NOW, open, open_args};
-use crate::support::simulated_disk::{Fault, SimulatedDisk, Touch};
+use crate::support::simulated_disk::{DiskOp, Fault, SimulatedDisk};
 
 const DIRECTORY: &str = "/data/t-0";
 
@@ -81,9 +81,9 @@ fn aborted_at(log: &Log, offset: i64) -> Vec<i64> {
 }
 
 fn reads_of<T>(disk: &SimulatedDisk, work: impl FnOnce() -> T) -> usize {
-    let before = disk.count(Touch::Read);
+    let before = disk.count(DiskOp::Read);
     work();
-    disk.count(Touch::Read) - before
+    disk.count(DiskOp::Read) - before
 }
 
 #[test]
@@ -169,24 +169,24 @@ fn readers_of_a_log_where_all_was_committed_here_ask_no_file() {
         log.append(&checked(&marker(7, 0, true, NOW.get())), LeaderEpoch::new(0), NOW).unwrap();
     }
     log.close().unwrap();
-    assert!(log.active_base() > Offset::ZERO);
+    assert!(log.active_base_offset() > Offset::ZERO);
     assert!(!log.view().may_have_aborted(Offset::ZERO));
     // After startup an empty index may be a truncated one, so each is verified once.
     let log = open(&args(&disk));
     assert!(!log.view().may_have_aborted(log.view().log_end));
     assert_eq!(aborted_at(&log, 0), [0; 0]);
-    assert!(reads_of(&disk, || aborted_at(&log, 0)) == 0 && !log.has_searched_indexes());
+    assert!(reads_of(&disk, || aborted_at(&log, 0)) == 0 && !log.has_rebuilt_indexes());
 }
 
 #[test]
 fn a_read_that_fails_is_an_error_and_is_not_remembered() {
     let disk = without_indexes("pptppppAp");
-    for what in [Touch::Open, Touch::Read] {
+    for what in [DiskOp::Open, DiskOp::Read] {
         for after in 0.. {
             let log = open(&args(&disk));
-            disk.break_at(Some(Fault { what, after, lasting: false, errno: libc::EIO }));
+            disk.inject_fault(Some(Fault { op: what, after, persistent: false, errno: libc::EIO }));
             let answer = log.view().aborted_between(Offset::new(2), Offset::new(3));
-            disk.break_at(None);
+            disk.inject_fault(None);
             assert_eq!(aborted_at(&log, 2), [2], "{what:?} {after}");
             if let Ok(aborted) = answer {
                 assert!(after > 0 && aborted.len() == 1, "{what:?} {after}");
@@ -199,7 +199,7 @@ fn a_read_that_fails_is_an_error_and_is_not_remembered() {
 #[test]
 fn a_full_disk_hides_aborted_records_all_the_same() {
     let disk = without_indexes("tAp");
-    disk.limit(disk.used_bytes());
+    disk.set_capacity(disk.used_bytes());
     for _ in 0..2 {
         let mut log = open(&args(&disk));
         assert_eq!(committed(&log), [2]);

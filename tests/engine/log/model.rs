@@ -223,13 +223,13 @@ impl Model {
             18 => {
                 let to =
                     self.log_start + self.below((self.end() - self.log_start) as usize + 1) as i64;
-                assert_eq!(log.raise_log_start(Offset::new(to)), to > self.log_start);
+                assert_eq!(log.raise_log_start_offset(Offset::new(to)), to > self.log_start);
                 self.log_start = to;
             }
-            19 => _ = log.rest(),
+            19 => _ = log.release_idle(),
             20 => {
                 if let Some(work) = log.take_sync_work() {
-                    log.synced(&work);
+                    log.mark_synced(&work);
                 }
             }
             21 => log.take_removal(Timestamp::new(i64::MAX)).run().map(|_| ()).expect("works"),

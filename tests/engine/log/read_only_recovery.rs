@@ -10,7 +10,7 @@ use highwater::types::{LeaderEpoch, Offset};
 
 use crate::support::batches::{checked, one};
 use crate::support::logs::{NOW, open, open_args};
-use crate::support::simulated_disk::{SimulatedDisk, Touch};
+use crate::support::simulated_disk::{DiskOp, SimulatedDisk};
 use crate::support::strict_check::{Closed, check};
 
 const DIRECTORY: &str = "/data/t-0";
@@ -47,9 +47,9 @@ fn a_log_that_ends_at_its_recovery_point_is_only_read_and_complete_after_the_sto
     for end in [Log::sync, Log::close] {
         let (disk, mut log) = written();
         end(&mut log).unwrap();
-        let changes = disk.count(Touch::Change);
+        let changes = disk.count(DiskOp::Change);
         let mut log = recover(&disk, RECORDS);
-        assert_eq!(disk.count(Touch::Change), changes);
+        assert_eq!(disk.count(DiskOp::Change), changes);
         log.close().unwrap();
         for seed in 0..8 {
             check(&disk.crashed(seed), Path::new(DIRECTORY), Closed::Yes, Offset::ZERO);

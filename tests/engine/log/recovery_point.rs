@@ -70,14 +70,14 @@ impl RecoveryProgress for Scanned {
 
 fn recover(disk: &SimulatedDisk, recovery_point: Offset) -> (Log, Scanned) {
     let (start, scanned) = (StartMode::Unclean { recovery_point }, Scanned::default());
-    (Log::open_watched(OpenLog { start, ..args(disk) }, &scanned).unwrap(), scanned)
+    (Log::open_with_progress(OpenLog { start, ..args(disk) }, &scanned).unwrap(), scanned)
 }
 
 /// Recovers the log and triggers the index rebuild that the first `read_committed` fetch would.
 fn repair(disk: &SimulatedDisk, recovery_point: Offset) -> Log {
     let (mut log, _) = recover(disk, recovery_point);
     log.view().aborted_between(Offset::ZERO, END).unwrap();
-    log.save_searched_indexes();
+    log.save_rebuilt_indexes();
     log
 }
 
@@ -178,7 +178,7 @@ fn a_power_cut_in_a_repair_leaves_nothing_half_made_to_be_trusted() {
                     break;
                 }
                 for seed in 0..8 {
-                    let left = repaired.when_power_went(seed).unwrap();
+                    let left = repaired.after_power_cut(seed).unwrap();
                     repair(&left, recovery_point);
                     assert!(
                         contents(&left) == contents(&disk),

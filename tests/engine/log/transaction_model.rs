@@ -12,11 +12,12 @@ use highwater::log::batch::BatchHeader;
 use highwater::log::scan::scan;
 use highwater::log::{Admission, AppendError, Log, OpenLog, ReadLimit, StartMode};
 use highwater::types::{
-    LeaderEpoch, Marker, Offset, Outcome, ProducerIdAndEpoch, TransactionVersion,
+    LeaderEpoch, Offset, ProducerIdAndEpoch, TransactionMarker, TransactionResult,
+    TransactionVersion,
 };
 
 use crate::support::batches::{Sender, admitted, batch, checked, identity};
-use crate::support::consumer::Skipping;
+use crate::support::consumer::AbortFilter;
 use crate::support::logs::{self, NOW, bytes_of, open_args};
 use crate::support::simulated_disk::{SimulatedDisk, below};
 use crate::support::strict_check::{Closed, check};
@@ -51,7 +52,7 @@ struct Producing {
     /// First offset of its open transaction.
     open: Option<i64>,
     /// The last marker that was written.
-    last: Option<Marker>,
+    last: Option<TransactionMarker>,
 }
 
 struct Model {
@@ -139,7 +140,7 @@ impl Model {
         let number = self.below(PRODUCERS);
         let Producing { version, epoch, sequence, open, .. } = self.producing[number];
         let guard = log
-            .begin_join(producer(number, epoch), sequence, version, NOW)
+            .start_verification(producer(number, epoch), sequence, version, NOW)
             .expect("the current epoch");
         assert_eq!(guard.is_none(), open.is_some(), "seed {}: producer {number}", self.seed);
         let admission = guard.map_or(Admission::Open, Admission::Joined);
@@ -165,13 +166,13 @@ impl Model {
 
     fn end(&mut self, log: &mut Log) {
         let number = self.below(PRODUCERS);
-        let outcome = [Outcome::Commit, Outcome::Abort][self.below(2)];
+        let outcome = [TransactionResult::Commit, TransactionResult::Abort][self.below(2)];
         let producing = &mut self.producing[number];
         if producing.version == TransactionVersion::V2 {
             producing.epoch += 1;
             producing.sequence = 0;
         }
-        let marker = Marker {
+        let marker = TransactionMarker {
             producer: producer(number, producing.epoch),
             outcome,
             coordinator_epoch: 0,
@@ -182,7 +183,7 @@ impl Model {
         let at = append_marker(log, &marker).unwrap_or_else(|e| self.fail(number, &e));
         let Some(first) = open else { return };
         self.ended.push((first, at));
-        let fate = if outcome == Outcome::Commit { Fate::Counts } else { Fate::Aborted };
+        let fate = if outcome == TransactionResult::Commit { Fate::Counts } else { Fate::Aborted };
         for written in self.written.range_mut(first..).map(|(_, written)| written) {
             if written.producer == Some(number) && written.fate == Fate::Open {
                 written.fate = fate;
@@ -215,7 +216,7 @@ impl Model {
     fn delete(&mut self, log: &mut Log) {
         let to =
             self.log_start + self.below((self.high_watermark - self.log_start) as usize + 1) as i64;
-        log.raise_log_start(Offset::new(to));
+        log.raise_log_start_offset(Offset::new(to));
         self.log_start = to;
     }
 
@@ -250,7 +251,7 @@ impl Model {
     fn check(&self, log: &mut Log) {
         let seed = self.seed;
         let high_watermark = Offset::new(self.high_watermark);
-        let unstable = log.first_unstable(high_watermark);
+        let unstable = log.first_unstable_offset(high_watermark);
         let stable = unstable.map_or(high_watermark, |at| at.min(high_watermark)).get();
         assert_eq!(stable, self.last_stable_offset(), "seed {seed}");
         let mut from = self.log_start;
@@ -285,10 +286,10 @@ impl Model {
         // A batch that contains the limit is excluded, so the read may be empty.
         let next = headers.last().map_or(stable, |header| header.last_offset().get() + 1);
         let aborted = log.view().aborted_between(Offset::new(from), Offset::new(next));
-        let mut skipping = Skipping::of(aborted.expect("readable"));
+        let mut skipping = AbortFilter::of(aborted.expect("readable"));
         let seen = headers
             .iter()
-            .filter(|header| skipping.shows(header))
+            .filter(|header| skipping.delivers(header))
             .map(|header| (header.base_offset.get(), header.last_offset().get() + 1));
         (seen.collect(), next)
     }
@@ -302,7 +303,7 @@ fn producer(number: usize, epoch: i16) -> ProducerIdAndEpoch {
     identity(number as i64, epoch)
 }
 
-fn append_marker(log: &mut Log, marker: &Marker) -> Result<i64, AppendError> {
+fn append_marker(log: &mut Log, marker: &TransactionMarker) -> Result<i64, AppendError> {
     Ok(logs::append_marker(log, marker, EPOCH)?.base_offset.get())
 }
 

@@ -1,9 +1,10 @@
 //! Transaction verification on append, and the effect of transaction markers on a log.
 
 use highwater::config::TopicSettings;
-use highwater::log::{Admission, AppendError, Appended, JoinGuard, Log, StaleEpoch};
+use highwater::log::{Admission, AppendError, Appended, Log, StaleEpoch, VerificationGuard};
 use highwater::types::{
-    LeaderEpoch, Marker, Offset, Outcome, ProducerIdAndEpoch, TransactionVersion,
+    LeaderEpoch, Offset, ProducerIdAndEpoch, TransactionMarker, TransactionResult,
+    TransactionVersion,
 };
 use tempfile::TempDir;
 
@@ -33,8 +34,10 @@ impl World {
         epoch: i16,
         sequence: i32,
         version: TransactionVersion,
-    ) -> Option<JoinGuard> {
-        self.log.begin_join(producer(epoch), sequence, version, NOW).expect("no newer epoch")
+    ) -> Option<VerificationGuard> {
+        self.log
+            .start_verification(producer(epoch), sequence, version, NOW)
+            .expect("no newer epoch")
     }
 
     fn send(
@@ -54,7 +57,7 @@ impl World {
         self.send((epoch, sequence), true, Admission::Joined(guard)).unwrap();
     }
 
-    fn end(&mut self, marker: Marker) -> Result<Appended, AppendError> {
+    fn end(&mut self, marker: TransactionMarker) -> Result<Appended, AppendError> {
         append_marker(&mut self.log, &marker, EPOCH)
     }
 
@@ -67,8 +70,13 @@ fn producer(epoch: i16) -> ProducerIdAndEpoch {
     identity(7, epoch)
 }
 
-fn abort(epoch: i16, coordinator_epoch: i32, version: TransactionVersion) -> Marker {
-    Marker { producer: producer(epoch), outcome: Outcome::Abort, coordinator_epoch, version }
+fn abort(epoch: i16, coordinator_epoch: i32, version: TransactionVersion) -> TransactionMarker {
+    TransactionMarker {
+        producer: producer(epoch),
+        outcome: TransactionResult::Abort,
+        coordinator_epoch,
+        version,
+    }
 }
 
 macro_rules! refused {
@@ -117,7 +125,7 @@ fn a_producer_that_was_fenced_hears_of_its_epoch() {
     world.join(5, 0, V1);
     world.end(abort(6, 1, V1)).unwrap();
     refused!(world.send((5, 2), true, OPEN), InvalidProducerEpoch);
-    assert_eq!(world.log.begin_join(producer(5), 2, V1, NOW), Err(StaleEpoch));
+    assert_eq!(world.log.start_verification(producer(5), 2, V1, NOW), Err(StaleEpoch));
     let guard = world.begin(6, 0, V1).unwrap();
     refused!(world.send((5, 2), true, Admission::Joined(guard)), InvalidProducerEpoch);
     refused!(world.send((5, 2), false, OPEN), InvalidProducerEpoch);
@@ -231,8 +239,8 @@ fn a_transaction_holds_back_until_its_marker_is_visible() {
     world.join(0, 0, V1);
     world.end(abort(0, 1, V1)).unwrap();
     assert_eq!(world.log.view().first_open, None);
-    assert_eq!(world.log.first_unstable(Offset::new(2)), Some(Offset::ZERO));
-    assert_eq!(world.log.first_unstable(Offset::new(3)), None);
+    assert_eq!(world.log.first_unstable_offset(Offset::new(2)), Some(Offset::ZERO));
+    assert_eq!(world.log.first_unstable_offset(Offset::new(3)), None);
 }
 
 #[test]
@@ -240,9 +248,9 @@ fn deleting_its_first_records_does_not_release_an_open_transaction() {
     let mut world = World::new();
     world.join(0, 0, V1);
     world.send((0, 2), true, OPEN).unwrap();
-    assert!(world.log.raise_log_start(Offset::new(2)));
+    assert!(world.log.raise_log_start_offset(Offset::new(2)));
     assert_eq!(world.first_unstable(), Some(2));
-    assert_eq!(world.log.first_unstable(Offset::new(4)), Some(Offset::new(2)));
+    assert_eq!(world.log.first_unstable_offset(Offset::new(4)), Some(Offset::new(2)));
     world.end(abort(0, 1, V1)).unwrap();
     assert_eq!(world.first_unstable(), None);
     let aborted = world.log.view().aborted_between(Offset::new(2), Offset::new(5)).unwrap();

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use highwater::env::{FileSystem, OpenMode};
 use highwater::metadata::journal::{self, AppendError, Journal};
 use highwater::metadata::records::{MetadataRecord, Versioned};
-use highwater::metadata::{FoundMetadata, Serving, Understood};
+use highwater::metadata::{MetadataLocation, NodeIdentity, ValidatedLog};
 use highwater::types::{BrokerId, LeaderEpoch, Timestamp};
 
-use crate::support::simulated_disk::{Fault, SimulatedDisk, Touch};
+use crate::support::simulated_disk::{DiskOp, Fault, SimulatedDisk};
 
 const DIRECTORY: &str = "/data/__cluster_metadata-0";
 const EMFILE: i32 = 24;
@@ -34,14 +34,14 @@ fn append(journal: &mut Journal, batches: usize, time: i64) -> Result<(), Append
 
 /// Returns the log end offset at which startup would resume, or the startup error.
 fn start(disk: &SimulatedDisk) -> Result<i64, String> {
-    let serving = Serving {
+    let serving = NodeIdentity {
         node_id: BrokerId::new(1),
         metadata_directory: None,
         log_directories: vec![None],
     };
     let found =
-        FoundMetadata { directory: "/data".into(), cluster_id: None, serving, partition: None };
-    let understood = Understood::read(disk, &found).map_err(|error| error.to_string())?;
+        MetadataLocation { directory: "/data".into(), cluster_id: None, serving, partition: None };
+    let understood = ValidatedLog::read(disk, &found).map_err(|error| error.to_string())?;
     Ok(understood.image().end_offset.get())
 }
 
@@ -102,7 +102,7 @@ fn a_start_does_not_trust_pages_that_a_failed_sync_has_left() {
 fn a_sync_without_space_refuses_one_append_only() {
     let disk = SimulatedDisk::new();
     let mut journal = resume(&disk);
-    disk.break_at(Some(Fault { what: Touch::Sync, after: 0, lasting: false, errno: ENOSPC }));
+    disk.inject_fault(Some(Fault { op: DiskOp::Sync, after: 0, persistent: false, errno: ENOSPC }));
     assert!(matches!(append(&mut journal, 3, 1), Err(AppendError::NoRoom(_))));
     append(&mut journal, 1, 2).unwrap();
     assert_eq!(start(&disk.crashed(1)), Ok(1));
@@ -114,9 +114,9 @@ fn a_roll_without_descriptors_leaves_a_log_that_loads() {
         let disk = SimulatedDisk::new();
         let mut journal = resume(&disk);
         append(&mut journal, 1, 1).unwrap();
-        disk.break_at(Some(Fault { what: Touch::Open, after, lasting: true, errno: EMFILE }));
-        journal.begin_after_snapshot().unwrap_err();
-        disk.break_at(None);
+        disk.inject_fault(Some(Fault { op: DiskOp::Open, after, persistent: true, errno: EMFILE }));
+        journal.roll_after_snapshot().unwrap_err();
+        disk.inject_fault(None);
         append(&mut journal, 1, 2).unwrap();
         for seed in 0..8 {
             assert_eq!(start(&disk.crashed(seed)), Ok(2), "{after}, seed {seed}");

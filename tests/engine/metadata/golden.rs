@@ -8,7 +8,7 @@ use highwater::env::{Disk, Env};
 use highwater::log::batch::HEADER_LEN;
 use highwater::log::record::Records;
 use highwater::log::scan::{ScanEnd, scan};
-use highwater::metadata::journal::{self, ControlRecord, Loaded};
+use highwater::metadata::journal::{self, ControlRecord, LoadedLog};
 use highwater::metadata::records::Versioned;
 use highwater::metadata::{
     ConfigChange, ConfigResource, Image, MetadataStore, NewTopic, OpaqueKey, OpenMetadata, Topic,
@@ -23,7 +23,7 @@ const NODE: BrokerId = BrokerId::new(1);
 const FIXTURES: [&str; 4] = ["clean-4.4", "clean-4.3", "clean-3.9", "killed-4.4"];
 const CLEAN: [&str; 3] = ["clean-4.4", "clean-4.3", "clean-3.9"];
 
-fn load(golden: &MetadataLog) -> Loaded {
+fn load(golden: &MetadataLog) -> LoadedLog {
     let directory = golden.directory();
     journal::load(&Disk, &directory, "Z29sZGVuLWNsdXN0ZXItMQ").unwrap()
 }
@@ -252,7 +252,7 @@ fn a_log_in_which_kafka_would_lose_a_credential_gets_a_snapshot_that_has_it() {
         let golden = MetadataLog::copy(fixture);
         assert!(load(&golden).misleads_kafka, "{fixture}");
         let store = open(&golden, u64::MAX);
-        store.settle().unwrap();
+        store.write_auxiliary_files().unwrap();
         let expected = store.image();
         // Drop the store without closing it, as in a crash.
         drop(store);
@@ -261,7 +261,7 @@ fn a_log_in_which_kafka_would_lose_a_credential_gets_a_snapshot_that_has_it() {
         assert_eq!(given_back.snapshot.unwrap().end, expected.end_offset, "{fixture}");
         assert_same_state(&given_back.image, &expected);
         let store = open(&golden, u64::MAX);
-        store.settle().unwrap();
+        store.write_auxiliary_files().unwrap();
         drop(store);
         assert_eq!(
             load(&golden).snapshot,
@@ -287,7 +287,7 @@ fn acls_users_quotas_tokens_and_configs_are_given_back_byte_for_byte() {
         }
         let store = open(&golden, 1);
         store.change_configs(vec![a_change()]).unwrap();
-        store.settle().unwrap();
+        store.write_auxiliary_files().unwrap();
         store.close().unwrap();
         let after = load(&golden).image;
         assert_eq!(after.opaque, before.opaque, "{fixture}");

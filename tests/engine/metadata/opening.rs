@@ -100,7 +100,7 @@ fn a_static_quorum_of_this_node_is_opened_and_stays_static() {
     let image = store.image();
     assert_eq!((image.quorum.kraft_version, image.metadata_version()), (0, 14));
     assert!(image.topic("a").is_some());
-    store.settle().unwrap();
+    store.write_auxiliary_files().unwrap();
     let state = fs::read_to_string(root.path().join("__cluster_metadata-0/quorum-state")).unwrap();
     assert_eq!(
         state,

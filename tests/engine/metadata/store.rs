@@ -218,7 +218,7 @@ fn a_power_cut_loses_no_acknowledged_change() {
                 model.step(&store, &Change::random(&random)).unwrap();
             }
             if below(&random, 3) == 0 {
-                store.settle().unwrap();
+                store.write_auxiliary_files().unwrap();
             }
             disk = disk.crashed(random.next_u64());
         }

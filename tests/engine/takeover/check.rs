@@ -8,7 +8,7 @@ use clap::Parser;
 use highwater::cli::{self, Arguments};
 use serde_json::Value;
 
-use crate::support::contents::everything;
+use crate::support::contents::snapshot_directory;
 use crate::support::golden::Golden;
 
 /// Returns the command's output and whether it succeeded, which means that every partition can be
@@ -38,9 +38,9 @@ fn every_undamaged_golden_directory_is_served_and_each_stays_as_it_is() {
     for fixture in clean.into_iter().chain(["killed-4.4", "torn-4.4", "torn-after-clean-stop-4.4"])
     {
         let golden = Golden::unpack(fixture, "data.tar.gz");
-        let before = everything(golden.root());
+        let before = snapshot_directory(golden.root());
         let found = check_json(golden.root());
-        assert!(everything(golden.root()) == before, "{fixture} was changed");
+        assert!(snapshot_directory(golden.root()) == before, "{fixture} was changed");
         assert_eq!(found["served"], !fixture.starts_with("torn"), "{fixture}: {found:#}");
         if clean.contains(&fixture) {
             assert_eq!(

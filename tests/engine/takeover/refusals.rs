@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use highwater::app::{StartArgs, Understanding, start};
+use highwater::app::{Preflight, StartArgs, start};
 use highwater::config::{BrokerSettings, Sources, load};
 use highwater::env::{Disk, Env};
 use highwater::metadata::journal::{BatchWriter, ControlRecord, Voter};
@@ -16,7 +16,7 @@ use highwater::types::{
 };
 use tempfile::TempDir;
 
-use crate::support::contents::everything;
+use crate::support::contents::snapshot_directory;
 
 const NODE: BrokerId = BrokerId::new(1);
 const OTHER: BrokerId = BrokerId::new(2);
@@ -115,13 +115,13 @@ fn settings(directories: &[&Path], more: &[(&str, &str)]) -> BrokerSettings {
 /// Returns the startup error. Asserts that the preflight check and a real startup fail with the
 /// same error and modify nothing.
 fn refusal(directories: &[&Path], more: &[(&str, &str)]) -> String {
-    let before: Vec<_> = directories.iter().map(|path| everything(path)).collect();
+    let before: Vec<_> = directories.iter().map(|path| snapshot_directory(path)).collect();
     let settings = settings(directories, more);
-    let looked = Understanding::read(&Env::system(), settings.clone()).unwrap_err().to_string();
+    let looked = Preflight::read(&Env::system(), settings.clone()).unwrap_err().to_string();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let started = runtime.block_on(start(StartArgs { env: Env::system(), settings }));
     assert_eq!(started.unwrap_err().to_string(), looked);
-    let after: Vec<_> = directories.iter().map(|path| everything(path)).collect();
+    let after: Vec<_> = directories.iter().map(|path| snapshot_directory(path)).collect();
     assert!(after == before, "a rejected directory was modified: {looked}");
     looked
 }
@@ -139,7 +139,7 @@ fn acls_unless_running_open_is_accepted() {
     let text = refusal(&[golden.root()], &[]);
     assert_says(&text, &["4 ACLs", "highwater.allow.unenforced.acls=true", "nothing was changed"]);
     let open = settings(&[golden.root()], &[("highwater.allow.unenforced.acls", "true")]);
-    Understanding::read(&Env::system(), open).unwrap();
+    Preflight::read(&Env::system(), open).unwrap();
 }
 
 #[test]
@@ -219,7 +219,7 @@ fn a_log_directory_that_nobody_names_any_more() {
     // The remedy: with an empty directory in place of the missing one, the node starts.
     let empty = TempDir::new().unwrap();
     let both = settings(&[root.path(), empty.path()], &[]);
-    Understanding::read(&Env::system(), both).unwrap();
+    Preflight::read(&Env::system(), both).unwrap();
 }
 
 #[test]
@@ -264,7 +264,7 @@ fn a_lost_directory_id_is_taken_from_the_quorum() {
     let root = node(vec![feature("metadata.version", 33)]);
     let meta = root.path().join("meta.properties");
     fs::write(&meta, "version=1\ncluster.id=Z29sZGVuLWNsdXN0ZXItMQ\nnode.id=1\n").unwrap();
-    let understood = Understanding::read(&Env::system(), settings(&[root.path()], &[])).unwrap();
+    let understood = Preflight::read(&Env::system(), settings(&[root.path()], &[])).unwrap();
     let claimed = understood.claim(&Env::system()).unwrap();
     assert_eq!(claimed.directories[0].directory_id(), HERE);
     assert!(fs::read_to_string(meta).unwrap().contains(&HERE.to_string()));

@@ -8,11 +8,11 @@ use highwater::cli::{CommandError, CommandLine};
 use highwater::env::{Disk, FileSystem, ManualClock, OpenMode};
 use highwater::log::scan::scan;
 use highwater::log::{Isolation, LogView};
-use highwater::types::{Outcome, Timestamp, TransactionVersion};
+use highwater::types::{Timestamp, TransactionResult, TransactionVersion};
 
-use crate::support::broker::{Life, Node, now};
+use crate::support::broker::{BrokerRun, Node, now};
 use crate::support::consumer::consume;
-use crate::support::contents::everything;
+use crate::support::contents::snapshot_directory;
 use crate::support::faulty_files::Faults;
 use crate::support::golden::Golden;
 use crate::support::serving::{open_all, serve};
@@ -41,13 +41,14 @@ struct Stopped {
 impl Stopped {
     fn new() -> Self {
         let disk = SimulatedDisk::new();
-        let node = Node::on(&disk, &Arc::new(ManualClock::new(Timestamp::new(now()))));
-        node.directories.are_spoilt();
+        let node =
+            Node::on_simulated_disk(&disk, &Arc::new(ManualClock::new(Timestamp::new(now()))));
+        node.directories.skip_verification();
         Self { node, disk }
     }
 
     /// Writes offsets 0 to 11 of `t-0` in segments of four batches and leaves the broker running.
-    async fn with_records() -> (Self, Life) {
+    async fn with_records() -> (Self, BrokerRun) {
         let stopped = Self::new();
         let life = stopped.node.start();
         life.create("t", 1, &[("internal.segment.bytes", "320")]);
@@ -99,7 +100,7 @@ impl Stopped {
     }
 }
 
-fn view(life: &Life) -> Option<Arc<LogView>> {
+fn view(life: &BrokerRun) -> Option<Arc<LogView>> {
     match life.find("t", 0) {
         Lookup::Open(partition) => Some(partition.ends().view),
         Lookup::Closed(closed) => closed.open().ok().map(|partition| partition.ends().view),
@@ -186,8 +187,9 @@ async fn a_lost_commit_is_not_replaced_by_the_abort_of_a_later_transaction() {
     let stopped = Stopped::new();
     let life = stopped.node.start();
     life.create("t", 1, &[]);
-    let mut producer = Producer::begin(&life, "id", TransactionVersion::V1).await;
-    for outcome in [Outcome::Commit, Outcome::Abort, Outcome::Commit] {
+    let mut producer = Producer::init(&life, "id", TransactionVersion::V1).await;
+    for outcome in [TransactionResult::Commit, TransactionResult::Abort, TransactionResult::Commit]
+    {
         producer.add(&life, &[("t", 0)]).await;
         producer.send(&life).await.unwrap();
         producer.end(&life, outcome).await;
@@ -219,7 +221,7 @@ async fn a_power_cut_at_any_step_leaves_a_repair_that_can_be_finished() {
             stopped.use_disk(damaged.copy());
             stopped.disk.cut_power_at(changes);
             stopped.repair(&[choice, "--execute"]);
-            let Some(left) = stopped.disk.when_power_went(changes as u64) else { break };
+            let Some(left) = stopped.disk.after_power_cut(changes as u64) else { break };
             stopped.use_disk(left);
             let life = stopped.node.start();
             assert!(view(&life).is_none_or(|view| view.log_end.get() == 12), "{choice} {changes}");
@@ -235,9 +237,14 @@ async fn a_transaction_keeps_its_outcome_when_its_marker_is_removed() {
     let mut stopped = Stopped::new();
     let life = stopped.node.start();
     life.create("t", 1, &[]);
-    let mut producer = Producer::begin(&life, "p", TransactionVersion::V2).await;
+    let mut producer = Producer::init(&life, "p", TransactionVersion::V2).await;
     // Records at 0, 2, 4 and 6, each followed by its marker.
-    for outcome in [Outcome::Abort, Outcome::Commit, Outcome::Abort, Outcome::Commit] {
+    for outcome in [
+        TransactionResult::Abort,
+        TransactionResult::Commit,
+        TransactionResult::Abort,
+        TransactionResult::Commit,
+    ] {
         producer.send(&life).await.unwrap();
         producer.end(&life, outcome).await;
     }
@@ -273,7 +280,7 @@ async fn the_metadata_log_loses_only_the_change_that_is_damaged() {
     let creates = |batch: &[u8]| batch.windows(7).any(|text| text == b"damaged");
     stopped.flip(&path, scan(&bytes).take_while(|(_, batch)| !creates(batch.bytes())).count(), 70);
     let damaged = stopped.disk.copy();
-    let refusal = stopped.node.begin().err().unwrap().to_string();
+    let refusal = stopped.node.try_open().err().unwrap().to_string();
     assert!(refusal.contains("highwater repair"), "{refusal}");
     assert!(stopped.repair(&[]).contains("damaged-0 is not in the metadata"));
     assert!(stopped.disk.read(&path).unwrap() == damaged.read(&path).unwrap());
@@ -284,7 +291,7 @@ async fn the_metadata_log_loses_only_the_change_that_is_damaged() {
             stopped.use_disk(damaged.copy());
             stopped.disk.cut_power_at(changes);
             stopped.repair(&[choice, "--execute"]);
-            let Some(left) = stopped.disk.when_power_went(changes as u64) else { break };
+            let Some(left) = stopped.disk.after_power_cut(changes as u64) else { break };
             stopped.use_disk(left);
             stopped.repair(&[choice, "--execute"]);
             let life = stopped.node.start();
@@ -305,7 +312,7 @@ async fn a_metadata_log_without_the_records_of_its_clean_stop_is_refused_until_r
     let path = stopped.segment(METADATA, 0);
     let last = scan(&stopped.disk.read(&path).unwrap().unwrap()).last().unwrap().0;
     stopped.disk.open(&path, OpenMode::Existing).unwrap().set_len(last as u64).unwrap();
-    assert!(stopped.node.begin().is_err());
+    assert!(stopped.node.try_open().is_err());
     stopped.repair(&["--drop-damaged", "--execute"]);
     assert_eq!(stopped.served().await, all_but(0..0));
 }
@@ -315,7 +322,7 @@ async fn check_escapes_control_characters_in_names() {
     let node = Node::new();
     let life = node.start();
     life.create("t", 1, &[]);
-    let mut producer = Producer::begin(&life, "a\x1b[2J\nb", TransactionVersion::V2).await;
+    let mut producer = Producer::init(&life, "a\x1b[2J\nb", TransactionVersion::V2).await;
     producer.send(&life).await.unwrap();
     life.stop().await;
     let (text, _) = run(Arc::new(Disk), &["check", node.path().to_str().unwrap()]);
@@ -331,10 +338,10 @@ async fn damaged_directories_of_kafka_are_served_whole_after_a_repair() {
         let mut bytes = std::fs::read(&commit).unwrap();
         bytes[70] ^= 1;
         std::fs::write(&commit, bytes).unwrap();
-        let before = everything(golden.root());
+        let before = snapshot_directory(golden.root());
         let (shown, _) = run(Arc::new(Disk), &["repair", root]);
         assert!(shown.contains("__consumer_offsets-0:"), "{shown}");
-        assert!(everything(golden.root()) == before);
+        assert!(snapshot_directory(golden.root()) == before);
 
         let all = ["repair", root, "--drop-damaged", "--recreate", "--execute"];
         let (text, ran) = run(Arc::new(Disk), &all);
@@ -379,7 +386,7 @@ async fn a_damaged_epoch_in_the_metadata_log_is_repaired_without_loss() {
     let (stopped, life) = Stopped::with_records().await;
     life.stop().await;
     stopped.flip(&stopped.segment(METADATA, 0), 1, LAST_BYTE_OF_EPOCH);
-    assert!(stopped.node.begin().is_err());
+    assert!(stopped.node.try_open().is_err());
     assert!(stopped.repair(&["--drop-damaged", "--execute"]).contains("the epoch falls"));
     assert_eq!(stopped.served().await, all_but(0..0));
 }

@@ -28,7 +28,7 @@ pub fn run(world: &mut World, victim: Victim) {
     command(&world.node.disk, &flags).expect("a repair");
     let was_interrupted = world.node.has_crashed();
     // The command must have synced what it did.
-    world.node.disk = match world.node.disk.when_power_went(world.below(1 << 30) as u64) {
+    world.node.disk = match world.node.disk.after_power_cut(world.below(1 << 30) as u64) {
         Some(interrupted) => interrupted,
         None => world.node.disk.crashed(world.below(1 << 30) as u64),
     };

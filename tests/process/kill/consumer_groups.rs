@@ -18,7 +18,7 @@ use rdkafka::{Message, Offset, TopicPartitionList};
 use highwater::env::Random as _;
 
 use crate::harness::{
-    BrokerProcess, PATIENCE, config, create_topic, free_address, group_client, seeded, send,
+    BrokerProcess, TIMEOUT, config, create_topic, free_address, group_client, seeded, send,
 };
 use crate::support::data_directories::DataDirectories;
 use crate::support::isolation::rerun_current_test;
@@ -107,16 +107,16 @@ fn run(protocol: &'static str) {
     ];
     let mut broker = BrokerProcess::start(data.path(), &address, &settings);
     create_topic(&address, TOPIC, PARTITIONS);
-    let seen = Arc::new(Seen::default());
-    let mut consumers: Vec<Program> =
-        (0..CONSUMERS).map(|_| Program::start(&address, &seen)).collect();
+    let seen = Arc::new(Progress::default());
+    let mut consumers: Vec<ConsumerProcess> =
+        (0..CONSUMERS).map(|_| ConsumerProcess::start(&address, &seen)).collect();
     let load = Load::start(&address);
     let rounds = short_or_long(2, 8);
     for round in 0..rounds {
         seen.wait_for_more(500 + random.next_u64() % 1_500);
         if round % 2 == 0 {
             let victim = usize::try_from(random.next_u64() % CONSUMERS as u64).expect("small");
-            consumers[victim] = Program::start(&address, &seen);
+            consumers[victim] = ConsumerProcess::start(&address, &seen);
         } else {
             let acknowledged = seen.committed();
             broker.kill();
@@ -133,10 +133,10 @@ fn run(protocol: &'static str) {
 }
 
 /// A consumer process; killed when dropped.
-struct Program(Child);
+struct ConsumerProcess(Child);
 
-impl Program {
-    fn start(address: &str, seen: &Arc<Seen>) -> Self {
+impl ConsumerProcess {
+    fn start(address: &str, seen: &Arc<Progress>) -> Self {
         let mut process = rerun_current_test()
             .env(CHILD, address)
             .stdout(Stdio::piped())
@@ -150,7 +150,7 @@ impl Program {
     }
 }
 
-impl Drop for Program {
+impl Drop for ConsumerProcess {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -159,7 +159,7 @@ impl Drop for Program {
 
 /// The progress that the consumers have reported.
 #[derive(Default)]
-struct Seen {
+struct Progress {
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -172,7 +172,7 @@ struct State {
     committed: BTreeMap<i32, i64>,
 }
 
-impl Seen {
+impl Progress {
     fn take(&self, line: &str) {
         let words: Vec<&str> = line.split(' ').collect();
         // The test harness prints lines of its own, and a killed process may leave half of one.
@@ -215,14 +215,14 @@ impl Seen {
 
     fn wait_until(&self, complaint: &str, done: impl Fn(&State) -> bool) {
         let mut state = self.state.lock().expect("no panic");
-        let mut limit = Instant::now() + PATIENCE;
+        let mut limit = Instant::now() + TIMEOUT;
         let mut last = state.distinct;
         while !done(&state) {
-            assert!(Instant::now() < limit, "{complaint} for {PATIENCE:?}, {last} were processed");
+            assert!(Instant::now() < limit, "{complaint} for {TIMEOUT:?}, {last} were processed");
             state = self.changed.wait_timeout(state, Duration::from_secs(1)).expect("no panic").0;
             if state.distinct > last {
                 last = state.distinct;
-                limit = Instant::now() + PATIENCE;
+                limit = Instant::now() + TIMEOUT;
             }
         }
     }
@@ -278,7 +278,7 @@ fn produce(
             send(producer, TOPIC, partition, "a record");
             *sent.entry(partition).or_insert(0) += 1;
         }
-        producer.flush(PATIENCE).expect("the records are acknowledged");
+        producer.flush(TIMEOUT).expect("the records are acknowledged");
     }
     sent
 }
@@ -286,9 +286,9 @@ fn produce(
 /// Asserts that the group's offsets are at least the acknowledged ones.
 fn assert_commits_cover(address: &str, acknowledged: &BTreeMap<i32, i64>) {
     let consumer = group_client(address, GROUP);
-    let mut asked = TopicPartitionList::new();
-    asked.add_partition_range(TOPIC, 0, PARTITIONS - 1);
-    let committed = consumer.committed_offsets(asked, PATIENCE).expect("the committed offsets");
+    let mut partitions = TopicPartitionList::new();
+    partitions.add_partition_range(TOPIC, 0, PARTITIONS - 1);
+    let committed = consumer.committed_offsets(partitions, TIMEOUT).expect("the committed offsets");
     for partition in committed.elements() {
         let least = acknowledged.get(&partition.partition()).copied().unwrap_or(0);
         let offset = match partition.offset() {

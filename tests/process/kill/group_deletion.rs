@@ -8,7 +8,7 @@ use rdkafka::consumer::{CommitMode, Consumer};
 use rdkafka::{Offset, TopicPartitionList};
 
 use crate::harness::{
-    BrokerProcess, PATIENCE, committed_offset, create_topic, free_address, group_client,
+    BrokerProcess, TIMEOUT, committed_offset, create_topic, free_address, group_client,
 };
 use crate::support::data_directories::DataDirectories;
 
@@ -37,7 +37,7 @@ impl Machine {
         self.broker.kill();
         self.broker = start(self.data.path(), &self.address);
         // The CLI does not wait for a starting broker, but this client does.
-        group_client(&self.address, "nobody").fetch_metadata(None, PATIENCE).expect("it is back");
+        group_client(&self.address, "nobody").fetch_metadata(None, TIMEOUT).expect("it is back");
     }
 
     /// Runs a CLI command against the broker.
@@ -111,7 +111,7 @@ fn deleted_offsets_do_not_come_back() {
 }
 
 #[test]
-fn a_topic_that_is_made_anew_does_not_get_the_offsets_of_the_old_one() {
+fn a_recreated_topic_does_not_inherit_committed_offsets() {
     let mut machine = Machine::with_groups(&["g"]);
     machine.succeeds(&["topic", "delete", "returns"]);
     machine.kill_and_restart();

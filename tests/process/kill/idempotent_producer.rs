@@ -16,7 +16,7 @@ use rdkafka::{ClientContext, Message, Offset, TopicPartitionList};
 
 use highwater::env::Random as _;
 
-use crate::harness::{BrokerProcess, PATIENCE, config, create_topic, free_address, seeded, send};
+use crate::harness::{BrokerProcess, TIMEOUT, config, create_topic, free_address, seeded, send};
 use crate::support::data_directories::DataDirectories;
 use crate::support::tier::short_or_long;
 
@@ -37,7 +37,7 @@ fn acknowledged_records_survive_kill_9_in_order_and_once() {
     let address = free_address();
     let mut broker = BrokerProcess::start(data.path(), &address, &SETTINGS.map(String::from));
     create_topic(&address, TOPIC, PARTITIONS as i32);
-    let seen = Arc::new(Seen::default());
+    let seen = Arc::new(Deliveries::default());
     let load = Load::start(&address, Arc::clone(&seen));
     let rounds = short_or_long(10, 60);
     for round in 0..rounds {
@@ -47,7 +47,7 @@ fn acknowledged_records_survive_kill_9_in_order_and_once() {
         broker = BrokerProcess::start(data.path(), &address, &SETTINGS.map(String::from));
         if round % 10 == 9 {
             seen.wait_for_more(1, || broker.assert_alive(round));
-            assert_ends_cover(&address, &seen);
+            assert_high_watermarks_cover(&address, &seen);
         }
     }
     let sent = load.finish();
@@ -59,7 +59,7 @@ fn acknowledged_records_survive_kill_9_in_order_and_once() {
 
 /// The delivery reports so far.
 #[derive(Default)]
-struct Seen {
+struct Deliveries {
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -79,27 +79,27 @@ impl State {
     }
 }
 
-impl Seen {
+impl Deliveries {
     /// Waits until `more` records have been acknowledged from now on.
     fn wait_for_more(&self, more: u64, mut while_waiting: impl FnMut()) {
         let mut state = self.state.lock().expect("no panic");
         let goal = state.total() + more;
-        let mut limit = Instant::now() + PATIENCE;
+        let mut limit = Instant::now() + TIMEOUT;
         let mut last = state.total();
         while state.total() < goal {
-            assert!(Instant::now() < limit, "no acknowledgement for {PATIENCE:?}");
+            assert!(Instant::now() < limit, "no acknowledgement for {TIMEOUT:?}");
             state = self.changed.wait_timeout(state, Duration::from_secs(1)).expect("no panic").0;
             assert!(state.failures.is_empty(), "{:?}", state.failures);
             if state.total() > last {
                 last = state.total();
-                limit = Instant::now() + PATIENCE;
+                limit = Instant::now() + TIMEOUT;
             }
             while_waiting();
         }
     }
 }
 
-struct Reports(Arc<Seen>);
+struct Reports(Arc<Deliveries>);
 
 impl ClientContext for Reports {
     fn error(&self, error: KafkaError, reason: &str) {
@@ -138,11 +138,11 @@ impl ProducerContext for Reports {
 /// The producer thread.
 struct Load {
     thread: std::thread::JoinHandle<Vec<u64>>,
-    seen: Arc<Seen>,
+    seen: Arc<Deliveries>,
 }
 
 impl Load {
-    fn start(address: &str, seen: Arc<Seen>) -> Self {
+    fn start(address: &str, seen: Arc<Deliveries>) -> Self {
         seen.state.lock().expect("no panic").acknowledged = vec![0; PARTITIONS];
         let producer: ThreadedProducer<Reports> = config(address)
             .set("enable.idempotence", "true")
@@ -166,7 +166,7 @@ impl Load {
     }
 }
 
-fn produce(producer: &ThreadedProducer<Reports>, seen: &Seen) -> Vec<u64> {
+fn produce(producer: &ThreadedProducer<Reports>, seen: &Deliveries) -> Vec<u64> {
     let mut sent = vec![0_u64; PARTITIONS];
     let mut partitions = (0..PARTITIONS).cycle();
     while let Some(partition) = partitions.next().filter(|_| may_send(seen)) {
@@ -174,12 +174,12 @@ fn produce(producer: &ThreadedProducer<Reports>, seen: &Seen) -> Vec<u64> {
         send(producer, TOPIC, partition as i32, &payload);
         sent[partition] += 1;
     }
-    producer.flush(PATIENCE).expect("the last records are acknowledged");
+    producer.flush(TIMEOUT).expect("the last records are acknowledged");
     sent
 }
 
 /// Waits until another record may be in flight. Returns false when it is time to stop.
-fn may_send(seen: &Seen) -> bool {
+fn may_send(seen: &Deliveries) -> bool {
     let mut state = seen.state.lock().expect("no panic");
     while !state.stopping && state.sent - state.total() >= OUTSTANDING_MAX {
         state = seen.changed.wait(state).expect("no panic");
@@ -196,12 +196,12 @@ fn consumer(address: &str) -> BaseConsumer {
 }
 
 /// Asserts that every partition's high watermark covers the records acknowledged so far.
-fn assert_ends_cover(address: &str, seen: &Seen) {
+fn assert_high_watermarks_cover(address: &str, seen: &Deliveries) {
     let acknowledged = seen.state.lock().expect("no panic").acknowledged.clone();
     let consumer = consumer(address);
     for (partition, count) in acknowledged.into_iter().enumerate() {
         let (low, high) =
-            consumer.fetch_watermarks(TOPIC, partition as i32, PATIENCE).expect("watermarks");
+            consumer.fetch_watermarks(TOPIC, partition as i32, TIMEOUT).expect("watermarks");
         assert!(
             low == 0 && high >= count as i64,
             "partition {partition}: {low}..{high}, {count} acknowledged"
@@ -221,7 +221,7 @@ fn assert_log_is_exactly(address: &str, sent: &[u64]) {
     let mut read = vec![0_u64; sent.len()];
     let mut left = sent.len();
     while left > 0 {
-        let message = match consumer.poll(PATIENCE).expect("an end in time") {
+        let message = match consumer.poll(TIMEOUT).expect("an end in time") {
             Ok(message) => message,
             Err(KafkaError::PartitionEOF(_)) => {
                 left -= 1;

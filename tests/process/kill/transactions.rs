@@ -37,7 +37,7 @@ const END_MICROS_MAX: u64 = 6_000;
 
 /// When the broker is killed.
 #[derive(Clone, Copy, Debug)]
-enum Moment {
+enum KillPoint {
     /// Before the first record.
     Begun,
     /// Between two records, with some in flight.
@@ -47,27 +47,27 @@ enum Moment {
     /// While it is being aborted.
     Abort,
     /// With records written. The producer never returns, and a new one takes over its id.
-    Left,
+    Abandoned,
     /// During the commit. The producer does not wait for the response and never returns.
-    LeftAtCommit,
+    AbandonedDuringCommit,
 }
 
-const MOMENTS: [Moment; 6] = [
-    Moment::Begun,
-    Moment::Adding,
-    Moment::Commit,
-    Moment::Abort,
-    Moment::Left,
-    Moment::LeftAtCommit,
+const KILL_POINTS: [KillPoint; 6] = [
+    KillPoint::Begun,
+    KillPoint::Adding,
+    KillPoint::Commit,
+    KillPoint::Abort,
+    KillPoint::Abandoned,
+    KillPoint::AbandonedDuringCommit,
 ];
 
 #[test]
-fn a_transaction_ends_as_a_whole_wherever_the_broker_is_killed() {
+fn v1_transactions_are_atomic_wherever_the_broker_is_killed() {
     run::<V1>();
 }
 
 #[test]
-fn so_does_one_of_version_2() {
+fn v2_transactions_are_atomic_wherever_the_broker_is_killed() {
     run::<V2>();
 }
 
@@ -75,8 +75,8 @@ fn run<P: Producer>() {
     let data = DataDirectories::one();
     let address = free_address();
     let mut run = Run::<P>::start(data.path(), address, seeded());
-    for round in 0..short_or_long(1, 3) * MOMENTS.len() {
-        let moment = MOMENTS[round % MOMENTS.len()];
+    for round in 0..short_or_long(1, 3) * KILL_POINTS.len() {
+        let moment = KILL_POINTS[round % KILL_POINTS.len()];
         println!("round {round}: {moment:?}");
         run.round(round, moment);
     }
@@ -104,7 +104,7 @@ impl<'a, P: Producer> Run<'a, P> {
             data,
             random,
             broker,
-            producer: P::take_over(&address, "killed"),
+            producer: P::init(&address, "killed"),
             bystander: Bystander::begin(&address, 0),
             expected: Log::new(),
             offset: None,
@@ -112,36 +112,36 @@ impl<'a, P: Producer> Run<'a, P> {
         }
     }
 
-    fn round(&mut self, round: usize, moment: Moment) {
+    fn round(&mut self, round: usize, moment: KillPoint) {
         self.producer.begin();
         match moment {
-            Moment::Begun => {
+            KillPoint::Begun => {
                 self.restart();
                 self.send(round, 0..RECORDS);
                 self.commit(round);
             }
-            Moment::Adding => {
+            KillPoint::Adding => {
                 self.send(round, 0..RECORDS / 2);
                 self.restart();
                 self.send(round, RECORDS / 2..RECORDS);
                 self.commit(round);
             }
-            Moment::Commit => {
+            KillPoint::Commit => {
                 self.send_all(round);
                 self.kill_during(|producer| producer.end(End::Commit)).expect("the commit");
                 self.committed(round);
             }
-            Moment::Abort => {
+            KillPoint::Abort => {
                 self.send_all(round);
                 self.kill_during(|producer| producer.end(End::Abort)).expect("the abort");
             }
-            Moment::Left => {
+            KillPoint::Abandoned => {
                 self.send_all(round);
                 self.restart();
                 let mut old = self.replace_producer();
                 assert!(old.end(End::Commit).is_err(), "the old producer is fenced");
             }
-            Moment::LeftAtCommit => {
+            KillPoint::AbandonedDuringCommit => {
                 self.send_all(round);
                 self.kill_during(P::commit_and_leave);
                 self.replace_producer();
@@ -205,7 +205,7 @@ impl<'a, P: Producer> Run<'a, P> {
     /// Fences the producer with a new one, which ends its open transaction. Returns the old
     /// producer.
     fn replace_producer(&mut self) -> P {
-        let new = P::take_over(&self.address, "killed");
+        let new = P::init(&self.address, "killed");
         std::mem::replace(&mut self.producer, new)
     }
 
@@ -238,7 +238,7 @@ struct Bystander<P> {
 
 impl<P: Producer> Bystander<P> {
     fn begin(address: &str, round: usize) -> Self {
-        let mut producer = P::take_over(address, "bystander");
+        let mut producer = P::init(address, "bystander");
         producer.begin();
         producer.send(BYSTANDER, 0, &value_since(round));
         producer.flush();

@@ -9,8 +9,8 @@ use highwater::types::Timestamp;
 use kafka_protocol::messages::{FetchRequest, ProduceRequest};
 
 use super::limit::MemoryLimit;
-use super::{LIMIT_BYTES, MACHINE, PARTITIONS, start_within};
-use crate::harness::{PATIENCE, create_topic};
+use super::{EXCLUSIVE, LIMIT_BYTES, PARTITIONS, start_within};
+use crate::harness::{TIMEOUT, create_topic};
 use crate::support::raw::Connection;
 use crate::support::requests::{fetch_request, produce_batch, produce_request};
 
@@ -19,42 +19,42 @@ const MESSAGE_TOO_LARGE: i16 = 10;
 const KAFKA_STORAGE_ERROR: i16 = 56;
 
 #[test]
-fn fetches_that_wait_one_behind_the_other_do_not_kill_it() {
+fn pipelined_delayed_fetches_stay_within_the_memory_limit() {
     let fetch = fetch_request(TOPIC, PARTITIONS);
-    survives(150, |crowd| {
-        for connection in crowd.iter_mut() {
+    survives(150, |clients| {
+        for connection in clients.iter_mut() {
             (0..40).for_each(|_| connection.send(12, &fetch).unwrap());
         }
-        for connection in crowd {
-            connection.answer::<FetchRequest>(12).unwrap();
+        for connection in clients {
+            connection.receive::<FetchRequest>(12).unwrap();
         }
     });
 }
 
 #[test]
-fn small_batches_of_huge_records_do_not_kill_it() {
+fn decompression_bombs_stay_within_the_memory_limit() {
     let request = zeros_in_zstd(100 << 20);
-    survives(20, |crowd| {
-        for code in produce_together(crowd, &request) {
+    survives(20, |clients| {
+        for code in produce_together(clients, &request) {
             assert!([MESSAGE_TOO_LARGE, KAFKA_STORAGE_ERROR].contains(&code), "error {code}");
         }
-        assert_eq!(produce_together(&mut crowd[..1], &request), [MESSAGE_TOO_LARGE]);
+        assert_eq!(produce_together(&mut clients[..1], &request), [MESSAGE_TOO_LARGE]);
     });
 }
 
 /// No two readers can share the memory held for them, in the broker or in socket buffers.
 #[test]
-fn readers_that_stop_each_in_another_old_batch_do_not_kill_it() {
+fn stalled_consumers_at_different_offsets_stay_within_the_memory_limit() {
     let produce = produce_request(TOPIC, 0, Bytes::from(vec![7; 600_000]));
-    survives(250, |crowd| {
-        for _ in 0..crowd.len() {
-            assert_eq!(produce_together(&mut crowd[..1], &produce), [0]);
+    survives(250, |clients| {
+        for _ in 0..clients.len() {
+            assert_eq!(produce_together(&mut clients[..1], &produce), [0]);
         }
         let mut fetch = fetch_request(TOPIC, PARTITIONS).with_max_bytes(1);
-        for (offset, connection) in (0..).zip(crowd) {
+        for (offset, connection) in (0..).zip(clients) {
             fetch.topics[0].partitions[0].fetch_offset = offset;
             connection.send(12, &fetch).unwrap();
-            connection.await_answer().unwrap();
+            connection.wait_for_response().unwrap();
         }
     });
 }
@@ -62,26 +62,28 @@ fn readers_that_stop_each_in_another_old_batch_do_not_kill_it() {
 /// Asserts that the broker stays within its limit while `act` runs on the connections, and serves a
 /// new client while they are still open.
 fn survives(connections: usize, act: impl FnOnce(&mut [Connection])) {
-    let _machine = MACHINE.lock();
+    let _machine = EXCLUSIVE.lock();
     let directory = tempfile::tempdir().unwrap();
     let limit = MemoryLimit::new(LIMIT_BYTES);
     let broker = start_within(&limit, directory.path());
     let address = broker.address().to_string();
     create_topic(&address, TOPIC, PARTITIONS);
-    let connect = || Connection::open(&address, PATIENCE).unwrap();
-    let mut crowd: Vec<_> = std::iter::repeat_with(connect).take(connections).collect();
-    act(&mut crowd);
+    let connect = || Connection::open(&address, TIMEOUT).unwrap();
+    let mut clients: Vec<_> = std::iter::repeat_with(connect).take(connections).collect();
+    act(&mut clients);
     let plain = produce_request(TOPIC, 0, Bytes::from_static(b"still served"));
     assert_eq!(produce_together(&mut [connect()], &plain), [0]);
-    println!("{}", limit.tell(broker.id()));
+    println!("{}", limit.describe_usage(broker.id()));
     limit.assert_kept(broker.id());
 }
 
 /// Sends the request on all connections at once, and returns the error codes.
-fn produce_together(crowd: &mut [Connection], request: &ProduceRequest) -> Vec<i16> {
-    crowd.iter_mut().for_each(|connection| connection.send(9, request).unwrap());
-    let answers = crowd.iter_mut().map(|connection| connection.answer::<ProduceRequest>(9));
-    answers.map(|answer| answer.unwrap().responses[0].partition_responses[0].error_code).collect()
+fn produce_together(clients: &mut [Connection], request: &ProduceRequest) -> Vec<i16> {
+    clients.iter_mut().for_each(|connection| connection.send(9, request).unwrap());
+    let responses = clients.iter_mut().map(|connection| connection.receive::<ProduceRequest>(9));
+    responses
+        .map(|response| response.unwrap().responses[0].partition_responses[0].error_code)
+        .collect()
 }
 
 fn zeros_in_zstd(value_bytes: usize) -> ProduceRequest {

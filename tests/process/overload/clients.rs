@@ -20,7 +20,7 @@ use rdkafka::producer::{
 
 use super::PARTITIONS;
 use super::ledger::{Ledger, TO_BE_ABORTED, digest};
-use crate::harness::{PATIENCE, config};
+use crate::harness::{TIMEOUT, config};
 use crate::support::raw::{self, Connection};
 use crate::support::requests::{fetch_request, produce_request};
 
@@ -47,8 +47,8 @@ struct Shared {
     address: String,
     topic: String,
     ledger: Arc<Ledger>,
-    over: AtomicBool,
-    told_to_retry: AtomicU64,
+    stopping: AtomicBool,
+    retriable_errors: AtomicU64,
     disconnected: AtomicU64,
 }
 
@@ -68,7 +68,7 @@ impl Clients {
     }
 
     /// Starts only the stalled clients, which read nothing or send one byte a second.
-    pub(crate) fn start_silent(address: &str, topic: &str) -> Self {
+    pub(crate) fn start_stalled(address: &str, topic: &str) -> Self {
         let silent: [(Client, usize); 2] = [(reads_nothing, 100), (byte_a_second, 100)];
         Self::start_some(address, topic, &Arc::default(), &silent)
     }
@@ -83,8 +83,8 @@ impl Clients {
             address: address.to_owned(),
             topic: topic.to_owned(),
             ledger: Arc::clone(ledger),
-            over: AtomicBool::new(false),
-            told_to_retry: AtomicU64::new(0),
+            stopping: AtomicBool::new(false),
+            retriable_errors: AtomicU64::new(0),
             disconnected: AtomicU64::new(0),
         });
         let mut threads = Vec::new();
@@ -99,12 +99,12 @@ impl Clients {
 
     /// Stops all clients and returns a summary of their retries.
     pub(crate) fn stop(mut self) -> String {
-        self.shared.over.store(true, Ordering::Relaxed);
+        self.shared.stopping.store(true, Ordering::Relaxed);
         self.threads.drain(..).for_each(|thread| thread.join().expect("no client panicked"));
         let count = |of: &AtomicU64| of.load(Ordering::Relaxed);
         format!(
             "{} retriable errors, {} connections opened",
-            count(&self.shared.told_to_retry),
+            count(&self.shared.retriable_errors),
             count(&self.shared.disconnected),
         )
     }
@@ -113,13 +113,13 @@ impl Clients {
 /// The clients of a failed test must not load the next one.
 impl Drop for Clients {
     fn drop(&mut self) {
-        self.shared.over.store(true, Ordering::Relaxed);
+        self.shared.stopping.store(true, Ordering::Relaxed);
     }
 }
 
 impl Shared {
-    fn is_over(&self) -> bool {
-        self.over.load(Ordering::Relaxed)
+    fn is_stopping(&self) -> bool {
+        self.stopping.load(Ordering::Relaxed)
     }
 
     /// Connects with short timeouts, so that the thread notices when it must stop.
@@ -132,7 +132,7 @@ impl Shared {
 
     fn pause(&self, time: Duration) {
         let end = Instant::now() + time;
-        while !self.is_over() && Instant::now() < end {
+        while !self.is_stopping() && Instant::now() < end {
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -175,7 +175,7 @@ fn idempotent(shared: &Shared, number: usize) {
         .set("message.timeout.ms", "300000")
         .create_with_context(Writes(Arc::clone(&shared.ledger)))
         .expect("a producer");
-    while !shared.is_over() {
+    while !shared.is_stopping() {
         let len = 10 + (random.next_u64() % 60_000) as usize;
         let mut value = noise(&random, len / 2);
         value.resize(len, number as u8);
@@ -190,7 +190,7 @@ fn idempotent(shared: &Shared, number: usize) {
             Err((error, _)) => panic!("producer {number}: {error}"),
         };
     }
-    producer.flush(5 * PATIENCE).expect("the records in flight are acknowledged");
+    producer.flush(5 * TIMEOUT).expect("the records in flight are acknowledged");
 }
 
 /// Transactions of a few records each; one in four is aborted.
@@ -202,8 +202,8 @@ fn transactional(shared: &Shared, number: usize) {
         .set("transaction.timeout.ms", "600000")
         .create()
         .expect("a producer");
-    until_done("init", || producer.init_transactions(PATIENCE));
-    while !shared.is_over() {
+    until_done("init", || producer.init_transactions(TIMEOUT));
+    while !shared.is_stopping() {
         producer.begin_transaction().expect("begun");
         let aborted = random.next_u64().is_multiple_of(4);
         for _ in 0..5 {
@@ -218,16 +218,16 @@ fn transactional(shared: &Shared, number: usize) {
                 .expect("space in the producer's queue");
         }
         if aborted {
-            until_done("abort", || producer.abort_transaction(PATIENCE));
+            until_done("abort", || producer.abort_transaction(TIMEOUT));
         } else {
-            until_done("commit", || producer.commit_transaction(PATIENCE));
+            until_done("commit", || producer.commit_transaction(TIMEOUT));
         }
     }
 }
 
 /// Retries while librdkafka reports the error as retriable.
 fn until_done(what: &str, step: impl Fn() -> Result<(), KafkaError>) {
-    let end = Instant::now() + 5 * PATIENCE;
+    let end = Instant::now() + 5 * TIMEOUT;
     loop {
         match step() {
             Ok(()) => return,
@@ -242,20 +242,20 @@ fn until_done(what: &str, step: impl Fn() -> Result<(), KafkaError>) {
 /// Sends large batches one at a time. Each gets a response, or its connection is closed.
 fn large(shared: &Shared, number: usize) {
     let random = SeededRandom::new(2_000 + number as u64);
-    while !shared.is_over() {
-        let Ok(mut connection) = Connection::open(&shared.address, PATIENCE) else { continue };
+    while !shared.is_stopping() {
+        let Ok(mut connection) = Connection::open(&shared.address, TIMEOUT) else { continue };
         shared.disconnected.fetch_add(1, Ordering::Relaxed);
-        while !shared.is_over() {
+        while !shared.is_stopping() {
             let value = Bytes::from(noise(&random, LARGE_BYTES));
             let (partition, digest) = (number as i32, digest(&value));
             let request = produce_request(&shared.topic, partition, value);
             // The batch may have been appended, but it was not acknowledged.
-            let Ok(answer) = connection.call(9, &request) else { break };
-            let answered = &answer.responses[0].partition_responses[0];
-            match answered.error_code {
-                0 => shared.ledger.acknowledge(partition, answered.base_offset, digest),
+            let Ok(response) = connection.call(9, &request) else { break };
+            let result = &response.responses[0].partition_responses[0];
+            match result.error_code {
+                0 => shared.ledger.acknowledge(partition, result.base_offset, digest),
                 code if RETRIABLE.contains(&code) => {
-                    shared.told_to_retry.fetch_add(1, Ordering::Relaxed);
+                    shared.retriable_errors.fetch_add(1, Ordering::Relaxed);
                 }
                 code => panic!("error {code}"),
             }
@@ -267,12 +267,12 @@ fn large(shared: &Shared, number: usize) {
 fn slow_reader(shared: &Shared, _number: usize) {
     let request = raw::frame(12, &fetch_request(&shared.topic, PARTITIONS));
     let mut buffer = vec![0; 10_000];
-    while !shared.is_over() {
+    while !shared.is_stopping() {
         let Some(mut stream) = shared.connect() else { continue };
         if stream.write_all(&request).is_err() {
             continue;
         }
-        while !shared.is_over() {
+        while !shared.is_stopping() {
             match stream.read(&mut buffer) {
                 Ok(0) => break,
                 Ok(_) => shared.pause(Duration::from_millis(100)),
@@ -288,7 +288,7 @@ fn slow_reader(shared: &Shared, _number: usize) {
 fn reads_nothing(shared: &Shared, _number: usize) {
     let request = raw::frame(12, &fetch_request(&shared.topic, PARTITIONS));
     let Some(mut stream) = shared.connect() else { return };
-    while !shared.is_over() && stream.write_all(&request).is_ok() {}
+    while !shared.is_stopping() && stream.write_all(&request).is_ok() {}
     shared.pause(Duration::from_secs(86_400));
 }
 
@@ -298,7 +298,7 @@ fn byte_a_second(shared: &Shared, number: usize) {
     let request = raw::frame(9, &produce_request(&shared.topic, number as i32 % PARTITIONS, value));
     let Some(mut stream) = shared.connect() else { return };
     for byte in &request {
-        if shared.is_over() || stream.write_all(&[*byte]).is_err() {
+        if shared.is_stopping() || stream.write_all(&[*byte]).is_err() {
             return;
         }
         shared.pause(Duration::from_secs(1));
@@ -307,11 +307,11 @@ fn byte_a_second(shared: &Shared, number: usize) {
 
 /// Deletes the topic of a finished round.
 pub(crate) fn delete_topic(address: &str, topic: &str) {
-    let mut connection = Connection::open(address, PATIENCE).unwrap();
+    let mut connection = Connection::open(address, TIMEOUT).unwrap();
     let name = StrBytes::from_string(topic.to_owned()).into();
     let request = kafka_protocol::messages::DeleteTopicsRequest::default()
         .with_topic_names(vec![name])
         .with_timeout_ms(60_000);
-    let answer = connection.call(5, &request).unwrap();
-    assert_eq!(answer.responses[0].error_code, 0, "{answer:?}");
+    let response = connection.call(5, &request).unwrap();
+    assert_eq!(response.responses[0].error_code, 0, "{response:?}");
 }

@@ -9,7 +9,7 @@ use std::sync::Mutex;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::{Message, Offset, TopicPartitionList};
 
-use crate::harness::{PATIENCE, config};
+use crate::harness::{TIMEOUT, config};
 
 /// The prefix of values in transactions that will be aborted.
 pub(crate) const TO_BE_ABORTED: &[u8] = b"aborted";
@@ -51,7 +51,7 @@ impl Ledger {
         let mut missing = self.acknowledged.lock().unwrap().clone();
         let mut reading: HashSet<i32> = (0..partitions).collect();
         while !reading.is_empty() {
-            match consumer.poll(PATIENCE).expect("the log can be read to its end") {
+            match consumer.poll(TIMEOUT).expect("the log can be read to its end") {
                 Ok(message) => {
                     let value = message.payload().unwrap_or_default();
                     assert!(!value.starts_with(TO_BE_ABORTED), "an aborted record is visible");

@@ -17,7 +17,7 @@ const HIERARCHIES: [(&str, &str); 2] =
 
 impl MemoryLimit {
     pub(crate) fn new(bytes: u64) -> Self {
-        let group = HIERARCHIES.iter().find_map(|(root, file)| make_group(root, file, bytes));
+        let group = HIERARCHIES.iter().find_map(|(root, file)| create_cgroup(root, file, bytes));
         Self { group, bytes }
     }
 
@@ -27,7 +27,7 @@ impl MemoryLimit {
     }
 
     /// Describes the memory use of the process and its group.
-    pub(crate) fn tell(&self, process: u32) -> String {
+    pub(crate) fn describe_usage(&self, process: u32) -> String {
         let peak = peak_resident(process) >> 20;
         let read = |file: &str| {
             let group = self.group.as_deref()?;
@@ -60,7 +60,7 @@ impl Drop for MemoryLimit {
     }
 }
 
-fn make_group(root: &str, limit: &str, bytes: u64) -> Option<PathBuf> {
+fn create_cgroup(root: &str, limit: &str, bytes: u64) -> Option<PathBuf> {
     let root = Path::new(root);
     if !root.join("cgroup.procs").exists() {
         return None;

@@ -23,7 +23,7 @@ use ledger::Ledger;
 use limit::MemoryLimit;
 use parking_lot::Mutex;
 
-use crate::harness::{PATIENCE, create_topic};
+use crate::harness::{TIMEOUT, create_topic};
 use crate::support::process::Process;
 use crate::support::raw::Connection;
 use crate::support::requests::produce_request;
@@ -36,7 +36,7 @@ const BUDGET: &str = "24MiB";
 const PARTITIONS: i32 = 64;
 
 /// Each test saturates the machine and uses the same control group, so they run one at a time.
-static MACHINE: Mutex<()> = Mutex::new(());
+static EXCLUSIVE: Mutex<()> = Mutex::new(());
 
 fn start_within(limit: &MemoryLimit, directory: &Path) -> Process {
     println!("limit: {limit:?}");
@@ -44,7 +44,7 @@ fn start_within(limit: &MemoryLimit, directory: &Path) -> Process {
     if limit.group().is_none() {
         variables.push(("HIGHWATER_MEMORY_BYTES", BUDGET));
     }
-    Process::start_in_group(directory, &variables, limit.group())
+    Process::start_in_cgroup(directory, &variables, limit.group())
 }
 
 fn rounds() -> usize {
@@ -54,7 +54,7 @@ fn rounds() -> usize {
 
 #[test]
 fn two_hundred_clients_cannot_kill_a_broker_in_64_mib_and_nothing_acknowledged_is_lost() {
-    let _machine = MACHINE.lock();
+    let _machine = EXCLUSIVE.lock();
     let directory = tempfile::tempdir().unwrap();
     let limit = MemoryLimit::new(LIMIT_BYTES);
     let mut broker = start_within(&limit, directory.path());
@@ -66,10 +66,20 @@ fn two_hundred_clients_cannot_kill_a_broker_in_64_mib_and_nothing_acknowledged_i
         let clients = Clients::start(&address, &topic, &ledger);
         // The duration of the load, not a wait for an event.
         std::thread::sleep(Duration::from_secs(short_or_long(2, 8)));
-        assert_eq!(broker.ended(), None, "round {round}: {}", limit.tell(broker.id()));
-        let told = clients.stop();
-        assert_eq!(broker.ended(), None, "round {round}: {}", limit.tell(broker.id()));
-        println!("round {round}: {told}; {}", limit.tell(broker.id()));
+        assert_eq!(
+            broker.exit_status(),
+            None,
+            "round {round}: {}",
+            limit.describe_usage(broker.id())
+        );
+        let retries = clients.stop();
+        assert_eq!(
+            broker.exit_status(),
+            None,
+            "round {round}: {}",
+            limit.describe_usage(broker.id())
+        );
+        println!("round {round}: {retries}; {}", limit.describe_usage(broker.id()));
         ledger.assert_kept(&address, &topic, PARTITIONS);
         println!("round {round}: {ledger}");
         limit.assert_kept(broker.id());
@@ -82,14 +92,14 @@ fn two_hundred_clients_cannot_kill_a_broker_in_64_mib_and_nothing_acknowledged_i
 /// `benches/wall_time.rs` bounds the latency in the same situation.
 #[test]
 fn clients_that_read_nothing_or_send_a_byte_a_second_do_not_block_others() {
-    let _machine = MACHINE.lock();
+    let _machine = EXCLUSIVE.lock();
     let directory = tempfile::tempdir().unwrap();
     let mut broker = Process::start(directory.path(), &[("RUST_LOG", "error")]);
     let address = broker.address().to_string();
     create_topic(&address, "probe", 1);
     create_topic(&address, "silent", PARTITIONS);
     produce_single_records(&address);
-    let silent = Clients::start_silent(&address, "silent");
+    let silent = Clients::start_stalled(&address, "silent");
     produce_single_records(&address);
     println!("{}", silent.stop());
     produce_single_records(&address);
@@ -98,7 +108,7 @@ fn clients_that_read_nothing_or_send_a_byte_a_second_do_not_block_others() {
 }
 
 fn produce_single_records(address: &str) {
-    let mut connection = Connection::open(address, PATIENCE).unwrap();
+    let mut connection = Connection::open(address, TIMEOUT).unwrap();
     let request = produce_request("probe", 0, "a short value".into());
     for _ in 0..short_or_long(60, 300) {
         let response = connection.call(9, &request).unwrap();

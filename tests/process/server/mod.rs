@@ -13,30 +13,30 @@ use highwater::env::Env;
 
 use crate::support::data_directories::DataDirectories;
 use crate::support::process;
-use crate::support::process::{Process, commanded, refused};
+use crate::support::process::{Process, run_command, run_failing};
 
-const CLEAN_MARK: &str = ".kafka_cleanshutdown";
+const CLEAN_SHUTDOWN_MARKER: &str = ".kafka_cleanshutdown";
 
 /// ApiVersions v0 with correlation id 7.
-const ASK_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff];
+const API_VERSIONS_REQUEST: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff];
 
-fn answers(address: SocketAddr) -> bool {
-    is_answered(&mut TcpStream::connect(address).expect("the listener accepts"))
+fn responds(address: SocketAddr) -> bool {
+    gets_response(&mut TcpStream::connect(address).expect("the listener accepts"))
 }
 
 /// Sends ApiVersions and reads the whole response.
-fn is_answered(stream: &mut TcpStream) -> bool {
+fn gets_response(stream: &mut TcpStream) -> bool {
     stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
-    stream.write_all(&ASK_VERSIONS).unwrap();
+    stream.write_all(&API_VERSIONS_REQUEST).unwrap();
     let mut length = [0; 4];
     stream.read_exact(&mut length).unwrap();
-    let mut answer = vec![0; u32::from_be_bytes(length) as usize];
-    stream.read_exact(&mut answer).unwrap();
-    answer.starts_with(&[0, 0, 0, 7, 0, 0])
+    let mut response = vec![0; u32::from_be_bytes(length) as usize];
+    stream.read_exact(&mut response).unwrap();
+    response.starts_with(&[0, 0, 0, 7, 0, 0])
 }
 
-fn has_clean_mark(directory: &Path) -> bool {
-    directory.join(CLEAN_MARK).exists()
+fn has_clean_shutdown_marker(directory: &Path) -> bool {
+    directory.join(CLEAN_SHUTDOWN_MARKER).exists()
 }
 
 /// Starts a broker in this process.
@@ -58,23 +58,26 @@ async fn a_broker_starts_serves_and_stops_inside_a_process() {
         let running = start(&directory, "").await;
         let [address] = running.addresses()[..] else { panic!("{:?}", running.addresses()) };
         assert_ne!(address.port(), 0);
-        assert!(tokio::task::spawn_blocking(move || answers(address)).await.unwrap());
-        assert!(!has_clean_mark(directory.path()), "a running broker has no clean shutdown marker");
+        assert!(tokio::task::spawn_blocking(move || responds(address)).await.unwrap());
+        assert!(
+            !has_clean_shutdown_marker(directory.path()),
+            "a running broker has no clean shutdown marker"
+        );
         running.stop().await.unwrap();
-        assert!(has_clean_mark(directory.path()));
+        assert!(has_clean_shutdown_marker(directory.path()));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_http_port_answers_probes_and_metrics() {
+async fn the_http_port_serves_probes_and_metrics() {
     let directory = DataDirectories::one();
     let running = start(&directory, "127.0.0.1:0").await;
     let (kafka, http) = (running.addresses()[0], running.http_address().unwrap());
-    let answered = tokio::task::spawn_blocking(move || {
-        assert!(answers(kafka));
+    let responses = tokio::task::spawn_blocking(move || {
+        assert!(responds(kafka));
         ["/healthz", "/readyz", "/metrics", "/nothing"].map(|path| get(http, path))
     });
-    let [health, ready, metrics, nothing] = answered.await.unwrap();
+    let [health, ready, metrics, nothing] = responses.await.unwrap();
     assert!(
         health.starts_with("HTTP/1.1 200 OK\r\n") && health.ends_with("\r\n\r\nok\n"),
         "{health}"
@@ -94,13 +97,13 @@ fn get(address: SocketAddr, path: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nhost: test\r\nconnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    answer
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    response
 }
 
 #[test]
-fn the_first_line_says_where_the_broker_is() {
+fn the_startup_line_reports_address_directory_and_durability() {
     let directory = DataDirectories::one();
     let process = Process::start(directory.path(), &[]);
     let line = process.first_line();
@@ -114,28 +117,28 @@ fn the_first_line_says_where_the_broker_is() {
 }
 
 #[test]
-fn sigterm_ends_with_0_and_the_mark_of_a_clean_stop() {
+fn sigterm_exits_with_0_and_writes_the_clean_shutdown_marker() {
     let directory = DataDirectories::one();
     let mut process = Process::start(directory.path(), &[]);
-    assert!(answers(process.address()));
+    assert!(responds(process.address()));
     process.signal(libc::SIGTERM);
     assert_eq!(process.wait(), Some(0));
-    assert!(has_clean_mark(directory.path()));
+    assert!(has_clean_shutdown_marker(directory.path()));
 }
 
 #[test]
-fn a_second_signal_ends_at_once() {
+fn a_second_signal_abandons_the_clean_shutdown() {
     let directory = DataDirectories::one();
     let mut process = Process::start(directory.path(), &[]);
     // Unread responses delay the shutdown.
     let mut stream = TcpStream::connect(process.address()).unwrap();
     stream.set_write_timeout(Some(Duration::from_millis(500))).unwrap();
-    while stream.write_all(&ASK_VERSIONS.repeat(1000)).is_ok() {}
+    while stream.write_all(&API_VERSIONS_REQUEST.repeat(1000)).is_ok() {}
     process.signal(libc::SIGTERM);
     // The listener closes when the first signal has been handled.
     while TcpStream::connect(process.address()).is_ok() {}
     assert_eq!(process.terminate_repeatedly(), Some(1));
-    assert!(!has_clean_mark(directory.path()));
+    assert!(!has_clean_shutdown_marker(directory.path()));
     drop(stream);
 }
 
@@ -146,15 +149,15 @@ fn too_few_descriptors_delay_connections_and_nothing_else() {
     let process = Process::start_with_descriptors(directory.path(), 24);
     let connect = || TcpStream::connect(process.address()).expect("the listen backlog is not full");
     let mut served: Vec<TcpStream> = (0..5).map(|_| connect()).collect();
-    assert!(served.iter_mut().all(is_answered));
+    assert!(served.iter_mut().all(gets_response));
     let mut waiting: Vec<TcpStream> = (0..20).map(|_| connect()).collect();
     for _ in 0..3 {
-        assert!(served.iter_mut().all(is_answered), "accepted connections are still served");
+        assert!(served.iter_mut().all(gets_response), "accepted connections are still served");
     }
     drop(served);
     // Each waiting connection is accepted when an earlier one closes.
     for mut stream in waiting.drain(..) {
-        assert!(is_answered(&mut stream));
+        assert!(gets_response(&mut stream));
     }
 }
 
@@ -167,42 +170,43 @@ fn connections_leave_descriptors_to_the_logs() {
     let address = process.address().to_string();
     let connect = || TcpStream::connect(process.address()).expect("the listen backlog is not full");
     let mut taken: Vec<TcpStream> = (0..32).map(|_| connect()).collect();
-    assert!(taken.iter_mut().all(is_answered));
+    assert!(taken.iter_mut().all(gets_response));
     let mut waiting = connect();
     taken.pop();
-    assert!(is_answered(&mut waiting), "accepted after another connection closed");
+    assert!(gets_response(&mut waiting), "accepted after another connection closed");
     // Each command needs one connection.
     taken.pop();
-    let said = commanded(&["topic", "create", "t", "--partitions", "3", "--broker", &address], "");
-    assert_eq!(said, "created t\n");
-    let said = commanded(&["produce", "t", "--broker", &address], "a\nb\nc\nd\n");
-    assert_eq!(said, "4 records to t\n");
+    let output =
+        run_command(&["topic", "create", "t", "--partitions", "3", "--broker", &address], "");
+    assert_eq!(output, "created t\n");
+    let output = run_command(&["produce", "t", "--broker", &address], "a\nb\nc\nd\n");
+    assert_eq!(output, "4 records to t\n");
 }
 
 #[test]
 fn more_partitions_and_segments_than_descriptors_are_recovered_and_stopped_cleanly() {
     let directory = DataDirectories::one();
     let mut process = Process::start(directory.path(), &[]);
-    let ask = |process: &Process, words: &str, input: &str| {
+    let run = |process: &Process, words: &str, input: &str| {
         let words = format!("{words} --broker {}", process.address());
-        commanded(&words.split(' ').collect::<Vec<_>>(), input)
+        run_command(&words.split(' ').collect::<Vec<_>>(), input)
     };
-    ask(&process, "topic create wide --partitions 70", "");
-    ask(&process, "topic create long --partitions 1 --set segment.ms=1", "");
+    run(&process, "topic create wide --partitions 70", "");
+    run(&process, "topic create long --partitions 1 --set segment.ms=1", "");
     for number in 0..70 {
-        ask(&process, &format!("produce wide --partition {number}"), "a\n");
-        ask(&process, "produce long", "a\n");
+        run(&process, &format!("produce wide --partition {number}"), "a\n");
+        run(&process, "produce long", "a\n");
     }
     process.signal(libc::SIGKILL);
     process.wait();
     let mut process = Process::start_with_descriptors(directory.path(), 80);
     for topic in ["long", "wide"] {
         // This queries the log end offset of every partition.
-        ask(&process, &format!("topic describe {topic}"), "");
+        run(&process, &format!("topic describe {topic}"), "");
     }
     process.signal(libc::SIGTERM);
     assert_eq!(process.wait(), Some(0));
-    assert!(has_clean_mark(directory.path()));
+    assert!(has_clean_shutdown_marker(directory.path()));
 }
 
 #[test]
@@ -210,28 +214,28 @@ fn more_partitions_than_descriptors_are_written_to_at_once() {
     let directory = DataDirectories::one();
     let mut process = Process::start_with_descriptors(directory.path(), 64);
     let address = process.address().to_string();
-    commanded(&["topic", "create", "wide", "--partitions", "150", "--broker", &address], "");
+    run_command(&["topic", "create", "wide", "--partitions", "150", "--broker", &address], "");
     let keyed: String = (0..1_000).map(|key| format!("{key}:value\n")).collect();
-    commanded(&["produce", "wide", "--key-separator", ":", "--broker", &address], &keyed);
+    run_command(&["produce", "wide", "--key-separator", ":", "--broker", &address], &keyed);
     let written = (0..150).filter(|index| directory.path().join(format!("wide-{index}")).exists());
     assert!(written.count() > 128, "the keys are spread over twice as many partitions");
     process.signal(libc::SIGTERM);
     assert_eq!(process.wait(), Some(0));
-    assert!(has_clean_mark(directory.path()));
+    assert!(has_clean_shutdown_marker(directory.path()));
 }
 
 #[test]
-fn a_stop_that_fails_ends_with_an_error() {
+fn a_failed_shutdown_exits_with_1() {
     for in_the_way in ["t-0/00000000000000000001.snapshot", ".kafka_cleanshutdown.tmp"] {
         let directory = tempfile::tempdir().unwrap();
         let mut process = Process::start(directory.path(), &[]);
         let address = process.address().to_string();
-        commanded(&["topic", "create", "t", "--broker", &address], "");
-        commanded(&["produce", "t", "--broker", &address], "a\n");
+        run_command(&["topic", "create", "t", "--broker", &address], "");
+        run_command(&["produce", "t", "--broker", &address], "a\n");
         std::fs::create_dir(directory.path().join(in_the_way)).unwrap();
         process.signal(libc::SIGTERM);
         assert_eq!(process.wait(), Some(1), "{in_the_way}");
-        assert!(!has_clean_mark(directory.path()), "{in_the_way}");
+        assert!(!has_clean_shutdown_marker(directory.path()), "{in_the_way}");
     }
 }
 
@@ -241,9 +245,9 @@ fn a_killed_broker_starts_again_and_serves() {
     let mut process = Process::start(directory.path(), &[]);
     process.signal(libc::SIGKILL);
     assert_eq!(process.wait(), None, "the signal killed it");
-    assert!(!has_clean_mark(directory.path()));
+    assert!(!has_clean_shutdown_marker(directory.path()));
     let process = Process::start(directory.path(), &[]);
-    assert!(answers(process.address()));
+    assert!(responds(process.address()));
 }
 
 #[test]
@@ -251,12 +255,12 @@ fn a_second_process_on_the_same_directory_is_refused_with_the_reason() {
     let directory = DataDirectories::one();
     let process = Process::start(directory.path(), &[]);
     let (code, text) =
-        refused(&["--listen", "127.0.0.1:0", "--data-dir", directory.path().to_str().unwrap()]);
+        run_failing(&["--listen", "127.0.0.1:0", "--data-dir", directory.path().to_str().unwrap()]);
     assert_eq!(code, Some(1), "{text}");
     let lock = directory.path().join(".lock");
     assert!(text.contains("another process") && text.contains(lock.to_str().unwrap()), "{text}");
     assert!(text.contains(&process.id().to_string()) || !text.contains("pid"), "{text}");
-    assert!(answers(process.address()), "the first broker keeps running");
+    assert!(responds(process.address()), "the first broker keeps running");
 }
 
 #[test]
@@ -265,36 +269,36 @@ fn a_taken_port_is_refused_with_the_address() {
     let process = Process::start(directories[0].path(), &[]);
     let address = process.address().to_string();
     let (code, text) =
-        refused(&["--listen", &address, "--data-dir", directories[1].path().to_str().unwrap()]);
+        run_failing(&["--listen", &address, "--data-dir", directories[1].path().to_str().unwrap()]);
     assert_eq!(code, Some(1), "{text}");
     assert!(text.contains(&address) && text.contains("in use"), "{text}");
 }
 
 #[test]
-fn a_taken_http_port_ends_the_start_before_the_data_is_touched() {
+fn a_taken_http_port_fails_the_startup_before_any_data_is_written() {
     let directories = [DataDirectories::one(), DataDirectories::one()];
     let process = Process::start(directories[0].path(), &[]);
     let address = process.address().to_string();
     let data = directories[1].path().to_str().unwrap();
     let (code, text) =
-        refused(&["--listen", "127.0.0.1:0", "--data-dir", data, "--http", &address]);
+        run_failing(&["--listen", "127.0.0.1:0", "--data-dir", data, "--http", &address]);
     assert_eq!(code, Some(1), "{text}");
     assert!(text.contains(&format!("the HTTP port {address} cannot be bound")), "{text}");
     assert!(!directories[1].path().join("meta.properties").exists());
 }
 
 #[test]
-fn a_wrong_configuration_ends_with_2_and_names_its_place() {
+fn an_invalid_configuration_exits_with_2_and_names_file_and_line() {
     let directory = DataDirectories::one();
     let file = directory.path().join("server.properties");
     std::fs::write(&file, "# a file\nnum.partitions=many\n").unwrap();
-    let (code, text) = refused(&["--config", file.to_str().unwrap()]);
+    let (code, text) = run_failing(&["--config", file.to_str().unwrap()]);
     assert_eq!(code, Some(2), "{text}");
     assert!(text.contains(&format!("{} line 2: num.partitions", file.display())), "{text}");
     for arguments in
         [&["--set", "num.partition=3"][..], &["--config", "/nowhere"], &["--frobnicate"]]
     {
-        assert_eq!(refused(arguments).0, Some(2), "{arguments:?}");
+        assert_eq!(run_failing(arguments).0, Some(2), "{arguments:?}");
     }
 }
 
@@ -302,7 +306,7 @@ fn a_wrong_configuration_ends_with_2_and_names_its_place() {
 fn a_setting_comes_from_the_environment_unless_a_flag_says_otherwise() {
     let directory = DataDirectories::one();
     let variables = [("KAFKA_NUM_PARTITIONS", "0")];
-    let (code, text) = process::refused_with(&[], &variables);
+    let (code, text) = process::run_failing_with(&[], &variables);
     assert_eq!(code, Some(2), "{text}");
     assert!(text.contains("environment variable KAFKA_NUM_PARTITIONS"), "{text}");
     let process = Process::start(directory.path(), &[("HIGHWATER_DURABILITY", "os")]);

@@ -5,9 +5,9 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::process::{Child, Stdio};
 
-use super::{DataDirectories, answers, has_clean_mark};
+use super::{DataDirectories, has_clean_shutdown_marker, responds};
 use crate::harness::free_address;
-use crate::support::process::{BINARY, Process, command_of, refused};
+use crate::support::process::{BINARY, Process, command_of, run_failing};
 
 /// A broker process with standard streams chosen by the test; killed when dropped.
 struct Spawned(Child);
@@ -72,7 +72,7 @@ fn sighup_stops_cleanly() {
     broker.announced();
     broker.signal(libc::SIGHUP);
     assert_eq!(broker.0.wait().unwrap().code(), Some(0));
-    assert!(has_clean_mark(directory.path()));
+    assert!(has_clean_shutdown_marker(directory.path()));
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn sighup_stays_ignored_under_nohup() {
     let mut broker = Spawned::by_shell(script, &on(&directory, "127.0.0.1:0"), Stdio::piped());
     let (_, address) = broker.announced();
     broker.signal(libc::SIGHUP);
-    assert!(answers(address));
+    assert!(responds(address));
     assert!(broker.stop().contains("SIGTERM"));
 }
 
@@ -94,11 +94,11 @@ fn signals_that_arrive_together_count_as_one() {
         process.signal(signal);
     }
     assert_eq!(process.wait(), Some(0));
-    assert!(has_clean_mark(directory.path()));
+    assert!(has_clean_shutdown_marker(directory.path()));
 }
 
 #[test]
-fn a_standard_output_that_is_full_or_blocked_neither_ends_nor_holds_the_broker() {
+fn a_full_or_blocked_stdout_neither_stops_nor_blocks_the_broker() {
     let (_unread, mut blocked) = std::io::pipe().unwrap();
     // SAFETY: the descriptor is open.
     let capacity =
@@ -112,9 +112,9 @@ fn a_standard_output_that_is_full_or_blocked_neither_ends_nor_holds_the_broker()
         while TcpStream::connect(address).is_err() {
             assert_eq!(broker.0.try_wait().unwrap(), None);
         }
-        assert!(answers(address));
+        assert!(responds(address));
         broker.stop();
-        assert!(has_clean_mark(directory.path()));
+        assert!(has_clean_shutdown_marker(directory.path()));
     }
 }
 
@@ -130,7 +130,7 @@ fn a_configuration_on_a_pipe_is_read_to_its_end() {
     assert!(output.contains("durability os"), "{output}");
     let is_warning = |line: &str| line.contains(" WARN ") && line.contains("ssl.client.auth");
     assert!(output.lines().any(is_warning), "{output}");
-    let (code, text) = refused(&["config", "check", "--config", "/dev/zero"]);
+    let (code, text) = run_failing(&["config", "check", "--config", "/dev/zero"]);
     assert!(code == Some(2) && text.contains("larger than the limit"), "{text}");
 }
 
@@ -142,7 +142,7 @@ fn the_wildcard_listener_takes_both_families_and_limits_ipv4_clients_by_their_ad
     let mut broker = Spawned::by_shell(EXEC, &arguments, Stdio::piped());
     let port = broker.announced().1.port();
     if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
-        assert!(answers((Ipv6Addr::LOCALHOST, port).into()));
+        assert!(responds((Ipv6Addr::LOCALHOST, port).into()));
     }
     let mut barred = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
     assert_eq!(barred.read(&mut [0]).unwrap(), 0);

@@ -6,7 +6,7 @@ use rdkafka::consumer::Consumer;
 use rdkafka::producer::{DefaultProducerContext, Producer as _, ThreadedProducer};
 use rdkafka::{Offset, TopicPartitionList};
 
-use crate::harness::{PATIENCE, config, group_client, send};
+use crate::harness::{TIMEOUT, config, group_client, send};
 
 /// The group whose offsets the transactions commit, and the topic of those offsets.
 pub const GROUP: &str = "group";
@@ -21,7 +21,7 @@ pub enum End {
 /// A transactional producer that survives broker restarts.
 pub trait Producer: Send {
     /// Initializes a producer for `id`, which aborts any open transaction of that id.
-    fn take_over(address: &str, id: &str) -> Self;
+    fn init(address: &str, id: &str) -> Self;
     fn begin(&mut self);
     /// Queues a record; `flush` waits for its acknowledgement.
     fn send(&mut self, topic: &str, partition: i32, value: &str);
@@ -41,13 +41,13 @@ pub struct V1 {
 }
 
 impl Producer for V1 {
-    fn take_over(address: &str, id: &str) -> Self {
+    fn init(address: &str, id: &str) -> Self {
         let producer: ThreadedProducer<DefaultProducerContext> = config(address)
             .set("transactional.id", id)
             .set("transaction.timeout.ms", "600000")
             .create()
             .expect("a producer");
-        producer.init_transactions(PATIENCE).expect("the id is ours");
+        producer.init_transactions(TIMEOUT).expect("the id is ours");
         Self { address: address.to_owned(), producer }
     }
 
@@ -60,7 +60,7 @@ impl Producer for V1 {
     }
 
     fn flush(&mut self) {
-        self.producer.flush(PATIENCE).expect("the records are acknowledged");
+        self.producer.flush(TIMEOUT).expect("the records are acknowledged");
     }
 
     fn send_offset(&mut self, offset: i64) {
@@ -68,14 +68,14 @@ impl Producer for V1 {
         let mut offsets = TopicPartitionList::new();
         offsets.add_partition_offset(SOURCE, 0, Offset::Offset(offset)).expect("an offset");
         let group = consumer.group_metadata().expect("it has a group");
-        let sent = self.producer.send_offsets_to_transaction(&offsets, &group, PATIENCE);
+        let sent = self.producer.send_offsets_to_transaction(&offsets, &group, TIMEOUT);
         sent.expect("the offset is part of the transaction");
     }
 
     fn end(&mut self, end: End) -> Result<(), String> {
         let ended = match end {
-            End::Commit => self.producer.commit_transaction(PATIENCE),
-            End::Abort => self.producer.abort_transaction(PATIENCE),
+            End::Commit => self.producer.commit_transaction(TIMEOUT),
+            End::Abort => self.producer.abort_transaction(TIMEOUT),
         };
         ended.map_err(|error| error.to_string())
     }

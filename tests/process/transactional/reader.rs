@@ -7,7 +7,7 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
 use rdkafka::{Message, Offset, TopicPartitionList};
 
-use crate::harness::{PATIENCE, config};
+use crate::harness::{TIMEOUT, config};
 
 /// Values of the committed records, by topic and partition.
 pub type Log = BTreeMap<(String, i32), Vec<String>>;
@@ -29,7 +29,7 @@ impl Reader<'_> {
         consumer.assign(&assigned).expect("an assignment");
         let (mut log, mut left) = (Log::new(), assigned.count());
         while left > 0 {
-            match consumer.poll(PATIENCE).expect("a record or an end") {
+            match consumer.poll(TIMEOUT).expect("a record or an end") {
                 Ok(message) => {
                     let place = (message.topic().to_owned(), message.partition());
                     let value = message.payload_view::<str>().expect("a value").expect("text");
@@ -48,10 +48,10 @@ impl Reader<'_> {
     fn wait_until_stable(&self, topic: &str, partitions: i32) {
         let (committed, all) = (self.consumer("read_committed"), self.consumer("read_uncommitted"));
         let end = |consumer: &BaseConsumer, partition| {
-            let watermarks = consumer.fetch_watermarks(topic, partition, PATIENCE);
+            let watermarks = consumer.fetch_watermarks(topic, partition, TIMEOUT);
             watermarks.expect("a response").1
         };
-        let limit = Instant::now() + PATIENCE;
+        let limit = Instant::now() + TIMEOUT;
         for partition in 0..partitions {
             while end(&committed, partition) < end(&all, partition) {
                 assert!(Instant::now() < limit, "a transaction is open in partition {partition}");

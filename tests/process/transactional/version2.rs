@@ -20,7 +20,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Request, StrBytes};
 
-use crate::harness::PATIENCE;
+use crate::harness::TIMEOUT;
 use crate::support::raw::Connection;
 use crate::transactional::producers::{End, GROUP, Producer, SOURCE};
 
@@ -35,7 +35,7 @@ const TRANSACTION: i8 = 1;
 
 /// Retriable error codes: the broker is starting, the previous transaction is still completing, or
 /// an earlier batch failed with one of these.
-const PASSING: [i16; 8] = [3, 6, 14, 15, 16, 45, 51, 56];
+const RETRIABLE: [i16; 8] = [3, 6, 14, 15, 16, 45, 51, 56];
 
 pub struct V2 {
     address: String,
@@ -49,7 +49,7 @@ pub struct V2 {
 }
 
 impl Producer for V2 {
-    fn take_over(address: &str, id: &str) -> Self {
+    fn init(address: &str, id: &str) -> Self {
         let mut taken = Self {
             address: address.to_owned(),
             id: StrBytes::from_string(id.to_owned()),
@@ -61,15 +61,16 @@ impl Producer for V2 {
         let find = FindCoordinatorRequest::default()
             .with_key_type(TRANSACTION)
             .with_coordinator_keys(vec![taken.id.clone()]);
-        taken.until_passed(FIND_COORDINATOR, &find, |found| found.coordinators[0].error_code);
+        taken.call_with_retries(FIND_COORDINATOR, &find, |found| found.coordinators[0].error_code);
         let init = InitProducerIdRequest::default()
             .with_transactional_id(Some(TransactionalId(taken.id.clone())))
             .with_transaction_timeout_ms(600_000)
             .with_producer_id((-1).into())
             .with_producer_epoch(-1);
-        let told = taken.until_passed(INIT_PRODUCER_ID, &init, |told| told.error_code);
-        assert_eq!(told.error_code, 0, "the id is ours");
-        taken.producer = (told.producer_id.0, told.producer_epoch);
+        let response =
+            taken.call_with_retries(INIT_PRODUCER_ID, &init, |response| response.error_code);
+        assert_eq!(response.error_code, 0, "the id is ours");
+        taken.producer = (response.producer_id.0, response.producer_epoch);
         taken
     }
 
@@ -105,17 +106,17 @@ impl Producer for V2 {
     }
 
     fn flush(&mut self) {
-        let limit = Instant::now() + PATIENCE;
+        let limit = Instant::now() + TIMEOUT;
         while !self.pending.is_empty() {
             assert!(Instant::now() < limit, "the records are not acknowledged");
-            let answered = self.connected().and_then(|to| to.answer::<ProduceRequest>(PRODUCE));
-            let Ok(answer) = answered else {
+            let received = self.connected().and_then(|to| to.receive::<ProduceRequest>(PRODUCE));
+            let Ok(response) = received else {
                 self.retry_later();
                 continue;
             };
-            match answer.responses[0].partition_responses[0].error_code {
+            match response.responses[0].partition_responses[0].error_code {
                 0 => drop(self.pending.pop_front()),
-                code if PASSING.contains(&code) => self.retry_later(),
+                code if RETRIABLE.contains(&code) => self.retry_later(),
                 code => panic!("Produce failed with error {code}"),
             }
         }
@@ -136,20 +137,20 @@ impl Producer for V2 {
             .with_producer_epoch(self.producer.1)
             .with_generation_id(-1)
             .with_topics(vec![topic]);
-        let answer = self.until_passed(TXN_OFFSET_COMMIT, &request, |answer| {
-            answer.topics[0].partitions[0].error_code
+        let response = self.call_with_retries(TXN_OFFSET_COMMIT, &request, |response| {
+            response.topics[0].partitions[0].error_code
         });
-        assert_eq!(answer.topics[0].partitions[0].error_code, 0, "the offset is part of it");
+        assert_eq!(response.topics[0].partitions[0].error_code, 0, "the offset is part of it");
     }
 
     fn end(&mut self, end: End) -> Result<(), String> {
         self.flush();
         let request = self.end_request(end);
-        let answer = self.until_passed(END_TXN, &request, |answer| answer.error_code);
-        if answer.error_code != 0 {
-            return Err(format!("code {}", answer.error_code));
+        let response = self.call_with_retries(END_TXN, &request, |response| response.error_code);
+        if response.error_code != 0 {
+            return Err(format!("code {}", response.error_code));
         }
-        let next = (answer.producer_id.0, answer.producer_epoch);
+        let next = (response.producer_id.0, response.producer_epoch);
         assert_ne!(next, self.producer, "every end gives the producer a new epoch");
         self.producer = next;
         self.sequences.clear();
@@ -172,20 +173,20 @@ impl V2 {
     }
 
     /// Retries a request until it succeeds or fails with a non-retriable error.
-    fn until_passed<R: Request>(
+    fn call_with_retries<R: Request>(
         &mut self,
         version: i16,
         request: &R,
         code: impl Fn(&R::Response) -> i16,
     ) -> R::Response {
         self.flush();
-        let limit = Instant::now() + PATIENCE;
+        let limit = Instant::now() + TIMEOUT;
         loop {
-            let asked = self.connected().and_then(|to| to.call(version, request));
-            if let Ok(answer) = asked
-                && !PASSING.contains(&code(&answer))
+            let result = self.connected().and_then(|to| to.call(version, request));
+            if let Ok(response) = result
+                && !RETRIABLE.contains(&code(&response))
             {
-                return answer;
+                return response;
             }
             assert!(Instant::now() < limit, "timed out retrying the request");
             self.retry_later();
@@ -195,7 +196,7 @@ impl V2 {
     /// Returns the connection. A new one first resends the unacknowledged requests.
     fn connected(&mut self) -> io::Result<&mut Connection> {
         if self.connection.is_none() {
-            let mut connection = Connection::open(&self.address, PATIENCE)?;
+            let mut connection = Connection::open(&self.address, TIMEOUT)?;
             for request in &self.pending {
                 connection.send(PRODUCE, request)?;
             }

@@ -114,11 +114,11 @@ impl Reading {
         let budget = ByteBudget::new(usize::MAX);
         let mut arrived = 0;
         while arrived < stream.len() && self.outcome.error.is_none() {
-            if let Some(size) = self.reader.room() {
+            if let Some(size) = self.reader.prepare_read() {
                 let permit = budget.try_take(size).expect("an unlimited budget");
                 self.reader.grow(permit);
             }
-            self.reader.reclaim_lent();
+            self.reader.reclaim_retired();
             let lent = self.held.len() * (FRAME_BYTES_MAX + READ_BYTES);
             assert!(budget.used_bytes() <= most_taken(arrived) + lent, "{arrived} arrived");
             let most = piece_max(random);
@@ -128,7 +128,7 @@ impl Reading {
             self.take_frames(random);
         }
         self.held.clear();
-        self.reader.reclaim_lent();
+        self.reader.reclaim_retired();
         assert!(
             budget.used_bytes() <= most_taken(arrived),
             "{arrived} arrived, no frame is retained"

@@ -21,7 +21,7 @@ use highwater::log::legacy::LegacyMessages;
 use highwater::log::reader::RecordReader;
 use highwater::log::record::Records;
 use highwater::log::scan::{StoredBatch, scan};
-use highwater::log::{BatchRules, check_batch, check_batch_inline};
+use highwater::log::{BatchRules, validate_batch, validate_batch_inline};
 use highwater::metadata::journal::{ControlRecord, quorum_state as quorum, replay_snapshot};
 use highwater::metadata::records::Versioned;
 use highwater::metadata::{Image, Replay};
@@ -59,7 +59,7 @@ fn rules(
 
 /// An accepted batch must be valid once stored, and must be accepted again.
 fn check_taken_batch(input: &[u8], rules: &BatchRules) {
-    let Ok(checked) = check_batch(input, rules, NOW) else { return };
+    let Ok(checked) = validate_batch(input, rules, NOW) else { return };
     let mut stored = vec![0; checked.bytes.len()];
     checked.write_to(&mut stored, Offset::new(1 << 40), LeaderEpoch::new(5));
     let batch = StoredBatch::first(&stored).expect("a stored batch is complete");
@@ -69,7 +69,8 @@ fn check_taken_batch(input: &[u8], rules: &BatchRules) {
     assert_eq!(batch.last_offset(), Offset::new((1 << 40) + last_delta));
     if rules.timestamp_type == TimestampType::CreateTime {
         set_offset_and_epoch(&mut stored, Offset::ZERO, LeaderEpoch::NONE);
-        let again = check_batch(&stored, rules, NOW).expect("an accepted batch is accepted again");
+        let again =
+            validate_batch(&stored, rules, NOW).expect("an accepted batch is accepted again");
         assert_eq!(again.bytes, stored, "revalidation changes no bytes");
     }
 }
@@ -80,8 +81,8 @@ pub fn produced_batch(input: &[u8]) -> Allowance {
             let rules = rules(TargetCodec::Producer, timestamp_type, keys_required);
             check_taken_batch(input, &rules);
             check_taken_batch(input, &BatchRules { validation: Validation::Fast, ..rules.clone() });
-            if let Some(inline) = check_batch_inline(input, &rules, NOW) {
-                let pooled = check_batch(input, &rules, NOW).map(|checked| checked.bytes);
+            if let Some(inline) = validate_batch_inline(input, &rules, NOW) {
+                let pooled = validate_batch(input, &rules, NOW).map(|checked| checked.bytes);
                 assert_eq!(inline.map(|checked| checked.bytes), pooled);
             }
         }
@@ -222,7 +223,7 @@ pub fn zstd(input: &[u8]) -> Allowance {
 pub fn offset_index(input: &[u8]) -> Allowance {
     let base = Offset::new(1000);
     let index = offsets::OffsetIndex::new(input, base);
-    let sound = index.prefix(index.sound_entries(1 << 30));
+    let sound = index.prefix(index.valid_entries(1 << 30));
     for entry in sound.iter() {
         assert_eq!(sound.lookup(entry.offset), Some(entry));
     }
@@ -232,7 +233,7 @@ pub fn offset_index(input: &[u8]) -> Allowance {
 
 pub fn time_index(input: &[u8]) -> Allowance {
     let index = times::TimeIndex::new(input, Offset::new(1000));
-    let sound = index.prefix(index.sound_entries(Offset::new(i64::MAX)));
+    let sound = index.prefix(index.valid_entries(Offset::new(i64::MAX)));
     for entry in sound.iter() {
         assert_eq!(sound.lookup(entry.timestamp), Some(entry));
     }

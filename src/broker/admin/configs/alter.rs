@@ -16,7 +16,7 @@ use super::resource::{NotThisBroker, ResourceName, ResourceType, broker_resource
 use super::{BrokerConfigs, loggers};
 use crate::broker::admin::{Admin, Mode};
 use crate::config::{
-    self, BrokerScope, ListChangeError, Overrides, Setting, refuse_restart_only,
+    self, BrokerScope, ListChangeError, Overrides, Setting, reject_restart_only,
     validate_broker_overrides, validate_changes, validate_group_overrides,
     validate_topic_overrides,
 };
@@ -183,7 +183,7 @@ impl Plan<'_> {
         let present = self.image.overrides(&resource);
         let after = after_change(&present, change, config::table::broker)?;
         validate_broker_overrides(self.configs.layers().statics, scope, &after)?;
-        refuse_restart_only(&present, &after)?;
+        reject_restart_only(&present, &after)?;
         validate_changes(self.configs.layers(), &present, &after)?;
         Ok(differences(&resource, &present, &after))
     }

@@ -69,7 +69,7 @@ pub(super) fn spec(settings: &BrokerSettings, name: &str) -> Option<TopicSpec> {
 fn number(settings: &BrokerSettings, key: &str) -> i64 {
     let setting =
         table::broker(key).expect("the configs of internal topics are in the config table");
-    match Layers::of_statics(&settings.statics).value(setting) {
+    match Layers::from_statics(&settings.statics).value(setting) {
         Some(Value::Number(number)) => number,
         other => unreachable!("{key} must be a number with a default: {other:?}"),
     }

@@ -51,7 +51,7 @@ fn image(names: &[&str]) -> Image {
 
 fn plan(image: &Image, specs: Vec<TopicSpec>) -> Vec<(String, Option<CreateTopicError>)> {
     let settings = Arc::new(BrokerSettings { node_id: NODE, ..BrokerSettings::default() });
-    let collisions = CollisionIndex::of(image);
+    let collisions = CollisionIndex::from_image(image);
     let planned = create::plan(&CreationRules::of(&settings, image, &collisions), specs);
     planned.into_iter().map(|topic| (topic.name, topic.result.err())).collect()
 }

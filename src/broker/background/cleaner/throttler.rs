@@ -15,8 +15,8 @@ use super::CleaningQueue;
 use crate::broker::log_dir::stalls::BlockingProbe;
 use crate::broker::partition::Partition;
 use crate::broker::sync::SyncThreads;
-use crate::env::{Clock, give_way, voluntary_switches};
-use crate::log::compaction::{Pace, Stop};
+use crate::env::{Clock, voluntary_switches, yield_now};
+use crate::log::compaction::{Cancelled, Throttler};
 use crate::observe::Gauge;
 
 /// The size of a work slice: the bytes between checks of the clock and the stop conditions. A slice
@@ -123,17 +123,17 @@ fn signed(bytes: u64) -> i64 {
 }
 
 impl RoundPace<'_> {
-    fn look(&self, moved: u64) -> Result<(), Stop> {
+    fn look(&self, moved: u64) -> Result<(), Cancelled> {
         let gone = self.partition.is_retired() || self.partition.directory().is_offline();
         let wait = self.throttle.charge(moved, self.bytes_per_second);
         let closing =
             if wait.is_zero() { self.queue.is_closing() } else { self.queue.wait_closing(wait) };
-        if gone || closing { Err(Stop) } else { Ok(()) }
+        if gone || closing { Err(Cancelled) } else { Ok(()) }
     }
 }
 
-impl Pace for RoundPace<'_> {
-    fn go_on(&self, bytes: u64) -> Result<(), Stop> {
+impl Throttler for RoundPace<'_> {
+    fn go_on(&self, bytes: u64) -> Result<(), Cancelled> {
         let mut slice = self.slice.lock();
         slice.moved_bytes += bytes;
         if slice.moved_bytes < STEP_BYTES {
@@ -144,7 +144,7 @@ impl Pace for RoundPace<'_> {
             let directory = self.partition.directory().id();
             self.sync_threads.of(directory).wait_for_sync_in_flight(patience);
         }
-        give_way();
+        yield_now();
         let goes_on = self.look(slice.moved_bytes);
         *slice = WorkSlice::begin(clock);
         goes_on

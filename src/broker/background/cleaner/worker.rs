@@ -16,8 +16,8 @@ use crate::broker::sync::SyncThreads;
 use crate::config::CleanerSettings;
 use crate::env::{ByteBudget, Env, Pool, lower_thread_priority};
 use crate::log::compaction::{
-    Assessment, CleanError, CleaningLimits, KeyMapLimits, ReplaceError, Replacement, Round,
-    Standing, Tally, assess,
+    Assessment, CleanError, CleanerState, CleanerStats, CleaningLimits, KeyMapLimits, ReplaceError,
+    Replacement, Round, assess,
 };
 use crate::observe::{CleaningFailure, Metrics};
 use crate::storage::Checkpoint;
@@ -143,13 +143,13 @@ impl Worker {
     }
 
     fn assess(&self, partition: &Partition, settled: Offset) -> Result<Assessment, CleanError> {
-        let standing = Standing {
+        let standing = CleanerState {
             checkpoint: partition.cleaning().cleaned_to(),
             settled,
             now: self.tools.env.clock.wall(),
         };
         let settings = Arc::clone(&partition.topic().policy().settings);
-        assess(&partition.ends().view, &settings, &standing).map_err(CleanError::of_read)
+        assess(&partition.ends().view, &settings, &standing).map_err(CleanError::from_read)
     }
 
     /// `cleanable_limit` is the offset limit that the assessment used.
@@ -236,9 +236,9 @@ impl Worker {
         pace: &RoundPace<'_>,
     ) -> Result<(), CleanError> {
         loop {
-            let before = round.tally();
+            let before = round.stats();
             let next = round.next(pace);
-            self.count(before, round.tally());
+            self.count(before, round.stats());
             let Some(replacement) = next? else { return Ok(()) };
             self.replace(partition, &replacement)?;
         }
@@ -284,7 +284,7 @@ impl Worker {
     fn put_gaps_below_the_recovery_point(&self, partition: &Partition) -> Result<(), CleanError> {
         let (registry, directory) = (&self.tools.registry, partition.directory());
         let written = registry.write_checkpoint(&directory, Checkpoint::RecoveryPoint);
-        written.map_err(CleanError::of_write)
+        written.map_err(CleanError::from_write)
     }
 
     fn write_checkpoint(&self, partition: &Partition) {
@@ -296,16 +296,16 @@ impl Worker {
     }
 
     /// Updates the metrics after each group of segments, because a large log takes a while.
-    fn count(&self, before: Tally, now: Tally) {
+    fn count(&self, before: CleanerStats, now: CleanerStats) {
         let metrics = &self.tools.metrics;
-        let removed = |tally: Tally| tally.records_read.saturating_sub(tally.records_kept);
+        let removed = |tally: CleanerStats| tally.records_read.saturating_sub(tally.records_kept);
         metrics.cleaner_bytes_read.add(now.bytes_read - before.bytes_read);
         metrics.cleaner_bytes_written.add(now.bytes_kept - before.bytes_kept);
         metrics.cleaner_records_removed.add(removed(now) - removed(before));
     }
 
     fn tell(&self, partition: &Partition, assessment: &Assessment, round: &Round, began: Duration) {
-        let (tally, (keys, map_bytes)) = (round.tally(), round.map_size());
+        let (tally, (keys, map_bytes)) = (round.stats(), round.map_size());
         let took = self.tools.env.clock.monotonic().saturating_sub(began);
         tracing::info!(
             partition = %partition.name(),

@@ -10,9 +10,9 @@ use crate::broker::log_dir::{CHECKPOINTS, DataDirectory, Incoming};
 use crate::broker::partition::{Appender, Partition};
 use crate::broker::registry::{Lookup, PartitionRegistry};
 use crate::broker::scheduler::{Agenda, Job};
-use crate::env::{Env, Shutdown, is_no_room};
-use crate::log::compaction::{Pace, Stop};
-use crate::log::moving::{CopyError, LogCopy};
+use crate::env::{Env, Shutdown, is_resource_exhausted};
+use crate::log::compaction::{Cancelled, Throttler};
+use crate::log::moving::{CopyError, FutureLog};
 use crate::metadata::{DirectoryAssignment, MetadataStore};
 use crate::observe::Metrics;
 use crate::storage::deleted_name;
@@ -71,15 +71,15 @@ struct MovePace<'m> {
     partition: &'m Partition,
 }
 
-impl Pace for MovePace<'_> {
-    fn go_on(&self, bytes: u64) -> Result<(), Stop> {
+impl Throttler for MovePace<'_> {
+    fn go_on(&self, bytes: u64) -> Result<(), Cancelled> {
         self.moves.tools.metrics.moved_bytes.add(bytes);
         let over = self.job.is_stopped()
             || self.partition.is_retired()
             || self.partition.directory().is_offline()
             || self.job.to.is_offline()
             || self.moves.is_closing();
-        if over { Err(Stop) } else { Ok(()) }
+        if over { Err(Cancelled) } else { Ok(()) }
     }
 }
 
@@ -134,7 +134,7 @@ impl Moves {
         if goes_on || source_failed || job.to.is_offline() {
             return;
         }
-        if let Err(error) = LogCopy::remove(self.tools.env.files.as_ref(), &job.future) {
+        if let Err(error) = FutureLog::remove(self.tools.env.files.as_ref(), &job.future) {
             tracing::warn!(directory = %job.future.display(), %error, "failed to delete an unfinished future log; retrying in the background");
             self.tools.agenda.plan(0, Job::RemoveDirectory(job.future.clone()));
         }
@@ -164,7 +164,7 @@ impl Moves {
             job.to.open_logs().close_idle();
             // Reuse nothing of the copy, because one of its fsyncs may have failed.
             if !files.space(job.to.path()).is_ok_and(|space| space.usable_bytes > needed)
-                || LogCopy::remove(files, &job.future).is_err()
+                || FutureLog::remove(files, &job.future).is_err()
             {
                 return result;
             }
@@ -176,7 +176,7 @@ impl Moves {
         let partition = self.open(job)?;
         let pace = MovePace { moves: self, job, partition: &partition };
         pace.go_on(0).map_err(|_| CopyError::Stopped)?;
-        let mut copy = LogCopy::begin(&self.tools.env.files, &job.future, job.topic)?;
+        let mut copy = FutureLog::begin(&self.tools.env.files, &job.future, job.topic)?;
         // The limit doubles after each pass, so a log that grows faster than it is copied still
         // finishes: the last part is copied with appends blocked.
         let mut last_bytes_max = LAST_BYTES_MAX;
@@ -214,7 +214,7 @@ impl Moves {
         &self,
         job: &Move,
         partition: &Partition,
-        copy: &LogCopy,
+        copy: &FutureLog,
     ) -> Result<Incoming, CopyError> {
         let incoming = Incoming {
             recovery_point: copy.end(),
@@ -232,7 +232,7 @@ impl Moves {
         // All writes must succeed, because the files may still hold entries of a deleted topic with
         // this name.
         let write = |kind| self.tools.registry.write_checkpoint(&job.to, kind);
-        CHECKPOINTS.into_iter().try_for_each(write).map_err(CopyError::of_target)?;
+        CHECKPOINTS.into_iter().try_for_each(write).map_err(CopyError::from_target)?;
         Ok(incoming)
     }
 
@@ -251,7 +251,7 @@ impl Moves {
         &self,
         job: &Move,
         partition: &Arc<Partition>,
-        copy: &mut LogCopy,
+        copy: &mut FutureLog,
         (announced, last_bytes_max): (Incoming, u64),
     ) -> Result<Switched, MoveError> {
         // Wait for the cleaner without holding any other lock.
@@ -269,15 +269,15 @@ impl Moves {
         }
         let source = appender.log.copy_source();
         if copy.missing_bytes(&source) > last_bytes_max
-            || source.log_start() != announced.log_start
+            || source.log_start_offset() != announced.log_start
             || partition.cleaning().cleaned_to() != announced.cleaned_to
         {
             return Ok(Switched::NotYet);
         }
-        appender.log.complete_copy(copy)?;
+        appender.log.complete_future_log(copy)?;
         // From now on, a startup that finds the log nowhere reports it as missing.
         let name = std::slice::from_ref(&job.name);
-        job.to.manifest().record(job.topic, name).map_err(CopyError::of_target)?;
+        job.to.manifest().record(job.topic, name).map_err(CopyError::from_target)?;
         let from = Arc::clone(&partition.directory());
         let committed = self.commit(job, partition, &mut appender);
         if !matches!(committed, Err(MoveError::Metadata(_) | MoveError::Copy(_))) {
@@ -311,8 +311,10 @@ impl Moves {
         let gone: Arc<Path> = gone.into();
         let source: Arc<Path> = from.path().join(job.name.to_string()).into();
         let mut deferred = Vec::new();
-        let renamed = appender.log.leave(&gone, || files.rename(&source, &gone));
-        if renamed.as_ref().is_err_and(is_no_room) && self.roll_back(job, &from, appender, None) {
+        let renamed = appender.log.retire_directory(&gone, || files.rename(&source, &gone));
+        if renamed.as_ref().is_err_and(is_resource_exhausted)
+            && self.roll_back(job, &from, appender, None)
+        {
             return Err(CopyError::NoRoom.into());
         }
         if let Err(error) = renamed.and_then(|()| sync_or_defer(&from, &mut deferred)) {
@@ -324,7 +326,7 @@ impl Moves {
         }
         let place: Arc<Path> = to.path().join(job.name.to_string()).into();
         let renamed = appender.log.relocate(&place, || files.rename(&future, &place));
-        if renamed.as_ref().is_err_and(is_no_room)
+        if renamed.as_ref().is_err_and(is_resource_exhausted)
             && self.roll_back(job, &from, appender, Some(&gone))
         {
             return Err(CopyError::NoRoom.into());
@@ -334,7 +336,7 @@ impl Moves {
             to.fail(&format!("renaming the future log of {} failed: {error}", job.name));
             return Err(MoveError::TargetStays(error));
         }
-        appender.log.moved();
+        appender.log.finish_move();
         appender.log.defer_directory_syncs(deferred);
         partition.moved(appender, to);
         self.tools.registry.placement().moved(&job.name, to);
@@ -358,7 +360,7 @@ impl Moves {
         let rename_back = || gone.map_or(Ok(()), |gone| files.rename(gone, &source));
         let (topic, partition) = (job.topic, job.name.partition);
         let assignment = DirectoryAssignment { topic, partition, directory: from.id() };
-        appender.log.leave(&source, rename_back).and_then(|()| from.sync_names()).is_ok()
+        appender.log.retire_directory(&source, rename_back).and_then(|()| from.sync_names()).is_ok()
             && self.tools.metadata.assign_directories(vec![assignment]).is_ok()
             && appender.log.relocate(&source, || Ok(())).is_ok()
     }
@@ -376,7 +378,7 @@ impl Moves {
             return Ok(());
         };
         let files = self.tools.env.files.as_ref();
-        let removed = LogCopy::remove(files, &job.future).and_then(|()| job.to.sync_names());
+        let removed = FutureLog::remove(files, &job.future).and_then(|()| job.to.sync_names());
         if let Err(error) = removed {
             job.to.fail(&format!("deleting the future log of {} failed: {error}", job.name));
         }
@@ -388,7 +390,7 @@ impl Moves {
 /// are short.
 fn sync_or_defer(directory: &DataDirectory, deferred: &mut Vec<PathBuf>) -> io::Result<()> {
     match directory.sync_names() {
-        Err(error) if is_no_room(&error) => {
+        Err(error) if is_resource_exhausted(&error) => {
             deferred.push(directory.path().to_owned());
             Ok(())
         }

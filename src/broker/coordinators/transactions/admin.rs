@@ -8,13 +8,13 @@ use crate::broker::coordinators::Coordinators;
 use crate::broker::registry::{Lookup, Readable};
 use crate::broker::step::BoxFuture;
 use crate::log::ActiveProducer;
-use crate::types::{Marker, ProducerEpoch, TopicPartition};
+use crate::types::{ProducerEpoch, TopicPartition, TransactionMarker};
 
 /// One producer's entry in a WriteTxnMarkers request.
 #[derive(Clone, Debug)]
 pub struct WriteMarker {
     /// The transaction marker to write.
-    pub marker: Marker,
+    pub marker: TransactionMarker,
     /// The partitions to write it to.
     pub partitions: Vec<TopicPartition>,
 }

@@ -18,9 +18,9 @@ use super::markers::MarkError;
 use crate::broker::coordinators::Coordinators;
 use crate::coordinator::TransactionalId;
 use crate::coordinator::runtime::CallError;
-use crate::coordinator::transactions::{TransactionCommand, TransactionErrand, WriteMarkers};
+use crate::coordinator::transactions::{TransactionCommand, TransactionEffect, WriteMarkers};
 use crate::env;
-use crate::types::{Marker, PartitionIndex, TopicName, TopicPartition};
+use crate::types::{PartitionIndex, TopicName, TopicPartition, TransactionMarker};
 
 /// The initial retry backoff, which doubles after each attempt.
 const RETRY_AFTER_MIN: Duration = Duration::from_millis(50);
@@ -62,9 +62,9 @@ impl Coordinators {
     pub(in crate::broker) fn run_transaction_errand(
         self: Arc<Self>,
         shard: PartitionIndex,
-        errand: TransactionErrand,
+        errand: TransactionEffect,
     ) {
-        let TransactionErrand::WriteMarkers(asked) = errand;
+        let TransactionEffect::WriteMarkers(asked) = errand;
         if self.marker_writer.take_on(&asked) {
             // Detached: the task ends when all markers are written or the broker shuts down.
             drop(env::spawn(async move { self.end_transactions(shard, asked).await }));
@@ -81,7 +81,7 @@ impl Coordinators {
 
     /// Writes the markers, retrying until all are done, then notifies the coordinator.
     async fn end_transaction(self: &Arc<Self>, shard: PartitionIndex, asked: WriteMarkers) {
-        let marker = Marker {
+        let marker = TransactionMarker {
             producer: asked.producer,
             outcome: asked.outcome,
             coordinator_epoch: self.coordinator_epoch(shard),
@@ -185,14 +185,14 @@ fn left_over(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{Outcome, ProducerIdAndEpoch, TransactionVersion, Uuid};
+    use crate::types::{ProducerIdAndEpoch, TransactionResult, TransactionVersion, Uuid};
 
     fn errand() -> WriteMarkers {
         WriteMarkers {
             id: TransactionalId::new("t"),
             errand: Uuid::from_bytes([1; 16]),
             producer: ProducerIdAndEpoch::NONE,
-            outcome: Outcome::Commit,
+            outcome: TransactionResult::Commit,
             version: TransactionVersion::V1,
             partitions: Vec::new(),
         }
@@ -204,8 +204,8 @@ mod tests {
         let id = errand().id;
         assert!(errands.take_on(&errand()));
         assert!(!errands.take_on(&errand()));
-        assert!(!errands.take_on(&WriteMarkers { outcome: Outcome::Abort, ..errand() }));
-        assert_eq!(errands.done(&id).map(|next| next.outcome), Some(Outcome::Abort));
+        assert!(!errands.take_on(&WriteMarkers { outcome: TransactionResult::Abort, ..errand() }));
+        assert_eq!(errands.done(&id).map(|next| next.outcome), Some(TransactionResult::Abort));
         assert!(errands.done(&id).is_none());
         assert!(errands.0.lock().is_empty(), "no entry remains");
         assert!(errands.take_on(&errand()));

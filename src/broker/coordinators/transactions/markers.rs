@@ -16,7 +16,7 @@ use crate::broker::step::{BoxFuture, off_thread};
 use crate::coordinator::groups::{GroupCommand, GroupReply, MarkerError};
 use crate::coordinator::runtime::CallError;
 use crate::log::AppendError;
-use crate::types::{Marker, Offset, PartitionIndex, Timestamp, TopicPartition};
+use crate::types::{Offset, PartitionIndex, Timestamp, TopicPartition, TransactionMarker};
 
 /// Why a transaction marker was not written to a partition.
 #[derive(Debug, thiserror::Error)]
@@ -84,7 +84,7 @@ impl Coordinators {
     /// Returns one result per partition, in order, once the written markers are durable.
     pub(in crate::broker) async fn write_markers(
         self: &Arc<Self>,
-        marker: &Marker,
+        marker: &TransactionMarker,
         partitions: &[TopicPartition],
     ) -> Vec<Result<(), MarkError>> {
         let mut markings: Vec<Marking> =
@@ -118,7 +118,7 @@ impl Coordinators {
         verdicts
     }
 
-    fn begin_marking(&self, marker: &Marker, partition: &TopicPartition) -> Marking {
+    fn begin_marking(&self, marker: &TransactionMarker, partition: &TopicPartition) -> Marking {
         let found = self.partitions.find_by_name(partition.topic.as_str(), partition.partition);
         if partition.topic.as_str() == CONSUMER_OFFSETS && !matches!(found, Lookup::Unknown) {
             return Marking::Group(self.mark_group(marker, partition.partition));
@@ -133,7 +133,7 @@ impl Coordinators {
 
     fn mark_group(
         &self,
-        marker: &Marker,
+        marker: &TransactionMarker,
         shard: PartitionIndex,
     ) -> BoxFuture<Result<(), MarkError>> {
         let answer = self.groups.call(shard, GroupCommand::EndTransaction(*marker));
@@ -147,7 +147,7 @@ impl Coordinators {
 }
 
 /// Appends the marker. Blocks if the partition is not open.
-fn mark(found: Lookup, marker: &Marker, now: Timestamp) -> Marking {
+fn mark(found: Lookup, marker: &TransactionMarker, now: Timestamp) -> Marking {
     let partition = match found {
         Lookup::Open(partition) => partition,
         Lookup::Closed(closed) => match closed.open() {

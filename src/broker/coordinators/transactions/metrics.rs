@@ -51,6 +51,6 @@ impl Coordinators {
 /// A transaction whose records have no timestamp is never late.
 fn is_late(partition: &Partition, late_before: i64) -> bool {
     let has_open = partition.ends().view.first_open.is_some();
-    let written = || partition.lock().log.oldest_open_written();
+    let written = || partition.lock().log.oldest_transaction_last_write();
     has_open && written().is_some_and(|at| at > Timestamp::new(0) && at.get() < late_before)
 }

@@ -161,7 +161,7 @@ impl DataPlane {
         async move {
             let pressure = async {
                 self.env.clock.sleep(WAIT_UNDER_PRESSURE).await;
-                self.budget.wanted().await;
+                self.budget.wait_for_waiter().await;
             };
             tokio::select! {
                 biased;

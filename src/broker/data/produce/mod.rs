@@ -27,8 +27,8 @@ use crate::coordinator::transactions::TransactionError;
 use crate::env;
 use crate::log::batch::BatchHeader;
 use crate::log::{
-    Admission, Appended, BatchRejection, BatchRules, CheckedBatch, Origin, check_batch,
-    check_batch_inline, check_form,
+    Admission, Appended, BatchRejection, BatchRules, Origin, ValidatedBatch, validate_batch,
+    validate_batch_inline, validate_framing,
 };
 use crate::types::{Timestamp, TransactionVersion};
 
@@ -112,7 +112,7 @@ impl ProduceBatch {
         if matches!(self.partition, Lookup::Unknown) {
             return Some(ProduceError::UnknownPartition);
         }
-        let form = check_form(&self.records, request.zstd_allowed).err().map(Into::into);
+        let form = validate_framing(&self.records, request.zstd_allowed).err().map(Into::into);
         let refusal = form.or_else(|| self.admission.err().map(Into::into));
         Some(refusal.unwrap_or(last))
     }
@@ -305,7 +305,7 @@ fn append_inline(batch: &ProduceBatch, request: &Produce, now: Now) -> Option<Ap
     }
     let policy = partition.topic().policy();
     let rules = rules(&policy.rules, request);
-    let checked = check_batch_inline(&batch.records, &rules, now.wall)?;
+    let checked = validate_batch_inline(&batch.records, &rules, now.wall)?;
     Some(append(partition, checked, batch.admission, now.wall))
 }
 
@@ -322,7 +322,7 @@ fn append_blocking(batch: &ProduceBatch, request: &Produce, now: Timestamp) -> A
     partition.wait_for_descriptors();
     let policy = partition.topic().policy();
     let rules = rules(&policy.rules, request);
-    append(&partition, check_batch(&batch.records, &rules, now), batch.admission, now)
+    append(&partition, validate_batch(&batch.records, &rules, now), batch.admission, now)
 }
 
 /// Returns true if the next append may block, because it is the first of the leader epoch or the
@@ -344,11 +344,11 @@ fn rules<'a>(rules: &'a BatchRules, request: &Produce) -> Cow<'a, BatchRules> {
 
 fn append(
     partition: &Arc<Partition>,
-    checked: Result<CheckedBatch<'_>, BatchRejection>,
+    checked: Result<ValidatedBatch<'_>, BatchRejection>,
     admission: Result<Admission, TransactionError>,
     now: Timestamp,
 ) -> AppendResult {
-    let checked = CheckedBatch { origin: Origin::Client(admission?), ..checked? };
+    let checked = ValidatedBatch { origin: Origin::Client(admission?), ..checked? };
     let (appended, need) = partition.append(&checked, now)?;
     Ok(Append { partition: Arc::clone(partition), appended, need })
 }

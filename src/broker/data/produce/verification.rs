@@ -16,7 +16,7 @@ use crate::broker::registry::Lookup;
 use crate::broker::step::{BoxFuture, Step, off_thread};
 use crate::coordinator::transactions::{Partitions, TransactionError};
 use crate::log::batch::BatchHeader;
-use crate::log::{Admission, JoinGuard, StaleEpoch, check_form};
+use crate::log::{Admission, StaleEpoch, VerificationGuard, validate_framing};
 use crate::types::{ProducerIdAndEpoch, Timestamp, TopicPartition, TransactionVersion};
 
 /// How often verification is repeated because a marker arrived before the coordinator's response.
@@ -36,7 +36,7 @@ struct Join {
     /// The index of the batch in the request.
     batch: usize,
     partition: TopicPartition,
-    guard: JoinGuard,
+    guard: VerificationGuard,
 }
 
 impl DataPlane {
@@ -184,7 +184,7 @@ fn transactional_header(batch: &ProduceBatch, zstd_allowed: bool) -> Option<Batc
     if matches!(batch.partition, Lookup::Unknown) {
         return None;
     }
-    let header = check_form(&batch.records, zstd_allowed).ok()?;
+    let header = validate_framing(&batch.records, zstd_allowed).ok()?;
     (header.is_transactional() && header.has_producer_id()).then_some(header)
 }
 

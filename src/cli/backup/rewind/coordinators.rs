@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use super::point::Decision;
-use crate::cli::backup::stored_log::{Open, StoredLog, each_record};
+use crate::cli::backup::stored_log::{OpenTransaction, RestoredLog, for_each_record};
 use crate::coordinator::records::{self, GroupRecord};
 use crate::coordinator::transactions::{self, Transaction, TransactionState};
 use crate::types::{Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TopicPartition};
@@ -19,7 +19,7 @@ pub(in crate::cli::backup) struct Coordinators {
 
 /// The constraints that the coordinator state puts on each partition.
 #[derive(Debug, Default)]
-pub(in crate::cli::backup) struct Expectations {
+pub(in crate::cli::backup) struct Constraints {
     committed: BTreeMap<TopicPartition, Offset>,
     decided: BTreeMap<TopicPartition, BTreeMap<ProducerId, Decision>>,
     /// Transactions that the coordinator will abort when they time out.
@@ -29,7 +29,7 @@ pub(in crate::cli::backup) struct Expectations {
 impl Coordinators {
     /// Reads a partition of `__consumer_offsets`. Transactional offsets count even if their
     /// transaction was not committed, because the consumed records must have existed.
-    pub fn read_groups(&mut self, log: &StoredLog<'_>) -> io::Result<()> {
+    pub fn read_groups(&mut self, log: &RestoredLog<'_>) -> io::Result<()> {
         read(log, |key, value| {
             let Ok(Some(GroupRecord::OffsetCommit { group, topic, partition, value })) =
                 records::decode(key, value)
@@ -45,7 +45,7 @@ impl Coordinators {
     }
 
     /// Reads a partition of `__transaction_state`.
-    pub fn read_transactions(&mut self, log: &StoredLog<'_>) -> io::Result<()> {
+    pub fn read_transactions(&mut self, log: &RestoredLog<'_>) -> io::Result<()> {
         read(log, |key, value| {
             let Ok(Some(record)) = transactions::decode(key, value) else { return };
             let id = record.id.as_str().to_owned();
@@ -56,10 +56,10 @@ impl Coordinators {
         })
     }
 
-    pub fn expectations(&self) -> Expectations {
-        let mut expected = Expectations::default();
+    pub fn constraints(&self) -> Constraints {
+        let mut constraints = Constraints::default();
         for ((_, partition), offset) in &self.commits {
-            let committed = expected.committed.entry(partition.clone()).or_insert(*offset);
+            let committed = constraints.committed.entry(partition.clone()).or_insert(*offset);
             *committed = (*committed).max(*offset);
         }
         for transaction in self.transactions.values() {
@@ -75,17 +75,17 @@ impl Coordinators {
             let decision = Decision { epoch, at: transaction.last_update };
             for partition in transaction.partitions.iter().cloned() {
                 if is_decided {
-                    expected.decided.entry(partition).or_default().insert(id, decision);
+                    constraints.decided.entry(partition).or_default().insert(id, decision);
                 } else {
-                    expected.ongoing.entry(partition).or_default().insert(id, epoch);
+                    constraints.ongoing.entry(partition).or_default().insert(id, epoch);
                 }
             }
         }
-        expected
+        constraints
     }
 }
 
-impl Expectations {
+impl Constraints {
     /// The highest committed offset. All records below it existed at the restore point.
     pub fn committed(&self, partition: &TopicPartition) -> Offset {
         self.committed.get(partition).copied().unwrap_or(Offset::ZERO)
@@ -98,19 +98,23 @@ impl Expectations {
 
     /// Whether the restored coordinator will correctly complete a transaction that is open in the
     /// partition. A transaction that starts after the marker of a decided one is unknown to it.
-    pub fn is_cared_for(&self, partition: &TopicPartition, open: &Open) -> bool {
+    pub fn is_known_to_coordinator(
+        &self,
+        partition: &TopicPartition,
+        open: &OpenTransaction,
+    ) -> bool {
         let ProducerIdAndEpoch { id, epoch } = open.producer;
         let ongoing = self.ongoing.get(partition).and_then(|producers| producers.get(&id));
         let decided = self.decided.get(partition).and_then(|producers| producers.get(&id));
         ongoing.is_some_and(|known| epoch <= *known)
-            || decided.is_some_and(|known| epoch <= known.epoch && open.after < known.at)
+            || decided.is_some_and(|known| epoch <= known.epoch && open.previous_marker < known.at)
     }
 }
 
 /// Visits the key and value of every readable record.
-fn read(log: &StoredLog<'_>, mut visit: impl FnMut(&[u8], Option<&[u8]>)) -> io::Result<()> {
-    log.walk(|_, batch| {
-        each_record(batch, &mut visit);
+fn read(log: &RestoredLog<'_>, mut visit: impl FnMut(&[u8], Option<&[u8]>)) -> io::Result<()> {
+    log.for_each_batch(|_, batch| {
+        for_each_record(batch, &mut visit);
         Ok(())
     })
 }

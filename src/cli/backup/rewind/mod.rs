@@ -19,11 +19,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use self::coordinators::{Coordinators, Expectations};
-use self::point::{ClockSetBack, End, EndFinder, Knowledge};
+use self::coordinators::{Constraints, Coordinators};
+use self::point::{ClockSetBack, Evidence, Truncation, TruncationFinder};
 use super::manifest::Manifest;
 use super::snapshot::{Role, role};
-use super::stored_log::StoredLog;
+use super::stored_log::RestoredLog;
 use crate::cli::datetime::format_timestamp;
 use crate::env::{FileSystem, write_atomically};
 use crate::log::topic_id_in;
@@ -35,7 +35,7 @@ use crate::types::{Offset, Timestamp, TopicPartition};
 
 /// The point in time to restore to.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Point {
+pub(super) struct RestorePoint {
     pub at: Timestamp,
     /// Whether to continue if the archive lacks data from that time.
     pub incomplete: bool,
@@ -53,14 +53,14 @@ pub(super) enum RewindError {
 
 /// What the rewind discarded.
 #[derive(Debug, Default)]
-pub(super) struct Rewound {
-    pub records: u64,
+pub(super) struct RewindSummary {
+    pub discarded_records: u64,
     /// The number of logs that were truncated.
-    pub logs: u64,
+    pub truncated_logs: u64,
     /// Topics with partitions that were created after the restore point.
     pub topics: BTreeSet<String>,
     /// Messages about logs whose producer timestamps are out of order around the restore point.
-    pub doubts: Vec<String>,
+    pub timestamp_conflicts: Vec<String>,
     /// Messages about data from the restore point that the archive no longer has.
     pub missing: Vec<String>,
 }
@@ -68,34 +68,35 @@ pub(super) struct Rewound {
 /// Rewinds the restored log directories to `point`.
 pub(super) fn rewind(
     files: &dyn FileSystem,
-    roots: &[PathBuf],
+    log_dirs: &[PathBuf],
     manifest: &Manifest,
-    point: Point,
-) -> Result<Rewound, RewindError> {
-    if point.at > manifest.taken {
-        let taken = format_timestamp(manifest.taken);
+    point: RestorePoint,
+) -> Result<RewindSummary, RewindError> {
+    if point.at > manifest.snapshot_time {
+        let taken = format_timestamp(manifest.snapshot_time);
         return Err(RewindError::Refused(format!(
             "the restore point is after the archive's snapshot time, {taken}"
         )));
     }
-    let metadata = rewind_metadata(files, roots, manifest, point.at)?;
-    let mut work = Work {
+    let metadata = rewind_metadata(files, log_dirs, manifest, point.at)?;
+    let mut rewinder = Rewinder {
         files,
         at: point.at,
-        cleaned: manifest.cleaned.as_ref(),
-        rewound: Rewound { missing: deleted(&metadata), ..Rewound::default() },
+        cleaned: manifest.cleaner_offsets.as_ref(),
+        summary: RewindSummary { missing: deleted_topics(&metadata), ..RewindSummary::default() },
     };
-    let logs = work.sort_out(roots, &metadata.image)?;
-    if manifest.cleaned.is_none() {
-        work.rewound
+    let logs = rewinder.remove_later_partitions(log_dirs, &metadata.image)?;
+    if manifest.cleaner_offsets.is_none() {
+        rewinder
+            .summary
             .missing
             .push("a version 1 archive does not record which logs were compacted".to_owned());
     }
-    work.rewind_all(&logs)?;
-    for root in roots {
+    rewinder.rewind_all(&logs)?;
+    for root in log_dirs {
         trim_log_starts(files, root, &logs).map_err(failed(root))?;
     }
-    let Rewound { missing, .. } = &work.rewound;
+    let RewindSummary { missing, .. } = &rewinder.summary;
     if !missing.is_empty() && !point.incomplete {
         return Err(RewindError::Refused(format!(
             "the archive lacks data needed to restore to {}:\n  {}\nUse an older archive, or \
@@ -104,7 +105,7 @@ pub(super) fn rewind(
             missing.join("\n  ")
         )));
     }
-    Ok(work.rewound)
+    Ok(rewinder.summary)
 }
 
 fn failed(path: &Path) -> impl FnOnce(io::Error) -> RewindError + '_ {
@@ -113,12 +114,12 @@ fn failed(path: &Path) -> impl FnOnce(io::Error) -> RewindError + '_ {
 
 fn rewind_metadata(
     files: &dyn FileSystem,
-    roots: &[PathBuf],
+    log_dirs: &[PathBuf],
     manifest: &Manifest,
     at: Timestamp,
 ) -> Result<journal::Rewound, RewindError> {
-    let mut directory = roots[0].join(METADATA_DIRECTORY);
-    for root in roots {
+    let mut directory = log_dirs[0].join(METADATA_DIRECTORY);
+    for root in log_dirs {
         let path = root.join(METADATA_DIRECTORY);
         if files.stat(&path).map_err(failed(&path))?.is_some() {
             directory = path;
@@ -129,14 +130,14 @@ fn rewind_metadata(
         JournalError::TooEarly { from } => RewindError::Refused(format!(
             "the archive covers {} to {}",
             format_timestamp(from),
-            format_timestamp(manifest.taken)
+            format_timestamp(manifest.snapshot_time)
         )),
-        JournalError::ClockSetBack { before, after } => set_back(before, after),
+        JournalError::ClockSetBack { before, after } => clock_set_back_error(before, after),
         JournalError::Io { path, source } => RewindError::Io { path, source },
     })
 }
 
-fn set_back(before: Timestamp, after: Timestamp) -> RewindError {
+fn clock_set_back_error(before: Timestamp, after: Timestamp) -> RewindError {
     RewindError::Refused(format!(
         "the node's clock was set back from {} to {}: choose a restore point before or after \
          both times",
@@ -146,7 +147,7 @@ fn set_back(before: Timestamp, after: Timestamp) -> RewindError {
 }
 
 /// Messages about topics that existed at the restore point but were deleted before the backup.
-fn deleted(metadata: &journal::Rewound) -> Vec<String> {
+fn deleted_topics(metadata: &journal::Rewound) -> Vec<String> {
     let topics = metadata.image.topics.values();
     let gone = topics.filter(|topic| metadata.latest.topic_by_id(topic.id).is_none());
     let mut gone: Vec<String> = gone
@@ -164,107 +165,121 @@ fn deleted(metadata: &journal::Rewound) -> Vec<String> {
 }
 
 /// A partition that existed at the restore point.
-struct Kept {
+struct KeptPartition {
     name: TopicPartition,
     root: PathBuf,
     directory: PathBuf,
     role: Role,
 }
 
-struct Work<'a> {
+struct Rewinder<'a> {
     files: &'a dyn FileSystem,
     at: Timestamp,
     cleaned: Option<&'a BTreeMap<String, Offset>>,
-    rewound: Rewound,
+    summary: RewindSummary,
 }
 
-impl<'a> Work<'a> {
+impl<'a> Rewinder<'a> {
     /// Deletes the partitions created after the restore point and returns the others.
-    fn sort_out(&mut self, roots: &[PathBuf], image: &Image) -> Result<Vec<Kept>, RewindError> {
+    fn remove_later_partitions(
+        &mut self,
+        log_dirs: &[PathBuf],
+        image: &Image,
+    ) -> Result<Vec<KeptPartition>, RewindError> {
         let mut kept = Vec::new();
-        for root in roots {
+        for root in log_dirs {
             for entry in self.files.list(root).map_err(failed(root))? {
                 let Some(name) = DirectoryName::parse(&entry.name).partition() else { continue };
                 let directory = root.join(&entry.name);
-                if was_there(self.files, &directory, &name, image).map_err(failed(&directory))? {
+                if existed_at_restore_point(self.files, &directory, &name, image)
+                    .map_err(failed(&directory))?
+                {
                     let role = role(&entry.name);
-                    kept.push(Kept { name, root: root.clone(), directory, role });
+                    kept.push(KeptPartition { name, root: root.clone(), directory, role });
                 } else {
                     self.files.remove_dir_all(&directory).map_err(failed(&directory))?;
-                    self.rewound.topics.insert(name.topic.to_string());
+                    self.summary.topics.insert(name.topic.to_string());
                 }
             }
         }
         Ok(kept)
     }
 
-    fn rewind_all(&mut self, logs: &[Kept]) -> Result<(), RewindError> {
+    fn rewind_all(&mut self, logs: &[KeptPartition]) -> Result<(), RewindError> {
         let mut coordinators = Coordinators::default();
         for kept in logs.iter().filter(|kept| kept.role != Role::Records) {
-            let log = self.cut(kept, &Expectations::default())?;
+            let log = self.truncate(kept, &Constraints::default())?;
             let read = match kept.role {
                 Role::Transactions => coordinators.read_transactions(&log),
                 Role::Groups | Role::Records => coordinators.read_groups(&log),
             };
             read.map_err(failed(&kept.directory))?;
         }
-        let expected = coordinators.expectations();
+        let constraints = coordinators.constraints();
         for kept in logs {
             let log = match kept.role {
-                Role::Records => self.cut(kept, &expected)?,
+                Role::Records => self.truncate(kept, &constraints)?,
                 Role::Groups | Role::Transactions => self.find(kept)?,
             };
-            self.settle(kept, &log, &expected).map_err(failed(&kept.directory))?;
+            self.finalize(kept, &log, &constraints).map_err(failed(&kept.directory))?;
         }
         Ok(())
     }
 
-    fn find(&self, kept: &Kept) -> Result<StoredLog<'a>, RewindError> {
-        StoredLog::find(self.files, &kept.directory).map_err(failed(&kept.directory))
+    fn find(&self, kept: &KeptPartition) -> Result<RestoredLog<'a>, RewindError> {
+        RestoredLog::find(self.files, &kept.directory).map_err(failed(&kept.directory))
     }
 
     /// Truncates a log to its end at the restore point.
-    fn cut(&mut self, kept: &Kept, expected: &Expectations) -> Result<StoredLog<'a>, RewindError> {
+    fn truncate(
+        &mut self,
+        kept: &KeptPartition,
+        constraints: &Constraints,
+    ) -> Result<RestoredLog<'a>, RewindError> {
         let log = self.find(kept)?;
-        let mut finder = EndFinder::new(Knowledge {
+        let mut finder = TruncationFinder::new(Evidence {
             at: self.at,
-            is_coordinators: kept.role != Role::Records,
-            committed: expected.committed(&kept.name),
-            decided: expected.decided(&kept.name),
+            is_coordinator_log: kept.role != Role::Records,
+            committed: constraints.committed(&kept.name),
+            decided: constraints.decided(&kept.name),
         });
-        log.walk(|place, batch| finder.see(place, batch).map_err(WalkError::Clock)).map_err(
-            |error| match error {
-                WalkError::Io(source) => failed(&kept.directory)(source),
-                WalkError::Clock(step) => set_back(step.before, step.after),
-            },
-        )?;
-        let end = finder.end();
-        if end.left_out == 0 {
+        log.for_each_batch(|place, batch| finder.observe(place, batch).map_err(WalkError::Clock))
+            .map_err(|error| match error {
+            WalkError::Io(source) => failed(&kept.directory)(source),
+            WalkError::Clock(step) => clock_set_back_error(step.before, step.after),
+        })?;
+        let end = finder.finish();
+        if end.discarded == 0 {
             return Ok(log);
         }
-        self.note(kept, &log, end).map_err(failed(&kept.directory))?;
-        log.cut(end.place).map_err(failed(&kept.directory))?;
+        self.record_truncation(kept, &log, end).map_err(failed(&kept.directory))?;
+        log.truncate(end.position).map_err(failed(&kept.directory))?;
         self.find(kept)
     }
 
-    fn note(&mut self, kept: &Kept, log: &StoredLog<'_>, end: End) -> io::Result<()> {
-        self.rewound.logs += 1;
-        self.rewound.records += end.left_out;
+    fn record_truncation(
+        &mut self,
+        kept: &KeptPartition,
+        log: &RestoredLog<'_>,
+        end: Truncation,
+    ) -> io::Result<()> {
+        self.summary.truncated_logs += 1;
+        self.summary.discarded_records += end.discarded;
         let name = &kept.name;
-        if end.kept_later > 0 || end.left_out_earlier > 0 {
-            self.rewound.doubts.push(format!(
+        if end.kept_later > 0 || end.discarded_earlier > 0 {
+            self.summary.timestamp_conflicts.push(format!(
                 "{name}: {} records with later timestamps were kept, and {} with earlier \
                  timestamps were discarded",
-                end.kept_later, end.left_out_earlier
+                end.kept_later, end.discarded_earlier
             ));
         }
         let cleaned = self.cleaned.and_then(|cleaned| cleaned.get(&name.to_string()).copied());
         let lost = match cleaned {
-            Some(cleaned) => log.superseded(end.place, cleaned)?,
+            Some(cleaned) => log.count_superseded_keys(end.position, cleaned)?,
             None => 0,
         };
         if lost > 0 {
-            self.rewound.missing.push(format!(
+            self.summary.missing.push(format!(
                 "{name}: {lost} keys were written after the restore point, and compaction may \
                  have removed their earlier values"
             ));
@@ -274,21 +289,26 @@ impl<'a> Work<'a> {
 
     /// Aborts the transactions that no coordinator knows, and truncates the producer snapshots and
     /// the leader epoch cache to match the log.
-    fn settle(&self, kept: &Kept, log: &StoredLog<'_>, expected: &Expectations) -> io::Result<()> {
-        let mut ending = log.ending()?;
-        let open = std::mem::take(&mut ending.open).into_values();
-        let orphans = open.filter(|open| !expected.is_cared_for(&kept.name, open));
+    fn finalize(
+        &self,
+        kept: &KeptPartition,
+        log: &RestoredLog<'_>,
+        constraints: &Constraints,
+    ) -> io::Result<()> {
+        let mut log_end = log.read_end()?;
+        let open = std::mem::take(&mut log_end.open).into_values();
+        let orphans = open.filter(|open| !constraints.is_known_to_coordinator(&kept.name, open));
         let orphans: Vec<_> = orphans.map(|open| open.producer).collect();
         if !orphans.is_empty() && kept.role != Role::Transactions {
-            log.abort(&mut ending, &orphans, self.at)?;
+            log.abort(&mut log_end, &orphans, self.at)?;
         }
-        log.trim_beside(ending.next)?;
+        log.truncate_side_files(log_end.log_end_offset)?;
         // The log start offset is not rewound: deleted records stay deleted.
-        let start = self.log_start(kept)?;
-        if start > ending.next { log.begin_at(start) } else { Ok(()) }
+        let start = self.log_start_offset(kept)?;
+        if start > log_end.log_end_offset { log.reset_to(start) } else { Ok(()) }
     }
 
-    fn log_start(&self, kept: &Kept) -> io::Result<Offset> {
+    fn log_start_offset(&self, kept: &KeptPartition) -> io::Result<Offset> {
         let path = kept.root.join(Checkpoint::LogStart.file_name());
         let bytes = self.files.read(&path)?.unwrap_or_default();
         let starts = decode_offsets(&bytes).unwrap_or_default();
@@ -309,7 +329,7 @@ impl From<io::Error> for WalkError {
 }
 
 /// Whether `image` has this partition under the same topic id.
-fn was_there(
+fn existed_at_restore_point(
     files: &dyn FileSystem,
     directory: &Path,
     name: &TopicPartition,
@@ -321,7 +341,7 @@ fn was_there(
 }
 
 /// Removes the log start offsets of the partitions that were deleted.
-fn trim_log_starts(files: &dyn FileSystem, root: &Path, logs: &[Kept]) -> io::Result<()> {
+fn trim_log_starts(files: &dyn FileSystem, root: &Path, logs: &[KeptPartition]) -> io::Result<()> {
     let path = root.join(Checkpoint::LogStart.file_name());
     let Some(bytes) = files.read(&path)? else { return Ok(()) };
     // The broker also ignores a corrupt checkpoint.

@@ -25,13 +25,13 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use self::first_pass::Survey;
-pub(super) use self::pinned_log::{PinnedLog, PinnedSegment, segment_base};
+use self::first_pass::FirstPass;
+pub(super) use self::pinned_log::{PinnedLog, PinnedSegment, segment_base_offset};
 use self::tail::Tail;
 use self::transactions::CoordinatorState;
 use super::BackupError;
-use super::log_dirs::Roots;
-use crate::env::{Env, Pins, give_way};
+use super::log_dirs::LogDirs;
+use crate::env::{Env, PinBudget, yield_now};
 use crate::storage::DirectoryName;
 use crate::types::Timestamp;
 
@@ -65,8 +65,8 @@ pub(super) fn role(name: &str) -> Role {
 
 /// A consistent snapshot of all topic and coordinator logs.
 #[derive(Debug)]
-pub(super) struct Moment {
-    pub at: Timestamp,
+pub(super) struct Snapshot {
+    pub time: Timestamp,
     /// Sorted by log directory and name.
     pub logs: Vec<PinnedLog>,
     /// Partition directories that were listed but could not be opened: deleted, moved to another
@@ -110,10 +110,10 @@ impl From<BackupError> for AttemptError {
 /// Repeats `attempt` until it succeeds or `timeout` has elapsed.
 pub(super) fn with_retries<T>(
     env: &Env,
-    patience: Duration,
+    timeout: Duration,
     mut attempt: impl FnMut() -> Result<T, AttemptError>,
 ) -> Result<T, BackupError> {
-    let deadline = env.clock.monotonic().saturating_add(patience);
+    let deadline = env.clock.monotonic().saturating_add(timeout);
     let mut attempts = 0;
     loop {
         attempts += 1;
@@ -123,7 +123,7 @@ pub(super) fn with_retries<T>(
             Err(AttemptError::Retry { log, reason })
                 if attempts >= ATTEMPTS_MIN && env.clock.monotonic() > deadline =>
             {
-                return Err(BackupError::NoConsistentCut { log, reason, attempts });
+                return Err(BackupError::NoConsistentSnapshot { log, reason, attempts });
             }
             Err(AttemptError::Retry { .. }) => {}
         }
@@ -132,9 +132,9 @@ pub(super) fn with_retries<T>(
 
 /// Takes snapshots, and carries what it learns from one attempt to the next.
 #[derive(Debug)]
-pub(super) struct Finder<'a> {
+pub(super) struct Snapshotter<'a> {
     env: &'a Env,
-    roots: &'a Roots,
+    log_dirs: &'a LogDirs,
     /// Logs that may be compacted. They are measured last and pinned first, which gives the cleaner
     /// the least time to change them.
     pub compacted: HashSet<String>,
@@ -142,29 +142,29 @@ pub(super) struct Finder<'a> {
     rolling: HashSet<String>,
 }
 
-impl<'a> Finder<'a> {
-    pub fn new(env: &'a Env, roots: &'a Roots) -> Self {
-        Self { env, roots, compacted: HashSet::new(), rolling: HashSet::new() }
+impl<'a> Snapshotter<'a> {
+    pub fn new(env: &'a Env, log_dirs: &'a LogDirs) -> Self {
+        Self { env, log_dirs, compacted: HashSet::new(), rolling: HashSet::new() }
     }
 
     /// Makes one attempt. Blocks.
-    pub fn find(&mut self, pins: &mut Pins) -> Result<Moment, AttemptError> {
+    pub fn take(&mut self, pins: &mut PinBudget) -> Result<Snapshot, AttemptError> {
         let clock_offset = self.clock_offset_ms();
-        let urgency = |name: &str| (self.compacted.contains(name), self.rolling.contains(name));
-        let survey = Survey::take(self.env, self.roots, urgency)?;
+        let priority = |name: &str| (self.compacted.contains(name), self.rolling.contains(name));
+        let first_pass = FirstPass::run(self.env, self.log_dirs, priority)?;
         let at = self.env.clock.wall();
         // Batches can still get the timestamp `at` until that millisecond ends.
         while self.env.clock.wall() == at {
-            give_way();
+            yield_now();
         }
-        let logs = self.pin(&survey, pins)?;
+        let logs = self.pin(&first_pass, pins)?;
         if self.clock_offset_ms().abs_diff(clock_offset) > CLOCK_STEP_MS_MAX {
             return Err(AttemptError::retry(
                 "the system clock",
                 "the time jumped during the attempt",
             ));
         }
-        self.cut(&survey, logs, at)
+        self.truncate_to_snapshot(&first_pass, logs, at)
     }
 
     fn clock_offset_ms(&self) -> i64 {
@@ -174,44 +174,48 @@ impl<'a> Finder<'a> {
 
     /// Pins all logs. Transaction state logs come last, so that they cover the producer of every
     /// batch in the other logs.
-    fn pin(&mut self, survey: &Survey, pins: &mut Pins) -> Result<Vec<PinnedLog>, AttemptError> {
+    fn pin(
+        &mut self,
+        first_pass: &FirstPass,
+        pins: &mut PinBudget,
+    ) -> Result<Vec<PinnedLog>, AttemptError> {
         let files = self.env.files.as_ref();
-        let mut logs = Vec::with_capacity(survey.names.len());
+        let mut logs = Vec::with_capacity(first_pass.names.len());
         let urgent =
-            survey.names.iter().rev().take_while(|(_, name)| self.compacted.contains(name));
+            first_pass.names.iter().rev().take_while(|(_, name)| self.compacted.contains(name));
         for (root, name) in urgent.filter(|(_, name)| role(name) != Role::Transactions) {
-            let path = self.roots.paths[*root].join(name);
+            let path = self.log_dirs.paths[*root].join(name);
             logs.extend(PinnedLog::open(files, (*root, &path), pins, 0)?);
         }
         let pinned: HashSet<_> = logs.iter().map(|log| (log.root, log.name.clone())).collect();
-        let mut names = first_pass::partitions(files, self.roots)?;
+        let mut names = first_pass::partitions(files, self.log_dirs)?;
         names.retain(|name| !pinned.contains(name));
         names.sort_by_cached_key(|(_, name)| role(name) == Role::Transactions);
         let needed = |name: &str| match self.compacted.contains(name) {
-            true => survey.get(name).map_or(1, |log| log.segments.len() + 1),
+            true => first_pass.get(name).map_or(1, |log| log.segments.len() + 1),
             false => 1,
         };
         let mut reserved: usize = names.iter().map(|(_, name)| needed(name)).sum();
         for (root, name) in names {
             reserved -= needed(&name);
             let reserved = if self.compacted.contains(&name) { 0 } else { reserved };
-            let path = self.roots.paths[root].join(&name);
+            let path = self.log_dirs.paths[root].join(&name);
             logs.extend(PinnedLog::open(files, (root, &path), pins, reserved)?);
         }
         logs.sort_by(|a, b| (a.root, &a.name).cmp(&(b.root, &b.name)));
         let has_rolled =
-            |log: &&PinnedLog| survey.get(&log.name).is_some_and(|s| s.has_rolled(log));
+            |log: &&PinnedLog| first_pass.get(&log.name).is_some_and(|s| s.has_rolled(log));
         self.rolling.extend(logs.iter().filter(has_rolled).map(|log| log.name.clone()));
-        self.refuse_duplicates(&logs)?;
+        self.check_duplicates(&logs)?;
         Ok(logs)
     }
 
     /// A log that is moving between log directories can be listed in both.
-    fn refuse_duplicates(&self, logs: &[PinnedLog]) -> Result<(), AttemptError> {
-        let mut roots: BTreeMap<&str, usize> = BTreeMap::new();
+    fn check_duplicates(&self, logs: &[PinnedLog]) -> Result<(), AttemptError> {
+        let mut seen_in: BTreeMap<&str, usize> = BTreeMap::new();
         for log in logs {
-            let Some(other) = roots.insert(&log.name, log.root) else { continue };
-            let paths = [other, log.root].map(|root| self.roots.paths[root].join(&log.name));
+            let Some(other) = seen_in.insert(&log.name, log.root) else { continue };
+            let paths = [other, log.root].map(|root| self.log_dirs.paths[root].join(&log.name));
             if paths.iter().any(|path| matches!(self.env.files.stat(path), Ok(None))) {
                 return Err(AttemptError::retry(
                     &log.name,
@@ -221,31 +225,32 @@ impl<'a> Finder<'a> {
             return Err(AttemptError::Fatal(BackupError::Refused(format!(
                 "{} exists in both {} and {}; start the broker once, which sets one copy aside",
                 log.name,
-                self.roots.paths[other].display(),
-                self.roots.paths[log.root].display()
+                self.log_dirs.paths[other].display(),
+                self.log_dirs.paths[log.root].display()
             ))));
         }
         Ok(())
     }
 
-    fn cut(
+    fn truncate_to_snapshot(
         &self,
-        survey: &Survey,
+        first_pass: &FirstPass,
         mut logs: Vec<PinnedLog>,
         at: Timestamp,
-    ) -> Result<Moment, AttemptError> {
+    ) -> Result<Snapshot, AttemptError> {
         let window = at..=self.env.clock.wall();
-        let read =
-            |log: &PinnedLog| Tail::read(log, survey, &window, self.compacted.contains(&log.name));
+        let read = |log: &PinnedLog| {
+            Tail::read(log, first_pass, &window, self.compacted.contains(&log.name))
+        };
         let tails: Vec<Tail> = logs.iter().map(read).collect::<Result<_, _>>()?;
         let coordinators = CoordinatorState::read(&logs, &tails)?;
         for (log, tail) in logs.iter_mut().zip(tails) {
             let unknown = coordinators.first_unknown_batch(log, &tail)?;
-            tail.cut(log, unknown)?;
+            tail.truncate_log(log, unknown)?;
         }
         let pinned: HashSet<&String> = logs.iter().map(|log| &log.name).collect();
-        let listed = survey.names.iter().map(|(_, name)| name);
+        let listed = first_pass.names.iter().map(|(_, name)| name);
         let vanished = listed.filter(|name| !pinned.contains(name)).cloned().collect();
-        Ok(Moment { at, logs, vanished })
+        Ok(Snapshot { time: at, logs, vanished })
     }
 }

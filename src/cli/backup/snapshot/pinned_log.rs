@@ -12,8 +12,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::{AttemptError, Role, role};
-use crate::cli::dump::scan::{Step, Walk};
-use crate::env::{File, FileSystem, PinnedFile, Pins};
+use crate::cli::dump::scan::{ScanItem, SegmentScanner};
+use crate::env::{File, FileSystem, PinBudget, PinnedFile};
 use crate::log::moving::PARTITION_METADATA;
 use crate::log::scan::StoredBatch;
 use crate::log::topic_id_in;
@@ -44,15 +44,15 @@ pub(in crate::cli::backup) struct PinnedLog {
 
 #[derive(Clone, Debug)]
 pub(in crate::cli::backup) struct PinnedSegment {
-    pub base: Offset,
+    pub base_offset: Offset,
     pub file: Arc<PinnedFile>,
     /// The length of the prefix that belongs to the backup.
     pub bytes: u64,
 }
 
 /// The base offset in the name of a `.log` file.
-pub(in crate::cli::backup) fn segment_base(name: &str) -> Option<Offset> {
-    base_of(name, ".log")
+pub(in crate::cli::backup) fn segment_base_offset(name: &str) -> Option<Offset> {
+    parse_base_offset(name, ".log")
 }
 
 impl PinnedLog {
@@ -61,7 +61,7 @@ impl PinnedLog {
     pub(super) fn open(
         files: &dyn FileSystem,
         (root, directory): (usize, &Path),
-        pins: &mut Pins,
+        pins: &mut PinBudget,
         reserved: usize,
     ) -> Result<Option<Self>, AttemptError> {
         let name = directory.file_name().unwrap_or_default().to_string_lossy().into_owned();
@@ -69,7 +69,7 @@ impl PinnedLog {
         let (listing, topic_id) = match opener.run() {
             Ok(Some(found)) => found,
             Ok(None) => return Err(AttemptError::retry(&name, "its segments keep changing")),
-            Err(error) if is_gone(&error) => return Ok(None),
+            Err(error) if is_missing_directory(&error) => return Ok(None),
             Err(error) => return Err(AttemptError::at(directory)(error)),
         };
         Ok(Some(Self {
@@ -85,9 +85,12 @@ impl PinnedLog {
     }
 
     /// Visits the batches that belong to the backup, with their segment index and byte position.
-    pub fn walk(&self, mut visit: impl FnMut(usize, u64, &StoredBatch<'_>)) -> io::Result<()> {
+    pub fn for_each_batch(
+        &self,
+        mut visit: impl FnMut(usize, u64, &StoredBatch<'_>),
+    ) -> io::Result<()> {
         for (index, segment) in self.segments.iter().enumerate() {
-            segment.walk(|position, batch| visit(index, position, batch))?;
+            segment.for_each_batch(|position, batch| visit(index, position, batch))?;
         }
         Ok(())
     }
@@ -95,10 +98,10 @@ impl PinnedLog {
 
 impl PinnedSegment {
     /// Visits the batches with their byte positions, stopping at the first invalid framing.
-    pub fn walk(&self, mut visit: impl FnMut(u64, &StoredBatch<'_>)) -> io::Result<()> {
+    pub fn for_each_batch(&self, mut visit: impl FnMut(u64, &StoredBatch<'_>)) -> io::Result<()> {
         let file: Arc<dyn File> = self.file.clone();
-        let mut walk = Walk::new(file, Some(self.bytes))?.unverified();
-        while let Some(Step::Batch { position, batch, .. }) = walk.next()? {
+        let mut walk = SegmentScanner::new(file, Some(self.bytes))?.unverified();
+        while let Some(ScanItem::Batch { position, batch, .. }) = walk.next()? {
             visit(position, &batch);
         }
         Ok(())
@@ -108,7 +111,7 @@ impl PinnedSegment {
 struct Opener<'a> {
     files: &'a dyn FileSystem,
     directory: &'a Path,
-    pins: &'a mut Pins,
+    pins: &'a mut PinBudget,
     reserved: usize,
     open: BTreeMap<Offset, PinnedSegment>,
 }
@@ -149,7 +152,7 @@ impl Opener<'_> {
             match self.pins.open(&path, if index == 0 { 0 } else { self.reserved }) {
                 Ok(file) => {
                     let (bytes, file) = (file.bytes(), Arc::new(file));
-                    self.open.insert(base, PinnedSegment { base, file, bytes });
+                    self.open.insert(base, PinnedSegment { base_offset: base, file, bytes });
                 }
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(error),
@@ -191,7 +194,7 @@ impl Opener<'_> {
         let Some(first) = listing.swaps.first() else { return Ok(()) };
         let mut end = *first;
         for swap in listing.swaps.iter().filter_map(|base| self.open.get(base)) {
-            swap.walk(|_, batch| end = end.max(batch.last_offset().plus(1)))?;
+            swap.for_each_batch(|_, batch| end = end.max(batch.last_offset().plus(1)))?;
         }
         self.open.retain(|base, _| listing.swaps.contains(base) || !(*first..end).contains(base));
         Ok(())
@@ -215,16 +218,16 @@ impl Listing {
         let mut listing = Self::default();
         let mut unfinished = Offset::new(i64::MAX);
         for name in files.list(directory)?.into_iter().map(|entry| entry.name) {
-            listing.logs.extend(segment_base(&name));
-            listing.swaps.extend(base_of(&name, ".log.swap"));
-            listing.indexes.extend(base_of(&name, ".index"));
+            listing.logs.extend(segment_base_offset(&name));
+            listing.swaps.extend(parse_base_offset(&name, ".log.swap"));
+            listing.indexes.extend(parse_base_offset(&name, ".index"));
             listing.is_in_transition |= name.ends_with(".swap") || name.ends_with(".deleted");
             if name.ends_with(".cleaned") {
-                let base = name.split('.').next().and_then(|stem| base_of(stem, ""));
+                let base = name.split('.').next().and_then(|stem| parse_base_offset(stem, ""));
                 unfinished = base.map_or(unfinished, |base| base.min(unfinished));
             }
             let is_small = name == "leader-epoch-checkpoint" || name == PARTITION_METADATA;
-            if is_small || base_of(&name, ".snapshot").is_some() {
+            if is_small || parse_base_offset(&name, ".snapshot").is_some() {
                 listing.small_files.push(name);
             }
         }
@@ -248,13 +251,13 @@ impl Listing {
     }
 }
 
-fn base_of(name: &str, suffix: &str) -> Option<Offset> {
+fn parse_base_offset(name: &str, suffix: &str) -> Option<Offset> {
     let stem = name.strip_suffix(suffix)?;
     let is_offset = stem.len() == 20 && stem.bytes().all(|byte| byte.is_ascii_digit());
     stem.parse().ok().filter(|_| is_offset).map(Offset::new)
 }
 
 /// Whether the error means that the directory does not exist.
-pub(super) fn is_gone(error: &io::Error) -> bool {
+pub(super) fn is_missing_directory(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }

@@ -6,7 +6,7 @@ use std::io;
 use std::ops::RangeInclusive;
 use std::path::Path;
 
-use super::first_pass::Survey;
+use super::first_pass::FirstPass;
 use super::{AttemptError, PinnedLog, PinnedSegment, Role};
 use crate::env::File;
 use crate::log::batch::{BatchHeader, HEADER_LEN};
@@ -36,7 +36,7 @@ pub(super) struct Tail {
     pub first_late: Option<Position>,
     pub open: BTreeMap<ProducerId, OpenTransaction>,
     /// The tail started at some instant in this interval.
-    pub begun: RangeInclusive<Timestamp>,
+    pub start_time: RangeInclusive<Timestamp>,
     /// An incomplete last batch that was still being written.
     partial: Option<Position>,
     /// Whether compaction may have removed records in favour of records in the tail.
@@ -48,20 +48,21 @@ impl Tail {
     /// `window` extends from the snapshot time to the end of the second pass.
     pub fn read(
         log: &PinnedLog,
-        survey: &Survey,
+        first_pass: &FirstPass,
         window: &RangeInclusive<Timestamp>,
         is_compacted: bool,
     ) -> Result<Self, AttemptError> {
-        let surveyed = survey.get(&log.name);
+        let measured = first_pass.get(&log.name);
         let mut tail = Self {
             first_late: None,
             open: BTreeMap::new(),
-            begun: surveyed.map_or(survey.begun..=survey.begun, |log| log.measured.clone()),
+            start_time: measured
+                .map_or(first_pass.start_time..=first_pass.start_time, |log| log.measured.clone()),
             partial: None,
-            is_cleaned: surveyed.is_some_and(|s| s.has_changed_sealed_segments(log, is_compacted)),
+            is_cleaned: measured.is_some_and(|s| s.has_changed_sealed_segments(log, is_compacted)),
             markers: BTreeMap::new(),
         };
-        let end = surveyed.and_then(|log| log.segments.last().copied());
+        let end = measured.and_then(|log| log.segments.last().copied());
         let late = tail.scan(log, end.unwrap_or((Offset::ZERO, 0)), *window.start());
         match late.map_err(AttemptError::at(Path::new(&log.name)))? {
             Some(stamp) if stamp > *window.end() => Err(AttemptError::retry(
@@ -81,19 +82,20 @@ impl Tail {
         (base, bytes): (Offset, u64),
         at: Timestamp,
     ) -> io::Result<Option<Timestamp>> {
-        let first = log.segments.partition_point(|segment| segment.base <= base).saturating_sub(1);
+        let first =
+            log.segments.partition_point(|segment| segment.base_offset <= base).saturating_sub(1);
         let mut next_offset = None;
         for (index, segment) in log.segments.iter().enumerate().skip(first) {
             let is_last = index + 1 == log.segments.len();
             // The bytes before this position already existed in the first pass.
-            let old_bytes = if segment.base == base { bytes } else { 0 };
+            let old_bytes = if segment.base_offset == base { bytes } else { 0 };
             let mut byte = 0;
-            if is_last && old_bytes > 0 && begins_batch(segment, old_bytes)? {
+            if is_last && old_bytes > 0 && is_batch_boundary(segment, old_bytes)? {
                 byte = old_bytes;
             } else {
-                self.is_cleaned |= next_offset.is_some_and(|next| next != segment.base);
-                self.is_cleaned |= index == first && segment.base < base;
-                next_offset = Some(segment.base);
+                self.is_cleaned |= next_offset.is_some_and(|next| next != segment.base_offset);
+                self.is_cleaned |= index == first && segment.base_offset < base;
+                next_offset = Some(segment.base_offset);
             }
             while let Some((size, header)) = batch_at(segment, byte)? {
                 let position = Position { segment: index, byte };
@@ -104,12 +106,12 @@ impl Tail {
                     || i64::from(header.records_count) <= i64::from(header.last_offset_delta);
                 next_offset = Some(header.last_offset().plus(1));
                 let is_new = byte > old_bytes || self.is_cleaned && !is_last;
-                let is_stamped = log.role != Role::Records || header.is_control();
-                if is_new && is_stamped && header.max_timestamp > at {
+                let has_broker_timestamp = log.role != Role::Records || header.is_control();
+                if is_new && has_broker_timestamp && header.max_timestamp > at {
                     self.first_late = Some(position);
                     return Ok(Some(header.max_timestamp));
                 }
-                self.track(&header, position, is_new && !is_stamped);
+                self.track(&header, position, is_new && !has_broker_timestamp);
             }
             if is_last && byte < segment.bytes && is_being_written(segment, byte, old_bytes)? {
                 self.partial = Some(Position { segment: index, byte });
@@ -131,7 +133,11 @@ impl Tail {
 
     /// Ends the snapshot of the log before the first late batch, or before `unknown` if that is
     /// earlier.
-    pub fn cut(self, log: &mut PinnedLog, unknown: Option<Position>) -> Result<(), AttemptError> {
+    pub fn truncate_log(
+        self,
+        log: &mut PinnedLog,
+        unknown: Option<Position>,
+    ) -> Result<(), AttemptError> {
         let ends = [self.first_late, unknown, self.partial];
         let end = ends.into_iter().flatten().min();
         // The cleaner reads every segment except the active one.
@@ -163,11 +169,11 @@ fn batch_at(segment: &PinnedSegment, byte: u64) -> io::Result<Option<(u64, Optio
 /// Whether a batch starts at `byte`. A length measured during a write can point into the middle of
 /// a batch, but arbitrary bytes do not parse as batches with consecutive offsets up to the end of
 /// the file.
-fn begins_batch(segment: &PinnedSegment, mut byte: u64) -> io::Result<bool> {
+fn is_batch_boundary(segment: &PinnedSegment, mut byte: u64) -> io::Result<bool> {
     let mut next = None;
     while let Some((size, Some(header))) = batch_at(segment, byte)? {
         let offset = header.base_offset;
-        if offset < segment.base || next.is_some_and(|next| next != offset) {
+        if offset < segment.base_offset || next.is_some_and(|next| next != offset) {
             return Ok(false);
         }
         (byte, next) = (byte + size, Some(header.last_offset().plus(1)));

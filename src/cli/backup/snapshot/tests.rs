@@ -18,8 +18,8 @@ use crate::log::batch::set_offset_and_epoch;
 use crate::log::build_marker;
 use crate::log::builder::{BatchBuilder, BatchTemplate};
 use crate::types::{
-    LeaderEpoch, Marker, Offset, Outcome, ProducerEpoch, ProducerId, ProducerIdAndEpoch,
-    TransactionVersion,
+    LeaderEpoch, Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionMarker,
+    TransactionResult, TransactionVersion,
 };
 
 const TOPICS: [&str; 3] = ["a-0", "b-0", "c-0"];
@@ -30,7 +30,7 @@ struct Node {
     directory: TempDir,
     clock: Arc<ManualClock>,
     env: Env,
-    roots: Roots,
+    roots: LogDirs,
     /// The base offset of the active segment and the log end offset of each log.
     ends: BTreeMap<String, (i64, i64)>,
 }
@@ -41,7 +41,7 @@ impl Node {
         let clock = Arc::new(ManualClock::new(Timestamp::new(1000)));
         let env = Env { clock: clock.clone(), ..Env::system() };
         let paths = vec![directory.path().to_owned()];
-        let roots = Roots { paths, identities: Vec::new(), metadata: 0 };
+        let roots = LogDirs { paths, identities: Vec::new(), metadata_index: 0 };
         Self { directory, clock, env, roots, ends: BTreeMap::new() }
     }
 
@@ -79,25 +79,30 @@ impl Node {
         self.write(log, base, &[]);
     }
 
-    fn survey(&self) -> Survey {
-        Survey::take(&self.env, &self.roots, |name| name == "compacted-0").unwrap()
+    fn first_pass(&self) -> FirstPass {
+        FirstPass::run(&self.env, &self.roots, |name| name == "compacted-0").unwrap()
     }
 
     /// The offsets that the snapshot includes, by log.
-    fn cut(&self, survey: &Survey, at: Timestamp) -> Result<Cut, AttemptError> {
-        let mut finder = Finder::new(&self.env, &self.roots);
-        finder.compacted.insert("compacted-0".to_owned());
-        let logs = finder.pin(survey, &mut Pins::new(2, 1000))?;
+    fn snapshot(&self, survey: &FirstPass, at: Timestamp) -> Result<SnapshotOffsets, AttemptError> {
+        let mut snapshotter = Snapshotter::new(&self.env, &self.roots);
+        snapshotter.compacted.insert("compacted-0".to_owned());
+        let logs = snapshotter.pin(survey, &mut PinBudget::new(2, 1000))?;
         let offsets = |log: PinnedLog| {
             let mut offsets = Vec::new();
-            log.walk(|_, _, batch| offsets.push(batch.last_offset().get())).unwrap();
+            log.for_each_batch(|_, _, batch| offsets.push(batch.last_offset().get())).unwrap();
             (log.name, offsets)
         };
-        Ok(finder.cut(survey, logs, at)?.logs.into_iter().map(offsets).collect())
+        Ok(snapshotter
+            .truncate_to_snapshot(survey, logs, at)?
+            .logs
+            .into_iter()
+            .map(offsets)
+            .collect())
     }
 }
 
-type Cut = BTreeMap<String, Vec<i64>>;
+type SnapshotOffsets = BTreeMap<String, Vec<i64>>;
 
 fn batch(template: BatchTemplate, time: Timestamp, key: &[u8], value: &[u8]) -> Vec<u8> {
     let mut builder = BatchBuilder::new(template);
@@ -187,8 +192,8 @@ impl Producer {
             }
             (Some(_), _, Some(log)) => {
                 let Transaction { producer, version, .. } = self.state;
-                let outcome = Outcome::Commit;
-                let marker = Marker { producer, outcome, coordinator_epoch: 0, version };
+                let outcome = TransactionResult::Commit;
+                let marker = TransactionMarker { producer, outcome, coordinator_epoch: 0, version };
                 let marker = build_marker(&marker, node.clock.wall()).unwrap();
                 history.markers.insert(log, node.append(log, marker));
             }
@@ -202,7 +207,7 @@ impl Producer {
     }
 
     /// Asserts that the snapshot includes everything its batches depend on.
-    fn assert_consistent(&self, cut: &Cut) {
+    fn assert_consistent(&self, cut: &SnapshotOffsets) {
         let has = |log: &str, offset: &i64| cut.get(log).is_some_and(|all| all.contains(offset));
         let knows = |offset: Option<i64>| offset.is_some_and(|at| has(&self.coordinator(), &at));
         for history in &self.transactions {
@@ -223,7 +228,7 @@ impl Producer {
 
 /// A workload of version 1 and version 2 transactions, plain records with offset commits, and
 /// segment rolls.
-struct Load {
+struct Workload {
     producers: Vec<Producer>,
     /// The log, the offset of a record, and the offset of the commit record that points past it.
     commits: Vec<(&'static str, i64, i64)>,
@@ -232,7 +237,7 @@ struct Load {
     steps_per_tick: u64,
 }
 
-impl Load {
+impl Workload {
     fn run(&mut self, node: &mut Node) {
         for _ in 0..self.random.next_u64() % 40 {
             let log = TOPICS[self.random.next_u64() as usize % TOPICS.len()];
@@ -252,14 +257,14 @@ impl Load {
 }
 
 #[test]
-fn a_cut_through_running_transactions_is_consistent_and_has_all_that_was_there_at_its_time() {
+fn snapshot_during_transactions_is_consistent_and_complete() {
     const SEEDS: u64 = 200;
     let mut repeated = 0;
     for seed in 0..SEEDS {
         println!("seed {seed}");
         let version =
             |id| if id % 3 == 2 { TransactionVersion::V2 } else { TransactionVersion::V1 };
-        let mut load = Load {
+        let mut load = Workload {
             producers: (0..=seed as i64 % 4).map(|id| Producer::new(id, version(id))).collect(),
             commits: Vec::new(),
             random: SeededRandom::new(seed),
@@ -267,12 +272,12 @@ fn a_cut_through_running_transactions_is_consistent_and_has_all_that_was_there_a
         };
         let mut node = Node::new();
         load.run(&mut node);
-        let survey = node.survey();
+        let survey = node.first_pass();
         load.run(&mut node);
         let (at, ends) = (node.clock.wall(), node.ends.clone());
         node.tick();
         load.run(&mut node);
-        let Ok(cut) = node.cut(&survey, at) else {
+        let Ok(cut) = node.snapshot(&survey, at) else {
             repeated += 1;
             continue;
         };
@@ -288,37 +293,37 @@ fn a_cut_through_running_transactions_is_consistent_and_has_all_that_was_there_a
 }
 
 #[test]
-fn a_batch_that_is_being_written_at_either_pass_is_whole_or_absent() {
+fn batch_written_during_a_pass_is_complete_or_omitted() {
     let mut node = Node::new();
     node.append_plain("a-0");
     let mut second = batch(BatchTemplate::default(), Timestamp::new(1), b"k", &[7; 200]);
     set_offset_and_epoch(&mut second, Offset::new(1), LeaderEpoch::new(0));
     node.write("a-0", 0, &second[..100]);
-    let survey = node.survey();
+    let survey = node.first_pass();
     node.write("a-0", 0, &[&second[100..], &second[..100]].concat());
-    let mut finder = Finder::new(&node.env, &node.roots);
-    let logs = finder.pin(&survey, &mut Pins::new(1, 0)).unwrap();
-    let moment = finder.cut(&survey, logs, node.clock.wall()).unwrap();
+    let mut snapshotter = Snapshotter::new(&node.env, &node.roots);
+    let logs = snapshotter.pin(&survey, &mut PinBudget::new(1, 0)).unwrap();
+    let moment = snapshotter.truncate_to_snapshot(&survey, logs, node.clock.wall()).unwrap();
     let segment = &moment.logs[0].segments[0];
     assert_eq!(segment.bytes, segment.file.len().unwrap() - 100);
 }
 
 #[test]
-fn compaction_in_favour_of_a_record_after_the_cut_is_no_result() {
+fn compaction_past_the_snapshot_time_forces_a_retry() {
     let mut node = Node::new();
     node.append_plain(GROUPS);
     node.roll(GROUPS);
-    let (survey, at) = (node.survey(), node.clock.wall());
+    let (survey, at) = (node.first_pass(), node.clock.wall());
     node.tick();
     node.append_plain(GROUPS);
     node.roll(GROUPS);
-    assert_eq!(node.cut(&survey, at).unwrap()[GROUPS], [0]);
+    assert_eq!(node.snapshot(&survey, at).unwrap()[GROUPS], [0]);
     fs::rename(node.segment(GROUPS, 1), node.segment(GROUPS, 0)).unwrap();
-    assert!(matches!(node.cut(&survey, at), Err(AttemptError::Retry { .. })));
+    assert!(matches!(node.snapshot(&survey, at), Err(AttemptError::Retry { .. })));
 }
 
 #[test]
-fn a_replacement_of_segments_is_complete_at_each_of_its_renames() {
+fn snapshot_is_complete_at_every_step_of_a_segment_swap() {
     let mut node = Node::new();
     for _ in 0..3 {
         node.append_plain("compacted-0");
@@ -327,7 +332,8 @@ fn a_replacement_of_segments_is_complete_at_each_of_its_renames() {
     let path =
         |base, suffix| crate::cli::backup::with_suffix(&node.segment("compacted-0", base), suffix);
     fs::copy(path(1, ""), path(0, ".cleaned")).unwrap();
-    let offsets = || node.cut(&node.survey(), node.clock.wall()).unwrap().remove("compacted-0");
+    let offsets =
+        || node.snapshot(&node.first_pass(), node.clock.wall()).unwrap().remove("compacted-0");
     assert_eq!(offsets(), Some(vec![0, 1, 2]));
     for (base, from, to) in
         [(0, ".cleaned", ".swap"), (0, "", ".deleted"), (1, "", ".deleted"), (0, ".swap", "")]
@@ -338,11 +344,11 @@ fn a_replacement_of_segments_is_complete_at_each_of_its_renames() {
 }
 
 #[test]
-fn a_broker_whose_clock_is_ahead_is_noticed() {
+fn broker_clock_ahead_of_the_local_clock_is_detected() {
     let mut node = Node::new();
-    let (survey, at) = (node.survey(), node.clock.wall());
+    let (survey, at) = (node.first_pass(), node.clock.wall());
     node.append(GROUPS, batch(BatchTemplate::default(), Timestamp::new(9000), b"k", b"v"));
-    let Err(AttemptError::Retry { reason, .. }) = node.cut(&survey, at) else {
+    let Err(AttemptError::Retry { reason, .. }) = node.snapshot(&survey, at) else {
         panic!("expected a retry")
     };
     assert!(reason.contains("clock"));

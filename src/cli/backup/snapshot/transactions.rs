@@ -7,7 +7,7 @@ use std::path::Path;
 
 use super::tail::{OpenTransaction, Position, Tail};
 use super::{AttemptError, PinnedLog, Role};
-use crate::cli::backup::stored_log::each_record;
+use crate::cli::backup::stored_log::for_each_record;
 use crate::coordinator::transactions::{self, Transaction, TransactionState};
 use crate::storage::DirectoryName;
 use crate::types::{ProducerId, TopicPartition, TransactionVersion};
@@ -15,7 +15,7 @@ use crate::types::{ProducerId, TopicPartition, TransactionVersion};
 /// The coordinator state of the producers that have an open transaction in some tail.
 #[derive(Debug, Default)]
 pub(super) struct CoordinatorState {
-    at_cut: HashMap<ProducerId, Transaction>,
+    at_snapshot: HashMap<ProducerId, Transaction>,
     /// Producers with a state change after the snapshot time. For all others, the restored
     /// coordinator's state is current.
     changed: HashSet<ProducerId>,
@@ -33,9 +33,9 @@ impl CoordinatorState {
             else {
                 continue;
             };
-            let walked = log.walk(|segment, byte, batch| {
+            let walked = log.for_each_batch(|segment, byte, batch| {
                 let is_late = Position { segment, byte } >= cut;
-                each_record(batch, |key, value| state.apply(key, value, is_late, &wanted));
+                for_each_record(batch, |key, value| state.apply(key, value, is_late, &wanted));
             });
             walked.map_err(AttemptError::at(Path::new(&log.name)))?;
         }
@@ -57,7 +57,7 @@ impl CoordinatorState {
         if is_late {
             self.changed.insert(id);
         } else if let Some((transaction, _)) = record.value {
-            self.at_cut.insert(id, transaction);
+            self.at_snapshot.insert(id, transaction);
         }
     }
 
@@ -71,7 +71,7 @@ impl CoordinatorState {
         let Some(partition) = DirectoryName::parse(&log.name).partition() else { return Ok(None) };
         let mut unknown = Vec::new();
         for (id, open) in tail.open.iter().filter(|(id, _)| self.changed.contains(id)) {
-            let known = self.at_cut.get(id);
+            let known = self.at_snapshot.get(id);
             match known.map_or(Some(false), |known| includes(known, &partition, open, tail)) {
                 Some(true) => {}
                 Some(false) => unknown.push(open.first),
@@ -115,8 +115,8 @@ fn precedes_marker(known: &Transaction, open: &OpenTransaction, tail: &Tail) -> 
         Some(marker) if marker < decided => Some(true),
         // The marker of the previous transaction is not later than the start of this one.
         Some(marker) => (marker > known.start).then_some(false),
-        None if tail.begun.contains(&decided) => None,
+        None if tail.start_time.contains(&decided) => None,
         // All records of a committed transaction precede its decision, and its marker follows it.
-        None => Some(decided > *tail.begun.end()),
+        None => Some(decided > *tail.start_time.end()),
     }
 }

@@ -2,18 +2,18 @@
 //! `share-coordinator` messages).
 
 use super::schema::{Field, Kind, field};
-use super::{Decoded, RecordType, decoded_with};
+use super::{Decoded, RecordType, decode_and_check};
 use crate::coordinator::machine::InvalidRecord;
 use crate::coordinator::records;
 
 const fn group_type(number: i16, key: &'static [Field], value: &'static [Field]) -> RecordType {
-    RecordType { number, key, value, newest: 0, first_flexible: 0 }
+    RecordType { type_id: number, key, value, version_max: 0, first_flexible: 0 }
 }
 
 const TYPES: &[RecordType] = &[
-    RecordType { newest: 4, first_flexible: 4, ..group_type(0, COMMIT_KEY, COMMIT) },
-    RecordType { newest: 4, first_flexible: 4, ..group_type(1, COMMIT_KEY, COMMIT) },
-    RecordType { newest: 4, first_flexible: 4, ..group_type(2, CLASSIC_KEY, CLASSIC) },
+    RecordType { version_max: 4, first_flexible: 4, ..group_type(0, COMMIT_KEY, COMMIT) },
+    RecordType { version_max: 4, first_flexible: 4, ..group_type(1, COMMIT_KEY, COMMIT) },
+    RecordType { version_max: 4, first_flexible: 4, ..group_type(2, CLASSIC_KEY, CLASSIC) },
     group_type(3, GROUP_KEY, EPOCH_AND_HASH),
     group_type(4, GROUP_KEY, PARTITION_METADATA),
     group_type(5, MEMBER_KEY, MEMBER),
@@ -211,10 +211,10 @@ const STATE_BATCH: &[Field] = &[
 ];
 
 pub(super) fn decode(key: Option<&[u8]>, value: Option<&[u8]>) -> Decoded {
-    decoded_with(TYPES, key, value, |key, value| records::decode(key, value).map(drop))
+    decode_and_check(TYPES, key, value, |key, value| records::decode(key, value).map(drop))
 }
 
 /// The broker does not read share group state, so it has no decoder to check these records with.
 pub(super) fn decode_share_state(key: Option<&[u8]>, value: Option<&[u8]>) -> Decoded {
-    decoded_with(SHARE_STATE_TYPES, key, value, |_, _| Ok::<(), InvalidRecord>(()))
+    decode_and_check(SHARE_STATE_TYPES, key, value, |_, _| Ok::<(), InvalidRecord>(()))
 }

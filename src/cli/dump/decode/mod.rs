@@ -15,7 +15,7 @@ mod transactions;
 use clap::ValueEnum;
 use serde_json::{Value, json};
 
-pub(super) use self::plain::Plain;
+pub(super) use self::plain::PayloadType;
 use self::schema::{Field, Secrets};
 use crate::storage::DirectoryName;
 use crate::types::wire::{StructReader, WireError};
@@ -85,11 +85,11 @@ pub(super) fn control(key: Option<&[u8]>, value: Option<&[u8]>) -> Option<(&'sta
 
 /// The schema of a coordinator record type.
 struct RecordType {
-    number: i16,
+    type_id: i16,
     key: &'static [Field],
     value: &'static [Field],
     /// The highest value version in the table.
-    newest: i16,
+    version_max: i16,
     first_flexible: i16,
 }
 
@@ -102,12 +102,12 @@ fn coordinator_record(
 ) -> Result<Option<(Value, Value)>, WireError> {
     let mut reader = StructReader::inflexible(key);
     let number = reader.i16()?;
-    let Some(kind) = types.iter().find(|kind| kind.number == number) else { return Ok(None) };
+    let Some(kind) = types.iter().find(|kind| kind.type_id == number) else { return Ok(None) };
     let fields = schema::read(kind.key, 0, &mut reader, Secrets::Hidden)?;
     let key = json!({ "type": number.to_string(), "data": fields });
     let Some(value) = value else { return Ok(Some((key, Value::Null))) };
     let version = StructReader::new(value).i16()?;
-    if !(0..=kind.newest).contains(&version) {
+    if !(0..=kind.version_max).contains(&version) {
         return Ok(None);
     }
     // Skip the version, which was read above.
@@ -120,18 +120,18 @@ fn coordinator_record(
 }
 
 /// Like [`coordinator_record`], and also checks the record with the broker's decoder.
-fn decoded_with<E: ToString>(
+fn decode_and_check<E: ToString>(
     types: &'static [RecordType],
     key: Option<&[u8]>,
     value: Option<&[u8]>,
-    engine: impl FnOnce(&[u8], Option<&[u8]>) -> Result<(), E>,
+    broker_decoder: impl FnOnce(&[u8], Option<&[u8]>) -> Result<(), E>,
 ) -> Decoded {
     let Some(key) = key else {
         let damage = Some("the record has no key".to_owned());
         return Decoded { key: None, value: None, damage };
     };
     let shown = coordinator_record(types, key, value);
-    let damage = engine(key, value).err().map(|error| error.to_string());
+    let damage = broker_decoder(key, value).err().map(|error| error.to_string());
     match shown {
         Ok(Some((key, value))) => Decoded { key: Some(key), value: Some(value), damage },
         Ok(None) => Decoded { key: None, value: None, damage },

@@ -6,7 +6,7 @@ use crate::cli::dump::entry::Entry;
 
 /// How to display keys or values that are not decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(in crate::cli::dump) enum Plain {
+pub(in crate::cli::dump) enum PayloadType {
     /// Text if valid UTF-8, otherwise escaped bytes
     Text,
     /// 32-bit integer, as written by Kafka's `IntegerSerializer`
@@ -15,7 +15,7 @@ pub(in crate::cli::dump) enum Plain {
     Long,
 }
 
-impl Plain {
+impl PayloadType {
     /// Adds a key or value to an entry. One with the wrong length for an integer is shown as text
     /// or bytes.
     pub fn show(self, entry: Entry, name: &'static str, bytes: Option<&[u8]>) -> Entry {

@@ -111,7 +111,7 @@ fn value(
         Kind::U16 => r.u16()?.into(),
         Kind::I32 => r.i32()?.into(),
         Kind::I64 => r.i64()?.into(),
-        Kind::F64 => real(f64::from_bits(r.i64()?.cast_unsigned())),
+        Kind::F64 => float(f64::from_bits(r.i64()?.cast_unsigned())),
         Kind::Text => r.string()?.into(),
         Kind::NullableText => r.nullable_string()?.into(),
         Kind::Bytes => base64(r.bytes()?).into(),
@@ -138,7 +138,7 @@ fn value(
 }
 
 /// JSON has no infinity or NaN, so those become strings.
-fn real(value: f64) -> Value {
+fn float(value: f64) -> Value {
     Number::from_f64(value).map_or_else(|| value.to_string().into(), Value::Number)
 }
 

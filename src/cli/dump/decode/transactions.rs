@@ -1,14 +1,14 @@
 //! `__transaction_state` (Kafka's `TransactionLogKey` and `TransactionLogValue`).
 
 use super::schema::{Field, Kind, field};
-use super::{Decoded, RecordType, decoded_with};
+use super::{Decoded, RecordType, decode_and_check};
 use crate::coordinator::transactions;
 
 const TYPES: &[RecordType] = &[RecordType {
-    number: 0,
+    type_id: 0,
     key: &[field("transactionalId", Kind::Text)],
     value: TRANSACTION,
-    newest: 1,
+    version_max: 1,
     first_flexible: 1,
 }];
 
@@ -30,5 +30,5 @@ const PARTITIONS: &[Field] =
     &[field("topic", Kind::Text), field("partitionIds", Kind::Array(&Kind::I32))];
 
 pub(super) fn decode(key: Option<&[u8]>, value: Option<&[u8]>) -> Decoded {
-    decoded_with(TYPES, key, value, |key, value| transactions::decode(key, value).map(drop))
+    decode_and_check(TYPES, key, value, |key, value| transactions::decode(key, value).map(drop))
 }

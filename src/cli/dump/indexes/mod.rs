@@ -13,8 +13,8 @@ pub(super) use self::offsets::OffsetIndex;
 pub(super) use self::times::TimeIndex;
 use super::entry::Entry;
 use super::output::Output;
-use super::paths::Found;
-use super::scan::{Step, Walk};
+use super::paths::DumpFile;
+use super::scan::{ScanItem, SegmentScanner};
 use super::stream::Entries;
 use super::{DumpArguments, DumpError, OffsetRange};
 use crate::env::{FileSystem, OpenMode};
@@ -24,7 +24,7 @@ use crate::types::{Offset, Timestamp};
 
 /// A larger file is not a plausible transaction index: it would list 30 million aborted
 /// transactions in one segment.
-const ABORTED_BYTES_MAX: u64 = 1 << 30;
+const TXN_INDEX_BYTES_MAX: u64 = 1 << 30;
 
 /// The offset index or the time index. An implementation remembers the previous entry in order to
 /// check the next.
@@ -36,7 +36,7 @@ pub(super) trait IndexKind<const LEN: usize>: Sized {
 
     /// Starts reading the index of the segment with base offset `base`. Without a log, entries are
     /// only compared with each other.
-    fn begin(base: Offset, log: Option<BesideLog>) -> Self;
+    fn begin(base: Offset, log: Option<SegmentCursor>) -> Self;
 
     /// Whether an all-zero entry is valid in a file of this length. Otherwise it is preallocated
     /// space.
@@ -59,7 +59,7 @@ pub(super) trait IndexKind<const LEN: usize>: Sized {
 pub(super) fn dump<K: IndexKind<LEN>, const LEN: usize>(
     files: &dyn FileSystem,
     arguments: &DumpArguments,
-    found: &Found,
+    found: &DumpFile,
     base: Offset,
     output: &mut Output<'_>,
 ) -> Result<(), DumpError> {
@@ -67,7 +67,7 @@ pub(super) fn dump<K: IndexKind<LEN>, const LEN: usize>(
     let mut entries = Entries::<LEN>::new(file).map_err(DumpError::Read)?;
     output.head(head(K::NAME, base, entries.file_bytes()))?;
     let range = arguments.offsets.unwrap_or(OffsetRange::ALL);
-    let log = if arguments.verify { BesideLog::open(files, &found.path)? } else { None };
+    let log = if arguments.verify { SegmentCursor::open(files, &found.path)? } else { None };
     if arguments.verify && log.is_none() {
         output.problem(None, "the index has no matching .log file")?;
     }
@@ -77,7 +77,7 @@ pub(super) fn dump<K: IndexKind<LEN>, const LEN: usize>(
             return Ok(preallocated(at, entries.file_bytes(), output)?);
         }
         let entry = entries::Entry::decode(&raw, base);
-        if range.holds(K::offset(entry)) {
+        if range.contains(K::offset(entry)) {
             output.entry(&K::show(entry))?;
         }
         kind.check(at, entry, output)?;
@@ -91,39 +91,39 @@ pub(super) fn dump<K: IndexKind<LEN>, const LEN: usize>(
 
 /// The properties of a batch that index entries refer to.
 #[derive(Clone, Copy, Debug)]
-struct BatchSeen {
+struct BatchSummary {
     position: u64,
     last_offset: Offset,
     max_timestamp: Timestamp,
 }
 
 /// A cursor over the batch headers of the segment that an index belongs to.
-pub(super) struct BesideLog {
-    walk: Walk,
+pub(super) struct SegmentCursor {
+    scanner: SegmentScanner,
     /// The batch at the cursor; `None` at the end.
-    current: Option<BatchSeen>,
+    current: Option<BatchSummary>,
 }
 
-impl BesideLog {
+impl SegmentCursor {
     /// Returns `None` if the segment has no `.log` file.
     fn open(files: &dyn FileSystem, index: &Path) -> Result<Option<Self>, DumpError> {
-        let path = log_of(index);
+        let path = log_path(index);
         if files.stat(&path).map_err(DumpError::Read)?.is_none() {
             return Ok(None);
         }
         let file = files.open(&path, OpenMode::ReadOnly).map_err(DumpError::Read)?;
-        let walk = Walk::new(file, None).map_err(DumpError::Read)?.unverified();
-        let mut log = Self { walk, current: None };
+        let walk = SegmentScanner::new(file, None).map_err(DumpError::Read)?.unverified();
+        let mut log = Self { scanner: walk, current: None };
         log.advance().map_err(DumpError::Read)?;
         Ok(Some(log))
     }
 
     fn advance(&mut self) -> io::Result<()> {
         self.current = loop {
-            match self.walk.next()? {
-                Some(Step::Batch { position, batch, .. }) => {
+            match self.scanner.next()? {
+                Some(ScanItem::Batch { position, batch, .. }) => {
                     let (last_offset, max_timestamp) = (batch.last_offset(), batch.max_timestamp());
-                    break Some(BatchSeen { position, last_offset, max_timestamp });
+                    break Some(BatchSummary { position, last_offset, max_timestamp });
                 }
                 Some(_) => {}
                 None => break None,
@@ -134,7 +134,7 @@ impl BesideLog {
 }
 
 /// The path of the `.log` file for an index, keeping a suffix such as `.swap` or `.deleted`.
-fn log_of(index: &Path) -> PathBuf {
+fn log_path(index: &Path) -> PathBuf {
     let name = index.file_name().unwrap_or_default().to_string_lossy();
     let log = ["timeindex", "txnindex", "index"]
         .iter()
@@ -159,16 +159,16 @@ fn preallocated(from: u64, bytes: u64, output: &mut Output<'_>) -> io::Result<()
 }
 
 /// Dumps a `.txnindex` file and validates it with the broker's decoder.
-pub(super) fn aborted(
+pub(super) fn dump_txn_index(
     files: &dyn FileSystem,
-    found: &Found,
+    found: &DumpFile,
     base: Offset,
     output: &mut Output<'_>,
 ) -> Result<(), DumpError> {
     let file = files.open(&found.path, OpenMode::ReadOnly).map_err(DumpError::Read)?;
     let len = file.len().map_err(DumpError::Read)?;
     output.head(head("aborted transactions", base, len))?;
-    if len > ABORTED_BYTES_MAX {
+    if len > TXN_INDEX_BYTES_MAX {
         return Ok(output.problem(None, "the file is too large to be a transaction index")?);
     }
     let bytes = file.read_all().map_err(DumpError::Read)?;

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::{BesideLog, IndexKind};
+use super::{IndexKind, SegmentCursor};
 use crate::cli::dump::DumpError;
 use crate::cli::dump::entry::Entry;
 use crate::cli::dump::output::Output;
@@ -11,8 +11,8 @@ use crate::types::Offset;
 
 /// Checks each entry against the previous entry and the segment.
 pub(in crate::cli::dump) struct OffsetIndex {
-    before: OffsetEntry,
-    log: Option<BesideLog>,
+    previous: OffsetEntry,
+    log: Option<SegmentCursor>,
 }
 
 impl IndexKind<ENTRY_LEN> for OffsetIndex {
@@ -20,8 +20,8 @@ impl IndexKind<ENTRY_LEN> for OffsetIndex {
 
     const NAME: &'static str = "offset index";
 
-    fn begin(base: Offset, log: Option<BesideLog>) -> Self {
-        Self { before: OffsetEntry { offset: base.plus(-1), position: 0 }, log }
+    fn begin(base: Offset, log: Option<SegmentCursor>) -> Self {
+        Self { previous: OffsetEntry { offset: base.plus(-1), position: 0 }, log }
     }
 
     fn may_be_zero(_file_bytes: u64) -> bool {
@@ -43,8 +43,8 @@ impl IndexKind<ENTRY_LEN> for OffsetIndex {
         entry: OffsetEntry,
         output: &mut Output<'_>,
     ) -> Result<(), DumpError> {
-        let before = std::mem::replace(&mut self.before, entry);
-        let in_order = check_order(at, before, entry, output)?;
+        let previous = std::mem::replace(&mut self.previous, entry);
+        let in_order = check_order(at, previous, entry, output)?;
         match &mut self.log {
             Some(log) if in_order => check(at, entry, log, output),
             _ => Ok(()),
@@ -54,16 +54,16 @@ impl IndexKind<ENTRY_LEN> for OffsetIndex {
 
 fn check_order(
     at: u64,
-    before: OffsetEntry,
+    previous: OffsetEntry,
     entry: OffsetEntry,
     output: &mut Output<'_>,
 ) -> io::Result<bool> {
-    if entry.offset > before.offset && entry.position > before.position {
+    if entry.offset > previous.offset && entry.position > previous.position {
         return Ok(true);
     }
     let text = format!(
         "entries out of order: offset {} at {} follows offset {} at {}",
-        entry.offset, entry.position, before.offset, before.position
+        entry.offset, entry.position, previous.offset, previous.position
     );
     output.problem(Some(at), &text)?;
     Ok(false)
@@ -73,7 +73,7 @@ fn check_order(
 fn check(
     at: u64,
     entry: OffsetEntry,
-    log: &mut BesideLog,
+    log: &mut SegmentCursor,
     output: &mut Output<'_>,
 ) -> Result<(), DumpError> {
     let position = u64::from(entry.position);
@@ -88,7 +88,7 @@ fn check(
             format!("where the batch ends at offset {}", batch.last_offset)
         }
         Some(_) => "which is not the start of a batch".to_owned(),
-        None => format!("past the last batch of the {}-byte segment", log.walk.end()),
+        None => format!("past the last batch of the {}-byte segment", log.scanner.end()),
     };
     let text =
         format!("the entry for offset {} points to position {position}, {what}", entry.offset);

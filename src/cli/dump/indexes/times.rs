@@ -3,7 +3,7 @@
 
 use std::io;
 
-use super::{BesideLog, IndexKind};
+use super::{IndexKind, SegmentCursor};
 use crate::cli::dump::DumpError;
 use crate::cli::dump::entry::Entry;
 use crate::cli::dump::output::Output;
@@ -13,8 +13,8 @@ use crate::types::{Offset, Timestamp};
 /// Checks each entry against the previous entry, the segment, and the largest timestamp of the
 /// batches before it.
 pub(in crate::cli::dump) struct TimeIndex {
-    before: TimeEntry,
-    log: Option<BesideLog>,
+    previous: TimeEntry,
+    log: Option<SegmentCursor>,
     largest: Timestamp,
 }
 
@@ -23,9 +23,9 @@ impl IndexKind<ENTRY_LEN> for TimeIndex {
 
     const NAME: &'static str = "time index";
 
-    fn begin(base: Offset, log: Option<BesideLog>) -> Self {
-        let before = TimeEntry { timestamp: Timestamp::NONE, offset: base };
-        Self { before, log, largest: Timestamp::NONE }
+    fn begin(base: Offset, log: Option<SegmentCursor>) -> Self {
+        let previous = TimeEntry { timestamp: Timestamp::NONE, offset: base };
+        Self { previous, log, largest: Timestamp::NONE }
     }
 
     /// A single all-zero entry is valid: a record with timestamp 0.
@@ -48,8 +48,8 @@ impl IndexKind<ENTRY_LEN> for TimeIndex {
         entry: TimeEntry,
         output: &mut Output<'_>,
     ) -> Result<(), DumpError> {
-        let before = std::mem::replace(&mut self.before, entry);
-        if check_order(at, before, entry, output)? {
+        let previous = std::mem::replace(&mut self.previous, entry);
+        if check_order(at, previous, entry, output)? {
             self.check_with_log(at, entry, output)?;
         }
         Ok(())
@@ -91,16 +91,16 @@ impl TimeIndex {
 
 fn check_order(
     at: u64,
-    before: TimeEntry,
+    previous: TimeEntry,
     entry: TimeEntry,
     output: &mut Output<'_>,
 ) -> io::Result<bool> {
-    if entry.timestamp > before.timestamp && entry.offset >= before.offset {
+    if entry.timestamp > previous.timestamp && entry.offset >= previous.offset {
         return Ok(true);
     }
     let text = format!(
         "entries out of order: timestamp {} at offset {} follows timestamp {} at offset {}",
-        entry.timestamp, entry.offset, before.timestamp, before.offset
+        entry.timestamp, entry.offset, previous.timestamp, previous.offset
     );
     output.problem(Some(at), &text)?;
     Ok(false)

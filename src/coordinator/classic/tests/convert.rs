@@ -6,42 +6,46 @@ use crate::coordinator::classic;
 use crate::coordinator::group_state::classic::member::{Member, Protocols};
 
 #[test]
-fn a_group_that_is_handed_over_leaves_no_caller_waiting_and_no_timer_behind() {
-    let (mut bench, members) = Bench::stable(2);
-    bench.new_member_id(&Consumer::new());
-    let token = bench.join(&members[0]);
+fn removal_for_upgrade_fails_pending_joins_and_cancels_timers() {
+    let (mut fixture, members) = Fixture::stable(2);
+    fixture.new_member_id(&Consumer::new());
+    let token = fixture.join(&members[0]);
     let group = GroupId::new(GROUP);
-    let ended = bench.stepper.turn(|groups, turn| classic::end(groups, turn, &group));
+    let ended =
+        fixture.shard.turn(|groups, turn| classic::remove_for_upgrade(groups, turn, &group));
     let ended = ended.expect("a group");
-    assert_eq!(error(bench.joined(token).error_code), ErrorCode::RebalanceInProgress);
-    assert_eq!((bench.state(), bench.written()), ("Dead", None));
+    assert_eq!(error(fixture.join_response(token).error_code), ErrorCode::RebalanceInProgress);
+    assert_eq!((fixture.state(), fixture.written()), ("Dead", None));
     assert_eq!((ended.generation, ended.protocol.as_deref()), (2, Some("range")));
-    assert!(ended.has_consumers() && !ended.is_empty());
+    assert!(ended.uses_consumer_protocol() && !ended.is_empty());
     for ((id, member), consumer) in ended.members().zip(&members) {
         assert_eq!(id.as_str(), consumer.member_id);
         assert_eq!(member.session_timeout_ms, SESSION_MS);
         assert_eq!(member.protocols.subscription("range"), Some(&topics(&["t"])));
         assert_eq!(member.assignment, consumer.member_id.as_bytes());
     }
-    bench.stepper.advance_ms(u64::from(u32::MAX));
-    assert!(bench.stepper.machine.classic.is_empty());
+    fixture.shard.advance_ms(u64::from(u32::MAX));
+    assert!(fixture.shard.machine.classic.is_empty());
 }
 
 #[test]
-fn members_that_wait_for_an_assignment_are_told_of_the_hand_over() {
-    let (mut bench, members) = Bench::stable(2);
-    let tokens = [bench.join(&members[0]), bench.join(&members[1])];
-    let _ = tokens.map(|token| bench.joined(token));
+fn removal_for_upgrade_fails_pending_syncs() {
+    let (mut fixture, members) = Fixture::stable(2);
+    let tokens = [fixture.join(&members[0]), fixture.join(&members[1])];
+    let _ = tokens.map(|token| fixture.join_response(token));
     let follower = Consumer { generation: 3, ..members[1].clone() };
-    let token = bench.sync(&follower, &[]);
+    let token = fixture.sync(&follower, &[]);
     let group = GroupId::new(GROUP);
-    bench.stepper.turn(|groups, turn| classic::end(groups, turn, &group)).expect("a group");
-    assert_eq!(error(bench.synced(token).error_code), ErrorCode::RebalanceInProgress);
+    fixture
+        .shard
+        .turn(|groups, turn| classic::remove_for_upgrade(groups, turn, &group))
+        .expect("a group");
+    assert_eq!(error(fixture.sync_response(token).error_code), ErrorCode::RebalanceInProgress);
 }
 
 #[test]
-fn a_group_that_is_taken_back_is_stable_and_may_rebalance() {
-    let mut bench = Bench::new();
+fn downgraded_group_is_stable_and_can_rebalance() {
+    let mut fixture = Fixture::new();
     let group = GroupId::new(GROUP);
     let client = Client { id: Arc::from("client"), host: Arc::from("/127.0.0.1") };
     let member = |part: &'static str, names: &[&'static str]| Member {
@@ -57,19 +61,21 @@ fn a_group_that_is_taken_back_is_stable_and_may_rebalance() {
         (MemberId::new("a"), member("a", &["sticky", "range"])),
         (MemberId::new("b"), member("b", &["range"])),
     ];
-    bench.stepper.turn(|groups, turn| classic::begin(groups, turn, &group, 7, members));
-    assert_eq!((bench.state(), bench.size()), ("Stable", 2));
-    assert_eq!(bench.written().map(|value| value.generation), Some(7));
+    fixture
+        .shard
+        .turn(|groups, turn| classic::create_from_downgrade(groups, turn, &group, 7, members));
+    assert_eq!((fixture.state(), fixture.size()), ("Stable", 2));
+    assert_eq!(fixture.written().map(|value| value.generation), Some(7));
     let of = |id: &str| Consumer { generation: 7, ..Consumer::new().as_member(id) };
     for id in ["a", "b"] {
-        assert_eq!(bench.heartbeat(&of(id)), Ok(()));
-        let token = bench.sync(&of(id), &[]);
-        assert_eq!(bench.synced(token).assignment, id.as_bytes());
+        assert_eq!(fixture.heartbeat(&of(id)), Ok(()));
+        let token = fixture.sync(&of(id), &[]);
+        assert_eq!(fixture.sync_response(token).assignment, id.as_bytes());
     }
-    bench.stepper.restart();
-    assert_eq!(bench.heartbeat(&of("a")), Ok(()));
-    bench.stepper.turn(|groups, turn| classic::rebalance(groups, turn, &group, "downgraded"));
-    assert_eq!(bench.heartbeat(&of("a")), Err(ErrorCode::RebalanceInProgress));
-    bench.stepper.advance_ms(SESSION_MS as u64);
-    assert_eq!(bench.state(), "Empty", "session timers are running");
+    fixture.shard.restart();
+    assert_eq!(fixture.heartbeat(&of("a")), Ok(()));
+    fixture.shard.turn(|groups, turn| classic::rebalance(groups, turn, &group, "downgraded"));
+    assert_eq!(fixture.heartbeat(&of("a")), Err(ErrorCode::RebalanceInProgress));
+    fixture.shard.advance_ms(SESSION_MS as u64);
+    assert_eq!(fixture.state(), "Empty", "session timers are running");
 }

@@ -5,17 +5,17 @@ use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use super::*;
 use crate::coordinator::classic;
 
-impl Bench {
+impl Fixture {
     fn described(&self) -> DescribedGroup {
-        classic::describe(&self.stepper.machine, &GroupId::new(GROUP))
+        classic::describe(&self.shard.machine, &GroupId::new(GROUP))
     }
 }
 
 #[test]
-fn a_stable_group_shows_everything() {
-    let mut bench = Bench::new();
-    let members = bench.settle(vec![Consumer::with_instance("i"), Consumer::new()]);
-    let described = bench.described();
+fn stable_group_is_described_with_subscriptions_and_assignments() {
+    let mut fixture = Fixture::new();
+    let members = fixture.form_group(vec![Consumer::with_instance("i"), Consumer::new()]);
+    let described = fixture.described();
     assert_eq!((&**described.group_id, &*described.group_state), (GROUP, "Stable"));
     assert_eq!((&*described.protocol_type, &*described.protocol_data), ("consumer", "range"));
     assert_eq!((described.error_code, described.members.len()), (0, 2));
@@ -30,10 +30,10 @@ fn a_stable_group_shows_everything() {
 }
 
 #[test]
-fn a_group_that_rebalances_shows_its_members_without_subscriptions() {
-    let (mut bench, members) = Bench::stable(2);
-    bench.join(&members[0]);
-    let described = bench.described();
+fn rebalancing_group_is_described_without_subscriptions() {
+    let (mut fixture, members) = Fixture::stable(2);
+    fixture.join(&members[0]);
+    let described = fixture.described();
     assert_eq!((&*described.group_state, &*described.protocol_data), ("PreparingRebalance", ""));
     assert_eq!(described.members.len(), 2);
     assert!(described.members.iter().all(|member| member.member_metadata.is_empty()));
@@ -41,18 +41,18 @@ fn a_group_that_rebalances_shows_its_members_without_subscriptions() {
 }
 
 #[test]
-fn an_empty_group_shows_its_protocol_type() {
-    let (mut bench, members) = Bench::stable(1);
-    bench.leave_one(&members[0]);
-    let described = bench.described();
+fn empty_group_keeps_its_protocol_type() {
+    let (mut fixture, members) = Fixture::stable(1);
+    fixture.leave_one(&members[0]);
+    let described = fixture.described();
     assert_eq!((&*described.group_state, &*described.protocol_type), ("Empty", "consumer"));
     assert_eq!((&*described.protocol_data, described.members.len()), ("", 0));
-    assert_eq!(bench.stepper.machine.classic_protocol_type(&GroupId::new(GROUP)), "consumer");
+    assert_eq!(fixture.shard.machine.classic_protocol_type(&GroupId::new(GROUP)), "consumer");
 }
 
 #[test]
-fn a_group_that_does_not_exist_is_dead() {
-    let bench = Bench::new();
-    assert_eq!(&*bench.described().group_state, "Dead");
-    assert_eq!(bench.size(), 0);
+fn unknown_group_is_described_as_dead() {
+    let fixture = Fixture::new();
+    assert_eq!(&*fixture.described().group_state, "Dead");
+    assert_eq!(fixture.size(), 0);
 }

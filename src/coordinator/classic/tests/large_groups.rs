@@ -5,34 +5,34 @@ use super::*;
 const SIZE: usize = 1_000;
 
 #[test]
-fn a_thousand_members_settle_in_two_generations() {
-    let (bench, members) = Bench::stable(SIZE);
-    assert_eq!((bench.state(), bench.size()), ("Stable", SIZE));
+fn thousand_members_stabilize_in_two_generations() {
+    let (fixture, members) = Fixture::stable(SIZE);
+    assert_eq!((fixture.state(), fixture.size()), ("Stable", SIZE));
     assert!(members.iter().all(|member| member.generation == 2));
 }
 
 #[test]
-fn a_thousand_members_that_fall_silent_leave_an_empty_group() {
-    let (mut bench, _) = Bench::stable(SIZE);
-    bench.stepper.advance_ms(SESSION_MS as u64);
-    assert_eq!((bench.state(), bench.size()), ("Empty", 0));
+fn thousand_expired_sessions_leave_an_empty_group() {
+    let (mut fixture, _) = Fixture::stable(SIZE);
+    fixture.shard.advance_ms(SESSION_MS as u64);
+    assert_eq!((fixture.state(), fixture.size()), ("Empty", 0));
 }
 
 #[test]
 fn a_thousand_members_leave_one_after_another() {
-    let (mut bench, members) = Bench::stable(SIZE);
+    let (mut fixture, members) = Fixture::stable(SIZE);
     for member in &members {
-        assert_eq!(bench.leave_one(member), 0);
+        assert_eq!(fixture.leave_one(member), 0);
     }
-    assert_eq!((bench.state(), bench.size()), ("Empty", 0));
+    assert_eq!((fixture.state(), fixture.size()), ("Empty", 0));
 }
 
 #[test]
-fn heartbeats_write_nothing() {
-    let (mut bench, members) = Bench::stable(SIZE);
-    let before = bench.stepper.log.len();
+fn heartbeats_write_no_records() {
+    let (mut fixture, members) = Fixture::stable(SIZE);
+    let before = fixture.shard.log.len();
     for member in &members {
-        assert_eq!(bench.heartbeat(member), Ok(()));
+        assert_eq!(fixture.heartbeat(member), Ok(()));
     }
-    assert_eq!(bench.stepper.log.len(), before);
+    assert_eq!(fixture.shard.log.len(), before);
 }

@@ -33,7 +33,7 @@ use crate::coordinator::groups::{
 };
 use crate::coordinator::machine::Token;
 use crate::coordinator::records::ClassicGroupValue;
-use crate::coordinator::test_groups::Stepper;
+use crate::coordinator::test_groups::TestGroups;
 use crate::coordinator::test_groups::error_of;
 use crate::types::error_code::ErrorCode;
 
@@ -47,8 +47,8 @@ const HEARTBEAT: i16 = 4;
 const LEAVE: i16 = 5;
 
 /// A shard with one group under test.
-struct Bench {
-    stepper: Stepper,
+struct Fixture {
+    shard: TestGroups,
 }
 
 /// The request fields of one client.
@@ -83,7 +83,7 @@ impl Consumer {
         Self { instance: Some(instance), ..Self::new() }
     }
 
-    fn speaking(protocols: &[&'static str]) -> Self {
+    fn with_protocols(protocols: &[&'static str]) -> Self {
         let protocols = protocols.iter().map(|name| (*name, topics(&["t"]))).collect();
         Self { protocols, ..Self::new() }
     }
@@ -109,25 +109,25 @@ impl Consumer {
     }
 }
 
-impl Bench {
+impl Fixture {
     fn new() -> Self {
         Self::with(GroupSettings::default())
     }
 
     fn with(settings: GroupSettings) -> Self {
-        Self { stepper: Stepper::new(settings) }
+        Self { shard: TestGroups::new(settings) }
     }
 
     /// A stable group of `size` members that use the `range` protocol. The first is the leader.
     fn stable(size: usize) -> (Self, Vec<Consumer>) {
-        let mut bench = Self::new();
+        let mut fixture = Self::new();
         let consumers = vec![Consumer::new(); size];
-        let members = bench.settle(consumers);
-        (bench, members)
+        let members = fixture.form_group(consumers);
+        (fixture, members)
     }
 
     /// Joins and syncs the consumers into one stable generation. The first is the leader.
-    fn settle(&mut self, consumers: Vec<Consumer>) -> Vec<Consumer> {
+    fn form_group(&mut self, consumers: Vec<Consumer>) -> Vec<Consumer> {
         let mut members: Vec<Consumer> = Vec::new();
         for consumer in consumers {
             let id = match consumer.member_id.is_empty() && consumer.instance.is_none() {
@@ -138,17 +138,17 @@ impl Bench {
         }
         // Join the first member alone, then all of them.
         let first = self.join(&members[0]);
-        let first = self.joined(first);
+        let first = self.join_response(first);
         members[0].member_id = first.member_id.to_string();
         if members.len() > 1 {
             let tokens: Vec<Token> =
                 members[1..].iter().chain(&members[..1]).map(|member| self.join(member)).collect();
             let rest = members.len() - 1;
             for (at, token) in tokens.into_iter().enumerate() {
-                let answer = self.joined(token);
+                let response = self.join_response(token);
                 let member = &mut members[(at + 1) % (rest + 1)];
-                member.member_id = answer.member_id.to_string();
-                member.generation = answer.generation_id;
+                member.member_id = response.member_id.to_string();
+                member.generation = response.generation_id;
             }
         } else {
             members[0].generation = first.generation_id;
@@ -163,18 +163,18 @@ impl Bench {
         let parts: Vec<_> = parts.collect();
         let tokens: Vec<Token> = members.iter().map(|member| self.sync(member, &parts)).collect();
         for (member, token) in members.iter().zip(tokens) {
-            let answer = self.synced(token);
-            assert_eq!(answer.error_code, 0);
-            assert_eq!(answer.assignment, member.member_id.as_bytes());
+            let response = self.sync_response(token);
+            assert_eq!(response.error_code, 0);
+            assert_eq!(response.assignment, member.member_id.as_bytes());
         }
     }
 
     /// Sends a JoinGroup that obtains a member id.
     fn new_member_id(&mut self, consumer: &Consumer) -> String {
         let token = self.join(consumer);
-        let answer = self.joined(token);
-        assert_eq!(answer.error_code, ErrorCode::MemberIdRequired.number());
-        answer.member_id.to_string()
+        let response = self.join_response(token);
+        assert_eq!(response.error_code, ErrorCode::MemberIdRequired.number());
+        response.member_id.to_string()
     }
 
     fn join(&mut self, consumer: &Consumer) -> Token {
@@ -182,30 +182,30 @@ impl Bench {
     }
 
     fn send_join(&mut self, version: i16, request: JoinGroupRequest) -> Token {
-        self.stepper.send(GroupCommand::Join(call(version, request)))
+        self.shard.send(GroupCommand::Join(call(version, request)))
     }
 
     /// The JoinGroup response, if it has been sent.
-    fn join_answer(&mut self, token: Token) -> Option<JoinGroupResponse> {
-        self.stepper.take(token).map(|reply| match reply {
-            GroupReply::Join(answer) => answer,
+    fn try_join_response(&mut self, token: Token) -> Option<JoinGroupResponse> {
+        self.shard.take(token).map(|reply| match reply {
+            GroupReply::Join(response) => response,
             other => panic!("{other:?}"),
         })
     }
 
     #[track_caller]
-    fn joined(&mut self, token: Token) -> JoinGroupResponse {
-        self.join_answer(token).expect("a JoinGroup response")
+    fn join_response(&mut self, token: Token) -> JoinGroupResponse {
+        self.try_join_response(token).expect("a JoinGroup response")
     }
 
     /// Sends a JoinGroup that must fail immediately.
     #[track_caller]
     fn join_error(&mut self, consumer: &Consumer) -> (ErrorCode, String) {
         let token = self.join(consumer);
-        let answer = self.joined(token);
-        assert_eq!(answer.generation_id, -1);
-        assert_eq!((answer.protocol_type, answer.protocol_name), (None, None));
-        (error(answer.error_code), answer.member_id.to_string())
+        let response = self.join_response(token);
+        assert_eq!(response.generation_id, -1);
+        assert_eq!((response.protocol_type, response.protocol_name), (None, None));
+        (error(response.error_code), response.member_id.to_string())
     }
 
     fn sync(&mut self, member: &Consumer, parts: &[(&str, &str)]) -> Token {
@@ -213,32 +213,32 @@ impl Bench {
     }
 
     fn send_sync(&mut self, request: SyncGroupRequest) -> Token {
-        self.stepper.send(GroupCommand::Sync(call(SYNC, request)))
+        self.shard.send(GroupCommand::Sync(call(SYNC, request)))
     }
 
-    fn sync_answer(&mut self, token: Token) -> Option<SyncGroupResponse> {
-        self.stepper.take(token).map(|reply| match reply {
-            GroupReply::Sync(answer) => answer,
+    fn try_sync_response(&mut self, token: Token) -> Option<SyncGroupResponse> {
+        self.shard.take(token).map(|reply| match reply {
+            GroupReply::Sync(response) => response,
             other => panic!("{other:?}"),
         })
     }
 
     #[track_caller]
-    fn synced(&mut self, token: Token) -> SyncGroupResponse {
-        self.sync_answer(token).expect("a SyncGroup response")
+    fn sync_response(&mut self, token: Token) -> SyncGroupResponse {
+        self.try_sync_response(token).expect("a SyncGroup response")
     }
 
     #[track_caller]
     fn sync_error(&mut self, request: SyncGroupRequest) -> ErrorCode {
         let token = self.send_sync(request);
-        let answer = self.synced(token);
-        assert!(answer.assignment.is_empty());
-        error(answer.error_code)
+        let response = self.sync_response(token);
+        assert!(response.assignment.is_empty());
+        error(response.error_code)
     }
 
     fn send_heartbeat(&mut self, request: HeartbeatRequest) -> i16 {
-        match self.stepper.ask(GroupCommand::Heartbeat(call(HEARTBEAT, request))) {
-            GroupReply::Heartbeat(answer) => answer.error_code,
+        match self.shard.call(GroupCommand::Heartbeat(call(HEARTBEAT, request))) {
+            GroupReply::Heartbeat(response) => response.error_code,
             other => panic!("{other:?}"),
         }
     }
@@ -251,25 +251,25 @@ impl Bench {
     }
 
     fn leave(&mut self, version: i16, request: LeaveGroupRequest) -> LeaveGroupResponse {
-        match self.stepper.ask(GroupCommand::Leave(call(version, request))) {
-            GroupReply::Leave(answer) => answer,
+        match self.shard.call(GroupCommand::Leave(call(version, request))) {
+            GroupReply::Leave(response) => response,
             other => panic!("{other:?}"),
         }
     }
 
     /// Sends LeaveGroup for one member and returns its error code.
     fn leave_one(&mut self, member: &Consumer) -> i16 {
-        let answer = self.leave(LEAVE, leave_request(&[(&member.member_id, member.instance)]));
-        assert_eq!(answer.error_code, 0);
-        answer.members[0].error_code
+        let response = self.leave(LEAVE, leave_request(&[(&member.member_id, member.instance)]));
+        assert_eq!(response.error_code, 0);
+        response.members[0].error_code
     }
 
     /// Advances the clock while the members in `alive` send heartbeats.
-    fn pass_ms(&mut self, ms: u64, alive: &[&Consumer]) {
+    fn advance_with_heartbeats(&mut self, ms: u64, alive: &[&Consumer]) {
         let mut left = ms;
         while left > 0 {
             let step = left.min(1_000);
-            self.stepper.advance_ms(step);
+            self.shard.advance_ms(step);
             left -= step;
             for member in alive {
                 let _ = self.heartbeat(member);
@@ -279,20 +279,20 @@ impl Bench {
 
     /// The state name used by ListGroups; `Dead` if the group does not exist.
     fn state(&self) -> &'static str {
-        GroupKind::Classic.state(&self.stepper.machine, &self.stepper.hard, &GroupId::new(GROUP))
+        GroupKind::Classic.state(&self.shard.machine, &self.shard.hard, &GroupId::new(GROUP))
     }
 
     fn size(&self) -> usize {
-        GroupKind::Classic.members(&self.stepper.machine, &self.stepper.hard, &GroupId::new(GROUP))
+        GroupKind::Classic.members(&self.shard.machine, &self.shard.hard, &GroupId::new(GROUP))
     }
 
     fn group(&self) -> &super::ClassicGroup {
-        &self.stepper.machine.classic[GROUP]
+        &self.shard.machine.classic[GROUP]
     }
 
     /// The group's persisted state.
     fn written(&self) -> Option<&ClassicGroupValue> {
-        match self.stepper.hard.groups.get(GROUP)? {
+        match self.shard.hard.groups.get(GROUP)? {
             HardGroup::Classic(value) => Some(value),
             HardGroup::Consumer(group) => panic!("{group:?}"),
         }

@@ -14,7 +14,7 @@ use super::*;
 const CLIENTS: usize = 6;
 /// Allows for two rounds of a rebalance timeout (60 s) followed by a dead member's session timeout
 /// (10 s).
-const CALM_SECONDS_MAX: usize = 150;
+const CONVERGENCE_SECONDS_MAX: usize = 150;
 
 /// The client-side state of a consumer.
 #[derive(Clone, Debug)]
@@ -47,7 +47,7 @@ enum Event {
     /// Resends the last request and reads only the newer response.
     Repeat(usize),
     /// Sends requests with a wrong generation or member id.
-    Lie(usize, i32),
+    SendInvalid(usize, i32),
     Pass(u16),
     Restart,
 }
@@ -60,7 +60,7 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
         1 => client().prop_map(Event::Leave),
         1 => client().prop_map(Event::Crash),
         1 => client().prop_map(Event::Repeat),
-        1 => (client(), -2..20i32).prop_map(|(at, generation)| Event::Lie(at, generation)),
+        1 => (client(), -2..20i32).prop_map(|(at, generation)| Event::SendInvalid(at, generation)),
         3 => (0..4_000u16).prop_map(Event::Pass),
         1 => Just(Event::Restart),
     ];
@@ -68,13 +68,13 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
 }
 
 struct World {
-    bench: Bench,
+    fixture: Fixture,
     clients: Vec<Client>,
     /// The leader and protocol reported to members, by coordinator run and generation.
-    told: BTreeMap<(usize, i32), (String, String)>,
+    reported: BTreeMap<(usize, i32), (String, String)>,
     /// The owner of each assignment, by coordinator run and generation.
     parts: BTreeMap<(usize, i32, String), String>,
-    life: usize,
+    run: usize,
     generation: i32,
 }
 
@@ -90,20 +90,20 @@ impl World {
             let instance = ["a", "b"].get(at).copied();
             let version = [9, 9, 3, 8, 9, 0][at];
             let instance = instance.filter(|_| version >= 5);
-            let consumer = Consumer { instance, version, ..Consumer::speaking(protocols) };
+            let consumer = Consumer { instance, version, ..Consumer::with_protocols(protocols) };
             Client { consumer, phase: Phase::Gone }
         };
         Self {
-            bench: Bench::with(settings),
+            fixture: Fixture::with(settings),
             clients: (0..CLIENTS).map(client).collect(),
-            told: BTreeMap::new(),
+            reported: BTreeMap::new(),
             parts: BTreeMap::new(),
-            life: 0,
+            run: 0,
             generation: 0,
         }
     }
 
-    fn happen(&mut self, event: Event) {
+    fn apply(&mut self, event: Event) {
         match event {
             Event::Step(at) => self.step(at),
             Event::Start(at) if self.clients[at].phase == Phase::Gone => {
@@ -113,8 +113,8 @@ impl World {
             Event::Leave(at) => self.leave(at),
             Event::Crash(at) => self.crash(at),
             Event::Repeat(at) => self.repeat(at),
-            Event::Lie(at, generation) => self.lie(at, generation),
-            Event::Pass(ms) => self.bench.stepper.advance_ms(u64::from(ms)),
+            Event::SendInvalid(at, generation) => self.send_invalid(at, generation),
+            Event::Pass(ms) => self.fixture.shard.advance_ms(u64::from(ms)),
             Event::Restart => self.restart(),
         }
         self.check();
@@ -125,79 +125,79 @@ impl World {
         match phase {
             Phase::Gone => {}
             Phase::Joins => {
-                let token = self.bench.join(&consumer);
+                let token = self.fixture.join(&consumer);
                 self.clients[at].phase = Phase::WaitsToJoin(token);
-                self.hear_join(at, token);
+                self.poll_join(at, token);
             }
-            Phase::WaitsToJoin(token) => self.hear_join(at, token),
+            Phase::WaitsToJoin(token) => self.poll_join(at, token),
             Phase::Syncs => self.sync(at),
-            Phase::WaitsToSync(token) => self.hear_sync(at, token),
+            Phase::WaitsToSync(token) => self.poll_sync(at, token),
             Phase::Works => {
-                let outcome = self.bench.heartbeat(&consumer);
-                self.obey(at, outcome);
+                let outcome = self.fixture.heartbeat(&consumer);
+                self.handle_error(at, outcome);
             }
         }
     }
 
-    fn hear_join(&mut self, at: usize, token: Token) {
-        let Some(answer) = self.bench.join_answer(token) else { return };
+    fn poll_join(&mut self, at: usize, token: Token) {
+        let Some(response) = self.fixture.try_join_response(token) else { return };
         let client = &mut self.clients[at];
-        if answer.error_code == 0 {
-            client.consumer.member_id = answer.member_id.to_string();
-            client.consumer.generation = answer.generation_id;
+        if response.error_code == 0 {
+            client.consumer.member_id = response.member_id.to_string();
+            client.consumer.generation = response.generation_id;
             client.phase = Phase::Syncs;
-            self.note_generation(&answer);
-        } else if answer.error_code == ErrorCode::MemberIdRequired.number() {
-            client.consumer.member_id = answer.member_id.to_string();
+            self.note_generation(&response);
+        } else if response.error_code == ErrorCode::MemberIdRequired.number() {
+            client.consumer.member_id = response.member_id.to_string();
             client.phase = Phase::Joins;
         } else {
-            self.obey(at, Err(error(answer.error_code)));
+            self.handle_error(at, Err(error(response.error_code)));
         }
     }
 
-    fn note_generation(&mut self, answer: &JoinGroupResponse) {
-        let key = (self.life, answer.generation_id);
-        let protocol = answer.protocol_name.as_deref().expect("a protocol").to_owned();
-        let leads = answer.leader == answer.member_id;
-        let known = self.told.entry(key).or_insert_with(|| (String::new(), protocol.clone()));
+    fn note_generation(&mut self, response: &JoinGroupResponse) {
+        let key = (self.run, response.generation_id);
+        let protocol = response.protocol_name.as_deref().expect("a protocol").to_owned();
+        let leads = response.leader == response.member_id;
+        let known = self.reported.entry(key).or_insert_with(|| (String::new(), protocol.clone()));
         assert_eq!(known.1, protocol, "one protocol in generation {key:?}");
-        if leads && !answer.skip_assignment {
-            let is_first = known.0.is_empty() || known.0 == *answer.leader;
+        if leads && !response.skip_assignment {
+            let is_first = known.0.is_empty() || known.0 == *response.leader;
             assert!(is_first, "one leader in generation {key:?}");
-            known.0 = answer.leader.to_string();
+            known.0 = response.leader.to_string();
         }
     }
 
     fn sync(&mut self, at: usize) {
         let consumer = self.clients[at].consumer.clone();
         // Act as the leader: give every member a distinct assignment.
-        let members = self.bench.stepper.machine.classic.get(GROUP);
+        let members = self.fixture.shard.machine.classic.get(GROUP);
         let ids = members.map(|group| group.member_ids()).unwrap_or_default();
         let parts: Vec<(&str, &str)> = ids.iter().map(|id| (id.as_str(), id.as_str())).collect();
         let mut request = sync_request(&consumer, &parts);
         request.protocol_name = None;
-        let token = self.bench.send_sync(request);
+        let token = self.fixture.send_sync(request);
         self.clients[at].phase = Phase::WaitsToSync(token);
-        self.hear_sync(at, token);
+        self.poll_sync(at, token);
     }
 
-    fn hear_sync(&mut self, at: usize, token: Token) {
-        let Some(answer) = self.bench.sync_answer(token) else { return };
-        if answer.error_code != 0 {
-            return self.obey(at, Err(error(answer.error_code)));
+    fn poll_sync(&mut self, at: usize, token: Token) {
+        let Some(response) = self.fixture.try_sync_response(token) else { return };
+        if response.error_code != 0 {
+            return self.handle_error(at, Err(error(response.error_code)));
         }
         let client = &mut self.clients[at];
         client.phase = Phase::Works;
-        let part = String::from_utf8(answer.assignment.to_vec()).expect("as it was given");
+        let part = String::from_utf8(response.assignment.to_vec()).expect("as it was given");
         let instance = client.consumer.instance;
         let owner = instance.map_or(client.consumer.member_id.clone(), str::to_owned);
-        let key = (self.life, client.consumer.generation, part);
+        let key = (self.run, client.consumer.generation, part);
         let known = self.parts.entry(key.clone()).or_insert_with(|| owner.clone());
         assert!(key.2.is_empty() || *known == owner, "{key:?} belongs to {known} and {owner}");
     }
 
     /// Reacts to an error code as a client does.
-    fn obey(&mut self, at: usize, outcome: Result<(), ErrorCode>) {
+    fn handle_error(&mut self, at: usize, outcome: Result<(), ErrorCode>) {
         let client = &mut self.clients[at];
         match outcome {
             Ok(()) => {}
@@ -220,7 +220,7 @@ impl World {
         if consumer.member_id.is_empty() {
             return;
         }
-        self.bench.leave_one(&consumer);
+        self.fixture.leave_one(&consumer);
         self.clients[at].phase = Phase::Gone;
         self.clients[at].consumer.member_id.clear();
     }
@@ -242,18 +242,18 @@ impl World {
         }
     }
 
-    fn lie(&mut self, at: usize, generation: i32) {
-        let liar = Consumer { generation, ..self.clients[at].consumer.clone() };
-        let _ = self.bench.heartbeat(&liar);
-        let stranger = liar.as_member("stranger");
-        assert!(self.bench.heartbeat(&stranger).is_err());
-        let token = self.bench.join(&stranger);
-        assert_ne!(self.bench.joined(token).error_code, 0);
+    fn send_invalid(&mut self, at: usize, generation: i32) {
+        let invalid = Consumer { generation, ..self.clients[at].consumer.clone() };
+        let _ = self.fixture.heartbeat(&invalid);
+        let stranger = invalid.as_member("stranger");
+        assert!(self.fixture.heartbeat(&stranger).is_err());
+        let token = self.fixture.join(&stranger);
+        assert_ne!(self.fixture.join_response(token).error_code, 0);
     }
 
     fn restart(&mut self) {
-        self.bench.stepper.restart();
-        self.life += 1;
+        self.fixture.shard.restart();
+        self.run += 1;
         self.generation = 0;
         for client in &mut self.clients {
             // Connections were closed, so clients resend their outstanding requests.
@@ -266,14 +266,14 @@ impl World {
     }
 
     fn check(&mut self) {
-        let Some(group) = self.bench.stepper.machine.classic.get(GROUP) else { return };
+        let Some(group) = self.fixture.shard.machine.classic.get(GROUP) else { return };
         assert!(group.generation >= self.generation, "the generation must not decrease");
         self.generation = group.generation;
-        let joining = group.members().filter(|(_, member)| member.is_joining()).count();
-        assert_eq!(group.joining_count(), joining);
+        let joining = group.members().filter(|(_, member)| member.is_awaiting_join()).count();
+        assert_eq!(group.num_awaiting_join(), joining);
         assert_eq!(group.leader.is_none(), group.members().len() == 0);
         assert!(group.leader.iter().all(|leader| group.has_member(leader.as_str())));
-        assert!(group.unsynced.iter().all(|id| group.has_member(id.as_str())));
+        assert!(group.pending_sync_members.iter().all(|id| group.has_member(id.as_str())));
         assert!(group.pending.iter().all(|id| !group.has_member(id.as_str())));
         assert_eq!(
             group.state == crate::coordinator::group_state::classic::group::State::Empty,
@@ -287,12 +287,12 @@ impl World {
 
     /// Steps all live clients without faults until the group is stable or the time limit is
     /// reached.
-    fn calm(&mut self) {
-        for _ in 0..CALM_SECONDS_MAX {
+    fn converge(&mut self) {
+        for _ in 0..CONVERGENCE_SECONDS_MAX {
             for at in 0..CLIENTS {
                 self.step(at);
             }
-            self.bench.stepper.advance_ms(1_000);
+            self.fixture.shard.advance_ms(1_000);
             self.check();
             if self.is_settled() {
                 return;
@@ -307,12 +307,12 @@ impl World {
         let works = |client: &&Client| {
             client.phase == Phase::Works && client.consumer.generation == self.generation
         };
-        let state = self.bench.state();
+        let state = self.fixture.state();
         let is_right_state = match alive.is_empty() {
             true => state == "Empty" || state == "Dead",
             false => state == "Stable",
         };
-        is_right_state && alive.iter().all(works) && self.bench.size() == alive.len()
+        is_right_state && alive.iter().all(works) && self.fixture.size() == alive.len()
     }
 }
 
@@ -328,12 +328,12 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn groups_settle_whatever_happened(events in events(), delay_ms in prop_oneof![Just(0), Just(3_000)]) {
+    fn group_stabilizes_after_random_faults(events in events(), delay_ms in prop_oneof![Just(0), Just(3_000)]) {
         let mut world = World::new(delay_ms);
         for event in events {
-            world.happen(event);
+            world.apply(event);
         }
-        world.calm();
-        prop_assert!(world.is_settled(), "{} {:#?}", world.bench.state(), world.clients);
+        world.converge();
+        prop_assert!(world.is_settled(), "{} {:#?}", world.fixture.state(), world.clients);
     }
 }

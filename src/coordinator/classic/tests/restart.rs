@@ -6,11 +6,11 @@ use crate::coordinator::records::{ClassicGroupMember, GroupRecord};
 use crate::types::Timestamp;
 
 #[test]
-fn a_new_group_is_written_before_anyone_is_in_it() {
-    let mut bench = Bench::new();
-    bench.new_member_id(&Consumer::new());
-    assert_eq!(bench.stepper.log.len(), 1);
-    let now = bench.stepper.now.wall;
+fn new_group_is_persisted_before_its_first_member() {
+    let mut fixture = Fixture::new();
+    fixture.new_member_id(&Consumer::new());
+    assert_eq!(fixture.shard.log.len(), 1);
+    let now = fixture.shard.now.wall;
     let expected = ClassicGroupValue {
         protocol_type: String::new(),
         generation: 0,
@@ -19,15 +19,15 @@ fn a_new_group_is_written_before_anyone_is_in_it() {
         current_state_timestamp: now,
         members: Vec::new(),
     };
-    assert_eq!(bench.written(), Some(&expected));
+    assert_eq!(fixture.written(), Some(&expected));
 }
 
 #[test]
-fn a_member_is_written_with_all_that_it_said() {
-    let mut bench = Bench::new();
-    let mut members = bench.settle(vec![Consumer::with_instance("i")]);
+fn member_is_persisted_with_all_its_metadata() {
+    let mut fixture = Fixture::new();
+    let mut members = fixture.form_group(vec![Consumer::with_instance("i")]);
     let member = members.pop().expect("one");
-    let written = bench.written().expect("a group");
+    let written = fixture.written().expect("a group");
     let expected = ClassicGroupMember {
         member_id: (&*member.member_id).into(),
         group_instance_id: Some("i".into()),
@@ -42,93 +42,93 @@ fn a_member_is_written_with_all_that_it_said() {
 }
 
 #[test]
-fn the_time_of_a_generation_is_when_its_members_had_joined() {
-    let mut bench = Bench::new();
-    let token = bench.join(&Consumer { version: 3, ..Consumer::new() });
-    let answer = bench.joined(token);
-    let joined_at = bench.stepper.now.wall;
-    bench.stepper.advance_ms(500);
-    let member = Consumer { generation: 1, ..Consumer::new().as_member(&answer.member_id) };
-    let token = bench.sync(&member, &[]);
-    bench.synced(token);
-    assert_eq!(bench.written().map(|value| value.current_state_timestamp), Some(joined_at));
+fn state_timestamp_is_the_end_of_the_join_phase() {
+    let mut fixture = Fixture::new();
+    let token = fixture.join(&Consumer { version: 3, ..Consumer::new() });
+    let response = fixture.join_response(token);
+    let joined_at = fixture.shard.now.wall;
+    fixture.shard.advance_ms(500);
+    let member = Consumer { generation: 1, ..Consumer::new().as_member(&response.member_id) };
+    let token = fixture.sync(&member, &[]);
+    fixture.sync_response(token);
+    assert_eq!(fixture.written().map(|value| value.current_state_timestamp), Some(joined_at));
 }
 
 #[test]
 fn a_restart_keeps_a_stable_group() {
-    let mut bench = Bench::new();
+    let mut fixture = Fixture::new();
     let members =
-        bench.settle(vec![Consumer::with_instance("i"), Consumer::new(), Consumer::new()]);
-    bench.stepper.restart();
-    assert_eq!((bench.state(), bench.size()), ("Stable", 3));
+        fixture.form_group(vec![Consumer::with_instance("i"), Consumer::new(), Consumer::new()]);
+    fixture.shard.restart();
+    assert_eq!((fixture.state(), fixture.size()), ("Stable", 3));
     for member in &members {
-        assert_eq!(bench.heartbeat(member), Ok(()));
-        let token = bench.sync(member, &[]);
-        assert_eq!(bench.synced(token).assignment, member.member_id.as_bytes());
+        assert_eq!(fixture.heartbeat(member), Ok(()));
+        let token = fixture.sync(member, &[]);
+        assert_eq!(fixture.sync_response(token).assignment, member.member_id.as_bytes());
     }
-    let token = bench.join(&members[1]);
-    let answer = bench.joined(token);
-    assert_eq!((answer.generation_id, &*answer.leader), (2, &*members[0].member_id));
+    let token = fixture.join(&members[1]);
+    let response = fixture.join_response(token);
+    assert_eq!((response.generation_id, &*response.leader), (2, &*members[0].member_id));
     let restarted = Consumer { member_id: String::new(), ..members[0].clone() };
-    let token = bench.join(&restarted);
-    assert!(bench.joined(token).skip_assignment, "the instance is known");
+    let token = fixture.join(&restarted);
+    assert!(fixture.join_response(token).skip_assignment, "the instance is known");
 }
 
 #[test]
-fn sessions_begin_again_with_a_restart() {
-    let (mut bench, members) = Bench::stable(2);
-    bench.stepper.advance_ms(SESSION_MS as u64 - 1);
-    bench.stepper.restart();
-    bench.stepper.advance_ms(SESSION_MS as u64 - 1);
-    assert_eq!(bench.heartbeat(&members[0]), Ok(()));
-    bench.stepper.advance_ms(1);
-    assert_eq!(bench.heartbeat(&members[0]), Err(ErrorCode::RebalanceInProgress));
-    assert_eq!(bench.size(), 1);
+fn restart_resets_session_timeouts() {
+    let (mut fixture, members) = Fixture::stable(2);
+    fixture.shard.advance_ms(SESSION_MS as u64 - 1);
+    fixture.shard.restart();
+    fixture.shard.advance_ms(SESSION_MS as u64 - 1);
+    assert_eq!(fixture.heartbeat(&members[0]), Ok(()));
+    fixture.shard.advance_ms(1);
+    assert_eq!(fixture.heartbeat(&members[0]), Err(ErrorCode::RebalanceInProgress));
+    assert_eq!(fixture.size(), 1);
 }
 
 #[test]
-fn a_restart_in_the_middle_of_a_rebalance_goes_back_to_the_last_generation() {
-    let (mut bench, members) = Bench::stable(2);
-    let tokens = [bench.join(&members[0]), bench.join(&members[1])];
-    let _ = tokens.map(|token| bench.joined(token));
-    bench.stepper.restart();
-    assert_eq!((bench.state(), bench.group().generation), ("Stable", 2));
+fn restart_during_a_rebalance_returns_to_the_last_completed_generation() {
+    let (mut fixture, members) = Fixture::stable(2);
+    let tokens = [fixture.join(&members[0]), fixture.join(&members[1])];
+    let _ = tokens.map(|token| fixture.join_response(token));
+    fixture.shard.restart();
+    assert_eq!((fixture.state(), fixture.group().generation), ("Stable", 2));
     let newer = Consumer { generation: 3, ..members[1].clone() };
-    assert_eq!(bench.heartbeat(&newer), Err(ErrorCode::IllegalGeneration));
-    assert_eq!(bench.sync_error(sync_request(&newer, &[])), ErrorCode::IllegalGeneration);
+    assert_eq!(fixture.heartbeat(&newer), Err(ErrorCode::IllegalGeneration));
+    assert_eq!(fixture.sync_error(sync_request(&newer, &[])), ErrorCode::IllegalGeneration);
 }
 
 #[test]
-fn an_empty_group_is_empty_after_a_restart_and_its_generation_goes_on() {
-    let (mut bench, members) = Bench::stable(1);
-    bench.leave_one(&members[0]);
-    bench.stepper.restart();
-    assert_eq!((bench.state(), bench.size()), ("Empty", 0));
-    let token = bench.join(&Consumer { version: 3, ..Consumer::new() });
-    assert_eq!(bench.joined(token).generation_id, 3);
+fn empty_group_keeps_its_generation_across_a_restart() {
+    let (mut fixture, members) = Fixture::stable(1);
+    fixture.leave_one(&members[0]);
+    fixture.shard.restart();
+    assert_eq!((fixture.state(), fixture.size()), ("Empty", 0));
+    let token = fixture.join(&Consumer { version: 3, ..Consumer::new() });
+    assert_eq!(fixture.join_response(token).generation_id, 3);
 }
 
 #[test]
-fn pending_ids_are_lost_with_a_restart() {
-    let mut bench = Bench::new();
-    let id = bench.new_member_id(&Consumer::new());
-    bench.stepper.restart();
-    let refused = bench.join_error(&Consumer::new().as_member(&id));
+fn pending_members_are_lost_on_restart() {
+    let mut fixture = Fixture::new();
+    let id = fixture.new_member_id(&Consumer::new());
+    fixture.shard.restart();
+    let refused = fixture.join_error(&Consumer::new().as_member(&id));
     assert_eq!(refused.0, ErrorCode::UnknownMemberId);
 }
 
 #[test]
-fn a_group_that_is_too_large_after_a_restart_rebalances() {
-    let (mut bench, members) = Bench::stable(3);
+fn oversized_group_rebalances_after_a_restart() {
+    let (mut fixture, members) = Fixture::stable(3);
     let settings = GroupSettings { group_max_size: 2, ..GroupSettings::default() };
-    bench.stepper.machine.settings = Arc::new(settings);
-    bench.stepper.restart();
-    assert_eq!(bench.state(), "PreparingRebalance");
-    assert_eq!(bench.heartbeat(&members[0]), Err(ErrorCode::RebalanceInProgress));
+    fixture.shard.machine.settings = Arc::new(settings);
+    fixture.shard.restart();
+    assert_eq!(fixture.state(), "PreparingRebalance");
+    assert_eq!(fixture.heartbeat(&members[0]), Err(ErrorCode::RebalanceInProgress));
 }
 
 #[test]
-fn a_record_that_makes_no_sense_makes_a_group_all_the_same() {
+fn inconsistent_record_still_loads_as_a_group() {
     let member = |id: &str| ClassicGroupMember {
         member_id: id.into(),
         group_instance_id: Some("i".into()),
@@ -148,17 +148,17 @@ fn a_record_that_makes_no_sense_makes_a_group_all_the_same() {
         members: vec![member("a"), member("a"), member("b")],
     };
     let record = GroupRecord::ClassicGroup { group: GROUP.into(), value: Some(value) };
-    let mut bench = Bench::new();
-    bench.stepper.turn(|_, turn| turn.write(record));
-    bench.stepper.restart();
-    assert_eq!((bench.state(), bench.size()), ("Stable", 2));
-    bench.stepper.advance_ms(500_000);
-    assert_eq!(bench.size(), 0);
-    assert!(bench.group().generation >= 0);
+    let mut fixture = Fixture::new();
+    fixture.shard.turn(|_, turn| turn.write(record));
+    fixture.shard.restart();
+    assert_eq!((fixture.state(), fixture.size()), ("Stable", 2));
+    fixture.shard.advance_ms(500_000);
+    assert_eq!(fixture.size(), 0);
+    assert!(fixture.group().generation >= 0);
 }
 
 #[test]
-fn a_tombstone_of_a_group_that_is_of_the_new_protocol_by_now_ends_nothing() {
+fn classic_tombstone_does_not_delete_a_consumer_group() {
     let mut hard = GroupsHard::default();
     let group = GroupId::new(GROUP);
     super::super::apply(&mut hard, &group, None);
@@ -184,16 +184,16 @@ const SUBSCRIPTION: &[u8] =
 const ASSIGNMENT: &[u8] = b"\0\x03\0\0\0\x01\0\x07offsets\0\0\0\x04\0\0\0\0\0\0\0\x01\0\0\0\x02\0\0\0\x03\xff\xff\xff\xff";
 
 #[test]
-fn the_life_of_a_group_is_written_as_kafka_writes_it() {
-    let mut bench = Bench::new();
+fn group_lifecycle_records_match_kafkas_bytes() {
+    let mut fixture = Fixture::new();
     let named = "golden-g-classic";
     let client = Client { id: Arc::from(named), host: Arc::from("/127.0.0.1") };
     let group = || text("g-classic").into();
-    bench.stepper.set_next_id(0x42d0b8dd_de08_4443_bb5a_a7653ff8c53d);
-    let at = |bench: &mut Bench, ms: i64| {
-        bench.stepper.now.wall = Timestamp::new(1_795_999_390_000 + ms)
+    fixture.shard.set_next_id(0x42d0b8dd_de08_4443_bb5a_a7653ff8c53d);
+    let at = |fixture: &mut Fixture, ms: i64| {
+        fixture.shard.now.wall = Timestamp::new(1_795_999_390_000 + ms)
     };
-    let join = |bench: &mut Bench, member_id: &str| {
+    let join = |fixture: &mut Fixture, member_id: &str| {
         let protocol = JoinGroupRequestProtocol::default()
             .with_name(text("range"))
             .with_metadata(Bytes::from_static(SUBSCRIPTION));
@@ -205,14 +205,14 @@ fn the_life_of_a_group_is_written_as_kafka_writes_it() {
             .with_protocol_type(text("consumer"))
             .with_protocols(vec![protocol]);
         let call = Call { version: JOIN, client: client.clone(), request };
-        let token = bench.stepper.send(GroupCommand::Join(call));
-        bench.joined(token).member_id
+        let token = fixture.shard.send(GroupCommand::Join(call));
+        fixture.join_response(token).member_id
     };
-    at(&mut bench, 770);
-    let member_id = join(&mut bench, "");
-    at(&mut bench, 787);
-    join(&mut bench, &member_id);
-    at(&mut bench, 803);
+    at(&mut fixture, 770);
+    let member_id = join(&mut fixture, "");
+    at(&mut fixture, 787);
+    join(&mut fixture, &member_id);
+    at(&mut fixture, 803);
     let part = SyncGroupRequestAssignment::default()
         .with_member_id(member_id.clone())
         .with_assignment(Bytes::from_static(ASSIGNMENT));
@@ -221,13 +221,13 @@ fn the_life_of_a_group_is_written_as_kafka_writes_it() {
         .with_generation_id(1)
         .with_member_id(member_id.clone())
         .with_assignments(vec![part]);
-    let token = bench.send_sync(request);
-    assert_eq!(bench.synced(token).assignment, ASSIGNMENT);
-    at(&mut bench, 903);
-    bench.leave(LEAVE, leave_request(&[(&member_id, None)]).with_group_id(group()));
-    for (written, kafka) in bench.stepper.log.records().iter().zip(KAFKA) {
+    let token = fixture.send_sync(request);
+    assert_eq!(fixture.sync_response(token).assignment, ASSIGNMENT);
+    at(&mut fixture, 903);
+    fixture.leave(LEAVE, leave_request(&[(&member_id, None)]).with_group_id(group()));
+    for (written, kafka) in fixture.shard.log.records().iter().zip(KAFKA) {
         assert_eq!(written.key, b"\0\x02\0\x09g-classic");
         assert_eq!(written.value.as_deref(), Some(kafka));
     }
-    assert_eq!(bench.stepper.log.len(), KAFKA.len());
+    assert_eq!(fixture.shard.log.len(), KAFKA.len());
 }

@@ -10,26 +10,27 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use super::{NOBODY, Owners, Problem, number};
+use super::{AssignmentSpec, Owners, UNASSIGNED, owner_index};
 
 /// The most balancing rounds. Each roughly halves the imbalance; one is enough unless subscriptions
 /// overlap.
 const ROUNDS_MAX: usize = 16;
 
-pub(super) fn assign(problem: &Problem<'_>, topics_of: &[Vec<usize>]) -> Owners {
-    let subscribers = subscribers(problem, topics_of);
-    let owners =
-        Owners::kept(problem, |member, topic| topics_of[member].binary_search(&topic).is_ok());
-    let loads = owners.loads(problem.members.len());
+pub(super) fn assign(spec: &AssignmentSpec<'_>, topics_of: &[Vec<usize>]) -> Owners {
+    let subscribers = subscribers(spec, topics_of);
+    let owners = Owners::from_previous(spec, |member, topic| {
+        topics_of[member].binary_search(&topic).is_ok()
+    });
+    let loads = owners.loads(spec.members.len());
     let mut state = State { owners, loads };
-    let order = order(problem, &subscribers);
+    let order = order(spec, &subscribers);
     for topic in &order {
-        state.fill(*topic, &subscribers[*topic]);
+        state.assign_unassigned(*topic, &subscribers[*topic]);
     }
     for _ in 0..ROUNDS_MAX {
         let mut moved = 0;
         for topic in &order {
-            moved += state.level(*topic, &subscribers[*topic]);
+            moved += state.balance(*topic, &subscribers[*topic]);
         }
         if moved == 0 {
             break;
@@ -39,8 +40,8 @@ pub(super) fn assign(problem: &Problem<'_>, topics_of: &[Vec<usize>]) -> Owners 
 }
 
 /// The members that subscribe to each topic.
-fn subscribers(problem: &Problem<'_>, topics_of: &[Vec<usize>]) -> Vec<Vec<usize>> {
-    let mut subscribers = vec![Vec::new(); problem.topics.len()];
+fn subscribers(spec: &AssignmentSpec<'_>, topics_of: &[Vec<usize>]) -> Vec<Vec<usize>> {
+    let mut subscribers = vec![Vec::new(); spec.topics.len()];
     for (member, topics) in topics_of.iter().enumerate() {
         for topic in topics {
             subscribers[*topic].push(member);
@@ -51,13 +52,13 @@ fn subscribers(problem: &Problem<'_>, topics_of: &[Vec<usize>]) -> Vec<Vec<usize
 
 /// The topics that have subscribers, sorted by most partitions per subscriber, then by fewest
 /// subscribers.
-fn order(problem: &Problem<'_>, subscribers: &[Vec<usize>]) -> Vec<usize> {
+fn order(spec: &AssignmentSpec<'_>, subscribers: &[Vec<usize>]) -> Vec<usize> {
     let is_wanted = |topic: &usize| !subscribers[*topic].is_empty();
     let mut order: Vec<usize> = (0..subscribers.len()).filter(is_wanted).collect();
     order.sort_by(|a, b| {
         let (a_wanted, b_wanted) = (subscribers[*a].len() as u64, subscribers[*b].len() as u64);
-        let a_share = u64::from(problem.topics[*a].partitions) * b_wanted;
-        let b_share = u64::from(problem.topics[*b].partitions) * a_wanted;
+        let a_share = u64::from(spec.topics[*a].partitions) * b_wanted;
+        let b_share = u64::from(spec.topics[*b].partitions) * a_wanted;
         b_share.cmp(&a_share).then(a_wanted.cmp(&b_wanted)).then(a.cmp(b))
     });
     order
@@ -71,13 +72,13 @@ struct State {
 
 impl State {
     /// Gives each unassigned partition of a topic to its least loaded subscriber.
-    fn fill(&mut self, topic: usize, subscribers: &[usize]) {
+    fn assign_unassigned(&mut self, topic: usize, subscribers: &[usize]) {
         let mut least: BinaryHeap<_> =
             subscribers.iter().map(|member| Reverse((self.loads[*member], *member))).collect();
-        for owner in self.owners.0[topic].iter_mut().filter(|owner| **owner == NOBODY) {
+        for owner in self.owners.0[topic].iter_mut().filter(|owner| **owner == UNASSIGNED) {
             let Some(mut top) = least.peek_mut() else { return };
             let Reverse((load, member)) = &mut *top;
-            *owner = number(*member);
+            *owner = owner_index(*member);
             *load += 1;
             self.loads[*member] = *load;
         }
@@ -85,7 +86,7 @@ impl State {
 
     /// Moves partitions of one topic to balance its subscribers as far as possible. Returns the
     /// number of moves.
-    fn level(&mut self, topic: usize, subscribers: &[usize]) -> usize {
+    fn balance(&mut self, topic: usize, subscribers: &[usize]) -> usize {
         let loads = || subscribers.iter().map(|member| self.loads[*member]);
         let (min, max) = (loads().min().unwrap_or(0), loads().max().unwrap_or(0));
         if max - min <= 1 {
@@ -97,23 +98,23 @@ impl State {
         let mut most: BinaryHeap<_> =
             (0..holdings.len()).map(|at| (self.loads[holdings[at].member], Reverse(at))).collect();
         let mut moved = 0;
-        while let Some((giver_load, Reverse(at))) = most.pop() {
+        while let Some((donor_load, Reverse(at))) = most.pop() {
             let holding = &mut holdings[at];
-            let (giver, taker) = (holding.member, least_loaded(&mut least, &self.loads));
-            let Some(taker) = taker else { break };
-            if giver_load != self.loads[giver] {
+            let (donor, receiver) = (holding.member, least_loaded(&mut least, &self.loads));
+            let Some(receiver) = receiver else { break };
+            if donor_load != self.loads[donor] {
                 // The heap entry is stale: the member has received a partition since.
-                most.push((self.loads[giver], Reverse(at)));
+                most.push((self.loads[donor], Reverse(at)));
                 continue;
             }
-            if giver_load <= self.loads[taker] + 1 {
+            if donor_load <= self.loads[receiver] + 1 {
                 break;
             }
             let Some(partition) = holding.partitions.pop() else { continue };
-            self.owners.0[topic][partition] = number(taker);
-            self.loads[giver] -= 1;
-            self.loads[taker] += 1;
-            most.push((self.loads[giver], Reverse(at)));
+            self.owners.0[topic][partition] = owner_index(receiver);
+            self.loads[donor] -= 1;
+            self.loads[receiver] += 1;
+            most.push((self.loads[donor], Reverse(at)));
             moved += 1;
         }
         moved
@@ -125,7 +126,7 @@ impl State {
             .iter()
             .copied()
             .zip(0..)
-            .filter(|(owner, _)| *owner != NOBODY)
+            .filter(|(owner, _)| *owner != UNASSIGNED)
             .collect();
         by_owner.sort_unstable();
         let holding = |chunk: &[(u32, usize)]| Holding {

@@ -12,11 +12,11 @@ use crate::coordinator::group_state::consumer::partitions::{Target, TopicIdParti
 use crate::types::TopicId;
 
 /// The owner of an unassigned partition.
-const NOBODY: u32 = u32::MAX;
+const UNASSIGNED: u32 = u32::MAX;
 
 /// The input of an assignor.
 #[derive(Debug)]
-pub(super) struct Problem<'a> {
+pub(super) struct AssignmentSpec<'a> {
     /// The subscribed topics that exist, sorted by id.
     pub(super) topics: Vec<AssignedTopic>,
     /// The members, sorted by id.
@@ -42,9 +42,9 @@ pub(super) struct Subscriber<'a> {
 #[derive(Debug)]
 pub(super) enum Subscriptions {
     /// All members subscribe to all topics.
-    Same,
+    Homogeneous,
     /// The topic indices of each member, in ascending order.
-    Each(Vec<Vec<usize>>),
+    Heterogeneous(Vec<Vec<usize>>),
 }
 
 /// The server-side assignors.
@@ -58,7 +58,7 @@ pub(super) enum Assignor {
 
 impl Assignor {
     /// Looks up an assignor by its name in `group.consumer.assignors`.
-    pub(super) fn named(name: &str) -> Option<Self> {
+    pub(super) fn from_name(name: &str) -> Option<Self> {
         match name {
             "uniform" => Some(Self::Uniform),
             "range" => Some(Self::Range),
@@ -68,13 +68,15 @@ impl Assignor {
 }
 
 /// Returns the target assignment of each member, in the order of `spec.members`.
-pub(super) fn assign(assignor: Assignor, problem: &Problem<'_>) -> Vec<Target> {
-    let owners = match (assignor, &problem.subscriptions) {
-        (Assignor::Range, _) => range::assign(problem),
-        (Assignor::Uniform, Subscriptions::Same) => homogeneous::assign(problem),
-        (Assignor::Uniform, Subscriptions::Each(topics)) => heterogeneous::assign(problem, topics),
+pub(super) fn assign(assignor: Assignor, spec: &AssignmentSpec<'_>) -> Vec<Target> {
+    let owners = match (assignor, &spec.subscriptions) {
+        (Assignor::Range, _) => range::assign(spec),
+        (Assignor::Uniform, Subscriptions::Homogeneous) => homogeneous::assign(spec),
+        (Assignor::Uniform, Subscriptions::Heterogeneous(topics)) => {
+            heterogeneous::assign(spec, topics)
+        }
     };
-    owners.into_targets(problem)
+    owners.into_targets(spec)
 }
 
 /// The owning member of each partition, indexed by topic and partition.
@@ -82,18 +84,17 @@ pub(super) fn assign(assignor: Assignor, problem: &Problem<'_>) -> Vec<Target> {
 struct Owners(Vec<Vec<u32>>);
 
 impl Owners {
-    fn none(problem: &Problem<'_>) -> Self {
-        Self(problem.topics.iter().map(|topic| vec![NOBODY; topic.partitions as usize]).collect())
+    fn none(spec: &AssignmentSpec<'_>) -> Self {
+        Self(spec.topics.iter().map(|topic| vec![UNASSIGNED; topic.partitions as usize]).collect())
     }
 
     /// Retains each previously assigned partition that still exists, if `may_have(member, topic)`
     /// allows it.
-    fn kept(problem: &Problem<'_>, may_have: impl Fn(usize, usize) -> bool) -> Self {
-        let mut owners = Self::none(problem);
-        for (member, subscriber) in problem.members.iter().enumerate() {
+    fn from_previous(spec: &AssignmentSpec<'_>, may_have: impl Fn(usize, usize) -> bool) -> Self {
+        let mut owners = Self::none(spec);
+        for (member, subscriber) in spec.members.iter().enumerate() {
             for of_topic in subscriber.target.chunk_by(|a, b| a.topic == b.topic) {
-                let topic =
-                    problem.topics.binary_search_by(|topic| topic.id.cmp(&of_topic[0].topic));
+                let topic = spec.topics.binary_search_by(|topic| topic.id.cmp(&of_topic[0].topic));
                 if let Ok(topic) = topic
                     && may_have(member, topic)
                 {
@@ -108,9 +109,9 @@ impl Owners {
         for at in partitions {
             let index = usize::try_from(at.partition.get()).unwrap_or(usize::MAX);
             if let Some(owner) = self.0[topic].get_mut(index)
-                && *owner == NOBODY
+                && *owner == UNASSIGNED
             {
-                *owner = number(member);
+                *owner = owner_index(member);
             }
         }
     }
@@ -118,17 +119,17 @@ impl Owners {
     /// The number of partitions assigned to each member.
     fn loads(&self, members: usize) -> Vec<usize> {
         let mut loads = vec![0; members];
-        for owner in self.0.iter().flatten().filter(|owner| **owner != NOBODY) {
+        for owner in self.0.iter().flatten().filter(|owner| **owner != UNASSIGNED) {
             loads[*owner as usize] += 1;
         }
         loads
     }
 
     /// Iterates by topic and partition, so that each target assignment comes out sorted.
-    fn into_targets(self, problem: &Problem<'_>) -> Vec<Target> {
+    fn into_targets(self, spec: &AssignmentSpec<'_>) -> Vec<Target> {
         let mut targets: Vec<Target> =
-            self.loads(problem.members.len()).into_iter().map(Target::with_capacity).collect();
-        for (topic, owners) in problem.topics.iter().zip(self.0) {
+            self.loads(spec.members.len()).into_iter().map(Target::with_capacity).collect();
+        for (topic, owners) in spec.topics.iter().zip(self.0) {
             for (partition, owner) in (0_i32..).zip(owners) {
                 if let Some(target) = targets.get_mut(owner as usize) {
                     target.push(TopicIdPartition::new(topic.id, partition));
@@ -140,6 +141,6 @@ impl Owners {
 }
 
 /// A group has far fewer than 2^32 members, since each join request takes dozens of bytes.
-fn number(member: usize) -> u32 {
-    u32::try_from(member).unwrap_or(NOBODY)
+fn owner_index(member: usize) -> u32 {
+    u32::try_from(member).unwrap_or(UNASSIGNED)
 }

@@ -5,19 +5,19 @@
 //! count does not divide evenly. Topics with the same partition count and subscribers are therefore
 //! co-partitioned, which stream joins rely on. The assignment is sticky only for static members.
 
-use super::{Owners, Problem, Subscriptions, number};
+use super::{AssignmentSpec, Owners, Subscriptions, owner_index};
 
-pub(super) fn assign(problem: &Problem<'_>) -> Owners {
-    let mut owners = Owners::none(problem);
-    let order = order(problem);
-    match &problem.subscriptions {
-        Subscriptions::Same => {
+pub(super) fn assign(spec: &AssignmentSpec<'_>) -> Owners {
+    let mut owners = Owners::none(spec);
+    let order = order(spec);
+    match &spec.subscriptions {
+        Subscriptions::Homogeneous => {
             for topic in &mut owners.0 {
                 divide(topic, &order);
             }
         }
-        Subscriptions::Each(topics_of) => {
-            let mut subscribers = vec![Vec::new(); problem.topics.len()];
+        Subscriptions::Heterogeneous(topics_of) => {
+            let mut subscribers = vec![Vec::new(); spec.topics.len()];
             for member in order {
                 for topic in &topics_of[member] {
                     subscribers[*topic].push(member);
@@ -32,10 +32,10 @@ pub(super) fn assign(problem: &Problem<'_>) -> Owners {
 }
 
 /// The order in which members receive their ranges.
-fn order(problem: &Problem<'_>) -> Vec<usize> {
-    let mut order: Vec<usize> = (0..problem.members.len()).collect();
+fn order(spec: &AssignmentSpec<'_>) -> Vec<usize> {
+    let mut order: Vec<usize> = (0..spec.members.len()).collect();
     order.sort_by_key(|member| {
-        let instance = problem.members[*member].instance;
+        let instance = spec.members[*member].instance;
         (instance.is_none(), instance, *member)
     });
     order
@@ -45,11 +45,11 @@ fn divide(partitions: &mut [u32], members: &[usize]) {
     if members.is_empty() {
         return;
     }
-    let (lower, extra) = (partitions.len() / members.len(), partitions.len() % members.len());
+    let (min_quota, extra) = (partitions.len() / members.len(), partitions.len() % members.len());
     let mut rest = partitions;
     for (index, member) in members.iter().enumerate() {
-        let (range, after) = rest.split_at_mut(lower + usize::from(index < extra));
-        range.fill(number(*member));
+        let (range, after) = rest.split_at_mut(min_quota + usize::from(index < extra));
+        range.fill(owner_index(*member));
         rest = after;
     }
 }

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use crate::coordinator::consumer::assignor::{
-    AssignedTopic, Assignor, Problem, Subscriber, Subscriptions, assign,
+    AssignedTopic, AssignmentSpec, Assignor, Subscriber, Subscriptions, assign,
 };
 use crate::coordinator::group_state::consumer::partitions::{Target, TopicIdPartition};
 use crate::types::{TopicId, Uuid};
@@ -27,7 +27,7 @@ impl Case {
             topics: topics.to_vec(),
             instances: vec![None; members],
             before: vec![Target::new(); members],
-            subscriptions: Subscriptions::Same,
+            subscriptions: Subscriptions::Homogeneous,
         }
     }
 
@@ -39,14 +39,16 @@ impl Case {
         let members = self.instances.iter().zip(&self.before);
         assign(
             assignor,
-            &Problem {
+            &AssignmentSpec {
                 topics: self.topics.iter().enumerate().map(topic).collect(),
                 members: members
                     .map(|(instance, target)| Subscriber { instance: *instance, target })
                     .collect(),
                 subscriptions: match &self.subscriptions {
-                    Subscriptions::Same => Subscriptions::Same,
-                    Subscriptions::Each(each) => Subscriptions::Each(each.clone()),
+                    Subscriptions::Homogeneous => Subscriptions::Homogeneous,
+                    Subscriptions::Heterogeneous(each) => {
+                        Subscriptions::Heterogeneous(each.clone())
+                    }
                 },
             },
         )
@@ -67,14 +69,14 @@ fn shown(targets: &[Target]) -> Vec<String> {
 }
 
 #[test]
-fn range_gives_the_same_partitions_of_topics_that_are_alike() {
+fn range_copartitions_topics_with_equal_partition_counts() {
     // The example in the documentation of Kafka's RangeAssignor.
     let targets = Case::new(&[3, 3], 2).assign(Assignor::Range);
     assert_eq!(shown(&targets), ["0:0 0:1 1:0 1:1", "0:2 1:2"]);
 }
 
 #[test]
-fn range_puts_static_members_first_in_the_order_of_their_instances() {
+fn range_orders_static_members_first_by_instance_id() {
     let mut case = Case::new(&[3, 3], 3);
     case.instances = vec![None, Some("i2"), Some("i1")];
     assert_eq!(shown(&case.assign(Assignor::Range)), ["0:2 1:2", "0:1 1:1", "0:0 1:0"]);
@@ -84,15 +86,15 @@ fn range_puts_static_members_first_in_the_order_of_their_instances() {
 }
 
 #[test]
-fn range_divides_a_topic_among_those_who_subscribe_to_it() {
+fn range_divides_each_topic_among_its_subscribers() {
     let mut case = Case::new(&[4, 2, 3], 3);
-    case.subscriptions = Subscriptions::Each(vec![vec![0, 1], vec![2], vec![0, 2]]);
+    case.subscriptions = Subscriptions::Heterogeneous(vec![vec![0, 1], vec![2], vec![0, 2]]);
     let targets = case.assign(Assignor::Range);
     assert_eq!(shown(&targets), ["0:0 0:1 1:0 1:1", "2:0 2:1", "0:2 0:3 2:2"]);
 }
 
 #[test]
-fn more_members_than_partitions_leave_some_without() {
+fn surplus_members_get_no_partitions() {
     for assignor in [Assignor::Range, Assignor::Uniform] {
         let targets = Case::new(&[2], 4).assign(assignor);
         assert_eq!(shown(&targets), ["0:0", "0:1", "", ""]);
@@ -100,7 +102,7 @@ fn more_members_than_partitions_leave_some_without() {
 }
 
 #[test]
-fn uniform_moves_only_what_a_new_member_must_get() {
+fn uniform_moves_only_the_partitions_a_new_member_needs() {
     let mut case = Case::new(&[6], 2);
     case.before = case.assign(Assignor::Uniform);
     assert_eq!(shown(&case.before), ["0:0 0:1 0:2", "0:3 0:4 0:5"]);
@@ -110,7 +112,7 @@ fn uniform_moves_only_what_a_new_member_must_get() {
 }
 
 #[test]
-fn uniform_leaves_the_odd_partition_where_it_is() {
+fn uniform_leaves_the_extra_partition_with_its_owner() {
     let mut case = Case::new(&[3], 2);
     case.before = vec![vec![TopicIdPartition::new(topic_id(0), 0)], Target::new()];
     case.before[1].push(TopicIdPartition::new(topic_id(0), 1));
@@ -119,11 +121,11 @@ fn uniform_leaves_the_odd_partition_where_it_is() {
 }
 
 #[test]
-fn uneven_subscriptions_are_levelled_over_several_topics() {
+fn heterogeneous_subscriptions_are_balanced_across_topics() {
     // Kafka's example: with topics of 15 partitions, members 1 and 2 on the first, 2 and 3 on the
     // second.
     let mut case = Case::new(&[15, 15], 3);
-    case.subscriptions = Subscriptions::Each(vec![vec![0], vec![0, 1], vec![1]]);
+    case.subscriptions = Subscriptions::Heterogeneous(vec![vec![0], vec![0, 1], vec![1]]);
     let loads: Vec<_> = case.assign(Assignor::Uniform).iter().map(Vec::len).collect();
     assert_eq!(loads.iter().sum::<usize>(), 30);
     assert!(loads.iter().all(|load| (9..=11).contains(load)), "{loads:?}");
@@ -150,8 +152,10 @@ fn cases() -> impl Strategy<Value = Case> {
             };
             let mut case = Case::new(&topics, before.len());
             case.before = before.into_iter().map(target).collect();
-            case.subscriptions = each.map_or(Subscriptions::Same, |each| {
-                Subscriptions::Each(each.into_iter().map(|set| set.into_iter().collect()).collect())
+            case.subscriptions = each.map_or(Subscriptions::Homogeneous, |each| {
+                Subscriptions::Heterogeneous(
+                    each.into_iter().map(|set| set.into_iter().collect()).collect(),
+                )
             });
             case
         })
@@ -160,14 +164,14 @@ fn cases() -> impl Strategy<Value = Case> {
 
 fn subscribes(case: &Case, member: usize, topic: usize) -> bool {
     match &case.subscriptions {
-        Subscriptions::Same => true,
-        Subscriptions::Each(each) => each[member].contains(&topic),
+        Subscriptions::Homogeneous => true,
+        Subscriptions::Heterogeneous(each) => each[member].contains(&topic),
     }
 }
 
 proptest! {
     #[test]
-    fn every_wanted_partition_has_one_owner_that_subscribes_to_it(case in cases()) {
+    fn every_subscribed_partition_is_assigned_to_exactly_one_subscriber(case in cases()) {
         for assignor in [Assignor::Uniform, Assignor::Range] {
             let targets = case.assign(assignor);
             let mut all: Vec<_> = targets.iter().flatten().copied().collect();
@@ -191,8 +195,8 @@ proptest! {
     }
 
     #[test]
-    fn uniform_is_even_and_moves_no_more_than_it_must(mut case in cases()) {
-        case.subscriptions = Subscriptions::Same;
+    fn uniform_is_balanced_and_maximally_sticky(mut case in cases()) {
+        case.subscriptions = Subscriptions::Homogeneous;
         let targets = case.assign(Assignor::Uniform);
         let loads: Vec<_> = targets.iter().map(Vec::len).collect();
         let (min, max) = (loads.iter().min().expect("some"), loads.iter().max().expect("some"));
@@ -223,7 +227,7 @@ proptest! {
     }
 
     #[test]
-    fn a_target_that_was_just_made_is_made_again(mut case in cases()) {
+    fn assignment_is_idempotent(mut case in cases()) {
         for assignor in [Assignor::Uniform, Assignor::Range] {
             case.before = case.assign(assignor);
             prop_assert_eq!(&case.assign(assignor), &case.before);
@@ -231,7 +235,7 @@ proptest! {
     }
 
     #[test]
-    fn no_single_move_makes_an_uneven_assignment_more_even(case in cases()) {
+    fn no_single_move_improves_the_balance(case in cases()) {
         let targets = case.assign(Assignor::Uniform);
         for (giver, target) in targets.iter().enumerate() {
             for at in target {
@@ -246,7 +250,7 @@ proptest! {
 }
 
 #[test]
-fn a_thousand_members_and_ten_thousand_partitions_are_assigned_in_no_time() {
+fn uniform_handles_a_thousand_members_and_ten_thousand_partitions() {
     let mut case = Case::new(&[10_000], 1_000);
     for _ in 0..20 {
         case.before = case.assign(Assignor::Uniform);

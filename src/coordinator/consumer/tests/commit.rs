@@ -15,7 +15,7 @@ use crate::coordinator::groups::GroupTurn;
 use crate::coordinator::test_groups::error_of;
 use crate::types::error_code::ErrorCode as E;
 
-fn commit(bench: &mut Bench, version: i16, member: &str, epoch: i32, at: i32) -> Option<E> {
+fn commit(fixture: &mut Fixture, version: i16, member: &str, epoch: i32, at: i32) -> Option<E> {
     let partition = OffsetCommitRequestPartition::default()
         .with_partition_index(at)
         .with_committed_offset(5)
@@ -29,7 +29,7 @@ fn commit(bench: &mut Bench, version: i16, member: &str, epoch: i32, at: i32) ->
         .with_generation_id_or_member_epoch(epoch)
         .with_topics(topics);
     let call = Call { version, client: client(), request };
-    match bench.stepper.ask(GroupCommand::CommitOffsets(call)) {
+    match fixture.shard.call(GroupCommand::CommitOffsets(call)) {
         GroupReply::CommitOffsets(response) => {
             error_of(response.topics[0].partitions[0].error_code)
         }
@@ -37,14 +37,14 @@ fn commit(bench: &mut Bench, version: i16, member: &str, epoch: i32, at: i32) ->
     }
 }
 
-fn fetch(bench: &mut Bench, member: Option<&str>, epoch: i32) -> Option<E> {
+fn fetch(fixture: &mut Fixture, member: Option<&str>, epoch: i32) -> Option<E> {
     let group = OffsetFetchRequestGroup::default()
         .with_group_id(text(GROUP).into())
         .with_member_id(member.map(text))
         .with_member_epoch(epoch)
         .with_topics(None);
     let command = GroupCommand::FetchOffsets { version: 9, group, require_stable: false };
-    match bench.stepper.ask(command) {
+    match fixture.shard.call(command) {
         GroupReply::FetchOffsets(response) => error_of(response.error_code),
         other => panic!("{other:?}"),
     }
@@ -52,77 +52,77 @@ fn fetch(bench: &mut Bench, member: Option<&str>, epoch: i32) -> Option<E> {
 
 /// Two members in epoch 3. `a` has owned partition 0 since epoch 2, and `b` partition 1 since epoch
 /// 3.
-fn two() -> Bench {
-    let mut bench = Bench::new();
-    bench.stepper.topic("t", 2);
+fn two() -> Fixture {
+    let mut fixture = Fixture::new();
+    fixture.shard.topic("t", 2);
     let (mut a, mut b) = (Consumer::new("a", &["t"]), Consumer::new("b", &["t"]));
-    bench.join(&mut a);
-    bench.join(&mut b);
-    bench.settle(&mut [&mut a, &mut b]);
-    bench
+    fixture.join(&mut a);
+    fixture.join(&mut b);
+    fixture.converge(&mut [&mut a, &mut b]);
+    fixture
 }
 
 #[test]
-fn members_commit_in_their_epoch() {
-    let mut bench = two();
-    assert_eq!(commit(&mut bench, 9, "a", 3, 0), None);
-    assert_eq!(commit(&mut bench, 9, "a", 4, 0), Some(E::StaleMemberEpoch));
-    assert_eq!(commit(&mut bench, 9, "x", 3, 0), Some(E::UnknownMemberId));
-    assert_eq!(commit(&mut bench, 9, "", -1, 0), Some(E::UnknownMemberId));
-    assert_eq!(commit(&mut bench, 8, "a", 3, 0), Some(E::UnsupportedVersion));
+fn commit_requires_the_current_member_epoch() {
+    let mut fixture = two();
+    assert_eq!(commit(&mut fixture, 9, "a", 3, 0), None);
+    assert_eq!(commit(&mut fixture, 9, "a", 4, 0), Some(E::StaleMemberEpoch));
+    assert_eq!(commit(&mut fixture, 9, "x", 3, 0), Some(E::UnknownMemberId));
+    assert_eq!(commit(&mut fixture, 9, "", -1, 0), Some(E::UnknownMemberId));
+    assert_eq!(commit(&mut fixture, 8, "a", 3, 0), Some(E::UnsupportedVersion));
 }
 
 #[test]
-fn a_commit_of_an_older_epoch_counts_for_what_the_member_has_had_since() {
-    let mut bench = two();
-    assert_eq!(commit(&mut bench, 9, "a", 2, 0), None, "owned since epoch 2");
-    assert_eq!(commit(&mut bench, 9, "a", 1, 0), Some(E::StaleMemberEpoch));
+fn commit_with_older_epoch_is_accepted_for_partitions_owned_since_then() {
+    let mut fixture = two();
+    assert_eq!(commit(&mut fixture, 9, "a", 2, 0), None, "owned since epoch 2");
+    assert_eq!(commit(&mut fixture, 9, "a", 1, 0), Some(E::StaleMemberEpoch));
     assert_eq!(
-        commit(&mut bench, 9, "a", 2, 1),
+        commit(&mut fixture, 9, "a", 2, 1),
         Some(E::StaleMemberEpoch),
         "reassigned to another member"
     );
-    assert_eq!(commit(&mut bench, 9, "b", 2, 1), Some(E::StaleMemberEpoch), "since epoch 3");
-    bench.stepper.restart();
-    assert_eq!(commit(&mut bench, 9, "a", 2, 0), None, "assignment epochs are persisted");
-    assert_eq!(commit(&mut bench, 9, "b", 2, 1), Some(E::StaleMemberEpoch));
+    assert_eq!(commit(&mut fixture, 9, "b", 2, 1), Some(E::StaleMemberEpoch), "since epoch 3");
+    fixture.shard.restart();
+    assert_eq!(commit(&mut fixture, 9, "a", 2, 0), None, "assignment epochs are persisted");
+    assert_eq!(commit(&mut fixture, 9, "b", 2, 1), Some(E::StaleMemberEpoch));
 }
 
 #[test]
-fn what_is_to_be_let_go_of_may_be_committed_until_it_is() {
-    let mut bench = Bench::new();
-    bench.stepper.topic("t", 2);
+fn partition_pending_revocation_can_be_committed() {
+    let mut fixture = Fixture::new();
+    fixture.shard.topic("t", 2);
     let (mut a, mut b) = (Consumer::new("a", &["t"]), Consumer::new("b", &["t"]));
-    bench.join(&mut a);
-    bench.join(&mut b);
-    bench.send(a.delta());
-    assert_eq!(commit(&mut bench, 9, "a", 2, 1), None);
+    fixture.join(&mut a);
+    fixture.join(&mut b);
+    fixture.send(a.delta());
+    assert_eq!(commit(&mut fixture, 9, "a", 2, 1), None);
 }
 
 #[test]
-fn anybody_commits_for_an_empty_group() {
-    let mut bench = Bench::new();
-    bench.stepper.topic("t", 2);
+fn empty_group_accepts_commits_without_a_member() {
+    let mut fixture = Fixture::new();
+    fixture.shard.topic("t", 2);
     let mut a = Consumer::new("a", &["t"]);
-    bench.join(&mut a);
-    bench.send(Consumer { epoch: -1, ..a }.delta());
-    assert_eq!(commit(&mut bench, 9, "", -1, 0), None);
-    assert_eq!(commit(&mut bench, 9, "a", 2, 0), Some(E::UnknownMemberId));
+    fixture.join(&mut a);
+    fixture.send(Consumer { epoch: -1, ..a }.delta());
+    assert_eq!(commit(&mut fixture, 9, "", -1, 0), None);
+    assert_eq!(commit(&mut fixture, 9, "a", 2, 0), Some(E::UnknownMemberId));
 }
 
 #[test]
-fn who_reads_offsets_says_nothing_or_its_epoch() {
-    let mut bench = two();
-    assert_eq!(fetch(&mut bench, None, -1), None);
-    assert_eq!(fetch(&mut bench, Some("a"), 3), None);
-    assert_eq!(fetch(&mut bench, Some("a"), 2), Some(E::StaleMemberEpoch));
-    assert_eq!(fetch(&mut bench, Some("x"), 3), Some(E::UnknownMemberId));
+fn offset_fetch_validates_the_member_epoch_if_given() {
+    let mut fixture = two();
+    assert_eq!(fetch(&mut fixture, None, -1), None);
+    assert_eq!(fetch(&mut fixture, Some("a"), 3), None);
+    assert_eq!(fetch(&mut fixture, Some("a"), 2), Some(E::StaleMemberEpoch));
+    assert_eq!(fetch(&mut fixture, Some("x"), 3), Some(E::UnknownMemberId));
 }
 
 #[test]
-fn in_a_transaction_a_stale_epoch_is_an_illegal_generation_and_nobody_may_commit() {
-    let mut bench = two();
-    let check = |bench: &mut Bench, member: &str, epoch, at| {
+fn transactional_commit_reports_stale_epoch_as_illegal_generation_and_allows_no_member() {
+    let mut fixture = two();
+    let check = |fixture: &mut Fixture, member: &str, epoch, at| {
         let partition = TxnOffsetCommitRequestPartition::default().with_partition_index(at);
         let topics = vec![
             TxnOffsetCommitRequestTopic::default()
@@ -135,19 +135,19 @@ fn in_a_transaction_a_stale_epoch_is_an_illegal_generation_and_nobody_may_commit
             .with_member_id(text(member))
             .with_topics(topics);
         let checked = |turn: &GroupTurn<'_>| consumer::check_commit_in_transaction(turn, &request);
-        bench.stepper.turn(|_, turn| checked(turn)).err()
+        fixture.shard.turn(|_, turn| checked(turn)).err()
     };
-    assert_eq!(check(&mut bench, "a", 3, 0), None);
-    assert_eq!(check(&mut bench, "a", 2, 0), None, "owned since epoch 2");
-    assert_eq!(check(&mut bench, "a", 1, 0), Some(E::IllegalGeneration));
+    assert_eq!(check(&mut fixture, "a", 3, 0), None);
+    assert_eq!(check(&mut fixture, "a", 2, 0), None, "owned since epoch 2");
+    assert_eq!(check(&mut fixture, "a", 1, 0), Some(E::IllegalGeneration));
     assert_eq!(
-        check(&mut bench, "a", 2, 1),
+        check(&mut fixture, "a", 2, 1),
         Some(E::IllegalGeneration),
         "reassigned to another member"
     );
-    assert_eq!(check(&mut bench, "a", 4, 0), Some(E::IllegalGeneration));
-    assert_eq!(check(&mut bench, "x", 3, 0), Some(E::UnknownMemberId));
-    assert_eq!(check(&mut bench, "", -1, 0), None, "the request names no member");
-    assert_eq!(check(&mut bench, "", -2, 0), Some(E::UnknownMemberId));
-    assert_eq!(check(&mut bench, "x", -1, 0), Some(E::UnknownMemberId));
+    assert_eq!(check(&mut fixture, "a", 4, 0), Some(E::IllegalGeneration));
+    assert_eq!(check(&mut fixture, "x", 3, 0), Some(E::UnknownMemberId));
+    assert_eq!(check(&mut fixture, "", -1, 0), None, "the request names no member");
+    assert_eq!(check(&mut fixture, "", -2, 0), Some(E::UnknownMemberId));
+    assert_eq!(check(&mut fixture, "x", -1, 0), Some(E::UnknownMemberId));
 }

@@ -27,7 +27,7 @@ fn named(partitions: &[(&str, &[i32])]) -> Vec<(String, Vec<i32>)> {
 }
 
 #[test]
-fn subscriptions_are_read_in_every_version() {
+fn subscriptions_of_every_version_are_parsed() {
     let topics = vec!["orders".to_owned(), "t".to_owned()];
     let owned = named(&[("orders", &[1, 3])]);
     let all = Subscription { topics, owned, rack: Some("east".to_owned()) };
@@ -43,7 +43,7 @@ fn subscriptions_are_read_in_every_version() {
 }
 
 #[test]
-fn assignments_are_read_and_written() {
+fn assignments_round_trip() {
     let partitions = named(&[("orders", &[0, 2]), ("t", &[1])]);
     for assignment in [ASSIGNMENT_3, ASSIGNMENT_1] {
         let read = read_assignment(&bytes(assignment)).expect("an assignment");
@@ -56,7 +56,7 @@ fn assignments_are_read_and_written() {
 }
 
 #[test]
-fn every_cut_and_every_wrong_count_is_malformed() {
+fn truncated_input_and_invalid_counts_are_malformed() {
     let whole = bytes(SUBSCRIPTION_3);
     for end in 0..whole.len() {
         assert_eq!(read_subscription(&whole[..end]), Err(Malformed), "truncated at {end}");

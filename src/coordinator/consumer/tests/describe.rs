@@ -5,8 +5,8 @@ use kafka_protocol::messages::consumer_group_describe_response::{Assignment, Des
 use super::*;
 use crate::coordinator::GroupId;
 
-fn describe(bench: &mut Bench) -> DescribedGroup {
-    match bench.stepper.ask(GroupCommand::DescribeConsumer(GroupId::new(GROUP))) {
+fn describe(fixture: &mut Fixture) -> DescribedGroup {
+    match fixture.shard.call(GroupCommand::DescribeConsumer(GroupId::new(GROUP))) {
         GroupReply::DescribeConsumer(described) => described,
         other => panic!("{other:?}"),
     }
@@ -17,22 +17,22 @@ fn shown(assignment: &Assignment) -> Vec<(String, Vec<i32>)> {
     topics.map(|topic| (topic.topic_name.to_string(), topic.partitions.clone())).collect()
 }
 
-fn listed_state(bench: &mut Bench) -> String {
+fn listed_state(fixture: &mut Fixture) -> String {
     let all = GroupCommand::List { states: Vec::new(), types: Vec::new() };
-    let GroupReply::List(groups) = bench.stepper.ask(all) else { panic!() };
+    let GroupReply::List(groups) = fixture.shard.call(all) else { panic!() };
     assert_eq!(&*groups[0].group_type, "consumer");
     groups[0].group_state.to_string()
 }
 
 #[test]
-fn a_group_is_described_with_what_members_have_and_should_have() {
-    let mut bench = Bench::new();
-    bench.stepper.topic("t", 2);
+fn describe_returns_current_and_target_assignments() {
+    let mut fixture = Fixture::new();
+    fixture.shard.topic("t", 2);
     let mut a = Consumer::with_instance("a", "i", &["t"]);
     let mut b = Consumer::matching("b", "t");
-    bench.join(&mut a);
-    bench.join(&mut b);
-    let group = describe(&mut bench);
+    fixture.join(&mut a);
+    fixture.join(&mut b);
+    let group = describe(&mut fixture);
     assert_eq!(&*group.group_state, "Reconciling");
     assert_eq!((group.group_epoch, group.assignment_epoch), (3, 3));
     assert_eq!(&*group.assignor_name, "uniform");
@@ -49,39 +49,39 @@ fn a_group_is_described_with_what_members_have_and_should_have() {
     assert_eq!(shown(&second.target_assignment), [("t".to_owned(), vec![1])]);
 
     // The first member has received its new assignment but has not confirmed the revocation.
-    bench.send(a.delta());
-    let group = describe(&mut bench);
+    fixture.send(a.delta());
+    let group = describe(&mut fixture);
     assert_eq!(shown(&group.members[0].assignment), [("t".to_owned(), vec![0, 1])]);
 }
 
 #[test]
-fn the_state_of_a_group_is_kafkas() {
-    let mut bench = Bench::with(GroupSettings::default());
-    bench.stepper.topic("t", 2);
+fn group_states_match_kafkas() {
+    let mut fixture = Fixture::with(GroupSettings::default());
+    fixture.shard.topic("t", 2);
     let (mut a, mut b) = (Consumer::new("a", &["t"]), Consumer::new("b", &["t"]));
-    bench.join(&mut a);
-    assert_eq!(listed_state(&mut bench), "Stable");
-    bench.join(&mut b);
-    assert_eq!(listed_state(&mut bench), "Assigning");
-    bench.stepper.advance_ms(1_000);
-    bench.beat(&mut a);
-    assert_eq!(listed_state(&mut bench), "Reconciling");
-    bench.settle(&mut [&mut a, &mut b]);
-    assert_eq!(listed_state(&mut bench), "Stable");
+    fixture.join(&mut a);
+    assert_eq!(listed_state(&mut fixture), "Stable");
+    fixture.join(&mut b);
+    assert_eq!(listed_state(&mut fixture), "Assigning");
+    fixture.shard.advance_ms(1_000);
+    fixture.heartbeat_owning(&mut a);
+    assert_eq!(listed_state(&mut fixture), "Reconciling");
+    fixture.converge(&mut [&mut a, &mut b]);
+    assert_eq!(listed_state(&mut fixture), "Stable");
     for member in [a, b] {
-        bench.send(Consumer { epoch: -1, ..member }.delta());
+        fixture.send(Consumer { epoch: -1, ..member }.delta());
     }
-    assert_eq!(listed_state(&mut bench), "Empty");
+    assert_eq!(listed_state(&mut fixture), "Empty");
 }
 
 #[test]
-fn topics_that_are_gone_are_not_described() {
-    let mut bench = Bench::new();
-    bench.stepper.topic("t", 1);
-    bench.stepper.topic("u", 1);
+fn describe_omits_deleted_topics() {
+    let mut fixture = Fixture::new();
+    fixture.shard.topic("t", 1);
+    fixture.shard.topic("u", 1);
     let mut a = Consumer::new("a", &["t", "u"]);
-    bench.join(&mut a);
-    bench.stepper.delete_topic("u");
-    let group = describe(&mut bench);
+    fixture.join(&mut a);
+    fixture.shard.delete_topic("u");
+    let group = describe(&mut fixture);
     assert_eq!(shown(&group.members[0].assignment), [("t".to_owned(), vec![0])]);
 }

@@ -82,16 +82,16 @@ fn kafkas() -> Vec<KeyValue> {
         .collect()
 }
 
-fn bench() -> Bench {
-    let mut bench = Bench::new();
+fn fixture() -> Fixture {
+    let mut fixture = Fixture::new();
     let partitions = (0..4).map(|_| crate::coordinator::test_groups::partition()).collect();
     let name = TopicName::new("t1").expect("a name");
     let topic = Arc::new(Topic { id: TopicId::from_bytes(TOPIC), name: name.clone(), partitions });
-    let image = &mut bench.stepper.image;
+    let image = &mut fixture.shard.image;
     Arc::make_mut(&mut image.topics).insert(name, Arc::clone(&topic));
     Arc::make_mut(&mut image.topics_by_id).insert(topic.id, topic);
-    bench.stepper.now.wall = Timestamp::new(JOINED_AT);
-    bench
+    fixture.shard.now.wall = Timestamp::new(JOINED_AT);
+    fixture
 }
 
 fn librdkafka(id: &str, client: &str) -> Call<ConsumerGroupHeartbeatRequest> {
@@ -105,15 +105,15 @@ fn librdkafka(id: &str, client: &str) -> Call<ConsumerGroupHeartbeatRequest> {
 
 #[test]
 fn the_first_join_writes_kafkas_bytes() {
-    let mut bench = bench();
-    bench.stepper.ask(GroupCommand::ConsumerHeartbeat(librdkafka(A, "a")));
-    assert_eq!(bench.stepper.log.records(), kafkas()[..OF_FIRST_JOIN]);
+    let mut fixture = fixture();
+    fixture.shard.call(GroupCommand::ConsumerHeartbeat(librdkafka(A, "a")));
+    assert_eq!(fixture.shard.log.records(), kafkas()[..OF_FIRST_JOIN]);
 }
 
 #[test]
-fn a_group_of_kafka_goes_on_here_without_a_change() {
-    let mut bench = bench();
-    bench.stepper.restart_with(kafkas());
+fn group_written_by_kafka_continues_without_new_records() {
+    let mut fixture = fixture();
+    fixture.shard.restart_with(kafkas());
     for (id, partitions) in [(A, 0..2), (B, 2..4)] {
         let owned = partitions.map(|at| (TopicId::from_bytes(TOPIC), at)).collect::<BTreeSet<_>>();
         let member = Consumer { epoch: 3, owned, ..Consumer::new(id, &[]) };
@@ -121,12 +121,12 @@ fn a_group_of_kafka_goes_on_here_without_a_change() {
         let mut call = librdkafka(id, client);
         call.request = member.owning().with_group_id(text("sw").into());
         let GroupReply::ConsumerHeartbeat(response) =
-            bench.stepper.ask(GroupCommand::ConsumerHeartbeat(call))
+            fixture.shard.call(GroupCommand::ConsumerHeartbeat(call))
         else {
             panic!("unexpected response type");
         };
         assert_eq!((response.error_code, response.member_epoch), (0, 3), "{id}");
         assert_eq!(response.assignment, None, "{id}");
     }
-    assert_eq!(bench.stepper.log.records(), kafkas(), "nothing was written");
+    assert_eq!(fixture.shard.log.records(), kafkas(), "nothing was written");
 }

@@ -16,7 +16,7 @@ fn topic(id: &str, name: &str, partitions: usize) -> Arc<Topic> {
 }
 
 #[test]
-fn the_hash_is_kafkas() {
+fn metadata_hash_matches_kafkas() {
     let orders = topic("AAAAAAAAAAAAAAAAAAAAAQ", "orders", 3);
     let payments = topic("wT8s9fJ2QdWmW2Qj8yqT0g", "payments", 40);
     let hash = |topics: &[&Arc<Topic>]| of_group(&Image::default(), topics.iter().copied());

@@ -86,7 +86,7 @@ fn given(response: &SyncGroupResponse) -> Vec<i32> {
     assignment.partitions.into_iter().flat_map(|(_, partitions)| partitions).collect()
 }
 
-impl Bench {
+impl Fixture {
     fn heartbeat(&mut self, member: &Classic) -> Option<E> {
         let request = HeartbeatRequest::default()
             .with_group_id(text(GROUP).into())
@@ -94,7 +94,7 @@ impl Bench {
             .with_group_instance_id(member.instance.map(text))
             .with_generation_id(member.generation);
         let call = Call { version: 4, client: client(), request };
-        match self.stepper.ask(GroupCommand::Heartbeat(call)) {
+        match self.shard.call(GroupCommand::Heartbeat(call)) {
             GroupReply::Heartbeat(response) => error_of(response.error_code),
             other => panic!("{other:?}"),
         }
@@ -102,7 +102,7 @@ impl Bench {
 
     fn ask_sync(&mut self, request: SyncGroupRequest) -> SyncGroupResponse {
         let call = Call { version: 5, client: client(), request };
-        match self.stepper.ask(GroupCommand::Sync(call)) {
+        match self.shard.call(GroupCommand::Sync(call)) {
             GroupReply::Sync(response) => response,
             other => panic!("{other:?}"),
         }
@@ -115,7 +115,7 @@ impl Bench {
         let request =
             LeaveGroupRequest::default().with_group_id(text(GROUP).into()).with_members(vec![who]);
         let call = Call { version: 5, client: client(), request };
-        match self.stepper.ask(GroupCommand::Leave(call)) {
+        match self.shard.call(GroupCommand::Leave(call)) {
             GroupReply::Leave(response) => error_of(response.members[0].error_code),
             other => panic!("{other:?}"),
         }
@@ -123,10 +123,10 @@ impl Bench {
 
     /// Sends JoinGroup and SyncGroup for a classic member of a consumer group.
     fn rejoin(&mut self, member: &mut Classic) {
-        let mut response = joined(self.stepper.ask(member.join()));
+        let mut response = joined(self.shard.call(member.join()));
         if response.error_code == E::MemberIdRequired.number() {
             member.id = response.member_id.to_string();
-            response = joined(self.stepper.ask(member.join()));
+            response = joined(self.shard.call(member.join()));
         }
         assert_eq!(response.error_code, 0, "{member:?}");
         member.id = response.member_id.to_string();
@@ -148,9 +148,9 @@ impl Bench {
     /// Creates a classic group with one member that owns all partitions.
     fn classic_group(&mut self) -> Classic {
         let mut member = Classic::new();
-        let response = joined(self.stepper.ask(member.join()));
+        let response = joined(self.shard.call(member.join()));
         member.id = response.member_id.to_string();
-        let response = joined(self.stepper.ask(member.join()));
+        let response = joined(self.shard.call(member.join()));
         assert_eq!(response.error_code, 0);
         member.generation = response.generation_id;
         let all: Vec<NamedPartitions> = vec![("t".to_owned(), vec![0, 1, 2, 3])];
@@ -164,22 +164,22 @@ impl Bench {
     }
 }
 
-fn with_topic(settings: GroupSettings) -> Bench {
-    let mut bench = Bench::with(settings);
-    bench.stepper.topic("t", 4);
-    bench
+fn with_topic(settings: GroupSettings) -> Fixture {
+    let mut fixture = Fixture::with(settings);
+    fixture.shard.topic("t", 4);
+    fixture
 }
 
 #[test]
-fn a_group_is_rolled_over_to_the_new_protocol_and_back() {
-    let mut bench = with_topic(settings());
-    let mut old = bench.classic_group();
-    let mark = bench.mark();
+fn group_is_upgraded_and_downgraded_online() {
+    let mut fixture = with_topic(settings());
+    let mut old = fixture.classic_group();
+    let mark = fixture.log_len();
     let mut new = Consumer::new("n", &["t"]);
-    bench.join(&mut new);
+    fixture.join(&mut new);
     let id = old.id.clone();
     assert_eq!(
-        bench.written(mark),
+        fixture.written(mark),
         [
             "-classic".to_owned(),
             format!("member {id}"),
@@ -199,23 +199,23 @@ fn a_group_is_rolled_over_to_the_new_protocol_and_back() {
 
     // The classic member rejoins, revokes and rejoins again; then the new member gets its
     // partitions.
-    assert_eq!(bench.heartbeat(&old), Some(E::RebalanceInProgress));
-    bench.rejoin(&mut old);
+    assert_eq!(fixture.heartbeat(&old), Some(E::RebalanceInProgress));
+    fixture.rejoin(&mut old);
     assert_eq!((old.generation, old.owned.clone()), (1, vec![0, 1]));
-    bench.follow(&mut old);
+    fixture.follow(&mut old);
     assert_eq!((old.generation, old.owned.clone()), (2, vec![0, 1]));
-    bench.beat(&mut new);
+    fixture.heartbeat_owning(&mut new);
     assert_eq!(new.partitions(), [2, 3]);
-    assert_eq!(bench.heartbeat(&old), None);
-    bench.stepper.restart();
-    assert_eq!(bench.heartbeat(&old), None);
-    bench.settle(&mut [&mut new]);
+    assert_eq!(fixture.heartbeat(&old), None);
+    fixture.shard.restart();
+    assert_eq!(fixture.heartbeat(&old), None);
+    fixture.converge(&mut [&mut new]);
 
     // The new member leaves, so the group is downgraded and rebalances.
-    let mark = bench.mark();
-    bench.send(Consumer { epoch: -1, ..new.clone() }.delta());
+    let mark = fixture.log_len();
+    fixture.send(Consumer { epoch: -1, ..new.clone() }.delta());
     assert_eq!(
-        bench.written(mark),
+        fixture.written(mark),
         [
             format!("-current {id}"),
             "-current n".to_owned(),
@@ -229,94 +229,98 @@ fn a_group_is_rolled_over_to_the_new_protocol_and_back() {
             "classic".to_owned(),
         ]
     );
-    assert_eq!(bench.heartbeat(&old), Some(E::RebalanceInProgress));
-    let response = joined(bench.stepper.ask(old.join()));
+    assert_eq!(fixture.heartbeat(&old), Some(E::RebalanceInProgress));
+    let response = joined(fixture.shard.call(old.join()));
     assert_eq!((response.error_code, response.generation_id), (0, 3));
     assert_eq!(&*response.leader, id, "it leads");
 }
 
 #[test]
-fn the_policy_says_which_way_a_group_may_go() {
+fn migration_policy_controls_upgrade_and_downgrade() {
     for (policy, upgrades, downgrades) in [
         (Migration::Disabled, false, false),
         (Migration::Upgrade, true, false),
         (Migration::Downgrade, false, true),
         (Migration::Bidirectional, true, true),
     ] {
-        let mut bench = with_topic(GroupSettings { consumer_migration: policy, ..settings() });
-        let old = bench.classic_group();
-        let mark = bench.mark();
+        let mut fixture = with_topic(GroupSettings { consumer_migration: policy, ..settings() });
+        let old = fixture.classic_group();
+        let mark = fixture.log_len();
         let new = Consumer::new("n", &["t"]);
         let refused = (!upgrades).then_some(E::GroupIdNotFound);
-        assert_eq!(bench.error(new.full()), refused, "{policy:?}");
-        assert_eq!(bench.mark() == mark, !upgrades, "{policy:?}");
+        assert_eq!(fixture.error(new.full()), refused, "{policy:?}");
+        assert_eq!(fixture.log_len() == mark, !upgrades, "{policy:?}");
         if upgrades {
-            bench.send(Consumer { epoch: -1, ..new }.delta());
+            fixture.send(Consumer { epoch: -1, ..new }.delta());
             let is_classic =
-                matches!(bench.stepper.hard.groups.get(GROUP), Some(HardGroup::Classic(_)));
+                matches!(fixture.shard.hard.groups.get(GROUP), Some(HardGroup::Classic(_)));
             assert_eq!(is_classic, downgrades, "{policy:?}");
         }
-        assert_ne!(bench.heartbeat(&old), Some(E::UnknownMemberId), "{policy:?}");
+        assert_ne!(fixture.heartbeat(&old), Some(E::UnknownMemberId), "{policy:?}");
     }
 }
 
 #[test]
-fn classic_members_join_a_group_of_the_new_protocol_unless_that_is_disabled() {
-    let mut bench = with_topic(settings());
+fn classic_member_joins_a_consumer_group_unless_migration_is_disabled() {
+    let mut fixture = with_topic(settings());
     let mut new = Consumer::new("n", &["t"]);
-    bench.join(&mut new);
+    fixture.join(&mut new);
     let mut old = Classic::new();
-    let first = joined(bench.stepper.ask(old.join()));
+    let first = joined(fixture.shard.call(old.join()));
     assert_eq!(first.error_code, E::MemberIdRequired.number());
     assert!(!first.member_id.is_empty());
-    bench.rejoin(&mut old);
+    fixture.rejoin(&mut old);
     assert_eq!((old.generation, old.owned.len()), (3, 0));
-    bench.settle(&mut [&mut new]);
-    assert_eq!(bench.heartbeat(&old), Some(E::RebalanceInProgress), "its partitions were released");
-    bench.rejoin(&mut old);
+    fixture.converge(&mut [&mut new]);
+    assert_eq!(
+        fixture.heartbeat(&old),
+        Some(E::RebalanceInProgress),
+        "its partitions were released"
+    );
+    fixture.rejoin(&mut old);
     assert_eq!((old.generation, old.owned.len(), new.owned.len()), (3, 2, 2));
 
     let disabled = GroupSettings { consumer_migration: Migration::Disabled, ..settings() };
-    let mut bench = with_topic(disabled);
-    bench.join(&mut Consumer::new("n", &["t"]));
-    let response = joined(bench.stepper.ask(Classic::new().join()));
+    let mut fixture = with_topic(disabled);
+    fixture.join(&mut Consumer::new("n", &["t"]));
+    let response = joined(fixture.shard.call(Classic::new().join()));
     assert_eq!(response.error_code, E::InconsistentGroupProtocol.number());
 }
 
 #[test]
 fn an_empty_group_takes_the_protocol_of_the_next_member() {
-    let mut bench = with_topic(settings());
+    let mut fixture = with_topic(settings());
     let new = Consumer::new("n", &["t"]);
-    bench.send(new.full());
-    bench.send(Consumer { epoch: -1, ..new.clone() }.delta());
-    let mark = bench.mark();
-    let old = bench.classic_group();
-    assert_eq!(bench.written(mark)[..3], ["-targets", "-partitions", "-group"]);
-    bench.leave(&old.id, None);
-    let mark = bench.mark();
-    assert_eq!(bench.send(new.full()).error_code, 0);
-    assert_eq!(bench.written(mark)[..2], ["-classic", "member n"]);
+    fixture.send(new.full());
+    fixture.send(Consumer { epoch: -1, ..new.clone() }.delta());
+    let mark = fixture.log_len();
+    let old = fixture.classic_group();
+    assert_eq!(fixture.written(mark)[..3], ["-targets", "-partitions", "-group"]);
+    fixture.leave(&old.id, None);
+    let mark = fixture.log_len();
+    assert_eq!(fixture.send(new.full()).error_code, 0);
+    assert_eq!(fixture.written(mark)[..2], ["-classic", "member n"]);
 }
 
 #[test]
-fn requests_of_the_classic_protocol_are_checked() {
-    let mut bench = with_topic(settings());
+fn classic_requests_to_a_consumer_group_are_validated() {
+    let mut fixture = with_topic(settings());
     let mut new = Consumer::new("n", &["t"]);
-    bench.join(&mut new);
+    fixture.join(&mut new);
     let mut old = Classic::new();
-    bench.rejoin(&mut old);
+    fixture.rejoin(&mut old);
     let of_new = Classic { id: "n".to_owned(), generation: 2, ..Classic::new() };
-    assert_eq!(bench.heartbeat(&of_new), Some(E::UnknownMemberId), "not a classic member");
-    assert_eq!(bench.ask_sync(of_new.sync()).error_code, E::UnknownMemberId.number());
+    assert_eq!(fixture.heartbeat(&of_new), Some(E::UnknownMemberId), "not a classic member");
+    assert_eq!(fixture.ask_sync(of_new.sync()).error_code, E::UnknownMemberId.number());
     let stranger = Classic { id: "x".to_owned(), ..old.clone() };
-    assert_eq!(bench.heartbeat(&stranger), Some(E::UnknownMemberId));
-    assert_eq!(bench.leave("x", None), Some(E::UnknownMemberId));
+    assert_eq!(fixture.heartbeat(&stranger), Some(E::UnknownMemberId));
+    assert_eq!(fixture.leave("x", None), Some(E::UnknownMemberId));
     let ahead = Classic { generation: 9, ..old.clone() };
-    assert_eq!(bench.heartbeat(&ahead), Some(E::IllegalGeneration));
-    assert_eq!(bench.ask_sync(ahead.sync()).error_code, E::IllegalGeneration.number());
+    assert_eq!(fixture.heartbeat(&ahead), Some(E::IllegalGeneration));
+    assert_eq!(fixture.ask_sync(ahead.sync()).error_code, E::IllegalGeneration.number());
     let other = old.sync().with_protocol_name(Some(text("range")));
-    assert_eq!(bench.ask_sync(other).error_code, E::InconsistentGroupProtocol.number());
-    let mark = bench.mark();
+    assert_eq!(fixture.ask_sync(other).error_code, E::InconsistentGroupProtocol.number());
+    let mark = fixture.log_len();
     for break_it in [
         |request: &mut JoinGroupRequest| request.protocol_type = text("connect"),
         |request: &mut JoinGroupRequest| request.protocols.clear(),
@@ -326,109 +330,109 @@ fn requests_of_the_classic_protocol_are_checked() {
     ] {
         let GroupCommand::Join(mut call) = old.join() else { panic!() };
         break_it(&mut call.request);
-        let response = joined(bench.stepper.ask(GroupCommand::Join(call)));
+        let response = joined(fixture.shard.call(GroupCommand::Join(call)));
         assert_ne!(response.error_code, 0);
     }
-    assert_eq!(bench.mark(), mark);
+    assert_eq!(fixture.log_len(), mark);
 }
 
 #[test]
-fn a_classic_member_that_is_not_heard_of_is_removed() {
-    let mut bench = with_topic(settings());
+fn classic_member_is_removed_after_its_session_timeout() {
+    let mut fixture = with_topic(settings());
     let mut new = Consumer::new("n", &["t"]);
-    bench.join(&mut new);
+    fixture.join(&mut new);
     let mut old = Classic::new();
-    bench.rejoin(&mut old);
-    bench.stepper.advance_ms(9_999);
-    assert!(bench.is_member(&old.id));
-    bench.stepper.advance_ms(1);
-    assert!(!bench.is_member(&old.id), "the session timeout of its JoinGroup applies");
+    fixture.rejoin(&mut old);
+    fixture.shard.advance_ms(9_999);
+    assert!(fixture.is_member(&old.id));
+    fixture.shard.advance_ms(1);
+    assert!(!fixture.is_member(&old.id), "the session timeout of its JoinGroup applies");
 }
 
 #[test]
-fn a_classic_member_that_does_not_do_what_it_is_told_is_removed() {
-    let mut bench = with_topic(settings());
+fn classic_member_that_does_not_sync_or_rejoin_is_removed() {
+    let mut fixture = with_topic(settings());
     let (mut new, mut old) = (Consumer::new("n", &["t"]), Classic::new());
-    bench.join(&mut new);
-    bench.rejoin(&mut old);
-    bench.settle(&mut [&mut new]);
+    fixture.join(&mut new);
+    fixture.rejoin(&mut old);
+    fixture.converge(&mut [&mut new]);
     // The member joins but never sends SyncGroup.
-    joined(bench.stepper.ask(old.join()));
-    let beats = |bench: &mut Bench, old: &Classic, new: &mut Consumer, count: usize| {
+    joined(fixture.shard.call(old.join()));
+    let beats = |fixture: &mut Fixture, old: &Classic, new: &mut Consumer, count: usize| {
         for _ in 0..count {
-            bench.stepper.advance_ms(5_000);
-            bench.heartbeat(old);
-            bench.beat(new);
+            fixture.shard.advance_ms(5_000);
+            fixture.heartbeat(old);
+            fixture.heartbeat_owning(new);
         }
     };
-    beats(&mut bench, &old, &mut new, 11);
-    assert!(bench.is_member(&old.id));
-    beats(&mut bench, &old, &mut new, 1);
-    assert!(!bench.is_member(&old.id), "no SyncGroup");
+    beats(&mut fixture, &old, &mut new, 11);
+    assert!(fixture.is_member(&old.id));
+    beats(&mut fixture, &old, &mut new, 1);
+    assert!(!fixture.is_member(&old.id), "no SyncGroup");
 
     // The member gets `REBALANCE_IN_PROGRESS` but never rejoins.
     let mut old = Classic::new();
-    bench.rejoin(&mut old);
-    bench.settle(&mut [&mut new]);
-    bench.follow(&mut old);
-    bench.join(&mut Consumer::new("third", &["t"]));
-    assert_eq!(bench.heartbeat(&old), Some(E::RebalanceInProgress));
-    beats(&mut bench, &old, &mut new, 11);
-    assert!(bench.is_member(&old.id));
-    beats(&mut bench, &old, &mut new, 1);
-    assert!(!bench.is_member(&old.id), "no JoinGroup");
+    fixture.rejoin(&mut old);
+    fixture.converge(&mut [&mut new]);
+    fixture.follow(&mut old);
+    fixture.join(&mut Consumer::new("third", &["t"]));
+    assert_eq!(fixture.heartbeat(&old), Some(E::RebalanceInProgress));
+    beats(&mut fixture, &old, &mut new, 11);
+    assert!(fixture.is_member(&old.id));
+    beats(&mut fixture, &old, &mut new, 1);
+    assert!(!fixture.is_member(&old.id), "no JoinGroup");
 }
 
 #[test]
-fn a_static_member_goes_over_and_comes_back_with_what_it_had() {
-    let mut bench = with_topic(settings());
+fn static_member_keeps_its_assignment_across_upgrade_and_downgrade() {
+    let mut fixture = with_topic(settings());
     let mut old = Classic::with_instance("i");
-    let response = joined(bench.stepper.ask(old.join()));
+    let response = joined(fixture.shard.call(old.join()));
     old.id = response.member_id.to_string();
     old.generation = response.generation_id;
     let all: Vec<NamedPartitions> = vec![("t".to_owned(), vec![0, 1, 2, 3])];
     let assignment = SyncGroupRequestAssignment::default()
         .with_member_id(text(&old.id))
         .with_assignment(write_assignment(b"\x00\x01", &all));
-    bench.ask_sync(old.sync().with_assignments(vec![assignment]));
+    fixture.ask_sync(old.sync().with_assignments(vec![assignment]));
 
     let mut new = Consumer::with_instance("n", "i", &["t"]);
-    bench.join(&mut new);
+    fixture.join(&mut new);
     assert_eq!(new.partitions(), [0, 1, 2, 3], "in one heartbeat");
-    assert!(!bench.is_member(&old.id));
+    assert!(!fixture.is_member(&old.id));
 
     let mut back = Classic::with_instance("i");
-    let response = joined(bench.stepper.ask(back.join()));
+    let response = joined(fixture.shard.call(back.join()));
     assert_eq!(response.error_code, 0);
     back.id = response.member_id.to_string();
     back.generation = response.generation_id;
     assert!(
-        matches!(bench.stepper.hard.groups.get(GROUP), Some(HardGroup::Classic(_))),
+        matches!(fixture.shard.hard.groups.get(GROUP), Some(HardGroup::Classic(_))),
         "no member of the consumer protocol is left"
     );
-    let synced = bench.ask_sync(back.sync());
+    let synced = fixture.ask_sync(back.sync());
     assert_eq!((synced.error_code, given(&synced)), (0, vec![0, 1, 2, 3]));
 }
 
 #[test]
-fn an_administrator_takes_out_static_members_of_either_protocol() {
-    let mut bench = with_topic(settings());
-    bench.join(&mut Consumer::with_instance("n", "i", &["t"]));
-    bench.join(&mut Consumer::new("m", &["t"]));
-    assert_eq!(bench.leave("", Some("x")), Some(E::UnknownMemberId));
-    assert_eq!(bench.leave("m", Some("i")), Some(E::FencedInstanceId));
-    assert_eq!(bench.leave("", Some("i")), None);
-    assert!(!bench.is_member("n"));
-    assert!(bench.is_member("m"));
+fn admin_removes_static_members_of_either_protocol() {
+    let mut fixture = with_topic(settings());
+    fixture.join(&mut Consumer::with_instance("n", "i", &["t"]));
+    fixture.join(&mut Consumer::new("m", &["t"]));
+    assert_eq!(fixture.leave("", Some("x")), Some(E::UnknownMemberId));
+    assert_eq!(fixture.leave("m", Some("i")), Some(E::FencedInstanceId));
+    assert_eq!(fixture.leave("", Some("i")), None);
+    assert!(!fixture.is_member("n"));
+    assert!(fixture.is_member("m"));
 }
 
 #[test]
-fn groups_that_are_not_consumers_or_have_data_of_their_own_stay_classic() {
-    let mut bench = with_topic(settings());
+fn group_with_custom_assignor_data_is_not_upgraded() {
+    let mut fixture = with_topic(settings());
     let mut member = Classic::new();
-    let response = joined(bench.stepper.ask(member.join()));
+    let response = joined(fixture.shard.call(member.join()));
     member.id = response.member_id.to_string();
-    let response = joined(bench.stepper.ask(member.join()));
+    let response = joined(fixture.shard.call(member.join()));
     member.generation = response.generation_id;
     let mut custom = write_assignment(b"\x00\x01", &[]).to_vec();
     let end = custom.len();
@@ -436,11 +440,11 @@ fn groups_that_are_not_consumers_or_have_data_of_their_own_stay_classic() {
     let assignment = SyncGroupRequestAssignment::default()
         .with_member_id(text(&member.id))
         .with_assignment(custom.into());
-    bench.ask_sync(member.sync().with_assignments(vec![assignment]));
-    let mark = bench.mark();
+    fixture.ask_sync(member.sync().with_assignments(vec![assignment]));
+    let mark = fixture.log_len();
     let new = Consumer::new("n", &["t"]);
-    assert_eq!(bench.error(new.full()), Some(E::GroupIdNotFound));
-    assert_eq!(bench.error(Consumer { epoch: 1, ..new }.delta()), Some(E::UnknownMemberId));
-    assert_eq!(bench.mark(), mark);
-    assert_eq!(bench.heartbeat(&member), None, "the classic group is unaffected");
+    assert_eq!(fixture.error(new.full()), Some(E::GroupIdNotFound));
+    assert_eq!(fixture.error(Consumer { epoch: 1, ..new }.delta()), Some(E::UnknownMemberId));
+    assert_eq!(fixture.log_len(), mark);
+    assert_eq!(fixture.heartbeat(&member), None, "the classic group is unaffected");
 }

@@ -33,7 +33,7 @@ use crate::coordinator::groups::{
 };
 use crate::coordinator::machine::Machine;
 use crate::coordinator::records::GroupRecord;
-use crate::coordinator::test_groups::Stepper;
+use crate::coordinator::test_groups::TestGroups;
 use crate::coordinator::test_groups::error_of;
 use crate::types::TopicId;
 use crate::types::error_code::ErrorCode;
@@ -45,8 +45,8 @@ const SESSION_MS: u64 = 45_000;
 const HEARTBEAT: i16 = 1;
 
 /// A shard with one group under test.
-struct Bench {
-    stepper: Stepper,
+struct Fixture {
+    shard: TestGroups,
 }
 
 /// The client-side state of a member. It revokes partitions immediately.
@@ -122,7 +122,7 @@ impl Consumer {
     }
 
     /// Applies the epoch and assignment of a response.
-    fn hear(&mut self, response: &ConsumerGroupHeartbeatResponse) {
+    fn apply(&mut self, response: &ConsumerGroupHeartbeatResponse) {
         assert_eq!(response.error_code, 0, "{}: {:?}", self.id, response.error_message);
         self.epoch = response.member_epoch;
         if let Some(assigned) = assigned(response) {
@@ -147,14 +147,14 @@ fn assigned(response: &ConsumerGroupHeartbeatResponse) -> Option<BTreeSet<(Topic
     Some(partitions.collect())
 }
 
-impl Bench {
+impl Fixture {
     /// A shard without an assignment interval, so every change is assigned immediately.
     fn new() -> Self {
         Self::with(settings())
     }
 
     fn with(settings: GroupSettings) -> Self {
-        Self { stepper: Stepper::new(settings) }
+        Self { shard: TestGroups::new(settings) }
     }
 
     fn send(&mut self, request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {
@@ -167,7 +167,7 @@ impl Bench {
         request: ConsumerGroupHeartbeatRequest,
     ) -> ConsumerGroupHeartbeatResponse {
         let call = Call { version, client: client(), request };
-        match self.stepper.ask(GroupCommand::ConsumerHeartbeat(call)) {
+        match self.shard.call(GroupCommand::ConsumerHeartbeat(call)) {
             GroupReply::ConsumerHeartbeat(response) => response,
             other => panic!("{other:?}"),
         }
@@ -181,23 +181,23 @@ impl Bench {
         consumer.epoch = 0;
         consumer.owned.clear();
         let response = self.send(consumer.full());
-        consumer.hear(&response);
+        consumer.apply(&response);
     }
 
     /// Sends one heartbeat with the owned partitions and applies the response.
-    fn beat(&mut self, consumer: &mut Consumer) {
+    fn heartbeat_owning(&mut self, consumer: &mut Consumer) {
         let response = self.send(consumer.owning());
-        consumer.hear(&response);
+        consumer.apply(&response);
     }
 
     /// Sends heartbeats for all consumers until no more records are written.
-    fn settle(&mut self, consumers: &mut [&mut Consumer]) {
+    fn converge(&mut self, consumers: &mut [&mut Consumer]) {
         for _ in 0..10 {
-            let written = self.stepper.log.len();
+            let written = self.shard.log.len();
             for consumer in consumers.iter_mut() {
-                self.beat(consumer);
+                self.heartbeat_owning(consumer);
             }
-            if self.stepper.log.len() == written {
+            if self.shard.log.len() == written {
                 return;
             }
         }
@@ -206,7 +206,7 @@ impl Bench {
 
     /// The records written since the log had `length` entries.
     fn written_since(&self, length: usize) -> Vec<GroupRecord> {
-        let written = self.stepper.log.records();
+        let written = self.shard.log.records();
         let decoded = written[length..]
             .iter()
             .map(|entry| Groups::decode(&entry.key, entry.value.as_deref()).expect("our bytes"));
@@ -218,19 +218,19 @@ impl Bench {
         self.written_since(length).iter().map(show).collect()
     }
 
-    fn mark(&self) -> usize {
-        self.stepper.log.len()
+    fn log_len(&self) -> usize {
+        self.shard.log.len()
     }
 
     fn group(&self) -> &ConsumerGroup {
-        match self.stepper.hard.groups.get(GROUP) {
+        match self.shard.hard.groups.get(GROUP) {
             Some(HardGroup::Consumer(group)) => group,
             other => panic!("{other:?}"),
         }
     }
 
     fn has_group(&self) -> bool {
-        self.stepper.hard.groups.contains_key(GROUP)
+        self.shard.hard.groups.contains_key(GROUP)
     }
 
     fn is_member(&self, id: &str) -> bool {

@@ -15,7 +15,7 @@ fn matched(pattern: &str) -> Vec<String> {
         let topic = Topic { id: Uuid::ZERO, name: name.clone(), partitions: Vec::new() };
         topics.insert(name, Arc::new(topic));
     }
-    let pattern = Pattern::of_any_names(pattern).expect("a pattern");
+    let pattern = Pattern::compile(pattern).expect("a pattern");
     let matched = pattern.topics(&topics, &mut WorkBudget::for_patterns(1)).expect("cheap");
     matched.iter().map(ToString::to_string).collect()
 }
@@ -30,7 +30,7 @@ fn the_whole_name_must_match() {
 }
 
 #[test]
-fn flags_classes_and_quotes_are_re2s() {
+fn flags_classes_and_quoting_follow_re2j() {
     assert_eq!(matched(r"(?i)orders-\d+"), ["Orders-2", "orders-1"]);
     assert_eq!(matched(r"\Qb.c\E"), ["b.c"]);
     assert_eq!(matched(r"\Qa.b\E\.c"), ["a.b.c"]);
@@ -40,19 +40,19 @@ fn flags_classes_and_quotes_are_re2s() {
 }
 
 #[test]
-fn what_is_no_pattern_or_too_large_is_refused() {
+fn invalid_or_oversized_patterns_are_rejected() {
     for pattern in
         ["[", "a)", "(a", "(?=a)", r"(a)\1", "*", "(?x) a # (", "((a{1000}){1000}){1000}"]
     {
-        assert!(Pattern::of_any_names(pattern).is_err(), "{pattern}");
+        assert!(Pattern::compile(pattern).is_err(), "{pattern}");
     }
     // This would become valid if the pattern were wrapped in a group.
-    assert!(Pattern::of_any_names("a)|(?:b").is_err());
+    assert!(Pattern::compile("a)|(?:b").is_err());
 }
 
 #[test]
-fn names_of_any_letters_are_matched_letter_by_letter() {
-    let matches = |pattern, name| Pattern::of_any_names(pattern).map(|p| p.is_match(name)).ok();
+fn non_ascii_names_are_matched_by_character() {
+    let matches = |pattern, name| Pattern::compile(pattern).map(|p| p.is_match(name)).ok();
     assert_eq!(matches("caf.", "caf\u{e9}"), Some(true));
     assert_eq!(matches("app", "app-1"), Some(false), "whole names only");
     assert_eq!(matches("a|app-1", "app-1"), Some(true));

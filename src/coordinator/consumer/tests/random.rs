@@ -23,7 +23,7 @@ const SUBSCRIPTIONS: [(&[&str], Option<&str>); 5] = [
 ];
 /// Heartbeat rounds of 5 s: enough for a session timeout, then a new target, revocation and
 /// assignment.
-const CALM_ROUNDS_MAX: usize = 10 + 6;
+const CONVERGENCE_ROUNDS_MAX: usize = 10 + 6;
 
 /// The client-side state of a consumer.
 #[derive(Debug)]
@@ -31,19 +31,19 @@ struct Simulated {
     consumer: Consumer,
     is_up: bool,
     /// The last assignment received. The client may own more until it has revoked.
-    told: BTreeSet<(TopicId, i32)>,
+    assigned_last: BTreeSet<(TopicId, i32)>,
     /// A response was lost, so the next heartbeat must be a full one.
-    must_say_all: bool,
+    needs_full_heartbeat: bool,
     /// The number of times that the client was started.
-    lives: usize,
+    starts: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
 enum Event {
     /// A heartbeat, sent before or after revoking partitions.
-    Beat(usize, LetsGo),
+    Beat(usize, Revoke),
     /// A heartbeat whose response is lost.
-    BeatUnheard(usize),
+    BeatWithLostResponse(usize),
     Start(usize),
     Leave(usize),
     /// Leaves temporarily if the member is static, and crashes otherwise.
@@ -55,11 +55,11 @@ enum Event {
     Pass(u16),
     Restart,
     /// Compacts the log and restarts the coordinator.
-    CleanAndRestart,
+    CompactAndRestart,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum LetsGo {
+enum Revoke {
     First,
     Later,
 }
@@ -68,9 +68,9 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
     let client = || 0..CLIENTS;
     let topic = || 0..TOPICS.len();
     let event = prop_oneof![
-        14 => client().prop_map(|at| Event::Beat(at, LetsGo::First)),
-        6 => client().prop_map(|at| Event::Beat(at, LetsGo::Later)),
-        2 => client().prop_map(Event::BeatUnheard),
+        14 => client().prop_map(|at| Event::Beat(at, Revoke::First)),
+        6 => client().prop_map(|at| Event::Beat(at, Revoke::Later)),
+        2 => client().prop_map(Event::BeatWithLostResponse),
         5 => client().prop_map(Event::Start),
         1 => client().prop_map(Event::Leave),
         1 => client().prop_map(Event::Pause),
@@ -80,13 +80,13 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
         1 => topic().prop_map(Event::Delete),
         2 => (0..20_000_u16).prop_map(Event::Pass),
         1 => Just(Event::Restart),
-        1 => Just(Event::CleanAndRestart),
+        1 => Just(Event::CompactAndRestart),
     ];
     prop::collection::vec(event, 1..150)
 }
 
 struct World {
-    bench: Bench,
+    fixture: Fixture,
     clients: Vec<Simulated>,
 }
 
@@ -97,9 +97,9 @@ impl World {
             consumer_assignment_interval_ms: interval_ms,
             ..GroupSettings::default()
         };
-        let mut bench = Bench::with(settings);
+        let mut fixture = Fixture::with(settings);
         for name in TOPICS {
-            bench.stepper.topic(name, 3);
+            fixture.shard.topic(name, 3);
         }
         let instances = ["i0", "i1", "i2"];
         let client = |index: usize| Simulated {
@@ -108,20 +108,20 @@ impl World {
                 ..subscribed(&format!("c{index}"), subscription)
             },
             is_up: false,
-            told: BTreeSet::new(),
-            must_say_all: false,
-            lives: 0,
+            assigned_last: BTreeSet::new(),
+            needs_full_heartbeat: false,
+            starts: 0,
         };
-        Self { bench, clients: (0..CLIENTS).map(client).collect() }
+        Self { fixture, clients: (0..CLIENTS).map(client).collect() }
     }
 
-    fn happen(&mut self, event: Event) {
+    fn apply(&mut self, event: Event) {
         match event {
-            Event::Beat(at, lets_go) => self.beat(at, lets_go),
-            Event::BeatUnheard(at) => {
+            Event::Beat(at, revoke) => self.beat(at, revoke),
+            Event::BeatWithLostResponse(at) => {
                 if let Some(request) = self.request(at) {
-                    self.bench.send(request);
-                    self.clients[at].must_say_all = true;
+                    self.fixture.send(request);
+                    self.clients[at].needs_full_heartbeat = true;
                 }
             }
             Event::Start(at) => self.start(at),
@@ -133,36 +133,36 @@ impl World {
                 let wanted = subscribed("", to);
                 client.consumer.topics = wanted.topics;
                 client.consumer.pattern = wanted.pattern;
-                client.must_say_all = true;
+                client.needs_full_heartbeat = true;
             }
             Event::Grow(at) => self.grow(TOPICS[at]),
             Event::Delete(at) => {
-                if self.bench.stepper.image.topic(TOPICS[at]).is_some() {
+                if self.fixture.shard.image.topic(TOPICS[at]).is_some() {
                     self.next_metadata();
-                    self.bench.stepper.delete_topic(TOPICS[at]);
+                    self.fixture.shard.delete_topic(TOPICS[at]);
                 }
             }
-            Event::Pass(ms) => self.bench.stepper.advance_ms(u64::from(ms)),
-            Event::Restart => self.bench.stepper.restart(),
-            Event::CleanAndRestart => {
-                self.bench.stepper.log.clean();
-                self.bench.stepper.restart();
+            Event::Pass(ms) => self.fixture.shard.advance_ms(u64::from(ms)),
+            Event::Restart => self.fixture.shard.restart(),
+            Event::CompactAndRestart => {
+                self.fixture.shard.log.compact();
+                self.fixture.shard.restart();
             }
         }
         self.check();
     }
 
     fn next_metadata(&mut self) {
-        let image = &mut self.bench.stepper.image;
+        let image = &mut self.fixture.shard.image;
         image.end_offset = crate::types::Offset::new(image.end_offset.get() + 1);
     }
 
     fn grow(&mut self, name: &str) {
         self.next_metadata();
         let partitions =
-            self.bench.stepper.image.topic(name).map_or(0, |topic| topic.partitions.len());
+            self.fixture.shard.image.topic(name).map_or(0, |topic| topic.partitions.len());
         if partitions < 8 {
-            self.bench.stepper.topic(name, partitions + 1);
+            self.fixture.shard.topic(name, partitions + 1);
         }
     }
 
@@ -170,11 +170,11 @@ impl World {
     fn start(&mut self, at: usize) {
         let client = &mut self.clients[at];
         if !client.is_up {
-            client.lives += 1;
-            client.consumer.id = format!("c{at}-{}", client.lives);
+            client.starts += 1;
+            client.consumer.id = format!("c{at}-{}", client.starts);
             client.is_up = true;
             self.begin(at);
-            self.beat(at, LetsGo::First);
+            self.beat(at, Revoke::First);
         }
     }
 
@@ -182,8 +182,8 @@ impl World {
         let client = &mut self.clients[at];
         client.consumer.epoch = 0;
         client.consumer.owned.clear();
-        client.told.clear();
-        client.must_say_all = true;
+        client.assigned_last.clear();
+        client.needs_full_heartbeat = true;
     }
 
     fn leave(&mut self, at: usize, epoch: i32) {
@@ -192,26 +192,26 @@ impl World {
             client.is_up = false;
             client.consumer.owned.clear();
             let request = Consumer { epoch, ..client.consumer.clone() }.delta();
-            self.bench.send(request);
+            self.fixture.send(request);
         }
     }
 
     fn request(&self, at: usize) -> Option<ConsumerGroupHeartbeatRequest> {
         let client = &self.clients[at];
-        let says_all = client.must_say_all || client.consumer.epoch == 0;
+        let is_full = client.needs_full_heartbeat || client.consumer.epoch == 0;
         let consumer = &client.consumer;
-        client.is_up.then(|| if says_all { consumer.full() } else { consumer.owning() })
+        client.is_up.then(|| if is_full { consumer.full() } else { consumer.owning() })
     }
 
-    fn beat(&mut self, at: usize, lets_go: LetsGo) {
-        if lets_go == LetsGo::First {
-            let Simulated { consumer, told, .. } = &mut self.clients[at];
-            consumer.owned.retain(|partition| told.contains(partition));
+    fn beat(&mut self, at: usize, revoke: Revoke) {
+        if revoke == Revoke::First {
+            let Simulated { consumer, assigned_last, .. } = &mut self.clients[at];
+            consumer.owned.retain(|partition| assigned_last.contains(partition));
         }
         let Some(request) = self.request(at) else { return };
-        let response = self.bench.send(request);
+        let response = self.fixture.send(request);
         match error_of(response.error_code) {
-            None => self.hear(at, &response),
+            None => self.apply_response(at, &response),
             Some(ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId) => self.begin(at),
             // The group does not exist, or the instance id is still in use: retry the join.
             Some(
@@ -224,13 +224,13 @@ impl World {
     }
 
     /// Takes new partitions immediately. Revocation happens before a later heartbeat.
-    fn hear(&mut self, at: usize, response: &ConsumerGroupHeartbeatResponse) {
+    fn apply_response(&mut self, at: usize, response: &ConsumerGroupHeartbeatResponse) {
         let client = &mut self.clients[at];
-        client.must_say_all = false;
+        client.needs_full_heartbeat = false;
         client.consumer.epoch = response.member_epoch;
         if let Some(assigned) = assigned(response) {
             client.consumer.owned.extend(&assigned);
-            client.told = assigned;
+            client.assigned_last = assigned;
         }
     }
 
@@ -239,7 +239,7 @@ impl World {
         let mut owners = std::collections::BTreeMap::new();
         for client in &self.clients {
             let consumer = &client.consumer;
-            if client.is_up && self.bench.is_member(&consumer.id) {
+            if client.is_up && self.fixture.is_member(&consumer.id) {
                 for partition in &consumer.owned {
                     let other = owners.insert(*partition, &consumer.id);
                     assert_eq!(other, None, "{partition:?} is owned by {} too", consumer.id);
@@ -249,19 +249,19 @@ impl World {
     }
 
     /// Runs heartbeats without faults, and asserts that the group converges.
-    fn calm_down(&mut self) {
-        for _ in 0..CALM_ROUNDS_MAX {
-            self.bench.stepper.advance_ms(5_000);
+    fn converge(&mut self) {
+        for _ in 0..CONVERGENCE_ROUNDS_MAX {
+            self.fixture.shard.advance_ms(5_000);
             for at in 0..CLIENTS {
-                self.beat(at, LetsGo::First);
+                self.beat(at, Revoke::First);
                 self.check();
             }
         }
-        let written = self.bench.mark();
+        let written = self.fixture.log_len();
         for at in 0..CLIENTS {
-            self.beat(at, LetsGo::First);
+            self.beat(at, Revoke::First);
         }
-        assert_eq!(self.bench.mark(), written, "{:?}", self.bench.written(written));
+        assert_eq!(self.fixture.log_len(), written, "{:?}", self.fixture.written(written));
         self.check_settled();
     }
 
@@ -270,12 +270,12 @@ impl World {
         if up.is_empty() {
             return;
         }
-        assert_eq!(self.bench.group().state(), "Stable");
-        assert_eq!(self.bench.group().members().len(), up.len());
+        assert_eq!(self.fixture.group().state(), "Stable");
+        assert_eq!(self.fixture.group().members().len(), up.len());
         let owned: BTreeSet<_> = up.iter().flat_map(|it| it.consumer.owned.clone()).collect();
         let mut wanted = BTreeSet::new();
-        for topic in self.bench.stepper.image.topics.values() {
-            if self.bench.group().is_subscribed(&topic.name) {
+        for topic in self.fixture.shard.image.topics.values() {
+            if self.fixture.group().is_subscribed(&topic.name) {
                 let partitions = 0..i32::try_from(topic.partitions.len()).expect("few");
                 wanted.extend(partitions.map(|at| (topic.id, at)));
             }
@@ -283,7 +283,7 @@ impl World {
         assert_eq!(owned, wanted, "every partition has an owner");
         let loads = || up.iter().map(|it| it.consumer.owned.len());
         let (min, max) = (loads().min().unwrap_or(0), loads().max().unwrap_or(0));
-        if self.bench.group().is_homogeneous() {
+        if self.fixture.group().is_homogeneous() {
             assert!(max - min <= 1, "{min} to {max}");
         }
     }
@@ -301,15 +301,15 @@ fn subscribed(id: &str, to: usize) -> Consumer {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 300, max_shrink_iters: 20_000, ..ProptestConfig::default() })]
     #[test]
-    fn partitions_have_one_owner_and_groups_settle(
+    fn partitions_have_one_owner_and_groups_converge_after_random_faults(
         interval_ms in prop_oneof![Just(0), Just(1_000)],
         subscription in 0..SUBSCRIPTIONS.len(),
         events in events(),
     ) {
         let mut world = World::new(interval_ms, subscription);
         for event in events {
-            world.happen(event);
+            world.apply(event);
         }
-        world.calm_down();
+        world.converge();
     }
 }

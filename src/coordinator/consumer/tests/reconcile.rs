@@ -1,9 +1,9 @@
 //! The reconciliation steps of a member (the cases of Kafka's `CurrentAssignmentBuilder`).
 
-use crate::coordinator::consumer::current_assignment::{Surroundings, step};
-use crate::coordinator::group_state::consumer::member::{Current, Member, MemberState};
+use crate::coordinator::consumer::current_assignment::{ReconcileContext, next_assignment};
+use crate::coordinator::group_state::consumer::member::{CurrentAssignment, Member, MemberState};
 use crate::coordinator::group_state::consumer::partitions::{
-    Held, Holding, Owners, TopicIdPartition,
+    AssignedPartition, AssignedPartitions, PartitionOwners, TopicIdPartition,
 };
 use crate::types::{TopicId, Uuid};
 
@@ -47,37 +47,40 @@ fn at(partition: i32) -> TopicIdPartition {
     TopicIdPartition::new(TOPIC, partition)
 }
 
-fn holding(partitions: &[i32]) -> Holding {
-    partitions.iter().map(|partition| Held { at: at(*partition), since_epoch: 10 }).collect()
+fn holding(partitions: &[i32]) -> AssignedPartitions {
+    partitions
+        .iter()
+        .map(|partition| AssignedPartition { id: at(*partition), assignment_epoch: 10 })
+        .collect()
 }
 
-fn numbers(holding: &Holding) -> Vec<i32> {
-    holding.iter().map(|held| held.at.partition.get()).collect()
+fn numbers(holding: &AssignedPartitions) -> Vec<i32> {
+    holding.iter().map(|held| held.id.partition.get()).collect()
 }
 
 impl Case {
-    fn step(&self) -> Current {
-        let current = Current {
+    fn step(&self) -> CurrentAssignment {
+        let current = CurrentAssignment {
             epoch: 10,
             previous_epoch: 9,
             state: self.state,
             assigned: holding(&self.assigned),
             pending_revocation: holding(&self.pending),
         };
-        let mut owners = Owners::default();
+        let mut owners = PartitionOwners::default();
         owners.add(&current.assigned);
         owners.add(&current.pending_revocation);
         owners.add(&holding(&self.held));
         let target: Vec<_> = self.target.iter().map(|partition| at(*partition)).collect();
-        let around = Surroundings {
+        let around = ReconcileContext {
             subscribed: self.subscribed.clone(),
             target_epoch: self.target_epoch,
             target: &target,
             owners: &owners,
-            reported: self.owned.as_ref().map(|owned| owned.iter().map(|it| at(*it)).collect()),
+            owned: self.owned.as_ref().map(|owned| owned.iter().map(|it| at(*it)).collect()),
             subscription_changed: self.subscription_changed,
         };
-        step(&Member { current, ..Member::new() }, &around)
+        next_assignment(&Member { current, ..Member::new() }, &around)
     }
 
     /// State, epoch, assigned, pending revocation.
@@ -106,14 +109,14 @@ fn a_stable_member_follows_the_target() {
 }
 
 #[test]
-fn new_partitions_are_held_since_the_epoch_of_the_target() {
+fn new_partitions_get_the_target_epoch_as_assignment_epoch() {
     let next = Case { target: vec![2, 3, 4], owned: Some(vec![]), ..Case::default() }.step();
-    let since: Vec<_> = next.assigned.iter().map(|held| held.since_epoch).collect();
+    let since: Vec<_> = next.assigned.iter().map(|held| held.assignment_epoch).collect();
     assert_eq!(since, [10, 10, 11]);
 }
 
 #[test]
-fn a_member_that_must_let_go_stays_until_it_has() {
+fn member_keeps_its_epoch_until_it_has_revoked() {
     let waiting = Case {
         state: UnrevokedPartitions,
         assigned: vec![2, 3],
@@ -136,7 +139,7 @@ fn a_member_that_must_let_go_stays_until_it_has() {
 }
 
 #[test]
-fn a_member_that_waits_for_others_takes_what_becomes_free() {
+fn member_receives_partitions_as_others_release_them() {
     let waiting = Case {
         state: UnreleasedPartitions,
         assigned: vec![2, 3],
@@ -154,7 +157,7 @@ fn a_member_that_waits_for_others_takes_what_becomes_free() {
 }
 
 #[test]
-fn topics_that_are_no_longer_subscribed_to_are_let_go_of_in_any_state() {
+fn unsubscribed_topics_are_revoked_in_any_state() {
     let elsewhere = Case { subscribed: vec![OTHER], target_epoch: 10, ..Case::default() };
     assert_eq!(
         elsewhere.shown(),
@@ -177,7 +180,7 @@ fn topics_that_are_no_longer_subscribed_to_are_let_go_of_in_any_state() {
 }
 
 #[test]
-fn a_member_in_a_state_of_a_later_version_begins_anew() {
+fn member_in_an_unknown_state_reconciles_from_scratch() {
     let unknown =
         Case { state: Unknown, owned: Some(vec![]), target: vec![3, 4], ..Case::default() };
     assert_eq!(unknown.shown(), (Stable, 11, vec![3, 4], vec![]));

@@ -40,7 +40,7 @@ pub(crate) fn member_bytes(id: &MemberId, member: &Member) -> usize {
 }
 
 pub(crate) fn protocols_bytes(protocols: &Protocols) -> usize {
-    protocols.iter().map(|(name, said)| PROTOCOL_BYTES + name.len() + said.len()).sum()
+    protocols.iter().map(|(name, metadata)| PROTOCOL_BYTES + name.len() + metadata.len()).sum()
 }
 
 /// The memory used by a group's record. Subscriptions and assignments share their buffers with the
@@ -55,21 +55,23 @@ pub(crate) fn record_bytes(value: &ClassicGroupValue) -> usize {
 /// True for a new group or member, or for a known member whose subscription is much larger than
 /// before.
 pub(crate) fn join_grows(group: Option<&ClassicGroup>, request: &JoinGroupRequest) -> bool {
-    let said =
+    let metadata_sizes =
         request.protocols.iter().map(|protocol| protocol.name.len() + protocol.metadata.len());
-    let known = group.and_then(|group| {
+    let existing = group.and_then(|group| {
         let instance = request.group_instance_id.as_deref();
         let instance = instance.and_then(|instance| group.static_member(instance));
         let id = instance.map_or(&*request.member_id, MemberId::as_str);
         group.member(id)
     });
-    known.is_none_or(|member| {
-        said.sum::<usize>() > protocols_bytes(&member.protocols) + GROWTH_BYTES_MAX
+    existing.is_none_or(|member| {
+        metadata_sizes.sum::<usize>() > protocols_bytes(&member.protocols) + GROWTH_BYTES_MAX
     })
 }
 
 /// True if the assignments are much larger than the group's whole current footprint.
 pub(crate) fn sync_grows(group: Option<&ClassicGroup>, request: &SyncGroupRequest) -> bool {
-    let said = request.assignments.iter().map(|part| part.assignment.len());
-    group.is_some_and(|group| said.sum::<usize>() > group.footprint_bytes() + GROWTH_BYTES_MAX)
+    let metadata_sizes = request.assignments.iter().map(|part| part.assignment.len());
+    group.is_some_and(|group| {
+        metadata_sizes.sum::<usize>() > group.footprint_bytes() + GROWTH_BYTES_MAX
+    })
 }

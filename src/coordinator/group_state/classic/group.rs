@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::footprint::{GROUP_BYTES, member_bytes, pending_bytes, protocols_bytes};
-use super::member::{Member, Protocols, Waiting};
+use super::member::{Awaiting, Member, Protocols};
 use super::pending::PendingMembers;
 use super::subscription;
 use crate::coordinator::footprint::FootprintPart;
@@ -27,7 +27,7 @@ pub struct ClassicGroup {
     pub(crate) id: GroupId,
     pub(crate) state: State,
     /// The wall-clock time of the last state transition; -1 if the record did not include it.
-    pub(crate) state_since: Timestamp,
+    pub(crate) state_timestamp: Timestamp,
     pub(crate) generation: i32,
     /// The protocol type of all members. It is retained after the last member has left.
     pub(crate) protocol_type: Option<Arc<str>>,
@@ -35,19 +35,19 @@ pub struct ClassicGroup {
     pub(crate) protocol: Option<Arc<str>>,
     pub(crate) leader: Option<MemberId>,
     /// Members of this generation that have not sent SyncGroup yet.
-    pub(crate) unsynced: BTreeSet<MemberId>,
+    pub(crate) pending_sync_members: BTreeSet<MemberId>,
     /// Members that received a member id and have not joined with it yet.
     pub(crate) pending: PendingMembers,
     /// The initial rebalance delay, while it is running.
-    pub(crate) first_wait: Option<FirstWait>,
+    pub(crate) initial_delay: Option<InitialDelay>,
     /// The subscribed topics, or `None` if the subscriptions cannot be parsed.
     pub(crate) topics: Option<BTreeSet<Box<str>>>,
     members: BTreeMap<MemberId, Member>,
     static_members: HashMap<InstanceId, MemberId>,
     /// The number of members that await a JoinGroup response.
-    joining: usize,
+    awaiting_join_count: usize,
     /// The number of members that support each protocol.
-    speakers: HashMap<Arc<str>, usize>,
+    supported_protocols: HashMap<Arc<str>, usize>,
     footprint: FootprintPart,
 }
 
@@ -67,7 +67,7 @@ pub(crate) enum State {
 /// The state of `group.initial.rebalance.delay.ms`. The delay is extended while new members arrive,
 /// up to the group's rebalance timeout.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct FirstWait {
+pub(crate) struct InitialDelay {
     pub(crate) delay_ms: i32,
     pub(crate) remaining_ms: i32,
     pub(crate) has_new_member: bool,
@@ -93,19 +93,19 @@ impl ClassicGroup {
         Self {
             id,
             state: State::Empty,
-            state_since: now,
+            state_timestamp: now,
             generation: 0,
             protocol_type: None,
             protocol: None,
             leader: None,
-            unsynced: BTreeSet::new(),
+            pending_sync_members: BTreeSet::new(),
             pending: PendingMembers::default(),
-            first_wait: None,
+            initial_delay: None,
             topics: None,
             members: BTreeMap::new(),
             static_members: HashMap::new(),
-            joining: 0,
-            speakers: HashMap::new(),
+            awaiting_join_count: 0,
+            supported_protocols: HashMap::new(),
             footprint,
         }
     }
@@ -141,7 +141,7 @@ impl ClassicGroup {
     }
 
     /// True if the protocol type is `consumer`, so that subscriptions have a known format.
-    pub(crate) fn has_consumers(&self) -> bool {
+    pub(crate) fn uses_consumer_protocol(&self) -> bool {
         self.protocol_type.as_deref() == Some(CONSUMER_PROTOCOL_TYPE)
     }
 
@@ -150,7 +150,7 @@ impl ClassicGroup {
     pub(crate) fn is_subscribed(&self, topic: &TopicName) -> bool {
         match &self.topics {
             Some(topics) => topics.contains(topic.as_str()),
-            None => self.has_consumers(),
+            None => self.uses_consumer_protocol(),
         }
     }
 
@@ -159,12 +159,12 @@ impl ClassicGroup {
         self.state == State::Empty && self.pending.is_empty()
     }
 
-    pub(crate) fn joining_count(&self) -> usize {
-        self.joining
+    pub(crate) fn num_awaiting_join(&self) -> usize {
+        self.awaiting_join_count
     }
 
-    pub(crate) fn all_have_joined(&self) -> bool {
-        self.joining == self.members.len() && self.pending.is_empty()
+    pub(crate) fn has_all_members_joined(&self) -> bool {
+        self.awaiting_join_count == self.members.len() && self.pending.is_empty()
     }
 
     /// The estimated memory used by the group, excluding its record.
@@ -179,7 +179,7 @@ impl ClassicGroup {
 
     /// Validates the member id and instance id of a request, and returns the stored id. Copies no
     /// string, because it runs for every heartbeat.
-    pub(crate) fn check_member(
+    pub(crate) fn validate_member(
         &self,
         id: &str,
         instance: Option<&str>,
@@ -210,8 +210,8 @@ impl ClassicGroup {
             self.static_members.insert(instance.clone(), id.clone());
         }
         self.leader.get_or_insert_with(|| id.clone());
-        self.joining += usize::from(member.is_joining());
-        count(&mut self.speakers, &member.protocols);
+        self.awaiting_join_count += usize::from(member.is_awaiting_join());
+        count(&mut self.supported_protocols, &member.protocols);
         self.remove_pending(&id);
         self.footprint.add(member_bytes(&id, &member) + member.assignment.len());
         self.members.insert(id, member);
@@ -235,12 +235,12 @@ impl ClassicGroup {
     /// Removes a member or pending member. The caller must have responded to its awaited request.
     pub(crate) fn remove(&mut self, id: &MemberId) -> Option<Member> {
         self.remove_pending(id);
-        self.unsynced.remove(id);
+        self.pending_sync_members.remove(id);
         let member = self.members.remove(id);
         if let Some(member) = &member {
             self.footprint.subtract(member_bytes(id, member) + member.assignment.len());
-            self.joining -= usize::from(member.is_joining());
-            discount(&mut self.speakers, &member.protocols);
+            self.awaiting_join_count -= usize::from(member.is_awaiting_join());
+            decrement_protocols(&mut self.supported_protocols, &member.protocols);
             if let Some(instance) = &member.instance {
                 self.static_members.remove(instance);
             }
@@ -252,7 +252,7 @@ impl ClassicGroup {
     }
 
     /// Moves a static member to a new member id.
-    pub(crate) fn rename(&mut self, old: &MemberId, new: &MemberId) {
+    pub(crate) fn replace_member_id(&mut self, old: &MemberId, new: &MemberId) {
         let Some(member) = self.members.remove(old) else { return };
         if let Some(instance) = &member.instance {
             self.static_members.insert(instance.clone(), new.clone());
@@ -260,8 +260,8 @@ impl ClassicGroup {
         if self.is_leader(old.as_str()) {
             self.leader = Some(new.clone());
         }
-        if self.unsynced.remove(old) {
-            self.unsynced.insert(new.clone());
+        if self.pending_sync_members.remove(old) {
+            self.pending_sync_members.insert(new.clone());
         }
         self.footprint.add(member_bytes(new, &member));
         self.footprint.subtract(member_bytes(old, &member));
@@ -270,8 +270,8 @@ impl ClassicGroup {
 
     pub(crate) fn set_protocols(&mut self, id: &MemberId, protocols: Protocols) {
         let Some(member) = self.members.get_mut(id) else { return };
-        discount(&mut self.speakers, &member.protocols);
-        count(&mut self.speakers, &protocols);
+        decrement_protocols(&mut self.supported_protocols, &member.protocols);
+        count(&mut self.supported_protocols, &protocols);
         self.footprint.add(protocols_bytes(&protocols));
         self.footprint.subtract(protocols_bytes(&member.protocols));
         member.protocols = protocols;
@@ -285,11 +285,11 @@ impl ClassicGroup {
     }
 
     /// Sets the response that a member awaits, and returns the previous one.
-    pub(crate) fn set_waiting(&mut self, id: &MemberId, waiting: Waiting) -> Waiting {
-        let Some(member) = self.members.get_mut(id) else { return Waiting::No };
-        self.joining -= usize::from(member.is_joining());
-        let before = std::mem::replace(&mut member.waiting, waiting);
-        self.joining += usize::from(member.is_joining());
+    pub(crate) fn set_awaiting(&mut self, id: &MemberId, waiting: Awaiting) -> Awaiting {
+        let Some(member) = self.members.get_mut(id) else { return Awaiting::No };
+        self.awaiting_join_count -= usize::from(member.is_awaiting_join());
+        let before = std::mem::replace(&mut member.awaiting, waiting);
+        self.awaiting_join_count += usize::from(member.is_awaiting_join());
         before
     }
 
@@ -300,11 +300,14 @@ impl ClassicGroup {
     }
 
     /// Clears and returns the awaited responses that `matches` selects. The caller must send them.
-    pub(crate) fn take_waiting(&mut self, ends: fn(Waiting) -> bool) -> Vec<(MemberId, Waiting)> {
+    pub(crate) fn take_awaiting(
+        &mut self,
+        matches: fn(Awaiting) -> bool,
+    ) -> Vec<(MemberId, Awaiting)> {
         let mut taken = Vec::new();
-        for (id, member) in self.members.iter_mut().filter(|(_, member)| ends(member.waiting)) {
-            self.joining -= usize::from(member.is_joining());
-            taken.push((id.clone(), std::mem::replace(&mut member.waiting, Waiting::No)));
+        for (id, member) in self.members.iter_mut().filter(|(_, member)| matches(member.awaiting)) {
+            self.awaiting_join_count -= usize::from(member.is_awaiting_join());
+            taken.push((id.clone(), std::mem::replace(&mut member.awaiting, Awaiting::No)));
         }
         taken
     }
@@ -320,8 +323,8 @@ impl ClassicGroup {
     /// `None` if no member has rejoined.
     pub(crate) fn elect_joined_leader(&mut self) -> Option<&MemberId> {
         let leader = self.leader.as_ref().and_then(|leader| self.members.get(leader));
-        if !leader.is_some_and(Member::is_joining) {
-            let first = self.members.iter().find(|(_, member)| member.is_joining());
+        if !leader.is_some_and(Member::is_awaiting_join) {
+            let first = self.members.iter().find(|(_, member)| member.is_awaiting_join());
             self.leader = Some(first?.0.clone());
         }
         self.leader.as_ref()
@@ -332,14 +335,14 @@ impl ClassicGroup {
         self.generation = self.generation.wrapping_add(1).max(0);
         self.protocol = self.select_protocol();
         self.topics = self.subscribed_topics();
-        self.unsynced.clear();
+        self.pending_sync_members.clear();
         let is_empty = self.members.is_empty();
-        self.enter(if is_empty { State::Empty } else { State::CompletingRebalance }, now);
+        self.transition_to(if is_empty { State::Empty } else { State::CompletingRebalance }, now);
     }
 
-    pub(crate) fn enter(&mut self, state: State, now: Timestamp) {
+    pub(crate) fn transition_to(&mut self, state: State, now: Timestamp) {
         self.state = state;
-        self.state_since = now;
+        self.state_timestamp = now;
     }
 }
 
@@ -350,15 +353,16 @@ impl ClassicGroup {
         if self.state == State::Empty {
             return !protocol_type.is_empty() && protocols.names().next().is_some();
         }
-        let speakers = |name: &Arc<str>| self.speakers.get(name).copied().unwrap_or(0);
+        let supporters = |name: &Arc<str>| self.supported_protocols.get(name).copied().unwrap_or(0);
         self.protocol_type.as_deref() == Some(protocol_type)
-            && protocols.names().any(|name| speakers(name) == self.members.len())
+            && protocols.names().any(|name| supporters(name) == self.members.len())
     }
 
     /// Each member votes for its most preferred protocol among those that all members support. A
     /// tie goes to the name that sorts first.
     pub(crate) fn select_protocol(&self) -> Option<Arc<str>> {
-        let is_common = |name: &&Arc<str>| self.speakers.get(*name) == Some(&self.members.len());
+        let is_common =
+            |name: &&Arc<str>| self.supported_protocols.get(*name) == Some(&self.members.len());
         let mut votes: BTreeMap<&Arc<str>, usize> = BTreeMap::new();
         for member in self.members.values() {
             if let Some(choice) = member.protocols.names().find(is_common) {
@@ -376,7 +380,7 @@ impl ClassicGroup {
     }
 
     pub(crate) fn subscribed_topics(&self) -> Option<BTreeSet<Box<str>>> {
-        if !self.has_consumers() {
+        if !self.uses_consumer_protocol() {
             return None;
         }
         let mut topics = BTreeSet::new();
@@ -387,18 +391,18 @@ impl ClassicGroup {
     }
 }
 
-fn count(speakers: &mut HashMap<Arc<str>, usize>, protocols: &Protocols) {
+fn count(counts: &mut HashMap<Arc<str>, usize>, protocols: &Protocols) {
     for name in protocols.names() {
-        *speakers.entry(Arc::clone(name)).or_default() += 1;
+        *counts.entry(Arc::clone(name)).or_default() += 1;
     }
 }
 
-fn discount(speakers: &mut HashMap<Arc<str>, usize>, protocols: &Protocols) {
+fn decrement_protocols(counts: &mut HashMap<Arc<str>, usize>, protocols: &Protocols) {
     for name in protocols.names() {
-        if let Some(count) = speakers.get_mut(name) {
+        if let Some(count) = counts.get_mut(name) {
             *count -= 1;
             if *count == 0 {
-                speakers.remove(name);
+                counts.remove(name);
             }
         }
     }

@@ -23,12 +23,12 @@ pub struct Member {
     /// True if the member was added in this rebalance. It sends no heartbeats yet, and its session
     /// timer runs the new-member join timeout.
     pub(crate) is_new: bool,
-    pub(crate) waiting: Waiting,
+    pub(crate) awaiting: Awaiting,
 }
 
 /// The response that a member is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Waiting {
+pub(crate) enum Awaiting {
     No,
     /// JoinGroup, sent when the join phase completes.
     Join(Token),
@@ -36,12 +36,12 @@ pub(crate) enum Waiting {
     Sync(Token),
 }
 
-impl Waiting {
-    pub(crate) fn is_for_sync(self) -> bool {
+impl Awaiting {
+    pub(crate) fn is_sync(self) -> bool {
         matches!(self, Self::Sync(_))
     }
 
-    pub(crate) fn is_for_anything(self) -> bool {
+    pub(crate) fn is_any(self) -> bool {
         self != Self::No
     }
 }
@@ -57,7 +57,7 @@ impl Member {
             protocols,
             assignment: Bytes::new(),
             is_new: false,
-            waiting: Waiting::No,
+            awaiting: Awaiting::No,
         }
     }
 
@@ -66,14 +66,14 @@ impl Member {
         self.instance.is_some()
     }
 
-    pub(crate) fn is_joining(&self) -> bool {
-        matches!(self.waiting, Waiting::Join(_))
+    pub(crate) fn is_awaiting_join(&self) -> bool {
+        matches!(self.awaiting, Awaiting::Join(_))
     }
 
     /// True if an expired session must not remove the member, because it cannot send heartbeats
     /// while it awaits a response. A new member is removed regardless.
-    pub(crate) fn is_excused(&self) -> bool {
-        !self.is_new && self.waiting != Waiting::No
+    pub(crate) fn is_exempt_from_heartbeat(&self) -> bool {
+        !self.is_new && self.awaiting != Awaiting::No
     }
 }
 
@@ -91,7 +91,7 @@ impl Protocols {
     }
 
     /// Copies the protocols of a JoinGroup request out of its frame.
-    pub(crate) fn copied(protocols: &[JoinGroupRequestProtocol]) -> Self {
+    pub(crate) fn from_request(protocols: &[JoinGroupRequestProtocol]) -> Self {
         let copied = |protocol: &JoinGroupRequestProtocol| {
             (Arc::from(protocol.name.as_str()), Bytes::copy_from_slice(&protocol.metadata))
         };

@@ -13,37 +13,37 @@ pub(crate) const PENDING_MAX: usize = 10_000;
 /// The pending members of a group.
 #[derive(Debug, Default)]
 pub(crate) struct PendingMembers {
-    numbers: HashMap<MemberId, u64>,
+    sequences: HashMap<MemberId, u64>,
     by_age: BTreeMap<u64, MemberId>,
-    next_number: u64,
+    next_sequence: u64,
 }
 
 impl PendingMembers {
     /// Adds a new pending member. If that exceeds the limit, removes and returns the oldest.
     pub(crate) fn add(&mut self, id: MemberId) -> Option<MemberId> {
-        self.numbers.insert(id.clone(), self.next_number);
-        self.by_age.insert(self.next_number, id);
-        self.next_number += 1;
-        if self.numbers.len() <= PENDING_MAX {
+        self.sequences.insert(id.clone(), self.next_sequence);
+        self.by_age.insert(self.next_sequence, id);
+        self.next_sequence += 1;
+        if self.sequences.len() <= PENDING_MAX {
             return None;
         }
         let (_, oldest) = self.by_age.pop_first()?;
-        self.numbers.remove(&oldest);
+        self.sequences.remove(&oldest);
         Some(oldest)
     }
 
     /// Returns true if the member was pending.
     pub(crate) fn remove(&mut self, id: &MemberId) -> bool {
-        let number = self.numbers.remove(id);
+        let number = self.sequences.remove(id);
         number.is_some_and(|number| self.by_age.remove(&number).is_some())
     }
 
     pub(crate) fn get(&self, id: &str) -> Option<&MemberId> {
-        self.numbers.get_key_value(id).map(|(id, _)| id)
+        self.sequences.get_key_value(id).map(|(id, _)| id)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.numbers.is_empty()
+        self.sequences.is_empty()
     }
 
     /// Iterates from the oldest to the newest.

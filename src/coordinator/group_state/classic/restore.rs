@@ -11,7 +11,7 @@ use crate::types::Timestamp;
 
 /// Rebuilds a group from its record: `Stable` if it has members, else `Empty`. Each member supports
 /// only the group's selected protocol.
-pub(crate) fn restored(
+pub(crate) fn restore_group(
     id: &GroupId,
     value: &ClassicGroupValue,
     footprint: &Footprint,
@@ -27,18 +27,18 @@ pub(crate) fn restored(
     let protocol = group.protocol.clone().unwrap_or_else(|| Arc::from(""));
     for member in &value.members {
         if !group.has_member(member.member_id.as_str()) {
-            let restored = restored_member(member, &protocol);
-            group.add(member.member_id.clone(), &protocol_type, restored);
+            let restore_group = restore_member(member, &protocol);
+            group.add(member.member_id.clone(), &protocol_type, restore_group);
         }
     }
     let is_empty = value.members.is_empty();
     let state = if is_empty { State::Empty } else { State::Stable };
-    group.enter(state, value.current_state_timestamp);
+    group.transition_to(state, value.current_state_timestamp);
     group.topics = group.subscribed_topics();
     group
 }
 
-fn restored_member(value: &ClassicGroupMember, protocol: &Arc<str>) -> Member {
+fn restore_member(value: &ClassicGroupMember, protocol: &Arc<str>) -> Member {
     let client =
         Client { id: value.client_id.as_str().into(), host: value.client_host.as_str().into() };
     let protocols = Protocols::new([(Arc::clone(protocol), value.subscription.clone())]);

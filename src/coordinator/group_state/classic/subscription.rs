@@ -14,34 +14,34 @@ use bytes::Buf;
 /// The bytes are not a valid consumer subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("malformed consumer subscription")]
-pub(crate) struct Foreign;
+pub(crate) struct MalformedSubscription;
 
 /// Adds the topics of one member's subscription to `topics`.
 pub(crate) fn read_topics(
     mut bytes: &[u8],
     topics: &mut BTreeSet<Box<str>>,
-) -> Result<(), Foreign> {
-    bytes.try_get_i16().map_err(|_| Foreign)?;
-    let count = bytes.try_get_i32().map_err(|_| Foreign)?;
+) -> Result<(), MalformedSubscription> {
+    bytes.try_get_i16().map_err(|_| MalformedSubscription)?;
+    let count = bytes.try_get_i32().map_err(|_| MalformedSubscription)?;
     if count < 0 {
-        return Err(Foreign);
+        return Err(MalformedSubscription);
     }
     for _ in 0..count {
         topics.insert(read_name(&mut bytes)?.into());
     }
-    let user_data = bytes.try_get_i32().map_err(|_| Foreign)?;
+    let user_data = bytes.try_get_i32().map_err(|_| MalformedSubscription)?;
     match usize::try_from(user_data) {
-        Ok(length) if length > bytes.len() => Err(Foreign),
+        Ok(length) if length > bytes.len() => Err(MalformedSubscription),
         Ok(_) | Err(_) => Ok(()),
     }
 }
 
-fn read_name<'a>(bytes: &mut &'a [u8]) -> Result<&'a str, Foreign> {
-    let length = bytes.try_get_i16().map_err(|_| Foreign)?;
-    let length = usize::try_from(length).map_err(|_| Foreign)?;
-    let (name, rest) = bytes.split_at_checked(length).ok_or(Foreign)?;
+fn read_name<'a>(bytes: &mut &'a [u8]) -> Result<&'a str, MalformedSubscription> {
+    let length = bytes.try_get_i16().map_err(|_| MalformedSubscription)?;
+    let length = usize::try_from(length).map_err(|_| MalformedSubscription)?;
+    let (name, rest) = bytes.split_at_checked(length).ok_or(MalformedSubscription)?;
     *bytes = rest;
-    std::str::from_utf8(name).map_err(|_| Foreign)
+    std::str::from_utf8(name).map_err(|_| MalformedSubscription)
 }
 
 #[cfg(test)]
@@ -52,24 +52,24 @@ mod tests {
     /// partitions, generation and rack).
     const JAVA: &[u8] = b"\x00\x03\x00\x00\x00\x01\x00\x07offsets\xff\xff\xff\xff\x00\x00\x00\x00\xff\xff\xff\xff\xff\xff";
 
-    fn topics(bytes: &[u8]) -> Result<Vec<String>, Foreign> {
+    fn topics(bytes: &[u8]) -> Result<Vec<String>, MalformedSubscription> {
         let mut topics = BTreeSet::new();
         read_topics(bytes, &mut topics)?;
         Ok(topics.iter().map(|topic| topic.to_string()).collect())
     }
 
     #[test]
-    fn topics_of_a_consumer_are_read_whatever_its_version() {
+    fn topics_are_parsed_from_any_subscription_version() {
         assert_eq!(topics(JAVA), Ok(vec!["offsets".to_owned()]));
         assert_eq!(topics(b"\x7f\xff\x00\x00\x00\x00\x00\x00\x00\x00future"), Ok(Vec::new()));
     }
 
     #[test]
-    fn every_cut_and_every_wrong_length_is_foreign() {
+    fn truncated_input_and_invalid_lengths_are_malformed() {
         let version_0 = &JAVA[..19];
         assert!(topics(version_0).is_ok());
         for end in 0..version_0.len() {
-            assert_eq!(topics(&version_0[..end]), Err(Foreign), "truncated at {end}");
+            assert_eq!(topics(&version_0[..end]), Err(MalformedSubscription), "truncated at {end}");
         }
         for bytes in [
             &b"\x00\x00\xff\xff\xff\xff\xff\xff\xff\xff"[..],
@@ -79,7 +79,7 @@ mod tests {
             b"\x00\x00\x00\x00\x00\x00\x00\x00\x00\x05abcd",
             b"{\"not\":\"a consumer\"}",
         ] {
-            assert_eq!(topics(bytes), Err(Foreign), "{bytes:?}");
+            assert_eq!(topics(bytes), Err(MalformedSubscription), "{bytes:?}");
         }
     }
 }

@@ -8,8 +8,8 @@ use std::mem::size_of;
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, JoinGroupRequest};
 
 use super::group::ConsumerGroup;
-use super::member::{Current, JOIN_EPOCH, Member};
-use super::partitions::{Held, TopicIdPartition};
+use super::member::{CurrentAssignment, JOIN_EPOCH, Member};
+use super::partitions::{AssignedPartition, TopicIdPartition};
 use crate::coordinator::MemberId;
 use crate::coordinator::records::{ConsumerMemberValue, RegularExpressionValue};
 use crate::types::TopicName;
@@ -21,7 +21,7 @@ const MEMBER_BYTES: usize = 800;
 /// One subscribed topic of a member. The name itself is shared.
 const TOPIC_BYTES: usize = size_of::<TopicName>() + 8;
 /// One assigned partition and its entry in the owner map.
-const HELD_BYTES: usize = size_of::<Held>() + 48;
+const ASSIGNED_PARTITION_BYTES: usize = size_of::<AssignedPartition>() + 48;
 /// One resolved regular expression.
 const RESOLVED_BYTES: usize = 200;
 
@@ -43,11 +43,13 @@ pub(crate) fn subscription_bytes(value: &ConsumerMemberValue) -> usize {
         + text(&value.subscribed_topic_regex)
         + text(&value.server_assignor)
         + value.subscribed_topic_names.len() * TOPIC_BYTES
-        + protocols.map(|(name, said)| size_of_val(name) + name.len() + said.len()).sum::<usize>()
+        + protocols
+            .map(|(name, metadata)| size_of_val(name) + name.len() + metadata.len())
+            .sum::<usize>()
 }
 
-pub(crate) fn current_bytes(current: &Current) -> usize {
-    (current.assigned.len() + current.pending_revocation.len()) * HELD_BYTES
+pub(crate) fn current_bytes(current: &CurrentAssignment) -> usize {
+    (current.assigned.len() + current.pending_revocation.len()) * ASSIGNED_PARTITION_BYTES
 }
 
 pub(crate) fn target_bytes(target: &[TopicIdPartition]) -> usize {
@@ -67,7 +69,7 @@ pub(crate) fn heartbeat_grows(
     let known = group.and_then(|group| {
         let instance = request.instance_id.as_deref();
         let instance = instance.and_then(|instance| group.static_member(instance));
-        instance.or_else(|| group.named(&request.member_id))
+        instance.or_else(|| group.member_with_id(&request.member_id))
     });
     let Some((_, member)) = known else { return request.member_epoch == JOIN_EPOCH };
     let names = request.subscribed_topic_names.iter().flatten();
@@ -80,10 +82,10 @@ pub(crate) fn heartbeat_grows(
 pub(crate) fn join_grows(group: &ConsumerGroup, request: &JoinGroupRequest) -> bool {
     let instance = request.group_instance_id.as_deref();
     let instance = instance.and_then(|instance| group.static_member(instance));
-    let Some((_, member)) = instance.or_else(|| group.named(&request.member_id)) else {
+    let Some((_, member)) = instance.or_else(|| group.member_with_id(&request.member_id)) else {
         return true;
     };
-    let said =
+    let metadata_sizes =
         request.protocols.iter().map(|protocol| protocol.name.len() + protocol.metadata.len());
-    said.sum::<usize>() > subscription_bytes(&member.subscription) + GROWTH_BYTES_MAX
+    metadata_sizes.sum::<usize>() > subscription_bytes(&member.subscription) + GROWTH_BYTES_MAX
 }

@@ -8,8 +8,8 @@
 use std::collections::{BTreeMap, HashMap};
 
 use super::footprint;
-use super::member::{Current, Member, Named};
-use super::partitions::{Owners, Target, TopicIdPartition};
+use super::member::{CurrentAssignment, Member, MemberWithId};
+use super::partitions::{PartitionOwners, Target, TopicIdPartition};
 use crate::coordinator::packed::{Packer, Unpacker};
 use crate::coordinator::records::{ConsumerMemberValue, RegularExpressionValue};
 use crate::coordinator::{InstanceId, MemberId};
@@ -27,10 +27,10 @@ pub struct ConsumerGroup {
     pub(crate) has_partitions_record: bool,
     pub(crate) target: TargetAssignment,
     /// The topics that each regular expression resolved to.
-    pub(crate) resolved: BTreeMap<String, RegularExpressionValue>,
+    pub(crate) resolved_patterns: BTreeMap<String, RegularExpressionValue>,
     members: BTreeMap<MemberId, Member>,
     static_members: HashMap<InstanceId, MemberId>,
-    owners: Owners,
+    owners: PartitionOwners,
     /// The subscription counts of each topic.
     topics: HashMap<TopicName, Subscribers>,
     /// The number of members that subscribe to each regular expression.
@@ -50,7 +50,7 @@ pub(crate) struct TargetAssignment {
     /// The group epoch that it was computed for; -1 while the group is being deleted.
     pub(crate) epoch: i32,
     /// When it was computed; 0 or less if unknown.
-    pub(crate) made_at: Timestamp,
+    pub(crate) timestamp: Timestamp,
     pub(crate) members: HashMap<MemberId, Target>,
 }
 
@@ -63,13 +63,13 @@ pub(crate) struct Subscribers {
 
 /// The soft state of a consumer group.
 #[derive(Debug)]
-pub struct ConsumerSessions {
+pub struct ConsumerSoftState {
     /// True if subscribed topics may have changed, so the next heartbeat must recompute the
     /// metadata hash.
     pub(crate) refresh_metadata: bool,
 }
 
-impl Default for ConsumerSessions {
+impl Default for ConsumerSoftState {
     /// Topics may have changed before the shard was loaded.
     fn default() -> Self {
         Self { refresh_metadata: true }
@@ -79,14 +79,16 @@ impl Default for ConsumerSessions {
 impl ConsumerGroup {
     /// Creates a group. The group epoch and assignment epoch start at 1, so the first member gets
     /// epoch 2 (Kafka's `ModernGroup` since 4.3).
-    pub(crate) fn fresh() -> Self {
+    pub(crate) fn new() -> Self {
         let target = TargetAssignment { epoch: 1, ..TargetAssignment::default() };
         Self { epoch: 1, target, ..Self::default() }
     }
 
     /// True if the group has no members, targets or resolved expressions, so that it can be packed.
     pub(crate) fn is_idle(&self) -> bool {
-        self.members.is_empty() && self.target.members.is_empty() && self.resolved.is_empty()
+        self.members.is_empty()
+            && self.target.members.is_empty()
+            && self.resolved_patterns.is_empty()
     }
 
     /// Packs the group, which must be [idle](Self::is_idle).
@@ -95,7 +97,7 @@ impl ConsumerGroup {
         packer.int(self.metadata_hash);
         packer.count(usize::from(self.has_partitions_record));
         packer.int(self.target.epoch);
-        packer.int(self.target.made_at.get());
+        packer.int(self.target.timestamp.get());
     }
 
     pub(crate) fn unpack(fields: &mut Unpacker<'_>) -> Self {
@@ -105,7 +107,7 @@ impl ConsumerGroup {
             has_partitions_record: fields.count() == 1,
             target: TargetAssignment {
                 epoch: fields.int(),
-                made_at: Timestamp::new(fields.int()),
+                timestamp: Timestamp::new(fields.int()),
                 members: HashMap::new(),
             },
             ..Self::default()
@@ -118,7 +120,7 @@ impl ConsumerGroup {
     }
 
     /// Iterates over the members, sorted by id.
-    pub(crate) fn members(&self) -> impl ExactSizeIterator<Item = Named<'_>> {
+    pub(crate) fn members(&self) -> impl ExactSizeIterator<Item = MemberWithId<'_>> {
         self.members.iter()
     }
 
@@ -127,19 +129,19 @@ impl ConsumerGroup {
     }
 
     /// Returns a member together with its stored id.
-    pub(crate) fn named(&self, id: &str) -> Option<Named<'_>> {
+    pub(crate) fn member_with_id(&self, id: &str) -> Option<MemberWithId<'_>> {
         self.members.get_key_value(id)
     }
 
-    pub(crate) fn static_member(&self, instance: &str) -> Option<Named<'_>> {
-        self.named(self.static_members.get(instance)?.as_str())
+    pub(crate) fn static_member(&self, instance: &str) -> Option<MemberWithId<'_>> {
+        self.member_with_id(self.static_members.get(instance)?.as_str())
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
 
-    pub(crate) fn owners(&self) -> &Owners {
+    pub(crate) fn owners(&self) -> &PartitionOwners {
         &self.owners
     }
 
@@ -166,7 +168,7 @@ impl ConsumerGroup {
         &'a self,
         member: &'a Member,
     ) -> impl Iterator<Item = &'a TopicName> + 'a {
-        let resolved = member.pattern().and_then(|pattern| self.resolved.get(pattern));
+        let resolved = member.pattern().and_then(|pattern| self.resolved_patterns.get(pattern));
         let matched = resolved.into_iter().flat_map(|resolved| &resolved.topics);
         let named = member.topics();
         named.iter().chain(matched.filter(move |topic| named.binary_search(topic).is_err()))
@@ -174,9 +176,9 @@ impl ConsumerGroup {
 
     /// The assignor that most members request, with ties broken by the order of `supported`. `None`
     /// if no member requests one.
-    pub(crate) fn preferred_assignor<'a>(&self, known: &'a [String]) -> Option<&'a str> {
+    pub(crate) fn preferred_assignor<'a>(&self, supported: &'a [String]) -> Option<&'a str> {
         let votes = |name: &&String| self.assignors.get(*name).copied().unwrap_or(0);
-        let first_of_most = known.iter().rev().max_by_key(votes)?;
+        let first_of_most = supported.iter().rev().max_by_key(votes)?;
         (votes(&first_of_most) > 0).then_some(first_of_most.as_str())
     }
 
@@ -199,7 +201,7 @@ impl ConsumerGroup {
     }
 
     /// The number of classic members that support `protocol`.
-    pub(crate) fn classic_speakers(&self, protocol: &str) -> usize {
+    pub(crate) fn classic_protocol_supporters(&self, protocol: &str) -> usize {
         self.classic_protocols.get(protocol).copied().unwrap_or(0)
     }
 
@@ -230,17 +232,17 @@ impl ConsumerGroup {
         id: &MemberId,
         mut subscription: ConsumerMemberValue,
     ) {
-        self.share_names(&mut subscription);
+        self.intern_topic_names(&mut subscription);
         self.ensure_member(id);
         let Some(member) = self.members.get_mut(id) else { return };
         let old = std::mem::replace(&mut member.subscription, subscription.clone());
         self.bytes += footprint::subscription_bytes(&subscription);
         self.bytes -= footprint::subscription_bytes(&old);
-        self.uncount(id, &old);
-        self.count(id, &subscription);
+        self.unindex_subscription(id, &old);
+        self.index_subscription(id, &subscription);
     }
 
-    pub(crate) fn set_current(&mut self, id: &MemberId, current: Current) {
+    pub(crate) fn set_current(&mut self, id: &MemberId, current: CurrentAssignment) {
         self.ensure_member(id);
         let Some(member) = self.members.get_mut(id) else { return };
         self.bytes += footprint::current_bytes(&current);
@@ -275,11 +277,11 @@ impl ConsumerGroup {
         self.bytes -= footprint::member_bytes(id, &member);
         self.owners.remove(&member.current.assigned);
         self.owners.remove(&member.current.pending_revocation);
-        self.uncount(id, &member.subscription);
+        self.unindex_subscription(id, &member.subscription);
     }
 
     pub(crate) fn set_resolved(&mut self, pattern: &str, resolved: Option<RegularExpressionValue>) {
-        if let Some(old) = self.resolved.remove(pattern) {
+        if let Some(old) = self.resolved_patterns.remove(pattern) {
             for topic in &old.topics {
                 self.unsubscribe(topic, Subscribers { by_name: 0, by_pattern: 1 });
             }
@@ -292,13 +294,13 @@ impl ConsumerGroup {
                 self.topics.entry(topic.clone()).or_default().by_pattern += 1;
             }
             self.bytes += footprint::resolved_bytes(pattern, &resolved);
-            self.resolved.insert(pattern.to_owned(), resolved);
+            self.resolved_patterns.insert(pattern.to_owned(), resolved);
         }
     }
 
     /// Sorts the subscribed topic names and interns them, so that members share one allocation per
     /// name.
-    fn share_names(&self, subscription: &mut ConsumerMemberValue) {
+    fn intern_topic_names(&self, subscription: &mut ConsumerMemberValue) {
         subscription.subscribed_topic_names.sort_unstable();
         subscription.subscribed_topic_names.dedup();
         for name in &mut subscription.subscribed_topic_names {
@@ -308,7 +310,7 @@ impl ConsumerGroup {
         }
     }
 
-    fn count(&mut self, id: &MemberId, subscription: &ConsumerMemberValue) {
+    fn index_subscription(&mut self, id: &MemberId, subscription: &ConsumerMemberValue) {
         for topic in &subscription.subscribed_topic_names {
             self.topics.entry(topic.clone()).or_default().by_name += 1;
         }
@@ -329,7 +331,7 @@ impl ConsumerGroup {
         }
     }
 
-    fn uncount(&mut self, id: &MemberId, subscription: &ConsumerMemberValue) {
+    fn unindex_subscription(&mut self, id: &MemberId, subscription: &ConsumerMemberValue) {
         for topic in &subscription.subscribed_topic_names {
             self.unsubscribe(topic, Subscribers { by_name: 1, by_pattern: 0 });
         }
@@ -339,10 +341,10 @@ impl ConsumerGroup {
             self.static_members.remove(instance);
         }
         if let Some(pattern) = super::member::pattern(subscription) {
-            discount(&mut self.patterns, pattern);
+            decrement(&mut self.patterns, pattern);
         }
         if let Some(assignor) = &subscription.server_assignor {
-            discount(&mut self.assignors, assignor);
+            decrement(&mut self.assignors, assignor);
         }
         if let Some(classic) = &subscription.classic {
             self.classic_members -= 1;
@@ -365,7 +367,7 @@ impl ConsumerGroup {
     }
 }
 
-fn discount(counts: &mut BTreeMap<String, usize>, name: &str) {
+fn decrement(counts: &mut BTreeMap<String, usize>, name: &str) {
     if let Some(count) = counts.get_mut(name) {
         *count -= 1;
         if *count == 0 {

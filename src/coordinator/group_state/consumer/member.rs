@@ -1,6 +1,6 @@
 //! The persisted state of a consumer group member (Kafka's `ConsumerGroupMember`).
 
-use super::partitions::{self, Holding, TopicIdPartition};
+use super::partitions::{self, AssignedPartitions, TopicIdPartition};
 use crate::coordinator::records::{ConsumerMemberValue, CurrentAssignmentValue};
 use crate::coordinator::{InstanceId, MemberId};
 use crate::types::TopicName;
@@ -48,29 +48,29 @@ impl MemberState {
 
 /// The current assignment of a member (record type 8).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Current {
+pub(crate) struct CurrentAssignment {
     pub(crate) epoch: i32,
     /// A request with this epoch may be a retry after a lost response.
     pub(crate) previous_epoch: i32,
     pub(crate) state: MemberState,
-    pub(crate) assigned: Holding,
-    pub(crate) pending_revocation: Holding,
+    pub(crate) assigned: AssignedPartitions,
+    pub(crate) pending_revocation: AssignedPartitions,
 }
 
-impl Default for Current {
+impl Default for CurrentAssignment {
     /// The state of a new member.
     fn default() -> Self {
         Self {
             epoch: JOIN_EPOCH,
             previous_epoch: -1,
             state: MemberState::Stable,
-            assigned: Holding::new(),
-            pending_revocation: Holding::new(),
+            assigned: AssignedPartitions::new(),
+            pending_revocation: AssignedPartitions::new(),
         }
     }
 }
 
-impl Current {
+impl CurrentAssignment {
     /// The state of a member that is about to be removed and owns no partitions.
     pub(crate) fn leaving() -> Self {
         Self { epoch: LEAVE_EPOCH, previous_epoch: LEAVE_EPOCH, ..Self::default() }
@@ -82,8 +82,8 @@ impl Current {
             epoch,
             previous_epoch: value.previous_member_epoch,
             state: MemberState::from_record(value.state),
-            assigned: partitions::holding_from_record(&value.assigned_partitions, epoch),
-            pending_revocation: partitions::holding_from_record(
+            assigned: partitions::assigned_from_record(&value.assigned_partitions, epoch),
+            pending_revocation: partitions::assigned_from_record(
                 &value.partitions_pending_revocation,
                 epoch,
             ),
@@ -95,8 +95,8 @@ impl Current {
             member_epoch: self.epoch,
             previous_member_epoch: self.previous_epoch,
             state: self.state.to_record(),
-            assigned_partitions: partitions::holding_to_record(&self.assigned),
-            partitions_pending_revocation: partitions::holding_to_record(&self.pending_revocation),
+            assigned_partitions: partitions::assigned_to_record(&self.assigned),
+            partitions_pending_revocation: partitions::assigned_to_record(&self.pending_revocation),
         }
     }
 
@@ -107,13 +107,14 @@ impl Current {
 
     /// The epoch in which the partition was assigned to the member, even if it is pending
     /// revocation.
-    pub(crate) fn held_since(&self, at: TopicIdPartition) -> Option<i32> {
+    pub(crate) fn assignment_epoch(&self, at: TopicIdPartition) -> Option<i32> {
         let held = partitions::find(&self.assigned, at);
-        held.or_else(|| partitions::find(&self.pending_revocation, at)).map(|held| held.since_epoch)
+        held.or_else(|| partitions::find(&self.pending_revocation, at))
+            .map(|held| held.assignment_epoch)
     }
 
     /// Moves to `epoch`. As in Kafka, the previous epoch is updated even if the two are equal.
-    pub(crate) fn enter(&mut self, epoch: i32) {
+    pub(crate) fn advance_epoch(&mut self, epoch: i32) {
         self.previous_epoch = self.epoch;
         self.epoch = epoch;
     }
@@ -122,13 +123,13 @@ impl Current {
 #[derive(Clone, Debug)]
 pub(crate) struct Member {
     pub(crate) subscription: ConsumerMemberValue,
-    pub(crate) current: Current,
+    pub(crate) current: CurrentAssignment,
 }
 
 impl Member {
     /// Creates a member without a subscription or assignment.
     pub(crate) fn new() -> Self {
-        Self { subscription: new_subscription(), current: Current::default() }
+        Self { subscription: empty_subscription(), current: CurrentAssignment::default() }
     }
 
     pub(crate) fn instance(&self) -> Option<&InstanceId> {
@@ -146,7 +147,7 @@ impl Member {
     }
 
     /// True for a static member that has left temporarily and may be replaced.
-    pub(crate) fn is_away(&self) -> bool {
+    pub(crate) fn has_left_temporarily(&self) -> bool {
         self.current.epoch == STATIC_LEAVE_EPOCH
     }
 
@@ -162,7 +163,7 @@ pub(crate) fn pattern(subscription: &ConsumerMemberValue) -> Option<&str> {
 }
 
 /// The metadata of a member before its first request.
-pub(crate) fn new_subscription() -> ConsumerMemberValue {
+pub(crate) fn empty_subscription() -> ConsumerMemberValue {
     ConsumerMemberValue {
         instance_id: None,
         rack_id: None,
@@ -177,4 +178,4 @@ pub(crate) fn new_subscription() -> ConsumerMemberValue {
 }
 
 /// A member together with its id.
-pub(crate) type Named<'a> = (&'a MemberId, &'a Member);
+pub(crate) type MemberWithId<'a> = (&'a MemberId, &'a Member);

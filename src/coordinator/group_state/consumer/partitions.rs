@@ -19,18 +19,18 @@ pub(crate) struct TopicIdPartition {
 
 /// A partition in a member's current assignment. 24 bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Held {
-    pub(crate) at: TopicIdPartition,
+pub(crate) struct AssignedPartition {
+    pub(crate) id: TopicIdPartition,
     /// The member epoch in which it was assigned. Commits with an older epoch are rejected
     /// (KIP-1251).
-    pub(crate) since_epoch: i32,
+    pub(crate) assignment_epoch: i32,
 }
 
 /// A member's target assignment: sorted, without duplicates.
 pub(crate) type Target = Vec<TopicIdPartition>;
 
 /// A member's assigned partitions: sorted, without duplicates.
-pub(crate) type Holding = Vec<Held>;
+pub(crate) type AssignedPartitions = Vec<AssignedPartition>;
 
 impl TopicIdPartition {
     pub(crate) fn new(topic: TopicId, partition: i32) -> Self {
@@ -38,18 +38,21 @@ impl TopicIdPartition {
     }
 }
 
-pub(crate) fn holds(holding: &[Held], at: TopicIdPartition) -> bool {
-    find(holding, at).is_some()
+pub(crate) fn contains(assigned: &[AssignedPartition], at: TopicIdPartition) -> bool {
+    find(assigned, at).is_some()
 }
 
-pub(crate) fn find(holding: &[Held], at: TopicIdPartition) -> Option<&Held> {
-    let index = holding.binary_search_by(|held| held.at.cmp(&at)).ok()?;
-    holding.get(index)
+pub(crate) fn find(
+    assigned: &[AssignedPartition],
+    at: TopicIdPartition,
+) -> Option<&AssignedPartition> {
+    let index = assigned.binary_search_by(|entry| entry.id.cmp(&at)).ok()?;
+    assigned.get(index)
 }
 
 /// The distinct topics of an assignment.
-pub(crate) fn topics(holding: &[Held]) -> impl Iterator<Item = TopicId> + '_ {
-    holding.chunk_by(|a, b| a.at.topic == b.at.topic).map(|chunk| chunk[0].at.topic)
+pub(crate) fn topics(assigned: &[AssignedPartition]) -> impl Iterator<Item = TopicId> + '_ {
+    assigned.chunk_by(|a, b| a.id.topic == b.id.topic).map(|chunk| chunk[0].id.topic)
 }
 
 pub(crate) fn target_from_record(topics: &[AssignedTopic]) -> Target {
@@ -75,33 +78,35 @@ pub(crate) fn target_to_record(target: &[TopicIdPartition]) -> Vec<AssignedTopic
 }
 
 /// Partitions without an assignment epoch in the record get the member's `epoch`.
-pub(crate) fn holding_from_record(topics: &[AssignedTopic], epoch: i32) -> Holding {
-    let mut holding = Holding::new();
+pub(crate) fn assigned_from_record(topics: &[AssignedTopic], epoch: i32) -> AssignedPartitions {
+    let mut assigned = AssignedPartitions::new();
     for topic in topics {
         let has_epochs = topic.assignment_epochs.len() == topic.partitions.len();
         for (index, partition) in topic.partitions.iter().enumerate() {
             let at = TopicIdPartition { topic: topic.topic_id, partition: *partition };
-            let since_epoch =
+            let assignment_epoch =
                 if has_epochs { topic.assignment_epochs[index] } else { epoch.max(0) };
-            holding.push(Held { at, since_epoch });
+            assigned.push(AssignedPartition { id: at, assignment_epoch });
         }
     }
-    holding.sort_unstable();
-    holding.dedup_by(|a, b| a.at == b.at);
-    holding
+    assigned.sort_unstable();
+    assigned.dedup_by(|a, b| a.id == b.id);
+    assigned
 }
 
-pub(crate) fn holding_to_record(holding: &[Held]) -> Vec<AssignedTopic> {
-    let topic = |chunk: &[Held]| AssignedTopic {
-        topic_id: chunk[0].at.topic,
-        partitions: chunk.iter().map(|held| held.at.partition).collect(),
-        assignment_epochs: chunk.iter().map(|held| held.since_epoch).collect(),
+pub(crate) fn assigned_to_record(assigned: &[AssignedPartition]) -> Vec<AssignedTopic> {
+    let topic = |chunk: &[AssignedPartition]| AssignedTopic {
+        topic_id: chunk[0].id.topic,
+        partitions: chunk.iter().map(|entry| entry.id.partition).collect(),
+        assignment_epochs: chunk.iter().map(|entry| entry.assignment_epoch).collect(),
     };
-    holding.chunk_by(|a, b| a.at.topic == b.at.topic).map(topic).collect()
+    assigned.chunk_by(|a, b| a.id.topic == b.id.topic).map(topic).collect()
 }
 
 /// The partitions that a heartbeat reports as owned. The request size bounds their number.
-pub(crate) fn reported(topics: &[ReportedTopic]) -> impl Iterator<Item = TopicIdPartition> + '_ {
+pub(crate) fn owned_partitions(
+    topics: &[ReportedTopic],
+) -> impl Iterator<Item = TopicIdPartition> + '_ {
     topics.iter().flat_map(|topic| {
         let id = TopicId::from_bytes(topic.topic_id.into_bytes());
         topic.partitions.iter().map(move |partition| TopicIdPartition::new(id, *partition))
@@ -112,25 +117,25 @@ pub(crate) fn reported(topics: &[ReportedTopic]) -> impl Iterator<Item = TopicId
 ///
 /// A count exceeds one only during replay, when compaction has removed intermediate records.
 #[derive(Debug, Default)]
-pub(crate) struct Owners(HashMap<TopicIdPartition, u32>);
+pub(crate) struct PartitionOwners(HashMap<TopicIdPartition, u32>);
 
-impl Owners {
-    pub(crate) fn is_held(&self, at: TopicIdPartition) -> bool {
+impl PartitionOwners {
+    pub(crate) fn is_owned(&self, at: TopicIdPartition) -> bool {
         self.0.contains_key(&at)
     }
 
-    pub(crate) fn add(&mut self, holding: &[Held]) {
-        for held in holding {
-            *self.0.entry(held.at).or_default() += 1;
+    pub(crate) fn add(&mut self, assigned: &[AssignedPartition]) {
+        for entry in assigned {
+            *self.0.entry(entry.id).or_default() += 1;
         }
     }
 
-    pub(crate) fn remove(&mut self, holding: &[Held]) {
-        for held in holding {
-            if let Some(count) = self.0.get_mut(&held.at) {
+    pub(crate) fn remove(&mut self, assigned: &[AssignedPartition]) {
+        for entry in assigned {
+            if let Some(count) = self.0.get_mut(&entry.id) {
                 *count -= 1;
                 if *count == 0 {
-                    self.0.remove(&held.at);
+                    self.0.remove(&entry.id);
                 }
             }
         }

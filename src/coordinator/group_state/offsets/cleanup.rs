@@ -24,14 +24,19 @@ pub struct Deletions {
 
 impl Deletions {
     /// True on the first call, and whenever a topic was deleted since the previous call.
-    pub(crate) fn take_notice(&mut self, image: &Image) -> bool {
+    pub(crate) fn needs_topic_check(&mut self, image: &Image) -> bool {
         let last_removed = image.removed_topics.back().copied();
         let was_checked = std::mem::replace(&mut self.has_checked, true);
         std::mem::replace(&mut self.last_removed, last_removed) != last_removed || !was_checked
     }
 
     /// The id of the topic that an offset with the recorded id `id` belongs to.
-    pub(crate) fn identify(&mut self, topic: &TopicName, id: TopicId, current: TopicId) -> TopicId {
+    pub(crate) fn resolve_topic_id(
+        &mut self,
+        topic: &TopicName,
+        id: TopicId,
+        current: TopicId,
+    ) -> TopicId {
         if id.is_zero() { *self.assumed_ids.entry(topic.clone()).or_insert(current) } else { id }
     }
 

@@ -11,7 +11,7 @@ use std::sync::OnceLock;
 use super::packing::{TopicKey, TopicTable};
 use super::pending::PendingOffsets;
 use crate::coordinator::GroupId;
-use crate::coordinator::machine::Outcome;
+use crate::coordinator::machine::TransactionResult;
 use crate::coordinator::packed::{PackedMap, ScanCursor};
 use crate::coordinator::records::{GroupRecord, OffsetCommitValue};
 use crate::types::{
@@ -128,8 +128,9 @@ impl CommittedOffsets {
     }
 
     /// Applies a transaction marker: commits or discards the producer's pending offsets.
-    pub(crate) fn apply_ended(&mut self, producer: ProducerId, outcome: Outcome) {
-        for (group, topic, partition, value) in self.pending.end(producer, outcome) {
+    pub(crate) fn apply_ended(&mut self, producer: ProducerId, outcome: TransactionResult) {
+        for (group, topic, partition, value) in self.pending.complete_transaction(producer, outcome)
+        {
             self.put(&group, &topic, partition, &value);
         }
     }
@@ -252,22 +253,22 @@ impl CommittedOffsets {
             commit_timestamp,
             expire_timestamp,
         };
-        self.change(group, |offsets, topics| {
-            offsets.remove_but(topic, partition, Some(id), topics);
+        self.update(group, |offsets, topics| {
+            offsets.remove_except(topic, partition, Some(id), topics);
             offsets.put(&committed, || topics.acquire(topic, id));
         });
     }
 
     fn remove(&mut self, group: &GroupId, topic: &TopicName, partition: PartitionIndex) {
         if self.has_committed(group.as_str()) {
-            self.change(group, |offsets, topics| {
-                offsets.remove_but(topic, partition, None, topics)
+            self.update(group, |offsets, topics| {
+                offsets.remove_except(topic, partition, None, topics)
             });
         }
     }
 
     /// Modifies the offsets of a group. The group's entry exists only while it has offsets.
-    fn change(&mut self, group: &GroupId, change: impl FnOnce(&mut GroupOffsets, &mut TopicTable)) {
+    fn update(&mut self, group: &GroupId, change: impl FnOnce(&mut GroupOffsets, &mut TopicTable)) {
         if self.last_written.as_ref() != Some(group) {
             self.pack_last_written();
             self.unpack(group);
@@ -315,19 +316,21 @@ impl CommittedOffsets {
 
 impl GroupOffsets {
     fn iter(&self) -> impl Iterator<Item = CommittedOffset<'_>> {
-        self.topics.iter().flat_map(|topic| topic.partitions.iter().map(|at| at.with(topic)))
+        self.topics
+            .iter()
+            .flat_map(|topic| topic.partitions.iter().map(|at| at.to_committed(topic)))
     }
 
     fn find(&self, topic: &TopicName, id: TopicId) -> Result<usize, usize> {
-        self.topics.binary_search_by(|known| (&known.topic, known.id).cmp(&(topic, id)))
+        self.topics.binary_search_by(|entry| (&entry.topic, entry.id).cmp(&(topic, id)))
     }
 
     fn get(&self, topic: &str, partition: PartitionIndex) -> Option<CommittedOffset<'_>> {
-        let from = self.topics.partition_point(|known| known.topic.as_str() < topic);
-        let named = self.topics[from..].iter().take_while(|known| known.topic.as_str() == topic);
-        named.into_iter().find_map(|known| {
-            let at = known.find(partition).ok()?;
-            Some(known.partitions[at].with(known))
+        let from = self.topics.partition_point(|entry| entry.topic.as_str() < topic);
+        let named = self.topics[from..].iter().take_while(|entry| entry.topic.as_str() == topic);
+        named.into_iter().find_map(|entry| {
+            let at = entry.find(partition).ok()?;
+            Some(entry.partitions[at].to_committed(entry))
         })
     }
 
@@ -349,18 +352,18 @@ impl GroupOffsets {
     }
 
     /// Removes the offset of a partition under every topic id except `kept`.
-    fn remove_but(
+    fn remove_except(
         &mut self,
         topic: &TopicName,
         partition: PartitionIndex,
         kept: Option<TopicId>,
         uses: &mut TopicTable,
     ) {
-        let mut at = self.topics.partition_point(|known| known.topic < *topic);
-        while let Some(known) = self.topics.get_mut(at).filter(|known| known.topic == *topic) {
-            let removed = if kept == Some(known.id) { None } else { known.remove(partition) };
+        let mut at = self.topics.partition_point(|entry| entry.topic < *topic);
+        while let Some(entry) = self.topics.get_mut(at).filter(|entry| entry.topic == *topic) {
+            let removed = if kept == Some(entry.id) { None } else { entry.remove(partition) };
             self.bytes -= removed.as_ref().map_or(0, PartitionOffset::bytes);
-            if removed.is_some() && known.partitions.is_empty() {
+            if removed.is_some() && entry.partitions.is_empty() {
                 let TopicOffsets { topic, id, .. } = self.topics.remove(at);
                 self.bytes -= TOPIC_BYTES;
                 uses.release(&(topic, id));
@@ -373,7 +376,7 @@ impl GroupOffsets {
 
 impl TopicOffsets {
     fn find(&self, partition: PartitionIndex) -> Result<usize, usize> {
-        self.partitions.binary_search_by_key(&partition, |known| known.partition)
+        self.partitions.binary_search_by_key(&partition, |entry| entry.partition)
     }
 
     /// Returns the replaced offset.
@@ -416,7 +419,7 @@ impl PartitionOffset {
         OFFSET_BYTES + self.rare.as_ref().map_or(0, |rare| RARE_BYTES + rare.metadata.len())
     }
 
-    fn with<'a>(&'a self, topic: &'a TopicOffsets) -> CommittedOffset<'a> {
+    fn to_committed<'a>(&'a self, topic: &'a TopicOffsets) -> CommittedOffset<'a> {
         let rare = self.rare.as_deref();
         CommittedOffset {
             topic: &topic.topic,

@@ -19,14 +19,14 @@ pub(crate) type TopicKey = (TopicName, TopicId);
 /// The reference-counted topics for which the groups of a shard have offsets.
 #[derive(Debug, Default)]
 pub(crate) struct TopicTable {
-    uses: HashMap<TopicKey, Uses>,
+    uses: HashMap<TopicKey, TopicRefs>,
     slots: Vec<Option<TopicKey>>,
     free_slots: Vec<usize>,
     bytes: usize,
 }
 
 #[derive(Debug)]
-struct Uses {
+struct TopicRefs {
     groups: usize,
     slot: usize,
 }
@@ -43,7 +43,7 @@ impl TopicTable {
             });
             self.slots[slot] = Some((shared.clone(), id));
             self.bytes += TOPIC_BYTES + shared.as_str().len();
-            Uses { groups: 0, slot }
+            TopicRefs { groups: 0, slot }
         });
         uses.groups += 1;
         shared

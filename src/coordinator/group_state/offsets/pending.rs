@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 
 use crate::coordinator::GroupId;
-use crate::coordinator::machine::Outcome;
+use crate::coordinator::machine::TransactionResult;
 use crate::coordinator::records::OffsetCommitValue;
 use crate::types::{PartitionIndex, ProducerId, TopicId, TopicName};
 
@@ -36,7 +36,7 @@ struct PendingOffset {
 }
 
 /// An offset that became committed with its transaction.
-type Settled = (GroupId, TopicName, PartitionIndex, OffsetCommitValue);
+type CommittedEntry = (GroupId, TopicName, PartitionIndex, OffsetCommitValue);
 
 impl PendingOffsets {
     /// Adds an offset of an open transaction, replacing the producer's previous one for the
@@ -62,8 +62,8 @@ impl PendingOffsets {
         if let Some(at) = known {
             self.bytes -= offsets.remove(at).bytes();
         } else {
-            let place = (group, topic.clone(), partition);
-            self.open.entry(producer).or_default().push(place);
+            let key = (group, topic.clone(), partition);
+            self.open.entry(producer).or_default().push(key);
         }
         let offset = PendingOffset { producer, value: value.clone(), superseded: false };
         self.bytes += offset.bytes();
@@ -88,16 +88,20 @@ impl PendingOffsets {
     }
 
     /// Ends a transaction. Returns the offsets that are now committed.
-    pub(crate) fn end(&mut self, producer: ProducerId, outcome: Outcome) -> Vec<Settled> {
-        let places = self.open.remove(&producer).unwrap_or_default();
-        let mut settled = Vec::new();
-        for (group, topic, partition) in places {
+    pub(crate) fn complete_transaction(
+        &mut self,
+        producer: ProducerId,
+        outcome: TransactionResult,
+    ) -> Vec<CommittedEntry> {
+        let keys = self.open.remove(&producer).unwrap_or_default();
+        let mut committed = Vec::new();
+        for (group, topic, partition) in keys {
             let own = self.take(producer, &group, &topic, partition, outcome);
-            if let Some(own) = own.filter(|_| outcome == Outcome::Commit) {
-                settled.push((group, topic, partition, own));
+            if let Some(own) = own.filter(|_| outcome == TransactionResult::Commit) {
+                committed.push((group, topic, partition, own));
             }
         }
-        settled
+        committed
     }
 
     /// The estimated memory used.
@@ -164,13 +168,13 @@ impl PendingOffsets {
         group: &GroupId,
         topic: &TopicName,
         partition: PartitionIndex,
-        outcome: Outcome,
+        outcome: TransactionResult,
     ) -> Option<OffsetCommitValue> {
         let offsets = self.groups.get_mut(group)?.get_mut(topic)?.get_mut(&partition)?;
         let at = offsets.iter().position(|offset| offset.producer == producer)?;
         let own = offsets.remove(at);
         self.bytes -= own.bytes();
-        if outcome == Outcome::Commit {
+        if outcome == TransactionResult::Commit {
             offsets[..at].iter_mut().for_each(|older| older.superseded = true);
         }
         self.retain(group, topic, partition, |_| true);

@@ -15,7 +15,9 @@ use std::collections::HashMap;
 
 use crate::coordinator::group_state::MarkerError;
 use crate::coordinator::machine::LogProducer;
-use crate::types::{Marker, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionVersion};
+use crate::types::{
+    ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionMarker, TransactionVersion,
+};
 
 /// The highest producer epoch.
 const LAST_EPOCH: ProducerEpoch = ProducerEpoch::new(i16::MAX);
@@ -29,50 +31,51 @@ const NEW_PRODUCERS_PER_SWEEP: usize = 2_048;
 
 /// The producer state of a shard.
 #[derive(Debug, Default)]
-pub struct KnownProducers {
-    by_id: HashMap<ProducerId, KnownProducer>,
+pub struct ShardProducerState {
+    by_id: HashMap<ProducerId, ProducerEntry>,
     /// The number of producers after the last sweep or load.
     swept_len: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct KnownProducer {
+struct ProducerEntry {
     epoch: ProducerEpoch,
     /// -1 before the first marker.
     coordinator_epoch: i32,
     in_transaction: bool,
     /// True if the producer has written since the last sweep.
-    was_heard: bool,
+    recently_active: bool,
 }
 
-impl KnownProducer {
+impl ProducerEntry {
     /// The state of an unknown producer, which precedes every epoch.
     const UNKNOWN: Self = Self {
         epoch: ProducerEpoch::NONE,
         coordinator_epoch: -1,
         in_transaction: false,
-        was_heard: true,
+        recently_active: true,
     };
 }
 
 /// How the log would treat a transactional record from a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum ProducerStatus {
     /// It belongs to the producer's open transaction.
     InTransaction,
     /// It would start a transaction, which must be verified first.
-    Outside,
+    NoTransaction,
     /// It has a stale producer epoch.
     Fenced,
 }
 
-impl KnownProducers {
+impl ShardProducerState {
     /// Initializes the mirror from the log's producer state.
     pub fn restore(&mut self, producers: &[LogProducer]) {
         for known in producers {
             let LogProducer { producer, coordinator_epoch, in_transaction } = *known;
             let epoch = producer.epoch;
-            let known = KnownProducer { epoch, coordinator_epoch, in_transaction, was_heard: true };
+            let known =
+                ProducerEntry { epoch, coordinator_epoch, in_transaction, recently_active: true };
             self.by_id.insert(producer.id, known);
         }
         self.swept_len = self.by_id.len();
@@ -87,22 +90,22 @@ impl KnownProducers {
         self.by_id.is_empty()
     }
 
-    pub(crate) fn standing(&self, producer: ProducerIdAndEpoch) -> Standing {
+    pub(crate) fn status(&self, producer: ProducerIdAndEpoch) -> ProducerStatus {
         match self.by_id.get(&producer.id) {
-            Some(known) if producer.epoch < known.epoch => Standing::Fenced,
+            Some(known) if producer.epoch < known.epoch => ProducerStatus::Fenced,
             Some(known) if producer.epoch == known.epoch && known.in_transaction => {
-                Standing::InTransaction
+                ProducerStatus::InTransaction
             }
-            Some(_) | None => Standing::Outside,
+            Some(_) | None => ProducerStatus::NoTransaction,
         }
     }
 
     /// Records that a transactional record was written.
-    pub(crate) fn wrote(&mut self, producer: ProducerIdAndEpoch) {
-        let known = self.known(producer.id);
+    pub(crate) fn record_write(&mut self, producer: ProducerIdAndEpoch) {
+        let known = self.entry(producer.id);
         known.epoch = producer.epoch;
         known.in_transaction = true;
-        known.was_heard = true;
+        known.recently_active = true;
     }
 
     /// Validates a marker (Kafka's `ProducerAppendInfo.appendEndTxnMarker`).
@@ -110,14 +113,14 @@ impl KnownProducers {
     /// Transaction version 2 bumps the epoch with every marker, so a marker with the current epoch
     /// is late and would end the wrong transaction. It is accepted if no transaction is open,
     /// because it is then a retry, and at the highest epoch, which cannot be bumped.
-    pub(crate) fn check_marker(&self, marker: &Marker) -> Result<(), MarkerError> {
-        let known = self.by_id.get(&marker.producer.id).unwrap_or(&KnownProducer::UNKNOWN);
+    pub(crate) fn check_marker(&self, marker: &TransactionMarker) -> Result<(), MarkerError> {
+        let known = self.by_id.get(&marker.producer.id).unwrap_or(&ProducerEntry::UNKNOWN);
         let epoch = marker.producer.epoch;
-        let ends_another = marker.version == TransactionVersion::V2
+        let is_late = marker.version == TransactionVersion::V2
             && epoch == known.epoch
             && known.in_transaction
             && epoch != LAST_EPOCH;
-        if epoch < known.epoch || ends_another {
+        if epoch < known.epoch || is_late {
             Err(MarkerError::ProducerEpoch)
         } else if marker.coordinator_epoch < known.coordinator_epoch {
             Err(MarkerError::CoordinatorFenced)
@@ -127,24 +130,29 @@ impl KnownProducers {
     }
 
     /// Records that a marker was written.
-    pub(crate) fn ended(&mut self, marker: &Marker) {
+    pub(crate) fn record_marker(&mut self, marker: &TransactionMarker) {
         let (epoch, coordinator_epoch) = (marker.producer.epoch, marker.coordinator_epoch);
-        let known =
-            KnownProducer { epoch, coordinator_epoch, in_transaction: false, was_heard: true };
+        let known = ProducerEntry {
+            epoch,
+            coordinator_epoch,
+            in_transaction: false,
+            recently_active: true,
+        };
         self.by_id.insert(marker.producer.id, known);
         if self.by_id.len() >= self.swept_len + NEW_PRODUCERS_PER_SWEEP {
-            self.forget_silent();
+            self.evict_idle();
         }
     }
 
     /// Evicts producers that have not written since the last sweep and have no open transaction.
-    pub(crate) fn forget_silent(&mut self) {
-        self.by_id.retain(|_, known| std::mem::take(&mut known.was_heard) || known.in_transaction);
+    pub(crate) fn evict_idle(&mut self) {
+        self.by_id
+            .retain(|_, known| std::mem::take(&mut known.recently_active) || known.in_transaction);
         self.by_id.shrink_to(self.by_id.len() + NEW_PRODUCERS_PER_SWEEP);
         self.swept_len = self.by_id.len();
     }
 
-    fn known(&mut self, id: ProducerId) -> &mut KnownProducer {
-        self.by_id.entry(id).or_insert(KnownProducer::UNKNOWN)
+    fn entry(&mut self, id: ProducerId) -> &mut ProducerEntry {
+        self.by_id.entry(id).or_insert(ProducerEntry::UNKNOWN)
     }
 }

@@ -16,12 +16,12 @@ use crate::types::{ProducerEpoch, ProducerId, ProducerIdAndEpoch};
 
 /// A waiting commit and the token for its response.
 #[derive(Debug)]
-pub(crate) struct WaitingCommit {
+pub(crate) struct UnverifiedCommit {
     pub(crate) call: Call<TxnOffsetCommitRequest>,
     pub(crate) token: Token,
 }
 
-impl WaitingCommit {
+impl UnverifiedCommit {
     /// Copies the request, which releases its frame.
     pub(crate) fn of(call: Call<TxnOffsetCommitRequest>, token: Token) -> Self {
         let Call { version, client, request } = call;
@@ -56,13 +56,13 @@ fn topic_bytes(topic: &TxnOffsetCommitRequestTopic) -> usize {
 /// Copies the request into owned strings. Unknown tagged fields are dropped.
 fn copy(request: TxnOffsetCommitRequest) -> TxnOffsetCommitRequest {
     TxnOffsetCommitRequest::default()
-        .with_transactional_id(own(&request.transactional_id).into())
-        .with_group_id(own(&request.group_id).into())
+        .with_transactional_id(copy_string(&request.transactional_id).into())
+        .with_group_id(copy_string(&request.group_id).into())
         .with_producer_id(request.producer_id)
         .with_producer_epoch(request.producer_epoch)
         .with_generation_id(request.generation_id)
-        .with_member_id(own(&request.member_id))
-        .with_group_instance_id(request.group_instance_id.as_ref().map(own))
+        .with_member_id(copy_string(&request.member_id))
+        .with_group_instance_id(request.group_instance_id.as_ref().map(copy_string))
         .with_topics(request.topics.iter().map(copy_topic).collect())
 }
 
@@ -72,14 +72,14 @@ fn copy_topic(topic: &TxnOffsetCommitRequestTopic) -> TxnOffsetCommitRequestTopi
             .with_partition_index(at.partition_index)
             .with_committed_offset(at.committed_offset)
             .with_committed_leader_epoch(at.committed_leader_epoch)
-            .with_committed_metadata(at.committed_metadata.as_ref().map(own))
+            .with_committed_metadata(at.committed_metadata.as_ref().map(copy_string))
     });
     TxnOffsetCommitRequestTopic::default()
-        .with_name(own(&topic.name).into())
+        .with_name(copy_string(&topic.name).into())
         .with_partitions(partitions.collect())
 }
 
-fn own(text: &StrBytes) -> StrBytes {
+fn copy_string(text: &StrBytes) -> StrBytes {
     StrBytes::from_string(text.to_string())
 }
 
@@ -124,17 +124,17 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_says_the_same_without_its_frame() {
+    fn copy_equals_the_request_and_releases_its_frame() {
         let (request, frame) = in_frame();
         let client = Client { id: Arc::from("client"), host: Arc::from("/127.0.0.1") };
         let call = Call { version: 5, client, request: request.clone() };
-        let waiting = WaitingCommit::of(call, Token(1));
+        let waiting = UnverifiedCommit::of(call, Token(1));
         assert_eq!(waiting.call.request, request);
         drop(request);
         assert!(frame.is_unique(), "the copy must not reference the frame");
         let strings = "id".len() + "group".len() + "member".len() + "instance".len();
         let topic = "topic".len() + "metadata".len();
-        let structures = size_of::<WaitingCommit>()
+        let structures = size_of::<UnverifiedCommit>()
             + size_of::<TxnOffsetCommitRequestTopic>()
             + 2 * size_of::<TxnOffsetCommitRequestPartition>();
         assert_eq!(waiting.bytes(), strings + topic + structures);

@@ -5,14 +5,14 @@
 
 use std::collections::HashMap;
 
-use super::unverified_commit::{WaitingCommit, producer_of};
+use super::unverified_commit::{UnverifiedCommit, producer_of};
 use crate::coordinator::TransactionalId;
 use crate::coordinator::group_state::VerifyTransaction;
-use crate::types::{Marker, ProducerId, TransactionVersion, Uuid};
+use crate::types::{ProducerId, TransactionMarker, TransactionVersion, Uuid};
 
 /// The first TxnOffsetCommit version that adds the partition to the transaction implicitly
 /// (KIP-890).
-const ADDS_SINCE: i16 = 5;
+const IMPLICIT_ADD_SINCE: i16 = 5;
 
 /// The most memory that waiting commits may use per shard: about ten thousand single-partition
 /// commits, while verification takes milliseconds. Further commits fail with
@@ -21,13 +21,13 @@ pub(crate) const WAITING_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// The result of queueing an unverified commit.
 #[derive(Debug)]
-pub(crate) enum Admission {
+pub(crate) enum Enqueued {
     /// The commit is queued, and the caller must emit this verification request.
-    Asks(VerifyTransaction),
+    NeedsRequest(VerifyTransaction),
     /// The commit is queued for a verification that is already in flight.
-    Waits,
+    AlreadyInFlight,
     /// The queue is full.
-    Full(WaitingCommit),
+    Full(UnverifiedCommit),
 }
 
 /// The verifications in flight in a shard, by producer id.
@@ -40,9 +40,9 @@ pub struct Verifications {
 /// One verification request and the commits that wait for it.
 #[derive(Debug)]
 struct Verification {
-    asked: VerifyTransaction,
+    request: VerifyTransaction,
     /// In arrival order.
-    waiting: Vec<WaitingCommit>,
+    waiting: Vec<UnverifiedCommit>,
 }
 
 impl Verifications {
@@ -52,50 +52,50 @@ impl Verifications {
     }
 
     /// Queues a commit until its transaction is verified.
-    pub(crate) fn wait(
+    pub(crate) fn enqueue(
         &mut self,
-        waiting: WaitingCommit,
+        waiting: UnverifiedCommit,
         new_id: impl FnOnce() -> Uuid,
-    ) -> Admission {
+    ) -> Enqueued {
         let bytes = waiting.bytes();
         if self.waiting_bytes + bytes > WAITING_BYTES_MAX {
-            return Admission::Full(waiting);
+            return Enqueued::Full(waiting);
         }
         self.waiting_bytes += bytes;
         let call = &waiting.call;
         let producer = producer_of(&call.request);
         let version = match call.version {
-            ADDS_SINCE.. => TransactionVersion::V2,
+            IMPLICIT_ADD_SINCE.. => TransactionVersion::V2,
             _ => TransactionVersion::V1,
         };
         let id = &call.request.transactional_id;
         let of_producer = self.by_producer.entry(producer.id).or_default();
         let known = of_producer.iter_mut().find(|known| {
-            let asked = &known.asked;
-            (asked.producer, asked.version) == (producer, version)
-                && asked.transactional_id.as_str() == id.as_str()
+            let request = &known.request;
+            (request.producer, request.version) == (producer, version)
+                && request.transactional_id.as_str() == id.as_str()
         });
         if let Some(known) = known {
             known.waiting.push(waiting);
-            return Admission::Waits;
+            return Enqueued::AlreadyInFlight;
         }
         let transactional_id = TransactionalId::new(id);
-        let asked = VerifyTransaction { errand: new_id(), transactional_id, producer, version };
-        of_producer.push(Verification { asked: asked.clone(), waiting: vec![waiting] });
-        Admission::Asks(asked)
+        let request = VerifyTransaction { errand: new_id(), transactional_id, producer, version };
+        of_producer.push(Verification { request: request.clone(), waiting: vec![waiting] });
+        Enqueued::NeedsRequest(request)
     }
 
     /// Removes and returns the commits that wait for the given effect.
-    pub(crate) fn take(&mut self, producer: ProducerId, errand: Uuid) -> Vec<WaitingCommit> {
-        self.take_if(producer, |asked| asked.errand == errand)
+    pub(crate) fn take(&mut self, producer: ProducerId, effect_id: Uuid) -> Vec<UnverifiedCommit> {
+        self.take_if(producer, |request| request.errand == effect_id)
     }
 
     /// Removes and returns the commits whose transaction `marker` may have ended.
-    pub(crate) fn take_ended(&mut self, marker: &Marker) -> Vec<WaitingCommit> {
-        self.take_if(marker.producer.id, |asked| {
+    pub(crate) fn take_ended(&mut self, marker: &TransactionMarker) -> Vec<UnverifiedCommit> {
+        self.take_if(marker.producer.id, |request| {
             // Under transaction version 2, the next transaction has the epoch of the previous
             // marker.
-            asked.version == TransactionVersion::V1 || asked.producer != marker.producer
+            request.version == TransactionVersion::V1 || request.producer != marker.producer
         })
     }
 
@@ -103,11 +103,11 @@ impl Verifications {
         &mut self,
         producer: ProducerId,
         is_taken: impl Fn(&VerifyTransaction) -> bool,
-    ) -> Vec<WaitingCommit> {
+    ) -> Vec<UnverifiedCommit> {
         let Some(of_producer) = self.by_producer.get_mut(&producer) else { return Vec::new() };
-        let taken = of_producer.extract_if(.., |known| is_taken(&known.asked));
-        let taken: Vec<WaitingCommit> = taken.flat_map(|known| known.waiting).collect();
-        self.waiting_bytes -= taken.iter().map(WaitingCommit::bytes).sum::<usize>();
+        let taken = of_producer.extract_if(.., |known| is_taken(&known.request));
+        let taken: Vec<UnverifiedCommit> = taken.flat_map(|known| known.waiting).collect();
+        self.waiting_bytes -= taken.iter().map(UnverifiedCommit::bytes).sum::<usize>();
         if of_producer.is_empty() {
             self.by_producer.remove(&producer);
         }

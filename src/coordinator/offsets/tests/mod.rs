@@ -29,12 +29,12 @@ use kafka_protocol::messages::{JoinGroupRequest, OffsetCommitRequest, OffsetDele
 use kafka_protocol::protocol::StrBytes;
 
 use crate::coordinator::groups::{Call, Client, GroupCommand, GroupReply, GroupSettings};
-use crate::coordinator::test_groups::Stepper;
+use crate::coordinator::test_groups::TestGroups;
 
 const HOUR_MS: u64 = 3_600_000;
 
-fn stepper() -> Stepper {
-    Stepper::new(GroupSettings {
+fn shard() -> TestGroups {
+    TestGroups::new(GroupSettings {
         offsets_retention_ms: 24 * HOUR_MS as i64,
         offsets_retention_check_interval_ms: HOUR_MS as i64,
         ..GroupSettings::default()
@@ -61,12 +61,12 @@ fn at(partition: i32, offset: i64) -> OffsetCommitRequestPartition {
 
 /// A commit from a consumer with manual assignment.
 fn simple(
-    stepper: &Stepper,
+    shard: &TestGroups,
     group: &str,
     topic: &str,
     partitions: Vec<OffsetCommitRequestPartition>,
 ) -> OffsetCommitRequest {
-    let id = stepper.image.topic(topic).map(|topic| topic.id).unwrap_or_default();
+    let id = shard.image.topic(topic).map(|topic| topic.id).unwrap_or_default();
     let topic = OffsetCommitRequestTopic::default()
         .with_name(text(topic).into())
         .with_topic_id(uuid::Uuid::from_bytes(id.to_bytes()))
@@ -79,8 +79,8 @@ fn simple(
 }
 
 /// The error codes of the partitions.
-fn commit(stepper: &mut Stepper, version: i16, request: OffsetCommitRequest) -> Vec<i16> {
-    match stepper.ask(GroupCommand::CommitOffsets(call(version, request))) {
+fn commit(shard: &mut TestGroups, version: i16, request: OffsetCommitRequest) -> Vec<i16> {
+    match shard.call(GroupCommand::CommitOffsets(call(version, request))) {
         GroupReply::CommitOffsets(response) => {
             let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             partitions.map(|partition| partition.error_code).collect()
@@ -89,18 +89,18 @@ fn commit(stepper: &mut Stepper, version: i16, request: OffsetCommitRequest) -> 
     }
 }
 
-fn commit_simple(stepper: &mut Stepper, group: &str, topic: &str, partition: i32, offset: i64) {
-    let request = simple(stepper, group, topic, vec![at(partition, offset)]);
-    assert_eq!(commit(stepper, 9, request), [0]);
+fn commit_simple(shard: &mut TestGroups, group: &str, topic: &str, partition: i32, offset: i64) {
+    let request = simple(shard, group, topic, vec![at(partition, offset)]);
+    assert_eq!(commit(shard, 9, request), [0]);
 }
 
 fn fetch_with(
-    stepper: &mut Stepper,
+    shard: &mut TestGroups,
     version: i16,
     group: OffsetFetchRequestGroup,
     require_stable: bool,
 ) -> OffsetFetchResponseGroup {
-    match stepper.ask(GroupCommand::FetchOffsets { version, group, require_stable }) {
+    match shard.call(GroupCommand::FetchOffsets { version, group, require_stable }) {
         GroupReply::FetchOffsets(response) => response,
         other => panic!("{other:?}"),
     }
@@ -108,7 +108,7 @@ fn fetch_with(
 
 /// The OffsetFetch result for one partition.
 fn fetch(
-    stepper: &mut Stepper,
+    shard: &mut TestGroups,
     group: &str,
     topic: &str,
     partition: i32,
@@ -120,22 +120,22 @@ fn fetch(
         .with_group_id(text(group).into())
         .with_member_epoch(-1)
         .with_topics(Some(vec![asked]));
-    let mut answer = fetch_with(stepper, 9, group, true);
+    let mut answer = fetch_with(shard, 9, group, true);
     assert_eq!(answer.error_code, 0);
     answer.topics.remove(0).partitions.remove(0)
 }
 
-fn offset(stepper: &mut Stepper, group: &str, topic: &str, partition: i32) -> i64 {
-    fetch(stepper, group, topic, partition).committed_offset
+fn offset(shard: &mut TestGroups, group: &str, topic: &str, partition: i32) -> i64 {
+    fetch(shard, group, topic, partition).committed_offset
 }
 
 /// Every offset of a group.
-fn fetch_all(stepper: &mut Stepper, group: &str) -> Vec<(String, i32, i64)> {
+fn fetch_all(shard: &mut TestGroups, group: &str) -> Vec<(String, i32, i64)> {
     let group = OffsetFetchRequestGroup::default()
         .with_group_id(text(group).into())
         .with_member_epoch(-1)
         .with_topics(None);
-    let answer = fetch_with(stepper, 9, group, false);
+    let answer = fetch_with(shard, 9, group, false);
     let mut all = Vec::new();
     for topic in answer.topics {
         let name = topic.name.to_string();
@@ -146,7 +146,7 @@ fn fetch_all(stepper: &mut Stepper, group: &str) -> Vec<(String, i32, i64)> {
 }
 
 /// Returns the top-level error code and those of the partitions.
-fn delete(stepper: &mut Stepper, group: &str, topic: &str, partitions: &[i32]) -> (i16, Vec<i16>) {
+fn delete(shard: &mut TestGroups, group: &str, topic: &str, partitions: &[i32]) -> (i16, Vec<i16>) {
     let partition =
         |index: &i32| OffsetDeleteRequestPartition::default().with_partition_index(*index);
     let topic = OffsetDeleteRequestTopic::default()
@@ -154,7 +154,7 @@ fn delete(stepper: &mut Stepper, group: &str, topic: &str, partitions: &[i32]) -
         .with_partitions(partitions.iter().map(partition).collect());
     let request =
         OffsetDeleteRequest::default().with_group_id(text(group).into()).with_topics(vec![topic]);
-    match stepper.ask(GroupCommand::DeleteOffsets(request)) {
+    match shard.call(GroupCommand::DeleteOffsets(request)) {
         GroupReply::DeleteOffsets(response) => {
             let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             (response.error_code, partitions.map(|partition| partition.error_code).collect())
@@ -163,18 +163,18 @@ fn delete(stepper: &mut Stepper, group: &str, topic: &str, partitions: &[i32]) -
     }
 }
 
-fn delete_group(stepper: &mut Stepper, group: &str) -> i16 {
-    match stepper.ask(GroupCommand::DeleteGroup(group.into())) {
+fn delete_group(shard: &mut TestGroups, group: &str) -> i16 {
+    match shard.call(GroupCommand::DeleteGroup(group.into())) {
         GroupReply::DeleteGroup(result) => result.error_code,
         other => panic!("{other:?}"),
     }
 }
 
 /// The id, state and type of every group, sorted by id.
-fn list(stepper: &mut Stepper, states: &[&str], types: &[&str]) -> Vec<(String, String, String)> {
+fn list(shard: &mut TestGroups, states: &[&str], types: &[&str]) -> Vec<(String, String, String)> {
     let owned = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
     let command = GroupCommand::List { states: owned(states), types: owned(types) };
-    let GroupReply::List(groups) = stepper.ask(command) else { panic!("unexpected response type") };
+    let GroupReply::List(groups) = shard.call(command) else { panic!("unexpected response type") };
     let mut groups: Vec<_> = groups
         .iter()
         .map(|g| (g.group_id.to_string(), g.group_state.to_string(), g.group_type.to_string()))
@@ -191,7 +191,7 @@ struct Member {
 
 impl Member {
     /// Joins and syncs.
-    fn join(stepper: &mut Stepper, group: &'static str, topics: &[&str]) -> Self {
+    fn join(shard: &mut TestGroups, group: &'static str, topics: &[&str]) -> Self {
         let request = JoinGroupRequest::default()
             .with_group_id(text(group).into())
             .with_session_timeout_ms(30_000)
@@ -199,15 +199,15 @@ impl Member {
             .with_protocol_type(text("consumer"))
             .with_protocols(vec![protocol(topics)]);
         // Before v4 a member joins without first obtaining an id.
-        let reply = stepper.ask(GroupCommand::Join(call(3, request)));
+        let reply = shard.call(GroupCommand::Join(call(3, request)));
         let GroupReply::Join(joined) = reply else { panic!("{reply:?}") };
         assert_eq!((joined.error_code, joined.generation_id), (0, 1));
         let member = Self { group, id: joined.member_id.to_string() };
-        member.sync(stepper);
+        member.sync(shard);
         member
     }
 
-    fn sync(&self, stepper: &mut Stepper) {
+    fn sync(&self, shard: &mut TestGroups) {
         let assignment =
             kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment::default()
                 .with_member_id(text(&self.id));
@@ -216,16 +216,16 @@ impl Member {
             .with_generation_id(1)
             .with_member_id(text(&self.id))
             .with_assignments(vec![assignment]);
-        let reply = stepper.ask(GroupCommand::Sync(call(3, request)));
+        let reply = shard.call(GroupCommand::Sync(call(3, request)));
         let GroupReply::Sync(synced) = reply else { panic!("{reply:?}") };
         assert_eq!(synced.error_code, 0);
     }
 
-    fn leave(&self, stepper: &mut Stepper) {
+    fn leave(&self, shard: &mut TestGroups) {
         let request = kafka_protocol::messages::LeaveGroupRequest::default()
             .with_group_id(text(self.group).into())
             .with_member_id(text(&self.id));
-        let reply = stepper.ask(GroupCommand::Leave(call(2, request)));
+        let reply = shard.call(GroupCommand::Leave(call(2, request)));
         let GroupReply::Leave(left) = reply else { panic!("{reply:?}") };
         assert_eq!(left.error_code, 0);
     }
@@ -233,12 +233,12 @@ impl Member {
     /// Builds the member's OffsetCommit request.
     fn request(
         &self,
-        stepper: &Stepper,
+        shard: &TestGroups,
         generation: i32,
         topic: &str,
         offset: i64,
     ) -> OffsetCommitRequest {
-        simple(stepper, self.group, topic, vec![at(0, offset)])
+        simple(shard, self.group, topic, vec![at(0, offset)])
             .with_generation_id_or_member_epoch(generation)
             .with_member_id(text(&self.id))
     }

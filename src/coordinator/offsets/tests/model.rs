@@ -44,7 +44,7 @@ fn step() -> impl Strategy<Value = Step> {
 #[derive(Default)]
 struct Model {
     now_ms: u64,
-    next_look_ms: u64,
+    next_check_ms: u64,
     topics: BTreeSet<usize>,
     /// The offset and commit time by group, topic and partition.
     offsets: BTreeMap<(usize, usize, i32), (i64, u64)>,
@@ -53,53 +53,53 @@ struct Model {
 impl Model {
     fn wait(&mut self, ms: u64) {
         self.now_ms += ms;
-        while self.next_look_ms <= self.now_ms {
-            let look = self.next_look_ms;
-            self.offsets.retain(|_, (_, committed)| look - *committed < RETENTION_MS);
-            self.next_look_ms += HOUR_MS;
+        while self.next_check_ms <= self.now_ms {
+            let check = self.next_check_ms;
+            self.offsets.retain(|_, (_, committed)| check - *committed < RETENTION_MS);
+            self.next_check_ms += HOUR_MS;
         }
     }
 }
 
-fn take(stepper: &mut Stepper, model: &mut Model, step: &Step) {
+fn take(shard: &mut TestGroups, model: &mut Model, step: &Step) {
     match *step {
         Step::Commit { group, topic, partition, offset } if model.topics.contains(&topic) => {
-            commit_simple(stepper, GROUPS[group], TOPICS[topic], partition, offset);
+            commit_simple(shard, GROUPS[group], TOPICS[topic], partition, offset);
             model.offsets.insert((group, topic, partition), (offset, model.now_ms));
         }
         // The handler rejects a commit for an unknown topic before it reaches the shard.
         Step::Commit { .. } => {}
         Step::DeleteOffset { group, topic, partition } => {
             let known = model.offsets.keys().any(|(known, _, _)| *known == group);
-            let (code, _) = delete(stepper, GROUPS[group], TOPICS[topic], &[partition]);
+            let (code, _) = delete(shard, GROUPS[group], TOPICS[topic], &[partition]);
             assert_eq!(code, if known { 0 } else { 69 });
             model.offsets.remove(&(group, topic, partition));
         }
         Step::DeleteGroup { group } => {
-            delete_group(stepper, GROUPS[group]);
+            delete_group(shard, GROUPS[group]);
             model.offsets.retain(|(known, _, _), _| *known != group);
         }
         Step::CreateTopic { topic } => {
-            stepper.topic(TOPICS[topic], 3);
+            shard.topic(TOPICS[topic], 3);
             model.topics.insert(topic);
         }
         Step::DeleteTopic { topic } if model.topics.remove(&topic) => {
-            stepper.delete_topic(TOPICS[topic]);
+            shard.delete_topic(TOPICS[topic]);
             model.offsets.retain(|(_, known, _), _| *known != topic);
         }
         Step::DeleteTopic { .. } => {}
         Step::Restart => {
-            stepper.restart();
-            model.next_look_ms = model.now_ms + HOUR_MS;
+            shard.restart();
+            model.next_check_ms = model.now_ms + HOUR_MS;
         }
         Step::Wait { ms } => {
-            stepper.advance_ms(ms);
+            shard.advance_ms(ms);
             model.wait(ms);
         }
     }
 }
 
-fn compare(stepper: &mut Stepper, model: &Model) {
+fn compare(shard: &mut TestGroups, model: &Model) {
     for (group, name) in GROUPS.iter().enumerate() {
         let offsets = model.offsets.iter().filter(|((known, _, _), _)| *known == group);
         let expected: Vec<_> = offsets
@@ -107,23 +107,23 @@ fn compare(stepper: &mut Stepper, model: &Model) {
                 (TOPICS[*topic].to_owned(), *partition, *offset)
             })
             .collect();
-        assert_eq!(fetch_all(stepper, name), expected, "{name}");
+        assert_eq!(fetch_all(shard, name), expected, "{name}");
     }
     let groups: BTreeSet<usize> = model.offsets.keys().map(|(group, _, _)| *group).collect();
-    assert_eq!(list(stepper, &[], &[]).len(), groups.len());
-    assert_eq!(stepper.log.compacted().len(), model.offsets.len());
+    assert_eq!(list(shard, &[], &[]).len(), groups.len());
+    assert_eq!(shard.log.compacted().len(), model.offsets.len());
 }
 
 proptest! {
     #[test]
-    fn a_shard_holds_what_was_committed_last_and_not_deleted(
+    fn offsets_match_the_model_after_random_operations(
         steps in prop::collection::vec(step(), 1..60),
     ) {
-        let mut stepper = stepper();
-        let mut model = Model { next_look_ms: HOUR_MS, ..Model::default() };
+        let mut shard = shard();
+        let mut model = Model { next_check_ms: HOUR_MS, ..Model::default() };
         for step in &steps {
-            take(&mut stepper, &mut model, step);
-            compare(&mut stepper, &model);
+            take(&mut shard, &mut model, step);
+            compare(&mut shard, &model);
         }
     }
 }

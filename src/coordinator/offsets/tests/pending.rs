@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::coordinator::groups::{Groups, GroupsHard};
-use crate::coordinator::machine::{Entry, Machine, Outcome};
+use crate::coordinator::machine::{Entry, Machine, TransactionResult};
 use crate::coordinator::records::{GroupRecord, OffsetCommitValue};
 use crate::types::{
     LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp, TopicId, TopicName,
@@ -29,7 +29,7 @@ fn pending(producer: i64, offset: i64) -> Entry<GroupRecord> {
     Entry::Pending { producer: ProducerId::new(producer), record: record(Some(offset)) }
 }
 
-fn ended(producer: i64, outcome: Outcome) -> Entry<GroupRecord> {
+fn ended(producer: i64, outcome: TransactionResult) -> Entry<GroupRecord> {
     Entry::Ended { producer: ProducerId::new(producer), outcome }
 }
 
@@ -49,25 +49,25 @@ fn after(entries: &[Entry<GroupRecord>]) -> (Option<i64>, bool) {
 }
 
 #[test]
-fn an_offset_of_a_transaction_counts_once_it_is_committed() {
+fn transactional_offset_takes_effect_on_commit() {
     let begun = [plain(1), pending(7, 2)];
     assert_eq!(after(&begun), (Some(1), true));
     let ends = |outcome| after(&[plain(1), pending(7, 2), ended(7, outcome)]);
-    assert_eq!(ends(Outcome::Commit), (Some(2), false));
-    assert_eq!(ends(Outcome::Abort), (Some(1), false));
-    let of_another = [plain(1), pending(7, 2), ended(8, Outcome::Commit)];
+    assert_eq!(ends(TransactionResult::Commit), (Some(2), false));
+    assert_eq!(ends(TransactionResult::Abort), (Some(1), false));
+    let of_another = [plain(1), pending(7, 2), ended(8, TransactionResult::Commit)];
     assert_eq!(after(&of_another), (Some(1), true));
 }
 
 #[test]
-fn the_last_offset_of_a_transaction_is_the_one_that_counts() {
-    let twice = [pending(7, 2), pending(7, 3), ended(7, Outcome::Commit)];
+fn last_offset_within_a_transaction_wins() {
+    let twice = [pending(7, 2), pending(7, 3), ended(7, TransactionResult::Commit)];
     assert_eq!(after(&twice), (Some(3), false));
 }
 
 #[test]
-fn the_newest_commit_counts_whenever_its_transaction_ends() {
-    use Outcome::{Abort, Commit};
+fn latest_commit_in_the_log_wins_regardless_of_marker_order() {
+    use TransactionResult::{Abort, Commit};
     let plain_is_newer = [pending(7, 2), plain(3), ended(7, Commit)];
     assert_eq!(after(&plain_is_newer), (Some(3), false));
     let older_ends_last = [pending(7, 2), pending(8, 3), ended(8, Commit), ended(7, Commit)];
@@ -79,88 +79,88 @@ fn the_newest_commit_counts_whenever_its_transaction_ends() {
 }
 
 #[test]
-fn what_was_replaced_keeps_a_partition_unstable_until_its_transaction_ends() {
+fn superseded_offset_keeps_the_partition_unstable_until_its_marker() {
     assert_eq!(after(&[pending(7, 2), plain(3)]), (Some(3), true));
 }
 
 #[test]
-fn a_tombstone_takes_pending_offsets_away() {
+fn tombstone_deletes_pending_offsets() {
     let deleted = [plain(1), pending(7, 2), Entry::Record(record(None))];
     assert_eq!(after(&deleted), (None, false));
-    let ended = [pending(7, 2), Entry::Record(record(None)), ended(7, Outcome::Commit)];
+    let ended = [pending(7, 2), Entry::Record(record(None)), ended(7, TransactionResult::Commit)];
     assert_eq!(after(&ended), (None, false));
     let again = [pending(7, 2), Entry::Record(record(None)), pending(7, 4)];
     assert_eq!(after(&again), (None, true));
 }
 
-fn open_transaction(stepper: &mut Stepper) {
-    Groups::apply(&mut stepper.hard, &pending(7, 2));
+fn open_transaction(shard: &mut TestGroups) {
+    Groups::apply(&mut shard.hard, &pending(7, 2));
 }
 
 #[test]
-fn only_who_requires_stable_offsets_hears_of_open_transactions() {
-    let mut stepper = stepper();
-    stepper.topic("t", 1);
-    commit_simple(&mut stepper, "g", "t", 0, 1);
-    open_transaction(&mut stepper);
-    let read = fetch(&mut stepper, "g", "t", 0);
+fn only_require_stable_fetches_report_pending_offsets() {
+    let mut shard = shard();
+    shard.topic("t", 1);
+    commit_simple(&mut shard, "g", "t", 0, 1);
+    open_transaction(&mut shard);
+    let read = fetch(&mut shard, "g", "t", 0);
     assert_eq!((read.error_code, read.committed_offset), (88, -1));
-    assert_eq!(fetch_all(&mut stepper, "g"), [("t".to_owned(), 0, 1)]);
+    assert_eq!(fetch_all(&mut shard, "g"), [("t".to_owned(), 0, 1)]);
     let all = OffsetFetchRequestGroup::default()
         .with_group_id(text("g").into())
         .with_member_epoch(-1)
         .with_topics(None);
-    let answer = fetch_with(&mut stepper, 9, all, true);
-    assert_eq!((answer.error_code, answer.topics[0].partitions[0].error_code), (0, 88));
+    let response = fetch_with(&mut shard, 9, all, true);
+    assert_eq!((response.error_code, response.topics[0].partitions[0].error_code), (0, 88));
 }
 
 #[test]
-fn an_offset_does_not_expire_under_an_open_transaction() {
-    let mut stepper = stepper();
-    stepper.topic("t", 1);
-    commit_simple(&mut stepper, "g", "t", 0, 1);
-    open_transaction(&mut stepper);
-    stepper.advance_ms(30 * HOUR_MS);
-    assert_eq!(fetch_all(&mut stepper, "g"), [("t".to_owned(), 0, 1)]);
-    Groups::apply(&mut stepper.hard, &ended(7, Outcome::Abort));
-    stepper.advance_ms(HOUR_MS);
-    assert_eq!(fetch_all(&mut stepper, "g"), []);
+fn offset_does_not_expire_during_an_open_transaction() {
+    let mut shard = shard();
+    shard.topic("t", 1);
+    commit_simple(&mut shard, "g", "t", 0, 1);
+    open_transaction(&mut shard);
+    shard.advance_ms(30 * HOUR_MS);
+    assert_eq!(fetch_all(&mut shard, "g"), [("t".to_owned(), 0, 1)]);
+    Groups::apply(&mut shard.hard, &ended(7, TransactionResult::Abort));
+    shard.advance_ms(HOUR_MS);
+    assert_eq!(fetch_all(&mut shard, "g"), []);
 }
 
 #[test]
-fn deleting_a_group_deletes_what_its_transactions_would_commit() {
-    let mut stepper = stepper();
-    stepper.topic("t", 1);
-    open_transaction(&mut stepper);
-    assert_eq!(list(&mut stepper, &[], &[]).len(), 1);
-    assert_eq!(delete_group(&mut stepper, "g"), 0);
-    Groups::apply(&mut stepper.hard, &ended(7, Outcome::Commit));
-    assert_eq!(list(&mut stepper, &[], &[]).len(), 0);
+fn deleting_a_group_deletes_its_pending_offsets() {
+    let mut shard = shard();
+    shard.topic("t", 1);
+    open_transaction(&mut shard);
+    assert_eq!(list(&mut shard, &[], &[]).len(), 1);
+    assert_eq!(delete_group(&mut shard, "g"), 0);
+    Groups::apply(&mut shard.hard, &ended(7, TransactionResult::Commit));
+    assert_eq!(list(&mut shard, &[], &[]).len(), 0);
 }
 
 #[test]
-fn offsets_of_open_transactions_go_with_their_topic() {
-    let mut stepper = stepper();
-    stepper.topic("t", 1);
-    open_transaction(&mut stepper);
-    stepper.delete_topic("t");
-    assert_eq!(list(&mut stepper, &[], &[]).len(), 0);
+fn deleting_a_topic_deletes_its_pending_offsets() {
+    let mut shard = shard();
+    shard.topic("t", 1);
+    open_transaction(&mut shard);
+    shard.delete_topic("t");
+    assert_eq!(list(&mut shard, &[], &[]).len(), 0);
 }
 
 #[test]
-fn offsets_of_open_transactions_do_not_count_for_another_topic_of_the_same_name() {
-    let mut stepper = stepper();
-    let id = stepper.topic("t", 1);
+fn pending_offsets_do_not_apply_to_a_recreated_topic() {
+    let mut shard = shard();
+    let id = shard.topic("t", 1);
     let mut offset = record(Some(2));
     if let GroupRecord::OffsetCommit { value: Some(value), .. } = &mut offset {
         value.topic_id = id;
     }
     let entry = Entry::Pending { producer: ProducerId::new(7), record: offset };
-    Groups::apply(&mut stepper.hard, &entry);
+    Groups::apply(&mut shard.hard, &entry);
     // Delete and recreate the topic without notifying the shard in between.
-    Arc::make_mut(&mut stepper.image.topics).clear();
-    Arc::make_mut(&mut stepper.image.removed_topics).push_back(id);
-    stepper.topic("t", 1);
-    Groups::apply(&mut stepper.hard, &ended(7, Outcome::Commit));
-    assert_eq!(list(&mut stepper, &[], &[]).len(), 0);
+    Arc::make_mut(&mut shard.image.topics).clear();
+    Arc::make_mut(&mut shard.image.removed_topics).push_back(id);
+    shard.topic("t", 1);
+    Groups::apply(&mut shard.hard, &ended(7, TransactionResult::Commit));
+    assert_eq!(list(&mut shard, &[], &[]).len(), 0);
 }

@@ -9,33 +9,33 @@ use super::*;
 const INVALID_COMMIT_OFFSET_SIZE: i16 = 28;
 
 #[test]
-fn a_commit_that_repeats_a_long_group_id_beyond_the_batch_limit_is_refused() {
-    let mut stepper = stepper();
-    stepper.topic("t", 100);
+fn commit_with_a_long_group_id_beyond_the_batch_limit_is_rejected() {
+    let mut shard = shard();
+    shard.topic("t", 100);
     let group = "g".repeat(32_000);
-    let request = simple(&stepper, &group, "t", (0..100).map(|index| at(index, 1)).collect());
-    assert_eq!(commit(&mut stepper, 9, request), [INVALID_COMMIT_OFFSET_SIZE; 100]);
+    let request = simple(&shard, &group, "t", (0..100).map(|index| at(index, 1)).collect());
+    assert_eq!(commit(&mut shard, 9, request), [INVALID_COMMIT_OFFSET_SIZE; 100]);
     let mut request = transactional::request(transactional::producer(7, 0), &group, 0, 1);
     request.topics = vec![request.topics[0].clone(); 100];
-    let codes = transactional::commit_in(&mut stepper, 3, request);
+    let codes = transactional::commit_in(&mut shard, 3, request);
     assert_eq!(codes, [INVALID_COMMIT_OFFSET_SIZE; 100]);
-    assert!(stepper.log.is_empty());
-    let request = simple(&stepper, &group, "t", (0..30).map(|index| at(index, 1)).collect());
-    assert_eq!(commit(&mut stepper, 9, request), [0; 30], "below 1 MiB, as in Kafka");
+    assert!(shard.log.is_empty());
+    let request = simple(&shard, &group, "t", (0..30).map(|index| at(index, 1)).collect());
+    assert_eq!(commit(&mut shard, 9, request), [0; 30], "below 1 MiB, as in Kafka");
 }
 
 #[test]
 fn a_commit_of_many_partitions_is_accepted_beyond_the_batch_limit() {
-    let mut stepper = stepper();
-    stepper.topic("t", 5_000);
+    let mut shard = shard();
+    shard.topic("t", 5_000);
     let offsets = (0..5_000).map(|index| at(index, 1)).collect();
-    let request = simple(&stepper, &"g".repeat(255), "t", offsets);
-    assert_eq!(commit(&mut stepper, 9, request), [0; 5_000]);
+    let request = simple(&shard, &"g".repeat(255), "t", offsets);
+    assert_eq!(commit(&mut shard, 9, request), [0; 5_000]);
 }
 
 #[test]
-fn a_member_or_an_assignment_that_is_too_large_for_a_record_is_refused() {
-    let mut stepper = stepper();
+fn oversized_subscription_or_assignment_is_rejected() {
+    let mut shard = shard();
     let huge = Bytes::from(vec![0; 33 << 20]);
     let mut join = |protocol| {
         let request = JoinGroupRequest::default()
@@ -43,37 +43,37 @@ fn a_member_or_an_assignment_that_is_too_large_for_a_record_is_refused() {
             .with_session_timeout_ms(30_000)
             .with_protocol_type(text("consumer"))
             .with_protocols(vec![protocol]);
-        let reply = stepper.ask(GroupCommand::Join(call(3, request)));
+        let reply = shard.call(GroupCommand::Join(call(3, request)));
         let GroupReply::Join(joined) = reply else { panic!("{reply:?}") };
         joined
     };
     assert_eq!(join(protocol(&[]).with_metadata(huge.clone())).error_code, 10, "MESSAGE_TOO_LARGE");
     let member = join(protocol(&[])).member_id;
-    let written = stepper.log.len();
+    let written = shard.log.len();
     let part = SyncGroupRequestAssignment::default().with_member_id(member.clone());
     let request = SyncGroupRequest::default()
         .with_group_id(text("g").into())
         .with_generation_id(1)
         .with_member_id(member)
         .with_assignments(vec![part.with_assignment(huge)]);
-    let reply = stepper.ask(GroupCommand::Sync(call(3, request)));
+    let reply = shard.call(GroupCommand::Sync(call(3, request)));
     assert!(matches!(&reply, GroupReply::Sync(synced) if synced.error_code == -1), "{reply:?}");
-    assert_eq!(stepper.log.len(), written);
-    assert_eq!(list(&mut stepper, &["preparingrebalance"], &[]).len(), 1);
+    assert_eq!(shard.log.len(), written);
+    assert_eq!(list(&mut shard, &["preparingrebalance"], &[]).len(), 1);
 }
 
 #[test]
 fn the_metadata_of_a_repeated_partition_is_copied_once() {
-    let mut stepper = stepper();
-    stepper.topic("t", 1);
+    let mut shard = shard();
+    shard.topic("t", 1);
     let offset = at(0, 1).with_committed_metadata(Some(text(&"m".repeat(4_096))));
-    let request = simple(&stepper, "g", "t", vec![offset]);
-    assert_eq!(commit(&mut stepper, 9, request), [0]);
+    let request = simple(&shard, "g", "t", vec![offset]);
+    assert_eq!(commit(&mut shard, 9, request), [0]);
     let topic = OffsetFetchRequestTopics::default().with_name(text("t").into());
     let group = OffsetFetchRequestGroup::default()
         .with_group_id(text("g").into())
         .with_topics(Some(vec![topic.with_partition_indexes(vec![0, 0]); 2]));
-    let reply = fetch_with(&mut stepper, 9, group, false);
+    let reply = fetch_with(&mut shard, 9, group, false);
     let rows = reply.topics.iter().flat_map(|topic| &topic.partitions);
     let copies: Vec<_> = rows.map(|row| row.metadata.as_ref().unwrap().as_ptr()).collect();
     assert_eq!(copies, [copies[0]; 4]);

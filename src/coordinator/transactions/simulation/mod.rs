@@ -17,15 +17,15 @@ mod partition;
 mod producer;
 
 use self::broker::{Broker, Released};
-use self::oracle::{Fate, Oracle};
-use self::producer::{Answer, Life, Program, Request};
+use self::oracle::{KnownOutcome, Oracle};
+use self::producer::{Incarnation, Producer, Request, Response};
 use super::TransactionReply;
 use super::test_coordinator::at;
 use crate::coordinator::test_schedule::{Schedule, seeds};
 use crate::types::{TopicPartition, TransactionVersion};
 
 const PARTITIONS: usize = 4;
-const PROGRAMS: usize = 6;
+const PRODUCERS: usize = 6;
 /// Fewer than the producers, so that some compete for an id.
 const IDS: usize = 4;
 const TIMEOUT_MS: i32 = 10_000;
@@ -33,7 +33,7 @@ const TIMEOUT_MS: i32 = 10_000;
 const FAULTS_MS: u64 = 120_000;
 const SETTLING_MS: u64 = 60_000;
 /// The producers' request timeout.
-const PATIENCE_MS: u64 = 3_000;
+const REQUEST_TIMEOUT_MS: u64 = 3_000;
 
 /// The transaction versions that the producers use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,13 +69,13 @@ struct Simulation {
     schedule: Schedule<Event>,
     broker: Broker,
     next_transaction: u64,
-    programs: Vec<Running>,
+    producers: Vec<Running>,
     oracle: Oracle,
 }
 
 /// A producer and its connection.
 struct Running {
-    program: Program,
+    program: Producer,
     /// The request in flight.
     waits_for: Option<u64>,
     requests: u64,
@@ -87,7 +87,7 @@ struct Running {
 /// Identifies one request of one incarnation of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Exchange {
-    life: Life,
+    incarnation: Incarnation,
     request: u64,
 }
 
@@ -107,9 +107,9 @@ enum Event {
     /// A request reaches the broker.
     Arrives(Exchange, Request),
     /// A response reaches the producer.
-    Answered(Exchange, Answer),
+    Response(Exchange, Response),
     /// A request times out and will be retried.
-    Patience(Exchange),
+    Timeout(Exchange),
     /// A producer crashes and restarts.
     Crash(usize),
     /// A producer pauses.
@@ -124,16 +124,16 @@ enum Event {
 
 impl Simulation {
     fn new(mix: Mix, seed: u64) -> Self {
-        let programs = (0..PROGRAMS).map(|index| {
+        let producers = (0..PRODUCERS).map(|index| {
             let version = match mix {
                 Mix::V1 => TransactionVersion::V1,
                 Mix::V2 => TransactionVersion::V2,
                 Mix::Both if index % 2 == 0 => TransactionVersion::V1,
                 Mix::Both => TransactionVersion::V2,
             };
-            let life = Life { program: index, number: 0 };
+            let incarnation = Incarnation { program: index, number: 0 };
             Running {
-                program: Program::new(life, &format!("t{}", index % IDS), version),
+                program: Producer::new(incarnation, &format!("t{}", index % IDS), version),
                 waits_for: None,
                 requests: 0,
                 stalled_until_ms: 0,
@@ -142,12 +142,12 @@ impl Simulation {
         });
         let mut simulation = Self {
             broker: Broker::new(if mix == Mix::V1 { 0 } else { 2 }),
-            programs: programs.collect(),
+            producers: producers.collect(),
             schedule: Schedule::new(seed),
             next_transaction: 0,
             oracle: Oracle::default(),
         };
-        (0..PROGRAMS).for_each(|index| simulation.schedule.add_in(0, 1_000, Event::Tick(index)));
+        (0..PRODUCERS).for_each(|index| simulation.schedule.add_in(0, 1_000, Event::Tick(index)));
         simulation.schedule.add_in(0, 10, Event::Work(0));
         (0..3).for_each(|_| simulation.schedule_next_fault());
         simulation
@@ -157,12 +157,13 @@ impl Simulation {
         self.run_until(FAULTS_MS);
         self.schedule.faulty = false;
         // Some producers crash permanently, so the coordinator must abort their transactions.
-        (0..PROGRAMS).step_by(2).for_each(|index| self.start_anew(index));
+        (0..PRODUCERS).step_by(2).for_each(|index| self.restart_producer(index));
         self.broker.crash(&self.schedule.random);
-        self.schedule.add_in(0, 10, Event::Work(self.broker.life));
+        self.schedule.add_in(0, 10, Event::Work(self.broker.incarnation));
         self.run_until(FAULTS_MS + SETTLING_MS);
         self.oracle.check_end(&self.broker.partitions);
-        let committed = self.oracle.transactions.values().filter(|it| it.fate == Fate::Committed);
+        let committed =
+            self.oracle.transactions.values().filter(|it| it.outcome == KnownOutcome::Committed);
         assert!(committed.count() > 50, "too few transactions committed for a meaningful run");
         // Every transactional id must be idle, also after a restart.
         self.broker.crash(&self.schedule.random);
@@ -172,45 +173,45 @@ impl Simulation {
     fn run_until(&mut self, end_ms: u64) {
         while let Some((step_ms, event)) = self.schedule.next_by(end_ms) {
             self.broker.advance_ms(step_ms);
-            self.happens(event);
+            self.handle(event);
             self.release();
         }
         self.schedule.pass_until(end_ms);
     }
 
-    fn happens(&mut self, event: Event) {
+    fn handle(&mut self, event: Event) {
         match event {
             Event::Tick(index) => self.tick(index),
             Event::Arrives(exchange, request) => {
                 self.broker.arrives(exchange, request, &self.oracle);
             }
-            Event::Answered(exchange, answer) => self.answered(exchange, answer),
-            Event::Patience(exchange) => {
+            Event::Response(exchange, response) => self.on_response(exchange, response),
+            Event::Timeout(exchange) => {
                 if let Some(running) = self.waiting(exchange) {
                     running.waits_for = None;
                 }
             }
             Event::Crash(index) => {
-                self.start_anew(index);
+                self.restart_producer(index);
                 self.schedule_next_fault();
             }
             Event::Stall(index) => {
-                self.programs[index].stalled_until_ms =
+                self.producers[index].stalled_until_ms =
                     self.schedule.now_ms + self.schedule.below(30_000);
                 self.schedule_next_fault();
             }
             Event::Restart => {
                 self.broker.crash(&self.schedule.random);
-                self.schedule.add_in(0, 10, Event::Work(self.broker.life));
+                self.schedule.add_in(0, 10, Event::Work(self.broker.incarnation));
                 self.schedule_next_fault();
             }
             Event::Reload => {
                 self.broker.reload();
                 self.schedule_next_fault();
             }
-            Event::Work(life) if life == self.broker.life => {
+            Event::Work(incarnation) if incarnation == self.broker.incarnation => {
                 self.broker.work(&self.schedule.random, self.schedule.faulty, &self.oracle);
-                self.schedule.add_in(1, 10, Event::Work(life));
+                self.schedule.add_in(1, 10, Event::Work(incarnation));
             }
             Event::Work(_) => {}
         }
@@ -218,12 +219,15 @@ impl Simulation {
 
     fn tick(&mut self, index: usize) {
         let stops = !self.schedule.faulty;
-        let running = &mut self.programs[index];
+        let running = &mut self.producers[index];
         if running.waits_for.is_none() && running.stalled_until_ms <= self.schedule.now_ms {
             let (random, number) = (&self.schedule.random, self.next_transaction);
             if let Some(request) = running.program.next(random, number, &mut self.oracle, stops) {
                 running.requests += 1;
-                let exchange = Exchange { life: running.program.life, request: running.requests };
+                let exchange = Exchange {
+                    incarnation: running.program.incarnation,
+                    request: running.requests,
+                };
                 running.waits_for = Some(exchange.request);
                 self.next_transaction += 1;
                 self.transmit(exchange, request);
@@ -233,77 +237,82 @@ impl Simulation {
     }
 
     fn transmit(&mut self, exchange: Exchange, request: Request) {
-        self.schedule.add_in(PATIENCE_MS, 1, Event::Patience(exchange));
+        self.schedule.add_in(REQUEST_TIMEOUT_MS, 1, Event::Timeout(exchange));
         if self.schedule.one_in(30) {
             return;
         }
-        let version = self.programs[exchange.life.program].program.version;
+        let version = self.producers[exchange.incarnation.program].program.version;
         let keeps_order =
             version == TransactionVersion::V1 && matches!(request, Request::Coordinator(_));
         let delay_ms = self.schedule.below(20);
-        let running = &mut self.programs[exchange.life.program];
+        let running = &mut self.producers[exchange.incarnation.program];
         let at_ms = (self.schedule.now_ms + delay_ms).max(running.last_arrival_ms);
         running.last_arrival_ms = at_ms;
         if !keeps_order && self.schedule.one_in(10) {
             // Deliver a duplicate, possibly long after the original.
-            let spread_ms = if self.schedule.one_in(2) { 100 } else { 2 * PATIENCE_MS };
+            let spread_ms = if self.schedule.one_in(2) { 100 } else { 2 * REQUEST_TIMEOUT_MS };
             self.schedule.add_in(0, spread_ms, Event::Arrives(exchange, request.clone()));
         }
         if !keeps_order && self.schedule.one_in(50) {
-            return self.schedule.add_in(0, 2 * PATIENCE_MS, Event::Arrives(exchange, request));
+            return self.schedule.add_in(
+                0,
+                2 * REQUEST_TIMEOUT_MS,
+                Event::Arrives(exchange, request),
+            );
         }
         self.schedule.add_at(at_ms, Event::Arrives(exchange, request));
     }
 
-    fn answered(&mut self, exchange: Exchange, answer: Answer) {
-        let index = exchange.life.program;
+    fn on_response(&mut self, exchange: Exchange, response: Response) {
+        let index = exchange.incarnation.program;
         let Some(running) = self.waiting(exchange) else { return };
         running.waits_for = None;
-        if !self.programs[index].program.answered(answer, &mut self.oracle) {
-            self.start_anew(index);
-            self.programs[index].stalled_until_ms =
+        if !self.producers[index].program.on_response(response, &mut self.oracle) {
+            self.restart_producer(index);
+            self.producers[index].stalled_until_ms =
                 self.schedule.now_ms + self.schedule.below(2_000);
         }
     }
 
-    fn start_anew(&mut self, index: usize) {
-        let running = &mut self.programs[index];
-        let Life { program, number } = running.program.life;
-        let life = Life { program, number: number + 1 };
-        running.program = Program::new(life, &running.program.id, running.program.version);
+    fn restart_producer(&mut self, index: usize) {
+        let running = &mut self.producers[index];
+        let Incarnation { program, number } = running.program.incarnation;
+        let incarnation = Incarnation { program, number: number + 1 };
+        running.program = Producer::new(incarnation, &running.program.id, running.program.version);
         running.waits_for = None;
     }
 
     /// Transmits the responses whose writes are durable.
     fn release(&mut self) {
-        for Released { exchange, answer } in self.broker.released() {
-            let begins = matches!(&answer, Answer::Coordinator(TransactionReply::InitProducer(_)));
-            if let Answer::Coordinator(
+        for Released { exchange, response } in self.broker.released() {
+            let begins =
+                matches!(&response, Response::Coordinator(TransactionReply::InitProducer(_)));
+            if let Response::Coordinator(
                 TransactionReply::InitProducer(Ok(who)) | TransactionReply::End(Ok(who)),
-            ) = &answer
+            ) = &response
             {
-                self.oracle.given(*who, exchange.life);
+                self.oracle.given(*who, exchange.incarnation);
                 if begins {
                     self.oracle.began(*who);
                 }
             }
             if !self.schedule.one_in(30) {
-                self.schedule.add_in(0, 20, Event::Answered(exchange, answer));
+                self.schedule.add_in(0, 20, Event::Response(exchange, response));
             }
         }
     }
 
     /// The producer, if it still awaits this request.
     fn waiting(&mut self, exchange: Exchange) -> Option<&mut Running> {
-        let running = &mut self.programs[exchange.life.program];
-        let waits =
-            running.program.life == exchange.life && running.waits_for == Some(exchange.request);
+        let running = &mut self.producers[exchange.incarnation.program];
+        let waits = running.program.incarnation == exchange.incarnation
+            && running.waits_for == Some(exchange.request);
         waits.then_some(running)
     }
 
     /// Schedules the next fault, of a random kind and at a random time.
     fn schedule_next_fault(&mut self) {
-        let index = usize::try_from(self.schedule.below(PROGRAMS as u64)).expect("small");
+        let index = usize::try_from(self.schedule.below(PRODUCERS as u64)).expect("small");
         let event = match self.schedule.below(6) {
             0 | 1 => Event::Restart,
             2 => Event::Reload,

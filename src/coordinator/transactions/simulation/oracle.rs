@@ -3,12 +3,12 @@
 use std::collections::HashMap;
 
 use super::partition::{Entry, Partition};
-use super::producer::Life;
+use super::producer::Incarnation;
 use crate::types::{ProducerId, ProducerIdAndEpoch};
 
 /// What a producer knows about the outcome of its transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum KnownOutcome {
     /// The commit was acknowledged.
     Committed,
     /// The abort was acknowledged, or the commit was never requested.
@@ -19,8 +19,8 @@ pub(super) enum Fate {
 
 /// One transaction as its producer sees it.
 #[derive(Debug)]
-pub(super) struct Seen {
-    pub(super) fate: Fate,
+pub(super) struct ProducerView {
+    pub(super) outcome: KnownOutcome,
     /// The number of acknowledged records per partition.
     pub(super) written: HashMap<usize, usize>,
 }
@@ -28,17 +28,17 @@ pub(super) struct Seen {
 #[derive(Debug, Default)]
 pub(super) struct Oracle {
     /// The incarnation that received each producer id and epoch.
-    owners: HashMap<ProducerIdAndEpoch, Life>,
+    owners: HashMap<ProducerIdAndEpoch, Incarnation>,
     /// The latest epoch returned by InitProducerId, by producer id.
     begun: HashMap<ProducerId, i16>,
-    pub(super) transactions: HashMap<u64, Seen>,
+    pub(super) transactions: HashMap<u64, ProducerView>,
 }
 
 impl Oracle {
     /// Asserts that a producer id and epoch is given to only one incarnation.
-    pub(super) fn given(&mut self, producer: ProducerIdAndEpoch, life: Life) {
-        let owner = *self.owners.entry(producer).or_insert(life);
-        assert_eq!(owner, life, "{producer} was given to {owner:?} and to {life:?}");
+    pub(super) fn given(&mut self, producer: ProducerIdAndEpoch, incarnation: Incarnation) {
+        let owner = *self.owners.entry(producer).or_insert(incarnation);
+        assert_eq!(owner, incarnation, "{producer} was given to {owner:?} and to {incarnation:?}");
         assert_ne!(producer.epoch.get(), i16::MAX, "the highest epoch is reserved for fencing");
     }
 
@@ -73,10 +73,10 @@ impl Oracle {
                 .enumerate()
                 .filter_map(|(index, of)| Some((index, *of.get(transaction)?)))
                 .collect();
-            let is_right = match seen.fate {
-                Fate::Committed => found == seen.written,
-                Fate::Aborted => found.is_empty(),
-                Fate::Unknown => found.is_empty() || found == seen.written,
+            let is_right = match seen.outcome {
+                KnownOutcome::Committed => found == seen.written,
+                KnownOutcome::Aborted => found.is_empty(),
+                KnownOutcome::Unknown => found.is_empty() || found == seen.written,
             };
             assert!(is_right, "transaction {transaction}: {seen:?}, a consumer finds {found:?}");
         }

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use crate::coordinator::transactions::test_coordinator::producer;
-use crate::types::{Outcome, ProducerId, ProducerIdAndEpoch, TransactionVersion};
+use crate::types::{ProducerId, ProducerIdAndEpoch, TransactionResult, TransactionVersion};
 
 /// One record of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,17 +18,17 @@ pub(super) struct Write {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Entry {
     Data(Write),
-    Marker(ProducerIdAndEpoch, Outcome),
+    Marker(ProducerIdAndEpoch, TransactionResult),
 }
 
 /// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum AppendResult {
     Appended,
     /// The record is already in the log.
     Duplicate,
     /// The transaction is not open here. Verify it, then retry with this verification guard.
-    Join(u64),
+    NeedsVerification(u64),
     /// The producer epoch is stale.
     Fenced,
     /// The sequence number leaves a gap.
@@ -40,12 +40,12 @@ pub(super) struct Partition {
     pub(super) log: Vec<Entry>,
     /// The durable length of the log.
     pub(super) synced: usize,
-    producers: HashMap<ProducerId, Known>,
+    producers: HashMap<ProducerId, ProducerEntry>,
     next_guard: u64,
 }
 
 #[derive(Debug)]
-struct Known {
+struct ProducerEntry {
     epoch: i16,
     /// `None` after a marker or in a new epoch.
     sequence: Option<i32>,
@@ -56,25 +56,25 @@ struct Known {
 impl Partition {
     /// Validates and appends a record. `guard` comes from an earlier
     /// [`AppendResult::NeedsVerification`].
-    pub(super) fn append(&mut self, write: Write, guard: Option<u64>) -> Verdict {
+    pub(super) fn append(&mut self, write: Write, guard: Option<u64>) -> AppendResult {
         let next_guard = &mut self.next_guard;
         let ProducerIdAndEpoch { id, epoch } = write.producer;
-        let known = self.producers.entry(id).or_insert(Known {
+        let known = self.producers.entry(id).or_insert(ProducerEntry {
             epoch: -1,
             sequence: None,
             is_open: false,
             guard: None,
         });
         if epoch.get() < known.epoch {
-            return Verdict::Fenced;
+            return AppendResult::Fenced;
         }
         let is_same_epoch = epoch.get() == known.epoch;
         let last = known.sequence.filter(|_| is_same_epoch);
         match last {
-            Some(last) if write.sequence == last => return Verdict::Duplicate,
-            Some(last) if write.sequence != last + 1 => return Verdict::OutOfOrder,
+            Some(last) if write.sequence == last => return AppendResult::Duplicate,
+            Some(last) if write.sequence != last + 1 => return AppendResult::OutOfOrder,
             None if !is_same_epoch && known.epoch >= 0 && write.sequence != 0 => {
-                return Verdict::OutOfOrder;
+                return AppendResult::OutOfOrder;
             }
             _ => {}
         }
@@ -84,18 +84,18 @@ impl Partition {
                 *next_guard
             });
             if guard != Some(wanted) {
-                return Verdict::Join(wanted);
+                return AppendResult::NeedsVerification(wanted);
             }
         }
         self.take(Entry::Data(write));
-        Verdict::Appended
+        AppendResult::Appended
     }
 
     /// Writes a marker. Returns false if its epoch is stale.
-    pub(super) fn mark(
+    pub(super) fn write_marker(
         &mut self,
         producer: ProducerIdAndEpoch,
-        outcome: Outcome,
+        outcome: TransactionResult,
         version: TransactionVersion,
     ) -> bool {
         let epoch = producer.epoch.get();
@@ -139,7 +139,7 @@ impl Partition {
                 }
                 Entry::Marker(producer, outcome) => {
                     let ended = open.remove(&producer.id).unwrap_or_default();
-                    if *outcome == Outcome::Commit {
+                    if *outcome == TransactionResult::Commit {
                         ended.into_iter().for_each(|it| *committed.entry(it).or_default() += 1);
                     }
                 }
@@ -155,7 +155,7 @@ impl Partition {
             Entry::Marker(producer, _) => (producer, None),
         };
         let epoch = producer.epoch.get();
-        let known = self.producers.entry(producer.id).or_insert(Known {
+        let known = self.producers.entry(producer.id).or_insert(ProducerEntry {
             epoch,
             sequence: None,
             is_open: false,
@@ -170,20 +170,27 @@ impl Partition {
 }
 
 #[test]
-fn the_model_of_a_partition_fences_and_asks() {
+fn partition_model_verifies_and_fences_writes() {
     let mut partition = Partition::default();
     let write = |epoch, sequence| Write { producer: producer(1, epoch), sequence, transaction: 1 };
-    let Verdict::Join(guard) = partition.append(write(0, 0), None) else {
+    let AppendResult::NeedsVerification(guard) = partition.append(write(0, 0), None) else {
         panic!("the first write must be verified")
     };
-    assert_eq!(partition.append(write(0, 0), Some(guard)), Verdict::Appended);
-    assert_eq!(partition.append(write(0, 0), None), Verdict::Duplicate);
-    assert_eq!(partition.append(write(0, 2), None), Verdict::OutOfOrder);
+    assert_eq!(partition.append(write(0, 0), Some(guard)), AppendResult::Appended);
+    assert_eq!(partition.append(write(0, 0), None), AppendResult::Duplicate);
+    assert_eq!(partition.append(write(0, 2), None), AppendResult::OutOfOrder);
     assert!(!partition.is_stable());
     let marker = producer(1, 1);
-    assert!(!partition.mark(producer(1, 0), Outcome::Commit, TransactionVersion::V2));
-    assert!(partition.mark(marker, Outcome::Commit, TransactionVersion::V2));
-    assert!(partition.mark(marker, Outcome::Commit, TransactionVersion::V2), "again");
-    assert_eq!(partition.append(write(0, 1), Some(guard)), Verdict::Fenced);
+    assert!(!partition.write_marker(
+        producer(1, 0),
+        TransactionResult::Commit,
+        TransactionVersion::V2
+    ));
+    assert!(partition.write_marker(marker, TransactionResult::Commit, TransactionVersion::V2));
+    assert!(
+        partition.write_marker(marker, TransactionResult::Commit, TransactionVersion::V2),
+        "again"
+    );
+    assert_eq!(partition.append(write(0, 1), Some(guard)), AppendResult::Fenced);
     assert!(partition.is_stable() && partition.committed() == HashMap::from([(1, 1)]));
 }

@@ -3,16 +3,16 @@
 use std::collections::{BTreeSet, HashMap};
 
 use super::super::{InitProducer, TransactionCommand, TransactionError, TransactionReply};
-use super::oracle::{Fate, Oracle, Seen};
+use super::oracle::{KnownOutcome, Oracle, ProducerView};
 use super::partition::Write;
 use super::{PARTITIONS, TIMEOUT_MS, name_of};
 use crate::coordinator::transactions::test_coordinator::{add, end};
 use crate::env::{Random, SeededRandom};
-use crate::types::{Outcome, ProducerIdAndEpoch, TransactionVersion};
+use crate::types::{ProducerIdAndEpoch, TransactionResult, TransactionVersion};
 
 /// One incarnation of a producer, from its start to its crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Life {
+pub(super) struct Incarnation {
     pub(super) program: usize,
     pub(super) number: u64,
 }
@@ -37,7 +37,7 @@ pub(super) struct Writing {
 
 /// A response to a producer.
 #[derive(Debug)]
-pub(super) enum Answer {
+pub(super) enum Response {
     Coordinator(TransactionReply),
     Written(Result<(), WriteError>),
 }
@@ -47,25 +47,25 @@ pub(super) enum Answer {
 pub(super) enum WriteError {
     Fenced,
     OutOfOrder,
-    Refused(TransactionError),
+    Rejected(TransactionError),
 }
 
 /// The state of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     /// Must send InitProducerId.
-    Beginning,
+    Initializing,
     Idle,
     /// Sends its records one at a time.
     Writing,
-    Ending(Outcome),
+    Ending(TransactionResult),
     /// Aborts after an error. A version 1 producer then bumps its epoch, because in-flight writes
     /// may still arrive.
     Failing,
 }
 
-pub(super) struct Program {
-    pub(super) life: Life,
+pub(super) struct Producer {
+    pub(super) incarnation: Incarnation,
     pub(super) id: String,
     pub(super) version: TransactionVersion,
     phase: Phase,
@@ -86,13 +86,13 @@ struct Transaction {
     added: BTreeSet<usize>,
 }
 
-impl Program {
-    pub(super) fn new(life: Life, id: &str, version: TransactionVersion) -> Self {
+impl Producer {
+    pub(super) fn new(incarnation: Incarnation, id: &str, version: TransactionVersion) -> Self {
         Self {
-            life,
+            incarnation,
             id: id.to_owned(),
             version,
-            phase: Phase::Beginning,
+            phase: Phase::Initializing,
             me: None,
             sequences: HashMap::new(),
             transaction: Transaction::default(),
@@ -107,7 +107,7 @@ impl Program {
         oracle: &mut Oracle,
         stops: bool,
     ) -> Option<Request> {
-        let Some(me) = self.me.filter(|_| self.phase != Phase::Beginning) else {
+        let Some(me) = self.me.filter(|_| self.phase != Phase::Initializing) else {
             return (!stops || self.me.is_some()).then(|| self.begin());
         };
         if self.phase == Phase::Idle {
@@ -118,7 +118,7 @@ impl Program {
         }
         match self.phase {
             Phase::Ending(outcome) => Some(self.end(me, outcome)),
-            Phase::Failing => Some(self.end(me, Outcome::Abort)),
+            Phase::Failing => Some(self.end(me, TransactionResult::Abort)),
             _ => Some(self.write(me, random, oracle)),
         }
     }
@@ -140,7 +140,7 @@ impl Program {
             usize::try_from(random.next_u64() % PARTITIONS as u64).expect("few partitions")
         });
         self.transaction = Transaction { number, plan: plan.collect(), ..Transaction::default() };
-        let seen = Seen { fate: Fate::Aborted, written: HashMap::new() };
+        let seen = ProducerView { outcome: KnownOutcome::Aborted, written: HashMap::new() };
         oracle.transactions.insert(number, seen);
         self.phase = Phase::Writing;
     }
@@ -156,9 +156,11 @@ impl Program {
         let Some(partition) = plan.get(*done).copied() else {
             // An empty transaction can only be aborted.
             let commits = !plan.is_empty() && !random.next_u64().is_multiple_of(4);
-            let outcome = if commits { Outcome::Commit } else { Outcome::Abort };
+            let outcome =
+                if commits { TransactionResult::Commit } else { TransactionResult::Abort };
             if commits {
-                oracle.transactions.get_mut(number).expect("it was planned").fate = Fate::Unknown;
+                oracle.transactions.get_mut(number).expect("it was planned").outcome =
+                    KnownOutcome::Unknown;
             }
             self.phase = Phase::Ending(outcome);
             return self.end(me, outcome);
@@ -175,36 +177,38 @@ impl Program {
         })
     }
 
-    fn end(&self, me: ProducerIdAndEpoch, outcome: Outcome) -> Request {
+    fn end(&self, me: ProducerIdAndEpoch, outcome: TransactionResult) -> Request {
         Request::Coordinator(end(&self.id, me, outcome, self.version))
     }
 
     /// Handles a response. Returns false if the producer must restart.
-    pub(super) fn answered(&mut self, answer: Answer, oracle: &mut Oracle) -> bool {
-        match answer {
-            Answer::Coordinator(TransactionReply::InitProducer(Ok(me))) => {
+    pub(super) fn on_response(&mut self, response: Response, oracle: &mut Oracle) -> bool {
+        match response {
+            Response::Coordinator(TransactionReply::InitProducer(Ok(me))) => {
                 self.become_producer(me);
                 self.phase = Phase::Idle;
             }
-            Answer::Coordinator(TransactionReply::AddPartitions(Ok(()))) => {
+            Response::Coordinator(TransactionReply::AddPartitions(Ok(()))) => {
                 let Transaction { plan, done, added, .. } = &mut self.transaction;
                 added.insert(plan[*done]);
             }
-            Answer::Coordinator(TransactionReply::End(Ok(me))) => self.ended(me, oracle),
-            Answer::Coordinator(TransactionReply::InitProducer(Err(error)))
-            | Answer::Coordinator(TransactionReply::AddPartitions(Err(error)))
-            | Answer::Coordinator(TransactionReply::End(Err(error)))
-            | Answer::Written(Err(WriteError::Refused(error))) => return self.refused(error),
-            Answer::Written(Ok(())) => self.written(oracle),
+            Response::Coordinator(TransactionReply::End(Ok(me))) => self.ended(me, oracle),
+            Response::Coordinator(TransactionReply::InitProducer(Err(error)))
+            | Response::Coordinator(TransactionReply::AddPartitions(Err(error)))
+            | Response::Coordinator(TransactionReply::End(Err(error)))
+            | Response::Written(Err(WriteError::Rejected(error))) => return self.on_error(error),
+            Response::Written(Ok(())) => self.written(oracle),
             // The transaction was aborted. Reinitialize, which fails if a competitor has fenced
             // this producer.
-            Answer::Written(Err(WriteError::Fenced)) if self.version == TransactionVersion::V2 => {
-                self.phase = Phase::Beginning;
+            Response::Written(Err(WriteError::Fenced))
+                if self.version == TransactionVersion::V2 =>
+            {
+                self.phase = Phase::Initializing;
             }
-            Answer::Written(Err(WriteError::Fenced | WriteError::OutOfOrder)) => {
+            Response::Written(Err(WriteError::Fenced | WriteError::OutOfOrder)) => {
                 self.phase = Phase::Failing;
             }
-            Answer::Coordinator(other) => panic!("{other:?}"),
+            Response::Coordinator(other) => panic!("{other:?}"),
         }
         true
     }
@@ -227,15 +231,15 @@ impl Program {
 
     fn ended(&mut self, me: ProducerIdAndEpoch, oracle: &mut Oracle) {
         let seen = oracle.transactions.get_mut(&self.transaction.number);
-        if self.phase == Phase::Ending(Outcome::Commit) {
-            seen.expect("it was planned").fate = Fate::Committed;
+        if self.phase == Phase::Ending(TransactionResult::Commit) {
+            seen.expect("it was planned").outcome = KnownOutcome::Committed;
         }
         let raises = self.phase == Phase::Failing && self.version == TransactionVersion::V1;
         self.become_producer(me);
-        self.phase = if raises { Phase::Beginning } else { Phase::Idle };
+        self.phase = if raises { Phase::Initializing } else { Phase::Idle };
     }
 
-    fn refused(&mut self, error: TransactionError) -> bool {
+    fn on_error(&mut self, error: TransactionError) -> bool {
         match error {
             TransactionError::ConcurrentTransactions | TransactionError::NotAvailable => true,
             TransactionError::Abortable if self.phase == Phase::Writing => {

@@ -2,8 +2,10 @@
 
 use super::*;
 
-fn being_ended(version: TransactionVersion) -> (Stepper, ProducerIdAndEpoch, ProducerIdAndEpoch) {
-    let mut it = Stepper::new(2);
+fn being_ended(
+    version: TransactionVersion,
+) -> (TestCoordinator, ProducerIdAndEpoch, ProducerIdAndEpoch) {
+    let mut it = TestCoordinator::new(2);
     let me = it.init("t", None).expect("new");
     it.add("t", me, &[at("a", 0)], version).expect("idle");
     let next = it.end("t", me, Commit, version).expect("open");
@@ -11,7 +13,7 @@ fn being_ended(version: TransactionVersion) -> (Stepper, ProducerIdAndEpoch, Pro
 }
 
 #[test]
-fn they_are_decided_in_the_order_of_their_arrival() {
+fn delayed_commands_execute_in_arrival_order() {
     let (mut it, _, next) = being_ended(V2);
     let added = it.send(add("t", next, &[at("b", 0)], V2));
     let ended = it.send(end("t", next, Commit, V2));
@@ -25,7 +27,7 @@ fn they_are_decided_in_the_order_of_their_arrival() {
 }
 
 #[test]
-fn nobody_waits_longer_than_a_second() {
+fn delayed_command_is_rejected_after_one_second() {
     let (mut it, _, next) = being_ended(V2);
     let first = it.send(add("t", next, &[at("b", 0)], V2));
     it.advance_ms(400);
@@ -42,7 +44,7 @@ fn nobody_waits_longer_than_a_second() {
 }
 
 #[test]
-fn who_has_to_wait_for_a_second_transaction_waits_no_longer_for_that() {
+fn deadline_is_kept_when_a_command_is_delayed_again() {
     let (mut it, _, next) = being_ended(V2);
     it.send(add("t", next, &[at("b", 0)], V2));
     it.send(end("t", next, Commit, V2));
@@ -56,7 +58,7 @@ fn who_has_to_wait_for_a_second_transaction_waits_no_longer_for_that() {
 }
 
 #[test]
-fn a_few_may_wait_and_the_next_is_sent_away() {
+fn delay_queue_is_bounded() {
     let (mut it, ..) = being_ended(V1);
     let rivals: Vec<_> = (0..8).map(|_| it.send(init("t", None))).collect();
     assert_eq!(it.init("t", None), Err(E::ConcurrentTransactions));
@@ -67,7 +69,7 @@ fn a_few_may_wait_and_the_next_is_sent_away() {
 }
 
 #[test]
-fn who_can_only_be_refused_later_is_refused_now() {
+fn command_that_cannot_succeed_is_rejected_immediately() {
     let (mut it, me, _) = being_ended(V2);
     assert_eq!(it.add("t", me, &[at("a", 0)], V2), Err(E::ProducerFenced));
     assert_eq!(it.add("t", producer(7, 0), &[], V2), Err(E::InvalidProducerIdMapping));
@@ -76,7 +78,7 @@ fn who_can_only_be_refused_later_is_refused_now() {
 }
 
 #[test]
-fn the_opposite_of_what_was_prepared_is_refused_in_the_end() {
+fn delayed_end_txn_with_the_opposite_outcome_is_rejected() {
     for version in [V1, V2] {
         let (mut it, me, _) = being_ended(version);
         let opposite = it.send(end("t", me, Abort, version));
@@ -87,7 +89,7 @@ fn the_opposite_of_what_was_prepared_is_refused_in_the_end() {
 }
 
 #[test]
-fn who_waits_at_a_restart_hears_nothing_and_has_no_effect() {
+fn restart_drops_delayed_commands() {
     let (mut it, ..) = being_ended(V1);
     let rival = it.send(init("t", None));
     it.restart();

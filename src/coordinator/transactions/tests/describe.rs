@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::*;
 use crate::coordinator::pattern::Pattern;
 
-fn three() -> Stepper {
-    let mut it = Stepper::new(2);
+fn three() -> TestCoordinator {
+    let mut it = TestCoordinator::new(2);
     it.init("idle", None).expect("new");
     for id in ["open", "ended"] {
         let me = it.init(id, None).expect("new");
@@ -18,15 +18,15 @@ fn three() -> Stepper {
     it
 }
 
-fn describe(it: &mut Stepper, id: &str) -> Result<TransactionDescription, E> {
-    match it.ask(TransactionCommand::Describe(id.into())) {
+fn describe(it: &mut TestCoordinator, id: &str) -> Result<TransactionDescription, E> {
+    match it.call(TransactionCommand::Describe(id.into())) {
         TransactionReply::Describe(verdict) => verdict,
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
-fn a_transaction_is_described() {
+fn describe_returns_the_transaction_metadata() {
     let mut it = three();
     let began = Timestamp::new(1_700_000_000_000);
     let expected = TransactionDescription {
@@ -44,13 +44,13 @@ fn a_transaction_is_described() {
 }
 
 #[test]
-fn partitions_that_have_their_marker_are_not_shown() {
+fn describe_omits_partitions_whose_marker_is_written() {
     let mut it = three();
-    let errand = it.errands.remove(0);
-    it.report(&errand, vec![at("a", 1)]);
+    let effect = it.effects_emitted.remove(0);
+    it.report(&effect, vec![at("a", 1)]);
     let shown = describe(&mut it, "ended").expect("known");
     assert_eq!((shown.state, shown.partitions), (S::PrepareCommit, vec![at("a", 0)]));
-    it.report(&errand, vec![at("a", 0)]);
+    it.report(&effect, vec![at("a", 0)]);
     let shown = describe(&mut it, "ended").expect("known");
     assert_eq!((shown.state, shown.partitions.len()), (S::CompleteCommit, 0));
     assert_eq!(
@@ -61,9 +61,9 @@ fn partitions_that_have_their_marker_are_not_shown() {
 }
 
 #[test]
-fn lists_are_filtered() {
+fn list_filters_by_state_producer_duration_and_pattern() {
     let mut it = three();
-    let mut list = |filter| match it.ask(TransactionCommand::List(filter)) {
+    let mut list = |filter| match it.call(TransactionCommand::List(filter)) {
         TransactionReply::List(listed) => {
             let mut names: Vec<_> = listed.iter().map(|one| one.id.as_str().to_owned()).collect();
             names.sort();
@@ -77,7 +77,7 @@ fn lists_are_filtered() {
         producers: ids.iter().copied().map(ProducerId::new).collect(),
         ..all()
     };
-    let pattern = |text| ListFilter { pattern: Pattern::of_any_names(text).ok(), ..all() };
+    let pattern = |text| ListFilter { pattern: Pattern::compile(text).ok(), ..all() };
     assert_eq!(list(all()), "ended idle open");
     assert_eq!(list(ListFilter { states: vec![S::Ongoing], ..all() }), "open");
     assert_eq!(list(ListFilter { states: vec![S::Ongoing, S::Empty], ..all() }), "idle open");
@@ -92,9 +92,9 @@ fn lists_are_filtered() {
 }
 
 #[test]
-fn the_overview_has_what_is_open_or_being_ended() {
+fn overview_has_ongoing_and_prepared_transactions() {
     let mut it = three();
-    let TransactionReply::Overview(mut seen) = it.ask(TransactionCommand::Overview) else {
+    let TransactionReply::Overview(mut seen) = it.call(TransactionCommand::Overview) else {
         panic!("unexpected response type");
     };
     seen.sort_by_key(|one| one.id.as_str().to_owned());

@@ -3,8 +3,8 @@
 use super::*;
 
 #[test]
-fn the_longest_idle_ids_go_first_and_recent_or_open_ones_never() {
-    let mut it = Stepper::new(2);
+fn eviction_removes_the_longest_idle_ids_and_spares_recent_or_open_ones() {
+    let mut it = TestCoordinator::new(2);
     let open = it.init("open", None).unwrap();
     it.add("open", open, &[at("t", 0)], V1).unwrap();
     for n in 0..800 {
@@ -15,7 +15,7 @@ fn the_longest_idle_ids_go_first_and_recent_or_open_ones_never() {
     it.advance_ms(30_000);
     (0..80).for_each(|n| _ = it.init(&format!("new-{n}"), None).unwrap());
     assert_eq!(it.turn(Transactions::evict_idle), 110);
-    let is_known = |it: &Stepper, id: String| it.hard.lookup(&id).is_some();
+    let is_known = |it: &TestCoordinator, id: String| it.hard.lookup(&id).is_some();
     assert!((0..800).all(|n| is_known(&it, format!("old-{n}")) == (n >= 110)));
     while it.turn(Transactions::evict_idle) > 0 {}
     it.restart();

@@ -3,8 +3,8 @@
 use super::*;
 use crate::observe::AbortCause;
 
-fn open(level: i16) -> (Stepper, ProducerIdAndEpoch) {
-    let mut it = Stepper::new(level);
+fn open(level: i16) -> (TestCoordinator, ProducerIdAndEpoch) {
+    let mut it = TestCoordinator::new(level);
     let me = it.init("t", None).expect("new");
     it.advance_ms(5_000);
     it.add("t", me, &[at("a", 0)], V1).expect("idle");
@@ -12,7 +12,7 @@ fn open(level: i16) -> (Stepper, ProducerIdAndEpoch) {
 }
 
 #[test]
-fn a_transaction_is_aborted_at_its_time_and_its_producer_fenced() {
+fn timed_out_transaction_is_aborted_and_its_producer_fenced() {
     for level in [0, 1, 2] {
         let (mut it, me) = open(level);
         it.advance_ms(59_999);
@@ -25,7 +25,7 @@ fn a_transaction_is_aborted_at_its_time_and_its_producer_fenced() {
             "the timeout starts with the first partition"
         );
         assert_eq!(it.get("t").producer, producer(1000, 1));
-        assert_eq!(it.errands[0].producer, producer(1000, 1));
+        assert_eq!(it.effects_emitted[0].producer, producer(1000, 1));
         it.write_markers();
         assert_eq!(it.end("t", me, Commit, V1), Err(E::ProducerFenced));
         assert_eq!(it.metrics.transactions_aborted.of(AbortCause::Timeout).get(), 1);
@@ -34,7 +34,7 @@ fn a_transaction_is_aborted_at_its_time_and_its_producer_fenced() {
 
 /// With `transaction.version` 2, a timeout looks to the producer like its own abort, as in Kafka.
 #[test]
-fn a_producer_of_version_2_hears_of_the_abort() {
+fn v2_producer_sees_a_timeout_as_its_own_abort() {
     let (mut it, me) = open(2);
     it.advance_ms(60_000);
     it.write_markers();
@@ -44,7 +44,7 @@ fn a_producer_of_version_2_hears_of_the_abort() {
 }
 
 #[test]
-fn a_transaction_that_ended_in_time_is_left_alone() {
+fn transaction_that_ended_in_time_is_not_aborted() {
     let (mut it, me) = open(2);
     it.advance_ms(59_999);
     it.end("t", me, Commit, V1).expect("open");
@@ -59,7 +59,7 @@ fn a_transaction_that_ended_in_time_is_left_alone() {
 }
 
 #[test]
-fn the_time_goes_on_across_a_restart() {
+fn transaction_timeout_continues_across_a_restart() {
     let (mut it, _) = open(2);
     it.advance_ms(40_000);
     it.restart();
@@ -70,7 +70,7 @@ fn the_time_goes_on_across_a_restart() {
 }
 
 #[test]
-fn what_is_too_old_at_the_start_is_aborted_then() {
+fn transaction_that_timed_out_during_downtime_is_aborted_on_load() {
     let (mut it, _) = open(2);
     it.now.wall = Timestamp::new(it.now.wall.get() + 600_000);
     it.restart();
@@ -79,7 +79,7 @@ fn what_is_too_old_at_the_start_is_aborted_then() {
 }
 
 #[test]
-fn a_clock_that_was_set_back_gives_more_time_and_no_less() {
+fn clock_set_back_never_shortens_the_timeout() {
     let (mut it, _) = open(2);
     it.now.wall = Timestamp::new(it.now.wall.get() - 30_000);
     it.advance_ms(60_000);
@@ -90,17 +90,17 @@ fn a_clock_that_was_set_back_gives_more_time_and_no_less() {
 
 /// Such a transaction is left by a Kafka broker with two-phase commit (KIP-939).
 #[test]
-fn a_transaction_without_a_time_limit_stays_open() {
-    let mut it = Stepper::new(2);
+fn transaction_without_a_timeout_stays_open() {
+    let mut it = TestCoordinator::new(2);
     it.put("t", Transaction { timeout_ms: i32::MAX, ..known(S::Ongoing, V2) });
     it.advance_ms(10_000_000_000);
     assert_eq!(it.get("t").state, S::Ongoing);
 }
 
 #[test]
-fn a_transactional_id_that_is_not_used_is_forgotten() {
+fn unused_transactional_id_expires() {
     for state in [S::Empty, S::CompleteCommit, S::CompleteAbort] {
-        let mut it = Stepper::new(2);
+        let mut it = TestCoordinator::new(2);
         it.put("t", known(state, V1));
         it.advance_ms(604_799_999);
         assert!(it.hard.get("t").is_some());
@@ -120,9 +120,9 @@ fn a_transactional_id_that_is_not_used_is_forgotten() {
 }
 
 #[test]
-fn what_is_open_or_being_ended_does_not_expire() {
+fn ongoing_or_prepared_transactional_id_does_not_expire() {
     for state in [S::Ongoing, S::PrepareCommit, S::PrepareAbort] {
-        let mut it = Stepper::new(2);
+        let mut it = TestCoordinator::new(2);
         it.put("t", Transaction { timeout_ms: i32::MAX, ..known(state, V1) });
         it.advance_ms(2 * 604_800_000);
         assert_eq!(it.get("t").state, state);
@@ -130,8 +130,8 @@ fn what_is_open_or_being_ended_does_not_expire() {
 }
 
 #[test]
-fn many_transactional_ids_are_forgotten_in_parts() {
-    let mut it = Stepper::new(2);
+fn many_transactional_ids_expire_over_several_turns() {
+    let mut it = TestCoordinator::new(2);
     for n in 0..2_500 {
         it.init(&format!("t{n}"), None).expect("new");
     }

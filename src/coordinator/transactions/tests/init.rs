@@ -12,7 +12,7 @@ fn asked(id: &str, timeout_ms: i32) -> TransactionCommand {
 }
 
 #[test]
-fn a_transaction_may_take_as_long_as_the_broker_allows() {
+fn transaction_timeout_is_validated() {
     for (timeout_ms, expected) in [
         (0, Err(E::InvalidTimeout)),
         (-1, Err(E::InvalidTimeout)),
@@ -20,38 +20,38 @@ fn a_transaction_may_take_as_long_as_the_broker_allows() {
         (1, Ok(producer(1000, 0))),
         (900_000, Ok(producer(1000, 0))),
     ] {
-        let mut it = Stepper::new(2);
+        let mut it = TestCoordinator::new(2);
         let token = it.send(asked("t", timeout_ms));
         assert_eq!(it.init_reply(token), Some(expected), "{timeout_ms}");
     }
 }
 
 #[test]
-fn an_empty_transactional_id_is_none() {
-    let mut it = Stepper::new(2);
+fn empty_transactional_id_is_rejected() {
+    let mut it = TestCoordinator::new(2);
     let token = it.send(asked("", 1));
     assert_eq!(it.init_reply(token), Some(Err(E::InvalidRequest)));
 }
 
 #[test]
-fn without_a_producer_id_at_hand_a_producer_comes_back_later() {
-    let mut it = Stepper::new(2);
-    it.ids.leave(0);
+fn init_is_retriable_while_no_producer_id_is_available() {
+    let mut it = TestCoordinator::new(2);
+    it.ids.limit_to(0);
     assert_eq!(it.init("t", None), Err(E::NotAvailable));
     assert!(it.log.is_empty());
-    it.ids.leave(1);
+    it.ids.limit_to(1);
     assert_eq!(it.init("t", None), Ok(producer(1000, 0)));
 }
 
 #[test]
-fn a_producer_that_nobody_knows_begins_anew() {
-    let mut it = Stepper::new(2);
+fn unknown_transactional_id_gets_a_new_producer_id() {
+    let mut it = TestCoordinator::new(2);
     assert_eq!(it.init("t", Some(producer(77, 9))), Ok(producer(1000, 0)));
 }
 
 #[test]
-fn each_new_life_of_a_producer_fences_the_one_before() {
-    let mut it = Stepper::new(2);
+fn reinitialization_fences_the_previous_epoch() {
+    let mut it = TestCoordinator::new(2);
     let first = it.init("t", None).expect("new");
     let second = it.init("t", None).expect("known");
     assert_eq!(second, producer(1000, 1));
@@ -62,8 +62,8 @@ fn each_new_life_of_a_producer_fences_the_one_before() {
 
 /// KIP-360.
 #[test]
-fn a_producer_that_returns_as_itself_may_ask_again() {
-    let mut it = Stepper::new(2);
+fn epoch_bump_can_be_retried() {
+    let mut it = TestCoordinator::new(2);
     let first = it.init("t", None).expect("new");
     let second = producer(1000, 1);
     assert_eq!(it.init("t", Some(first)), Ok(second));
@@ -73,16 +73,16 @@ fn a_producer_that_returns_as_itself_may_ask_again() {
 }
 
 #[test]
-fn nobody_asks_again_for_what_a_rival_was_given() {
-    let mut it = Stepper::new(2);
+fn epoch_given_to_another_producer_is_not_returned_to_a_retry() {
+    let mut it = TestCoordinator::new(2);
     let first = it.init("t", None).expect("new");
     assert_eq!(it.init("t", None), Ok(producer(1000, 1)));
     assert_eq!(it.init("t", Some(first)), Err(E::ProducerFenced));
 }
 
 #[test]
-fn the_timeout_is_that_of_the_last_life() {
-    let mut it = Stepper::new(2);
+fn latest_init_sets_the_transaction_timeout() {
+    let mut it = TestCoordinator::new(2);
     it.send(asked("t", 5_000));
     it.send(asked("t", 7_000));
     assert_eq!(it.get("t").timeout_ms, 7_000);
@@ -90,8 +90,8 @@ fn the_timeout_is_that_of_the_last_life() {
 
 /// Kafka aborts the live producer's transaction before it checks the requester's epoch.
 #[test]
-fn a_fenced_producer_cannot_have_the_open_transaction_aborted() {
-    let mut it = Stepper::new(2);
+fn fenced_producer_cannot_abort_the_open_transaction() {
+    let mut it = TestCoordinator::new(2);
     let zombie = it.init("t", None).expect("new");
     let me = it.init("t", None).expect("known");
     it.add("t", me, &[at("a", 0)], V1).expect("idle");
@@ -103,8 +103,8 @@ fn a_fenced_producer_cannot_have_the_open_transaction_aborted() {
 /// Under version 2 the coordinator's abort bumps the epoch, and the producer receives that same
 /// epoch.
 #[test]
-fn a_producer_that_returns_with_its_transaction_open_goes_on_after_the_abort() {
-    let mut it = Stepper::new(2);
+fn init_with_an_open_transaction_succeeds_after_the_abort() {
+    let mut it = TestCoordinator::new(2);
     let me = it.init("t", None).expect("new");
     it.add("t", me, &[at("a", 0)], V2).expect("idle");
     let token = it.send(init("t", Some(me)));
@@ -114,8 +114,8 @@ fn a_producer_that_returns_with_its_transaction_open_goes_on_after_the_abort() {
 }
 
 #[test]
-fn who_was_last_is_known_after_a_restart_where_the_log_tells() {
-    let mut it = Stepper::new(2);
+fn previous_epoch_is_derived_after_a_restart_where_the_record_implies_it() {
+    let mut it = TestCoordinator::new(2);
     let first = it.init("t", None).expect("new");
     it.add("t", first, &[at("a", 0)], V2).expect("idle");
     let second = it.end("t", first, Commit, V2).expect("open");

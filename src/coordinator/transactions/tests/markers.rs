@@ -2,33 +2,33 @@
 
 use super::*;
 
-fn open(version: TransactionVersion) -> (Stepper, ProducerIdAndEpoch) {
-    let mut it = Stepper::new(2);
+fn open(version: TransactionVersion) -> (TestCoordinator, ProducerIdAndEpoch) {
+    let mut it = TestCoordinator::new(2);
     let me = it.init("t", None).expect("new");
     it.add("t", me, &[at("a", 0), at("a", 1), at("b", 0)], version).expect("idle");
     (it, me)
 }
 
 #[test]
-fn a_transaction_has_ended_when_its_last_marker_is_written() {
+fn transaction_completes_when_its_last_marker_is_written() {
     let (mut it, me) = open(V1);
     it.end("t", me, Commit, V1).expect("open");
-    let errand = it.errands.remove(0);
-    it.report(&errand, vec![at("a", 1)]);
-    it.report(&errand, vec![at("a", 1), at("zzz", 0)]);
+    let effect = it.effects_emitted.remove(0);
+    it.report(&effect, vec![at("a", 1)]);
+    it.report(&effect, vec![at("a", 1), at("zzz", 0)]);
     assert_eq!(it.get("t").state, S::PrepareCommit);
-    it.report(&errand, vec![at("b", 0), at("a", 0)]);
+    it.report(&effect, vec![at("b", 0), at("a", 0)]);
     assert_eq!(it.get("t").state, S::CompleteCommit);
     let records = it.log.len();
-    it.report(&errand, errand.partitions.clone());
+    it.report(&effect, effect.partitions.clone());
     assert_eq!(it.log.len(), records, "a duplicate result changes nothing");
 }
 
 #[test]
-fn a_report_about_an_earlier_transaction_does_not_end_the_next_one() {
+fn stale_marker_result_does_not_complete_the_next_transaction() {
     let (mut it, me) = open(V1);
     it.end("t", me, Commit, V1).expect("open");
-    let late = it.errands[0].clone();
+    let late = it.effects_emitted[0].clone();
     it.write_markers();
     it.add("t", me, &[at("a", 0)], V1).expect("complete");
     it.end("t", me, Commit, V1).expect("open");
@@ -39,14 +39,14 @@ fn a_report_about_an_earlier_transaction_does_not_end_the_next_one() {
 }
 
 #[test]
-fn what_is_prepared_is_sent_out_again_after_a_restart_with_the_same_outcome() {
+fn prepared_transaction_resends_its_markers_after_a_restart() {
     for (outcome, state) in [(Commit, S::CompleteCommit), (Abort, S::CompleteAbort)] {
         for version in [V1, V2] {
             let (mut it, me) = open(version);
             it.end("t", me, outcome, version).expect("open");
-            let before = it.errands[0].clone();
+            let before = it.effects_emitted[0].clone();
             it.restart();
-            let [again] = &it.errands[..] else { panic!("{:?}", it.errands) };
+            let [again] = &it.effects_emitted[..] else { panic!("{:?}", it.effects_emitted) };
             assert_ne!(again.errand, before.errand);
             assert_eq!(
                 WriteMarkers { errand: before.errand, ..again.clone() }.producer,
@@ -63,50 +63,53 @@ fn what_is_prepared_is_sent_out_again_after_a_restart_with_the_same_outcome() {
 }
 
 #[test]
-fn a_restart_in_any_other_state_sends_nothing_out() {
+fn restart_without_a_prepared_transaction_requests_no_markers() {
     for state in [S::Empty, S::Ongoing, S::CompleteCommit, S::CompleteAbort] {
-        let mut it = Stepper::new(2);
+        let mut it = TestCoordinator::new(2);
         it.put("t", known(state, V1));
-        assert!(it.errands.is_empty(), "{state:?}");
+        assert!(it.effects_emitted.is_empty(), "{state:?}");
         assert_eq!(it.log.len(), 1, "{state:?}");
     }
 }
 
 #[test]
-fn what_was_prepared_without_partitions_ends_when_it_is_read() {
-    let mut it = Stepper::new(2);
+fn prepared_transaction_without_partitions_completes_on_load() {
+    let mut it = TestCoordinator::new(2);
     it.put("t", Transaction { partitions: Arc::new([]), ..known(S::PrepareAbort, V2) });
     assert_eq!(it.get("t").state, S::CompleteAbort);
-    assert!(it.errands.is_empty());
+    assert!(it.effects_emitted.is_empty());
 }
 
 /// The producer cannot always know whether a transaction was started.
 #[test]
-fn an_abort_of_nothing_in_version_2_raises_the_epoch_at_once() {
-    let mut it = Stepper::new(2);
+fn v2_abort_without_a_transaction_bumps_the_epoch_immediately() {
+    let mut it = TestCoordinator::new(2);
     let me = it.init("t", None).expect("new");
     let next = producer(1000, 1);
     assert_eq!(it.end("t", me, Abort, V2), Ok(next));
     assert_eq!((it.get("t").state, it.get("t").producer), (S::CompleteAbort, next));
-    assert!(it.errands.is_empty());
+    assert!(it.effects_emitted.is_empty());
     assert_ne!(it.get("t").start, Timestamp::NONE, "Kafka requires a start time");
     assert_eq!(it.end("t", me, Abort, V2), Ok(next), "a retry gets the same response");
     assert_eq!(it.end("t", next, Abort, V2), Ok(producer(1000, 2)));
 }
 
 #[test]
-fn a_transaction_may_change_its_version_before_it_ends() {
+fn end_txn_decides_the_transaction_version() {
     let (mut it, me) = open(V2);
     assert_eq!(it.end("t", me, Commit, V1), Ok(me));
-    assert_eq!((it.errands[0].version, it.errands[0].producer), (V1, me));
+    assert_eq!((it.effects_emitted[0].version, it.effects_emitted[0].producer), (V1, me));
     let (mut it, me) = open(V1);
     assert_eq!(it.end("t", me, Commit, V2), Ok(producer(1000, 1)));
-    assert_eq!((it.errands[0].version, it.errands[0].producer), (V2, producer(1000, 1)));
+    assert_eq!(
+        (it.effects_emitted[0].version, it.effects_emitted[0].producer),
+        (V2, producer(1000, 1))
+    );
 }
 
 #[test]
-fn times_are_written_as_kafka_writes_them() {
-    let mut it = Stepper::new(2);
+fn timestamps_are_written_as_in_kafka() {
+    let mut it = TestCoordinator::new(2);
     let began = it.now.wall;
     let after = |ms| Timestamp::new(began.get() + ms);
     let me = it.init("t", None).expect("new");
@@ -126,8 +129,8 @@ fn times_are_written_as_kafka_writes_them() {
 }
 
 #[test]
-fn a_transaction_with_more_partitions_than_a_record_holds_is_refused() {
-    let mut it = Stepper::new(2);
+fn transaction_exceeding_the_record_size_is_rejected() {
+    let mut it = TestCoordinator::new(2);
     let me = it.init("t", None).expect("new");
     let many: Vec<_> = (0..249_000).map(|partition| at("a", partition)).collect();
     assert_eq!(it.add("t", me, &many, V2), Ok(()));
@@ -142,8 +145,8 @@ fn a_transaction_with_more_partitions_than_a_record_holds_is_refused() {
 }
 
 #[test]
-fn what_a_shard_takes_of_memory_goes_down_again() {
-    let mut it = Stepper::new(2);
+fn memory_is_released_on_completion_and_expiration() {
+    let mut it = TestCoordinator::new(2);
     assert_eq!(it.machine.state_bytes(&it.hard), 0);
     let me = it.init("t", None).expect("new");
     let idle = it.machine.state_bytes(&it.hard);
@@ -160,8 +163,8 @@ fn what_a_shard_takes_of_memory_goes_down_again() {
 }
 
 #[test]
-fn only_what_is_new_or_large_makes_a_shard_grow() {
-    let mut it = Stepper::new(2);
+fn only_new_ids_or_many_partitions_count_as_growth() {
+    let mut it = TestCoordinator::new(2);
     let me = it.init("t", None).expect("new");
     let many: Vec<_> = (0..65).map(|partition| at("a", partition)).collect();
     let grows = |command: &TransactionCommand| it.machine.grows(&it.hard, command);

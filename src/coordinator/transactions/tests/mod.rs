@@ -41,7 +41,7 @@ fn known(state: S, version: TransactionVersion) -> Transaction {
     }
 }
 
-impl Stepper {
+impl TestCoordinator {
     fn end_reply(&mut self, token: Token) -> Option<Result<ProducerIdAndEpoch, E>> {
         self.take(token).map(|reply| match reply {
             TransactionReply::End(verdict) => verdict,

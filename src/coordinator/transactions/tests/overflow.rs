@@ -5,8 +5,8 @@ use super::*;
 
 const LAST: i16 = i16::MAX - 1;
 
-fn with_epoch(state: S, version: TransactionVersion, epoch: i16) -> Stepper {
-    let mut it = Stepper::new(2);
+fn with_epoch(state: S, version: TransactionVersion, epoch: i16) -> TestCoordinator {
+    let mut it = TestCoordinator::new(2);
     let producer = producer(1, epoch);
     let previous_id = ProducerId::new(1);
     it.put("t", Transaction { producer, previous_id, ..known(state, version) });
@@ -14,14 +14,14 @@ fn with_epoch(state: S, version: TransactionVersion, epoch: i16) -> Stepper {
 }
 
 #[test]
-fn after_the_last_epoch_a_producer_gets_another_id() {
+fn exhausted_epoch_rotates_the_producer_id() {
     let mut it = with_epoch(S::Empty, V1, LAST - 1);
     assert_eq!(it.init("t", None), Ok(producer(1, LAST)));
     assert_eq!(it.init("t", None), Ok(producer(1000, 0)));
 }
 
 #[test]
-fn who_had_the_last_epoch_may_ask_again_for_its_new_id() {
+fn producer_id_rotation_can_be_retried() {
     let mut it = with_epoch(S::CompleteAbort, V1, LAST);
     let me = producer(1, LAST);
     assert_eq!(it.init("t", Some(me)), Ok(producer(1000, 0)));
@@ -33,7 +33,7 @@ fn who_had_the_last_epoch_may_ask_again_for_its_new_id() {
 
 /// Kafka returns UNKNOWN_SERVER_ERROR here, because it tries to bump an exhausted epoch.
 #[test]
-fn who_was_given_the_last_epoch_may_ask_again_for_it() {
+fn bump_to_the_last_epoch_can_be_retried() {
     let mut it = with_epoch(S::Empty, V1, LAST - 1);
     let before = producer(1, LAST - 1);
     assert_eq!(it.init("t", Some(before)), Ok(producer(1, LAST)));
@@ -41,12 +41,12 @@ fn who_was_given_the_last_epoch_may_ask_again_for_it() {
 }
 
 #[test]
-fn fencing_the_last_epoch_leads_to_another_id() {
+fn fencing_the_last_epoch_rotates_the_producer_id() {
     for (level, abort_epoch) in [(0, i16::MAX), (2, i16::MAX)] {
         let mut it = with_epoch(S::Ongoing, V1, LAST);
         Arc::make_mut(&mut it.image.features).insert(TRANSACTION_VERSION.to_owned(), level);
         let rival = it.send(init("t", None));
-        assert_eq!(it.errands[0].producer, producer(1, abort_epoch));
+        assert_eq!(it.effects_emitted[0].producer, producer(1, abort_epoch));
         it.write_markers();
         let next = it.init_reply(rival).expect("the abort has ended").expect("a new id");
         assert_ne!(next.id, ProducerId::new(1));
@@ -57,12 +57,16 @@ fn fencing_the_last_epoch_leads_to_another_id() {
 }
 
 #[test]
-fn the_end_of_the_last_epoch_in_version_2_gives_another_id() {
+fn v2_end_txn_at_the_last_epoch_rotates_the_producer_id() {
     for outcome in [Commit, Abort] {
         let mut it = with_epoch(S::Ongoing, V2, LAST);
         let (me, next) = (producer(1, LAST), producer(1000, 0));
         assert_eq!(it.end("t", me, outcome, V2), Ok(next));
-        assert_eq!(it.errands[0].producer, producer(1, i16::MAX), "still the old id's markers");
+        assert_eq!(
+            it.effects_emitted[0].producer,
+            producer(1, i16::MAX),
+            "still the old id's markers"
+        );
         assert_eq!(it.get("t").next_id, next.id);
         let repeated = it.send(end("t", me, outcome, V2));
         let added = it.send(add("t", next, &[at("a", 0)], V2));
@@ -74,7 +78,7 @@ fn the_end_of_the_last_epoch_in_version_2_gives_another_id() {
 }
 
 #[test]
-fn an_end_of_the_last_epoch_may_be_repeated_and_its_producer_return() {
+fn end_txn_and_init_can_be_retried_after_producer_id_rotation() {
     let mut it = with_epoch(S::Ongoing, V2, LAST);
     let (me, next) = (producer(1, LAST), producer(1000, 0));
     assert_eq!(it.end("t", me, Commit, V2), Ok(next));
@@ -87,7 +91,7 @@ fn an_end_of_the_last_epoch_may_be_repeated_and_its_producer_return() {
 }
 
 #[test]
-fn a_restart_between_the_last_epoch_and_the_new_id_changes_nothing() {
+fn producer_id_rotation_survives_a_restart() {
     let mut it = with_epoch(S::Ongoing, V2, LAST);
     let next = producer(1000, 0);
     assert_eq!(it.end("t", producer(1, LAST), Commit, V2), Ok(next));
@@ -99,7 +103,7 @@ fn a_restart_between_the_last_epoch_and_the_new_id_changes_nothing() {
 /// When Kafka aborts such a transaction, it bumps the epoch to the reserved value and returns that
 /// to a producer that retries EndTxn.
 #[test]
-fn a_timeout_in_the_last_epoch_never_gives_the_highest_one_away() {
+fn timeout_at_the_last_epoch_never_returns_the_reserved_epoch() {
     let mut it = with_epoch(S::Ongoing, V2, LAST);
     it.advance_ms(60_000);
     it.write_markers();
@@ -109,7 +113,7 @@ fn a_timeout_in_the_last_epoch_never_gives_the_highest_one_away() {
 
 /// Kafka can leave a transactional id in this state.
 #[test]
-fn the_highest_epoch_is_never_raised_nor_given_away() {
+fn reserved_epoch_is_never_bumped_or_returned() {
     let mut it = with_epoch(S::CompleteAbort, V2, i16::MAX);
     assert_eq!(it.init("t", Some(producer(1, LAST))), Ok(producer(1000, 0)));
     let mut it = with_epoch(S::CompleteAbort, V2, i16::MAX);
@@ -117,19 +121,19 @@ fn the_highest_epoch_is_never_raised_nor_given_away() {
     for outcome in [Commit, Abort] {
         let mut it = with_epoch(S::Ongoing, V2, i16::MAX);
         assert_eq!(it.end("t", producer(1, i16::MAX), outcome, V2), Ok(producer(1000, 0)));
-        assert_eq!(it.errands[0].producer.epoch, ProducerEpoch::new(i16::MAX));
+        assert_eq!(it.effects_emitted[0].producer.epoch, ProducerEpoch::new(i16::MAX));
     }
 }
 
 #[test]
-fn without_a_producer_id_at_hand_the_last_end_is_tried_again() {
+fn rotation_is_retried_while_no_producer_id_is_available() {
     let mut it = with_epoch(S::Ongoing, V2, LAST);
-    it.ids.leave(0);
+    it.ids.limit_to(0);
     assert_eq!(it.end("t", producer(1, LAST), Commit, V2), Err(E::NotAvailable));
     assert_eq!(it.get("t").state, S::Ongoing);
     it.advance_ms(60_000);
     assert_eq!(it.get("t").state, S::Ongoing, "the timeout abort also needs a new id");
-    it.ids.leave(1);
+    it.ids.limit_to(1);
     it.advance_ms(1_000);
     assert_eq!(it.get("t").state, S::PrepareAbort);
 }

@@ -60,7 +60,7 @@ fn hex(text: &str) -> Vec<u8> {
 }
 
 #[test]
-fn what_kafka_wrote_is_read_as_kafka_reads_it() {
+fn kafkas_records_decode_as_in_kafka() {
     for golden in Golden::all().into_iter().filter(Golden::is_written) {
         let record = golden.decode();
         assert_eq!(json!({ "transactionalId": record.id.as_str() }), golden.line["keyData"]);
@@ -95,7 +95,7 @@ fn what_kafka_wrote_is_read_as_kafka_reads_it() {
 }
 
 #[test]
-fn what_is_written_is_kafkas_to_the_byte() {
+fn encoding_matches_kafkas_bytes() {
     let mut compared = 0;
     for golden in Golden::all().into_iter().filter(Golden::is_written) {
         let written = encode(&golden.decode());
@@ -117,7 +117,7 @@ fn what_is_written_is_kafkas_to_the_byte() {
 }
 
 #[test]
-fn a_record_cut_short_is_refused() {
+fn truncated_record_is_rejected() {
     for golden in Golden::all().into_iter().filter(Golden::is_written) {
         for len in 0..golden.key.len() {
             assert!(decode(&golden.key[..len], golden.value.as_deref()).is_err());
@@ -130,7 +130,7 @@ fn a_record_cut_short_is_refused() {
 }
 
 #[test]
-fn a_state_that_is_never_written_is_refused() {
+fn in_memory_only_state_is_rejected() {
     let never: Vec<_> = Golden::all().into_iter().filter(|it| !it.is_written()).collect();
     assert!(!never.is_empty());
     for golden in never {
@@ -140,7 +140,7 @@ fn a_state_that_is_never_written_is_refused() {
 }
 
 #[test]
-fn what_a_newer_kafka_writes_is_refused_or_left_alone() {
+fn unknown_version_is_rejected_and_unknown_type_is_skipped() {
     let key = b"\0\0\0\x01t";
     let error = decode(key, Some(&[0, 2, 0])).expect_err("version 2");
     assert!(error.to_string().contains("version 2"), "{error}");
@@ -148,9 +148,9 @@ fn what_a_newer_kafka_writes_is_refused_or_left_alone() {
 }
 
 #[test]
-fn the_cluster_decides_how_values_are_written() {
+fn transaction_version_feature_selects_the_value_format() {
     let version_of = |level, rules| {
-        let mut it = Stepper::new(level);
+        let mut it = TestCoordinator::new(level);
         let me = it.init("t", None).expect("new");
         it.add("t", me, &[at("a", 0)], rules).expect("idle");
         let value = it.log.last().and_then(|record| record.value.clone()).expect("a value");
@@ -165,8 +165,8 @@ fn the_cluster_decides_how_values_are_written() {
 
 /// Replays what Kafka's own producers did in a Kafka 4.4 directory: a commit and an abort.
 #[test]
-fn records_follow_each_other_as_kafkas_do() {
-    let mut it = Stepper::new(2);
+fn record_sequence_matches_kafkas() {
+    let mut it = TestCoordinator::new(2);
     let me = it.init("txn-a", None).expect("new");
     it.add("txn-a", me, &[at("txn", 0)], V2).expect("idle");
     it.add("txn-a", me, &[at("txn", 1)], V2).expect("open");

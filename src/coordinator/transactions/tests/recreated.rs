@@ -4,7 +4,7 @@ use super::*;
 use crate::metadata::Topic;
 use crate::types::{TopicName, TopicPartition};
 
-fn create(it: &mut Stepper, name: &str) {
+fn create(it: &mut TestCoordinator, name: &str) {
     let name = TopicName::new(name).unwrap();
     let topic = Topic { id: it.new_uuid(), name: name.clone(), partitions: Vec::new() };
     Arc::make_mut(&mut it.image.topics).insert(name, Arc::new(topic));
@@ -13,9 +13,9 @@ fn create(it: &mut Stepper, name: &str) {
 /// The partitions that get a marker if `t` is recreated and then `afterwards` runs.
 fn marked(
     is_restarted: bool,
-    afterwards: impl FnOnce(&mut Stepper, ProducerIdAndEpoch),
+    afterwards: impl FnOnce(&mut TestCoordinator, ProducerIdAndEpoch),
 ) -> Vec<TopicPartition> {
-    let mut it = Stepper::new(2);
+    let mut it = TestCoordinator::new(2);
     create(&mut it, "kept");
     create(&mut it, "t");
     let producer = it.init("id", None).unwrap();
@@ -26,23 +26,23 @@ fn marked(
     create(&mut it, "t");
     afterwards(&mut it, producer);
     it.end("id", producer, Commit, V1).unwrap();
-    it.errands[0].partitions.clone()
+    it.effects_emitted[0].partitions.clone()
 }
 
 #[test]
-fn the_new_topic_gets_no_marker() {
+fn recreated_topic_gets_no_marker() {
     for is_restarted in [false, true] {
         assert_eq!(marked(is_restarted, |_, _| {}), [at("kept", 0)]);
     }
 }
 
 #[test]
-fn a_partition_of_the_new_topic_that_the_producer_uses_gets_its_marker() {
+fn used_partition_of_a_recreated_topic_gets_its_marker() {
     let added = marked(false, |it, producer| it.add("id", producer, &[at("t", 1)], V2).unwrap());
     let verified = marked(false, |it, producer| {
         let asked =
             Partitions { id: "id".into(), producer, partitions: vec![at("t", 1)], version: V1 };
-        it.ask(TransactionCommand::VerifyPartitions(asked));
+        it.call(TransactionCommand::VerifyPartitions(asked));
     });
     assert_eq!(added, [at("kept", 0), at("t", 1)]);
     assert_eq!(verified, added);

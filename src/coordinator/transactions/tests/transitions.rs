@@ -91,7 +91,7 @@ const INIT: &str = "
 const WRITTEN: [S; 6] =
     [S::Empty, S::Ongoing, S::PrepareCommit, S::PrepareAbort, S::CompleteCommit, S::CompleteAbort];
 
-fn who(name: &str) -> ProducerIdAndEpoch {
+fn requester(name: &str) -> ProducerIdAndEpoch {
     match name {
         "current" => producer(1000, 5),
         "before" => producer(1000, 4),
@@ -106,7 +106,7 @@ fn who(name: &str) -> ProducerIdAndEpoch {
 fn check(
     table: &str,
     version: TransactionVersion,
-    ask: impl Fn(ProducerIdAndEpoch, usize) -> TransactionCommand,
+    build: impl Fn(ProducerIdAndEpoch, usize) -> TransactionCommand,
 ) {
     let mut rows = 0;
     for line in table.lines().map(str::trim).filter(|line| !line.is_empty()) {
@@ -115,7 +115,8 @@ fn check(
         };
         for before in WRITTEN.into_iter().filter(|it| state == "any" || it.name() == state) {
             for (column, expected) in [left, right].into_iter().enumerate() {
-                let outcome = outcome_of(before, version, ask(who(asking), column), expected);
+                let outcome =
+                    outcome_of(before, version, build(requester(asking), column), expected);
                 assert_eq!(outcome, expected, "{version:?} {line}: column {column} of {before:?}");
                 rows += 1;
             }
@@ -133,15 +134,15 @@ fn outcome_of(
     if expected == "skip" {
         return expected.to_owned();
     }
-    let mut it = Stepper::new(2);
+    let mut it = TestCoordinator::new(2);
     it.put("t", known(before, version));
     let records = it.log.len();
     let token = it.send(command);
     let error = match it.take(token) {
         None => return "waits".to_owned(),
-        Some(TransactionReply::InitProducer(verdict)) => verdict.err(),
-        Some(TransactionReply::AddPartitions(verdict)) => verdict.err(),
-        Some(TransactionReply::End(verdict)) => verdict.err(),
+        Some(TransactionReply::InitProducer(result)) => result.err(),
+        Some(TransactionReply::AddPartitions(result)) => result.err(),
+        Some(TransactionReply::End(result)) => result.err(),
         Some(TransactionReply::VerifyPartitions(verdicts)) => verdicts[0].err(),
         Some(other) => panic!("{other:?}"),
     };
@@ -156,34 +157,34 @@ fn outcome_of(
 }
 
 #[test]
-fn ends_of_version_1() {
-    let ask = |who, column: usize| end("t", who, [Commit, Abort][column], V1);
-    check(END_V1, V1, ask);
+fn end_txn_v1_follows_the_state_table() {
+    let build = |requester, column: usize| end("t", requester, [Commit, Abort][column], V1);
+    check(END_V1, V1, build);
 }
 
 #[test]
-fn ends_of_version_2() {
-    let ask = |who, column: usize| end("t", who, [Commit, Abort][column], V2);
-    check(END_V2, V2, ask);
+fn end_txn_v2_follows_the_state_table() {
+    let build = |requester, column: usize| end("t", requester, [Commit, Abort][column], V2);
+    check(END_V2, V2, build);
 }
 
 #[test]
-fn partitions_are_added() {
+fn add_partitions_follows_the_state_table() {
     for version in [V1, V2] {
-        let ask = |who, column: usize| {
-            add("t", who, &[[at("c", 0), at("a", 0)][column].clone()], version)
+        let build = |requester, column: usize| {
+            add("t", requester, &[[at("c", 0), at("a", 0)][column].clone()], version)
         };
-        check(ADD, version, ask);
+        check(ADD, version, build);
     }
 }
 
 #[test]
-fn partitions_are_verified() {
+fn verify_partitions_follows_the_state_table() {
     for version in [V1, V2] {
-        check(VERIFY, version, |who, column: usize| {
+        check(VERIFY, version, |requester, column: usize| {
             TransactionCommand::VerifyPartitions(Partitions {
                 id: "t".into(),
-                producer: who,
+                producer: requester,
                 partitions: vec![[at("c", 0), at("a", 0)][column].clone()],
                 version: V1,
             })
@@ -192,13 +193,13 @@ fn partitions_are_verified() {
 }
 
 #[test]
-fn producers_begin_and_return() {
-    check(INIT, V1, |who, column: usize| init("t", [None, Some(who)][column]));
+fn init_producer_id_follows_the_state_table() {
+    check(INIT, V1, |requester, column: usize| init("t", [None, Some(requester)][column]));
 }
 
 #[test]
-fn who_is_not_known_has_no_transaction() {
-    let mut it = Stepper::new(2);
+fn unknown_transactional_id_is_rejected() {
+    let mut it = TestCoordinator::new(2);
     let me = producer(1000, 0);
     for version in [V1, V2] {
         assert_eq!(it.add("t", me, &[at("a", 0)], version), Err(E::InvalidProducerIdMapping));
@@ -207,7 +208,7 @@ fn who_is_not_known_has_no_transaction() {
 }
 
 #[test]
-fn states_follow_each_other_as_in_kafka() {
+fn valid_state_transitions_match_kafkas() {
     use TransactionState::*;
     let idle = [Empty, CompleteCommit, CompleteAbort];
     let before = |state| match state {
@@ -220,7 +221,11 @@ fn states_follow_each_other_as_in_kafka() {
     };
     for state in S::ALL {
         for from in S::ALL {
-            assert_eq!(state.may_follow(from), before(state).contains(&from), "{from:?} {state:?}");
+            assert_eq!(
+                state.is_valid_transition_from(from),
+                before(state).contains(&from),
+                "{from:?} {state:?}"
+            );
         }
     }
 }

@@ -8,7 +8,7 @@ pub fn code(error: &PartitionAppendError) -> ErrorCode {
     match error {
         PartitionAppendError::Retired => ErrorCode::UnknownTopicOrPartition,
         PartitionAppendError::Offline => ErrorCode::KafkaStorageError,
-        PartitionAppendError::Log(refusal) => match refusal {
+        PartitionAppendError::Log(log_error) => match log_error {
             AppendError::OutOfOrderSequence(_) => ErrorCode::OutOfOrderSequenceNumber,
             AppendError::InvalidProducerEpoch(_) => ErrorCode::InvalidProducerEpoch,
             AppendError::InvalidTransactionState(_) => ErrorCode::InvalidTxnState,

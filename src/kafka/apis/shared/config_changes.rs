@@ -12,14 +12,14 @@ use crate::broker::topics::Mode;
 use crate::kafka::ErrorCode;
 
 /// One resource of the request.
-pub(crate) struct Asked {
+pub(crate) struct RequestedChange {
     pub(crate) resource_type: i8,
     pub(crate) name: String,
     pub(crate) change: KeyChange,
 }
 
 /// One resource of the response.
-pub(crate) struct Told {
+pub(crate) struct ChangeResult {
     pub(crate) resource_type: i8,
     pub(crate) name: String,
     pub(crate) code: ErrorCode,
@@ -31,15 +31,19 @@ pub(crate) fn mode(validate_only: bool) -> Mode {
 }
 
 /// Applies the changes and returns the results in request order. Blocks.
-pub(crate) fn make(session: &Session, asked: Vec<Asked>, mode: Mode) -> Vec<Told> {
-    let heads: Vec<(i8, String)> =
-        asked.iter().map(|a| (a.resource_type, a.name.clone())).collect();
-    let known = asked.into_iter().filter_map(change_of).collect();
+pub(crate) fn apply(
+    session: &Session,
+    changes: Vec<RequestedChange>,
+    mode: Mode,
+) -> Vec<ChangeResult> {
+    let resources: Vec<(i8, String)> =
+        changes.iter().map(|a| (a.resource_type, a.name.clone())).collect();
+    let known = changes.into_iter().filter_map(to_resource_change).collect();
     let mut outcomes = session.alter_configs(AlterConfigs { resources: known, mode }).into_iter();
-    let repeated = repeated(&heads);
-    let mut tell = |(resource_type, name): (i8, String)| {
+    let repeated = repeated(&resources);
+    let mut result_for = |(resource_type, name): (i8, String)| {
         let (code, message) = match ResourceType::from_code(resource_type) {
-            Some(_) => told(outcomes.next().expect("one outcome per resource")),
+            Some(_) => code_and_message(outcomes.next().expect("one outcome per resource")),
             None if repeated.contains(&(resource_type, name.clone())) => {
                 failure(&AlterConfigError::DuplicateResource)
             }
@@ -47,23 +51,26 @@ pub(crate) fn make(session: &Session, asked: Vec<Asked>, mode: Mode) -> Vec<Told
                 (ErrorCode::InvalidRequest, Some(format!("Unknown resource type {resource_type}")))
             }
         };
-        Told { resource_type, name, code, message }
+        ChangeResult { resource_type, name, code, message }
     };
-    heads.iter().cloned().map(&mut tell).collect()
+    resources.iter().cloned().map(&mut result_for).collect()
 }
 
 /// `None` for an unknown resource type.
-fn change_of(asked: Asked) -> Option<ResourceChange> {
-    let kind = ResourceType::from_code(asked.resource_type)?;
-    Some(ResourceChange { resource: ResourceName { kind, name: asked.name }, change: asked.change })
+fn to_resource_change(requested: RequestedChange) -> Option<ResourceChange> {
+    let kind = ResourceType::from_code(requested.resource_type)?;
+    Some(ResourceChange {
+        resource: ResourceName { kind, name: requested.name },
+        change: requested.change,
+    })
 }
 
-fn repeated(heads: &[(i8, String)]) -> HashSet<(i8, String)> {
+fn repeated(resources: &[(i8, String)]) -> HashSet<(i8, String)> {
     let mut seen = HashSet::new();
-    heads.iter().filter(|head| !seen.insert(*head)).cloned().collect()
+    resources.iter().filter(|head| !seen.insert(*head)).cloned().collect()
 }
 
-fn told(outcome: AlterConfigOutcome) -> (ErrorCode, Option<String>) {
+fn code_and_message(outcome: AlterConfigOutcome) -> (ErrorCode, Option<String>) {
     match outcome.result {
         Ok(()) => (ErrorCode::None, None),
         Err(error) => failure(&error),

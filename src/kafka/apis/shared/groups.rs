@@ -17,18 +17,18 @@ use crate::broker::session::{GroupRequestError, Session};
 use crate::coordinator::groups::{Call, Client, GroupCommand, GroupReply};
 use crate::kafka::ErrorCode;
 use crate::kafka::request::RequestContext;
-use crate::kafka::responses::coordinators::{Asked, code};
+use crate::kafka::responses::coordinators::{PendingResult, code};
 
 /// The coordinator's response to one kind of command.
-pub trait Answer: Send + Sized + 'static {
+pub trait GroupResponse: Send + Sized + 'static {
     /// Extracts the response; `None` if `reply` belongs to another kind of command.
-    fn of(reply: GroupReply) -> Option<Self>;
+    fn from_reply(reply: GroupReply) -> Option<Self>;
 }
 
 macro_rules! group_responses {
     ($($variant:ident($response:ty),)*) => {
-        $(impl Answer for $response {
-            fn of(reply: GroupReply) -> Option<Self> {
+        $(impl GroupResponse for $response {
+            fn from_reply(reply: GroupReply) -> Option<Self> {
                 match reply {
                     GroupReply::$variant(response) => Some(response),
                     _ => None,
@@ -56,25 +56,29 @@ group_responses! {
 
 /// Sends `command` to the coordinator of `group`. The command is queued before this returns, so
 /// the requests of a connection take effect in order.
-pub fn send<A: Answer>(session: &Session, group: &str, command: GroupCommand) -> Asked<A> {
+pub fn send<A: GroupResponse>(
+    session: &Session,
+    group: &str,
+    command: GroupCommand,
+) -> PendingResult<A> {
     try_send(session, group, command).unwrap_or_else(|code| Box::pin(std::future::ready(Err(code))))
 }
 
 /// Like [`send`], but fails immediately if the request is rejected before it is queued.
-pub fn try_send<A: Answer>(
+pub fn try_send<A: GroupResponse>(
     session: &Session,
     group: &str,
     command: GroupCommand,
-) -> Result<Asked<A>, ErrorCode> {
+) -> Result<PendingResult<A>, ErrorCode> {
     let reply = session.group_request(group, command).map_err(|error| match error {
         GroupRequestError::EmptyGroupId => ErrorCode::InvalidGroupId,
         GroupRequestError::ConsumerProtocolDisabled => ErrorCode::UnsupportedVersion,
     })?;
-    Ok(Box::pin(async move { reply.await.map(expected).map_err(|error| code(&error)) }))
+    Ok(Box::pin(async move { reply.await.map(expect_response).map_err(|error| code(&error)) }))
 }
 
-fn expected<A: Answer>(reply: GroupReply) -> A {
-    A::of(reply).expect("the group coordinator's reply matches the command")
+fn expect_response<A: GroupResponse>(reply: GroupReply) -> A {
+    A::from_reply(reply).expect("the group coordinator's reply matches the command")
 }
 
 /// Adds the version and the client's identity to `body`, as the coordinator expects it.
@@ -102,14 +106,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_told_as_java_does() {
-        for (address, told) in [
+    fn addresses_are_formatted_as_in_java() {
+        for (address, formatted) in [
             ("127.0.0.1", "/127.0.0.1"),
             ("::ffff:10.0.0.7", "/10.0.0.7"),
             ("::1", "/0:0:0:0:0:0:0:1"),
             ("2001:db8::a:0:1", "/2001:db8:0:0:0:a:0:1"),
         ] {
-            assert_eq!(&*host(address.parse().expect("an address")), told);
+            assert_eq!(&*host(address.parse().expect("an address")), formatted);
         }
     }
 }

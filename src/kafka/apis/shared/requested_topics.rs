@@ -9,7 +9,7 @@ use crate::types::PartitionIndex;
 
 /// One topic of a request, resolved against the metadata.
 #[derive(Debug)]
-pub(crate) struct AskedTopic {
+pub(crate) struct RequestedTopic {
     /// Empty if the request has an unknown topic id.
     pub(crate) name: kafka_protocol::messages::TopicName,
     /// Zero if the request has an unknown topic name.
@@ -19,8 +19,8 @@ pub(crate) struct AskedTopic {
     exists: bool,
 }
 
-impl AskedTopic {
-    pub(crate) fn of(
+impl RequestedTopic {
+    pub(crate) fn resolve(
         metadata: &MetadataView,
         key: TopicKey<'_>,
         partitions: impl Iterator<Item = i32>,
@@ -30,11 +30,11 @@ impl AskedTopic {
             TopicKey::Name(_) => ErrorCode::UnknownTopicOrPartition,
             TopicKey::Id(_) => ErrorCode::UnknownTopicId,
         };
-        let refusal = |index| match topic {
-            Some(topic) => refusal_of(topic, index),
+        let error = |index| match topic {
+            Some(topic) => partition_error(topic, index),
             None => Some(unknown),
         };
-        let partitions = partitions.map(|index| (index, refusal(index))).collect();
+        let partitions = partitions.map(|index| (index, error(index))).collect();
         let (name, id) = match (topic, key) {
             (Some(topic), _) => {
                 (codec::topic_name(topic.name.as_str()), codec::id_to_wire(topic.id))
@@ -46,27 +46,27 @@ impl AskedTopic {
     }
 
     /// Kafka omits an existing topic from the response if the request lists none of its partitions.
-    pub(crate) fn is_answered(&self) -> bool {
+    pub(crate) fn is_in_response(&self) -> bool {
         !self.exists || !self.partitions.is_empty()
     }
 
     /// Removes the rejected partitions from `partitions`, which must be this topic's list in the
     /// request.
     pub(crate) fn retain_existing<P>(&self, partitions: &mut Vec<P>) {
-        let mut verdicts = self.partitions.iter();
-        partitions.retain(|_| matches!(verdicts.next(), Some((_, None))));
+        let mut errors = self.partitions.iter();
+        partitions.retain(|_| matches!(errors.next(), Some((_, None))));
     }
 
     /// The error code of each partition: its own if it was rejected, otherwise the next one from
     /// `codes`.
     pub(crate) fn codes(&self, mut codes: impl FnMut() -> i16) -> impl Iterator<Item = (i32, i16)> {
-        self.partitions.iter().map(move |(index, refusal)| {
-            (*index, refusal.map_or_else(&mut codes, ErrorCode::number))
-        })
+        self.partitions
+            .iter()
+            .map(move |(index, error)| (*index, error.map_or_else(&mut codes, ErrorCode::number)))
     }
 }
 
-fn refusal_of(topic: &Topic, index: i32) -> Option<ErrorCode> {
+fn partition_error(topic: &Topic, index: i32) -> Option<ErrorCode> {
     match topic.partition(PartitionIndex::new(index)) {
         Some(_) => None,
         None => Some(ErrorCode::UnknownTopicOrPartition),

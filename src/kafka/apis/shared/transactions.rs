@@ -8,20 +8,20 @@ use crate::types::{ProducerEpoch, ProducerId, ProducerIdAndEpoch};
 
 /// The newer error codes that an API version supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Codes {
+pub struct SupportedCodes {
     /// PRODUCER_FENCED (KIP-588). Older versions get INVALID_PRODUCER_EPOCH.
     pub fenced: bool,
     /// TRANSACTION_ABORTABLE (KIP-890). Older versions get INVALID_TXN_STATE.
     pub abortable: bool,
 }
 
-impl Codes {
+impl SupportedCodes {
     /// For an API whose every version has both codes.
     pub const ALL: Self = Self { fenced: true, abortable: true };
 
     /// The codes of `version`, given the API's first versions with PRODUCER_FENCED and
     /// TRANSACTION_ABORTABLE.
-    pub const fn of(version: i16, fenced_from: i16, abortable_from: i16) -> Self {
+    pub const fn for_version(version: i16, fenced_from: i16, abortable_from: i16) -> Self {
         Self { fenced: version >= fenced_from, abortable: version >= abortable_from }
     }
 
@@ -73,7 +73,7 @@ pub fn state_name(state: TransactionState) -> &'static str {
 }
 
 /// Parses a state name, which is case-sensitive.
-pub fn state_of(name: &str) -> Option<TransactionState> {
+pub fn parse_state(name: &str) -> Option<TransactionState> {
     STATES.iter().find(|(_, known)| *known == name).map(|(state, _)| *state)
 }
 
@@ -82,9 +82,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn older_versions_are_told_the_codes_that_they_know() {
-        let (old, new) = (Codes::of(1, 2, 4), Codes::of(4, 2, 4));
-        let code = |codes: Codes, error| codes.code(error);
+    fn older_versions_get_error_codes_that_they_support() {
+        let (old, new) =
+            (SupportedCodes::for_version(1, 2, 4), SupportedCodes::for_version(4, 2, 4));
+        let code = |codes: SupportedCodes, error| codes.code(error);
         assert_eq!(code(old, TransactionError::ProducerFenced), ErrorCode::InvalidProducerEpoch);
         assert_eq!(code(new, TransactionError::ProducerFenced), ErrorCode::ProducerFenced);
         assert_eq!(code(old, TransactionError::Abortable), ErrorCode::InvalidTxnState);
@@ -92,10 +93,10 @@ mod tests {
     }
 
     #[test]
-    fn names_of_states_come_back() {
+    fn state_names_round_trip() {
         for (state, name) in STATES {
-            assert_eq!((state_name(state), state_of(name)), (name, Some(state)));
+            assert_eq!((state_name(state), parse_state(name)), (name, Some(state)));
         }
-        assert_eq!(state_of("ongoing"), None);
+        assert_eq!(parse_state("ongoing"), None);
     }
 }

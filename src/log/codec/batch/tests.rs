@@ -2,7 +2,7 @@ use super::*;
 use crate::log::codec::test_bytes::{COMMIT_MARKER, LEADER_CHANGE, TWO_RECORDS, from_hex};
 
 #[test]
-fn header_of_a_data_batch() {
+fn parses_the_header_of_a_data_batch() {
     let bytes = from_hex(TWO_RECORDS);
     let header = BatchHeader::parse(&bytes).unwrap();
     assert_eq!(header.size(), bytes.len());
@@ -24,7 +24,7 @@ fn header_of_a_data_batch() {
 }
 
 #[test]
-fn header_of_a_commit_marker() {
+fn parses_the_header_of_a_commit_marker() {
     let bytes = from_hex(COMMIT_MARKER);
     let header = BatchHeader::parse(&bytes).unwrap();
     assert_eq!(header.base_offset, Offset::new(7));
@@ -36,7 +36,7 @@ fn header_of_a_commit_marker() {
 }
 
 #[test]
-fn written_headers_are_the_parsed_ones() {
+fn headers_round_trip() {
     for hex in [TWO_RECORDS, COMMIT_MARKER, LEADER_CHANGE] {
         let bytes = from_hex(hex);
         let mut written = [0; HEADER_LEN];
@@ -46,7 +46,7 @@ fn written_headers_are_the_parsed_ones() {
 }
 
 #[test]
-fn a_cut_header_is_none() {
+fn a_truncated_header_is_not_parsed() {
     let bytes = from_hex(TWO_RECORDS);
     assert_eq!(BatchHeader::parse(&bytes[..HEADER_LEN - 1]), None);
 }
@@ -61,13 +61,13 @@ fn sequences_wrap_to_zero() {
 }
 
 #[test]
-fn checksum_is_castagnolis() {
+fn the_checksum_is_crc32c() {
     assert_eq!(crc32c(b"123456789"), 0xE306_9283);
     assert_eq!(crc32c(b""), 0);
 }
 
 #[test]
-fn offset_and_epoch_leave_the_checksum_right() {
+fn setting_offset_and_epoch_keeps_the_checksum_valid() {
     let mut bytes = from_hex(TWO_RECORDS);
     set_offset_and_epoch(&mut bytes, Offset::new(1 << 40), LeaderEpoch::new(9));
     let header = BatchHeader::parse(&bytes).unwrap();
@@ -77,7 +77,7 @@ fn offset_and_epoch_leave_the_checksum_right() {
 }
 
 #[test]
-fn append_time_renews_the_checksum() {
+fn setting_log_append_time_recomputes_the_checksum() {
     let mut bytes = from_hex(TWO_RECORDS);
     let before = BatchHeader::parse(&bytes).unwrap();
     set_timestamps(&mut bytes, TimestampType::LogAppendTime, Timestamp::new(1_800_000_000_000));
@@ -90,7 +90,7 @@ fn append_time_renews_the_checksum() {
 }
 
 #[test]
-fn codecs_are_kafkas_numbers() {
+fn codec_ids_match_kafka() {
     let codecs: Vec<_> = (0..8).map(codec_of).collect();
     let known = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
     assert_eq!(codecs[..5], known.map(Ok));

@@ -4,7 +4,7 @@ use crate::log::codec::reader::RecordReader;
 use crate::log::codec::test_bytes::{COMMIT_MARKER, TWO_RECORDS, from_hex};
 
 #[test]
-fn builds_kafkas_own_bytes() {
+fn builds_the_same_bytes_as_kafka() {
     let mut builder = BatchBuilder::new(BatchTemplate {
         partition_leader_epoch: LeaderEpoch::new(0),
         ..BatchTemplate::default()

@@ -5,7 +5,7 @@ use std::io::{self, Write as _};
 use flate2::write::GzEncoder;
 use flate2::{Decompress, FlushDecompress, Status};
 
-use super::{DecompressError, reserve_piece};
+use super::{DecompressError, reserve_chunk};
 use crate::config::Codec;
 
 /// The largest window, which any gzip stream may use.
@@ -32,7 +32,7 @@ impl<'a> Stream<'a> {
 
     pub(super) fn read_more(&mut self, to: &mut Vec<u8>) -> Result<bool, DecompressError> {
         while !self.ended {
-            reserve_piece(to);
+            reserve_chunk(to);
             let (len_before, read_before) = (to.len(), self.state.total_in());
             let status = self.state.decompress_vec(self.input, to, FlushDecompress::None);
             let status = status.map_err(|error| corrupt(&error.to_string()))?;

@@ -146,8 +146,8 @@ fn check_header(
     checksum: HeaderChecksum,
 ) -> Result<(), DecompressError> {
     let of = |bytes| (XxHash32::oneshot(0, bytes) >> 8) as u8;
-    let right = of(&header[4..]) == stored;
-    if right || (checksum == HeaderChecksum::RightOrWithMagic && of(header) == stored) {
+    let is_valid = of(&header[4..]) == stored;
+    if is_valid || (checksum == HeaderChecksum::RightOrWithMagic && of(header) == stored) {
         return Ok(());
     }
     Err(corrupt("the header checksum is wrong"))

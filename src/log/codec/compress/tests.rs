@@ -17,7 +17,7 @@ fn text(len: usize) -> Vec<u8> {
 }
 
 #[test]
-fn what_is_compressed_comes_back() {
+fn every_codec_round_trips() {
     for codec in CODECS {
         for len in [0, 1, 100, 32 * 1024, 64 * 1024, 64 * 1024 + 1, 1_000_000] {
             let bytes = text(len);
@@ -27,31 +27,31 @@ fn what_is_compressed_comes_back() {
 }
 
 #[test]
-fn every_cut_is_corrupt() {
+fn every_truncated_stream_is_corrupt() {
     for codec in CODECS.into_iter().skip(1) {
         let whole = compress(codec, &text(1000));
-        for cut in 1..whole.len() {
-            let result = decompress(codec, &whole[..cut]);
+        for len in 1..whole.len() {
+            let result = decompress(codec, &whole[..len]);
             // A framed snappy stream has no end mark, so it is complete right after the header.
-            let ends_at_block = codec == Codec::Snappy && cut == 16;
-            assert_eq!(result.is_ok(), ends_at_block, "{codec:?} truncated at {cut}");
+            let ends_at_block = codec == Codec::Snappy && len == 16;
+            assert_eq!(result.is_ok(), ends_at_block, "{codec:?} truncated at {len}");
         }
     }
 }
 
 #[test]
-fn no_more_than_the_limit_comes_out() {
+fn decompression_stops_at_the_limit() {
     let zeros = vec![0; 3_000_000];
     for codec in CODECS.into_iter().skip(1) {
-        let packed = compress(codec, &zeros);
-        let stream = Decompressor::new(codec, &packed).unwrap();
+        let compressed = compress(codec, &zeros);
+        let stream = Decompressor::new(codec, &compressed).unwrap();
         let error = stream.read_all(1_000_000);
         assert_eq!(error, Err(DecompressError::TooLarge { limit: 1_000_000 }), "{codec:?}");
     }
 }
 
 #[test]
-fn members_and_frames_may_follow_each_other() {
+fn concatenated_streams_are_decompressed() {
     for codec in [Codec::Gzip, Codec::Snappy, Codec::Zstd] {
         let twice =
             [compress(codec, b"one "), compress(codec, b""), compress(codec, b"two")].concat();
@@ -85,10 +85,10 @@ fn snappy_has_the_framing_of_snappy_java() {
 }
 
 #[test]
-fn a_snappy_block_cannot_promise_gigabytes() {
+fn a_snappy_block_that_declares_gigabytes_is_rejected() {
     // varint 0xffffffff, then nothing
-    let lie = [0xff, 0xff, 0xff, 0xff, 0x0f];
-    assert!(matches!(decompress(Codec::Snappy, &lie), Err(DecompressError::Corrupt { .. })));
+    let oversized = [0xff, 0xff, 0xff, 0xff, 0x0f];
+    assert!(matches!(decompress(Codec::Snappy, &oversized), Err(DecompressError::Corrupt { .. })));
 }
 
 #[test]
@@ -100,7 +100,7 @@ fn lz4_frames_have_independent_blocks_of_64_kib() {
 }
 
 #[test]
-fn the_lz4_header_checksum_is_checked_but_for_the_old_fault() {
+fn the_legacy_lz4_header_checksum_is_accepted_only_on_request() {
     let mut frame = compress(Codec::Lz4, b"hello");
     let read = |frame: &[u8], checksum| {
         Decompressor::lz4(frame, checksum).and_then(|stream| stream.read_all(100))
@@ -147,13 +147,13 @@ fn lz4_features_that_kafka_cannot_read_are_refused() {
 }
 
 #[test]
-fn a_stream_that_was_cut_leaves_nothing_to_the_next_one_of_its_thread() {
+fn a_truncated_zstd_stream_does_not_affect_the_reused_decoder() {
     let plain = b"the same words again, and the same words again".repeat(20);
-    let packed = zstd::bulk::compress(&plain, 3).unwrap();
+    let compressed = zstd::bulk::compress(&plain, 3).unwrap();
     let read = |bytes| Decompressor::new(Codec::Zstd, bytes)?.read_all(plain.len());
-    for len in 1..packed.len() {
-        assert!(read(&packed[..len]).is_err());
-        assert_eq!(read(&packed).as_ref(), Ok(&plain), "after a stream of {len} bytes");
+    for len in 1..compressed.len() {
+        assert!(read(&compressed[..len]).is_err());
+        assert_eq!(read(&compressed).as_ref(), Ok(&plain), "after a stream of {len} bytes");
     }
 }
 

@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 
 use zstd::zstd_safe::{DCtx, InBuffer, OutBuffer, ResetDirective, get_error_name};
 
-use super::{DecompressError, reserve_piece};
+use super::{DecompressError, reserve_chunk};
 use crate::config::Codec;
 
 /// A decoder whose window has grown beyond this is not reused.
@@ -33,7 +33,7 @@ pub(super) struct Stream<'a> {
     /// Bytes decompressed so far.
     written: usize,
     /// True between two frames.
-    whole: bool,
+    is_at_frame_end: bool,
 }
 
 impl<'a> Stream<'a> {
@@ -42,7 +42,13 @@ impl<'a> Stream<'a> {
             .take()
             .or_else(DCtx::try_create)
             .ok_or_else(|| corrupt("there is no memory for a decoder"))?;
-        Ok(Self { input, input_len: input.len(), state: Some(state), written: 0, whole: false })
+        Ok(Self {
+            input,
+            input_len: input.len(),
+            state: Some(state),
+            written: 0,
+            is_at_frame_end: false,
+        })
     }
 
     /// The used part of the library's window after `more` additional bytes of output.
@@ -52,11 +58,13 @@ impl<'a> Stream<'a> {
 
     pub(super) fn read_more(&mut self, to: &mut Vec<u8>) -> Result<bool, DecompressError> {
         let state = self.state.as_mut().expect("taken only in drop");
-        while !(self.whole && self.input.is_empty()) {
-            if (self.whole || self.input.len() == self.input_len) && is_legacy_frame(self.input) {
+        while !(self.is_at_frame_end && self.input.is_empty()) {
+            if (self.is_at_frame_end || self.input.len() == self.input_len)
+                && is_legacy_frame(self.input)
+            {
                 return Err(corrupt("frames from before zstd 0.8 are not supported"));
             }
-            reserve_piece(to);
+            reserve_chunk(to);
             let start = to.len();
             let mut input = InBuffer::around(self.input);
             let mut output = OutBuffer::around_pos(to, start);
@@ -65,12 +73,12 @@ impl<'a> Stream<'a> {
                 .map_err(|code| corrupt(get_error_name(code)))?;
             let (read, written) = (input.pos(), output.pos() - start);
             self.input = &self.input[read..];
-            self.whole = hint == 0;
+            self.is_at_frame_end = hint == 0;
             self.written += written;
             if written > 0 {
                 return Ok(true);
             }
-            if read == 0 && !self.whole {
+            if read == 0 && !self.is_at_frame_end {
                 return Err(corrupt("the stream ends too early"));
             }
         }

@@ -20,8 +20,8 @@ fn message(
 }
 
 fn wrapper(magic: u8, offset: i64, inner: &[Vec<u8>]) -> Vec<u8> {
-    let packed = Compression::default_of(Codec::Gzip).compress(&inner.concat()).unwrap();
-    message(magic, 1, offset, 99, Some(&packed))
+    let compressed = Compression::default_of(Codec::Gzip).compress(&inner.concat()).unwrap();
+    message(magic, 1, offset, 99, Some(&compressed))
 }
 
 fn read(bytes: &[u8]) -> Result<Vec<(i64, i64)>, LegacyDamage> {
@@ -32,7 +32,7 @@ fn read(bytes: &[u8]) -> Result<Vec<(i64, i64)>, LegacyDamage> {
 }
 
 #[test]
-fn a_plain_message_is_itself() {
+fn reads_an_uncompressed_message() {
     assert_eq!(read(&message(0, 0, 41, 5, Some(b"v"))), Ok(vec![(41, -1)]));
     assert_eq!(read(&message(1, 0, 41, 5, Some(b"v"))), Ok(vec![(41, 5)]));
     assert_eq!(read(&message(1, 0, 41, 5, None)), Ok(vec![(41, 5)]));
@@ -57,21 +57,22 @@ fn a_wrapper_at_offset_0_begins_at_0() {
 }
 
 #[test]
-fn the_brokers_time_of_a_wrapper_holds_for_all_in_it() {
-    let packed = Compression::default_of(Codec::Gzip).compress(&message(1, 0, 0, 7, None)).unwrap();
-    assert_eq!(read(&message(1, 1 | 8, 5, 99, Some(&packed))), Ok(vec![(5, 99)]));
+fn a_wrappers_log_append_time_applies_to_its_inner_messages() {
+    let compressed =
+        Compression::default_of(Codec::Gzip).compress(&message(1, 0, 0, 7, None)).unwrap();
+    assert_eq!(read(&message(1, 1 | 8, 5, 99, Some(&compressed))), Ok(vec![(5, 99)]));
 }
 
 #[test]
-fn a_cut_message_in_a_wrapper_is_left_out() {
+fn a_truncated_inner_message_is_ignored() {
     let whole = message(1, 0, 0, 7, Some(b"whole"));
-    let cut = message(1, 0, 1, 8, Some(b"cut"));
-    let inner = [whole, cut[..cut.len() - 1].to_vec()];
+    let truncated = message(1, 0, 1, 8, Some(b"cut"));
+    let inner = [whole, truncated[..truncated.len() - 1].to_vec()];
     assert_eq!(read(&wrapper(1, 9, &inner)), Ok(vec![(9, 7)]));
 }
 
 #[test]
-fn wrappers_that_cannot_be_are_named() {
+fn each_invalid_wrapper_has_its_own_error() {
     let plain = |magic| message(magic, 0, 0, 7, None);
     assert_eq!(read(&wrapper(1, 9, &[])), Err(LegacyDamage::Empty));
     assert_eq!(read(&message(1, 1, 9, 0, None)), Err(LegacyDamage::NullValue(1)));
@@ -89,15 +90,15 @@ fn wrappers_that_cannot_be_are_named() {
 }
 
 #[test]
-fn sizes_that_lie_are_refused() {
-    let mut lies = message(0, 0, 1, 0, Some(b"value"));
-    let at = lies.len() - 5 - 4;
-    lies[at..at + 4].copy_from_slice(&6i32.to_be_bytes());
-    assert_eq!(read(&lies), Err(LegacyDamage::Field(CursorError::Short)));
+fn an_oversized_field_length_is_rejected() {
+    let mut oversized = message(0, 0, 1, 0, Some(b"value"));
+    let at = oversized.len() - 5 - 4;
+    oversized[at..at + 4].copy_from_slice(&6i32.to_be_bytes());
+    assert_eq!(read(&oversized), Err(LegacyDamage::Field(CursorError::Short)));
 }
 
 #[test]
-fn a_bomb_in_a_wrapper_is_refused() {
+fn a_decompression_bomb_in_a_wrapper_is_rejected() {
     let bomb = wrapper(1, 5, &[message(1, 0, 0, 0, Some(&vec![0; 2_000_000]))]);
     let error = DecompressError::TooLarge { limit: 1_000_000 };
     assert_eq!(read(&bomb), Err(LegacyDamage::Decompress(error)));

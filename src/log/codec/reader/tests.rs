@@ -43,7 +43,7 @@ fn records_longer_than_any_window_are_read() {
 }
 
 #[test]
-fn a_count_above_or_below_the_records_is_damage() {
+fn a_wrong_record_count_is_an_error() {
     for codec in CODECS {
         let (mut header, records) = batch(codec, &[vec![7; 100], vec![8; 100]]);
         header.records_count = 3;
@@ -56,7 +56,7 @@ fn a_count_above_or_below_the_records_is_damage() {
 }
 
 #[test]
-fn more_than_the_limit_is_refused_before_it_is_in_memory() {
+fn exceeding_the_limit_fails_before_the_record_is_buffered() {
     for codec in CODECS.into_iter().skip(1) {
         let (header, records) = batch(codec, &[vec![0; 5_000_000]]);
         let limit = 1_000_000;
@@ -66,7 +66,7 @@ fn more_than_the_limit_is_refused_before_it_is_in_memory() {
 }
 
 #[test]
-fn a_wrong_checksum_at_the_end_of_gzip_is_seen() {
+fn a_wrong_gzip_trailer_checksum_is_detected() {
     let (header, mut records) = batch(Codec::Gzip, &[vec![1; 100]]);
     let at = records.len() - 8;
     records[at] ^= 1;
@@ -74,7 +74,7 @@ fn a_wrong_checksum_at_the_end_of_gzip_is_seen() {
 }
 
 #[test]
-fn an_unknown_codec_is_named() {
+fn an_unknown_codec_is_an_error() {
     let (mut header, records) = batch(Codec::None, &[vec![1]]);
     header.attributes = 5;
     assert_eq!(read(&header, &records, 1000), Err(UnknownCodec(5).into()));

@@ -7,7 +7,7 @@ fn records(bytes: &[u8], count: i32) -> Vec<Result<Record<'_>, RecordDamage>> {
 }
 
 #[test]
-fn records_of_a_kafka_batch() {
+fn parses_the_records_of_a_kafka_batch() {
     let bytes = from_hex(TWO_RECORDS);
     let header = BatchHeader::parse(&bytes).unwrap();
     let records: Vec<_> = Records::new(&bytes[HEADER_LEN..], 2).map(Result::unwrap).collect();
@@ -32,7 +32,7 @@ fn a_transaction_marker_is_one_record() {
 }
 
 #[test]
-fn the_broker_s_time_stands_for_every_record() {
+fn log_append_time_applies_to_every_record() {
     let mut bytes = from_hex(TWO_RECORDS);
     crate::log::codec::batch::set_timestamps(
         &mut bytes,
@@ -46,7 +46,7 @@ fn the_broker_s_time_stands_for_every_record() {
 }
 
 #[test]
-fn counts_that_do_not_fit_the_bytes() {
+fn a_wrong_record_count_is_an_error() {
     let bytes = &from_hex(TWO_RECORDS)[HEADER_LEN..];
     assert_eq!(records(bytes, 3)[2], Err(RecordDamage::Missing));
     assert_eq!(records(bytes, 1)[1..], [Err(RecordDamage::Trailing)]);
@@ -57,10 +57,10 @@ fn counts_that_do_not_fit_the_bytes() {
 }
 
 #[test]
-fn every_cut_ends_in_an_error() {
+fn every_truncation_is_an_error() {
     let bytes = &from_hex(TWO_RECORDS)[HEADER_LEN..];
-    for cut in 0..bytes.len() {
-        assert!(records(&bytes[..cut], 2).last().unwrap().is_err(), "truncated at {cut}");
+    for len in 0..bytes.len() {
+        assert!(records(&bytes[..len], 2).last().unwrap().is_err(), "truncated at {len}");
     }
 }
 
@@ -72,7 +72,7 @@ fn sized(body: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn fields_that_lie_are_named() {
+fn each_malformed_field_has_its_own_error() {
     let only = |body: &[u8]| Records::new(&sized(body), 1).next().unwrap().map(|_| ()).unwrap_err();
     let short = RecordDamage::Field(CursorError::Short);
     assert_eq!(only(&[]), short);

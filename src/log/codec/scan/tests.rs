@@ -14,7 +14,7 @@ fn legacy_message() -> Vec<u8> {
 }
 
 #[test]
-fn batches_follow_each_other() {
+fn scans_consecutive_batches_of_mixed_magic() {
     let parts = [from_hex(TWO_RECORDS), from_hex(COMMIT_MARKER), legacy_message()];
     let bytes = parts.concat();
     let mut scan = scan(&bytes);
@@ -33,13 +33,13 @@ fn batches_follow_each_other() {
 #[test]
 fn a_torn_tail_ends_the_scan_where_it_begins() {
     let whole = from_hex(TWO_RECORDS);
-    for cut in 1..whole.len() {
-        let bytes = [&whole[..], &whole[..cut]].concat();
+    for len in 1..whole.len() {
+        let bytes = [&whole[..], &whole[..len]].concat();
         let mut scan = scan(&bytes);
-        assert_eq!(scan.by_ref().count(), 1, "truncated at {cut}");
+        assert_eq!(scan.by_ref().count(), 1, "truncated at {len}");
         assert_eq!(scan.position(), whole.len());
-        let needed = if cut <= MAGIC_END { MAGIC_END + 1 } else { whole.len() };
-        assert_eq!(scan.ending(), Some(ScanEnd::Partial(needed)), "truncated at {cut}");
+        let needed = if len <= MAGIC_END { MAGIC_END + 1 } else { whole.len() };
+        assert_eq!(scan.ending(), Some(ScanEnd::Partial(needed)), "truncated at {len}");
     }
 }
 
@@ -53,14 +53,14 @@ fn zeros_of_a_preallocated_tail_are_corrupt() {
 }
 
 #[test]
-fn seventeen_bytes_are_torn_whatever_they_say() {
+fn seventeen_bytes_are_always_a_partial_batch() {
     assert_eq!(frame(&[0; 17]), Framing::Partial(18));
     assert_eq!(frame(&[0xff; 17]), Framing::Partial(18));
     assert_eq!(frame(&[]), Framing::Partial(18));
 }
 
 #[test]
-fn sizes_and_magics_that_cannot_be() {
+fn invalid_sizes_and_magics_are_corrupt() {
     let with = |size: i32, magic: i8| {
         let mut bytes = from_hex(LEADER_CHANGE);
         bytes[8..12].copy_from_slice(&size.to_be_bytes());

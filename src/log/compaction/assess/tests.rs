@@ -6,7 +6,7 @@ fn facts(segments: &[(u64, i64, i64)]) -> Vec<SegmentFacts> {
     let numbered = (0..).zip(segments);
     numbered
         .map(|(number, &(len, largest, first_batch))| SegmentFacts {
-            base: Offset::new(number * 10),
+            base_offset: Offset::new(number * 10),
             end: Offset::new(number * 10 + 10),
             len,
             largest: Timestamp::new(largest),
@@ -22,11 +22,14 @@ fn plan(
     settings: &TopicSettings,
 ) -> Assessment {
     let facts = facts(segments);
-    let standing =
-        Standing { checkpoint: None, settled: Offset::new(settled), now: Timestamp::new(10_000) };
+    let state = CleanerState {
+        checkpoint: None,
+        settled: Offset::new(settled),
+        now: Timestamp::new(10_000),
+    };
     let active_base = Offset::new(segments.len() as i64 * 10);
     let from = Offset::new(from);
-    Plan { facts: &facts, active_base, settings, standing: &standing, from }.make()
+    Plan { facts: &facts, active_base, settings, state: &state, from }.assess()
 }
 
 fn settings(ratio: f64, min_lag: i64, max_lag: i64) -> TopicSettings {
@@ -73,7 +76,7 @@ fn a_clean_log_is_never_due() {
 }
 
 #[test]
-fn nothing_that_is_undecided_or_not_on_disk_is_cleaned() {
+fn unstable_or_unsynced_records_are_not_cleaned() {
     let settings = settings(0.0, 0, i64::MAX);
     let found = plan(&THREE, 0, 25, &settings);
     assert_eq!((found.range, found.cleanable_bytes), (range(0, 20), 150), "whole segments only");
@@ -83,7 +86,7 @@ fn nothing_that_is_undecided_or_not_on_disk_is_cleaned() {
 }
 
 #[test]
-fn a_round_that_ended_within_a_segment_goes_on_there() {
+fn a_round_that_ended_within_a_segment_resumes_there() {
     let settings = settings(0.0, 0, i64::MAX);
     let found = plan(&THREE, 15, 100, &settings);
     assert_eq!((found.range, found.cleanable_bytes), (range(15, 30), 100));
@@ -93,7 +96,7 @@ fn a_round_that_ended_within_a_segment_goes_on_there() {
 }
 
 #[test]
-fn young_segments_and_all_behind_them_wait_for_the_min_lag() {
+fn cleaning_stops_at_the_first_segment_within_the_min_lag() {
     let settings = settings(0.0, 8_500, i64::MAX);
     let found = plan(&THREE, 0, 100, &settings);
     assert_eq!(found.range, range(0, 10), "2000 is not yet 8500 old");
@@ -104,7 +107,7 @@ fn young_segments_and_all_behind_them_wait_for_the_min_lag() {
 }
 
 #[test]
-fn what_is_older_than_the_max_lag_is_due_whatever_the_ratio() {
+fn exceeding_the_max_lag_is_due_at_any_dirty_ratio() {
     let settings = settings(1.0, 0, 9_000);
     let found = plan(&THREE, 0, 100, &settings);
     assert_eq!(found.overdue_ms, 100);

@@ -61,19 +61,19 @@ fn bits_from(from: i64) -> Superseded {
 }
 
 /// The state of a round.
-struct World {
+struct Fixture {
     keys: KeyMap,
     superseded: Superseded,
     producers: LastRecords,
-    transactions: Transactions,
+    transactions: CleanedTransactions,
     now: Timestamp,
     clean_end: i64,
     round_end: i64,
     keep_legacy_tombstones: bool,
-    tally: Tally,
+    stats: CleanerStats,
 }
 
-impl World {
+impl Fixture {
     /// Everything below offset 1000 is mapped, with these newest offsets.
     fn new(newest: &[(&str, i64)]) -> Self {
         let limits = KeyMapLimits { bytes_max: 1 << 20, load_factor: 0.9 };
@@ -86,12 +86,12 @@ impl World {
             keys,
             superseded: bits_from(i64::MAX),
             producers: LastRecords::default(),
-            transactions: Transactions::default(),
+            transactions: CleanedTransactions::default(),
             now: NOW,
             clean_end: 1_000,
             round_end: 1_000,
             keep_legacy_tombstones: true,
-            tally: Tally::default(),
+            stats: CleanerStats::default(),
         }
     }
 
@@ -104,16 +104,16 @@ impl World {
             round_end: Offset::new(self.round_end),
             keys: &self.keys,
             superseded: &self.superseded,
-            producers: &self.producers,
+            last_records: &self.producers,
         };
-        Filter::new(rules, &mut self.transactions, &mut self.tally)
+        Filter::new(rules, &mut self.transactions, &mut self.stats)
     }
 
     fn pass_all(&mut self, batches: &[u8]) -> (Vec<u8>, Vec<AbortedEntry>) {
         let mut filter = self.filter();
         let (mut out, mut aborted) = (Vec::new(), Vec::new());
         for (_, batch) in scan(batches) {
-            aborted.extend(filter.pass(&batch, &mut out).expect("it can be read"));
+            aborted.extend(filter.filter_batch(&batch, &mut out).expect("it can be read"));
         }
         (out, aborted)
     }
@@ -157,20 +157,20 @@ fn kv<'k>(key: &'k str, value: &'k str) -> KeyValue<'k> {
 #[test]
 fn a_batch_that_keeps_everything_is_copied_byte_for_byte() {
     let bytes = plain(10, &[kv("a", "1"), kv("b", "2")]);
-    let mut world = World::new(&[("a", 10), ("b", 11), ("c", 20)]);
-    assert_eq!(world.pass(&bytes), bytes);
-    let tally = world.tally;
-    assert_eq!((tally.records_read, tally.records_kept), (2, 2));
-    assert_eq!((tally.bytes_read, tally.bytes_kept), (bytes.len() as u64, bytes.len() as u64));
+    let mut fixture = Fixture::new(&[("a", 10), ("b", 11), ("c", 20)]);
+    assert_eq!(fixture.pass(&bytes), bytes);
+    let stats = fixture.stats;
+    assert_eq!((stats.records_read, stats.records_kept), (2, 2));
+    assert_eq!((stats.bytes_read, stats.bytes_kept), (bytes.len() as u64, bytes.len() as u64));
 }
 
 #[test]
-fn older_records_of_a_key_go_and_offsets_keep_their_gaps() {
+fn superseded_records_are_removed_and_offsets_are_preserved() {
     let records_before = [kv("a", "1"), kv("b", "2"), kv("a", "3"), kv("c", "4")];
     let template = of_producer(9);
     let bytes = batch(10, &records_before, template);
-    let mut world = World::new(&[("a", 12), ("b", 50)]);
-    let out = world.pass(&bytes);
+    let mut fixture = Fixture::new(&[("a", 12), ("b", 50)]);
+    let out = fixture.pass(&bytes);
     let kept = [
         (12, 1_020, "a".to_owned(), Some("3".to_owned())),
         (13, 1_030, "c".to_owned(), Some("4".to_owned())),
@@ -185,58 +185,58 @@ fn older_records_of_a_key_go_and_offsets_keep_their_gaps() {
         ..before
     };
     assert_eq!(after, expected, "base offset, last offset, producer and sequence stay");
-    assert_eq!(world.tally.records_kept, 2);
+    assert_eq!(fixture.stats.records_kept, 2);
 }
 
 #[test]
-fn the_largest_timestamp_is_that_of_what_stays() {
-    let out = World::new(&[("b", 50)]).pass(&plain(10, &[kv("a", "1"), kv("b", "2")]));
+fn the_max_timestamp_is_that_of_the_retained_records() {
+    let out = Fixture::new(&[("b", 50)]).pass(&plain(10, &[kv("a", "1"), kv("b", "2")]));
     assert_eq!(header(&out).max_timestamp, Timestamp::new(1_000));
     let template =
         BatchTemplate { timestamp_type: TimestampType::LogAppendTime, ..BatchTemplate::default() };
     let bytes = batch(10, &[kv("a", "1"), kv("b", "2")], template);
-    let out = World::new(&[("b", 50)]).pass(&bytes);
+    let out = Fixture::new(&[("b", 50)]).pass(&bytes);
     assert_eq!(header(&out).max_timestamp, Timestamp::new(1_010), "the batch's log append time");
     assert_eq!(records(&out)[0].1, 1_010);
 }
 
 #[test]
-fn a_batch_without_anything_left_goes() {
+fn a_fully_superseded_batch_is_removed() {
     let bytes = plain(10, &[kv("a", "1"), kv("a", "2")]);
-    assert!(World::new(&[("a", 50)]).pass(&bytes).is_empty());
+    assert!(Fixture::new(&[("a", 50)]).pass(&bytes).is_empty());
 }
 
 #[test]
-fn records_without_a_key_go() {
-    let out = World::new(&[]).pass(&plain(10, &[(None, Some("1")), kv("a", "2")]));
+fn records_without_a_key_are_removed() {
+    let out = Fixture::new(&[]).pass(&plain(10, &[(None, Some("1")), kv("a", "2")]));
     assert_eq!(records(&out).len(), 1);
 }
 
 #[test]
-fn every_codec_stays_what_it_is() {
+fn the_codec_is_preserved() {
     for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
         let template = BatchTemplate {
             compression: Compression::default_of(codec),
             ..BatchTemplate::default()
         };
         let bytes = batch(10, &[kv("a", "1"), kv("b", "2"), kv("c", "3")], template);
-        let mut world = World::new(&[("b", 50)]);
-        let out = world.pass(&bytes);
+        let mut fixture = Fixture::new(&[("b", 50)]);
+        let out = fixture.pass(&bytes);
         assert_eq!(header(&out).codec(), Ok(codec));
         let offsets: Vec<i64> = records(&out).iter().map(|record| record.0).collect();
         assert_eq!(offsets, [10, 12], "{codec:?}");
-        let untouched = world.pass(&batch(60, &[kv("x", "1")], template));
+        let untouched = fixture.pass(&batch(60, &[kv("x", "1")], template));
         assert_eq!(untouched, batch(60, &[kv("x", "1")], template), "{codec:?}");
     }
 }
 
 #[test]
-fn headers_of_records_stay() {
+fn record_headers_are_preserved() {
     let mut builder = BatchBuilder::new(BatchTemplate::default());
     builder.append(Timestamp::new(1), Some(b"a"), Some(b"1"));
     let headers: [(&[u8], Option<&[u8]>); 2] = [(b"h", Some(b"x")), (b"h", None)];
     builder.append_with_headers(Timestamp::new(2), Some(b"b"), Some(b"2"), headers);
-    let out = World::new(&[("a", 50)]).pass(&builder.build().expect("uncompressed"));
+    let out = Fixture::new(&[("a", 50)]).pass(&builder.build().expect("uncompressed"));
     let header = header(&out);
     let mut reader = RecordReader::new(&header, &out[HEADER_LEN..], 1 << 20).expect("readable");
     let record = reader.next().expect("one").expect("readable");
@@ -244,57 +244,57 @@ fn headers_of_records_stay() {
 }
 
 #[test]
-fn the_first_cleaning_gives_a_tombstone_its_horizon_and_one_after_it_takes_it_away() {
+fn a_tombstone_gets_a_delete_horizon_and_is_removed_after_it() {
     let bytes = plain(10, &[kv("a", "1"), (Some("b"), None)]);
-    let mut world = World::new(&[("b", 11)]);
-    let stamped = world.pass(&bytes);
+    let mut fixture = Fixture::new(&[("b", 11)]);
+    let stamped = fixture.pass(&bytes);
     let horizon = Timestamp::new(NOW.get() + RETENTION_MS);
     assert_eq!(header(&stamped).delete_horizon(), Some(horizon));
     assert_eq!(records(&stamped), records(&bytes), "records and their timestamps are the same");
 
-    world.now = Timestamp::new(horizon.get() - 1);
-    assert_eq!(world.pass(&stamped), stamped, "not yet");
-    world.now = horizon;
-    let out = world.pass(&stamped);
+    fixture.now = Timestamp::new(horizon.get() - 1);
+    assert_eq!(fixture.pass(&stamped), stamped, "not yet");
+    fixture.now = horizon;
+    let out = fixture.pass(&stamped);
     assert_eq!(records(&out), [(10, 1_000, "a".to_owned(), Some("1".to_owned()))]);
     assert_eq!(header(&out).delete_horizon(), Some(horizon), "as in Kafka, the mark stays");
 }
 
 #[test]
-fn a_tombstone_that_is_not_the_newest_goes_at_once() {
-    let out = World::new(&[("b", 50)]).pass(&plain(10, &[(Some("b"), None), kv("c", "1")]));
+fn a_superseded_tombstone_is_removed_at_once() {
+    let out = Fixture::new(&[("b", 50)]).pass(&plain(10, &[(Some("b"), None), kv("c", "1")]));
     assert_eq!(records(&out).len(), 1);
     assert_eq!(header(&out).delete_horizon(), None);
 }
 
 #[test]
-fn a_horizon_beyond_all_time_never_comes() {
-    let mut world = World::new(&[]);
-    world.now = Timestamp::new(i64::MAX - 1);
+fn the_delete_horizon_saturates() {
+    let mut fixture = Fixture::new(&[]);
+    fixture.now = Timestamp::new(i64::MAX - 1);
     let bytes = plain(10, &[(Some("b"), None)]);
-    let stamped = world.pass(&bytes);
+    let stamped = fixture.pass(&bytes);
     assert_eq!(header(&stamped).delete_horizon(), Some(Timestamp::new(i64::MAX)));
     assert_eq!(records(&stamped), records(&bytes));
 }
 
 #[test]
-fn what_lies_behind_the_clean_end_stays_as_it_is() {
-    let mut world = World::new(&[("a", 50), ("t", 60)]);
-    world.clean_end = 60;
-    let behind = plain(60, &[(Some("t"), None), kv("a", "1")]);
-    assert_eq!(world.pass(&behind), behind, "without a horizon, too");
+fn batches_beyond_the_mapped_range_are_unchanged() {
+    let mut fixture = Fixture::new(&[("a", 50), ("t", 60)]);
+    fixture.clean_end = 60;
+    let beyond = plain(60, &[(Some("t"), None), kv("a", "1")]);
+    assert_eq!(fixture.pass(&beyond), beyond, "without a horizon, too");
 }
 
 #[test]
-fn the_last_batch_of_a_producer_stays_without_its_records() {
+fn the_last_batch_of_a_producer_is_retained_empty() {
     let bytes = batch(10, &[kv("a", "1"), kv("b", "2")], of_producer(9));
-    let mut world = World::new(&[("a", 50), ("b", 51)]);
-    assert!(world.pass(&bytes).is_empty(), "no producer state depends on it");
+    let mut fixture = Fixture::new(&[("a", 50), ("b", 51)]);
+    assert!(fixture.pass(&bytes).is_empty(), "no producer state depends on it");
     let last = |record| LastRecords::from_iter([(ProducerId::new(9), record)]);
-    world.producers = last(LastRecord::Data(Offset::new(12)));
-    assert!(world.pass(&bytes).is_empty(), "there is a newer one");
-    world.producers = last(LastRecord::Data(Offset::new(11)));
-    let out = world.pass(&bytes);
+    fixture.producers = last(LastRecord::Data(Offset::new(12)));
+    assert!(fixture.pass(&bytes).is_empty(), "there is a newer one");
+    fixture.producers = last(LastRecord::Data(Offset::new(11)));
+    let out = fixture.pass(&bytes);
     let (before, after) = (header(&bytes), header(&out));
     let expected = BatchHeader {
         batch_length: 49,
@@ -304,27 +304,27 @@ fn the_last_batch_of_a_producer_stays_without_its_records() {
         ..before
     };
     assert_eq!(after, expected);
-    assert_eq!(world.pass(&out), out, "and again");
-    world.producers = LastRecords::default();
-    assert!(world.pass(&out).is_empty(), "until its producer expires");
+    assert_eq!(fixture.pass(&out), out, "and again");
+    fixture.producers = LastRecords::default();
+    assert!(fixture.pass(&out).is_empty(), "until its producer expires");
 }
 
 #[test]
 fn an_emptied_batch_is_not_compressed_any_more() {
     let template =
         BatchTemplate { compression: Compression::default_of(Codec::Lz4), ..of_producer(9) };
-    let mut world = World::new(&[("a", 50)]);
+    let mut fixture = Fixture::new(&[("a", 50)]);
     let last = LastRecord::Data(Offset::new(10));
-    world.producers = LastRecords::from_iter([(ProducerId::new(9), last)]);
-    let out = world.pass(&batch(10, &[kv("a", "1")], template));
+    fixture.producers = LastRecords::from_iter([(ProducerId::new(9), last)]);
+    let out = fixture.pass(&batch(10, &[kv("a", "1")], template));
     assert_eq!((out.len(), header(&out).codec()), (HEADER_LEN, Ok(Codec::None)));
 }
 
 #[test]
-fn the_batch_that_ends_the_round_stays_for_its_offset() {
-    let mut world = World::new(&[("a", 50)]);
-    world.round_end = 12;
-    let out = world.pass(&plain(10, &[kv("a", "1"), kv("a", "2")]));
+fn the_last_batch_of_a_round_is_retained_for_its_offset() {
+    let mut fixture = Fixture::new(&[("a", 50)]);
+    fixture.round_end = 12;
+    let out = fixture.pass(&plain(10, &[kv("a", "1"), kv("a", "2")]));
     assert_eq!((header(&out).records_count, header(&out).last_offset()), (0, Offset::new(11)));
 }
 
@@ -348,58 +348,58 @@ fn abort(base: i64) -> Vec<u8> {
 }
 
 #[test]
-fn aborted_data_goes_and_its_marker_stays_until_the_horizon() {
+fn aborted_data_is_removed_and_its_marker_is_retained_until_the_horizon() {
     let log = [batch(10, &[kv("new", "1")], in_transaction(4_000)), abort(11)].concat();
-    let mut world = World::new(&[]);
-    world.transactions.announce([aborted(10, 11)]);
-    let (first, indexed) = world.pass_all(&log);
+    let mut fixture = Fixture::new(&[]);
+    fixture.transactions.add_aborted([aborted(10, 11)]);
+    let (first, indexed) = fixture.pass_all(&log);
     assert_eq!(first, abort(11), "the marker, as it was");
     assert_eq!(indexed, [aborted(10, 11)]);
 
-    world.transactions = Transactions::default();
-    world.transactions.announce([aborted(10, 11)]);
-    let (second, indexed) = world.pass_all(&first);
+    fixture.transactions = CleanedTransactions::default();
+    fixture.transactions.add_aborted([aborted(10, 11)]);
+    let (second, indexed) = fixture.pass_all(&first);
     let horizon = Timestamp::new(NOW.get() + RETENTION_MS);
     assert_eq!(header(&second).delete_horizon(), Some(horizon), "its transaction has no data left");
     assert!(indexed.is_empty(), "readers have nothing to skip");
 
-    world.now = horizon;
-    assert!(world.pass(&second).is_empty());
+    fixture.now = horizon;
+    assert!(fixture.pass(&second).is_empty());
 }
 
 #[test]
-fn a_commit_marker_stays_while_its_data_does() {
+fn a_commit_marker_is_retained_while_it_has_data() {
     let log = [batch(10, &[kv("a", "1")], in_transaction(4_000)), commit(11)].concat();
-    let mut world = World::new(&[]);
-    assert_eq!(world.pass(&log), log);
-    assert_eq!(world.pass(&log), log, "however often");
-    let key = world.keys.hash(b"a");
-    world.keys.put(key, Offset::new(50)).expect("the map has capacity");
-    let without_data = world.pass(&log);
+    let mut fixture = Fixture::new(&[]);
+    assert_eq!(fixture.pass(&log), log);
+    assert_eq!(fixture.pass(&log), log, "however often");
+    let key = fixture.keys.hash(b"a");
+    fixture.keys.put(key, Offset::new(50)).expect("the map has capacity");
+    let without_data = fixture.pass(&log);
     assert_eq!(without_data, commit(11));
-    let stamped = world.pass(&without_data);
+    let stamped = fixture.pass(&without_data);
     assert!(header(&stamped).delete_horizon().is_some());
-    world.now = Timestamp::new(NOW.get() + RETENTION_MS);
+    fixture.now = Timestamp::new(NOW.get() + RETENTION_MS);
     let last = LastRecord::Marker(ProducerEpoch::new(5));
-    world.producers = LastRecords::from_iter([(ProducerId::new(4_000), last)]);
-    let emptied = world.pass(&stamped);
+    fixture.producers = LastRecords::from_iter([(ProducerId::new(4_000), last)]);
+    let emptied = fixture.pass(&stamped);
     assert_eq!(header(&emptied).records_count, 0, "it preserves the producer's epoch");
     assert!(header(&emptied).is_control());
-    world.producers = LastRecords::default();
-    assert!(world.pass(&emptied).is_empty());
+    fixture.producers = LastRecords::default();
+    assert!(fixture.pass(&emptied).is_empty());
 }
 
 #[test]
-fn a_batch_that_cannot_be_read_is_named_as_such() {
+fn malformed_records_are_an_error() {
     let mut bytes = plain(10, &[kv("a", "1")]);
     bytes[57..61].copy_from_slice(&2_i32.to_be_bytes());
     let crc = compute_crc(&bytes);
     set_crc(&mut bytes, crc);
-    let mut world = World::new(&[]);
-    let mut filter = world.filter();
+    let mut fixture = Fixture::new(&[]);
+    let mut filter = fixture.filter();
     let stored = StoredBatch::first(&bytes).expect("framed");
-    let problem = filter.pass(&stored, &mut Vec::new()).expect_err("a record is missing");
-    assert!(matches!(problem, BatchProblem::Records(_)), "{problem}");
+    let error = filter.filter_batch(&stored, &mut Vec::new()).expect_err("a record is missing");
+    assert!(matches!(error, FilterError::Records(_)), "{error}");
 }
 
 /// An uncompressed message of magic 1.
@@ -418,9 +418,9 @@ fn message(offset: i64, key: &str, value: Option<&str>) -> Vec<u8> {
 }
 
 #[test]
-fn old_messages_that_stay_become_batches() {
+fn retained_legacy_messages_become_magic_2_batches() {
     let log = [message(10, "a", Some("1")), message(11, "b", Some("2"))].concat();
-    let out = World::new(&[("a", 50)]).pass(&log);
+    let out = Fixture::new(&[("a", 50)]).pass(&log);
     assert_eq!(records(&out), [(11, 777, "b".to_owned(), Some("2".to_owned()))]);
     let header = header(&out);
     assert_eq!((header.base_offset, header.last_offset_delta), (Offset::new(11), 0));
@@ -430,27 +430,27 @@ fn old_messages_that_stay_become_batches() {
 }
 
 #[test]
-fn old_tombstones_go_by_the_age_of_their_segment() {
+fn legacy_tombstones_expire_by_the_age_of_their_segment() {
     let log = message(10, "a", None);
-    let mut world = World::new(&[]);
-    let kept = world.pass(&log);
+    let mut fixture = Fixture::new(&[]);
+    let kept = fixture.pass(&log);
     assert_eq!(records(&kept), [(10, 777, "a".to_owned(), None)]);
     let horizon = Timestamp::new(NOW.get() + RETENTION_MS);
     assert_eq!(header(&kept).delete_horizon(), Some(horizon), "from now on it has a horizon");
-    world.keep_legacy_tombstones = false;
-    assert!(world.pass(&log).is_empty());
+    fixture.keep_legacy_tombstones = false;
+    assert!(fixture.pass(&log).is_empty());
 }
 
 /// The state after mapping: every record below the newest of its key is marked as superseded.
-fn knowing_offsets(newest: &[(&str, i64)], superseded: &[i64]) -> World {
-    let mut world = World::new(newest);
-    world.superseded = bits_from(0);
-    superseded.iter().for_each(|offset| world.superseded.mark(Offset::new(*offset)));
-    world
+fn with_superseded(newest: &[(&str, i64)], superseded: &[i64]) -> Fixture {
+    let mut fixture = Fixture::new(newest);
+    fixture.superseded = bits_from(0);
+    superseded.iter().for_each(|offset| fixture.superseded.mark(Offset::new(*offset)));
+    fixture
 }
 
 #[test]
-fn where_offsets_tell_what_is_superseded_the_same_stays() {
+fn the_bitmap_and_the_key_map_retain_the_same_records() {
     let newest = [("a", 7), ("b", 5), ("c", 6)];
     let tombstone = (Some("c"), None);
     let batches = [
@@ -459,29 +459,29 @@ fn where_offsets_tell_what_is_superseded_the_same_stays() {
         batch(5, &[kv("b", "2"), tombstone, kv("a", "4")], of_producer(3)),
     ];
     for codec in [Codec::None, Codec::Zstd] {
-        let packed = batch(
+        let compressed = batch(
             8,
             &[kv("x", "1"), (None, Some("no key")), kv("y", "1")],
             BatchTemplate { compression: Compression::default_of(codec), ..of_producer(4) },
         );
-        let all = [batches.concat(), packed].concat();
-        let looked_up = World::new(&newest).pass(&all);
-        let mut world = knowing_offsets(&newest, &[0, 1, 2, 4]);
-        assert_eq!(world.pass(&all), looked_up, "{codec:?}");
-        assert_eq!(world.tally.records_kept, 5);
-        assert_eq!(world.tally.records_read, 11);
+        let all = [batches.concat(), compressed].concat();
+        let looked_up = Fixture::new(&newest).pass(&all);
+        let mut fixture = with_superseded(&newest, &[0, 1, 2, 4]);
+        assert_eq!(fixture.pass(&all), looked_up, "{codec:?}");
+        assert_eq!(fixture.stats.records_kept, 5);
+        assert_eq!(fixture.stats.records_read, 11);
     }
 }
 
 #[test]
-fn a_batch_that_stays_in_part_is_verified_where_offsets_tell_what_goes() {
+fn a_partly_retained_batch_is_verified_when_the_bitmap_is_used() {
     let mut damaged = plain(0, &[kv("a", "1"), kv("b", "1")]);
     let last = damaged.len() - 1;
     damaged[last] ^= 1;
-    let mut world = knowing_offsets(&[("a", 9)], &[0]);
+    let mut fixture = with_superseded(&[("a", 9)], &[0]);
     let (stored, mut out) = (StoredBatch::first(&damaged).expect("framed"), Vec::new());
-    let mut filter = world.filter();
-    let problem = filter.pass(&stored, &mut out).expect_err("its checksum is wrong");
-    assert!(matches!(problem, BatchProblem::Damage(_)), "{problem}");
+    let mut filter = fixture.filter();
+    let error = filter.filter_batch(&stored, &mut out).expect_err("its checksum is wrong");
+    assert!(matches!(error, FilterError::Damage(_)), "{error}");
     assert!(out.is_empty());
 }

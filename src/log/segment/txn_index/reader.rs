@@ -20,11 +20,11 @@ pub(in crate::log) fn overlaps(entry: &AbortedEntry, range: &Range<Offset>) -> b
 /// Reads all entries of a segment's transaction index, which must exist. Blocks.
 pub(in crate::log) fn read(segment: &Segment) -> io::Result<Vec<AbortedEntry>> {
     let bytes = segment.files.open(FileKind::TransactionIndex)?.read_all()?;
-    aborted_index::decode(&bytes, segment.base).map_err(invalid)
+    aborted_index::decode(&bytes, segment.base_offset).map_err(invalid)
 }
 
 /// Reads the entries of a segment's file that overlap a range, a block at a time.
-pub(in crate::log) struct FileEntries<'a> {
+pub(in crate::log) struct EntryReader<'a> {
     segment: &'a Segment,
     range: Range<Offset>,
     file: Option<Arc<dyn File>>,
@@ -32,9 +32,9 @@ pub(in crate::log) struct FileEntries<'a> {
     entries: std::vec::IntoIter<AbortedEntry>,
 }
 
-impl<'a> FileEntries<'a> {
+impl<'a> EntryReader<'a> {
     pub(in crate::log) fn overlapping(segment: &'a Segment, range: Range<Offset>) -> Self {
-        let blocks = segment.aborts.state().blocks.overlapping(&range).into_iter();
+        let blocks = segment.txn_index.state().blocks.overlapping(&range).into_iter();
         Self { segment, range, file: None, blocks, entries: Vec::new().into_iter() }
     }
 
@@ -59,10 +59,10 @@ impl<'a> FileEntries<'a> {
         if len < bytes.len() || crc32c(&bytes) != block.checksum {
             return Err(io::ErrorKind::InvalidData.into());
         }
-        aborted_index::decode(&bytes, self.segment.base).map_err(invalid)
+        aborted_index::decode(&bytes, self.segment.base_offset).map_err(invalid)
     }
 }
 
-fn invalid(damage: aborted_index::AbortedIndexDamage) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, damage)
+fn invalid(error: aborted_index::AbortedIndexDamage) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, error)
 }

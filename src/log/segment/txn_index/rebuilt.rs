@@ -11,21 +11,21 @@ use crate::types::Offset;
 
 /// The result of scanning the batches of a segment for aborted transactions.
 #[derive(Debug)]
-pub(in crate::log) struct Searched {
+pub(in crate::log) struct RebuiltTxnIndex {
     /// In marker order. Empty unless the file was lost, and then as large as the file was.
     pub(in crate::log) aborted: Vec<AbortedEntry>,
     pub(in crate::log) blocks: Blocks,
     /// No transaction that began below it ends in a later segment.
     pub(in crate::log) stable_to: Offset,
     /// The offset after the last scanned batch.
-    pub(in crate::log) end: Offset,
+    pub(in crate::log) end_offset: Offset,
     /// The length of the segment at the time of the scan.
     pub(in crate::log) len: u64,
     /// The corrupt batch that ended the scan early, if any.
     pub(in crate::log) corrupt: Option<CorruptBatch>,
 }
 
-impl Searched {
+impl RebuiltTxnIndex {
     /// Returns the entries that overlap `range`. Fails if a corrupt batch hides the outcome of a
     /// transaction in it.
     pub(in crate::log) fn overlapping(

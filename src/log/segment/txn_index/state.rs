@@ -10,24 +10,24 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::blocks::Blocks;
 use super::open_transactions::OpenTransactions;
-use super::rebuilt::Searched;
+use super::rebuilt::RebuiltTxnIndex;
 use crate::log::format::aborted_index::AbortedEntry;
 use crate::log::segment::{FileKind, Segment};
 use crate::types::Offset;
 
 /// The transaction index of one segment.
 #[derive(Debug)]
-pub(in crate::log) struct SegmentAborts {
+pub(in crate::log) struct TxnIndex {
     /// No marker above this offset aborts a transaction.
     last_possible_marker: AtomicI64,
-    state: Mutex<AbortState>,
+    state: Mutex<TxnIndexState>,
     /// Held during a scan of the segment, so that concurrent readers share one scan.
-    pub(in crate::log) scanning: Mutex<()>,
+    pub(in crate::log) scan_lock: Mutex<()>,
 }
 
 /// The mutable part of a [`TxnIndex`].
 #[derive(Debug, Default)]
-pub(in crate::log) struct AbortState {
+pub(in crate::log) struct TxnIndexState {
     /// The summary of the file.
     pub(in crate::log) blocks: Blocks,
     pub(in crate::log) trust: Trust,
@@ -47,7 +47,7 @@ pub(in crate::log) enum Trust {
     Preexisting(Verified),
     /// The file is missing or wrong; queries use an index that is rebuilt from the batches.
     Unusable {
-        searched: Option<Arc<Searched>>,
+        rebuilt: Option<Arc<RebuiltTxnIndex>>,
         /// The appender has yet to write the rebuilt index.
         is_unsaved: bool,
     },
@@ -65,15 +65,15 @@ pub(in crate::log) struct Verified {
     pub(in crate::log) stable_to: Offset,
 }
 
-impl Default for SegmentAborts {
+impl Default for TxnIndex {
     fn default() -> Self {
-        let (state, scanning) = Default::default();
-        Self { last_possible_marker: AtomicI64::new(i64::MIN), state, scanning }
+        let (state, scan_lock) = Default::default();
+        Self { last_possible_marker: AtomicI64::new(i64::MIN), state, scan_lock }
     }
 }
 
-impl SegmentAborts {
-    pub(in crate::log) fn state(&self) -> MutexGuard<'_, AbortState> {
+impl TxnIndex {
+    pub(in crate::log) fn state(&self) -> MutexGuard<'_, TxnIndexState> {
         self.state.lock()
     }
 
@@ -85,48 +85,48 @@ impl SegmentAborts {
 impl Segment {
     /// False if no transaction was aborted by a marker at or above `from`.
     pub(in crate::log) fn may_have_aborted(&self, from: Offset) -> bool {
-        self.aborts.last_possible_marker.load(Ordering::Acquire) >= from.get()
+        self.txn_index.last_possible_marker.load(Ordering::Acquire) >= from.get()
     }
 
     /// Loads the entries of the transaction index file.
     pub(in crate::log) fn set_aborted(&self, entries: &[AbortedEntry]) {
-        self.aborts.state().blocks = Blocks::of(entries);
+        self.txn_index.state().blocks = Blocks::of(entries);
         if let Some(last) = entries.last() {
-            self.aborts.may_have_marker_at(last.last_offset);
+            self.txn_index.may_have_marker_at(last.last_offset);
         }
     }
 
     /// Adds an entry that is in the file and whose marker is in the log.
     pub(in crate::log) fn add_aborted(&self, entry: &AbortedEntry) {
-        let mut state = self.aborts.state();
+        let mut state = self.txn_index.state();
         state.blocks.push(entry);
         state.last_appended = Some(entry.last_offset);
-        self.aborts.may_have_marker_at(entry.last_offset);
+        self.txn_index.may_have_marker_at(entry.last_offset);
     }
 
     /// Marks the transaction index as missing: any marker below `end` may be an abort.
-    pub(in crate::log) fn set_unindexed(&self, end: Offset) {
-        self.aborts.state().trust = Trust::Unusable { searched: None, is_unsaved: false };
-        self.aborts.may_have_marker_at(end.plus(-1));
+    pub(in crate::log) fn set_txn_index_missing(&self, end: Offset) {
+        self.txn_index.state().trust = Trust::Unusable { rebuilt: None, is_unsaved: false };
+        self.txn_index.may_have_marker_at(end.plus(-1));
     }
 
     /// Marks the entries for markers below `end` as loaded from disk and unverified.
-    pub(in crate::log) fn set_unverified(&self, end: Offset) {
-        let verified = Verified { from: end, end, stable_to: self.base };
-        self.aborts.state().trust = Trust::Preexisting(verified);
-        self.aborts.may_have_marker_at(end.plus(-1));
+    pub(in crate::log) fn set_txn_index_unverified(&self, end: Offset) {
+        let verified = Verified { from: end, end, stable_to: self.base_offset };
+        self.txn_index.state().trust = Trust::Preexisting(verified);
+        self.txn_index.may_have_marker_at(end.plus(-1));
     }
 
     /// True if it has no usable transaction index.
-    pub(in crate::log) fn is_unindexed(&self) -> bool {
-        matches!(self.aborts.state().trust, Trust::Unusable { .. })
+    pub(in crate::log) fn is_txn_index_unusable(&self) -> bool {
+        matches!(self.txn_index.state().trust, Trust::Unusable { .. })
     }
 
     /// Stops using the file, and reports `problem`.
     pub(in crate::log) fn distrust_transaction_index(&self, problem: &str) {
-        let mut state = self.aborts.state();
+        let mut state = self.txn_index.state();
         if !matches!(state.trust, Trust::Unusable { .. }) {
-            state.trust = Trust::Unusable { searched: None, is_unsaved: false };
+            state.trust = Trust::Unusable { rebuilt: None, is_unsaved: false };
             drop(state);
             self.files.report_index(FileKind::TransactionIndex, problem);
         }

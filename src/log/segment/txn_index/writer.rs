@@ -13,8 +13,8 @@ use crate::log::segment::{FileKind, Segment, SegmentFiles};
 
 /// Opens the file on first use and keeps it open, since some logs abort frequently.
 #[derive(Debug, Default)]
-pub(in crate::log) struct AbortedWriter {
-    opened: Option<Opened>,
+pub(in crate::log) struct TxnIndexWriter {
+    opened: Option<OpenFile>,
     /// The file's directory entry may not have been synced.
     is_new: bool,
     /// An entry was added since the last sync.
@@ -22,7 +22,7 @@ pub(in crate::log) struct AbortedWriter {
 }
 
 #[derive(Debug)]
-struct Opened {
+struct OpenFile {
     file: Arc<dyn File>,
     /// The length of the committed entries.
     len: u64,
@@ -30,13 +30,13 @@ struct Opened {
 
 /// A transaction index that needs an fsync.
 #[derive(Debug)]
-pub(in crate::log) struct UnsyncedAborted {
+pub(in crate::log) struct UnsyncedTxnIndex {
     pub(in crate::log) file: Arc<dyn File>,
     /// The file is new, so its directory needs an fsync too.
     pub(in crate::log) is_new: bool,
 }
 
-impl AbortedWriter {
+impl TxnIndexWriter {
     /// Writes the next entry, creating the file if necessary. The caller must then commit or
     /// truncate it.
     pub(in crate::log) fn write(
@@ -48,28 +48,28 @@ impl AbortedWriter {
         opened.file.write_all_at(&entry.encode(), opened.len)
     }
 
-    fn open(&mut self, files: &SegmentFiles) -> io::Result<&Opened> {
+    fn open(&mut self, files: &SegmentFiles) -> io::Result<&OpenFile> {
         if self.opened.is_none() {
             let file = files.open_or_create(FileKind::TransactionIndex)?;
             let len = file.len()?;
             self.is_new |= len == 0;
-            self.opened = Some(Opened { file, len });
+            self.opened = Some(OpenFile { file, len });
         }
         Ok(self.opened.as_ref().expect("just opened"))
     }
 
     /// Closes the file, but remembers a pending fsync.
-    pub(in crate::log) fn rest(&mut self) {
+    pub(in crate::log) fn close(&mut self) {
         self.opened = None;
     }
 
     /// Reopens the file if an fsync is pending.
-    pub(in crate::log) fn wake(&mut self, files: &SegmentFiles) -> io::Result<()> {
+    pub(in crate::log) fn reopen_if_unsynced(&mut self, files: &SegmentFiles) -> io::Result<()> {
         if self.is_unsynced { self.open(files).map(drop) } else { Ok(()) }
     }
 
     /// Commits the last written entry, whose marker is now in the log.
-    pub(in crate::log) fn keep(&mut self) {
+    pub(in crate::log) fn commit(&mut self) {
         if let Some(opened) = &mut self.opened {
             opened.len += ENTRY_LEN as u64;
             self.is_unsynced = true;
@@ -77,21 +77,21 @@ impl AbortedWriter {
     }
 
     /// Truncates a complete or partial entry whose marker was not appended.
-    pub(in crate::log) fn cut(&mut self) -> io::Result<()> {
+    pub(in crate::log) fn truncate_uncommitted(&mut self) -> io::Result<()> {
         self.opened.as_ref().map_or(Ok(()), |opened| opened.file.set_len(opened.len))
     }
 
     /// Takes the file if entries were committed since the last call.
-    pub(in crate::log) fn take_unsynced(&mut self) -> Option<UnsyncedAborted> {
+    pub(in crate::log) fn take_unsynced(&mut self) -> Option<UnsyncedTxnIndex> {
         let opened = self.opened.as_ref().filter(|_| self.is_unsynced)?;
         self.is_unsynced = false;
         let is_new = std::mem::take(&mut self.is_new);
-        Some(UnsyncedAborted { file: Arc::clone(&opened.file), is_new })
+        Some(UnsyncedTxnIndex { file: Arc::clone(&opened.file), is_new })
     }
 }
 
 /// Creates an empty transaction index unless the segment has one. It is not synced: if it is lost,
 /// the segment is scanned.
-pub(in crate::log) fn put_empty_index(segment: &Segment) -> io::Result<()> {
+pub(in crate::log) fn create_empty_txn_index(segment: &Segment) -> io::Result<()> {
     segment.files.open_or_create(FileKind::TransactionIndex).map(drop)
 }

@@ -8,7 +8,7 @@ fn fast() -> BatchRules {
 }
 
 /// A batch with a valid checksum over malformed records.
-fn hollow(codec: Codec) -> Vec<u8> {
+fn malformed(codec: Codec) -> Vec<u8> {
     let bytes = batch(codec);
     patched(&bytes, HEADER_LEN, &vec![0xee; bytes.len() - HEADER_LEN])
 }
@@ -16,11 +16,15 @@ fn hollow(codec: Codec) -> Vec<u8> {
 #[test]
 fn fast_trusts_the_header_of_a_batch_and_strict_does_not() {
     for codec in CODECS {
-        let hollow = hollow(codec);
-        assert!(check(&hollow).is_err(), "{codec:?}");
-        let taken = check_batch(&hollow, &fast(), NOW).expect("only the header is checked");
-        assert!(matches!(taken.bytes, Cow::Borrowed(_)), "{codec:?}: stored as it came");
-        assert!(check_batch_inline(&hollow, &fast(), NOW).is_some_and(|taken| taken.is_ok()));
+        let malformed = malformed(codec);
+        assert!(check(&malformed).is_err(), "{codec:?}");
+        let accepted =
+            validate_batch(&malformed, &fast(), NOW).expect("only the header is checked");
+        assert!(matches!(accepted.bytes, Cow::Borrowed(_)), "{codec:?}: stored as it came");
+        assert!(
+            validate_batch_inline(&malformed, &fast(), NOW)
+                .is_some_and(|accepted| accepted.is_ok())
+        );
     }
 }
 
@@ -31,8 +35,8 @@ fn fast_stores_good_batches_as_strict_does() {
         for rules in [fast(), BatchRules { validation: Validation::Fast, ..log_append_rules() }] {
             let strict = BatchRules { validation: Validation::Strict, ..rules.clone() };
             let (fast, strict) = (
-                check_batch(&batch, &rules, NOW).unwrap(),
-                check_batch(&batch, &strict, NOW).unwrap(),
+                validate_batch(&batch, &rules, NOW).unwrap(),
+                validate_batch(&batch, &strict, NOW).unwrap(),
             );
             assert_eq!((fast.header, fast.bytes), (strict.header, strict.bytes), "{codec:?}");
         }
@@ -40,24 +44,24 @@ fn fast_stores_good_batches_as_strict_does() {
 }
 
 #[test]
-fn fast_still_sees_a_wrong_checksum_counts_and_sizes() {
+fn fast_still_checks_the_checksum_counts_and_sizes() {
     let good = batch(Codec::Lz4);
     let last = good.len() - 1;
     let mut flipped = good.clone();
     flipped[last] ^= 1;
-    assert_refused(check_batch(&flipped, &fast(), NOW), "CORRUPT_MESSAGE: Record is corrupt");
+    assert_rejected(validate_batch(&flipped, &fast(), NOW), "CORRUPT_MESSAGE: Record is corrupt");
     let counted = patched(&good, 57, &77_i32.to_be_bytes());
-    assert_refused(
-        check_batch(&counted, &fast(), NOW),
+    assert_rejected(
+        validate_batch(&counted, &fast(), NOW),
         "INVALID_RECORD: Inconsistent batch offset",
     );
     let small = BatchRules { max_message_bytes: last as i32, ..fast() };
-    assert_refused(check_batch(&good, &small, NOW), "MESSAGE_TOO_LARGE: The record batch size");
+    assert_rejected(validate_batch(&good, &small, NOW), "MESSAGE_TOO_LARGE: The record batch size");
 }
 
 #[test]
-fn fast_walks_the_records_where_a_setting_is_about_them() {
-    let hollow = hollow(Codec::Zstd);
+fn fast_validates_records_if_a_setting_depends_on_them() {
+    let malformed = malformed(Codec::Zstd);
     let settings_about_records = [
         BatchRules { keys_required: true, ..fast() },
         BatchRules { compression: TargetCodec::Fixed(Codec::None), ..fast() },
@@ -65,17 +69,18 @@ fn fast_walks_the_records_where_a_setting_is_about_them() {
         BatchRules { max_decompressed_message_bytes: 1 << 20, ..fast() },
     ];
     for rules in settings_about_records {
-        assert!(check_batch(&hollow, &rules, NOW).is_err(), "{rules:?}");
+        assert!(validate_batch(&malformed, &rules, NOW).is_err(), "{rules:?}");
     }
     let own_codec = BatchRules { compression: TargetCodec::Fixed(Codec::Zstd), ..fast() };
-    assert!(check_batch(&hollow, &own_codec, NOW).is_ok(), "nothing to rewrite");
+    assert!(validate_batch(&malformed, &own_codec, NOW).is_ok(), "nothing to rewrite");
 }
 
 #[test]
-fn a_header_that_looks_wrong_has_its_records_walked() {
+fn fast_validates_records_if_the_header_looks_wrong() {
     let late = NOW.get() + 3_600_001;
     let bytes = batch_of(template(Codec::Gzip), &[NOW.get(), late]);
-    let Err(BatchRejection::InvalidTimestamp { records, .. }) = check_batch(&bytes, &fast(), NOW)
+    let Err(BatchRejection::InvalidTimestamp { records, .. }) =
+        validate_batch(&bytes, &fast(), NOW)
     else {
         panic!("the batch was accepted");
     };
@@ -83,7 +88,7 @@ fn a_header_that_looks_wrong_has_its_records_walked() {
     // The header has a max timestamp that no record has; strict and fast validation both correct
     // it.
     let claimed = patched(&batch(Codec::None), 35, &late.to_be_bytes());
-    assert_eq!(check_batch(&claimed, &fast(), NOW).unwrap().bytes, batch(Codec::None));
+    assert_eq!(validate_batch(&claimed, &fast(), NOW).unwrap().bytes, batch(Codec::None));
 }
 
 #[test]
@@ -112,9 +117,9 @@ fn a_compressed_record_above_the_limit_is_refused_before_it_is_decompressed() {
         let bytes = builder.build().unwrap();
         // The second record has the offset delta 1, which takes as many bytes as 0.
         let exact = BatchRules { max_decompressed_message_bytes: size, ..rules() };
-        assert!(check_batch(&bytes, &exact, NOW).is_ok(), "{codec:?}");
+        assert!(validate_batch(&bytes, &exact, NOW).is_ok(), "{codec:?}");
         let below = BatchRules { max_decompressed_message_bytes: size - 1, ..rules() };
-        let checked = check_batch(&bytes, &below, NOW);
+        let checked = validate_batch(&bytes, &below, NOW);
         if codec == Codec::None {
             assert!(checked.is_ok());
             continue;
@@ -123,6 +128,6 @@ fn a_compressed_record_above_the_limit_is_refused_before_it_is_decompressed() {
             "INVALID_RECORD: Invalid record size: {size} exceeds the configured maximum record size of {}.",
             size - 1
         );
-        assert_refused(checked, &reason);
+        assert_rejected(checked, &reason);
     }
 }

@@ -389,7 +389,9 @@ fn a_node_of_kafkas_whose_metadata_has_a_directory_of_its_own_is_understood_and_
         assert!(checked.status.success(), "{said}");
         assert!(said.contains("2 topics with 5 partitions, 2007 offsets"), "{said}");
         assert!(said.contains("4 SCRAM credentials"), "{said}");
-        for (path, holds) in [(m, "only the metadata log"), (a, "3 partitions"), (b, "2 partitions")] {
+        for (path, holds) in
+            [(m, "only the metadata log"), (a, "3 partitions"), (b, "2 partitions")]
+        {
             let mut lines =
                 said.lines().filter(|line| line.starts_with(&format!("{}: ", text(path))));
             assert!(lines.next().is_some_and(|line| line.contains(holds)), "{said}");

@@ -15,7 +15,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::cli::backup::stored_log::Place;
+use crate::cli::backup::stored_log::LogPosition;
 use crate::config::TimestampType;
 use crate::log::scan::StoredBatch;
 use crate::metadata::journal::rewind::CLOCK_TOLERANCE_MS;
@@ -26,10 +26,10 @@ mod tests;
 
 /// What is known about a log apart from its contents.
 #[derive(Debug)]
-pub(in crate::cli::backup) struct Knowledge<'a> {
+pub(in crate::cli::backup) struct Evidence<'a> {
     pub at: Timestamp,
     /// Whether this is a coordinator log, which only the broker writes to.
-    pub is_coordinators: bool,
+    pub is_coordinator_log: bool,
     /// The highest offset that any group had committed at the restore point.
     pub committed: Offset,
     /// Producers whose transaction was decided but not yet complete at the restore point.
@@ -53,22 +53,22 @@ pub(in crate::cli::backup) struct ClockSetBack {
 
 /// Where to truncate a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::cli::backup) struct End {
+pub(in crate::cli::backup) struct Truncation {
     /// The end of the last kept batch; `None` if no batch is kept.
-    pub place: Option<Place>,
+    pub position: Option<LogPosition>,
     /// The number of discarded records.
-    pub left_out: u64,
+    pub discarded: u64,
     /// Discarded records with a timestamp before the restore point that no stronger evidence
     /// refutes.
-    pub left_out_earlier: u64,
+    pub discarded_earlier: u64,
     /// Kept records with a timestamp after the restore point that no stronger evidence refutes.
     pub kept_later: u64,
 }
 
 /// Finds the truncation point from the batches of a log, which it is given in order.
 #[derive(Debug)]
-pub(in crate::cli::backup) struct EndFinder<'a> {
-    known: Knowledge<'a>,
+pub(in crate::cli::backup) struct TruncationFinder<'a> {
+    evidence: Evidence<'a>,
     /// Producers whose decided transaction already has its marker. Their later batches belong to
     /// the next transaction.
     marked: BTreeSet<ProducerId>,
@@ -79,48 +79,53 @@ pub(in crate::cli::backup) struct EndFinder<'a> {
     later: u64,
     /// The part of `later` that is proven to have existed at the restore point.
     later_proven: u64,
-    best: Best,
+    best: Candidate,
     /// The first broker timestamp after the restore point.
-    closed: Option<Timestamp>,
+    first_late_timestamp: Option<Timestamp>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Best {
-    place: Option<Place>,
+struct Candidate {
+    position: Option<LogPosition>,
     score: i64,
     all: u64,
     earlier: u64,
     later: u64,
 }
 
-impl<'a> EndFinder<'a> {
-    pub fn new(known: Knowledge<'a>) -> Self {
+impl<'a> TruncationFinder<'a> {
+    pub fn new(evidence: Evidence<'a>) -> Self {
         Self {
-            known,
+            evidence,
             marked: BTreeSet::new(),
             score: 0,
             all: 0,
             earlier: 0,
             later: 0,
             later_proven: 0,
-            best: Best::default(),
-            closed: None,
+            best: Candidate::default(),
+            first_late_timestamp: None,
         }
     }
 
     /// Processes the next batch, which ends at `position`.
-    pub fn see(&mut self, place: Place, batch: &StoredBatch<'_>) -> Result<(), ClockSetBack> {
-        let (time, at) = (batch.max_timestamp(), self.known.at);
+    pub fn observe(
+        &mut self,
+        position: LogPosition,
+        batch: &StoredBatch<'_>,
+    ) -> Result<(), ClockSetBack> {
+        let (time, at) = (batch.max_timestamp(), self.evidence.at);
         let records = batch.header().map_or(1, |header| header.records_count.max(0).unsigned_abs());
         self.all += u64::from(records);
-        if let Some(before) = self.closed {
+        if let Some(before) = self.first_late_timestamp {
             let step = before.get() - time.get();
-            let is_back = self.known.is_coordinators && time <= at && step > CLOCK_TOLERANCE_MS;
+            let is_back =
+                self.evidence.is_coordinator_log && time <= at && step > CLOCK_TOLERANCE_MS;
             return if is_back { Err(ClockSetBack { before, after: time }) } else { Ok(()) };
         }
-        let is_stamped = self.is_stamped(batch);
+        let is_stamped = self.has_broker_timestamp(batch);
         if is_stamped && time > at {
-            self.closed = Some(time);
+            self.first_late_timestamp = Some(time);
             return Ok(());
         }
         if time > at {
@@ -130,7 +135,7 @@ impl<'a> EndFinder<'a> {
             self.earlier += u64::from(records);
             self.score += i64::from(records);
         }
-        let is_proven = self.was_there(batch) || is_stamped;
+        let is_proven = self.is_known_to_have_existed(batch) || is_stamped;
         if is_proven {
             self.later_proven = self.later;
         }
@@ -138,38 +143,38 @@ impl<'a> EndFinder<'a> {
         let follows = self.score == self.best.score && self.later == self.best.later;
         if is_proven || follows || self.score > self.best.score {
             let Self { score, all, earlier, later, .. } = *self;
-            self.best = Best { place: Some(place), score, all, earlier, later };
+            self.best = Candidate { position: Some(position), score, all, earlier, later };
         }
         Ok(())
     }
 
-    pub fn end(&self) -> End {
+    pub fn finish(&self) -> Truncation {
         let best = self.best;
-        End {
-            place: best.place,
-            left_out: self.all - best.all,
-            left_out_earlier: self.earlier - best.earlier,
+        Truncation {
+            position: best.position,
+            discarded: self.all - best.all,
+            discarded_earlier: self.earlier - best.earlier,
             kept_later: best.later - self.later_proven.min(best.later),
         }
     }
 
     /// Whether the timestamp of the batch was set by a broker.
-    fn is_stamped(&self, batch: &StoredBatch<'_>) -> bool {
-        self.known.is_coordinators
+    fn has_broker_timestamp(&self, batch: &StoredBatch<'_>) -> bool {
+        self.evidence.is_coordinator_log
             || batch.header().is_some_and(|header| {
                 header.is_control() || header.timestamp_type() == TimestampType::LogAppendTime
             })
     }
 
-    fn was_there(&mut self, batch: &StoredBatch<'_>) -> bool {
-        if batch.last_offset() < self.known.committed {
+    fn is_known_to_have_existed(&mut self, batch: &StoredBatch<'_>) -> bool {
+        if batch.last_offset() < self.evidence.committed {
             return true;
         }
         let Some(header) = batch.header().filter(|header| header.is_transactional()) else {
             return false;
         };
         let id = header.producer_id;
-        let Some(decision) = self.known.decided.and_then(|decided| decided.get(&id)) else {
+        let Some(decision) = self.evidence.decided.and_then(|decided| decided.get(&id)) else {
             return false;
         };
         if header.is_control() && header.max_timestamp >= decision.at {

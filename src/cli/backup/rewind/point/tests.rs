@@ -1,17 +1,19 @@
 use super::*;
 use crate::log::builder::{BatchBuilder, BatchTemplate};
 use crate::log::{batch::set_offset_and_epoch, build_marker};
-use crate::types::{LeaderEpoch, Marker, Outcome, ProducerIdAndEpoch, TransactionVersion};
+use crate::types::{
+    LeaderEpoch, ProducerIdAndEpoch, TransactionMarker, TransactionResult, TransactionVersion,
+};
 
 const AT: i64 = 1_000_000;
 
 const PRODUCER: ProducerIdAndEpoch =
     ProducerIdAndEpoch { id: ProducerId::new(7), epoch: ProducerEpoch::new(3) };
 
-fn known() -> Knowledge<'static> {
-    Knowledge {
+fn evidence() -> Evidence<'static> {
+    Evidence {
         at: Timestamp::new(AT),
-        is_coordinators: false,
+        is_coordinator_log: false,
         committed: Offset::ZERO,
         decided: None,
     }
@@ -46,9 +48,9 @@ fn transactional(after: i64) -> Vec<u8> {
 }
 
 fn marker(after: i64) -> Vec<u8> {
-    let marker = Marker {
+    let marker = TransactionMarker {
         producer: PRODUCER,
-        outcome: Outcome::Commit,
+        outcome: TransactionResult::Commit,
         coordinator_epoch: 0,
         version: TransactionVersion::V1,
     };
@@ -56,8 +58,8 @@ fn marker(after: i64) -> Vec<u8> {
 }
 
 /// The number of batches that are kept, and the truncation.
-fn end(known: Knowledge<'_>, batches: &[Vec<u8>]) -> Result<(usize, End), ClockSetBack> {
-    let mut finder = EndFinder::new(known);
+fn end(evidence: Evidence<'_>, batches: &[Vec<u8>]) -> Result<(usize, Truncation), ClockSetBack> {
+    let mut finder = TruncationFinder::new(evidence);
     let (mut position, mut next, mut ends) = (0, Offset::ZERO, Vec::new());
     for bytes in batches {
         let mut bytes = bytes.clone();
@@ -65,94 +67,108 @@ fn end(known: Knowledge<'_>, batches: &[Vec<u8>]) -> Result<(usize, End), ClockS
         let batch = StoredBatch::first(&bytes).expect("whole");
         next = batch.last_offset().plus(1);
         position += bytes.len() as u64;
-        let place = Place { segment: 0, position };
+        let place = LogPosition { segment: 0, position };
         ends.push(place);
-        finder.see(place, &batch)?;
+        finder.observe(place, &batch)?;
     }
-    let end = finder.end();
+    let end = finder.finish();
     let left =
-        end.place.map_or(0, |place| ends.iter().position(|end| *end == place).expect("one") + 1);
+        end.position.map_or(0, |place| ends.iter().position(|end| *end == place).expect("one") + 1);
     Ok((left, end))
 }
 
 #[track_caller]
-fn keeps(known: Knowledge<'_>, batches: &[Vec<u8>], expected: usize) -> End {
-    let (left, end) = end(known, batches).expect("one clock");
+fn assert_kept_batches(evidence: Evidence<'_>, batches: &[Vec<u8>], expected: usize) -> Truncation {
+    let (left, end) = end(evidence, batches).expect("one clock");
     assert_eq!(left, expected, "{end:?}");
     end
 }
 
 #[test]
-fn true_clocks_end_a_log_at_the_point_and_leave_no_doubt() {
-    let end = keeps(known(), &[plain(2, -9), plain(1, 0), plain(3, 1), plain(1, 5)], 2);
-    assert_eq!((end.left_out, end.left_out_earlier, end.kept_later), (4, 0, 0));
-    keeps(known(), &[plain(2, -9), plain(1, 0)], 2);
-    keeps(known(), &[plain(2, 9), plain(1, 10)], 0);
-    keeps(known(), &[], 0);
+fn accurate_timestamps_truncate_exactly_at_the_restore_point() {
+    let end =
+        assert_kept_batches(evidence(), &[plain(2, -9), plain(1, 0), plain(3, 1), plain(1, 5)], 2);
+    assert_eq!((end.discarded, end.discarded_earlier, end.kept_later), (4, 0, 0));
+    assert_kept_batches(evidence(), &[plain(2, -9), plain(1, 0)], 2);
+    assert_kept_batches(evidence(), &[plain(2, 9), plain(1, 10)], 0);
+    assert_kept_batches(evidence(), &[], 0);
 }
 
 #[test]
-fn a_clock_that_is_ahead_takes_nothing_else_with_it() {
-    let end = keeps(known(), &[plain(1, -9), plain(1, 99), plain(5, -8), plain(4, 1)], 3);
-    assert_eq!((end.left_out, end.left_out_earlier, end.kept_later), (4, 0, 1));
+fn a_future_timestamp_does_not_discard_the_records_after_it() {
+    let end = assert_kept_batches(
+        evidence(),
+        &[plain(1, -9), plain(1, 99), plain(5, -8), plain(4, 1)],
+        3,
+    );
+    assert_eq!((end.discarded, end.discarded_earlier, end.kept_later), (4, 0, 1));
 }
 
 #[test]
-fn old_times_written_later_keep_nothing_else() {
-    let end = keeps(known(), &[plain(5, -9), plain(4, 1), plain(2, -999), plain(3, 2)], 1);
-    assert_eq!((end.left_out, end.left_out_earlier, end.kept_later), (9, 2, 0));
+fn an_old_timestamp_appended_late_does_not_keep_the_records_before_it() {
+    let end = assert_kept_batches(
+        evidence(),
+        &[plain(5, -9), plain(4, 1), plain(2, -999), plain(3, 2)],
+        1,
+    );
+    assert_eq!((end.discarded, end.discarded_earlier, end.kept_later), (9, 2, 0));
 }
 
 #[test]
-fn a_brokers_time_decides_whatever_producers_say() {
+fn broker_timestamps_override_producer_timestamps() {
     // Everything before an earlier marker is kept, and nothing after a later one.
-    keeps(known(), &[plain(50, 99), marker(0), plain(1, 1)], 2);
-    keeps(known(), &[plain(1, -1), marker(1), plain(50, -99)], 1);
-    keeps(known(), &[plain(50, 99), stamped(0), stamped(1), plain(50, -99)], 2);
-    let end = keeps(known(), &[plain(50, 99), marker(0), marker(1), plain(50, -99)], 2);
+    assert_kept_batches(evidence(), &[plain(50, 99), marker(0), plain(1, 1)], 2);
+    assert_kept_batches(evidence(), &[plain(1, -1), marker(1), plain(50, -99)], 1);
+    assert_kept_batches(evidence(), &[plain(50, 99), stamped(0), stamped(1), plain(50, -99)], 2);
+    let end =
+        assert_kept_batches(evidence(), &[plain(50, 99), marker(0), marker(1), plain(50, -99)], 2);
     assert_eq!(
-        (end.left_out_earlier, end.kept_later),
+        (end.discarded_earlier, end.kept_later),
         (0, 0),
         "no timestamp is in conflict: {end:?}"
     );
 }
 
 #[test]
-fn what_groups_had_committed_was_there() {
+fn records_below_a_committed_offset_are_kept() {
     let committed = Offset::new(3);
     let batches = [plain(2, -9), plain(1, 5), plain(1, 6)];
-    let end = keeps(Knowledge { committed, ..known() }, &batches, 2);
+    let end = assert_kept_batches(Evidence { committed, ..evidence() }, &batches, 2);
     assert_eq!(end.kept_later, 0, "the committed offset proves that the record existed");
 }
 
 #[test]
-fn records_of_a_decided_transaction_were_there() {
+fn records_of_a_decided_transaction_are_kept() {
     let decision = Decision { epoch: PRODUCER.epoch, at: Timestamp::new(AT - 2) };
     let decided = BTreeMap::from([(PRODUCER.id, decision)]);
     let batches = [plain(1, -9), plain(1, 4), transactional(5), plain(1, 6), marker(1)];
-    keeps(Knowledge { decided: Some(&decided), ..known() }, &batches, 3);
-    keeps(known(), &batches, 1);
+    assert_kept_batches(Evidence { decided: Some(&decided), ..evidence() }, &batches, 3);
+    assert_kept_batches(evidence(), &batches, 1);
     // The producer's next transaction follows the marker of the decided one.
     let batches = [transactional(-5), marker(1), transactional(2), marker(3)];
-    keeps(Knowledge { decided: Some(&decided), ..known() }, &batches, 1);
+    assert_kept_batches(Evidence { decided: Some(&decided), ..evidence() }, &batches, 1);
     // The same with that marker before the restore point: the next transaction did not exist yet.
     let batches = [transactional(-5), marker(-1), transactional(2), marker(3)];
-    keeps(Knowledge { decided: Some(&decided), ..known() }, &batches, 2);
+    assert_kept_batches(Evidence { decided: Some(&decided), ..evidence() }, &batches, 2);
 }
 
 #[test]
-fn records_without_a_time_go_with_those_before_them() {
+fn records_without_a_timestamp_follow_the_previous_batch() {
     let none = -AT - 1;
-    keeps(known(), &[plain(3, none), plain(3, none)], 2);
-    keeps(known(), &[plain(3, -1), plain(3, none), plain(1, 1), plain(3, none)], 2);
+    assert_kept_batches(evidence(), &[plain(3, none), plain(3, none)], 2);
+    assert_kept_batches(
+        evidence(),
+        &[plain(3, -1), plain(3, none), plain(1, 1), plain(3, none)],
+        2,
+    );
 }
 
 #[test]
-fn a_coordinators_clock_that_was_set_back_over_the_point_is_refused() {
-    let coordinators = || Knowledge { is_coordinators: true, ..known() };
+fn clock_set_back_across_the_restore_point_is_rejected() {
+    let coordinators = || Evidence { is_coordinator_log: true, ..evidence() };
     let step = end(coordinators(), &[plain(1, -1), plain(1, 60_000), plain(1, -1)]);
     let (before, after) = (Timestamp::new(AT + 60_000), Timestamp::new(AT - 1));
     assert_eq!(step.expect_err("the restore point is ambiguous"), ClockSetBack { before, after });
-    keeps(coordinators(), &[plain(1, -1), plain(1, 5), plain(1, -1)], 1);
-    keeps(coordinators(), &[plain(1, 60_000), plain(1, 5)], 0);
+    assert_kept_batches(coordinators(), &[plain(1, -1), plain(1, 5), plain(1, -1)], 1);
+    assert_kept_batches(coordinators(), &[plain(1, 60_000), plain(1, 5)], 0);
 }

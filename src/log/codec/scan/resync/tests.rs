@@ -63,7 +63,7 @@ fn a_batch_inside_a_record_of_a_torn_batch_is_not_valid_data() {
 }
 
 #[test]
-fn random_damage_never_hides_the_batch_behind_it() {
+fn random_damage_never_hides_the_next_batch() {
     let (whole, second) = around(&[7; 200]);
     for seed in 0..500 {
         let random = SeededRandom::new(seed);

@@ -1,0 +1,28 @@
+//! Released names of items that were renamed. They keep compiling; new code does not use them.
+
+use crate::config::BrokerSettings;
+use crate::config::Layers;
+use crate::config::Setting;
+use crate::config::StaticValues;
+pub use crate::config::reject_restart_only as refuse_restart_only;
+
+impl BrokerSettings {
+    #[doc(hidden)]
+    pub fn serving_threads(&self) -> usize {
+        self.request_threads_max()
+    }
+}
+
+impl Setting {
+    #[doc(hidden)]
+    pub fn is_own(&self) -> bool {
+        self.is_highwater_specific()
+    }
+}
+
+impl<'a> Layers<'a> {
+    #[doc(hidden)]
+    pub fn of_statics(statics: &'a StaticValues) -> Self {
+        Self::from_statics(statics)
+    }
+}

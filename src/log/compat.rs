@@ -1,0 +1,187 @@
+//! Released names of items that were renamed. They keep compiling; new code does not use them.
+
+use crate::log::Log;
+use crate::log::OpenError;
+use crate::log::OpenLog;
+use crate::log::RecoveryProgress;
+use crate::log::Removal;
+use crate::log::StaleEpoch;
+use crate::log::SyncWork;
+use crate::log::ValidatedBatch;
+pub use crate::log::ValidatedBatch as CheckedBatch;
+use crate::log::VerificationGuard;
+pub use crate::log::VerificationGuard as JoinGuard;
+use crate::log::compaction::CleanError;
+use crate::log::compaction::CleanerStats;
+use crate::log::compaction::Round;
+use crate::log::format::offset_index::OffsetIndex;
+use crate::log::format::time_index::TimeIndex;
+use crate::log::moving::CopyError;
+use crate::log::moving::CopySource;
+use crate::log::moving::FutureLog;
+pub use crate::log::validate_batch as check_batch;
+pub use crate::log::validate_batch_inline as check_batch_inline;
+pub use crate::log::validate_framing as check_form;
+use crate::types::Offset;
+use crate::types::ProducerId;
+use crate::types::ProducerIdAndEpoch;
+use crate::types::Timestamp;
+use crate::types::TransactionVersion;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+pub(super) mod compaction_aliases {
+    pub use crate::log::compaction::Cancelled as Stop;
+    pub use crate::log::compaction::CleanerState as Standing;
+    pub use crate::log::compaction::CleanerStats as Tally;
+    pub use crate::log::compaction::Throttler as Pace;
+}
+
+pub(super) mod moving_aliases {
+    pub use crate::log::moving::FutureLog as LogCopy;
+}
+
+impl CleanError {
+    #[doc(hidden)]
+    pub fn of_write(error: io::Error) -> Self {
+        Self::from_write(error)
+    }
+
+    #[doc(hidden)]
+    pub fn of_read(error: io::Error) -> Self {
+        Self::from_read(error)
+    }
+}
+
+impl CopySource {
+    #[doc(hidden)]
+    pub fn log_start(&self) -> crate::types::Offset {
+        self.log_start_offset()
+    }
+}
+
+impl Log {
+    #[doc(hidden)]
+    pub fn has_searched_indexes(&self) -> bool {
+        self.has_rebuilt_indexes()
+    }
+
+    #[doc(hidden)]
+    pub fn save_searched_indexes(&mut self) {
+        self.save_rebuilt_indexes()
+    }
+
+    #[doc(hidden)]
+    pub fn open_watched(args: OpenLog, progress: &dyn RecoveryProgress) -> Result<Self, OpenError> {
+        Self::open_with_progress(args, progress)
+    }
+
+    #[doc(hidden)]
+    pub fn rest(&mut self) -> bool {
+        self.release_idle()
+    }
+
+    #[doc(hidden)]
+    pub fn end(&mut self, error: &io::Error) {
+        self.mark_failed(error)
+    }
+
+    #[doc(hidden)]
+    pub fn synced(&mut self, work: &SyncWork) {
+        self.mark_synced(work)
+    }
+
+    #[doc(hidden)]
+    pub fn active_base(&self) -> Offset {
+        self.active_base_offset()
+    }
+
+    #[doc(hidden)]
+    pub fn raise_log_start(&mut self, to: Offset) -> bool {
+        self.raise_log_start_offset(to)
+    }
+
+    #[doc(hidden)]
+    pub fn begin_join(
+        &mut self,
+        producer: ProducerIdAndEpoch,
+        sequence: i32,
+        version: TransactionVersion,
+        now: Timestamp,
+    ) -> Result<Option<VerificationGuard>, StaleEpoch> {
+        self.start_verification(producer, sequence, version, now)
+    }
+
+    #[doc(hidden)]
+    pub fn give_up_join(&mut self, producer: ProducerId, guard: VerificationGuard) {
+        self.cancel_verification(producer, guard)
+    }
+
+    #[doc(hidden)]
+    pub fn first_unstable(&mut self, high_watermark: Offset) -> Option<Offset> {
+        self.first_unstable_offset(high_watermark)
+    }
+
+    #[doc(hidden)]
+    pub fn oldest_open_written(&self) -> Option<Timestamp> {
+        self.oldest_transaction_last_write()
+    }
+
+    #[doc(hidden)]
+    pub fn is_there(&self) -> io::Result<bool> {
+        self.is_active_file_intact()
+    }
+
+    #[doc(hidden)]
+    pub fn put_back(&mut self, removal: Removal) {
+        self.requeue_removal(removal)
+    }
+
+    #[doc(hidden)]
+    pub fn moved(&mut self) {
+        self.finish_move()
+    }
+
+    #[doc(hidden)]
+    pub fn leave(
+        &mut self,
+        old_directory: &Arc<Path>,
+        rename: impl FnOnce() -> io::Result<()>,
+    ) -> io::Result<()> {
+        self.retire_directory(old_directory, rename)
+    }
+
+    #[doc(hidden)]
+    pub fn complete_copy(&mut self, future_log: &mut FutureLog) -> Result<(), CopyError> {
+        self.complete_future_log(future_log)
+    }
+}
+
+impl OffsetIndex<'_> {
+    #[doc(hidden)]
+    pub fn sound_entries(&self, log_len: u64) -> usize {
+        self.valid_entries(log_len)
+    }
+}
+
+impl Round {
+    #[doc(hidden)]
+    pub fn tally(&self) -> CleanerStats {
+        self.stats()
+    }
+}
+
+impl TimeIndex<'_> {
+    #[doc(hidden)]
+    pub fn sound_entries(&self, last_offset: Offset) -> usize {
+        self.valid_entries(last_offset)
+    }
+}
+
+impl ValidatedBatch<'_> {
+    #[doc(hidden)]
+    pub fn stamped(self, now: Timestamp) -> Self {
+        self.with_log_append_time(now)
+    }
+}

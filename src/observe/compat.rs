@@ -1,0 +1,14 @@
+//! Released names of items that were renamed. They keep compiling; new code does not use them.
+
+pub use crate::observe::DurationHistogram as Durations;
+use crate::observe::Gauge;
+use crate::observe::Label;
+use crate::observe::PerLabel;
+pub use crate::observe::write_header as header;
+
+impl<L: Label> PerLabel<L, Gauge> {
+    #[doc(hidden)]
+    pub fn of_all(&self) -> i64 {
+        self.sum()
+    }
+}
