@@ -1,4 +1,5 @@
-//! The rdkafka crate as a client under `compat/run`: writes the common records, reads them back, compares.
+//! The rdkafka crate as a client under `compat/run`: writes the common records, reads them back,
+//! compares.
 
 #![allow(clippy::print_stdout, missing_docs, reason = "a program that reports on standard output")]
 

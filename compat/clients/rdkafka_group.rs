@@ -1,4 +1,5 @@
-//! The rdkafka crate as a consumer for `compat/run groups`: BOOTSTRAP TOPIC GROUP PROTOCOL [INSTANCE].
+//! The rdkafka crate as a consumer for `compat/run groups`: BOOTSTRAP TOPIC GROUP PROTOCOL
+//! [INSTANCE].
 
 #![allow(
     clippy::disallowed_methods,

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use super::dynamic_config::SettingsInForce;
+use super::dynamic_config::DynamicConfig;
 use super::registry::PartitionRegistry;
-use super::scheduler::Agenda;
+use super::scheduler::Scheduler;
 use crate::config::BrokerSettings;
 use crate::env::{ByteBudget, Env, Shutdown};
 use crate::metadata::MetadataStore;
@@ -16,10 +16,10 @@ use crate::observe::{Health, Metrics};
 pub(super) struct Context {
     pub(super) env: Env,
     pub(super) settings: Arc<BrokerSettings>,
-    pub(super) dynamic_config: Arc<SettingsInForce>,
+    pub(super) dynamic_config: Arc<DynamicConfig>,
     pub(super) metadata: Arc<MetadataStore>,
     pub(super) partitions: Arc<PartitionRegistry>,
-    pub(super) scheduler: Arc<Agenda>,
+    pub(super) scheduler: Arc<Scheduler>,
     pub(super) budget: Arc<ByteBudget>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) health: Arc<Health>,

@@ -16,14 +16,14 @@ use crate::metadata::{ConfigResource, Image};
 
 /// Publishes the effective broker config.
 #[derive(Debug)]
-pub struct SettingsInForce {
+pub struct DynamicConfig {
     current: ArcSwap<BrokerSettings>,
     /// The per-broker and cluster-wide overrides from which `current` was built.
     overrides: Mutex<[Arc<Overrides>; 2]>,
     changed: Notify,
 }
 
-impl SettingsInForce {
+impl DynamicConfig {
     /// `settings` must already include the overrides in `image`.
     pub fn new(settings: Arc<BrokerSettings>, image: &Image) -> Self {
         let overrides = Mutex::new(overrides_of(&settings, image));

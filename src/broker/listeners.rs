@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::log_dir::{DataDirectory, DirectoryEvent, DirectoryListener};
 use super::partition::{Partition, PartitionEvent, PartitionListener};
-use super::scheduler::{Agenda, Job};
+use super::scheduler::{Job, Scheduler};
 use super::sync::SyncThreads;
 use crate::config::Durability;
 
@@ -20,7 +20,7 @@ const PURGE_DELAY_MS: i64 = 500;
 /// The listener of all partitions.
 #[derive(Debug)]
 pub(super) struct PartitionEventHandler {
-    pub(super) scheduler: Arc<Agenda>,
+    pub(super) scheduler: Arc<Scheduler>,
     pub(super) sync_threads: Arc<SyncThreads>,
 }
 
@@ -33,12 +33,12 @@ impl PartitionListener for PartitionEventHandler {
                 self.schedule_cleaning_check(partition);
             }
             PartitionEvent::Synced | PartitionEvent::LastStableOffsetAdvanced => {
-                if partition.cleaning().take_waits_for_settled() {
+                if partition.cleaning().take_recheck_on_advance() {
                     self.schedule_cleaning_check(partition);
                 }
             }
             PartitionEvent::RetentionUnblocked => {
-                self.scheduler.plan(0, Job::RetentionOf(partition.downgrade()));
+                self.scheduler.schedule(0, Job::RetentionOf(partition.downgrade()));
             }
             PartitionEvent::Active { descriptors } => {
                 let key = partition.open_logs_key();
@@ -47,7 +47,7 @@ impl PartitionListener for PartitionEventHandler {
             PartitionEvent::Idle => {
                 partition.directory().open_logs().remove(partition.open_logs_key());
             }
-            PartitionEvent::OutOfDescriptors => self.scheduler.plan(0, Job::CloseIdleLogs),
+            PartitionEvent::OutOfDescriptors => self.scheduler.schedule(0, Job::CloseIdleLogs),
         }
     }
 }
@@ -65,7 +65,7 @@ impl PartitionEventHandler {
         };
         let delay_ms = settings.flush_ms.min(interval_ms);
         if delay_ms < i64::MAX {
-            self.scheduler.plan(delay_ms.max(0), Job::Sync(partition.downgrade()));
+            self.scheduler.schedule(delay_ms.max(0), Job::Sync(partition.downgrade()));
         }
     }
 
@@ -77,8 +77,8 @@ impl PartitionEventHandler {
     /// Does nothing if the topic is not compacted or a check is already pending.
     fn schedule_cleaning_check(&self, partition: &Partition) {
         let is_compacted = partition.topic().policy().settings.cleanup_policy.compact;
-        if is_compacted && partition.cleaning().plan() {
-            self.scheduler.plan(0, Job::ConsiderCleaning(partition.downgrade()));
+        if is_compacted && partition.cleaning().mark_pending() {
+            self.scheduler.schedule(0, Job::StartCleanerBackoff(partition.downgrade()));
         }
     }
 }
@@ -86,7 +86,7 @@ impl PartitionEventHandler {
 /// The listener of all log directories.
 #[derive(Debug)]
 pub(super) struct DirectoryEventHandler {
-    pub(super) scheduler: Arc<Agenda>,
+    pub(super) scheduler: Arc<Scheduler>,
     /// Delay between the first change of an offset and the checkpoint that stores it.
     pub(super) checkpoint_interval_ms: i64,
 }
@@ -99,8 +99,8 @@ impl DirectoryListener for DirectoryEventHandler {
                 (self.checkpoint_interval_ms, Job::Checkpoint(directory))
             }
             DirectoryEvent::HasStaleEntries => (PURGE_DELAY_MS, Job::PurgeCheckpoints(directory)),
-            DirectoryEvent::Active => (IDLE_CHECK_INTERVAL_MS, Job::Rest(directory)),
+            DirectoryEvent::Active => (IDLE_CHECK_INTERVAL_MS, Job::ReleaseIdleLogs(directory)),
         };
-        self.scheduler.plan(delay_ms, job);
+        self.scheduler.schedule(delay_ms, job);
     }
 }

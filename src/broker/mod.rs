@@ -47,8 +47,8 @@ pub use self::background::moves::{Move, Moves};
 use self::coordinators::Coordinators;
 pub(crate) use self::coordinators::{Coordinated, GroupScrape};
 pub use self::coordinators::{
-    CoordinatorError, DescribeProducersError, GROUP_VERSION, GroupLag, GroupLags, MarkError,
-    OpenTransactions, PartitionLag, TRANSACTION_VERSION, WriteMarker,
+    CoordinatorError, DescribeProducersError, GROUP_VERSION, GroupLag, GroupLags, OpenTransactions,
+    PartitionLag, TRANSACTION_VERSION, WriteMarker, WriteMarkerError,
 };
 use self::data::DataPlane;
 pub use self::data::delete_records::{DeleteRecords, DeleteRecordsError, DeletedRecords};
@@ -58,18 +58,20 @@ use self::data::fetch::sessions::FetchSessions;
 pub use self::data::fetch::{
     EpochEnd, Fetch, FetchError, FetchPartition, Fetched, FetchedPartitions, Reader,
 };
-pub use self::data::list_offsets::{ListedOffset, ListedOffsets, OffsetQuery, OffsetQuestion};
+pub use self::data::list_offsets::{
+    ListOffsetsPartition, ListedOffset, ListedOffsets, OffsetQuery,
+};
 pub use self::data::produce::{
     Acks, Produce, ProduceBatch, ProduceError, ProduceTransaction, Produced,
 };
-pub use self::dynamic_config::SettingsInForce;
+pub use self::dynamic_config::DynamicConfig;
 pub use self::internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 pub use self::lifecycle::{CloseError, OpenBroker};
 pub use self::log_dir::FailedDirectory;
-pub use self::partition::{Ends, Partition, PartitionAppendError};
+pub use self::partition::{OffsetSnapshot, Partition, PartitionAppendError};
 pub use self::registry::{ClosedPartition, Lookup, OpenPartitionError, PartitionRegistry};
 pub(crate) use self::registry::{MissingLog, StoredLog};
-pub use self::response_memory::{AnswerMemory, AnswerPermit};
+pub use self::response_memory::{ResponseMemory, ResponsePermit};
 pub use self::step::{BoxFuture, Step, off_thread};
 use self::sync::SyncThreads;
 use crate::config::BrokerSettings;
@@ -77,10 +79,13 @@ use crate::coordinator::runtime::StateMemory;
 use crate::env::{ByteBudget, Env, Shutdown};
 use crate::metadata::MetadataStore;
 use crate::observe::{Health, Metrics};
+mod compat;
+#[doc(hidden)]
+pub use self::compat::*;
 
 /// Maximum number of admin requests in progress. Each may hold a response of many megabytes, and
 /// changes are serialized by one lock anyway.
-const ADMIN_TURNS: usize = 4;
+const ADMIN_REQUESTS_MAX: usize = 4;
 
 /// A broker without any front end. Its methods forward to private components.
 #[derive(Debug)]
@@ -90,13 +95,13 @@ pub struct Broker {
     /// The static config, as of startup.
     pub settings: Arc<BrokerSettings>,
     /// The effective config: the static config with dynamic overrides applied.
-    pub in_force: Arc<SettingsInForce>,
+    pub in_force: Arc<DynamicConfig>,
     /// The cluster metadata.
     pub metadata: Arc<MetadataStore>,
     /// The broker-wide memory budget.
     pub budget: Arc<ByteBudget>,
     /// The share of the budget for large responses.
-    pub answer_memory: Arc<AnswerMemory>,
+    pub answer_memory: Arc<ResponseMemory>,
     /// The share of the budget for coordinator state.
     pub coordinator_memory: Arc<StateMemory>,
     /// The broker's metrics.

@@ -22,31 +22,31 @@ const RESPONSE_SHARE: usize = 2;
 /// One zero-copy connection is allowed per this many bytes of the memory limit. That is four times
 /// what a socket can pin: the page cache uses folios of up to 2 MiB, which are reclaimed as a
 /// whole, and the data in flight may span two.
-const LIMIT_BYTES_PER_BORROWER: u64 = 16 << 20;
+const LIMIT_BYTES_PER_SENDFILE: u64 = 16 << 20;
 
 /// How long a request waits for memory before it is rejected. Other responses keep their memory for
 /// as long as their clients do not read.
-const WAIT: Duration = Duration::from_secs(30);
+const TAKE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The memory pool for all large responses of a broker.
 #[derive(Debug)]
-pub struct AnswerMemory {
+pub struct ResponseMemory {
     pool: Arc<ByteBudget>,
     response_bytes_max: usize,
     /// Rate-limits the warning about responses that can never fit.
     pub(crate) refusal_warning: LogInterval<10>,
-    borrowers: Arc<Semaphore>,
-    wait: Duration,
+    sendfile_permits: Arc<Semaphore>,
+    timeout: Duration,
     clock: Arc<dyn Clock>,
 }
 
 /// The memory of one response, released on drop.
 #[derive(Debug)]
-pub struct AnswerPermit {
+pub struct ResponsePermit {
     permit: BytePermit,
 }
 
-impl AnswerMemory {
+impl ResponseMemory {
     /// `limit_bytes` is the memory limit of the process, if it has one.
     pub fn new(budget: Arc<ByteBudget>, limit_bytes: Option<u64>) -> Arc<Self> {
         Self::with_clock(budget, limit_bytes, Arc::new(SystemClock::default()))
@@ -58,15 +58,16 @@ impl AnswerMemory {
         limit_bytes: Option<u64>,
         clock: Arc<dyn Clock>,
     ) -> Arc<Self> {
-        let borrowers =
-            limit_bytes.and_then(|limit| usize::try_from(limit / LIMIT_BYTES_PER_BORROWER).ok());
-        let borrowers = Arc::new(Semaphore::new(borrowers.unwrap_or(Semaphore::MAX_PERMITS)));
+        let sendfile_permits =
+            limit_bytes.and_then(|limit| usize::try_from(limit / LIMIT_BYTES_PER_SENDFILE).ok());
+        let sendfile_permits =
+            Arc::new(Semaphore::new(sendfile_permits.unwrap_or(Semaphore::MAX_PERMITS)));
         Arc::new(Self {
             pool: budget.pool(Pool::Responses),
             response_bytes_max: budget.limit_bytes() / RESPONSE_SHARE,
             refusal_warning: LogInterval::new(),
-            borrowers,
-            wait: WAIT,
+            sendfile_permits,
+            timeout: TAKE_TIMEOUT,
             clock,
         })
     }
@@ -82,8 +83,8 @@ impl AnswerMemory {
     }
 
     /// Returns a permit for one connection to use zero-copy, or `None` if it must copy the data.
-    pub fn try_borrow_pages(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.borrowers).try_acquire_owned().ok()
+    pub fn try_sendfile_permit(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.sendfile_permits).try_acquire_owned().ok()
     }
 
     pub fn used_bytes(&self) -> usize {
@@ -93,18 +94,18 @@ impl AnswerMemory {
     /// Takes memory for a response of about `bytes`, waiting if necessary. Returns `None` on
     /// timeout. A response larger than the pool takes all of it, so such responses are built one at
     /// a time. Cancel safe.
-    pub async fn take(&self, bytes: usize) -> Option<AnswerPermit> {
+    pub async fn take(&self, bytes: usize) -> Option<ResponsePermit> {
         let take = self.pool.take(bytes.min(self.pool.limit_bytes()));
-        self.clock.timeout(self.wait, take).await.ok().flatten().map(AnswerPermit::of)
+        self.clock.timeout(self.timeout, take).await.ok().flatten().map(ResponsePermit::of)
     }
 
     /// Takes memory if it is available immediately.
-    pub fn try_take(&self, bytes: usize) -> Option<AnswerPermit> {
-        self.pool.try_take(bytes).map(AnswerPermit::of)
+    pub fn try_take(&self, bytes: usize) -> Option<ResponsePermit> {
+        self.pool.try_take(bytes).map(ResponsePermit::of)
     }
 }
 
-impl AnswerPermit {
+impl ResponsePermit {
     /// Wraps a permit from any pool, so that it is held until the response has been sent.
     pub(crate) fn of(permit: BytePermit) -> Self {
         Self { permit }
@@ -125,26 +126,26 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn answers_wait_for_their_part_of_the_budget_and_are_refused_in_the_end() {
+    async fn a_response_waits_for_memory_and_times_out() {
         let budget = ByteBudget::new(400);
-        let answers = Arc::into_inner(AnswerMemory::new(Arc::clone(&budget), None));
-        let answers =
-            AnswerMemory { wait: Duration::from_millis(1), ..answers.expect("not shared") };
-        let mut first = answers.take(60).await.expect("the pool is empty");
-        assert_eq!((answers.used_bytes(), budget.used_bytes()), (60, 60));
-        assert!(answers.take(60).await.is_none(), "no memory was released");
+        let memory = Arc::into_inner(ResponseMemory::new(Arc::clone(&budget), None));
+        let memory =
+            ResponseMemory { timeout: Duration::from_millis(1), ..memory.expect("not shared") };
+        let mut first = memory.take(60).await.expect("the pool is empty");
+        assert_eq!((memory.used_bytes(), budget.used_bytes()), (60, 60));
+        assert!(memory.take(60).await.is_none(), "no memory was released");
         first.resize(40);
-        assert!(answers.take(60).await.is_some());
+        assert!(memory.take(60).await.is_some());
         drop(first);
-        assert_eq!((answers.used_bytes(), budget.used_bytes()), (0, 0));
+        assert_eq!((memory.used_bytes(), budget.used_bytes()), (0, 0));
     }
 
     #[tokio::test]
-    async fn an_answer_that_never_fits_is_built_alone() {
-        let answers = AnswerMemory::new(ByteBudget::new(400), None);
-        let huge = answers.take(1_000).await.expect("it takes the whole pool");
-        assert!(answers.try_take(1).is_none());
+    async fn an_oversized_response_takes_the_whole_pool() {
+        let memory = ResponseMemory::new(ByteBudget::new(400), None);
+        let huge = memory.take(1_000).await.expect("it takes the whole pool");
+        assert!(memory.try_take(1).is_none());
         drop(huge);
-        assert!(answers.try_take(1).is_some());
+        assert!(memory.try_take(1).is_some());
     }
 }

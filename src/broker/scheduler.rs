@@ -32,9 +32,9 @@ pub enum Job {
     /// Closes the files of all idle logs, because the process ran out of file descriptors.
     CloseIdleLogs,
     /// Releases the resources of the logs in a directory that have had no recent appends.
-    Rest(Weak<DataDirectory>),
+    ReleaseIdleLogs(Weak<DataDirectory>),
     /// Starts the cleaner's backoff for a compacted log that may have become dirty.
-    ConsiderCleaning(Weak<Partition>),
+    StartCleanerBackoff(Weak<Partition>),
     /// Passes a log to the cleaner.
     Clean(Weak<Partition>),
     /// Removes the `.deleted` files whose delay has expired.
@@ -47,61 +47,61 @@ pub enum Job {
     Retention,
     /// Expires idle producers and closes files that reads left open. Runs only if its generation is
     /// the latest.
-    Expiry(u64),
+    ExpireProducers(u64),
     /// Evicts producers, because producer state is near its memory limit.
     EvictProducers,
 }
 
 /// Jobs ordered by due time.
 #[derive(Debug)]
-pub struct Agenda {
+pub struct Scheduler {
     clock: Arc<dyn Clock>,
-    planned: Mutex<Planned>,
-    earlier: Notify,
+    queue: Mutex<JobQueue>,
+    new_earliest: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Planned {
+struct JobQueue {
     heap: BinaryHeap<Entry>,
     /// Keeps jobs with the same due time in the order in which they were scheduled.
-    next_number: u64,
+    next_sequence: u64,
 }
 
 #[derive(Debug)]
 struct Entry {
     due: Duration,
-    number: u64,
+    sequence: u64,
     job: Job,
 }
 
-impl Agenda {
+impl Scheduler {
     pub fn new(clock: Arc<dyn Clock>) -> Arc<Self> {
-        let planned = Mutex::default();
-        Arc::new(Self { clock, planned, earlier: Notify::new() })
+        let queue = Mutex::default();
+        Arc::new(Self { clock, queue, new_earliest: Notify::new() })
     }
 
     /// Schedules `job` to run after `delay_ms`.
-    pub fn plan(&self, delay_ms: i64, job: Job) {
+    pub fn schedule(&self, delay_ms: i64, job: Job) {
         let delay = Duration::from_millis(u64::try_from(delay_ms).unwrap_or(0));
         let due = self.clock.monotonic().saturating_add(delay);
-        let mut planned = self.planned.lock();
-        let first = planned.heap.peek().is_none_or(|entry| due < entry.due);
-        let number = planned.next_number;
-        planned.next_number += 1;
-        planned.heap.push(Entry { due, number, job });
-        drop(planned);
+        let mut queue = self.queue.lock();
+        let first = queue.heap.peek().is_none_or(|entry| due < entry.due);
+        let sequence = queue.next_sequence;
+        queue.next_sequence += 1;
+        queue.heap.push(Entry { due, sequence, job });
+        drop(queue);
         if first {
-            self.earlier.notify_one();
+            self.new_earliest.notify_one();
         }
     }
 
     /// Removes and returns the jobs that are due, in order.
     pub fn take_due(&self) -> Vec<Job> {
         let now = self.clock.monotonic();
-        let mut planned = self.planned.lock();
+        let mut queue = self.queue.lock();
         let mut due = Vec::new();
-        while planned.heap.peek().is_some_and(|entry| entry.due <= now) {
-            due.extend(planned.heap.pop().map(|entry| entry.job));
+        while queue.heap.peek().is_some_and(|entry| entry.due <= now) {
+            due.extend(queue.heap.pop().map(|entry| entry.job));
         }
         due
     }
@@ -109,9 +109,9 @@ impl Agenda {
     /// Waits until a job may be due. Cancel safe.
     pub async fn wait(&self) {
         loop {
-            let next = self.planned.lock().heap.peek().map(|entry| entry.due);
+            let next = self.queue.lock().heap.peek().map(|entry| entry.due);
             let Some(due) = next else {
-                self.earlier.notified().await;
+                self.new_earliest.notified().await;
                 continue;
             };
             let left = due.saturating_sub(self.clock.monotonic());
@@ -120,7 +120,7 @@ impl Agenda {
             }
             tokio::select! {
                 () = self.clock.sleep(left) => {}
-                () = self.earlier.notified() => {}
+                () = self.new_earliest.notified() => {}
             }
         }
     }
@@ -143,7 +143,7 @@ impl PartialOrd for Entry {
 impl Ord for Entry {
     /// Reversed, because `BinaryHeap` is a max-heap and the earliest entry must come first.
     fn cmp(&self, other: &Self) -> Ordering {
-        (other.due, other.number).cmp(&(self.due, self.number))
+        (other.due, other.sequence).cmp(&(self.due, self.sequence))
     }
 }
 
@@ -153,34 +153,34 @@ mod tests {
     use crate::env::ManualClock;
     use crate::types::Timestamp;
 
-    fn agenda() -> (Arc<ManualClock>, Arc<Agenda>) {
+    fn scheduler() -> (Arc<ManualClock>, Arc<Scheduler>) {
         let clock = Arc::new(ManualClock::new(Timestamp::new(0)));
-        (Arc::clone(&clock), Agenda::new(clock))
+        (Arc::clone(&clock), Scheduler::new(clock))
     }
 
     #[test]
-    fn jobs_come_when_due_and_in_order() {
-        let (clock, agenda) = agenda();
-        agenda.plan(20, Job::Retention);
-        agenda.plan(10, Job::RemoveDirectory("a".into()));
-        agenda.plan(10, Job::RemoveDirectory("b".into()));
-        assert!(agenda.take_due().is_empty());
+    fn jobs_are_returned_when_due_and_in_order() {
+        let (clock, scheduler) = scheduler();
+        scheduler.schedule(20, Job::Retention);
+        scheduler.schedule(10, Job::RemoveDirectory("a".into()));
+        scheduler.schedule(10, Job::RemoveDirectory("b".into()));
+        assert!(scheduler.take_due().is_empty());
         clock.advance_ms(10);
-        let paths: Vec<_> = agenda.take_due().iter().map(|job| format!("{job:?}")).collect();
+        let paths: Vec<_> = scheduler.take_due().iter().map(|job| format!("{job:?}")).collect();
         assert_eq!(paths, ["RemoveDirectory(\"a\")", "RemoveDirectory(\"b\")"]);
         clock.advance_ms(10);
-        assert!(matches!(agenda.take_due()[..], [Job::Retention]));
+        assert!(matches!(scheduler.take_due()[..], [Job::Retention]));
     }
 
     #[tokio::test]
-    async fn a_job_planned_while_waiting_wakes_the_waiter() {
-        let (_clock, agenda) = agenda();
+    async fn a_job_scheduled_during_a_wait_wakes_the_waiter() {
+        let (_clock, scheduler) = scheduler();
         let waiting = crate::env::spawn({
-            let agenda = Arc::clone(&agenda);
-            async move { agenda.wait().await }
+            let scheduler = Arc::clone(&scheduler);
+            async move { scheduler.wait().await }
         });
-        agenda.plan(0, Job::Expiry(0));
+        scheduler.schedule(0, Job::ExpireProducers(0));
         waiting.await.unwrap();
-        assert_eq!(agenda.take_due().len(), 1);
+        assert_eq!(scheduler.take_due().len(), 1);
     }
 }

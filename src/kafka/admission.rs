@@ -16,7 +16,7 @@ use super::guard::{self, Field, Footprint, Weights};
 use super::handler::{Disconnect, Outcome, Response};
 use super::request::RequestContext;
 use super::responses::offload;
-use crate::broker::{AnswerPermit, off_thread};
+use crate::broker::{ResponsePermit, off_thread};
 use crate::env::{ByteBudget, BytePermit};
 use crate::types::wire::Malformed;
 
@@ -142,7 +142,7 @@ fn attach_permit(permit: BytePermit, response: Response) -> Response {
     if response.memory.is_some() {
         response
     } else {
-        response.with_permit(AnswerPermit::of(permit))
+        response.with_permit(ResponsePermit::of(permit))
     }
 }
 

@@ -44,7 +44,7 @@ impl<M: Machine> Shard<M> {
         Self { machine, hard, timers, image, replies: Vec::new(), next: 0 }
     }
 
-    fn ask(&mut self, command: M::Command) {
+    fn execute(&mut self, command: M::Command) {
         let mut effects = Effects::default();
         let now = Now { wall: Timestamp::new(1_700_000_000_000), monotonic: Duration::ZERO };
         let token = Token(self.next);
@@ -63,7 +63,7 @@ impl<M: Machine> Shard<M> {
         self.replies = effects.replies;
     }
 
-    fn told(&self) -> usize {
+    fn estimate(&self) -> usize {
         self.machine.state_bytes(&self.hard)
     }
 }
@@ -79,24 +79,25 @@ fn compare_in<M: Machine>(
     what: &str,
     fill: impl FnOnce(&mut Shard<M>),
 ) -> usize {
-    let ((), held) = allocator::held_by(|| {
+    let ((), allocated) = allocator::held_by(|| {
         fill(&mut shard);
         shard.replies = Vec::new();
     });
-    let told = shard.told();
-    println!("{what}: {held} bytes allocated, {told} estimated");
-    let off = held.abs_diff(told);
+    let estimate = shard.estimate();
+    println!("{what}: {allocated} bytes allocated, {estimate} estimated");
+    let off = allocated.abs_diff(estimate);
     assert!(
-        off * 100 <= held * TOLERANCE_PERCENT,
-        "{what}: {held} bytes allocated, {told} estimated"
+        off * 100 <= allocated * TOLERANCE_PERCENT,
+        "{what}: {allocated} bytes allocated, {estimate} estimated"
     );
-    held.max(told)
+    allocated.max(estimate)
 }
 
 /// A JoinGroup without a member id, which version 3 admits immediately.
-fn join(group: &str, said: usize) -> GroupCommand {
-    let request =
-        join_request(group, said).with_session_timeout_ms(10_000).with_rebalance_timeout_ms(60_000);
+fn join(group: &str, metadata_bytes: usize) -> GroupCommand {
+    let request = join_request(group, metadata_bytes)
+        .with_session_timeout_ms(10_000)
+        .with_rebalance_timeout_ms(60_000);
     GroupCommand::Join(call(3, request))
 }
 
@@ -106,20 +107,20 @@ fn commit(group: &str, topic: &str, partitions: i32, metadata: &str) -> GroupCom
 }
 
 #[test]
-fn members_of_one_classic_group() {
-    for said in [11, 1_000, 100_000] {
-        compare(&format!("300 members with {said} bytes of metadata"), |shard| {
-            (0..300).for_each(|_| shard.ask(join("group", said)));
+fn the_estimate_is_accurate_for_a_large_classic_group() {
+    for metadata_bytes in [11, 1_000, 100_000] {
+        compare(&format!("300 members with {metadata_bytes} bytes of metadata"), |shard| {
+            (0..300).for_each(|_| shard.execute(join("group", metadata_bytes)));
         });
     }
 }
 
 #[test]
-fn classic_groups_of_one_member_with_an_assignment() {
+fn the_estimate_is_accurate_for_single_member_classic_groups() {
     compare("1000 groups of one member", |shard| {
         for number in 0..1_000 {
             let group = format!("group-{number}");
-            shard.ask(join(&group, 50));
+            shard.execute(join(&group, 50));
             let joined = shard.replies.pop();
             let Some((_, GroupReply::Join(joined))) = joined else { panic!("{joined:?}") };
             let part = SyncGroupRequestAssignment::default()
@@ -130,13 +131,13 @@ fn classic_groups_of_one_member_with_an_assignment() {
                 .with_generation_id(joined.generation_id)
                 .with_member_id(joined.member_id)
                 .with_assignments(vec![part]);
-            shard.ask(GroupCommand::Sync(call(3, request)));
+            shard.execute(GroupCommand::Sync(call(3, request)));
         }
     });
 }
 
 #[test]
-fn members_of_the_consumer_protocol() {
+fn the_estimate_is_accurate_for_consumer_protocol_members() {
     for groups in [1, 1_000] {
         compare(&format!("1000 members in {groups} groups"), |shard| {
             for number in 0..1_000 {
@@ -146,33 +147,34 @@ fn members_of_the_consumer_protocol() {
                     .with_rebalance_timeout_ms(60_000)
                     .with_subscribed_topic_names(Some(vec![text("a").into(), text("b").into()]))
                     .with_topic_partitions(Some(Vec::new()));
-                shard.ask(GroupCommand::ConsumerHeartbeat(call(1, request)));
+                shard.execute(GroupCommand::ConsumerHeartbeat(call(1, request)));
             }
         });
     }
 }
 
 #[test]
-fn committed_offsets() {
+fn the_estimate_is_accurate_for_committed_offsets() {
     compare("offsets of one large group", |shard| {
-        (0..50).for_each(|n| shard.ask(commit("group", &format!("topic-{n}"), 1_000, "")));
+        (0..50).for_each(|n| shard.execute(commit("group", &format!("topic-{n}"), 1_000, "")));
     });
     compare("offsets of groups of ten partitions", |shard| {
-        (0..2_000).for_each(|n| shard.ask(commit(&format!("group-{n}"), "topic", 10, "")));
+        (0..2_000).for_each(|n| shard.execute(commit(&format!("group-{n}"), "topic", 10, "")));
     });
     compare("offsets alone in their groups", |shard| {
-        (0..10_000).for_each(|n| shard.ask(commit(&format!("group-{n}"), "topic", 1, "")));
+        (0..10_000).for_each(|n| shard.execute(commit(&format!("group-{n}"), "topic", 1, "")));
     });
     compare("offsets with metadata", |shard| {
         let metadata = "m".repeat(100);
-        (0..1_000).for_each(|n| shard.ask(commit(&format!("group-{n}"), "topic", 10, &metadata)));
+        (0..1_000)
+            .for_each(|n| shard.execute(commit(&format!("group-{n}"), "topic", 10, &metadata)));
     });
 }
 
 #[test]
-fn what_is_refused_without_memory_is_what_is_new() {
+fn only_commands_that_add_state_count_as_growth() {
     let mut shard = Shard::new();
-    shard.ask(commit("known", "topic", 2, ""));
+    shard.execute(commit("known", "topic", 2, ""));
     let grows = |command| shard.machine.grows(&shard.hard, &command);
     assert!(!grows(commit("known", "topic", 2, "")));
     assert!(grows(commit("known", "topic", 3, "")));
@@ -190,11 +192,11 @@ fn unique_name(number: usize) -> String {
 fn use_group_once(shard: &mut Shard, number: usize, partitions: i32) {
     let group = unique_name(number);
     if number.is_multiple_of(2) {
-        shard.ask(join(&group, 50));
+        shard.execute(join(&group, 50));
         let joined = shard.replies.pop();
         let Some((_, GroupReply::Join(joined))) = joined else { panic!("{joined:?}") };
         let request = LeaveGroupRequest::default().with_group_id(text(&group).into());
-        shard.ask(GroupCommand::Leave(call(1, request.with_member_id(joined.member_id))));
+        shard.execute(GroupCommand::Leave(call(1, request.with_member_id(joined.member_id))));
     } else {
         for epoch in [0, -1] {
             let request = ConsumerGroupHeartbeatRequest::default()
@@ -204,10 +206,10 @@ fn use_group_once(shard: &mut Shard, number: usize, partitions: i32) {
                 .with_rebalance_timeout_ms(60_000)
                 .with_subscribed_topic_names(Some(vec![text("topic").into()]))
                 .with_topic_partitions(Some(Vec::new()));
-            shard.ask(GroupCommand::ConsumerHeartbeat(call(1, request)));
+            shard.execute(GroupCommand::ConsumerHeartbeat(call(1, request)));
         }
     }
-    shard.ask(commit(&group, "topic", partitions, ""));
+    shard.execute(commit(&group, "topic", partitions, ""));
 }
 
 #[derive(Debug)]
@@ -237,8 +239,8 @@ fn used_once_groups_and_transactional_ids_fit_into_the_default_budget() {
     let id_bytes = compare_in(Shard::of(machine), "used-once transactional ids", |shard| {
         for number in 0..COUNT {
             let id = unique_name(number).as_str().into();
-            let asked = InitProducer { id, timeout_ms: 60_000, current: None, version: 4 };
-            shard.ask(TransactionCommand::InitProducer(asked));
+            let init = InitProducer { id, timeout_ms: 60_000, current: None, version: 4 };
+            shard.execute(TransactionCommand::InitProducer(init));
         }
     });
     let all = group_bytes * (200_000 / COUNT) + id_bytes * (1_000_000 / COUNT);

@@ -120,7 +120,8 @@ impl Dice {
     /// Draws a fault that triggers within about `horizon` disk operations.
     fn fault(&self, horizon: usize) -> Fault {
         let (after, lasting) = (self.below(horizon), self.below(3) == 0);
-        let io_error = |what, after, errno| Fault::IoError { what, after, lasting, errno };
+        let io_error =
+            |what, after, errno| Fault::IoError { op: what, after, persistent: lasting, errno };
         match self.below(10) {
             0 | 1 => Fault::Crash { after: self.below(3 * horizon), shutdown: Shutdown::Kill },
             2 | 3 => Fault::Crash { after: self.below(3 * horizon), shutdown: Shutdown::PowerCut },
@@ -128,7 +129,7 @@ impl Dice {
             6 => io_error(DiskOp::Change, after, self.pick(&[libc::EIO, libc::ENOSPC])),
             7 => io_error(DiskOp::Read, after, libc::EIO),
             8 => Fault::DiskFull { free_bytes: self.pick(&[0, 1, 40]) * after },
-            _ => Fault::NoDescriptors { after, lasting: self.below(3) != 0 },
+            _ => Fault::NoDescriptors { after, persistent: self.below(3) != 0 },
         }
     }
 }

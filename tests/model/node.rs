@@ -22,7 +22,7 @@ use crate::trace;
 pub const LOG_DIRS: [&str; 2] = ["/data/first", "/data/second"];
 
 /// A broker without faults that takes this long to respond or to stop is hanging.
-const HANG: Duration = Duration::from_secs(30);
+const HANG_TIMEOUT: Duration = Duration::from_secs(30);
 /// Under a fault a request may wait for the fault to end. After this time the broker is killed.
 const WAIT_UNDER_FAULT: Duration = Duration::from_millis(300);
 
@@ -52,11 +52,11 @@ pub enum Fault {
     /// Interrupts whatever the broker is doing at that moment.
     Crash { after: usize, shutdown: Shutdown },
     /// The broker may take directories offline or stop, and needs a restart.
-    IoError { what: DiskOp, after: usize, lasting: bool, errno: i32 },
+    IoError { op: DiskOp, after: usize, persistent: bool, errno: i32 },
     /// The broker must continue without a restart once there is space.
     DiskFull { free_bytes: usize },
     /// The broker must continue without a restart once there are descriptors.
-    NoDescriptors { after: usize, lasting: bool },
+    NoDescriptors { after: usize, persistent: bool },
 }
 
 /// The faults injected into the current process.
@@ -148,7 +148,7 @@ impl Node {
                 self.injected.crash = Some(shutdown);
                 self.disk.cut_power_at(after);
             }
-            Fault::IoError { what, after, lasting, errno } => {
+            Fault::IoError { op: what, after, persistent: lasting, errno } => {
                 self.injected.io_error = true;
                 break_at(what, after, lasting, errno);
             }
@@ -156,7 +156,7 @@ impl Node {
                 self.injected.exhaustion = true;
                 self.disk.set_capacity(self.disk.used_bytes() + free_bytes);
             }
-            Fault::NoDescriptors { after, lasting } => {
+            Fault::NoDescriptors { after, persistent: lasting } => {
                 self.injected.exhaustion = true;
                 break_at(DiskOp::Open, after, lasting, libc::EMFILE);
             }
@@ -180,7 +180,7 @@ impl Node {
     }
 
     /// Whether the broker has decided to exit.
-    pub fn has_given_up(&self) -> bool {
+    pub fn wants_to_exit(&self) -> bool {
         let (runtime, running) = self.process.as_ref().unwrap().broker.as_ref().unwrap();
         runtime.block_on(async {
             tokio::select! {
@@ -214,7 +214,7 @@ impl Node {
         if self.has_crashed() {
             return Err(Failure::NoResponse);
         }
-        let wait = if self.is_impaired() { WAIT_UNDER_FAULT } else { HANG };
+        let wait = if self.is_impaired() { WAIT_UNDER_FAULT } else { HANG_TIMEOUT };
         let process = self.process.as_mut().unwrap();
         match process.connection(wait).call(version, request) {
             Ok(response) if self.disk.has_power() => Ok(response),
@@ -251,7 +251,8 @@ impl Process {
     fn stop(&mut self) -> Result<(), String> {
         self.connection = None;
         let Some((runtime, running)) = self.broker.take() else { return Ok(()) };
-        let stopped = runtime.block_on(async { tokio::time::timeout(HANG, running.stop()).await });
+        let stopped =
+            runtime.block_on(async { tokio::time::timeout(HANG_TIMEOUT, running.stop()).await });
         runtime.shutdown_background();
         stopped.expect("the shutdown hangs").map_err(|error| error.to_string())
     }
@@ -271,7 +272,7 @@ impl Drop for Process {
 /// Runs blocking work and returns `false` if it hangs.
 fn finishes(runtime: &Runtime, work: impl FnOnce() + Send + 'static) -> bool {
     let work = runtime.spawn_blocking(work);
-    runtime.block_on(async { tokio::time::timeout(HANG, work).await.is_ok() })
+    runtime.block_on(async { tokio::time::timeout(HANG_TIMEOUT, work).await.is_ok() })
 }
 
 fn settings(random: &SeededRandom) -> BrokerSettings {

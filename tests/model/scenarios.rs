@@ -23,7 +23,7 @@ const RECREATE: Operation = RecreateTopic("a", 1, CONFIG);
 const PRODUCE: Operation = Produce(PARTITION, Payload { records: 3, seed: 1 }, Acks::All);
 const CHECKPOINT: Operation = Restart(Clean, None);
 const FAIL_NEXT_SYNC: Operation =
-    Inject(Fault::IoError { what: DiskOp::Sync, after: 0, lasting: false, errno: libc::EIO });
+    Inject(Fault::IoError { op: DiskOp::Sync, after: 0, persistent: false, errno: libc::EIO });
 
 pub const ALL: &[(&str, &[Operation])] = &[
     (

@@ -14,7 +14,7 @@ use crate::trace;
 /// How long a client retries on a broker without faults.
 const RETRY_FOR: Duration = Duration::from_secs(10);
 /// The number of attempts after which a retrying client also advances the broker's clock.
-const ATTEMPTS_IN_FROZEN_TIME: u32 = 10;
+const ATTEMPTS_BEFORE_CLOCK_ADVANCE: u32 = 10;
 
 pub struct World {
     pub node: Node,
@@ -79,14 +79,14 @@ impl World {
             };
             attempts += 1;
             let again = if self.may_fail() {
-                failure.is_transient() && attempts < ATTEMPTS_IN_FROZEN_TIME
+                failure.is_transient() && attempts < ATTEMPTS_BEFORE_CLOCK_ADVANCE
             } else {
                 failure.is_retriable() && Instant::now() < deadline
             };
             if !again {
                 return Err(failure);
             }
-            if attempts > ATTEMPTS_IN_FROZEN_TIME {
+            if attempts > ATTEMPTS_BEFORE_CLOCK_ADVANCE {
                 self.advance_clock(1_000);
             }
             // The protocol offers nothing to wait on: this is the client's retry.backoff.ms.

@@ -11,8 +11,8 @@ use highwater::broker::configs::{
 };
 use highwater::broker::topics::Mode;
 use highwater::broker::{
-    Acks, Broker, Fetch, FetchError, FetchPartition, Fetched, ListedOffset, Lookup, OffsetQuery,
-    OffsetQuestion, OpenBroker, Produce, ProduceBatch, ProduceError, Produced, Reader, Step,
+    Acks, Broker, Fetch, FetchError, FetchPartition, Fetched, ListOffsetsPartition, ListedOffset,
+    Lookup, OffsetQuery, OpenBroker, Produce, ProduceBatch, ProduceError, Produced, Reader, Step,
 };
 use highwater::config::BrokerSettings;
 use highwater::env::{ByteBudget, Clock, Env, ManualClock, Shutdown, SystemClock};
@@ -233,7 +233,7 @@ impl BrokerRun {
     /// Returns the offset up to which the partition is known to be on disk.
     pub fn synced_offset(&self, topic: &str, partition: i32) -> Offset {
         match self.find(topic, partition) {
-            Lookup::Open(partition) => partition.synced_end(),
+            Lookup::Open(partition) => partition.synced_offset(),
             other => panic!("{topic}-{partition} is not open: {other:?}"),
         }
     }
@@ -380,7 +380,7 @@ impl BrokerRun {
         topic: &str,
         query: OffsetQuery,
     ) -> Step<Vec<Result<ListedOffset, FetchError>>> {
-        let query_request = OffsetQuestion {
+        let query_request = ListOffsetsPartition {
             partition: self.find(topic, 0),
             current_leader_epoch: LeaderEpoch::NONE,
             query,

@@ -9,7 +9,7 @@ use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
 
 use crate::broker::TestBroker;
-use crate::id_mapping::Translation;
+use crate::id_mapping::IdMapping;
 use crate::peer::{Peer, api};
 use crate::recording::{self, Step, assert_no_step_differs, decoded, difference};
 
@@ -28,7 +28,7 @@ log.retention.check.interval.ms=5000
 ";
 
 /// Steps that use unsupported features.
-const NOT_SERVED: &[&str] = &[
+const UNSUPPORTED_STEPS: &[&str] = &[
     "configs of groups and client metrics",
     "set groups and client metrics",
     "groups and client metrics after",
@@ -40,20 +40,20 @@ fn settings() -> BrokerSettings {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn admin_requests_are_answered_as_kafka_answers_them() {
+async fn admin_responses_match_kafka() {
     let broker = TestBroker::start_from(settings(), |_| {}).await;
     let mut peer = Peer::connect(broker.address).await;
-    let mut ids = Translation::default();
+    let mut ids = IdMapping::default();
     let mut differences = Vec::new();
     let steps = recording::steps(STEPS);
     assert!(steps.len() > 200, "the recording is complete");
-    for step in steps.iter().filter(|step| !NOT_SERVED.contains(&step.name.as_str())) {
+    for step in steps.iter().filter(|step| !UNSUPPORTED_STEPS.contains(&step.name.as_str())) {
         let request = ids.to_ours(&step.request);
-        let answer = peer.ask(api(step.key), step.version, &request).await;
-        let answer = answer.unwrap_or_else(|| panic!("{}: closed", step.name));
-        learn(&mut ids, step, &answer);
-        let theirs = comparable(step.key, step.version, ids.to_ours(step.theirs()));
-        let ours = comparable(step.key, step.version, answer);
+        let response = peer.round_trip(api(step.key), step.version, &request).await;
+        let response = response.unwrap_or_else(|| panic!("{}: closed", step.name));
+        learn_topic_ids(&mut ids, step, &response);
+        let theirs = comparable(step.key, step.version, ids.to_ours(step.kafka_response()));
+        let ours = comparable(step.key, step.version, response);
         if theirs != ours {
             differences.push(difference(step, &theirs, &ours));
         }
@@ -63,15 +63,15 @@ async fn admin_requests_are_answered_as_kafka_answers_them() {
 }
 
 /// Maps Kafka's topic ids to ours by topic name.
-fn learn(ids: &mut Translation, step: &Step, answer: &Bytes) {
+fn learn_topic_ids(ids: &mut IdMapping, step: &Step, response: &Bytes) {
     // Older CreateTopics versions do not return the id; Metadata does.
-    let told = match (step.key, step.version) {
+    let topic_ids = match (step.key, step.version) {
         (19, 7..) => created_ids,
         (3, 10..) => metadata_ids,
         _ => return,
     };
-    let ours = told(step.version, answer);
-    for (name, id) in told(step.version, step.theirs()) {
+    let ours = topic_ids(step.version, response);
+    for (name, id) in topic_ids(step.version, step.kafka_response()) {
         match ours.get(&name) {
             Some(ours) if *ours != [0; 16] => ids.add(&id, ours),
             _ => {}
@@ -104,7 +104,7 @@ fn comparable(key: i16, version: i16, body: Bytes) -> String {
         32 => format!("{:#?}", configs(decoded(version, &body))),
         33 => format!("{:#?}", decoded::<AlterConfigsResponse>(version, &body)),
         35 => format!("{:#?}", log_dirs(decoded(version, &body))),
-        37 => format!("{:#?}", grown(decoded(version, &body))),
+        37 => format!("{:#?}", created_partitions(decoded(version, &body))),
         43 => format!("{:#?}", elected(decoded(version, &body))),
         44 => format!("{:#?}", decoded::<IncrementalAlterConfigsResponse>(version, &body)),
         46 => format!("{:#?}", decoded::<ListPartitionReassignmentsResponse>(version, &body)),
@@ -114,65 +114,65 @@ fn comparable(key: i16, version: i16, body: Bytes) -> String {
     }
 }
 
-fn metadata(mut answer: MetadataResponse) -> MetadataResponse {
-    answer.topics.sort_by_key(|topic| (topic.name.clone(), topic.topic_id));
-    for topic in &mut answer.topics {
+fn metadata(mut response: MetadataResponse) -> MetadataResponse {
+    response.topics.sort_by_key(|topic| (topic.name.clone(), topic.topic_id));
+    for topic in &mut response.topics {
         topic.partitions.sort_by_key(|partition| partition.partition_index);
     }
-    for broker in &mut answer.brokers {
+    for broker in &mut response.brokers {
         assert!(!broker.host.is_empty() && broker.port > 0);
         (broker.host, broker.port) = (StrBytes::default(), 0);
     }
-    answer.cluster_id = answer.cluster_id.map(|_| StrBytes::default());
-    answer
+    response.cluster_id = response.cluster_id.map(|_| StrBytes::default());
+    response
 }
 
-fn cluster(mut answer: DescribeClusterResponse) -> DescribeClusterResponse {
-    for broker in &mut answer.brokers {
+fn cluster(mut response: DescribeClusterResponse) -> DescribeClusterResponse {
+    for broker in &mut response.brokers {
         assert!(!broker.host.is_empty() && broker.port > 0);
         (broker.host, broker.port) = (StrBytes::default(), 0);
     }
-    answer.cluster_id = if answer.cluster_id.is_empty() {
-        answer.cluster_id
+    response.cluster_id = if response.cluster_id.is_empty() {
+        response.cluster_id
     } else {
         StrBytes::from_static_str("some")
     };
-    answer
+    response
 }
 
-fn is_ours(name: &str) -> bool {
+fn is_highwater_config(name: &str) -> bool {
     name.starts_with("highwater.")
 }
 
-fn created(mut answer: CreateTopicsResponse) -> CreateTopicsResponse {
-    answer.topics.sort_by_key(|topic| topic.name.clone());
-    for topic in &mut answer.topics {
+fn created(mut response: CreateTopicsResponse) -> CreateTopicsResponse {
+    response.topics.sort_by_key(|topic| topic.name.clone());
+    for topic in &mut response.topics {
         topic
             .configs
             .iter_mut()
-            .for_each(|configs| configs.retain(|config| !is_ours(&config.name)));
+            .for_each(|configs| configs.retain(|config| !is_highwater_config(&config.name)));
     }
-    answer
+    response
 }
 
-fn deleted(mut answer: DeleteTopicsResponse) -> DeleteTopicsResponse {
-    answer.responses.sort_by_key(|topic| (topic.name.clone(), topic.topic_id));
-    answer
+fn deleted(mut response: DeleteTopicsResponse) -> DeleteTopicsResponse {
+    response.responses.sort_by_key(|topic| (topic.name.clone(), topic.topic_id));
+    response
 }
 
-fn grown(mut answer: CreatePartitionsResponse) -> CreatePartitionsResponse {
-    answer.results.sort_by_key(|topic| topic.name.clone());
-    answer
+fn created_partitions(mut response: CreatePartitionsResponse) -> CreatePartitionsResponse {
+    response.results.sort_by_key(|topic| topic.name.clone());
+    response
 }
 
-fn elected(mut answer: ElectLeadersResponse) -> ElectLeadersResponse {
-    answer.replica_election_results.sort_by_key(|topic| topic.topic.clone());
-    answer
+fn elected(mut response: ElectLeadersResponse) -> ElectLeadersResponse {
+    response.replica_election_results.sort_by_key(|topic| topic.topic.clone());
+    response
 }
 
-fn configs(mut answer: DescribeConfigsResponse) -> DescribeConfigsResponse {
-    for resource in &mut answer.results {
-        resource.configs.retain(|config| !is_ours(&config.name));
+fn configs(mut response: DescribeConfigsResponse) -> DescribeConfigsResponse {
+    for resource in &mut response.results {
+        resource.configs.retain(|config| !is_highwater_config(&config.name));
         resource.configs.sort_by_key(|config| config.name.clone());
         for config in &mut resource.configs {
             let words = |text: &StrBytes| {
@@ -184,11 +184,11 @@ fn configs(mut answer: DescribeConfigsResponse) -> DescribeConfigsResponse {
             }
         }
     }
-    answer
+    response
 }
 
-fn log_dirs(mut answer: DescribeLogDirsResponse) -> DescribeLogDirsResponse {
-    for directory in &mut answer.results {
+fn log_dirs(mut response: DescribeLogDirsResponse) -> DescribeLogDirsResponse {
+    for directory in &mut response.results {
         assert!(directory.log_dir.starts_with('/'));
         directory.log_dir = StrBytes::default();
         directory.total_bytes = directory.total_bytes.signum();
@@ -198,5 +198,5 @@ fn log_dirs(mut answer: DescribeLogDirsResponse) -> DescribeLogDirsResponse {
             topic.partitions.sort_by_key(|partition| partition.partition_index);
         }
     }
-    answer
+    response
 }

@@ -21,11 +21,11 @@ const MEBIBYTE: usize = 1024 * 1024;
 /// Asserts that the broker still responds.
 async fn assert_alive(broker: &TestBroker) {
     let mut peer = Peer::connect(broker.address).await;
-    assert!(peer.ask(api(18), 0, &[]).await.is_some(), "the broker stopped responding");
+    assert!(peer.round_trip(api(18), 0, &[]).await.is_some(), "the broker stopped responding");
 }
 
 /// Reads until the connection closes. Both a response and a disconnect are acceptable.
-async fn answered_or_closed(peer: &mut Peer) {
+async fn drain(peer: &mut Peer) {
     // Half-close, so that the broker also gives up on a frame that it considers incomplete.
     let _ = peer.stream.shutdown().await;
     while peer.frame().await.is_some() {}
@@ -48,7 +48,7 @@ fn shortest_captures() -> Vec<captures::Capture> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_cut_at_every_byte_leave_the_broker_standing() {
+async fn the_broker_survives_requests_truncated_at_every_byte() {
     let broker = TestBroker::start().await;
     for capture in shortest_captures() {
         for len in (0..capture.request.len()).step_by(tier::sweep_stride()) {
@@ -56,7 +56,7 @@ async fn requests_cut_at_every_byte_leave_the_broker_standing() {
             // never completes.
             let mut whole = Peer::connect(broker.address).await;
             whole.send_frame(&capture.request[..len]).await;
-            answered_or_closed(&mut whole).await;
+            drain(&mut whole).await;
             let mut partial = Peer::connect(broker.address).await;
             partial.send(&framed(&capture.request)[..len]).await;
             drop(partial);
@@ -67,7 +67,7 @@ async fn requests_cut_at_every_byte_leave_the_broker_standing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn random_frames_leave_the_broker_standing() {
+async fn the_broker_survives_random_frames() {
     let seed = SystemRandom.next_u64();
     println!("random frames: seed {seed}");
     let dice = SeededRandom::new(seed);
@@ -85,7 +85,7 @@ async fn random_frames_leave_the_broker_standing() {
         };
         let mut peer = Peer::connect(broker.address).await;
         peer.send_frame(&payload).await;
-        answered_or_closed(&mut peer).await;
+        drain(&mut peer).await;
     }
     assert_alive(&broker).await;
     broker.stop().await;
@@ -103,7 +103,7 @@ fn damaged(dice: &SeededRandom, api: &Api, version: i16, noise: Vec<u8>) -> Vec<
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn counts_that_nobody_can_send_close_the_connection_and_reserve_nothing() {
+async fn impossible_array_counts_close_the_connection_without_allocating() {
     if !is_isolated() {
         return;
     }
@@ -122,7 +122,7 @@ async fn counts_that_nobody_can_send_close_the_connection_and_reserve_nothing() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn frames_that_are_none_close_the_connection() {
+async fn invalid_frames_close_the_connection() {
     let broker = TestBroker::start().await;
     let limit = broker.broker().settings.socket_request_max_bytes as i32;
     let too_long = (limit + 1).to_be_bytes();
@@ -134,13 +134,13 @@ async fn frames_that_are_none_close_the_connection() {
         &[0x7f, 0xff, 0xff, 0xff],
         &too_long,
     ];
-    let strangers: [&[u8]; 4] = [
+    let other_protocols: [&[u8]; 4] = [
         b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n",
         b"POST /topics HTTP/1.1\r\n\r\n",
         &[0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xfc, 0x03, 0x03],
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
     ];
-    for bytes in lengths.into_iter().chain(strangers) {
+    for bytes in lengths.into_iter().chain(other_protocols) {
         let mut peer = Peer::connect(broker.address).await;
         peer.send(bytes).await;
         peer.closed().await;
@@ -150,12 +150,12 @@ async fn frames_that_are_none_close_the_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn answers_to_sound_requests_leave_before_a_bad_one_closes_the_connection() {
+async fn earlier_responses_are_sent_before_a_bad_request_closes_the_connection() {
     let broker = TestBroker::start().await;
     let mut peer = Peer::connect(broker.address).await;
-    let sound = framed(&request(api(METADATA), 1, 1, &[0, 0, 0, 0]));
+    let valid = framed(&request(api(METADATA), 1, 1, &[0, 0, 0, 0]));
     let bad = framed(&request(api(METADATA), 1, 2, &[0x7f, 0xff, 0xff, 0xff]));
-    peer.send(&[sound.clone(), sound, bad].concat()).await;
+    peer.send(&[valid.clone(), valid, bad].concat()).await;
     assert!(peer.frame().await.is_some());
     assert!(peer.frame().await.is_some());
     peer.closed().await;
@@ -163,7 +163,7 @@ async fn answers_to_sound_requests_leave_before_a_bad_one_closes_the_connection(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn announced_frames_cost_what_has_arrived_of_them() {
+async fn a_frame_uses_memory_only_for_the_bytes_received() {
     const PEERS: usize = 200;
     if !is_isolated() {
         return;

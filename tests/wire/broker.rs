@@ -30,8 +30,8 @@ impl TestBroker {
     }
 
     /// Starts a broker with settings given as on the command line.
-    pub(crate) async fn start_set(settings: &[(&str, &str)]) -> Self {
-        Self::start_from(given(settings), |_| {}).await
+    pub(crate) async fn start_with_flags(settings: &[(&str, &str)]) -> Self {
+        Self::start_from(parse_settings(settings), |_| {}).await
     }
 
     /// Starts a broker whose clocks and timers move only when the test advances the returned clock.
@@ -41,7 +41,7 @@ impl TestBroker {
         let system = Env::system();
         let clock = Arc::new(ManualClock::with_timers(system.clock.wall()));
         let env = Env { clock: Arc::<ManualClock>::clone(&clock), ..system };
-        (Self::start_in(env, given(settings), |_| {}).await, clock)
+        (Self::start_in(env, parse_settings(settings), |_| {}).await, clock)
     }
 
     /// Starts a broker from `base` with a private listener and directory, then modified by
@@ -95,7 +95,7 @@ impl TestBroker {
 }
 
 /// Parses settings given as on the command line.
-pub(crate) fn given(settings: &[(&str, &str)]) -> BrokerSettings {
+pub(crate) fn parse_settings(settings: &[(&str, &str)]) -> BrokerSettings {
     let owned = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
     let flags = settings.iter().map(owned).collect();
     load(Sources { flags, ..Sources::default() }).expect("settings").settings

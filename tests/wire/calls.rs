@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
 use crate::broker::TestBroker;
-use crate::messages::generated;
+use crate::messages::generated_version;
 use crate::peer::{Peer, api, encoded};
 use crate::pipelining::topic_name;
 
@@ -72,9 +72,9 @@ impl Session {
             .with_configs(configs.iter().map(config).collect());
         let request =
             CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
-        let answer: CreateTopicsResponse = self.call(CREATE_TOPICS, 7, &request).await;
-        assert_eq!(answer.topics[0].error_code, 0);
-        answer.topics[0].topic_id.into_bytes()
+        let response: CreateTopicsResponse = self.call(CREATE_TOPICS, 7, &request).await;
+        assert_eq!(response.topics[0].error_code, 0);
+        response.topics[0].topic_id.into_bytes()
     }
 
     /// Produces one batch with acks=all to a topic by name.
@@ -85,8 +85,8 @@ impl Session {
         records: Bytes,
     ) -> PartitionProduceResponse {
         let request = produce_request(topic, partition, Some(records));
-        let mut answer: ProduceResponse = self.call(PRODUCE, 12, &request).await;
-        answer.responses.remove(0).partition_responses.remove(0)
+        let mut response: ProduceResponse = self.call(PRODUCE, 12, &request).await;
+        response.responses.remove(0).partition_responses.remove(0)
     }
 }
 
@@ -98,9 +98,9 @@ pub(crate) async fn call<A: Decodable>(
     request: &impl Encodable,
 ) -> A {
     let what = || format!("{} v{version}", api(key).name);
-    let layout = generated(key, version);
-    let answer = peer.ask(api(key), version, &encoded(request, layout)).await;
-    let mut body = answer.unwrap_or_else(|| panic!("{}: closed", what()));
+    let layout = generated_version(key, version);
+    let response = peer.round_trip(api(key), version, &encoded(request, layout)).await;
+    let mut body = response.unwrap_or_else(|| panic!("{}: closed", what()));
     let decoded = A::decode(&mut body, layout).unwrap_or_else(|e| panic!("{}: {e}", what()));
     assert!(body.is_empty(), "{}: trailing bytes", what());
     decoded

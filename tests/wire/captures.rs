@@ -31,7 +31,7 @@ const FILES: [(&str, &[u8]); 10] = [
 
 /// Returns the captures of all clients.
 pub(crate) fn all() -> Vec<Capture> {
-    FILES.iter().flat_map(|(client, packed)| read(client, packed)).collect()
+    FILES.iter().flat_map(|(client, compressed)| read(client, compressed)).collect()
 }
 
 /// Returns the captures of one API.
@@ -41,8 +41,8 @@ pub(crate) fn of(key: i16) -> Vec<Capture> {
     captures
 }
 
-fn read(client: &str, packed: &[u8]) -> Vec<Capture> {
-    recording::lines(packed).iter().map(|line| parse(client, line)).collect()
+fn read(client: &str, compressed: &[u8]) -> Vec<Capture> {
+    recording::lines(compressed).iter().map(|line| parse(client, line)).collect()
 }
 
 fn parse(client: &str, line: &Value) -> Capture {

@@ -74,7 +74,7 @@ async fn topics_are_created_described_and_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_come_back_as_they_were_sent() {
+async fn produced_records_are_fetched_unchanged() {
     let broker = TestBroker::start().await;
     let mut client = client(&broker).await;
     client.create_topic(&new_topic("records")).await.expect("created");
@@ -107,28 +107,28 @@ async fn records_come_back_as_they_were_sent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_that_is_no_broker_is_named_as_such() {
-    let nobody = connect("127.0.0.1:1").await.expect_err("nothing listens on this port");
-    assert!(matches!(nobody, ClientError::Connect { .. }), "{nobody}");
+async fn connecting_to_a_non_kafka_server_reports_its_address() {
+    let refused = connect("127.0.0.1:1").await.expect_err("nothing listens on this port");
+    assert!(matches!(refused, ClientError::Connect { .. }), "{refused}");
 
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("an address").to_string();
-    let answers: [&'static [u8]; 4] =
+    let responses: [&'static [u8]; 4] =
         [b"HTTP/1.1 400 Bad Request\r\n\r\n", b"", &[0, 0, 0, 2, 0, 0], &[0, 0, 0, 4, 9, 9, 9, 9]];
     let serving = tokio::spawn(async move {
-        for answer in answers {
+        for response in responses {
             let (mut stream, _) = listener.accept().await.expect("accepted");
-            stream.write_all(answer).await.expect("sent");
+            stream.write_all(response).await.expect("sent");
             let _ = stream.shutdown().await;
         }
     });
-    for answer in answers {
+    for response in responses {
         let error = connect(&address).await.expect_err("no broker");
-        let expected = match answer {
+        let expected = match response {
             b"" => matches!(error, ClientError::Closed { .. }),
             _ => matches!(error, ClientError::Malformed { .. }),
         };
-        assert!(expected, "{answer:02x?}: {error}");
+        assert!(expected, "{response:02x?}: {error}");
         assert!(error.to_string().contains(&address));
     }
     serving.await.expect("served");

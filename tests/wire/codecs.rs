@@ -120,7 +120,7 @@ fn assert_same_produce_request(body: &Bytes, version: i16) {
 }
 
 #[test]
-fn produce_requests_of_real_clients_read_as_the_generated_decoder_reads_them() {
+fn captured_produce_requests_parse_as_with_the_generated_decoder() {
     for capture in captures::of(0) {
         let client_id_len = i16::from_be_bytes([capture.request[8], capture.request[9]]) as usize;
         let tags = usize::from(capture.version >= 9);
@@ -154,7 +154,7 @@ fn random_produce_request(dice: &Dice, version: i16) -> messages::ProduceRequest
 }
 
 #[test]
-fn produce_requests_of_every_version_read_as_the_generated_decoder_reads_them() {
+fn produce_requests_of_every_version_parse_as_with_the_generated_decoder() {
     let dice = Dice::new("produce requests");
     for round in 0..1000 {
         let version = 3 + round % 11;
@@ -164,7 +164,7 @@ fn produce_requests_of_every_version_read_as_the_generated_decoder_reads_them() 
 }
 
 /// Builds the same random partition response for both encoders.
-fn random_answer<'a>(
+fn random_partition_response<'a>(
     dice: &Dice,
     version: i16,
     errors: &'a [(i32, Option<&'a str>)],
@@ -217,7 +217,7 @@ fn str_bytes(text: &str) -> StrBytes {
 }
 
 #[test]
-fn produce_responses_of_every_version_are_those_of_the_generated_encoder() {
+fn produce_responses_of_every_version_match_the_generated_encoder() {
     let dice = Dice::new("produce responses");
     for round in 0..1000 {
         let version = 3 + round % 11;
@@ -238,8 +238,9 @@ fn produce_responses_of_every_version_are_those_of_the_generated_encoder() {
                 let errors = [(dice.i32(), Some(text.as_str())), (dice.i32(), None)];
                 let errors = &errors[..dice.below(3)];
                 let message = dice.flip().then_some(text.as_str());
-                let (answer, partition) = random_answer(&dice, version, errors, message);
-                ours.partition(&answer);
+                let (response, partition) =
+                    random_partition_response(&dice, version, errors, message);
+                ours.partition(&response);
                 topic.partition_responses.push(partition);
             }
             theirs.responses.push(topic);
@@ -261,7 +262,7 @@ fn error_code(number: i16) -> ErrorCode {
 }
 
 #[test]
-fn produce_responses_of_kafka_are_written_as_kafka_writes_them() {
+fn captured_produce_responses_re_encode_to_kafkas_bytes() {
     let mut compared = 0;
     for capture in captures::of(0) {
         let version = capture.version;
@@ -372,7 +373,7 @@ fn random_head(dice: &Dice, version: i16) -> (FetchHead, messages::FetchResponse
 }
 
 #[test]
-fn fetch_responses_of_every_version_are_those_of_the_generated_encoder() {
+fn fetch_responses_of_every_version_match_the_generated_encoder() {
     let dice = Dice::new("fetch responses");
     for round in 0..1000 {
         let version = 4 + round % 14;
@@ -423,7 +424,7 @@ fn fetch_responses_of_every_version_are_those_of_the_generated_encoder() {
 }
 
 #[test]
-fn fetch_responses_of_kafka_are_written_as_kafka_writes_them() {
+fn captured_fetch_responses_re_encode_to_kafkas_bytes() {
     let mut compared = 0;
     for capture in captures::of(1) {
         let version = capture.version.min(GENERATED_VERSION_MAX);

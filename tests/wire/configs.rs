@@ -61,15 +61,15 @@ async fn try_set(
         .with_resource_name(text(name))
         .with_configs(vec![config]);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let answer: IncrementalAlterConfigsResponse =
+    let response: IncrementalAlterConfigsResponse =
         session.call(INCREMENTAL_ALTER_CONFIGS, 1, &request).await;
-    let answer = &answer.responses[0];
-    (answer.error_code, answer.error_message.as_deref().unwrap_or_default().to_owned())
+    let response = &response.responses[0];
+    (response.error_code, response.error_message.as_deref().unwrap_or_default().to_owned())
 }
 
 /// As in Kafka, whose coordinators use the ordinary append path.
 #[tokio::test(flavor = "multi_thread")]
-async fn records_of_a_coordinator_have_the_type_of_time_of_its_topic() {
+async fn coordinator_records_use_the_timestamp_type_of_their_topic() {
     // The partition of group `g`, whose hash code is the code of its only letter.
     const PARTITION: i32 = b'g' as i32 % 50;
     const LOG_APPEND_TIME: u8 = 0x08;
@@ -81,12 +81,12 @@ async fn records_of_a_coordinator_have_the_type_of_time_of_its_topic() {
     commit_one(&mut session, "g", "t").await;
     let partition =
         FetchPartition::default().with_partition(PARTITION).with_partition_max_bytes(1000);
-    let asked = FetchTopic::default()
+    let topic = FetchTopic::default()
         .with_topic(topic_name("__consumer_offsets"))
         .with_partitions(vec![partition]);
-    let request = FetchRequest::default().with_session_epoch(-1).with_topics(vec![asked]);
-    let answer: FetchResponse = session.call(FETCH, 12, &request).await;
-    let records = answer.responses[0].partitions[0].records.as_ref().expect("two commits");
+    let request = FetchRequest::default().with_session_epoch(-1).with_topics(vec![topic]);
+    let response: FetchResponse = session.call(FETCH, 12, &request).await;
+    let records = response.responses[0].partitions[0].records.as_ref().expect("two commits");
     let second = 12 + i32::from_be_bytes(*records[8..].first_chunk().expect("a length")) as usize;
     let attributes = |at: usize| records[at + 22];
     assert_eq!((attributes(0), attributes(second)), (0, LOG_APPEND_TIME));
@@ -94,7 +94,7 @@ async fn records_of_a_coordinator_have_the_type_of_time_of_its_topic() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn configs_take_effect_when_they_are_answered() {
+async fn config_changes_take_effect_before_the_response() {
     let mut session = Session::start().await;
     session.create("t", 1, &[]).await;
     let large = batch(&[&[b'x'; 2000]]);
@@ -122,14 +122,14 @@ async fn a_group_has_configs_before_it_exists() {
             .with_resource_name(text("g"))
             .with_configuration_keys(Some(vec![text(key)]));
         let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-        let answer: DescribeConfigsResponse = session.call(DESCRIBE_CONFIGS, 4, &request).await;
-        let config = &answer.results[0].configs[0];
+        let response: DescribeConfigsResponse = session.call(DESCRIBE_CONFIGS, 4, &request).await;
+        let config = &response.results[0].configs[0];
         (config.value.as_deref().unwrap_or_default().to_owned(), config.config_source)
     };
-    let (of_the_group, default) = (8, 5);
+    let (group_source, default) = (8, 5);
     assert_eq!(described(&mut session).await, ("45000".to_owned(), default));
     set(&mut session, GROUP, "g", key, Some("50000")).await;
-    assert_eq!(described(&mut session).await, ("50000".to_owned(), of_the_group));
+    assert_eq!(described(&mut session).await, ("50000".to_owned(), group_source));
     let (code, message) = try_set(&mut session, GROUP, "g", key, Some("60001")).await;
     assert_eq!(
         (code, &*message),
@@ -150,15 +150,15 @@ async fn a_group_has_configs_before_it_exists() {
 /// Returns the name and type of each config resource.
 async fn listed(session: &mut Session, types: &[i8]) -> Vec<(String, i8)> {
     let request = ListConfigResourcesRequest::default().with_resource_types(types.to_vec());
-    let answer: ListConfigResourcesResponse =
+    let response: ListConfigResourcesResponse =
         session.call(LIST_CONFIG_RESOURCES, 1, &request).await;
-    assert_eq!(answer.error_code, NONE);
+    assert_eq!(response.error_code, NONE);
     let resource = |r: ConfigResource| (r.resource_name.to_string(), r.resource_type);
-    answer.config_resources.into_iter().map(resource).collect()
+    response.config_resources.into_iter().map(resource).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_can_be_configured_is_listed_by_type() {
+async fn config_resources_are_listed_by_type() {
     let mut session = Session::start().await;
     session.create("t", 1, &[]).await;
     set(&mut session, GROUP, "g", "consumer.session.timeout.ms", Some("50000")).await;
@@ -167,18 +167,18 @@ async fn what_can_be_configured_is_listed_by_type() {
     assert_eq!(listed(&mut session, &[]).await, all);
     assert_eq!(listed(&mut session, &[TOPIC, BROKER]).await, all[2..]);
     let subscriptions = ListConfigResourcesRequest::default();
-    let answer: ListConfigResourcesResponse =
+    let response: ListConfigResourcesResponse =
         session.call(LIST_CONFIG_RESOURCES, 0, &subscriptions).await;
-    assert_eq!((answer.error_code, answer.config_resources.len()), (NONE, 0));
+    assert_eq!((response.error_code, response.config_resources.len()), (NONE, 0));
     let unknown = ListConfigResourcesRequest::default().with_resource_types(vec![3]);
-    let answer: ListConfigResourcesResponse =
+    let response: ListConfigResourcesResponse =
         session.call(LIST_CONFIG_RESOURCES, 1, &unknown).await;
-    assert_eq!(answer.error_code, UNSUPPORTED_VERSION);
+    assert_eq!(response.error_code, UNSUPPORTED_VERSION);
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn limits_of_connections_change_while_the_broker_runs() {
+async fn connection_limits_can_be_changed_dynamically() {
     let mut session = Session::start().await;
     let address = session.broker.address;
     set(&mut session, BROKER, "", "max.connections.per.ip", Some("1")).await;
@@ -198,7 +198,7 @@ async fn limits_of_connections_change_while_the_broker_runs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_only_a_restart_changes_is_refused_and_not_ignored() {
+async fn changes_to_static_configs_are_rejected() {
     let mut session = Session::start().await;
     for (key, value) in [
         ("listeners", "PLAINTEXT://127.0.0.1:1"),
@@ -219,7 +219,7 @@ async fn what_only_a_restart_changes_is_refused_and_not_ignored() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_short_request_cannot_ask_for_an_answer_of_any_length() {
+async fn the_describe_configs_response_size_is_bounded() {
     let mut session = Session::start().await;
     // Identical names are deduplicated, so use leading zeros: each name still means broker 1.
     let resource = |zeros| {
@@ -232,11 +232,11 @@ async fn a_short_request_cannot_ask_for_an_answer_of_any_length() {
         .with_resources((0..1000).map(resource).collect())
         .with_include_documentation(true)
         .with_include_synonyms(true);
-    let answer: DescribeConfigsResponse = session.call(DESCRIBE_CONFIGS, 4, &request).await;
-    let described = answer.results.iter().take_while(|result| result.error_code == NONE).count();
-    assert_eq!(answer.results.len(), 1000);
+    let response: DescribeConfigsResponse = session.call(DESCRIBE_CONFIGS, 4, &request).await;
+    let described = response.results.iter().take_while(|result| result.error_code == NONE).count();
+    assert_eq!(response.results.len(), 1000);
     assert!(described > 100, "{described} resources fit");
-    let rest = &answer.results[described..];
+    let rest = &response.results[described..];
     assert!(!rest.is_empty(), "all resources fit");
     assert!(rest.iter().all(|r| r.error_code == POLICY_VIOLATION && r.configs.is_empty()));
     session.broker.stop().await;

@@ -14,11 +14,11 @@ const API_VERSIONS: i16 = 18;
 const FETCH: i16 = 1;
 
 pub(crate) async fn ping(peer: &mut Peer) -> bool {
-    peer.ask(api(API_VERSIONS), 0, &[]).await.is_some()
+    peer.round_trip(api(API_VERSIONS), 0, &[]).await.is_some()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_address_gets_so_many_connections_and_no_more() {
+async fn connections_per_ip_are_limited() {
     let broker = TestBroker::start_with(|settings| settings.max_connections_per_ip = 2).await;
     let mut first = Peer::connect(broker.address).await;
     let mut second = Peer::connect(broker.address).await;
@@ -31,7 +31,7 @@ async fn one_address_gets_so_many_connections_and_no_more() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn connections_beyond_the_total_wait_for_their_turn() {
+async fn connections_beyond_max_connections_wait() {
     let broker = TestBroker::start_with(|settings| settings.max_connections = 1).await;
     let mut first = Peer::connect(broker.address).await;
     assert!(ping(&mut first).await);
@@ -44,7 +44,7 @@ async fn connections_beyond_the_total_wait_for_their_turn() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn connections_that_come_too_fast_wait_and_are_served() {
+async fn connections_above_the_creation_rate_are_delayed() {
     let broker = TestBroker::start_with(|settings| settings.max_connection_creation_rate = 5).await;
     // A burst of ten seconds' worth is allowed. On a slow machine the quota refills meanwhile.
     let held_back = &broker.broker().metrics.connections_held_back;
@@ -82,7 +82,7 @@ fn long_fetch(topic: &str) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn peers_that_vanish_while_they_wait_leave_nothing_behind() {
+async fn disconnects_release_connections_and_delayed_fetches() {
     const PEERS: usize = 200;
     let broker = TestBroker::start().await;
     let mut peer = Peer::connect(broker.address).await;
@@ -114,7 +114,7 @@ async fn stop_without_a_timer_firing(broker: TestBroker) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stop_does_not_wait_for_fetches_that_wait_for_data() {
+async fn shutdown_does_not_wait_for_delayed_fetches() {
     let (broker, _clock) = TestBroker::start_on_manual_clock(&[]).await;
     let mut peer = Peer::connect(broker.address).await;
     create_topic(&mut peer, "waiting").await;
@@ -126,23 +126,23 @@ async fn a_stop_does_not_wait_for_fetches_that_wait_for_data() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stop_does_not_wait_for_members_that_wait_for_others() {
+async fn shutdown_does_not_wait_for_pending_joins() {
     let (broker, _clock) =
         TestBroker::start_on_manual_clock(&[("group.initial.rebalance.delay.ms", "0")]).await;
     let mut first = Member::new(broker.address, "g", 9).await;
     first.join().await;
-    first.joined().await;
+    first.await_join().await;
     first.sync(&[]).await;
     // The second member waits for the first, which has a minute to rejoin.
     let mut second = Member::new(broker.address, "g", 9).await;
     second.join().await;
-    first.hears_of_a_rebalance().await;
+    first.heartbeat_until_rebalance().await;
     stop_without_a_timer_firing(broker).await;
     while second.peer.frame().await.is_some() {}
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_behind_a_waiting_fetch_is_answered_behind_it() {
+async fn responses_stay_in_order_after_a_delayed_fetch() {
     let broker = TestBroker::start().await;
     let mut peer = Peer::connect(broker.address).await;
     create_topic(&mut peer, "order").await;
@@ -156,14 +156,14 @@ async fn a_request_behind_a_waiting_fetch_is_answered_behind_it() {
     peer.send_frame(&request(api(API_VERSIONS), 0, 2, &[])).await;
     let ids: Vec<_> = [peer.frame().await, peer.frame().await]
         .into_iter()
-        .map(|answer| answer.expect("a response")[3])
+        .map(|response| response.expect("a response")[3])
         .collect();
     assert_eq!(ids, [1, 2]);
     broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_that_shuts_down_its_sending_side_gets_the_responses_that_it_is_owed() {
+async fn a_half_closed_connection_gets_its_pending_responses() {
     use tokio::io::AsyncWriteExt;
 
     use crate::calls::{PRODUCE, produce_request};

@@ -47,9 +47,9 @@ impl Consumer {
 
     pub(crate) async fn send(
         &mut self,
-        asked: &ConsumerGroupHeartbeatRequest,
+        request: &ConsumerGroupHeartbeatRequest,
     ) -> ConsumerGroupHeartbeatResponse {
-        call(&mut self.peer, CONSUMER_GROUP_HEARTBEAT, self.version, asked).await
+        call(&mut self.peer, CONSUMER_GROUP_HEARTBEAT, self.version, request).await
     }
 
     /// Builds the initial heartbeat, which joins the group.
@@ -62,39 +62,39 @@ impl Consumer {
 
     /// Joins the group and adopts the assignment in the response.
     pub(crate) async fn join(&mut self, topics: &[&str]) -> ConsumerGroupHeartbeatResponse {
-        let asked = self.join_request(topics);
-        let answer = self.send(&asked).await;
-        self.take(&answer);
-        answer
+        let request = self.join_request(topics);
+        let response = self.send(&request).await;
+        self.apply_response(&response);
+        response
     }
 
     /// Reports the owned partitions and adopts the assignment in the response.
-    pub(crate) async fn beat(&mut self) -> ConsumerGroupHeartbeatResponse {
+    pub(crate) async fn send_heartbeat(&mut self) -> ConsumerGroupHeartbeatResponse {
         let owned = self.owned.iter().map(|(topic, partitions)| {
             TopicPartitions::default().with_topic_id(*topic).with_partitions(partitions.clone())
         });
-        let asked = self.heartbeat().with_topic_partitions(Some(owned.collect()));
-        let answer = self.send(&asked).await;
-        self.take(&answer);
-        answer
+        let request = self.heartbeat().with_topic_partitions(Some(owned.collect()));
+        let response = self.send(&request).await;
+        self.apply_response(&response);
+        response
     }
 
     /// Heartbeats until the member owns `partitions` partitions and has acknowledged them. The
     /// coordinator may delay a new assignment (`group.consumer.assignment.interval.ms`).
-    pub(crate) async fn beat_until_owning(&mut self, partitions: usize) {
+    pub(crate) async fn heartbeat_until_assigned(&mut self, partitions: usize) {
         while self.partitions().len() != partitions {
-            self.beat().await;
+            self.send_heartbeat().await;
         }
-        self.beat().await;
+        self.send_heartbeat().await;
     }
 
-    fn take(&mut self, answer: &ConsumerGroupHeartbeatResponse) {
-        assert_eq!(answer.error_code, NONE, "{answer:?}");
-        self.epoch = answer.member_epoch;
-        if let Some(id) = &answer.member_id {
+    fn apply_response(&mut self, response: &ConsumerGroupHeartbeatResponse) {
+        assert_eq!(response.error_code, NONE, "{response:?}");
+        self.epoch = response.member_epoch;
+        if let Some(id) = &response.member_id {
             self.id = id.to_string();
         }
-        if let Some(assignment) = &answer.assignment {
+        if let Some(assignment) = &response.assignment {
             let topics = assignment.topic_partitions.iter();
             self.owned = topics.map(|topic| (topic.topic_id, topic.partitions.clone())).collect();
         }

@@ -28,7 +28,7 @@ async fn with_topic() -> Session {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn partitions_go_from_one_member_to_the_next_in_every_version() {
+async fn partitions_are_reassigned_between_members_in_every_version() {
     let session = with_topic().await;
     for version in 0..=1 {
         two_members(&session.broker, version).await;
@@ -48,8 +48,8 @@ async fn two_members(broker: &TestBroker, version: i16) {
     assert_eq!(second.partitions(), [0; 0], "no partition is revoked yet: v{version}");
     // The first member revokes two partitions and acknowledges that; only then does the second get
     // them.
-    first.beat_until_owning(2).await;
-    second.beat_until_owning(2).await;
+    first.heartbeat_until_assigned(2).await;
+    second.heartbeat_until_assigned(2).await;
     let all = [first.partitions(), second.partitions()].concat();
     assert_eq!(first.epoch, second.epoch, "v{version}");
     assert_eq!(all.len(), 4, "v{version}");
@@ -59,13 +59,13 @@ async fn two_members(broker: &TestBroker, version: i16) {
     let left = first.heartbeat();
     assert_eq!(first.send(&left).await.member_epoch, -1, "v{version}");
     assert_eq!(first.send(&left).await.error_code, UNKNOWN_MEMBER_ID, "v{version}");
-    second.beat_until_owning(4).await;
+    second.heartbeat_until_assigned(4).await;
     let ahead = second.heartbeat().with_member_epoch(second.epoch + 1);
     assert_eq!(second.send(&ahead).await.error_code, FENCED_MEMBER_EPOCH, "v{version}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn heartbeats_that_cannot_be_are_refused_with_kafkas_code() {
+async fn invalid_heartbeats_get_kafkas_error_codes() {
     let session = with_topic().await;
     let mut consumer = Consumer::new(session.broker.address, "g", 1).await;
     let join = consumer.join_request(&["t"]);
@@ -85,16 +85,16 @@ async fn heartbeats_that_cannot_be_are_refused_with_kafkas_code() {
         (join.with_subscribed_topic_regex(Some(text("("))), INVALID_REGULAR_EXPRESSION),
         (later, GROUP_ID_NOT_FOUND),
     ];
-    for (asked, error) in cases {
-        let answer = consumer.send(&asked).await;
-        assert_eq!(answer.error_code, error, "{asked:?}");
-        assert!(answer.error_message.is_some(), "{asked:?}");
+    for (request, error) in cases {
+        let response = consumer.send(&request).await;
+        assert_eq!(response.error_code, error, "{request:?}");
+        assert!(response.error_message.is_some(), "{request:?}");
     }
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_of_version_0_may_be_given_its_id() {
+async fn version_0_can_generate_the_member_id() {
     let session = with_topic().await;
     let mut consumer = Consumer::new(session.broker.address, "g", 0).await;
     consumer.id = String::new();
@@ -105,14 +105,14 @@ async fn a_member_of_version_0_may_be_given_its_id() {
 }
 
 async fn describe(session: &mut Session, version: i16, groups: &[&str]) -> Vec<DescribedGroup> {
-    let asked = ConsumerGroupDescribeRequest::default()
+    let request = ConsumerGroupDescribeRequest::default()
         .with_group_ids(groups.iter().map(|group| text(group).into()).collect())
         .with_include_authorized_operations(true);
-    let answer: ConsumerGroupDescribeResponse =
-        session.call(CONSUMER_GROUP_DESCRIBE, version, &asked).await;
-    let named: Vec<_> = answer.groups.iter().map(|group| group.group_id.as_str()).collect();
+    let response: ConsumerGroupDescribeResponse =
+        session.call(CONSUMER_GROUP_DESCRIBE, version, &request).await;
+    let named: Vec<_> = response.groups.iter().map(|group| group.group_id.as_str()).collect();
     assert_eq!(named, groups, "in the order of the request");
-    answer.groups
+    response.groups
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -150,10 +150,10 @@ async fn groups_are_described_in_every_version() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_excludes_the_consumer_protocol_serves_none_of_it() {
+async fn a_disabled_consumer_protocol_returns_unsupported_version() {
     const UNSUPPORTED_VERSION: i16 = 35;
     let broker =
-        TestBroker::start_set(&[("group.coordinator.rebalance.protocols", "classic")]).await;
+        TestBroker::start_with_flags(&[("group.coordinator.rebalance.protocols", "classic")]).await;
     let peer = crate::peer::Peer::connect(broker.address).await;
     let mut session = Session { broker, peer };
     let mut consumer = Consumer::new(session.broker.address, "g", 1).await;

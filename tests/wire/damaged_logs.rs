@@ -11,9 +11,9 @@ use highwater::log::compress::Compression;
 use highwater::types::Timestamp;
 use kafka_protocol::messages::FetchResponse;
 
-use crate::broker::{TestBroker, given};
+use crate::broker::{TestBroker, parse_settings};
 use crate::calls::{FETCH, Session};
-use crate::fetch::{asked, request};
+use crate::fetch::{fetch_partition, request};
 use crate::records::batch;
 
 const CORRUPT_MESSAGE: i16 = 2;
@@ -22,7 +22,7 @@ const MESSAGE_TOO_LARGE: i16 = 10;
 /// Starts a broker with three records in `t-0`, two of them in the first segment. Also returns that
 /// segment's file with the extension `kind`.
 async fn with_a_sealed_segment(kind: &str) -> (Session, PathBuf) {
-    let broker = TestBroker::start_set(&[("highwater.http.listen", "127.0.0.1:0")]).await;
+    let broker = TestBroker::start_with_flags(&[("highwater.http.listen", "127.0.0.1:0")]).await;
     let mut session = Session::with(broker).await;
     session.create("t", 1, &[("segment.bytes", "1048576")]).await;
     for _ in 0..3 {
@@ -35,7 +35,7 @@ async fn with_a_sealed_segment(kind: &str) -> (Session, PathBuf) {
 
 async fn fetch_error(session: &mut Session, offset: i64) -> i16 {
     let response: FetchResponse =
-        session.call(FETCH, 12, &request("t", vec![asked(0, offset)])).await;
+        session.call(FETCH, 12, &request("t", vec![fetch_partition(0, offset)])).await;
     response.responses[0].partitions[0].error_code
 }
 
@@ -62,7 +62,7 @@ async fn a_flipped_base_offset_is_a_corrupt_message_and_is_listed_by_readyz() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_overwritten_index_is_listed_by_readyz_and_rebuilt_by_the_stop() {
+async fn an_overwritten_index_is_listed_by_readyz_and_rebuilt_by_shutdown() {
     let (mut session, file) = with_a_sealed_segment("index").await;
     std::fs::write(&file, [0, 0, 0, 1, 0, 0, 0, 9]).unwrap();
     assert_eq!(fetch_error(&mut session, 1).await, 0);
@@ -79,7 +79,7 @@ async fn an_overwritten_index_is_listed_by_readyz_and_rebuilt_by_the_stop() {
 async fn a_segment_that_was_lost_with_all_its_files_is_listed_by_readyz_once_it_is_read() {
     let data = tempfile::tempdir().unwrap();
     let start = async || {
-        let settings = given(&[("highwater.http.listen", "127.0.0.1:0")]);
+        let settings = parse_settings(&[("highwater.http.listen", "127.0.0.1:0")]);
         let broker = TestBroker::start_from(settings, |settings| {
             settings.log_dirs = vec![data.path().to_owned()];
             settings.metadata_log_dir = data.path().to_owned();
@@ -102,8 +102,8 @@ async fn a_segment_that_was_lost_with_all_its_files_is_listed_by_readyz_once_it_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_batch_too_large_to_recompress_is_told_which_limit_it_exceeds() {
-    let broker = TestBroker::start_set(&[("highwater.memory.bytes", "16MiB")]).await;
+async fn the_error_for_a_batch_too_large_to_recompress_names_the_limit() {
+    let broker = TestBroker::start_with_flags(&[("highwater.memory.bytes", "16MiB")]).await;
     let mut session = Session::with(broker).await;
     session.create("t", 1, &[("compression.type", "lz4")]).await;
     let compression = Compression::default_of(Codec::Zstd);

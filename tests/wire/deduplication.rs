@@ -14,48 +14,56 @@ use kafka_protocol::protocol::{Decodable, Encodable};
 use crate::peer::encoded;
 use crate::recording::decoded;
 
-pub(crate) fn without_repeats(key: i16, version: i16, body: Bytes) -> Bytes {
+pub(crate) fn deduplicate(key: i16, version: i16, body: Bytes) -> Bytes {
     match key {
-        9 => changed(version, &body, offsets),
-        10 => changed(version, &body, |found: &mut FindCoordinatorResponse| {
-            first_only(&mut found.coordinators, |coordinator| coordinator.key.clone());
+        9 => re_encode(version, &body, offsets),
+        10 => re_encode(version, &body, |found: &mut FindCoordinatorResponse| {
+            keep_first(&mut found.coordinators, |coordinator| coordinator.key.clone());
         }),
-        15 => changed(version, &body, |described: &mut DescribeGroupsResponse| {
-            first_only(&mut described.groups, |group| group.group_id.clone());
+        15 => re_encode(version, &body, |described: &mut DescribeGroupsResponse| {
+            keep_first(&mut described.groups, |group| group.group_id.clone());
         }),
-        69 => changed(version, &body, |described: &mut ConsumerGroupDescribeResponse| {
-            first_only(&mut described.groups, |group| group.group_id.clone());
+        69 => re_encode(version, &body, |described: &mut ConsumerGroupDescribeResponse| {
+            keep_first(&mut described.groups, |group| group.group_id.clone());
         }),
         _ => body,
     }
 }
 
-fn changed<M: Decodable + Encodable>(version: i16, body: &Bytes, change: fn(&mut M)) -> Bytes {
+fn re_encode<M: Decodable + Encodable>(version: i16, body: &Bytes, change: fn(&mut M)) -> Bytes {
     let mut message: M = decoded(version, body);
     change(&mut message);
     encoded(&message, version).into()
 }
 
 fn offsets(fetched: &mut OffsetFetchResponse) {
-    joined(&mut fetched.topics, |topic| topic.name.clone(), |topic| &mut topic.partitions);
+    merge_by_key(&mut fetched.topics, |topic| topic.name.clone(), |topic| &mut topic.partitions);
     for topic in &mut fetched.topics {
-        first_only(&mut topic.partitions, |partition| partition.partition_index);
+        keep_first(&mut topic.partitions, |partition| partition.partition_index);
     }
-    joined(&mut fetched.groups, |group| group.group_id.clone(), |group| &mut group.topics);
+    merge_by_key(&mut fetched.groups, |group| group.group_id.clone(), |group| &mut group.topics);
     for group in &mut fetched.groups {
-        joined(&mut group.topics, |t| (t.name.clone(), t.topic_id), |topic| &mut topic.partitions);
+        merge_by_key(
+            &mut group.topics,
+            |t| (t.name.clone(), t.topic_id),
+            |topic| &mut topic.partitions,
+        );
         for topic in &mut group.topics {
-            first_only(&mut topic.partitions, |partition| partition.partition_index);
+            keep_first(&mut topic.partitions, |partition| partition.partition_index);
         }
     }
 }
 
-fn first_only<T, K: Eq + Hash>(items: &mut Vec<T>, key: fn(&T) -> K) {
+fn keep_first<T, K: Eq + Hash>(items: &mut Vec<T>, key: fn(&T) -> K) {
     let mut seen = HashSet::new();
     items.retain(|item| seen.insert(key(item)));
 }
 
-fn joined<T, K: Eq, P>(items: &mut Vec<T>, key: fn(&T) -> K, parts: fn(&mut T) -> &mut Vec<P>) {
+fn merge_by_key<T, K: Eq, P>(
+    items: &mut Vec<T>,
+    key: fn(&T) -> K,
+    parts: fn(&mut T) -> &mut Vec<P>,
+) {
     for mut item in std::mem::take(items) {
         match items.iter_mut().find(|first| key(first) == key(&item)) {
             Some(first) => parts(first).append(parts(&mut item)),

@@ -21,7 +21,7 @@ use crate::peer::{Peer, api};
 use crate::pipelining::topic_name;
 use crate::records::batch;
 use crate::support::data_directories::DataDirectories;
-use crate::transactional::{ADD_PARTITIONS_TO_TXN, Producer, mark};
+use crate::transactional::{ADD_PARTITIONS_TO_TXN, Producer, write_commit_marker};
 
 const METADATA: i16 = 3;
 const ALTER_CONFIGS: i16 = 33;
@@ -46,7 +46,7 @@ const NODE: i32 = 1;
 const LEADER_FROM: i16 = 16;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_that_is_given_twice_changes_no_config() {
+async fn alter_configs_rejects_duplicate_keys() {
     let mut session = Session::start().await;
     session.create("t", 1, &[]).await;
     let value = |value: &str| {
@@ -57,34 +57,34 @@ async fn a_key_that_is_given_twice_changes_no_config() {
         .with_resource_name(text("t"))
         .with_configs(vec![value("1000"), value("2000")]);
     let request = AlterConfigsRequest::default().with_resources(vec![resource]);
-    let answer: AlterConfigsResponse = session.call(ALTER_CONFIGS, 2, &request).await;
-    let told = &answer.responses[0];
-    assert_eq!(told.error_code, INVALID_REQUEST);
-    assert_eq!(told.error_message, Some(text("Error due to duplicate config keys")));
+    let response: AlterConfigsResponse = session.call(ALTER_CONFIGS, 2, &request).await;
+    let result = &response.responses[0];
+    assert_eq!(result.error_code, INVALID_REQUEST);
+    assert_eq!(result.error_message, Some(text("Error due to duplicate config keys")));
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reassignments_of_no_topic_are_answered_with_what_an_answer_begins_with() {
+async fn a_reassignment_without_topics_returns_default_response_fields() {
     let mut session = Session::start().await;
     session.create("t", 1, &[]).await;
     let nothing_of_t = ReassignableTopic::default().with_name(topic_name("t"));
-    for (topics, may_change, words) in
+    for (topics, may_change, message) in
         [(vec![], true, Some(text(""))), (vec![nothing_of_t], false, None)]
     {
         let request = AlterPartitionReassignmentsRequest::default()
             .with_allow_replication_factor_change(false)
             .with_topics(topics);
-        let answer: AlterPartitionReassignmentsResponse =
+        let response: AlterPartitionReassignmentsResponse =
             session.call(ALTER_PARTITION_REASSIGNMENTS, 1, &request).await;
-        assert_eq!((answer.error_code, answer.error_message), (NONE, words));
-        assert_eq!(answer.allow_replication_factor_change, may_change);
+        assert_eq!((response.error_code, response.error_message), (NONE, message));
+        assert_eq!(response.allow_replication_factor_change, may_change);
     }
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn null_for_topics_or_a_name_is_malformed_where_the_version_has_none() {
+async fn null_metadata_topics_or_names_are_invalid_in_old_versions() {
     let mut session = Session::start().await;
     let nameless = MetadataRequestTopic::default().with_name(None);
     let one = MetadataRequest::default().with_topics(Some(vec![nameless]));
@@ -94,17 +94,17 @@ async fn null_for_topics_or_a_name_is_malformed_where_the_version_has_none() {
         [(0, &[0xff; 4]), (1, &[0, 0, 0, 1, 0xff, 0xff]), (9, &[2, 0, 0, 0, 0, 0, 0])];
     for (version, body) in bodies {
         let mut peer = Peer::connect(session.broker.address).await;
-        assert!(peer.ask(api(METADATA), version, body).await.is_none(), "v{version}");
+        assert!(peer.round_trip(api(METADATA), version, body).await.is_none(), "v{version}");
     }
     for version in [10, 11] {
-        let answer: MetadataResponse = session.call(METADATA, version, &one).await;
-        let topic = &answer.topics[0];
+        let response: MetadataResponse = session.call(METADATA, version, &one).await;
+        let topic = &response.topics[0];
         assert_eq!(
             (topic.error_code, topic.name.as_deref().map(|name| &**name)),
             (INVALID_REQUEST, Some(""))
         );
-        assert!(answer.brokers.is_empty() && answer.cluster_id.is_none());
-        assert_eq!(answer.controller_id.0, -1);
+        assert!(response.brokers.is_empty() && response.cluster_id.is_none());
+        assert_eq!(response.controller_id.0, -1);
     }
     session.broker.stop().await;
 }
@@ -130,50 +130,50 @@ async fn a_topic_without_name_and_id_fails_the_request_unless_another_has_an_id(
     for version in [12, 13] {
         for (topics, expected) in &cases {
             let request = MetadataRequest::default().with_topics(Some(topics.clone()));
-            let answer: MetadataResponse = session.call(METADATA, version, &request).await;
-            let told = answer.topics.iter().map(|topic| {
+            let response: MetadataResponse = session.call(METADATA, version, &request).await;
+            let result = response.topics.iter().map(|topic| {
                 (topic.name.as_ref().map_or("", |name| name.as_str()), topic.error_code)
             });
-            assert_eq!(told.collect::<Vec<_>>(), *expected, "v{version}");
-            let of_all = if version == 12 { NONE } else { expected[0].1 };
-            assert_eq!(answer.error_code, of_all, "v{version}");
+            assert_eq!(result.collect::<Vec<_>>(), *expected, "v{version}");
+            let top_level_error = if version == 12 { NONE } else { expected[0].1 };
+            assert_eq!(response.error_code, top_level_error, "v{version}");
         }
     }
     session.broker.stop().await;
 }
 
 /// The topics of a request, each with its partitions.
-type Asked<'a> = &'a [(&'a str, &'a [i32])];
+type RequestedTopics<'a> = &'a [(&'a str, &'a [i32])];
 
 /// The topics of a response, each with the index and error code of its partitions.
-type Named = Vec<(String, Vec<(i32, i16)>)>;
+type TopicResults = Vec<(String, Vec<(i32, i16)>)>;
 
-fn named(topics: &[(&str, &[(i32, i16)])]) -> Named {
-    topics.iter().map(|(name, told)| ((*name).to_owned(), told.to_vec())).collect()
+fn topic_results(topics: &[(&str, &[(i32, i16)])]) -> TopicResults {
+    topics.iter().map(|(name, result)| ((*name).to_owned(), result.to_vec())).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn deleted_offsets_name_topics_that_there_are_with_their_partitions_alone() {
+async fn offset_delete_omits_existing_topics_without_partitions() {
     let mut session = Session::start().await;
     session.create("t", 1, &[]).await;
     commit_offset(&mut session, "g").await;
-    let cases: [(&str, Asked<'_>, i16, Named); 4] = [
-        ("g", &[("t", &[]), ("u", &[])], NONE, named(&[("u", &[])])),
+    let cases: [(&str, RequestedTopics<'_>, i16, TopicResults); 4] = [
+        ("g", &[("t", &[]), ("u", &[])], NONE, topic_results(&[("u", &[])])),
         (
             "g",
             &[("t", &[]), ("u", &[0])],
             NONE,
-            named(&[("u", &[(0, UNKNOWN_TOPIC_OR_PARTITION)])]),
+            topic_results(&[("u", &[(0, UNKNOWN_TOPIC_OR_PARTITION)])]),
         ),
         (
             "g",
             &[("t", &[0, 5])],
             NONE,
-            named(&[("t", &[(0, NONE), (5, UNKNOWN_TOPIC_OR_PARTITION)])]),
+            topic_results(&[("t", &[(0, NONE), (5, UNKNOWN_TOPIC_OR_PARTITION)])]),
         ),
         ("none", &[("t", &[0]), ("u", &[0])], GROUP_ID_NOT_FOUND, vec![]),
     ];
-    for (group, asked, code, expected) in cases {
+    for (group, requested, code, expected) in cases {
         let partition =
             |index: &i32| OffsetDeleteRequestPartition::default().with_partition_index(*index);
         let topic = |(name, indices): &(&str, &[i32])| {
@@ -183,14 +183,18 @@ async fn deleted_offsets_name_topics_that_there_are_with_their_partitions_alone(
         };
         let request = OffsetDeleteRequest::default()
             .with_group_id(GroupId(text(group)))
-            .with_topics(asked.iter().map(topic).collect());
-        let answer: OffsetDeleteResponse = session.call(OFFSET_DELETE, 0, &request).await;
-        let told = answer.topics.iter().map(|topic| {
+            .with_topics(requested.iter().map(topic).collect());
+        let response: OffsetDeleteResponse = session.call(OFFSET_DELETE, 0, &request).await;
+        let result = response.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter();
-            let partitions = partitions.map(|told| (told.partition_index, told.error_code));
+            let partitions = partitions.map(|result| (result.partition_index, result.error_code));
             (topic.name.to_string(), partitions.collect())
         });
-        assert_eq!((answer.error_code, told.collect::<Named>()), (code, expected), "{asked:?}");
+        assert_eq!(
+            (response.error_code, result.collect::<TopicResults>()),
+            (code, expected),
+            "{requested:?}"
+        );
     }
     session.broker.stop().await;
 }
@@ -208,35 +212,39 @@ async fn commit_offset(session: &mut Session, group: &str) {
         .with_group_id(GroupId(text(group)))
         .with_generation_id_or_member_epoch(-1)
         .with_topics(vec![topic]);
-    let answer: OffsetCommitResponse = session.call(OFFSET_COMMIT, 8, &request).await;
-    assert_eq!(answer.topics[0].partitions[0].error_code, NONE);
+    let response: OffsetCommitResponse = session.call(OFFSET_COMMIT, 8, &request).await;
+    assert_eq!(response.topics[0].partitions[0].error_code, NONE);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn topics_without_partitions_are_named_unless_partitions_are_verified_or_missing() {
+async fn add_partitions_echoes_empty_topics_unless_verifying_or_a_partition_is_unknown() {
     let mut session = Session::start().await;
     session.create("t", 1, &[]).await;
-    let producer = Producer::begin(&mut session, "x", 60_000).await;
+    let producer = Producer::init(&mut session, "x", 60_000).await;
     let missing = (0, UNKNOWN_TOPIC_OR_PARTITION);
-    let cases: [(Asked<'_>, Named, Named); 5] = [
-        (&[("t", &[])], named(&[("t", &[])]), vec![]),
-        (&[("t", &[]), ("u", &[])], named(&[("t", &[]), ("u", &[])]), vec![]),
-        (&[("t", &[]), ("u", &[0])], named(&[("u", &[missing])]), named(&[("u", &[missing])])),
+    let cases: [(RequestedTopics<'_>, TopicResults, TopicResults); 5] = [
+        (&[("t", &[])], topic_results(&[("t", &[])]), vec![]),
+        (&[("t", &[]), ("u", &[])], topic_results(&[("t", &[]), ("u", &[])]), vec![]),
+        (
+            &[("t", &[]), ("u", &[0])],
+            topic_results(&[("u", &[missing])]),
+            topic_results(&[("u", &[missing])]),
+        ),
         (
             &[("t", &[0]), ("u", &[])],
-            named(&[("t", &[(0, NONE)]), ("u", &[])]),
-            named(&[("t", &[(0, NONE)])]),
+            topic_results(&[("t", &[(0, NONE)]), ("u", &[])]),
+            topic_results(&[("t", &[(0, NONE)])]),
         ),
         (
             &[("t", &[0]), ("u", &[0])],
-            named(&[("t", &[(0, OPERATION_NOT_ATTEMPTED)]), ("u", &[missing])]),
-            named(&[("t", &[(0, OPERATION_NOT_ATTEMPTED)]), ("u", &[missing])]),
+            topic_results(&[("t", &[(0, OPERATION_NOT_ATTEMPTED)]), ("u", &[missing])]),
+            topic_results(&[("t", &[(0, OPERATION_NOT_ATTEMPTED)]), ("u", &[missing])]),
         ),
     ];
-    for (asked, added, verified) in cases {
+    for (requested, added, verified) in cases {
         for (verify_only, expected) in [(false, added), (true, verified)] {
-            let told = add(&mut session, &producer, asked, verify_only).await;
-            assert_eq!(told, expected, "{asked:?} {verify_only}");
+            let result = add(&mut session, &producer, requested, verify_only).await;
+            assert_eq!(result, expected, "{requested:?} {verify_only}");
         }
     }
     session.broker.stop().await;
@@ -245,9 +253,9 @@ async fn topics_without_partitions_are_named_unless_partitions_are_verified_or_m
 async fn add(
     session: &mut Session,
     producer: &Producer,
-    asked: Asked<'_>,
+    requested: RequestedTopics<'_>,
     verify_only: bool,
-) -> Named {
+) -> TopicResults {
     let topic = |(name, indices): &(&str, &[i32])| {
         AddPartitionsToTxnTopic::default()
             .with_name(topic_name(name))
@@ -258,19 +266,20 @@ async fn add(
         .with_producer_id(producer.id.into())
         .with_producer_epoch(producer.epoch)
         .with_verify_only(verify_only)
-        .with_topics(asked.iter().map(topic).collect());
+        .with_topics(requested.iter().map(topic).collect());
     let request = AddPartitionsToTxnRequest::default().with_transactions(vec![transaction]);
-    let answer: AddPartitionsToTxnResponse = session.call(ADD_PARTITIONS_TO_TXN, 4, &request).await;
-    let topics = answer.results_by_transaction[0].topic_results.iter().map(|topic| {
+    let response: AddPartitionsToTxnResponse =
+        session.call(ADD_PARTITIONS_TO_TXN, 4, &request).await;
+    let topics = response.results_by_transaction[0].topic_results.iter().map(|topic| {
         let partitions = topic.results_by_partition.iter();
-        let told = partitions.map(|told| (told.partition_index, told.partition_error_code));
-        (topic.name.to_string(), told.collect())
+        let result = partitions.map(|result| (result.partition_index, result.partition_error_code));
+        (topic.name.to_string(), result.collect())
     });
     topics.collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn markers_of_a_producer_that_is_not_known_have_epochs_from_the_first_on() {
+async fn markers_with_invalid_ids_or_epochs_are_rejected_for_unknown_producers() {
     let mut session = Session::start().await;
     session.create("t", 1, &[]).await;
     session.create("__consumer_offsets", 1, &[]).await;
@@ -285,15 +294,16 @@ async fn markers_of_a_producer_that_is_not_known_have_epochs_from_the_first_on()
     ];
     for topic in ["t", "__consumer_offsets"] {
         for (id, epoch, coordinator_epoch, code) in cases {
-            let told = mark(&mut session, topic, (id, epoch, coordinator_epoch)).await;
-            assert_eq!(told, code, "{topic} {id} {epoch} {coordinator_epoch}");
+            let result =
+                write_commit_marker(&mut session, topic, (id, epoch, coordinator_epoch)).await;
+            assert_eq!(result, code, "{topic} {id} {epoch} {coordinator_epoch}");
         }
     }
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fetch_looks_at_its_session_then_at_what_there_is_and_then_at_the_isolation_level() {
+async fn fetch_checks_session_then_partition_then_isolation_level() {
     use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
     const FETCH_SESSION_ID_NOT_FOUND: i16 = 70;
     let mut session = Session::start().await;
@@ -312,15 +322,15 @@ async fn a_fetch_looks_at_its_session_then_at_what_there_is_and_then_at_the_isol
             .with_session_id(session_id)
             .with_session_epoch(session_epoch)
             .with_topics(vec![topic]);
-        let answer: FetchResponse = session.call(FETCH, 12, &request).await;
-        let told = answer.responses.first().map(|topic| topic.partitions[0].error_code);
-        assert_eq!((answer.error_code, told), (code, partition_code));
+        let response: FetchResponse = session.call(FETCH, 12, &request).await;
+        let result = response.responses.first().map(|topic| topic.partitions[0].error_code);
+        assert_eq!((response.error_code, result), (code, partition_code));
     }
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_negative_leader_epoch_is_none_in_a_fetch() {
+async fn fetch_treats_every_negative_leader_epoch_as_absent() {
     use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
     let mut session = Session::start().await;
     session.create("unwritten", 1, &[]).await;
@@ -336,16 +346,16 @@ async fn every_negative_leader_epoch_is_none_in_a_fetch() {
         let topic =
             FetchTopic::default().with_topic(topic_name(name)).with_partitions(vec![partition]);
         let request = FetchRequest::default().with_session_epoch(-1).with_topics(vec![topic]);
-        let answer: FetchResponse = session.call(FETCH, 12, &request).await;
-        let told = &answer.responses[0].partitions[0];
-        let told = (told.error_code, told.high_watermark, told.diverging_epoch.epoch);
-        assert_eq!(told, (NONE, end, -1), "{name} {current} {last_fetched}");
+        let response: FetchResponse = session.call(FETCH, 12, &request).await;
+        let result = &response.responses[0].partitions[0];
+        let result = (result.error_code, result.high_watermark, result.diverging_epoch.epoch);
+        assert_eq!(result, (NONE, end, -1), "{name} {current} {last_fetched}");
     }
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replica_that_there_is_not_is_refused_behind_the_leader_epoch_and_before_the_offset() {
+async fn an_unknown_replica_is_rejected_after_the_epoch_check_and_before_the_offset_check() {
     use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
     const NOT_LEADER_OR_FOLLOWER: i16 = 6;
     const UNKNOWN_LEADER_EPOCH: i16 = 75;
@@ -386,35 +396,35 @@ async fn a_replica_that_there_is_not_is_refused_behind_the_leader_epoch_and_befo
             } else {
                 request.replica_state = ReplicaState::default().with_replica_id(replica_id.into());
             }
-            let answer: FetchResponse = session.call(FETCH, version, &request).await;
-            let told = &answer.responses[0].partitions[0];
+            let response: FetchResponse = session.call(FETCH, version, &request).await;
+            let result = &response.responses[0].partitions[0];
             let expected = (code, -1);
-            assert_eq!((told.error_code, told.high_watermark), expected, "v{version} {epoch}");
-            let leader = &told.current_leader;
-            let is_told = version >= LEADER_FROM && code == NOT_LEADER_OR_FOLLOWER;
-            let expected = if is_told { (NODE, 0) } else { (-1, -1) };
+            assert_eq!((result.error_code, result.high_watermark), expected, "v{version} {epoch}");
+            let leader = &result.current_leader;
+            let is_included = version >= LEADER_FROM && code == NOT_LEADER_OR_FOLLOWER;
+            let expected = if is_included { (NODE, 0) } else { (-1, -1) };
             assert_eq!((leader.leader_id.0, leader.leader_epoch), expected, "v{version} {epoch}");
-            assert_eq!(answer.node_endpoints, [], "v{version} {epoch}");
+            assert_eq!(response.node_endpoints, [], "v{version} {epoch}");
         }
     }
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_fetches_in_an_older_epoch_is_told_the_leader_and_a_consumer_where_it_is() {
+async fn a_fenced_fetch_returns_the_leader_and_for_consumers_its_endpoint() {
     use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
     const FENCED_LEADER_EPOCH: i16 = 74;
     const CONSUMER: i32 = -1;
     let directory = DataDirectories::one();
-    let there = |settings: &mut BrokerSettings| {
+    let configure = |settings: &mut BrokerSettings| {
         settings.log_dirs = vec![directory.path().to_owned()];
         settings.metadata_log_dir = directory.path().to_owned();
         settings.broker_rack = Some("here".to_owned());
     };
-    let mut session = Session::start_with(there).await;
+    let mut session = Session::start_with(configure).await;
     let id = session.create("t", 1, &[]).await;
     session.broker.stop().await;
-    let mut session = Session::start_with(there).await;
+    let mut session = Session::start_with(configure).await;
     let topic = MetadataRequestTopic::default().with_name(Some(topic_name("t")));
     let request = MetadataRequest::default().with_topics(Some(vec![topic]));
     let known: MetadataResponse = session.call(METADATA, 12, &request).await;
@@ -430,31 +440,35 @@ async fn who_fetches_in_an_older_epoch_is_told_the_leader_and_a_consumer_where_i
             .with_session_epoch(-1)
             .with_replica_state(ReplicaState::default().with_replica_id(reader.into()))
             .with_topics(vec![topic]);
-        let answer: FetchResponse = session.call(FETCH, version, &request).await;
-        let told = &answer.responses[0].partitions[0];
-        assert_eq!(told.error_code, FENCED_LEADER_EPOCH);
-        let leader = (told.current_leader.leader_id.0, told.current_leader.leader_epoch);
-        let is_told = version >= LEADER_FROM;
-        assert_eq!(leader, if is_told { (NODE, epoch) } else { (-1, -1) }, "v{version} {reader}");
-        let endpoints = answer
+        let response: FetchResponse = session.call(FETCH, version, &request).await;
+        let result = &response.responses[0].partitions[0];
+        assert_eq!(result.error_code, FENCED_LEADER_EPOCH);
+        let leader = (result.current_leader.leader_id.0, result.current_leader.leader_epoch);
+        let is_included = version >= LEADER_FROM;
+        assert_eq!(
+            leader,
+            if is_included { (NODE, epoch) } else { (-1, -1) },
+            "v{version} {reader}"
+        );
+        let endpoints = response
             .node_endpoints
             .iter()
             .map(|node| (node.node_id.0, node.host.as_str(), node.port, node.rack.as_deref()));
-        let is_told = is_told && reader == CONSUMER;
-        let expected = is_told.then_some((NODE, "127.0.0.1", port, Some("here")));
+        let is_included = is_included && reader == CONSUMER;
+        let expected = is_included.then_some((NODE, "127.0.0.1", port, Some("here")));
         assert_eq!(endpoints.collect::<Vec<_>>(), Vec::from_iter(expected), "v{version} {reader}");
     }
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_consumers_are_told_the_end_of_what_is_committed() {
+async fn list_offsets_applies_read_committed_only_to_consumers() {
     use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
     const LIST_OFFSETS: i16 = 2;
     const READ_COMMITTED: i8 = 1;
     let mut session = Session::start().await;
     session.create("t", 1, &[]).await;
-    let producer = Producer::begin(&mut session, "x", 60_000).await;
+    let producer = Producer::init(&mut session, "x", 60_000).await;
     let open = producer.produce(("t", 0), 0, &[Timestamp::new(0)]);
     let written: ProduceResponse = session.call(PRODUCE, 12, &open).await;
     assert_eq!(written.responses[0].partition_responses[0].error_code, NONE);
@@ -473,15 +487,15 @@ async fn only_consumers_are_told_the_end_of_what_is_committed() {
             .with_replica_id(replica_id.into())
             .with_isolation_level(level)
             .with_topics(vec![topic]);
-        let answer: ListOffsetsResponse = session.call(LIST_OFFSETS, 7, &request).await;
-        let told = &answer.topics[0].partitions[0];
-        assert_eq!((told.error_code, told.offset), (code, offset), "{replica_id} {level}");
+        let response: ListOffsetsResponse = session.call(LIST_OFFSETS, 7, &request).await;
+        let result = &response.topics[0].partitions[0];
+        assert_eq!((result.error_code, result.offset), (code, offset), "{replica_id} {level}");
     }
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_an_assignment_every_other_replication_factor_is_one_too_many() {
+async fn create_topics_rejects_a_replication_factor_with_a_manual_assignment() {
     use kafka_protocol::messages::create_topics_request::{
         CreatableReplicaAssignment, CreatableTopic,
     };
@@ -495,14 +509,14 @@ async fn with_an_assignment_every_other_replication_factor_is_one_too_many() {
             .with_replication_factor(replication_factor)
             .with_assignments(vec![assignment]);
         let request = CreateTopicsRequest::default().with_topics(vec![topic]);
-        let answer: CreateTopicsResponse = session.call(CREATE_TOPICS, 4, &request).await;
-        assert_eq!(answer.topics[0].error_code, INVALID_REQUEST, "{replication_factor}");
+        let response: CreateTopicsResponse = session.call(CREATE_TOPICS, 4, &request).await;
+        assert_eq!(response.topics[0].error_code, INVALID_REQUEST, "{replication_factor}");
     }
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_that_cannot_be_has_a_name_too_long_then_a_wrong_directory_then_no_topic() {
+async fn alter_replica_log_dirs_checks_name_length_then_directory_then_topic() {
     use kafka_protocol::messages::alter_replica_log_dirs_request::{
         AlterReplicaLogDir, AlterReplicaLogDirTopic,
     };
@@ -529,15 +543,15 @@ async fn a_partition_that_cannot_be_has_a_name_too_long_then_a_wrong_directory_t
             .with_partitions(vec![0]);
         let dir = AlterReplicaLogDir::default().with_path(text(path)).with_topics(vec![moved]);
         let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
-        let answer: AlterReplicaLogDirsResponse =
+        let response: AlterReplicaLogDirsResponse =
             session.call(ALTER_REPLICA_LOG_DIRS, 2, &request).await;
-        assert_eq!(answer.results[0].partitions[0].error_code, code, "{topic} {path}");
+        assert_eq!(response.results[0].partitions[0].error_code, code, "{topic} {path}");
     }
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pattern_is_looked_at_once_its_member_may_go_on() {
+async fn a_subscription_regex_is_validated_after_group_and_member() {
     const CONSUMER_GROUP_HEARTBEAT: i16 = 68;
     const UNKNOWN_MEMBER_ID: i16 = 25;
     const FENCED_MEMBER_EPOCH: i16 = 110;
@@ -565,15 +579,15 @@ async fn a_pattern_is_looked_at_once_its_member_may_go_on() {
     ];
     for (group, member, epoch, pattern, code) in cases {
         let request = heartbeat(group, member, epoch, pattern);
-        let answer: ConsumerGroupHeartbeatResponse =
+        let response: ConsumerGroupHeartbeatResponse =
             session.call(CONSUMER_GROUP_HEARTBEAT, 1, &request).await;
-        assert_eq!(answer.error_code, code, "{group} {member} {epoch}");
+        assert_eq!(response.error_code, code, "{group} {member} {epoch}");
     }
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_marker_has_the_type_of_time_that_its_topic_has() {
+async fn a_marker_uses_the_timestamp_type_of_its_topic() {
     use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
     const ATTRIBUTES_LOW_BYTE: usize = 22;
     let mut session = Session::start().await;
@@ -582,13 +596,13 @@ async fn a_marker_has_the_type_of_time_that_its_topic_has() {
         [("created", "CreateTime", 0x30), ("appended", "LogAppendTime", 0x38)]
     {
         session.create(topic, 1, &[("message.timestamp.type", timestamp_type)]).await;
-        assert_eq!(mark(&mut session, topic, (7, 0, 0)).await, NONE);
+        assert_eq!(write_commit_marker(&mut session, topic, (7, 0, 0)).await, NONE);
         let partition = FetchPartition::default().with_partition_max_bytes(1000);
-        let asked =
+        let requested =
             FetchTopic::default().with_topic(topic_name(topic)).with_partitions(vec![partition]);
-        let request = FetchRequest::default().with_session_epoch(-1).with_topics(vec![asked]);
-        let answer: FetchResponse = session.call(FETCH, 12, &request).await;
-        let records = answer.responses[0].partitions[0].records.as_ref().expect("a marker");
+        let request = FetchRequest::default().with_session_epoch(-1).with_topics(vec![requested]);
+        let response: FetchResponse = session.call(FETCH, 12, &request).await;
+        let records = response.responses[0].partitions[0].records.as_ref().expect("a marker");
         assert_eq!(records[ATTRIBUTES_LOW_BYTE], attributes, "{topic}");
         let crc = crc32c::crc32c(&records[ATTRIBUTES_LOW_BYTE - 1..]);
         assert_eq!(records[17..21], crc.to_be_bytes(), "{topic}");

@@ -20,7 +20,7 @@ const TXN_OFFSET_COMMIT: i16 = 28;
 const UNKNOWN_SERVER_ERROR: i16 = -1;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn topics_without_partitions_have_no_part_in_the_answer_if_they_are_there() {
+async fn existing_topics_without_partitions_are_omitted_from_the_response() {
     let mut session = Session::start().await;
     session.create("t", 1, &[]).await;
     let topic = DeleteRecordsTopic::default().with_name(topic_name("t"));
@@ -32,14 +32,14 @@ async fn topics_without_partitions_have_no_part_in_the_answer_if_they_are_there(
         let commit = TxnOffsetCommitRequest::default()
             .with_group_id(StrBytes::from_static_str("g").into())
             .with_topics(vec![topic]);
-        let answer: TxnOffsetCommitResponse = session.call(TXN_OFFSET_COMMIT, 3, &commit).await;
-        assert_eq!(!answer.topics.is_empty(), is_named, "{name}");
+        let response: TxnOffsetCommitResponse = session.call(TXN_OFFSET_COMMIT, 3, &commit).await;
+        assert_eq!(!response.topics.is_empty(), is_named, "{name}");
     }
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn markers_are_for_producers_and_partitions_that_there_may_be() {
+async fn markers_need_partitions_and_a_valid_producer_id() {
     let mut session = Session::start().await;
     session.create("t", 1, &[]).await;
     let marker = |producer: i64, partitions: Vec<i32>| {
@@ -50,8 +50,8 @@ async fn markers_are_for_producers_and_partitions_that_there_may_be() {
     };
     let request = WriteTxnMarkersRequest::default()
         .with_markers(vec![marker(5, vec![]), marker(-1, vec![0])]);
-    let answer: WriteTxnMarkersResponse = session.call(WRITE_TXN_MARKERS, 1, &request).await;
-    assert_eq!(answer.markers.len(), 1, "the marker without partitions is omitted");
-    assert_eq!(answer.markers[0].topics[0].partitions[0].error_code, UNKNOWN_SERVER_ERROR);
+    let response: WriteTxnMarkersResponse = session.call(WRITE_TXN_MARKERS, 1, &request).await;
+    assert_eq!(response.markers.len(), 1, "the marker without partitions is omitted");
+    assert_eq!(response.markers[0].topics[0].partitions[0].error_code, UNKNOWN_SERVER_ERROR);
     session.broker.stop().await;
 }

@@ -24,7 +24,7 @@ const FETCH_SESSION_TOPIC_ID_ERROR: i16 = 106;
 /// The bytes of a batch that the broker overwrites: base offset and leader epoch.
 const PATCHED: [std::ops::Range<usize>; 2] = [0..8, 12..16];
 
-pub(crate) fn asked(partition: i32, offset: i64) -> FetchPartition {
+pub(crate) fn fetch_partition(partition: i32, offset: i64) -> FetchPartition {
     FetchPartition::default()
         .with_partition(partition)
         .with_fetch_offset(offset)
@@ -42,9 +42,9 @@ pub(crate) fn request(topic: &str, partitions: Vec<FetchPartition>) -> FetchRequ
         .with_topics(vec![topic])
 }
 
-fn only(mut answer: FetchResponse) -> PartitionData {
-    assert_eq!((answer.error_code, answer.responses.len()), (NONE, 1));
-    let mut topic = answer.responses.remove(0);
+fn single_partition(mut response: FetchResponse) -> PartitionData {
+    assert_eq!((response.error_code, response.responses.len()), (NONE, 1));
+    let mut topic = response.responses.remove(0);
     assert_eq!(topic.partitions.len(), 1);
     topic.partitions.remove(0)
 }
@@ -53,7 +53,7 @@ fn records(partition: &PartitionData) -> Bytes {
     partition.records.clone().expect("never null")
 }
 
-fn is_sent(stored: &[u8], sent: &[u8]) -> bool {
+fn matches_sent(stored: &[u8], sent: &[u8]) -> bool {
     let same = |at: &usize| stored.get(*at) == sent.get(*at);
     stored.len() == sent.len()
         && (0..sent.len()).filter(|at| !PATCHED.iter().any(|p| p.contains(at))).all(|at| same(&at))
@@ -66,18 +66,18 @@ async fn every_version_returns_what_was_produced() {
     let sent = batch(&[b"some", b"records"]);
     assert_eq!(session.produce("t", 0, sent.clone()).await.error_code, NONE);
     for version in 4..=18 {
-        let mut request = request("t", vec![asked(0, 1)]);
+        let mut request = request("t", vec![fetch_partition(0, 1)]);
         if version >= 13 {
             request.topics[0].topic = Default::default();
             request.topics[0].topic_id = codec::id_to_wire(Uuid::from_bytes(id));
         }
-        let answer: FetchResponse = session.call(FETCH, version, &request).await;
-        let named = answer.responses[0].topic.as_str() == "t";
-        let numbered = answer.responses[0].topic_id.into_bytes() == id;
+        let response: FetchResponse = session.call(FETCH, version, &request).await;
+        let named = response.responses[0].topic.as_str() == "t";
+        let numbered = response.responses[0].topic_id.into_bytes() == id;
         assert_eq!((named, numbered), (version < 13, version >= 13), "v{version}");
-        let partition = only(answer);
+        let partition = single_partition(response);
         assert!(
-            is_sent(&records(&partition), &sent),
+            matches_sent(&records(&partition), &sent),
             "v{version}: the whole batch around offset 1"
         );
         let ends = (partition.high_watermark, partition.last_stable_offset);
@@ -92,29 +92,29 @@ async fn read_committed_lists_aborted_transactions_even_if_there_are_none() {
     let mut session = Session::start().await;
     session.create("t", 1, &[]).await;
     session.produce("t", 0, batch(&[b"a"])).await;
-    let request = request("t", vec![asked(0, 0)]).with_isolation_level(1);
-    let partition = only(session.call(FETCH, 12, &request).await);
+    let request = request("t", vec![fetch_partition(0, 0)]).with_isolation_level(1);
+    let partition = single_partition(session.call(FETCH, 12, &request).await);
     assert_eq!(partition.aborted_transactions.map(|list| list.len()), Some(0));
     assert!(!partition.records.expect("never null").is_empty());
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn errors_come_at_once_with_empty_records() {
+async fn errors_are_returned_immediately_with_empty_records() {
     let mut session = Session::start().await;
     session.create("t", 1, &[]).await;
     session.produce("t", 0, batch(&[b"a"])).await;
-    let epoch = |epoch| asked(0, 0).with_current_leader_epoch(epoch);
+    let epoch = |epoch| fetch_partition(0, 0).with_current_leader_epoch(epoch);
     let cases = [
-        ("t", asked(0, 2), OFFSET_OUT_OF_RANGE),
-        ("t", asked(0, -1), OFFSET_OUT_OF_RANGE),
-        ("t", asked(1, 0), UNKNOWN_TOPIC_OR_PARTITION),
-        ("nothing", asked(0, 0), UNKNOWN_TOPIC_OR_PARTITION),
+        ("t", fetch_partition(0, 2), OFFSET_OUT_OF_RANGE),
+        ("t", fetch_partition(0, -1), OFFSET_OUT_OF_RANGE),
+        ("t", fetch_partition(1, 0), UNKNOWN_TOPIC_OR_PARTITION),
+        ("nothing", fetch_partition(0, 0), UNKNOWN_TOPIC_OR_PARTITION),
         ("t", epoch(1_000), UNKNOWN_LEADER_EPOCH),
     ];
     for (topic, partition, error) in cases {
         let request = request(topic, vec![partition]).with_max_wait_ms(60_000);
-        let partition = only(session.call(FETCH, 12, &request).await);
+        let partition = single_partition(session.call(FETCH, 12, &request).await);
         assert_eq!(partition.error_code, error);
         let ends = (partition.high_watermark, partition.last_stable_offset);
         assert_eq!((ends, partition.log_start_offset), ((-1, -1), -1));
@@ -123,9 +123,12 @@ async fn errors_come_at_once_with_empty_records() {
         let aborted = partition.aborted_transactions.map(|list| list.len());
         assert_eq!(aborted, (error == UNKNOWN_TOPIC_OR_PARTITION).then_some(0));
     }
-    let mut by_id = request("", vec![asked(0, 0)]);
+    let mut by_id = request("", vec![fetch_partition(0, 0)]);
     by_id.topics[0].topic_id = codec::id_to_wire(Uuid::from_bytes([9; 16]));
-    assert_eq!(only(session.call(FETCH, 16, &by_id).await).error_code, UNKNOWN_TOPIC_ID);
+    assert_eq!(
+        single_partition(session.call(FETCH, 16, &by_id).await).error_code,
+        UNKNOWN_TOPIC_ID
+    );
     session.broker.stop().await;
 }
 
@@ -138,10 +141,10 @@ async fn the_first_batch_is_whole_and_later_ones_keep_to_the_limits() {
         session.produce("t", partition, sent.clone()).await;
         session.produce("t", partition, sent.clone()).await;
     }
-    let lens = |answer: FetchResponse| -> Vec<usize> {
-        answer.responses[0].partitions.iter().map(|p| records(p).len()).collect()
+    let lens = |response: FetchResponse| -> Vec<usize> {
+        response.responses[0].partitions.iter().map(|p| records(p).len()).collect()
     };
-    let partitions = || (0..3).map(|partition| asked(partition, 0)).collect::<Vec<_>>();
+    let partitions = || (0..3).map(|partition| fetch_partition(partition, 0)).collect::<Vec<_>>();
     let size = sent.len();
     let small = request("t", partitions()).with_max_bytes(10);
     assert_eq!(lens(session.call(FETCH, 12, &small).await), [size, 0, 0]);
@@ -159,27 +162,28 @@ async fn a_fetch_waits_for_the_next_append() {
     session.create("t", 1, &[]).await;
     let mut consumer = Peer::connect(session.broker.address).await;
     let waiting = tokio::spawn(async move {
-        let request = request("t", vec![asked(0, 0)]).with_max_wait_ms(600_000);
-        only(call(&mut consumer, FETCH, 12, &request).await)
+        let request = request("t", vec![fetch_partition(0, 0)]).with_max_wait_ms(600_000);
+        single_partition(call(&mut consumer, FETCH, 12, &request).await)
     });
     while session.broker.broker().metrics.fetches_waiting.get() == 0 {
         tokio::task::yield_now().await;
     }
     let sent = batch(&[b"awaited"]);
     session.produce("t", 0, sent.clone()).await;
-    assert!(is_sent(&records(&waiting.await.unwrap()), &sent));
+    assert!(matches_sent(&records(&waiting.await.unwrap()), &sent));
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_consumer_ahead_of_its_epoch_is_told_where_it_parts() {
+async fn a_matching_last_fetched_epoch_reports_no_divergence() {
     let mut session = Session::start().await;
     session.create("t", 1, &[]).await;
     session.produce("t", 0, batch(&[b"a"])).await;
-    let current = only(session.call(FETCH, 12, &request("t", vec![asked(0, 0)])).await);
+    let current =
+        single_partition(session.call(FETCH, 12, &request("t", vec![fetch_partition(0, 0)])).await);
     let epoch = i32::from_be_bytes(records(&current)[12..16].try_into().unwrap());
-    let agreeing = request("t", vec![asked(0, 1).with_last_fetched_epoch(epoch)]);
-    let partition = only(session.call(FETCH, 12, &agreeing).await);
+    let agreeing = request("t", vec![fetch_partition(0, 1).with_last_fetched_epoch(epoch)]);
+    let partition = single_partition(session.call(FETCH, 12, &agreeing).await);
     assert_eq!(partition.diverging_epoch.epoch, -1, "the logs agree");
     session.broker.stop().await;
 }
@@ -192,8 +196,8 @@ fn incremental(session_id: i32, epoch: i32) -> FetchRequest {
         .with_session_epoch(epoch)
 }
 
-fn sent_partitions(answer: &FetchResponse) -> Vec<i32> {
-    let topics = answer.responses.iter();
+fn sent_partitions(response: &FetchResponse) -> Vec<i32> {
+    let topics = response.responses.iter();
     topics.flat_map(|topic| topic.partitions.iter().map(|p| p.partition_index)).collect()
 }
 
@@ -201,47 +205,48 @@ fn sent_partitions(answer: &FetchResponse) -> Vec<i32> {
 async fn a_session_sends_only_what_is_new() {
     let mut session = Session::start().await;
     session.create("t", 3, &[]).await;
-    let full = request("t", (0..3).map(|p| asked(p, 0)).collect()).with_session_epoch(0);
-    let answer: FetchResponse = session.call(FETCH, 12, &full).await;
-    assert!(answer.session_id > 0);
-    assert_eq!(sent_partitions(&answer), [0, 1, 2]);
-    let id = answer.session_id;
-    let answer: FetchResponse = session.call(FETCH, 12, &incremental(id, 1)).await;
-    assert_eq!((answer.session_id, sent_partitions(&answer)), (id, vec![]));
+    let full = request("t", (0..3).map(|p| fetch_partition(p, 0)).collect()).with_session_epoch(0);
+    let response: FetchResponse = session.call(FETCH, 12, &full).await;
+    assert!(response.session_id > 0);
+    assert_eq!(sent_partitions(&response), [0, 1, 2]);
+    let id = response.session_id;
+    let response: FetchResponse = session.call(FETCH, 12, &incremental(id, 1)).await;
+    assert_eq!((response.session_id, sent_partitions(&response)), (id, vec![]));
     session.produce("t", 1, batch(&[b"new"])).await;
-    let answer: FetchResponse = session.call(FETCH, 12, &incremental(id, 2)).await;
-    assert_eq!(sent_partitions(&answer), [1]);
+    let response: FetchResponse = session.call(FETCH, 12, &incremental(id, 2)).await;
+    assert_eq!(sent_partitions(&response), [1]);
     // Advance partition 1 past the received record and remove partition 2 from the session.
-    let moved =
-        FetchTopic::default().with_topic(topic_name("t")).with_partitions(vec![asked(1, 1)]);
+    let moved = FetchTopic::default()
+        .with_topic(topic_name("t"))
+        .with_partitions(vec![fetch_partition(1, 1)]);
     let forgotten = ForgottenTopic::default().with_topic(topic_name("t")).with_partitions(vec![2]);
     let change =
         incremental(id, 3).with_topics(vec![moved]).with_forgotten_topics_data(vec![forgotten]);
-    let answer: FetchResponse = session.call(FETCH, 12, &change).await;
-    assert!(sent_partitions(&answer).is_empty());
+    let response: FetchResponse = session.call(FETCH, 12, &change).await;
+    assert!(sent_partitions(&response).is_empty());
     session.produce("t", 2, batch(&[b"unwanted"])).await;
-    let answer: FetchResponse = session.call(FETCH, 12, &incremental(id, 4)).await;
-    assert!(sent_partitions(&answer).is_empty());
+    let response: FetchResponse = session.call(FETCH, 12, &incremental(id, 4)).await;
+    assert!(sent_partitions(&response).is_empty());
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_isolation_level_that_there_is_not_fails_as_in_kafka() {
+async fn an_unknown_isolation_level_fails_as_in_kafka() {
     const UNKNOWN_SERVER_ERROR: i16 = -1;
     let mut session = Session::start().await;
     let id = session.create("t", 1, &[]).await;
     for version in [6, 12, 13] {
-        let mut unknown = request("t", vec![asked(0, 0)]).with_isolation_level(2);
+        let mut unknown = request("t", vec![fetch_partition(0, 0)]).with_isolation_level(2);
         if version >= 13 {
             let topic = &mut unknown.topics[0];
             (topic.topic, topic.topic_id) =
                 (Default::default(), codec::id_to_wire(Uuid::from_bytes(id)));
         }
-        let answer: FetchResponse = session.call(FETCH, version, &unknown).await;
+        let response: FetchResponse = session.call(FETCH, version, &unknown).await;
         let error = if version >= 7 { UNKNOWN_SERVER_ERROR } else { NONE };
-        assert_eq!(answer.error_code, error, "v{version}");
+        assert_eq!(response.error_code, error, "v{version}");
         let codes: Vec<_> =
-            answer.responses.iter().flat_map(|t| &t.partitions).map(|p| p.error_code).collect();
+            response.responses.iter().flat_map(|t| &t.partitions).map(|p| p.error_code).collect();
         let each: &[i16] = if version < 13 { &[UNKNOWN_SERVER_ERROR] } else { &[] };
         assert_eq!(codes, each, "v{version}");
     }
@@ -256,19 +261,20 @@ async fn a_session_may_begin_without_partitions() {
     let empty = request("t", Vec::new()).with_session_epoch(0);
     let opened: FetchResponse = session.call(FETCH, 12, &empty).await;
     assert!(opened.session_id > 0 && opened.responses.is_empty());
-    let added =
-        FetchTopic::default().with_topic(topic_name("t")).with_partitions(vec![asked(0, 0)]);
+    let added = FetchTopic::default()
+        .with_topic(topic_name("t"))
+        .with_partitions(vec![fetch_partition(0, 0)]);
     let next = incremental(opened.session_id, 1).with_topics(vec![added]);
-    let answer: FetchResponse = session.call(FETCH, 12, &next).await;
-    assert_eq!(sent_partitions(&answer), [0]);
+    let response: FetchResponse = session.call(FETCH, 12, &next).await;
+    assert_eq!(sent_partitions(&response), [0]);
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wrong_sessions_are_refused_as_a_whole() {
+async fn session_errors_fail_the_whole_request() {
     let mut session = Session::start().await;
     session.create("t", 1, &[]).await;
-    let full = request("t", vec![asked(0, 0)]).with_session_epoch(0);
+    let full = request("t", vec![fetch_partition(0, 0)]).with_session_epoch(0);
     let id = session.call::<FetchResponse>(FETCH, 12, &full).await.session_id;
     let cases = [
         (12, incremental(id ^ 1, 1), FETCH_SESSION_ID_NOT_FOUND),
@@ -276,24 +282,25 @@ async fn wrong_sessions_are_refused_as_a_whole() {
         (13, incremental(id, 1), FETCH_SESSION_TOPIC_ID_ERROR),
     ];
     for (version, request, error) in cases {
-        let answer: FetchResponse = session.call(FETCH, version, &request).await;
-        assert_eq!((answer.error_code, answer.session_id), (error, 0));
-        assert!(answer.responses.is_empty());
+        let response: FetchResponse = session.call(FETCH, version, &request).await;
+        assert_eq!((response.error_code, response.session_id), (error, 0));
+        assert!(response.responses.is_empty());
     }
     session.broker.stop().await;
 }
 
 /// As in Kafka's `DelayedFetch`, only a fetch in the active segment waits for `min_bytes`.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fetch_in_a_closed_segment_does_not_wait_for_more_than_the_segment_has() {
+async fn a_fetch_in_a_sealed_segment_does_not_wait_for_min_bytes() {
     let mut session = Session::start().await;
     session.create("t", 1, &[("segment.bytes", "1048576")]).await;
     let value = vec![7; 600_000];
     for _ in 0..2 {
         assert_eq!(session.produce("t", 0, batch(&[&value])).await.error_code, NONE);
     }
-    let patient = request("t", vec![asked(0, 0)]).with_min_bytes(10 << 20);
-    let first = only(session.call(FETCH, 12, &patient.with_max_wait_ms(600_000)).await);
+    let long_poll = request("t", vec![fetch_partition(0, 0)]).with_min_bytes(10 << 20);
+    let first =
+        single_partition(session.call(FETCH, 12, &long_poll.with_max_wait_ms(600_000)).await);
     assert_eq!(records(&first).len(), batch(&[&value]).len());
     session.broker.stop().await;
 }
@@ -302,7 +309,7 @@ async fn a_fetch_in_a_closed_segment_does_not_wait_for_more_than_the_segment_has
 async fn a_partition_that_is_named_twice_is_read_once_from_the_last_position() {
     let mut session = Session::start().await;
     session.create("t", 1, &[]).await;
-    let twice = request("t", vec![asked(0, 99), asked(0, 0)]);
-    assert_eq!(only(session.call(FETCH, 12, &twice).await).error_code, NONE);
+    let twice = request("t", vec![fetch_partition(0, 99), fetch_partition(0, 0)]);
+    assert_eq!(single_partition(session.call(FETCH, 12, &twice).await).error_code, NONE);
     session.broker.stop().await;
 }

@@ -14,7 +14,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 use crate::allocations::{allocated_bytes, live_bytes};
 use crate::calls::{DELETE_RECORDS, FETCH, PRODUCE, Session, call};
-use crate::fetch::{asked, request};
+use crate::fetch::{fetch_partition, request};
 use crate::peer::Peer;
 use crate::pipelining::topic_name;
 use crate::records::batch;
@@ -39,7 +39,7 @@ struct Reader {
 impl Reader {
     async fn open(session: &Session, partitions: i32, isolation: i8) -> Self {
         let mut peer = Peer::connect(session.broker.address).await;
-        let all = request("t", (0..partitions).map(|index| asked(index, 0)).collect());
+        let all = request("t", (0..partitions).map(|index| fetch_partition(index, 0)).collect());
         let full = all.with_session_epoch(0).with_isolation_level(isolation);
         let opened: FetchResponse = call(&mut peer, FETCH, 12, &full).await;
         Self { peer, next: full.with_topics(Vec::new()).with_session_id(opened.session_id) }
@@ -48,7 +48,8 @@ impl Reader {
     /// Sends an incremental fetch that updates the fetch offsets to `positions`.
     async fn call(&mut self, positions: &[(i32, i64)]) -> FetchResponse {
         self.next.session_epoch += 1;
-        let moved = positions.iter().map(|&(index, offset)| asked(index, offset)).collect();
+        let moved =
+            positions.iter().map(|&(index, offset)| fetch_partition(index, offset)).collect();
         let topic = FetchTopic::default().with_topic(topic_name("t")).with_partitions(moved);
         call(&mut self.peer, FETCH, 12, &self.next.clone().with_topics(vec![topic])).await
     }
@@ -132,7 +133,7 @@ async fn an_idle_partition_reports_its_log_start_and_that_its_directory_is_offli
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_wakes_a_session_that_is_idle_at_the_last_stable_offset() {
     let mut session = with_topic(2).await;
-    let producer = Producer::begin(&mut session, "id", 60_000).await;
+    let producer = Producer::init(&mut session, "id", 60_000).await;
     let _: AddPartitionsToTxnResponse =
         session.call(ADD_PARTITIONS_TO_TXN, 3, &producer.add("t", 1)).await;
     let produce = producer.produce(("t", 1), 0, &[highwater::types::Timestamp::new(1)]);
@@ -152,7 +153,7 @@ async fn a_commit_wakes_a_session_that_is_idle_at_the_last_stable_offset() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn partitions_that_a_byte_limit_holds_back_take_turns() {
+async fn partitions_limited_by_max_bytes_are_served_round_robin() {
     let mut session = with_topic(5).await;
     let mut reader = Reader::open(&session, 5, 0).await;
     for index in [3, 1, 4] {
@@ -168,7 +169,7 @@ async fn partitions_that_a_byte_limit_holds_back_take_turns() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_of_a_deleted_topic_applies_to_its_successor() {
+async fn session_state_of_a_deleted_topic_does_not_apply_to_a_recreated_one() {
     let mut session = with_topic(1).await;
     session.produce("t", 0, batch(&[b"old"])).await;
     let mut silent = Reader::open(&session, 1, 0).await;
@@ -185,7 +186,7 @@ async fn nothing_of_a_deleted_topic_applies_to_its_successor() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sessions_stay_within_their_pool_and_further_clients_are_served_without() {
+async fn clients_get_no_session_once_the_session_pool_is_full() {
     const BUDGET_BYTES: usize = 24 << 20;
     if !is_isolated() {
         return;
@@ -207,7 +208,7 @@ async fn sessions_stay_within_their_pool_and_further_clients_are_served_without(
 
 /// Returns the increase of `meter` while `rounds` records are fetched one by one in a session with
 /// `idle` partitions.
-async fn cost_beside(idle: i32, rounds: i64, meter: fn() -> usize) -> usize {
+async fn cost_with_idle_partitions(idle: i32, rounds: i64, meter: fn() -> usize) -> usize {
     let mut session = with_topic(idle).await;
     session.produce("t", 0, batch(&[b"first"])).await;
     let mut reader = Reader::open(&session, idle, 0).await;
@@ -226,25 +227,25 @@ async fn cost_beside(idle: i32, rounds: i64, meter: fn() -> usize) -> usize {
 
 /// Both reading a partition and registering a waiter allocate, so allocated bytes measure both.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_incremental_fetch_costs_the_same_beside_ten_times_the_idle_partitions() {
+async fn incremental_fetch_cost_does_not_grow_with_idle_partitions() {
     if !is_isolated() {
         return;
     }
-    let few = cost_beside(1_000, 20, allocated_bytes).await;
-    let many = cost_beside(IDLE_MANY, 20, allocated_bytes).await;
+    let few = cost_with_idle_partitions(1_000, 20, allocated_bytes).await;
+    let many = cost_with_idle_partitions(IDLE_MANY, 20, allocated_bytes).await;
     assert!(many < few + few / 2, "{few} bytes with 1,000 idle, {many} with {IDLE_MANY}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "a measurement"]
-async fn cpu_time_beside_idle_partitions() {
+async fn cpu_time_with_idle_partitions() {
     const ROUNDS: i64 = 2_000;
     let cpu_micros = || {
         let time = clock_gettime(ClockId::ProcessCPUTime);
         (time.tv_sec * 1_000_000 + time.tv_nsec / 1_000) as usize
     };
     for idle in [1_000, IDLE_MANY] {
-        let micros = cost_beside(idle, ROUNDS, cpu_micros).await / ROUNDS as usize;
+        let micros = cost_with_idle_partitions(idle, ROUNDS, cpu_micros).await / ROUNDS as usize;
         println!("{idle} idle partitions: {micros} us for a produce and two fetches, with client");
     }
 }

@@ -58,7 +58,7 @@ impl Topic {
 }
 
 /// Builds an OffsetCommit request from a consumer that is not a group member.
-fn commit(group: &str, topics: &[(Topic, &[(i32, i64)])]) -> OffsetCommitRequest {
+fn commit_request(group: &str, topics: &[(Topic, &[(i32, i64)])]) -> OffsetCommitRequest {
     let partition = |&(index, offset): &(i32, i64)| {
         OffsetCommitRequestPartition::default()
             .with_partition_index(index)
@@ -78,34 +78,34 @@ fn commit(group: &str, topics: &[(Topic, &[(i32, i64)])]) -> OffsetCommitRequest
 
 /// Commits one offset, which creates `group` without members.
 pub(crate) async fn commit_one(session: &mut Session, group: &str, topic: &'static str) {
-    let asked = commit(group, &[(Topic { name: topic, id: [0; 16] }, &[(0, 1)])]);
-    assert_eq!(committed(session, 9, asked).await, [(0, NONE)]);
+    let request = commit_request(group, &[(Topic { name: topic, id: [0; 16] }, &[(0, 1)])]);
+    assert_eq!(send_commit(session, 9, request).await, [(0, NONE)]);
 }
 
 /// Sends a commit and returns the index and error of each partition, in order. Asserts that the
 /// response identifies topics as the request did.
-async fn committed(
+async fn send_commit(
     session: &mut Session,
     version: i16,
-    mut asked: OffsetCommitRequest,
+    mut request: OffsetCommitRequest,
 ) -> Vec<(i32, i16)> {
     let by_id = version >= TOPIC_IDS_FROM;
     let body = if by_id {
-        topic_ids::commit(&asked).to_vec()
+        topic_ids::commit(&request).to_vec()
     } else {
-        asked.topics.iter_mut().for_each(|topic| topic.topic_id = uuid::Uuid::nil());
-        crate::peer::encoded(&asked, version)
+        request.topics.iter_mut().for_each(|topic| topic.topic_id = uuid::Uuid::nil());
+        crate::peer::encoded(&request, version)
     };
-    let answer = session.peer.ask(api(OFFSET_COMMIT), version, &body).await;
-    let answer: OffsetCommitResponse = decode(answer.expect("a response"), version);
-    for (asked, told) in asked.topics.iter().zip(&answer.topics) {
+    let response = session.peer.round_trip(api(OFFSET_COMMIT), version, &body).await;
+    let response: OffsetCommitResponse = decode(response.expect("a response"), version);
+    for (request, returned) in request.topics.iter().zip(&response.topics) {
         if by_id {
-            assert_eq!(told.topic_id, asked.topic_id);
+            assert_eq!(returned.topic_id, request.topic_id);
         } else {
-            assert_eq!(told.name, asked.name);
+            assert_eq!(returned.name, request.name);
         }
     }
-    let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+    let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     partitions.map(|partition| (partition.partition_index, partition.error_code)).collect()
 }
 
@@ -117,30 +117,30 @@ fn decode<M: Decodable>(mut body: bytes::Bytes, version: i16) -> M {
 
 /// An OffsetFetch result: the group error and, per partition, the index, offset, leader epoch,
 /// metadata and error.
-type Told = (i16, Vec<(i32, i64, i32, String, i16)>);
+type FetchedOffsets = (i16, Vec<(i32, i64, i32, String, i16)>);
 
 /// Fetches the offsets of one group; `None` selects all its topics.
-async fn fetched(
+async fn fetch_offsets(
     session: &mut Session,
     version: i16,
     group: &str,
     topics: Option<&[(Topic, &[i32])]>,
-) -> Told {
-    let request = fetch(version, group, topics);
+) -> FetchedOffsets {
+    let request = fetch_request(version, group, topics);
     let body = if version >= TOPIC_IDS_FROM {
         topic_ids::fetch(&request).to_vec()
     } else {
         crate::peer::encoded(&request, version)
     };
-    let answer = session.peer.ask(api(OFFSET_FETCH), version, &body).await;
-    let answer: OffsetFetchResponse = decode(answer.expect("a response"), version);
+    let response = session.peer.round_trip(api(OFFSET_FETCH), version, &body).await;
+    let response: OffsetFetchResponse = decode(response.expect("a response"), version);
     if version >= 8 {
-        assert_eq!(answer.groups.len(), 1);
-        assert_eq!(answer.groups[0].group_id.as_str(), group);
-        return told(&answer.groups[0]);
+        assert_eq!(response.groups.len(), 1);
+        assert_eq!(response.groups[0].group_id.as_str(), group);
+        return summarize_group(&response.groups[0]);
     }
-    let partitions = answer.topics.into_iter().flat_map(|topic| topic.partitions);
-    let told =
+    let partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
+    let summarize =
         |p: kafka_protocol::messages::offset_fetch_response::OffsetFetchResponsePartition| {
             let metadata = p.metadata.unwrap_or_default().to_string();
             (
@@ -151,12 +151,12 @@ async fn fetched(
                 p.error_code,
             )
         };
-    (answer.error_code, partitions.map(told).collect())
+    (response.error_code, partitions.map(summarize).collect())
 }
 
-fn told(group: &OffsetFetchResponseGroup) -> Told {
+fn summarize_group(group: &OffsetFetchResponseGroup) -> FetchedOffsets {
     let partitions = group.topics.iter().flat_map(|topic| &topic.partitions);
-    let told =
+    let summarize_group =
         |p: &kafka_protocol::messages::offset_fetch_response::OffsetFetchResponsePartitions| {
             let metadata = p.metadata.clone().unwrap_or_default().to_string();
             (
@@ -167,10 +167,14 @@ fn told(group: &OffsetFetchResponseGroup) -> Told {
                 p.error_code,
             )
         };
-    (group.error_code, partitions.map(told).collect())
+    (group.error_code, partitions.map(summarize_group).collect())
 }
 
-fn fetch(version: i16, group: &str, topics: Option<&[(Topic, &[i32])]>) -> OffsetFetchRequest {
+fn fetch_request(
+    version: i16,
+    group: &str,
+    topics: Option<&[(Topic, &[i32])]>,
+) -> OffsetFetchRequest {
     if version >= 8 {
         let topic = |(topic, partitions): &(Topic, &[i32])| {
             let named = OffsetFetchRequestTopics::default()
@@ -194,63 +198,64 @@ fn fetch(version: i16, group: &str, topics: Option<&[(Topic, &[i32])]>) -> Offse
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_simple_consumer_commits_is_fetched_in_every_version() {
+async fn offsets_of_a_simple_consumer_are_fetched_in_every_version() {
     let mut session = Session::start().await;
     let topic = Topic::create(&mut session, "t", 3).await;
     for version in 2..=10 {
         let group = format!("g{version}");
         let offset = 100 + i64::from(version);
-        let mut asked = commit(&group, &[(topic, &[(2, offset), (0, 1)])]);
+        let mut request = commit_request(&group, &[(topic, &[(2, offset), (0, 1)])]);
         if version >= 6 {
-            asked.topics[0].partitions[0].committed_leader_epoch = 5;
+            request.topics[0].partitions[0].committed_leader_epoch = 5;
         }
-        assert_eq!(committed(&mut session, version, asked).await, [(2, NONE), (0, NONE)]);
+        assert_eq!(send_commit(&mut session, version, request).await, [(2, NONE), (0, NONE)]);
         for read in 1..=10 {
             let what = format!("committed with v{version}, fetched with v{read}");
             let (error, partitions) =
-                fetched(&mut session, read, &group, Some(&[(topic, &[0, 1, 2])])).await;
+                fetch_offsets(&mut session, read, &group, Some(&[(topic, &[0, 1, 2])])).await;
             let epoch = if version >= 6 && read >= 5 { 5 } else { -1 };
             let note = || "note".to_owned();
             assert_eq!(error, NONE, "{what}");
-            let told = [
+            let expected = [
                 (0, 1, -1, note(), NONE),
                 (1, -1, -1, String::new(), NONE),
                 (2, offset, epoch, note(), NONE),
             ];
-            assert_eq!(partitions, told, "{what}");
+            assert_eq!(partitions, expected, "{what}");
         }
     }
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn null_topics_are_all_that_the_group_has_from_version_2() {
+async fn null_topics_fetch_all_offsets_from_version_2() {
     let mut session = Session::start().await;
     let one = Topic::create(&mut session, "one", 1).await;
     let two = Topic::create(&mut session, "two", 1).await;
-    let asked = commit("g", &[(one, &[(0, 7)]), (two, &[(0, 7)])]);
-    assert_eq!(committed(&mut session, 9, asked).await, [(0, NONE), (0, NONE)]);
+    let request = commit_request("g", &[(one, &[(0, 7)]), (two, &[(0, 7)])]);
+    assert_eq!(send_commit(&mut session, 9, request).await, [(0, NONE), (0, NONE)]);
     for version in 2..=10 {
-        let (error, partitions) = fetched(&mut session, version, "g", None).await;
+        let (error, partitions) = fetch_offsets(&mut session, version, "g", None).await;
         let each = (0, 7, -1, "note".to_owned(), NONE);
         assert_eq!((error, partitions), (NONE, vec![each.clone(), each]), "v{version}");
-        let (error, nothing) = fetched(&mut session, version, "nobody", None).await;
+        let (error, nothing) = fetch_offsets(&mut session, version, "nobody", None).await;
         assert_eq!((error, nothing.len()), (NONE, 0), "v{version}");
     }
     // The topic list is not nullable in version 1, so Kafka closes the connection.
-    let asked = fetch(1, "g", None);
-    let body = crate::peer::encoded(&asked, 2);
-    assert!(session.peer.ask(api(OFFSET_FETCH), 1, &body).await.is_none());
+    let request = fetch_request(1, "g", None);
+    let body = crate::peer::encoded(&request, 2);
+    assert!(session.peer.round_trip(api(OFFSET_FETCH), 1, &body).await.is_none());
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn groups_topics_and_partitions_without_offsets_are_no_errors_to_a_fetch() {
+async fn fetching_offsets_that_were_never_committed_is_not_an_error() {
     let mut session = Session::start().await;
     let topic = Topic::create(&mut session, "t", 1).await;
     for version in 1..=10 {
-        let asked: [(Topic, &[i32]); 2] = [(MISSING, &[3]), (topic, &[0, 77])];
-        let (error, partitions) = fetched(&mut session, version, "nobody", Some(&asked)).await;
+        let topics: [(Topic, &[i32]); 2] = [(MISSING, &[3]), (topic, &[0, 77])];
+        let (error, partitions) =
+            fetch_offsets(&mut session, version, "nobody", Some(&topics)).await;
         assert_eq!(error, NONE, "v{version}");
         let none = |index, error| (index, -1, -1, String::new(), error);
         let mut expected = vec![none(3, NONE), none(0, NONE), none(77, NONE)];
@@ -266,12 +271,12 @@ async fn groups_topics_and_partitions_without_offsets_are_no_errors_to_a_fetch()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_does_not_exist_is_refused_at_its_place_and_the_rest_committed() {
+async fn unknown_partitions_fail_individually_and_the_rest_are_committed() {
     let mut session = Session::start().await;
     let topic = Topic::create(&mut session, "t", 2).await;
     for version in 2..=10 {
         let group = format!("g{version}");
-        let asked = commit(
+        let request = commit_request(
             &group,
             &[
                 (MISSING, &[(0, 1)]),
@@ -289,31 +294,32 @@ async fn what_does_not_exist_is_refused_at_its_place_and_the_rest_committed() {
             (0, NONE),
             (1, unknown),
         ];
-        assert_eq!(committed(&mut session, version, asked).await, expected, "v{version}");
+        assert_eq!(send_commit(&mut session, version, request).await, expected, "v{version}");
         let (_, partitions) =
-            fetched(&mut session, version, &group, Some(&[(topic, &[0, 1])])).await;
+            fetch_offsets(&mut session, version, &group, Some(&[(topic, &[0, 1])])).await;
         let offsets: Vec<_> = partitions.iter().map(|partition| partition.1).collect();
         assert_eq!(offsets, [10, 11], "v{version}");
 
         // If no partition exists, the group and member are not validated.
-        let asked = commit(&group, &[(MISSING, &[(0, 1)])]).with_member_id(text("nobody"));
-        assert_eq!(committed(&mut session, version, asked).await, [(0, unknown)], "v{version}");
+        let request =
+            commit_request(&group, &[(MISSING, &[(0, 1)])]).with_member_id(text("nobody"));
+        assert_eq!(send_commit(&mut session, version, request).await, [(0, unknown)], "v{version}");
     }
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn commits_of_those_who_are_no_members_are_refused_in_every_version() {
+async fn invalid_commits_to_an_active_group_are_rejected_in_every_version() {
     let mut session = Session::start().await;
     let topic = Topic::create(&mut session, "t", 1).await;
     let mut member = Member::new(session.broker.address, "g", 9).await;
     member.join().await;
-    member.joined().await;
+    member.await_join().await;
     let id = member.id.clone();
     assert_eq!(member.sync(&[(&id, b"all")]).await.error_code, NONE);
     for version in 2..=10 {
-        let asked = commit("g", &[(topic, &[(0, 3)])]);
-        let mine = asked.clone().with_member_id(id.clone()).with_generation_id_or_member_epoch(1);
+        let request = commit_request("g", &[(topic, &[(0, 3)])]);
+        let mine = request.clone().with_member_id(id.clone()).with_generation_id_or_member_epoch(1);
         let long = "x".repeat(4097);
         let mut too_large = mine.clone();
         too_large.topics[0].partitions[0].committed_metadata = Some(text(&long));
@@ -321,51 +327,53 @@ async fn commits_of_those_who_are_no_members_are_refused_in_every_version() {
         let no_such_group = if version >= 9 { GROUP_ID_NOT_FOUND } else { ILLEGAL_GENERATION };
         let cases = [
             (mine.clone(), NONE),
-            (asked, UNKNOWN_MEMBER_ID),
+            (request, UNKNOWN_MEMBER_ID),
             (mine.clone().with_member_id(text("nobody")), UNKNOWN_MEMBER_ID),
             (mine.with_generation_id_or_member_epoch(7), ILLEGAL_GENERATION),
             (elsewhere, no_such_group),
             (too_large, OFFSET_METADATA_TOO_LARGE),
         ];
-        for (asked, error) in cases {
-            let what = format!("v{version} {asked:?}");
-            assert_eq!(committed(&mut session, version, asked).await, [(0, error)], "{what}");
+        for (request, error) in cases {
+            let what = format!("v{version} {request:?}");
+            assert_eq!(send_commit(&mut session, version, request).await, [(0, error)], "{what}");
         }
     }
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn several_groups_are_answered_in_the_order_of_the_request() {
+async fn offset_fetch_returns_groups_in_request_order() {
     let mut session = Session::start().await;
     let topic = Topic::create(&mut session, "t", 1).await;
     let names: Vec<String> = (0..20).map(|number| format!("g{number}")).collect();
     for (name, offset) in names.iter().zip(0..) {
-        let asked = commit(name, &[(topic, &[(0, offset)])]);
-        assert_eq!(committed(&mut session, 9, asked).await, [(0, NONE)]);
+        let request = commit_request(name, &[(topic, &[(0, offset)])]);
+        assert_eq!(send_commit(&mut session, 9, request).await, [(0, NONE)]);
     }
     for version in 8..=10 {
-        let group = |name: &String| fetch(version, name, None).groups.remove(0);
-        let asked = OffsetFetchRequest::default().with_groups(names.iter().map(group).collect());
+        let group = |name: &String| fetch_request(version, name, None).groups.remove(0);
+        let request = OffsetFetchRequest::default().with_groups(names.iter().map(group).collect());
         let body = if version >= TOPIC_IDS_FROM {
-            topic_ids::fetch(&asked).to_vec()
+            topic_ids::fetch(&request).to_vec()
         } else {
-            crate::peer::encoded(&asked, version)
+            crate::peer::encoded(&request, version)
         };
-        let answer = session.peer.ask(api(OFFSET_FETCH), version, &body).await;
-        let answer: OffsetFetchResponse = decode(answer.expect("a response"), version);
-        let named: Vec<_> = answer.groups.iter().map(|group| group.group_id.to_string()).collect();
+        let response = session.peer.round_trip(api(OFFSET_FETCH), version, &body).await;
+        let response: OffsetFetchResponse = decode(response.expect("a response"), version);
+        let named: Vec<_> =
+            response.groups.iter().map(|group| group.group_id.to_string()).collect();
         assert_eq!(named, names, "v{version}");
-        let offsets: Vec<i64> = answer.groups.iter().map(|group| told(group).1[0].1).collect();
+        let offsets: Vec<i64> =
+            response.groups.iter().map(|group| summarize_group(group).1[0].1).collect();
         assert_eq!(offsets, (0..20).collect::<Vec<_>>(), "v{version}");
-        let topic = &answer.groups[0].topics[0];
+        let topic = &response.groups[0].topics[0];
         assert_eq!(topic.topic_id.is_nil(), version < TOPIC_IDS_FROM);
         assert_eq!(topic.name.is_empty(), version >= TOPIC_IDS_FROM);
     }
     session.broker.stop().await;
 }
 
-async fn deleted(
+async fn delete_offsets(
     session: &mut Session,
     group: &str,
     topics: &[(&str, &[i32])],
@@ -377,49 +385,50 @@ async fn deleted(
             .with_name(topic_name(name))
             .with_partitions(partitions.iter().map(partition).collect())
     };
-    let asked = OffsetDeleteRequest::default()
+    let request = OffsetDeleteRequest::default()
         .with_group_id(text(group).into())
         .with_topics(topics.iter().map(topic).collect());
-    let answer: OffsetDeleteResponse = session.call(OFFSET_DELETE, 0, &asked).await;
-    let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
-    let told = partitions.map(|partition| (partition.partition_index, partition.error_code));
-    (answer.error_code, told.collect())
+    let response: OffsetDeleteResponse = session.call(OFFSET_DELETE, 0, &request).await;
+    let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+    let results = partitions.map(|partition| (partition.partition_index, partition.error_code));
+    (response.error_code, results.collect())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn offsets_are_deleted_one_by_one() {
     let mut session = Session::start().await;
     let topic = Topic::create(&mut session, "t", 2).await;
-    let asked = commit("g", &[(topic, &[(0, 1), (1, 2)])]);
-    assert_eq!(committed(&mut session, 9, asked).await, [(0, NONE), (1, NONE)]);
-    let answer = deleted(&mut session, "g", &[("missing", &[0]), ("t", &[9, 0])]).await;
+    let request = commit_request("g", &[(topic, &[(0, 1), (1, 2)])]);
+    assert_eq!(send_commit(&mut session, 9, request).await, [(0, NONE), (1, NONE)]);
+    let response = delete_offsets(&mut session, "g", &[("missing", &[0]), ("t", &[9, 0])]).await;
     let unknown = UNKNOWN_TOPIC_OR_PARTITION;
-    assert_eq!(answer, (NONE, vec![(0, unknown), (9, unknown), (0, NONE)]));
-    let (_, left) = fetched(&mut session, 9, "g", None).await;
+    assert_eq!(response, (NONE, vec![(0, unknown), (9, unknown), (0, NONE)]));
+    let (_, left) = fetch_offsets(&mut session, 9, "g", None).await;
     assert_eq!(left, [(1, 2, -1, "note".to_owned(), NONE)]);
-    assert_eq!(deleted(&mut session, "", &[("t", &[0])]).await, (INVALID_GROUP_ID, vec![]));
+    assert_eq!(delete_offsets(&mut session, "", &[("t", &[0])]).await, (INVALID_GROUP_ID, vec![]));
     // A response with a group error lists no partitions.
-    let nobodys = deleted(&mut session, "nobodys", &[("missing", &[0]), ("t", &[0])]).await;
-    assert_eq!(nobodys, (GROUP_ID_NOT_FOUND, vec![]));
+    let unknown_group =
+        delete_offsets(&mut session, "nobodys", &[("missing", &[0]), ("t", &[0])]).await;
+    assert_eq!(unknown_group, (GROUP_ID_NOT_FOUND, vec![]));
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn offsets_of_a_topic_that_members_subscribe_to_stay() {
+async fn offsets_of_a_subscribed_topic_cannot_be_deleted() {
     let mut session = Session::start().await;
     let topic = Topic::create(&mut session, "t", 1).await;
     let other = Topic::create(&mut session, "other", 1).await;
     let mut member = Member::new(session.broker.address, "g", 9).await;
     member.subscription = &[0, 0, 0, 0, 0, 1, 0, 1, b't', 0xff, 0xff, 0xff, 0xff];
     member.join().await;
-    member.joined().await;
+    member.await_join().await;
     let id = member.id.clone();
     assert_eq!(member.sync(&[(&id, b"all")]).await.error_code, NONE);
-    let asked = commit("g", &[(topic, &[(0, 1)]), (other, &[(0, 2)])])
+    let request = commit_request("g", &[(topic, &[(0, 1)]), (other, &[(0, 2)])])
         .with_member_id(id)
         .with_generation_id_or_member_epoch(1);
-    assert_eq!(committed(&mut session, 9, asked).await, [(0, NONE), (0, NONE)]);
-    let answer = deleted(&mut session, "g", &[("t", &[0]), ("other", &[0])]).await;
-    assert_eq!(answer, (NONE, vec![(0, GROUP_SUBSCRIBED_TO_TOPIC), (0, NONE)]));
+    assert_eq!(send_commit(&mut session, 9, request).await, [(0, NONE), (0, NONE)]);
+    let response = delete_offsets(&mut session, "g", &[("t", &[0]), ("other", &[0])]).await;
+    assert_eq!(response, (NONE, vec![(0, GROUP_SUBSCRIBED_TO_TOPIC), (0, NONE)]));
     session.broker.stop().await;
 }

@@ -14,7 +14,7 @@ use kafka_protocol::protocol::Decodable;
 
 use crate::calls::Session;
 use crate::captures::{self, Capture};
-use crate::id_mapping::Translation;
+use crate::id_mapping::IdMapping;
 use crate::peer::Peer;
 
 const METADATA: i16 = 3;
@@ -29,23 +29,25 @@ fn is_compared(capture: &Capture) -> bool {
     let api = Api::find(capture.key);
     (8..LIST_GROUPS).contains(&capture.key)
         && api.is_some_and(|api| api.versions.contains(&capture.version))
-        && !(capture.key == OFFSET_FETCH && capture.client == "sarama" && tells_an_offset(capture))
+        && !(capture.key == OFFSET_FETCH
+            && capture.client == "sarama"
+            && returns_an_offset(capture))
 }
 
 /// The position of a request in a member's lifecycle.
 fn order(capture: &Capture) -> usize {
-    const LIFE: [i16; 8] = [10, 11, 14, 9, 12, 8, 13, 15];
-    if capture.key == OFFSET_FETCH && tells_an_offset(capture) {
-        return LIFE.len();
+    const LIFECYCLE: [i16; 8] = [10, 11, 14, 9, 12, 8, 13, 15];
+    if capture.key == OFFSET_FETCH && returns_an_offset(capture) {
+        return LIFECYCLE.len();
     }
-    LIFE.iter().position(|key| *key == capture.key).expect("a request of a member")
+    LIFECYCLE.iter().position(|key| *key == capture.key).expect("a request of a member")
 }
 
-fn tells_an_offset(capture: &Capture) -> bool {
+fn returns_an_offset(capture: &Capture) -> bool {
     let mut body = body(capture, capture.response.as_ref().expect("a response"));
-    let answer = OffsetFetchResponse::decode(&mut body, capture.version).expect("decodes");
-    let alone = answer.topics.iter().flat_map(|topic| &topic.partitions);
-    let groups = answer.groups.iter().flat_map(|group| &group.topics);
+    let response = OffsetFetchResponse::decode(&mut body, capture.version).expect("decodes");
+    let alone = response.topics.iter().flat_map(|topic| &topic.partitions);
+    let groups = response.groups.iter().flat_map(|group| &group.topics);
     let several = groups.flat_map(|topic| &topic.partitions);
     alone.map(|p| p.committed_offset).chain(several.map(|p| p.committed_offset)).any(|o| o >= 0)
 }
@@ -62,8 +64,8 @@ fn topics(captures: &[Capture]) -> Vec<(String, [u8; 16])> {
     for capture in captures.iter().filter(|c| c.key == METADATA) {
         let Some(response) = &capture.response else { continue };
         let mut body = body(capture, response);
-        let answer = MetadataResponse::decode(&mut body, capture.version).expect("decodes");
-        for topic in answer.topics.iter().filter(|topic| topic.error_code == 0) {
+        let metadata = MetadataResponse::decode(&mut body, capture.version).expect("decodes");
+        for topic in metadata.topics.iter().filter(|topic| topic.error_code == 0) {
             let name = topic.name.as_ref().map(|name| name.to_string()).expect("a name");
             match topics.iter_mut().find(|(known, _): &&mut (String, _)| *known == name) {
                 Some((_, id)) if *id == [0; 16] => *id = topic.topic_id.into_bytes(),
@@ -77,7 +79,7 @@ fn topics(captures: &[Capture]) -> Vec<(String, [u8; 16])> {
 
 async fn replay(captures: &[Capture]) -> BTreeSet<(i16, i16)> {
     let mut session = Session::start().await;
-    let mut translation = Translation::default();
+    let mut translation = IdMapping::default();
     for (name, id) in topics(captures) {
         if !name.starts_with("__") {
             translation.add(&id, &session.create(&name, 4, &[]).await);
@@ -85,26 +87,26 @@ async fn replay(captures: &[Capture]) -> BTreeSet<(i16, i16)> {
     }
     let port = i32::from(session.broker.address.port()).to_be_bytes();
     let mut compared = BTreeSet::new();
-    let mut asked: Vec<_> = captures.iter().filter(|capture| is_compared(capture)).collect();
-    asked.sort_by_key(|capture| order(capture));
-    for capture in asked {
+    let mut requests: Vec<_> = captures.iter().filter(|capture| is_compared(capture)).collect();
+    requests.sort_by_key(|capture| order(capture));
+    for capture in requests {
         let what = format!("{} v{} of {}", capture.key, capture.version, capture.client);
         let mut peer = Peer::connect(session.broker.address).await;
         peer.send_frame(&translation.to_ours(&capture.request)).await;
-        let answer = peer.frame().await.unwrap_or_else(|| panic!("{what}: closed"));
+        let response = peer.frame().await.unwrap_or_else(|| panic!("{what}: closed"));
         let theirs = capture.response.clone().expect("a response");
         match capture.key {
             FIND_COORDINATOR => {
-                let at = theirs.windows(4).position(|four| four == PORT_OF_KAFKA).expect("a port");
-                assert_eq!(answer[at..at + 4], port, "{what}");
+                let at = theirs.windows(4).position(|four| four == KAFKA_PORT).expect("a port");
+                assert_eq!(response[at..at + 4], port, "{what}");
                 let theirs = [&theirs[..at], &port[..], &theirs[at + 4..]].concat();
-                assert_eq!(answer, theirs, "{what}");
+                assert_eq!(response, theirs, "{what}");
             }
-            JOIN_GROUP => learn(&mut translation, capture, &theirs, &answer),
+            JOIN_GROUP => learn_member_id(&mut translation, capture, &theirs, &response),
             _ => {}
         }
         if capture.key != FIND_COORDINATOR {
-            assert_eq!(answer, translation.to_ours(&theirs), "{what}");
+            assert_eq!(response, translation.to_ours(&theirs), "{what}");
         }
         compared.insert((capture.key, capture.version));
     }
@@ -112,20 +114,20 @@ async fn replay(captures: &[Capture]) -> BTreeSet<(i16, i16)> {
     compared
 }
 
-const PORT_OF_KAFKA: [u8; 4] = 19_392_i32.to_be_bytes();
+const KAFKA_PORT: [u8; 4] = 19_392_i32.to_be_bytes();
 
 /// Maps the member id that Kafka assigned to the one assigned here.
-fn learn(translation: &mut Translation, capture: &Capture, theirs: &Bytes, ours: &Bytes) {
+fn learn_member_id(translation: &mut IdMapping, capture: &Capture, theirs: &Bytes, ours: &Bytes) {
     let id = |frame: &Bytes| {
         let mut body = body(capture, frame);
-        let answer = JoinGroupResponse::decode(&mut body, capture.version).expect("decodes");
-        answer.member_id
+        let response = JoinGroupResponse::decode(&mut body, capture.version).expect("decodes");
+        response.member_id
     };
     translation.add(id(theirs).as_bytes(), id(ours).as_bytes());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_of_groups_are_answered_as_kafka_answers_them() {
+async fn responses_to_group_members_match_kafka() {
     let mut compared = BTreeSet::new();
     // The other clients joined several groups, or one group repeatedly, and were only partly
     // captured.

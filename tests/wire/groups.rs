@@ -41,13 +41,13 @@ async fn the_coordinator_of_groups_and_transactions_is_this_broker_in_every_vers
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn there_is_no_coordinator_of_unknown_things() {
+async fn find_coordinator_rejects_unsupported_key_types() {
     let mut session = Session::start().await;
     for version in 1..=5 {
         for key_type in [2, 3, -1, i8::MAX] {
             for (_, node) in find(&mut session, version, key_type, &["t"]).await {
-                let nobody = (INVALID_REQUEST, -1, String::new(), -1);
-                assert_eq!(node, nobody, "v{version} {key_type}");
+                let no_node = (INVALID_REQUEST, -1, String::new(), -1);
+                assert_eq!(node, no_node, "v{version} {key_type}");
             }
         }
     }
@@ -64,30 +64,34 @@ async fn find(
     key_type: i8,
     keys: &[&str],
 ) -> Vec<(String, Node)> {
-    let mut asked = FindCoordinatorRequest::default();
+    let mut request = FindCoordinatorRequest::default();
     if version >= 1 {
-        asked.key_type = key_type;
+        request.key_type = key_type;
     }
     if version < 4 {
-        asked.key = text(keys[0]);
+        request.key = text(keys[0]);
     } else {
-        asked.coordinator_keys = keys.iter().copied().map(text).collect();
+        request.coordinator_keys = keys.iter().copied().map(text).collect();
     }
-    let answer: FindCoordinatorResponse = session.call(FIND_COORDINATOR, version, &asked).await;
+    let response: FindCoordinatorResponse = session.call(FIND_COORDINATOR, version, &request).await;
     if version < 4 {
-        let message = answer.error_message.as_deref();
+        let message = response.error_message.as_deref();
         // From version 1, Kafka sets the error message "NONE" on success.
-        assert!(version < 1 || answer.error_code != NONE || message == Some("NONE"), "{message:?}");
-        let node = (answer.error_code, answer.node_id.0, answer.host.to_string(), answer.port);
+        assert!(
+            version < 1 || response.error_code != NONE || message == Some("NONE"),
+            "{message:?}"
+        );
+        let node =
+            (response.error_code, response.node_id.0, response.host.to_string(), response.port);
         return vec![(keys[0].to_owned(), node)];
     }
-    let named: Vec<_> = answer.coordinators.iter().map(|node| node.key.as_str()).collect();
+    let named: Vec<_> = response.coordinators.iter().map(|node| node.key.as_str()).collect();
     assert_eq!(named, keys, "in the order of the request");
     let node = |node: &kafka_protocol::messages::find_coordinator_response::Coordinator| {
-        let told = (node.error_code, node.node_id.0, node.host.to_string(), node.port);
-        (node.key.to_string(), told)
+        let fields = (node.error_code, node.node_id.0, node.host.to_string(), node.port);
+        (node.key.to_string(), fields)
     };
-    answer.coordinators.iter().map(node).collect()
+    response.coordinators.iter().map(node).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -103,21 +107,21 @@ async fn two_members(broker: &TestBroker, version: i16) {
     let group = format!("g{version}");
     let mut first = Member::new(broker.address, &group, version).await;
     first.join().await;
-    let alone = first.joined().await;
+    let alone = first.await_join().await;
     assert_eq!((alone.generation_id, alone.members.len()), (1, 1), "v{version}");
     assert_eq!(alone.leader, first.id, "v{version}");
     assert_eq!(alone.members[0].metadata, &b"subs"[..]);
     assert_eq!(alone.protocol_name.as_deref(), Some("range"));
-    let its_type = (version >= 7).then_some("consumer");
-    assert_eq!(alone.protocol_type.as_deref(), its_type, "v{version}");
+    let protocol_type = (version >= 7).then_some("consumer");
+    assert_eq!(alone.protocol_type.as_deref(), protocol_type, "v{version}");
     let id = first.id.clone();
     assert_eq!(first.sync(&[(&id, b"all")]).await.assignment, &b"all"[..], "v{version}");
 
     let mut second = Member::new(broker.address, &group, version).await;
     second.join().await;
-    first.hears_of_a_rebalance().await;
+    first.heartbeat_until_rebalance().await;
     first.join().await;
-    let (led, followed) = (first.joined().await, second.joined().await);
+    let (led, followed) = (first.await_join().await, second.await_join().await);
     assert_eq!((led.generation_id, followed.generation_id), (2, 2), "v{version}");
     assert_eq!((led.members.len(), followed.members.len()), (2, 0), "only the leader gets members");
     assert_eq!(followed.leader, first.id, "v{version}");
@@ -126,56 +130,60 @@ async fn two_members(broker: &TestBroker, version: i16) {
     let (of_first, of_second) = tokio::join!(first.sync(&assignments), second.sync(&[]));
     assert_eq!((of_first.error_code, of_second.error_code), (NONE, NONE), "v{version}");
     assert_eq!((&of_first.assignment[..], &of_second.assignment[..]), (&b"one"[..], &b"other"[..]));
-    let its_name = (version >= 5).then_some("range");
-    assert_eq!(of_second.protocol_name.as_deref(), its_name, "v{version}");
+    let protocol_name = (version >= 5).then_some("range");
+    assert_eq!(of_second.protocol_name.as_deref(), protocol_name, "v{version}");
 
     assert_eq!((first.heartbeat().await, second.heartbeat().await), (NONE, NONE), "v{version}");
     second.generation = 1;
     assert_eq!(second.heartbeat().await, ILLEGAL_GENERATION, "v{version}");
     assert_eq!(second.leave().await, NONE, "v{version}");
     assert_eq!(second.leave().await, UNKNOWN_MEMBER_ID, "v{version}");
-    first.hears_of_a_rebalance().await;
+    first.heartbeat_until_rebalance().await;
     assert_eq!(first.leave().await, NONE, "v{version}");
     assert_eq!(first.heartbeat().await, UNKNOWN_MEMBER_ID, "v{version}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_static_member_that_comes_again_takes_the_place_of_its_former_self() {
+async fn a_rejoining_static_member_fences_its_previous_member_id() {
     let broker = TestBroker::start().await;
     for version in 5..=9 {
         let group = format!("static{version}");
         let mut before = Member::new(broker.address, &group, version).await;
         before.instance = Some(text("instance"));
         before.join().await;
-        assert_eq!(before.joined().await.generation_id, 1, "v{version}");
+        assert_eq!(before.await_join().await.generation_id, 1, "v{version}");
         let id = before.id.clone();
         assert_eq!(before.sync(&[(&id, b"all")]).await.error_code, NONE);
 
         let mut after = Member::new(broker.address, &group, version).await;
         after.instance = Some(text("instance"));
         after.join().await;
-        let answer = after.joined().await;
-        assert_ne!(answer.member_id, id, "v{version}");
-        assert_eq!(answer.generation_id, 1, "no rebalance: v{version}");
+        let response = after.await_join().await;
+        assert_ne!(response.member_id, id, "v{version}");
+        assert_eq!(response.generation_id, 1, "no rebalance: v{version}");
         assert_eq!(after.sync(&[]).await.assignment, &b"all"[..], "v{version}");
         let heartbeat = HeartbeatRequest::default()
             .with_group_id(before.group.clone())
             .with_member_id(id)
             .with_generation_id(1)
             .with_group_instance_id(before.instance.clone());
-        let answer: HeartbeatResponse =
+        let response: HeartbeatResponse =
             crate::calls::call(&mut before.peer, HEARTBEAT, 4, &heartbeat).await;
-        assert_eq!(answer.error_code, FENCED_INSTANCE_ID, "v{version}");
+        assert_eq!(response.error_code, FENCED_INSTANCE_ID, "v{version}");
     }
     broker.stop().await;
 }
 
-async fn join(session: &mut Session, version: i16, asked: &JoinGroupRequest) -> JoinGroupResponse {
-    session.call(JOIN_GROUP, version, asked).await
+async fn join(
+    session: &mut Session,
+    version: i16,
+    request: &JoinGroupRequest,
+) -> JoinGroupResponse {
+    session.call(JOIN_GROUP, version, request).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_join_that_cannot_be_is_refused_with_kafkas_code_in_every_version() {
+async fn invalid_joins_get_kafkas_error_codes_in_every_version() {
     let mut session = Session::start().await;
     for version in 0..=9 {
         let good = join_request("refused", version);
@@ -188,62 +196,62 @@ async fn a_join_that_cannot_be_is_refused_with_kafkas_code_in_every_version() {
             (good.clone().with_protocols(Vec::new()), INCONSISTENT_GROUP_PROTOCOL),
             (good.with_protocol_type(text("")), INCONSISTENT_GROUP_PROTOCOL),
         ];
-        for (asked, error) in refusals {
-            let answer = join(&mut session, version, &asked).await;
-            assert_eq!(answer.error_code, error, "v{version} {asked:?}");
-            assert_eq!(answer.generation_id, -1, "v{version}");
+        for (request, error) in refusals {
+            let response = join(&mut session, version, &request).await;
+            assert_eq!(response.error_code, error, "v{version} {request:?}");
+            assert_eq!(response.generation_id, -1, "v{version}");
             // The protocol name is nullable from version 7.
             let protocol = (version < 7).then_some("");
-            assert_eq!(answer.protocol_name.as_deref(), protocol, "v{version} {asked:?}");
-            assert!(answer.members.is_empty());
+            assert_eq!(response.protocol_name.as_deref(), protocol, "v{version} {request:?}");
+            assert!(response.members.is_empty());
         }
     }
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn groups_and_members_that_are_not_there_are_named_as_such() {
+async fn unknown_members_and_empty_group_ids_are_rejected() {
     let mut session = Session::start().await;
     for group in ["", "nobodys"] {
         let error = if group.is_empty() { INVALID_GROUP_ID } else { UNKNOWN_MEMBER_ID };
         let group = || text(group).into();
         for version in 0..=4 {
-            let asked =
+            let request =
                 HeartbeatRequest::default().with_group_id(group()).with_member_id(text("m"));
-            let answer: HeartbeatResponse = session.call(HEARTBEAT, version, &asked).await;
-            assert_eq!(answer.error_code, error, "v{version}");
+            let response: HeartbeatResponse = session.call(HEARTBEAT, version, &request).await;
+            assert_eq!(response.error_code, error, "v{version}");
         }
         for version in 0..=5 {
-            let mut asked =
+            let mut request =
                 SyncGroupRequest::default().with_group_id(group()).with_member_id(text("m"));
             if version >= 5 {
-                asked.protocol_type = Some(text("consumer"));
-                asked.protocol_name = Some(text("range"));
+                request.protocol_type = Some(text("consumer"));
+                request.protocol_name = Some(text("range"));
             }
-            let answer: SyncGroupResponse = session.call(SYNC_GROUP, version, &asked).await;
-            assert_eq!(answer.error_code, error, "v{version}");
+            let response: SyncGroupResponse = session.call(SYNC_GROUP, version, &request).await;
+            assert_eq!(response.error_code, error, "v{version}");
         }
         for version in 0..=2 {
-            let asked =
+            let request =
                 LeaveGroupRequest::default().with_group_id(group()).with_member_id(text("m"));
-            let answer: LeaveGroupResponse = session.call(LEAVE_GROUP, version, &asked).await;
-            assert_eq!(answer.error_code, error, "v{version}");
+            let response: LeaveGroupResponse = session.call(LEAVE_GROUP, version, &request).await;
+            assert_eq!(response.error_code, error, "v{version}");
         }
     }
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sync_of_version_5_names_its_protocol() {
+async fn sync_group_v5_requires_protocol_type_and_name() {
     let mut session = Session::start().await;
     let neither = SyncGroupRequest::default().with_group_id(text("g").into());
     let only_type = neither.clone().with_protocol_type(Some(text("consumer")));
     let only_name = neither.clone().with_protocol_name(Some(text("range")));
     // The missing protocol is reported before the invalid group id.
     let no_group = neither.clone().with_group_id(text("").into());
-    for asked in [neither, only_type, only_name, no_group] {
-        let answer: SyncGroupResponse = session.call(SYNC_GROUP, 5, &asked).await;
-        assert_eq!(answer.error_code, INCONSISTENT_GROUP_PROTOCOL, "{asked:?}");
+    for request in [neither, only_type, only_name, no_group] {
+        let response: SyncGroupResponse = session.call(SYNC_GROUP, 5, &request).await;
+        assert_eq!(response.error_code, INCONSISTENT_GROUP_PROTOCOL, "{request:?}");
     }
     session.broker.stop().await;
 }

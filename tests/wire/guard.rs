@@ -78,7 +78,7 @@ fn a_huge_count_is_refused_wherever_an_array_can_be() {
 }
 
 #[test]
-fn a_body_cut_anywhere_is_refused() {
+fn a_truncated_body_is_refused() {
     for (api, version) in versions() {
         let body = synthetic::body(api, version);
         for len in 0..body.len() {
@@ -93,7 +93,7 @@ fn a_body_cut_anywhere_is_refused() {
 }
 
 #[test]
-fn bytes_behind_a_body_are_ignored_as_in_kafka() {
+fn trailing_bytes_are_ignored_as_in_kafka() {
     for (api, version) in versions() {
         let longer = [&synthetic::body(api, version)[..], &[1, 2, 3]].concat();
         assert_eq!(admit(api, version, longer.into()), Ok(()), "{} v{version}", api.name);
@@ -131,7 +131,7 @@ fn tags_count_as_elements() {
 }
 
 #[test]
-fn null_is_refused_where_a_list_must_be_in_requests_by_topic_id() {
+fn non_nullable_arrays_of_topic_id_requests_reject_null() {
     let all_topics = [2, 2, b'g', 0, 0xff, 0xff, 0xff, 0xff, 0, 0, 1, 0];
     let body = Bytes::copy_from_slice(&all_topics);
     let request = offsets::fetch_request(body, 10).expect("null topics are all topics");

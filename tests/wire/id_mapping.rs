@@ -7,14 +7,14 @@ use bytes::Bytes;
 /// A map between byte strings of equal length, so that replacing one preserves the layout of a
 /// message.
 #[derive(Default)]
-pub(crate) struct Translation {
+pub(crate) struct IdMapping {
     pairs: HashMap<Vec<u8>, Vec<u8>>,
     lengths: BTreeSet<usize>,
     /// The first bytes of Kafka's ids.
-    beginnings: HashSet<u8>,
+    first_bytes: HashSet<u8>,
 }
 
-impl Translation {
+impl IdMapping {
     /// Adds a mapping unless `theirs` already has one. Empty and all-zero ids are ignored.
     pub(crate) fn add(&mut self, theirs: &[u8], ours: &[u8]) {
         assert_eq!(theirs.len(), ours.len(), "{theirs:?} and {ours:?}");
@@ -22,7 +22,7 @@ impl Translation {
             return;
         }
         self.lengths.insert(theirs.len());
-        self.beginnings.insert(theirs[0]);
+        self.first_bytes.insert(theirs[0]);
         self.pairs.entry(theirs.to_vec()).or_insert_with(|| ours.to_vec());
     }
 

@@ -20,20 +20,20 @@ fn request() -> InitProducerIdRequest {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_version_gives_an_id_of_its_own() {
+async fn every_version_returns_a_unique_producer_id() {
     let mut session = Session::start().await;
     let mut seen = BTreeSet::new();
     for version in (0..=5).cycle().take(60) {
-        let answer: InitProducerIdResponse =
+        let response: InitProducerIdResponse =
             session.call(INIT_PRODUCER_ID, version, &request()).await;
-        assert_eq!((answer.error_code, answer.producer_epoch), (NONE, 0), "v{version}");
-        assert!(seen.insert(answer.producer_id.0), "{} twice", answer.producer_id.0);
+        assert_eq!((response.error_code, response.producer_epoch), (NONE, 0), "v{version}");
+        assert!(seen.insert(response.producer_id.0), "{} twice", response.producer_id.0);
     }
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_served_is_refused() {
+async fn invalid_init_producer_id_requests_are_rejected() {
     let mut session = Session::start().await;
     let with_id = |id: &'static str| {
         request().with_transactional_id(Some(StrBytes::from_static_str(id).into()))
@@ -45,9 +45,9 @@ async fn what_cannot_be_served_is_refused() {
         (request().with_producer_epoch(5), INVALID_REQUEST),
     ];
     for (request, error) in cases {
-        let answer: InitProducerIdResponse = session.call(INIT_PRODUCER_ID, 4, &request).await;
-        let (id, epoch) = (answer.producer_id.0, answer.producer_epoch);
-        assert_eq!((answer.error_code, id, epoch), (error, -1, -1));
+        let response: InitProducerIdResponse = session.call(INIT_PRODUCER_ID, 4, &request).await;
+        let (id, epoch) = (response.producer_id.0, response.producer_epoch);
+        assert_eq!((response.error_code, id, epoch), (error, -1, -1));
     }
     session.broker.stop().await;
 }

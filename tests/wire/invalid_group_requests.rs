@@ -11,8 +11,8 @@ use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
 
 use crate::broker::TestBroker;
-use crate::deduplication::without_repeats;
-use crate::id_mapping::Translation;
+use crate::deduplication::deduplicate;
+use crate::id_mapping::IdMapping;
 use crate::peer::{Peer, api, request};
 use crate::recording::{self, Step, assert_no_step_differs, decoded, difference};
 
@@ -31,7 +31,7 @@ const SETTINGS: [(&str, &str); 6] = [
 
 /// Steps that differ deliberately. Kafka creates a group on the first JoinGroup and keeps it,
 /// empty, even if it rejects the request. Highwater does not create the group.
-const LEFT_BY_REFUSED_JOINS: [&str; 2] =
+const REJECTED_JOIN_STEPS: [&str; 2] =
     ["a join that was refused leaves no group", "groups of joins that were refused"];
 
 const CORRELATION_ID: i32 = 0x0707_0707;
@@ -44,7 +44,7 @@ const GROUP_ID_NOT_FOUND: i16 = 69;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Event {
     /// Send the request and wait for the response.
-    Ask,
+    Call,
     /// Send the request on a new connection without waiting for the response.
     Send,
     /// Repeat the request until it gets the recorded response.
@@ -53,7 +53,7 @@ enum Event {
 
 fn event(step: &Step) -> Event {
     match step.line["event"].as_str() {
-        Some("ask") => Event::Ask,
+        Some("ask") => Event::Call,
         Some("send") => Event::Send,
         Some("until") => Event::Until,
         other => panic!("{other:?}"),
@@ -61,16 +61,16 @@ fn event(step: &Step) -> Event {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_of_groups_that_no_client_should_send_are_answered_as_kafka_answers_them() {
-    let broker = TestBroker::start_set(&SETTINGS).await;
+async fn responses_to_invalid_group_requests_match_kafka() {
+    let broker = TestBroker::start_with_flags(&SETTINGS).await;
     let mut peer = Peer::connect(broker.address).await;
     let mut waiting = Vec::new();
-    let mut ids = Translation::default();
+    let mut ids = IdMapping::default();
     let mut differences = Vec::new();
     let steps = recording::steps(STEPS);
     assert!(steps.len() > 6_000, "the recording is complete");
-    let is_served = |step: &&Step| api(step.key).versions.contains(&step.version);
-    for step in steps.iter().filter(is_served) {
+    let is_supported = |step: &&Step| api(step.key).versions.contains(&step.version);
+    for step in steps.iter().filter(is_supported) {
         let body = ids.to_ours(&step.request);
         let api = api(step.key);
         let event = event(step);
@@ -80,16 +80,16 @@ async fn requests_of_groups_that_no_client_should_send_are_answered_as_kafka_ans
             waiting.push(other);
             continue;
         }
-        let theirs = step.theirs();
+        let theirs = step.kafka_response();
         let ours = loop {
-            let answer = peer.ask(api, step.version, &body).await;
-            let answer = answer.unwrap_or_else(|| panic!("{}: closed", step.name));
-            if event == Event::Ask || answer == ids.to_ours(theirs) {
-                break answer;
+            let response = peer.round_trip(api, step.version, &body).await;
+            let response = response.unwrap_or_else(|| panic!("{}: closed", step.name));
+            if event == Event::Call || response == ids.to_ours(theirs) {
+                break response;
             }
         };
-        learn(&mut ids, step, &ours);
-        if LEFT_BY_REFUSED_JOINS.contains(&step.name.as_str()) {
+        learn_ids(&mut ids, step, &ours);
+        if REJECTED_JOIN_STEPS.contains(&step.name.as_str()) {
             assert_eq!(first_error(step, &ours), GROUP_ID_NOT_FOUND, "{}", step.name);
             continue;
         }
@@ -97,7 +97,7 @@ async fn requests_of_groups_that_no_client_should_send_are_answered_as_kafka_ans
             assert_eq!(first_error(step, &ours), UNKNOWN_MEMBER_ID, "{}", step.name);
             continue;
         }
-        let theirs = without_repeats(step.key, step.version, ids.to_ours(theirs));
+        let theirs = deduplicate(step.key, step.version, ids.to_ours(theirs));
         let theirs = comparable(step.key, step.version, theirs);
         let ours = comparable(step.key, step.version, ours);
         if theirs != ours {
@@ -109,25 +109,27 @@ async fn requests_of_groups_that_no_client_should_send_are_answered_as_kafka_ans
 }
 
 /// Maps the topic ids and broker-generated member ids in Kafka's response to ours.
-fn learn(ids: &mut Translation, step: &Step, ours: &Bytes) {
-    for (theirs, ours) in told(step, step.theirs()).iter().zip(told(step, ours)) {
+fn learn_ids(ids: &mut IdMapping, step: &Step, ours: &Bytes) {
+    for (theirs, ours) in
+        generated_ids(step, step.kafka_response()).iter().zip(generated_ids(step, ours))
+    {
         if !theirs.is_empty() && !ours.is_empty() {
             ids.add(theirs, &ours);
         }
     }
 }
 
-fn told(step: &Step, answer: &Bytes) -> Vec<Vec<u8>> {
+fn generated_ids(step: &Step, response: &Bytes) -> Vec<Vec<u8>> {
     match step.key {
         11 => {
-            vec![decoded::<JoinGroupResponse>(step.version, answer).member_id.as_bytes().to_vec()]
+            vec![decoded::<JoinGroupResponse>(step.version, response).member_id.as_bytes().to_vec()]
         }
         19 => {
-            let created: CreateTopicsResponse = decoded(step.version, answer);
+            let created: CreateTopicsResponse = decoded(step.version, response);
             created.topics.iter().map(|topic| topic.topic_id.as_bytes().to_vec()).collect()
         }
         68 => {
-            let joined: ConsumerGroupHeartbeatResponse = decoded(step.version, answer);
+            let joined: ConsumerGroupHeartbeatResponse = decoded(step.version, response);
             joined.member_id.iter().map(|id| id.as_bytes().to_vec()).collect()
         }
         _ => Vec::new(),
@@ -152,86 +154,97 @@ fn comparable(key: i16, version: i16, body: Bytes) -> String {
         42 => format!("{:#?}", deleted(decoded(version, &body))),
         44 => format!("{:#?}", decoded::<IncrementalAlterConfigsResponse>(version, &body)),
         47 => format!("{:#?}", offsets_deleted(decoded(version, &body))),
-        68 => format!("{:#?}", heard(decoded(version, &body))),
+        68 => format!("{:#?}", heartbeat(decoded(version, &body))),
         69 => format!("{:#?}", described_consumers(decoded(version, &body))),
         other => panic!("API {other} is not recorded"),
     }
 }
 
-fn created(mut answer: CreateTopicsResponse) -> CreateTopicsResponse {
-    answer.topics.iter_mut().for_each(|topic| topic.configs = None);
-    answer
+fn created(mut response: CreateTopicsResponse) -> CreateTopicsResponse {
+    response.topics.iter_mut().for_each(|topic| topic.configs = None);
+    response
 }
 
-fn coordinators(mut answer: FindCoordinatorResponse) -> FindCoordinatorResponse {
-    answer.port = answer.port.signum();
-    answer.error_message = answer.error_message.map(|_| words());
-    for found in &mut answer.coordinators {
+fn coordinators(mut response: FindCoordinatorResponse) -> FindCoordinatorResponse {
+    response.port = response.port.signum();
+    response.error_message = response.error_message.map(|_| placeholder_text());
+    for found in &mut response.coordinators {
         found.port = found.port.signum();
-        found.error_message = found.error_message.take().map(|_| words());
+        found.error_message = found.error_message.take().map(|_| placeholder_text());
     }
-    answer
+    response
 }
 
-fn committed(mut answer: OffsetCommitResponse) -> OffsetCommitResponse {
-    answer.topics.sort_by_key(|topic| (topic.name.clone(), topic.topic_id));
-    for topic in &mut answer.topics {
+fn committed(mut response: OffsetCommitResponse) -> OffsetCommitResponse {
+    response.topics.sort_by_key(|topic| (topic.name.clone(), topic.topic_id));
+    for topic in &mut response.topics {
         topic.partitions.sort_by_key(|p| (p.partition_index, p.error_code));
     }
-    answer
+    response
 }
 
-fn offsets_deleted(mut answer: OffsetDeleteResponse) -> OffsetDeleteResponse {
-    answer.topics.sort_by_key(|topic| topic.name.clone());
-    answer.topics.iter_mut().for_each(|topic| topic.partitions.sort_by_key(|p| p.partition_index));
-    answer
+fn offsets_deleted(mut response: OffsetDeleteResponse) -> OffsetDeleteResponse {
+    response.topics.sort_by_key(|topic| topic.name.clone());
+    response
+        .topics
+        .iter_mut()
+        .for_each(|topic| topic.partitions.sort_by_key(|p| p.partition_index));
+    response
 }
 
-fn fetched(mut answer: OffsetFetchResponse) -> OffsetFetchResponse {
-    answer.topics.sort_by_key(|topic| topic.name.clone());
-    answer.topics.iter_mut().for_each(|topic| topic.partitions.sort_by_key(|p| p.partition_index));
-    for group in &mut answer.groups {
+fn fetched(mut response: OffsetFetchResponse) -> OffsetFetchResponse {
+    response.topics.sort_by_key(|topic| topic.name.clone());
+    response
+        .topics
+        .iter_mut()
+        .for_each(|topic| topic.partitions.sort_by_key(|p| p.partition_index));
+    for group in &mut response.groups {
         group.topics.sort_by_key(|topic| (topic.name.clone(), topic.topic_id));
         group
             .topics
             .iter_mut()
             .for_each(|topic| topic.partitions.sort_by_key(|p| p.partition_index));
     }
-    answer
+    response
 }
 
-fn described(mut answer: DescribeGroupsResponse) -> DescribeGroupsResponse {
-    answer.groups.iter_mut().for_each(|group| group.members.sort_by_key(|m| m.member_id.clone()));
-    answer
+fn described(mut response: DescribeGroupsResponse) -> DescribeGroupsResponse {
+    response.groups.iter_mut().for_each(|group| group.members.sort_by_key(|m| m.member_id.clone()));
+    response
 }
 
-fn described_consumers(mut answer: ConsumerGroupDescribeResponse) -> ConsumerGroupDescribeResponse {
-    for group in &mut answer.groups {
+fn described_consumers(
+    mut response: ConsumerGroupDescribeResponse,
+) -> ConsumerGroupDescribeResponse {
+    for group in &mut response.groups {
         group.members.sort_by_key(|member| member.member_id.clone());
         group.members.iter_mut().for_each(|member| member.subscribed_topic_names.sort());
     }
-    answer
+    response
 }
 
-fn listed(mut answer: ListGroupsResponse) -> ListGroupsResponse {
-    answer.groups.sort_by_key(|group| group.group_id.clone());
-    answer
+fn listed(mut response: ListGroupsResponse) -> ListGroupsResponse {
+    response.groups.sort_by_key(|group| group.group_id.clone());
+    response
 }
 
-fn deleted(mut answer: DeleteGroupsResponse) -> DeleteGroupsResponse {
-    answer.results.sort_by_key(|result| result.group_id.clone());
-    answer
+fn deleted(mut response: DeleteGroupsResponse) -> DeleteGroupsResponse {
+    response.results.sort_by_key(|result| result.group_id.clone());
+    response
 }
 
-fn configs(mut answer: DescribeConfigsResponse) -> DescribeConfigsResponse {
-    answer.results.iter_mut().for_each(|resource| resource.configs.sort_by_key(|c| c.name.clone()));
-    answer
+fn configs(mut response: DescribeConfigsResponse) -> DescribeConfigsResponse {
+    response
+        .results
+        .iter_mut()
+        .for_each(|resource| resource.configs.sort_by_key(|c| c.name.clone()));
+    response
 }
 
 /// Only the presence of an error message is compared.
-fn heard(mut answer: ConsumerGroupHeartbeatResponse) -> ConsumerGroupHeartbeatResponse {
-    answer.error_message = answer.error_message.map(|_| words());
-    answer
+fn heartbeat(mut response: ConsumerGroupHeartbeatResponse) -> ConsumerGroupHeartbeatResponse {
+    response.error_message = response.error_message.map(|_| placeholder_text());
+    response
 }
 
 /// Whether the step is a ConsumerGroupHeartbeat for a classic group. Kafka returns
@@ -241,25 +254,25 @@ fn finds_a_classic_group(step: &Step, theirs: &Bytes) -> bool {
     if step.key != CONSUMER_GROUP_HEARTBEAT {
         return false;
     }
-    let asked: ConsumerGroupHeartbeatRequest = decoded(step.version, &step.request);
+    let heartbeat_request: ConsumerGroupHeartbeatRequest = decoded(step.version, &step.request);
     let theirs: ConsumerGroupHeartbeatResponse = decoded(step.version, theirs);
     let is_classic = |text: StrBytes| text.ends_with("is not a consumer group.");
-    asked.member_epoch > 0
-        && !asked.group_id.starts_with("simple")
+    heartbeat_request.member_epoch > 0
+        && !heartbeat_request.group_id.starts_with("simple")
         && theirs.error_message.is_some_and(is_classic)
 }
 
-fn words() -> StrBytes {
+fn placeholder_text() -> StrBytes {
     StrBytes::from_static_str("words")
 }
 
 /// The error code of a response, or of its first group.
-fn first_error(step: &Step, answer: &Bytes) -> i16 {
+fn first_error(step: &Step, response: &Bytes) -> i16 {
     match step.key {
-        15 => decoded::<DescribeGroupsResponse>(step.version, answer).groups[0].error_code,
-        42 => decoded::<DeleteGroupsResponse>(step.version, answer).results[0].error_code,
+        15 => decoded::<DescribeGroupsResponse>(step.version, response).groups[0].error_code,
+        42 => decoded::<DeleteGroupsResponse>(step.version, response).results[0].error_code,
         CONSUMER_GROUP_HEARTBEAT => {
-            decoded::<ConsumerGroupHeartbeatResponse>(step.version, answer).error_code
+            decoded::<ConsumerGroupHeartbeatResponse>(step.version, response).error_code
         }
         other => panic!("API {other} is not expected to differ"),
     }

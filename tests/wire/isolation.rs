@@ -19,7 +19,7 @@ const READ_COMMITTED: i8 = 1;
 
 /// Begins a transaction and writes `count` records to `t-0`.
 async fn open(session: &mut Session, name: &str, count: usize) -> Producer {
-    let producer = Producer::begin(session, name, 60_000).await;
+    let producer = Producer::init(session, name, 60_000).await;
     let add = producer.add("t", 0);
     let added: AddPartitionsToTxnResponse = session.call(ADD_PARTITIONS_TO_TXN, 3, &add).await;
     let added = &added.results_by_topic_v3_and_below[0].results_by_partition[0];
@@ -39,8 +39,8 @@ async fn fetch(session: &mut Session, isolation_level: i8, offset: i64) -> Parti
         .with_session_epoch(-1)
         .with_isolation_level(isolation_level)
         .with_topics(vec![topic]);
-    let mut answer: FetchResponse = session.call(FETCH, 12, &request).await;
-    answer.responses.remove(0).partitions.remove(0)
+    let mut response: FetchResponse = session.call(FETCH, 12, &request).await;
+    response.responses.remove(0).partitions.remove(0)
 }
 
 async fn latest(session: &mut Session, isolation_level: i8) -> i64 {
@@ -51,8 +51,8 @@ async fn latest(session: &mut Session, isolation_level: i8) -> i64 {
         .with_replica_id((-1).into())
         .with_isolation_level(isolation_level)
         .with_topics(vec![topic]);
-    let answer: ListOffsetsResponse = session.call(LIST_OFFSETS, 6, &request).await;
-    answer.topics[0].partitions[0].offset
+    let response: ListOffsetsResponse = session.call(LIST_OFFSETS, 6, &request).await;
+    response.topics[0].partitions[0].offset
 }
 
 /// Reads to the end and returns the number of data records, the number of markers, and the aborted
@@ -84,14 +84,14 @@ async fn read(session: &mut Session, isolation_level: i8) -> (i32, i32, Option<V
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn read_uncommitted_is_shown_everything_and_read_committed_what_has_ended() {
+async fn read_committed_stops_at_the_last_stable_offset_and_lists_aborted_transactions() {
     let mut session = Session::start().await;
     session.create("t", 1, &[]).await;
     let aborted = open(&mut session, "aborted", 3).await;
     let ended: EndTxnResponse = session.call(END_TXN, 3, &aborted.end(false)).await;
     assert_eq!(ended.error_code, 0);
     // InitProducerId waits until the abort marker is written.
-    Producer::begin(&mut session, "aborted", 60_000).await;
+    Producer::init(&mut session, "aborted", 60_000).await;
     open(&mut session, "open", 2).await;
 
     let named = Some(vec![(aborted.id, 0)]);

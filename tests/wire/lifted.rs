@@ -9,7 +9,7 @@ use highwater::kafka::wire::{Malformed, Reader, Writer};
 use kafka_protocol::messages::ApiVersionsRequest;
 
 use crate::messages::Decoded;
-use crate::topic_ids::recode;
+use crate::topic_ids::re_encode;
 
 pub(crate) const LIST_OFFSETS: i16 = 2;
 pub(crate) const API_VERSIONS: i16 = 18;
@@ -20,17 +20,17 @@ pub(crate) const DELETE_GROUPS: i16 = 42;
 /// Decodes a request that has fields unknown to the generated codec; `None` for other requests.
 pub(crate) fn request(key: i16, version: i16, body: &Bytes) -> Option<Result<Decoded, String>> {
     ((key, version) == (API_VERSIONS, 5))
-        .then(|| recode(body, AskedVersions::decode, AskedVersions::encode))
+        .then(|| re_encode(body, ApiVersionsRequestV5::decode, ApiVersionsRequestV5::encode))
 }
 
 /// Decodes a response that has fields unknown to the generated codec; `None` for other responses.
 pub(crate) fn response(key: i16, version: i16, body: &Bytes) -> Option<Result<Decoded, String>> {
     match (key, version) {
         (DELETE_GROUPS, 3) => {
-            Some(recode(body, |body| DeletedGroups::decode(&body), DeletedGroups::encode))
+            Some(re_encode(body, |body| DeletedGroups::decode(&body), DeletedGroups::encode))
         }
         (DESCRIBE_LOG_DIRS, 5) => {
-            Some(recode(body, |body| LogDirs::decode(&body), LogDirs::encode))
+            Some(re_encode(body, |body| LogDirs::decode(&body), LogDirs::encode))
         }
         _ => None,
     }
@@ -38,14 +38,14 @@ pub(crate) fn response(key: i16, version: i16, body: &Bytes) -> Option<Result<De
 
 /// An ApiVersions request of version 5.
 #[derive(Debug)]
-struct AskedVersions {
+struct ApiVersionsRequestV5 {
     name: String,
     version: String,
     cluster_id: Option<String>,
     node_id: i32,
 }
 
-impl AskedVersions {
+impl ApiVersionsRequestV5 {
     /// Decodes the request as the broker does.
     fn decode(body: Bytes) -> Result<Self, Disconnect> {
         let (known, mut new): (ApiVersionsRequest, _) =

@@ -34,7 +34,7 @@ const LOG_DIR_NOT_FOUND: i16 = 57;
 const NO_REASSIGNMENT_IN_PROGRESS: i16 = 85;
 
 /// Starts a broker with two log directories and one record in topic `t`.
-async fn started(directories: &DataDirectories) -> Session {
+async fn start_with_topic(directories: &DataDirectories) -> Session {
     let paths = directories.paths();
     let mut session = Session::start_with(|settings| {
         settings.metadata_log_dir = paths[0].clone();
@@ -63,10 +63,10 @@ async fn alter(
     dirs: Vec<AlterReplicaLogDir>,
 ) -> Vec<(String, i32, i16)> {
     let request = AlterReplicaLogDirsRequest::default().with_dirs(dirs);
-    let answer: AlterReplicaLogDirsResponse =
+    let response: AlterReplicaLogDirsResponse =
         session.call(ALTER_REPLICA_LOG_DIRS, version, &request).await;
     let mut codes = Vec::new();
-    for topic in &answer.results {
+    for topic in &response.results {
         codes.extend(topic.partitions.iter().map(|partition| {
             (topic.topic_name.to_string(), partition.partition_index, partition.error_code)
         }));
@@ -77,10 +77,11 @@ async fn alter(
 /// Returns the directory, size, offset lag and future flag of each log of `t-0`.
 async fn describe(session: &mut Session, version: i16) -> Vec<(String, i64, i64, bool)> {
     let request = DescribeLogDirsRequest::default().with_topics(None);
-    let answer: DescribeLogDirsResponse = session.call(DESCRIBE_LOG_DIRS, version, &request).await;
-    assert_eq!(answer.results.len(), 2);
+    let response: DescribeLogDirsResponse =
+        session.call(DESCRIBE_LOG_DIRS, version, &request).await;
+    assert_eq!(response.results.len(), 2);
     let mut found = Vec::new();
-    for directory in &answer.results {
+    for directory in &response.results {
         assert_eq!(directory.error_code, NONE);
         assert_eq!(directory.total_bytes > 0, version >= 4);
         assert_eq!(directory.usable_bytes > 0, version >= 4);
@@ -95,7 +96,7 @@ async fn describe(session: &mut Session, version: i16) -> Vec<(String, i64, i64,
     found
 }
 
-async fn moved(session: &Session) {
+async fn wait_for_move(session: &Session) {
     let topic = TopicName::new("t").unwrap();
     let name = TopicPartition { topic, partition: PartitionIndex::new(0) };
     let moves = std::sync::Arc::clone(&session.broker.broker().moves);
@@ -107,9 +108,9 @@ fn absolute(path: &Path) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_is_moved_and_described_where_it_is() {
+async fn a_moved_partition_is_described_in_its_new_directory() {
     let directories = DataDirectories::several(2);
-    let mut session = started(&directories).await;
+    let mut session = start_with_topic(&directories).await;
     for version in [1, 2, 1, 2] {
         let before = describe(&mut session, 4).await;
         let (here, size) = (before[0].0.clone(), before[0].1);
@@ -118,7 +119,7 @@ async fn a_partition_is_moved_and_described_where_it_is() {
         let there = paths.find(|path| *path != here).unwrap();
         let dirs = vec![move_to(&there, "t", &[0])];
         assert_eq!(alter(&mut session, version, dirs).await, [("t".to_owned(), 0, NONE)]);
-        moved(&session).await;
+        wait_for_move(&session).await;
         for version in 1..=4 {
             let after = describe(&mut session, version).await;
             assert_eq!(after, [(there.clone(), size, 0, false)], "version {version}");
@@ -131,9 +132,9 @@ async fn a_partition_is_moved_and_described_where_it_is() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_moved_is_answered_with_kafkas_codes() {
+async fn invalid_moves_get_kafkas_error_codes() {
     let directories = DataDirectories::several(2);
-    let mut session = started(&directories).await;
+    let mut session = start_with_topic(&directories).await;
     let there = absolute(&directories.paths()[1]);
     let long = "x".repeat(240);
     let dirs = vec![
@@ -157,9 +158,9 @@ async fn what_cannot_be_moved_is_answered_with_kafkas_codes() {
 
 /// Kafka returns UNKNOWN_TOPIC_OR_PARTITION but uses the directory once the partition is created.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_that_is_not_there_yet_goes_where_it_was_sent_beforehand() {
+async fn a_move_requested_before_creation_sets_the_preferred_directory() {
     let directories = DataDirectories::several(2);
-    let mut session = started(&directories).await;
+    let mut session = start_with_topic(&directories).await;
     // This directory holds `t-0`, so by default the next partition would go to the other one.
     let here = describe(&mut session, 4).await[0].0.clone();
     for topic in ["later", "again"] {
@@ -187,9 +188,9 @@ const REASSIGNMENTS: [(i32, Option<&[i32]>, i16); 5] = [
 /// `kafka-reassign-partitions.sh` reassigns to the current replicas before it moves partitions
 /// between directories.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reassignment_to_the_replicas_there_are_is_accepted_and_no_other() {
+async fn only_a_reassignment_to_the_current_replicas_is_accepted() {
     let directories = DataDirectories::several(2);
-    let mut session = started(&directories).await;
+    let mut session = start_with_topic(&directories).await;
     for version in 0..=1 {
         for (index, replicas, code) in REASSIGNMENTS {
             let replicas = replicas.map(|ids| ids.iter().map(|&id| BrokerId(id)).collect());
@@ -200,19 +201,19 @@ async fn a_reassignment_to_the_replicas_there_are_is_accepted_and_no_other() {
                 .with_name(topic_name("t"))
                 .with_partitions(vec![partition]);
             let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
-            let answer: AlterPartitionReassignmentsResponse =
+            let response: AlterPartitionReassignmentsResponse =
                 session.call(ALTER_PARTITION_REASSIGNMENTS, version, &request).await;
-            assert_eq!(answer.error_code, NONE);
-            assert_eq!(answer.responses[0].partitions[0].error_code, code, "{index} {code}");
+            assert_eq!(response.error_code, NONE);
+            assert_eq!(response.responses[0].partitions[0].error_code, code, "{index} {code}");
         }
     }
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_operator_lists_describes_and_moves() {
+async fn the_dirs_command_lists_describes_and_moves_partitions() {
     let directories = DataDirectories::several(2);
-    let session = started(&directories).await;
+    let session = start_with_topic(&directories).await;
     let listed = operator::run(&session.broker, "dirs list").await.unwrap();
     let rows = operator::fields(&listed);
     assert_eq!(rows.len(), 3, "{listed}");
@@ -222,9 +223,9 @@ async fn an_operator_lists_describes_and_moves() {
     let mut paths = directories.paths().into_iter().map(|path| absolute(&path));
     let there = paths.find(|path| *path != row[row.len() - 1]).unwrap();
     let line = format!("dirs move t --partition 0 --to {there}");
-    let said = operator::run(&session.broker, &line).await.unwrap();
-    assert!(said.contains("t-0") && said.contains(&there), "{said}");
-    moved(&session).await;
+    let output = operator::run(&session.broker, &line).await.unwrap();
+    assert!(output.contains("t-0") && output.contains(&there), "{output}");
+    wait_for_move(&session).await;
     let described = operator::run(&session.broker, "dirs describe").await.unwrap();
     assert!(described.contains(&there), "{described}");
     let refused = operator::run(&session.broker, "dirs move t --to /nowhere").await;

@@ -55,7 +55,7 @@ async fn assert_expires_after(
 /// Returns the log start offset and the last stable offset of partition 0 of topic `t`.
 async fn offsets(session: &mut Session) -> (i64, i64) {
     // The tests write one record, so offset 1 is always in range.
-    let request = fetch::request("t", vec![fetch::asked(0, 1)]);
+    let request = fetch::request("t", vec![fetch::fetch_partition(0, 1)]);
     let response: FetchResponse =
         session.call(FETCH, 12, &request.with_isolation_level(READ_COMMITTED)).await;
     let partition = &response.responses[0].partitions[0];
@@ -69,7 +69,8 @@ async fn a_delayed_fetch_completes_after_its_max_wait() {
     let (mut session, clock) = start(&[]).await;
     session.create("t", 1, &[]).await;
     let mut consumer = Peer::connect(session.broker.address).await;
-    let request = fetch::request("t", vec![fetch::asked(0, 0)]).with_max_wait_ms(MAX_WAIT_MS);
+    let request =
+        fetch::request("t", vec![fetch::fetch_partition(0, 0)]).with_max_wait_ms(MAX_WAIT_MS);
     let fetch = tokio::spawn(async move { call(&mut consumer, FETCH, 12, &request).await });
     let timer = clock.wait_for_timer(Duration::from_millis(MAX_WAIT_MS as u64));
     tokio::time::timeout(HANG_GUARD, timer).await.expect("the fetch starts its timer");
@@ -90,7 +91,7 @@ async fn a_member_without_heartbeats_is_removed_after_its_session_timeout() {
     let (mut session, clock) = start(&[("group.initial.rebalance.delay.ms", "0")]).await;
     let mut member = Member::new(session.broker.address, "g", 9).await;
     member.join().await;
-    member.joined().await;
+    member.await_join().await;
     assert_eq!(member.sync(&[]).await.error_code, 0);
 
     let describe = DescribeGroupsRequest::default().with_groups(vec![text("g").into()]);
@@ -109,7 +110,7 @@ async fn an_open_transaction_is_aborted_after_its_timeout() {
     const TIMEOUT_MS: i32 = 120_000;
     let (mut session, clock) = start(&[]).await;
     session.create("t", 1, &[]).await;
-    let producer = Producer::begin(&mut session, "id", TIMEOUT_MS).await;
+    let producer = Producer::init(&mut session, "id", TIMEOUT_MS).await;
     let _: AddPartitionsToTxnResponse =
         session.call(ADD_PARTITIONS_TO_TXN, 3, &producer.add("t", 0)).await;
     let produce = producer.produce(("t", 0), 0, &[clock.wall()]);

@@ -75,41 +75,41 @@ impl Member {
     pub(crate) async fn join(&mut self) {
         self.send_join().await;
         if self.version >= 4 && self.id.is_empty() && self.instance.is_none() {
-            let answer = self.join_answer().await;
-            assert_eq!(answer.error_code, MEMBER_ID_REQUIRED, "v{}", self.version);
-            assert!(!answer.member_id.is_empty());
-            self.id = answer.member_id;
+            let response = self.read_join_response().await;
+            assert_eq!(response.error_code, MEMBER_ID_REQUIRED, "v{}", self.version);
+            assert!(!response.member_id.is_empty());
+            self.id = response.member_id;
             self.send_join().await;
         }
     }
 
     async fn send_join(&mut self) {
         let (api, version) = self.api(JOIN_GROUP);
-        let mut asked = join_request(&self.group, version).with_member_id(self.id.clone());
-        asked.protocols[0].metadata = Bytes::from_static(self.subscription);
+        let mut join = join_request(&self.group, version).with_member_id(self.id.clone());
+        join.protocols[0].metadata = Bytes::from_static(self.subscription);
         if version >= 5 {
-            asked.group_instance_id = self.instance.clone();
+            join.group_instance_id = self.instance.clone();
         }
-        let body = encoded(&asked, version);
+        let body = encoded(&join, version);
         self.peer.send_frame(&request(api, version, PENDING_ID, &body)).await;
     }
 
-    async fn join_answer(&mut self) -> JoinGroupResponse {
+    async fn read_join_response(&mut self) -> JoinGroupResponse {
         let (api, version) = self.api(JOIN_GROUP);
         let frame = self.peer.frame().await.expect("a response");
         let mut body = body_of(api, version, PENDING_ID, &frame);
-        let answer = JoinGroupResponse::decode(&mut body, version).expect("decodes");
+        let response = JoinGroupResponse::decode(&mut body, version).expect("decodes");
         assert!(body.is_empty());
-        answer
+        response
     }
 
     /// Waits for the response to [`Member::join`] and adopts its member id and generation.
-    pub(crate) async fn joined(&mut self) -> JoinGroupResponse {
-        let answer = self.join_answer().await;
-        assert_eq!(answer.error_code, NONE, "v{}", self.version);
-        self.id = answer.member_id.clone();
-        self.generation = answer.generation_id;
-        answer
+    pub(crate) async fn await_join(&mut self) -> JoinGroupResponse {
+        let response = self.read_join_response().await;
+        assert_eq!(response.error_code, NONE, "v{}", self.version);
+        self.id = response.member_id.clone();
+        self.generation = response.generation_id;
+        response
     }
 
     /// Sends SyncGroup. Only the leader passes assignments.
@@ -123,30 +123,31 @@ impl Member {
                 .with_member_id((*member).clone())
                 .with_assignment(Bytes::from_static(bytes))
         };
-        let mut asked = SyncGroupRequest::default()
+        let mut sync = SyncGroupRequest::default()
             .with_group_id(self.group.clone())
             .with_member_id(self.id.clone())
             .with_generation_id(self.generation)
             .with_assignments(assignments.iter().map(assignment).collect());
         if version >= 5 {
-            asked.protocol_type = Some(text("consumer"));
-            asked.protocol_name = Some(text("range"));
+            sync.protocol_type = Some(text("consumer"));
+            sync.protocol_name = Some(text("range"));
         }
-        call(&mut self.peer, SYNC_GROUP, version, &asked).await
+        call(&mut self.peer, SYNC_GROUP, version, &sync).await
     }
 
     pub(crate) async fn heartbeat(&mut self) -> i16 {
         let (_, version) = self.api(HEARTBEAT);
-        let asked = HeartbeatRequest::default()
+        let heartbeat = HeartbeatRequest::default()
             .with_group_id(self.group.clone())
             .with_member_id(self.id.clone())
             .with_generation_id(self.generation);
-        let answer: HeartbeatResponse = call(&mut self.peer, HEARTBEAT, version, &asked).await;
-        answer.error_code
+        let response: HeartbeatResponse =
+            call(&mut self.peer, HEARTBEAT, version, &heartbeat).await;
+        response.error_code
     }
 
     /// Heartbeats until a response has REBALANCE_IN_PROGRESS.
-    pub(crate) async fn hears_of_a_rebalance(&mut self) {
+    pub(crate) async fn heartbeat_until_rebalance(&mut self) {
         loop {
             match self.heartbeat().await {
                 NONE => {}
@@ -159,18 +160,18 @@ impl Member {
     /// Sends LeaveGroup and returns the error code for this member.
     pub(crate) async fn leave(&mut self) -> i16 {
         let (_, version) = self.api(LEAVE_GROUP);
-        let mut asked = LeaveGroupRequest::default().with_group_id(self.group.clone());
+        let mut leave = LeaveGroupRequest::default().with_group_id(self.group.clone());
         if version < 3 {
-            asked.member_id = self.id.clone();
+            leave.member_id = self.id.clone();
         } else {
-            asked.members = vec![MemberIdentity::default().with_member_id(self.id.clone())];
+            leave.members = vec![MemberIdentity::default().with_member_id(self.id.clone())];
         }
-        let answer: LeaveGroupResponse = call(&mut self.peer, LEAVE_GROUP, version, &asked).await;
+        let response: LeaveGroupResponse = call(&mut self.peer, LEAVE_GROUP, version, &leave).await;
         if version < 3 {
-            return answer.error_code;
+            return response.error_code;
         }
-        assert_eq!((answer.error_code, answer.members.len()), (NONE, 1), "v{version}");
-        assert_eq!(answer.members[0].member_id, self.id);
-        answer.members[0].error_code
+        assert_eq!((response.error_code, response.members.len()), (NONE, 1), "v{version}");
+        assert_eq!(response.members[0].member_id, self.id);
+        response.members[0].error_code
     }
 }

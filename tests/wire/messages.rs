@@ -18,7 +18,7 @@ pub(crate) struct Decoded {
     pub(crate) text: String,
 }
 
-fn recode<M: Decodable + Encodable + std::fmt::Debug>(
+fn re_encode<M: Decodable + Encodable + std::fmt::Debug>(
     mut body: Bytes,
     version: i16,
 ) -> Result<Decoded, String> {
@@ -30,7 +30,7 @@ fn recode<M: Decodable + Encodable + std::fmt::Debug>(
 
 /// Returns the generated codec's version with the same layout as `version`, apart from fields that
 /// these tests decode separately.
-pub(crate) fn generated(key: i16, version: i16) -> i16 {
+pub(crate) fn generated_version(key: i16, version: i16) -> i16 {
     const FETCH: i16 = 1;
     match key {
         FETCH => version.min(GENERATED_VERSION_MAX),
@@ -52,9 +52,9 @@ macro_rules! by_key {
             if let Some(decoded) = own.iter().find_map(|read| read(key, version, &body)) {
                 return decoded;
             }
-            let version = generated(key, version);
+            let version = generated_version(key, version);
             match key {
-                $($key => recode::<$request>(body, version),)*
+                $($key => re_encode::<$request>(body, version),)*
                 _ => Err(format!("API {key} has no row here")),
             }
         }
@@ -65,9 +65,9 @@ macro_rules! by_key {
             if let Some(decoded) = own.iter().find_map(|read| read(key, version, &body)) {
                 return decoded;
             }
-            let version = generated(key, version);
+            let version = generated_version(key, version);
             match key {
-                $($key => recode::<$response>(body, version),)*
+                $($key => re_encode::<$response>(body, version),)*
                 _ => Err(format!("API {key} has no row here")),
             }
         }

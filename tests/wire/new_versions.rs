@@ -8,8 +8,8 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use crate::broker::TestBroker;
-use crate::deduplication::without_repeats;
-use crate::id_mapping::Translation;
+use crate::deduplication::deduplicate;
+use crate::id_mapping::IdMapping;
 use crate::lifted::{API_VERSIONS, DELETE_GROUPS, DESCRIBE_LOG_DIRS, DeletedGroups, LogDirs};
 use crate::messages;
 use crate::peer::{Peer, api};
@@ -23,19 +23,19 @@ const DESCRIBE_CLUSTER: i16 = 60;
 const CONSUMER_GROUP_HEARTBEAT: i16 = 68;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_versions_are_answered_as_kafka_answers_them() {
-    let broker = TestBroker::start_set(&[("node.id", "0")]).await;
+async fn responses_in_new_versions_match_kafka() {
+    let broker = TestBroker::start_with_flags(&[("node.id", "0")]).await;
     let mut peer = Peer::connect(broker.address).await;
-    let mut ids = Translation::default();
+    let mut ids = IdMapping::default();
     let (mut compared, mut differences) = (0, Vec::new());
     for step in recording::steps(STEPS) {
         let api = api(step.key);
-        let answer = peer.ask(api, step.version, &ids.to_ours(&step.request)).await;
-        let answer = answer.unwrap_or_else(|| panic!("{}: closed", step.name));
-        learn(&mut ids, &step, &answer);
-        let theirs = without_repeats(step.key, step.version, ids.to_ours(step.theirs()));
+        let response = peer.round_trip(api, step.version, &ids.to_ours(&step.request)).await;
+        let response = response.unwrap_or_else(|| panic!("{}: closed", step.name));
+        learn_ids(&mut ids, &step, &response);
+        let theirs = deduplicate(step.key, step.version, ids.to_ours(step.kafka_response()));
         let theirs = comparable(&step, theirs);
-        let ours = comparable(&step, answer);
+        let ours = comparable(&step, response);
         compared += usize::from(ours.is_some());
         if theirs != ours {
             let text = Option::unwrap_or_default;
@@ -48,8 +48,8 @@ async fn new_versions_are_answered_as_kafka_answers_them() {
 }
 
 /// Maps Kafka's cluster id and topic id to ours.
-fn learn(ids: &mut Translation, step: &Step, ours: &Bytes) {
-    let theirs = step.theirs();
+fn learn_ids(ids: &mut IdMapping, step: &Step, ours: &Bytes) {
+    let theirs = step.kafka_response();
     match step.key {
         DESCRIBE_CLUSTER => {
             let id = |body| decoded::<DescribeClusterResponse>(2, body).cluster_id;
@@ -99,9 +99,9 @@ fn text_of(step: &Step, body: Bytes) -> String {
 }
 
 fn coordinators(version: i16, body: &Bytes) -> FindCoordinatorResponse {
-    let mut answer: FindCoordinatorResponse = decoded(version, body);
-    for coordinator in answer.coordinators.iter_mut().filter(|found| found.port > 0) {
+    let mut response: FindCoordinatorResponse = decoded(version, body);
+    for coordinator in response.coordinators.iter_mut().filter(|found| found.port > 0) {
         (coordinator.host, coordinator.port) = (StrBytes::default(), 0);
     }
-    answer
+    response
 }

@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// Generous because the machine may be busy. Only a failing test waits this long.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) struct Peer {
     pub(crate) stream: TcpStream,
@@ -41,16 +41,21 @@ impl Peer {
 
     /// The next frame, without its length; `None` once the broker has closed the connection.
     pub(crate) async fn frame(&mut self) -> Option<Bytes> {
-        timeout(PATIENCE, self.read_frame()).await.expect("a response before the timeout")
+        timeout(TIMEOUT, self.read_frame()).await.expect("a response before the timeout")
     }
 
     /// Sends a request and returns the response body, or `None` if the broker closes the
     /// connection.
-    pub(crate) async fn ask(&mut self, api: &Api, version: i16, body: &[u8]) -> Option<Bytes> {
+    pub(crate) async fn round_trip(
+        &mut self,
+        api: &Api,
+        version: i16,
+        body: &[u8],
+    ) -> Option<Bytes> {
         const CORRELATION_ID: i32 = 0x0102_0304;
         self.send_frame(&request(api, version, CORRELATION_ID, body)).await;
-        let answer = self.frame().await?;
-        Some(body_of(api, version, CORRELATION_ID, &answer))
+        let response = self.frame().await?;
+        Some(body_of(api, version, CORRELATION_ID, &response))
     }
 
     /// Waits until the broker has closed the connection without sending anything.
@@ -92,13 +97,13 @@ pub(crate) fn request(api: &Api, version: i16, correlation_id: i32, body: &[u8])
 }
 
 /// Verifies the header of a response and returns its body.
-pub(crate) fn body_of(api: &Api, version: i16, correlation_id: i32, answer: &Bytes) -> Bytes {
-    assert_eq!(answer[..4], correlation_id.to_be_bytes(), "{} v{version}", api.name);
+pub(crate) fn body_of(api: &Api, version: i16, correlation_id: i32, response: &Bytes) -> Bytes {
+    assert_eq!(response[..4], correlation_id.to_be_bytes(), "{} v{version}", api.name);
     if api.has_tagged_response_header(version) {
-        assert_eq!(answer[4], 0, "no tags in the header");
-        return answer.slice(5..);
+        assert_eq!(response[4], 0, "no tags in the header");
+        return response.slice(5..);
     }
-    answer.slice(4..)
+    response.slice(4..)
 }
 
 /// Encodes a message with the generated codec.

@@ -36,10 +36,11 @@ pub(crate) async fn create_topic_of(peer: &mut Peer, name: &str, partitions: i32
         .with_name(topic_name(name))
         .with_num_partitions(partitions)
         .with_replication_factor(1);
-    let asked = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
-    let body = peer.ask(api(CREATE_TOPICS), 5, &encoded(&asked, 5)).await.expect("a response");
-    let answer = CreateTopicsResponse::decode(&mut body.clone(), 5).expect("decodes");
-    assert_eq!(answer.topics[0].error_code, 0);
+    let create = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
+    let body =
+        peer.round_trip(api(CREATE_TOPICS), 5, &encoded(&create, 5)).await.expect("a response");
+    let response = CreateTopicsResponse::decode(&mut body.clone(), 5).expect("decodes");
+    assert_eq!(response.topics[0].error_code, 0);
 }
 
 fn produce(topic: &str, acks: i16, value: &[u8]) -> Vec<u8> {
@@ -54,7 +55,7 @@ fn produce(topic: &str, acks: i16, value: &[u8]) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn metadata_right_behind_api_versions_is_answered_behind_it() {
+async fn metadata_pipelined_after_api_versions_gets_the_second_response() {
     // kafka-python 2.0 sends both in one TCP segment to probe the broker version.
     let broker = TestBroker::start().await;
     let mut peer = Peer::connect(broker.address).await;
@@ -65,14 +66,14 @@ async fn metadata_right_behind_api_versions_is_answered_behind_it() {
     body_of(api(API_VERSIONS), 0, 1, &first);
     let second = peer.frame().await.expect("a response");
     let body = body_of(api(METADATA), 0, 2, &second);
-    let answer = MetadataResponse::decode(&mut body.clone(), 0).expect("decodes");
-    assert_eq!(answer.brokers.len(), 1);
-    assert_eq!(answer.brokers[0].port, i32::from(broker.address.port()));
+    let response = MetadataResponse::decode(&mut body.clone(), 0).expect("decodes");
+    assert_eq!(response.brokers.len(), 1);
+    assert_eq!(response.brokers[0].port, i32::from(broker.address.port()));
     broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn five_produce_requests_in_flight_take_effect_and_are_answered_in_order() {
+async fn five_pipelined_produce_requests_are_appended_and_acknowledged_in_order() {
     let broker = TestBroker::start().await;
     let mut peer = Peer::connect(broker.address).await;
     create_topic(&mut peer, "five").await;
@@ -85,10 +86,10 @@ async fn five_produce_requests_in_flight_take_effect_and_are_answered_in_order()
         peer.send(&requests).await;
         let mut offsets = Vec::new();
         for id in 0..5 {
-            let answer = peer.frame().await.expect("a response");
-            let body = body_of(api(PRODUCE), 7, id, &answer);
-            let answer = ProduceResponse::decode(&mut body.clone(), 7).expect("decodes");
-            let partition = &answer.responses[0].partition_responses[0];
+            let response = peer.frame().await.expect("a response");
+            let body = body_of(api(PRODUCE), 7, id, &response);
+            let response = ProduceResponse::decode(&mut body.clone(), 7).expect("decodes");
+            let partition = &response.responses[0].partition_responses[0];
             assert_eq!(partition.error_code, 0);
             offsets.push(partition.base_offset);
         }
@@ -101,18 +102,18 @@ async fn five_produce_requests_in_flight_take_effect_and_are_answered_in_order()
 /// Kafka starts a request only after responding to the previous one. If a Java consumer receives
 /// records and then an end offset below them, it reports negative lag until more records arrive.
 #[tokio::test(flavor = "multi_thread")]
-async fn no_end_told_behind_a_waiting_fetch_is_older_than_its_records() {
+async fn end_offsets_pipelined_after_a_delayed_fetch_include_its_records() {
     let mut session = Session::start().await;
     session.create("t", 1, &[]).await;
     let mut consumer = Peer::connect(session.broker.address).await;
-    consumer.send(&fetch_and_ends("t")).await;
+    consumer.send(&fetch_then_end_offset_requests("t")).await;
     while session.broker.broker().metrics.fetches_waiting.get() == 0 {
         tokio::task::yield_now().await;
     }
     session.produce("t", 0, batch(&[b"a", b"b"])).await;
     let mut body = async |key, id| {
-        let answer = consumer.frame().await.expect("a response");
-        body_of(api(key), 4, id, &answer)
+        let response = consumer.frame().await.expect("a response");
+        body_of(api(key), 4, id, &response)
     };
     let fetched = FetchResponse::decode(&mut body(FETCH, 1).await, 4).expect("decodes");
     assert_eq!(fetched.responses[0].partitions[0].high_watermark, 2);
@@ -125,7 +126,7 @@ async fn no_end_told_behind_a_waiting_fetch_is_older_than_its_records() {
 }
 
 /// Encodes a Fetch that waits for the first record, followed by two requests for the end offset.
-fn fetch_and_ends(topic: &str) -> Vec<u8> {
+fn fetch_then_end_offset_requests(topic: &str) -> Vec<u8> {
     let partitions = vec![FetchPartition::default().with_partition_max_bytes(1 << 20)];
     let fetched = FetchTopic::default().with_topic(topic_name(topic)).with_partitions(partitions);
     let fetch = FetchRequest::default()
@@ -150,20 +151,20 @@ fn fetch_and_ends(topic: &str) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_produce_request_without_acks_gets_no_answer() {
+async fn a_produce_request_with_acks_0_gets_no_response() {
     let broker = TestBroker::start().await;
     let mut peer = Peer::connect(broker.address).await;
     create_topic(&mut peer, "none").await;
     let silent = framed(&request(api(PRODUCE), 7, 1, &produce("none", 0, b"x")));
     let metadata = framed(&request(api(METADATA), 0, 2, &[0, 0, 0, 0]));
     peer.send(&[silent, metadata].concat()).await;
-    let answer = peer.frame().await.expect("a response");
-    body_of(api(METADATA), 0, 2, &answer);
+    let response = peer.frame().await.expect("a response");
+    body_of(api(METADATA), 0, 2, &response);
     broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_error_without_acks_closes_the_connection() {
+async fn a_produce_error_with_acks_0_closes_the_connection() {
     let broker = TestBroker::start().await;
     let mut peer = Peer::connect(broker.address).await;
     peer.send_frame(&request(api(PRODUCE), 7, 1, &produce("no-such-topic", 0, b"x"))).await;
@@ -172,7 +173,7 @@ async fn an_error_without_acks_closes_the_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn more_requests_than_may_be_in_flight_are_all_answered_in_order() {
+async fn requests_beyond_the_in_flight_limit_get_responses_in_order() {
     const REQUESTS: i32 = 1000;
     let broker = TestBroker::start().await;
     let mut peer = Peer::connect(broker.address).await;
@@ -187,11 +188,13 @@ async fn more_requests_than_may_be_in_flight_are_all_answered_in_order() {
     });
     for id in 0..REQUESTS {
         let length = tokio::io::AsyncReadExt::read_i32(&mut reading).await.expect("a response");
-        let mut answer = vec![0; length as usize];
-        tokio::io::AsyncReadExt::read_exact(&mut reading, &mut answer).await.expect("a full frame");
-        let body = body_of(api(PRODUCE), 7, id, &answer.into());
-        let answer = ProduceResponse::decode(&mut body.clone(), 7).expect("decodes");
-        let partition = &answer.responses[0].partition_responses[0];
+        let mut response = vec![0; length as usize];
+        tokio::io::AsyncReadExt::read_exact(&mut reading, &mut response)
+            .await
+            .expect("a full frame");
+        let body = body_of(api(PRODUCE), 7, id, &response.into());
+        let response = ProduceResponse::decode(&mut body.clone(), 7).expect("decodes");
+        let partition = &response.responses[0].partition_responses[0];
         assert_eq!((partition.error_code, partition.base_offset), (0, i64::from(id)));
     }
     drop(sent.await.expect("sent"));

@@ -7,8 +7,8 @@ use kafka_protocol::messages::{EndTxnResponse, ProduceRequest, ProduceResponse, 
 
 use crate::calls::{PRODUCE, Session, produce_request};
 use crate::member::text;
-use crate::records::{ATTRIBUTES, CRC, MAGIC, batch, changed, sent_by};
-use crate::transactional::{END_TXN, Producer, mark};
+use crate::records::{ATTRIBUTES, CRC, MAGIC, batch, patched, with_producer};
+use crate::transactional::{END_TXN, Producer, write_commit_marker};
 
 const NONE: i16 = 0;
 const CORRUPT_MESSAGE: i16 = 2;
@@ -26,15 +26,15 @@ const TRANSACTIONAL: u8 = 16;
 const NO_CODEC: u8 = 5;
 
 /// Builds a producer's batch with sequence 0.
-fn of_producer(attributes: u8, id: i64, epoch: i16) -> Bytes {
-    changed(&sent_by(&batch(&[b"a"]), id, epoch, 0), ATTRIBUTES, &[0, attributes])
+fn producer_batch(attributes: u8, id: i64, epoch: i16) -> Bytes {
+    patched(&with_producer(&batch(&[b"a"]), id, epoch, 0), ATTRIBUTES, &[0, attributes])
 }
 
-fn two() -> Bytes {
-    two_of(&batch(&[b"a"]))
+fn two_batches() -> Bytes {
+    doubled(&batch(&[b"a"]))
 }
 
-fn two_of(batch: &Bytes) -> Bytes {
+fn doubled(batch: &Bytes) -> Bytes {
     Bytes::from([&batch[..], &batch[..]].concat())
 }
 
@@ -61,30 +61,30 @@ async fn produce_results(
     session: &mut Session,
     request: &ProduceRequest,
 ) -> Vec<(i16, Option<String>)> {
-    let answer: ProduceResponse = session.call(PRODUCE, 11, request).await;
-    let partitions = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
+    let response: ProduceResponse = session.call(PRODUCE, 11, request).await;
+    let partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
     let results = partitions.map(|partition| {
-        (partition.error_code, partition.error_message.as_ref().map(|words| words.to_string()))
+        (partition.error_code, partition.error_message.as_ref().map(|message| message.to_string()))
     });
     results.collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn partition_form_transaction_acks_and_internal_topics_are_looked_at_in_this_order() {
+async fn checks_run_in_the_order_partition_format_transaction_acks_internal_topic() {
     let mut session = Session::start().await;
     session.create("t", 1, &[]).await;
     session.create("__consumer_offsets", 1, &[]).await;
     let good = batch(&[b"a"]);
-    let transactional = of_producer(TRANSACTIONAL, 5, 0);
+    let transactional = producer_batch(TRANSACTIONAL, 5, 0);
     let cases = [
-        ("t", 5, two(), 2, UNKNOWN_TOPIC_OR_PARTITION),
-        ("t", 0, two(), 2, INVALID_RECORD),
+        ("t", 5, two_batches(), 2, UNKNOWN_TOPIC_OR_PARTITION),
+        ("t", 0, two_batches(), 2, INVALID_RECORD),
         ("t", 0, transactional, 2, INVALID_PRODUCER_ID_MAPPING),
         ("t", 0, good.clone(), 2, INVALID_REQUIRED_ACKS),
         ("t", 0, torn(&good), 2, INVALID_REQUIRED_ACKS),
         ("t", 0, torn(&good), 1, CORRUPT_MESSAGE),
         ("__consumer_offsets", 5, good.clone(), 1, UNKNOWN_TOPIC_OR_PARTITION),
-        ("__consumer_offsets", 0, two(), 1, INVALID_RECORD),
+        ("__consumer_offsets", 0, two_batches(), 1, INVALID_RECORD),
         ("__consumer_offsets", 0, good.clone(), 2, INVALID_REQUIRED_ACKS),
         ("__consumer_offsets", 0, torn(&good), 1, INVALID_TOPIC_EXCEPTION),
     ];
@@ -99,12 +99,12 @@ async fn partition_form_transaction_acks_and_internal_topics_are_looked_at_in_th
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_no_batch_or_of_several_producers_fails_the_whole_request() {
+async fn invalid_magic_or_multiple_producer_ids_fail_the_whole_request() {
     let mut session = Session::start().await;
     session.create("t", 2, &[]).await;
     let good = batch(&[b"a"]);
-    let magic_3 = changed(&good, MAGIC, &[3]);
-    let [transactional, another] = [5, 6].map(|id| of_producer(TRANSACTIONAL, id, 0));
+    let magic_3 = patched(&good, MAGIC, &[3]);
+    let [transactional, another] = [5, 6].map(|id| producer_batch(TRANSACTIONAL, id, 0));
     let corrupt = || (CORRUPT_MESSAGE, Some("Invalid magic found in record: 3".to_owned()));
     let refused = || (TRANSACTIONAL_ID_AUTHORIZATION_FAILED, None);
     let unknown = || (INVALID_PRODUCER_ID_MAPPING, None);
@@ -119,39 +119,39 @@ async fn what_is_no_batch_or_of_several_producers_fails_the_whole_request() {
         assert_eq!(produce_results(&mut session, &request).await, expected, "case {number}");
     }
     let several = request_of(Some("nobody"), &[transactional, another, good.clone()]);
-    for (code, words) in produce_results(&mut session, &several).await {
-        assert_eq!((code, words.is_some()), (INVALID_PRODUCER_ID_MAPPING, true));
+    for (code, message) in produce_results(&mut session, &several).await {
+        assert_eq!((code, message.is_some()), (INVALID_PRODUCER_ID_MAPPING, true));
     }
     assert_eq!(session.produce("t", 0, good).await.base_offset, 0, "nothing was appended");
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_joins_its_transaction_before_acks_are_looked_at() {
+async fn a_partition_is_added_to_the_transaction_before_acks_are_validated() {
     let mut session = Session::start().await;
     session.create("t", 1, &[]).await;
-    let producer = Producer::begin(&mut session, "x", 60_000).await;
+    let producer = Producer::init(&mut session, "x", 60_000).await;
     let request = producer.produce(("t", 0), 0, &[Timestamp::new(0)]).with_acks(3);
-    let answer: ProduceResponse = session.call(PRODUCE, 12, &request).await;
-    assert_eq!(answer.responses[0].partition_responses[0].error_code, INVALID_REQUIRED_ACKS);
+    let response: ProduceResponse = session.call(PRODUCE, 12, &request).await;
+    assert_eq!(response.responses[0].partition_responses[0].error_code, INVALID_REQUIRED_ACKS);
     let ended: EndTxnResponse = session.call(END_TXN, 4, &producer.end(false)).await;
     assert_eq!(ended.error_code, NONE, "the transaction was started");
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_newer_epoch_in_the_log_is_told_before_the_transaction_and_all_that_comes_behind() {
+async fn a_stale_producer_epoch_is_reported_before_transaction_acks_and_crc_errors() {
     let mut session = Session::start().await;
     session.create("t", 2, &[]).await;
-    let Producer { id, epoch, .. } = Producer::begin(&mut session, "x", 60_000).await;
-    let good = of_producer(TRANSACTIONAL, id, epoch);
-    assert_eq!(mark(&mut session, "t", (id, epoch + 1, 0)).await, NONE);
+    let Producer { id, epoch, .. } = Producer::init(&mut session, "x", 60_000).await;
+    let good = producer_batch(TRANSACTIONAL, id, epoch);
+    assert_eq!(write_commit_marker(&mut session, "t", (id, epoch + 1, 0)).await, NONE);
     // The second partition is empty.
     let cases = [
         (good.clone(), -1, INVALID_PRODUCER_EPOCH),
         (torn(&good), 1, INVALID_PRODUCER_EPOCH),
         (good.clone(), 3, INVALID_PRODUCER_EPOCH),
-        (two_of(&good), 1, INVALID_RECORD),
+        (doubled(&good), 1, INVALID_RECORD),
     ];
     for (number, (records, acks, code)) in cases.into_iter().enumerate() {
         let request = request_of(Some("x"), &[records, good.clone()]).with_acks(acks);
@@ -163,27 +163,27 @@ async fn a_newer_epoch_in_the_log_is_told_before_the_transaction_and_all_that_co
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_producer_that_is_not_known_has_an_epoch_before_the_first() {
+async fn an_unknown_producer_starts_at_epoch_minus_one() {
     let mut session = Session::start().await;
     session.create("t", 1, &[]).await;
     for (epoch, code) in [(-3, INVALID_PRODUCER_EPOCH), (-1, NONE)] {
-        let answer = session.produce("t", 0, of_producer(0, 7, epoch)).await;
-        assert_eq!(answer.error_code, code, "{epoch}");
+        let response = session.produce("t", 0, producer_batch(0, 7, epoch)).await;
+        assert_eq!(response.error_code, code, "{epoch}");
     }
     session.broker.stop().await;
 }
 
 /// Kafka fails at the same check, but with a different error code.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_log_looks_at_the_codec_behind_the_checksum_and_tells_where_it_begins() {
+async fn the_codec_is_checked_after_the_crc_and_returns_the_log_start_offset() {
     let mut session = Session::start().await;
     session.create("t", 1, &[]).await;
-    let no_codec = changed(&batch(&[b"a"]), ATTRIBUTES + 1, &[NO_CODEC]);
+    let no_codec = patched(&batch(&[b"a"]), ATTRIBUTES + 1, &[NO_CODEC]);
     let torn = torn(&no_codec);
     let cases = [(no_codec, UNSUPPORTED_COMPRESSION_TYPE, 0), (torn, CORRUPT_MESSAGE, -1)];
     for (records, code, log_start) in cases {
-        let answer = session.produce("t", 0, records).await;
-        assert_eq!((answer.error_code, answer.log_start_offset), (code, log_start));
+        let response = session.produce("t", 0, records).await;
+        assert_eq!((response.error_code, response.log_start_offset), (code, log_start));
     }
     session.broker.stop().await;
 }

@@ -21,13 +21,13 @@ pub(crate) struct Step {
 }
 
 impl Step {
-    pub(crate) fn theirs(&self) -> &Bytes {
+    pub(crate) fn kafka_response(&self) -> &Bytes {
         self.response.as_ref().unwrap_or_else(|| panic!("{}: no recorded response", self.name))
     }
 }
 
-pub(crate) fn steps(packed: &[u8]) -> Vec<Step> {
-    lines(packed).into_iter().map(step).collect()
+pub(crate) fn steps(compressed: &[u8]) -> Vec<Step> {
+    lines(compressed).into_iter().map(step).collect()
 }
 
 fn step(line: Value) -> Step {
@@ -42,9 +42,9 @@ fn step(line: Value) -> Step {
 }
 
 /// Parses a gzipped JSON Lines file.
-pub(crate) fn lines(packed: &[u8]) -> Vec<Value> {
+pub(crate) fn lines(compressed: &[u8]) -> Vec<Value> {
     let mut lines = String::new();
-    GzDecoder::new(packed).read_to_string(&mut lines).expect("gzip");
+    GzDecoder::new(compressed).read_to_string(&mut lines).expect("gzip");
     lines.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
 }
 

@@ -43,7 +43,7 @@ pub(crate) fn batch(values: &[&[u8]]) -> Bytes {
 }
 
 /// Overwrites `batch` with `field` at position `at` and recomputes the CRC.
-pub(crate) fn changed(batch: &Bytes, at: usize, field: &[u8]) -> Bytes {
+pub(crate) fn patched(batch: &Bytes, at: usize, field: &[u8]) -> Bytes {
     let mut bytes = BytesMut::from(&batch[..]);
     bytes[at..at + field.len()].copy_from_slice(field);
     let crc = crc32c::crc32c(&bytes[ATTRIBUTES..]);
@@ -52,12 +52,12 @@ pub(crate) fn changed(batch: &Bytes, at: usize, field: &[u8]) -> Bytes {
 }
 
 /// Sets the producer id, producer epoch and base sequence of a batch.
-pub(crate) fn sent_by(batch: &Bytes, id: i64, epoch: i16, sequence: i32) -> Bytes {
+pub(crate) fn with_producer(batch: &Bytes, id: i64, epoch: i16, sequence: i32) -> Bytes {
     let mut fields = BytesMut::new();
     fields.put_i64(id);
     fields.put_i16(epoch);
     fields.put_i32(sequence);
-    changed(batch, PRODUCER, &fields)
+    patched(batch, PRODUCER, &fields)
 }
 
 fn put_varint(to: &mut BytesMut, value: i64) {

@@ -24,9 +24,9 @@ fn is_silent(capture: &Capture, api: &Api) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_request_of_a_real_client_is_answered_in_a_layout_it_can_read() {
+async fn every_captured_request_gets_a_decodable_response() {
     let broker = TestBroker::start().await;
-    let mut answered = BTreeSet::new();
+    let mut covered = BTreeSet::new();
     for capture in captures::all() {
         let Some(api) = Api::find(capture.key) else { continue };
         if !api.versions.contains(&capture.version) || is_silent(&capture, api) {
@@ -35,15 +35,15 @@ async fn every_request_of_a_real_client_is_answered_in_a_layout_it_can_read() {
         let what = format!("{} v{} of {}", api.name, capture.version, capture.client);
         let mut peer = Peer::connect(broker.address).await;
         peer.send_frame(&capture.request).await;
-        let answer = peer.frame().await.unwrap_or_else(|| panic!("{what}: closed"));
+        let response = peer.frame().await.unwrap_or_else(|| panic!("{what}: closed"));
         let id = i32::from_be_bytes(*capture.request[4..].first_chunk().expect("an id"));
-        let body = body_of(api, capture.version, id, &answer);
+        let body = body_of(api, capture.version, id, &response);
         let decoded = messages::response(capture.key, capture.version, body).expect(&what);
         assert_eq!(decoded.rest, 0, "{what}: {}", decoded.text);
-        answered.insert(capture.key);
+        covered.insert(capture.key);
     }
     let unseen: Vec<_> =
-        APIS.iter().filter(|api| !answered.contains(&api.key)).map(|api| api.name).collect();
+        APIS.iter().filter(|api| !covered.contains(&api.key)).map(|api| api.name).collect();
     // No captured client sends these.
     assert_eq!(unseen, ["OffsetForLeaderEpoch", "WriteTxnMarkers", "AlterReplicaLogDirs"]);
     broker.stop().await;

@@ -18,7 +18,7 @@ use kafka_protocol::messages::{
 use tokio::io::AsyncReadExt;
 
 use crate::allocations::{peak_bytes, reset_peak};
-use crate::broker::{TestBroker, given};
+use crate::broker::{TestBroker, parse_settings};
 use crate::calls::Session;
 use crate::member::text;
 use crate::peer::{Peer, framed, request};
@@ -47,7 +47,7 @@ const LARGE: &str = "large";
 
 /// How a generated request tries to amplify its memory use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Trick {
+enum Amplification {
     /// Every element refers to the large topic, group or transactional id.
     Repeats,
     /// Every element has a different name.
@@ -62,7 +62,7 @@ struct Generator {
     out: BytesMut,
     version: i16,
     flexible: bool,
-    trick: Trick,
+    amplification: Amplification,
     wide: usize,
     count: usize,
     arrays: usize,
@@ -70,9 +70,15 @@ struct Generator {
 
 impl Generator {
     /// Returns `None` if the layout has no array at index `wide`.
-    fn frame(api: &Api, version: i16, trick: Trick, wide: usize, count: usize) -> Option<Vec<u8>> {
+    fn frame(
+        api: &Api,
+        version: i16,
+        amplification: Amplification,
+        wide: usize,
+        count: usize,
+    ) -> Option<Vec<u8>> {
         let (out, flexible) = (BytesMut::new(), api.is_flexible(version));
-        let mut generator = Self { out, version, flexible, trick, wide, count, arrays: 0 };
+        let mut generator = Self { out, version, flexible, amplification, wide, count, arrays: 0 };
         generator.fields(layout(api), None);
         let exists = wide < generator.arrays.max(1);
         exists.then(|| framed(&request(api, version, 1, &generator.out)))
@@ -90,7 +96,7 @@ impl Generator {
     }
 
     fn value(&mut self, kind: &Kind, element: Option<usize>) {
-        let number = element.filter(|_| self.trick != Trick::Repeats);
+        let number = element.filter(|_| self.amplification != Amplification::Repeats);
         match kind {
             // Use 1 for 16-bit fields, so that Produce has acks=1 and gets a response.
             Kind::Fixed(2) => self.out.put_i16(1),
@@ -98,7 +104,9 @@ impl Generator {
             Kind::Fixed(len) => self.out.put_bytes(0, *len),
             Kind::Text => match number {
                 Some(number) => self.text(&format!("n{number}")),
-                None if self.trick == Trick::LongNames => self.text(&"n".repeat(4_000)),
+                None if self.amplification == Amplification::LongNames => {
+                    self.text(&"n".repeat(4_000))
+                }
                 None => self.text(LARGE),
             },
             Kind::Blob => self.len(0),
@@ -174,7 +182,8 @@ async fn with_large_state(memory_bytes: usize) -> Session {
     // Each active shard uses a few kilobytes, so the default count would take much of this small
     // budget.
     let settings = [("offsets.topic.num.partitions", "2"), ("auto.create.topics.enable", "false")];
-    let broker = TestBroker::start_from(given(&settings), |it| it.memory_bytes = memory_bytes);
+    let broker =
+        TestBroker::start_from(parse_settings(&settings), |it| it.memory_bytes = memory_bytes);
     let mut session = Session::with(broker.await).await;
     session.create(LARGE, 200, &[]).await;
     commit(&mut session, LARGE, 20, 4_000).await;
@@ -187,17 +196,19 @@ async fn no_request_of_any_api_takes_more_memory_than_the_budget() {
         return;
     }
     let mut session = with_large_state(BUDGET_BYTES).await;
-    Producer::begin(&mut session, LARGE, 600_000).await;
+    Producer::init(&mut session, LARGE, 600_000).await;
     let mut apis: Vec<&Api> = APIS.iter().collect();
     apis.sort_by_key(|api| DELETING.iter().position(|key| *key == api.key));
     let mut excesses = Vec::new();
     for api in apis {
         let mut was_served = false;
         let (oldest, newest) = (*api.versions.start(), *api.versions.end());
-        for (version, trick) in
-            [(oldest, Trick::Repeats), (newest, Trick::Distinct), (newest, Trick::LongNames)]
-        {
-            was_served |= try_arrays(&session, api, version, trick, &mut excesses).await;
+        for (version, amplification) in [
+            (oldest, Amplification::Repeats),
+            (newest, Amplification::Distinct),
+            (newest, Amplification::LongNames),
+        ] {
+            was_served |= try_arrays(&session, api, version, amplification, &mut excesses).await;
         }
         assert!(was_served, "{}: no generated request got a response", api.name);
     }
@@ -210,27 +221,29 @@ async fn try_arrays(
     session: &Session,
     api: &Api,
     version: i16,
-    trick: Trick,
+    amplification: Amplification,
     excesses: &mut Vec<String>,
 ) -> bool {
     let mut was_served = false;
     for wide in 0.. {
         for count in [TOO_WIDE, 850, 400, 200, 100] {
-            if count == TOO_WIDE && trick != Trick::Repeats {
+            if count == TOO_WIDE && amplification != Amplification::Repeats {
                 continue;
             }
-            let Some(frame) = Generator::frame(api, version, trick, wide, count) else {
+            let Some(frame) = Generator::frame(api, version, amplification, wide, count) else {
                 return was_served;
             };
-            let (is_answered, peak) = peak_of(session, &frame).await;
+            let (has_response, peak) = peak_of(session, &frame).await;
             // Allow for the pools of decoded requests and of responses, and for the frame's
             // buffers.
             if peak > BUDGET_BYTES / 4 * 3 + 2 * frame.len() {
                 let name = api.name;
-                excesses.push(format!("{name} v{version} {trick:?} {wide}x{count}: {peak} bytes"));
+                excesses.push(format!(
+                    "{name} v{version} {amplification:?} {wide}x{count}: {peak} bytes"
+                ));
             }
-            was_served |= is_answered;
-            if is_answered && count < TOO_WIDE {
+            was_served |= has_response;
+            if has_response && count < TOO_WIDE {
                 break;
             }
         }
@@ -255,7 +268,7 @@ async fn fetch_offsets(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_named_twice_is_answered_once() {
+async fn duplicate_groups_and_partitions_appear_once_in_the_response() {
     let mut session = with_large_state(256 << 20).await;
     let twice = vec![group(LARGE, Some(vec![1, 1, 0])), group(LARGE, Some(vec![0, 2]))];
     let fetched = fetch_offsets(&mut session, twice).await;
@@ -316,7 +329,8 @@ async fn a_name_that_is_not_utf8_is_served_with_replacement_characters() {
     let flexible: &[u8] = b"\x03\x06caf\xe9s\x02x\0\0";
     for (version, body) in [(0, classic), (5, flexible)] {
         let api = crate::peer::api(DESCRIBE_GROUPS);
-        let mut response: Bytes = session.peer.ask(api, version, body).await.expect("a response");
+        let mut response: Bytes =
+            session.peer.round_trip(api, version, body).await.expect("a response");
         let groups = DescribeGroupsResponse::decode(&mut response, version).unwrap().groups;
         let shown: Vec<_> = groups.iter().map(|g| (&**g.group_id, &*g.group_state)).collect();
         assert_eq!(shown, [("caf\u{fffd}s", "Empty"), ("x", "Dead")]);

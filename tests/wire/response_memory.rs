@@ -18,9 +18,9 @@ const METADATA: i16 = 3;
 const METADATA_VERSION: i16 = 12;
 const BUDGET_BYTES: usize = 8 << 20;
 /// Large responses may use a quarter of the budget.
-const ANSWERS_BYTES: usize = BUDGET_BYTES / 4;
+const RESPONSE_POOL_BYTES: usize = BUDGET_BYTES / 4;
 /// Allows for responses that turn out slightly larger than estimated.
-const ANSWERS_BYTES_MAX: usize = ANSWERS_BYTES + ANSWERS_BYTES / 8;
+const RESPONSE_POOL_BYTES_MAX: usize = RESPONSE_POOL_BYTES + RESPONSE_POOL_BYTES / 8;
 const PEERS: usize = 60;
 
 const TOPICS: i32 = 10;
@@ -29,11 +29,11 @@ const OFFSET_COMMIT: i16 = 8;
 const OFFSET_FETCH: i16 = 9;
 const OFFSET_FETCH_VERSION: i16 = 7;
 
-fn everything() -> Vec<u8> {
+fn metadata_for_all_topics() -> Vec<u8> {
     encoded(&MetadataRequest::default().with_topics(None), METADATA_VERSION)
 }
 
-async fn broker_with_a_long_answer() -> TestBroker {
+async fn broker_with_many_partitions() -> TestBroker {
     let broker = TestBroker::start_with(|settings| settings.memory_bytes = BUDGET_BYTES).await;
     let mut peer = Peer::connect(broker.address).await;
     for number in 0..TOPICS {
@@ -43,43 +43,44 @@ async fn broker_with_a_long_answer() -> TestBroker {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn peers_that_ask_for_everything_take_turns_for_memory_and_all_are_answered() {
-    let broker = broker_with_a_long_answer().await;
+async fn concurrent_large_responses_share_the_pool_and_all_complete() {
+    let broker = broker_with_many_partitions().await;
     let mut clients = Vec::new();
     for _ in 0..PEERS {
         let address = broker.address;
         clients.push(tokio::spawn(async move {
             let mut peer = Peer::connect(address).await;
-            let answer = peer.ask(api(METADATA), METADATA_VERSION, &everything()).await;
-            answer.expect("a response").len()
+            let response =
+                peer.round_trip(api(METADATA), METADATA_VERSION, &metadata_for_all_topics()).await;
+            response.expect("a response").len()
         }));
     }
     let memory = &broker.broker().answer_memory;
     for client in clients {
         let len = client.await.expect("the task succeeds");
         assert!(len > 10_000 * 20, "{len} bytes");
-        assert!(memory.used_bytes() <= ANSWERS_BYTES_MAX, "{}", memory.used_bytes());
+        assert!(memory.used_bytes() <= RESPONSE_POOL_BYTES_MAX, "{}", memory.used_bytes());
     }
     broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn peers_that_do_not_read_cost_others_no_short_answer() {
-    let broker = broker_with_a_long_answer().await;
-    others_are_answered(broker, (METADATA, METADATA_VERSION, everything())).await;
+async fn unread_metadata_responses_do_not_block_small_responses() {
+    let broker = broker_with_many_partitions().await;
+    assert_others_are_served(broker, (METADATA, METADATA_VERSION, metadata_for_all_topics())).await;
 }
 
 /// The offsets or members of a group can be as large as the state of its shard.
 #[tokio::test(flavor = "multi_thread")]
-async fn nor_do_those_that_do_not_read_what_a_group_has() {
-    let broker = broker_with_a_long_answer().await;
+async fn unread_offset_fetch_responses_do_not_block_small_responses() {
+    let broker = broker_with_many_partitions().await;
     let mut peer = Peer::connect(broker.address).await;
     for number in 0..TOPICS {
         commit_everywhere(&mut peer, &format!("topic-{number}")).await;
     }
     let all = OffsetFetchRequest::default().with_group_id(group()).with_topics(None);
     let all = encoded(&all, OFFSET_FETCH_VERSION);
-    others_are_answered(broker, (OFFSET_FETCH, OFFSET_FETCH_VERSION, all)).await;
+    assert_others_are_served(broker, (OFFSET_FETCH, OFFSET_FETCH_VERSION, all)).await;
 }
 
 fn group() -> GroupId {
@@ -99,40 +100,40 @@ async fn commit_everywhere(peer: &mut Peer, topic: &str) {
         .with_group_id(group())
         .with_generation_id_or_member_epoch(-1)
         .with_topics(vec![topic]);
-    let answer: OffsetCommitResponse = call(peer, OFFSET_COMMIT, 8, &commit).await;
-    let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+    let response: OffsetCommitResponse = call(peer, OFFSET_COMMIT, 8, &commit).await;
+    let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     assert!(partitions.all(|partition| partition.error_code == 0));
 }
 
 /// Many clients send this request and never read; other clients must still be served.
-async fn others_are_answered(broker: TestBroker, (key, version, body): (i16, i16, Vec<u8>)) {
-    let mut silent = Vec::new();
+async fn assert_others_are_served(broker: TestBroker, (key, version, body): (i16, i16, Vec<u8>)) {
+    let mut stalled = Vec::new();
     for _ in 0..PEERS {
         let mut peer = Peer::connect(broker.address).await;
         for id in 0..8 {
             peer.send_frame(&request(api(key), version, id, &body)).await;
         }
-        silent.push(peer);
+        stalled.push(peer);
     }
     let memory = &broker.broker().answer_memory;
-    while memory.used_bytes() < ANSWERS_BYTES / 2 {
+    while memory.used_bytes() < RESPONSE_POOL_BYTES / 2 {
         assert!(ping(&mut Peer::connect(broker.address).await).await);
     }
     for _ in 0..20 {
         assert!(ping(&mut Peer::connect(broker.address).await).await);
     }
-    assert!(memory.used_bytes() <= ANSWERS_BYTES_MAX, "{}", memory.used_bytes());
+    assert!(memory.used_bytes() <= RESPONSE_POOL_BYTES_MAX, "{}", memory.used_bytes());
     assert!(broker.broker().budget.used_bytes() <= BUDGET_BYTES);
-    drop(silent);
+    drop(stalled);
     broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cached_tails_give_way_to_a_request_that_needs_their_memory() {
+async fn tail_caches_are_evicted_for_a_request_that_needs_their_memory() {
     use kafka_protocol::messages::FetchResponse;
 
     use crate::calls::{FETCH, Session};
-    use crate::fetch::{asked, request};
+    use crate::fetch::{fetch_partition, request};
     use crate::records::batch;
     let mut session = Session::start_with(|settings| settings.memory_bytes = BUDGET_BYTES).await;
     session.create("t", 8, &[]).await;
@@ -142,12 +143,13 @@ async fn cached_tails_give_way_to_a_request_that_needs_their_memory() {
     let broker = std::sync::Arc::clone(session.broker.broker());
     assert!(broker.partitions.tail_bytes() >= 800_000);
     // The frame needs twice its length while it arrives, which is all but 500 kB of the budget.
-    let mut padded = everything();
+    let mut padded = metadata_for_all_topics();
     padded.resize((BUDGET_BYTES - 500_000) / 2, 0);
     let mut peer = Peer::connect(session.broker.address).await;
-    assert!(peer.ask(api(METADATA), METADATA_VERSION, &padded).await.is_some());
+    assert!(peer.round_trip(api(METADATA), METADATA_VERSION, &padded).await.is_some());
     assert!(broker.partitions.tail_bytes() < 500_000);
-    let read: FetchResponse = session.call(FETCH, 12, &request("t", vec![asked(0, 0)])).await;
+    let read: FetchResponse =
+        session.call(FETCH, 12, &request("t", vec![fetch_partition(0, 0)])).await;
     assert!(read.responses[0].partitions[0].records.as_ref().unwrap().len() > 100_000);
     session.broker.stop().await;
 }

@@ -23,14 +23,16 @@ pub(crate) fn request(key: i16, version: i16, body: &Bytes) -> Option<Result<Dec
         return None;
     }
     match key {
-        OFFSET_COMMIT => Some(recode(body, |body| offsets::commit_request(body, version), commit)),
-        OFFSET_FETCH => Some(recode(body, |body| offsets::fetch_request(body, version), fetch)),
+        OFFSET_COMMIT => {
+            Some(re_encode(body, |body| offsets::commit_request(body, version), commit))
+        }
+        OFFSET_FETCH => Some(re_encode(body, |body| offsets::fetch_request(body, version), fetch)),
         _ => None,
     }
 }
 
 /// Decodes `body` and re-encodes it.
-pub(crate) fn recode<M: std::fmt::Debug, E: std::fmt::Display>(
+pub(crate) fn re_encode<M: std::fmt::Debug, E: std::fmt::Display>(
     body: &Bytes,
     decode: impl Fn(Bytes) -> Result<M, E>,
     encode: fn(&M) -> Bytes,

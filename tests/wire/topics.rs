@@ -34,7 +34,7 @@ const INVALID_TOPIC_EXCEPTION: i16 = 17;
 const INVALID_REPLICATION_FACTOR: i16 = 38;
 const UNKNOWN_TOPIC_ID: i16 = 100;
 
-fn asks_for(names: &[&str]) -> MetadataRequest {
+fn metadata_request(names: &[&str]) -> MetadataRequest {
     let topic = |name: &&str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
     MetadataRequest::default().with_topics(Some(names.iter().map(topic).collect()))
 }
@@ -43,7 +43,7 @@ async fn topics(session: &mut Session, request: &MetadataRequest) -> Vec<Metadat
     session.call::<MetadataResponse>(METADATA, 12, request).await.topics
 }
 
-fn told(topics: &[MetadataResponseTopic]) -> Vec<(&str, i16)> {
+fn error_codes(topics: &[MetadataResponseTopic]) -> Vec<(&str, i16)> {
     topics
         .iter()
         .map(|t| (t.name.as_ref().map_or("", |name| name.as_str()), t.error_code))
@@ -72,13 +72,14 @@ fn read(path: &Path) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn topics_that_a_client_asks_for_come_into_being_in_one_append() {
+async fn requested_topics_are_auto_created_in_one_append() {
     let mut session = Session::start().await;
     let before = metadata_batches(&session);
-    let answer = topics(&mut session, &asks_for(&["b", "not legal", "a", "c", "a"])).await;
+    let response =
+        topics(&mut session, &metadata_request(&["b", "not legal", "a", "c", "a"])).await;
     let expected = [("b", NONE), ("not legal", INVALID_TOPIC_EXCEPTION), ("a", NONE), ("c", NONE)];
-    assert_eq!(told(&answer), expected);
-    for topic in answer.iter().filter(|topic| topic.error_code == NONE) {
+    assert_eq!(error_codes(&response), expected);
+    for topic in response.iter().filter(|topic| topic.error_code == NONE) {
         assert!(!topic.topic_id.is_nil());
         let partition = &topic.partitions[0];
         assert_eq!(
@@ -87,42 +88,42 @@ async fn topics_that_a_client_asks_for_come_into_being_in_one_append() {
         );
     }
     assert_eq!(metadata_batches(&session), before + 1);
-    topics(&mut session, &asks_for(&["b", "a", "c"])).await;
+    topics(&mut session, &metadata_request(&["b", "a", "c"])).await;
     assert_eq!(metadata_batches(&session), before + 1, "existing topics append nothing");
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_comes_into_being_where_client_or_broker_say_no() {
+async fn client_and_broker_can_each_disable_auto_creation() {
     let mut session = Session::start().await;
-    let request = asks_for(&["a"]).with_allow_auto_topic_creation(false);
-    let answer = topics(&mut session, &request).await;
-    assert_eq!(told(&answer), [("a", UNKNOWN_TOPIC_OR_PARTITION)]);
+    let request = metadata_request(&["a"]).with_allow_auto_topic_creation(false);
+    let response = topics(&mut session, &request).await;
+    assert_eq!(error_codes(&response), [("a", UNKNOWN_TOPIC_OR_PARTITION)]);
     session.broker.stop().await;
     let broker =
         TestBroker::start_with(|settings| settings.auto_create_topics_enable = false).await;
     let peer = Peer::connect(broker.address).await;
     let mut session = Session { broker, peer };
-    let answer = topics(&mut session, &asks_for(&["a"])).await;
-    assert_eq!(told(&answer), [("a", UNKNOWN_TOPIC_OR_PARTITION)]);
+    let response = topics(&mut session, &metadata_request(&["a"])).await;
+    assert_eq!(error_codes(&response), [("a", UNKNOWN_TOPIC_OR_PARTITION)]);
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_that_cannot_be_made_is_answered_with_the_reason() {
+async fn a_failed_auto_creation_returns_its_error() {
     let broker = TestBroker::start_with(|settings| settings.default_replication_factor = 3).await;
     let peer = Peer::connect(broker.address).await;
     let mut session = Session { broker, peer };
-    let answer = topics(&mut session, &asks_for(&["orders", "__consumer_offsets"])).await;
+    let response = topics(&mut session, &metadata_request(&["orders", "__consumer_offsets"])).await;
     let expected = [("orders", INVALID_REPLICATION_FACTOR), ("__consumer_offsets", NONE)];
-    assert_eq!(told(&answer), expected);
-    assert!(answer[1].is_internal);
-    assert_eq!(answer[1].partitions.len(), 50);
+    assert_eq!(error_codes(&response), expected);
+    assert!(response[1].is_internal);
+    assert_eq!(response[1].partitions.len(), 50);
     session.broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_thousand_partitions_are_one_append_and_one_answer() {
+async fn creating_a_thousand_partitions_takes_one_append() {
     let mut session = Session::start().await;
     let before = metadata_batches(&session);
     let name = |number: i32| format!("t{number:02}");
@@ -135,12 +136,15 @@ async fn a_thousand_partitions_are_one_append_and_one_answer() {
     let request = CreateTopicsRequest::default()
         .with_topics((0..20).map(topic).collect())
         .with_timeout_ms(30_000);
-    let answer: CreateTopicsResponse = session.call(CREATE_TOPICS, 7, &request).await;
-    assert!(answer.topics.iter().all(|topic| topic.error_code == NONE));
+    let response: CreateTopicsResponse = session.call(CREATE_TOPICS, 7, &request).await;
+    assert!(response.topics.iter().all(|topic| topic.error_code == NONE));
     assert_eq!(metadata_batches(&session), before + 1);
     let all = topics(&mut session, &MetadataRequest::default().with_topics(None)).await;
     let names: Vec<String> = (0..20).map(name).collect();
-    assert_eq!(told(&all), names.iter().map(|name| (name.as_str(), NONE)).collect::<Vec<_>>());
+    assert_eq!(
+        error_codes(&all),
+        names.iter().map(|name| (name.as_str(), NONE)).collect::<Vec<_>>()
+    );
     assert_eq!(all.iter().map(|topic| topic.partitions.len()).sum::<usize>(), 1000);
     session.broker.stop().await;
 }
@@ -149,8 +153,8 @@ async fn delete(session: &mut Session, name: &str) {
     let request = DeleteTopicsRequest::default()
         .with_topic_names(vec![topic_name(name)])
         .with_timeout_ms(30_000);
-    let answer: DeleteTopicsResponse = session.call(DELETE_TOPICS, 5, &request).await;
-    assert_eq!(answer.responses[0].error_code, NONE);
+    let response: DeleteTopicsResponse = session.call(DELETE_TOPICS, 5, &request).await;
+    assert_eq!(response.responses[0].error_code, NONE);
 }
 
 /// Fetches all of partition 0 of the topic with this id.
@@ -164,8 +168,8 @@ async fn content(session: &mut Session, id: [u8; 16]) -> Vec<u8> {
         .with_topics(vec![topic])
         .with_max_bytes(1 << 24)
         .with_session_epoch(-1);
-    let answer: FetchResponse = session.call(FETCH, 13, &request).await;
-    let partition = &answer.responses[0].partitions[0];
+    let response: FetchResponse = session.call(FETCH, 13, &request).await;
+    let partition = &response.responses[0].partitions[0];
     assert_eq!(partition.error_code, NONE);
     partition.records.as_ref().map(|records| records.to_vec()).unwrap_or_default()
 }
@@ -175,8 +179,8 @@ async fn produce_until_gone(mut peer: Peer, id: [u8; 16], value: String, started
     let mut request = produce_request("", 0, Some(batch(&[value.as_bytes()])));
     request.topic_data[0].topic_id = codec::id_to_wire(Uuid::from_bytes(id));
     loop {
-        let answer: ProduceResponse = call(&mut peer, PRODUCE, 13, &request).await;
-        match answer.responses[0].partition_responses[0].error_code {
+        let response: ProduceResponse = call(&mut peer, PRODUCE, 13, &request).await;
+        match response.responses[0].partition_responses[0].error_code {
             NONE => started.store(true, Ordering::Release),
             UNKNOWN_TOPIC_ID | UNKNOWN_TOPIC_OR_PARTITION => return,
             other => panic!("error {other}"),
@@ -185,7 +189,7 @@ async fn produce_until_gone(mut peer: Peer, id: [u8; 16], value: String, started
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_made_again_under_load_has_a_new_id_and_no_old_records() {
+async fn a_topic_recreated_under_load_has_a_new_id_and_no_old_records() {
     let mut session = Session::start().await;
     let mut ids = std::collections::HashSet::new();
     for round in 0..10 {
@@ -229,7 +233,7 @@ async fn a_restart_keeps_ids_and_never_lowers_an_epoch() {
         .await;
         let peer = Peer::connect(broker.address).await;
         let mut session = Session { broker, peer };
-        let topic = topics(&mut session, &asks_for(&["kept"])).await.remove(0);
+        let topic = topics(&mut session, &metadata_request(&["kept"])).await.remove(0);
         let partition = &topic.partitions[0];
         assert_eq!((topic.error_code, partition.leader_id.0), (NONE, 1));
         let now = (topic.topic_id, partition.leader_epoch);
@@ -242,7 +246,7 @@ async fn a_restart_keeps_ids_and_never_lowers_an_epoch() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_listener_tells_its_own_address() {
+async fn each_listener_advertises_its_own_address() {
     let broker = TestBroker::start_with(|settings| {
         settings.listeners.push(Listener {
             name: "OUTSIDE".to_owned(),
@@ -255,8 +259,9 @@ async fn each_listener_tells_its_own_address() {
     let mut addresses = Vec::new();
     for &address in broker.addresses() {
         let mut peer = Peer::connect(address).await;
-        let answer: MetadataResponse = call(&mut peer, METADATA, 12, &asks_for(&[])).await;
-        let node = &answer.brokers[0];
+        let response: MetadataResponse =
+            call(&mut peer, METADATA, 12, &metadata_request(&[])).await;
+        let node = &response.brokers[0];
         addresses.push((node.host.to_string(), node.port));
     }
     let bound = i32::from(broker.addresses()[0].port());

@@ -14,7 +14,7 @@ use crate::transactional::{ADD_PARTITIONS_TO_TXN, END_TXN, Producer};
 const READ_COMMITTED: i8 = 1;
 
 async fn begin(session: &mut Session) -> Producer {
-    Producer::begin(session, "pipelined", 60_000).await
+    Producer::init(session, "pipelined", 60_000).await
 }
 
 fn produce(producer: &Producer, sequence: i32) -> ProduceRequest {
@@ -51,12 +51,12 @@ impl Burst {
 fn code(key: i16, version: i16, mut body: Bytes) -> i16 {
     match key {
         PRODUCE => {
-            let answer = ProduceResponse::decode(&mut body, version).expect("decodes");
-            answer.responses[0].partition_responses[0].error_code
+            let response = ProduceResponse::decode(&mut body, version).expect("decodes");
+            response.responses[0].partition_responses[0].error_code
         }
         ADD_PARTITIONS_TO_TXN => {
-            let answer = AddPartitionsToTxnResponse::decode(&mut body, version).expect("decodes");
-            let topic = &answer.results_by_topic_v3_and_below[0];
+            let response = AddPartitionsToTxnResponse::decode(&mut body, version).expect("decodes");
+            let topic = &response.results_by_topic_v3_and_below[0];
             topic.results_by_partition[0].partition_error_code
         }
         _ => EndTxnResponse::decode(&mut body, version).expect("decodes").error_code,
@@ -64,19 +64,19 @@ fn code(key: i16, version: i16, mut body: Bytes) -> i16 {
 }
 
 /// Returns the last stable offset.
-async fn stable_end(session: &mut Session) -> i64 {
+async fn last_stable_offset(session: &mut Session) -> i64 {
     let partition = ListOffsetsPartition::default()
         .with_partition_index(0)
         .with_current_leader_epoch(-1)
         .with_timestamp(-1);
     let topic =
         ListOffsetsTopic::default().with_name(topic_name("t")).with_partitions(vec![partition]);
-    let asked = ListOffsetsRequest::default()
+    let list = ListOffsetsRequest::default()
         .with_replica_id((-1).into())
         .with_isolation_level(READ_COMMITTED)
         .with_topics(vec![topic]);
-    let answer: ListOffsetsResponse = session.call(LIST_OFFSETS, 6, &asked).await;
-    answer.topics[0].partitions[0].offset
+    let response: ListOffsetsResponse = session.call(LIST_OFFSETS, 6, &list).await;
+    response.topics[0].partitions[0].offset
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -86,16 +86,16 @@ async fn a_whole_transaction_of_version_1_may_be_in_flight() {
     let mut end_offset = 0;
     for round in 0..20 {
         // InitProducerId waits until the previous transaction is complete.
-        let me = begin(&mut session).await;
+        let producer = begin(&mut session).await;
         let mut burst = Burst::default();
-        burst.add(ADD_PARTITIONS_TO_TXN, 3, &me.add("t", 0));
-        burst.add(PRODUCE, 7, &produce(&me, 0));
-        burst.add(PRODUCE, 7, &produce(&me, 1));
-        burst.add(END_TXN, 4, &me.end(round % 2 == 0));
+        burst.add(ADD_PARTITIONS_TO_TXN, 3, &producer.add("t", 0));
+        burst.add(PRODUCE, 7, &produce(&producer, 0));
+        burst.add(PRODUCE, 7, &produce(&producer, 1));
+        burst.add(END_TXN, 4, &producer.end(round % 2 == 0));
         assert_eq!(burst.codes(&mut session).await, [0; 4], "round {round}");
         end_offset += 3;
         begin(&mut session).await;
-        assert_eq!(stable_end(&mut session).await, end_offset, "round {round}");
+        assert_eq!(last_stable_offset(&mut session).await, end_offset, "round {round}");
     }
     session.broker.stop().await;
 }
@@ -104,19 +104,19 @@ async fn a_whole_transaction_of_version_1_may_be_in_flight() {
 async fn a_whole_transaction_of_version_2_may_be_in_flight() {
     let mut session = Session::start().await;
     session.create("t", 1, &[]).await;
-    let mut me = begin(&mut session).await;
+    let mut producer = begin(&mut session).await;
     for round in 0..20 {
         let mut burst = Burst::default();
-        burst.add(PRODUCE, 12, &produce(&me, 0));
-        burst.add(PRODUCE, 12, &produce(&me, 1));
-        burst.add(END_TXN, 5, &me.end(round % 2 == 0));
-        me.epoch += 1;
+        burst.add(PRODUCE, 12, &produce(&producer, 0));
+        burst.add(PRODUCE, 12, &produce(&producer, 1));
+        burst.add(END_TXN, 5, &producer.end(round % 2 == 0));
+        producer.epoch += 1;
         // The next epoch is predictable, so the next transaction can be pipelined too.
-        burst.add(END_TXN, 5, &me.end(false));
+        burst.add(END_TXN, 5, &producer.end(false));
         let codes = burst.codes(&mut session).await;
         assert_eq!(codes[..3], [0; 3], "round {round}");
         if codes[3] == 0 {
-            me.epoch += 1;
+            producer.epoch += 1;
         }
         assert!([0, 51].contains(&codes[3]), "round {round}: {}", codes[3]);
     }

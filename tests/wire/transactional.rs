@@ -34,7 +34,7 @@ pub(crate) struct Producer {
 
 impl Producer {
     /// Finds the coordinator and sends InitProducerId, which fences earlier producers with this id.
-    pub(crate) async fn begin(session: &mut Session, name: &str, timeout_ms: i32) -> Self {
+    pub(crate) async fn init(session: &mut Session, name: &str, timeout_ms: i32) -> Self {
         let find = FindCoordinatorRequest::default()
             .with_key_type(TRANSACTION)
             .with_coordinator_keys(vec![text(name)]);
@@ -46,9 +46,9 @@ impl Producer {
             .with_transaction_timeout_ms(timeout_ms)
             .with_producer_id((-1).into())
             .with_producer_epoch(-1);
-        let told: InitProducerIdResponse = session.call(INIT_PRODUCER_ID, 5, &init).await;
-        assert_eq!(told.error_code, 0);
-        Self { transactional_id, id: told.producer_id.0, epoch: told.producer_epoch }
+        let initialized: InitProducerIdResponse = session.call(INIT_PRODUCER_ID, 5, &init).await;
+        assert_eq!(initialized.error_code, 0);
+        Self { transactional_id, id: initialized.producer_id.0, epoch: initialized.producer_epoch }
     }
 
     /// Builds an AddPartitionsToTxn request for versions up to 3.
@@ -93,7 +93,7 @@ impl Producer {
 }
 
 /// Writes a commit marker to partition 0 of `topic` and returns the error code.
-pub(crate) async fn mark(
+pub(crate) async fn write_commit_marker(
     session: &mut Session,
     topic: &str,
     (id, epoch, coordinator_epoch): (i64, i16, i32),
@@ -108,6 +108,6 @@ pub(crate) async fn mark(
         .with_coordinator_epoch(coordinator_epoch)
         .with_topics(vec![written]);
     let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
-    let answer: WriteTxnMarkersResponse = session.call(WRITE_TXN_MARKERS, 1, &request).await;
-    answer.markers[0].topics[0].partitions[0].error_code
+    let response: WriteTxnMarkersResponse = session.call(WRITE_TXN_MARKERS, 1, &request).await;
+    response.markers[0].topics[0].partitions[0].error_code
 }

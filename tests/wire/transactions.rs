@@ -13,7 +13,7 @@ use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
 
 use crate::broker::TestBroker;
-use crate::id_mapping::Translation;
+use crate::id_mapping::IdMapping;
 use crate::peer::{Peer, api};
 use crate::recording::{self, Step, assert_no_step_differs, decoded};
 use crate::txn_offsets;
@@ -24,7 +24,7 @@ const STEPS: &[u8] = include_bytes!("../golden/transactions/steps.jsonl.gz");
 const SETTINGS: &[(&str, &str)] = &[("node.id", "0"), ("offsets.topic.num.partitions", "1")];
 
 /// The maximum wait for a transaction to complete.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 const PRODUCE: i16 = 0;
 const LIST_OFFSETS: i16 = 2;
@@ -42,8 +42,8 @@ const DESCRIBE_TRANSACTIONS: i16 = 65;
 const LIST_TRANSACTIONS: i16 = 66;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_about_transactions_are_answered_as_kafka_answers_them() {
-    let broker = TestBroker::start_set(SETTINGS).await;
+async fn transaction_responses_match_kafka() {
+    let broker = TestBroker::start_with_flags(SETTINGS).await;
     let mut peer = Peer::connect(broker.address).await;
     let mut replay = Replay::default();
     let mut differences = Vec::new();
@@ -62,7 +62,7 @@ async fn requests_about_transactions_are_answered_as_kafka_answers_them() {
 
 #[derive(Default)]
 struct Replay {
-    ids: Translation,
+    ids: IdMapping,
     /// A request that Kafka rejected while a transaction was completing, with the response that
     /// Highwater sent after waiting for the completion.
     waited: Option<(Bytes, Bytes)>,
@@ -72,53 +72,54 @@ impl Replay {
     /// Returns Kafka's and Highwater's normalized responses to one step.
     async fn compare(&mut self, peer: &mut Peer, step: &Step) -> (String, String) {
         let request = self.ids.to_ours(&step.request);
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
-            let answer = self.answer(peer, step, &request).await;
-            learn(&mut self.ids, step, &answer);
-            let theirs = comparable(step.key, step.version, &self.ids.to_ours(step.theirs()));
-            let ours = comparable(step.key, step.version, &answer);
+            let response = self.send_step(peer, step, &request).await;
+            learn_topic_id(&mut self.ids, step, &response);
+            let theirs =
+                comparable(step.key, step.version, &self.ids.to_ours(step.kafka_response()));
+            let ours = comparable(step.key, step.version, &response);
             if theirs == ours {
                 return (theirs, ours);
             }
-            if is_sent_away(&theirs) && !is_sent_away(&ours) {
-                self.waited = Some((request, answer));
+            if is_concurrent_transactions(&theirs) && !is_concurrent_transactions(&ours) {
+                self.waited = Some((request, response));
                 return (theirs.clone(), theirs);
             }
-            if !is_repeated(step, &ours) || Instant::now() > deadline {
+            if !needs_retry(step, &ours) || Instant::now() > deadline {
                 return (theirs, ours);
             }
         }
     }
 
-    async fn answer(&mut self, peer: &mut Peer, step: &Step, request: &Bytes) -> Bytes {
+    async fn send_step(&mut self, peer: &mut Peer, step: &Step, request: &Bytes) -> Bytes {
         match self.waited.take() {
-            Some((asked, answer)) if asked == request && is_asked_again(step) => answer,
+            Some((previous, response)) if previous == request && was_retried(step) => response,
             _ => {
-                let answer = peer.ask(api(step.key), step.version, request).await;
-                answer.unwrap_or_else(|| panic!("{}: closed", step.name))
+                let response = peer.round_trip(api(step.key), step.version, request).await;
+                response.unwrap_or_else(|| panic!("{}: closed", step.name))
             }
         }
     }
 }
 
 /// Whether the response has the error CONCURRENT_TRANSACTIONS.
-fn is_sent_away(answer: &str) -> bool {
-    answer.contains("error_code: 51")
+fn is_concurrent_transactions(response: &str) -> bool {
+    response.contains("error_code: 51")
 }
 
 /// Whether the recorder retried this request until the previous transaction had completed.
-fn is_asked_again(step: &Step) -> bool {
+fn was_retried(step: &Step) -> bool {
     step.line["again"].as_bool().expect("a flag")
 }
 
 /// Whether the step must be retried because the transaction is still completing.
-fn is_repeated(step: &Step, answer: &str) -> bool {
-    is_asked_again(step) && (is_sent_away(answer) || answer.contains("\"Prepare"))
+fn needs_retry(step: &Step, response: &str) -> bool {
+    was_retried(step) && (is_concurrent_transactions(response) || response.contains("\"Prepare"))
 }
 
 /// Maps the id of a topic that Kafka created to ours.
-fn learn(ids: &mut Translation, step: &Step, answer: &Bytes) {
+fn learn_topic_id(ids: &mut IdMapping, step: &Step, response: &Bytes) {
     if step.key != CREATE_TOPICS {
         return;
     }
@@ -126,7 +127,7 @@ fn learn(ids: &mut Translation, step: &Step, answer: &Bytes) {
         let created: CreateTopicsResponse = decoded(step.version, body);
         created.topics[0].topic_id.into_bytes()
     };
-    ids.add(&id(step.theirs()), &id(answer));
+    ids.add(&id(step.kafka_response()), &id(response));
 }
 
 /// Formats a response without the parts that may differ: element order (hash table order in Kafka,
@@ -153,12 +154,13 @@ fn comparable(key: i16, version: i16, body: &Bytes) -> String {
     }
 }
 
-fn text(answer: &impl Debug) -> String {
-    format!("{answer:?}").replace(", unknown_tagged_fields: {}", "")
+fn text(response: &impl Debug) -> String {
+    format!("{response:?}").replace(", unknown_tagged_fields: {}", "")
 }
 
-fn produced(mut answer: ProduceResponse) -> ProduceResponse {
-    for partition in answer.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses) {
+fn produced(mut response: ProduceResponse) -> ProduceResponse {
+    for partition in response.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses)
+    {
         partition.error_message = None;
         // Kafka returns the timestamp of a duplicate, and the log start offset for a rejected
         // batch.
@@ -167,45 +169,45 @@ fn produced(mut answer: ProduceResponse) -> ProduceResponse {
             partition.log_start_offset = -1;
         }
     }
-    answer
+    response
 }
 
-fn fetched(mut answer: OffsetFetchResponse) -> OffsetFetchResponse {
-    answer.topics.sort_by_key(|topic| topic.name.clone());
-    for group in &mut answer.groups {
+fn fetched(mut response: OffsetFetchResponse) -> OffsetFetchResponse {
+    response.topics.sort_by_key(|topic| topic.name.clone());
+    for group in &mut response.groups {
         group.topics.sort_by_key(|topic| topic.name.clone());
     }
-    answer
+    response
 }
 
-fn found(mut answer: FindCoordinatorResponse) -> FindCoordinatorResponse {
-    assert!(!answer.host.is_empty() && answer.port > 0);
-    (answer.host, answer.port) = (StrBytes::default(), 0);
-    answer
+fn found(mut response: FindCoordinatorResponse) -> FindCoordinatorResponse {
+    assert!(!response.host.is_empty() && response.port > 0);
+    (response.host, response.port) = (StrBytes::default(), 0);
+    response
 }
 
-fn added(mut answer: AddPartitionsToTxnResponse) -> AddPartitionsToTxnResponse {
-    let of_several = answer.results_by_transaction.iter_mut();
+fn added(mut response: AddPartitionsToTxnResponse) -> AddPartitionsToTxnResponse {
+    let of_several = response.results_by_transaction.iter_mut();
     let several = of_several.map(|transaction| &mut transaction.topic_results);
-    for topics in several.chain([&mut answer.results_by_topic_v3_and_below]) {
+    for topics in several.chain([&mut response.results_by_topic_v3_and_below]) {
         topics.sort_by_key(|topic| topic.name.clone());
         for topic in topics {
             topic.results_by_partition.sort_by_key(|partition| partition.partition_index);
         }
     }
-    answer.results_by_transaction.sort_by_key(|result| result.transactional_id.clone());
-    answer
+    response.results_by_transaction.sort_by_key(|result| result.transactional_id.clone());
+    response
 }
 
-fn written(mut answer: WriteTxnMarkersResponse) -> WriteTxnMarkersResponse {
-    answer.markers.sort_by_key(|marker| marker.producer_id.0);
-    for marker in &mut answer.markers {
+fn written(mut response: WriteTxnMarkersResponse) -> WriteTxnMarkersResponse {
+    response.markers.sort_by_key(|marker| marker.producer_id.0);
+    for marker in &mut response.markers {
         marker.topics.sort_by_key(|topic| topic.name.clone());
         for topic in &mut marker.topics {
             topic.partitions.sort_by_key(|partition| partition.partition_index);
         }
     }
-    answer
+    response
 }
 
 fn committed(version: i16, body: &Bytes) -> String {
@@ -215,46 +217,46 @@ fn committed(version: i16, body: &Bytes) -> String {
         topics.sort_unstable();
         return format!("{topics:?}");
     }
-    let mut answer: TxnOffsetCommitResponse = decoded(version, body);
-    answer.topics.sort_by_key(|topic| topic.name.clone());
-    for topic in &mut answer.topics {
+    let mut response: TxnOffsetCommitResponse = decoded(version, body);
+    response.topics.sort_by_key(|topic| topic.name.clone());
+    for topic in &mut response.topics {
         topic.partitions.sort_by_key(|partition| partition.partition_index);
     }
-    text(&answer)
+    text(&response)
 }
 
 /// Replaces a wall-clock time with a constant, but keeps the fixed timestamps of the recorded
 /// records.
-fn moment(timestamp: i64) -> i64 {
+fn normalize_time(timestamp: i64) -> i64 {
     const LAST_DATED: i64 = 1_700_000_999_999;
     if timestamp > LAST_DATED { i64::MAX } else { timestamp }
 }
 
-fn producers(mut answer: DescribeProducersResponse) -> DescribeProducersResponse {
-    answer.topics.sort_by_key(|topic| topic.name.clone());
-    for partition in answer.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+fn producers(mut response: DescribeProducersResponse) -> DescribeProducersResponse {
+    response.topics.sort_by_key(|topic| topic.name.clone());
+    for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
         partition.active_producers.sort_by_key(|producer| producer.producer_id.0);
         for producer in &mut partition.active_producers {
-            producer.last_timestamp = moment(producer.last_timestamp);
+            producer.last_timestamp = normalize_time(producer.last_timestamp);
         }
     }
-    answer
+    response
 }
 
-fn described(mut answer: DescribeTransactionsResponse) -> DescribeTransactionsResponse {
+fn described(mut response: DescribeTransactionsResponse) -> DescribeTransactionsResponse {
     // Highwater returns a repeated transactional id only once.
-    answer.transaction_states.sort_by_key(|state| state.transactional_id.clone());
-    answer.transaction_states.dedup_by_key(|state| state.transactional_id.clone());
-    for state in &mut answer.transaction_states {
-        state.transaction_start_time_ms = moment(state.transaction_start_time_ms);
+    response.transaction_states.sort_by_key(|state| state.transactional_id.clone());
+    response.transaction_states.dedup_by_key(|state| state.transactional_id.clone());
+    for state in &mut response.transaction_states {
+        state.transaction_start_time_ms = normalize_time(state.transaction_start_time_ms);
         state.topics.sort_by_key(|topic| topic.topic.clone());
         state.topics.iter_mut().for_each(|topic| topic.partitions.sort_unstable());
     }
-    answer
+    response
 }
 
-fn listed(mut answer: ListTransactionsResponse) -> ListTransactionsResponse {
-    answer.unknown_state_filters.sort_unstable();
-    answer.transaction_states.sort_by_key(|state| state.transactional_id.clone());
-    answer
+fn listed(mut response: ListTransactionsResponse) -> ListTransactionsResponse {
+    response.unknown_state_filters.sort_unstable();
+    response.transaction_states.sort_by_key(|state| state.transactional_id.clone());
+    response
 }

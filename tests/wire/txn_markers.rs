@@ -7,13 +7,13 @@ use highwater::kafka::wire::Writer;
 
 use crate::lifted::WRITE_TXN_MARKERS;
 use crate::messages::Decoded;
-use crate::topic_ids::recode;
+use crate::topic_ids::re_encode;
 
 /// Decodes a request that only the broker's own parser supports; `None` for other requests.
 pub(crate) fn request(key: i16, version: i16, body: &Bytes) -> Option<Result<Decoded, String>> {
     let is_own = key == WRITE_TXN_MARKERS && version >= TRANSACTION_VERSION_FROM;
     is_own.then(|| {
-        recode(body, |body| txn_markers::request(body, version), |markers| encode(markers))
+        re_encode(body, |body| txn_markers::request(body, version), |markers| encode(markers))
     })
 }
 

@@ -8,7 +8,7 @@ use kafka_protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestT
 use kafka_protocol::protocol::StrBytes;
 
 use crate::messages::Decoded;
-use crate::topic_ids::recode;
+use crate::topic_ids::re_encode;
 
 const TXN_OFFSET_COMMIT: i16 = 28;
 
@@ -18,13 +18,13 @@ pub(crate) type Codes = Vec<(Uuid, Vec<(i32, i16)>)>;
 /// Decodes a request that only the broker's own parser supports; `None` for other requests.
 pub(crate) fn request(key: i16, version: i16, body: &Bytes) -> Option<Result<Decoded, String>> {
     let is_own = key == TXN_OFFSET_COMMIT && version >= TOPIC_IDS_FROM;
-    is_own.then(|| recode(body, |body| txn_offsets::request(body, TOPIC_IDS_FROM), encode))
+    is_own.then(|| re_encode(body, |body| txn_offsets::request(body, TOPIC_IDS_FROM), encode))
 }
 
 /// Decodes a response that the generated codec lacks; `None` for other responses.
 pub(crate) fn response(key: i16, version: i16, body: &Bytes) -> Option<Result<Decoded, String>> {
     let is_own = key == TXN_OFFSET_COMMIT && version >= TOPIC_IDS_FROM;
-    is_own.then(|| recode(body, |body| codes(&body), encode_codes))
+    is_own.then(|| re_encode(body, |body| codes(&body), encode_codes))
 }
 
 /// Encodes a request (Kafka's `TxnOffsetCommitRequest.json`).

@@ -50,12 +50,12 @@ fn fetch(topic: &str, partition: FetchPartition) -> FetchRequest {
         .with_topics(vec![topic])
 }
 
-fn fetched(mut answer: FetchResponse) -> PartitionData {
-    answer.responses.remove(0).partitions.remove(0)
+fn fetched(mut response: FetchResponse) -> PartitionData {
+    response.responses.remove(0).partitions.remove(0)
 }
 
 /// Starts a broker with the empty topic `t` and both internal topics.
-async fn untouched() -> Session {
+async fn start_with_empty_topics() -> Session {
     let mut session = Session::start_with(|settings: &mut BrokerSettings| {
         settings.http_listen = Some("127.0.0.1:0".to_owned());
     })
@@ -78,8 +78,8 @@ async fn list(session: &mut Session, topic: &str, timestamp: i64) -> (i16, i64, 
         ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(vec![partition]);
     let request =
         ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
-    let answer: ListOffsetsResponse = session.call(LIST_OFFSETS, 9, &request).await;
-    let listed = &answer.topics[0].partitions[0];
+    let response: ListOffsetsResponse = session.call(LIST_OFFSETS, 9, &request).await;
+    let listed = &response.topics[0].partitions[0];
     (listed.error_code, listed.offset, listed.leader_epoch)
 }
 
@@ -92,14 +92,14 @@ async fn end_of_epoch(session: &mut Session, topic: &str, epoch: i32) -> (i16, i
     let request = OffsetForLeaderEpochRequest::default()
         .with_replica_id((-1).into())
         .with_topics(vec![topic]);
-    let answer: OffsetForLeaderEpochResponse =
+    let response: OffsetForLeaderEpochResponse =
         session.call(OFFSET_FOR_LEADER_EPOCH, 4, &request).await;
-    let end = &answer.topics[0].partitions[0];
+    let end = &response.topics[0].partitions[0];
     (end.error_code, end.leader_epoch, end.end_offset)
 }
 
 /// Asserts that all read APIs describe partition 0 of `topic` as empty.
-async fn read_as_consumers_do(session: &mut Session, topic: &str) {
+async fn assert_reads_as_empty(session: &mut Session, topic: &str) {
     const NONE: (i16, i64, i32) = (0, -1, -1);
     let (error, latest, epoch) = list(session, topic, -1).await;
     assert_eq!((error, latest), (0, 0), "{topic}");
@@ -113,8 +113,8 @@ async fn read_as_consumers_do(session: &mut Session, topic: &str) {
     assert_eq!(end_of_epoch(session, topic, epoch + 1).await, (0, -1, -1), "{topic}");
     let from = |offset| FetchPartition::default().with_fetch_offset(offset);
     for isolation_level in [0, 1] {
-        let ask = fetch(topic, from(0)).with_isolation_level(isolation_level);
-        let empty = fetched(session.call(FETCH, 12, &ask).await);
+        let request = fetch(topic, from(0)).with_isolation_level(isolation_level);
+        let empty = fetched(session.call(FETCH, 12, &request).await);
         assert_eq!((empty.error_code, empty.records.map(|records| records.len())), (0, Some(0)));
         let ends = (empty.high_watermark, empty.last_stable_offset, empty.log_start_offset);
         assert_eq!(ends, (0, 0, 0), "{topic}");
@@ -126,16 +126,16 @@ async fn read_as_consumers_do(session: &mut Session, topic: &str) {
     assert_eq!((agreed.error_code, agreed.diverging_epoch.epoch), (0, -1), "{topic}");
     let ahead = fetch(topic, from(3).with_last_fetched_epoch(epoch));
     let ahead = ahead.with_isolation_level(1);
-    let parted = fetched(session.call(FETCH, 12, &ahead).await);
-    assert_eq!(parted.aborted_transactions, None, "{topic}: nothing is read");
-    let diverging = parted.diverging_epoch;
+    let diverged = fetched(session.call(FETCH, 12, &ahead).await);
+    assert_eq!(diverged.aborted_transactions, None, "{topic}: nothing is read");
+    let diverging = diverged.diverging_epoch;
     assert_eq!((diverging.epoch, diverging.end_offset), (epoch, 0), "{topic}");
-    for (asked, error) in [
+    for (partition, error) in [
         (from(1), OFFSET_OUT_OF_RANGE),
         (from(0).with_last_fetched_epoch(epoch + 1), OFFSET_OUT_OF_RANGE),
         (from(0).with_current_leader_epoch(epoch + 1), UNKNOWN_LEADER_EPOCH),
     ] {
-        let refused = fetched(session.call(FETCH, 12, &fetch(topic, asked)).await);
+        let refused = fetched(session.call(FETCH, 12, &fetch(topic, partition)).await);
         assert_eq!(refused.error_code, error, "{topic}");
     }
 }
@@ -145,18 +145,18 @@ async fn fetch_offsets(session: &mut Session) {
         .with_group_id(StrBytes::from_static_str("nobody").into())
         .with_topics(None);
     let request = OffsetFetchRequest::default().with_groups(vec![group]).with_require_stable(true);
-    let answer: OffsetFetchResponse = session.call(OFFSET_FETCH, 8, &request).await;
-    assert_eq!((answer.groups[0].error_code, answer.groups[0].topics.len()), (0, 0));
+    let response: OffsetFetchResponse = session.call(OFFSET_FETCH, 8, &request).await;
+    assert_eq!((response.groups[0].error_code, response.groups[0].topics.len()), (0, 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whatever_reads_makes_no_directory() {
-    let mut session = untouched().await;
+async fn reads_create_no_partition_directory() {
+    let mut session = start_with_empty_topics().await;
     for topic in ["t", INTERNAL[0], INTERNAL[1]] {
-        read_as_consumers_do(&mut session, topic).await;
+        assert_reads_as_empty(&mut session, topic).await;
     }
     fetch_offsets(&mut session).await;
-    for words in [
+    for command in [
         "consume t",
         "consume __consumer_offsets",
         "topic list",
@@ -170,8 +170,8 @@ async fn whatever_reads_makes_no_directory() {
         "txn producers --topic __consumer_offsets --partition 49",
     ] {
         // Some commands fail because there is nothing to show.
-        let _ = operator::run(&session.broker, words).await;
-        assert_eq!(session.broker.partition_directories(), ["__cluster_metadata-0"], "{words}");
+        let _ = operator::run(&session.broker, command).await;
+        assert_eq!(session.broker.partition_directories(), ["__cluster_metadata-0"], "{command}");
     }
     operator::metrics(&session.broker).await;
     assert_eq!(session.broker.partition_directories(), ["__cluster_metadata-0"]);
@@ -181,8 +181,8 @@ async fn whatever_reads_makes_no_directory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fetch_that_waits_for_the_first_record_is_told_of_the_deletion() {
-    let mut session = untouched().await;
+async fn topic_deletion_completes_a_fetch_waiting_for_the_first_record() {
+    let mut session = start_with_empty_topics().await;
     let mut consumer = Peer::connect(session.broker.address).await;
     let waiting = tokio::spawn(async move {
         let request = fetch("t", FetchPartition::default()).with_max_wait_ms(600_000);

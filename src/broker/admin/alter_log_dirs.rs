@@ -36,11 +36,15 @@ pub enum MoveRequestError {
 }
 
 impl Admin<'_> {
-    pub(in crate::broker) fn refuse_move(&self, topic: &str, directory: &str) -> MoveRequestError {
+    pub(in crate::broker) fn invalid_topic_move_error(
+        &self,
+        topic: &str,
+        directory: &str,
+    ) -> MoveRequestError {
         if topic.len() > TopicName::LENGTH_MAX {
             return MoveRequestError::NameTooLong;
         }
-        self.named_directory(directory).err().unwrap_or(MoveRequestError::UnknownPartition)
+        self.directory_by_path(directory).err().unwrap_or(MoveRequestError::UnknownPartition)
     }
 
     pub(in crate::broker) fn move_partition(
@@ -52,7 +56,7 @@ impl Admin<'_> {
         if future.len() > NAME_LENGTH_MAX {
             return Err(MoveRequestError::NameTooLong);
         }
-        let to = self.named_directory(directory)?;
+        let to = self.directory_by_path(directory)?;
         let image = self.metadata.image();
         let topic = image.topic(name.topic.as_str());
         let known = topic.map(|topic| (topic, self.partitions.find(topic, name.partition)));
@@ -62,11 +66,11 @@ impl Admin<'_> {
             return Err(MoveRequestError::UnknownPartition);
         };
         // Serialize requests, so that two cannot start two moves of one partition.
-        let _one = self.moves.lock_requests();
+        let _serialized = self.moves.lock_requests();
         if self.moves.of(name).is_some_and(|other| Arc::ptr_eq(other.to(), &to)) {
             return Ok(());
         }
-        self.moves.call_off(name);
+        self.moves.cancel(name);
         let partition = match lookup {
             Lookup::Open(partition) => partition,
             Lookup::Closed(closed) => closed.open()?,
@@ -92,21 +96,21 @@ impl Admin<'_> {
         }
         let job = Move::new(name.clone(), topic.id, to, future);
         self.moves.begin(Arc::clone(&job)).map_err(|error| {
-            self.moves.call_off(name);
-            self.moves.clear(&job);
+            self.moves.cancel(name);
+            self.moves.delete_future_log(&job);
             MoveRequestError::Failed(error.to_string())
         })
     }
 
-    fn named_directory(&self, directory: &str) -> Result<Arc<DataDirectory>, MoveRequestError> {
-        let is_named = |path: &Path| {
+    fn directory_by_path(&self, directory: &str) -> Result<Arc<DataDirectory>, MoveRequestError> {
+        let has_path = |path: &Path| {
             std::path::absolute(path).is_ok_and(|absolute| absolute == Path::new(directory))
         };
         let placement = self.partitions.placement();
-        if placement.failed().iter().any(|failed| is_named(&failed.path)) {
+        if placement.failed().iter().any(|failed| has_path(&failed.path)) {
             return Err(MoveRequestError::Offline);
         }
-        let found = placement.directories().iter().find(|found| is_named(found.path()));
+        let found = placement.directories().iter().find(|found| has_path(found.path()));
         let found = found.ok_or(MoveRequestError::NoSuchDirectory)?;
         if found.is_offline() {
             return Err(MoveRequestError::Offline);

@@ -2,11 +2,13 @@
 //! partition leadership.
 
 use super::Admin;
+#[doc(hidden)]
+pub use crate::broker::compat::cluster_aliases::*;
 use crate::metadata::PartitionState;
 use crate::types::BrokerId;
 
 /// The value of an authorized operations field that was not requested (`Integer.MIN_VALUE`).
-pub const OPERATIONS_NOT_ASKED: i32 = i32::MIN;
+pub const OPERATIONS_NOT_REQUESTED: i32 = i32::MIN;
 
 /// All operations on a topic, one bit per Kafka `AclOperation` code
 /// (`AclEntry.supportedOperations`).
@@ -40,10 +42,10 @@ const IDEMPOTENT_WRITE: u32 = 12;
 
 const fn bits(operations: &[u32]) -> i32 {
     let mut sum = 0;
-    let mut at = 0;
-    while at < operations.len() {
-        sum |= 1 << operations[at];
-        at += 1;
+    let mut index = 0;
+    while index < operations.len() {
+        sum |= 1 << operations[index];
+        index += 1;
     }
     sum
 }
@@ -62,21 +64,25 @@ impl<'a> Admin<'a> {
         let listener = &self.settings.listeners[listener];
         let port = match listener.advertised_port {
             0 => listener.port,
-            told => told,
+            advertised => advertised,
         };
         Endpoint { host: &listener.advertised_host, port }
     }
 
     pub(in crate::broker) fn leadership(&self, partition: &PartitionState) -> PartitionLeadership {
         let node = self.settings.node_id;
-        let served = self.partitions.placement().serves(partition.directory_of(node));
-        leadership(node, partition, if served { Directory::Online } else { Directory::Offline })
+        let is_online = self.partitions.placement().is_available(partition.directory_of(node));
+        leadership(
+            node,
+            partition,
+            if is_online { DirectoryState::Online } else { DirectoryState::Offline },
+        )
     }
 }
 
 /// The state of a partition's log directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Directory {
+enum DirectoryState {
     Online,
     Offline,
 }
@@ -105,9 +111,9 @@ pub enum LeaderState {
 fn leadership(
     node: BrokerId,
     partition: &PartitionState,
-    directory: Directory,
+    directory: DirectoryState,
 ) -> PartitionLeadership {
-    let is_online = |replica: BrokerId| replica == node && directory == Directory::Online;
+    let is_online = |replica: BrokerId| replica == node && directory == DirectoryState::Online;
     let led = partition.leader == node && is_online(node);
     PartitionLeadership {
         state: if led { LeaderState::Led } else { LeaderState::NoLeader },
@@ -147,10 +153,10 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_led_by_a_node_that_is_not_there_has_no_leader() {
+    fn a_partition_led_by_another_node_has_no_leader() {
         let node = BrokerId::new(1);
         let leadership =
-            |node, partition: &PartitionState| leadership(node, partition, Directory::Online);
+            |node, partition: &PartitionState| leadership(node, partition, DirectoryState::Online);
         assert_eq!(leadership(node, &partition(1, &[1])).state, LeaderState::Led);
         let elsewhere = leadership(node, &partition(2, &[2, 1]));
         assert_eq!(elsewhere.state, LeaderState::NoLeader);
@@ -162,7 +168,7 @@ mod tests {
     #[test]
     fn a_partition_in_a_directory_that_failed_has_no_leader_and_an_offline_replica() {
         let node = BrokerId::new(1);
-        let offline = leadership(node, &partition(1, &[1]), Directory::Offline);
+        let offline = leadership(node, &partition(1, &[1]), DirectoryState::Offline);
         assert_eq!(offline.state, LeaderState::NoLeader);
         assert_eq!(offline.leader, BrokerId::new(-1));
         assert_eq!(offline.offline_replicas, [node]);

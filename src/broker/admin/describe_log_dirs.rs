@@ -50,7 +50,7 @@ impl Admin<'_> {
             .open_partitions()
             .into_iter()
             .filter(|partition| Arc::ptr_eq(&partition.directory(), directory))
-            .map(|partition| (partition.name(), partition.ends().view.size_bytes()))
+            .map(|partition| (partition.name(), partition.offsets().view.size_bytes()))
             .collect();
         for name in self.partitions.found_in(directory) {
             sizes.entry(name).or_insert_with_key(|name| {
@@ -67,26 +67,33 @@ impl Admin<'_> {
             id: directory.id(),
             offline: directory.is_offline(),
             space: self.env.files.space(directory.path()).ok(),
-            partitions: sizes.into_iter().map(whole).chain(self.futures_in(directory)).collect(),
+            partitions: sizes
+                .into_iter()
+                .map(current_log_usage)
+                .chain(self.future_logs_in(directory))
+                .collect(),
         }
     }
 
-    fn futures_in(&self, directory: &Arc<DataDirectory>) -> Vec<PartitionUsage> {
-        let here = self.moves.all().into_iter().filter(|job| Arc::ptr_eq(job.to(), directory));
-        let usage = here.map(|job| {
+    fn future_logs_in(&self, directory: &Arc<DataDirectory>) -> Vec<PartitionUsage> {
+        let incoming_moves =
+            self.moves.all().into_iter().filter(|job| Arc::ptr_eq(job.to(), directory));
+        let usage = incoming_moves.map(|job| {
             let name = job.name().clone();
-            let end = match self.partitions.find_by_name(name.topic.as_str(), name.partition) {
-                Lookup::Open(partition) => Some(partition.ends().view.log_end),
-                Lookup::Closed(_) | Lookup::Unknown => None,
-            };
-            let copy_lag = end.map(|end| (end.get() - job.copied_to().get()).max(0));
+            let log_end_offset =
+                match self.partitions.find_by_name(name.topic.as_str(), name.partition) {
+                    Lookup::Open(partition) => Some(partition.offsets().view.log_end),
+                    Lookup::Closed(_) | Lookup::Unknown => None,
+                };
+            let copy_lag = log_end_offset
+                .map(|log_end_offset| (log_end_offset.get() - job.copied_to().get()).max(0));
             PartitionUsage { name, bytes: job.copied_bytes(), copy_lag, is_future: true }
         });
         usage.collect()
     }
 }
 
-fn whole((name, bytes): (TopicPartition, u64)) -> PartitionUsage {
+fn current_log_usage((name, bytes): (TopicPartition, u64)) -> PartitionUsage {
     PartitionUsage { name, bytes, copy_lag: Some(0), is_future: false }
 }
 

@@ -6,8 +6,8 @@ use crate::broker::configs::{
     AlterConfigOutcome, AlterConfigs, DescribeConfigError, ResourceToDescribe,
 };
 use crate::broker::topics::{
-    CreatePartitions, CreateTopicOutcome, CreateTopics, DeleteTopicOutcome, GrowTopicOutcome,
-    NotCreated, TopicToDelete,
+    CreatePartitions, CreatePartitionsOutcome, CreateTopicOutcome, CreateTopics,
+    DeleteTopicOutcome, NotCreated, TopicToDelete,
 };
 use crate::broker::{Broker, DirectoryUsage, MoveRequestError};
 use crate::config::DescribedConfig;
@@ -16,8 +16,8 @@ use crate::types::TopicPartition;
 
 impl Broker {
     /// Returns the AlterReplicaLogDirs error for a topic whose name is invalid.
-    pub fn refuse_move(&self, topic: &str, directory: &str) -> MoveRequestError {
-        Admin::of(self).refuse_move(topic, directory)
+    pub fn invalid_topic_move_error(&self, topic: &str, directory: &str) -> MoveRequestError {
+        Admin::of(self).invalid_topic_move_error(topic, directory)
     }
 
     /// Starts moving a partition to the log directory with this absolute path, cancelling any other
@@ -51,9 +51,9 @@ impl Broker {
     pub fn describe_configs(
         &self,
         image: &Image,
-        asked: &ResourceToDescribe,
+        requested: &ResourceToDescribe,
     ) -> Result<Vec<DescribedConfig>, DescribeConfigError> {
-        Admin::of(self).describe_configs(image, asked)
+        Admin::of(self).describe_configs(image, requested)
     }
 
     /// Returns the disk usage of every log directory. Blocks.
@@ -86,7 +86,7 @@ impl Broker {
 
     /// Adds partitions to topics. Returns one outcome per name, in order of first appearance in the
     /// request. Blocks.
-    pub fn create_partitions(&self, request: CreatePartitions) -> Vec<GrowTopicOutcome> {
+    pub fn create_partitions(&self, request: CreatePartitions) -> Vec<CreatePartitionsOutcome> {
         Admin::of(self).create_partitions(request)
     }
 

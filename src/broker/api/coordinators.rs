@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::broker::{
     BoxFuture, Broker, Coordinated, CoordinatorError, DescribeProducersError, GroupLags,
-    GroupScrape, Lookup, MarkError, OpenTransactions, Step, WriteMarker,
+    GroupScrape, Lookup, OpenTransactions, Step, WriteMarker, WriteMarkerError,
 };
 use crate::coordinator::groups::{GroupCommand, GroupReply};
 use crate::coordinator::runtime::{CallError, Inspected, ShardView};
@@ -63,8 +63,8 @@ impl Broker {
     /// Returns true if the consumer protocol (KIP-848) is supported: the `group.version` feature is
     /// finalized and the config allows it. A cluster created by an older Kafka is not upgraded
     /// automatically, because its operator may want to roll back.
-    pub fn serves_consumer_protocol(&self) -> bool {
-        self.coordinators.serves_consumer_protocol()
+    pub fn supports_consumer_protocol(&self) -> bool {
+        self.coordinators.supports_consumer_protocol()
     }
 
     /// Returns the partition of `__consumer_offsets` that stores a group, or `None` if the topic
@@ -99,9 +99,9 @@ impl Broker {
     /// order, once the written markers are durable.
     pub fn write_transaction_markers(
         self: &Arc<Self>,
-        asked: Vec<WriteMarker>,
-    ) -> BoxFuture<Vec<Vec<Result<(), MarkError>>>> {
-        self.coordinators.write_transaction_markers(asked)
+        requested: Vec<WriteMarker>,
+    ) -> BoxFuture<Vec<Vec<Result<(), WriteMarkerError>>>> {
+        self.coordinators.write_transaction_markers(requested)
     }
 
     /// Returns the active producers of a partition, ordered by id. Blocks if the log must be
@@ -162,11 +162,11 @@ impl Broker {
 
     /// Adds partitions to a producer's open transaction (transaction version 2), or verifies that
     /// they were added (version 1). This must precede the transaction's first write to them.
-    pub fn join_transaction(
+    pub fn verify_transaction(
         self: &Arc<Self>,
-        asked: Partitions,
+        requested: Partitions,
     ) -> BoxFuture<Result<(), TransactionError>> {
-        self.coordinators.join_transaction(asked)
+        self.coordinators.verify_transaction(requested)
     }
 
     /// Stops the transaction coordinator. Pending and future requests fail with NOT_COORDINATOR.

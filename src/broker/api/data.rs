@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use crate::broker::fetch_sessions::{SessionError, SessionFetch};
 use crate::broker::{
-    Broker, DeleteRecords, DeletedRecords, Fetch, FetchedPartitions, ListedOffsets, OffsetQuestion,
-    Produce, Produced, SessionFetched, Step,
+    Broker, DeleteRecords, DeletedRecords, Fetch, FetchedPartitions, ListOffsetsPartition,
+    ListedOffsets, Produce, Produced, SessionFetched, Step,
 };
 use crate::log::Isolation;
 
@@ -19,10 +19,10 @@ impl Broker {
     /// Advances the log start offsets of partitions.
     pub fn delete_records(
         self: &Arc<Self>,
-        asked: Vec<DeleteRecords>,
+        requested: Vec<DeleteRecords>,
         timeout: Duration,
     ) -> Step<DeletedRecords> {
-        self.data_plane.delete_records(asked, timeout)
+        self.data_plane.delete_records(requested, timeout)
     }
 
     /// Fetches the partitions of `session` with the limits of `request`, whose own partitions are
@@ -44,7 +44,7 @@ impl Broker {
     /// Looks up offsets by position, timestamp or leader epoch.
     pub fn list_offsets(
         self: &Arc<Self>,
-        questions: Vec<OffsetQuestion>,
+        questions: Vec<ListOffsetsPartition>,
         isolation: Isolation,
     ) -> Step<ListedOffsets> {
         self.data_plane.list_offsets(questions, isolation)

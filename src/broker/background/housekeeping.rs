@@ -28,14 +28,14 @@ const REMOVAL_RETRY_MS: i64 = 1_000;
 impl Background {
     /// Starts the housekeeping task, which ends when shutdown is requested.
     pub(super) fn start_housekeeping(self: &Arc<Self>) {
-        self.scheduler.plan(self.settings.log_retention_check_interval_ms, Job::Retention);
-        self.plan_expiry();
+        self.scheduler.schedule(self.settings.log_retention_check_interval_ms, Job::Retention);
+        self.schedule_expiry();
         let this = Arc::clone(self);
         drop(env::spawn(async move {
             loop {
                 tokio::select! {
                     () = this.scheduler.wait() => {}
-                    () = this.shutdown.requested() => return this.cleaner.end(),
+                    () = this.shutdown.requested() => return this.cleaner.stop(),
                 }
                 let worker = Arc::clone(&this);
                 if env::spawn_blocking(move || worker.run_due_jobs()).await.is_err() {
@@ -47,7 +47,7 @@ impl Background {
     }
 
     pub(in crate::broker) fn run_due_jobs(&self) {
-        let _at_work = self.running_jobs.lock();
+        let _running = self.running_jobs.lock();
         for job in self.until_shutdown(self.scheduler.take_due()) {
             self.run_job(job);
         }
@@ -60,8 +60,8 @@ impl Background {
 
     /// Stops iterating once shutdown is requested, so that shutdown waits for one item rather than
     /// thousands.
-    fn until_shutdown<T>(&self, all: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
-        all.into_iter().take_while(|_| !self.shutdown.is_requested())
+    fn until_shutdown<T>(&self, items: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
+        items.into_iter().take_while(|_| !self.shutdown.is_requested())
     }
 
     fn run_job(&self, job: Job) {
@@ -76,9 +76,9 @@ impl Background {
                     self.checkpoint(&directory);
                 }
             }
-            Job::Rest(directory) => {
+            Job::ReleaseIdleLogs(directory) => {
                 if let Some(directory) = directory.upgrade() {
-                    self.rest_idle_logs(&directory);
+                    self.release_idle_logs(&directory);
                 }
             }
             Job::RemoveDeletedFiles(partition) => {
@@ -86,10 +86,10 @@ impl Background {
                     self.remove_deleted_files(&partition);
                 }
             }
-            Job::ConsiderCleaning(partition) => {
+            Job::StartCleanerBackoff(partition) => {
                 // Changes during the backoff are cleaned in the same round.
                 let backoff_ms = self.partitions.cleaner_settings().backoff_ms;
-                self.scheduler.plan(backoff_ms, Job::Clean(partition));
+                self.scheduler.schedule(backoff_ms, Job::Clean(partition));
             }
             Job::Clean(partition) => {
                 if let Some(partition) = partition.upgrade() {
@@ -115,13 +115,14 @@ impl Background {
             }
             Job::Retention => {
                 self.apply_retention();
-                self.scheduler.plan(self.settings.log_retention_check_interval_ms, Job::Retention);
+                self.scheduler
+                    .schedule(self.settings.log_retention_check_interval_ms, Job::Retention);
             }
             Job::EvictProducers => self.evict_producers(),
-            Job::Expiry(number) => {
-                if number == self.expiry_generation.load(Ordering::Relaxed) {
-                    self.expire();
-                    self.plan_expiry();
+            Job::ExpireProducers(generation) => {
+                if generation == self.expiry_generation.load(Ordering::Relaxed) {
+                    self.expire_producers();
+                    self.schedule_expiry();
                 }
             }
         }
@@ -149,7 +150,7 @@ impl Background {
             Ok(()) => {}
             Err(error) if is_resource_exhausted(&error) => {
                 self.close_idle_logs();
-                self.scheduler.plan(REMOVAL_RETRY_MS, Job::RemoveDirectory(path));
+                self.scheduler.schedule(REMOVAL_RETRY_MS, Job::RemoveDirectory(path));
             }
             Err(error) => {
                 tracing::error!(directory = %path.display(), %error, "failed to remove the directory of a deleted partition; retrying at the next startup");
@@ -177,9 +178,9 @@ impl Background {
     }
 
     /// Schedules the next producer expiry pass, superseding the one scheduled before.
-    pub(super) fn plan_expiry(&self) {
-        let number = 1 + self.expiry_generation.fetch_add(1, Ordering::Relaxed);
-        self.scheduler.plan(self.expiry_interval_ms(), Job::Expiry(number));
+    pub(super) fn schedule_expiry(&self) {
+        let generation = 1 + self.expiry_generation.fetch_add(1, Ordering::Relaxed);
+        self.scheduler.schedule(self.expiry_interval_ms(), Job::ExpireProducers(generation));
     }
 
     /// Returns a quarter of the expiration time, within limits, so that a producer is not kept much
@@ -208,7 +209,7 @@ impl Background {
     fn apply_retention(&self) {
         for partition in self.until_shutdown(self.partitions.open_partitions()) {
             self.apply_retention_to(&partition);
-            save_searched_indexes(&partition);
+            save_rebuilt_txn_indexes(&partition);
         }
         self.apply_retention_to_closed();
         self.open_dirty_logs();
@@ -245,7 +246,7 @@ impl Background {
     fn apply_retention_to(&self, partition: &Arc<Partition>) {
         partition.wait_for_descriptors();
         // A log that is being cleaned is skipped until the next pass.
-        let Some(_busy) = partition.cleaning().try_lock() else { return };
+        let Some(_cleaning) = partition.cleaning().try_lock() else { return };
         // Check under the cleaning lock, which topic deletion waits for before it renames the
         // directory.
         if partition.is_offline() || partition.is_retired() {
@@ -254,7 +255,7 @@ impl Background {
         let high_watermark = partition.high_watermark();
         let mut appender = partition.lock();
         let deleted = appender.log.apply_retention(self.env.clock.wall(), high_watermark);
-        partition.log_start_raised(&mut appender);
+        partition.publish_log_start_offset(&mut appender);
         if deleted.as_ref().is_ok_and(|deleted| deleted.more_after_sync) {
             partition.retain_after_sync(&mut appender);
         }
@@ -269,7 +270,8 @@ impl Background {
                 // The log's sync work includes the directory with the renamed files.
                 partition.queue_sync();
                 let delay_ms = partition.topic().policy().settings.file_delete_delay_ms;
-                self.scheduler.plan(delay_ms, Job::RemoveDeletedFiles(Arc::downgrade(partition)));
+                self.scheduler
+                    .schedule(delay_ms, Job::RemoveDeletedFiles(Arc::downgrade(partition)));
             }
             Err(error) if is_resource_exhausted(&error) => {
                 partition.free_descriptors_after(&error);
@@ -293,7 +295,7 @@ impl Background {
             Ok(None) => {}
             Ok(Some(next)) => {
                 let job = Job::RemoveDeletedFiles(Arc::downgrade(partition));
-                self.scheduler.plan(next.get().saturating_sub(now.get()), job);
+                self.scheduler.schedule(next.get().saturating_sub(now.get()), job);
             }
             Err(error) => {
                 tracing::error!(partition = %partition.name(), %error, "failed to remove the files of deleted segments");
@@ -303,22 +305,22 @@ impl Background {
     }
 
     /// Releases the resources of idle logs, and schedules another check if any log is still active.
-    fn rest_idle_logs(&self, directory: &Arc<DataDirectory>) {
-        directory.begin_rest();
-        let here = self.until_shutdown(self.partitions.open_in(directory));
+    fn release_idle_logs(&self, directory: &Arc<DataDirectory>) {
+        directory.begin_idle_check();
+        let partitions = self.until_shutdown(self.partitions.open_in(directory));
         // Use `count` rather than `any`, so that every log is visited.
-        if here.filter(|partition| !partition.rest_if_idle()).count() > 0 {
-            directory.mark_awake();
+        if partitions.filter(|partition| !partition.release_if_idle()).count() > 0 {
+            directory.mark_active();
         }
     }
 
-    fn expire(&self) {
+    fn expire_producers(&self) {
         let now = self.env.clock.wall();
         let idle_ms = self.dynamic_config.get().producer_id_expiration_ms;
         for partition in self.partitions.open_partitions() {
             let mut appender = partition.lock();
             appender.log.expire_producers(now, idle_ms);
-            if appender.rests() {
+            if appender.is_idle() {
                 // Retention, the cleaner or a coordinator may have reopened files since the log
                 // became idle.
                 appender.log.release_idle();
@@ -330,7 +332,7 @@ impl Background {
 }
 
 /// Writes the transaction indexes that readers have rebuilt. Blocks.
-fn save_searched_indexes(partition: &Partition) {
+fn save_rebuilt_txn_indexes(partition: &Partition) {
     let mut appender = partition.lock();
     if !partition.is_offline() && !partition.is_retired() && appender.log.has_rebuilt_indexes() {
         partition.unprepare();

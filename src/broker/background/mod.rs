@@ -17,12 +17,12 @@ use std::sync::atomic::AtomicU64;
 
 use parking_lot::Mutex;
 
-use self::cleaner::{Cleaner, CleaningTools};
-use self::moves::{MoveTools, Moves};
+use self::cleaner::{Cleaner, CleanerShared};
+use self::moves::{MoverShared, Moves};
 use super::context::Context;
-use super::dynamic_config::SettingsInForce;
+use super::dynamic_config::DynamicConfig;
 use super::registry::PartitionRegistry;
-use super::scheduler::Agenda;
+use super::scheduler::Scheduler;
 use super::sync::SyncThreads;
 use crate::config::BrokerSettings;
 use crate::env::{Env, Shutdown};
@@ -34,10 +34,10 @@ use crate::observe::Metrics;
 pub(super) struct Background {
     env: Env,
     settings: Arc<BrokerSettings>,
-    dynamic_config: Arc<SettingsInForce>,
+    dynamic_config: Arc<DynamicConfig>,
     metadata: Arc<MetadataStore>,
     partitions: Arc<PartitionRegistry>,
-    scheduler: Arc<Agenda>,
+    scheduler: Arc<Scheduler>,
     metrics: Arc<Metrics>,
     shutdown: Shutdown,
     cleaner: Cleaner,
@@ -51,16 +51,16 @@ pub(super) struct Background {
 impl Background {
     /// Creates the component and starts the cleaner threads.
     pub(super) fn new(context: &Context, sync_threads: &Arc<SyncThreads>) -> io::Result<Arc<Self>> {
-        let cleaner = Cleaner::start(CleaningTools::new(context, sync_threads))?;
-        let tools = MoveTools {
+        let cleaner = Cleaner::start(CleanerShared::new(context, sync_threads))?;
+        let shared = MoverShared {
             env: context.env.clone(),
             registry: Arc::clone(&context.partitions),
             metadata: Arc::clone(&context.metadata),
-            agenda: Arc::clone(&context.scheduler),
+            scheduler: Arc::clone(&context.scheduler),
             metrics: Arc::clone(&context.metrics),
             shutdown: context.shutdown.clone(),
         };
-        let moves = Moves::new(tools, context.partitions.directories().len());
+        let moves = Moves::new(shared, context.partitions.directories().len());
         let Context {
             env,
             settings,
@@ -116,10 +116,10 @@ impl Background {
         let expiry_interval_ms = self.expiry_interval_ms();
         self.dynamic_config.apply(&self.metadata.image());
         if self.expiry_interval_ms() < expiry_interval_ms {
-            self.plan_expiry();
+            self.schedule_expiry();
         }
         self.partitions.apply_image();
-        self.moves.call_off_deleted();
+        self.moves.cancel_deleted();
         let threads = self.partitions.cleaner_settings().threads;
         if let Err(error) = self.cleaner.set_threads(threads) {
             tracing::error!(threads, %error, "failed to start a log cleaner thread; continuing with fewer threads");
@@ -130,6 +130,6 @@ impl Background {
     /// not depend on the number of other topics. Blocks.
     pub(super) fn apply_topics(&self, topics: &[Arc<Topic>]) {
         self.partitions.apply_topics(topics);
-        self.moves.call_off_deleted();
+        self.moves.cancel_deleted();
     }
 }

@@ -13,10 +13,10 @@ const RETRY_INTERVAL_MS: i64 = 1_000;
 impl Background {
     /// Schedules an eviction whenever producer state comes under memory pressure.
     pub(super) fn watch_producer_memory(&self) {
-        let agenda = Arc::downgrade(&self.scheduler);
+        let scheduler = Arc::downgrade(&self.scheduler);
         self.partitions.producer_memory().on_pressure(move || {
-            if let Some(agenda) = agenda.upgrade() {
-                agenda.plan(0, Job::EvictProducers);
+            if let Some(scheduler) = scheduler.upgrade() {
+                scheduler.schedule(0, Job::EvictProducers);
             }
         });
     }
@@ -34,7 +34,7 @@ impl Background {
             partition.lock().log.evict_producers(&mut eviction);
         }
         if memory.finish_eviction(&eviction) {
-            self.scheduler.plan(RETRY_INTERVAL_MS, Job::EvictProducers);
+            self.scheduler.schedule(RETRY_INTERVAL_MS, Job::EvictProducers);
         } else {
             env::trim_heap();
         }

@@ -16,7 +16,7 @@ use crate::metadata::Image;
 use crate::types::{Offset, Timestamp, TopicPartition};
 
 /// The most record timestamps looked up per call. Further partitions report a lag without an age.
-const LOOK_UPS_MAX: usize = 4_096;
+const TIMESTAMP_LOOKUPS_MAX: usize = 4_096;
 
 /// The lag of all groups whose shards responded.
 #[derive(Debug, Default)]
@@ -60,43 +60,44 @@ pub struct PartitionLag {
 
 impl Coordinators {
     pub(in crate::broker) fn group_lags(self: &Arc<Self>) -> BoxFuture<GroupLags> {
-        let answers = self.group_call_each(|| GroupCommand::Overview);
+        let results = self.group_call_each(|| GroupCommand::Overview);
         let coordinators = Arc::clone(self);
         Box::pin(async move {
             let mut lags = GroupLags::default();
             let mut overviews = Vec::new();
-            for answer in answers.await {
-                if let Ok(GroupReply::Overview(groups)) = answer {
+            for result in results.await {
+                if let Ok(GroupReply::Overview(groups)) = result {
                     lags.shards_active += 1;
                     overviews.extend(groups);
                 } else {
                     lags.shards_failed += 1;
                 }
             }
-            lags.groups = off_thread(move || look_at(&coordinators, overviews)).await;
+            lags.groups = off_thread(move || compute_lags(&coordinators, overviews)).await;
             lags
         })
     }
 }
 
 /// Compares the committed offsets of groups with the high watermarks of their partitions. Blocks.
-pub(super) fn look_at(
+pub(super) fn compute_lags(
     coordinators: &Arc<Coordinators>,
     mut overviews: Vec<GroupOverview>,
 ) -> Vec<GroupLag> {
     overviews.sort_by(|a, b| a.group.cmp(&b.group));
-    let mut look = Look { coordinators, image: coordinators.metadata.image(), look_ups: 0 };
-    overviews.into_iter().map(|overview| look.group(overview)).collect()
+    let mut calculator =
+        LagCalculator { coordinators, image: coordinators.metadata.image(), timestamp_lookups: 0 };
+    overviews.into_iter().map(|overview| calculator.group(overview)).collect()
 }
 
 /// The state of one lag computation over all groups.
-struct Look<'a> {
+struct LagCalculator<'a> {
     coordinators: &'a Arc<Coordinators>,
     image: Arc<Image>,
-    look_ups: usize,
+    timestamp_lookups: usize,
 }
 
-impl Look<'_> {
+impl LagCalculator<'_> {
     fn group(&mut self, overview: GroupOverview) -> GroupLag {
         let GroupOverview { group, group_type, state, members, mut offsets } = overview;
         offsets.sort();
@@ -109,11 +110,16 @@ impl Look<'_> {
     fn partition(&mut self, partition: TopicPartition, committed: Offset) -> PartitionLag {
         let (lag, waiting_since) = match self.find(&partition) {
             Lookup::Open(open) if !open.is_retired() => {
-                let ends = open.ends();
-                let lag = lag(committed, ends.high_watermark);
-                (Some(lag), if lag > 0 { self.time_of(&open, committed) } else { None })
+                let offsets = open.offsets();
+                let lag = lag(committed, offsets.high_watermark);
+                (Some(lag), if lag > 0 { self.timestamp_of(&open, committed) } else { None })
             }
-            Lookup::Closed(closed) => (closed.end_at_stop().map(|end| lag(committed, end)), None),
+            Lookup::Closed(closed) => (
+                closed
+                    .checkpointed_high_watermark()
+                    .map(|high_watermark| lag(committed, high_watermark)),
+                None,
+            ),
             Lookup::Open(_) | Lookup::Unknown => (None, None),
         };
         PartitionLag { partition, committed, lag, waiting_since }
@@ -125,16 +131,16 @@ impl Look<'_> {
         topic.map_or(Lookup::Unknown, |topic| find(topic))
     }
 
-    fn time_of(
+    fn timestamp_of(
         &mut self,
         partition: &crate::broker::Partition,
         offset: Offset,
     ) -> Option<Timestamp> {
-        if self.look_ups == LOOK_UPS_MAX || partition.directory().is_offline() {
+        if self.timestamp_lookups == TIMESTAMP_LOOKUPS_MAX || partition.directory().is_offline() {
             return None;
         }
-        self.look_ups += 1;
-        let found = partition.ends().view.time_of(offset);
+        self.timestamp_lookups += 1;
+        let found = partition.offsets().view.time_of(offset);
         // Retention may have deleted the segment concurrently. A real disk failure is detected by
         // the requests that need the data.
         found.inspect_err(|error| {
@@ -145,6 +151,6 @@ impl Look<'_> {
 }
 
 /// Clamped at 0, because a recreated topic may end below the offset committed for the old one.
-fn lag(committed: Offset, end: Offset) -> i64 {
-    end.get().saturating_sub(committed.get()).max(0)
+fn lag(committed: Offset, high_watermark: Offset) -> i64 {
+    high_watermark.get().saturating_sub(committed.get()).max(0)
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Coordinators;
-use super::group_lag::{GroupLags, look_at};
+use super::group_lag::{GroupLags, compute_lags};
 use crate::broker::step::off_thread;
 use crate::config::Layers;
 use crate::coordinator::groups::{GroupOverview, GroupSummary, Groups};
@@ -79,7 +79,7 @@ impl Coordinators {
         }
         let (Selection { mut scrape, selected, .. }, coordinators) = (selection, Arc::clone(self));
         scrape.shown.groups =
-            off_thread(move || look_at(&coordinators, selected.into_values().collect())).await;
+            off_thread(move || compute_lags(&coordinators, selected.into_values().collect())).await;
         scrape
     }
 }
@@ -91,7 +91,7 @@ impl Selection {
             if !is_first_pass && self.series_left < SERIES_PER_GROUP {
                 return;
             }
-            let (priority, offsets, series) = weigh(shard, &group);
+            let (priority, offsets, series) = priority_and_cost(shard, &group);
             if is_first_pass {
                 *self.scrape.counts.entry((group.group_type, group.state)).or_default() += 1;
                 self.scrape.offsets += offsets;
@@ -109,7 +109,10 @@ impl Selection {
 }
 
 /// Returns a group's priority, its number of offsets, and its cost in series.
-fn weigh(shard: &ShardView<'_, Groups>, group: &GroupSummary<'_>) -> (Priority, usize, usize) {
+fn priority_and_cost(
+    shard: &ShardView<'_, Groups>,
+    group: &GroupSummary<'_>,
+) -> (Priority, usize, usize) {
     let (mut offsets, mut topics, mut last_topic, mut newest_ms) = (0, 0, None, i64::MIN);
     for committed in shard.hard.offsets.of_group(group.id) {
         offsets += 1;

@@ -40,7 +40,7 @@ pub(super) fn start(
     parts.start(
         CoordinatorOf::Groups,
         move || Groups::new(Arc::clone(&settings), Arc::clone(&metrics)),
-        Coordinators::run_group_errand,
+        Coordinators::run_group_effect,
     )
 }
 
@@ -74,22 +74,27 @@ impl Coordinators {
 
     /// Runs an effect of a group shard: verifies a transactional offset commit with the transaction
     /// coordinator.
-    fn run_group_errand(self: Arc<Self>, shard: PartitionIndex, errand: GroupEffect) {
-        let GroupEffect::VerifyTransaction(asked) = errand;
-        let VerifyTransaction { errand, transactional_id, producer, version } = asked;
-        let part = TopicPartition {
+    fn run_group_effect(self: Arc<Self>, shard: PartitionIndex, effect: GroupEffect) {
+        let GroupEffect::VerifyTransaction(requested) = effect;
+        let VerifyTransaction { errand: effect, transactional_id, producer, version } = requested;
+        let offsets_partition = TopicPartition {
             topic: TopicName::new(CONSUMER_OFFSETS)
                 .expect("the name of the internal topic is valid"),
             partition: shard,
         };
-        let partitions =
-            Partitions { id: transactional_id, producer, partitions: vec![part], version };
+        let partitions = Partitions {
+            id: transactional_id,
+            producer,
+            partitions: vec![offsets_partition],
+            version,
+        };
         // Detached: the task ends when it has delivered the result, which the shard accepts at any
         // time.
         drop(env::spawn(async move {
-            let verdict = self.join_transaction(partitions).await;
+            let result = self.verify_transaction(partitions).await;
             let producer = producer.id;
-            let verified = GroupCommand::TransactionVerified { errand, producer, verdict };
+            let verified =
+                GroupCommand::TransactionVerified { errand: effect, producer, verdict: result };
             // A shard that was unloaded in the meantime no longer has the pending request.
             let _ = self.groups.call(shard, verified).await;
         }));
@@ -99,7 +104,7 @@ impl Coordinators {
         self.groups.close();
     }
 
-    pub(in crate::broker) fn serves_consumer_protocol(&self) -> bool {
+    pub(in crate::broker) fn supports_consumer_protocol(&self) -> bool {
         let is_finalized =
             self.metadata.image().features.get(GROUP_VERSION).is_some_and(|&level| level >= 1);
         let none = Overrides::new();

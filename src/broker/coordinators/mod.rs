@@ -26,9 +26,9 @@ use self::producer_ids::ProducerIds;
 pub(crate) use self::shards::Coordinated;
 pub use self::shards::CoordinatorError;
 use self::shards::CoordinatorParts;
-use self::transactions::Errands;
+use self::transactions::MarkerWriter;
 pub use self::transactions::{
-    DescribeProducersError, MarkError, OpenTransactions, TRANSACTION_VERSION, WriteMarker,
+    DescribeProducersError, OpenTransactions, TRANSACTION_VERSION, WriteMarker, WriteMarkerError,
 };
 use super::admin::configs::BrokerConfigs;
 use super::admin::topics::CreateTopicError;
@@ -59,7 +59,7 @@ pub(crate) struct Coordinators {
     groups: Arc<Coordinator<Groups>>,
     transactions: Arc<Coordinator<Transactions>>,
     transaction_settings: Arc<TransactionSettings>,
-    marker_writer: Errands,
+    marker_writer: MarkerWriter,
     producer_ids: Arc<ProducerIds>,
 }
 
@@ -96,7 +96,7 @@ impl Coordinators {
                 groups,
                 transactions,
                 transaction_settings,
-                marker_writer: Errands::default(),
+                marker_writer: MarkerWriter::default(),
                 producer_ids,
             }
         })
@@ -113,12 +113,12 @@ fn start_groups(parts: CoordinatorParts, settings: &BrokerSettings) -> Arc<Coord
     let metadata = Arc::clone(&parts.context.metadata);
     let layers = Layers::from_statics(&settings.statics);
     let groups = groups::start(parts, Arc::new(GroupSettings::of(settings.node_id, layers)));
-    tell_of_changes(&metadata, &groups);
+    subscribe_to_metadata(&metadata, &groups);
     groups
 }
 
 /// Notifies the group coordinator when topics or configs change.
-fn tell_of_changes(metadata: &MetadataStore, groups: &Arc<Coordinator<Groups>>) {
+fn subscribe_to_metadata(metadata: &MetadataStore, groups: &Arc<Coordinator<Groups>>) {
     let groups = Arc::downgrade(groups);
     metadata.subscribe(Box::new(move |before, after| {
         let same = Arc::ptr_eq(&before.topics, &after.topics)

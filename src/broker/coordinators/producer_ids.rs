@@ -59,14 +59,14 @@ impl ProducerIds {
     }
 
     /// Returns true if the block has an id left.
-    fn is_at_hand(&self) -> bool {
+    fn has_id(&self) -> bool {
         self.block.lock().as_ref().is_some_and(|block| block.count > 0)
     }
 
     /// Reserves a new block if the current one is exhausted. Blocks on the metadata log.
     fn refill(&self) -> Result<(), MetadataError> {
         let _refilling = self.refilling.lock();
-        if !self.is_at_hand() {
+        if !self.has_id() {
             let fresh = self.store.allocate_producer_ids()?;
             *self.block.lock() = Some(fresh);
         }
@@ -96,7 +96,7 @@ impl Coordinators {
     pub(in crate::broker) fn ensure_producer_ids(
         self: &Arc<Self>,
     ) -> Step<Result<(), MetadataError>> {
-        if self.producer_ids.is_at_hand() {
+        if self.producer_ids.has_id() {
             return Step::Now(Ok(()));
         }
         let ids = Arc::clone(&self.producer_ids);
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_of_a_block_come_once_each() {
+    fn each_id_of_a_block_is_issued_once() {
         let mut block = Some(ProducerIdBlock { first: ProducerId::new(7), count: 2 });
         assert_eq!(take_first(&mut block), Some(ProducerId::new(7)));
         assert_eq!(take_first(&mut block), Some(ProducerId::new(8)));

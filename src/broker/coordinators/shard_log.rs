@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::broker::partition::{Partition, SyncNeed, SyncWait};
+use crate::broker::partition::{Partition, SyncNeed, SyncWaiter};
 use crate::broker::registry::{Lookup, PartitionRegistry};
 use crate::broker::step::off_thread;
 use crate::config::{BrokerSettings, TargetCodec, TopicSettings};
@@ -48,25 +48,25 @@ impl ShardLog for CoordinatorLog {
         exists
     }
 
-    fn read(&self, each: &mut dyn FnMut(LoggedEntry<'_>)) -> Result<(), ShardLogError> {
-        let read = self.read_entries(each);
+    fn read(&self, visit: &mut dyn FnMut(LoggedEntry<'_>)) -> Result<(), ShardLogError> {
+        let read = self.read_entries(visit);
         self.report_health(read.as_ref().err());
         read
     }
 
     fn producers(&self) -> Result<Vec<LogProducer>, ShardLogError> {
-        let known = self.open()?.lock().log.active_producers();
-        let known = known.into_iter().map(|known| LogProducer {
-            producer: ProducerIdAndEpoch { id: known.id, epoch: known.epoch },
-            coordinator_epoch: known.coordinator_epoch,
-            in_transaction: known.transaction_start.is_some(),
+        let producers = self.open()?.lock().log.active_producers();
+        let producers = producers.into_iter().map(|producers| LogProducer {
+            producer: ProducerIdAndEpoch { id: producers.id, epoch: producers.epoch },
+            coordinator_epoch: producers.coordinator_epoch,
+            in_transaction: producers.transaction_start.is_some(),
         });
-        Ok(known.collect())
+        Ok(producers.collect())
     }
 
     fn append(&self, batches: Vec<LogBatch>, now: Timestamp) -> Append {
         match self.find() {
-            Lookup::Open(partition) if is_quick(&partition, &batches, &self.env) => {
+            Lookup::Open(partition) if can_append_inline(&partition, &batches, &self.env) => {
                 Append::Done(append_all(&partition, &batches, now))
             }
             _ => {
@@ -85,14 +85,14 @@ impl ShardLog for CoordinatorLog {
         let Lookup::Open(partition) = self.find() else {
             return Some(Box::pin(async { Err(ShardLogError("the log was closed".to_owned())) }));
         };
-        if partition.synced_end() >= written.end {
+        if partition.synced_offset() >= written.end {
             return None;
         }
-        let wait = SyncWait::new();
-        partition.hold_until_synced(written.end, &wait);
+        let wait = SyncWaiter::new();
+        partition.add_sync_waiter(written.end, &wait);
         Some(Box::pin(async move {
-            wait.settled().await;
-            if partition.synced_end() >= written.end {
+            wait.completed().await;
+            if partition.synced_offset() >= written.end {
                 Ok(())
             } else {
                 Err(ShardLogError("the log directory went offline".to_owned()))
@@ -123,11 +123,11 @@ impl CoordinatorLog {
         }
     }
 
-    fn read_entries(&self, each: &mut dyn FnMut(LoggedEntry<'_>)) -> Result<(), ShardLogError> {
+    fn read_entries(&self, visit: &mut dyn FnMut(LoggedEntry<'_>)) -> Result<(), ShardLogError> {
         let partition = self.open()?;
-        let read = partition.ends().view.read_entries(&mut |entry| {
-            if let Some(entry) = translate(&entry) {
-                each(entry);
+        let read = partition.offsets().view.read_entries(&mut |entry| {
+            if let Some(entry) = to_logged_entry(&entry) {
+                visit(entry);
             }
         });
         partition.count_read_descriptors();
@@ -157,14 +157,14 @@ impl CoordinatorLog {
     }
 }
 
-fn is_quick(partition: &Partition, batches: &[LogBatch], env: &Env) -> bool {
+fn can_append_inline(partition: &Partition, batches: &[LogBatch], env: &Env) -> bool {
     let records = batches.iter().flat_map(|batch| match batch {
         LogBatch::Records(_, records) => &records[..],
         LogBatch::Marker(_) => &[],
     });
     let bytes: usize =
         records.map(|record| record.key.len() + record.value.as_ref().map_or(0, Vec::len)).sum();
-    partition.takes_inline(bytes, env.clock.monotonic())
+    partition.can_append_inline(bytes, env.clock.monotonic())
 }
 
 fn append_all(
@@ -173,16 +173,16 @@ fn append_all(
     now: Timestamp,
 ) -> Result<Written, ShardLogError> {
     let mut need = SyncNeed::None;
-    let mut end = partition.ends().view.log_end;
+    let mut end_offset = partition.offsets().view.log_end;
     for batch in batches {
         let (appended, needed) = append(partition, batch, now)?;
         need = need.max(needed);
-        end = appended.end_offset;
+        end_offset = appended.end_offset;
     }
     if need > SyncNeed::None {
         partition.queue_sync();
     }
-    Ok(Written { end, must_sync: need >= SyncNeed::AcksAll })
+    Ok(Written { end: end_offset, must_sync: need >= SyncNeed::AcksAll })
 }
 
 fn append(
@@ -199,7 +199,7 @@ fn append(
         LogBatch::Marker(marker) => build_marker(marker, now),
     };
     let bytes = bytes.map_err(|error| failed(&error))?;
-    partition.append_own(bytes, Origin::Coordinator, now).map_err(|error| failed(&error))
+    partition.append_internal(bytes, Origin::Coordinator, now).map_err(|error| failed(&error))
 }
 
 fn compression(partition: &Partition) -> Compression {
@@ -233,7 +233,7 @@ fn build(
 }
 
 /// Returns `None` for a record without a key, which carries no state.
-fn translate<'a>(entry: &LogEntry<'a>) -> Option<LoggedEntry<'a>> {
+fn to_logged_entry<'a>(entry: &LogEntry<'a>) -> Option<LoggedEntry<'a>> {
     let logged = match entry.kind {
         LogEntryKind::Record { key, value, transaction } => {
             Logged::Record { key: key?, value, transaction }

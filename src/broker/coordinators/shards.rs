@@ -34,7 +34,7 @@ impl CoordinatorParts {
         self,
         coordinates: CoordinatorOf,
         machine: impl Fn() -> M + Send + Sync + 'static,
-        run_errand: fn(Arc<Coordinators>, PartitionIndex, M::Errand),
+        run_effect: fn(Arc<Coordinators>, PartitionIndex, M::Errand),
     ) -> Arc<Coordinator<M>> {
         let Self { context, memory, coordinators } = self;
         let Context { env, settings, metadata, partitions, metrics, health, .. } = context;
@@ -58,9 +58,9 @@ impl CoordinatorParts {
             log: Box::new(move |index| {
                 Arc::new(CoordinatorLog { index, ..log.clone() }) as Arc<dyn ShardLog>
             }),
-            errands: Box::new(move |shard, errand| {
+            errands: Box::new(move |shard, effect| {
                 if let Some(coordinators) = coordinators.upgrade() {
-                    run_errand(coordinators, shard, errand);
+                    run_effect(coordinators, shard, effect);
                 }
             }),
         })
@@ -103,8 +103,8 @@ impl Coordinators {
         }
         let coordinators = Arc::clone(self);
         Step::later(off_thread(move || {
-            let made = coordinators.topic_creator.create(topic);
-            made.map_err(|source| CoordinatorError::NoTopic { topic, source })
+            let created = coordinators.topic_creator.create(topic);
+            created.map_err(|source| CoordinatorError::NoTopic { topic, source })
         }))
     }
 
@@ -116,8 +116,8 @@ impl Coordinators {
         command: M::Command,
     ) -> BoxFuture<Result<M::Reply, CoordinatorError>> {
         if let Some(shard) = self.shard_of::<M>(name) {
-            let answer = M::coordinator(self).call(shard, command);
-            return Box::pin(async move { Ok(answer.await?) });
+            let response = M::coordinator(self).call(shard, command);
+            return Box::pin(async move { Ok(response.await?) });
         }
         let (coordinators, name) = (Arc::clone(self), name.to_owned());
         Box::pin(async move {
@@ -134,14 +134,14 @@ impl Coordinators {
     ) -> BoxFuture<Vec<Result<M::Reply, CoordinatorError>>> {
         let coordinator = M::coordinator(self);
         let shards = shards_on_disk(&self.metadata.image(), &self.partitions, M::TOPIC);
-        let answers: Vec<_> =
+        let pending: Vec<_> =
             shards.into_iter().map(|shard| coordinator.call(shard, command())).collect();
         Box::pin(async move {
-            let mut replies = Vec::with_capacity(answers.len());
-            for answer in answers {
-                replies.push(answer.await.map_err(CoordinatorError::from));
+            let mut results = Vec::with_capacity(pending.len());
+            for response in pending {
+                results.push(response.await.map_err(CoordinatorError::from));
             }
-            replies
+            results
         })
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::DataPlane;
 use crate::broker::internal_topics::is_internal;
-use crate::broker::partition::{Partition, SyncWait};
+use crate::broker::partition::{Partition, SyncWaiter};
 use crate::broker::registry::Lookup;
 use crate::broker::scheduler::Job;
 use crate::broker::step::{Step, off_thread};
@@ -51,33 +51,37 @@ pub type DeletedRecords = Vec<Result<Offset, DeleteRecordsError>>;
 impl DataPlane {
     pub(in crate::broker) fn delete_records(
         self: &Arc<Self>,
-        asked: Vec<DeleteRecords>,
+        requested: Vec<DeleteRecords>,
         timeout: Duration,
     ) -> Step<DeletedRecords> {
         let this = Arc::clone(self);
         Step::serial(async move {
-            let (opened, wait) = off_thread(move || open_all(asked)).await;
-            let in_time = this.env.clock.timeout(timeout, wait.settled()).await.is_ok();
-            Step::Now(off_thread(move || this.raise_all(&opened, in_time)).await)
+            let (opened, waiter) = off_thread(move || open_all(requested)).await;
+            let synced_in_time = this.env.clock.timeout(timeout, waiter.completed()).await.is_ok();
+            Step::Now(off_thread(move || this.advance_all(&opened, synced_in_time)).await)
         })
     }
 
-    fn raise_all(&self, opened: &[Opened], in_time: bool) -> DeletedRecords {
-        let mut results: DeletedRecords = opened.iter().map(|one| raise(one, in_time)).collect();
+    fn advance_all(&self, opened: &[OpenedPartition], synced_in_time: bool) -> DeletedRecords {
+        let mut results: DeletedRecords =
+            opened.iter().map(|entry| advance_log_start_offset(entry, synced_in_time)).collect();
         for directory in self.partitions.directories() {
-            let inside = |one: &Opened| {
-                one.as_ref()
+            let is_in_directory = |entry: &OpenedPartition| {
+                entry
+                    .as_ref()
                     .is_ok_and(|(partition, _)| Arc::ptr_eq(&partition.directory(), directory))
             };
-            if !opened.iter().any(inside) {
+            if !opened.iter().any(is_in_directory) {
                 continue;
             }
-            let Err(error) = self.partitions.persist_log_starts(directory) else {
+            let Err(error) = self.partitions.persist_log_start_offsets(directory) else {
                 continue;
             };
-            for (result, one) in results.iter_mut().zip(opened).filter(|(_, one)| inside(one)) {
+            for (result, entry) in
+                results.iter_mut().zip(opened).filter(|(_, entry)| is_in_directory(entry))
+            {
                 *result = Err(DeleteRecordsError::Storage);
-                if let (true, Ok((partition, _))) = (is_resource_exhausted(&error), one) {
+                if let (true, Ok((partition, _))) = (is_resource_exhausted(&error), entry) {
                     self.free_deleted_segments(partition);
                 }
             }
@@ -99,28 +103,31 @@ impl DataPlane {
             Err(error) if !is_resource_exhausted(&error) => {
                 partition.fail("sealing a deleted segment", &error)
             }
-            _ => self.scheduler.plan(0, Job::RetentionOf(Arc::downgrade(partition))),
+            _ => self.scheduler.schedule(0, Job::RetentionOf(Arc::downgrade(partition))),
         }
     }
 }
 
-type Opened = Result<(Arc<Partition>, Offset), DeleteRecordsError>;
+type OpenedPartition = Result<(Arc<Partition>, Offset), DeleteRecordsError>;
 
-fn open_all(asked: Vec<DeleteRecords>) -> (Vec<Opened>, Arc<SyncWait>) {
-    let wait = SyncWait::new();
-    let open = |one: DeleteRecords| {
-        let partition = match one.partition {
+fn open_all(requested: Vec<DeleteRecords>) -> (Vec<OpenedPartition>, Arc<SyncWaiter>) {
+    let waiter = SyncWaiter::new();
+    let open = |entry: DeleteRecords| {
+        let partition = match entry.partition {
             Lookup::Open(partition) => partition,
             Lookup::Closed(closed) => closed.open().map_err(|_| DeleteRecordsError::Storage)?,
             Lookup::Unknown => return Err(DeleteRecordsError::UnknownPartition),
         };
-        partition.hold_until_visible(&wait);
-        Ok((partition, one.before))
+        partition.add_visibility_waiter(&waiter);
+        Ok((partition, entry.before))
     };
-    (asked.into_iter().map(open).collect(), wait)
+    (requested.into_iter().map(open).collect(), waiter)
 }
 
-fn raise(opened: &Opened, in_time: bool) -> Result<Offset, DeleteRecordsError> {
+fn advance_log_start_offset(
+    opened: &OpenedPartition,
+    synced_in_time: bool,
+) -> Result<Offset, DeleteRecordsError> {
     let (partition, before) = opened.as_ref().map_err(|error| *error)?;
     check(partition)?;
     let high_watermark = partition.high_watermark();
@@ -129,13 +136,16 @@ fn raise(opened: &Opened, in_time: bool) -> Result<Offset, DeleteRecordsError> {
         return Err(DeleteRecordsError::OutOfRange);
     }
     if to > high_watermark {
-        let error =
-            if in_time { DeleteRecordsError::OutOfRange } else { DeleteRecordsError::TimedOut };
+        let error = if synced_in_time {
+            DeleteRecordsError::OutOfRange
+        } else {
+            DeleteRecordsError::TimedOut
+        };
         return Err(error);
     }
     let mut appender = partition.lock();
     if appender.log.raise_log_start_offset(to) {
-        partition.log_start_raised(&mut appender);
+        partition.publish_log_start_offset(&mut appender);
         partition.directory().mark_changed();
     }
     Ok(appender.log.view().log_start)

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use super::DataPlane;
 use super::fetch::{
-    FetchError, check_leader_epoch, end_of_epoch, end_of_epoch_unwritten, read_failed,
+    FetchError, check_leader_epoch, end_of_epoch, end_of_epoch_without_log, read_failed,
 };
-use crate::broker::partition::{Partition, SyncWait};
+use crate::broker::partition::{Partition, SyncWaiter};
 use crate::broker::registry::{Lookup, Readable};
 use crate::broker::step::{Step, off_thread};
 use crate::log::{Isolation, TimeQuery};
@@ -17,7 +17,7 @@ use crate::types::{LeaderEpoch, Offset, Timestamp};
 
 /// An offset lookup in one partition.
 #[derive(Clone, Debug)]
-pub struct OffsetQuestion {
+pub struct ListOffsetsPartition {
     /// The partition.
     pub partition: Lookup,
     /// The leader epoch known to the client, or -1.
@@ -67,26 +67,28 @@ pub type ListedOffsets = Vec<Result<ListedOffset, FetchError>>;
 impl DataPlane {
     pub(in crate::broker) fn list_offsets(
         self: &Arc<Self>,
-        questions: Vec<OffsetQuestion>,
+        lookups: Vec<ListOffsetsPartition>,
         isolation: Isolation,
     ) -> Step<ListedOffsets> {
-        let quick = questions.iter().all(is_quick);
-        let wait = quick.then(|| hold_for_ends(&questions));
-        if let Some(wait) = &wait
-            && wait.is_settled()
+        let is_inline = lookups.iter().all(can_resolve_inline);
+        let waiter = is_inline.then(|| sync_waiter_for(&lookups));
+        if let Some(waiter) = &waiter
+            && waiter.is_complete()
         {
-            return Step::Now(answer_all(&questions, isolation));
+            return Step::Now(resolve_all(&lookups, isolation));
         }
         let partitions = Arc::clone(&self.partitions);
         Step::later(async move {
-            match wait {
-                Some(wait) => {
-                    wait.settled().await;
-                    answer_all(&questions, isolation)
+            match waiter {
+                Some(waiter) => {
+                    waiter.completed().await;
+                    resolve_all(&lookups, isolation)
                 }
                 None => {
-                    partitions.open_together(questions.iter().map(|asked| &asked.partition)).await;
-                    answer_on_blocking_pool(questions, isolation).await
+                    partitions
+                        .open_parallel(lookups.iter().map(|requested| &requested.partition))
+                        .await;
+                    resolve_on_blocking_pool(lookups, isolation).await
                 }
             }
         })
@@ -94,68 +96,71 @@ impl DataPlane {
 }
 
 /// Returns true if the lookup needs neither to open a log nor to search files.
-fn is_quick(question: &OffsetQuestion) -> bool {
-    let searches = matches!(question.query, OffsetQuery::MaxTimestamp | OffsetQuery::At(_));
-    match &question.partition {
+fn can_resolve_inline(lookup: &ListOffsetsPartition) -> bool {
+    let searches = matches!(lookup.query, OffsetQuery::MaxTimestamp | OffsetQuery::At(_));
+    match &lookup.partition {
         Lookup::Open(_) => !searches,
         Lookup::Closed(closed) => {
-            matches!(closed.readable(), Readable::Unwritten(_) | Readable::Removed)
+            matches!(closed.readable(), Readable::NoLog(_) | Readable::Removed)
         }
         Lookup::Unknown => true,
     }
 }
 
 /// Returns a waiter for the syncs on which the results depend.
-fn hold_for_ends(questions: &[OffsetQuestion]) -> Arc<SyncWait> {
-    let wait = SyncWait::new();
-    for question in questions {
-        if let Lookup::Open(partition) = &question.partition
-            && !matches!(question.query, OffsetQuery::Earliest | OffsetQuery::Tiered)
+fn sync_waiter_for(lookups: &[ListOffsetsPartition]) -> Arc<SyncWaiter> {
+    let waiter = SyncWaiter::new();
+    for lookup in lookups {
+        if let Lookup::Open(partition) = &lookup.partition
+            && !matches!(lookup.query, OffsetQuery::Earliest | OffsetQuery::Tiered)
         {
-            partition.hold_until_visible(&wait);
+            partition.add_visibility_waiter(&waiter);
         }
     }
-    wait
+    waiter
 }
 
-async fn answer_on_blocking_pool(
-    mut questions: Vec<OffsetQuestion>,
+async fn resolve_on_blocking_pool(
+    mut lookups: Vec<ListOffsetsPartition>,
     isolation: Isolation,
 ) -> ListedOffsets {
     let opened = off_thread(move || {
-        for question in &mut questions {
-            let Lookup::Closed(closed) = &question.partition else { continue };
+        for lookup in &mut lookups {
+            let Lookup::Closed(closed) = &lookup.partition else { continue };
             let opened = match closed.readable() {
                 Readable::Open(partition) => Ok(partition),
                 Readable::OnDisk => closed.open(),
-                Readable::Unwritten(_) | Readable::Removed => continue,
+                Readable::NoLog(_) | Readable::Removed => continue,
             };
             if let Ok(partition) = opened {
-                question.partition = Lookup::Open(partition);
+                lookup.partition = Lookup::Open(partition);
             }
         }
-        let wait = hold_for_ends(&questions);
-        (questions, wait)
+        let waiter = sync_waiter_for(&lookups);
+        (lookups, waiter)
     });
-    let (questions, wait) = opened.await;
-    wait.settled().await;
-    off_thread(move || answer_all(&questions, isolation)).await
+    let (lookups, waiter) = opened.await;
+    waiter.completed().await;
+    off_thread(move || resolve_all(&lookups, isolation)).await
 }
 
-fn answer_all(questions: &[OffsetQuestion], isolation: Isolation) -> ListedOffsets {
-    questions.iter().map(|question| answer(question, isolation)).collect()
+fn resolve_all(lookups: &[ListOffsetsPartition], isolation: Isolation) -> ListedOffsets {
+    lookups.iter().map(|lookup| resolve(lookup, isolation)).collect()
 }
 
-fn answer(question: &OffsetQuestion, isolation: Isolation) -> Result<ListedOffset, FetchError> {
-    let closed = match &question.partition {
-        Lookup::Open(partition) => return answer_open(partition, question, isolation),
+fn resolve(
+    lookup: &ListOffsetsPartition,
+    isolation: Isolation,
+) -> Result<ListedOffset, FetchError> {
+    let closed = match &lookup.partition {
+        Lookup::Open(partition) => return resolve_open(partition, lookup, isolation),
         Lookup::Closed(closed) => closed,
         Lookup::Unknown => return Err(FetchError::UnknownPartition),
     };
     match closed.readable() {
         // The log was opened a moment ago, so its records are still in memory.
-        Readable::Open(partition) => answer_open(&partition, question, isolation),
-        Readable::Unwritten(leader_epoch) => answer_unwritten(question, leader_epoch),
+        Readable::Open(partition) => resolve_open(&partition, lookup, isolation),
+        Readable::NoLog(leader_epoch) => resolve_without_log(lookup, leader_epoch),
         Readable::OnDisk if closed.lacks_leader() => Err(FetchError::NOT_LEADER),
         // Opening the log has just failed.
         Readable::OnDisk => Err(FetchError::Storage),
@@ -163,9 +168,9 @@ fn answer(question: &OffsetQuestion, isolation: Isolation) -> Result<ListedOffse
     }
 }
 
-fn answer_open(
+fn resolve_open(
     partition: &Partition,
-    question: &OffsetQuestion,
+    lookup: &ListOffsetsPartition,
     isolation: Isolation,
 ) -> Result<ListedOffset, FetchError> {
     if partition.is_retired() {
@@ -174,44 +179,46 @@ fn answer_open(
     if partition.directory().is_offline() {
         return Err(FetchError::Storage);
     }
-    check_leader_epoch(question.current_leader_epoch, partition.leader_epoch())?;
-    let ends = partition.ends();
+    check_leader_epoch(lookup.current_leader_epoch, partition.leader_epoch())?;
+    let offsets = partition.offsets();
     let untimed =
         |offset, leader_epoch| ListedOffset { offset, timestamp: Timestamp::NONE, leader_epoch };
-    match question.query {
+    match lookup.query {
         OffsetQuery::Earliest => {
-            let start = ends.view.log_start;
+            let log_start_offset = offsets.view.log_start;
             // In an empty log, the next record will have the current epoch. Kafka records the same
             // when it becomes the leader.
-            let epoch = if start == ends.view.log_end {
+            let epoch = if log_start_offset == offsets.view.log_end {
                 partition.leader_epoch()
             } else {
-                ends.view.epoch_at(start).unwrap_or(LeaderEpoch::NONE)
+                offsets.view.epoch_at(log_start_offset).unwrap_or(LeaderEpoch::NONE)
             };
-            Ok(untimed(start, epoch))
+            Ok(untimed(log_start_offset, epoch))
         }
-        OffsetQuery::Latest => Ok(untimed(ends.visible(isolation), partition.leader_epoch())),
+        OffsetQuery::Latest => {
+            Ok(untimed(offsets.upper_bound(isolation), partition.leader_epoch()))
+        }
         OffsetQuery::Tiered => Ok(ListedOffset::NONE),
-        OffsetQuery::MaxTimestamp => search(partition, TimeQuery::Max, isolation),
-        OffsetQuery::At(time) => search(partition, TimeQuery::At(time), isolation),
+        OffsetQuery::MaxTimestamp => search_by_time(partition, TimeQuery::Max, isolation),
+        OffsetQuery::At(time) => search_by_time(partition, TimeQuery::At(time), isolation),
         OffsetQuery::EndOfEpoch(epoch) => {
-            let known = ends.view.end_of_epoch(epoch);
-            let end = end_of_epoch(epoch, known, partition.leader_epoch(), ends.view.log_end);
+            let known = offsets.view.end_of_epoch(epoch);
+            let end = end_of_epoch(epoch, known, partition.leader_epoch(), offsets.view.log_end);
             Ok(end.map_or(ListedOffset::NONE, |known| untimed(known.end, known.epoch)))
         }
     }
 }
 
 /// Resolves a lookup in a partition without a log, as if the log were empty.
-fn answer_unwritten(
-    question: &OffsetQuestion,
+fn resolve_without_log(
+    lookup: &ListOffsetsPartition,
     leader_epoch: LeaderEpoch,
 ) -> Result<ListedOffset, FetchError> {
-    check_leader_epoch(question.current_leader_epoch, leader_epoch)?;
+    check_leader_epoch(lookup.current_leader_epoch, leader_epoch)?;
     let zero_in =
         |leader_epoch| ListedOffset { offset: Offset::ZERO, leader_epoch, ..ListedOffset::NONE };
-    let end_of = |epoch| end_of_epoch_unwritten(epoch, leader_epoch);
-    Ok(match question.query {
+    let end_of = |epoch| end_of_epoch_without_log(epoch, leader_epoch);
+    Ok(match lookup.query {
         OffsetQuery::Earliest | OffsetQuery::Latest => zero_in(leader_epoch),
         OffsetQuery::EndOfEpoch(epoch) => {
             end_of(epoch).map_or(ListedOffset::NONE, |known| zero_in(known.epoch))
@@ -220,14 +227,14 @@ fn answer_unwritten(
     })
 }
 
-fn search(
+fn search_by_time(
     partition: &Partition,
     query: TimeQuery,
     isolation: Isolation,
 ) -> Result<ListedOffset, FetchError> {
-    let ends = partition.ends();
-    let end = ends.visible(isolation);
-    let found = ends.view.offset_at(query, end);
+    let offsets = partition.offsets();
+    let end = offsets.upper_bound(isolation);
+    let found = offsets.view.offset_at(query, end);
     partition.files_were_read();
     let found = found.map_err(|e| read_failed(partition, e.into()))?;
     // Ignore a record that the consumer may not see yet.

@@ -6,7 +6,7 @@ use crate::observe::{Gauge, Metrics};
 /// The totals of one request's appends. They are summed first, so that each shared counter is
 /// updated only once.
 #[derive(Debug, Default)]
-pub(super) struct Appends {
+pub(super) struct AppendTotals {
     records: u64,
     bytes: u64,
     batches: u64,
@@ -15,7 +15,7 @@ pub(super) struct Appends {
     rejected_bytes: u64,
 }
 
-impl Appends {
+impl AppendTotals {
     /// Adds a batch of `bytes`; `appended` is `None` if it was rejected.
     pub(super) fn add(&mut self, bytes: usize, appended: Option<&Appended>) {
         match appended {
@@ -34,7 +34,7 @@ impl Appends {
     }
 
     /// Adds the totals to the metrics.
-    pub(super) fn count_in(self, metrics: &Metrics) {
+    pub(super) fn record(self, metrics: &Metrics) {
         metrics.produce_requests.add(self.batches + self.duplicates + self.failed);
         metrics.messages_in.add(self.records);
         metrics.bytes_in.add(self.bytes);
@@ -50,16 +50,16 @@ impl Appends {
 }
 
 /// Counts a waiting request in a gauge until it is dropped.
-pub(super) struct Waiting<'a>(&'a Gauge);
+pub(super) struct GaugeGuard<'a>(&'a Gauge);
 
-impl<'a> Waiting<'a> {
+impl<'a> GaugeGuard<'a> {
     pub(super) fn begin(gauge: &'a Gauge) -> Self {
         gauge.increment();
         Self(gauge)
     }
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for GaugeGuard<'_> {
     fn drop(&mut self) {
         self.0.decrement();
     }

@@ -19,10 +19,10 @@ use std::sync::atomic::AtomicBool;
 use self::fetch::sessions::FetchSessions;
 use super::context::Context;
 use super::coordinators::Coordinators;
-use super::dynamic_config::SettingsInForce;
-use super::log_dir::stalls::Stalls;
+use super::dynamic_config::DynamicConfig;
+use super::log_dir::stalls::StallDetector;
 use super::registry::PartitionRegistry;
-use super::scheduler::Agenda;
+use super::scheduler::Scheduler;
 use crate::config::BrokerSettings;
 use crate::env::{ByteBudget, Env};
 use crate::metadata::MetadataStore;
@@ -33,16 +33,16 @@ use crate::observe::Metrics;
 pub(super) struct DataPlane {
     env: Env,
     settings: Arc<BrokerSettings>,
-    dynamic_config: Arc<SettingsInForce>,
+    dynamic_config: Arc<DynamicConfig>,
     metadata: Arc<MetadataStore>,
     partitions: Arc<PartitionRegistry>,
-    scheduler: Arc<Agenda>,
+    scheduler: Arc<Scheduler>,
     budget: Arc<ByteBudget>,
     metrics: Arc<Metrics>,
     /// Verifies transactional batches.
     coordinators: Arc<Coordinators>,
     fetch_sessions: FetchSessions,
-    stalls: Stalls,
+    stalls: StallDetector,
     is_evicting_caches: AtomicBool,
 }
 
@@ -74,7 +74,7 @@ impl DataPlane {
             metrics,
             coordinators,
             fetch_sessions,
-            stalls: Stalls::default(),
+            stalls: StallDetector::default(),
             is_evicting_caches: AtomicBool::new(false),
         })
     }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use super::Found;
+use super::PartitionLocations;
 use crate::broker::log_dir::{CHECKPOINTS, DataDirectory};
 use crate::log::topic_id_in;
 use crate::metadata::Image;
@@ -49,7 +49,7 @@ pub(super) fn discard_inherited(
 /// fail to open, and keep their checkpoint entries.
 pub(super) fn add_absent(
     directories: &[Arc<DataDirectory>],
-    found: &mut Found,
+    found: &mut PartitionLocations,
     image: &Image,
     node: BrokerId,
 ) -> Vec<TopicPartition> {
@@ -68,12 +68,12 @@ pub(super) fn add_absent(
                 continue;
             }
             // If the metadata names an unavailable log directory, the log may be there.
-            let place = match state.directory_of(node) {
+            let location = match state.directory_of(node) {
                 Some(id) => directories.iter().find(|directory| directory.id() == id),
                 None => Some(directory),
             };
-            if let Some(place) = place.filter(|_| directory.had_log(name, topic.id)) {
-                found.insert(name.clone(), Arc::clone(place));
+            if let Some(location) = location.filter(|_| directory.had_log(name, topic.id)) {
+                found.insert(name.clone(), Arc::clone(location));
                 absent.push(name.clone());
             }
         }
@@ -82,9 +82,9 @@ pub(super) fn add_absent(
 }
 
 /// Discards the checkpoint entries of partitions that are not in this log directory.
-pub(super) fn discard_orphans(directory: &Arc<DataDirectory>, found: &Found) {
+pub(super) fn discard_orphans(directory: &Arc<DataDirectory>, found: &PartitionLocations) {
     for name in checkpointed(directory) {
-        if !found.get(name).is_some_and(|place| Arc::ptr_eq(place, directory)) {
+        if !found.get(name).is_some_and(|location| Arc::ptr_eq(location, directory)) {
             directory.discard_entries(name);
         }
     }
@@ -92,7 +92,7 @@ pub(super) fn discard_orphans(directory: &Arc<DataDirectory>, found: &Found) {
 
 /// Returns the partitions that have an entry in any checkpoint read at startup.
 fn checkpointed(directory: &DataDirectory) -> BTreeSet<&TopicPartition> {
-    CHECKPOINTS.iter().flat_map(|kind| directory.checkpoint_at_start(*kind).keys()).collect()
+    CHECKPOINTS.iter().flat_map(|kind| directory.checkpoint_at_startup(*kind).keys()).collect()
 }
 
 /// Returns the name of a `-delete` directory without its unique suffix.

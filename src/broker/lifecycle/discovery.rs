@@ -10,8 +10,8 @@
 use std::sync::Arc;
 
 use super::checkpoint_entries::{add_absent, discard_inherited, discard_orphans};
-use super::future_logs::{FoundCopy, settle_copies};
-use super::{Found, OpenBroker};
+use super::future_logs::{DiscoveredFutureLog, recover_future_logs};
+use super::{OpenBroker, PartitionLocations};
 use crate::broker::background::moves::Move;
 use crate::broker::listeners::DirectoryEventHandler;
 use crate::broker::log_dir::{
@@ -19,7 +19,7 @@ use crate::broker::log_dir::{
 };
 use crate::broker::registry::Placement;
 use crate::broker::registry::stray::{StrayOrigin, UnknownDirectory, rename_to_stray};
-use crate::broker::scheduler::{Agenda, Job};
+use crate::broker::scheduler::{Job, Scheduler};
 use crate::broker::sync::{SyncQueues, SyncThreads};
 use crate::env::Env;
 use crate::metadata::{DirectoryAssignment, Image};
@@ -29,7 +29,7 @@ use crate::types::{BrokerId, TopicPartition};
 
 /// The result of discovery.
 #[derive(Debug)]
-pub(super) struct FoundPartitions {
+pub(super) struct Discovered {
     pub(super) placement: Placement,
     pub(super) sync_threads: SyncThreads,
     /// Interrupted moves to resume.
@@ -44,8 +44,8 @@ pub(super) struct FoundPartitions {
 pub(super) fn start_directories(
     args: &mut OpenBroker,
     image: &Image,
-    agenda: &Arc<Agenda>,
-) -> Result<FoundPartitions, OpenDirectoryError> {
+    scheduler: &Arc<Scheduler>,
+) -> Result<Discovered, OpenDirectoryError> {
     let failures = DirectoryFailures::new(
         args.directories.len(),
         Arc::clone(&args.metadata),
@@ -54,7 +54,7 @@ pub(super) fn start_directories(
         Arc::clone(&args.metrics),
     );
     let listener: Arc<dyn DirectoryListener> = Arc::new(DirectoryEventHandler {
-        scheduler: Arc::clone(agenda),
+        scheduler: Arc::clone(scheduler),
         checkpoint_interval_ms: args.settings.log_flush_offset_checkpoint_interval_ms,
     });
     let mut sync_threads = SyncThreads::default();
@@ -64,14 +64,14 @@ pub(super) fn start_directories(
         args.health.directory_failed(failed.path.clone(), failed.reason.clone());
     }
     let mut directories = Vec::with_capacity(args.directories.len());
-    let mut found = Found::new();
-    let mut copies = Vec::new();
+    let mut found = PartitionLocations::new();
+    let mut future_logs = Vec::new();
     for directory in args.directories.drain(..) {
-        let held = known_partitions(&args.env, &directory, image, agenda);
+        let held = known_partitions(&args.env, &directory, image, scheduler);
         let futures = directory.future_logs().to_vec();
         let being_deleted = directory.pending_deletion().to_vec();
         for name in &being_deleted {
-            agenda.plan(0, Job::RemoveDirectory(directory.path().join(name)));
+            scheduler.schedule(0, Job::RemoveDirectory(directory.path().join(name)));
         }
         let path = directory.path().to_owned();
 
@@ -79,11 +79,13 @@ pub(super) fn start_directories(
             Ok((directory, queues)) => {
                 sync_threads.add(queues);
                 discard_inherited(&directory, &being_deleted, &held, image);
-                take_in(&mut found, held, &directory, image, node);
-                copies.extend(futures.into_iter().map(|(name, directory_name)| FoundCopy {
-                    name,
-                    path: directory.path().join(directory_name),
-                    directory: Arc::clone(&directory),
+                add_partitions(&mut found, held, &directory, image, node);
+                future_logs.extend(futures.into_iter().map(|(name, directory_name)| {
+                    DiscoveredFutureLog {
+                        name,
+                        path: directory.path().join(directory_name),
+                        directory: Arc::clone(&directory),
+                    }
                 }));
                 directories.push(directory);
             }
@@ -94,12 +96,13 @@ pub(super) fn start_directories(
             Err(error) => return Err(error),
         }
     }
-    let moves = settle_copies(args, image, agenda, &mut found, copies, !failed.is_empty());
-    tell_metadata(args, image, &found);
+    let moves =
+        recover_future_logs(args, image, scheduler, &mut found, future_logs, !failed.is_empty());
+    update_directory_assignments(args, image, &found);
     let absent = add_absent(&directories, &mut found, image, node);
     directories.iter().for_each(|directory| discard_orphans(directory, &found));
     let placement = Placement::new(directories, failed, found);
-    Ok(FoundPartitions { placement, sync_threads, moves, absent })
+    Ok(Discovered { placement, sync_threads, moves, absent })
 }
 
 /// Starts the sync threads of a log directory and reads its checkpoints.
@@ -118,8 +121,8 @@ fn start_directory(
 }
 
 /// Adds the partitions of one log directory to `found`, resolving duplicates.
-fn take_in(
-    found: &mut Found,
+fn add_partitions(
+    found: &mut PartitionLocations,
     held: Vec<TopicPartition>,
     directory: &Arc<DataDirectory>,
     image: &Image,
@@ -131,8 +134,8 @@ fn take_in(
             continue;
         };
         let topic = image.topic(name.topic.as_str());
-        let named = topic.and_then(|topic| topic.partition(name.partition)?.directory_of(node));
-        let (kept, left) = match named == Some(directory.id()) {
+        let assigned = topic.and_then(|topic| topic.partition(name.partition)?.directory_of(node));
+        let (kept, duplicate) = match assigned == Some(directory.id()) {
             true => (Arc::clone(directory), Arc::clone(other)),
             false => (Arc::clone(other), Arc::clone(directory)),
         };
@@ -141,37 +144,37 @@ fn take_in(
             kept = %kept.path().display(),
             "found the partition in two log directories; renaming the duplicate to -stray"
         );
-        rename_to_stray(left.env(), left.path(), &name);
-        if let Err(error) = left.sync_names() {
-            tracing::warn!(directory = %left.path().display(), %error, "failed to sync the rename of a stray partition directory");
+        rename_to_stray(duplicate.env(), duplicate.path(), &name);
+        if let Err(error) = duplicate.sync_dir() {
+            tracing::warn!(directory = %duplicate.path().display(), %error, "failed to sync the rename of a stray partition directory");
         }
         found.insert(name, kept);
     }
 }
 
 /// Updates the directory assignments in the metadata to match the disks.
-fn tell_metadata(args: &OpenBroker, image: &Image, found: &Found) {
+fn update_directory_assignments(args: &OpenBroker, image: &Image, found: &PartitionLocations) {
     let node = args.settings.node_id;
-    let wrong = found.iter().filter_map(|(name, directory)| {
+    let corrections = found.iter().filter_map(|(name, directory)| {
         let topic = image.topic(name.topic.as_str())?;
-        let named = topic.partition(name.partition)?.directory_of(node);
-        (named != Some(directory.id())).then(|| DirectoryAssignment {
+        let assigned = topic.partition(name.partition)?.directory_of(node);
+        (assigned != Some(directory.id())).then(|| DirectoryAssignment {
             topic: topic.id,
             partition: name.partition,
             directory: directory.id(),
         })
     });
-    let mut wrong: Vec<DirectoryAssignment> = wrong.collect();
-    if wrong.is_empty() {
+    let mut corrections: Vec<DirectoryAssignment> = corrections.collect();
+    if corrections.is_empty() {
         return;
     }
-    wrong.sort_unstable_by_key(|wrong| (wrong.topic, wrong.partition));
+    corrections.sort_unstable_by_key(|corrections| (corrections.topic, corrections.partition));
     tracing::info!(
-        partitions = wrong.len(),
+        partitions = corrections.len(),
         "updating log directory assignments in the metadata to match the disks"
     );
     // The partitions are served regardless, and the next startup tries again.
-    if let Err(error) = args.metadata.assign_directories(wrong) {
+    if let Err(error) = args.metadata.assign_directories(corrections) {
         tracing::warn!(%error, "failed to update log directory assignments in the metadata; retrying at the next startup");
     }
 }
@@ -181,7 +184,7 @@ fn known_partitions(
     env: &Env,
     directory: &LogDirectory,
     image: &Image,
-    agenda: &Agenda,
+    scheduler: &Scheduler,
 ) -> Vec<TopicPartition> {
     let mut known = Vec::with_capacity(directory.partitions().len());
     let origin = match directory.last_shutdown() == LastShutdown::Unclean {
@@ -195,7 +198,7 @@ fn known_partitions(
             known.push(name.clone());
         } else {
             let unknown = UnknownDirectory { log_dir: directory.path(), name, origin };
-            strays |= unknown.set_aside(env, image, agenda);
+            strays |= unknown.set_aside(env, image, scheduler);
         }
     }
     if strays && let Err(error) = directory.sync_dir() {

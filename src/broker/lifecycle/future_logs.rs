@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::{Found, OpenBroker};
+use super::{OpenBroker, PartitionLocations};
 use crate::broker::background::moves::Move;
 use crate::broker::log_dir::DataDirectory;
-use crate::broker::scheduler::{Agenda, Job};
+use crate::broker::scheduler::{Job, Scheduler};
 use crate::env::{FileSystem, is_resource_exhausted};
 use crate::log::moving::FutureLog;
 use crate::log::topic_id_in;
@@ -19,7 +19,7 @@ use crate::types::{DirectoryId, TopicPartition};
 
 /// A `-future` directory found at startup.
 #[derive(Debug)]
-pub(super) struct FoundCopy {
+pub(super) struct DiscoveredFutureLog {
     pub(super) name: TopicPartition,
     pub(super) path: PathBuf,
     pub(super) directory: Arc<DataDirectory>,
@@ -27,94 +27,99 @@ pub(super) struct FoundCopy {
 
 /// What to do with a future log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
+enum RecoveryAction {
     /// The move was committed, so the future log replaces the current log.
-    TakesThePlace,
+    Promote,
     /// The copy continues.
-    GoesOn,
+    Resume,
     /// The future log is obsolete.
-    Goes,
+    Delete,
     /// The current log may be in an offline directory, so nothing is changed.
-    Waits,
+    Keep,
 }
 
 /// The facts that determine the action for a future log.
 #[derive(Clone, Copy, Debug)]
-struct Circumstances {
+struct FutureLogState {
     /// The log directory that holds the future log.
-    here: DirectoryId,
+    future_dir: DirectoryId,
     /// The log directory that holds the current log, if any.
-    log_in: Option<DirectoryId>,
+    current_dir: Option<DirectoryId>,
     /// The log directory that the metadata assigns.
-    named: Option<DirectoryId>,
+    assigned_dir: Option<DirectoryId>,
     /// Some log directory could not be read.
     some_failed: bool,
 }
 
-fn fate(known: Circumstances) -> Fate {
-    if known.log_in == Some(known.here) {
-        return Fate::Goes;
+fn recovery_action(facts: FutureLogState) -> RecoveryAction {
+    if facts.current_dir == Some(facts.future_dir) {
+        return RecoveryAction::Delete;
     }
-    if known.named == Some(known.here) {
-        return Fate::TakesThePlace;
+    if facts.assigned_dir == Some(facts.future_dir) {
+        return RecoveryAction::Promote;
     }
-    match known.log_in {
-        Some(_) if known.some_failed => Fate::Waits,
-        Some(_) => Fate::GoesOn,
+    match facts.current_dir {
+        Some(_) if facts.some_failed => RecoveryAction::Keep,
+        Some(_) => RecoveryAction::Resume,
         // The metadata version has no directory assignments. The source was renamed, and renaming
         // the future log was the next step.
-        None if known.named.is_none() && !known.some_failed => Fate::TakesThePlace,
-        None => Fate::Waits,
+        None if facts.assigned_dir.is_none() && !facts.some_failed => RecoveryAction::Promote,
+        None => RecoveryAction::Keep,
     }
 }
 
 /// Handles all future logs, and returns the moves to resume.
-pub(super) fn settle_copies(
+pub(super) fn recover_future_logs(
     args: &OpenBroker,
     image: &Image,
-    scheduler: &Agenda,
-    found: &mut Found,
-    copies: Vec<FoundCopy>,
+    scheduler: &Scheduler,
+    found: &mut PartitionLocations,
+    future_logs: Vec<DiscoveredFutureLog>,
     some_failed: bool,
 ) -> Vec<Arc<Move>> {
     let mut moves = Vec::new();
-    let mut going_on = BTreeSet::new();
-    for copy in copies {
+    let mut resumed = BTreeSet::new();
+    for future_log in future_logs {
         let files = args.env.files.as_ref();
-        let topic = image.topic(copy.name.topic.as_str());
+        let topic = image.topic(future_log.name.topic.as_str());
         // A future log records its topic id before anything else.
-        let id = match topic_id_in(files, &copy.path) {
+        let id = match topic_id_in(files, &future_log.path) {
             Ok(id) => id,
             Err(error) => {
-                tracing::error!(future_log = %copy.path.display(), %error, "cannot read the topic id of a future log; leaving it for the next startup");
+                tracing::error!(future_log = %future_log.path.display(), %error, "cannot read the topic id of a future log; leaving it for the next startup");
                 continue;
             }
         };
-        let index = copy.name.partition;
+        let index = future_log.name.partition;
         let Some(topic) = topic.filter(|it| id == Some(it.id) && it.partition(index).is_some())
         else {
-            if topic.is_some() && is_empty(files, &copy) {
-                remove(files, &copy.path);
+            if topic.is_some() && is_empty(files, &future_log) {
+                remove(files, &future_log.path);
             } else {
-                set_aside(args, &copy);
+                rename_to_stray(args, &future_log);
             }
             continue;
         };
-        let state = topic.partition(copy.name.partition);
-        let known = Circumstances {
-            here: copy.directory.id(),
-            log_in: found.get(&copy.name).map(|directory| directory.id()),
-            named: state.and_then(|state| state.directory_of(args.settings.node_id)),
+        let state = topic.partition(future_log.name.partition);
+        let facts = FutureLogState {
+            future_dir: future_log.directory.id(),
+            current_dir: found.get(&future_log.name).map(|directory| directory.id()),
+            assigned_dir: state.and_then(|state| state.directory_of(args.settings.node_id)),
             some_failed,
         };
-        match fate(known) {
-            Fate::TakesThePlace => take_the_place(args, scheduler, found, &copy),
-            Fate::GoesOn if going_on.insert(copy.name.clone()) => {
-                moves.push(Move::new(copy.name, topic.id, copy.directory, copy.path));
+        match recovery_action(facts) {
+            RecoveryAction::Promote => promote(args, scheduler, found, &future_log),
+            RecoveryAction::Resume if resumed.insert(future_log.name.clone()) => {
+                moves.push(Move::new(
+                    future_log.name,
+                    topic.id,
+                    future_log.directory,
+                    future_log.path,
+                ));
             }
-            Fate::GoesOn | Fate::Goes => remove(files, &copy.path),
-            Fate::Waits => {
-                tracing::warn!(future_log = %copy.path.display(), "keeping a future log until an unavailable log directory is restored");
+            RecoveryAction::Resume | RecoveryAction::Delete => remove(files, &future_log.path),
+            RecoveryAction::Keep => {
+                tracing::warn!(future_log = %future_log.path.display(), "keeping a future log until an unavailable log directory is restored");
             }
         }
     }
@@ -122,38 +127,47 @@ pub(super) fn settle_copies(
 }
 
 /// Returns true if a future log has no segments, as after a crash before its topic id was written.
-fn is_empty(files: &dyn FileSystem, copy: &FoundCopy) -> bool {
-    let listed = files.list(&copy.path);
+fn is_empty(files: &dyn FileSystem, future_log: &DiscoveredFutureLog) -> bool {
+    let listed = files.list(&future_log.path);
     listed.is_ok_and(|entries| entries.iter().all(|entry| !entry.name.contains(".log")))
 }
 
 /// Replaces the current log with the future log. The source is renamed first, because Kafka refuses
 /// to start if it finds two directories for one partition.
-fn take_the_place(args: &OpenBroker, scheduler: &Agenda, found: &mut Found, copy: &FoundCopy) {
+fn promote(
+    args: &OpenBroker,
+    scheduler: &Scheduler,
+    found: &mut PartitionLocations,
+    future_log: &DiscoveredFutureLog,
+) {
     let files = args.env.files.as_ref();
-    if let Some(source) = found.get(&copy.name) {
-        let gone = source.path().join(deleted_name(&copy.name, args.env.random.uuid()));
-        let renamed = files.rename(&source.path().join(copy.name.to_string()), &gone);
+    if let Some(source) = found.get(&future_log.name) {
+        let deleted_path =
+            source.path().join(deleted_name(&future_log.name, args.env.random.uuid()));
+        let renamed = files.rename(&source.path().join(future_log.name.to_string()), &deleted_path);
         if let Err(error) = renamed.and_then(|()| sync_or_defer(source)) {
             source.fail(&format!(
                 "renaming the source directory of moved partition {} failed: {error}",
-                copy.name
+                future_log.name
             ));
-            found.insert(copy.name.clone(), Arc::clone(source));
+            found.insert(future_log.name.clone(), Arc::clone(source));
             return;
         }
-        scheduler.plan(0, Job::RemoveDirectory(gone));
+        scheduler.schedule(0, Job::RemoveDirectory(deleted_path));
     }
-    let place = copy.directory.path().join(copy.name.to_string());
-    let renamed = files.rename(&copy.path, &place).and_then(|()| sync_or_defer(&copy.directory));
-    found.insert(copy.name.clone(), Arc::clone(&copy.directory));
+    let final_path = future_log.directory.path().join(future_log.name.to_string());
+    let renamed = files
+        .rename(&future_log.path, &final_path)
+        .and_then(|()| sync_or_defer(&future_log.directory));
+    found.insert(future_log.name.clone(), Arc::clone(&future_log.directory));
     match renamed {
         Ok(()) => {
-            tracing::info!(partition = %copy.name, to = %copy.directory.path().display(), "completed an interrupted partition move")
+            tracing::info!(partition = %future_log.name, to = %future_log.directory.path().display(), "completed an interrupted partition move")
         }
         Err(error) => {
-            copy.directory
-                .fail(&format!("renaming the future log of {} failed: {error}", copy.name));
+            future_log
+                .directory
+                .fail(&format!("renaming the future log of {} failed: {error}", future_log.name));
         }
     }
 }
@@ -161,7 +175,7 @@ fn take_the_place(args: &OpenBroker, scheduler: &Agenda, found: &mut Found, copy
 /// Syncs a log directory. If file descriptors or disk space are short, the next checkpoint syncs it
 /// instead; if a crash undoes the rename before that, the next startup repeats it.
 fn sync_or_defer(directory: &Arc<DataDirectory>) -> std::io::Result<()> {
-    match directory.sync_names() {
+    match directory.sync_dir() {
         Err(error) if is_resource_exhausted(&error) => {
             directory.mark_changed();
             Ok(())
@@ -170,15 +184,16 @@ fn sync_or_defer(directory: &Arc<DataDirectory>) -> std::io::Result<()> {
     }
 }
 
-fn set_aside(args: &OpenBroker, copy: &FoundCopy) {
-    let to = copy.directory.path().join(stray_name(&copy.name, args.env.random.uuid()));
-    let renamed = args.env.files.rename(&copy.path, &to).and_then(|()| copy.directory.sync_names());
+fn rename_to_stray(args: &OpenBroker, future_log: &DiscoveredFutureLog) {
+    let to = future_log.directory.path().join(stray_name(&future_log.name, args.env.random.uuid()));
+    let renamed =
+        args.env.files.rename(&future_log.path, &to).and_then(|()| future_log.directory.sync_dir());
     match renamed {
         Ok(()) => {
-            tracing::warn!(future_log = %copy.path.display(), renamed = %to.display(), "found a future log of an unknown partition; renamed it to -stray")
+            tracing::warn!(future_log = %future_log.path.display(), renamed = %to.display(), "found a future log of an unknown partition; renamed it to -stray")
         }
         Err(error) => {
-            tracing::error!(future_log = %copy.path.display(), %error, "found a future log of an unknown partition, but failed to rename it to -stray")
+            tracing::error!(future_log = %future_log.path.display(), %error, "found a future log of an unknown partition, but failed to rename it to -stray")
         }
     }
 }
@@ -197,35 +212,43 @@ mod tests {
     const A: DirectoryId = Uuid::from_bytes([0xaa; 16]);
     const B: DirectoryId = Uuid::from_bytes([0xbb; 16]);
 
-    fn fate_of(log_in: Option<DirectoryId>, named: Option<DirectoryId>, some_failed: bool) -> Fate {
-        fate(Circumstances { here: B, log_in, named, some_failed })
+    fn action_for(
+        current_dir: Option<DirectoryId>,
+        assigned_dir: Option<DirectoryId>,
+        some_failed: bool,
+    ) -> RecoveryAction {
+        recovery_action(FutureLogState { future_dir: B, current_dir, assigned_dir, some_failed })
     }
 
     /// Covers the rows of the table in `background::moves`.
     #[test]
-    fn each_state_of_a_move_is_continued_from_where_it_is() {
-        assert_eq!(fate_of(Some(A), Some(A), false), Fate::GoesOn, "copying");
-        assert_eq!(fate_of(Some(A), Some(B), false), Fate::TakesThePlace, "committed");
-        assert_eq!(fate_of(None, Some(B), false), Fate::TakesThePlace, "source gone");
-        assert_eq!(fate_of(Some(B), Some(B), false), Fate::Goes, "done, and left over");
-    }
-
-    #[test]
-    fn metadata_without_directories_leaves_the_names_to_tell() {
-        assert_eq!(fate_of(Some(A), None, false), Fate::GoesOn);
-        assert_eq!(fate_of(None, None, false), Fate::TakesThePlace);
-    }
-
-    #[test]
-    fn a_copy_may_be_all_that_is_left_while_a_directory_is_missing() {
-        assert_eq!(fate_of(None, Some(A), true), Fate::Waits);
+    fn each_move_state_maps_to_its_recovery_action() {
+        assert_eq!(action_for(Some(A), Some(A), false), RecoveryAction::Resume, "copying");
+        assert_eq!(action_for(Some(A), Some(B), false), RecoveryAction::Promote, "committed");
+        assert_eq!(action_for(None, Some(B), false), RecoveryAction::Promote, "source gone");
         assert_eq!(
-            fate_of(None, Some(A), false),
-            Fate::Waits,
+            action_for(Some(B), Some(B), false),
+            RecoveryAction::Delete,
+            "done, and left over"
+        );
+    }
+
+    #[test]
+    fn without_directory_assignments_the_directories_on_disk_decide() {
+        assert_eq!(action_for(Some(A), None, false), RecoveryAction::Resume);
+        assert_eq!(action_for(None, None, false), RecoveryAction::Promote);
+    }
+
+    #[test]
+    fn a_future_log_is_kept_while_a_log_directory_is_unavailable() {
+        assert_eq!(action_for(None, Some(A), true), RecoveryAction::Keep);
+        assert_eq!(
+            action_for(None, Some(A), false),
+            RecoveryAction::Keep,
             "the assigned directory was replaced"
         );
-        assert_eq!(fate_of(None, None, true), Fate::Waits);
-        assert_eq!(fate_of(Some(A), Some(A), true), Fate::Waits);
-        assert_eq!(fate_of(None, Some(B), true), Fate::TakesThePlace, "it was committed");
+        assert_eq!(action_for(None, None, true), RecoveryAction::Keep);
+        assert_eq!(action_for(Some(A), Some(A), true), RecoveryAction::Keep);
+        assert_eq!(action_for(None, Some(B), true), RecoveryAction::Promote, "it was committed");
     }
 }

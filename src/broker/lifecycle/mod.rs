@@ -50,4 +50,4 @@ pub struct OpenBroker {
 }
 
 /// Maps each partition to the log directory that holds it.
-type Found = HashMap<TopicPartition, Arc<DataDirectory>>;
+type PartitionLocations = HashMap<TopicPartition, Arc<DataDirectory>>;

@@ -22,54 +22,54 @@ const REPORTS: usize = 10;
 
 /// The recovery of one log directory.
 #[derive(Debug)]
-pub(super) struct Recovering {
+pub(super) struct DirectoryRecovery {
     directory: Arc<DataDirectory>,
-    left: Mutex<Vec<ClosedPartition>>,
+    remaining: Mutex<Vec<ClosedPartition>>,
     total: usize,
     done: AtomicUsize,
     failed: AtomicUsize,
     clock: Arc<dyn Clock>,
-    began: Duration,
+    started_at: Duration,
     shutdown: Shutdown,
 }
 
-impl Recovering {
+impl DirectoryRecovery {
     /// Starts recovering on `threads` threads of the blocking pool.
     pub(super) fn start(broker: &Broker, directory: &Arc<DataDirectory>, threads: usize) {
-        let left = broker.partitions.unopened(directory);
-        if left.is_empty() {
+        let remaining = broker.partitions.unopened(directory);
+        if remaining.is_empty() {
             return directory.mark_recovered();
         }
         let clock = Arc::clone(&broker.env.clock);
-        let recovering = Arc::new(Self {
+        let recovery = Arc::new(Self {
             directory: Arc::clone(directory),
-            total: left.len(),
-            left: Mutex::new(left),
+            total: remaining.len(),
+            remaining: Mutex::new(remaining),
             done: AtomicUsize::new(0),
             failed: AtomicUsize::new(0),
-            began: clock.monotonic(),
+            started_at: clock.monotonic(),
             clock,
             shutdown: broker.shutdown.clone(),
         });
-        let why = match directory.needs_recovery() {
+        let action = match directory.needs_recovery() {
             true => "recovering logs after an unclean shutdown",
             false => "opening all logs to rebuild the lost log start offset checkpoint",
         };
         tracing::info!(
-            directory = %directory.path().display(), partitions = recovering.total, threads,
-            "{why}; each partition is served once it is ready, and requested partitions go first"
+            directory = %directory.path().display(), partitions = recovery.total, threads,
+            "{action}; each partition is served once it is ready, and requested partitions go first"
         );
-        directory.metrics().recovery_logs_left.add(recovering.total as i64);
+        directory.metrics().recovery_logs_left.add(recovery.total as i64);
         for _ in 0..threads {
-            let recovering = Arc::clone(&recovering);
+            let recovery = Arc::clone(&recovery);
             // Detached: the task ends when the list is empty or the broker shuts down.
-            drop(env::spawn_blocking(move || recovering.work()));
+            drop(env::spawn_blocking(move || recovery.run()));
         }
     }
 
-    fn work(&self) {
+    fn run(&self) {
         // The block releases the lock before the log is opened.
-        while let Some(closed) = { self.left.lock().pop() }
+        while let Some(closed) = { self.remaining.lock().pop() }
             && !self.shutdown.is_requested()
         {
             match closed.open() {
@@ -82,11 +82,11 @@ impl Recovering {
                     tracing::error!(partition = %closed.name(), %error, "failed to recover the log; the partition is offline");
                 }
             }
-            self.one_is_done();
+            self.log_finished();
         }
     }
 
-    fn one_is_done(&self) {
+    fn log_finished(&self) {
         let done = self.done.fetch_add(1, Ordering::Relaxed) + 1;
         self.directory.metrics().recovery_logs_left.decrement();
         let reports = |done: usize| done * REPORTS / self.total;
@@ -94,7 +94,7 @@ impl Recovering {
             return;
         }
         let directory = self.directory.path().display();
-        let seconds = self.clock.monotonic().saturating_sub(self.began).as_secs_f64();
+        let seconds = self.clock.monotonic().saturating_sub(self.started_at).as_secs_f64();
         let failed = self.failed.load(Ordering::Relaxed);
         if done < self.total {
             let percent = done * 100 / self.total;

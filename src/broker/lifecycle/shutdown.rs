@@ -42,7 +42,7 @@ impl Broker {
     pub fn close(&self) -> Result<(), CloseError> {
         let mut online = self.partitions.directories().to_vec();
         online.retain(|directory| !directory.is_offline());
-        self.end_background();
+        self.stop_background();
         let logs = self.close_partitions();
         let mark = CleanShutdown { broker_epoch: Some(self.metadata.broker_epoch()) };
         let closed = logs.and(self.metadata.close().map_err(CloseError::from));
@@ -54,7 +54,7 @@ impl Broker {
     }
 
     /// Afterwards, files change only through partitions that are already open.
-    fn end_background(&self) {
+    fn stop_background(&self) {
         self.shutdown.request();
         self.coordinators.stop_groups();
         self.coordinators.stop_transactions();
@@ -76,8 +76,8 @@ impl Broker {
         self.sync_threads.close();
         // Logs are closed from the end of the list, so the active ones go first and free their
         // descriptors for the idle ones.
-        partitions.sort_by_cached_key(|partition| !partition.lock().rests());
-        let closed = close_logs(partitions, self.partitions.logs_at_a_time());
+        partitions.sort_by_cached_key(|partition| !partition.lock().is_idle());
+        let closed = close_logs(partitions, self.partitions.open_parallelism());
         for directory in self.partitions.directories() {
             self.background.checkpoint(directory);
         }
@@ -103,30 +103,30 @@ impl Broker {
 
 /// Skips idle logs, because there may be more of them than can be open at once.
 fn sync_unless_idle(partition: &Arc<Partition>) {
-    if !partition.lock().rests() {
+    if !partition.lock().is_idle() {
         partition.queue_sync();
     }
 }
 
 /// Closes logs in parallel, because each waits for a few small fsyncs.
-fn close_logs(partitions: Vec<Arc<Partition>>, at_a_time: usize) -> Result<(), CloseError> {
-    let threads = partitions.len().min(at_a_time);
-    let left = Arc::new(Mutex::new(partitions));
+fn close_logs(partitions: Vec<Arc<Partition>>, parallelism: usize) -> Result<(), CloseError> {
+    let threads = partitions.len().min(parallelism);
+    let remaining = Arc::new(Mutex::new(partitions));
     let closing: Vec<_> = (1..threads)
         .filter_map(|_| {
-            let left = Arc::clone(&left);
+            let remaining = Arc::clone(&remaining);
             // If a thread cannot be started, the others do its share.
-            env::spawn_thread("close", move || close_each(&left)).ok()
+            env::spawn_thread("close", move || close_each(&remaining)).ok()
         })
         .collect();
-    close_each(&left);
+    close_each(&remaining);
     let panics = closing.into_iter().filter_map(|thread| thread.join().err()).count();
     if panics == 0 { Ok(()) } else { Err(CloseError::Panicked) }
 }
 
-fn close_each(left: &Mutex<Vec<Arc<Partition>>>) {
+fn close_each(remaining: &Mutex<Vec<Arc<Partition>>>) {
     // The block releases the lock before the log is closed, so other threads can proceed.
-    while let Some(partition) = { left.lock().pop() } {
+    while let Some(partition) = { remaining.lock().pop() } {
         if partition.directory().is_offline() {
             continue;
         }

@@ -6,8 +6,8 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::OpenBroker;
-use super::discovery::{FoundPartitions, start_directories};
-use super::recovery::Recovering;
+use super::discovery::{Discovered, start_directories};
+use super::recovery::DirectoryRecovery;
 use crate::broker::admin::Admin;
 use crate::broker::admin::topics::CreateTopicError;
 use crate::broker::background::Background;
@@ -16,14 +16,14 @@ use crate::broker::context::Context;
 use crate::broker::coordinators::{Coordinators, InternalTopicCreator};
 use crate::broker::data::DataPlane;
 use crate::broker::data::fetch::sessions::FetchSessions;
-use crate::broker::dynamic_config::SettingsInForce;
+use crate::broker::dynamic_config::DynamicConfig;
 use crate::broker::internal_topics::is_internal;
 use crate::broker::listeners::PartitionEventHandler;
 use crate::broker::registry::{NewRegistry, PartitionRegistry, Placement};
-use crate::broker::response_memory::AnswerMemory;
-use crate::broker::scheduler::Agenda;
+use crate::broker::response_memory::ResponseMemory;
+use crate::broker::scheduler::Scheduler;
 use crate::broker::sync::SyncThreads;
-use crate::broker::{ADMIN_TURNS, Broker};
+use crate::broker::{ADMIN_REQUESTS_MAX, Broker};
 use crate::coordinator::runtime::StateMemory;
 use crate::log::{LogStartCheckpoint, TailPool};
 use crate::metadata::Image;
@@ -35,13 +35,13 @@ impl Broker {
     /// Must be called inside the async runtime. Blocks.
     pub fn open(mut args: OpenBroker) -> Result<Arc<Self>, OpenDirectoryError> {
         args.metadata.limit_size(args.settings.memory_bytes, is_internal);
-        let scheduler = Agenda::new(Arc::clone(&args.env.clock));
+        let scheduler = Scheduler::new(Arc::clone(&args.env.clock));
         let image = args.metadata.image();
-        let FoundPartitions { placement, sync_threads, moves, absent } =
+        let Discovered { placement, sync_threads, moves, absent } =
             start_directories(&mut args, &image, &scheduler)?;
         let sync_threads = Arc::new(sync_threads);
         let context = new_context(args, &image, placement, scheduler, &sync_threads);
-        context.partitions.check_at_start(&absent);
+        context.partitions.check_at_startup(&absent);
         let background = Background::new(&context, &sync_threads).map_err(|source| {
             OpenDirectoryError::Io { path: context.settings.metadata_log_dir.clone(), source }
         })?;
@@ -62,10 +62,10 @@ impl Broker {
         let coordinators =
             Coordinators::new(&context, &coordinator_memory, Box::new(Weak::clone(this)));
         let session_slots = context.settings.max_incremental_fetch_session_cache_slots;
-        let fetch_sessions = FetchSessions::within(session_slots, &context.budget);
+        let fetch_sessions = FetchSessions::with_budget(session_slots, &context.budget);
         Self {
             data_plane: DataPlane::new(&context, Arc::clone(&coordinators), fetch_sessions.share()),
-            answer_memory: AnswerMemory::with_clock(
+            answer_memory: ResponseMemory::with_clock(
                 Arc::clone(&context.budget),
                 context.settings.memory_limit_bytes,
                 Arc::clone(&context.env.clock),
@@ -81,7 +81,7 @@ impl Broker {
             partitions: context.partitions,
             shutdown: context.shutdown,
             changes: Mutex::new(()),
-            admin_turns: Arc::new(Semaphore::new(ADMIN_TURNS)),
+            admin_turns: Arc::new(Semaphore::new(ADMIN_REQUESTS_MAX)),
             coordinator_memory,
             fetch_sessions,
             coordinators,
@@ -110,12 +110,13 @@ impl Broker {
     /// those that have lost their log start offset checkpoint.
     fn start_recovery(self: &Arc<Self>) {
         for directory in self.partitions.directories() {
-            let knows_starts = directory.log_start_checkpoint() == LogStartCheckpoint::Read;
-            if !directory.needs_recovery() && knows_starts {
+            let has_log_start_offsets =
+                directory.log_start_checkpoint() == LogStartCheckpoint::Read;
+            if !directory.needs_recovery() && has_log_start_offsets {
                 continue;
             }
             let threads = self.settings.num_recovery_threads_per_data_dir.max(1);
-            Recovering::start(self, directory, threads);
+            DirectoryRecovery::start(self, directory, threads);
         }
     }
 }
@@ -125,11 +126,11 @@ fn new_context(
     args: OpenBroker,
     image: &Image,
     placement: Placement,
-    scheduler: Arc<Agenda>,
+    scheduler: Arc<Scheduler>,
     sync_threads: &Arc<SyncThreads>,
 ) -> Context {
     let OpenBroker { env, settings, metadata, budget, metrics, health, shutdown, .. } = args;
-    let dynamic_config = Arc::new(SettingsInForce::new(Arc::clone(&settings), image));
+    let dynamic_config = Arc::new(DynamicConfig::new(Arc::clone(&settings), image));
     let listener = Arc::new(PartitionEventHandler {
         scheduler: Arc::clone(&scheduler),
         sync_threads: Arc::clone(sync_threads),
@@ -137,11 +138,11 @@ fn new_context(
     let partitions = PartitionRegistry::new(NewRegistry {
         metadata: Arc::clone(&metadata),
         placement,
-        agenda: Arc::clone(&scheduler),
+        scheduler: Arc::clone(&scheduler),
         listener,
         tail_pool: TailPool::new(Arc::clone(&budget)),
         settings: Arc::clone(&settings),
-        in_force: Arc::clone(&dynamic_config),
+        dynamic_config: Arc::clone(&dynamic_config),
         budget: Arc::clone(&budget),
         health: Arc::clone(&health),
     });

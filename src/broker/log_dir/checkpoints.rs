@@ -22,14 +22,14 @@ pub(in crate::broker) const CHECKPOINTS: [Checkpoint; 4] = [
 
 /// The checkpoint entries of a future log in its target directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Incoming {
+pub struct FutureLogOffsets {
     pub recovery_point: Offset,
     pub log_start: Offset,
     pub high_watermark: Offset,
     pub cleaned_to: Option<Offset>,
 }
 
-impl Incoming {
+impl FutureLogOffsets {
     /// Returns the entry for one checkpoint, or `None` if the file has none for this log.
     pub fn value(&self, kind: Checkpoint) -> Option<Offset> {
         match kind {
@@ -67,12 +67,12 @@ impl DataDirectory {
     }
 
     /// Returns a checkpoint as read at startup, including entries of deleted topics.
-    pub fn checkpoint_at_start(&self, kind: Checkpoint) -> &OffsetCheckpoint {
+    pub fn checkpoint_at_startup(&self, kind: Checkpoint) -> &OffsetCheckpoint {
         match kind {
             Checkpoint::RecoveryPoint => &self.recovery_points,
-            Checkpoint::LogStart => &self.log_starts,
+            Checkpoint::LogStart => &self.log_start_offsets,
             Checkpoint::HighWatermark => &self.high_watermarks,
-            Checkpoint::Cleaner => &self.cleaned,
+            Checkpoint::Cleaner => &self.cleaner_offsets,
         }
     }
 
@@ -83,12 +83,15 @@ impl DataDirectory {
         kind: Checkpoint,
         partition: &TopicPartition,
     ) -> Option<Offset> {
-        let entry = self.checkpoint_at_start(kind).get(partition).copied();
+        let entry = self.checkpoint_at_startup(kind).get(partition).copied();
         entry.filter(|_| !self.stale.is_hidden(partition))
     }
 
     /// Returns the highest offset in a partition's checkpoint entries at startup.
-    pub(in crate::broker) fn known_end(&self, partition: &TopicPartition) -> Offset {
+    pub(in crate::broker) fn highest_checkpointed_offset(
+        &self,
+        partition: &TopicPartition,
+    ) -> Offset {
         let entries = CHECKPOINTS.iter().filter_map(|kind| self.checkpoint_entry(*kind, partition));
         entries.max().unwrap_or(Offset::ZERO)
     }
@@ -97,7 +100,7 @@ impl DataDirectory {
     pub(in crate::broker) fn had_log(&self, partition: &TopicPartition, topic: TopicId) -> bool {
         match self.manifest.topic_of(partition) {
             Some(recorded) => recorded == topic,
-            None => self.known_end(partition) > Offset::ZERO,
+            None => self.highest_checkpointed_offset(partition) > Offset::ZERO,
         }
     }
 
@@ -113,16 +116,17 @@ impl DataDirectory {
 
     /// Invalidates the checkpoint entries under this name, and schedules their removal from disk.
     pub(in crate::broker) fn discard_entries(self: &Arc<Self>, partition: &TopicPartition) {
-        if CHECKPOINTS.iter().any(|kind| self.checkpoint_at_start(*kind).contains_key(partition)) {
+        if CHECKPOINTS.iter().any(|kind| self.checkpoint_at_startup(*kind).contains_key(partition))
+        {
             self.stale.hide(partition);
         }
         if self.stale.add(partition) {
-            self.plan_purge();
+            self.schedule_purge();
         }
     }
 
     /// Schedules the removal of stale checkpoint entries.
-    pub(in crate::broker) fn plan_purge(self: &Arc<Self>) {
+    pub(in crate::broker) fn schedule_purge(self: &Arc<Self>) {
         self.listener.on_event(self, DirectoryEvent::HasStaleEntries);
     }
 
@@ -137,20 +141,21 @@ impl DataDirectory {
     }
 
     /// Includes a future log in subsequent checkpoints.
-    pub fn expect_incoming(&self, partition: &TopicPartition, incoming: Incoming) {
-        self.incoming.lock().insert(partition.clone(), incoming);
+    pub fn add_future_log(&self, partition: &TopicPartition, offsets: FutureLogOffsets) {
+        self.future_logs.lock().insert(partition.clone(), offsets);
     }
 
     /// Removes a future log from subsequent checkpoints, because it has become current or was
     /// abandoned.
-    pub fn forget_incoming(&self, partition: &TopicPartition) {
-        self.incoming.lock().remove(partition);
+    pub fn remove_future_log(&self, partition: &TopicPartition) {
+        self.future_logs.lock().remove(partition);
     }
 
     /// Returns the entries of all future logs for one checkpoint.
-    pub fn incoming(&self, kind: Checkpoint) -> Vec<(TopicPartition, Offset)> {
-        let incoming = self.incoming.lock();
-        let values = incoming.iter().map(|(name, copy)| Some((name.clone(), copy.value(kind)?)));
+    pub fn future_log_entries(&self, kind: Checkpoint) -> Vec<(TopicPartition, Offset)> {
+        let future_logs = self.future_logs.lock();
+        let values =
+            future_logs.iter().map(|(name, offsets)| Some((name.clone(), offsets.value(kind)?)));
         values.flatten().collect()
     }
 

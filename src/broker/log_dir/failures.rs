@@ -59,7 +59,7 @@ impl DirectoryFailures {
         self.health.directory_failed(failed.path.clone(), failed.reason.clone());
     }
 
-    pub(super) fn one_failed(&self, directory: &DataDirectory, reason: &str) {
+    pub(super) fn directory_failed(&self, directory: &DataDirectory, reason: &str) {
         let path = directory.path();
         self.health.directory_failed(path.to_owned(), reason.to_owned());
         self.metadata.directory_failed(directory.id);

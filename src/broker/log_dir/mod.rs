@@ -28,8 +28,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use self::checkpoints::read_checkpoint;
-pub(super) use self::checkpoints::{CHECKPOINTS, Incoming};
-use self::disk_full::Room;
+pub(super) use self::checkpoints::{CHECKPOINTS, FutureLogOffsets};
+use self::disk_full::DiskFullState;
 pub(super) use self::events::{DirectoryEvent, DirectoryListener};
 pub(super) use self::failures::DirectoryFailures;
 pub use self::failures::FailedDirectory;
@@ -46,7 +46,7 @@ use crate::storage::{
 use crate::types::{DirectoryId, TopicPartition};
 
 /// How long appends stay on the blocking pool after a stall.
-const STALL_MEMORY: Duration = Duration::from_millis(100);
+const STALL_DURATION: Duration = Duration::from_millis(100);
 
 /// A log directory in use.
 #[derive(Debug)]
@@ -54,20 +54,20 @@ pub struct DataDirectory {
     env: Env,
     path: PathBuf,
     id: DirectoryId,
-    last_stop: LastShutdown,
+    last_shutdown: LastShutdown,
     /// The previous run ended without a reboot or a failed sync.
     cache_survived: bool,
     /// The checkpoints as read at startup. Entries of logs that are never opened are written back
     /// unchanged.
     recovery_points: OffsetCheckpoint,
-    log_starts: OffsetCheckpoint,
+    log_start_offsets: OffsetCheckpoint,
     log_start_checkpoint: LogStartCheckpoint,
     high_watermarks: OffsetCheckpoint,
-    cleaned: OffsetCheckpoint,
+    cleaner_offsets: OffsetCheckpoint,
     stale: StaleEntries,
     manifest: Manifest,
     /// The checkpoint entries of future logs that are about to become current in this directory.
-    incoming: Mutex<BTreeMap<TopicPartition, Incoming>>,
+    future_logs: Mutex<BTreeMap<TopicPartition, FutureLogOffsets>>,
     /// Held while a checkpoint's values are collected and written, so that older values never
     /// overwrite newer ones.
     checkpointing: Mutex<()>,
@@ -79,10 +79,10 @@ pub struct DataDirectory {
     /// A checkpointed offset has changed since the last checkpoint.
     changed: AtomicBool,
     /// Some logs may hold files or a tail cache, and an idle check is scheduled.
-    awake: AtomicBool,
+    active: AtomicBool,
     /// The monotonic time, in milliseconds, until which appends avoid the async threads.
     stalled_until_ms: AtomicU64,
-    room: Room,
+    disk_full: DiskFullState,
 }
 
 impl DataDirectory {
@@ -97,30 +97,30 @@ impl DataDirectory {
         let manifest = Manifest::recover(&env.files, &path)
             .map_err(|source| OpenDirectoryError::Io { path: Manifest::path_in(&path), source })?;
         let read = |kind| read_checkpoint(&directory, kind);
-        let [recovery_points, log_starts, high_watermarks, cleaned] = [
+        let [recovery_points, log_start_offsets, high_watermarks, cleaner_offsets] = [
             read(Checkpoint::RecoveryPoint)?,
             read(Checkpoint::LogStart)?,
             read(Checkpoint::HighWatermark)?,
             read(Checkpoint::Cleaner)?,
         ];
-        let all = [&recovery_points, &log_starts, &high_watermarks, &cleaned];
+        let all = [&recovery_points, &log_start_offsets, &high_watermarks, &cleaner_offsets];
         let some_are_lost = all.iter().any(|checkpoint| checkpoint.is_none());
         let directory = Arc::new(Self {
             env: env.clone(),
             id: directory.directory_id(),
-            last_stop: directory.last_shutdown(),
+            last_shutdown: directory.last_shutdown(),
             cache_survived: boot_mark::is_current(env.files.as_ref(), &path),
             recovery_points: recovery_points.unwrap_or_default(),
-            log_start_checkpoint: match log_starts {
+            log_start_checkpoint: match log_start_offsets {
                 Some(_) => LogStartCheckpoint::Read,
                 None => LogStartCheckpoint::Lost,
             },
-            log_starts: log_starts.unwrap_or_default(),
+            log_start_offsets: log_start_offsets.unwrap_or_default(),
             high_watermarks: high_watermarks.unwrap_or_default(),
-            cleaned: cleaned.unwrap_or_default(),
+            cleaner_offsets: cleaner_offsets.unwrap_or_default(),
             stale: StaleEntries::default(),
             manifest,
-            incoming: Mutex::default(),
+            future_logs: Mutex::default(),
             checkpointing: Mutex::new(()),
             files: Mutex::new(Some(directory)),
             path,
@@ -128,9 +128,9 @@ impl DataDirectory {
             offline: OnceLock::new(),
             failures,
             changed: AtomicBool::new(false),
-            awake: AtomicBool::new(false),
+            active: AtomicBool::new(false),
             stalled_until_ms: AtomicU64::new(0),
-            room: Room::default(),
+            disk_full: DiskFullState::default(),
         });
         if !directory.needs_recovery() {
             directory.mark_recovered();
@@ -167,7 +167,7 @@ impl DataDirectory {
     /// Returns true if the previous shutdown was unclean, so that logs are recovered when they are
     /// opened.
     pub fn needs_recovery(&self) -> bool {
-        self.last_stop == LastShutdown::Unclean
+        self.last_shutdown == LastShutdown::Unclean
     }
 
     /// Records that all logs have been recovered, so none contains a hole left by a power loss.
@@ -201,31 +201,31 @@ impl DataDirectory {
         if self.offline.set(reason.to_owned()).is_ok() {
             tracing::error!(directory = %self.path.display(), reason, "taking the log directory offline after an I/O error");
             boot_mark::clear(self.env.files.as_ref(), &self.path);
-            self.failures.one_failed(self, reason);
+            self.failures.directory_failed(self, reason);
         }
     }
 
     /// Reports an append that was rejected because the disk is full or the process is out of file
     /// descriptors.
-    pub fn append_refused(&self, partition: &dyn Display, error: &io::Error) {
+    pub fn append_rejected(&self, partition: &dyn Display, error: &io::Error) {
         self.failures.metrics.no_room.increment();
-        if let Some(refused) = self.room.refused(self.env.clock.monotonic()) {
+        if let Some(refused) = self.disk_full.rejected(self.env.clock.monotonic()) {
             tracing::error!(directory = %self.path.display(), %partition, %error, rejected_appends = refused, "disk full or out of file descriptors; rejecting appends with KAFKA_STORAGE_ERROR");
         }
     }
 
     /// Reports a successful append.
     pub fn appended(&self) {
-        if self.room.appended() {
+        if self.disk_full.appended() {
             tracing::info!(directory = %self.path.display(), "disk space and file descriptors are available again; accepting appends");
         }
     }
 
     /// Records a stalled append. For a short time, appends run on the blocking pool so that they do
     /// not delay other connections.
-    pub fn note_stall(&self, now: Duration) {
+    pub fn record_stall(&self, now: Duration) {
         self.stalled_until_ms
-            .fetch_max(millis(now.saturating_add(STALL_MEMORY)), Ordering::Relaxed);
+            .fetch_max(millis(now.saturating_add(STALL_DURATION)), Ordering::Relaxed);
     }
 
     /// Returns true shortly after a stalled append.
@@ -243,16 +243,16 @@ impl DataDirectory {
     }
 
     /// Records that a log was written or read, which schedules an idle check.
-    pub fn mark_awake(self: &Arc<Self>) {
+    pub fn mark_active(self: &Arc<Self>) {
         // Load first, as in `mark_changed`.
-        if !self.awake.load(Ordering::Relaxed) && !self.awake.swap(true, Ordering::AcqRel) {
+        if !self.active.load(Ordering::Relaxed) && !self.active.swap(true, Ordering::AcqRel) {
             self.listener.on_event(self, DirectoryEvent::Active);
         }
     }
 
     /// Clears the active flag at the start of an idle check.
-    pub fn begin_rest(&self) {
-        self.awake.store(false, Ordering::Release);
+    pub fn begin_idle_check(&self) {
+        self.active.store(false, Ordering::Release);
     }
 
     /// Clears the changed flag before checkpoint values are collected, and returns its previous
@@ -262,7 +262,7 @@ impl DataDirectory {
     }
 
     /// Fsyncs the directory, making creations, renames and removals in it durable. Blocks.
-    pub fn sync_names(&self) -> io::Result<()> {
+    pub fn sync_dir(&self) -> io::Result<()> {
         self.open_logs().retry(|| self.env.files.sync_dir(&self.path))
     }
 

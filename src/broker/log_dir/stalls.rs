@@ -10,15 +10,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// Appends of one request that take longer than this count as slow.
-const LONG: Duration = Duration::from_millis(5);
+const SLOW_APPEND: Duration = Duration::from_millis(5);
 
 /// How long a suspicion lasts. It exceeds the time for which a directory counts as stalled, so that
 /// the first request back on an async thread is measured.
-const SUSPICION: Duration = Duration::from_millis(500);
+const SUSPICION_PERIOD: Duration = Duration::from_millis(500);
 
 /// Detects appends that blocked on the disk.
 #[derive(Debug, Default)]
-pub struct Stalls {
+pub struct StallDetector {
     suspected_until_ms: AtomicU64,
 }
 
@@ -47,7 +47,7 @@ impl BlockingProbe {
     }
 }
 
-impl Stalls {
+impl StallDetector {
     /// Starts measuring the appends of a request at the monotonic time `now`. `switches` is a
     /// system call, so it is called only while a stall is suspected.
     pub fn begin(&self, now: Duration, switches: impl FnOnce() -> u64) -> BlockingProbe {
@@ -62,10 +62,10 @@ impl Stalls {
         now: Duration,
         switches: impl FnOnce() -> u64,
     ) -> bool {
-        if probe.elapsed(now) <= LONG {
+        if probe.elapsed(now) <= SLOW_APPEND {
             return false;
         }
-        self.suspected_until_ms.fetch_max(millis(now + SUSPICION), Ordering::Relaxed);
+        self.suspected_until_ms.fetch_max(millis(now + SUSPICION_PERIOD), Ordering::Relaxed);
         probe.has_blocked(switches)
     }
 }
@@ -82,14 +82,19 @@ mod tests {
 
     /// Simulates appends with the given start, duration, and context switch counts before and
     /// after.
-    fn appends(stalls: &Stalls, began: Duration, took: Duration, switches: (u64, u64)) -> bool {
-        let probe = stalls.begin(began, || switches.0);
-        stalls.end(&probe, began + took, || switches.1)
+    fn appends(
+        stalls: &StallDetector,
+        started_at: Duration,
+        duration: Duration,
+        switches: (u64, u64),
+    ) -> bool {
+        let probe = stalls.begin(started_at, || switches.0);
+        stalls.end(&probe, started_at + duration, || switches.1)
     }
 
     #[test]
-    fn a_long_append_is_suspicious_and_the_next_one_proves_it() {
-        let stalls = Stalls::default();
+    fn a_slow_append_starts_sampling_and_the_next_one_confirms_the_stall() {
+        let stalls = StallDetector::default();
         assert!(!appends(&stalls, MS, 6 * MS, (1, 2)), "context switches are not sampled yet");
         assert!(appends(&stalls, 100 * MS, 6 * MS, (2, 3)));
         assert!(
@@ -99,17 +104,17 @@ mod tests {
     }
 
     #[test]
-    fn a_thread_that_was_pushed_aside_has_not_met_a_stall() {
-        let stalls = Stalls::default();
+    fn a_preempted_thread_is_not_a_stall() {
+        let stalls = StallDetector::default();
         for round in 1..5 {
             assert!(!appends(&stalls, 50 * round * MS, 20 * MS, (7, 7)));
         }
     }
 
     #[test]
-    fn quick_appends_ask_nothing_and_a_suspicion_ends() {
+    fn context_switches_are_sampled_only_while_a_stall_is_suspected() {
         let never = || unreachable!("nothing is suspected");
-        let stalls = Stalls::default();
+        let stalls = StallDetector::default();
         let probe = stalls.begin(MS, never);
         assert!(!stalls.end(&probe, 2 * MS, never));
         appends(&stalls, 2 * MS, 6 * MS, (0, 0));

@@ -77,7 +77,7 @@ impl Partition {
         }
         let first_unsynced = appender.appended_bytes == appender.sync_taken_bytes;
         appender.appended_bytes += batch.bytes.len() as u64;
-        if std::mem::take(&mut appender.rests) {
+        if std::mem::take(&mut appender.is_idle) {
             self.hold_descriptors(WRITER_DESCRIPTORS);
         }
         self.publish(&appender);
@@ -101,7 +101,7 @@ impl Partition {
 
     /// Appends a batch that the broker has built, applying the topic's timestamp type. Never waits
     /// for a sync.
-    pub fn append_own(
+    pub fn append_internal(
         self: &Arc<Self>,
         bytes: Vec<u8>,
         origin: Origin,
@@ -123,14 +123,14 @@ impl Partition {
         now: Timestamp,
     ) -> Result<(Appended, SyncNeed), PartitionAppendError> {
         let bytes = build_marker(marker, now).map_err(AppendError::Io)?;
-        self.append_own(bytes, Origin::Marker(marker.version), now)
+        self.append_internal(bytes, Origin::Marker(marker.version), now)
     }
 
     /// Starts transaction verification (KIP-890) for a producer whose next batch has this sequence
     /// number. Returns the guard that the batch must carry once the coordinator has confirmed.
     /// Returns `None` if the transaction is already open here, or if the partition accepts no
     /// appends, which the append then reports.
-    pub fn begin_join(
+    pub fn start_verification(
         &self,
         producer: ProducerIdAndEpoch,
         sequence: i32,
@@ -145,13 +145,13 @@ impl Partition {
 
     /// Cancels the verification identified by `guard`, after the coordinator has rejected the
     /// producer.
-    pub fn give_up_join(&self, producer: ProducerId, guard: VerificationGuard) {
+    pub fn cancel_verification(&self, producer: ProducerId, guard: VerificationGuard) {
         self.appender.lock().log.cancel_verification(producer, guard);
     }
 
     /// Returns true if an append of this size takes only microseconds and may run on an async
     /// thread: the log is prepared, the batch is small, and the disk has not stalled recently.
-    pub fn takes_inline(&self, bytes: usize, now: Duration) -> bool {
+    pub fn can_append_inline(&self, bytes: usize, now: Duration) -> bool {
         self.is_prepared() && bytes <= INLINE_BYTES_MAX && !self.directory().is_stalled(now)
     }
 
@@ -180,7 +180,7 @@ impl Partition {
     /// A duplicate gets the same response as the original batch, so it waits for the original's
     /// sync.
     fn need_for_duplicate(&self, durability: Durability, appended: &Appended) -> SyncNeed {
-        let durable = self.synced_end() >= appended.end_offset;
+        let durable = self.synced_offset() >= appended.end_offset;
         if durability == Durability::Fsync && !durable { SyncNeed::AcksAll } else { SyncNeed::None }
     }
 
@@ -192,7 +192,7 @@ impl Partition {
         first_unsynced: bool,
     ) -> SyncNeed {
         let settings = &self.topic.policy().settings;
-        let unsynced_records = appended.end_offset.get() - self.synced_end().get();
+        let unsynced_records = appended.end_offset.get() - self.synced_offset().get();
         if unsynced_records >= settings.flush_messages {
             return SyncNeed::EveryReply;
         }

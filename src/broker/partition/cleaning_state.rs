@@ -10,15 +10,15 @@ use crate::types::{Offset, Timestamp};
 #[derive(Debug)]
 pub struct CleaningState {
     /// Held while the log is cleaned or its segments are deleted, so that the two never overlap.
-    busy: Mutex<()>,
+    cleaning_lock: Mutex<()>,
     /// The first dirty offset, or -1 if the log has never been cleaned.
     cleaned_to: AtomicI64,
     /// A check is scheduled or queued, so further changes need not schedule another.
-    planned: AtomicBool,
+    is_pending: AtomicBool,
     /// The cleaner needs another check when the last stable offset or the synced offset advances.
-    waits_for_settled: AtomicBool,
+    rechecks_on_advance: AtomicBool,
     /// The wall-clock time of the next timed check.
-    next_look: AtomicI64,
+    next_check: AtomicI64,
     uncleanable: AtomicBool,
 }
 
@@ -26,11 +26,11 @@ impl CleaningState {
     /// `cleaned_to` is the log's entry in the cleaner checkpoint.
     pub fn new(cleaned_to: Option<Offset>) -> Self {
         Self {
-            busy: Mutex::new(()),
+            cleaning_lock: Mutex::new(()),
             cleaned_to: AtomicI64::new(cleaned_to.unwrap_or(Offset::NONE).get()),
-            planned: AtomicBool::new(false),
-            waits_for_settled: AtomicBool::new(false),
-            next_look: AtomicI64::new(i64::MIN),
+            is_pending: AtomicBool::new(false),
+            rechecks_on_advance: AtomicBool::new(false),
+            next_check: AtomicI64::new(i64::MIN),
             uncleanable: AtomicBool::new(false),
         }
     }
@@ -38,12 +38,12 @@ impl CleaningState {
     /// Waits until the log is not being cleaned. Take this lock before the partition's lock.
     /// Blocks.
     pub fn lock(&self) -> MutexGuard<'_, ()> {
-        self.busy.lock()
+        self.cleaning_lock.lock()
     }
 
     /// Returns `None` if the log is being cleaned.
     pub fn try_lock(&self) -> Option<MutexGuard<'_, ()>> {
-        self.busy.try_lock()
+        self.cleaning_lock.try_lock()
     }
 
     /// Returns the first dirty offset, as stored in `cleaner-offset-checkpoint`.
@@ -57,33 +57,33 @@ impl CleaningState {
     }
 
     /// Marks a check as pending. Returns true if the caller must schedule it.
-    pub fn plan(&self) -> bool {
-        !self.planned.swap(true, Ordering::AcqRel)
+    pub fn mark_pending(&self) -> bool {
+        !self.is_pending.swap(true, Ordering::AcqRel)
     }
 
     /// Marks the start of a check. Later changes require another one.
-    pub(in crate::broker) fn begin_look(&self) {
-        self.planned.store(false, Ordering::Release);
+    pub(in crate::broker) fn begin_check(&self) {
+        self.is_pending.store(false, Ordering::Release);
     }
 
     /// Returns true once after each call of [`CleaningState::recheck_on_advance`].
-    pub fn take_waits_for_settled(&self) -> bool {
+    pub fn take_recheck_on_advance(&self) -> bool {
         // Load first: every append reaches this, and the flag is rarely set.
-        self.waits_for_settled.load(Ordering::Relaxed)
-            && self.waits_for_settled.swap(false, Ordering::AcqRel)
+        self.rechecks_on_advance.load(Ordering::Relaxed)
+            && self.rechecks_on_advance.swap(false, Ordering::AcqRel)
     }
 
-    pub(in crate::broker) fn wait_for_settled(&self) {
-        self.waits_for_settled.store(true, Ordering::Release);
+    pub(in crate::broker) fn recheck_on_advance(&self) {
+        self.rechecks_on_advance.store(true, Ordering::Release);
     }
 
     /// Returns true if the caller must schedule a check for `at`, because none is scheduled between
     /// `now` and then.
-    pub(in crate::broker) fn plan_at(&self, at: Timestamp, now: Timestamp) -> bool {
-        let planned = self.next_look.load(Ordering::Acquire);
-        let is_earlier = planned < now.get() || at.get() < planned;
+    pub(in crate::broker) fn mark_scheduled_at(&self, at: Timestamp, now: Timestamp) -> bool {
+        let scheduled_at = self.next_check.load(Ordering::Acquire);
+        let is_earlier = scheduled_at < now.get() || at.get() < scheduled_at;
         if is_earlier {
-            self.next_look.store(at.get(), Ordering::Release);
+            self.next_check.store(at.get(), Ordering::Release);
         }
         is_earlier
     }
@@ -104,23 +104,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_look_is_planned_at_a_time() {
+    fn only_one_check_is_pending_at_a_time() {
         let state = CleaningState::new(None);
-        assert!(state.plan());
-        assert!(!state.plan());
-        state.begin_look();
-        assert!(state.plan());
+        assert!(state.mark_pending());
+        assert!(!state.mark_pending());
+        state.begin_check();
+        assert!(state.mark_pending());
     }
 
     #[test]
-    fn a_look_at_a_time_is_planned_again_only_if_it_is_earlier_or_the_old_one_is_over() {
+    fn a_timed_check_is_rescheduled_only_if_it_is_earlier_or_the_old_one_has_passed() {
         let state = CleaningState::new(None);
         let at = Timestamp::new;
-        assert!(state.plan_at(at(100), at(0)));
-        assert!(!state.plan_at(at(100), at(10)));
-        assert!(!state.plan_at(at(200), at(10)));
-        assert!(state.plan_at(at(50), at(10)));
-        assert!(state.plan_at(at(300), at(101)));
+        assert!(state.mark_scheduled_at(at(100), at(0)));
+        assert!(!state.mark_scheduled_at(at(100), at(10)));
+        assert!(!state.mark_scheduled_at(at(200), at(10)));
+        assert!(state.mark_scheduled_at(at(50), at(10)));
+        assert!(state.mark_scheduled_at(at(300), at(101)));
     }
 
     #[test]

@@ -14,13 +14,13 @@ use parking_lot::Mutex;
 
 /// A fetch that waits for more data.
 #[derive(Debug)]
-pub struct FetchWait {
+pub struct DelayedFetch {
     /// The bytes that the fetch still needs; 0 once it has been woken.
     missing: AtomicUsize,
     waker: Mutex<Option<Waker>>,
 }
 
-impl FetchWait {
+impl DelayedFetch {
     /// Creates a fetch that waits for `bytes`, and for at least one byte.
     pub fn new(bytes: usize) -> Arc<Self> {
         Arc::new(Self { missing: AtomicUsize::new(bytes.max(1)), waker: Mutex::new(None) })
@@ -59,14 +59,14 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_parked_fetch_is_woken_by_the_byte_it_lacks() {
-        let wait = FetchWait::new(2);
-        let parked = crate::env::spawn({
-            let wait = Arc::clone(&wait);
-            async move { wait.satisfied().await }
+    async fn a_delayed_fetch_is_woken_by_its_last_missing_byte() {
+        let fetch = DelayedFetch::new(2);
+        let task = crate::env::spawn({
+            let fetch = Arc::clone(&fetch);
+            async move { fetch.satisfied().await }
         });
-        wait.add(1);
-        wait.add(1);
-        parked.await.unwrap();
+        fetch.add(1);
+        fetch.add(1);
+        task.await.unwrap();
     }
 }

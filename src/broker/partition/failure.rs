@@ -13,9 +13,9 @@ use crate::log::{AppendError, is_corrupt_batch};
 
 impl Partition {
     /// Releases all sync waiters and delayed fetches, because the partition is offline or gone.
-    pub fn abandon(&self) {
-        self.settle_waits(|_| true);
-        self.fetch_interests().wake_all();
+    pub fn release_waiters(&self) {
+        self.release_sync_waiters(|_| true);
+        self.purgatory().wake_all();
     }
 
     /// Rejects further appends and releases all waiters. Called on topic deletion and on shutdown.
@@ -25,11 +25,11 @@ impl Partition {
         self.retired.store(true, Ordering::Release);
         drop(appender);
         self.release_descriptors();
-        self.abandon();
+        self.release_waiters();
     }
 
     /// Records why a read failed.
-    pub(in crate::broker) fn note_failed_read(&self, error: &io::Error) {
+    pub(in crate::broker) fn record_failed_read(&self, error: &io::Error) {
         let is_corruption = is_corrupt_batch(error);
         self.read_corruption.store(is_corruption, Ordering::Release);
         // The log reports a corrupt batch itself, once rather than at every retry of a consumer.
@@ -65,7 +65,7 @@ impl Partition {
             // Producer state is at its memory limit, which has its own warning and metric.
             AppendError::NoRoom(source) if source.kind() == io::ErrorKind::OutOfMemory => {}
             AppendError::NoRoom(source) => {
-                self.directory().append_refused(&self.name(), source);
+                self.directory().append_rejected(&self.name(), source);
                 self.free_descriptors_after(source);
             }
             _ => {}
@@ -97,7 +97,7 @@ impl Partition {
             self.directory().health().set_offline(self.name(), reason);
         }
         drop(appender);
-        self.abandon();
+        self.release_waiters();
     }
 
     /// Takes the log directory offline because the operation `what` failed. Does nothing if the
@@ -107,6 +107,6 @@ impl Partition {
             return;
         }
         self.directory().fail(&format!("{what} {} failed: {source}", self.name()));
-        self.abandon();
+        self.release_waiters();
     }
 }

@@ -9,39 +9,39 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::delayed_fetch::FetchWait;
+use super::delayed_fetch::DelayedFetch;
 
 /// The partition changes that one session has not yet processed.
 #[derive(Debug, Default)]
-pub(in crate::broker) struct Changes(Mutex<Pending>);
+pub(in crate::broker) struct SessionChanges(Mutex<Pending>);
 
 #[derive(Debug, Default)]
 struct Pending {
     /// The positions of the changed partitions in the session.
-    places: Vec<u32>,
-    wait: Option<Arc<FetchWait>>,
+    positions: Vec<u32>,
+    fetch: Option<Arc<DelayedFetch>>,
 }
 
-impl Changes {
+impl SessionChanges {
     /// Takes the positions reported since the last call.
     pub(in crate::broker) fn take(&self) -> Vec<u32> {
-        std::mem::take(&mut self.0.lock().places)
+        std::mem::take(&mut self.0.lock().positions)
     }
 
     /// Credits further bytes to a delayed fetch, and wakes it immediately if changes are already
     /// pending.
-    pub(in crate::broker) fn wake_on_change(&self, wait: &Arc<FetchWait>) {
+    pub(in crate::broker) fn wake_on_change(&self, fetch: &Arc<DelayedFetch>) {
         let mut pending = self.0.lock();
-        if !pending.places.is_empty() {
-            wait.add(usize::MAX);
+        if !pending.positions.is_empty() {
+            fetch.add(usize::MAX);
         }
-        pending.wait = Some(Arc::clone(wait));
+        pending.fetch = Some(Arc::clone(fetch));
     }
 
     /// Wakes the session's delayed fetch, if there is one.
     pub(in crate::broker) fn wake(&self) {
-        if let Some(wait) = self.0.lock().wait.take() {
-            wait.add(usize::MAX);
+        if let Some(fetch) = self.0.lock().fetch.take() {
+            fetch.add(usize::MAX);
         }
     }
 }
@@ -49,8 +49,8 @@ impl Changes {
 /// Identifies one partition of one session.
 #[derive(Clone, Debug)]
 pub(in crate::broker) struct Watcher {
-    pub(in crate::broker) changes: Arc<Changes>,
-    pub(in crate::broker) place: u32,
+    pub(in crate::broker) changes: Arc<SessionChanges>,
+    pub(in crate::broker) position: u32,
 }
 
 /// The sessions that watch one partition, each with a flag that is set once a change has been
@@ -69,10 +69,10 @@ impl Watchers {
         for (watcher, is_reported) in self.0.lock().iter_mut() {
             let mut pending = watcher.changes.0.lock();
             if !std::mem::replace(is_reported, true) {
-                pending.places.push(watcher.place);
+                pending.positions.push(watcher.position);
             }
-            if let Some(wait) = &pending.wait {
-                wait.add(bytes);
+            if let Some(fetch) = &pending.fetch {
+                fetch.add(bytes);
             }
         }
     }
@@ -88,10 +88,10 @@ pub(in crate::broker) struct Watch {
 
 impl Drop for Watch {
     fn drop(&mut self) {
-        let Watcher { changes, place } = &self.watcher;
+        let Watcher { changes, position } = &self.watcher;
         let mut listed = self.watchers.0.lock();
         let is_own = |(other, _): &(Watcher, bool)| {
-            Arc::ptr_eq(&other.changes, changes) && other.place == *place
+            Arc::ptr_eq(&other.changes, changes) && other.position == *position
         };
         if let Some(index) = listed.iter().position(is_own) {
             listed.swap_remove(index);

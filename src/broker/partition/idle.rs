@@ -16,7 +16,7 @@ impl Partition {
     /// Records that a read may have opened files. The next idle check closes them.
     pub fn files_were_read(&self) {
         self.was_read.store(true, Ordering::Release);
-        self.directory().mark_awake();
+        self.directory().mark_active();
         self.count_read_descriptors();
     }
 
@@ -52,12 +52,12 @@ impl Partition {
 
     /// Releases the tail cache and file descriptors if the log is idle, at the cost of a few system
     /// calls. Returns false if the log was appended to since the last call or has unsynced data.
-    pub fn rest_if_idle(&self) -> bool {
+    pub fn release_if_idle(&self) -> bool {
         if self.was_read.swap(false, Ordering::AcqRel) {
             self.view.load_full().close_files();
         }
         let appender = self.appender.lock();
-        if appender.rests {
+        if appender.is_idle {
             return true;
         }
         let Some(mut appender) = self.verify_active_segment(appender) else { return true };
@@ -79,14 +79,14 @@ impl Partition {
     }
 
     fn close_files(&self, appender: &mut Appender) -> bool {
-        appender.rests = appender.log.release_idle();
+        appender.is_idle = appender.log.release_idle();
         self.publish(appender);
         // The next append reopens files, which must not happen on an async thread.
         self.unprepare();
-        if appender.rests {
+        if appender.is_idle {
             self.release_descriptors();
         }
-        appender.rests
+        appender.is_idle
     }
 }
 
@@ -110,12 +110,12 @@ impl DescriptorHolder for Partition {
 
 impl Appender {
     /// Returns true if the log has had no append since it was opened or last released its files.
-    pub fn rests(&self) -> bool {
-        self.rests
+    pub fn is_idle(&self) -> bool {
+        self.is_idle
     }
 
     /// Returns true if nothing was appended since the last call.
     fn take_idle(&mut self) -> bool {
-        std::mem::replace(&mut self.seen_bytes, self.appended_bytes) == self.appended_bytes
+        std::mem::replace(&mut self.idle_check_bytes, self.appended_bytes) == self.appended_bytes
     }
 }

@@ -38,13 +38,13 @@ use parking_lot::{Mutex, MutexGuard};
 
 pub use self::append::{PartitionAppendError, SyncNeed};
 use self::cleaning_state::CleaningState;
-pub(super) use self::delayed_fetch::FetchWait;
+pub(super) use self::delayed_fetch::DelayedFetch;
 pub(super) use self::events::{PartitionEvent, PartitionListener};
-pub(super) use self::fetch_watch::{Changes, Watch, Watcher};
-pub use self::offsets::Ends;
-pub(super) use self::purgatory::FetchInterests;
+pub(super) use self::fetch_watch::{SessionChanges, Watch, Watcher};
+pub use self::offsets::OffsetSnapshot;
+pub(super) use self::purgatory::FetchPurgatory;
 pub(super) use self::sync::{SyncLane, TakenSync};
-pub(super) use self::sync_waiter::SyncWait;
+pub(super) use self::sync_waiter::SyncWaiter;
 pub(super) use self::topic::{Slot, SlotState, TopicPartitions, TopicPolicy};
 use crate::broker::internal_topics::is_internal;
 use crate::broker::log_dir::DataDirectory;
@@ -67,7 +67,7 @@ pub struct Partition {
     appender: Mutex<Appender>,
     view: ArcSwap<LogView>,
     high_watermark: AtomicI64,
-    synced_end: AtomicI64,
+    synced_offset: AtomicI64,
     /// Bytes below the high watermark that were appended since the log was opened. Each increase is
     /// credited to the delayed fetches.
     visible_bytes: AtomicU64,
@@ -86,7 +86,7 @@ pub struct Partition {
     /// The last failed read hit a corrupt batch.
     read_corruption: AtomicBool,
     cleaning: CleaningState,
-    sync_waits: Mutex<Vec<(Offset, Arc<SyncWait>)>>,
+    sync_waiters: Mutex<Vec<(Offset, Arc<SyncWaiter>)>>,
 }
 
 /// The state guarded by the partition's lock.
@@ -98,9 +98,9 @@ pub struct Appender {
     /// The value of `appended_bytes` when sync work was last taken.
     sync_taken_bytes: u64,
     /// The value of `appended_bytes` at the last idle check.
-    seen_bytes: u64,
+    idle_check_bytes: u64,
     /// The log has had no append since it was opened or last released its files.
-    rests: bool,
+    is_idle: bool,
     /// Retention has more to delete after the next sync.
     retention_waits: bool,
 }
@@ -117,8 +117,8 @@ impl Partition {
         cleaned_to: Option<Offset>,
     ) -> Arc<Self> {
         let view = Arc::clone(log.view());
-        let end = view.log_end;
-        let stable = view.first_open.unwrap_or(end);
+        let end_offset = view.log_end;
+        let last_stable_offset = view.first_open.unwrap_or(end_offset);
         let is_internal = is_internal(topic.name.as_str());
         let sync_lane = if is_internal { SyncLane::Coordinators } else { SyncLane::Clients };
         Arc::new_cyclic(|this| Self {
@@ -132,15 +132,15 @@ impl Partition {
                 log,
                 appended_bytes: 0,
                 sync_taken_bytes: 0,
-                seen_bytes: 0,
-                rests: true,
+                idle_check_bytes: 0,
+                is_idle: true,
                 retention_waits: false,
             }),
             view: ArcSwap::new(view),
-            high_watermark: AtomicI64::new(end.get()),
-            synced_end: AtomicI64::new(end.get()),
+            high_watermark: AtomicI64::new(end_offset.get()),
+            synced_offset: AtomicI64::new(end_offset.get()),
             visible_bytes: AtomicU64::new(0),
-            last_stable_offset: AtomicI64::new(stable.get()),
+            last_stable_offset: AtomicI64::new(last_stable_offset.get()),
             sync_lane,
             queued: AtomicBool::new(false),
             sync_retries: AtomicU32::new(0),
@@ -150,7 +150,7 @@ impl Partition {
             broken: AtomicBool::new(false),
             read_corruption: AtomicBool::new(false),
             cleaning: CleaningState::new(cleaned_to),
-            sync_waits: Mutex::new(Vec::new()),
+            sync_waiters: Mutex::new(Vec::new()),
         })
     }
 
@@ -182,9 +182,9 @@ impl Partition {
         self.directory().mark_changed();
         self.change_directory(to);
         appender.sync_taken_bytes = appender.appended_bytes;
-        let end = appender.log.recovery_point();
-        let visible = self.visible_at(appender, end);
-        self.raise_synced_end(end, visible, appender.appended_bytes);
+        let end_offset = appender.log.recovery_point();
+        let visible = self.visible_at(appender, end_offset);
+        self.advance_synced_offset(end_offset, visible, appender.appended_bytes);
     }
 
     /// Assigns the partition to another log directory, regardless of the state of its log there.
@@ -200,7 +200,7 @@ impl Partition {
     /// Updates the leader epoch, and wakes all delayed fetches if it has changed.
     pub fn set_leader_epoch(&self, epoch: LeaderEpoch) {
         if self.leader_epoch.swap(epoch.get(), Ordering::AcqRel) != epoch.get() {
-            self.fetch_interests().wake_all();
+            self.purgatory().wake_all();
         }
     }
 
@@ -215,8 +215,8 @@ impl Partition {
     }
 
     /// Returns the purgatory of fetches that wait for this partition.
-    pub fn fetch_interests(&self) -> &FetchInterests {
-        self.slot.fetch_interests()
+    pub fn purgatory(&self) -> &FetchPurgatory {
+        self.slot.purgatory()
     }
 
     /// Locks the log, for example for retention, DeleteRecords or shutdown. After changing it, call
@@ -231,7 +231,7 @@ impl Partition {
     }
 
     /// Asks the cleaner to check this log, if the topic is compacted.
-    pub fn consider_cleaning(self: &Arc<Self>) {
+    pub fn request_cleaning_check(self: &Arc<Self>) {
         self.emit(PartitionEvent::CleaningCheckRequested);
     }
 

@@ -8,7 +8,7 @@
 //! All offsets are read without the partition's lock. Writers store the log view, then the high
 //! watermark, then the last stable offset; a reader that needs several loads them in reverse order.
 
-use super::purgatory::Gain;
+use super::purgatory::VisibilityChange;
 use super::{Appender, Partition, PartitionEvent};
 use crate::log::{Isolation, LogView};
 use crate::types::Offset;
@@ -17,7 +17,7 @@ use std::sync::atomic::Ordering;
 
 /// A consistent snapshot of a partition's offsets (Kafka's `LogOffsetSnapshot`).
 #[derive(Clone, Debug)]
-pub struct Ends {
+pub struct OffsetSnapshot {
     /// The log view to which the offsets refer.
     pub view: Arc<LogView>,
     /// The exclusive upper bound for read_uncommitted consumers; never above the view's log end
@@ -27,9 +27,9 @@ pub struct Ends {
     pub last_stable_offset: Offset,
 }
 
-impl Ends {
+impl OffsetSnapshot {
     /// Returns the exclusive upper bound for a consumer with this isolation level.
-    pub fn visible(&self, isolation: Isolation) -> Offset {
+    pub fn upper_bound(&self, isolation: Isolation) -> Offset {
         match isolation {
             Isolation::ReadUncommitted => self.high_watermark,
             Isolation::ReadCommitted => self.last_stable_offset,
@@ -39,14 +39,14 @@ impl Ends {
 
 /// The new upper bounds for consumers.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Visible {
+pub(super) struct VisibleOffsets {
     high_watermark: Offset,
     last_stable_offset: Offset,
 }
 
 impl Partition {
     /// Returns the current log view and its offsets. Lock-free.
-    pub fn ends(&self) -> Ends {
+    pub fn offsets(&self) -> OffsetSnapshot {
         // Load in the reverse order of publication, so that no offset exceeds the one loaded after
         // it.
         let last_stable_offset = Offset::new(self.last_stable_offset.load(Ordering::Acquire));
@@ -55,7 +55,11 @@ impl Partition {
         debug_assert!(last_stable_offset <= high_watermark && high_watermark <= view.log_end);
         // The log start offset may have advanced past the offsets since they were loaded.
         let high_watermark = high_watermark.max(view.log_start);
-        Ends { high_watermark, last_stable_offset: last_stable_offset.max(view.log_start), view }
+        OffsetSnapshot {
+            high_watermark,
+            last_stable_offset: last_stable_offset.max(view.log_start),
+            view,
+        }
     }
 
     /// Returns the exclusive upper bound for read_uncommitted consumers.
@@ -64,8 +68,8 @@ impl Partition {
     }
 
     /// Returns the offset below which all records are known to be on disk.
-    pub fn synced_end(&self) -> Offset {
-        Offset::new(self.synced_end.load(Ordering::Acquire))
+    pub fn synced_offset(&self) -> Offset {
+        Offset::new(self.synced_offset.load(Ordering::Acquire))
     }
 
     /// Publishes the log's current view to readers. Requires the partition's lock.
@@ -75,16 +79,21 @@ impl Partition {
 
     /// Publishes a new log start offset. Transactions that began below it hold the last stable
     /// offset back no further than that offset.
-    pub fn log_start_raised(self: &Arc<Self>, appender: &mut Appender) {
+    pub fn publish_log_start_offset(self: &Arc<Self>, appender: &mut Appender) {
         self.publish(appender);
         let visible = self.visible_at(appender, self.high_watermark());
         self.advance(visible, self.visible_bytes.load(Ordering::Acquire));
     }
 
-    pub(super) fn raise_synced_end(&self, end: Offset, visible: Visible, appended_bytes: u64) {
-        let before = self.synced_end.fetch_max(end.get(), Ordering::AcqRel);
+    pub(super) fn advance_synced_offset(
+        &self,
+        end: Offset,
+        visible: VisibleOffsets,
+        appended_bytes: u64,
+    ) {
+        let before = self.synced_offset.fetch_max(end.get(), Ordering::AcqRel);
         self.advance(visible, appended_bytes);
-        self.settle_waits(|waited| waited <= end);
+        self.release_sync_waiters(|waited| waited <= end);
         if before < end.get() {
             self.emit(PartitionEvent::Synced);
         }
@@ -92,7 +101,7 @@ impl Partition {
 
     /// Computes the upper bounds for consumers once the high watermark has reached `end`. Every
     /// published offset comes from here, so this is where the partition's invariants are asserted.
-    pub(super) fn visible_at(&self, appender: &mut Appender, end: Offset) -> Visible {
+    pub(super) fn visible_at(&self, appender: &mut Appender, end: Offset) -> VisibleOffsets {
         let stable_before = Offset::new(self.last_stable_offset.load(Ordering::Acquire));
         let high_watermark = self.high_watermark().max(end);
         let unstable = appender.log.first_unstable_offset(high_watermark);
@@ -109,36 +118,37 @@ impl Partition {
             view.log_end,
         );
         assert!(
-            self.synced_end() <= recovery_point && recovery_point <= view.log_end,
+            self.synced_offset() <= recovery_point && recovery_point <= view.log_end,
             "{}: synced offset {}, recovery point {recovery_point} and log end offset {} are out of order",
             self.name(),
-            self.synced_end(),
+            self.synced_offset(),
             view.log_end,
         );
-        Visible { high_watermark, last_stable_offset }
+        VisibleOffsets { high_watermark, last_stable_offset }
     }
 
     /// Advances the high watermark and last stable offset, and credits the newly visible bytes to
     /// the delayed fetches.
-    pub(super) fn advance(&self, to: Visible, appended_bytes: u64) {
+    pub(super) fn advance(&self, to: VisibleOffsets, appended_bytes: u64) {
         let watermark = to.high_watermark.get();
         let watermark_before = self.high_watermark.fetch_max(watermark, Ordering::AcqRel);
         let stable = to.last_stable_offset.get();
         let stable_before = self.last_stable_offset.fetch_max(stable, Ordering::AcqRel);
         let directory = self.directory();
         directory.mark_changed();
-        directory.mark_awake();
+        directory.mark_active();
         let before = self.visible_bytes.fetch_max(appended_bytes, Ordering::AcqRel);
-        let gained = usize::try_from(appended_bytes.saturating_sub(before)).unwrap_or(usize::MAX);
-        let has_moved = stable > stable_before;
-        if has_moved {
+        let new_bytes =
+            usize::try_from(appended_bytes.saturating_sub(before)).unwrap_or(usize::MAX);
+        let stable_advanced = stable > stable_before;
+        if stable_advanced {
             self.emit(PartitionEvent::LastStableOffsetAdvanced);
         }
-        let gain = match has_moved {
-            false => Gain::Uncommitted,
-            true if stable_before < watermark_before => Gain::Released,
-            true => Gain::All,
+        let change = match stable_advanced {
+            false => VisibilityChange::Uncommitted,
+            true if stable_before < watermark_before => VisibilityChange::Released,
+            true => VisibilityChange::All,
         };
-        self.fetch_interests().gained(gained, gain);
+        self.purgatory().on_visible(new_bytes, change);
     }
 }

@@ -8,33 +8,33 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::delayed_fetch::FetchWait;
+use super::delayed_fetch::DelayedFetch;
 use super::fetch_watch::{Watch, Watcher, Watchers};
 use crate::log::Isolation;
 
 /// The delayed fetches and session watchers of one partition.
 #[derive(Debug, Default)]
-pub struct FetchInterests(Mutex<Interests>);
+pub struct FetchPurgatory(Mutex<Waiters>);
 
 #[derive(Debug, Default)]
-struct Interests {
-    waits: Vec<Interest>,
+struct Waiters {
+    fetches: Vec<Registration>,
     /// The sessions in which the partition is idle; allocated on first use.
     watchers: Option<Arc<Watchers>>,
 }
 
 #[derive(Debug)]
-struct Interest {
-    wait: Arc<FetchWait>,
+struct Registration {
+    fetch: Arc<DelayedFetch>,
     isolation: Isolation,
     /// How many more bytes the fetch may return from this partition. Further bytes are not
     /// credited.
-    room: usize,
+    bytes_left: usize,
 }
 
 /// Which consumers can see more after the partition's offsets have advanced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Gain {
+pub enum VisibilityChange {
     /// Only the high watermark advanced: an open transaction blocks read_committed consumers.
     Uncommitted,
     /// The last stable offset advanced together with the high watermark.
@@ -44,10 +44,14 @@ pub enum Gain {
     Released,
 }
 
-impl FetchInterests {
+impl FetchPurgatory {
     /// Registers a delayed fetch that may return up to `bytes_left` bytes from this partition.
-    pub fn register(&self, wait: &Arc<FetchWait>, isolation: Isolation, room: usize) {
-        self.0.lock().waits.push(Interest { wait: Arc::clone(wait), isolation, room });
+    pub fn register(&self, fetch: &Arc<DelayedFetch>, isolation: Isolation, bytes_left: usize) {
+        self.0.lock().fetches.push(Registration {
+            fetch: Arc::clone(fetch),
+            isolation,
+            bytes_left,
+        });
     }
 
     /// Reports the partition's changes to a session until the returned watch is dropped.
@@ -56,47 +60,47 @@ impl FetchInterests {
     }
 
     /// Removes a delayed fetch.
-    pub fn deregister(&self, wait: &Arc<FetchWait>) {
-        self.0.lock().waits.retain(|interest| !Arc::ptr_eq(&interest.wait, wait));
+    pub fn deregister(&self, fetch: &Arc<DelayedFetch>) {
+        self.0.lock().fetches.retain(|registration| !Arc::ptr_eq(&registration.fetch, fetch));
     }
 
     /// Credits newly visible bytes to the delayed fetches, and completes those that are satisfied.
-    pub fn gained(&self, bytes: usize, gain: Gain) {
-        let mut interests = self.0.lock();
-        if let Some(watchers) = &interests.watchers {
-            watchers.report(if gain == Gain::Released { usize::MAX } else { bytes });
+    pub fn on_visible(&self, bytes: usize, change: VisibilityChange) {
+        let mut purgatory = self.0.lock();
+        if let Some(watchers) = &purgatory.watchers {
+            watchers.report(if change == VisibilityChange::Released { usize::MAX } else { bytes });
         }
-        interests.waits.retain_mut(|interest| {
-            let gained = match (gain, interest.isolation) {
-                (Gain::Uncommitted, Isolation::ReadCommitted) => return true,
+        purgatory.fetches.retain_mut(|registration| {
+            let new_bytes = match (change, registration.isolation) {
+                (VisibilityChange::Uncommitted, Isolation::ReadCommitted) => return true,
                 // The fetch reads again, and is delayed again if it finds too little.
-                (Gain::Released, Isolation::ReadCommitted) => {
-                    interest.wait.add(usize::MAX);
+                (VisibilityChange::Released, Isolation::ReadCommitted) => {
+                    registration.fetch.add(usize::MAX);
                     return false;
                 }
                 _ => bytes,
             };
-            let counted = gained.min(interest.room);
-            interest.room -= counted;
-            interest.wait.add(counted);
-            !interest.wait.is_satisfied()
+            let credited = new_bytes.min(registration.bytes_left);
+            registration.bytes_left -= credited;
+            registration.fetch.add(credited);
+            !registration.fetch.is_satisfied()
         });
     }
 
     /// Wakes all fetches, because the partition failed, was deleted or has a new leader epoch.
     pub fn wake_all(&self) {
-        let mut interests = self.0.lock();
-        if let Some(watchers) = &interests.watchers {
+        let mut purgatory = self.0.lock();
+        if let Some(watchers) = &purgatory.watchers {
             watchers.report(usize::MAX);
         }
-        for interest in interests.waits.drain(..) {
-            interest.wait.add(usize::MAX);
+        for registration in purgatory.fetches.drain(..) {
+            registration.fetch.add(usize::MAX);
         }
     }
 
     /// Returns the number of delayed fetches.
     pub fn len(&self) -> usize {
-        self.0.lock().waits.len()
+        self.0.lock().fetches.len()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -112,65 +116,65 @@ mod tests {
 
     #[test]
     fn bytes_of_several_partitions_add_up() {
-        let wait = FetchWait::new(100);
-        let (a, b) = (FetchInterests::default(), FetchInterests::default());
-        a.register(&wait, UNCOMMITTED, 1000);
-        b.register(&wait, UNCOMMITTED, 1000);
-        a.gained(60, Gain::All);
-        assert!(!wait.is_satisfied());
-        b.gained(60, Gain::All);
-        assert!(wait.is_satisfied());
+        let fetch = DelayedFetch::new(100);
+        let (a, b) = (FetchPurgatory::default(), FetchPurgatory::default());
+        a.register(&fetch, UNCOMMITTED, 1000);
+        b.register(&fetch, UNCOMMITTED, 1000);
+        a.on_visible(60, VisibilityChange::All);
+        assert!(!fetch.is_satisfied());
+        b.on_visible(60, VisibilityChange::All);
+        assert!(fetch.is_satisfied());
         assert!(b.is_empty(), "a completed fetch is removed");
     }
 
     #[test]
-    fn a_partition_counts_no_further_than_its_own_limit() {
-        let wait = FetchWait::new(100);
-        let interests = FetchInterests::default();
-        interests.register(&wait, UNCOMMITTED, 30);
-        interests.gained(80, Gain::All);
-        interests.gained(80, Gain::All);
-        assert!(!wait.is_satisfied());
+    fn bytes_beyond_the_partition_limit_are_not_credited() {
+        let fetch = DelayedFetch::new(100);
+        let purgatory = FetchPurgatory::default();
+        purgatory.register(&fetch, UNCOMMITTED, 30);
+        purgatory.on_visible(80, VisibilityChange::All);
+        purgatory.on_visible(80, VisibilityChange::All);
+        assert!(!fetch.is_satisfied());
     }
 
     #[test]
-    fn read_committed_sleeps_while_a_transaction_is_open() {
-        let wait = FetchWait::new(1);
-        let interests = FetchInterests::default();
-        interests.register(&wait, Isolation::ReadCommitted, 100);
-        interests.gained(50, Gain::Uncommitted);
-        assert!(!wait.is_satisfied());
-        interests.gained(50, Gain::All);
-        assert!(wait.is_satisfied());
+    fn read_committed_is_not_woken_while_a_transaction_is_open() {
+        let fetch = DelayedFetch::new(1);
+        let purgatory = FetchPurgatory::default();
+        purgatory.register(&fetch, Isolation::ReadCommitted, 100);
+        purgatory.on_visible(50, VisibilityChange::Uncommitted);
+        assert!(!fetch.is_satisfied());
+        purgatory.on_visible(50, VisibilityChange::All);
+        assert!(fetch.is_satisfied());
     }
 
     #[test]
-    fn read_committed_looks_again_when_a_transaction_ends() {
-        let (committed, uncommitted) = (FetchWait::new(1000), FetchWait::new(1000));
-        let interests = FetchInterests::default();
-        interests.register(&committed, Isolation::ReadCommitted, 2000);
-        interests.register(&uncommitted, UNCOMMITTED, 2000);
-        interests.gained(70, Gain::Released);
+    fn read_committed_is_woken_when_a_transaction_ends() {
+        let (committed, uncommitted) = (DelayedFetch::new(1000), DelayedFetch::new(1000));
+        let purgatory = FetchPurgatory::default();
+        purgatory.register(&committed, Isolation::ReadCommitted, 2000);
+        purgatory.register(&uncommitted, UNCOMMITTED, 2000);
+        purgatory.on_visible(70, VisibilityChange::Released);
         assert!(committed.is_satisfied(), "the size of the released records is unknown");
         assert!(!uncommitted.is_satisfied());
     }
 
     #[test]
-    fn a_failure_wakes_everyone() {
-        let wait = FetchWait::new(usize::MAX);
-        let interests = FetchInterests::default();
-        interests.register(&wait, UNCOMMITTED, 0);
-        interests.wake_all();
-        assert!(wait.is_satisfied());
+    fn a_failure_wakes_all_fetches() {
+        let fetch = DelayedFetch::new(usize::MAX);
+        let purgatory = FetchPurgatory::default();
+        purgatory.register(&fetch, UNCOMMITTED, 0);
+        purgatory.wake_all();
+        assert!(fetch.is_satisfied());
     }
 
     #[test]
-    fn a_fetch_that_gives_up_leaves_nothing_behind() {
-        let (gone, stays) = (FetchWait::new(1), FetchWait::new(1));
-        let interests = FetchInterests::default();
-        interests.register(&gone, UNCOMMITTED, 1);
-        interests.register(&stays, UNCOMMITTED, 1);
-        interests.deregister(&gone);
-        assert_eq!(interests.len(), 1);
+    fn a_cancelled_fetch_is_removed() {
+        let (gone, stays) = (DelayedFetch::new(1), DelayedFetch::new(1));
+        let purgatory = FetchPurgatory::default();
+        purgatory.register(&gone, UNCOMMITTED, 1);
+        purgatory.register(&stays, UNCOMMITTED, 1);
+        purgatory.deregister(&gone);
+        assert_eq!(purgatory.len(), 1);
     }
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{Appender, Partition, PartitionEvent, SyncWait};
+use super::{Appender, Partition, PartitionEvent, SyncWaiter};
 use crate::broker::log_dir::DataDirectory;
 use crate::env::is_resource_exhausted;
 use crate::log::SyncWork;
@@ -49,26 +49,26 @@ impl Partition {
     }
 
     /// Keeps `waiter` pending until everything below `end_offset` is synced or the partition fails.
-    pub fn hold_until_synced(&self, end: Offset, wait: &Arc<SyncWait>) {
-        if self.synced_end() >= end {
+    pub fn add_sync_waiter(&self, end_offset: Offset, waiter: &Arc<SyncWaiter>) {
+        if self.synced_offset() >= end_offset {
             return;
         }
-        let mut waits = self.sync_waits.lock();
+        let mut waiters = self.sync_waiters.lock();
         // The sync thread stores the new offset before it takes this lock, so if the offset is
         // still too low here, the sync thread will find the waiter.
-        if self.synced_end() < end && !self.is_offline() && !self.is_retired() {
-            wait.add();
-            waits.push((end, Arc::clone(wait)));
+        if self.synced_offset() < end_offset && !self.is_offline() && !self.is_retired() {
+            waiter.add();
+            waiters.push((end_offset, Arc::clone(waiter)));
         }
     }
 
     /// Keeps `waiter` pending until everything appended so far is below the high watermark, and
     /// requests the necessary sync.
-    pub fn hold_until_visible(self: &Arc<Self>, wait: &Arc<SyncWait>) {
-        let end = self.view.load().log_end;
-        if self.high_watermark() < end {
+    pub fn add_visibility_waiter(self: &Arc<Self>, waiter: &Arc<SyncWaiter>) {
+        let end_offset = self.view.load().log_end;
+        if self.high_watermark() < end_offset {
             self.queue_sync();
-            self.hold_until_synced(end, wait);
+            self.add_sync_waiter(end_offset, waiter);
         }
     }
 
@@ -78,13 +78,13 @@ impl Partition {
 
     /// Takes the pending sync work, or returns `None` if there is none. Called by the sync thread
     /// of `directory_id`; if the partition has moved, it is queued in its new directory instead.
-    pub fn take_sync(self: &Arc<Self>, of: DirectoryId) -> Option<TakenSync> {
+    pub fn take_sync(self: &Arc<Self>, directory_id: DirectoryId) -> Option<TakenSync> {
         // Clear the flag before locking: a later append queues the partition again, and an earlier
         // one is covered by this work.
         self.queued.store(false, Ordering::Release);
         let mut appender = self.appender.lock();
         let directory = self.directory.load_full();
-        if directory.id() != of {
+        if directory.id() != directory_id {
             drop(appender);
             self.queue_sync();
             return None;
@@ -103,10 +103,10 @@ impl Partition {
         appender.sync_taken_bytes = appended_bytes;
         if work.is_none() {
             self.sync_retries.store(0, Ordering::Relaxed);
-            let end = appender.log.recovery_point();
-            let visible = self.visible_at(&mut appender, end);
+            let end_offset = appender.log.recovery_point();
+            let visible = self.visible_at(&mut appender, end_offset);
             drop(appender);
-            self.raise_synced_end(end, visible, appended_bytes);
+            self.advance_synced_offset(end_offset, visible, appended_bytes);
         }
         work.map(|work| TakenSync { work, directory, appended_bytes })
     }
@@ -114,16 +114,16 @@ impl Partition {
     /// Completes a sync: advances the offsets, and releases the responses and fetches that waited
     /// for it.
     pub fn synced(self: &Arc<Self>, taken: &TakenSync) {
-        let end = taken.work.end;
+        let end_offset = taken.work.end;
         let mut appender = self.appender.lock();
         self.sync_retries.store(0, Ordering::Relaxed);
         appender.log.mark_synced(&taken.work);
-        let visible = self.visible_at(&mut appender, end);
+        let visible = self.visible_at(&mut appender, end_offset);
         if std::mem::take(&mut appender.retention_waits) {
             self.emit(PartitionEvent::RetentionUnblocked);
         }
         drop(appender);
-        self.raise_synced_end(end, visible, taken.appended_bytes);
+        self.advance_synced_offset(end_offset, visible, taken.appended_bytes);
     }
 
     /// Handles a sync whose files succeeded but whose directory fsync failed for lack of file
@@ -150,14 +150,14 @@ impl Partition {
         self.sync_retries.load(Ordering::Relaxed) >= RETRIES_UNTIL_STALLED
     }
 
-    pub(super) fn settle_waits(&self, settled: impl Fn(Offset) -> bool) {
-        let mut waits = self.sync_waits.lock();
-        waits.retain(|(end, wait)| {
-            let settle = settled(*end);
-            if settle {
-                wait.settle();
+    pub(super) fn release_sync_waiters(&self, is_released: impl Fn(Offset) -> bool) {
+        let mut waiters = self.sync_waiters.lock();
+        waiters.retain(|(end_offset, waiter)| {
+            let release = is_released(*end_offset);
+            if release {
+                waiter.release();
             }
-            !settle
+            !release
         });
     }
 
@@ -170,7 +170,7 @@ impl Partition {
         // A coordinator keeps waiting: after an error it would reload its log and act on records
         // that are not durable.
         if self.sync_is_stalled() && self.sync_lane == SyncLane::Clients {
-            self.settle_waits(|_| true);
+            self.release_sync_waiters(|_| true);
         }
     }
 }

@@ -14,12 +14,12 @@ use parking_lot::Mutex;
 
 /// Counts the partitions that are not yet synced.
 #[derive(Debug, Default)]
-pub struct SyncWait {
+pub struct SyncWaiter {
     pending: AtomicUsize,
     waker: Mutex<Option<Waker>>,
 }
 
-impl SyncWait {
+impl SyncWaiter {
     /// Creates a waiter with no pending partitions.
     pub fn new() -> Arc<Self> {
         Arc::default()
@@ -31,7 +31,7 @@ impl SyncWait {
     }
 
     /// Releases one pending partition, and wakes the task if it was the last.
-    pub fn settle(&self) {
+    pub fn release(&self) {
         if self.pending.fetch_sub(1, Ordering::AcqRel) == 1
             && let Some(waker) = self.waker.lock().take()
         {
@@ -40,19 +40,19 @@ impl SyncWait {
     }
 
     /// Returns true if no partition is pending.
-    pub fn is_settled(&self) -> bool {
+    pub fn is_complete(&self) -> bool {
         self.pending.load(Ordering::Acquire) == 0
     }
 
     /// Completes once no partition is pending. Cancel safe; only one task may wait at a time.
-    pub async fn settled(&self) {
+    pub async fn completed(&self) {
         poll_fn(|context| {
-            if self.is_settled() {
+            if self.is_complete() {
                 return Poll::Ready(());
             }
             *self.waker.lock() = Some(context.waker().clone());
             // Check again: a release between the first check and the registration woke no task.
-            if self.is_settled() { Poll::Ready(()) } else { Poll::Pending }
+            if self.is_complete() { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
     }
@@ -63,22 +63,22 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_reply_leaves_when_the_last_partition_is_synced() {
-        let wait = SyncWait::new();
-        wait.add();
-        wait.add();
-        let reply = crate::env::spawn({
-            let wait = Arc::clone(&wait);
-            async move { wait.settled().await }
+    async fn the_waiter_completes_when_the_last_partition_is_synced() {
+        let waiter = SyncWaiter::new();
+        waiter.add();
+        waiter.add();
+        let response = crate::env::spawn({
+            let waiter = Arc::clone(&waiter);
+            async move { waiter.completed().await }
         });
-        wait.settle();
-        assert!(!wait.is_settled());
-        wait.settle();
-        reply.await.unwrap();
+        waiter.release();
+        assert!(!waiter.is_complete());
+        waiter.release();
+        response.await.unwrap();
     }
 
     #[tokio::test]
-    async fn nothing_to_wait_for_is_no_wait() {
-        SyncWait::new().settled().await;
+    async fn a_waiter_without_partitions_completes_immediately() {
+        SyncWaiter::new().completed().await;
     }
 }

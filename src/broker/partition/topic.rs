@@ -13,7 +13,7 @@ use parking_lot::{Mutex, RwLock};
 
 use super::Partition;
 use super::events::PartitionListener;
-use super::purgatory::FetchInterests;
+use super::purgatory::FetchPurgatory;
 use crate::broker::log_dir::DataDirectory;
 use crate::config::{TopicSettings, Validation};
 use crate::env::ByteBudget;
@@ -56,7 +56,7 @@ pub struct Slot {
     state: Mutex<SlotState>,
     /// Kept here rather than in the partition, so that the first append wakes fetches that arrived
     /// before the log existed.
-    fetch_interests: FetchInterests,
+    purgatory: FetchPurgatory,
     /// The last attempt to open the log found its files missing.
     pub(in crate::broker) is_missing: AtomicBool,
 }
@@ -69,13 +69,13 @@ pub struct SlotState {
     /// The topic was deleted, so the log must not be opened again.
     pub removed: bool,
     /// A failure to open the log has been logged.
-    pub told_of_failure: bool,
+    pub failure_logged: bool,
     /// The log is being created in `directory`, and the last attempt failed.
     pub(in crate::broker) is_being_created: bool,
     /// The damaged file and the reason. The log is not scanned again until a restart.
     pub(in crate::broker) damage: Option<(PathBuf, String)>,
     /// Another attempt to open the log is scheduled.
-    pub(in crate::broker) reopen_is_planned: bool,
+    pub(in crate::broker) reopen_is_scheduled: bool,
 }
 
 impl TopicPartitions {
@@ -101,7 +101,7 @@ impl TopicPartitions {
         self.policy.store(Arc::new(policy));
         for partition in self.open_partitions() {
             partition.lock().log.set_settings(Arc::clone(&settings));
-            partition.consider_cleaning();
+            partition.request_cleaning_check();
         }
     }
 
@@ -130,13 +130,13 @@ impl TopicPartitions {
     pub fn grow(
         &self,
         count: usize,
-        mut place: impl FnMut(PartitionIndex) -> Option<Arc<DataDirectory>>,
+        mut find_directory: impl FnMut(PartitionIndex) -> Option<Arc<DataDirectory>>,
     ) {
         let mut slots = self.slots.write();
         for index in slots.len()..count {
             let Ok(index) = i32::try_from(index) else { return };
             let index = PartitionIndex::new(index);
-            slots.push(Arc::new(Slot::new(index, place(index))));
+            slots.push(Arc::new(Slot::new(index, find_directory(index))));
         }
     }
 }
@@ -144,9 +144,9 @@ impl TopicPartitions {
 impl Slot {
     fn new(index: PartitionIndex, directory: Option<Arc<DataDirectory>>) -> Self {
         let state = Mutex::new(SlotState { directory, ..SlotState::default() });
-        let fetch_interests = FetchInterests::default();
+        let purgatory = FetchPurgatory::default();
         let is_missing = AtomicBool::new(false);
-        Self { index, open: ArcSwapOption::empty(), state, fetch_interests, is_missing }
+        Self { index, open: ArcSwapOption::empty(), state, purgatory, is_missing }
     }
 
     /// Returns the partition if it is open.
@@ -155,8 +155,8 @@ impl Slot {
     }
 
     /// Returns the purgatory of fetches that wait for this partition, whether or not it is open.
-    pub fn fetch_interests(&self) -> &FetchInterests {
-        &self.fetch_interests
+    pub fn purgatory(&self) -> &FetchPurgatory {
+        &self.purgatory
     }
 
     /// Locks the slot. The lock is held while the log is opened or removed, so call this only on a

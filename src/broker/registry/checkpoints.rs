@@ -21,17 +21,17 @@ impl PartitionRegistry {
         directory: &Arc<DataDirectory>,
         kind: Checkpoint,
     ) -> io::Result<()> {
-        let _one_at_a_time = directory.lock_checkpoints();
+        let _checkpointing = directory.lock_checkpoints();
         self.write_locked(directory, kind)
     }
 
     /// Writes the log start offset checkpoint now. If it was lost, every log of the directory must
     /// be opened first. Blocks.
-    pub(in crate::broker) fn persist_log_starts(
+    pub(in crate::broker) fn persist_log_start_offsets(
         self: &Arc<Self>,
         directory: &Arc<DataDirectory>,
     ) -> io::Result<()> {
-        if self.lacks_log_starts(directory) {
+        if self.lacks_log_start_offsets(directory) {
             // `open` reports its own failures.
             self.unopened(directory).iter().for_each(|closed| drop(closed.open()));
         }
@@ -43,7 +43,7 @@ impl PartitionRegistry {
         self: &Arc<Self>,
         directory: &Arc<DataDirectory>,
     ) -> io::Result<()> {
-        let _one_at_a_time = directory.lock_checkpoints();
+        let _checkpointing = directory.lock_checkpoints();
         // Take the list first: a topic that is deleted during the rewrite may still appear in the
         // new files.
         let stale = directory.stale_entries().on_disk();
@@ -52,7 +52,7 @@ impl PartitionRegistry {
         }
         CHECKPOINTS.into_iter().try_for_each(|kind| self.write_locked(directory, kind))?;
         if directory.stale_entries().purged(&stale) {
-            directory.plan_purge();
+            directory.schedule_purge();
         }
         Ok(())
     }
@@ -63,12 +63,12 @@ impl PartitionRegistry {
     pub(in crate::broker) fn purge_predecessor(
         self: &Arc<Self>,
         name: &TopicPartition,
-        place: &Arc<DataDirectory>,
+        directory: &Arc<DataDirectory>,
     ) -> io::Result<()> {
-        for directory in self.directories() {
-            if directory.stale_entries().is_on_disk(name)
-                && let Err(error) = self.purge_checkpoints(directory)
-                && Arc::ptr_eq(directory, place)
+        for other in self.directories() {
+            if other.stale_entries().is_on_disk(name)
+                && let Err(error) = self.purge_checkpoints(other)
+                && Arc::ptr_eq(other, directory)
             {
                 return Err(error);
             }
@@ -81,7 +81,7 @@ impl PartitionRegistry {
         directory: &Arc<DataDirectory>,
         kind: Checkpoint,
     ) -> io::Result<()> {
-        if kind == Checkpoint::LogStart && self.lacks_log_starts(directory) {
+        if kind == Checkpoint::LogStart && self.lacks_log_start_offsets(directory) {
             return Ok(());
         }
         directory.write_checkpoint(kind, &self.collect_checkpoint(directory, kind))
@@ -102,7 +102,7 @@ impl PartitionRegistry {
     /// Returns true if the log start offset checkpoint was lost and some logs are still unopened. A
     /// checkpoint without their entries would wrongly tell the next run that no records were
     /// deleted from them.
-    fn lacks_log_starts(self: &Arc<Self>, directory: &Arc<DataDirectory>) -> bool {
+    fn lacks_log_start_offsets(self: &Arc<Self>, directory: &Arc<DataDirectory>) -> bool {
         directory.log_start_checkpoint() == LogStartCheckpoint::Lost
             && self.unopened(directory).iter().any(|closed| !closed.is_missing())
     }
@@ -113,16 +113,16 @@ impl PartitionRegistry {
         directory: &Arc<DataDirectory>,
         kind: Checkpoint,
     ) -> OffsetCheckpoint {
-        let at_start = directory.checkpoint_at_start(kind);
+        let at_startup = directory.checkpoint_at_startup(kind);
         let found = self.found_in(directory);
-        let mut offsets: OffsetCheckpoint = at_start
+        let mut offsets: OffsetCheckpoint = at_startup
             .iter()
             .filter(|(name, _)| found.contains(*name) && !directory.stale_entries().is_hidden(name))
             .map(|(name, offset)| (name.clone(), *offset))
             .collect();
-        offsets.extend(directory.incoming(kind));
+        offsets.extend(directory.future_log_entries(kind));
         for partition in self.open_in(directory) {
-            match value(&partition, kind) {
+            match checkpoint_value(&partition, kind) {
                 Some(offset) => offsets.insert(partition.name(), offset),
                 None => offsets.remove(&partition.name()),
             };
@@ -132,12 +132,12 @@ impl PartitionRegistry {
 }
 
 /// Returns the checkpoint entry of an open partition, or `None` if it needs none.
-fn value(partition: &Partition, kind: Checkpoint) -> Option<Offset> {
+fn checkpoint_value(partition: &Partition, kind: Checkpoint) -> Option<Offset> {
     match kind {
         Checkpoint::RecoveryPoint => Some(partition.lock().log.recovery_point()),
         Checkpoint::HighWatermark => Some(partition.high_watermark()),
         Checkpoint::LogStart => {
-            Some(partition.ends().view.log_start).filter(|start| *start > Offset::ZERO)
+            Some(partition.offsets().view.log_start).filter(|start| *start > Offset::ZERO)
         }
         Checkpoint::Cleaner => partition.cleaning().cleaned_to(),
     }

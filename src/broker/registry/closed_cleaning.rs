@@ -22,7 +22,7 @@ impl PartitionRegistry {
                 let compact = settings.cleanup_policy.compact;
                 if !compact
                     || closed.is_missing()
-                    || !self.cleaning_looks.lock().insert(name.clone())
+                    || !self.checked_for_cleaning.lock().insert(name.clone())
                 {
                     continue;
                 }
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn the_share_of_sealed_bytes_behind_the_checkpoint_decides() {
+    fn the_dirty_ratio_of_the_sealed_segments_decides() {
         assert!(dirty(0, 0.5, i64::MAX));
         assert!(!dirty(10, 0.5, i64::MAX), "the dirty ratio must exceed the minimum");
         assert!(dirty(10, 0.4, i64::MAX));
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_longest_lag_calls_for_a_closer_look_at_anything_dirty() {
+    fn with_a_max_compaction_lag_any_dirty_log_is_opened() {
         assert!(dirty(20, 1.0, 1_000));
         assert!(!dirty(30, 1.0, 1_000));
     }

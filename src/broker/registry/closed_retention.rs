@@ -24,14 +24,14 @@ impl PartitionRegistry {
         for directory in self.directories().iter().filter(|directory| !directory.is_offline()) {
             for closed in self.unopened(directory) {
                 let name = closed.name();
-                let next = self.retention_looks.lock().get(&name).copied();
+                let next = self.next_retention_check.lock().get(&name).copied();
                 if closed.is_missing() || next.is_some_and(|next| now < next) {
                     continue;
                 }
                 let path = directory.path().join(name.to_string());
-                match next_look(files, &path, &closed.topic.policy().settings) {
+                match next_check(files, &path, &closed.topic.policy().settings) {
                     Ok(next) if now < next => {
-                        self.retention_looks.lock().insert(name, next);
+                        self.next_retention_check.lock().insert(name, next);
                     }
                     Ok(_) => due.push(closed),
                     Err(error) => {
@@ -45,7 +45,7 @@ impl PartitionRegistry {
 }
 
 /// Returns the earliest time at which retention may delete a segment of this log.
-fn next_look(
+fn next_check(
     files: &dyn FileSystem,
     directory: &Path,
     settings: &TopicSettings,

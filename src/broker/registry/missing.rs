@@ -22,7 +22,7 @@ use crate::types::{Offset, PartitionIndex, TopicId, TopicPartition};
 
 /// The number of partition directories checked before the broker starts serving. The rest are
 /// checked in the background right afterwards, and each is checked again when its log is opened.
-const CHECKED_AT_START_MAX: usize = 500;
+const CHECKED_AT_STARTUP_MAX: usize = 500;
 
 /// Why a log counts as missing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -91,7 +91,7 @@ impl PartitionRegistry {
             })?;
             let named = highest_named_offset(directory.env().files.as_ref(), &path);
             Some(MissingLog {
-                known_end: directory.known_end(&name).max(named),
+                known_end: directory.highest_checkpointed_offset(&name).max(named),
                 name,
                 topic_id,
                 path,
@@ -105,14 +105,14 @@ impl PartitionRegistry {
 
     /// Reports the partitions that cannot be served, as far as that is known without opening their
     /// logs. `absent` lists those without a directory. Blocks.
-    pub(in crate::broker) fn check_at_start(self: &Arc<Self>, absent: &[TopicPartition]) {
-        self.report_unserved();
+    pub(in crate::broker) fn check_at_startup(self: &Arc<Self>, absent: &[TopicPartition]) {
+        self.report_unavailable();
         absent.iter().for_each(|name| self.check_directory_of(name));
         let mut names: Vec<_> = self.placement.all_found().into_iter().map(|it| it.0).collect();
-        let later = names.split_off(names.len().min(CHECKED_AT_START_MAX));
+        let later = names.split_off(names.len().min(CHECKED_AT_STARTUP_MAX));
         names.iter().for_each(|name| self.check_directory_of(name));
         if !later.is_empty() {
-            self.agenda.plan(0, Job::CheckDirectories(later));
+            self.scheduler.schedule(0, Job::CheckDirectories(later));
         }
     }
 
@@ -135,13 +135,14 @@ impl PartitionRegistry {
     }
 
     /// Reports partitions without a leader, and those whose log directory is gone.
-    fn report_unserved(self: &Arc<Self>) {
+    fn report_unavailable(self: &Arc<Self>) {
         let (image, node) = (self.metadata.image(), self.settings.node_id);
         // A failed log directory is reported as a whole.
         let all_usable = self.placement.offline_count() == 0;
         for topic in image.topics.values() {
             for (index, state) in (0..).map(PartitionIndex::new).zip(&topic.partitions) {
-                let is_unplaced = all_usable && !self.placement.serves(state.directory_of(node));
+                let is_unplaced =
+                    all_usable && !self.placement.is_available(state.directory_of(node));
                 if (state.leader != node || is_unplaced)
                     && let Lookup::Closed(closed) = self.find(topic, index)
                     && (closed.lacks_leader() || self.placement.found(&topic.name, index).is_none())
@@ -183,7 +184,9 @@ impl PartitionRegistry {
 
     /// Returns true if the manifest of any log directory lists a log with this topic id.
     pub(super) fn is_recorded(&self, name: &TopicPartition, topic: TopicId) -> bool {
-        self.directories().iter().any(|place| place.manifest().topic_of(name) == Some(topic))
+        self.directories()
+            .iter()
+            .any(|directory| directory.manifest().topic_of(name) == Some(topic))
     }
 }
 

@@ -34,15 +34,15 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 pub(crate) use self::missing::MissingLog;
 pub use self::no_log::Readable;
 pub use self::open::OpenPartitionError;
-use self::open::Refusal;
+use self::open::Rejection;
 use self::orphaned_transactions::OrphanedTransactions;
 pub use self::placement::Placement;
 pub(super) use self::remove::remove_deleted_directory;
 pub(crate) use self::stored::StoredLog;
-use super::dynamic_config::SettingsInForce;
+use super::dynamic_config::DynamicConfig;
 use super::log_dir::DataDirectory;
 use super::partition::{Partition, Slot, TopicPartitions, TopicPolicy};
-use super::scheduler::Agenda;
+use super::scheduler::Scheduler;
 use crate::broker::partition::PartitionListener;
 use crate::config::{BrokerSettings, CleanerSettings, TopicSettings};
 use crate::env::ByteBudget;
@@ -57,18 +57,18 @@ pub struct PartitionRegistry {
     topics: RwLock<HashMap<TopicId, Arc<TopicPartitions>>>,
     metadata: Arc<MetadataStore>,
     placement: Placement,
-    agenda: Arc<Agenda>,
+    scheduler: Arc<Scheduler>,
     listener: Arc<dyn PartitionListener>,
     tail_pool: Arc<TailPool>,
     settings: Arc<BrokerSettings>,
-    in_force: Arc<SettingsInForce>,
+    dynamic_config: Arc<DynamicConfig>,
     budget: Arc<ByteBudget>,
     health: Arc<Health>,
     /// When to next check each unopened log for retention. Cleared when configs may have changed.
-    retention_looks: Mutex<HashMap<TopicPartition, Timestamp>>,
+    next_retention_check: Mutex<HashMap<TopicPartition, Timestamp>>,
     /// The unopened logs that have already been checked for cleaning. Cleared when configs may have
     /// changed.
-    cleaning_looks: Mutex<BTreeSet<TopicPartition>>,
+    checked_for_cleaning: Mutex<BTreeSet<TopicPartition>>,
     pub(super) orphaned_transactions: OrphanedTransactions,
     /// Read-locked while a log is being opened or removed, and write-locked by shutdown.
     closed: RwLock<bool>,
@@ -80,7 +80,7 @@ pub struct NewRegistry {
     pub metadata: Arc<MetadataStore>,
     /// The log directories and the partitions found in them.
     pub placement: Placement,
-    pub agenda: Arc<Agenda>,
+    pub scheduler: Arc<Scheduler>,
     /// Receives the events of all partitions.
     pub(super) listener: Arc<dyn PartitionListener>,
     /// The memory for the tail caches of all logs.
@@ -88,7 +88,7 @@ pub struct NewRegistry {
     /// The static config.
     pub settings: Arc<BrokerSettings>,
     /// The effective config.
-    pub in_force: Arc<SettingsInForce>,
+    pub dynamic_config: Arc<DynamicConfig>,
     pub budget: Arc<ByteBudget>,
     /// Where offline partitions are reported.
     pub health: Arc<Health>,
@@ -113,7 +113,7 @@ pub struct ClosedPartition {
     slot: Arc<Slot>,
     leader_epoch: LeaderEpoch,
     /// Why this request may not use the log, regardless of the log's state.
-    refusal: Option<Refusal>,
+    rejection: Option<Rejection>,
 }
 
 impl Lookup {
@@ -130,15 +130,15 @@ impl PartitionRegistry {
             topics: RwLock::default(),
             metadata: args.metadata,
             placement: args.placement,
-            agenda: args.agenda,
+            scheduler: args.scheduler,
             listener: args.listener,
             tail_pool: args.tail_pool,
             settings: args.settings,
-            in_force: args.in_force,
+            dynamic_config: args.dynamic_config,
             budget: args.budget,
             health: args.health,
-            retention_looks: Mutex::default(),
-            cleaning_looks: Mutex::default(),
+            next_retention_check: Mutex::default(),
+            checked_for_cleaning: Mutex::default(),
             orphaned_transactions: OrphanedTransactions::default(),
             closed: RwLock::new(false),
         })
@@ -185,7 +185,7 @@ impl PartitionRegistry {
     /// not lead is returned as [`Lookup::Closed`] and cannot be opened.
     pub fn find(self: &Arc<Self>, topic: &Topic, index: PartitionIndex) -> Lookup {
         let is_led = topic.partition(index).is_some_and(|it| it.leader == self.settings.node_id);
-        self.lookup(topic, index, (!is_led).then_some(Refusal::NotLeader))
+        self.lookup(topic, index, (!is_led).then_some(Rejection::NotLeader))
     }
 
     /// Looks up a partition by topic name in the current metadata image.
@@ -210,11 +210,11 @@ impl PartitionRegistry {
         self: &Arc<Self>,
         topic: &Topic,
         index: PartitionIndex,
-        refusal: Option<Refusal>,
+        rejection: Option<Rejection>,
     ) -> Lookup {
         let Some(state) = topic.partition(index) else { return Lookup::Unknown };
         let Some(partitions) = self.partitions_of(topic) else { return Lookup::Unknown };
-        if refusal.is_none()
+        if rejection.is_none()
             && let Some(partition) = partitions.open_partition(index)
         {
             return Lookup::Open(partition);
@@ -228,7 +228,7 @@ impl PartitionRegistry {
                 topic: partitions,
                 slot,
                 leader_epoch: state.leader_epoch,
-                refusal,
+                rejection,
             }),
             None => Lookup::Unknown,
         }
@@ -241,13 +241,16 @@ impl PartitionRegistry {
         let assigned = || topic.partition(index)?.directory_of(self.settings.node_id);
         open.is_some()
             || self.placement.found(&topic.name, index).is_some()
-            || !self.placement.serves(assigned())
+            || !self.placement.is_available(assigned())
     }
 
     /// Returns the partitions that are stored in `directory`, whether or not they are open.
     pub fn found_in(&self, directory: &Arc<DataDirectory>) -> BTreeSet<TopicPartition> {
         let found = self.placement.all_found().into_iter();
-        found.filter(|(_, place)| Arc::ptr_eq(place, directory)).map(|(name, _)| name).collect()
+        found
+            .filter(|(_, location)| Arc::ptr_eq(location, directory))
+            .map(|(name, _)| name)
+            .collect()
     }
 
     /// Returns the partitions that are stored in `directory` and are not open.
@@ -282,8 +285,8 @@ impl PartitionRegistry {
     pub fn apply_image(&self) {
         let Some(_in_use) = self.enter() else { return };
         let image = self.metadata.image();
-        self.retention_looks.lock().clear();
-        self.cleaning_looks.lock().clear();
+        self.next_retention_check.lock().clear();
+        self.checked_for_cleaning.lock().clear();
         for partitions in self.topics() {
             match image.topic_by_id(partitions.id) {
                 Some(topic) => self.refresh(&image, topic, &partitions),
@@ -319,13 +322,13 @@ impl PartitionRegistry {
 
     /// Makes retention and the cleaner check an unopened log again.
     fn forget_checks(&self, name: &TopicPartition) {
-        self.retention_looks.lock().remove(name);
-        self.cleaning_looks.lock().remove(name);
+        self.next_retention_check.lock().remove(name);
+        self.checked_for_cleaning.lock().remove(name);
     }
 
     /// Returns the effective config of the log cleaner.
     pub fn cleaner_settings(&self) -> CleanerSettings {
-        self.in_force.get().cleaner
+        self.dynamic_config.get().cleaner
     }
 
     /// Resolves a topic's config: its overrides on top of the broker's.
@@ -346,22 +349,22 @@ impl PartitionRegistry {
         // searches for it.
         let image = self.metadata.image();
         let topic = image.topic_by_id(topic.id)?;
-        let made = topics.entry(topic.id).or_insert_with(|| {
+        let created = topics.entry(topic.id).or_insert_with(|| {
             let policy = TopicPolicy::new(
                 self.settings_of(&image, topic),
                 self.settings.validation,
                 &self.budget,
             );
-            let made = TopicPartitions::new(
+            let created = TopicPartitions::new(
                 topic.id,
                 topic.name.clone(),
                 policy,
                 Arc::clone(&self.listener),
             );
-            self.grow(&made, topic);
-            made
+            self.grow(&created, topic);
+            created
         });
-        Some(Arc::clone(made))
+        Some(Arc::clone(created))
     }
 
     fn grow(&self, partitions: &TopicPartitions, topic: &Topic) {

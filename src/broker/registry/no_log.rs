@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::ClosedPartition;
-use crate::broker::partition::{FetchInterests, Partition};
+use crate::broker::partition::{FetchPurgatory, Partition};
 use crate::types::{LeaderEpoch, TopicId};
 
 /// How to read a partition that was not open when it was looked up.
@@ -14,7 +14,7 @@ pub enum Readable {
     Open(Arc<Partition>),
     /// The partition has no directory, records or producers. Its log start and end offsets are 0,
     /// in this leader epoch.
-    Unwritten(LeaderEpoch),
+    NoLog(LeaderEpoch),
     /// Its log must be opened first, with [`ClosedPartition::open`].
     OnDisk,
     /// The topic was deleted concurrently.
@@ -24,7 +24,7 @@ pub enum Readable {
 impl ClosedPartition {
     /// Returns how the partition can be read now. Opens nothing and does not block.
     pub fn readable(&self) -> Readable {
-        if self.refusal.is_some() {
+        if self.rejection.is_some() {
             // The attempt to open it reports why it cannot be read.
             Readable::OnDisk
         } else if let Some(partition) = self.slot.partition() {
@@ -32,9 +32,9 @@ impl ClosedPartition {
         } else if !self.registry.topics.read().contains_key(&self.topic.id) {
             Readable::Removed
         } else if self.registry.placement.found(&self.topic.name, self.slot.index).is_none()
-            && self.is_in_reach()
+            && self.is_directory_available()
         {
-            Readable::Unwritten(self.leader_epoch)
+            Readable::NoLog(self.leader_epoch)
         } else {
             Readable::OnDisk
         }
@@ -42,12 +42,12 @@ impl ClosedPartition {
 
     /// Returns false if the partition is assigned to an unavailable log directory, so that it is
     /// unknown whether it has a log.
-    pub(super) fn is_in_reach(&self) -> bool {
+    pub(super) fn is_directory_available(&self) -> bool {
         let image = self.registry.metadata.image();
         let topic = image.topic_by_id(self.topic.id);
         let state = topic.and_then(|topic| topic.partition(self.slot.index));
         let node = self.registry.settings.node_id;
-        state.is_none_or(|state| self.registry.placement.serves(state.directory_of(node)))
+        state.is_none_or(|state| self.registry.placement.is_available(state.directory_of(node)))
     }
 
     pub(crate) fn topic_id(&self) -> TopicId {
@@ -55,7 +55,7 @@ impl ClosedPartition {
     }
 
     /// Returns the purgatory of fetches that wait for this partition. The first append wakes them.
-    pub fn fetch_interests(&self) -> &FetchInterests {
-        self.slot.fetch_interests()
+    pub fn purgatory(&self) -> &FetchPurgatory {
+        self.slot.purgatory()
     }
 }

@@ -47,7 +47,7 @@ pub enum OpenPartitionError {
 /// Why one request may not use a log. It is carried as the source of an [`OpenError::Io`], because
 /// the released error enums cannot gain variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Refusal {
+pub(super) enum Rejection {
     #[error("the partition has no leader: this node has no in-sync replica of it")]
     NotLeader,
     #[error("an earlier attempt to open the log for this request failed")]
@@ -58,7 +58,7 @@ impl OpenPartitionError {
     /// Returns true if this node does not lead the partition (NOT_LEADER_OR_FOLLOWER).
     pub(crate) fn is_not_leader(&self) -> bool {
         let source = self.io_source().and_then(io::Error::get_ref);
-        source.and_then(|source| source.downcast_ref()) == Some(&Refusal::NotLeader)
+        source.and_then(|source| source.downcast_ref()) == Some(&Rejection::NotLeader)
     }
 
     fn io_source(&self) -> Option<&io::Error> {
@@ -76,8 +76,8 @@ impl ClosedPartition {
     /// first. Blocks.
     pub fn open(&self) -> Result<Arc<Partition>, OpenPartitionError> {
         let _in_use = self.registry.enter().ok_or(OpenPartitionError::Stopped)?;
-        if let Some(refusal) = self.refusal {
-            return Err(io_error(self.name().to_string().into(), io::Error::other(refusal)));
+        if let Some(rejection) = self.rejection {
+            return Err(io_error(self.name().to_string().into(), io::Error::other(rejection)));
         }
         let mut state = self.slot.lock();
         if state.removed {
@@ -98,32 +98,32 @@ impl ClosedPartition {
         }
         let partition = result.inspect_err(|error| self.open_failed(&mut state, error))?;
         self.slot.set_partition(Some(Arc::clone(&partition)));
-        if std::mem::take(&mut state.told_of_failure) {
+        if std::mem::take(&mut state.failure_logged) {
             tracing::info!(partition = %self.name(), "opened the log; the partition is online again");
             self.registry.health.clear_offline(self.name());
-            self.slot.fetch_interests().wake_all();
+            self.slot.purgatory().wake_all();
         }
         // This must follow `set_partition`: the checkpoints that the cleaner writes take their
         // values from the open partitions.
-        partition.consider_cleaning();
+        partition.request_cleaning_check();
         Ok(partition)
     }
 
     /// Runs the scheduled attempt to open an offline partition. Blocks.
     pub(in crate::broker) fn reopen(&self) {
-        self.slot.lock().reopen_is_planned = false;
+        self.slot.lock().reopen_is_scheduled = false;
         // `open` reports a failure and schedules the next attempt.
         let _ = self.open();
     }
 
     /// Returns a copy that refuses to open, for the rest of a request whose first attempt failed.
     pub(in crate::broker) fn after_failed_open(&self) -> Self {
-        Self { refusal: self.refusal.or(Some(Refusal::FailedBefore)), ..self.clone() }
+        Self { rejection: self.rejection.or(Some(Rejection::FailedBefore)), ..self.clone() }
     }
 
     /// Returns true if this node does not lead the partition.
     pub(crate) fn lacks_leader(&self) -> bool {
-        self.refusal == Some(Refusal::NotLeader)
+        self.rejection == Some(Rejection::NotLeader)
     }
 
     /// Returns true if the last attempt to open the log found its files missing.
@@ -146,22 +146,22 @@ impl ClosedPartition {
             OpenPartitionError::Log(_) => {}
             _ => return,
         }
-        let no_room = error.io_source().filter(|source| is_resource_exhausted(source));
-        if let (true, Some(source), Some(place)) =
-            (state.is_being_created, no_room, &state.directory)
+        let exhaustion = error.io_source().filter(|source| is_resource_exhausted(source));
+        if let (true, Some(source), Some(log_dir)) =
+            (state.is_being_created, exhaustion, &state.directory)
         {
             // The partition has no records to serve, so treat this as a rejected append that the
             // producer retries.
-            return place.append_refused(&self.name(), source);
+            return log_dir.append_rejected(&self.name(), source);
         }
-        if std::mem::replace(&mut state.told_of_failure, true) {
+        if std::mem::replace(&mut state.failure_logged, true) {
             self.registry.health.set_offline(self.name(), error);
         } else {
             self.report_offline(error);
         }
-        if no_room.is_some() && !std::mem::replace(&mut state.reopen_is_planned, true) {
+        if exhaustion.is_some() && !std::mem::replace(&mut state.reopen_is_scheduled, true) {
             let job = Job::Reopen(self.topic.id, self.slot.index);
-            self.registry.agenda.plan(REOPEN_INTERVAL_MS, job);
+            self.registry.scheduler.schedule(REOPEN_INTERVAL_MS, job);
         }
     }
 
@@ -171,35 +171,38 @@ impl ClosedPartition {
 
     /// Returns the high watermark that the previous clean shutdown checkpointed, or `None` if it is
     /// unknown until the log is recovered. Opens nothing.
-    pub fn end_at_stop(&self) -> Option<Offset> {
-        let Some(place) = self.registry.placement.found(&self.topic.name, self.slot.index) else {
+    pub fn checkpointed_high_watermark(&self) -> Option<Offset> {
+        let Some(log_dir) = self.registry.placement.found(&self.topic.name, self.slot.index) else {
             // The partition has never been written to.
-            return self.is_in_reach().then_some(Offset::ZERO);
+            return self.is_directory_available().then_some(Offset::ZERO);
         };
-        if place.needs_recovery() || place.is_offline() {
+        if log_dir.needs_recovery() || log_dir.is_offline() {
             return None;
         }
-        place.checkpoint_entry(Checkpoint::HighWatermark, &self.name())
+        log_dir.checkpoint_entry(Checkpoint::HighWatermark, &self.name())
     }
 
     /// After a failure, `state` keeps the log directory so that the next attempt uses the same one.
     fn open_or_create(&self, state: &mut SlotState) -> Result<Arc<Partition>, OpenPartitionError> {
         if state.directory.is_none() {
-            state.directory = Some(self.place_of_new()?);
+            state.directory = Some(self.choose_directory()?);
             state.is_being_created = true;
         }
-        let place = state.directory.clone().expect("the directory was set above");
-        if place.is_offline() {
+        let log_dir = state.directory.clone().expect("the directory was set above");
+        if log_dir.is_offline() {
             return Err(OpenPartitionError::Offline);
         }
-        let result =
-            if state.is_being_created { self.create(&place) } else { self.open_found(&place) };
+        let result = if state.is_being_created {
+            self.create(&log_dir)
+        } else {
+            self.open_existing(&log_dir)
+        };
         match result {
             // The directory belongs to another topic id. If the current topic had a log, that log
             // was replaced and the partition stays offline.
-            Err(OpenPartitionError::Log(OpenError::OtherTopic { found, .. }))
+            Err(OpenPartitionError::Log(OpenError::OtherTopic { found: found_id, .. }))
                 if !self.registry.is_recorded(&self.name(), self.topic.id)
-                    && self.set_predecessor_aside(&place, found, state) =>
+                    && self.set_predecessor_aside(&log_dir, found_id, state) =>
             {
                 state.directory = None;
                 self.open_or_create(state)
@@ -211,20 +214,23 @@ impl ClosedPartition {
     /// Renames the directory of an earlier topic with this name. Returns true on success.
     fn set_predecessor_aside(
         &self,
-        place: &Arc<DataDirectory>,
+        log_dir: &Arc<DataDirectory>,
         predecessor: TopicId,
         state: &SlotState,
     ) -> bool {
         let name = self.name();
         self.registry.directories().iter().for_each(|directory| directory.discard_entries(&name));
-        place.record_deleted(predecessor, std::slice::from_ref(&name));
-        let origin = match place.needs_recovery() || state.is_being_created {
+        log_dir.record_deleted(predecessor, std::slice::from_ref(&name));
+        let origin = match log_dir.needs_recovery() || state.is_being_created {
             true => StrayOrigin::InterruptedDeletion,
             false => StrayOrigin::Operator,
         };
-        let unknown = UnknownDirectory { log_dir: place.path(), name: &name, origin };
-        let is_renamed =
-            unknown.set_aside(place.env(), &self.registry.metadata.image(), &self.registry.agenda);
+        let unknown = UnknownDirectory { log_dir: log_dir.path(), name: &name, origin };
+        let is_renamed = unknown.set_aside(
+            log_dir.env(),
+            &self.registry.metadata.image(),
+            &self.registry.scheduler,
+        );
         if is_renamed {
             self.registry.placement.forget(&name);
         }
@@ -232,9 +238,12 @@ impl ClosedPartition {
     }
 
     /// Opens the log of a partition that had one at startup.
-    fn open_found(&self, place: &Arc<DataDirectory>) -> Result<Arc<Partition>, OpenPartitionError> {
-        let (name, path) = (self.name(), self.path_in(place));
-        let missing = self.registry.find_missing(place, &name, self.topic.id);
+    fn open_existing(
+        &self,
+        log_dir: &Arc<DataDirectory>,
+    ) -> Result<Arc<Partition>, OpenPartitionError> {
+        let (name, path) = (self.name(), self.path_in(log_dir));
+        let missing = self.registry.find_missing(log_dir, &name, self.topic.id);
         let missing = missing.map_err(|source| io_error(path.clone(), source))?;
         self.slot.is_missing.store(missing.is_some(), Ordering::Relaxed);
         if let Some(cause) = missing {
@@ -243,86 +252,88 @@ impl ClosedPartition {
             );
             return Err(OpenError::Damaged { file: path, reason }.into());
         }
-        let found = Found {
-            start: place.start_mode(&name),
-            evidence: place.evidence(&name),
-            log_start: place.checkpoint_entry(Checkpoint::LogStart, &name).unwrap_or(Offset::ZERO),
-            log_start_checkpoint: place.log_start_checkpoint(),
-            cleaned_to: place.checkpoint_entry(Checkpoint::Cleaner, &name),
+        let params = OpenParams {
+            start: log_dir.start_mode(&name),
+            evidence: log_dir.evidence(&name),
+            log_start_offset: log_dir
+                .checkpoint_entry(Checkpoint::LogStart, &name)
+                .unwrap_or(Offset::ZERO),
+            log_start_checkpoint: log_dir.log_start_checkpoint(),
+            cleaned_to: log_dir.checkpoint_entry(Checkpoint::Cleaner, &name),
         };
-        let mut log = self.open_log(place, &found)?;
+        let mut log = self.open_log(log_dir, &params)?;
         // A full disk must not prevent reading existing records.
-        if let Err(error) = self.record_found(place, &mut log) {
+        if let Err(error) = self.record_existing(log_dir, &mut log) {
             tracing::warn!(partition = %name, %error, "cannot record the log in the partition manifest; retrying at the next startup");
         }
-        Ok(self.to_partition(place, log, &found))
+        Ok(self.to_partition(log_dir, log, &params))
     }
 
-    fn create(&self, place: &Arc<DataDirectory>) -> Result<Arc<Partition>, OpenPartitionError> {
-        let failed = |source| io_error(self.path_in(place), source);
-        self.registry.purge_predecessor(&self.name(), place).map_err(failed)?;
-        let new = Found {
+    fn create(&self, log_dir: &Arc<DataDirectory>) -> Result<Arc<Partition>, OpenPartitionError> {
+        let failed = |source| io_error(self.path_in(log_dir), source);
+        self.registry.purge_predecessor(&self.name(), log_dir).map_err(failed)?;
+        let new = OpenParams {
             start: StartMode::Clean,
             evidence: Evidence::NONE,
-            log_start: Offset::ZERO,
+            log_start_offset: Offset::ZERO,
             log_start_checkpoint: LogStartCheckpoint::Read,
             cleaned_to: None,
         };
-        let mut log = self.open_log(place, &new)?;
-        self.record(place, &mut log).map_err(failed)?;
-        Ok(self.to_partition(place, log, &new))
+        let mut log = self.open_log(log_dir, &new)?;
+        self.record_in_manifest(log_dir, &mut log).map_err(failed)?;
+        Ok(self.to_partition(log_dir, log, &new))
     }
 
     /// Records an existing log in the manifest and syncs it. A restored log, or one taken over from
     /// Kafka, already has records, so the sync cannot wait for an append.
-    fn record_found(&self, place: &DataDirectory, log: &mut Log) -> io::Result<()> {
-        self.record(place, log)?;
-        place.manifest().sync().inspect_err(|error| {
-            place.fail(&format!("syncing the partition manifest failed: {error}"));
+    fn record_existing(&self, log_dir: &DataDirectory, log: &mut Log) -> io::Result<()> {
+        self.record_in_manifest(log_dir, log)?;
+        log_dir.manifest().sync().inspect_err(|error| {
+            log_dir.fail(&format!("syncing the partition manifest failed: {error}"));
         })
     }
 
     /// Makes the partition directory durable, then records in the manifest that the partition has a
     /// log.
-    fn record(&self, place: &DataDirectory, log: &mut Log) -> io::Result<()> {
+    fn record_in_manifest(&self, log_dir: &DataDirectory, log: &mut Log) -> io::Result<()> {
         let name = self.name();
-        if place.manifest().topic_of(&name) == Some(self.topic.id) {
+        if log_dir.manifest().topic_of(&name) == Some(self.topic.id) {
             return Ok(());
         }
         let persisted = log.persist_directory();
-        let recorded = persisted.and_then(|()| place.manifest().record(self.topic.id, &[name]));
+        let recorded = persisted.and_then(|()| log_dir.manifest().record(self.topic.id, &[name]));
         recorded.inspect_err(|error| {
             if !is_resource_exhausted(error) && !is_path_error(error) {
-                place.fail(&format!("recording the log of {} failed: {error}", self.name()));
+                log_dir.fail(&format!("recording the log of {} failed: {error}", self.name()));
             }
         })
     }
 
-    fn path_in(&self, place: &DataDirectory) -> PathBuf {
-        place.path().join(self.name().to_string())
+    fn path_in(&self, log_dir: &DataDirectory) -> PathBuf {
+        log_dir.path().join(self.name().to_string())
     }
 
     /// Returns the log directory that the metadata assigns to a new log. If there is none, chooses
     /// one and records it in the metadata.
-    fn place_of_new(&self) -> Result<Arc<DataDirectory>, OpenPartitionError> {
+    fn choose_directory(&self) -> Result<Arc<DataDirectory>, OpenPartitionError> {
         let image = self.registry.metadata.image();
         let topic = image.topic_by_id(self.topic.id).ok_or(OpenPartitionError::Removed)?;
         let state = topic.partition(self.slot.index).ok_or(OpenPartitionError::Removed)?;
         let assigned = state.directory_of(self.registry.settings.node_id);
-        let place = self.registry.placement.of_new(assigned)?;
+        let log_dir = self.registry.placement.directory_for_new_log(assigned)?;
         if assigned.is_none() {
-            self.registry.placement.moved(&self.name(), &place);
+            self.registry.placement.moved(&self.name(), &log_dir);
             let (topic, partition) = (self.topic.id, self.slot.index);
-            let assignment = DirectoryAssignment { topic, partition, directory: place.id() };
+            let assignment = DirectoryAssignment { topic, partition, directory: log_dir.id() };
             // This is harmless: the next startup finds the log and updates the metadata.
             if let Err(error) = self.registry.metadata.assign_directories(vec![assignment]) {
                 tracing::warn!(partition = %self.name(), %error, "failed to record the partition's log directory in the metadata; retrying at the next startup");
             }
         }
-        Ok(place)
+        Ok(log_dir)
     }
 
-    fn open_log(&self, directory: &DataDirectory, found: &Found) -> Result<Log, OpenError> {
+    fn open_log(&self, directory: &DataDirectory, params: &OpenParams) -> Result<Log, OpenError> {
         let path = self.path_in(directory);
         let env = directory.env();
         let progress = LogRecovery::new(directory.metrics(), env.clock.as_ref(), &path);
@@ -333,15 +344,15 @@ impl ClosedPartition {
             leader_epoch: Some(self.leader_epoch),
             settings: Arc::clone(&self.topic.policy().settings),
             tail_pool: Arc::clone(&self.registry.tail_pool),
-            producer_id_expiration_ms: self.registry.in_force.get().producer_id_expiration_ms,
-            start: found.start,
-            log_start: found.log_start,
-            log_start_checkpoint: found.log_start_checkpoint,
-            cleaned_to: found.cleaned_to.unwrap_or(Offset::ZERO),
+            producer_id_expiration_ms: self.registry.dynamic_config.get().producer_id_expiration_ms,
+            start: params.start,
+            log_start: params.log_start_offset,
+            log_start_checkpoint: params.log_start_checkpoint,
+            cleaned_to: params.cleaned_to.unwrap_or(Offset::ZERO),
         };
         // Data kept by recovery may exist only in the page cache, so sync it before consumers see
         // it.
-        let opened = Log::open_checked(args, found.evidence, &progress)
+        let opened = Log::open_checked(args, params.evidence, &progress)
             .and_then(|mut log| log.sync_after_open().map(|()| log));
         if let Err(error @ OpenError::Sync { source, .. }) = &opened
             && !is_out_of_descriptors(source)
@@ -357,17 +368,22 @@ impl ClosedPartition {
         Ok(log)
     }
 
-    fn to_partition(&self, place: &Arc<DataDirectory>, log: Log, found: &Found) -> Arc<Partition> {
+    fn to_partition(
+        &self,
+        log_dir: &Arc<DataDirectory>,
+        log: Log,
+        params: &OpenParams,
+    ) -> Arc<Partition> {
         let (topic, slot) = (Arc::clone(&self.topic), Arc::clone(&self.slot));
-        Partition::new(topic, slot, Arc::clone(place), self.leader_epoch, log, found.cleaned_to)
+        Partition::new(topic, slot, Arc::clone(log_dir), self.leader_epoch, log, params.cleaned_to)
     }
 }
 
 /// What is known about a log before it is opened.
-struct Found {
+struct OpenParams {
     start: StartMode,
     evidence: Evidence,
-    log_start: Offset,
+    log_start_offset: Offset,
     log_start_checkpoint: LogStartCheckpoint,
     cleaned_to: Option<Offset>,
 }

@@ -29,7 +29,7 @@ impl OrphanedTransactions {
 
     /// Records that the producer is about to write to these partitions, so they need its marker
     /// after all.
-    pub(in crate::broker) fn revive(
+    pub(in crate::broker) fn record_write(
         &self,
         producer: ProducerId,
         written: impl Iterator<Item = TopicPartition>,

@@ -12,51 +12,51 @@ use crate::broker::partition::Partition;
 use crate::env;
 
 /// The minimum parallelism, unless the file descriptor limit is too low even for that.
-const TOGETHER_MIN: usize = 8;
+const PARALLELISM_MIN: usize = 8;
 /// Higher parallelism gains little.
-const TOGETHER_MAX: usize = 32;
+const PARALLELISM_MAX: usize = 32;
 /// The share of the descriptor limit required per log in progress. A log holds at most twenty, but
 /// most descriptors are needed for connections and other logs.
-const DESCRIPTORS_EACH: usize = 128;
+const DESCRIPTORS_PER_LOG: usize = 128;
 /// The same share under very low limits.
-const DESCRIPTORS_EACH_MIN: usize = 24;
+const DESCRIPTORS_PER_LOG_MIN: usize = 24;
 
 impl PartitionRegistry {
     /// Returns how many logs one request, or the shutdown, processes concurrently. Half of the
     /// blocking pool is left for other work.
-    pub(in crate::broker) fn logs_at_a_time(&self) -> usize {
+    pub(in crate::broker) fn open_parallelism(&self) -> usize {
         let limit = env::descriptor_limit().unwrap_or(usize::MAX);
-        let wanted = (limit / DESCRIPTORS_EACH).min(self.settings.request_threads_max() / 2);
-        wanted.clamp(TOGETHER_MIN, TOGETHER_MAX).min(limit / DESCRIPTORS_EACH_MIN).max(1)
+        let wanted = (limit / DESCRIPTORS_PER_LOG).min(self.settings.request_threads_max() / 2);
+        wanted.clamp(PARALLELISM_MIN, PARALLELISM_MAX).min(limit / DESCRIPTORS_PER_LOG_MIN).max(1)
     }
 
     /// Opens the existing unopened logs in parallel, if there are several. A failure is reported by
     /// the next attempt to open the log.
-    pub async fn open_together(&self, lookups: impl Iterator<Item = &Lookup>) {
+    pub async fn open_parallel(&self, lookups: impl Iterator<Item = &Lookup>) {
         let on_disk: Vec<_> = lookups.filter(|lookup| lookup.is_on_disk()).cloned().collect();
-        self.with_each(on_disk, |_| ()).await;
+        self.for_each_parallel(on_disk, |_| ()).await;
     }
 
     /// Opens or creates logs and prepares them for appends in parallel, if there are several. A
     /// failure is reported by the append.
-    pub async fn prepare_together(&self, lookups: Vec<Lookup>) {
-        self.with_each(lookups, Partition::prepare).await;
+    pub async fn prepare_parallel(&self, lookups: Vec<Lookup>) {
+        self.for_each_parallel(lookups, Partition::prepare).await;
     }
 
     /// Opens the logs on the blocking pool and runs `then` on each. A single log is left to the
     /// caller, which opens it on first use without an extra thread switch.
-    async fn with_each(&self, lookups: Vec<Lookup>, then: fn(&Partition)) {
+    async fn for_each_parallel(&self, lookups: Vec<Lookup>, then: fn(&Partition)) {
         if lookups.len() < 2 {
             return;
         }
-        let share = lookups.len().div_ceil(self.logs_at_a_time()).max(1);
-        let open = |some: &[Lookup]| {
-            let some = some.to_vec();
+        let chunk_len = lookups.len().div_ceil(self.open_parallelism()).max(1);
+        let open = |chunk: &[Lookup]| {
+            let chunk = chunk.to_vec();
             env::spawn_blocking(move || {
-                some.iter().filter_map(Lookup::opened).for_each(|opened| then(&opened));
+                chunk.iter().filter_map(Lookup::opened).for_each(|opened| then(&opened));
             })
         };
-        let tasks: Vec<_> = lookups.chunks(share).map(open).collect();
+        let tasks: Vec<_> = lookups.chunks(chunk_len).map(open).collect();
         for task in tasks {
             // Blocking work is cancelled only when the runtime shuts down.
             if let Err(Ok(panic)) = task.await.map_err(JoinError::try_into_panic) {

@@ -61,18 +61,20 @@ impl Placement {
 
     /// Returns true if a partition assigned to this directory can be served. `None` means that it
     /// has no assignment yet.
-    pub fn serves(&self, assigned: Option<DirectoryId>) -> bool {
+    pub fn is_available(&self, assigned: Option<DirectoryId>) -> bool {
         let Some(id) = assigned else { return true };
         self.directories.iter().any(|directory| directory.id() == id && !directory.is_offline())
     }
 
     /// Chooses the directory for a new log: the assigned one, or else the one with the fewest
     /// partitions.
-    pub fn of_new(
+    pub fn directory_for_new_log(
         &self,
         assigned: Option<DirectoryId>,
     ) -> Result<Arc<DataDirectory>, OpenPartitionError> {
-        let Some(id) = assigned else { return self.fewest().ok_or(OpenPartitionError::Offline) };
+        let Some(id) = assigned else {
+            return self.least_loaded().ok_or(OpenPartitionError::Offline);
+        };
         let directory = self.directories.iter().find(|directory| directory.id() == id);
         let directory = directory.ok_or(OpenPartitionError::NoSuchDirectory(id))?;
         if directory.is_offline() {
@@ -82,7 +84,7 @@ impl Placement {
     }
 
     /// Returns the online directory with the fewest partitions (Kafka's `LogManager.nextLogDirs`).
-    fn fewest(&self) -> Option<Arc<DataDirectory>> {
+    fn least_loaded(&self) -> Option<Arc<DataDirectory>> {
         let held = |directory: &Arc<DataDirectory>| {
             self.found.iter().filter(|entry| Arc::ptr_eq(entry.value(), directory)).count()
         };

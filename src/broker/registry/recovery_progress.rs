@@ -9,7 +9,7 @@ use crate::log::RecoveryProgress;
 use crate::observe::Metrics;
 
 /// Smaller scans finish quickly and log no progress.
-const TOLD_FROM_BYTES: u64 = 1 << 30;
+const LOGGED_SCAN_BYTES_MIN: u64 = 1 << 30;
 /// The number of progress messages per log.
 const REPORTS: u64 = 10;
 
@@ -20,7 +20,7 @@ pub(in crate::broker) struct LogRecovery<'r> {
     metrics: &'r Metrics,
     clock: &'r dyn Clock,
     directory: &'r Path,
-    began: Duration,
+    started_at: Duration,
     segments_left: AtomicI64,
     bytes: AtomicU64,
     scanned: AtomicU64,
@@ -37,19 +37,19 @@ impl<'r> LogRecovery<'r> {
             metrics,
             clock,
             directory,
-            began: clock.monotonic(),
+            started_at: clock.monotonic(),
             segments_left: AtomicI64::new(0),
             bytes: AtomicU64::new(0),
             scanned: AtomicU64::new(0),
         }
     }
 
-    fn tell(&self, scanned: u64, of: u64) {
-        let seconds = self.clock.monotonic().saturating_sub(self.began).as_secs_f64();
-        let percent = scanned * 100 / of;
+    fn log_progress(&self, scanned: u64, total: u64) {
+        let seconds = self.clock.monotonic().saturating_sub(self.started_at).as_secs_f64();
+        let percent = scanned * 100 / total;
         let segments_left = self.segments_left.load(Ordering::Relaxed);
         tracing::info!(
-            directory = %self.directory.display(), percent, scanned_bytes = scanned, total_bytes = of, segments_left, seconds,
+            directory = %self.directory.display(), percent, scanned_bytes = scanned, total_bytes = total, segments_left, seconds,
             "log recovery in progress"
         );
     }
@@ -65,15 +65,15 @@ impl RecoveryProgress for LogRecovery<'_> {
     }
 
     fn scanned(&self, bytes: u64) {
-        let of = self.bytes.load(Ordering::Relaxed);
+        let total = self.bytes.load(Ordering::Relaxed);
         let before = self.scanned.load(Ordering::Relaxed);
         // Corruption found during the scan can make it exceed the announced size.
-        let scanned = (before + bytes).min(of);
+        let scanned = (before + bytes).min(total);
         self.scanned.store(scanned, Ordering::Relaxed);
         self.metrics.recovery_bytes_left.add(-signed(scanned - before));
-        let reports = |scanned: u64| scanned / (of / REPORTS).max(1);
-        if of >= TOLD_FROM_BYTES && reports(scanned) > reports(before) {
-            self.tell(scanned, of);
+        let reports = |scanned: u64| scanned / (total / REPORTS).max(1);
+        if total >= LOGGED_SCAN_BYTES_MIN && reports(scanned) > reports(before) {
+            self.log_progress(scanned, total);
         }
     }
 
@@ -104,7 +104,7 @@ mod tests {
     use crate::types::Timestamp;
 
     #[test]
-    fn what_is_left_falls_as_it_is_scanned_and_goes_with_a_log_that_is_given_up() {
+    fn the_gauges_decrease_during_the_scan_and_are_cleared_on_drop() {
         let (metrics, clock) = (Metrics::default(), ManualClock::new(Timestamp::new(0)));
         let left = || (metrics.recovery_segments_left.get(), metrics.recovery_bytes_left.get());
         let first = LogRecovery::new(&metrics, &clock, Path::new("t-0"));

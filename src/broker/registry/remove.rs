@@ -29,7 +29,7 @@ impl PartitionRegistry {
         self.topics.write().remove(&topic.id);
         let slots = topic.slots();
         let logs: Vec<_> = slots.iter().filter_map(|slot| self.retire(topic, slot)).collect();
-        self.set_aside(topic.id, &logs, topic.policy().settings.file_delete_delay_ms);
+        self.schedule_deletion(topic.id, &logs, topic.policy().settings.file_delete_delay_ms);
     }
 
     /// Like [`Self::remove`], for partitions of a topic that has not been used since startup.
@@ -41,13 +41,13 @@ impl PartitionRegistry {
             Some(DeletedLog { name, directory, partition: None })
         };
         let logs: Vec<_> = names.into_iter().filter_map(log).collect();
-        self.set_aside(topic, &logs, self.settings.topic_defaults.file_delete_delay_ms);
+        self.schedule_deletion(topic, &logs, self.settings.topic_defaults.file_delete_delay_ms);
     }
 
     fn retire(&self, topic: &TopicPartitions, slot: &Slot) -> Option<DeletedLog> {
         let mut state = slot.lock();
         state.removed = true;
-        slot.fetch_interests().wake_all();
+        slot.purgatory().wake_all();
         let name = TopicPartition { topic: topic.name.clone(), partition: slot.index };
         let partition = slot.partition();
         if let Some(partition) = &partition {
@@ -64,7 +64,7 @@ impl PartitionRegistry {
 
     fn orphan_transactions(&self, partition: &Partition, name: &TopicPartition) {
         // Coordinators write to their topics without a produce request.
-        if partition.ends().view.first_open.is_none() || is_internal(name.topic.as_str()) {
+        if partition.offsets().view.first_open.is_none() || is_internal(name.topic.as_str()) {
             return;
         }
         let producers = partition.lock().log.active_producers();
@@ -78,26 +78,26 @@ impl PartitionRegistry {
         self.placement.forget(name);
         self.forget_checks(name);
         self.health.forget(name);
-        self.directories().iter().for_each(|directory| directory.forget_incoming(name));
+        self.directories().iter().for_each(|directory| directory.remove_future_log(name));
     }
 
     /// Renames the directories of deleted partitions and schedules their removal. Blocks.
-    fn set_aside(&self, topic: TopicId, logs: &[DeletedLog], delay_ms: i64) {
+    fn schedule_deletion(&self, topic: TopicId, logs: &[DeletedLog], delay_ms: i64) {
         // Cover all log directories, because a move leaves entries in both its source and its
         // target.
         for directory in self.directories() {
             logs.iter().for_each(|log| directory.discard_entries(&log.name));
         }
         for directory in self.directories().iter().filter(|directory| !directory.is_offline()) {
-            let here = || logs.iter().filter(|log| Arc::ptr_eq(&log.directory, directory));
-            let names: Vec<_> = here().map(|log| log.name.clone()).collect();
+            let in_directory = || logs.iter().filter(|log| Arc::ptr_eq(&log.directory, directory));
+            let names: Vec<_> = in_directory().map(|log| log.name.clone()).collect();
             if names.is_empty() {
                 continue;
             }
             directory.record_deleted(topic, &names);
-            here().for_each(|log| self.rename_deleted(log, delay_ms));
+            in_directory().for_each(|log| self.rename_deleted(log, delay_ms));
             // If a crash undoes the renames, the next startup finishes the deletion.
-            if let Err(error) = directory.sync_names() {
+            if let Err(error) = directory.sync_dir() {
                 tracing::warn!(directory = %directory.path().display(), %error, "failed to sync the renames of deleted partitions; after a crash, the next startup repeats them");
             }
         }
@@ -112,7 +112,7 @@ impl PartitionRegistry {
             Some(partition) => partition.lock().log.relocate(to, || env.files.rename(&from, to)),
             None => env.files.rename(&from, to),
         };
-        let renamed = rename_for_deletion(env, root, &log.name, &self.agenda, delay_ms, rename);
+        let renamed = rename_for_deletion(env, root, &log.name, &self.scheduler, delay_ms, rename);
         let result = match renamed {
             Ok(()) => return,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return,

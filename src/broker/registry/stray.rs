@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::broker::scheduler::{Agenda, Job};
+use crate::broker::scheduler::{Job, Scheduler};
 use crate::env::Env;
 use crate::log::topic_id_in;
 use crate::metadata::Image;
@@ -39,7 +39,7 @@ impl UnknownDirectory<'_> {
         &self,
         env: &Env,
         image: &Image,
-        scheduler: &Agenda,
+        scheduler: &Scheduler,
     ) -> bool {
         let Self { log_dir, name, origin } = *self;
         let path = log_dir.join(name.to_string());
@@ -64,13 +64,13 @@ pub(super) fn rename_for_deletion(
     env: &Env,
     log_dir: &Path,
     name: &TopicPartition,
-    scheduler: &Agenda,
+    scheduler: &Scheduler,
     delay_ms: i64,
     rename: impl FnOnce(&Arc<Path>) -> io::Result<()>,
 ) -> io::Result<()> {
     let to: Arc<Path> = log_dir.join(deleted_name(name, env.random.uuid())).into();
     rename(&to)?;
-    scheduler.plan(delay_ms, Job::RemoveDirectory(to.to_path_buf()));
+    scheduler.schedule(delay_ms, Job::RemoveDirectory(to.to_path_buf()));
     Ok(())
 }
 

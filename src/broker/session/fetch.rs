@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::{Session, TopicRef};
 use crate::broker::fetch_sessions::{
-    Conditions, SessionError, SessionFetch, SessionPartition, SessionRequest, SessionTopic,
+    ReadConditions, SessionError, SessionFetch, SessionPartition, SessionRequest, SessionTopic,
 };
 use crate::broker::{Fetch, Lookup, Reader, SessionFetched, Step};
 use crate::log::Isolation;
@@ -33,12 +33,12 @@ impl Session {
     ) -> Result<SessionFetch, SessionError> {
         let broker = self.broker();
         let directories = broker.partitions.directories().iter();
-        let conditions = Conditions {
+        let conditions = ReadConditions {
             isolation,
             reader: Some(reader),
             offline_directories: directories.filter(|directory| directory.is_offline()).count(),
         };
-        broker.fetch_sessions.begin_under(request, conditions, self.clock().monotonic())
+        broker.fetch_sessions.begin_with_conditions(request, conditions, self.clock().monotonic())
     }
 
     /// Reads the partitions that [`Self::begin_fetch`] returned, waiting for data if necessary.

@@ -26,7 +26,7 @@ impl Session {
         group: &str,
         command: GroupCommand,
     ) -> Result<BoxFuture<Result<GroupReply, CoordinatorError>>, GroupRequestError> {
-        if needs_consumer_protocol(&command) && !self.broker().serves_consumer_protocol() {
+        if needs_consumer_protocol(&command) && !self.broker().supports_consumer_protocol() {
             return Err(GroupRequestError::ConsumerProtocolDisabled);
         }
         if group.is_empty() && needs_group_id(&command) {

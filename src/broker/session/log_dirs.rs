@@ -53,7 +53,7 @@ impl Session {
         path: &str,
     ) -> Result<(), MoveRequestError> {
         let Ok(topic) = TopicName::new(topic) else {
-            return Err(self.broker().refuse_move(topic, path));
+            return Err(self.broker().invalid_topic_move_error(topic, path));
         };
         self.broker().move_partition(&TopicPartition { topic, partition }, path)
     }

@@ -82,7 +82,7 @@ impl Session {
     pub(crate) fn partition_stats(&self) -> Vec<PartitionStats> {
         let open = self.broker().partitions.open_partitions();
         let stats = open.iter().map(|partition| {
-            let offsets = partition.ends();
+            let offsets = partition.offsets();
             PartitionStats {
                 partition: partition.name(),
                 log_start_offset: offsets.view.log_start,

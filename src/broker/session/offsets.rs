@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use super::{LeaderError, Session, TopicRef, map_step};
 use crate::broker::{
-    DeleteRecords, DeleteRecordsError, ListedOffsets, OffsetQuery, OffsetQuestion, Step,
+    DeleteRecords, DeleteRecordsError, ListOffsetsPartition, ListedOffsets, OffsetQuery, Step,
 };
 use crate::log::Isolation;
 use crate::types::{LeaderEpoch, Offset, PartitionIndex};
 
 /// An offset query whose partition has been resolved by [`Session::offset_lookup`].
 #[derive(Debug)]
-pub(crate) struct OffsetLookup(OffsetQuestion);
+pub(crate) struct OffsetLookup(ListOffsetsPartition);
 
 /// A request to delete the records of one partition below an offset.
 #[derive(Clone, Copy, Debug)]
@@ -36,7 +36,7 @@ impl Session {
         query: OffsetQuery,
     ) -> OffsetLookup {
         let partition = self.find(TopicRef::Name(topic), partition);
-        OffsetLookup(OffsetQuestion { partition, current_leader_epoch, query })
+        OffsetLookup(ListOffsetsPartition { partition, current_leader_epoch, query })
     }
 
     /// Runs offset queries. The results are in the order of `lookups`.

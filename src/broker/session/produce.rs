@@ -68,7 +68,7 @@ impl Session {
         partition: PartitionIndex,
     ) -> Option<Offset> {
         match self.find_for_write(topic, partition) {
-            Lookup::Open(partition) => Some(partition.ends().view.log_start),
+            Lookup::Open(partition) => Some(partition.offsets().view.log_start),
             Lookup::Closed(_) | Lookup::Unknown => None,
         }
     }

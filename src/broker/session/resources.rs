@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::Session;
-use crate::broker::AnswerMemory;
+use crate::broker::ResponseMemory;
 use crate::env::{ByteBudget, Clock, Pool};
 
 impl Session {
@@ -19,7 +19,7 @@ impl Session {
     }
 
     /// The memory for large responses.
-    pub(crate) fn response_memory(&self) -> &AnswerMemory {
+    pub(crate) fn response_memory(&self) -> &ResponseMemory {
         &self.broker().answer_memory
     }
 

@@ -3,8 +3,8 @@
 
 use super::{MetadataView, Session};
 use crate::broker::topics::{
-    CreatePartitions, CreateTopicOutcome, CreateTopics, DeleteTopicOutcome, GrowTopicOutcome,
-    NotCreated, TopicToDelete,
+    CreatePartitions, CreatePartitionsOutcome, CreateTopicOutcome, CreateTopics,
+    DeleteTopicOutcome, NotCreated, TopicToDelete,
 };
 
 impl Session {
@@ -12,7 +12,10 @@ impl Session {
         self.broker().create_topics(request)
     }
 
-    pub(crate) fn create_partitions(&self, request: CreatePartitions) -> Vec<GrowTopicOutcome> {
+    pub(crate) fn create_partitions(
+        &self,
+        request: CreatePartitions,
+    ) -> Vec<CreatePartitionsOutcome> {
         self.broker().create_partitions(request)
     }
 

@@ -8,8 +8,8 @@ use std::future::ready;
 use super::{LeaderError, MetadataView, Session, TopicRef, map_step};
 use crate::broker::topics::is_internal;
 use crate::broker::{
-    BoxFuture, CONSUMER_OFFSETS, CoordinatorError, DescribeProducersError, MarkError, Step,
-    WriteMarker,
+    BoxFuture, CONSUMER_OFFSETS, CoordinatorError, DescribeProducersError, Step, WriteMarker,
+    WriteMarkerError,
 };
 use crate::coordinator::TransactionalId;
 use crate::coordinator::transactions::{
@@ -203,7 +203,7 @@ impl Session {
     pub(crate) fn write_txn_markers(
         &self,
         markers: Vec<WriteMarker>,
-    ) -> BoxFuture<Vec<Vec<Result<(), MarkError>>>> {
+    ) -> BoxFuture<Vec<Vec<Result<(), WriteMarkerError>>>> {
         self.broker().write_transaction_markers(markers)
     }
 

@@ -36,7 +36,7 @@ const CLIENTS_PARALLEL_MAX: usize = 16;
 const COORDINATORS_PARALLEL_MAX: usize = 4;
 
 /// The backoff between retries of a deferred sync. The first retry is immediate.
-const RETRY_PAUSE: Duration = Duration::from_millis(10);
+const RETRY_BACKOFF: Duration = Duration::from_millis(10);
 
 /// The sync queues of all log directories that were usable at startup.
 #[derive(Debug, Default)]
@@ -52,7 +52,7 @@ impl SyncThreads {
 
     /// Returns the queues of a log directory.
     pub(super) fn of(&self, directory: DirectoryId) -> &SyncQueues {
-        let found = self.directories.iter().find(|queues| queues.clients.of == directory);
+        let found = self.directories.iter().find(|queues| queues.clients.directory_id == directory);
         found.expect("every log directory in use has sync threads")
     }
 
@@ -71,8 +71,9 @@ pub struct SyncQueues {
 
 impl SyncQueues {
     /// Creates the queues and starts their threads.
-    pub fn start(env: &Env, of: DirectoryId, metrics: &Arc<Metrics>) -> io::Result<Self> {
-        let start = |parallel_max| SyncQueue::start(env, of, Arc::clone(metrics), parallel_max);
+    pub fn start(env: &Env, directory_id: DirectoryId, metrics: &Arc<Metrics>) -> io::Result<Self> {
+        let start =
+            |parallel_max| SyncQueue::start(env, directory_id, Arc::clone(metrics), parallel_max);
         Ok(Self {
             clients: start(CLIENTS_PARALLEL_MAX)?,
             coordinators: start(COORDINATORS_PARALLEL_MAX)?,
@@ -95,14 +96,14 @@ impl SyncQueues {
     }
 
     /// Tells the threads to exit once they have synced the queued partitions.
-    fn end(&self) {
-        self.clients.end();
-        self.coordinators.end();
+    fn stop(&self) {
+        self.clients.stop();
+        self.coordinators.stop();
     }
 
     /// Syncs the queued partitions, then joins the threads. Blocks.
     fn close(&self) {
-        self.end();
+        self.stop();
         self.clients.close();
         self.coordinators.close();
     }
@@ -111,14 +112,14 @@ impl SyncQueues {
 impl Drop for SyncQueues {
     /// Stops the threads without joining them, because this may run on one of them.
     fn drop(&mut self) {
-        self.end();
+        self.stop();
     }
 }
 
 /// The partitions to sync next, and the thread that syncs them.
 #[derive(Debug)]
 struct SyncQueue {
-    of: DirectoryId,
+    directory_id: DirectoryId,
     state: Mutex<QueueState>,
     pushed: Condvar,
     group_ended: Condvar,
@@ -133,9 +134,9 @@ struct QueueState {
 }
 
 impl SyncQueue {
-    fn new(of: DirectoryId) -> Self {
+    fn new(directory_id: DirectoryId) -> Self {
         Self {
-            of,
+            directory_id,
             state: Mutex::default(),
             pushed: Condvar::new(),
             group_ended: Condvar::new(),
@@ -146,11 +147,11 @@ impl SyncQueue {
     /// Creates a queue and starts its thread, which fsyncs up to `parallel_max` files at a time.
     fn start(
         env: &Env,
-        of: DirectoryId,
+        directory_id: DirectoryId,
         metrics: Arc<Metrics>,
         parallel_max: usize,
     ) -> io::Result<Arc<Self>> {
-        let queue = Arc::new(Self::new(of));
+        let queue = Arc::new(Self::new(directory_id));
         let thread = spawn_thread("sync", {
             let (queue, env) = (Arc::clone(&queue), env.clone());
             move || queue.run(&env, &metrics, parallel_max)
@@ -170,7 +171,7 @@ impl SyncQueue {
         }
     }
 
-    fn end(&self) {
+    fn stop(&self) {
         self.state.lock().closing = true;
         self.pushed.notify_one();
     }
@@ -194,22 +195,22 @@ impl SyncQueue {
         let mut pool = SyncPool::new(Arc::clone(&env.files), parallel_max);
         let mut group = Vec::new();
         while self.next_group(&mut group) {
-            let began = env.clock.monotonic();
-            sync_group(&mut pool, self.of, &group, metrics);
-            metrics.sync_seconds.observe(env.clock.monotonic().saturating_sub(began));
+            let started_at = env.clock.monotonic();
+            sync_group(&mut pool, self.directory_id, &group, metrics);
+            metrics.sync_seconds.observe(env.clock.monotonic().saturating_sub(started_at));
             let (deferred, is_first_retry) = free_descriptors(&group);
             group.clear();
-            if !deferred.is_empty() && self.pause_before_retry(is_first_retry) {
+            if !deferred.is_empty() && self.back_off(is_first_retry) {
                 deferred.iter().filter_map(Weak::upgrade).for_each(|it| it.queue_sync());
             }
         }
     }
 
     /// Returns false if the queue is closing; closing a log then syncs whatever is left.
-    fn pause_before_retry(&self, is_first_retry: bool) -> bool {
+    fn back_off(&self, is_first_retry: bool) -> bool {
         let mut state = self.state.lock();
         if !is_first_retry {
-            self.pushed.wait_while_for(&mut state, |state| !state.closing, RETRY_PAUSE);
+            self.pushed.wait_while_for(&mut state, |state| !state.closing, RETRY_BACKOFF);
         }
         !state.closing
     }
@@ -246,41 +247,49 @@ fn free_descriptors(group: &[Arc<Partition>]) -> (Vec<Weak<Partition>>, bool) {
     (deferred().map(Arc::downgrade).collect(), is_first_retry)
 }
 
-fn sync_group(pool: &mut SyncPool, of: DirectoryId, group: &[Arc<Partition>], metrics: &Metrics) {
-    let is_offline = |directory: &DataDirectory| directory.id() == of && directory.is_offline();
+fn sync_group(
+    pool: &mut SyncPool,
+    directory_id: DirectoryId,
+    group: &[Arc<Partition>],
+    metrics: &Metrics,
+) {
+    let is_offline =
+        |directory: &DataDirectory| directory.id() == directory_id && directory.is_offline();
     if group.iter().any(|partition| is_offline(&partition.directory())) {
-        group.iter().for_each(|partition| partition.abandon());
+        group.iter().for_each(|partition| partition.release_waiters());
         return;
     }
-    let mut taken: Vec<(&Arc<Partition>, TakenSync)> =
-        group.iter().filter_map(|partition| Some((partition, partition.take_sync(of)?))).collect();
+    let mut taken: Vec<(&Arc<Partition>, TakenSync)> = group
+        .iter()
+        .filter_map(|partition| Some((partition, partition.take_sync(directory_id)?)))
+        .collect();
     let Some((_, first)) = taken.first_mut() else { return };
     // Records of a new log must not be acknowledged before the manifest lists that log.
     let directory = Arc::clone(&first.directory);
     let manifest = directory.manifest().unsynced();
     first.work.files.extend(manifest.iter().map(|appends| Arc::clone(&appends.file)));
     let mut failed = pool.sync_all(taken.iter().map(|(_, taken)| &taken.work));
-    failed.retain(|failed| !is_gone(&taken[failed.work], &failed.error));
+    failed.retain(|failed| !was_renamed(&taken[failed.work], &failed.error));
     let deferred: BTreeSet<usize> =
         failed.extract_if(.., |failed| failed.is_retriable).map(|failed| failed.work).collect();
     if let Some(appends) = manifest.filter(|_| failed.is_empty()) {
         directory.manifest().mark_synced(&appends);
     }
     // A path error fails only the partition that it concerns.
-    let alone = failed.extract_if(.., |failed| is_path_error(&failed.error));
-    alone.for_each(|SyncFailed { work, error, .. }| taken[work].0.fail("syncing", &error));
+    let path_errors = failed.extract_if(.., |failed| is_path_error(&failed.error));
+    path_errors.for_each(|SyncFailed { work, error, .. }| taken[work].0.fail("syncing", &error));
     if let Some(SyncFailed { work, error, .. }) = failed.first() {
         metrics.sync_failures.increment();
         let (partition, taken) = &taken[*work];
         taken.directory.fail(&format!("syncing {} failed: {error}", partition.name()));
-        group.iter().for_each(|partition| partition.abandon());
+        group.iter().for_each(|partition| partition.release_waiters());
         return;
     }
     for (work, (partition, taken)) in taken.iter().enumerate() {
         if partition.is_offline() {
             // The partition failed, or its directory went offline concurrently. Nothing else would
             // release the waiters of this sync.
-            partition.abandon();
+            partition.release_waiters();
         } else if deferred.contains(&work) {
             partition.defer_sync(taken);
         } else {
@@ -291,7 +300,7 @@ fn sync_group(pool: &mut SyncPool, of: DirectoryId, group: &[Arc<Partition>], me
 
 /// Returns true if the error only means that the partition directory was renamed: by a topic
 /// deletion, which released all waiters, or by a move, which synced everything.
-fn is_gone((partition, taken): &(&Arc<Partition>, TakenSync), error: &io::Error) -> bool {
+fn was_renamed((partition, taken): &(&Arc<Partition>, TakenSync), error: &io::Error) -> bool {
     if error.kind() != io::ErrorKind::NotFound {
         return false;
     }

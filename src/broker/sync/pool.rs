@@ -18,7 +18,7 @@ use crate::log::SyncWork;
 pub(super) struct SyncPool {
     files: Arc<dyn FileSystem>,
     shared: Arc<Shared>,
-    helpers: usize,
+    workers: usize,
     /// The maximum number of concurrent fsyncs, including the sync thread's own.
     parallel_max: usize,
 }
@@ -52,11 +52,11 @@ pub(super) struct SyncFailed {
 #[derive(Debug)]
 struct Target {
     work: usize,
-    what: Synced,
+    kind: TargetKind,
 }
 
 #[derive(Debug)]
-enum Synced {
+enum TargetKind {
     File(Arc<dyn File>),
     Directory(PathBuf),
 }
@@ -64,7 +64,7 @@ enum Synced {
 impl SyncPool {
     /// Creates a pool without starting any thread.
     pub(super) fn new(files: Arc<dyn FileSystem>, parallel_max: usize) -> Self {
-        Self { files, shared: Arc::default(), helpers: 0, parallel_max }
+        Self { files, shared: Arc::default(), workers: 0, parallel_max }
     }
 
     /// Syncs everything in `works` and returns the failures. No fsync is still running on return.
@@ -73,46 +73,47 @@ impl SyncPool {
         works: impl Iterator<Item = &'a SyncWork>,
     ) -> Vec<SyncFailed> {
         let (mut files, mut directories) = (Vec::new(), Vec::new());
-        for (number, work) in works.enumerate() {
-            let target = |what| Target { work: number, what };
-            files.extend(work.files.iter().cloned().map(Synced::File).map(target));
-            directories.extend(work.directories.iter().cloned().map(Synced::Directory).map(target));
+        for (index, work) in works.enumerate() {
+            let target = |kind| Target { work: index, kind };
+            files.extend(work.files.iter().cloned().map(TargetKind::File).map(target));
+            directories
+                .extend(work.directories.iter().cloned().map(TargetKind::Directory).map(target));
         }
         // Sync files before directories: a crash in between must not leave a directory entry for a
         // partly written file.
-        let mut failed = self.sync_together(files);
+        let mut failed = self.sync_parallel(files);
         // Still sync the directories of the other works: one may fail alone, and the durable files
         // of the rest must be reachable.
         directories.retain(|target| failed.iter().all(|failed| failed.work != target.work));
-        failed.extend(self.sync_together(directories));
+        failed.extend(self.sync_parallel(directories));
         failed
     }
 
-    fn sync_together(&mut self, targets: Vec<Target>) -> Vec<SyncFailed> {
+    fn sync_parallel(&mut self, targets: Vec<Target>) -> Vec<SyncFailed> {
         if let [] | [_] = targets.as_slice() {
             let failed = targets.iter().filter_map(|target| target.sync(self.files.as_ref()).err());
             return failed.collect();
         }
-        let helpers = targets.len().min(self.parallel_max) - 1;
-        self.start_helpers(helpers);
+        let workers = targets.len().min(self.parallel_max) - 1;
+        self.start_workers(workers);
         self.shared.state.lock().waiting = targets;
-        (0..helpers).for_each(|_| {
+        (0..workers).for_each(|_| {
             self.shared.work.notify_one();
         });
-        self.shared.help(self.files.as_ref(), WhenIdle::Return);
+        self.shared.run(self.files.as_ref(), WhenIdle::Return);
         self.shared.finish()
     }
 
-    fn start_helpers(&mut self, wanted: usize) {
-        while self.helpers < wanted {
+    fn start_workers(&mut self, wanted: usize) {
+        while self.workers < wanted {
             let (shared, files) = (Arc::clone(&self.shared), Arc::clone(&self.files));
             let started =
-                spawn_thread("sync-helper", move || shared.help(files.as_ref(), WhenIdle::Sleep));
+                spawn_thread("sync-helper", move || shared.run(files.as_ref(), WhenIdle::Sleep));
             if let Err(error) = started {
                 tracing::warn!(%error, "failed to start a sync worker thread; continuing with fewer parallel syncs");
                 return;
             }
-            self.helpers += 1;
+            self.workers += 1;
         }
     }
 }
@@ -133,7 +134,7 @@ enum WhenIdle {
 }
 
 impl Shared {
-    fn help(&self, files: &dyn FileSystem, when_idle: WhenIdle) {
+    fn run(&self, files: &dyn FileSystem, when_idle: WhenIdle) {
         let mut state = self.state.lock();
         loop {
             if let Some(target) = state.waiting.pop() {
@@ -166,15 +167,15 @@ impl Shared {
 
 impl Target {
     fn sync(&self, files: &dyn FileSystem) -> Result<(), SyncFailed> {
-        let synced = match &self.what {
+        let synced = match &self.kind {
             // Pages that could not be written stay in the page cache, marked clean. A later run
             // must not trust them.
-            Synced::File(file) => file.sync().inspect_err(|_| _ = file.drop_cache()),
-            Synced::Directory(path) => files.sync_dir(path),
+            TargetKind::File(file) => file.sync().inspect_err(|_| _ = file.drop_cache()),
+            TargetKind::Directory(path) => files.sync_dir(path),
         };
         synced.map_err(|error| {
             let is_retriable =
-                matches!(self.what, Synced::Directory(_)) && is_resource_exhausted(&error);
+                matches!(self.kind, TargetKind::Directory(_)) && is_resource_exhausted(&error);
             SyncFailed { work: self.work, error, is_retriable }
         })
     }
@@ -197,7 +198,7 @@ mod tests {
     /// A device file cannot be fsynced, and the error from a missing directory shows that its fsync
     /// was attempted.
     #[test]
-    fn names_are_synced_of_the_works_whose_files_are_and_of_no_other() {
+    fn directories_are_synced_only_for_works_whose_files_were_synced() {
         let directory = tempfile::tempdir().expect("a directory");
         let (file, missing) = (directory.path().join("file"), directory.path().join("missing"));
         Disk.open(&file, OpenMode::CreateNew).expect("a file");

@@ -116,7 +116,7 @@ fn open_partitions(broker: &Arc<Broker>) -> PartitionTotals {
             };
             match partition {
                 Ok(partition) => {
-                    let view = partition.ends().view;
+                    let view = partition.offsets().view;
                     let offsets = view.log_end.get() - view.log_start.get();
                     opened.offsets += u64::try_from(offsets).unwrap_or(0);
                     opened.bytes += view.size_bytes();

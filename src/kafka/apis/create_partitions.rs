@@ -7,7 +7,7 @@ use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicR
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
 use crate::broker::topics::{
-    CreatePartitions, GrowTopicError, GrowTopicOutcome, Mode, TopicGrowth,
+    CreatePartitions, CreatePartitionsError, CreatePartitionsOutcome, Mode, NewPartitions,
 };
 use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::blocking;
@@ -28,11 +28,11 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     }))
 }
 
-fn growth(topic: &CreatePartitionsTopic) -> TopicGrowth {
+fn growth(topic: &CreatePartitionsTopic) -> NewPartitions {
     let replicas = |ids: &[kafka_protocol::messages::BrokerId]| -> Vec<BrokerId> {
         ids.iter().map(|id| BrokerId::new(id.0)).collect()
     };
-    TopicGrowth {
+    NewPartitions {
         name: topic.name.to_string(),
         count: topic.count,
         assignments: topic
@@ -42,15 +42,15 @@ fn growth(topic: &CreatePartitionsTopic) -> TopicGrowth {
     }
 }
 
-fn result(outcome: GrowTopicOutcome) -> CreatePartitionsTopicResult {
+fn result(outcome: CreatePartitionsOutcome) -> CreatePartitionsTopicResult {
     let result = CreatePartitionsTopicResult::default()
         .with_name(codec::topic_name(&outcome.name))
         .with_error_message(None);
     match outcome.result {
         Ok(()) => result,
         // Kafka sends no error message in this case.
-        Err(GrowTopicError::UnknownTopic) => {
-            result.with_error_code(code(&GrowTopicError::UnknownTopic).number())
+        Err(CreatePartitionsError::UnknownTopic) => {
+            result.with_error_code(code(&CreatePartitionsError::UnknownTopic).number())
         }
         Err(error) => result
             .with_error_code(code(&error).number())
@@ -58,17 +58,17 @@ fn result(outcome: GrowTopicOutcome) -> CreatePartitionsTopicResult {
     }
 }
 
-fn code(error: &GrowTopicError) -> ErrorCode {
+fn code(error: &CreatePartitionsError) -> ErrorCode {
     match error {
-        GrowTopicError::Duplicate => ErrorCode::InvalidRequest,
-        GrowTopicError::UnknownTopic => ErrorCode::UnknownTopicOrPartition,
-        GrowTopicError::SameCount(_) | GrowTopicError::FewerPartitions { .. } => {
+        CreatePartitionsError::Duplicate => ErrorCode::InvalidRequest,
+        CreatePartitionsError::UnknownTopic => ErrorCode::UnknownTopicOrPartition,
+        CreatePartitionsError::SameCount(_) | CreatePartitionsError::FewerPartitions { .. } => {
             ErrorCode::InvalidPartitions
         }
-        GrowTopicError::AssignmentCount { .. } | GrowTopicError::Assignment(_) => {
+        CreatePartitionsError::AssignmentCount { .. } | CreatePartitionsError::Assignment(_) => {
             ErrorCode::InvalidReplicaAssignment
         }
-        GrowTopicError::TooManyPartitions => ErrorCode::PolicyViolation,
-        GrowTopicError::Storage(_) => ErrorCode::KafkaStorageError,
+        CreatePartitionsError::TooManyPartitions => ErrorCode::PolicyViolation,
+        CreatePartitionsError::Storage(_) => ErrorCode::KafkaStorageError,
     }
 }

@@ -3,7 +3,7 @@
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 
-use crate::broker::cluster::OPERATIONS_NOT_ASKED;
+use crate::broker::cluster::OPERATIONS_NOT_REQUESTED;
 use crate::broker::session::{Node, ResourceKind};
 use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::{ErrorCode, codec};
@@ -38,7 +38,7 @@ fn described(request: &RequestContext, body: &DescribeClusterRequest) -> Describ
     let operations = if body.include_cluster_authorized_operations {
         session.authorized_operations(ResourceKind::Cluster)
     } else {
-        OPERATIONS_NOT_ASKED
+        OPERATIONS_NOT_REQUESTED
     };
     DescribeClusterResponse::default()
         .with_error_message(None)

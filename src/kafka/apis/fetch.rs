@@ -12,10 +12,10 @@ use kafka_protocol::messages::fetch_request::FetchPartition as RequestedPartitio
 
 use super::shared::{duplicates, read_errors};
 use crate::broker::fetch_sessions::{
-    SessionAsk, SessionError, SessionPartition, SessionRequest, SessionTopic,
+    PartitionFetchParams, SessionError, SessionPartition, SessionRequest, SessionTopic,
 };
 use crate::broker::session::{FetchOptions, Node, Session};
-use crate::broker::{AnswerPermit, FetchError, Fetched, Reader, SessionFetched};
+use crate::broker::{FetchError, Fetched, Reader, ResponsePermit, SessionFetched};
 use crate::env::Pool;
 use crate::kafka::codec::fetch::{
     FetchHead, FetchPartition as PartitionData, FetchResponse, GENERATED_VERSION_MAX,
@@ -118,8 +118,8 @@ fn session_topic(version: i16, name: &str, id: [u8; 16]) -> SessionTopic {
     }
 }
 
-fn fetch_position(partition: &RequestedPartition) -> SessionAsk {
-    SessionAsk {
+fn fetch_position(partition: &RequestedPartition) -> PartitionFetchParams {
+    PartitionFetchParams {
         offset: Offset::new(partition.fetch_offset),
         current_leader_epoch: epoch(partition.current_leader_epoch),
         last_fetched_epoch: epoch(partition.last_fetched_epoch),
@@ -195,7 +195,7 @@ impl Responder {
         // A small request in a large fetch session has no admission permit that could cover its
         // response.
         let permit = self.session.memory_pool(Pool::DecodedRequests).empty_permit();
-        response.with_permit(AnswerPermit::of(permit))
+        response.with_permit(ResponsePermit::of(permit))
     }
 
     fn encode(

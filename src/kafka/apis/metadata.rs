@@ -14,7 +14,7 @@ use kafka_protocol::messages::metadata_response::{
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
 
 use super::create_topics;
-use crate::broker::cluster::{LeaderState, OPERATIONS_NOT_ASKED};
+use crate::broker::cluster::{LeaderState, OPERATIONS_NOT_REQUESTED};
 use crate::broker::session::{MetadataView, ResourceKind, TopicRef};
 use crate::broker::topics::{NotCreated, is_internal};
 use crate::kafka::codec::{self, LongList};
@@ -195,13 +195,13 @@ fn respond(
         topic_operations: if body.include_topic_authorized_operations {
             request.session.authorized_operations(ResourceKind::Topic)
         } else {
-            OPERATIONS_NOT_ASKED
+            OPERATIONS_NOT_REQUESTED
         },
     };
     let cluster_operations = if body.include_cluster_authorized_operations {
         request.session.authorized_operations(ResourceKind::Cluster)
     } else {
-        OPERATIONS_NOT_ASKED
+        OPERATIONS_NOT_REQUESTED
     };
     let envelope = MetadataResponse::default()
         .with_brokers(vec![builder.broker()])

@@ -10,7 +10,7 @@ use kafka_protocol::messages::write_txn_markers_response::{
 };
 
 use super::shared::{append_errors, duplicates, transactions};
-use crate::broker::{MarkError, WriteMarker};
+use crate::broker::{WriteMarker, WriteMarkerError};
 use crate::coordinator::groups::MarkerError;
 use crate::kafka::codec::newer_versions;
 use crate::kafka::codec::txn_markers::{self, WritableMarker};
@@ -69,7 +69,7 @@ fn partitions(marker: &WritableTxnMarker) -> Vec<TopicPartition> {
 
 fn response(
     markers: Vec<WritableMarker>,
-    written: Vec<Vec<Result<(), MarkError>>>,
+    written: Vec<Vec<Result<(), WriteMarkerError>>>,
 ) -> WriteTxnMarkersResponse {
     let results = markers.into_iter().zip(written).map(|(marker, written)| {
         let mut written = written.into_iter();
@@ -92,7 +92,7 @@ fn response(
     WriteTxnMarkersResponse::default().with_markers(results.collect())
 }
 
-fn code(result: Option<Result<(), MarkError>>) -> ErrorCode {
+fn code(result: Option<Result<(), WriteMarkerError>>) -> ErrorCode {
     match result {
         Some(Ok(())) => ErrorCode::None,
         Some(Err(error)) => error_code(&error),
@@ -100,17 +100,17 @@ fn code(result: Option<Result<(), MarkError>>) -> ErrorCode {
     }
 }
 
-fn error_code(error: &MarkError) -> ErrorCode {
+fn error_code(error: &WriteMarkerError) -> ErrorCode {
     match error {
-        MarkError::Gone => ErrorCode::UnknownTopicOrPartition,
-        MarkError::NoProducer => ErrorCode::UnknownServerError,
-        MarkError::Open(error) if error.is_not_leader() => ErrorCode::NotLeaderOrFollower,
-        MarkError::Open(_) | MarkError::Offline => ErrorCode::KafkaStorageError,
-        MarkError::Append(refusal) => append_errors::code(refusal),
-        MarkError::Refused(MarkerError::ProducerEpoch) => ErrorCode::InvalidProducerEpoch,
-        MarkError::Refused(MarkerError::CoordinatorFenced) => {
+        WriteMarkerError::Gone => ErrorCode::UnknownTopicOrPartition,
+        WriteMarkerError::NoProducer => ErrorCode::UnknownServerError,
+        WriteMarkerError::Open(error) if error.is_not_leader() => ErrorCode::NotLeaderOrFollower,
+        WriteMarkerError::Open(_) | WriteMarkerError::Offline => ErrorCode::KafkaStorageError,
+        WriteMarkerError::Append(refusal) => append_errors::code(refusal),
+        WriteMarkerError::Refused(MarkerError::ProducerEpoch) => ErrorCode::InvalidProducerEpoch,
+        WriteMarkerError::Refused(MarkerError::CoordinatorFenced) => {
             ErrorCode::TransactionCoordinatorFenced
         }
-        MarkError::Shard(_) => ErrorCode::NotLeaderOrFollower,
+        WriteMarkerError::Shard(_) => ErrorCode::NotLeaderOrFollower,
     }
 }

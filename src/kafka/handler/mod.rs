@@ -14,7 +14,7 @@ use smallvec::SmallVec;
 
 pub use self::compat::Request;
 use crate::broker::session::{Caller, ListenerId};
-use crate::broker::{AnswerPermit, Step};
+use crate::broker::{ResponsePermit, Step};
 use crate::log::Slice;
 
 /// The client's end of a connection.
@@ -40,7 +40,7 @@ pub struct Response {
     /// The parts in wire order. Almost every response has a single inline part.
     pub parts: SmallVec<[ResponsePart; 1]>,
     /// For a large response, the permit for its inline bytes. It is held until they are sent.
-    pub memory: Option<AnswerPermit>,
+    pub memory: Option<ResponsePermit>,
 }
 
 impl From<BytesMut> for Response {
@@ -61,7 +61,7 @@ impl Response {
     }
 
     /// Attaches `permit`, resized to the inline bytes of the response.
-    pub(super) fn with_permit(self, mut permit: AnswerPermit) -> Self {
+    pub(super) fn with_permit(self, mut permit: ResponsePermit) -> Self {
         permit.resize(self.unaccounted_len());
         Self { memory: Some(permit), ..self }
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::broker::SettingsInForce;
+use crate::broker::DynamicConfig;
 use crate::config::UNLIMITED_CREATION_RATE;
 use crate::env::Clock;
 
@@ -20,7 +20,7 @@ const BURST: Duration = Duration::from_secs(10);
 /// The rate limiters of the broker and its listeners.
 #[derive(Debug)]
 pub struct CreationRate {
-    settings: Arc<SettingsInForce>,
+    settings: Arc<DynamicConfig>,
     clock: Arc<dyn Clock>,
     limiters: Mutex<Limiters>,
 }
@@ -36,7 +36,7 @@ struct Limiters {
 struct RateLimiter(Duration);
 
 impl CreationRate {
-    pub fn new(settings: Arc<SettingsInForce>, clock: Arc<dyn Clock>) -> Self {
+    pub fn new(settings: Arc<DynamicConfig>, clock: Arc<dyn Clock>) -> Self {
         let listeners = settings.get().listeners.len();
         let of_listeners = vec![RateLimiter::default(); listeners];
         let limiters = Mutex::new(Limiters { of_broker: RateLimiter::default(), of_listeners });
@@ -89,7 +89,7 @@ mod tests {
             ..BrokerSettings::default()
         };
         let clock = Arc::new(ManualClock::new(Timestamp::new(0)));
-        let settings = Arc::new(SettingsInForce::new(Arc::new(settings), &Image::default()));
+        let settings = Arc::new(DynamicConfig::new(Arc::new(settings), &Image::default()));
         (CreationRate::new(settings, clock.clone()), clock)
     }
 

@@ -12,12 +12,12 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::broker::SettingsInForce;
+use crate::broker::DynamicConfig;
 
 /// Counts connections.
 #[derive(Debug)]
 pub struct ConnectionLimits {
-    settings: Arc<SettingsInForce>,
+    settings: Arc<DynamicConfig>,
     descriptors_max: usize,
     open: Mutex<Open>,
     freed: Notify,
@@ -53,7 +53,7 @@ pub struct ConnectionSlot {
 
 impl ConnectionLimits {
     /// `descriptor_limit` is the process's limit on file descriptors; `None` means unlimited.
-    pub fn new(settings: Arc<SettingsInForce>, descriptor_limit: Option<usize>) -> Arc<Self> {
+    pub fn new(settings: Arc<DynamicConfig>, descriptor_limit: Option<usize>) -> Arc<Self> {
         let descriptors_max = descriptor_limit.map_or(usize::MAX, |limit| (limit / 2).max(1));
         Arc::new(Self { settings, descriptors_max, open: Mutex::default(), freed: Notify::new() })
     }
@@ -160,7 +160,7 @@ mod tests {
             max_connections_per_ip_overrides: overrides.iter().copied().collect(),
             ..BrokerSettings::default()
         };
-        let config = SettingsInForce::new(Arc::new(settings), &Image::default());
+        let config = DynamicConfig::new(Arc::new(settings), &Image::default());
         ConnectionLimits::new(Arc::new(config), None)
     }
 
@@ -184,7 +184,7 @@ mod tests {
     #[tokio::test]
     async fn half_of_the_descriptors_is_left_to_files() {
         let settings = Arc::new(BrokerSettings::default());
-        let config = Arc::new(SettingsInForce::new(settings, &Image::default()));
+        let config = Arc::new(DynamicConfig::new(settings, &Image::default()));
         let limits = ConnectionLimits::new(config, Some(5));
         let address = IpAddr::from([10, 0, 0, 1]);
         let (first, _second) = (limits.admit(address).await, limits.admit(address).await);

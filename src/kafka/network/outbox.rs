@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::sendfile::{self, FileRange, STEP_BYTES};
-use crate::broker::{AnswerMemory, AnswerPermit};
+use crate::broker::{ResponseMemory, ResponsePermit};
 use crate::kafka::handler::{Response, ResponsePart};
 use crate::log::Part;
 
@@ -45,7 +45,7 @@ pub struct Outbox {
     uncovered_len: usize,
     /// The disk read for the file range at the front, running on the blocking pool.
     loading: Option<sendfile::DiskRead>,
-    memory: Arc<AnswerMemory>,
+    memory: Arc<ResponseMemory>,
     /// The permit to use `sendfile`. It is kept until the connection closes, because there is no
     /// notification when the client has read the last page.
     sendfile_permit: Option<OwnedSemaphorePermit>,
@@ -62,14 +62,14 @@ enum Chunk {
 #[derive(Debug)]
 enum ChargedTo {
     /// The permit that came with a large response.
-    Own { _permit: Arc<AnswerPermit> },
+    Own { _permit: Arc<ResponsePermit> },
     /// The connection, through [`Outbox::uncovered_len`].
     Connection,
 }
 
 impl Outbox {
     /// Creates an empty outbox whose disk reads are charged to `memory`.
-    pub fn new(memory: Arc<AnswerMemory>) -> Self {
+    pub fn new(memory: Arc<ResponseMemory>) -> Self {
         let (chunks, small) = Default::default();
         Self {
             chunks,
@@ -261,7 +261,7 @@ impl Outbox {
             return Poll::Ready(Ok(0));
         };
         if self.sendfile_permit.is_none() {
-            self.sendfile_permit = self.memory.try_borrow_pages();
+            self.sendfile_permit = self.memory.try_sendfile_permit();
         }
         let poll_write = if self.sendfile_permit.is_some() {
             sendfile::poll_sendfile

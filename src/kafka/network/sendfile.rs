@@ -12,7 +12,7 @@ use tokio::io::{AsyncWrite, Interest};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
-use crate::broker::{AnswerMemory, AnswerPermit};
+use crate::broker::{ResponseMemory, ResponsePermit};
 use crate::env::{self, Cached, File};
 
 /// The bytes written before the task yields.
@@ -45,7 +45,7 @@ impl FileRange {
 
     /// Starts reading on the blocking pool: a full step if `memory` grants a permit, otherwise
     /// [`LOAD_BYTES_FREE`].
-    pub fn load(&self, memory: &AnswerMemory) -> DiskRead {
+    pub fn load(&self, memory: &ResponseMemory) -> DiskRead {
         let step = self.len.min(STEP_BYTES);
         let permit = memory.try_take(step);
         let len = if permit.is_some() { step } else { step.min(LOAD_BYTES_FREE) };
@@ -70,7 +70,7 @@ pub struct DiskRead(JoinHandle<io::Result<Loaded>>);
 #[derive(Debug)]
 struct Loaded {
     bytes: Vec<u8>,
-    _permit: Option<AnswerPermit>,
+    _permit: Option<ResponsePermit>,
 }
 
 impl DiskRead {

@@ -6,7 +6,7 @@ use kafka_protocol::protocol::Encodable;
 
 use super::{offload, oversized};
 use crate::broker::session::Session;
-use crate::broker::{AnswerPermit, BoxFuture, CoordinatorError};
+use crate::broker::{BoxFuture, CoordinatorError, ResponsePermit};
 use crate::coordinator::runtime::CallError;
 use crate::kafka::handler::{Disconnect, Outcome, Pending};
 use crate::kafka::{ErrorCode, codec};
@@ -57,7 +57,7 @@ const INLINE_BYTES_MAX: usize = 1 << 20;
 pub(crate) fn with_memory(
     session: &Session,
     bytes: usize,
-    start: impl FnOnce(AnswerPermit) -> Outcome + Send + 'static,
+    start: impl FnOnce(ResponsePermit) -> Outcome + Send + 'static,
 ) -> Outcome {
     let outcome = if let Some(memory) = session.response_memory().try_take(bytes) {
         start(memory)
@@ -101,7 +101,7 @@ pub fn later_measured<M: Encodable + Send + 'static>(
 fn encode_with_permit<M: Encodable>(
     session: Session,
     version: i16,
-    memory: AnswerPermit,
+    memory: ResponsePermit,
     response: impl Future<Output = M> + Send + 'static,
 ) -> Pending {
     Box::pin(async move {

@@ -12,7 +12,7 @@ use kafka_protocol::protocol::Encodable;
 
 use super::{coordinators, oversized};
 use crate::broker::session::Session;
-use crate::broker::{AnswerPermit, BoxFuture};
+use crate::broker::{BoxFuture, ResponsePermit};
 use crate::kafka::codec::newer_versions::Element;
 use crate::kafka::handler::{Disconnect, Outcome, Response, ResponsePart};
 use crate::types::wire::Writer;
@@ -136,7 +136,7 @@ impl<E: Entries> ListBuilder<E> {
         }
     }
 
-    async fn encode(mut self, mut memory: AnswerPermit) -> Result<Response, Disconnect> {
+    async fn encode(mut self, mut memory: ResponsePermit) -> Result<Response, Disconnect> {
         let (version, flexible) = (self.version, self.version >= E::FLEXIBLE_FROM);
         let mut chunks = Chunks::begin(version, flexible, self.window.len() + self.unsent.len());
         while let Some((_, key, result)) = self.window.pop_front() {

@@ -39,17 +39,22 @@ fn keyed(key: usize, value: &str) -> Vec<u8> {
 }
 
 /// Sends `count` records with rotating keys and consecutive values starting at `from`.
-async fn send(life: &BrokerRun, topic: &str, from: usize, count: usize) {
+async fn send(run: &BrokerRun, topic: &str, from: usize, count: usize) {
     for number in from..from + count {
         let batch = keyed(number % KEYS, &format!("{number}"));
-        life.send(topic, 0, Acks::All, &batch).await.expect("acknowledged");
+        run.send(topic, 0, Acks::All, &batch).await.expect("acknowledged");
     }
 }
 
 /// Waits until `done` accepts the number of records that remain in the topic.
-async fn cleaned(node: &Node, life: &BrokerRun, topic: &str, done: impl Fn(usize) -> bool) {
+async fn wait_for_cleaning(
+    node: &Node,
+    run: &BrokerRun,
+    topic: &str,
+    done: impl Fn(usize) -> bool,
+) {
     let mut checkpoints = node.faults.cleaner_checkpoints.subscribe();
-    while !done(life.values(topic, 0, 0).await.len()) {
+    while !done(run.values(topic, 0, 0).await.len()) {
         checkpoints.changed().await.expect("the faults outlive the broker");
     }
 }
@@ -69,30 +74,30 @@ fn newest(values: &[(i64, String)]) -> BTreeMap<usize, String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_each_key_the_newest_record_stays_at_its_offset() {
+async fn the_latest_record_of_each_key_keeps_its_offset() {
     let node = node(&[]);
-    let life = node.start();
-    life.create("t", 1, COMPACT);
-    send(&life, "t", 0, 300).await;
+    let run = node.start();
+    run.create("t", 1, COMPACT);
+    send(&run, "t", 0, 300).await;
     // The active segment is not cleaned.
-    cleaned(&node, &life, "t", |left| left < 30).await;
-    let values = life.values("t", 0, 0).await;
+    wait_for_cleaning(&node, &run, "t", |left| left < 30).await;
+    let values = run.values("t", 0, 0).await;
     assert!(values.iter().all(|(offset, value)| offset.to_string() == *value));
     let expected: BTreeMap<usize, String> =
         (295..300).map(|number: usize| (number % KEYS, number.to_string())).collect();
     assert_eq!(newest(&values), expected);
-    let from_gap = life.values("t", 0, 7).await;
+    let from_gap = run.values("t", 0, 7).await;
     assert_eq!(newest(&from_gap), expected, "a fetch in a gap returns later records");
-    life.stop().await;
+    run.stop().await;
 
-    let life = node.start();
-    assert_eq!(newest(&life.values("t", 0, 0).await), expected, "after a clean shutdown");
-    life.crash().await;
-    let life = node.start();
-    assert_eq!(newest(&life.values("t", 0, 0).await), expected, "after a crash");
-    send(&life, "t", 300, 100).await;
-    cleaned(&node, &life, "t", |left| left < 30).await;
-    life.stop().await;
+    let run = node.start();
+    assert_eq!(newest(&run.values("t", 0, 0).await), expected, "after a clean shutdown");
+    run.crash().await;
+    let run = node.start();
+    assert_eq!(newest(&run.values("t", 0, 0).await), expected, "after a crash");
+    send(&run, "t", 300, 100).await;
+    wait_for_cleaning(&node, &run, "t", |left| left < 30).await;
+    run.stop().await;
     let checkpoint = std::fs::read_to_string(node.path().join("cleaner-offset-checkpoint"));
     let checkpoint = checkpoint.unwrap();
     let line = checkpoint.lines().find(|line| line.starts_with("t 0 ")).expect("an entry");
@@ -102,55 +107,55 @@ async fn of_each_key_the_newest_record_stays_at_its_offset() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fetch_at_every_offset_of_a_cleaned_range_gets_on() {
+async fn a_fetch_makes_progress_from_every_offset_of_a_cleaned_range() {
     let node = node(&[]);
-    let life = node.start();
-    life.create("t", 1, COMPACT);
-    send(&life, "t", 0, 300).await;
-    cleaned(&node, &life, "t", |left| left < 30).await;
+    let run = node.start();
+    run.create("t", 1, COMPACT);
+    send(&run, "t", 0, 300).await;
+    wait_for_cleaning(&node, &run, "t", |left| left < 30).await;
     for offset in 0..300 {
-        let fetched = life.read("t", 0, offset).await.expect("readable");
+        let fetched = run.read("t", 0, offset).await.expect("readable");
         let bytes = bytes_of(&fetched.records);
         let first = scan(&bytes).next().unwrap_or_else(|| panic!("nothing at {offset}")).1;
         assert!(first.last_offset().get() >= offset, "the first batch ends before {offset}");
     }
-    life.stop().await;
+    run.stop().await;
     node.check();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_changed_policy_changes_neither_offsets_nor_what_is_read() {
+async fn changing_the_cleanup_policy_changes_neither_offsets_nor_records() {
     let node = node(&[]);
-    let mut life = node.start();
-    life.create("t", 1, COMPACT);
-    send(&life, "t", 0, 300).await;
+    let mut run = node.start();
+    run.create("t", 1, COMPACT);
+    send(&run, "t", 0, 300).await;
     // Wait until everything below the active segment is cleaned.
     let most = KEYS + 300 - active_base(&node, "t");
-    cleaned(&node, &life, "t", |left| left <= most).await;
-    let values = life.values("t", 0, 0).await;
+    wait_for_cleaning(&node, &run, "t", |left| left <= most).await;
+    let values = run.values("t", 0, 0).await;
     for policy in ["delete", "compact,delete", "compact"] {
-        life.configure("t", &[("cleanup.policy", policy)]);
-        assert_eq!(life.values("t", 0, 0).await, values, "{policy}");
-        life.stop().await;
-        life = node.start();
-        assert_eq!(life.values("t", 0, 0).await, values, "{policy}, after a restart");
+        run.configure("t", &[("cleanup.policy", policy)]);
+        assert_eq!(run.values("t", 0, 0).await, values, "{policy}");
+        run.stop().await;
+        run = node.start();
+        assert_eq!(run.values("t", 0, 0).await, values, "{policy}, after a restart");
     }
-    send(&life, "t", 300, 300).await;
-    cleaned(&node, &life, "t", |left| left < 30).await;
-    life.stop().await;
+    send(&run, "t", 300, 300).await;
+    wait_for_cleaning(&node, &run, "t", |left| left < 30).await;
+    run.stop().await;
     node.check();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_that_becomes_compacted_is_cleaned() {
     let node = node(&[]);
-    let life = node.start();
-    life.create("t", 1, &COMPACT[1..]);
-    send(&life, "t", 0, 100).await;
-    assert_eq!(life.values("t", 0, 0).await.len(), 100);
-    life.configure("t", &[("cleanup.policy", "compact")]);
-    cleaned(&node, &life, "t", |left| left < 30).await;
-    life.stop().await;
+    let run = node.start();
+    run.create("t", 1, &COMPACT[1..]);
+    send(&run, "t", 0, 100).await;
+    assert_eq!(run.values("t", 0, 0).await.len(), 100);
+    run.configure("t", &[("cleanup.policy", "compact")]);
+    wait_for_cleaning(&node, &run, "t", |left| left < 30).await;
+    run.stop().await;
 }
 
 /// A record that a power cut could lose must not supersede one that is on disk. If producers do not
@@ -158,9 +163,9 @@ async fn a_topic_that_becomes_compacted_is_cleaned() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_cleaned_before_it_is_synced() {
     let node = node(&[]);
-    let life = node.start();
+    let run = node.start();
     let by_time = [("highwater.durability", "os"), ("segment.ms", "1")];
-    life.create("t", 1, &[&COMPACT[..1], &by_time, &COMPACT[2..]].concat());
+    run.create("t", 1, &[&COMPACT[..1], &by_time, &COMPACT[2..]].concat());
     node.faults.hold_syncs();
     let begin = now() - 1_000;
     for number in 0..20 {
@@ -169,21 +174,21 @@ async fn nothing_is_cleaned_before_it_is_synced() {
         let time = Timestamp::new(begin + 10 * number);
         batch.append(time, Some(key.as_bytes()), Some(number.to_string().as_bytes()));
         let batch = batch.build().unwrap();
-        life.send("t", 0, Acks::All, &batch).await.expect("acknowledged");
+        run.send("t", 0, Acks::All, &batch).await.expect("acknowledged");
     }
-    let Lookup::Open(partition) = life.find("t", 0) else { panic!("the log is not open") };
+    let Lookup::Open(partition) = run.find("t", 0) else { panic!("the log is not open") };
     let has_begun = || node.path().join("t-0/00000000000000000000.log.cleaned").exists();
     // Wait until the cleaner has either deferred the log or started to clean it.
-    while !partition.cleaning().take_waits_for_settled() && !has_begun() {
+    while !partition.cleaning().take_recheck_on_advance() && !has_begun() {
         tokio::task::yield_now().await;
     }
     let began_early = has_begun();
     node.faults.release_syncs();
     assert!(!began_early);
-    partition.consider_cleaning();
+    partition.request_cleaning_check();
     drop(partition);
-    cleaned(&node, &life, "t", |left| left <= KEYS + 1).await;
-    life.stop().await;
+    wait_for_cleaning(&node, &run, "t", |left| left <= KEYS + 1).await;
+    run.stop().await;
     node.check();
 }
 
@@ -191,117 +196,117 @@ async fn nothing_is_cleaned_before_it_is_synced() {
 async fn a_damaged_log_is_left_alone_and_the_others_are_cleaned() {
     let node = node(&[]);
     node.directories.skip_verification();
-    let life = node.start();
+    let run = node.start();
     // A dirty ratio of 1.0 keeps the cleaner away until the log is damaged.
     let lazy: Vec<(&str, &str)> = COMPACT
         .iter()
         .map(|(key, value)| (*key, if value.starts_with("0.") { "1.0" } else { *value }))
         .collect();
-    life.create("bad", 1, &lazy);
-    send(&life, "bad", 0, 100).await;
+    run.create("bad", 1, &lazy);
+    send(&run, "bad", 0, 100).await;
     let file = node.path().join("bad-0/00000000000000000000.log");
     let mut bytes = std::fs::read(&file).unwrap();
     bytes[70] ^= 1;
     std::fs::write(&file, bytes).unwrap();
-    life.configure("bad", &[("min.cleanable.dirty.ratio", "0.0")]);
-    life.create("good", 1, COMPACT);
-    send(&life, "good", 0, 100).await;
-    cleaned(&node, &life, "good", |left| left < 30).await;
-    send(&life, "bad", 100, 50).await;
-    send(&life, "good", 100, 100).await;
-    cleaned(&node, &life, "good", |left| left < 30).await;
+    run.configure("bad", &[("min.cleanable.dirty.ratio", "0.0")]);
+    run.create("good", 1, COMPACT);
+    send(&run, "good", 0, 100).await;
+    wait_for_cleaning(&node, &run, "good", |left| left < 30).await;
+    send(&run, "bad", 100, 50).await;
+    send(&run, "good", 100, 100).await;
+    wait_for_cleaning(&node, &run, "good", |left| left < 30).await;
     let mut metrics = String::new();
-    life.broker.metrics.expose(&mut metrics);
+    run.broker.metrics.expose(&mut metrics);
     let row = "kafka_log_logcleanermanager_uncleanable_partitions_count{reason=\"damaged\"} 1";
     assert!(metrics.contains(row), "{metrics}");
-    let Lookup::Open(bad) = life.find("bad", 0) else { panic!("the log is not open") };
+    let Lookup::Open(bad) = run.find("bad", 0) else { panic!("the log is not open") };
     assert!(!bad.directory().is_offline(), "the directory stays online");
-    life.stop().await;
+    run.stop().await;
 }
 
 /// A node whose cleaner key map holds `keys` keys.
-fn node_that_maps(keys: usize) -> Node {
+fn node_with_key_map(keys: usize) -> Node {
     // A slot takes 24 bytes, and one slot always stays empty.
     node(&[("log.cleaner.dedupe.buffer.size", &(24 * (keys + 1)).to_string())])
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_with_more_keys_than_the_map_takes_is_cleaned_in_several_passes() {
-    let node = node_that_maps(KEYS - 1);
-    let life = node.start();
-    life.create("t", 1, COMPACT);
-    send(&life, "t", 0, 100).await;
-    cleaned(&node, &life, "t", |left| left < 20).await;
+async fn a_log_with_more_keys_than_the_map_holds_is_cleaned_in_several_passes() {
+    let node = node_with_key_map(KEYS - 1);
+    let run = node.start();
+    run.create("t", 1, COMPACT);
+    send(&run, "t", 0, 100).await;
+    wait_for_cleaning(&node, &run, "t", |left| left < 20).await;
     let expected: BTreeMap<usize, String> =
         (95..100).map(|number: usize| (number % KEYS, number.to_string())).collect();
-    assert_eq!(newest(&life.values("t", 0, 0).await), expected);
+    assert_eq!(newest(&run.values("t", 0, 0).await), expected);
     assert!(*node.faults.cleaner_checkpoints.borrow() > 10, "each pass writes a checkpoint");
-    assert_eq!(life.broker.metrics.cleaner_uncleanable.sum(), 0);
-    life.stop().await;
+    assert_eq!(run.broker.metrics.cleaner_uncleanable.sum(), 0);
+    run.stop().await;
     node.check();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_batch_with_more_keys_than_the_map_takes_is_left_alone_and_told_of() {
-    let node = node_that_maps(KEYS - 1);
-    let life = node.start();
-    life.create("bad", 1, COMPACT);
+async fn a_batch_with_more_keys_than_the_map_holds_marks_the_log_uncleanable() {
+    let node = node_with_key_map(KEYS - 1);
+    let run = node.start();
+    run.create("bad", 1, COMPACT);
     let mut batch = BatchBuilder::new(BatchTemplate::default());
     for key in 0..=KEYS {
         batch.append(Timestamp::new(now()), Some(format!("k{key}").as_bytes()), Some(b"value"));
     }
     let batch = batch.build().unwrap();
     for _ in 0..20 {
-        life.send("bad", 0, Acks::All, &batch).await.expect("acknowledged");
+        run.send("bad", 0, Acks::All, &batch).await.expect("acknowledged");
     }
-    life.create("good", 1, COMPACT);
+    run.create("good", 1, COMPACT);
     for round in 0..2 {
-        send(&life, "good", 100 * round, 100).await;
-        cleaned(&node, &life, "good", |left| left < 20).await;
+        send(&run, "good", 100 * round, 100).await;
+        wait_for_cleaning(&node, &run, "good", |left| left < 20).await;
     }
     let mut metrics = String::new();
-    life.broker.metrics.expose(&mut metrics);
+    run.broker.metrics.expose(&mut metrics);
     let row = "kafka_log_logcleanermanager_uncleanable_partitions_count{reason=\"keys\"} 1";
     assert!(metrics.contains(row), "{metrics}");
-    assert_eq!(life.values("bad", 0, 0).await.len(), 20 * (KEYS + 1));
-    life.stop().await;
+    assert_eq!(run.values("bad", 0, 0).await.len(), 20 * (KEYS + 1));
+    run.stop().await;
     assert!(metrics.contains("highwater_cleaner_remaining_bytes "), "{metrics}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_room_a_log_is_cleaned_later() {
+async fn cleaning_is_retried_after_a_full_disk() {
     let node = node(&[]);
-    let life = node.start();
-    life.create("t", 1, COMPACT);
-    life.create("u", 1, &[]);
+    let run = node.start();
+    run.create("t", 1, COMPACT);
+    run.create("u", 1, &[]);
     node.faults.full_when_cleaning.store(true, Ordering::SeqCst);
-    send(&life, "t", 0, 100).await;
-    assert!(life.values("t", 0, 0).await.len() == 100, "nothing was replaced");
+    send(&run, "t", 0, 100).await;
+    assert!(run.values("t", 0, 0).await.len() == 100, "nothing was replaced");
     node.faults.full_when_cleaning.store(false, Ordering::SeqCst);
-    cleaned(&node, &life, "t", |left| left < 30).await;
-    assert!(life.broker.metrics.cleaner_uncleanable.sum() == 0);
-    life.stop().await;
+    wait_for_cleaning(&node, &run, "t", |left| left < 30).await;
+    assert!(run.broker.metrics.cleaner_uncleanable.sum() == 0);
+    run.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deleted_topic_takes_its_cleaning_with_it() {
+async fn deleting_a_topic_cancels_its_cleaning() {
     let node = node(&[("log.cleaner.io.max.bytes.per.second", "20000")]);
-    let life = node.start();
+    let run = node.start();
     for round in 0..5 {
-        life.create("t", 1, COMPACT);
-        send(&life, "t", 0, 150).await;
+        run.create("t", 1, COMPACT);
+        send(&run, "t", 0, 150).await;
         // The throttled cleaner is most likely still working on the log.
-        life.delete("t");
+        run.delete("t");
         let left: Vec<String> = node.names("t-0").into_iter().filter(|n| n == "t-0").collect();
         assert!(left.is_empty(), "round {round}");
     }
-    life.create("t", 1, &[]);
-    send(&life, "t", 0, 20).await;
+    run.create("t", 1, &[]);
+    send(&run, "t", 0, 20).await;
     let names = std::fs::read_dir(node.path().join("t-0")).unwrap();
     for name in names {
         let name = name.unwrap().file_name().into_string().unwrap();
         assert!(!name.ends_with(".cleaned") && !name.ends_with(".swap"), "{name}");
     }
-    assert_eq!(life.values("t", 0, 0).await.len(), 20);
-    life.stop().await;
+    assert_eq!(run.values("t", 0, 0).await.len(), 20);
+    run.stop().await;
 }

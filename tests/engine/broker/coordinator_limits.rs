@@ -25,17 +25,16 @@ fn settings(flags: &[(&str, &str)]) -> BrokerSettings {
 }
 
 /// Commits the first partitions of `t`; returns the error code of the first.
-async fn commit(life: &BrokerRun, group: &str, partitions: i32) -> Result<i16, CoordinatorError> {
+async fn commit(run: &BrokerRun, group: &str, partitions: i32) -> Result<i16, CoordinatorError> {
     let request =
         commit_request(group, "t", offsets_with(partitions, "")).with_retention_time_ms(-1);
-    let reply =
-        life.broker.group_call(group, GroupCommand::CommitOffsets(call(8, request))).await?;
+    let reply = run.broker.group_call(group, GroupCommand::CommitOffsets(call(8, request))).await?;
     let GroupReply::CommitOffsets(response) = reply else { panic!("{reply:?}") };
     Ok(response.topics[0].partitions[0].error_code)
 }
 
-async fn get(life: &BrokerRun, path: &str) -> String {
-    let gateway = BoundGateway::bind("127.0.0.1:0").await.unwrap().serve(Arc::clone(&life.broker));
+async fn get(run: &BrokerRun, path: &str) -> String {
+    let gateway = BoundGateway::bind("127.0.0.1:0").await.unwrap().serve(Arc::clone(&run.broker));
     let mut stream = tokio::net::TcpStream::connect(gateway.address()).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nhost: test\r\nconnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
@@ -46,17 +45,17 @@ async fn get(life: &BrokerRun, path: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn idle_transactional_ids_make_room_for_new_ones_once_they_are_not_recent() {
+async fn idle_transactional_ids_are_evicted_for_new_ones_after_a_grace_period() {
     let (node, clock) = Node::with_manual_clock();
     let settings = settings(&[("transaction.state.log.num.partitions", "1")]);
     let node = Node { budget_bytes: 100_000, settings, ..node };
-    let life = node.start();
-    life.broker.ensure_producer_ids().finish().await.unwrap();
+    let run = node.start();
+    run.broker.ensure_producer_ids().finish().await.unwrap();
     let name = |number: usize| format!("{number:01000}");
     let init = |number| {
         let id = name(number).as_str().into();
-        let asked = InitProducer { id, timeout_ms: 60_000, current: None, version: 4 };
-        life.broker.transaction_call(&name(number), TransactionCommand::InitProducer(asked))
+        let request = InitProducer { id, timeout_ms: 60_000, current: None, version: 4 };
+        run.broker.transaction_call(&name(number), TransactionCommand::InitProducer(request))
     };
     let mut count = 0;
     let refused = loop {
@@ -72,22 +71,22 @@ async fn idle_transactional_ids_make_room_for_new_ones_once_they_are_not_recent(
     clock.advance_ms(30_000);
     let is_known = async |number| {
         let describe = TransactionCommand::Describe(name(number).as_str().into());
-        let reply = life.broker.transaction_call(&name(number), describe).await.unwrap();
+        let reply = run.broker.transaction_call(&name(number), describe).await.unwrap();
         matches!(reply, TransactionReply::Describe(Ok(_)))
     };
     while is_known(0).await {}
     assert!(is_known(count - 1).await);
     assert!(matches!(init(count).await, Ok(TransactionReply::InitProducer(Ok(_)))));
     let evicted = format!("\nhighwater_transactional_ids_evicted_total {}\n", count.div_ceil(8));
-    assert!(get(&life, "/metrics").await.contains(&evicted));
-    life.stop().await;
+    assert!(get(&run, "/metrics").await.contains(&evicted));
+    run.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn assignments_stop_growing_while_the_pool_is_full() {
     let settings = settings(&[("group.consumer.assignment.interval.ms", "0")]);
     let node = Node { budget_bytes: 1 << 20, settings, ..Node::new() };
-    let life = node.start();
+    let run = node.start();
     let heartbeat = async |group: usize, epoch: i32| {
         let (id, topics) = (StrBytes::from(group.to_string()), vec![StrBytes::from("t").into()]);
         let request = ConsumerGroupHeartbeatRequest::default()
@@ -97,7 +96,7 @@ async fn assignments_stop_growing_while_the_pool_is_full() {
             .with_rebalance_timeout_ms(60_000)
             .with_subscribed_topic_names(Some(topics))
             .with_topic_partitions(Some(Vec::new()));
-        let reply = life.broker.group_call(&id, GroupCommand::ConsumerHeartbeat(call(1, request)));
+        let reply = run.broker.group_call(&id, GroupCommand::ConsumerHeartbeat(call(1, request)));
         let Ok(GroupReply::ConsumerHeartbeat(response)) = reply.await else { panic!("refused") };
         assert_eq!(response.error_code, 0);
         response
@@ -106,7 +105,7 @@ async fn assignments_stop_growing_while_the_pool_is_full() {
     for group in 0..40 {
         epochs.push(heartbeat(group, 0).await.member_epoch);
     }
-    life.create("t", 2_000, &[]);
+    run.create("t", 2_000, &[]);
     let mut assigned = 0;
     for (group, epoch) in epochs.into_iter().enumerate() {
         let assignment = heartbeat(group, epoch).await.assignment;
@@ -114,21 +113,21 @@ async fn assignments_stop_growing_while_the_pool_is_full() {
     }
     // An assignment takes at least 40 bytes per partition, out of a pool of 512 KiB.
     assert!((1..=7).contains(&assigned), "{assigned} groups were assigned the topic");
-    life.stop().await;
+    run.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_size_of_a_commit_follows_max_message_bytes_and_its_batches_are_bounded() {
     let node = Node::new();
-    let life = node.start();
-    life.create("t", 200, &[]);
+    let run = node.start();
+    run.create("t", 200, &[]);
     let group = "g".repeat(32_000);
-    assert_eq!(commit(&life, &group, 200).await.unwrap(), 28, "INVALID_COMMIT_OFFSET_SIZE");
-    life.configure(CONSUMER_OFFSETS, &[("max.message.bytes", "10000000")]);
-    assert_eq!(commit(&life, &group, 200).await.unwrap(), 0);
-    life.broker.group_call(&group, GroupCommand::DeleteGroup(group.as_str().into())).await.unwrap();
-    let shard = life.broker.group_shard(&group).unwrap();
-    life.stop().await;
+    assert_eq!(commit(&run, &group, 200).await.unwrap(), 28, "INVALID_COMMIT_OFFSET_SIZE");
+    run.configure(CONSUMER_OFFSETS, &[("max.message.bytes", "10000000")]);
+    assert_eq!(commit(&run, &group, 200).await.unwrap(), 0);
+    run.broker.group_call(&group, GroupCommand::DeleteGroup(group.as_str().into())).await.unwrap();
+    let shard = run.broker.group_shard(&group).unwrap();
+    run.stop().await;
 
     let segment = node.path().join(format!("{CONSUMER_OFFSETS}-{shard}/{:020}.log", 0));
     let bytes = std::fs::read(segment).unwrap();
@@ -144,38 +143,38 @@ async fn the_size_of_a_commit_follows_max_message_bytes_and_its_batches_are_boun
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recreated_topic_inherits_neither_offsets_nor_the_marker_of_an_open_transaction() {
     let node = Node::new();
-    let life = node.start();
-    life.create("t", 1, &[]);
-    commit(&life, "g", 1).await.unwrap();
-    let mut producer = Producer::init(&life, "id", TransactionVersion::V1).await;
-    producer.add(&life, &[("t", 0)]).await;
-    producer.send(&life).await.unwrap();
+    let run = node.start();
+    run.create("t", 1, &[]);
+    commit(&run, "g", 1).await.unwrap();
+    let mut producer = Producer::init(&run, "id", TransactionVersion::V1).await;
+    producer.add(&run, &[("t", 0)]).await;
+    producer.send(&run).await.unwrap();
     // Stop the group coordinator so that it writes no offset tombstones.
-    life.broker.stop_groups();
-    life.delete("t");
-    life.create("t", 1, &[]);
-    producer.end(&life, TransactionResult::Commit).await;
-    assert_eq!(life.send_value("t", "first").await.get(), 0);
-    life.crash().await;
+    run.broker.stop_groups();
+    run.delete("t");
+    run.create("t", 1, &[]);
+    producer.end(&run, TransactionResult::Commit).await;
+    assert_eq!(run.send_value("t", "first").await.get(), 0);
+    run.crash().await;
 
-    let life = node.start();
-    assert_eq!(life.broker.group_lags().await.groups.len(), 0);
-    life.stop().await;
+    let run = node.start();
+    assert_eq!(run.broker.group_lags().await.groups.len(), 0);
+    run.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn metrics_have_series_for_a_bounded_number_of_groups_and_totals_for_all() {
     let node =
         Node { settings: settings(&[("highwater.metrics.group.series.max", "20")]), ..Node::new() };
-    let life = node.start();
-    life.create("t", 1, &[]);
+    let run = node.start();
+    run.create("t", 1, &[]);
     for number in 0..10 {
-        commit(&life, &format!("idle-{number}"), 1).await.unwrap();
+        commit(&run, &format!("idle-{number}"), 1).await.unwrap();
     }
     let join =
         join_request("live", 1).with_session_timeout_ms(60_000).with_rebalance_timeout_ms(60_000);
-    life.broker.group_call("live", GroupCommand::Join(call(3, join))).await.unwrap();
-    let metrics = get(&life, "/metrics").await;
+    run.broker.group_call("live", GroupCommand::Join(call(3, join))).await.unwrap();
+    let metrics = get(&run, "/metrics").await;
     // Two series for the group with a member, seven for each of two others.
     assert_eq!(metrics.matches("{consumergroup=").count(), 16, "{metrics}");
     for line in [
@@ -186,55 +185,55 @@ async fn metrics_have_series_for_a_bounded_number_of_groups_and_totals_for_all()
     ] {
         assert!(metrics.lines().any(|found| found == line), "{line}\n{metrics}");
     }
-    life.stop().await;
+    run.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_shard_that_cannot_be_loaded_is_named_by_the_readiness_probe() {
     let node = Node::new();
-    let life = node.start();
-    life.create("t", 1, &[]);
+    let run = node.start();
+    run.create("t", 1, &[]);
     for _ in 0..3 {
-        commit(&life, "g", 1).await.unwrap();
+        commit(&run, "g", 1).await.unwrap();
     }
-    let shard = life.broker.group_shard("g").unwrap();
-    life.stop().await;
+    let shard = run.broker.group_shard("g").unwrap();
+    run.stop().await;
     let segment = node.path().join(format!("{CONSUMER_OFFSETS}-{shard}/{:020}.log", 0));
     let mut bytes = std::fs::read(&segment).unwrap();
     bytes[80] ^= 1;
     std::fs::write(&segment, &bytes).unwrap();
 
-    let life = node.start();
-    life.broker.health.enter(Phase::Ready);
-    assert!(commit(&life, "g", 1).await.is_err());
-    let ready = get(&life, "/readyz").await;
+    let run = node.start();
+    run.broker.health.enter(Phase::Ready);
+    assert!(commit(&run, "g", 1).await.is_err());
+    let ready = get(&run, "/readyz").await;
     assert!(ready.starts_with("HTTP/1.1 503 "), "{ready}");
     assert!(ready.contains(&format!("{CONSUMER_OFFSETS}-{shard} is offline")), "{ready}");
     assert!(ready.contains("highwater repair"), "{ready}");
-    assert!(get(&life, "/healthz").await.starts_with("HTTP/1.1 200 "));
+    assert!(get(&run, "/healthz").await.starts_with("HTTP/1.1 200 "));
     // Undo the damage, because the node verifies its logs when it is dropped.
     bytes[80] ^= 1;
     std::fs::write(&segment, &bytes).unwrap();
-    life.stop().await;
+    run.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn more_new_producers_at_once_than_a_block_has_ids_are_all_admitted() {
+async fn concurrent_new_producers_beyond_one_id_block_are_all_admitted() {
     let node = Node {
         settings: settings(&[("transaction.state.log.num.partitions", "2")]),
         ..Node::new()
     };
-    let life = node.start();
-    life.broker.ensure_transaction_topic().finish().await.unwrap();
+    let run = node.start();
+    run.broker.ensure_transaction_topic().finish().await.unwrap();
     let init = |number: usize| {
         let id = number.to_string();
-        let asked =
+        let request =
             InitProducer { id: id.as_str().into(), timeout_ms: 60_000, current: None, version: 4 };
-        life.broker.transaction_call(&id, TransactionCommand::InitProducer(asked))
+        run.broker.transaction_call(&id, TransactionCommand::InitProducer(request))
     };
     for reply in (0..1_100).map(init).collect::<Vec<_>>() {
         let reply = reply.await;
         assert!(matches!(reply, Ok(TransactionReply::InitProducer(Ok(_)))), "{reply:?}");
     }
-    life.stop().await;
+    run.stop().await;
 }

@@ -17,83 +17,83 @@ use crate::support::transactions::Producer;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_directory_sync_is_retried_and_nothing_is_visible_before_it_succeeds() {
     let node = Node::new();
-    let life = node.start();
-    life.create("t", 1, &[("internal.segment.bytes", "100")]);
-    life.send_value("t", "first").await;
+    let run = node.start();
+    run.create("t", 1, &[("internal.segment.bytes", "100")]);
+    run.send_value("t", "first").await;
     node.faults.no_descriptor_for_directory_sync.store(true, SeqCst);
     // This batch rolls a segment, which needs a directory sync.
     let record = batch(&[(b"second", now())], None);
-    let sent = life.send("t", 0, Acks::All, &record).await;
+    let sent = run.send("t", 0, Acks::All, &record).await;
     assert!(matches!(sent, Err(ProduceError::TimedOut)), "{sent:?}");
-    let sent = life.send("t", 0, Acks::All, &record).await;
+    let sent = run.send("t", 0, Acks::All, &record).await;
     assert!(matches!(sent, Err(ProduceError::Append(_))), "{sent:?}");
-    assert_eq!(life.synced_offset("t", 0), Offset::new(1));
-    assert!(!life.is_offline());
+    assert_eq!(run.synced_offset("t", 0), Offset::new(1));
+    assert!(!run.is_offline());
     node.faults.no_descriptor_for_directory_sync.store(false, SeqCst);
-    let waited = life.fetch(life.fetch_of("t", 0, 1), Some(1)).finish().await;
+    let waited = run.fetch(run.fetch_of("t", 0, 1), Some(1)).finish().await;
     assert_eq!(waited[0].as_ref().unwrap().high_watermark, Offset::new(2));
-    assert_eq!(life.send_value("t", "third").await, Offset::new(2));
-    life.stop().await;
+    assert_eq!(run.send_value("t", "third").await, Offset::new(2));
+    run.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_that_cannot_be_opened_is_reported_and_comes_back_by_itself() {
+async fn a_log_that_fails_to_open_is_reported_and_retried() {
     let (node, clock) = Node::with_manual_clock();
-    let life = node.start();
-    life.create("t", 1, &[]);
-    life.send_value("t", "first").await;
-    life.stop().await;
-    let life = node.start();
-    life.broker.health.enter(Phase::Ready);
+    let run = node.start();
+    run.create("t", 1, &[]);
+    run.send_value("t", "first").await;
+    run.stop().await;
+    let run = node.start();
+    run.broker.health.enter(Phase::Ready);
     node.faults.no_descriptors.store(true, SeqCst);
-    assert_eq!(life.read("t", 0, 0).await.unwrap_err(), FetchError::Storage);
-    assert!(life.broker.health.why_not_ready().unwrap().starts_with("t-0 is offline"));
+    assert_eq!(run.read("t", 0, 0).await.unwrap_err(), FetchError::Storage);
+    assert!(run.broker.health.why_not_ready().unwrap().starts_with("t-0 is offline"));
     node.faults.no_descriptors.store(false, SeqCst);
     clock.advance_ms(5_000);
-    life.broker.run_due_jobs();
-    assert_eq!(life.broker.health.why_not_ready(), None);
-    life.stop().await;
+    run.broker.run_due_jobs();
+    assert_eq!(run.broker.health.why_not_ready(), None);
+    run.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_directory_of_a_deleted_topic_is_removed_once_descriptors_are_back() {
     let (node, clock) = Node::with_manual_clock();
-    let life = node.start();
-    life.create("t", 1, &[]);
-    life.send_value("t", "first").await;
+    let run = node.start();
+    run.create("t", 1, &[]);
+    run.send_value("t", "first").await;
     node.faults.no_descriptors.store(true, SeqCst);
-    life.delete("t");
-    for (are_lacking, left) in [(true, 1), (false, 0)] {
-        node.faults.no_descriptors.store(are_lacking, SeqCst);
+    run.delete("t");
+    for (is_exhausted, left) in [(true, 1), (false, 0)] {
+        node.faults.no_descriptors.store(is_exhausted, SeqCst);
         clock.advance_ms(60_000);
-        life.broker.run_due_jobs();
+        run.broker.run_due_jobs();
         assert_eq!(node.names("t-0").len(), left);
     }
-    assert!(!life.is_offline());
-    life.stop().await;
+    assert!(!run.is_offline());
+    run.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transactional_batch_whose_log_fails_to_open_gets_a_storage_error() {
     let node = Node::new();
-    let life = node.start();
-    life.create("t", 1, &[]);
-    let mut producer = Producer::init(&life, "p", TransactionVersion::V2).await;
+    let run = node.start();
+    run.create("t", 1, &[]);
+    let mut producer = Producer::init(&run, "p", TransactionVersion::V2).await;
     // Both attempts before the verification fail; a third one, by the append, would succeed.
-    for is_lacking in [true, true, false] {
+    for is_exhausted in [true, true, false] {
         let faults = Arc::clone(&node.faults);
-        let set = move || faults.no_descriptor_for_directory_sync.store(is_lacking, SeqCst);
+        let set = move || faults.no_descriptor_for_directory_sync.store(is_exhausted, SeqCst);
         node.faults.before_directory_sync("t-0.", set);
     }
-    let sent = producer.send(&life).await;
+    let sent = producer.send(&run).await;
     assert!(matches!(sent, Err(ProduceError::Open(_))), "{sent:?}");
-    producer.send(&life).await.unwrap();
-    producer.end(&life, TransactionResult::Commit).await;
-    life.stop().await;
+    producer.send(&run).await.unwrap();
+    producer.end(&run, TransactionResult::Commit).await;
+    run.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_start_that_finds_no_descriptor_is_refused_or_leaves_no_log_directory_offline() {
+async fn emfile_at_startup_never_leaves_a_log_directory_offline() {
     let (disk, clock) = (SimulatedDisk::new(), Arc::new(ManualClock::new(Timestamp::new(now()))));
     let node =
         Node { directories: DataDirectories::several(2), ..Node::on_simulated_disk(&disk, &clock) };
@@ -108,9 +108,9 @@ async fn a_start_that_finds_no_descriptor_is_refused_or_leaves_no_log_directory_
         let started = node.try_open();
         let was_hit = disk.count(DiskOp::Open) > after;
         disk.inject_fault(None);
-        if let Ok(life) = started {
-            assert_eq!(life.broker.partitions.placement().offline_count(), 0, "at file {after}");
-            life.stop().await;
+        if let Ok(run) = started {
+            assert_eq!(run.broker.partitions.placement().offline_count(), 0, "at file {after}");
+            run.stop().await;
         }
         if !was_hit {
             return assert!(after > 10, "{after}");

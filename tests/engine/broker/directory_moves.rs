@@ -22,31 +22,31 @@ fn name(topic: &str) -> TopicPartition {
     TopicPartition { topic: TopicName::new(topic).unwrap(), partition: PartitionIndex::new(0) }
 }
 
-fn open(life: &BrokerRun, topic: &str) -> Arc<Partition> {
-    match life.find(topic, 0) {
+fn open(run: &BrokerRun, topic: &str) -> Arc<Partition> {
+    match run.find(topic, 0) {
         Lookup::Open(partition) => partition,
         Lookup::Closed(closed) => closed.open().unwrap(),
         Lookup::Unknown => panic!("{topic} does not exist"),
     }
 }
 
-fn place(life: &BrokerRun, topic: &str) -> PathBuf {
-    open(life, topic).directory().path().to_owned()
+fn current_directory(run: &BrokerRun, topic: &str) -> PathBuf {
+    open(run, topic).directory().path().to_owned()
 }
 
-fn begin_move(life: &BrokerRun, topic: &str, to: &std::path::Path) -> Result<(), MoveRequestError> {
-    life.broker.move_partition(&name(topic), &to.to_string_lossy())
+fn begin_move(run: &BrokerRun, topic: &str, to: &std::path::Path) -> Result<(), MoveRequestError> {
+    run.broker.move_partition(&name(topic), &to.to_string_lossy())
 }
 
 /// Waits until a move has completed, failed or been cancelled.
-async fn ended(life: &BrokerRun, topic: &str) {
-    let broker = Arc::clone(&life.broker);
+async fn wait_for_move(run: &BrokerRun, topic: &str) {
+    let broker = Arc::clone(&run.broker);
     let name = name(topic);
     tokio::task::spawn_blocking(move || broker.moves.wait_for(&name)).await.unwrap();
 }
 
-fn elsewhere(node: &Node, life: &BrokerRun, topic: &str) -> PathBuf {
-    let here = place(life, topic);
+fn other_directory(node: &Node, run: &BrokerRun, topic: &str) -> PathBuf {
+    let here = current_directory(run, topic);
     node.paths().into_iter().find(|path| *path != here).unwrap()
 }
 
@@ -67,96 +67,96 @@ fn directories(node: &Node, topic: &str) -> (Vec<PathBuf>, Vec<String>) {
     (current, others)
 }
 
-fn named(life: &BrokerRun, topic: &str) -> PathBuf {
-    let image = life.broker.metadata.image();
+fn assigned_directory(run: &BrokerRun, topic: &str) -> PathBuf {
+    let image = run.broker.metadata.image();
     let id = image.topic(topic).unwrap().partitions[0].directory_of(NODE).unwrap();
-    let mut all = life.broker.partitions.directories().iter();
+    let mut all = run.broker.partitions.directories().iter();
     all.find(|directory| directory.id() == id).unwrap().path().to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_moves_with_everything_and_the_next_start_finds_it_there() {
+async fn a_moved_partition_keeps_its_records_and_producer_state_across_a_restart() {
     let node = Node::with_directories(2);
-    let life = node.start();
-    life.create("t", 1, &[("segment.bytes", "1000"), ("file.delete.delay.ms", "0")]);
+    let run = node.start();
+    run.create("t", 1, &[("segment.bytes", "1000"), ("file.delete.delay.ms", "0")]);
     for sequence in 0..40 {
-        life.send("t", 0, Acks::All, &sequenced(&format!("{sequence}"), sequence)).await.unwrap();
+        run.send("t", 0, Acks::All, &sequenced(&format!("{sequence}"), sequence)).await.unwrap();
     }
-    let (from, to) = (place(&life, "t"), elsewhere(&node, &life, "t"));
-    let before = life.values("t", 0, 0).await;
-    begin_move(&life, "t", &to).unwrap();
-    ended(&life, "t").await;
-    assert_eq!(place(&life, "t"), to);
-    assert_eq!(named(&life, "t"), to);
-    assert_eq!(life.values("t", 0, 0).await, before);
-    assert_eq!(life.broker.metrics.moves_made.get(), 1);
+    let (from, to) = (current_directory(&run, "t"), other_directory(&node, &run, "t"));
+    let before = run.values("t", 0, 0).await;
+    begin_move(&run, "t", &to).unwrap();
+    wait_for_move(&run, "t").await;
+    assert_eq!(current_directory(&run, "t"), to);
+    assert_eq!(assigned_directory(&run, "t"), to);
+    assert_eq!(run.values("t", 0, 0).await, before);
+    assert_eq!(run.broker.metrics.moves_made.get(), 1);
     // The producer state moved too: the last batch is a duplicate, and the next one is accepted.
-    assert!(life.send("t", 0, Acks::All, &sequenced("39", 39)).await.unwrap().duplicate);
-    life.send("t", 0, Acks::All, &sequenced("40", 40)).await.unwrap();
+    assert!(run.send("t", 0, Acks::All, &sequenced("39", 39)).await.unwrap().duplicate);
+    run.send("t", 0, Acks::All, &sequenced("40", 40)).await.unwrap();
     assert_eq!(directories(&node, "t").0, std::slice::from_ref(&to));
-    life.broker.run_due_jobs();
+    run.broker.run_due_jobs();
     while !directories(&node, "t").1.is_empty() {
         // The housekeeping thread took the job and is still running it.
         tokio::task::yield_now().await;
     }
     // Move the partition back.
-    begin_move(&life, "t", &from).unwrap();
-    ended(&life, "t").await;
-    assert_eq!(place(&life, "t"), from);
-    life.stop().await;
+    begin_move(&run, "t", &from).unwrap();
+    wait_for_move(&run, "t").await;
+    assert_eq!(current_directory(&run, "t"), from);
+    run.stop().await;
 
-    let life = node.start();
-    assert_eq!(place(&life, "t"), from);
-    assert_eq!(life.values("t", 0, 0).await.len(), 41);
-    assert!(life.send("t", 0, Acks::All, &sequenced("40", 40)).await.unwrap().duplicate);
-    life.stop().await;
+    let run = node.start();
+    assert_eq!(current_directory(&run, "t"), from);
+    assert_eq!(run.values("t", 0, 0).await.len(), 41);
+    assert!(run.send("t", 0, Acks::All, &sequenced("40", 40)).await.unwrap().duplicate);
+    run.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_kill_after_a_move_loses_nothing_and_deleted_records_stay_deleted() {
     let node = Node::with_directories(2);
-    let life = node.start();
-    life.create("t", 1, &[("segment.bytes", "1000")]);
+    let run = node.start();
+    run.create("t", 1, &[("segment.bytes", "1000")]);
     for sequence in 0..40 {
-        life.send("t", 0, Acks::All, &sequenced(&format!("{sequence}"), sequence)).await.unwrap();
+        run.send("t", 0, Acks::All, &sequenced(&format!("{sequence}"), sequence)).await.unwrap();
     }
     let before = highwater::types::Offset::new(17);
-    let asked = highwater::broker::DeleteRecords { partition: life.find("t", 0), before };
-    let deleted = life
+    let request = highwater::broker::DeleteRecords { partition: run.find("t", 0), before };
+    let deleted = run
         .broker
-        .delete_records(vec![asked], crate::support::broker::LONG_TIMEOUT)
+        .delete_records(vec![request], crate::support::broker::LONG_TIMEOUT)
         .finish()
         .await;
     assert_eq!(deleted[0].as_ref().unwrap(), &before);
-    let to = elsewhere(&node, &life, "t");
-    begin_move(&life, "t", &to).unwrap();
-    ended(&life, "t").await;
-    life.send("t", 0, Acks::All, &sequenced("40", 40)).await.unwrap();
-    life.crash().await;
-    let life = node.start();
-    assert_eq!(place(&life, "t"), to);
-    let values = life.values("t", 0, 17).await;
+    let to = other_directory(&node, &run, "t");
+    begin_move(&run, "t", &to).unwrap();
+    wait_for_move(&run, "t").await;
+    run.send("t", 0, Acks::All, &sequenced("40", 40)).await.unwrap();
+    run.crash().await;
+    let run = node.start();
+    assert_eq!(current_directory(&run, "t"), to);
+    let values = run.values("t", 0, 17).await;
     assert_eq!((values.len(), values[0].0), (24, 17));
-    assert!(life.read("t", 0, 16).await.is_err(), "deleted");
-    life.stop().await;
+    assert!(run.read("t", 0, 16).await.is_err(), "deleted");
+    run.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn producers_and_consumers_notice_nothing_of_moves_to_and_fro() {
+async fn repeated_moves_are_transparent_to_producers_and_consumers() {
     const MOVES: usize = 12;
     let seed = 20_261_130;
     println!("seed {seed}");
     let random = SeededRandom::new(seed);
     let node = Node::with_directories(3);
-    let life = Arc::new(node.start());
-    life.create("t", 1, &[("segment.bytes", "4000"), ("file.delete.delay.ms", "0")]);
+    let run = Arc::new(node.start());
+    run.create("t", 1, &[("segment.bytes", "4000"), ("file.delete.delay.ms", "0")]);
     let done = Arc::new(std::sync::atomic::AtomicBool::new(false));
     let producer = tokio::spawn({
-        let (life, done) = (Arc::clone(&life), Arc::clone(&done));
+        let (run, done) = (Arc::clone(&run), Arc::clone(&done));
         async move {
             let mut sequence = 0;
             while !done.load(Ordering::Acquire) {
-                let sent = life
+                let sent = run
                     .send("t", 0, Acks::All, &sequenced(&format!("{sequence}"), sequence))
                     .await
                     .expect("acknowledged");
@@ -168,13 +168,13 @@ async fn producers_and_consumers_notice_nothing_of_moves_to_and_fro() {
         }
     });
     let consumer = tokio::spawn({
-        let (life, done) = (Arc::clone(&life), Arc::clone(&done));
+        let (run, done) = (Arc::clone(&run), Arc::clone(&done));
         async move {
             let mut next = 0;
             while !done.load(Ordering::Acquire) {
                 // Repeatedly re-read the second half of the log.
                 let from = next / 2;
-                let values = life.values("t", 0, from).await;
+                let values = run.values("t", 0, from).await;
                 for (at, (offset, value)) in values.iter().enumerate() {
                     assert_eq!(*offset, from + at as i64);
                     assert_eq!(*value, offset.to_string());
@@ -186,24 +186,24 @@ async fn producers_and_consumers_notice_nothing_of_moves_to_and_fro() {
     });
     for _ in 0..MOVES {
         let to = node.paths().swap_remove((random.next_u64() % 3) as usize);
-        begin_move(&life, "t", &to).unwrap();
+        begin_move(&run, "t", &to).unwrap();
         if !random.next_u64().is_multiple_of(4) {
-            ended(&life, "t").await;
-            assert_eq!(place(&life, "t"), to);
+            wait_for_move(&run, "t").await;
+            assert_eq!(current_directory(&run, "t"), to);
         }
-        life.broker.run_due_jobs();
+        run.broker.run_due_jobs();
     }
-    ended(&life, "t").await;
+    wait_for_move(&run, "t").await;
     done.store(true, Ordering::Release);
     let sent = producer.await.unwrap();
     consumer.await.unwrap();
-    assert_eq!(life.values("t", 0, 0).await.len(), sent as usize);
+    assert_eq!(run.values("t", 0, 0).await.len(), sent as usize);
     assert_eq!(directories(&node, "t").0.len(), 1);
-    let life = Arc::into_inner(life).expect("no other reference remains");
-    life.crash().await;
-    let life = node.start();
-    assert_eq!(life.values("t", 0, 0).await.len(), sent as usize);
-    life.stop().await;
+    let run = Arc::into_inner(run).expect("no other reference remains");
+    run.crash().await;
+    let run = node.start();
+    assert_eq!(run.values("t", 0, 0).await.len(), sent as usize);
+    run.stop().await;
 }
 
 /// The disk ignores all changes after `steps` steps, as if the process had been killed there.
@@ -212,33 +212,33 @@ async fn a_kill_at_any_step_of_a_move_leaves_one_whole_partition() {
     let mut finished = 0;
     for steps in (0..).step_by(tier::sweep_stride()) {
         let node = Node::with_directories(2);
-        let life = node.start();
-        life.create("t", 1, &[("segment.bytes", "400")]);
+        let run = node.start();
+        run.create("t", 1, &[("segment.bytes", "400")]);
         for sequence in 0..6 {
             let record = sequenced(&format!("{sequence}"), sequence);
-            life.send("t", 0, Acks::All, &record).await.unwrap();
+            run.send("t", 0, Acks::All, &record).await.unwrap();
         }
-        let to = elsewhere(&node, &life, "t");
+        let to = other_directory(&node, &run, "t");
         node.faults.kill_after(Some(steps));
-        let begun = begin_move(&life, "t", &to);
-        ended(&life, "t").await;
+        let begun = begin_move(&run, "t", &to);
+        wait_for_move(&run, "t").await;
         let alive = node.faults.is_alive();
         assert!(begun.is_ok() || !alive);
-        life.crash().await;
+        run.crash().await;
         node.faults.kill_after(None);
 
-        let life = node.start();
-        let values = life.values("t", 0, 0).await;
+        let run = node.start();
+        let values = run.values("t", 0, 0).await;
         assert_eq!(values.len(), 6, "after {steps} steps");
-        ended(&life, "t").await;
-        assert_eq!(life.values("t", 0, 0).await.len(), 6, "after {steps} steps");
-        life.send("t", 0, Acks::All, &sequenced("6", 6)).await.unwrap();
+        wait_for_move(&run, "t").await;
+        assert_eq!(run.values("t", 0, 0).await.len(), 6, "after {steps} steps");
+        run.send("t", 0, Acks::All, &sequenced("6", 6)).await.unwrap();
         let (current, others) = directories(&node, "t");
-        assert_eq!(current, [place(&life, "t")], "after {steps} steps");
-        assert_eq!(named(&life, "t"), current[0]);
+        assert_eq!(current, [current_directory(&run, "t")], "after {steps} steps");
+        assert_eq!(assigned_directory(&run, "t"), current[0]);
         assert!(others.iter().all(|kind| kind == "delete"), "after {steps} steps: {others:?}");
         finished += usize::from(current[0] == to);
-        life.stop().await;
+        run.stop().await;
         if alive {
             assert_eq!(current, [to]);
             println!(
@@ -251,140 +251,140 @@ async fn a_kill_at_any_step_of_a_move_leaves_one_whole_partition() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn moving_back_calls_a_move_off_and_removes_the_copy() {
+async fn moving_back_cancels_a_move_and_removes_the_future_log() {
     let node = Node::with_directories(2);
-    let life = node.start();
-    life.create("t", 1, &[]);
-    life.send("t", 0, Acks::All, &sequenced("0", 0)).await.unwrap();
-    let (from, to) = (place(&life, "t"), elsewhere(&node, &life, "t"));
+    let run = node.start();
+    run.create("t", 1, &[]);
+    run.send("t", 0, Acks::All, &sequenced("0", 0)).await.unwrap();
+    let (from, to) = (current_directory(&run, "t"), other_directory(&node, &run, "t"));
     // Block the move at the sync of the future log.
     node.faults.hold_syncs();
-    begin_move(&life, "t", &to).unwrap();
-    let described = life.broker.directory_usage();
+    begin_move(&run, "t", &to).unwrap();
+    let described = run.broker.directory_usage();
     let futures = described.iter().flat_map(|usage| &usage.partitions).filter(|p| p.is_future);
     assert_eq!(futures.count(), 1);
-    let broker = Arc::clone(&life.broker);
+    let broker = Arc::clone(&run.broker);
     let (name, back) = (name("t"), from.to_string_lossy().into_owned());
-    let called_off = tokio::task::spawn_blocking(move || broker.move_partition(&name, &back));
+    let cancellation = tokio::task::spawn_blocking(move || broker.move_partition(&name, &back));
     node.faults.release_syncs();
-    called_off.await.unwrap().unwrap();
-    ended(&life, "t").await;
-    assert_eq!(place(&life, "t"), from);
-    life.broker.moves.close();
+    cancellation.await.unwrap().unwrap();
+    wait_for_move(&run, "t").await;
+    assert_eq!(current_directory(&run, "t"), from);
+    run.broker.moves.close();
     let (current, others) = directories(&node, "t");
     assert_eq!((current, others.iter().filter(|kind| *kind == "future").count()), (vec![from], 0));
-    life.stop().await;
+    run.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deleting_the_topic_ends_its_move() {
     let node = Node::with_directories(2);
-    let life = node.start();
-    life.create("t", 1, &[("file.delete.delay.ms", "0")]);
-    life.send("t", 0, Acks::All, &sequenced("0", 0)).await.unwrap();
-    let to = elsewhere(&node, &life, "t");
+    let run = node.start();
+    run.create("t", 1, &[("file.delete.delay.ms", "0")]);
+    run.send("t", 0, Acks::All, &sequenced("0", 0)).await.unwrap();
+    let to = other_directory(&node, &run, "t");
     node.faults.hold_syncs();
-    begin_move(&life, "t", &to).unwrap();
-    let life = Arc::new(life);
+    begin_move(&run, "t", &to).unwrap();
+    let run = Arc::new(run);
     let deleting = tokio::task::spawn_blocking({
-        let life = Arc::clone(&life);
-        move || life.delete("t")
+        let run = Arc::clone(&run);
+        move || run.delete("t")
     });
     node.faults.release_syncs();
     deleting.await.unwrap();
-    ended(&life, "t").await;
-    life.broker.run_due_jobs();
-    life.broker.moves.close();
+    wait_for_move(&run, "t").await;
+    run.broker.run_due_jobs();
+    run.broker.moves.close();
     // The housekeeping thread may be removing the directory concurrently.
     while !directories(&node, "t").1.is_empty() {
-        life.broker.run_due_jobs();
+        run.broker.run_due_jobs();
         tokio::task::yield_now().await;
     }
     assert_eq!(directories(&node, "t").0, Vec::<PathBuf>::new());
-    Arc::into_inner(life).expect("no other reference remains").stop().await;
+    Arc::into_inner(run).expect("no other reference remains").stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_target_that_fails_or_is_full_leaves_the_partition_where_it_is() {
     let node = Node::with_directories(2);
-    let life = node.start();
-    life.create("t", 1, &[]);
-    life.send("t", 0, Acks::All, &sequenced("0", 0)).await.unwrap();
-    let (from, to) = (place(&life, "t"), elsewhere(&node, &life, "t"));
+    let run = node.start();
+    run.create("t", 1, &[]);
+    run.send("t", 0, Acks::All, &sequenced("0", 0)).await.unwrap();
+    let (from, to) = (current_directory(&run, "t"), other_directory(&node, &run, "t"));
     node.faults.full_when_cleaning.store(true, Ordering::SeqCst);
-    begin_move(&life, "t", &to).unwrap();
-    ended(&life, "t").await;
+    begin_move(&run, "t", &to).unwrap();
+    wait_for_move(&run, "t").await;
     node.faults.full_when_cleaning.store(false, Ordering::SeqCst);
-    assert_eq!(place(&life, "t"), from);
-    assert_eq!(life.broker.metrics.moves_failed.get(), 1);
+    assert_eq!(current_directory(&run, "t"), from);
+    assert_eq!(run.broker.metrics.moves_failed.get(), 1);
     assert_eq!(directories(&node, "t").1, Vec::<String>::new(), "no future log remains");
-    assert!(life.broker.health.offline().is_empty(), "a full disk stays online");
+    assert!(run.broker.health.offline().is_empty(), "a full disk stays online");
 
     if to != node.path() {
         node.faults.fail_directory(Some(&to));
-        let failed = begin_move(&life, "t", &to);
+        let failed = begin_move(&run, "t", &to);
         assert!(matches!(failed, Err(MoveRequestError::Failed(_))), "{failed:?}");
-        assert_eq!(life.broker.health.offline().len(), 1);
-        assert_eq!(place(&life, "t"), from);
-        life.send("t", 0, Acks::All, &sequenced("1", 1)).await.unwrap();
-        let refused = begin_move(&life, "t", &to);
+        assert_eq!(run.broker.health.offline().len(), 1);
+        assert_eq!(current_directory(&run, "t"), from);
+        run.send("t", 0, Acks::All, &sequenced("1", 1)).await.unwrap();
+        let refused = begin_move(&run, "t", &to);
         assert!(matches!(refused, Err(MoveRequestError::Offline)), "{refused:?}");
     }
     node.faults.fail_directory(None);
-    life.crash().await;
+    run.crash().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_move_that_a_stop_interrupts_goes_on_at_the_next_start() {
+async fn a_move_interrupted_by_shutdown_resumes_at_startup() {
     let node = Node::with_directories(2);
-    let life = node.start();
-    life.create("t", 1, &[]);
-    life.send("t", 0, Acks::All, &sequenced("0", 0)).await.unwrap();
-    let to = elsewhere(&node, &life, "t");
+    let run = node.start();
+    run.create("t", 1, &[]);
+    run.send("t", 0, Acks::All, &sequenced("0", 0)).await.unwrap();
+    let to = other_directory(&node, &run, "t");
     node.faults.hold_syncs();
-    begin_move(&life, "t", &to).unwrap();
-    let broker = Arc::clone(&life.broker);
+    begin_move(&run, "t", &to).unwrap();
+    let broker = Arc::clone(&run.broker);
     let stopping = tokio::task::spawn_blocking(move || broker.close());
     // Shutdown tells the mover to stop before it waits for it.
-    life.shutdown.requested().await;
+    run.shutdown.requested().await;
     node.faults.release_syncs();
     stopping.await.unwrap().unwrap();
-    life.crash().await;
-    let life = node.start();
-    ended(&life, "t").await;
-    assert_eq!(place(&life, "t"), to);
-    assert_eq!(life.values("t", 0, 0).await.len(), 1);
-    life.stop().await;
+    run.crash().await;
+    let run = node.start();
+    wait_for_move(&run, "t").await;
+    assert_eq!(current_directory(&run, "t"), to);
+    assert_eq!(run.values("t", 0, 0).await.len(), 1);
+    run.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_moved_is_said() {
+async fn invalid_move_requests_are_rejected() {
     let node = Node::with_directories(2);
-    let life = node.start();
-    life.create("t", 1, &[]);
-    let here = place(&life, "t");
-    assert!(begin_move(&life, "t", &here).is_ok(), "a move to the same directory succeeds");
-    let refused = begin_move(&life, "t", std::path::Path::new("/nowhere"));
+    let run = node.start();
+    run.create("t", 1, &[]);
+    let here = current_directory(&run, "t");
+    assert!(begin_move(&run, "t", &here).is_ok(), "a move to the same directory succeeds");
+    let refused = begin_move(&run, "t", std::path::Path::new("/nowhere"));
     assert!(matches!(refused, Err(MoveRequestError::NoSuchDirectory)), "{refused:?}");
-    let refused = begin_move(&life, "missing", &here);
+    let refused = begin_move(&run, "missing", &here);
     assert!(matches!(refused, Err(MoveRequestError::UnknownPartition)), "{refused:?}");
-    let refused = begin_move(&life, &"x".repeat(240), &here);
+    let refused = begin_move(&run, &"x".repeat(240), &here);
     assert!(matches!(refused, Err(MoveRequestError::NameTooLong)), "{refused:?}");
-    life.stop().await;
+    run.stop().await;
 }
 
 /// The mover changes the metadata on its own thread, which wakes the group coordinator.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_move_completes_while_a_group_coordinator_is_loaded() {
     let node = Node::with_directories(2);
-    let life = node.start();
-    life.create("t", 2, &[]);
-    life.send_value("t", "kept").await;
-    life.committed("group", "t", false).await;
-    let target = elsewhere(&node, &life, "t");
-    begin_move(&life, "t", &target).unwrap();
-    ended(&life, "t").await;
-    assert_eq!(place(&life, "t"), target);
-    assert_eq!(life.values("t", 0, 0).await, [(0, "kept".to_owned())]);
-    life.stop().await;
+    let run = node.start();
+    run.create("t", 2, &[]);
+    run.send_value("t", "kept").await;
+    run.committed("group", "t", false).await;
+    let target = other_directory(&node, &run, "t");
+    begin_move(&run, "t", &target).unwrap();
+    wait_for_move(&run, "t").await;
+    assert_eq!(current_directory(&run, "t"), target);
+    assert_eq!(run.values("t", 0, 0).await, [(0, "kept".to_owned())]);
+    run.stop().await;
 }

@@ -10,35 +10,35 @@ use highwater::types::{Offset, Timestamp};
 use crate::support::broker::{LONG_TIMEOUT, Node, now, only};
 use crate::support::simulated_disk::SimulatedDisk;
 
-const HANGS: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deleting_all_records_frees_the_only_segment_and_then_succeeds() {
     let disk = SimulatedDisk::new();
     let node = Node::on_simulated_disk(&disk, &Arc::new(ManualClock::new(Timestamp::new(now()))));
-    let life = node.start();
-    life.create("t", 1, &[("file.delete.delay.ms", "0")]);
+    let run = node.start();
+    run.create("t", 1, &[("file.delete.delay.ms", "0")]);
     for _ in 0..5 {
-        life.send_value("t", &"v".repeat(5_000)).await;
+        run.send_value("t", &"v".repeat(5_000)).await;
     }
-    life.crash().await;
-    let life = node.start();
+    run.crash().await;
+    let run = node.start();
     let full = disk.used_bytes();
     disk.set_capacity(full);
     let delete = || async {
-        let asked = DeleteRecords { partition: life.find("t", 0), before: Offset::new(5) };
-        only(life.broker.delete_records(vec![asked], LONG_TIMEOUT).finish().await)
+        let request = DeleteRecords { partition: run.find("t", 0), before: Offset::new(5) };
+        only(run.broker.delete_records(vec![request], LONG_TIMEOUT).finish().await)
     };
     delete().await.expect_err("the checkpoint cannot be written");
     // The clock is stopped, so no retention check runs. One step happens on the sync thread, so
     // poll.
     let freed = async {
         while disk.used_bytes() + 20_000 > full {
-            life.broker.run_due_jobs();
+            run.broker.run_due_jobs();
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(HANGS, freed).await.expect("the segment is removed");
+    tokio::time::timeout(TIMEOUT, freed).await.expect("the segment is removed");
     assert_eq!(delete().await.unwrap(), Offset::new(5));
-    life.stop().await;
+    run.stop().await;
 }

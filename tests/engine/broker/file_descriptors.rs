@@ -13,7 +13,7 @@ use crate::support::broker::{BrokerRun, LONG_TIMEOUT, Node, now, only};
 const DURABILITIES: [&str; 2] = ["fsync", "os"];
 const PARTITIONS: i32 = 30;
 /// The interval between checks for idle logs.
-const REST_MS: i64 = 10_000;
+const IDLE_CHECK_MS: i64 = 10_000;
 
 /// Counts the open files of topic `t` in `/proc/self/fd`.
 fn open_files(node: &Node) -> usize {
@@ -23,24 +23,24 @@ fn open_files(node: &Node) -> usize {
     files.filter(|file| file.to_string_lossy().starts_with(&topic)).count()
 }
 
-async fn send(life: &BrokerRun, partition: i32) -> Offset {
+async fn send(run: &BrokerRun, partition: i32) -> Offset {
     let records = batch(&[(&[b'v'; 100], now())], None);
-    life.send("t", partition, Acks::All, &records).await.expect("acknowledged").base_offset
+    run.send("t", partition, Acks::All, &records).await.expect("acknowledged").base_offset
 }
 
 async fn with_a_record_in_each(node: &Node, durability: &str) -> BrokerRun {
-    let life = node.start();
-    life.create("t", PARTITIONS as usize, &[("highwater.durability", durability)]);
+    let run = node.start();
+    run.create("t", PARTITIONS as usize, &[("highwater.durability", durability)]);
     for partition in 0..PARTITIONS {
-        send(&life, partition).await;
+        send(&run, partition).await;
     }
-    life
+    run
 }
 
 /// Triggers the idle check, which runs either here or on the housekeeping thread.
-fn look(life: &BrokerRun, clock: &ManualClock) {
-    clock.advance_ms(REST_MS);
-    life.broker.run_due_jobs();
+fn run_idle_check(run: &BrokerRun, clock: &ManualClock) {
+    clock.advance_ms(IDLE_CHECK_MS);
+    run.broker.run_due_jobs();
 }
 
 /// Waits for the open file count, because another thread may still be closing files.
@@ -53,30 +53,30 @@ fn await_open_files(node: &Node, count: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_that_nobody_writes_to_holds_no_descriptor_and_no_tail() {
+async fn an_idle_partition_holds_no_descriptor_and_no_tail_cache() {
     for durability in DURABILITIES {
         let (node, clock) = Node::with_manual_clock();
-        let life = with_a_record_in_each(&node, durability).await;
+        let run = with_a_record_in_each(&node, durability).await;
         assert_eq!(open_files(&node), PARTITIONS as usize, "one per recently written partition");
-        let tails = life.broker.partitions.tail_bytes();
+        let tails = run.broker.partitions.tail_bytes();
         assert!(tails <= 2_048 * PARTITIONS as usize, "{tails} bytes for a record in each");
-        while open_files(&node) > 0 || life.broker.partitions.tail_bytes() > 0 {
-            look(&life, &clock);
+        while open_files(&node) > 0 || run.broker.partitions.tail_bytes() > 0 {
+            run_idle_check(&run, &clock);
         }
-        assert_eq!(life.values("t", 3, 0).await.len(), 1, "an idle log is readable");
-        assert_eq!(send(&life, 3).await, Offset::new(1), "an idle log accepts appends");
-        life.stop().await;
+        assert_eq!(run.values("t", 3, 0).await.len(), 1, "an idle log is readable");
+        assert_eq!(send(&run, 3).await, Offset::new(1), "an idle log accepts appends");
+        run.stop().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stop_keeps_no_descriptor_of_the_logs_that_it_has_closed() {
+async fn shutdown_closes_all_log_files() {
     for durability in DURABILITIES {
         let node = Node::new();
-        let life = with_a_record_in_each(&node, durability).await;
-        tokio::task::block_in_place(|| life.broker.close()).unwrap();
+        let run = with_a_record_in_each(&node, durability).await;
+        tokio::task::block_in_place(|| run.broker.close()).unwrap();
         assert_eq!(open_files(&node), 0);
-        life.crash().await;
+        run.crash().await;
     }
 }
 
@@ -84,57 +84,57 @@ async fn a_stop_keeps_no_descriptor_of_the_logs_that_it_has_closed() {
 async fn a_recovered_log_holds_no_descriptor() {
     let (node, _clock) = Node::with_manual_clock();
     with_a_record_in_each(&node, "fsync").await.crash().await;
-    let life = node.start();
-    while life.broker.metrics.recovery_logs_left.get() > 0 {
+    let run = node.start();
+    while run.broker.metrics.recovery_logs_left.get() > 0 {
         tokio::task::yield_now().await;
     }
     await_open_files(&node, 0);
-    life.stop().await;
+    run.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_readers_have_opened_is_closed_at_the_next_look() {
+async fn files_opened_by_readers_are_closed_at_the_next_idle_check() {
     let (node, clock) = Node::with_manual_clock();
     with_a_record_in_each(&node, "fsync").await.stop().await;
-    let life = node.start();
-    only(life.list("t", OffsetQuery::MaxTimestamp).finish().await).unwrap();
+    let run = node.start();
+    only(run.list("t", OffsetQuery::MaxTimestamp).finish().await).unwrap();
     for partition in 1..PARTITIONS {
-        assert_eq!(life.values("t", partition, 0).await.len(), 1);
+        assert_eq!(run.values("t", partition, 0).await.len(), 1);
     }
     assert!(open_files(&node) >= PARTITIONS as usize);
-    look(&life, &clock);
+    run_idle_check(&run, &clock);
     await_open_files(&node, 0);
-    life.stop().await;
+    run.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_that_is_never_idle_holds_no_descriptor_of_its_sealed_segments() {
     for durability in DURABILITIES {
         let (node, _clock) = Node::with_manual_clock();
-        let life = node.start();
-        life.create("t", 1, &[("highwater.durability", durability), ("segment.ms", "1")]);
+        let run = node.start();
+        run.create("t", 1, &[("highwater.durability", durability), ("segment.ms", "1")]);
         for step in 0..20 {
             let records = batch(&[(b"v", now() + 10 * step)], None);
-            life.send("t", 0, Acks::All, &records).await.expect("acknowledged");
+            run.send("t", 0, Acks::All, &records).await.expect("acknowledged");
         }
         assert!(node.path().join("t-0/00000000000000000019.log").exists());
         await_open_files(&node, 1);
-        life.stop().await;
+        run.stop().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_checkpoint_of_a_resting_log_leaves_a_snapshot_and_no_descriptor() {
+async fn checkpointing_an_idle_log_writes_a_snapshot_and_keeps_no_descriptor() {
     let (node, clock) = Node::with_manual_clock();
-    let life = node.start();
-    life.create("t", 1, &[]);
+    let run = node.start();
+    run.create("t", 1, &[]);
     for _ in 0..2 {
-        life.send_value("t", &"v".repeat(600_000)).await;
+        run.send_value("t", &"v".repeat(600_000)).await;
     }
     let began = Instant::now();
     while !node.path().join("t-0/00000000000000000002.snapshot").exists() || open_files(&node) > 0 {
         assert!(began.elapsed() < LONG_TIMEOUT / 20, "{} files are open", open_files(&node));
-        look(&life, &clock);
+        run_idle_check(&run, &clock);
     }
-    life.stop().await;
+    run.stop().await;
 }

@@ -19,7 +19,7 @@ use crate::support::transactions::Producer;
 const UNSTABLE_OFFSET_COMMIT: i16 = 88;
 
 /// Returns a node on a Kafka directory, and Kafka's description of its groups.
-fn taken(fixture: &str) -> (Node, Value) {
+fn kafka_node(fixture: &str) -> (Node, Value) {
     let (directory, expected) = Golden::unpack(fixture, "data.tar.gz").into_parts();
     let groups = match expected.get("groups") {
         Some(groups) => groups.clone(),
@@ -33,32 +33,32 @@ fn taken(fixture: &str) -> (Node, Value) {
     (node, groups)
 }
 
-async fn listed(life: &BrokerRun) -> BTreeMap<String, ListedGroup> {
+async fn listed(run: &BrokerRun) -> BTreeMap<String, ListedGroup> {
     let command = || GroupCommand::List { states: Vec::new(), types: Vec::new() };
     let mut all = BTreeMap::new();
-    for reply in life.broker.group_call_each(command).await {
+    for reply in run.broker.group_call_each(command).await {
         let Ok(GroupReply::List(groups)) = reply else { panic!("{reply:?}") };
         all.extend(groups.into_iter().map(|group| (group.group_id.to_string(), group)));
     }
     all
 }
 
-async fn fetched(life: &BrokerRun, group: &str, require_stable: bool) -> OffsetFetchResponseGroup {
-    let asked = OffsetFetchRequestGroup::default()
+async fn fetched(run: &BrokerRun, group: &str, require_stable: bool) -> OffsetFetchResponseGroup {
+    let request = OffsetFetchRequestGroup::default()
         .with_group_id(StrBytes::from_string(group.to_owned()).into())
         .with_member_epoch(-1)
         .with_topics(None);
-    let command = GroupCommand::FetchOffsets { version: 9, group: asked, require_stable };
-    let reply = life.broker.group_call(group, command).await;
-    let Ok(GroupReply::FetchOffsets(answer)) = reply else { panic!("{reply:?}") };
-    assert_eq!(answer.error_code, 0);
-    answer
+    let command = GroupCommand::FetchOffsets { version: 9, group: request, require_stable };
+    let reply = run.broker.group_call(group, command).await;
+    let Ok(GroupReply::FetchOffsets(response)) = reply else { panic!("{reply:?}") };
+    assert_eq!(response.error_code, 0);
+    response
 }
 
 /// Describes a group in the format recorded from Kafka's admin client.
-async fn printed(life: &BrokerRun, group: &ListedGroup) -> Value {
+async fn describe_group(run: &BrokerRun, group: &ListedGroup) -> Value {
     let mut offsets = serde_json::Map::new();
-    for topic in fetched(life, &group.group_id, false).await.topics {
+    for topic in fetched(run, &group.group_id, false).await.topics {
         for at in topic.partitions {
             let offset = json!({
                 "offset": at.committed_offset,
@@ -78,27 +78,27 @@ async fn printed(life: &BrokerRun, group: &ListedGroup) -> Value {
 }
 
 /// Filters Kafka's groups to the supported types, which excludes share groups.
-fn served(groups: &Value) -> BTreeMap<String, Value> {
-    let served = |group: &Value| group["type"] != "Share";
+fn supported(groups: &Value) -> BTreeMap<String, Value> {
+    let supported = |group: &Value| group["type"] != "Share";
     let groups = groups.as_object().expect("groups").iter();
-    groups.filter(|(_, g)| served(g)).map(|(id, g)| (id.clone(), g.clone())).collect()
+    groups.filter(|(_, g)| supported(g)).map(|(id, g)| (id.clone(), g.clone())).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn groups_and_offsets_of_kafka_are_what_kafka_said_they_were() {
+async fn groups_and_offsets_match_kafkas_description() {
     for fixture in ["clean-4.4", "clean-4.3", "clean-3.9", "killed-4.4"] {
-        let (node, groups) = taken(fixture);
-        let expected = served(&groups);
+        let (node, groups) = kafka_node(fixture);
+        let expected = supported(&groups);
         assert!(expected.len() > 5, "{fixture}");
         // The second run reads what the first one wrote.
-        for life in 0..2 {
+        for run in 0..2 {
             let broker = node.start();
             let mut found = BTreeMap::new();
             for (id, group) in listed(&broker).await {
-                let printed = printed(&broker, &group).await;
-                found.insert(id, printed);
+                let description = describe_group(&broker, &group).await;
+                found.insert(id, description);
             }
-            assert_eq!(found, expected, "{fixture}, run {life}");
+            assert_eq!(found, expected, "{fixture}, run {run}");
             broker.stop().await;
         }
     }
@@ -106,32 +106,32 @@ async fn groups_and_offsets_of_kafka_are_what_kafka_said_they_were() {
 
 /// Returns the offset and error code of two partitions of the group that has a pending
 /// transactional commit.
-async fn pending(life: &BrokerRun) -> [(i64, i16); 2] {
-    life.committed("g-pending", "offsets", true).await
+async fn pending(run: &BrokerRun) -> [(i64, i16); 2] {
+    run.committed("g-pending", "offsets", true).await
 }
 
 /// Ends the transaction that Kafka left open, and waits until it is complete.
-async fn end_open(life: &BrokerRun, outcome: TransactionResult) {
+async fn end_open(run: &BrokerRun, outcome: TransactionResult) {
     let id = "txn-left-open";
-    let me = ProducerIdAndEpoch { id: ProducerId::new(2_001), epoch: ProducerEpoch::new(0) };
-    let mut producer = Producer::known(id, me, TransactionVersion::V2);
-    producer.end(life, outcome).await;
+    let identity = ProducerIdAndEpoch { id: ProducerId::new(2_001), epoch: ProducerEpoch::new(0) };
+    let mut producer = Producer::known(id, identity, TransactionVersion::V2);
+    producer.end(run, outcome).await;
     assert_eq!(producer.identity.epoch, ProducerEpoch::new(1));
     // InitProducerId responds only after all markers are written.
-    Producer::init(life, id, TransactionVersion::V2).await;
+    Producer::init(run, id, TransactionVersion::V2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_offset_of_a_transaction_that_kafka_left_open_is_not_stable_until_it_ends_here() {
+async fn a_pending_offset_from_kafka_is_unstable_until_its_transaction_ends() {
     for (outcome, offset) in [(TransactionResult::Commit, 1), (TransactionResult::Abort, -1)] {
-        let (node, _) = taken("clean-4.4");
-        let life = node.start();
-        assert_eq!(pending(&life).await, [(-1, 0), (-1, UNSTABLE_OFFSET_COMMIT)]);
-        end_open(&life, outcome).await;
-        assert_eq!(pending(&life).await, [(-1, 0), (offset, 0)]);
-        life.stop().await;
-        let life = node.start();
-        assert_eq!(pending(&life).await, [(-1, 0), (offset, 0)]);
-        life.stop().await;
+        let (node, _) = kafka_node("clean-4.4");
+        let run = node.start();
+        assert_eq!(pending(&run).await, [(-1, 0), (-1, UNSTABLE_OFFSET_COMMIT)]);
+        end_open(&run, outcome).await;
+        assert_eq!(pending(&run).await, [(-1, 0), (offset, 0)]);
+        run.stop().await;
+        let run = node.start();
+        assert_eq!(pending(&run).await, [(-1, 0), (offset, 0)]);
+        run.stop().await;
     }
 }

@@ -27,23 +27,23 @@ struct Committer(Producer);
 
 impl Committer {
     /// Initializes the producer. Any open transaction of its id is complete when this returns.
-    async fn init(life: &BrokerRun, id: &str, version: TransactionVersion) -> Self {
-        Self(Producer::init(life, id, version).await)
+    async fn init(run: &BrokerRun, id: &str, version: TransactionVersion) -> Self {
+        Self(Producer::init(run, id, version).await)
     }
 
     /// Adds the group's offsets partition to the transaction, which version 1 requires before a
     /// commit.
-    async fn begin(&self, life: &BrokerRun) {
+    async fn begin(&self, run: &BrokerRun) {
         if self.0.version == V2 {
             return;
         }
-        life.broker.ensure_group_topic().finish().await.expect("a topic");
-        let shard = life.broker.group_shard(GROUP).expect("a shard");
-        self.0.add(life, &[(CONSUMER_OFFSETS, shard.get())]).await;
+        run.broker.ensure_group_topic().finish().await.expect("a topic");
+        let shard = run.broker.group_shard(GROUP).expect("a shard");
+        self.0.add(run, &[(CONSUMER_OFFSETS, shard.get())]).await;
     }
 
     /// Commits one offset of topic `t` and returns the error code.
-    async fn commit(&self, life: &BrokerRun, partition: i32, offset: i64) -> i16 {
+    async fn commit(&self, run: &BrokerRun, partition: i32, offset: i64) -> i16 {
         let Producer { id, identity: me, version, .. } = &self.0;
         let partition = TxnOffsetCommitRequestPartition::default()
             .with_partition_index(partition)
@@ -60,101 +60,101 @@ impl Committer {
             .with_topics(vec![topic]);
         let version = if *version == V1 { 3 } else { 5 };
         let command = GroupCommand::CommitInTransaction(call(version, request));
-        let reply = life.broker.group_call(GROUP, command).await;
-        let Ok(GroupReply::CommitInTransaction(answer)) = reply else { panic!("{reply:?}") };
-        answer.topics[0].partitions[0].error_code
+        let reply = run.broker.group_call(GROUP, command).await;
+        let Ok(GroupReply::CommitInTransaction(response)) = reply else { panic!("{reply:?}") };
+        response.topics[0].partitions[0].error_code
     }
 
     /// Ends the transaction and waits until it is complete.
-    async fn end(&mut self, life: &BrokerRun, outcome: TransactionResult) {
-        self.0.end(life, outcome).await;
+    async fn end(&mut self, run: &BrokerRun, outcome: TransactionResult) {
+        self.0.end(run, outcome).await;
         // InitProducerId waits for the previous transaction to complete.
-        *self = Self::init(life, self.0.id.as_str(), self.0.version).await;
+        *self = Self::init(run, self.0.id.as_str(), self.0.version).await;
     }
 }
 
 /// Returns the offset and error code of both partitions.
-async fn fetch(life: &BrokerRun, require_stable: bool) -> [(i64, i16); 2] {
-    life.committed(GROUP, "t", require_stable).await
+async fn fetch(run: &BrokerRun, require_stable: bool) -> [(i64, i16); 2] {
+    run.committed(GROUP, "t", require_stable).await
 }
 
 /// Asserts that no shard failed to append its records, which would have unloaded it.
-fn assert_nothing_was_refused(life: &BrokerRun) {
-    assert_eq!(life.broker.metrics.coordinator_append_failures.of(CoordinatorOf::Groups).get(), 0);
+fn assert_no_append_failed(run: &BrokerRun) {
+    assert_eq!(run.broker.metrics.coordinator_append_failures.of(CoordinatorOf::Groups).get(), 0);
 }
 
-enum Between {
+enum Restart {
     Stop,
     Crash,
 }
 
-async fn next_life(node: &Node, life: BrokerRun, between: &Between) -> BrokerRun {
-    match between {
-        Between::Stop => life.stop().await,
-        Between::Crash => life.crash().await,
+async fn restart(node: &Node, run: BrokerRun, kind: &Restart) -> BrokerRun {
+    match kind {
+        Restart::Stop => run.stop().await,
+        Restart::Crash => run.crash().await,
     }
     node.start()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn offsets_count_when_their_transaction_is_committed_in_a_later_life() {
+async fn pending_offsets_take_effect_when_committed_after_a_restart() {
     for version in [V1, V2] {
-        for between in [Between::Stop, Between::Crash] {
+        for kind in [Restart::Stop, Restart::Crash] {
             let node = Node::new();
-            let life = node.start();
-            life.create("t", 2, &[]);
-            let mut producer = Committer::init(&life, "tx", version).await;
-            producer.begin(&life).await;
-            assert_eq!(producer.commit(&life, 0, 5).await, 0);
-            assert_eq!(fetch(&life, false).await, [(-1, 0), (-1, 0)]);
-            let life = next_life(&node, life, &between).await;
-            assert_eq!(fetch(&life, true).await, [(-1, UNSTABLE_OFFSET_COMMIT), (-1, 0)]);
-            assert_eq!(producer.commit(&life, 1, 6).await, 0, "the transaction is still open");
-            producer.end(&life, TransactionResult::Commit).await;
-            assert_eq!(fetch(&life, true).await, [(5, 0), (6, 0)]);
+            let run = node.start();
+            run.create("t", 2, &[]);
+            let mut producer = Committer::init(&run, "tx", version).await;
+            producer.begin(&run).await;
+            assert_eq!(producer.commit(&run, 0, 5).await, 0);
+            assert_eq!(fetch(&run, false).await, [(-1, 0), (-1, 0)]);
+            let run = restart(&node, run, &kind).await;
+            assert_eq!(fetch(&run, true).await, [(-1, UNSTABLE_OFFSET_COMMIT), (-1, 0)]);
+            assert_eq!(producer.commit(&run, 1, 6).await, 0, "the transaction is still open");
+            producer.end(&run, TransactionResult::Commit).await;
+            assert_eq!(fetch(&run, true).await, [(5, 0), (6, 0)]);
 
-            producer.begin(&life).await;
-            assert_eq!(producer.commit(&life, 0, 7).await, 0);
-            let life = next_life(&node, life, &between).await;
-            producer.end(&life, TransactionResult::Abort).await;
-            let life = next_life(&node, life, &between).await;
-            assert_eq!(fetch(&life, true).await, [(5, 0), (6, 0)]);
-            assert_nothing_was_refused(&life);
-            life.stop().await;
+            producer.begin(&run).await;
+            assert_eq!(producer.commit(&run, 0, 7).await, 0);
+            let run = restart(&node, run, &kind).await;
+            producer.end(&run, TransactionResult::Abort).await;
+            let run = restart(&node, run, &kind).await;
+            assert_eq!(fetch(&run, true).await, [(5, 0), (6, 0)]);
+            assert_no_append_failed(&run);
+            run.stop().await;
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fenced_producer_is_told_so_and_costs_the_shard_nothing() {
+async fn a_fenced_producer_is_rejected_without_unloading_the_shard() {
     for version in [V1, V2] {
         let node = Node::new();
-        let mut life = node.start();
-        life.create("t", 2, &[]);
-        let zombie = Committer::init(&life, "tx", version).await;
-        zombie.begin(&life).await;
-        assert_eq!(zombie.commit(&life, 0, 5).await, 0);
-        let mut heir = Committer::init(&life, "tx", version).await;
+        let mut run = node.start();
+        run.create("t", 2, &[]);
+        let zombie = Committer::init(&run, "tx", version).await;
+        zombie.begin(&run).await;
+        assert_eq!(zombie.commit(&run, 0, 5).await, 0);
+        let mut successor = Committer::init(&run, "tx", version).await;
         for _ in 0..2 {
-            assert_eq!(zombie.commit(&life, 0, 6).await, INVALID_PRODUCER_EPOCH);
-            assert_eq!(fetch(&life, true).await, [(-1, 0), (-1, 0)], "aborted");
-            heir.begin(&life).await;
-            assert_eq!(heir.commit(&life, 1, 7).await, 0);
-            assert_eq!(zombie.commit(&life, 0, 6).await, INVALID_PRODUCER_EPOCH);
-            heir.end(&life, TransactionResult::Abort).await;
-            assert_nothing_was_refused(&life);
-            life = next_life(&node, life, &Between::Stop).await;
+            assert_eq!(zombie.commit(&run, 0, 6).await, INVALID_PRODUCER_EPOCH);
+            assert_eq!(fetch(&run, true).await, [(-1, 0), (-1, 0)], "aborted");
+            successor.begin(&run).await;
+            assert_eq!(successor.commit(&run, 1, 7).await, 0);
+            assert_eq!(zombie.commit(&run, 0, 6).await, INVALID_PRODUCER_EPOCH);
+            successor.end(&run, TransactionResult::Abort).await;
+            assert_no_append_failed(&run);
+            run = restart(&node, run, &Restart::Stop).await;
         }
-        life.stop().await;
+        run.stop().await;
     }
 }
 
 /// Counts the data records in the group's `__consumer_offsets` partition.
-async fn records_left(life: &BrokerRun) -> usize {
-    let shard = life.broker.group_shard(GROUP).expect("a shard").get();
+async fn records_left(run: &BrokerRun) -> usize {
+    let shard = run.broker.group_shard(GROUP).expect("a shard").get();
     let (mut count, mut from) = (0, 0);
     loop {
-        let fetched = life.read(CONSUMER_OFFSETS, shard, from).await.expect("readable");
+        let fetched = run.read(CONSUMER_OFFSETS, shard, from).await.expect("readable");
         if fetched.records.len == 0 {
             return count;
         }
@@ -168,53 +168,53 @@ async fn records_left(life: &BrokerRun) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_cleaner_changes_nothing_of_what_counts_and_what_is_pending() {
+async fn cleaning_preserves_committed_and_pending_offsets() {
     let backoff = ("log.cleaner.backoff.ms".to_owned(), "0".to_owned());
     let sources = Sources { flags: vec![backoff], ..Sources::default() };
     let settings = highwater::config::load(sources).expect("valid").settings;
     let node = Node { settings, ..Node::new() };
-    let life = node.start();
-    life.create("t", 2, &[]);
-    life.broker.ensure_group_topic().finish().await.expect("a topic");
+    let run = node.start();
+    run.create("t", 2, &[]);
+    run.broker.ensure_group_topic().finish().await.expect("a topic");
     let small = [
         ("internal.segment.bytes", "1000"),
         ("min.cleanable.dirty.ratio", "0.01"),
         ("file.delete.delay.ms", "0"),
     ];
-    life.configure(CONSUMER_OFFSETS, &small);
+    run.configure(CONSUMER_OFFSETS, &small);
 
     let mut producers =
-        [Committer::init(&life, "one", V1).await, Committer::init(&life, "two", V2).await];
+        [Committer::init(&run, "one", V1).await, Committer::init(&run, "two", V2).await];
     for round in 0..60 {
         let producer = &mut producers[round % 2];
-        producer.begin(&life).await;
+        producer.begin(&run).await;
         for at in 0..2 {
             let offset = i64::try_from(10 * round).unwrap() + i64::from(at);
-            assert_eq!(producer.commit(&life, at, offset).await, 0);
+            assert_eq!(producer.commit(&run, at, offset).await, 0);
         }
         let outcome =
             if round % 3 == 0 { TransactionResult::Abort } else { TransactionResult::Commit };
-        producer.end(&life, outcome).await;
+        producer.end(&run, outcome).await;
     }
-    let mut open = Committer::init(&life, "open", V1).await;
-    open.begin(&life).await;
-    assert_eq!(open.commit(&life, 1, 9_999).await, 0);
-    let before = (fetch(&life, false).await, fetch(&life, true).await);
+    let mut open = Committer::init(&run, "open", V1).await;
+    open.begin(&run).await;
+    assert_eq!(open.commit(&run, 1, 9_999).await, 0);
+    let before = (fetch(&run, false).await, fetch(&run, true).await);
     assert_eq!(before.0, [(590, 0), (591, 0)]);
     assert_eq!(before.1, [(590, 0), (-1, UNSTABLE_OFFSET_COMMIT)]);
 
     let mut checkpoints = node.faults.cleaner_checkpoints.subscribe();
-    while records_left(&life).await > 20 {
+    while records_left(&run).await > 20 {
         checkpoints.changed().await.expect("the faults outlive the broker");
     }
-    let mut life = life;
-    for between in [Between::Stop, Between::Crash] {
-        life = next_life(&node, life, &between).await;
-        let after = (fetch(&life, false).await, fetch(&life, true).await);
+    let mut run = run;
+    for kind in [Restart::Stop, Restart::Crash] {
+        run = restart(&node, run, &kind).await;
+        let after = (fetch(&run, false).await, fetch(&run, true).await);
         assert_eq!(after, before);
     }
-    open.end(&life, TransactionResult::Commit).await;
-    assert_eq!(fetch(&life, true).await, [(590, 0), (9_999, 0)]);
-    assert_nothing_was_refused(&life);
-    life.stop().await;
+    open.end(&run, TransactionResult::Commit).await;
+    assert_eq!(fetch(&run, true).await, [(590, 0), (9_999, 0)]);
+    assert_no_append_failed(&run);
+    run.stop().await;
 }

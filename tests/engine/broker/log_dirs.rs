@@ -16,14 +16,14 @@ fn value(text: &str) -> Vec<u8> {
     batch(&[(text.as_bytes(), now())], None)
 }
 
-async fn write_all(life: &BrokerRun, topic: &str, partitions: i32) {
+async fn write_all(run: &BrokerRun, topic: &str, partitions: i32) {
     for partition in 0..partitions {
-        life.send(topic, partition, Acks::All, &value("kept")).await.expect("acknowledged");
+        run.send(topic, partition, Acks::All, &value("kept")).await.expect("acknowledged");
     }
 }
 
 /// Lists the partitions of `topic` that exist on disk in each log directory.
-fn held(node: &Node, topic: &str) -> BTreeMap<PathBuf, Vec<i32>> {
+fn partitions_on_disk(node: &Node, topic: &str) -> BTreeMap<PathBuf, Vec<i32>> {
     let prefix = format!("{topic}-");
     let partitions = |path: &Path| {
         let names = std::fs::read_dir(path).unwrap().map(|e| e.unwrap().file_name());
@@ -37,63 +37,67 @@ fn held(node: &Node, topic: &str) -> BTreeMap<PathBuf, Vec<i32>> {
 }
 
 /// Returns the directory that the metadata assigns to each partition of `topic`.
-fn named(life: &BrokerRun, topic: &str) -> Vec<DirectoryId> {
-    let image = life.broker.metadata.image();
+fn assigned_directories(run: &BrokerRun, topic: &str) -> Vec<DirectoryId> {
+    let image = run.broker.metadata.image();
     let states = &image.topic(topic).unwrap().partitions;
     states.iter().map(|state| state.directory_of(NODE).expect("a directory")).collect()
 }
 
-fn leader(life: &BrokerRun, topic: &str, partition: usize) -> (LeaderState, Vec<BrokerId>) {
-    let image = life.broker.metadata.image();
-    let told = life.broker.leadership(&image.topic(topic).unwrap().partitions[partition]);
-    (told.state, told.offline_replicas)
+fn leader(run: &BrokerRun, topic: &str, partition: usize) -> (LeaderState, Vec<BrokerId>) {
+    let image = run.broker.metadata.image();
+    let leadership = run.broker.leadership(&image.topic(topic).unwrap().partitions[partition]);
+    (leadership.state, leadership.offline_replicas)
 }
 
-fn path_of(life: &BrokerRun, id: DirectoryId) -> PathBuf {
-    let mut directories = life.broker.partitions.directories().iter();
+fn path_of(run: &BrokerRun, id: DirectoryId) -> PathBuf {
+    let mut directories = run.broker.partitions.directories().iter();
     directories.find(|directory| directory.id() == id).unwrap().path().to_owned()
 }
 
 /// Returns the partitions of `t` that the metadata assigns to the directory `path`.
-fn in_directory(life: &BrokerRun, path: &Path) -> Vec<i32> {
-    let named = named(life, "t");
-    (0..).zip(named).filter(|(_, id)| path_of(life, *id) == path).map(|(index, _)| index).collect()
+fn in_directory(run: &BrokerRun, path: &Path) -> Vec<i32> {
+    let assigned_directories = assigned_directories(run, "t");
+    (0..)
+        .zip(assigned_directories)
+        .filter(|(_, id)| path_of(run, *id) == path)
+        .map(|(index, _)| index)
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_partitions_go_where_there_are_fewest_and_the_metadata_names_the_place() {
+async fn new_partitions_go_to_the_least_loaded_directory_and_the_metadata_records_it() {
     let node = Node::with_directories(3);
-    let life = node.start();
-    life.create("t", 7, &[]);
-    write_all(&life, "t", 7).await;
-    let counts: Vec<usize> = held(&node, "t").values().map(Vec::len).collect();
+    let run = node.start();
+    run.create("t", 7, &[]);
+    write_all(&run, "t", 7).await;
+    let counts: Vec<usize> = partitions_on_disk(&node, "t").values().map(Vec::len).collect();
     assert_eq!(counts.iter().sum::<usize>(), 7);
     assert!(counts.iter().all(|count| (2..=3).contains(count)), "{counts:?}");
-    for (path, partitions) in held(&node, "t") {
-        assert_eq!(in_directory(&life, &path), partitions, "{path:?}");
+    for (path, partitions) in partitions_on_disk(&node, "t") {
+        assert_eq!(in_directory(&run, &path), partitions, "{path:?}");
     }
-    let registered = life.broker.metadata.image().broker(NODE).unwrap().log_dirs.clone();
-    let directories = life.broker.partitions.directories();
+    let registered = run.broker.metadata.image().broker(NODE).unwrap().log_dirs.clone();
+    let directories = run.broker.partitions.directories();
     assert_eq!(registered, directories.iter().map(|d| d.id()).collect::<Vec<_>>());
-    life.stop().await;
+    run.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partition_found_elsewhere_than_the_metadata_says_is_served_from_there() {
     let node = Node::with_directories(2);
-    let life = node.start();
-    life.create("t", 1, &[]);
-    write_all(&life, "t", 1).await;
-    let from = path_of(&life, named(&life, "t")[0]);
-    life.stop().await;
+    let run = node.start();
+    run.create("t", 1, &[]);
+    write_all(&run, "t", 1).await;
+    let from = path_of(&run, assigned_directories(&run, "t")[0]);
+    run.stop().await;
     let to = node.paths().into_iter().find(|path| *path != from).unwrap();
     // Move the partition directory by hand, as an operator might.
     copy(&from.join("t-0"), &to.join("t-0"));
     std::fs::remove_dir_all(from.join("t-0")).unwrap();
-    let life = node.start();
-    assert_eq!(path_of(&life, named(&life, "t")[0]), to);
-    assert_eq!(life.values("t", 0, 0).await.len(), 1);
-    life.stop().await;
+    let run = node.start();
+    assert_eq!(path_of(&run, assigned_directories(&run, "t")[0]), to);
+    assert_eq!(run.values("t", 0, 0).await.len(), 1);
+    run.stop().await;
 }
 
 fn copy(from: &Path, to: &Path) {
@@ -105,37 +109,37 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_directories_of_one_partition_the_one_counts_that_the_metadata_names() {
+async fn of_two_copies_of_a_partition_the_one_in_the_metadata_is_used() {
     let node = Node::with_directories(2);
     node.directories.skip_verification();
-    let life = node.start();
-    life.create("t", 1, &[]);
-    write_all(&life, "t", 1).await;
-    let right = path_of(&life, named(&life, "t")[0]);
-    life.stop().await;
+    let run = node.start();
+    run.create("t", 1, &[]);
+    write_all(&run, "t", 1).await;
+    let right = path_of(&run, assigned_directories(&run, "t")[0]);
+    run.stop().await;
     let wrong = node.paths().into_iter().find(|path| *path != right).unwrap();
     copy(&right.join("t-0"), &wrong.join("t-0"));
     std::fs::write(wrong.join("t-0/00000000000000000000.log"), b"").unwrap();
-    let life = node.start();
-    assert_eq!(path_of(&life, named(&life, "t")[0]), right);
-    assert_eq!(life.values("t", 0, 0).await.len(), 1);
+    let run = node.start();
+    assert_eq!(path_of(&run, assigned_directories(&run, "t")[0]), right);
+    assert_eq!(run.values("t", 0, 0).await.len(), 1);
     assert!(!wrong.join("t-0").exists(), "the duplicate is renamed, as Kafka rejects both");
-    life.stop().await;
+    run.stop().await;
 }
 
 /// Spreads `t` over two log directories and returns the partitions in the first and in the second.
-async fn broken(node: &Node) -> (BrokerRun, Vec<i32>, Vec<i32>) {
-    let life = node.start();
-    life.create("t", 4, &[]);
-    write_all(&life, "t", 4).await;
+async fn start_with_spread_topic(node: &Node) -> (BrokerRun, Vec<i32>, Vec<i32>) {
+    let run = node.start();
+    run.create("t", 4, &[]);
+    write_all(&run, "t", 4).await;
     let paths = node.paths();
-    let (kept, lost) = (in_directory(&life, &paths[0]), in_directory(&life, &paths[1]));
+    let (kept, lost) = (in_directory(&run, &paths[0]), in_directory(&run, &paths[1]));
     assert_eq!((kept.len(), lost.len()), (2, 2));
-    (life, kept, lost)
+    (run, kept, lost)
 }
 
-async fn assert_offline(life: &BrokerRun, partition: i32) {
-    let sent = life.send("t", partition, Acks::All, &value("lost")).await;
+async fn assert_offline(run: &BrokerRun, partition: i32) {
+    let sent = run.send("t", partition, Acks::All, &value("lost")).await;
     assert!(
         matches!(
             sent,
@@ -145,108 +149,108 @@ async fn assert_offline(life: &BrokerRun, partition: i32) {
         ),
         "{sent:?}"
     );
-    let read = life.read("t", partition, 0).await;
+    let read = run.read("t", partition, 0).await;
     assert!(matches!(read, Err(FetchError::Storage)), "{read:?}");
-    assert_eq!(leader(life, "t", partition as usize), (LeaderState::NoLeader, vec![NODE]));
+    assert_eq!(leader(run, "t", partition as usize), (LeaderState::NoLeader, vec![NODE]));
 }
 
-async fn assert_served(life: &BrokerRun, partition: i32, records: usize) {
-    assert_eq!(life.values("t", partition, 0).await.len(), records);
-    assert_eq!(leader(life, "t", partition as usize), (LeaderState::Led, vec![]));
+async fn assert_served(run: &BrokerRun, partition: i32, records: usize) {
+    assert_eq!(run.values("t", partition, 0).await.len(), records);
+    assert_eq!(leader(run, "t", partition as usize), (LeaderState::Led, vec![]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directory_that_fails_takes_only_its_partitions_offline_until_the_next_start() {
+async fn a_failed_directory_takes_only_its_partitions_offline_until_a_restart() {
     let node = Node::with_directories(2);
-    let (life, kept, lost) = broken(&node).await;
+    let (run, kept, lost) = start_with_spread_topic(&node).await;
     node.faults.fail_directory(Some(&node.paths()[1]));
-    let sent = life.send("t", lost[0], Acks::All, &value("lost")).await;
+    let sent = run.send("t", lost[0], Acks::All, &value("lost")).await;
     assert!(sent.is_err(), "{sent:?}");
     for &partition in &lost {
-        assert_offline(&life, partition).await;
+        assert_offline(&run, partition).await;
     }
     for &partition in &kept {
-        life.send("t", partition, Acks::All, &value("more")).await.expect("acknowledged");
-        assert_served(&life, partition, 2).await;
+        run.send("t", partition, Acks::All, &value("more")).await.expect("acknowledged");
+        assert_served(&run, partition, 2).await;
     }
-    assert_eq!(life.broker.health.offline().len(), 1);
-    assert!(!life.shutdown.is_requested(), "one directory is still online");
+    assert_eq!(run.broker.health.offline().len(), 1);
+    assert!(!run.shutdown.is_requested(), "one directory is still online");
     // New partitions go to the remaining directory.
-    life.create("later", 2, &[]);
-    write_all(&life, "later", 2).await;
-    life.stop().await;
+    run.create("later", 2, &[]);
+    write_all(&run, "later", 2).await;
+    run.stop().await;
 
     node.faults.fail_directory(None);
-    let life = node.start();
+    let run = node.start();
     for &partition in &lost {
-        assert_served(&life, partition, 1).await;
-        life.send("t", partition, Acks::All, &value("more")).await.expect("acknowledged");
+        assert_served(&run, partition, 1).await;
+        run.send("t", partition, Acks::All, &value("more")).await.expect("acknowledged");
     }
-    life.stop().await;
+    run.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directory_that_cannot_be_used_at_the_start_takes_only_its_partitions_offline() {
+async fn a_directory_unusable_at_startup_takes_only_its_partitions_offline() {
     let node = Node::with_directories(2);
-    let (life, kept, lost) = broken(&node).await;
-    life.stop().await;
+    let (run, kept, lost) = start_with_spread_topic(&node).await;
+    run.stop().await;
     node.faults.fail_directory(Some(&node.paths()[1]));
-    let life = node.start();
+    let run = node.start();
     for &partition in &lost {
-        assert_offline(&life, partition).await;
+        assert_offline(&run, partition).await;
     }
     for &partition in &kept {
-        assert_served(&life, partition, 1).await;
+        assert_served(&run, partition, 1).await;
     }
-    assert_eq!(life.broker.health.offline()[0].path, node.paths()[1]);
-    assert_eq!(life.broker.partitions.placement().offline_count(), 1);
-    life.stop().await;
+    assert_eq!(run.broker.health.offline()[0].path, node.paths()[1]);
+    assert_eq!(run.broker.partitions.placement().offline_count(), 1);
+    run.stop().await;
 
     node.faults.fail_directory(None);
-    let life = node.start();
+    let run = node.start();
     for &partition in &lost {
-        assert_served(&life, partition, 1).await;
+        assert_served(&run, partition, 1).await;
     }
-    life.stop().await;
+    run.stop().await;
 }
 
 /// An unmounted disk looks like an empty directory, which must not be mistaken for one without
 /// partitions.
 #[tokio::test(flavor = "multi_thread")]
-async fn partitions_of_a_directory_that_comes_back_empty_are_offline_and_not_made_anew() {
+async fn partitions_of_an_emptied_directory_are_offline_and_not_recreated() {
     let mut node = Node::with_directories(2);
-    let (life, kept, lost) = broken(&node).await;
-    life.stop().await;
+    let (run, kept, lost) = start_with_spread_topic(&node).await;
+    run.stop().await;
     let full = node.directories.replace_last(tempfile::TempDir::new().unwrap());
-    let life = node.start();
+    let run = node.start();
     for &partition in &lost {
-        assert_offline(&life, partition).await;
+        assert_offline(&run, partition).await;
     }
     for &partition in &kept {
-        assert_served(&life, partition, 1).await;
+        assert_served(&run, partition, 1).await;
     }
-    life.stop().await;
+    run.stop().await;
     drop(node.directories.replace_last(full));
-    let life = node.start();
+    let run = node.start();
     for &partition in &lost {
-        assert_served(&life, partition, 1).await;
+        assert_served(&run, partition, 1).await;
     }
-    life.stop().await;
+    run.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failure_of_the_directory_with_the_metadata_ends_the_broker() {
+async fn a_failure_of_the_metadata_directory_shuts_the_broker_down() {
     let node = Node::with_directories(2);
-    let (life, kept, _) = broken(&node).await;
+    let (run, kept, _) = start_with_spread_topic(&node).await;
     node.faults.fail_directory(Some(node.path()));
-    assert!(life.send("t", kept[0], Acks::All, &value("lost")).await.is_err());
-    life.shutdown.requested().await;
+    assert!(run.send("t", kept[0], Acks::All, &value("lost")).await.is_err());
+    run.shutdown.requested().await;
     node.faults.fail_directory(None);
-    life.crash().await;
+    run.crash().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn directories_of_another_node_or_cluster_or_named_twice_refuse_the_start() {
+async fn foreign_or_duplicate_log_directories_fail_the_startup() {
     let node = Node::with_directories(2);
     node.start().stop().await;
     let meta = node.paths()[1].join("meta.properties");
@@ -267,28 +271,28 @@ async fn directories_of_another_node_or_cluster_or_named_twice_refuse_the_start(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_identity_takes_a_directory_offline_but_for_the_one_with_the_metadata() {
+async fn damaged_meta_properties_are_fatal_only_in_the_metadata_directory() {
     let node = Node::with_directories(2);
     node.directories.skip_verification();
     node.start().stop().await;
     let [first, second] = [0, 1].map(|at: usize| node.paths()[at].join("meta.properties"));
     let right = std::fs::read(&second).unwrap();
     std::fs::write(&second, b"version=1\n").unwrap();
-    let life = node.start();
-    assert_eq!(life.broker.health.offline().len(), 1);
-    life.stop().await;
+    let run = node.start();
+    assert_eq!(run.broker.health.offline().len(), 1);
+    run.stop().await;
     std::fs::write(&second, right).unwrap();
     std::fs::write(&first, b"version=1\n").unwrap();
     assert!(matches!(node.try_start(), Err(OpenDirectoryError::Damaged { .. })));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_metadata_directory_is_not_formatted_beside_a_directory_without_partitions() {
+async fn a_lost_metadata_directory_is_not_reformatted_while_another_directory_exists() {
     let node = Node::with_directories(2);
     node.directories.skip_verification();
-    let life = node.start();
-    life.create("t", 1, &[]);
-    life.stop().await;
+    let run = node.start();
+    run.create("t", 1, &[]);
+    run.stop().await;
     let first = &node.paths()[0];
     std::fs::remove_dir_all(first).unwrap();
     assert!(matches!(node.try_start(), Err(OpenDirectoryError::CannotServe { .. })));
@@ -296,30 +300,30 @@ async fn a_lost_metadata_directory_is_not_formatted_beside_a_directory_without_p
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_metadata_may_have_a_directory_of_its_own_which_holds_no_partition() {
+async fn a_separate_metadata_log_dir_holds_no_partitions() {
     let node = Node { directories: DataDirectories::with_metadata_dir(2), ..Node::new() };
     let metadata = node.directories.metadata();
     for stop in ["clean", "crash", "clean"] {
-        let life = node.start();
-        if life.broker.metadata.image().topic("t").is_none() {
-            life.create("t", 4, &[]);
+        let run = node.start();
+        if run.broker.metadata.image().topic("t").is_none() {
+            run.create("t", 4, &[]);
         }
-        write_all(&life, "t", 4).await;
-        let image = life.broker.metadata.image();
+        write_all(&run, "t", 4).await;
+        let image = run.broker.metadata.image();
         let registered = image.brokers[&NODE].log_dirs.clone();
-        let ids = life.broker.partitions.directories().iter().map(|directory| directory.id());
+        let ids = run.broker.partitions.directories().iter().map(|directory| directory.id());
         assert_eq!(registered, ids.collect::<Vec<_>>(), "the log directories and no other");
-        assert!(named(&life, "t").iter().all(|id| registered.contains(id)));
-        let held = held(&node, "t");
-        assert_eq!(held.values().map(Vec::len).collect::<Vec<_>>(), [2, 2]);
+        assert!(assigned_directories(&run, "t").iter().all(|id| registered.contains(id)));
+        let partitions_on_disk = partitions_on_disk(&node, "t");
+        assert_eq!(partitions_on_disk.values().map(Vec::len).collect::<Vec<_>>(), [2, 2]);
         // The metadata directory is locked too.
         assert!(matches!(node.try_start(), Err(OpenDirectoryError::Lock { .. })));
         match stop {
             "clean" => {
-                life.stop().await;
+                run.stop().await;
                 node.check();
             }
-            _ => life.crash().await,
+            _ => run.crash().await,
         }
         let names = std::fs::read_dir(metadata).unwrap().map(|entry| entry.unwrap().file_name());
         let mut names: Vec<_> = names.map(|name| name.into_string().unwrap()).collect();

@@ -14,8 +14,8 @@ use crate::support::broker::{BrokerRun, Node, now};
 use crate::support::gate::Gate;
 
 /// The numbers of logs, segments and bytes that are still to be recovered.
-fn left(life: &BrokerRun) -> [i64; 3] {
-    let metrics = &life.broker.metrics;
+fn remaining(run: &BrokerRun) -> [i64; 3] {
+    let metrics = &run.broker.metrics;
     let gauges = [
         &metrics.recovery_logs_left,
         &metrics.recovery_segments_left,
@@ -33,60 +33,60 @@ fn with_one_recovery_thread() -> Node {
 #[tokio::test(flavor = "multi_thread")]
 async fn recovered_partitions_are_served_while_others_are_recovered() {
     let node = with_one_recovery_thread();
-    let life = node.start();
-    life.create("slow", 1, &[]);
-    life.create("quick", 1, &[]);
-    life.send_value("slow", "acknowledged").await;
-    life.send_value("quick", "acknowledged too").await;
-    life.crash().await;
+    let run = node.start();
+    run.create("slow", 1, &[]);
+    run.create("quick", 1, &[]);
+    run.send_value("slow", "acknowledged").await;
+    run.send_value("quick", "acknowledged too").await;
+    run.crash().await;
 
     // What recovery wrote is synced before consumers see the log.
     let (recovery, wait) = Gate::closed();
     node.faults.before_directory_sync("slow-0", wait);
-    let life = node.start();
-    let quick = life.values("quick", 0, 0).await;
+    let run = node.start();
+    let quick = run.values("quick", 0, 0).await;
     assert_eq!(quick, [(0, "acknowledged too".to_owned())], "served while `slow` is blocked");
-    assert!(left(&life)[0] >= 1, "`slow` is still counted: {:?}", left(&life));
+    assert!(remaining(&run)[0] >= 1, "`slow` is still counted: {:?}", remaining(&run));
     let mut exposed = String::new();
-    life.broker.metrics.expose(&mut exposed);
+    run.broker.metrics.expose(&mut exposed);
     for name in ["remaininglogstorecover", "remainingsegmentstorecover"] {
         assert!(exposed.contains(&format!("kafka_log_logmanager_{name} ")), "{exposed}");
     }
     recovery.release();
-    assert_eq!(life.values("slow", 0, 0).await, [(0, "acknowledged".to_owned())]);
-    while left(&life) != [0; 3] {
+    assert_eq!(run.values("slow", 0, 0).await, [(0, "acknowledged".to_owned())]);
+    while remaining(&run) != [0; 3] {
         // The recovery thread may not have counted the log yet.
         tokio::task::yield_now().await;
     }
-    life.stop().await;
+    run.stop().await;
     node.check();
 }
 
 /// Recovered sequentially, the thousands of partitions in one fetch would each wait for their own
 /// sync.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_logs_of_one_fetch_are_recovered_side_by_side() {
+async fn the_logs_of_one_fetch_are_recovered_concurrently() {
     const PARTITIONS: i32 = 4;
     let node = with_one_recovery_thread();
-    let life = node.start();
-    life.create("t", PARTITIONS as usize, &[]);
+    let run = node.start();
+    run.create("t", PARTITIONS as usize, &[]);
     for partition in 0..PARTITIONS {
-        life.send("t", partition, Acks::All, &one(10, now())).await.unwrap();
+        run.send("t", partition, Acks::All, &one(10, now())).await.unwrap();
     }
-    life.crash().await;
+    run.crash().await;
 
-    let (tell, mut in_a_sync) = tokio::sync::mpsc::unbounded_channel();
+    let (sender, mut in_a_sync) = tokio::sync::mpsc::unbounded_channel();
     let hold = |partition| {
-        let (tell, (release, held)) = (tell.clone(), mpsc::channel::<()>());
+        let (sender, (release, held)) = (sender.clone(), mpsc::channel::<()>());
         node.faults.before_directory_sync(&format!("t-{partition}"), move || {
-            let _ = (tell.send(()), held.recv());
+            let _ = (sender.send(()), held.recv());
         });
         release
     };
     let releases: Vec<_> = (0..PARTITIONS).map(hold).collect();
-    let life = node.start();
-    let partitions = (0..PARTITIONS).map(|partition| life.fetch_of("t", partition, 0)).collect();
-    let fetch = life.fetch_many(Isolation::ReadUncommitted, partitions, None);
+    let run = node.start();
+    let partitions = (0..PARTITIONS).map(|partition| run.fetch_of("t", partition, 0)).collect();
+    let fetch = run.fetch_many(Isolation::ReadUncommitted, partitions, None);
     let fetched = tokio::spawn(fetch.finish());
     for _ in 0..PARTITIONS {
         timeout(Duration::from_secs(60), in_a_sync.recv())
@@ -94,20 +94,20 @@ async fn the_logs_of_one_fetch_are_recovered_side_by_side() {
             .expect("recoveries run concurrently");
     }
     drop(releases);
-    assert!(fetched.await.unwrap().into_iter().all(|answer| answer.unwrap().records.len > 0));
-    life.stop().await;
+    assert!(fetched.await.unwrap().into_iter().all(|result| result.unwrap().records.len > 0));
+    run.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_a_clean_stop_nothing_is_to_be_recovered() {
+async fn a_clean_shutdown_needs_no_recovery() {
     let node = Node::new();
-    let life = node.start();
-    life.create("t", 3, &[]);
-    life.send_value("t", "acknowledged").await;
-    life.stop().await;
-    let life = node.start();
-    assert_eq!(left(&life), [0; 3]);
-    assert_eq!(life.values("t", 0, 0).await, [(0, "acknowledged".to_owned())]);
-    assert_eq!(left(&life), [0; 3]);
-    life.stop().await;
+    let run = node.start();
+    run.create("t", 3, &[]);
+    run.send_value("t", "acknowledged").await;
+    run.stop().await;
+    let run = node.start();
+    assert_eq!(remaining(&run), [0; 3]);
+    assert_eq!(run.values("t", 0, 0).await, [(0, "acknowledged".to_owned())]);
+    assert_eq!(remaining(&run), [0; 3]);
+    run.stop().await;
 }

@@ -19,31 +19,31 @@ use crate::support::logs::bytes_of;
 /// Far more than any test needs.
 const PASSES_MAX: usize = 100_000;
 
-async fn offset(life: &BrokerRun, topic: &str, query: OffsetQuery) -> i64 {
-    only(life.list(topic, query).finish().await).unwrap().offset.get()
+async fn offset(run: &BrokerRun, topic: &str, query: OffsetQuery) -> i64 {
+    only(run.list(topic, query).finish().await).unwrap().offset.get()
 }
 
 /// Triggers retention checks until the log start offset is `start`. Each check runs either here or
 /// on the housekeeping thread.
-async fn passes_until(life: &BrokerRun, clock: &ManualClock, topic: &str, start: i64) {
+async fn run_retention_until(run: &BrokerRun, clock: &ManualClock, topic: &str, start: i64) {
     for _ in 0..PASSES_MAX {
-        if offset(life, topic, OffsetQuery::Earliest).await == start {
+        if offset(run, topic, OffsetQuery::Earliest).await == start {
             return;
         }
         clock.advance_ms(RETENTION_CHECK_MS);
-        life.broker.run_due_jobs();
+        run.broker.run_due_jobs();
     }
     panic!("retention does not get to {start}");
 }
 
 /// Reads all of `t` from the log start offset, and starts over if retention deletes a segment
 /// meanwhile.
-async fn read_whole(life: &BrokerRun) -> Vec<(i64, String)> {
+async fn read_whole(run: &BrokerRun) -> Vec<(i64, String)> {
     'again: loop {
-        let mut from = offset(life, "t", OffsetQuery::Earliest).await;
+        let mut from = offset(run, "t", OffsetQuery::Earliest).await;
         let mut values = Vec::new();
         loop {
-            let Ok(fetched) = life.read("t", 0, from).await else { continue 'again };
+            let Ok(fetched) = run.read("t", 0, from).await else { continue 'again };
             if fetched.records.len == 0 {
                 return values;
             }
@@ -53,9 +53,9 @@ async fn read_whole(life: &BrokerRun) -> Vec<(i64, String)> {
     }
 }
 
-async fn send_at(life: &BrokerRun, partition: i32, timestamp: i64) {
+async fn send_at(run: &BrokerRun, partition: i32, timestamp: i64) {
     let records = batch(&[(&[b'v'; 100], timestamp)], None);
-    life.send("t", partition, Acks::All, &records).await.expect("acknowledged");
+    run.send("t", partition, Acks::All, &records).await.expect("acknowledged");
 }
 
 fn keyed(key: &str, timestamp: i64) -> Vec<u8> {
@@ -74,177 +74,177 @@ fn files(node: &Node, partition: i32, suffix: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_segment_ends_when_a_record_is_segment_ms_younger_than_its_first() {
+async fn a_segment_rolls_when_a_record_is_segment_ms_newer_than_its_first() {
     let (node, clock) = Node::with_manual_clock();
-    let life = node.start();
-    life.create("t", 1, &[("segment.ms", "10000")]);
+    let run = node.start();
+    run.create("t", 1, &[("segment.ms", "10000")]);
     let begin = clock.wall().get();
     for (after, segments) in [(0, 1), (10_000, 1), (10_001, 2), (20_001, 2), (20_002, 3)] {
-        send_at(&life, 0, begin + after).await;
+        send_at(&run, 0, begin + after).await;
         assert_eq!(files(&node, 0, ".log").len(), segments, "after {after} ms");
     }
-    life.stop().await;
+    run.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn jitter_lets_segments_of_one_age_end_apart_and_never_later_than_segment_ms() {
+async fn jitter_spreads_rolls_but_never_exceeds_segment_ms() {
     const PARTITIONS: i32 = 24;
     let (node, clock) = Node::with_manual_clock();
-    let life = node.start();
+    let run = node.start();
     let configs = [("segment.ms", "10000"), ("segment.jitter.ms", "10000")];
-    life.create("t", PARTITIONS as usize, &configs);
+    run.create("t", PARTITIONS as usize, &configs);
     let begin = clock.wall().get();
     let mut rolled = Vec::new();
     for partition in 0..PARTITIONS {
-        send_at(&life, partition, begin).await;
-        send_at(&life, partition, begin + 5_000).await;
+        send_at(&run, partition, begin).await;
+        send_at(&run, partition, begin + 5_000).await;
         rolled.push(files(&node, partition, ".log").len() > 1);
     }
     // All partitions agree by chance about once in eight million runs.
     assert!(rolled.contains(&true) && rolled.contains(&false), "{rolled:?}");
     for partition in (0..PARTITIONS).filter(|partition| !rolled[*partition as usize]) {
-        send_at(&life, partition, begin + 10_001).await;
+        send_at(&run, partition, begin + 10_001).await;
         assert_eq!(files(&node, partition, ".log").len(), 2);
     }
-    life.stop().await;
+    run.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn old_segments_go_after_retention_ms_and_their_files_after_the_delay() {
+async fn segments_are_deleted_after_retention_ms_and_their_files_after_the_delay() {
     let (node, clock) = Node::with_manual_clock();
-    let life = node.start();
+    let run = node.start();
     let configs =
         [("segment.ms", "1000"), ("retention.ms", "600000"), ("file.delete.delay.ms", "60000")];
-    life.create("t", 1, &configs);
+    run.create("t", 1, &configs);
     let begin = clock.wall().get();
     for after in [0, 2_000, 500_000] {
-        send_at(&life, 0, begin + after).await;
+        send_at(&run, 0, begin + after).await;
     }
     assert_eq!(files(&node, 0, ".log").len(), 3);
     // The first two segments are older than ten minutes and the third is not. Retention runs every
     // five minutes.
     clock.advance_ms(603_000);
-    life.broker.run_due_jobs();
+    run.broker.run_due_jobs();
     while files(&node, 0, ".log").len() > 1 {
         // The housekeeping thread took the job and is still running it.
         tokio::task::yield_now().await;
     }
     assert_eq!(files(&node, 0, ".log"), ["00000000000000000002.log"]);
-    assert!(life.read("t", 0, 1).await.is_err());
-    assert_eq!(life.values("t", 0, 2).await.len(), 1);
+    assert!(run.read("t", 0, 1).await.is_err());
+    assert_eq!(run.values("t", 0, 2).await.len(), 1);
     assert!(!files(&node, 0, ".deleted").is_empty());
     clock.advance_ms(59_999);
-    life.broker.run_due_jobs();
+    run.broker.run_due_jobs();
     assert!(!files(&node, 0, ".deleted").is_empty(), "the delay is not over");
     clock.advance_ms(1);
     while !files(&node, 0, ".deleted").is_empty() {
-        life.broker.run_due_jobs();
+        run.broker.run_due_jobs();
     }
-    life.stop().await;
-    let life = node.start();
-    assert_eq!(life.read("t", 0, 2).await.unwrap().log_start, Offset::new(2));
-    life.stop().await;
+    run.stop().await;
+    let run = node.start();
+    assert_eq!(run.read("t", 0, 2).await.unwrap().log_start, Offset::new(2));
+    run.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deleted_topic_waits_as_a_delete_directory_and_a_restart_ends_the_wait() {
+async fn a_deleted_topics_directory_is_removed_after_the_delay_or_a_restart() {
     let (node, clock) = Node::with_manual_clock();
-    let life = node.start();
-    life.create("t", 1, &[("file.delete.delay.ms", "60000")]);
-    send_at(&life, 0, clock.wall().get()).await;
-    life.delete("t");
+    let run = node.start();
+    run.create("t", 1, &[("file.delete.delay.ms", "60000")]);
+    send_at(&run, 0, clock.wall().get()).await;
+    run.delete("t");
     let waiting = node.names("t-0");
     assert_eq!(waiting.len(), 1);
     assert!(waiting[0].starts_with("t-0.") && waiting[0].ends_with("-delete"), "{waiting:?}");
     // A new topic of the same name starts empty while the old directory still exists.
-    life.create("t", 1, &[]);
-    send_at(&life, 0, clock.wall().get()).await;
-    assert_eq!(life.values("t", 0, 0).await.len(), 1);
-    life.broker.run_due_jobs();
+    run.create("t", 1, &[]);
+    send_at(&run, 0, clock.wall().get()).await;
+    assert_eq!(run.values("t", 0, 0).await.len(), 1);
+    run.broker.run_due_jobs();
     assert_eq!(node.names("t-0."), waiting, "the delay is not over");
-    life.crash().await;
+    run.crash().await;
 
-    let life = node.start();
-    life.broker.run_due_jobs();
+    let run = node.start();
+    run.broker.run_due_jobs();
     while !node.names("t-0.").is_empty() {
         // The housekeeping thread took the job and is still running it.
         tokio::task::yield_now().await;
     }
-    assert_eq!(life.values("t", 0, 0).await.len(), 1, "the new one is untouched");
-    life.stop().await;
+    assert_eq!(run.values("t", 0, 0).await.len(), 1, "the new one is untouched");
+    run.stop().await;
 }
 
 /// The active segment expires too: it is rolled and then deleted.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_whose_records_have_all_expired_begins_where_it_ends() {
+async fn a_fully_expired_partition_starts_at_its_log_end_offset() {
     let (node, clock) = Node::with_manual_clock();
-    let life = node.start();
-    life.create("t", 1, &[("retention.ms", "5000")]);
+    let run = node.start();
+    run.create("t", 1, &[("retention.ms", "5000")]);
     for n in 0..10 {
-        life.send_value("t", &n.to_string()).await;
+        run.send_value("t", &n.to_string()).await;
     }
-    passes_until(&life, &clock, "t", 10).await;
-    assert_eq!(offset(&life, "t", OffsetQuery::Latest).await, 10);
-    assert_eq!(life.read("t", 0, 10).await.expect("the end").records.len, 0);
-    assert_eq!(life.read("t", 0, 9).await.unwrap_err(), FetchError::OutOfRange);
-    life.stop().await;
+    run_retention_until(&run, &clock, "t", 10).await;
+    assert_eq!(offset(&run, "t", OffsetQuery::Latest).await, 10);
+    assert_eq!(run.read("t", 0, 10).await.expect("the end").records.len, 0);
+    assert_eq!(run.read("t", 0, 9).await.unwrap_err(), FetchError::OutOfRange);
+    run.stop().await;
     node.check();
-    let life = node.start();
-    assert_eq!(offset(&life, "t", OffsetQuery::Earliest).await, 10);
-    assert_eq!(life.send_value("t", "next").await.get(), 10);
-    life.stop().await;
+    let run = node.start();
+    assert_eq!(offset(&run, "t", OffsetQuery::Earliest).await, 10);
+    assert_eq!(run.send_value("t", "next").await.get(), 10);
+    run.stop().await;
     node.check();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_changed_retention_acts_without_a_restart() {
     let (node, clock) = Node::with_manual_clock();
-    let life = node.start();
-    life.create("t", 1, &[("retention.ms", "-1")]);
-    life.create("kept", 1, &[("retention.ms", "-1")]);
-    life.send_value("t", "old").await;
-    life.send_value("kept", "old").await;
+    let run = node.start();
+    run.create("t", 1, &[("retention.ms", "-1")]);
+    run.create("kept", 1, &[("retention.ms", "-1")]);
+    run.send_value("t", "old").await;
+    run.send_value("kept", "old").await;
     clock.advance_ms(1_000 * RETENTION_CHECK_MS);
-    life.broker.run_due_jobs();
-    assert_eq!(life.values("t", 0, 0).await.len(), 1, "unlimited retention deletes nothing");
-    life.configure("t", &[("retention.ms", "5000")]);
-    passes_until(&life, &clock, "t", 1).await;
-    assert_eq!(life.values("kept", 0, 0).await.len(), 1);
-    life.stop().await;
+    run.broker.run_due_jobs();
+    assert_eq!(run.values("t", 0, 0).await.len(), 1, "unlimited retention deletes nothing");
+    run.configure("t", &[("retention.ms", "5000")]);
+    run_retention_until(&run, &clock, "t", 1).await;
+    assert_eq!(run.values("kept", 0, 0).await.len(), 1);
+    run.stop().await;
 }
 
 /// Retention applies to a compacted log only if its policy also includes `delete`.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_compacted_log_loses_old_segments_where_its_policy_says_so_too() {
+async fn retention_applies_to_a_compacted_log_only_with_the_delete_policy() {
     let (node, clock) = Node::with_manual_clock();
-    let life = node.start();
+    let run = node.start();
     let begin = clock.wall().get();
     let configs = [("segment.ms", "1000"), ("retention.ms", "600000"), ("retention.bytes", "0")];
     for (topic, policy) in [("t", "compact,delete"), ("kept", "compact")] {
         // Never dirty enough for the cleaner.
         let mut all = vec![("cleanup.policy", policy), ("min.cleanable.dirty.ratio", "1")];
         all.extend(configs);
-        life.create(topic, 1, &all);
+        run.create(topic, 1, &all);
         for after in [0, 2_000, 4_000] {
             let record = keyed("k", begin + after);
-            life.send(topic, 0, Acks::All, &record).await.expect("acknowledged");
+            run.send(topic, 0, Acks::All, &record).await.expect("acknowledged");
         }
     }
-    passes_until(&life, &clock, "t", 3).await;
-    assert_eq!(offset(&life, "kept", OffsetQuery::Earliest).await, 0);
-    assert_eq!(life.values("kept", 0, 0).await.len(), 3);
-    life.stop().await;
+    run_retention_until(&run, &clock, "t", 3).await;
+    assert_eq!(offset(&run, "kept", OffsetQuery::Earliest).await, 0);
+    assert_eq!(run.values("kept", 0, 0).await.len(), 3);
+    run.stop().await;
     node.check();
 }
 
 /// A segment without timestamps expires by its file's modification time.
 #[tokio::test(flavor = "multi_thread")]
-async fn segments_without_timestamps_go_by_the_age_of_their_files() {
+async fn segments_without_timestamps_expire_by_modification_time() {
     let (node, clock) = Node::with_manual_clock();
-    let life = node.start();
-    life.create("t", 1, &[("internal.segment.bytes", "200"), ("retention.ms", "600000")]);
+    let run = node.start();
+    run.create("t", 1, &[("internal.segment.bytes", "200"), ("retention.ms", "600000")]);
     for _ in 0..4 {
-        send_at(&life, 0, -1).await;
+        send_at(&run, 0, -1).await;
     }
     let begin = clock.wall().get();
     let ages_ms = [900_000, 800_000, 0, 900_000];
@@ -253,22 +253,22 @@ async fn segments_without_timestamps_go_by_the_age_of_their_files() {
         let modified = UNIX_EPOCH + Duration::from_millis((begin - age_ms) as u64);
         file.set_times(FileTimes::new().set_modified(modified)).unwrap();
     }
-    passes_until(&life, &clock, "t", 2).await;
-    assert_eq!(life.values("t", 0, 2).await.len(), 2, "retention stops at a recent segment");
-    life.stop().await;
+    run_retention_until(&run, &clock, "t", 2).await;
+    assert_eq!(run.values("t", 0, 2).await.len(), 2, "retention stops at a recent segment");
+    run.stop().await;
     node.check();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn records_of_internal_topics_cannot_be_deleted() {
     let node = Node::new();
-    let life = node.start();
-    life.broker.ensure_transaction_topic().finish().await.expect("a topic");
-    life.configure(TRANSACTION_STATE, &[("cleanup.policy", "delete")]);
-    let asked = DeleteRecords { partition: life.find(TRANSACTION_STATE, 0), before: Offset::ZERO };
-    let answer = only(life.broker.delete_records(vec![asked], LONG_TIMEOUT).finish().await);
-    assert_eq!(answer, Err(DeleteRecordsError::InternalTopic));
-    life.stop().await;
+    let run = node.start();
+    run.broker.ensure_transaction_topic().finish().await.expect("a topic");
+    run.configure(TRANSACTION_STATE, &[("cleanup.policy", "delete")]);
+    let request = DeleteRecords { partition: run.find(TRANSACTION_STATE, 0), before: Offset::ZERO };
+    let result = only(run.broker.delete_records(vec![request], LONG_TIMEOUT).finish().await);
+    assert_eq!(result, Err(DeleteRecordsError::InternalTopic));
+    run.stop().await;
 }
 
 /// Records keep their offsets, and the log start and end offsets never decrease, across retention
@@ -276,65 +276,65 @@ async fn records_of_internal_topics_cannot_be_deleted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn retention_moves_no_offset() {
     let (node, clock) = Node::with_manual_clock();
-    let mut life = node.start();
+    let mut run = node.start();
     let configs = [("retention.bytes", "3000"), ("internal.segment.bytes", "1000")];
-    life.create("t", 1, &configs);
+    run.create("t", 1, &configs);
     let (mut start, mut end) = (0, 0);
     for round in 0..20 {
         for _ in 0..10 {
-            assert_eq!(life.send_value("t", &end.to_string()).await.get(), end, "round {round}");
+            assert_eq!(run.send_value("t", &end.to_string()).await.get(), end, "round {round}");
             end += 1;
         }
         clock.advance_ms(RETENTION_CHECK_MS);
-        life.broker.run_due_jobs();
-        let values = read_whole(&life).await;
+        run.broker.run_due_jobs();
+        let values = read_whole(&run).await;
         let first = values.first().expect("the newest records stay").0;
         assert!(first >= start, "round {round}: the start went from {start} to {first}");
         start = first;
         let expected: Vec<(i64, String)> = (start..end).map(|at| (at, at.to_string())).collect();
         assert_eq!(values, expected, "round {round}");
-        assert_eq!(offset(&life, "t", OffsetQuery::Latest).await, end);
+        assert_eq!(offset(&run, "t", OffsetQuery::Latest).await, end);
         if round % 5 == 4 {
-            life.stop().await;
+            run.stop().await;
             node.check();
-            life = node.start();
+            run = node.start();
         }
     }
     assert!(start > 0, "retention deleted something");
-    life.stop().await;
+    run.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn producers_do_not_wait_while_the_disk_frees_deleted_segments() {
     let (node, clock) = Node::with_manual_clock();
-    let life = node.start();
-    life.create("t", 1, &[("retention.ms", "1"), ("file.delete.delay.ms", "0")]);
-    send_at(&life, 0, clock.wall().get()).await;
+    let run = node.start();
+    run.create("t", 1, &[("retention.ms", "1"), ("file.delete.delay.ms", "0")]);
+    send_at(&run, 0, clock.wall().get()).await;
     let (mut removal, wait) = Gate::closed();
     node.faults.before_removal(wait);
     clock.advance_ms(RETENTION_CHECK_MS);
-    let broker = std::sync::Arc::clone(&life.broker);
+    let broker = std::sync::Arc::clone(&run.broker);
     tokio::task::spawn_blocking(move || broker.run_due_jobs());
     removal.reached().await;
-    send_at(&life, 0, clock.wall().get()).await;
+    send_at(&run, 0, clock.wall().get()).await;
     removal.release();
-    life.stop().await;
+    run.stop().await;
 }
 
 /// Copying a directory gives every file the current time.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unopened_log_expires_by_its_record_timestamps_not_by_the_age_of_its_files() {
     let (node, clock) = Node::with_manual_clock();
-    let life = node.start();
-    life.create("t", 2, &[("retention.ms", "3600000")]);
-    send_at(&life, 0, clock.wall().get() - 7_200_000).await;
-    send_at(&life, 1, clock.wall().get()).await;
-    life.stop().await;
-    let life = node.start();
+    let run = node.start();
+    run.create("t", 2, &[("retention.ms", "3600000")]);
+    send_at(&run, 0, clock.wall().get() - 7_200_000).await;
+    send_at(&run, 1, clock.wall().get()).await;
+    run.stop().await;
+    let run = node.start();
     clock.advance_ms(RETENTION_CHECK_MS);
-    life.broker.run_due_jobs();
-    assert!(matches!(life.find("t", 0), Lookup::Open(_)), "opened by retention");
-    assert!(matches!(life.find("t", 1), Lookup::Closed(_)), "nothing in it has expired");
-    passes_until(&life, &clock, "t", 1).await;
-    life.stop().await;
+    run.broker.run_due_jobs();
+    assert!(matches!(run.find("t", 0), Lookup::Open(_)), "opened by retention");
+    assert!(matches!(run.find("t", 1), Lookup::Closed(_)), "nothing in it has expired");
+    run_retention_until(&run, &clock, "t", 1).await;
+    run.stop().await;
 }

@@ -15,9 +15,9 @@ const QUICK_STOP: Duration = Duration::from_millis(500);
 
 /// Asserts that a shutdown does not complete while background work is blocked at `gate`, and that
 /// it is clean once the work continues.
-async fn assert_delays_shutdown(mut gate: Gate, node: &Node, life: BrokerRun) {
+async fn assert_delays_shutdown(mut gate: Gate, node: &Node, run: BrokerRun) {
     gate.reached().await;
-    let mut stop = tokio::spawn(life.stop());
+    let mut stop = tokio::spawn(run.stop());
     let early = tokio::time::timeout(QUICK_STOP, &mut stop).await;
     assert!(early.is_err(), "the directory was unlocked while it was being changed");
     gate.release();
@@ -26,55 +26,55 @@ async fn assert_delays_shutdown(mut gate: Gate, node: &Node, life: BrokerRun) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_waits_for_housekeeping() {
+async fn shutdown_waits_for_housekeeping() {
     let (node, clock) = Node::with_manual_clock();
-    let life = node.start();
-    life.create("t", 1, &[("retention.ms", "1"), ("file.delete.delay.ms", "0")]);
-    life.send_value("t", "expires").await;
+    let run = node.start();
+    run.create("t", 1, &[("retention.ms", "1"), ("file.delete.delay.ms", "0")]);
+    run.send_value("t", "expires").await;
     let (removal, wait) = Gate::closed();
     node.faults.before_removal(wait);
     clock.advance_ms(RETENTION_CHECK_MS);
-    let broker = Arc::clone(&life.broker);
+    let broker = Arc::clone(&run.broker);
     tokio::task::spawn_blocking(move || broker.run_due_jobs());
-    assert_delays_shutdown(removal, &node, life).await;
+    assert_delays_shutdown(removal, &node, run).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_waits_for_a_log_that_is_being_recovered_and_closes_it() {
+async fn shutdown_waits_for_a_recovery_and_closes_the_log() {
     let node = Node::new();
-    let life = node.start();
-    life.create("t", 1, &[]);
-    life.send_value("t", "acknowledged").await;
-    life.crash().await;
+    let run = node.start();
+    run.create("t", 1, &[]);
+    run.send_value("t", "acknowledged").await;
+    run.crash().await;
     let (recovery, wait) = Gate::closed();
     node.faults.before_directory_sync("t-0", wait);
     assert_delays_shutdown(recovery, &node, node.start()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_waits_for_a_deletion() {
+async fn shutdown_waits_for_a_topic_deletion() {
     // Stop the clock so that no checkpoint syncs the directory too.
     let (node, _clock) = Node::with_manual_clock();
-    let life = node.start();
-    life.create("t", 1, &[]);
-    life.send_value("t", "goes").await;
+    let run = node.start();
+    run.create("t", 1, &[]);
+    run.send_value("t", "goes").await;
     let (deletion, wait) = Gate::closed();
     node.faults.before_directory_sync(node.path().to_str().unwrap(), wait);
-    tokio::task::spawn_blocking(life.deletion("t"));
-    assert_delays_shutdown(deletion, &node, life).await;
+    tokio::task::spawn_blocking(run.deletion("t"));
+    assert_delays_shutdown(deletion, &node, run).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_comes_too_late_changes_nothing() {
+async fn jobs_and_opens_after_shutdown_change_nothing() {
     let (node, clock) = Node::with_manual_clock();
-    let life = node.start();
-    life.create("t", 1, &[]);
-    life.create("gone", 1, &[]);
-    life.send_value("gone", "goes").await;
-    life.delete("gone");
-    let Lookup::Closed(closed) = life.find("t", 0) else { panic!("the unused log is open") };
-    let broker = Arc::clone(&life.broker);
-    life.stop().await;
+    let run = node.start();
+    run.create("t", 1, &[]);
+    run.create("gone", 1, &[]);
+    run.send_value("gone", "goes").await;
+    run.delete("gone");
+    let Lookup::Closed(closed) = run.find("t", 0) else { panic!("the unused log is open") };
+    let broker = Arc::clone(&run.broker);
+    run.stop().await;
 
     let left = node.names("");
     clock.advance_ms(RETENTION_CHECK_MS);

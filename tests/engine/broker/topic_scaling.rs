@@ -7,7 +7,7 @@ use highwater::broker::configs::{
     AlterConfigs, ConfigOperation, KeyChange, ResourceChange, ResourceName, ResourceType,
 };
 use highwater::broker::topics::{
-    CreatePartitions, CreateTopicError, CreateTopics, CreatedTopic, Mode, TopicGrowth, TopicSpec,
+    CreatePartitions, CreateTopicError, CreateTopics, CreatedTopic, Mode, NewPartitions, TopicSpec,
     TopicToDelete,
 };
 use highwater::config::{Sources, load};
@@ -37,7 +37,7 @@ fn life_cycle(broker: &Broker) -> usize {
     create(broker, [name.clone()]).unwrap();
     let collision = create(broker, ["tenant_new".to_owned()]);
     assert!(matches!(collision, Err(CreateTopicError::Collides { .. })));
-    let topics = vec![TopicGrowth { name: name.clone(), count: 3, assignments: None }];
+    let topics = vec![NewPartitions { name: name.clone(), count: 3, assignments: None }];
     assert!(broker.create_partitions(CreatePartitions { topics, mode })[0].result.is_ok());
     let set = ("retention.ms".to_owned(), ConfigOperation::Set(Some("5".to_owned())));
     let resource = ResourceName { kind: ResourceType::Topic, name: name.clone() };
@@ -49,7 +49,7 @@ fn life_cycle(broker: &Broker) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn changing_a_topic_beside_3000_others_costs_what_it_does_beside_300() {
+async fn changing_a_topic_costs_the_same_with_300_and_3000_topics() {
     let directories = DataDirectories::several(2);
     let paths: Vec<_> = directories.paths().iter().map(|p| p.display().to_string()).collect();
     let flags = vec![

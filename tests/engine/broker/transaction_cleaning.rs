@@ -34,42 +34,42 @@ fn node() -> Node {
     Node { settings, ..Node::new() }
 }
 
-async fn after_stop(node: &Node, life: BrokerRun) -> BrokerRun {
-    life.stop().await;
+async fn after_stop(node: &Node, run: BrokerRun) -> BrokerRun {
+    run.stop().await;
     node.start()
 }
 
-async fn after_crash(node: &Node, life: BrokerRun) -> BrokerRun {
-    life.crash().await;
+async fn after_crash(node: &Node, run: BrokerRun) -> BrokerRun {
+    run.crash().await;
     node.start()
 }
 
 /// Runs a transaction of two records with consecutive values and rotating keys.
 async fn transact(
-    life: &BrokerRun,
+    run: &BrokerRun,
     producer: &mut Producer,
     number: usize,
     outcome: TransactionResult,
 ) {
     if producer.version == V1 {
-        producer.add(life, &[("t", 0)]).await;
+        producer.add(run, &[("t", 0)]).await;
     }
     for number in [number, number + 1] {
-        producer.send_keyed(life, &format!("k{}", number % KEYS), &number.to_string()).await;
+        producer.send_keyed(run, &format!("k{}", number % KEYS), &number.to_string()).await;
     }
-    producer.end(life, outcome).await;
+    producer.end(run, outcome).await;
 }
 
 /// Waits for the markers of the producers' last transactions by re-initializing each producer.
-async fn settled(life: &BrokerRun, producers: &mut [Producer]) {
+async fn wait_for_markers(run: &BrokerRun, producers: &mut [Producer]) {
     for producer in producers {
-        *producer = Producer::init(life, producer.id.as_str(), producer.version).await;
+        *producer = Producer::init(run, producer.id.as_str(), producer.version).await;
     }
 }
 
 /// A summary of a log's contents.
 #[derive(Debug, Default)]
-struct Seen {
+struct LogSummary {
     /// The latest value of each key that a `read_committed` consumer receives.
     newest: BTreeMap<String, usize>,
     /// All values that it receives.
@@ -80,11 +80,11 @@ struct Seen {
 }
 
 /// Reads a partition with `read_committed` and filters aborted records as Kafka's clients do.
-async fn read(life: &BrokerRun, topic: &str) -> Seen {
-    let (mut seen, mut from) = (Seen::default(), 0);
+async fn read(run: &BrokerRun, topic: &str) -> LogSummary {
+    let (mut seen, mut from) = (LogSummary::default(), 0);
     loop {
-        let asked = life.fetch_of(topic, 0, from);
-        let fetched = life.fetch_as(Isolation::ReadCommitted, asked, None).finish().await;
+        let request = run.fetch_of(topic, 0, from);
+        let fetched = run.fetch_as(Isolation::ReadCommitted, request, None).finish().await;
         let fetched = only(fetched).expect("readable");
         if fetched.records.len == 0 {
             return seen;
@@ -94,7 +94,7 @@ async fn read(life: &BrokerRun, topic: &str) -> Seen {
     }
 }
 
-impl Seen {
+impl LogSummary {
     /// Adds the batches of one fetch and returns the next fetch offset.
     fn add(&mut self, bytes: &[u8], mut aborted: Vec<AbortedTransaction>) -> i64 {
         let (mut next, mut skipped) = (0, BTreeSet::new());
@@ -110,13 +110,13 @@ impl Seen {
             }
             self.records += header.records_count as usize;
             if !skipped.contains(&header.producer_id) {
-                self.give(Records::new(&stored.bytes()[HEADER_LEN..], header.records_count));
+                self.deliver(Records::new(&stored.bytes()[HEADER_LEN..], header.records_count));
             }
         }
         next
     }
 
-    fn give(&mut self, records: Records<'_>) {
+    fn deliver(&mut self, records: Records<'_>) {
         for record in records {
             let record = record.expect("a whole record");
             let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
@@ -128,10 +128,10 @@ impl Seen {
 }
 
 /// Waits until cleaning has left at most `most` records in the topic.
-async fn cleaned(node: &Node, life: &BrokerRun, topic: &str, most: usize) -> Seen {
+async fn wait_for_cleaning(node: &Node, run: &BrokerRun, topic: &str, most: usize) -> LogSummary {
     let mut checkpoints = node.faults.cleaner_checkpoints.subscribe();
     loop {
-        let seen = read(life, topic).await;
+        let seen = read(run, topic).await;
         if seen.records <= most {
             return seen;
         }
@@ -140,58 +140,58 @@ async fn cleaned(node: &Node, life: &BrokerRun, topic: &str, most: usize) -> See
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_each_key_the_newest_committed_value_stays_and_what_was_aborted_goes() {
+async fn cleaning_keeps_the_latest_committed_values_and_removes_aborted_ones() {
     let node = node();
-    let life = node.start();
+    let run = node.start();
     let configs = [&SMALL[..], &[("cleanup.policy", "compact")]].concat();
-    life.create("t", 1, &configs);
+    run.create("t", 1, &configs);
     let mut producers =
-        [Producer::init(&life, "one", V1).await, Producer::init(&life, "two", V2).await];
+        [Producer::init(&run, "one", V1).await, Producer::init(&run, "two", V2).await];
     let (mut newest, mut aborted) = (BTreeMap::new(), BTreeSet::new());
     for number in (0..300).step_by(2) {
         let outcome =
             if number % 3 == 0 { TransactionResult::Abort } else { TransactionResult::Commit };
-        transact(&life, &mut producers[number / 2 % 2], number, outcome).await;
+        transact(&run, &mut producers[number / 2 % 2], number, outcome).await;
         for number in [number, number + 1] {
             match outcome {
                 TransactionResult::Abort => drop(aborted.insert(number)),
                 TransactionResult::Commit => {
-                    drop(newest.insert(format!("k{}", number % KEYS), number))
+                    newest.insert(format!("k{}", number % KEYS), number);
                 }
             }
         }
     }
-    settled(&life, &mut producers).await;
+    wait_for_markers(&run, &mut producers).await;
     // Nothing from the first offset of an open transaction onwards is cleaned.
-    let mut open = Producer::init(&life, "open", V2).await;
-    open.send_keyed(&life, "k0", "1000").await;
+    let mut open = Producer::init(&run, "open", V2).await;
+    open.send_keyed(&run, "k0", "1000").await;
     for number in (300..400).step_by(2) {
-        transact(&life, &mut producers[0], number, TransactionResult::Commit).await;
+        transact(&run, &mut producers[0], number, TransactionResult::Commit).await;
     }
-    let seen = cleaned(&node, &life, "t", 30).await;
+    let seen = wait_for_cleaning(&node, &run, "t", 30).await;
     assert_eq!(seen.newest, newest);
     assert_eq!(seen.committed.intersection(&aborted).count(), 0);
     assert!(seen.markers > 0, "markers stay until their delete horizon");
-    let life = after_stop(&node, life).await;
-    assert_eq!(read(&life, "t").await.newest, newest, "after a clean shutdown");
-    let life = after_crash(&node, life).await;
-    assert_eq!(read(&life, "t").await.newest, newest, "after a crash");
+    let run = after_stop(&node, run).await;
+    assert_eq!(read(&run, "t").await.newest, newest, "after a clean shutdown");
+    let run = after_crash(&node, run).await;
+    assert_eq!(read(&run, "t").await.newest, newest, "after a crash");
 
-    open.end(&life, TransactionResult::Commit).await;
-    settled(&life, std::slice::from_mut(&mut open)).await;
-    transact(&life, &mut producers[1], 400, TransactionResult::Commit).await;
-    settled(&life, &mut producers).await;
+    open.end(&run, TransactionResult::Commit).await;
+    wait_for_markers(&run, std::slice::from_mut(&mut open)).await;
+    transact(&run, &mut producers[1], 400, TransactionResult::Commit).await;
+    wait_for_markers(&run, &mut producers).await;
     newest.extend((395..402).map(|number| (format!("k{}", number % KEYS), number)));
-    let seen = cleaned(&node, &life, "t", 30).await;
+    let seen = wait_for_cleaning(&node, &run, "t", 30).await;
     assert_eq!(seen.newest, newest, "later records supersede the open transaction's");
     assert_eq!(seen.committed.intersection(&aborted).count(), 0);
-    life.stop().await;
+    run.stop().await;
 }
 
-async fn records_of_coordinator(life: &BrokerRun) -> usize {
+async fn records_of_coordinator(run: &BrokerRun) -> usize {
     let (mut count, mut from) = (0, 0);
     loop {
-        let fetched = life.read(TRANSACTION_STATE, 0, from).await.expect("readable");
+        let fetched = run.read(TRANSACTION_STATE, 0, from).await.expect("readable");
         if fetched.records.len == 0 {
             return count;
         }
@@ -204,54 +204,54 @@ async fn records_of_coordinator(life: &BrokerRun) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_cleaner_changes_nothing_of_what_the_coordinator_of_transactions_knows() {
+async fn cleaning_preserves_the_transaction_coordinators_state() {
     let node = node();
-    let life = node.start();
-    life.create("t", 1, &[]);
-    life.broker.ensure_transaction_topic().finish().await.expect("a topic");
-    life.configure(TRANSACTION_STATE, &SMALL);
+    let run = node.start();
+    run.create("t", 1, &[]);
+    run.broker.ensure_transaction_topic().finish().await.expect("a topic");
+    run.configure(TRANSACTION_STATE, &SMALL);
 
     let ids = ["a", "b", "c", "d"];
     let mut producers = Vec::new();
     for (id, version) in ids.into_iter().zip([V1, V2, V1, V2]) {
-        producers.push(Producer::init(&life, id, version).await);
+        producers.push(Producer::init(&run, id, version).await);
     }
     for round in 0..60 {
         let outcome =
             if round % 3 == 0 { TransactionResult::Abort } else { TransactionResult::Commit };
-        transact(&life, &mut producers[round % 4], 2 * round, outcome).await;
+        transact(&run, &mut producers[round % 4], 2 * round, outcome).await;
     }
-    settled(&life, &mut producers).await;
-    let mut open = Producer::init(&life, "open", V1).await;
-    open.add(&life, &[("t", 0)]).await;
-    open.send_keyed(&life, "k0", "1000").await;
+    wait_for_markers(&run, &mut producers).await;
+    let mut open = Producer::init(&run, "open", V1).await;
+    open.add(&run, &[("t", 0)]).await;
+    open.send_keyed(&run, "k0", "1000").await;
     let mut checkpoints = node.faults.cleaner_checkpoints.subscribe();
-    while records_of_coordinator(&life).await > 30 {
+    while records_of_coordinator(&run).await > 30 {
         checkpoints.changed().await.expect("the faults outlive the broker");
     }
 
-    let life = after_stop(&node, life).await;
-    let mut life = after_crash(&node, life).await;
+    let run = after_stop(&node, run).await;
+    let mut run = after_crash(&node, run).await;
     for producer in &producers {
-        let described = describe(&life, producer.id.as_str()).await;
+        let described = describe(&run, producer.id.as_str()).await;
         assert_eq!(described.producer, producer.identity, "{}", producer.id);
         assert!(described.partitions.is_empty());
         assert_eq!(described.state, TransactionState::Empty);
     }
-    let described = describe(&life, "open").await;
+    let described = describe(&run, "open").await;
     assert_eq!((described.state, described.partitions.len()), (TransactionState::Ongoing, 1));
-    open.end(&life, TransactionResult::Commit).await;
+    open.end(&run, TransactionResult::Commit).await;
     let mut known: BTreeSet<_> = producers.iter().map(|producer| producer.identity.id).collect();
     known.insert(open.identity.id);
     assert_eq!(known.len(), 5, "every transactional id has a producer id of its own");
     for producer in &mut producers {
-        let next = Producer::init(&life, producer.id.as_str(), producer.version).await;
+        let next = Producer::init(&run, producer.id.as_str(), producer.version).await;
         assert_eq!(next.identity.id, producer.identity.id);
         assert!(next.identity.epoch > producer.identity.epoch, "the old epoch is fenced");
         *producer = next;
     }
-    life = after_stop(&node, life).await;
-    let new = Producer::init(&life, "new", V2).await;
+    run = after_stop(&node, run).await;
+    let new = Producer::init(&run, "new", V2).await;
     assert!(!known.contains(&new.identity.id), "no producer id is given twice");
-    life.stop().await;
+    run.stop().await;
 }

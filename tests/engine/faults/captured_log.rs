@@ -10,22 +10,22 @@ static LINES: Mutex<Vec<String>> = Mutex::new(Vec::new());
 static SUBSCRIBER: Once = Once::new();
 
 /// Starts capturing the log of the whole process.
-pub fn keep() {
+pub fn install() {
     SUBSCRIBER.call_once(|| {
         let level = tracing::Level::WARN;
         let lines = tracing_subscriber::fmt().with_ansi(false).with_max_level(level);
-        lines.with_writer(Keeper).init();
+        lines.with_writer(CaptureWriter).init();
     });
 }
 
 /// Discards the lines captured so far.
-pub fn forget() {
+pub fn clear() {
     LINES.lock().unwrap().clear();
 }
 
 /// Returns the lines that mention `root` or this workload's partitions; other tests in the process
 /// use different names.
-pub fn about(root: &Path) -> String {
+pub fn lines_about(root: &Path) -> String {
     let root = root.to_str().unwrap();
     let is_about = |line: &&String| {
         line.contains(root)
@@ -37,9 +37,9 @@ pub fn about(root: &Path) -> String {
 }
 
 /// Receives one log line per write.
-struct Keeper;
+struct CaptureWriter;
 
-impl Write for Keeper {
+impl Write for CaptureWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         LINES.lock().unwrap().push(String::from_utf8_lossy(bytes).into_owned());
         Ok(bytes.len())
@@ -50,7 +50,7 @@ impl Write for Keeper {
     }
 }
 
-impl MakeWriter<'_> for Keeper {
+impl MakeWriter<'_> for CaptureWriter {
     type Writer = Self;
 
     fn make_writer(&self) -> Self {

@@ -46,75 +46,79 @@ fn record(number: usize) -> Vec<u8> {
 
 /// Writes the records and waits for the cleaner. Returns the latest offset of each key that was
 /// acknowledged before the power cut.
-async fn live(node: &Node, disk: &SimulatedDisk) -> BTreeMap<usize, i64> {
-    let life = node.start();
-    life.create("t", 1, &COMPACT);
-    let mut told = BTreeMap::new();
+async fn write_and_clean(node: &Node, disk: &SimulatedDisk) -> BTreeMap<usize, i64> {
+    let run = node.start();
+    run.create("t", 1, &COMPACT);
+    let mut acknowledged = BTreeMap::new();
     for number in 0..RECORDS {
-        let sent = life.send("t", 0, Acks::All, &record(number)).await.expect("acknowledged");
+        let sent = run.send("t", 0, Acks::All, &record(number)).await.expect("acknowledged");
         assert_eq!(sent.base_offset.get(), number as i64);
         if disk.has_power() {
-            told.insert(number % KEYS, number as i64);
+            acknowledged.insert(number % KEYS, number as i64);
         }
     }
     let mut rounds = node.faults.cleaner_checkpoints.subscribe();
-    while life.values("t", 0, 0).await.len() > LEFT_MAX {
+    while run.values("t", 0, 0).await.len() > LEFT_MAX {
         rounds.changed().await.expect("the faults outlive the broker");
     }
-    life.stop().await;
-    told
+    run.stop().await;
+    acknowledged
 }
 
 /// Reads all records. Asserts that each value is at its offset and that no key is older than
 /// acknowledged.
-async fn look(life: &BrokerRun, told: &BTreeMap<usize, i64>, when: &str) -> Vec<(i64, String)> {
-    let values = life.values("t", 0, 0).await;
+async fn verify(
+    run: &BrokerRun,
+    acknowledged: &BTreeMap<usize, i64>,
+    when: &str,
+) -> Vec<(i64, String)> {
+    let values = run.values("t", 0, 0).await;
     let mut newest = BTreeMap::new();
     for (offset, value) in &values {
         assert_eq!(offset.to_string(), *value, "{when}");
         newest.insert(*offset as usize % KEYS, *offset);
     }
-    for (key, offset) in told {
+    for (key, offset) in acknowledged {
         assert!(
             newest.get(key) >= Some(offset),
-            "{when}: k{key}: {newest:?}, acknowledged {told:?}"
+            "{when}: k{key}: {newest:?}, acknowledged {acknowledged:?}"
         );
     }
     values
 }
 
 /// Whether the topic exists, which it must if a record was acknowledged.
-fn is_there(life: &BrokerRun, told: &BTreeMap<usize, i64>) -> bool {
-    let image = life.broker.metadata.image();
-    assert!(told.is_empty() || image.topic("t").is_some(), "the topic is gone");
+fn topic_exists(run: &BrokerRun, acknowledged: &BTreeMap<usize, i64>) -> bool {
+    let image = run.broker.metadata.image();
+    assert!(acknowledged.is_empty() || image.topic("t").is_some(), "the topic is gone");
     image.topic("t").is_some()
 }
 
-async fn check(node: &Node, told: &BTreeMap<usize, i64>, when: &str) {
-    let life = node.start();
-    if !is_there(&life, told) {
-        return life.stop().await;
+async fn check(node: &Node, acknowledged: &BTreeMap<usize, i64>, when: &str) {
+    let run = node.start();
+    if !topic_exists(&run, acknowledged) {
+        return run.stop().await;
     }
-    let values = look(&life, told, when).await;
-    life.configure("t", &[("cleanup.policy", "delete"), ("retention.ms", "-1")]);
-    life.crash().await;
+    let values = verify(&run, acknowledged, when).await;
+    run.configure("t", &[("cleanup.policy", "delete"), ("retention.ms", "-1")]);
+    run.crash().await;
     let when = format!("{when}, the policy changed and killed");
-    let life = node.start();
-    let left = look(&life, told, &when).await;
+    let run = node.start();
+    let left = verify(&run, acknowledged, &when).await;
     // The cleaner may have removed more records before the policy changed.
     assert!(left.iter().all(|value| values.contains(value)), "{when}: {left:?}, was {values:?}");
-    life.stop().await;
+    run.stop().await;
     node.check();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn at_any_step_of_a_cleaning_a_power_cut_takes_nothing_and_gaps_are_no_losses() {
+async fn a_power_cut_at_any_step_of_a_cleaning_loses_nothing() {
     let panics = panics::watch();
     for at in (0..).step_by(tier::sweep_stride()) {
         let (disk, clock) = (SimulatedDisk::new(), Arc::new(ManualClock::new(BEGIN)));
         let mut node = Node { settings: settings(), ..Node::on_simulated_disk(&disk, &clock) };
         disk.cut_power_at(at);
-        let told = live(&node, &disk).await;
+        let acknowledged = write_and_clean(&node, &disk).await;
         if disk.has_power() {
             println!("{at} changes");
             assert!(at > 60, "too few disk changes for a cleaning: {at}");
@@ -123,7 +127,7 @@ async fn at_any_step_of_a_cleaning_a_power_cut_takes_nothing_and_gaps_are_no_los
         let when = format!("power cut at change {at}");
         let left = disk.after_power_cut(at as u64).expect("the power was cut");
         node.faults = Arc::new(Faults::of(Arc::new(left)));
-        check(&node, &told, &when).await;
+        check(&node, &acknowledged, &when).await;
         panics.assert_quiet(&when);
     }
 }

@@ -18,24 +18,24 @@ const EXPIRY_PASS_MS: i64 = 600_000;
 const STEPS: [i64; 2] = [6 * HOUR_MS, -6 * HOUR_MS];
 
 /// Starts a broker with one record in topic `t`.
-async fn started(configs: &[(&str, &str)]) -> (Node, Arc<ManualClock>, BrokerRun) {
+async fn start_with_record(configs: &[(&str, &str)]) -> (Node, Arc<ManualClock>, BrokerRun) {
     let (node, clock) = Node::with_manual_clock();
-    let life = node.start();
-    life.create("t", 1, configs);
-    life.send_value("t", "first").await;
-    (node, clock, life)
+    let run = node.start();
+    run.create("t", 1, configs);
+    run.send_value("t", "first").await;
+    (node, clock, run)
 }
 
-async fn offset(life: &BrokerRun, query: OffsetQuery) -> i64 {
-    only(life.list("t", query).finish().await).unwrap().offset.get()
+async fn offset(run: &BrokerRun, query: OffsetQuery) -> i64 {
+    only(run.list("t", query).finish().await).unwrap().offset.get()
 }
 
 /// Runs a retention check. The probe record waits out any sync that retention depends on.
-async fn pass(life: &BrokerRun, clock: &ManualClock) {
+async fn run_retention(run: &BrokerRun, clock: &ManualClock) {
     clock.advance_ms(RETENTION_CHECK_MS);
-    life.broker.run_due_jobs();
-    life.send_value("probe", "synced").await;
-    life.broker.run_due_jobs();
+    run.broker.run_due_jobs();
+    run.send_value("probe", "synced").await;
+    run.broker.run_due_jobs();
 }
 
 fn sequenced(clock: &ManualClock, sequence: i32) -> Vec<u8> {
@@ -44,29 +44,29 @@ fn sequenced(clock: &ManualClock, sequence: i32) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn retention_takes_what_is_too_old_by_the_new_time_and_nothing_more() {
+async fn retention_follows_the_wall_clock() {
     for (step, earliest) in [(6 * HOUR_MS, 1), (-6 * HOUR_MS, 0)] {
-        let (_node, clock, life) = started(&[("retention.ms", "7200000")]).await;
-        life.create("probe", 1, &[]);
+        let (_node, clock, run) = start_with_record(&[("retention.ms", "7200000")]).await;
+        run.create("probe", 1, &[]);
         clock.step_wall_ms(step);
-        while offset(&life, OffsetQuery::Earliest).await != earliest {
-            pass(&life, &clock).await;
+        while offset(&run, OffsetQuery::Earliest).await != earliest {
+            run_retention(&run, &clock).await;
         }
-        pass(&life, &clock).await;
-        assert_eq!(offset(&life, OffsetQuery::Earliest).await, earliest, "{step}");
+        run_retention(&run, &clock).await;
+        assert_eq!(offset(&run, OffsetQuery::Earliest).await, earliest, "{step}");
         // A record written now must survive the step back to the original time.
-        life.send_value("t", "second").await;
+        run.send_value("t", "second").await;
         clock.step_wall_ms(-step);
-        pass(&life, &clock).await;
-        assert!(life.values("t", 0, earliest).await.iter().any(|(at, _)| *at == 1), "{step}");
-        life.stop().await;
+        run_retention(&run, &clock).await;
+        assert!(run.values("t", 0, earliest).await.iter().any(|(at, _)| *at == 1), "{step}");
+        run.stop().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_segment_ends_by_the_times_of_its_records_whatever_the_clock_says() {
+async fn segments_roll_by_record_timestamps_regardless_of_the_clock() {
     for step in STEPS {
-        let (node, clock, life) = started(&[("segment.ms", "7200000")]).await;
+        let (node, clock, run) = start_with_record(&[("segment.ms", "7200000")]).await;
         let segments = || {
             let entries = std::fs::read_dir(node.path().join("t-0")).unwrap();
             entries
@@ -76,98 +76,99 @@ async fn a_segment_ends_by_the_times_of_its_records_whatever_the_clock_says() {
         let begin = clock.wall().get();
         clock.step_wall_ms(step);
         let same_time = batch(&[(b"v", begin)], None);
-        let sent = life.send("t", 0, Acks::All, &same_time).await;
+        let sent = run.send("t", 0, Acks::All, &same_time).await;
         if step > 0 {
             sent.unwrap();
             assert_eq!(segments(), 1, "both records have the same timestamp");
-            life.send_value("t", "six hours later").await;
+            run.send_value("t", "six hours later").await;
             assert_eq!(segments(), 2);
         } else {
             // A producer with a correct clock now appears six hours ahead, and
             // `message.timestamp.after.max.ms` allows one.
             assert!(matches!(sent, Err(ProduceError::Rejected(_))), "{sent:?}");
-            life.send_value("t", "six hours earlier").await;
+            run.send_value("t", "six hours earlier").await;
             assert_eq!(segments(), 1);
         }
-        life.stop().await;
+        run.stop().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn append_times_follow_the_clock_and_look_ups_by_time_go_on() {
+async fn log_append_time_follows_the_wall_clock_and_lookups_still_work() {
     for step in STEPS {
-        let (_node, clock, life) = started(&[("message.timestamp.type", "LogAppendTime")]).await;
+        let (_node, clock, run) =
+            start_with_record(&[("message.timestamp.type", "LogAppendTime")]).await;
         let begin = clock.wall();
         clock.step_wall_ms(step);
-        let appended = life.send("t", 0, Acks::All, &batch(&[(b"v", 0)], None)).await.unwrap();
+        let appended = run.send("t", 0, Acks::All, &batch(&[(b"v", 0)], None)).await.unwrap();
         assert_eq!(appended.log_append_time, clock.wall());
         // As in Kafka, a lookup returns the lowest offset whose timestamp is at or after the
         // target.
-        assert_eq!(offset(&life, OffsetQuery::At(begin)).await, 0, "{step}");
+        assert_eq!(offset(&run, OffsetQuery::At(begin)).await, 0, "{step}");
         let later = clock.wall().max(begin);
-        let found = offset(&life, OffsetQuery::At(later)).await;
+        let found = offset(&run, OffsetQuery::At(later)).await;
         assert_eq!(found, i64::from(step > 0), "{step}");
-        life.stop().await;
+        run.stop().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_idle_producer_is_known_as_long_as_the_wall_clock_says() {
+async fn producer_expiry_follows_the_wall_clock() {
     for (step, is_known) in [(6 * HOUR_MS, true), (-6 * HOUR_MS, true), (30 * HOUR_MS, false)] {
-        let (_node, clock, life) = started(&[]).await;
-        life.send("t", 0, Acks::All, &sequenced(&clock, 0)).await.unwrap();
+        let (_node, clock, run) = start_with_record(&[]).await;
+        run.send("t", 0, Acks::All, &sequenced(&clock, 0)).await.unwrap();
         clock.step_wall_ms(step);
         clock.advance_ms(EXPIRY_PASS_MS);
-        life.broker.run_due_jobs();
+        run.broker.run_due_jobs();
         if is_known {
-            let gap = life.send("t", 0, Acks::All, &sequenced(&clock, 7)).await;
+            let gap = run.send("t", 0, Acks::All, &sequenced(&clock, 7)).await;
             assert!(gap.is_err(), "{step}: {gap:?}");
-            life.send("t", 0, Acks::All, &sequenced(&clock, 1)).await.unwrap();
+            run.send("t", 0, Acks::All, &sequenced(&clock, 1)).await.unwrap();
         } else {
             // The expiry check runs either here or on the housekeeping thread.
-            while life.send("t", 0, Acks::All, &sequenced(&clock, 7)).await.is_err() {
-                life.broker.run_due_jobs();
+            while run.send("t", 0, Acks::All, &sequenced(&clock, 7)).await.is_err() {
+                run.broker.run_due_jobs();
             }
         }
-        life.stop().await;
+        run.stop().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_open_transaction_is_not_cut_short_and_commits() {
+async fn a_clock_step_does_not_time_out_an_open_transaction() {
     for step in STEPS {
-        let (_node, clock, life) = started(&[]).await;
-        let mut producer = Producer::init(&life, "p", TransactionVersion::V2).await;
-        producer.send_at(&life, clock.wall().get()).await;
+        let (_node, clock, run) = start_with_record(&[]).await;
+        let mut producer = Producer::init(&run, "p", TransactionVersion::V2).await;
+        producer.send_at(&run, clock.wall().get()).await;
         clock.step_wall_ms(step);
-        life.broker.run_due_jobs();
-        producer.end(&life, TransactionResult::Commit).await;
-        let asked = life.fetch_of("t", 0, 0);
-        let fetched = only(life.fetch_as(Isolation::ReadCommitted, asked, None).finish().await);
+        run.broker.run_due_jobs();
+        producer.end(&run, TransactionResult::Commit).await;
+        let request = run.fetch_of("t", 0, 0);
+        let fetched = only(run.fetch_as(Isolation::ReadCommitted, request, None).finish().await);
         assert_eq!(fetched.unwrap().aborted, Some(Vec::new()), "{step}");
-        life.stop().await;
+        run.stop().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn files_that_wait_for_their_removal_go_once_the_delay_is_over_by_the_new_time() {
+async fn deleted_files_are_still_removed_after_a_clock_step() {
     let deleted = |node: &Node| {
         let entries = std::fs::read_dir(node.path().join("t-0")).unwrap();
         let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
         names.filter(|name| name.ends_with(".deleted")).count()
     };
     for step in STEPS {
-        let (node, clock, life) = started(&[("retention.ms", "1000")]).await;
-        life.create("probe", 1, &[]);
+        let (node, clock, run) = start_with_record(&[("retention.ms", "1000")]).await;
+        run.create("probe", 1, &[]);
         while deleted(&node) == 0 {
-            pass(&life, &clock).await;
+            run_retention(&run, &clock).await;
         }
         clock.step_wall_ms(step);
         // After a step back, the removal is delayed by the size of the step.
         while deleted(&node) > 0 {
             clock.advance_ms(HOUR_MS);
-            life.broker.run_due_jobs();
+            run.broker.run_due_jobs();
         }
-        life.stop().await;
+        run.stop().await;
     }
 }

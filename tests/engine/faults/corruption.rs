@@ -33,9 +33,9 @@ use crate::support::tier;
 use crate::support::transactions::Producer;
 
 /// A hang guard, far longer than any step takes.
-const HANGS: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const SEGMENTS: (&str, &str) = ("internal.segment.bytes", "400");
-const CLEAN_STOP: &str = ".kafka_cleanshutdown";
+const CLEAN_SHUTDOWN_MARKER: &str = ".kafka_cleanshutdown";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Damage {
@@ -93,7 +93,7 @@ impl Damage {
 
 /// Which directory a file is in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Place {
+enum Location {
     /// The log directory itself.
     Root,
     Metadata,
@@ -106,7 +106,7 @@ enum Place {
     Transactions,
 }
 
-impl Place {
+impl Location {
     fn of(root: &Path, file: &Path) -> Self {
         let inside = file.strip_prefix(root).expect("below the log directory").to_str().unwrap();
         match inside.split_once('/').map(|(directory, _)| directory) {
@@ -138,19 +138,19 @@ struct Consumed {
 }
 
 impl Served {
-    async fn of(life: &BrokerRun) -> Self {
+    async fn of(run: &BrokerRun) -> Self {
         let mut topics = BTreeMap::new();
         for topic in ["t", "other"] {
-            topics.insert(topic, consume(life, topic).await);
+            topics.insert(topic, consume(run, topic).await);
         }
-        Self { topics, committed: committed(life).await }
+        Self { topics, committed: committed(run).await }
     }
 
     /// Summarizes how this differs from the undamaged state.
-    fn difference(&self, whole: &Self) -> String {
+    fn difference(&self, intact: &Self) -> String {
         let mut words = Vec::new();
         for (topic, found) in &self.topics {
-            match (found, &whole.topics[topic]) {
+            match (found, &intact.topics[topic]) {
                 (found, expected) if found == expected => {}
                 (Ok(found), Ok(expected)) => {
                     let (left, all) = (found.records.len(), expected.records.len());
@@ -159,7 +159,7 @@ impl Served {
                 (found, _) => words.push(format!("{topic}: {found:?}")),
             }
         }
-        if self.committed != whole.committed {
+        if self.committed != intact.committed {
             words.push(format!("committed: {:?}", self.committed));
         }
         words.join(", ")
@@ -167,15 +167,15 @@ impl Served {
 }
 
 /// Reads a partition from its log start offset until no more batches are returned.
-async fn consume(life: &BrokerRun, topic: &str) -> Result<Consumed, FetchError> {
+async fn consume(run: &BrokerRun, topic: &str) -> Result<Consumed, FetchError> {
     let mut consumed = Consumed::default();
     let mut from = 0;
     loop {
-        let asked = life.fetch_of(topic, 0, from);
-        let answer = life.fetch_as(Isolation::ReadCommitted, asked, None).finish().await;
-        let fetched = match only(answer) {
+        let request = run.fetch_of(topic, 0, from);
+        let response = run.fetch_as(Isolation::ReadCommitted, request, None).finish().await;
+        let fetched = match only(response) {
             Err(FetchError::OutOfRange) if from == 0 => {
-                from = start_of(life, topic).await;
+                from = start_of(run, topic).await;
                 continue;
             }
             other => other?,
@@ -198,12 +198,12 @@ async fn consume(life: &BrokerRun, topic: &str) -> Result<Consumed, FetchError> 
     }
 }
 
-async fn start_of(life: &BrokerRun, topic: &str) -> i64 {
-    only(life.list(topic, OffsetQuery::Earliest).finish().await)
+async fn start_of(run: &BrokerRun, topic: &str) -> i64 {
+    only(run.list(topic, OffsetQuery::Earliest).finish().await)
         .map_or(0, |listed| listed.offset.get())
 }
 
-async fn committed(life: &BrokerRun) -> Option<i64> {
+async fn committed(run: &BrokerRun) -> Option<i64> {
     let topic = OffsetFetchRequestTopics::default()
         .with_name(text("other").into())
         .with_partition_indexes(vec![0]);
@@ -212,37 +212,37 @@ async fn committed(life: &BrokerRun) -> Option<i64> {
         .with_member_epoch(-1)
         .with_topics(Some(vec![topic]));
     let command = GroupCommand::FetchOffsets { version: 9, group, require_stable: false };
-    let Ok(GroupReply::FetchOffsets(answer)) = life.broker.group_call("g", command).await else {
+    let Ok(GroupReply::FetchOffsets(response)) = run.broker.group_call("g", command).await else {
         return None;
     };
-    let partition = &answer.topics.first()?.partitions[0];
+    let partition = &response.topics.first()?.partitions[0];
     (partition.error_code == 0).then_some(partition.committed_offset)
 }
 
 /// Creates a cleanly shut down directory with every kind of file.
-async fn filled(node: &mut Node) -> SimulatedDisk {
+async fn populate(node: &mut Node) -> SimulatedDisk {
     let disk = SimulatedDisk::new();
     node.faults = Arc::new(Faults::of(Arc::new(disk.clone())));
-    let life = node.start();
+    let run = node.start();
     for topic in ["t", "other"] {
-        life.create(topic, 1, &[SEGMENTS]);
+        run.create(topic, 1, &[SEGMENTS]);
     }
-    let mut producer = Producer::init(&life, "p", TransactionVersion::V2).await;
+    let mut producer = Producer::init(&run, "p", TransactionVersion::V2).await;
     for outcome in [TransactionResult::Abort, TransactionResult::Commit, TransactionResult::Abort] {
         for _ in 0..2 {
-            producer.send(&life).await.unwrap();
+            producer.send(&run).await.unwrap();
         }
-        producer.end(&life, outcome).await;
+        producer.end(&run, outcome).await;
     }
     for n in 0..4 {
         for topic in ["t", "other"] {
-            life.send_value(topic, &format!("{topic} {n}")).await;
+            run.send_value(topic, &format!("{topic} {n}")).await;
         }
     }
     let request = commit_request("g", "other", vec![offset_of(0, 2)]);
     let command = GroupCommand::CommitOffsets(call(8, request));
-    life.broker.group_call("g", command).await.unwrap();
-    life.stop().await;
+    run.broker.group_call("g", command).await.unwrap();
+    run.stop().await;
     // The cleaner never ran, so write its checkpoint by hand.
     let checkpoint = node.path().join("cleaner-offset-checkpoint");
     let file = disk.open(&checkpoint, OpenMode::CreateOrTruncate).unwrap();
@@ -254,10 +254,10 @@ async fn filled(node: &mut Node) -> SimulatedDisk {
 struct Case<'a> {
     root: &'a Path,
     file: &'a Path,
-    place: Place,
+    place: Location,
     damage: Damage,
     killed: bool,
-    complaints: Vec<String>,
+    violations: Vec<String>,
 }
 
 impl fmt::Display for Case<'_> {
@@ -270,26 +270,26 @@ impl fmt::Display for Case<'_> {
 
 impl Case<'_> {
     /// Returns a copy of the disk with this case's damage.
-    fn disk(&self, whole: &SimulatedDisk) -> SimulatedDisk {
-        let disk = whole.copy();
+    fn disk(&self, intact: &SimulatedDisk) -> SimulatedDisk {
+        let disk = intact.copy();
         self.damage.inflict(&disk, self.file);
         if self.killed {
-            disk.remove_if_there(&self.root.join(CLEAN_STOP)).unwrap();
+            disk.remove_if_there(&self.root.join(CLEAN_SHUTDOWN_MARKER)).unwrap();
         }
         disk
     }
 
-    fn must(&mut self, holds: bool, else_it_is: impl fmt::Display) {
+    fn require(&mut self, holds: bool, message: impl fmt::Display) {
         if !holds {
-            self.complaints.push(format!("{self}: {else_it_is}"));
+            self.violations.push(format!("{self}: {message}"));
         }
     }
 
     /// Whether `output` names this file or its partition.
-    fn is_named(&self, said: &str) -> bool {
+    fn is_named(&self, output: &str) -> bool {
         let name = self.file.file_name().unwrap().to_str().unwrap();
         let directory = self.file.parent().unwrap().file_name().unwrap().to_str().unwrap();
-        said.contains(name) || (self.place != Place::Root && said.contains(directory))
+        output.contains(name) || (self.place != Location::Root && output.contains(directory))
     }
 
     /// Whether the broker need not report the damage: a batch with a flipped bit in a segment that
@@ -301,99 +301,105 @@ impl Case<'_> {
 
     /// Whether the damaged file belongs to `topic`.
     fn is_in(&self, topic: &str) -> bool {
-        self.place == if topic == "t" { Place::Partition } else { Place::Other }
+        self.place == if topic == "t" { Location::Partition } else { Location::Other }
     }
 
     /// Starts a broker on the damaged disk, checks it, and returns a summary of the outcome.
-    async fn try_out(&mut self, node: &Node, whole: &Served) -> String {
-        captured_log::forget();
-        let life = match node.try_open() {
-            Ok(life) => life,
+    async fn run_case(&mut self, node: &Node, intact: &Served) -> String {
+        captured_log::clear();
+        let run = match node.try_open() {
+            Ok(run) => run,
             Err(error) => return self.refused(&error.to_string()),
         };
         let served =
-            tokio::time::timeout(HANGS, Served::of(&life)).await.expect("the broker responds");
-        self.compare(whole, &served);
-        let said = captured_log::about(self.root);
-        let is_told = served == *whole || self.is_named(&said);
-        let is_told = is_told || self.is_seen_by_consumers();
-        self.must(is_told, format!("the loss is not logged: {said}"));
-        tokio::time::timeout(HANGS, self.go_on(&life)).await.expect("the broker responds");
-        tokio::time::timeout(HANGS, life.stop()).await.expect("the broker shuts down");
-        if served == *whole { "intact".to_owned() } else { served.difference(whole) }
+            tokio::time::timeout(TIMEOUT, Served::of(&run)).await.expect("the broker responds");
+        self.compare(intact, &served);
+        let output = captured_log::lines_about(self.root);
+        let is_reported = served == *intact || self.is_named(&output);
+        let is_reported = is_reported || self.is_seen_by_consumers();
+        self.require(is_reported, format!("the loss is not logged: {output}"));
+        tokio::time::timeout(TIMEOUT, self.check_writes(&run)).await.expect("the broker responds");
+        tokio::time::timeout(TIMEOUT, run.stop()).await.expect("the broker shuts down");
+        if served == *intact { "intact".to_owned() } else { served.difference(intact) }
     }
 
     fn refused(&mut self, error: &str) -> String {
-        let may_be = matches!(self.place, Place::Root | Place::Metadata);
-        self.must(may_be, format!("startup failed: {error}"));
-        self.must(self.is_named(error), format!("the error does not name the file: {error}"));
+        let may_be = matches!(self.place, Location::Root | Location::Metadata);
+        self.require(may_be, format!("startup failed: {error}"));
+        self.require(self.is_named(error), format!("the error does not name the file: {error}"));
         format!("refused: {error}")
     }
 
     /// Checks that no other data is lost and that no wrong data is served.
-    fn compare(&mut self, whole: &Served, served: &Served) {
+    fn compare(&mut self, intact: &Served, served: &Served) {
         // A metadata log that lost its tail has lost topics.
-        let is_metadata = self.place == Place::Metadata;
+        let is_metadata = self.place == Location::Metadata;
         for (topic, found) in &served.topics {
-            let expected = whole.topics[topic].as_ref().expect("readable before the damage");
+            let expected = intact.topics[topic].as_ref().expect("readable before the damage");
             let is_excused = self.is_in(topic) || is_metadata;
-            self.must(is_excused || found.as_ref() == Ok(expected), format!("{topic}: {found:?}"));
+            self.require(
+                is_excused || found.as_ref() == Ok(expected),
+                format!("{topic}: {found:?}"),
+            );
             let Ok(found) = found else { continue };
             let is_right = |(at, value)| expected.records.get(at) == Some(value);
-            self.must(found.records.iter().all(is_right), format!("{topic} is wrong: {found:?}"));
+            self.require(
+                found.records.iter().all(is_right),
+                format!("{topic} is wrong: {found:?}"),
+            );
             let is_there = |first: &&i64| found.records.contains_key(first);
             let lost = expected.aborted.difference(&found.aborted).find(is_there);
-            self.must(lost.is_none(), format!("aborted records appear committed: {found:?}"));
+            self.require(lost.is_none(), format!("aborted records appear committed: {found:?}"));
         }
-        let is_excused = is_metadata || self.place == Place::Offsets;
-        let is_committed = served.committed == whole.committed;
-        self.must(is_excused || is_committed, format!("committed: {:?}", served.committed));
+        let is_excused = is_metadata || self.place == Location::Offsets;
+        let is_committed = served.committed == intact.committed;
+        self.require(is_excused || is_committed, format!("committed: {:?}", served.committed));
     }
 
     /// Checks that a new topic and the undamaged topics accept writes.
-    async fn go_on(&mut self, life: &BrokerRun) {
-        life.create("new", 1, &[]);
-        life.send_value("new", "as if nothing had happened").await;
+    async fn check_writes(&mut self, run: &BrokerRun) {
+        run.create("new", 1, &[]);
+        run.send_value("new", "as if nothing had happened").await;
         for topic in ["t", "other"] {
-            let sent = life.send(topic, 0, Acks::All, &batch(&[(b"more", now())], None)).await;
-            let is_excused = self.is_in(topic) || self.place == Place::Metadata;
-            self.must(sent.is_ok() || is_excused, format!("{topic}: {sent:?}"));
+            let sent = run.send(topic, 0, Acks::All, &batch(&[(b"more", now())], None)).await;
+            let is_excused = self.is_in(topic) || self.place == Location::Metadata;
+            self.require(sent.is_ok() || is_excused, format!("{topic}: {sent:?}"));
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_file_harms_nothing_but_what_lives_in_it_and_is_named() {
+async fn a_damaged_file_is_reported_and_affects_only_its_own_data() {
     if !is_isolated() {
         return;
     }
     let panics = panics::watch();
-    captured_log::keep();
+    captured_log::install();
     let mut node = Node::new();
     let root = node.path().to_owned();
-    let disk = filled(&mut node).await;
+    let disk = populate(&mut node).await;
     node.faults = Arc::new(Faults::of(Arc::new(disk.copy())));
-    let life = node.start();
-    let whole = Served::of(&life).await;
-    assert_eq!(whole.committed, Some(2));
-    let aborted = whole.topics["t"].as_ref().map(|consumed| consumed.aborted.len());
-    assert_eq!(aborted, Ok(2), "{whole:?}");
-    life.crash().await;
+    let run = node.start();
+    let intact = Served::of(&run).await;
+    assert_eq!(intact.committed, Some(2));
+    let aborted = intact.topics["t"].as_ref().map(|consumed| consumed.aborted.len());
+    assert_eq!(aborted, Ok(2), "{intact:?}");
+    run.crash().await;
     let files: Vec<PathBuf> =
         disk.all_files().into_iter().filter(|f| f.starts_with(&root)).collect();
     assert!(files.len() > 30, "{files:?}");
-    let (mut outcomes, mut complaints) = (Vec::new(), Vec::new());
+    let (mut outcomes, mut violations) = (Vec::new(), Vec::new());
     let damages = DAMAGES.into_iter().flat_map(|damage| [(damage, false), (damage, true)]);
     let cases = files.iter().flat_map(|file| damages.clone().map(move |damage| (file, damage)));
     for (file, (damage, killed)) in cases.step_by(tier::sweep_stride()) {
-        let place = Place::of(&root, file);
-        let mut case = Case { root: &root, file, place, damage, killed, complaints: Vec::new() };
+        let place = Location::of(&root, file);
+        let mut case = Case { root: &root, file, place, damage, killed, violations: Vec::new() };
         node.faults = Arc::new(Faults::of(Arc::new(case.disk(&disk))));
-        let outcome = case.try_out(&node, &whole).await;
+        let outcome = case.run_case(&node, &intact).await;
         outcomes.push(format!("{case}: {outcome}"));
         panics.assert_quiet(&case.to_string());
-        complaints.append(&mut case.complaints);
+        violations.append(&mut case.violations);
     }
     println!("{}", outcomes.join("\n"));
-    assert!(complaints.is_empty(), "{} violations:\n{}", complaints.len(), complaints.join("\n"));
+    assert!(violations.is_empty(), "{} violations:\n{}", violations.len(), violations.join("\n"));
 }

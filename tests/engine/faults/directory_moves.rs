@@ -38,16 +38,16 @@ fn name() -> TopicPartition {
     TopicPartition { topic: TopicName::new("t").unwrap(), partition: PartitionIndex::new(0) }
 }
 
-fn opened(life: &BrokerRun) -> Arc<Partition> {
-    match life.find("t", 0) {
+fn opened(run: &BrokerRun) -> Arc<Partition> {
+    match run.find("t", 0) {
         Lookup::Open(partition) => partition,
         Lookup::Closed(closed) => closed.open().unwrap(),
         Lookup::Unknown => panic!("the topic is gone"),
     }
 }
 
-async fn move_ended(life: &BrokerRun) {
-    let broker = Arc::clone(&life.broker);
+async fn wait_for_move(run: &BrokerRun) {
+    let broker = Arc::clone(&run.broker);
     tokio::task::spawn_blocking(move || broker.moves.wait_for(&name())).await.unwrap();
 }
 
@@ -69,68 +69,72 @@ fn directories(node: &Node) -> (Vec<PathBuf>, Vec<String>) {
 
 /// Runs a broker through a move. Returns the sequences acknowledged before the power cut, by
 /// offset, and the target directory.
-async fn live(node: &Node, disk: &SimulatedDisk, cut_at: usize) -> (BTreeMap<i64, i32>, PathBuf) {
-    let life = node.start();
-    life.create("t", 1, &[("internal.segment.bytes", "400")]);
-    let mut told = BTreeMap::new();
+async fn run_move(
+    node: &Node,
+    disk: &SimulatedDisk,
+    cut_at: usize,
+) -> (BTreeMap<i64, i32>, PathBuf) {
+    let run = node.start();
+    run.create("t", 1, &[("internal.segment.bytes", "400")]);
+    let mut acknowledged = BTreeMap::new();
     for sequence in 0..BEFORE {
-        send(&life, disk, sequence, &mut told).await;
+        send(&run, disk, sequence, &mut acknowledged).await;
     }
-    let here = opened(&life).directory().path().to_owned();
+    let here = opened(&run).directory().path().to_owned();
     let to = node.paths().into_iter().find(|path| *path != here).unwrap();
     disk.cut_power_at(cut_at);
-    life.broker.move_partition(&name(), &to.to_string_lossy()).unwrap();
-    send(&life, disk, BEFORE, &mut told).await;
-    move_ended(&life).await;
+    run.broker.move_partition(&name(), &to.to_string_lossy()).unwrap();
+    send(&run, disk, BEFORE, &mut acknowledged).await;
+    wait_for_move(&run).await;
     for sequence in BEFORE + 1..BEFORE + LATER {
-        send(&life, disk, sequence, &mut told).await;
+        send(&run, disk, sequence, &mut acknowledged).await;
     }
-    assert_eq!(opened(&life).directory().path(), to);
-    life.stop().await;
-    (told, to)
+    assert_eq!(opened(&run).directory().path(), to);
+    run.stop().await;
+    (acknowledged, to)
 }
 
 async fn send(
-    life: &BrokerRun,
+    run: &BrokerRun,
     disk: &SimulatedDisk,
     sequence: i32,
-    told: &mut BTreeMap<i64, i32>,
+    acknowledged: &mut BTreeMap<i64, i32>,
 ) {
-    let sent = life.send("t", 0, Acks::All, &sequenced(sequence)).await.unwrap();
+    let sent = run.send("t", 0, Acks::All, &sequenced(sequence)).await.unwrap();
     if disk.has_power() {
-        told.insert(sent.base_offset.get(), sequence);
+        acknowledged.insert(sent.base_offset.get(), sequence);
     }
 }
 
 /// Restarts after the power cut. All records must exist exactly once, in one directory, and an
 /// interrupted move must finish.
-async fn check(node: &Node, told: &BTreeMap<i64, i32>, when: &str) -> PathBuf {
-    let life = node.start();
-    let values = life.values("t", 0, 0).await;
-    for (offset, sequence) in told {
+async fn check(node: &Node, acknowledged: &BTreeMap<i64, i32>, when: &str) -> PathBuf {
+    let run = node.start();
+    let values = run.values("t", 0, 0).await;
+    for (offset, sequence) in acknowledged {
         let found = values.iter().find(|(at, _)| at == offset);
         assert_eq!(found.map(|(_, value)| value), Some(&text(*sequence)), "{when}: {offset}");
     }
-    move_ended(&life).await;
-    assert_eq!(life.values("t", 0, 0).await, values, "{when}");
+    wait_for_move(&run).await;
+    assert_eq!(run.values("t", 0, 0).await, values, "{when}");
     // The producer continues with its next sequence.
     let next = i32::try_from(values.len()).unwrap();
-    life.send("t", 0, Acks::All, &sequenced(next)).await.expect(when);
+    run.send("t", 0, Acks::All, &sequenced(next)).await.expect(when);
     let (current, others) = directories(node);
-    let place = opened(&life).directory().path().to_owned();
+    let place = opened(&run).directory().path().to_owned();
     assert_eq!(current, [place.as_path()], "{when}");
-    assert_eq!(named(&life), place, "{when}");
+    assert_eq!(assigned_directory(&run), place, "{when}");
     assert!(others.iter().all(|kind| kind == "delete"), "{when}: {others:?}");
-    life.stop().await;
+    run.stop().await;
     node.check();
     place
 }
 
 /// Returns the directory that the metadata assigns to the partition.
-fn named(life: &BrokerRun) -> PathBuf {
-    let image = life.broker.metadata.image();
+fn assigned_directory(run: &BrokerRun) -> PathBuf {
+    let image = run.broker.metadata.image();
     let id = image.topic("t").unwrap().partitions[0].directory_of(NODE).unwrap();
-    let mut all = life.broker.partitions.directories().iter();
+    let mut all = run.broker.partitions.directories().iter();
     all.find(|directory| directory.id() == id).unwrap().path().to_owned()
 }
 
@@ -142,7 +146,7 @@ async fn a_power_cut_at_any_step_of_a_move_leaves_one_whole_partition() {
         let (disk, clock) = (SimulatedDisk::new(), Arc::new(ManualClock::new(BEGIN)));
         let directories = DataDirectories::several(2);
         let mut node = Node { directories, ..Node::on_simulated_disk(&disk, &clock) };
-        let (told, to) = live(&node, &disk, at).await;
+        let (acknowledged, to) = run_move(&node, &disk, at).await;
         if disk.has_power() {
             println!("{at} changes; the partition was found in the new place or not: {places:?}");
             assert!(at > 30, "too few disk changes for a move: {at}");
@@ -153,7 +157,7 @@ async fn a_power_cut_at_any_step_of_a_move_leaves_one_whole_partition() {
             let when = format!("power cut at change {at}, crash {crash}");
             let left = disk.after_power_cut(at as u64 * 31 + crash).expect("the power was cut");
             node.faults = Arc::new(Faults::of(Arc::new(left)));
-            let place: &Path = &check(&node, &told, &when).await;
+            let place: &Path = &check(&node, &acknowledged, &when).await;
             *places.entry(place == to).or_default() += 1;
             panics.assert_quiet(&when);
         }
@@ -161,7 +165,7 @@ async fn a_power_cut_at_any_step_of_a_move_leaves_one_whole_partition() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lack_of_descriptors_or_space_at_any_step_of_a_move_takes_nothing_offline() {
+async fn emfile_or_enospc_at_any_step_of_a_move_takes_nothing_offline() {
     let panics = panics::watch();
     for (what, errno, lasting) in
         [(DiskOp::Open, libc::EMFILE, true), (DiskOp::Change, libc::ENOSPC, false)]
@@ -172,20 +176,20 @@ async fn a_lack_of_descriptors_or_space_at_any_step_of_a_move_takes_nothing_offl
                 directories: DataDirectories::several(2),
                 ..Node::on_simulated_disk(&disk, &clock)
             };
-            let life = node.start();
-            life.create("t", 1, &[]);
-            let mut told = BTreeMap::new();
-            send(&life, &disk, 0, &mut told).await;
+            let run = node.start();
+            run.create("t", 1, &[]);
+            let mut acknowledged = BTreeMap::new();
+            send(&run, &disk, 0, &mut acknowledged).await;
             let (after, when) = (step, format!("error {errno} at step {step}"));
             disk.inject_fault(Some(Fault { op: what, after, persistent: lasting, errno }));
-            _ = life.broker.move_partition(&name(), &node.paths()[1].to_string_lossy());
-            move_ended(&life).await;
+            _ = run.broker.move_partition(&name(), &node.paths()[1].to_string_lossy());
+            wait_for_move(&run).await;
             let was_hit = disk.count(what) > after;
             disk.inject_fault(None);
-            assert!(!life.is_offline(), "{when}");
-            send(&life, &disk, 1, &mut told).await;
-            life.crash().await;
-            check(&node, &told, &when).await;
+            assert!(!run.is_offline(), "{when}");
+            send(&run, &disk, 1, &mut acknowledged).await;
+            run.crash().await;
+            check(&node, &acknowledged, &when).await;
             panics.assert_quiet(&when);
             if !was_hit {
                 assert!(step > 20, "{step}");

@@ -10,42 +10,37 @@ use crate::support::tier;
 
 /// After a transient failure the broker must not assume that the write happened.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_that_fails_once_takes_nothing_that_clients_were_told() {
+async fn a_transient_write_error_loses_nothing_acknowledged() {
     fail_each(libc::EIO, false, 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_fails_for_good_takes_nothing_that_clients_were_told() {
+async fn a_persistent_write_error_loses_nothing_acknowledged() {
     fail_each(libc::EIO, true, 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_becomes_read_only_takes_nothing_that_clients_were_told() {
+async fn a_read_only_remount_loses_nothing_acknowledged() {
     fail_each(libc::EROFS, true, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directory_that_may_not_be_changed_any_more_takes_nothing_that_clients_were_told() {
+async fn losing_write_permission_loses_nothing_acknowledged() {
     fail_each(libc::EACCES, true, 0).await;
 }
 
 /// Fails each change from `first` on. Consecutive persistent failures are similar, so only every
 /// second one is tried.
-async fn fail_each(errno: i32, lasting: bool, first: usize) {
+async fn fail_each(errno: i32, persistent: bool, first: usize) {
     let panics = panics::watch();
     let mut after = first;
     loop {
         let mut machine = Machine::new();
-        machine.disk.inject_fault(Some(Fault {
-            op: DiskOp::Change,
-            after,
-            persistent: lasting,
-            errno,
-        }));
-        let when = format!("error {errno} at change {after}, persistent: {lasting}");
-        if let Ok(life) = machine.node.try_open() {
-            machine.live(&life).await;
-            life.stop().await;
+        machine.disk.inject_fault(Some(Fault { op: DiskOp::Change, after, persistent, errno }));
+        let when = format!("error {errno} at change {after}, persistent: {persistent}");
+        if let Ok(run) = machine.node.try_open() {
+            machine.run_workload(&run).await;
+            run.stop().await;
         }
         if machine.disk.count(DiskOp::Change) <= after {
             break;
@@ -53,20 +48,20 @@ async fn fail_each(errno: i32, lasting: bool, first: usize) {
         // Discard all unsynced data, including that of failed syncs.
         let left = machine.disk.crashed(after as u64);
         machine.node.faults = Arc::new(Faults::of(Arc::new(left)));
-        machine.told.check(&machine.node, &machine.clock, &when).await;
+        machine.ledger.check(&machine.node, &machine.clock, &when).await;
         panics.assert_quiet(&when);
-        after += tier::sweep_stride() * if lasting { 2 } else { 1 };
+        after += tier::sweep_stride() * if persistent { 2 } else { 1 };
     }
     assert!(after > 150, "{after}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_read_that_fails_harms_nothing_but_what_it_was_for() {
+async fn a_read_error_causes_no_lasting_damage() {
     let panics = panics::watch();
     let mut machine = Machine::new();
-    let life = machine.node.start();
-    machine.live(&life).await;
-    life.stop().await;
+    let run = machine.node.start();
+    machine.run_workload(&run).await;
+    run.stop().await;
     let mut after = 0;
     loop {
         let errno = libc::EIO;
@@ -74,15 +69,15 @@ async fn a_read_that_fails_harms_nothing_but_what_it_was_for() {
         let disk = machine.disk.crashed(0);
         machine.node.faults = Arc::new(Faults::of(Arc::new(disk.clone())));
         disk.inject_fault(Some(Fault { op: DiskOp::Read, after, persistent: false, errno }));
-        if let Ok(life) = machine.node.try_open() {
+        if let Ok(run) = machine.node.try_open() {
             for topic in ["kept", "cut", "expiring", "gone"] {
-                let _ = life.read(topic, 0, 4).await;
+                let _ = run.read(topic, 0, 4).await;
             }
-            life.crash().await;
+            run.crash().await;
         }
         let reads = disk.count(DiskOp::Read);
         disk.inject_fault(None);
-        machine.told.check(&machine.node, &machine.clock, &when).await;
+        machine.ledger.check(&machine.node, &machine.clock, &when).await;
         panics.assert_quiet(&when);
         if reads <= after {
             break;

@@ -14,12 +14,12 @@ const CRASHES: u64 = 2;
 const SHARES: usize = 2;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn at_any_even_step_it_takes_nothing_that_clients_were_told() {
+async fn a_power_cut_at_any_even_step_loses_nothing_acknowledged() {
     cut_at_each_of(0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn at_any_odd_step_it_takes_nothing_that_clients_were_told() {
+async fn a_power_cut_at_any_odd_step_loses_nothing_acknowledged() {
     cut_at_each_of(1).await;
 }
 
@@ -29,9 +29,9 @@ async fn cut_at_each_of(share: usize) {
     loop {
         let mut machine = Machine::new();
         machine.disk.cut_power_at(at);
-        let life = machine.node.start();
-        machine.live(&life).await;
-        life.stop().await;
+        let run = machine.node.start();
+        machine.run_workload(&run).await;
+        run.stop().await;
         if machine.disk.has_power() {
             break;
         }
@@ -40,7 +40,7 @@ async fn cut_at_each_of(share: usize) {
             let seed = at as u64 * 31 + crash;
             let left = machine.disk.after_power_cut(seed).expect("the power was cut");
             machine.node.faults = Arc::new(Faults::of(Arc::new(left)));
-            machine.told.check(&machine.node, &machine.clock, &when).await;
+            machine.ledger.check(&machine.node, &machine.clock, &when).await;
             panics.assert_quiet(&when);
         }
         at += SHARES * tier::sweep_stride();

@@ -12,23 +12,23 @@ use crate::support::batches::batch;
 use crate::support::broker::{BrokerRun, Node, now};
 
 /// A log is checked this long after a write.
-const LOOK_MS: i64 = 10_000;
+const CHECK_INTERVAL_MS: i64 = 10_000;
 /// The checkpoint interval.
 const CHECKPOINT_MS: i64 = 60_000;
 
 /// Starts a broker with one record each in the topics `t` and `other`.
-async fn started() -> (Node, Arc<ManualClock>, BrokerRun) {
+async fn start_with_records() -> (Node, Arc<ManualClock>, BrokerRun) {
     let (node, clock) = Node::with_manual_clock();
-    let life = node.start();
+    let run = node.start();
     for topic in ["t", "other"] {
-        life.create(topic, 1, &[]);
-        life.send_value(topic, "first").await;
+        run.create(topic, 1, &[]);
+        run.send_value(topic, "first").await;
     }
-    (node, clock, life)
+    (node, clock, run)
 }
 
-async fn is_refused(life: &BrokerRun, topic: &str) -> bool {
-    match life.send(topic, 0, Acks::All, &batch(&[(b"more", now())], None)).await {
+async fn is_refused(run: &BrokerRun, topic: &str) -> bool {
+    match run.send(topic, 0, Acks::All, &batch(&[(b"more", now())], None)).await {
         Ok(_) => false,
         Err(ProduceError::Append(PartitionAppendError::Offline)) => true,
         Err(other) => panic!("{other:?}"),
@@ -36,66 +36,66 @@ async fn is_refused(life: &BrokerRun, topic: &str) -> bool {
 }
 
 /// Triggers log checks until the topic rejects appends.
-async fn looks_until_refused(life: &BrokerRun, clock: &ManualClock, topic: &str) {
-    while !is_refused(life, topic).await {
-        clock.advance_ms(LOOK_MS);
-        life.broker.run_due_jobs();
+async fn check_until_refused(run: &BrokerRun, clock: &ManualClock, topic: &str) {
+    while !is_refused(run, topic).await {
+        clock.advance_ms(CHECK_INTERVAL_MS);
+        run.broker.run_due_jobs();
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_whose_directory_is_removed_takes_no_more_records_and_others_do() {
+async fn removing_a_partition_directory_takes_only_that_partition_offline() {
     let panics = panics::watch();
-    let (node, clock, life) = started().await;
+    let (node, clock, run) = start_with_records().await;
     std::fs::remove_dir_all(node.path().join("t-0")).unwrap();
-    looks_until_refused(&life, &clock, "t").await;
-    assert!(!life.is_offline() && !life.shutdown.is_requested());
-    assert!(!is_refused(&life, "other").await);
-    life.broker.health.enter(Phase::Ready);
-    assert!(life.broker.health.why_not_ready().unwrap().starts_with("t-0 is offline"));
-    let latest = life.list("t", highwater::broker::OffsetQuery::Latest).finish().await;
+    check_until_refused(&run, &clock, "t").await;
+    assert!(!run.is_offline() && !run.shutdown.is_requested());
+    assert!(!is_refused(&run, "other").await);
+    run.broker.health.enter(Phase::Ready);
+    assert!(run.broker.health.why_not_ready().unwrap().starts_with("t-0 is offline"));
+    let latest = run.list("t", highwater::broker::OffsetQuery::Latest).finish().await;
     assert_eq!(latest.len(), 1, "ListOffsets does not hang");
-    life.stop().await;
+    run.stop().await;
     assert!(node.names(".kafka_cleanshutdown").is_empty(), "the shutdown is not marked clean");
 
-    let life = node.start();
-    assert_eq!(life.read("t", 0, 0).await.unwrap_err(), FetchError::Storage, "not served empty");
-    assert!(!life.values("other", 0, 0).await.is_empty());
-    life.delete("t");
-    life.stop().await;
+    let run = node.start();
+    assert_eq!(run.read("t", 0, 0).await.unwrap_err(), FetchError::Storage, "not served empty");
+    assert!(!run.values("other", 0, 0).await.is_empty());
+    run.delete("t");
+    run.stop().await;
     panics.assert_quiet("a directory was removed");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_that_is_cut_under_its_writer_takes_no_more_records() {
-    let (node, clock, life) = started().await;
+async fn an_externally_truncated_log_rejects_appends() {
+    let (node, clock, run) = start_with_records().await;
     let log = node.path().join("t-0/00000000000000000000.log");
     std::fs::OpenOptions::new().write(true).open(log).unwrap().set_len(0).unwrap();
     // Run the check first: an append after the truncation would leave a hole and restore the
     // expected length.
-    clock.advance_ms(LOOK_MS);
-    life.broker.run_due_jobs();
-    looks_until_refused(&life, &clock, "t").await;
-    assert!(!is_refused(&life, "other").await);
-    life.stop().await;
+    clock.advance_ms(CHECK_INTERVAL_MS);
+    run.broker.run_due_jobs();
+    check_until_refused(&run, &clock, "t").await;
+    assert!(!is_refused(&run, "other").await);
+    run.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_that_is_deleted_or_a_log_at_rest_is_not_taken_for_removed() {
-    let (_node, clock, life) = started().await;
-    life.delete("t");
+async fn a_deleted_topic_or_idle_log_is_not_mistaken_for_removed_files() {
+    let (_node, clock, run) = start_with_records().await;
+    run.delete("t");
     for _ in 0..3 {
-        clock.advance_ms(LOOK_MS);
-        life.broker.run_due_jobs();
-        assert!(!is_refused(&life, "other").await);
+        clock.advance_ms(CHECK_INTERVAL_MS);
+        run.broker.run_due_jobs();
+        assert!(!is_refused(&run, "other").await);
     }
-    assert!(!life.is_offline());
-    life.stop().await;
+    assert!(!run.is_offline());
+    run.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_whose_only_log_directory_is_removed_stops() {
-    let (node, clock, life) = started().await;
+    let (node, clock, run) = start_with_records().await;
     for entry in std::fs::read_dir(node.path()).unwrap() {
         let path = entry.unwrap().path();
         let removed =
@@ -103,11 +103,11 @@ async fn a_broker_whose_only_log_directory_is_removed_stops() {
         removed.unwrap();
     }
     std::fs::remove_dir(node.path()).unwrap();
-    while !life.shutdown.is_requested() {
+    while !run.shutdown.is_requested() {
         clock.advance_ms(CHECKPOINT_MS);
-        life.broker.run_due_jobs();
+        run.broker.run_due_jobs();
     }
-    assert!(is_refused(&life, "t").await && is_refused(&life, "other").await);
-    life.stop().await;
+    assert!(is_refused(&run, "t").await && is_refused(&run, "other").await);
+    run.stop().await;
     std::fs::create_dir(node.path()).unwrap();
 }

@@ -8,14 +8,14 @@ use crate::support::simulated_disk::{DiskOp, Fault};
 use crate::support::tier;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_is_full_at_any_byte_is_waited_for() {
+async fn the_broker_recovers_from_a_disk_that_fills_at_any_byte() {
     const STEP_BYTES: usize = 23;
     let mut limit = 0;
     loop {
         let mut machine = Machine::new();
         machine.disk.set_capacity(limit);
         let when = format!("full at {limit} bytes");
-        let full = live_and_recover(&mut machine, &when, |machine| {
+        let full = run_and_recover(&mut machine, &when, |machine| {
             let full = machine.disk.used_bytes() + 200 > limit;
             machine.disk.set_capacity(usize::MAX);
             full
@@ -29,14 +29,14 @@ async fn a_disk_that_is_full_at_any_byte_is_waited_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn descriptors_that_run_out_at_any_file_are_waited_for() {
+async fn the_broker_recovers_from_emfile_at_any_open() {
     let mut after = 0;
     loop {
         let mut machine = Machine::new();
         let errno = libc::EMFILE;
         machine.disk.inject_fault(Some(Fault { op: DiskOp::Open, after, persistent: true, errno }));
         let when = format!("no descriptor from file {after} on");
-        let hit = live_and_recover(&mut machine, &when, |machine| {
+        let hit = run_and_recover(&mut machine, &when, |machine| {
             let hit = machine.disk.count(DiskOp::Open) > after;
             machine.disk.inject_fault(None);
             hit
@@ -51,38 +51,38 @@ async fn descriptors_that_run_out_at_any_file_are_waited_for() {
 
 /// Closing the logs fails with ENOSPC, so the next startup must not treat the shutdown as clean.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stop_without_room_is_not_clean_and_loses_nothing() {
+async fn a_shutdown_on_a_full_disk_is_unclean_and_loses_nothing() {
     let mut machine = Machine::new();
-    let life = machine.node.start();
-    machine.live(&life).await;
+    let run = machine.node.start();
+    machine.run_workload(&run).await;
     machine.disk.set_capacity(machine.disk.used_bytes());
-    life.stop().await;
+    run.stop().await;
     assert!(machine.node.names(".kafka_cleanshutdown").is_empty());
     machine.disk.set_capacity(usize::MAX);
-    machine.told.check(&machine.node, &machine.clock, "shutdown on a full disk").await;
+    machine.ledger.check(&machine.node, &machine.clock, "shutdown on a full disk").await;
 }
 
 /// Runs the workload until a resource runs out, calls `relieve`, and checks that the same broker
 /// continues. Returns whether the resource ran out.
-async fn live_and_recover(
+async fn run_and_recover(
     machine: &mut Machine,
     when: &str,
     relieve: impl Fn(&Machine) -> bool,
 ) -> bool {
     let panics = panics::watch();
-    let Some(life) = try_start(machine) else {
+    let Some(run) = try_start(machine) else {
         relieve(machine);
-        machine.told.check(&machine.node, &machine.clock, when).await;
+        machine.ledger.check(&machine.node, &machine.clock, when).await;
         return true;
     };
-    machine.live(&life).await;
+    machine.run_workload(&run).await;
     let ran_out = relieve(machine);
-    assert!(!life.is_offline() && !life.shutdown.is_requested(), "{when}: the broker failed");
-    life.create("relief", 1, &[]);
-    life.send_value("relief", "there is room again").await;
-    life.stop().await;
+    assert!(!run.is_offline() && !run.shutdown.is_requested(), "{when}: the broker failed");
+    run.create("relief", 1, &[]);
+    run.send_value("relief", "there is room again").await;
+    run.stop().await;
     assert_eq!(machine.node.names(".kafka_cleanshutdown").len(), 1, "{when}");
-    machine.told.check(&machine.node, &machine.clock, when).await;
+    machine.ledger.check(&machine.node, &machine.clock, when).await;
     panics.assert_quiet(when);
     ran_out
 }

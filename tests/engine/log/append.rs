@@ -21,7 +21,7 @@ fn read_tail(view: &LogView, from: i64) -> Vec<u8> {
 }
 
 #[test]
-fn what_is_appended_is_read_from_memory_and_from_the_file() {
+fn appended_batches_are_readable_from_the_tail_cache_and_the_file() {
     let directory = TempDir::new().unwrap();
     let args = open_args(&env(), &directory.path().join("t-0"), TopicSettings::default());
     let mut log = open(&args);
@@ -65,7 +65,7 @@ fn a_read_stops_before_the_batch_that_holds_the_limit() {
 }
 
 #[test]
-fn what_the_page_cache_holds_is_read_without_waiting_and_no_more() {
+fn a_cached_read_succeeds_only_if_it_cannot_block() {
     let directory = TempDir::new().unwrap();
     let args = open_args(&env(), &directory.path().join("t-0"), small_segments());
     let mut log = open(&args);
@@ -85,7 +85,7 @@ fn what_the_page_cache_holds_is_read_without_waiting_and_no_more() {
 }
 
 #[test]
-fn only_the_first_batch_may_exceed_the_byte_limit_and_only_if_asked() {
+fn only_the_first_batch_may_exceed_the_byte_limit_and_only_on_request() {
     let directory = TempDir::new().unwrap();
     let args = open_args(&env(), &directory.path().join("t-0"), TopicSettings::default());
     let mut log = open(&args);
@@ -105,7 +105,7 @@ fn only_the_first_batch_may_exceed_the_byte_limit_and_only_if_asked() {
 }
 
 #[test]
-fn a_log_that_was_closed_opens_where_it_ended() {
+fn a_closed_log_reopens_with_the_same_contents() {
     let directory = TempDir::new().unwrap();
     let mut args = open_args(&env(), &directory.path().join("t-0"), small_segments());
     let mut log = open(&args);
@@ -126,7 +126,7 @@ fn a_log_that_was_closed_opens_where_it_ended() {
 }
 
 #[test]
-fn a_log_that_was_not_closed_keeps_what_is_in_its_files() {
+fn an_unclosed_log_recovers_all_written_batches() {
     let directory = TempDir::new().unwrap();
     let mut args = open_args(&env(), &directory.path().join("t-0"), small_segments());
     let mut log = open(&args);
@@ -143,7 +143,7 @@ fn a_log_that_was_not_closed_keeps_what_is_in_its_files() {
 }
 
 #[test]
-fn a_resent_batch_is_answered_with_its_first_offset_also_after_a_restart() {
+fn a_duplicate_batch_returns_its_original_offset_also_after_a_restart() {
     let directory = TempDir::new().unwrap();
     let args = open_args(&env(), &directory.path().join("t-0"), TopicSettings::default());
     let mut log = open(&args);
@@ -168,8 +168,7 @@ fn a_resent_batch_is_answered_with_its_first_offset_also_after_a_restart() {
 }
 
 #[test]
-fn a_producer_that_was_idle_for_its_time_is_forgotten_and_may_go_on_unless_its_transaction_is_open()
-{
+fn an_idle_producer_expires_unless_its_transaction_is_open() {
     const IDLE_MS: i64 = 20_000;
     let directory = TempDir::new().unwrap();
     let args = open_args(&env(), &directory.path().join("t-0"), TopicSettings::default());
@@ -198,7 +197,7 @@ fn a_producer_that_was_idle_for_its_time_is_forgotten_and_may_go_on_unless_its_t
 }
 
 #[test]
-fn sync_work_covers_everything_once() {
+fn sync_work_includes_each_dirty_file_once() {
     let directory = TempDir::new().unwrap();
     let args = open_args(&env(), &directory.path().join("t-0"), small_segments());
     let mut log = open(&args);
@@ -236,7 +235,7 @@ fn open_and_aborted_transactions_are_known_before_and_after_a_restart() {
     let plain = Sender { id: 3, epoch: 0, sequence: 2, transactional: false };
     let plain = log.append(&checked(&batch(&[(b"a", 1)], Some(plain))), EPOCH, NOW);
     assert!(matches!(plain, Err(AppendError::InvalidTransactionState(_))));
-    let mut lives = 0;
+    let mut restarts = 0;
     loop {
         let view = log.view();
         assert_eq!(view.first_open, Some(Offset::new(4)), "the transaction of producer 3 is open");
@@ -245,8 +244,8 @@ fn open_and_aborted_transactions_are_known_before_and_after_a_restart() {
             aborted.iter().map(|a| (a.producer_id.get(), a.first_offset)).collect();
         assert_eq!(aborted, [(1, Offset::ZERO)]);
         assert!(view.aborted_between(Offset::new(7), view.log_end).unwrap().is_empty());
-        lives += 1;
-        match lives {
+        restarts += 1;
+        match restarts {
             1 => args.start = StartMode::Unclean { recovery_point: Offset::ZERO },
             2 => {
                 log.close().unwrap();
@@ -262,7 +261,7 @@ fn open_and_aborted_transactions_are_known_before_and_after_a_restart() {
 }
 
 #[test]
-fn an_idle_log_gives_memory_and_files_back_and_goes_on() {
+fn an_idle_log_releases_its_tail_cache_and_stays_usable() {
     let directory = TempDir::new().unwrap();
     let args = open_args(&env(), &directory.path().join("t-0"), TopicSettings::default());
     let mut log = open(&args);
@@ -286,7 +285,7 @@ fn an_idle_log_gives_memory_and_files_back_and_goes_on() {
 }
 
 #[test]
-fn a_log_that_nobody_reads_keeps_no_tail_until_somebody_does() {
+fn the_tail_cache_is_kept_only_while_the_log_has_readers() {
     let directory = TempDir::new().unwrap();
     let args = open_args(&env(), &directory.path().join("t-0"), TopicSettings::default());
     let mut log = open(&args);
@@ -309,7 +308,7 @@ fn a_log_that_nobody_reads_keeps_no_tail_until_somebody_does() {
 }
 
 #[test]
-fn memory_does_not_grow_with_the_active_segment_and_all_of_it_is_found() {
+fn a_large_active_segment_is_searchable_in_bounded_memory() {
     const BATCHES: i64 = 20_000;
     let directory = TempDir::new().unwrap();
     let settings = TopicSettings { index_interval_bytes: 1, ..TopicSettings::default() };
@@ -337,7 +336,7 @@ fn memory_does_not_grow_with_the_active_segment_and_all_of_it_is_found() {
 }
 
 #[test]
-fn without_memory_for_a_tail_appends_and_reads_go_on() {
+fn appends_and_reads_work_without_memory_for_a_tail_cache() {
     let directory = TempDir::new().unwrap();
     let mut args = open_args(&env(), &directory.path().join("t-0"), TopicSettings::default());
     args.tail_pool = highwater::log::TailPool::new(highwater::env::ByteBudget::new(1));
@@ -351,7 +350,7 @@ fn without_memory_for_a_tail_appends_and_reads_go_on() {
 }
 
 #[test]
-fn a_segment_ends_before_an_offset_is_too_far_from_its_base() {
+fn a_segment_rolls_before_relative_offsets_overflow() {
     let directory = TempDir::new().unwrap();
     let args = open_args(&env(), &directory.path().join("t-0"), TopicSettings::default());
     let mut log = open(&args);
@@ -373,7 +372,7 @@ fn a_segment_ends_before_an_offset_is_too_far_from_its_base() {
 }
 
 #[test]
-fn an_index_that_points_nowhere_hides_nothing() {
+fn index_entries_past_the_end_of_the_segment_hide_no_records() {
     let directory = TempDir::new().unwrap();
     let args = open_args(&env(), &directory.path().join("t-0"), small_segments());
     let mut log = open(&args);
@@ -398,7 +397,7 @@ fn an_index_that_points_nowhere_hides_nothing() {
 /// The cleaner before Kafka 2.0 could write such segments (KAFKA-6264). The data is valid and must
 /// not be truncated, but its offsets overflow the index format.
 #[test]
-fn a_segment_with_offsets_beyond_its_indexes_is_refused_and_left_as_it_is() {
+fn a_segment_with_offset_overflow_is_rejected_unmodified() {
     let directory = TempDir::new().unwrap();
     let path = directory.path().join("t-0");
     std::fs::create_dir(&path).unwrap();
@@ -417,7 +416,7 @@ fn a_segment_with_offsets_beyond_its_indexes_is_refused_and_left_as_it_is() {
 }
 
 #[test]
-fn a_log_without_files_has_no_entries_and_reading_it_is_no_fault() {
+fn reading_a_log_without_segments_returns_no_entries() {
     let directory = TempDir::new().unwrap();
     let args = open_args(&env(), &directory.path().join("t-0"), TopicSettings::default());
     let entries = |log: &Log| {

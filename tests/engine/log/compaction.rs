@@ -40,28 +40,28 @@ const DELETE_RETENTION_MS: i64 = 1_000;
 const SLOT_BYTES: usize = 24;
 
 #[derive(Debug)]
-struct NoPace;
+struct Unthrottled;
 
-impl Throttler for NoPace {
+impl Throttler for Unthrottled {
     fn go_on(&self, _bytes: u64) -> Result<(), Cancelled> {
         Ok(())
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
+enum Visibility {
     /// Non-transactional or committed.
-    Good,
+    Visible,
     Open,
     Aborted,
 }
 
 #[derive(Clone, Debug)]
-struct Written {
+struct ModelRecord {
     key: String,
     value: Option<String>,
     timestamp: i64,
-    fate: Fate,
+    visibility: Visibility,
     producer: Option<usize>,
     /// The times of the first round that may have set its delete horizon and of the first that
     /// certainly did.
@@ -70,22 +70,22 @@ struct Written {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Producing {
+struct ModelProducer {
     sequence: i32,
     transaction: Option<i64>,
 }
 
-struct World {
+struct Model {
     seed: u64,
     random: SeededRandom,
     clock: Arc<ManualClock>,
     disk: SimulatedDisk,
     settings: TopicSettings,
     map_slots: usize,
-    written: BTreeMap<i64, Written>,
+    written: BTreeMap<i64, ModelRecord>,
     /// Maps each record's offset to that of its transaction marker, once written.
     markers: BTreeMap<i64, i64>,
-    producing: [Producing; PRODUCERS],
+    producing: [ModelProducer; PRODUCERS],
     /// An old view, and the bytes that it returned when it was taken.
     reader: Option<(Arc<LogView>, Vec<u8>)>,
     checkpoint: Option<Offset>,
@@ -97,7 +97,7 @@ fn directory() -> PathBuf {
     PathBuf::from("/data/t-0")
 }
 
-impl World {
+impl Model {
     fn new(seed: u64) -> Self {
         let random = SeededRandom::new(seed);
         let delete = below(&random, 4) == 0;
@@ -201,12 +201,16 @@ impl World {
         let base = log.view().log_end.get();
         let count = 1 + self.below(4);
         for offset in base..base + count as i64 {
-            let record = Written {
+            let record = ModelRecord {
                 key: format!("key-{}", self.below(KEYS)),
                 value: (self.below(5) > 0)
                     .then(|| format!("{offset}-{}", "v".repeat(self.below(60)))),
                 timestamp: self.now() + self.below(5) as i64 - 2,
-                fate: if producer.is_some_and(|p| p > 0) { Fate::Open } else { Fate::Good },
+                visibility: if producer.is_some_and(|p| p > 0) {
+                    Visibility::Open
+                } else {
+                    Visibility::Visible
+                },
                 producer,
                 first_tried: None,
                 first_done: None,
@@ -241,8 +245,8 @@ impl World {
         let active_base = log.active_base_offset();
         let appended = log.append(&checked(&bytes), epoch, self.clock.wall()).expect("fits");
         for (offset, record) in self.written.range_mut(first..) {
-            if record.producer == Some(producer) && record.fate == Fate::Open {
-                record.fate = if commit { Fate::Good } else { Fate::Aborted };
+            if record.producer == Some(producer) && record.visibility == Visibility::Open {
+                record.visibility = if commit { Visibility::Visible } else { Visibility::Aborted };
                 self.markers.insert(*offset, appended.base_offset.get());
             }
         }
@@ -275,9 +279,8 @@ impl World {
     /// Runs one cleaning round as the broker does.
     fn clean(&mut self, log: &mut Log) -> Result<(), CleanError> {
         let settled = log.view().first_open.unwrap_or(self.synced).min(self.synced);
-        let standing =
-            CleanerState { checkpoint: self.checkpoint, settled, now: self.clock.wall() };
-        let assessment = assess(log.view(), &self.settings, &standing).expect("readable");
+        let state = CleanerState { checkpoint: self.checkpoint, settled, now: self.clock.wall() };
+        let assessment = assess(log.view(), &self.settings, &state).expect("readable");
         if !assessment.is_due(&self.settings) {
             return Ok(());
         }
@@ -286,9 +289,10 @@ impl World {
         tried.for_each(|(_, record)| _ = record.first_tried.get_or_insert(now));
         let budget = ByteBudget::new(1 << 20);
         let source = log.cleaning_source();
-        let mut round = Round::begin(source, assessment.range, self.limits(), &budget, &NoPace)?;
+        let mut round =
+            Round::begin(source, assessment.range, self.limits(), &budget, &Unthrottled)?;
         assert!(round.end() > assessment.range.from, "seed {}: no progress", self.seed);
-        while let Some(replacement) = round.next(&NoPace)? {
+        while let Some(replacement) = round.next(&Unthrottled)? {
             log.replace(&replacement, self.clock.wall()).expect("nothing was deleted");
         }
         self.sync(log);
@@ -300,7 +304,7 @@ impl World {
     }
 
     /// Returns the offsets of the remaining records and asserts that each is unmodified.
-    fn left(&self, log: &Log) -> Vec<i64> {
+    fn remaining_offsets(&self, log: &Log) -> Vec<i64> {
         let seed = self.seed;
         let mut left = Vec::new();
         for (_, batch) in scan(&read_all(log.view(), log.view().log_start)) {
@@ -329,14 +333,17 @@ impl World {
 
     /// Returns the offset of the latest non-aborted record of each key below `end`.
     fn newest(&self, end: i64) -> BTreeMap<&str, i64> {
-        let good = self.written.range(..end).filter(|(_, record)| record.fate != Fate::Aborted);
+        let good = self
+            .written
+            .range(..end)
+            .filter(|(_, record)| record.visibility != Visibility::Aborted);
         good.map(|(offset, record)| (record.key.as_str(), *offset)).collect()
     }
 
     /// Checks the invariants that hold at all times.
     fn check(&self, log: &Log) {
         let (view, seed) = (log.view(), self.seed);
-        let left = self.left(log);
+        let left = self.remaining_offsets(log);
         let log_start = view.log_start.get();
         for (key, offset) in self.newest(i64::MAX) {
             let record = &self.written[&offset];
@@ -360,7 +367,7 @@ impl World {
             .iter()
             .copied()
             .filter(|offset| *offset < stable && *offset >= view.log_start.get())
-            .filter(|offset| self.written[offset].fate == Fate::Good)
+            .filter(|offset| self.written[offset].visibility == Visibility::Visible)
             .collect();
         assert_eq!(seen, expected, "seed {seed}: what a read_committed consumer sees");
         let bytes = read_all(view, view.log_start);
@@ -369,7 +376,9 @@ impl World {
             .filter(|header| header.records_count > 0)
             .map(|header| header.base_offset.get())
             .collect();
-        for offset in left.iter().filter(|offset| self.written[offset].fate != Fate::Open) {
+        for offset in
+            left.iter().filter(|offset| self.written[offset].visibility != Visibility::Open)
+        {
             let Some(marker) = self.markers.get(offset) else { continue };
             assert!(control.contains(marker), "seed {seed}: {offset} lost its marker {marker}");
         }
@@ -379,7 +388,7 @@ impl World {
     fn check_clean(&self, log: &Log, end: i64) {
         let (seed, now) = (self.seed, self.now());
         let newest = self.newest(end);
-        for offset in self.left(log).into_iter().take_while(|offset| *offset < end) {
+        for offset in self.remaining_offsets(log).into_iter().take_while(|offset| *offset < end) {
             let record = &self.written[&offset];
             assert_eq!(newest.get(record.key.as_str()), Some(&offset), "seed {seed}: {record:?}");
             let expired = record.value.is_none()
@@ -432,16 +441,16 @@ impl World {
             .collect::<Vec<_>>()
         {
             if let Some(record) = self.written.get_mut(&offset) {
-                record.fate = Fate::Open;
+                record.visibility = Visibility::Open;
             }
         }
         for producer in 0..PRODUCERS {
             let of_producer = self.written.iter().filter(|(_, r)| r.producer == Some(producer));
             let sequence = of_producer.clone().count() as i32;
-            let mut open = of_producer.filter(|(_, record)| record.fate == Fate::Open);
+            let mut open = of_producer.filter(|(_, record)| record.visibility == Visibility::Open);
             let transaction = open.next().map(|(offset, _)| *offset);
             // Records that were cleaned away are still counted in the model.
-            self.producing[producer] = Producing { sequence, transaction };
+            self.producing[producer] = ModelProducer { sequence, transaction };
         }
     }
 
@@ -461,41 +470,41 @@ impl World {
 }
 
 #[test]
-fn a_compacted_log_does_what_its_model_does() {
+fn a_compacted_log_matches_its_model() {
     for seed in tier::seeds(SEEDS) {
-        let mut world = World::new(seed);
-        let mut log = Log::open(world.args(StartMode::Clean, Offset::ZERO)).expect("opens");
+        let mut model = Model::new(seed);
+        let mut log = Log::open(model.args(StartMode::Clean, Offset::ZERO)).expect("opens");
         for _ in 0..STEPS {
-            if world.below(15) == 0 {
-                log = world.restart(log);
+            if model.below(15) == 0 {
+                log = model.restart(log);
             }
-            world.step(&mut log);
-            world.check(&log);
+            model.step(&mut log);
+            model.check(&log);
         }
         log.close().expect("closes");
-        check(&world.disk, &directory(), Closed::Yes, log.view().log_start);
+        check(&model.disk, &directory(), Closed::Yes, log.view().log_start);
     }
 }
 
 /// Returns a fully synced log with dirty segments.
-fn dirty(seed: u64) -> (World, Log) {
-    let mut world = World::new(seed);
-    world.settings.cleanup_policy.delete = false;
-    let mut log = Log::open(world.args(StartMode::Clean, Offset::ZERO)).expect("opens");
+fn dirty(seed: u64) -> (Model, Log) {
+    let mut model = Model::new(seed);
+    model.settings.cleanup_policy.delete = false;
+    let mut log = Log::open(model.args(StartMode::Clean, Offset::ZERO)).expect("opens");
     for round in 0..60 {
-        match world.below(3) {
-            0 => world.append(&mut log, None),
-            1 => world.append(&mut log, Some(world.below(PRODUCERS))),
-            _ => world.end_transaction(&mut log),
+        match model.below(3) {
+            0 => model.append(&mut log, None),
+            1 => model.append(&mut log, Some(model.below(PRODUCERS))),
+            _ => model.end_transaction(&mut log),
         }
-        world.clock.advance_ms(20);
+        model.clock.advance_ms(20);
         if round % 25 == 24 {
-            world.sync(&mut log);
-            world.clean(&mut log).expect("the disk works");
+            model.sync(&mut log);
+            model.clean(&mut log).expect("the disk works");
         }
     }
-    world.sync(&mut log);
-    (world, log)
+    model.sync(&mut log);
+    (model, log)
 }
 
 #[test]
@@ -509,17 +518,17 @@ fn a_power_cut_at_any_step_of_a_round_leaves_the_log_whole() {
         loop {
             let mut finished = false;
             for crash in 0..CRASHES {
-                let (mut world, mut log) = dirty(seed);
-                world.disk.fail_after(operations);
-                finished = cut_short(&mut world, &mut log);
+                let (mut model, mut log) = dirty(seed);
+                model.disk.fail_after(operations);
+                finished = clean_until_failure(&mut model, &mut log);
                 let log_start = log.view().log_start;
                 drop(log);
-                world.disk = world.disk.crashed(seed * 1_000_003 + operations as u64 * 31 + crash);
+                model.disk = model.disk.crashed(seed * 1_000_003 + operations as u64 * 31 + crash);
                 let start = StartMode::Unclean { recovery_point: Offset::ZERO };
-                let mut log = world.reopen(start, log_start);
-                world.check(&log);
-                world.clean(&mut log).expect("the disk works again");
-                world.check(&log);
+                let mut log = model.reopen(start, log_start);
+                model.check(&log);
+                model.clean(&mut log).expect("the disk works again");
+                model.check(&log);
             }
             if finished {
                 break;
@@ -534,36 +543,37 @@ fn a_power_cut_at_any_step_of_a_round_leaves_the_log_whole() {
 /// Kafka's recovery points lag its cleaner by up to a minute, and the cleanup policy may have
 /// changed since.
 #[test]
-fn gaps_that_the_cleaner_left_are_no_losses_under_another_policy() {
+fn cleaner_gaps_are_not_data_loss_after_a_policy_change() {
     const SEEDS: u64 = 20;
     for seed in tier::seeds(SEEDS) {
-        let (mut world, mut log) = dirty(seed);
-        world.clean(&mut log).expect("the disk works");
+        let (mut model, mut log) = dirty(seed);
+        model.clean(&mut log).expect("the disk works");
         let (log_start, log_end) = (log.view().log_start, log.view().log_end);
         drop(log);
-        world.settings.cleanup_policy = CleanupPolicy { compact: false, delete: true };
-        let log = world.reopen(StartMode::Unclean { recovery_point: Offset::ZERO }, log_start);
+        model.settings.cleanup_policy = CleanupPolicy { compact: false, delete: true };
+        let log = model.reopen(StartMode::Unclean { recovery_point: Offset::ZERO }, log_start);
         assert_eq!(log.view().log_end, log_end, "seed {seed}");
-        world.check(&log);
+        model.check(&log);
     }
 }
 
 /// Runs a round on a disk that fails partway. Returns whether the round completed first.
-fn cut_short(world: &mut World, log: &mut Log) -> bool {
-    let settled = log.view().first_open.unwrap_or(world.synced);
-    let (checkpoint, now) = (world.checkpoint, world.clock.wall());
-    let standing = CleanerState { checkpoint, settled, now };
-    let assessment = assess(log.view(), &world.settings, &standing).expect("readable");
-    assert!(assessment.is_due(&world.settings));
-    let tried = world.written.range_mut(..assessment.range.to.get());
+fn clean_until_failure(model: &mut Model, log: &mut Log) -> bool {
+    let settled = log.view().first_open.unwrap_or(model.synced);
+    let (checkpoint, now) = (model.checkpoint, model.clock.wall());
+    let state = CleanerState { checkpoint, settled, now };
+    let assessment = assess(log.view(), &model.settings, &state).expect("readable");
+    assert!(assessment.is_due(&model.settings));
+    let tried = model.written.range_mut(..assessment.range.to.get());
     tried.for_each(|(_, record)| _ = record.first_tried.get_or_insert(now.get()));
     let budget = ByteBudget::new(1 << 20);
-    let (source, limits) = (log.cleaning_source(), world.limits());
-    let Ok(mut round) = Round::begin(source, assessment.range, limits, &budget, &NoPace) else {
+    let (source, limits) = (log.cleaning_source(), model.limits());
+    let Ok(mut round) = Round::begin(source, assessment.range, limits, &budget, &Unthrottled)
+    else {
         return false;
     };
     loop {
-        match round.next(&NoPace) {
+        match round.next(&Unthrottled) {
             Ok(Some(replacement)) => {
                 log.replace(&replacement, now).expect("renames work");
             }
@@ -574,26 +584,26 @@ fn cut_short(world: &mut World, log: &mut Log) -> bool {
 }
 
 #[test]
-fn a_cleaned_segment_is_as_old_as_the_last_one_it_was_made_of() {
-    let (mut world, mut log) = dirty(0);
+fn a_cleaned_segment_keeps_the_modification_time_of_its_last_source() {
+    let (mut model, mut log) = dirty(0);
     let sealed = log.active_base_offset();
     let mut ages = BTreeMap::new();
-    for (number, base) in (1..).zip(log_files(&world.disk)) {
+    for (number, base) in (1..).zip(log_files(&model.disk)) {
         let path = directory().join(format!("{base:020}.log"));
-        let file = world.disk.open(&path, OpenMode::ReadOnly).expect("the path exists");
+        let file = model.disk.open(&path, OpenMode::ReadOnly).expect("the path exists");
         ages.insert(base, NOW.get() + number);
         file.set_modified(Timestamp::new(NOW.get() + number)).expect("the disk works");
     }
     assert!(ages.len() > 3, "{ages:?}");
-    world.checkpoint = None;
-    world.clean(&mut log).expect("the disk works");
-    let left: Vec<i64> = log_files(&world.disk).filter(|base| *base < sealed.get()).collect();
+    model.checkpoint = None;
+    model.clean(&mut log).expect("the disk works");
+    let left: Vec<i64> = log_files(&model.disk).filter(|base| *base < sealed.get()).collect();
     assert!(left.len() < ages.len() - 1, "segments were merged: {left:?} of {ages:?}");
     for (number, base) in left.iter().enumerate() {
         let next = left.get(number + 1).copied().unwrap_or(sealed.get());
         let last = ages.range(..next).next_back().expect("one at or below").1;
         let path = directory().join(format!("{base:020}.log"));
-        let stat = world.disk.stat(&path).expect("readable").expect("the path exists");
+        let stat = model.disk.stat(&path).expect("readable").expect("the path exists");
         assert_eq!(stat.modified.get(), *last, "{base}");
     }
 }
@@ -606,18 +616,18 @@ fn log_files(disk: &SimulatedDisk) -> impl Iterator<Item = i64> {
 }
 
 #[test]
-fn a_checkpoint_outside_the_log_counts_for_nothing() {
-    let (mut world, mut log) = dirty(0);
+fn a_cleaner_checkpoint_outside_the_log_is_ignored() {
+    let (mut model, mut log) = dirty(0);
     log.raise_log_start_offset(Offset::new(7));
     let end = log.view().log_end.get();
     let dirty_from = |checkpoint: i64| {
         let checkpoint = Some(Offset::new(checkpoint));
-        let standing = CleanerState { checkpoint, settled: world.synced, now: world.clock.wall() };
-        let assessment = assess(log.view(), &world.settings, &standing).expect("readable");
+        let state = CleanerState { checkpoint, settled: model.synced, now: model.clock.wall() };
+        let assessment = assess(log.view(), &model.settings, &state).expect("readable");
         (assessment.range.from.get(), assessment.checkpoint_invalid)
     };
     assert_eq!([6, end + 1].map(dirty_from), [(7, true); 2], "below the start, above the end");
     assert_eq!([7, end].map(dirty_from), [(7, false), (end, false)]);
-    world.checkpoint = Some(Offset::new(end + 1));
-    world.clean(&mut log).expect("cleaning restarts at the log start offset");
+    model.checkpoint = Some(Offset::new(end + 1));
+    model.clean(&mut log).expect("cleaning restarts at the log start offset");
 }

@@ -24,9 +24,9 @@ const MAP_BYTES: usize = 1 << 20;
 
 /// Counts the bytes that the cleaner reads and writes.
 #[derive(Debug, Default)]
-struct Moved(Cell<u64>);
+struct IoCounter(Cell<u64>);
 
-impl Throttler for Moved {
+impl Throttler for IoCounter {
     fn go_on(&self, bytes: u64) -> Result<(), Cancelled> {
         self.0.set(self.0.get() + bytes);
         Ok(())
@@ -34,7 +34,7 @@ impl Throttler for Moved {
 }
 
 /// A log, and the newest committed offset of each key.
-struct Keyed {
+struct KeyedLog {
     disk: SimulatedDisk,
     args: OpenLog,
     log: Log,
@@ -42,7 +42,7 @@ struct Keyed {
     transactions: i64,
 }
 
-impl Keyed {
+impl KeyedLog {
     fn new() -> Self {
         let disk = SimulatedDisk::new();
         let cleanup_policy = CleanupPolicy { compact: true, delete: false };
@@ -87,23 +87,23 @@ impl Keyed {
     /// Cleans from `from` up to the active segment. Returns the number of rounds and the bytes of
     /// I/O.
     fn clean(&mut self, mut from: Offset) -> (usize, u64) {
-        let (to, pace, mut rounds) = (self.log.active_base_offset(), Moved::default(), 0);
+        let (to, counter, mut rounds) = (self.log.active_base_offset(), IoCounter::default(), 0);
         let keys = KeyMapLimits { bytes_max: MAP_BYTES, load_factor: 0.9 };
         let limits = CleaningLimits { keys, buffer_bytes: 64 << 10 };
         let budget = ByteBudget::new(MAP_BYTES * 8 / 5);
         while from < to {
             let (source, range) = (self.log.cleaning_source(), DirtyRange { from, to });
-            let mut round = Round::begin(source, range, limits, &budget, &pace).unwrap();
-            while let Some(replacement) = round.next(&pace).unwrap() {
+            let mut round = Round::begin(source, range, limits, &budget, &counter).unwrap();
+            while let Some(replacement) = round.next(&counter).unwrap() {
                 self.log.replace(&replacement, NOW).unwrap();
             }
             (from, rounds) = (round.end(), rounds + 1);
         }
         assert_eq!(budget.used_bytes(), 0);
-        (rounds, pace.0.get())
+        (rounds, counter.0.get())
     }
 
-    fn assert_only_the_newest_stay(&self) {
+    fn assert_only_latest_records_remain(&self) {
         let mut newest: Vec<i64> = self.newest.values().copied().collect();
         newest.sort_unstable();
         for isolation in [ReadUncommitted, ReadCommitted] {
@@ -119,7 +119,7 @@ fn random_keys(count: usize, distinct: u64) -> Vec<u32> {
 
 #[test]
 fn keys_that_do_not_fit_the_map_are_cleaned_in_one_round_and_a_few_passes() {
-    let mut keyed = Keyed::new();
+    let mut keyed = KeyedLog::new();
     keyed.write(&random_keys(10_000, 200_000));
     keyed.seal();
     keyed.clean(Offset::ZERO);
@@ -127,26 +127,26 @@ fn keys_that_do_not_fit_the_map_are_cleaned_in_one_round_and_a_few_passes() {
     keyed.write(&random_keys(100_000, 200_000));
     keyed.seal();
     let log_bytes = keyed.log.view().size_bytes();
-    let (rounds, moved) = keyed.clean(clean_end);
+    let (rounds, io_bytes) = keyed.clean(clean_end);
     assert_eq!(rounds, 1);
     // At most three reads and one write of the log, plus a write and a read of 24 bytes per record.
-    assert!(moved <= 4 * log_bytes + 48 * 110_000, "{moved} bytes for a log of {log_bytes}");
-    keyed.assert_only_the_newest_stay();
+    assert!(io_bytes <= 4 * log_bytes + 48 * 110_000, "{io_bytes} bytes for a log of {log_bytes}");
+    keyed.assert_only_latest_records_remain();
     assert!(!keyed.disk.all_files().iter().any(|file| file.ends_with("cleaner-keys.deleted")));
 }
 
 #[test]
-fn the_cleaner_does_not_believe_a_damaged_transaction_index() {
-    let harms: [fn(&mut Vec<u8>); 3] =
+fn the_cleaner_does_not_trust_a_damaged_transaction_index() {
+    let corruptions: [fn(&mut Vec<u8>); 3] =
         [Vec::clear, |bytes| bytes.truncate(34), |bytes| bytes[9] ^= 1];
-    for harm in harms {
-        let mut keyed = Keyed::new();
+    for corrupt in corruptions {
+        let mut keyed = KeyedLog::new();
         keyed.write(&random_keys(5_000, 2_000));
         keyed.seal();
         keyed.log.close().unwrap();
         let index = Path::new("/data/t-0/00000000000000000000.txnindex");
         let mut bytes = keyed.disk.read(index).unwrap().unwrap();
-        harm(&mut bytes);
+        corrupt(&mut bytes);
         keyed
             .disk
             .open(index, OpenMode::CreateOrTruncate)
@@ -155,6 +155,6 @@ fn the_cleaner_does_not_believe_a_damaged_transaction_index() {
             .unwrap();
         keyed.log = open(&keyed.args);
         keyed.clean(Offset::ZERO);
-        keyed.assert_only_the_newest_stay();
+        keyed.assert_only_latest_records_remain();
     }
 }

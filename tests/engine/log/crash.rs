@@ -18,14 +18,14 @@ use crate::support::simulated_disk::{SimulatedDisk, below};
 use crate::support::strict_check::{Closed, check};
 use crate::support::tier;
 
-const LIVES: u64 = 4;
+const RUNS: u64 = 4;
 const STEPS: usize = 40;
 const SEEDS: u64 = 200;
 /// Regression seeds: the power is cut between a roll and the sync of the sealed segment's files,
 /// with the recovery point at the roll.
-const AT_THE_SEAL: [u64; 3] = [263, 389, 653];
+const CUT_AT_ROLL_SEEDS: [u64; 3] = [263, 389, 653];
 /// Regression seeds: segments expire before their producer state is synced.
-const EXPIRED_AT_ONCE: [u64; 2] = [204, 2867];
+const EARLY_EXPIRY_SEEDS: [u64; 2] = [204, 2867];
 /// The id of the idempotent, non-transactional producer.
 const PRODUCER: i64 = 5;
 /// The ids of the transactional producers.
@@ -46,7 +46,7 @@ fn args(disk: &SimulatedDisk, seed: u64, start: StartMode, log_start: Offset) ->
 }
 
 /// The expected state of the log.
-struct World {
+struct Model {
     random: SeededRandom,
     /// The base offset, end offset and stored bytes of every batch.
     appended: Vec<(Offset, Offset, Vec<u8>)>,
@@ -62,7 +62,7 @@ struct World {
     now_ms: i64,
 }
 
-impl World {
+impl Model {
     fn new(seed: u64) -> Self {
         Self {
             random: SeededRandom::new(seed),
@@ -230,26 +230,26 @@ impl World {
 }
 
 /// Runs a log several times, ending each run with a power cut.
-fn live_and_crash(seed: u64) {
+fn run_and_crash(seed: u64) {
     let mut disk = SimulatedDisk::new();
-    let mut world = World::new(seed);
+    let mut model = Model::new(seed);
     let mut start = StartMode::Clean;
-    for life in 0..LIVES {
-        let epoch = LeaderEpoch::new(life as i32);
-        let mut log = Log::open(args(&disk, seed, start, world.log_start))
-            .unwrap_or_else(|error| panic!("seed {seed}, run {life}: {error}"));
-        world.check(&log, seed);
-        world.check_producer(&mut log, epoch, seed);
-        if life > 0 {
-            world.sync(&mut log);
-            check(&disk, &directory(), Closed::No, log.view().log_start.max(world.deleted_to));
+    for run in 0..RUNS {
+        let epoch = LeaderEpoch::new(run as i32);
+        let mut log = Log::open(args(&disk, seed, start, model.log_start))
+            .unwrap_or_else(|error| panic!("seed {seed}, run {run}: {error}"));
+        model.check(&log, seed);
+        model.check_producer(&mut log, epoch, seed);
+        if run > 0 {
+            model.sync(&mut log);
+            check(&disk, &directory(), Closed::No, log.view().log_start.max(model.deleted_to));
         }
-        for _ in 0..below(&world.random, STEPS) {
-            world.step(&mut log, epoch);
+        for _ in 0..below(&model.random, STEPS) {
+            model.step(&mut log, epoch);
         }
-        world.deleted_to = world.deleted_to.max(log.view().log_start);
-        disk = disk.crashed(world.random.next_u64());
-        start = StartMode::Unclean { recovery_point: world.recovery_point };
+        model.deleted_to = model.deleted_to.max(log.view().log_start);
+        disk = disk.crashed(model.random.next_u64());
+        start = StartMode::Unclean { recovery_point: model.recovery_point };
     }
 }
 
@@ -261,18 +261,18 @@ fn seeds() -> Range<u64> {
 }
 
 #[test]
-fn a_power_cut_takes_nothing_that_was_synced() {
-    for seed in seeds().chain(AT_THE_SEAL).chain(EXPIRED_AT_ONCE) {
-        live_and_crash(seed);
+fn a_power_cut_loses_nothing_that_was_synced() {
+    for seed in seeds().chain(CUT_AT_ROLL_SEEDS).chain(EARLY_EXPIRY_SEEDS) {
+        run_and_crash(seed);
     }
 }
 
 /// Checkpoints and idles the log every few steps, and cuts the power again after each recovery.
 #[test]
-fn a_recovery_from_the_midst_of_a_segment_finds_what_one_from_its_beginning_would() {
+fn recovery_from_the_middle_of_a_segment_matches_a_full_recovery() {
     let epoch = LeaderEpoch::new(0);
     for seed in seeds() {
-        let (mut disk, mut world) = (SimulatedDisk::new(), World::new(seed));
+        let (mut disk, mut model) = (SimulatedDisk::new(), Model::new(seed));
         let durability = if seed % 4 == 0 { Durability::Os } else { Durability::Fsync };
         let settings = TopicSettings {
             segment_bytes: 12_000,
@@ -280,29 +280,29 @@ fn a_recovery_from_the_midst_of_a_segment_finds_what_one_from_its_beginning_woul
             durability,
             ..TopicSettings::default()
         };
-        let recover = |disk: &SimulatedDisk, world: &World| {
-            let start = StartMode::Unclean { recovery_point: world.recovery_point };
-            let args = args(disk, seed, start, world.log_start);
+        let recover = |disk: &SimulatedDisk, model: &Model| {
+            let start = StartMode::Unclean { recovery_point: model.recovery_point };
+            let args = args(disk, seed, start, model.log_start);
             Log::open(OpenLog { settings: Arc::new(settings.clone()), ..args })
                 .expect("the log opens")
         };
-        for _ in 0..2 * LIVES {
-            recover(&disk, &world);
-            disk = disk.crashed(world.random.next_u64());
-            let mut log = recover(&disk, &world);
-            world.check(&log, seed);
-            world.check_producer(&mut log, epoch, seed);
-            world.sync(&mut log);
-            check(&disk, &directory(), Closed::No, log.view().log_start.max(world.deleted_to));
-            for step in 0..below(&world.random, STEPS) {
-                world.step(&mut log, epoch);
+        for _ in 0..2 * RUNS {
+            recover(&disk, &model);
+            disk = disk.crashed(model.random.next_u64());
+            let mut log = recover(&disk, &model);
+            model.check(&log, seed);
+            model.check_producer(&mut log, epoch, seed);
+            model.sync(&mut log);
+            check(&disk, &directory(), Closed::No, log.view().log_start.max(model.deleted_to));
+            for step in 0..below(&model.random, STEPS) {
+                model.step(&mut log, epoch);
                 if step % 3 == 0 {
-                    world.checkpoint(&mut log);
+                    model.checkpoint(&mut log);
                     log.release_idle();
                 }
             }
-            world.deleted_to = world.deleted_to.max(log.view().log_start);
-            disk = disk.crashed(world.random.next_u64());
+            model.deleted_to = model.deleted_to.max(log.view().log_start);
+            disk = disk.crashed(model.random.next_u64());
         }
     }
 }
@@ -310,34 +310,34 @@ fn a_recovery_from_the_midst_of_a_segment_finds_what_one_from_its_beginning_woul
 /// Uses short runs without transactions, so that recovery mostly leaves the last segment's indexes
 /// and snapshot unwritten.
 #[test]
-fn kills_stops_and_power_cuts_in_any_order_leave_nothing_stale() {
+fn kills_shutdowns_and_power_cuts_in_any_order_leave_no_stale_files() {
     let epoch = LeaderEpoch::new(0);
     for seed in seeds() {
-        let (mut disk, mut world) = (SimulatedDisk::new(), World::new(seed));
-        for _ in 0..4 * LIVES {
-            let start = StartMode::Unclean { recovery_point: world.recovery_point };
+        let (mut disk, mut model) = (SimulatedDisk::new(), Model::new(seed));
+        for _ in 0..4 * RUNS {
+            let start = StartMode::Unclean { recovery_point: model.recovery_point };
             let mut log = Log::open(args(&disk, seed, start, Offset::ZERO)).expect("the log opens");
-            world.check(&log, seed);
-            world.check_producer(&mut log, epoch, seed);
-            world.sync(&mut log);
+            model.check(&log, seed);
+            model.check_producer(&mut log, epoch, seed);
+            model.sync(&mut log);
             check(&disk, &directory(), Closed::No, Offset::ZERO);
             // Append at least once, because the directory of an unwritten log need not be on disk.
-            for _ in 0..below(&world.random, 4).max(usize::from(world.appended.is_empty())) {
-                world.append(&mut log, epoch, (PRODUCER, false));
+            for _ in 0..below(&model.random, 4).max(usize::from(model.appended.is_empty())) {
+                model.append(&mut log, epoch, (PRODUCER, false));
             }
-            match below(&world.random, 4) {
-                0 => world.checkpoint(&mut log),
-                1 => disk = disk.crashed(world.random.next_u64()),
+            match below(&model.random, 4) {
+                0 => model.checkpoint(&mut log),
+                1 => disk = disk.crashed(model.random.next_u64()),
                 _ => {
-                    disk.cut_power_at(below(&world.random, 16));
+                    disk.cut_power_at(below(&model.random, 16));
                     log.close().expect("the disk works");
-                    if let Some(left) = disk.after_power_cut(world.random.next_u64()) {
+                    if let Some(left) = disk.after_power_cut(model.random.next_u64()) {
                         disk = left;
                         continue;
                     }
-                    (world.synced, world.recovery_point) =
+                    (model.synced, model.recovery_point) =
                         (log.view().log_end, log.recovery_point());
-                    disk = disk.crashed(world.random.next_u64());
+                    disk = disk.crashed(model.random.next_u64());
                     check(&disk, &directory(), Closed::Yes, Offset::ZERO);
                 }
             }
@@ -380,7 +380,7 @@ fn a_full_disk_refuses_appends_and_nothing_else() {
 }
 
 #[test]
-fn a_full_disk_takes_no_marker_that_readers_would_not_know_of() {
+fn a_full_disk_rejects_an_abort_marker_that_cannot_be_indexed() {
     for free in 0..400 {
         let disk = SimulatedDisk::new();
         let mut log =
@@ -404,7 +404,7 @@ fn a_full_disk_takes_no_marker_that_readers_would_not_know_of() {
 }
 
 #[test]
-fn a_broken_disk_ends_the_log_for_writers_but_not_for_readers() {
+fn a_failed_disk_rejects_appends_but_serves_reads() {
     for healthy in 0..60 {
         let disk = SimulatedDisk::new();
         let mut log =
@@ -429,7 +429,7 @@ fn a_broken_disk_ends_the_log_for_writers_but_not_for_readers() {
 }
 
 #[test]
-fn what_recovery_cuts_off_is_cut_without_room_to_keep_it_too() {
+fn recovery_truncates_even_without_space_to_save_the_tail() {
     let (disk, whole) = without_the_second_of_three();
     disk.set_capacity(disk.used_bytes());
     let start = StartMode::Unclean { recovery_point: Offset::ZERO };
@@ -456,7 +456,7 @@ fn without_the_second_of_three() -> (SimulatedDisk, Vec<u8>) {
 }
 
 #[test]
-fn what_recovery_cuts_off_is_kept_beside_the_log() {
+fn recovery_saves_the_truncated_tail_to_a_file() {
     let (disk, whole) = without_the_second_of_three();
     let third = whole.len() / 3;
     let start = StartMode::Unclean { recovery_point: Offset::ZERO };

@@ -16,7 +16,7 @@ use crate::support::strict_check::{Closed, check};
 
 const DIRECTORY: &str = "/data/t-0";
 /// The log has three segments of four batches.
-const END: Offset = Offset::new(12);
+const LOG_END_OFFSET: Offset = Offset::new(12);
 const EMFILE: i32 = 24;
 
 fn batch_bytes() -> usize {
@@ -44,7 +44,7 @@ fn append(log: &mut Log, bytes: &[u8]) {
 fn synced_log() -> (SimulatedDisk, Log) {
     let disk = SimulatedDisk::new();
     let mut log = open(&args(&disk, StartMode::Clean));
-    (0..END.get()).for_each(|_| append(&mut log, &one(600, NOW.get())));
+    (0..LOG_END_OFFSET.get()).for_each(|_| append(&mut log, &one(600, NOW.get())));
     log.sync().unwrap();
     (disk, log)
 }
@@ -71,16 +71,16 @@ fn assert_refused(disk: &SimulatedDisk, start: StartMode) {
 }
 
 #[test]
-fn no_flipped_bit_costs_the_batches_behind_it() {
-    let (whole, _) = synced_log();
+fn a_flipped_bit_never_truncates_later_batches() {
+    let (intact, _) = synced_log();
     // Inside a sealed segment, at its end, and inside the active one.
     for (base, number) in [(0, 1), (0, 3), (8, 0), (8, 2)] {
         for at in (0..70).chain([300, batch_bytes() - 1]) {
-            let disk = whole.copy();
+            let disk = intact.copy();
             change(&disk, &segment(base), |log| log[number * batch_bytes() + at] ^= 1 << (at % 8));
             let before = segments(&disk);
             match Log::open(args(&disk, killed(0))) {
-                Ok(log) => assert_eq!(log.view().log_end, END, "{base} {number} {at}"),
+                Ok(log) => assert_eq!(log.view().log_end, LOG_END_OFFSET, "{base} {number} {at}"),
                 // Only damage to a batch header takes the log offline.
                 Err(OpenError::Damaged { .. }) if at < 27 => {}
                 Err(error) => panic!("{base} {number} {at}: {error}"),
@@ -94,7 +94,7 @@ fn no_flipped_bit_costs_the_batches_behind_it() {
 fn a_hole_is_truncated_above_the_recovery_point_and_refused_below_it() {
     let (disk, _) = synced_log();
     change(&disk, &segment(8), |log| log[1024..1536].fill(0));
-    assert_refused(&disk, killed(END.get()));
+    assert_refused(&disk, killed(LOG_END_OFFSET.get()));
     assert_eq!(open(&args(&disk, killed(9))).view().log_end, Offset::new(9));
 }
 
@@ -112,36 +112,36 @@ fn a_damaged_marker_is_not_served() {
 }
 
 #[test]
-fn a_damaged_length_near_the_end_is_not_truncated_after_a_clean_stop() {
-    let (whole, mut log) = synced_log();
+fn a_damaged_length_near_the_end_is_not_truncated_after_a_clean_shutdown() {
+    let (intact, mut log) = synced_log();
     log.close().unwrap();
     for (number, at) in [(2, 9), (2, 11), (2, 16), (3, 9), (3, 11), (3, 16)] {
-        let disk = whole.copy();
+        let disk = intact.copy();
         change(&disk, &segment(8), |log| log[number * batch_bytes() + at] ^= 0x10);
         assert_refused(&disk, StartMode::Clean);
     }
 }
 
 #[test]
-fn a_segment_that_is_missing_from_the_middle_costs_no_other() {
+fn a_missing_middle_segment_is_an_error_and_the_others_are_kept() {
     let (disk, mut log) = synced_log();
     log.close().unwrap();
     disk.remove_file(&segment(4)).unwrap();
-    for start in [StartMode::Clean, killed(0), killed(END.get())] {
+    for start in [StartMode::Clean, killed(0), killed(LOG_END_OFFSET.get())] {
         assert_refused(&disk, start);
     }
 }
 
 #[test]
-fn garbage_behind_a_sealed_segment_costs_no_batch() {
+fn trailing_garbage_in_a_sealed_segment_loses_no_batch() {
     let (disk, log) = synced_log();
-    let whole = read_all(log.view(), Offset::ZERO);
+    let intact = read_all(log.view(), Offset::ZERO);
     change(&disk, &segment(0), |log| log.extend([0xab; 100]));
-    assert!(read_all(open(&args(&disk, killed(0))).view(), Offset::ZERO) == whole);
+    assert!(read_all(open(&args(&disk, killed(0))).view(), Offset::ZERO) == intact);
 }
 
 #[test]
-fn what_a_failed_sync_has_left_in_the_page_cache_is_not_recovered() {
+fn pages_left_in_the_cache_by_a_failed_sync_are_not_recovered() {
     let (disk, mut log) = synced_log();
     append(&mut log, &one(600, NOW.get()));
     log.sync().unwrap();
@@ -151,7 +151,7 @@ fn what_a_failed_sync_has_left_in_the_page_cache_is_not_recovered() {
     assert!(log.take_sync_work().unwrap().files.iter().any(|file| file.sync().is_err()));
     let disk = disk.restarted();
     let mut log = open(&args(&disk, killed(0)));
-    assert_eq!(log.view().log_end, END.plus(1));
+    assert_eq!(log.view().log_end, LOG_END_OFFSET.plus(1));
     append(&mut log, &one(50, NOW.get()));
     log.close().unwrap();
     check(&disk.crashed(1), Path::new(DIRECTORY), Closed::Yes, Offset::ZERO);
@@ -162,10 +162,10 @@ fn a_torn_tail_of_a_topic_with_the_longest_name_is_saved_and_truncated() {
     let root = tempfile::TempDir::new().unwrap();
     let directory = root.path().join(format!("{}-12345", "t".repeat(249)));
     std::fs::create_dir(&directory).unwrap();
-    let whole = one(100, NOW.get());
+    let intact = one(100, NOW.get());
     let args = open_args(&env(), &directory, TopicSettings::default());
     for copies in 1..=2 {
-        let torn = [&whole[..], &whole[..80]].concat();
+        let torn = [&intact[..], &intact[..80]].concat();
         std::fs::write(directory.join(format!("{:020}.log", 0)), torn).unwrap();
         assert_eq!(open(&OpenLog { start: killed(0), ..args.clone() }).view().log_end.get(), 1);
         assert_eq!(std::fs::read_dir(root.path()).unwrap().count(), 1 + copies);
@@ -205,7 +205,7 @@ fn killed_with_aborts() -> SimulatedDisk {
 }
 
 #[track_caller]
-fn assert_whole(log: &Log) {
+fn assert_intact(log: &Log) {
     let view = log.view();
     assert_eq!(scan(&read_all(view, Offset::ZERO)).count(), 10);
     let aborted = view.aborted_between(Offset::ZERO, view.log_end).unwrap();
@@ -214,22 +214,22 @@ fn assert_whole(log: &Log) {
 
 #[test]
 fn recovery_on_a_full_disk_serves_from_memory_and_leaves_nothing_half_written() {
-    let whole = killed_with_aborts();
+    let intact = killed_with_aborts();
     for free in (0..260).step_by(4) {
-        let disk = whole.copy();
+        let disk = intact.copy();
         disk.set_capacity(disk.used_bytes() + free);
         let mut log = open(&args(&disk, killed(0)));
         log.sync().unwrap();
-        assert_whole(&log);
-        assert_whole(&open(&args(&disk.crashed(free as u64), killed(10))));
+        assert_intact(&log);
+        assert_intact(&open(&args(&disk.crashed(free as u64), killed(10))));
         disk.set_capacity(usize::MAX);
         log.close().unwrap();
-        assert_whole(&open(&args(&disk, StartMode::Clean)));
+        assert_intact(&open(&args(&disk, StartMode::Clean)));
     }
 }
 
 #[test]
-fn retention_frees_a_full_disk_of_the_active_segment_too() {
+fn retention_can_delete_the_active_segment_on_a_full_disk() {
     let disk = killed_with_aborts();
     disk.set_capacity(disk.used_bytes());
     let mut log = open(&args(&disk, killed(0)));
@@ -245,17 +245,17 @@ fn retention_frees_a_full_disk_of_the_active_segment_too() {
 }
 
 #[test]
-fn recovery_without_descriptors_can_be_tried_again() {
-    let whole = killed_with_aborts();
+fn recovery_can_be_retried_after_emfile() {
+    let intact = killed_with_aborts();
     for after in 0.. {
-        let disk = whole.copy();
+        let disk = intact.copy();
         disk.inject_fault(Some(Fault { op: DiskOp::Open, after, persistent: true, errno: EMFILE }));
         let opened = Log::open(args(&disk, killed(0))).map(drop);
         assert!(matches!(opened, Ok(()) | Err(OpenError::Io { .. })), "{after}: {opened:?}");
-        let was_struck = disk.count(DiskOp::Open) > after;
+        let fault_fired = disk.count(DiskOp::Open) > after;
         disk.inject_fault(None);
-        assert_whole(&open(&args(&disk, killed(0))));
-        if !was_struck {
+        assert_intact(&open(&args(&disk, killed(0))));
+        if !fault_fired {
             break;
         }
     }

@@ -38,7 +38,7 @@ fn epochs() -> PathBuf {
 }
 
 /// The arguments that a broker passes: it knows the leader epoch before the first append.
-fn args_of_broker(disk: &SimulatedDisk) -> OpenLog {
+fn args_with_epoch(disk: &SimulatedDisk) -> OpenLog {
     OpenLog { leader_epoch: Some(EPOCH), ..args(disk) }
 }
 
@@ -59,12 +59,12 @@ fn names(disk: &SimulatedDisk) -> Vec<String> {
 }
 
 #[test]
-fn whoever_dies_while_a_directory_is_made_leaves_none_that_is_nobodys() {
+fn a_crash_during_creation_leaves_no_partition_directory_without_a_topic_id() {
     let mut failed = 0;
     for step in 0.. {
         let disk = SimulatedDisk::new();
         disk.fail_after(step);
-        let opened = Log::open(args_of_broker(&disk));
+        let opened = Log::open(args_with_epoch(&disk));
         for name in names(&disk) {
             match DirectoryName::parse(&name) {
                 DirectoryName::Partition(_) => {
@@ -84,11 +84,11 @@ fn whoever_dies_while_a_directory_is_made_leaves_none_that_is_nobodys() {
 }
 
 #[test]
-fn a_new_log_has_all_on_disk_that_stands_before_its_first_record() {
+fn a_prepared_log_has_a_durable_topic_id_and_leader_epoch() {
     for seed in 0..200 {
         println!("seed {seed}");
         let disk = SimulatedDisk::new();
-        let mut log = open(&args_of_broker(&disk));
+        let mut log = open(&args_with_epoch(&disk));
         assert!(!log.is_prepared(EPOCH), "the directory entry is not synced yet");
         log.prepare(EPOCH).unwrap();
         assert!(log.is_prepared(EPOCH));
@@ -101,7 +101,7 @@ fn a_new_log_has_all_on_disk_that_stands_before_its_first_record() {
 }
 
 #[test]
-fn an_epoch_that_is_over_before_the_first_record_leaves_no_trace() {
+fn an_epoch_without_records_is_dropped_from_the_checkpoint() {
     let disk = SimulatedDisk::new();
     let mut log = open(&OpenLog { leader_epoch: Some(LeaderEpoch::new(2)), ..args(&disk) });
     append(&mut log);
@@ -109,8 +109,8 @@ fn an_epoch_that_is_over_before_the_first_record_leaves_no_trace() {
 }
 
 #[test]
-fn an_acknowledged_record_keeps_its_directory_over_a_power_cut_in_its_second_life() {
-    for args in [args, args_of_broker] {
+fn a_synced_record_survives_a_power_cut_in_a_directory_from_a_previous_run() {
+    for args in [args, args_with_epoch] {
         for seed in 0..200 {
             println!("seed {seed}");
             let disk = SimulatedDisk::new();
@@ -128,7 +128,7 @@ fn an_acknowledged_record_keeps_its_directory_over_a_power_cut_in_its_second_lif
 }
 
 #[test]
-fn a_missing_or_torn_file_is_written_when_the_log_is_opened_and_stays() {
+fn missing_or_torn_partition_metadata_is_durably_rewritten_on_open() {
     for left in [None, Some(&b""[..]), Some(&METADATA[..30]), Some(&[0; 33])] {
         for records in [0, 2] {
             let disk = SimulatedDisk::new();
@@ -156,7 +156,7 @@ fn a_missing_or_torn_file_is_written_when_the_log_is_opened_and_stays() {
 }
 
 #[test]
-fn a_disk_without_room_for_the_file_keeps_nobody_from_reading() {
+fn a_log_opens_on_a_full_disk_without_partition_metadata() {
     let disk = SimulatedDisk::new();
     let mut log = open(&args(&disk));
     append(&mut log);

@@ -93,15 +93,15 @@ impl Writer {
 
 /// A throttler that cancels the copy after a given number of steps.
 #[derive(Debug)]
-struct Steps(std::sync::atomic::AtomicUsize);
+struct CancelAfter(std::sync::atomic::AtomicUsize);
 
-impl Steps {
-    fn all() -> Self {
+impl CancelAfter {
+    fn never() -> Self {
         Self(usize::MAX.into())
     }
 }
 
-impl Throttler for Steps {
+impl Throttler for CancelAfter {
     fn go_on(&self, _bytes: u64) -> Result<(), Cancelled> {
         match self.0.fetch_sub(1, std::sync::atomic::Ordering::Relaxed) {
             0 => Err(Cancelled),
@@ -136,7 +136,7 @@ fn files(disk: &SimulatedDisk, directory: &Path) -> BTreeMap<String, Vec<u8>> {
     .collect()
 }
 
-fn begun(disk: &SimulatedDisk, seed: u64) -> (Writer, Log) {
+fn random_log(disk: &SimulatedDisk, seed: u64) -> (Writer, Log) {
     let mut writer =
         Writer { random: SeededRandom::new(seed), sequences: BTreeMap::new(), epoch: 0 };
     let mut log = Log::open(args(disk, &source(), StartMode::Clean, Offset::ZERO)).unwrap();
@@ -155,13 +155,18 @@ fn begin(disk: &SimulatedDisk) -> FutureLog {
 }
 
 /// Runs several copy passes while the log keeps changing.
-fn copy_along(disk: &SimulatedDisk, copy: &mut FutureLog, writer: &mut Writer, log: &mut Log) {
+fn copy_concurrently(
+    disk: &SimulatedDisk,
+    copy: &mut FutureLog,
+    writer: &mut Writer,
+    log: &mut Log,
+) {
     for _ in 0..1 + below(&writer.random, 4) {
         let seen = log.copy_source();
         for _ in 0..below(&writer.random, 12) {
             writer.step(disk, log);
         }
-        copy.catch_up(&seen, &Steps::all()).unwrap();
+        copy.catch_up(&seen, &CancelAfter::never()).unwrap();
         if below(&writer.random, 3) == 0 {
             copy.sync().unwrap();
         }
@@ -169,9 +174,9 @@ fn copy_along(disk: &SimulatedDisk, copy: &mut FutureLog, writer: &mut Writer, l
 }
 
 /// Builds a complete future log while the log keeps changing.
-fn copied(disk: &SimulatedDisk, writer: &mut Writer, log: &mut Log) -> FutureLog {
+fn complete_future_log(disk: &SimulatedDisk, writer: &mut Writer, log: &mut Log) -> FutureLog {
     let mut copy = begin(disk);
-    copy_along(disk, &mut copy, writer, log);
+    copy_concurrently(disk, &mut copy, writer, log);
     log.complete_future_log(&mut copy).unwrap();
     copy
 }
@@ -184,12 +189,12 @@ fn assert_opens_as(disk: &SimulatedDisk, kept: &State) {
 }
 
 #[test]
-fn a_completed_copy_is_the_log_in_every_byte_and_the_log_goes_on_in_it() {
+fn a_completed_future_log_equals_the_source_and_replaces_it() {
     for seed in tier::seeds(SEEDS) {
         println!("seed {seed}");
         let disk = SimulatedDisk::new();
-        let (mut writer, mut log) = begun(&disk, seed);
-        let copy = copied(&disk, &mut writer, &mut log);
+        let (mut writer, mut log) = random_log(&disk, seed);
+        let copy = complete_future_log(&disk, &mut writer, &mut log);
         assert_eq!(copy.end(), log.view().log_end);
         let before = state(&log);
         let old_view = Arc::clone(log.view());
@@ -217,12 +222,12 @@ fn a_completed_copy_is_the_log_in_every_byte_and_the_log_goes_on_in_it() {
 }
 
 #[test]
-fn indexes_snapshots_and_epochs_of_the_copy_are_those_of_the_log() {
+fn indexes_snapshots_and_epochs_of_the_future_log_match_the_source() {
     for seed in tier::seeds(SEEDS) {
         println!("seed {seed}");
         let disk = SimulatedDisk::new();
-        let (mut writer, mut log) = begun(&disk, seed);
-        copied(&disk, &mut writer, &mut log);
+        let (mut writer, mut log) = random_log(&disk, seed);
+        complete_future_log(&disk, &mut writer, &mut log);
         // Closing the source flushes its in-memory index entries, so the future log's indexes are
         // prefixes of its own.
         let (mut moved, kept) = (files(&disk, &target()), state(&log));
@@ -252,12 +257,12 @@ fn indexes_snapshots_and_epochs_of_the_copy_are_those_of_the_log() {
 }
 
 #[test]
-fn a_power_cut_takes_nothing_from_a_completed_copy() {
+fn a_completed_future_log_survives_a_power_cut() {
     for seed in tier::seeds(SEEDS) {
         println!("seed {seed}");
         let disk = SimulatedDisk::new();
-        let (mut writer, mut log) = begun(&disk, seed);
-        copied(&disk, &mut writer, &mut log);
+        let (mut writer, mut log) = random_log(&disk, seed);
+        complete_future_log(&disk, &mut writer, &mut log);
         let kept = state(&log);
         for cut in 0..5 {
             assert_opens_as(&disk.crashed(seed * 31 + cut), &kept);
@@ -266,14 +271,14 @@ fn a_power_cut_takes_nothing_from_a_completed_copy() {
 }
 
 #[test]
-fn a_copy_that_was_cut_short_at_any_step_is_completed_by_the_next_life() {
+fn an_interrupted_copy_is_completed_after_a_restart() {
     for seed in tier::seeds(SEEDS) {
         println!("seed {seed}");
         let disk = SimulatedDisk::new();
-        let (mut writer, mut log) = begun(&disk, seed);
+        let (mut writer, mut log) = random_log(&disk, seed);
         let mut copy = begin(&disk);
         let stop_after = below(&writer.random, 40);
-        let stopped = copy.catch_up(&log.copy_source(), &Steps(stop_after.into()));
+        let stopped = copy.catch_up(&log.copy_source(), &CancelAfter(stop_after.into()));
         assert!(matches!(stopped, Ok(_) | Err(CopyError::Stopped)), "{stopped:?}");
         drop(copy);
         sync(&disk, &mut log);
@@ -287,7 +292,7 @@ fn a_copy_that_was_cut_short_at_any_step_is_completed_by_the_next_life() {
         for _ in 0..below(&writer.random, 30) {
             writer.step(&disk, &mut log);
         }
-        copied(&disk, &mut writer, &mut log);
+        complete_future_log(&disk, &mut writer, &mut log);
         assert_opens_as(&disk, &state(&log));
         let names = files(&disk, &target()).into_keys();
         assert_eq!(
@@ -299,11 +304,11 @@ fn a_copy_that_was_cut_short_at_any_step_is_completed_by_the_next_life() {
 }
 
 #[test]
-fn what_a_failed_sync_has_left_in_the_page_cache_is_copied_again() {
+fn data_is_copied_again_after_a_failed_sync() {
     for seed in tier::seeds(SEEDS) {
         println!("seed {seed}");
         let disk = SimulatedDisk::new();
-        let (mut writer, mut log) = begun(&disk, seed);
+        let (mut writer, mut log) = random_log(&disk, seed);
         let active = disk
             .all_files()
             .into_iter()
@@ -314,22 +319,22 @@ fn what_a_failed_sync_has_left_in_the_page_cache_is_copied_again() {
             continue;
         };
         let mut copy = begin(&disk);
-        copy.catch_up(&log.copy_source(), &Steps::all()).unwrap();
+        copy.catch_up(&log.copy_source(), &CancelAfter::never()).unwrap();
         disk.fail_next_sync(
             &target().join(active.with_extension("log.cleaned").file_name().unwrap()),
         );
         assert!(copy.sync().is_err());
-        copied(&disk, &mut writer, &mut log);
+        complete_future_log(&disk, &mut writer, &mut log);
         assert_opens_as(&disk.crashed(seed), &state(&log));
     }
 }
 
 #[test]
-fn a_target_without_room_or_that_fails_leaves_the_log_as_it_is() {
+fn a_full_or_failing_target_leaves_the_source_unchanged() {
     for seed in tier::seeds(SEEDS) {
         println!("seed {seed}");
         let disk = SimulatedDisk::new();
-        let (mut writer, mut log) = begun(&disk, seed);
+        let (mut writer, mut log) = random_log(&disk, seed);
         let before = state(&log);
         let mut copy = begin(&disk);
         let full = seed % 2 == 0;
@@ -339,7 +344,7 @@ fn a_target_without_room_or_that_fails_leaves_the_log_as_it_is() {
             disk.fail_after(below(&writer.random, 10));
         }
         let done = copy
-            .catch_up(&log.copy_source(), &Steps::all())
+            .catch_up(&log.copy_source(), &CancelAfter::never())
             .and_then(|_| log.complete_future_log(&mut copy));
         match done {
             Ok(()) => {}

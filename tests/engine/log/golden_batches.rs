@@ -26,15 +26,15 @@ const FIXTURES: [&str; 5] = ["clean-4.4", "clean-4.3", "clean-3.9", "killed-4.4"
 const DECOMPRESSED_MAX: usize = 1 << 20;
 
 /// One file of a fixture.
-struct Stored {
+struct FixtureFile {
     /// `fixture/partition/file`; also used in assertion messages.
     path: String,
     bytes: Vec<u8>,
 }
 
 /// All files of all fixtures, unpacked once for all tests.
-fn stored() -> &'static [Stored] {
-    static STORED: LazyLock<Vec<Stored>> =
+fn fixture_files() -> &'static [FixtureFile] {
+    static STORED: LazyLock<Vec<FixtureFile>> =
         LazyLock::new(|| FIXTURES.iter().flat_map(|fixture| unpack(fixture)).collect());
     &STORED
 }
@@ -44,7 +44,7 @@ fn open(fixture: &str, file: &str) -> GzDecoder<File> {
     GzDecoder::new(File::open(path).expect("part of the project"))
 }
 
-fn unpack(fixture: &str) -> Vec<Stored> {
+fn unpack(fixture: &str) -> Vec<FixtureFile> {
     let mut archive = tar::Archive::new(open(fixture, "data.tar.gz"));
     let mut files = Vec::new();
     for entry in archive.entries().expect("an archive") {
@@ -52,13 +52,16 @@ fn unpack(fixture: &str) -> Vec<Stored> {
         let path = entry.path().expect("a path").display().to_string();
         let mut bytes = Vec::new();
         entry.read_to_end(&mut bytes).expect("its bytes");
-        files.push(Stored { path: format!("{fixture}/{}", path.trim_start_matches("./")), bytes });
+        files.push(FixtureFile {
+            path: format!("{fixture}/{}", path.trim_start_matches("./")),
+            bytes,
+        });
     }
     files
 }
 
 fn bytes_of(path: &str) -> &'static [u8] {
-    &stored().iter().find(|file| file.path == path).expect("a file of the fixture").bytes
+    &fixture_files().iter().find(|file| file.path == path).expect("a file of the fixture").bytes
 }
 
 /// Calls `visit` with the path, the bytes and Kafka's description of every segment of every
@@ -164,7 +167,7 @@ fn legacy_records(batch: &StoredBatch<'_>) -> Vec<Value> {
 }
 
 #[test]
-fn batches_of_magic_2_are_those_that_kafka_reads() {
+fn magic_2_batches_decode_as_in_kafka() {
     let mut compared = 0;
     for_each_segment(|name, bytes, expected| {
         let mut scan = scan(bytes);
@@ -187,7 +190,7 @@ fn batches_of_magic_2_are_those_that_kafka_reads() {
 }
 
 #[test]
-fn messages_of_magic_0_and_1_are_those_that_kafka_reads() {
+fn magic_0_and_1_messages_decode_as_in_kafka() {
     let mut compared = [0, 0];
     for_each_segment(|name, bytes, expected| {
         for ((position, batch), expected) in
@@ -212,7 +215,7 @@ fn messages_of_magic_0_and_1_are_those_that_kafka_reads() {
 }
 
 #[test]
-fn scans_end_where_kafkas_do() {
+fn scans_stop_at_the_same_position_as_kafkas() {
     for_each_segment(|name, bytes, expected| {
         let mut scan = scan(bytes);
         let count = scan.by_ref().count();
@@ -237,7 +240,7 @@ fn as_sent(batch: &StoredBatch<'_>) -> Vec<u8> {
 }
 
 #[test]
-fn what_kafka_took_from_clients_passes_the_checks() {
+fn batches_that_kafka_accepted_pass_validation() {
     let settings =
         TopicSettings { message_timestamp_after_max_ms: i64::MAX, ..TopicSettings::default() };
     let rules = BatchRules::of(&settings);
@@ -277,18 +280,18 @@ fn what_kafka_took_from_clients_passes_the_checks() {
 }
 
 /// Returns the path, base offset and bytes of every file with this suffix.
-fn files(ending: &str) -> Vec<(&'static str, Offset, &'static [u8])> {
-    let named = |file: &'static Stored| {
-        let stem = file.path.strip_suffix(ending)?.rsplit('/').next()?;
+fn files(suffix: &str) -> Vec<(&'static str, Offset, &'static [u8])> {
+    let named = |file: &'static FixtureFile| {
+        let stem = file.path.strip_suffix(suffix)?.rsplit('/').next()?;
         Some((&file.path[..], Offset::new(stem.parse().unwrap_or(0)), &file.bytes[..]))
     };
-    let found: Vec<_> = stored().iter().filter_map(named).collect();
-    assert!(found.len() >= 5, "{} files end in {ending}", found.len());
+    let found: Vec<_> = fixture_files().iter().filter_map(named).collect();
+    assert!(found.len() >= 5, "{} files end in {suffix}", found.len());
     found
 }
 
 /// Counts the index entries before the zeros that Kafka preallocates.
-fn written(bytes: &[u8], entry_len: usize) -> usize {
+fn written_entries(bytes: &[u8], entry_len: usize) -> usize {
     let last = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |at| at + 1);
     last.div_ceil(entry_len)
 }
@@ -298,9 +301,9 @@ fn offset_indexes_point_at_batches() {
     for (name, base, bytes) in files(".index") {
         let log = bytes_of(&name.replace(".index", ".log"));
         let index = offset_index::OffsetIndex::new(bytes, base);
-        let sound = index.valid_entries(log.len() as u64);
-        assert_eq!(sound, written(bytes, offset_index::ENTRY_LEN), "{name}");
-        let index = index.prefix(sound);
+        let valid = index.valid_entries(log.len() as u64);
+        assert_eq!(valid, written_entries(bytes, offset_index::ENTRY_LEN), "{name}");
+        let index = index.prefix(valid);
         for (entry, raw) in index.iter().zip(bytes.chunks(offset_index::ENTRY_LEN)) {
             let batch = StoredBatch::first(&log[entry.position as usize..]).expect("a batch");
             assert_eq!(batch.last_offset(), entry.offset, "{name} at {}", entry.position);
@@ -311,15 +314,15 @@ fn offset_indexes_point_at_batches() {
 }
 
 #[test]
-fn time_indexes_know_the_largest_timestamps() {
+fn time_index_entries_hold_the_largest_timestamp_so_far() {
     for (name, base, bytes) in files(".timeindex") {
         let log = bytes_of(&name.replace(".timeindex", ".log"));
         let batches: Vec<_> = scan(log).map(|(_, batch)| batch).collect();
         let last = batches.last().map_or(base, StoredBatch::last_offset);
         let index = time_index::TimeIndex::new(bytes, base);
-        let sound = index.valid_entries(last);
-        assert_eq!(sound, written(bytes, time_index::ENTRY_LEN), "{name}");
-        let index = index.prefix(sound);
+        let valid = index.valid_entries(last);
+        assert_eq!(valid, written_entries(bytes, time_index::ENTRY_LEN), "{name}");
+        let index = index.prefix(valid);
         for (entry, raw) in index.iter().zip(bytes.chunks(time_index::ENTRY_LEN)) {
             assert_eq!(index.lookup(entry.timestamp), Some(entry), "{name}");
             assert_eq!(entry.encode(base), raw, "{name}");

@@ -34,9 +34,9 @@ const TOPICS: [&str; 8] = [
 ];
 
 #[derive(Debug)]
-struct NoPace;
+struct Unthrottled;
 
-impl Throttler for NoPace {
+impl Throttler for Unthrottled {
     fn go_on(&self, _bytes: u64) -> Result<(), Cancelled> {
         Ok(())
     }
@@ -102,19 +102,20 @@ impl Cleaning {
     /// Runs one round over all segments before the active one.
     fn run(&self) -> Log {
         let mut log = self.open();
-        let standing = CleanerState {
+        let state = CleanerState {
             checkpoint: cleaned_to(&self.before, self.topic),
             settled: log.view().log_end,
             now: self.time(),
         };
-        let assessment = assess(log.view(), &self.settings(), &standing).unwrap();
+        let assessment = assess(log.view(), &self.settings(), &state).unwrap();
         assert!(assessment.is_due(&self.settings()), "{}", self.topic);
         let keys = KeyMapLimits { bytes_max: 1 << 20, load_factor: 0.9 };
         let limits = CleaningLimits { keys, buffer_bytes: 64 << 10 };
         let budget = ByteBudget::new(64 << 20);
         let source = log.cleaning_source();
-        let mut round = Round::begin(source, assessment.range, limits, &budget, &NoPace).unwrap();
-        while let Some(replacement) = round.next(&NoPace).unwrap() {
+        let mut round =
+            Round::begin(source, assessment.range, limits, &budget, &Unthrottled).unwrap();
+        while let Some(replacement) = round.next(&Unthrottled).unwrap() {
             log.replace(&replacement, self.time()).unwrap();
         }
         assert_eq!(Some(round.end()), cleaned_to(&self.after, self.topic), "{}", self.topic);
@@ -215,13 +216,13 @@ fn compare(before: &str, after: &str) {
 }
 
 #[test]
-fn a_first_cleaning_leaves_what_kafka_leaves() {
+fn the_first_cleaning_matches_kafka() {
     compare("in", "once");
 }
 
 /// Tombstones and markers that got a delete horizon in the first cleaning are now removed.
 #[test]
-fn a_second_cleaning_behind_the_delete_horizon_leaves_what_kafka_leaves() {
+fn a_second_cleaning_after_the_delete_horizon_matches_kafka() {
     compare("in2", "twice");
 }
 

@@ -43,22 +43,22 @@ fn unclean(golden: &Golden, partition: &str) -> StartMode {
 }
 
 /// Kafka's results for one partition, from `expected.json`.
-fn answers<'a>(topics: &'a Value, partition: &str) -> &'a Value {
+fn kafka_results<'a>(topics: &'a Value, partition: &str) -> &'a Value {
     let (topic, index) = partition.rsplit_once('-').unwrap();
     &topics[topic]["partitions"][index]
 }
 
 /// Runs the same queries against `log`.
-fn our_answers(log: &Log, questions: &Value) -> Value {
+fn run_queries(log: &Log, queries: &Value) -> Value {
     let view = log.view();
     let stable = view.first_open.unwrap_or(view.log_end);
     let uncommitted = consume(view, Isolation::ReadUncommitted);
     let committed = consume(view, Isolation::ReadCommitted);
-    let list_offsets: BTreeMap<&String, Value> = questions["listOffsets"]
+    let list_offsets: BTreeMap<&String, Value> = queries["listOffsets"]
         .as_object()
         .expect("questions")
         .keys()
-        .map(|question| (question, list_offsets(view, question, stable)))
+        .map(|lookup| (lookup, list_offsets(view, lookup, stable)))
         .collect();
     json!({
         "logStartOffset": view.log_start.get(),
@@ -73,12 +73,12 @@ fn our_answers(log: &Log, questions: &Value) -> Value {
     })
 }
 
-fn list_offsets(view: &LogView, question: &str, stable: Offset) -> Value {
-    let (question, end) = match question.strip_suffix(" read_committed") {
-        Some(question) => (question, stable),
-        None => (question, view.log_end),
+fn list_offsets(view: &LogView, lookup: &str, stable: Offset) -> Value {
+    let (lookup, end) = match lookup.strip_suffix(" read_committed") {
+        Some(lookup) => (lookup, stable),
+        None => (lookup, view.log_end),
     };
-    let query = match question {
+    let query = match lookup {
         "maxTimestamp" => TimeQuery::Max,
         time => TimeQuery::At(Timestamp::new(time.parse().expect("milliseconds"))),
     };
@@ -106,40 +106,40 @@ fn producers(log: &Log) -> Value {
 }
 
 /// Asserts that `log` returns every result that was recorded from Kafka.
-fn assert_answers(log: &Log, expected: &Value, partition: &str) {
-    let ours = our_answers(log, expected);
-    for (question, answer) in expected.as_object().expect("answers") {
-        assert_eq!(&ours[question], answer, "{partition}: {question}");
+fn assert_results(log: &Log, expected: &Value, partition: &str) {
+    let ours = run_queries(log, expected);
+    for (lookup, result) in expected.as_object().expect("answers") {
+        assert_eq!(&ours[lookup], result, "{partition}: {lookup}");
     }
 }
 
-fn check_answers(golden: &Golden, topics: &Value, start: fn(&Golden, &str) -> StartMode) {
+fn check_all_partitions(golden: &Golden, topics: &Value, start: fn(&Golden, &str) -> StartMode) {
     let mut checked = 0;
     for partition in golden.partitions() {
-        let expected = answers(topics, &partition);
+        let expected = kafka_results(topics, &partition);
         if expected.is_null() {
             continue;
         }
         let log = Log::open(args(golden, &partition, start(golden, &partition))).expect("opens");
-        assert_answers(&log, expected, &partition);
+        assert_results(&log, expected, &partition);
         checked += 1;
     }
     assert!(checked > 10, "the fixture was not read");
 }
 
 #[test]
-fn a_clean_directory_of_any_release_gives_kafkas_answers() {
+fn a_clean_directory_of_any_release_gives_kafkas_results() {
     for fixture in ["clean-4.4", "clean-4.3", "clean-3.9"] {
         let golden = Golden::unpack(fixture, "data.tar.gz");
-        check_answers(&golden, &golden.expected["topics"], |_, _| StartMode::Clean);
+        check_all_partitions(&golden, &golden.expected["topics"], |_, _| StartMode::Clean);
     }
 }
 
 #[test]
-fn full_recovery_of_a_clean_directory_gives_the_same_answers() {
+fn full_recovery_of_a_clean_directory_gives_kafkas_results() {
     let golden = Golden::unpack("clean-4.4", "data.tar.gz");
     let from_zero = |_: &Golden, _: &str| StartMode::Unclean { recovery_point: Offset::ZERO };
-    check_answers(&golden, &golden.expected["topics"], from_zero);
+    check_all_partitions(&golden, &golden.expected["topics"], from_zero);
 }
 
 /// Names and contents of the files in a directory.
@@ -192,9 +192,9 @@ fn rebuilt_indexes_are_kafkas_byte_for_byte() {
             // Kafka resets its index interval counter at each restart, which shows in the log only
             // as a new leader epoch.
             let epochs = scan(log).map(|(_, batch)| batch.leader_epoch());
-            let one_life = epochs.collect::<std::collections::BTreeSet<_>>().len() == 1;
+            let single_run = epochs.collect::<std::collections::BTreeSet<_>>().len() == 1;
             let kinds: &[&str] =
-                if one_life { &["index", "timeindex", "txnindex"] } else { &["txnindex"] };
+                if single_run { &["index", "timeindex", "txnindex"] } else { &["txnindex"] };
             for kind in kinds {
                 let file = format!("{stem}.{kind}");
                 let now = after.get(&file).filter(|now| *kind != "txnindex" || !now.is_empty());
@@ -223,13 +223,13 @@ fn a_killed_directory_recovers_to_what_kafka_recovers_to() {
     }
     let topics = &golden.expected["afterKafkaStart"]["answers"]["topics"];
     for partition in golden.partitions() {
-        let expected = answers(topics, &partition);
+        let expected = kafka_results(topics, &partition);
         // Kafka's cleaner compacted `compacted-0` before the results were recorded.
         if expected.is_null() || partition == "compacted-0" {
             continue;
         }
         let log = Log::open(args(&golden, &partition, StartMode::Clean)).expect("opens");
-        assert_answers(&log, expected, &partition);
+        assert_results(&log, expected, &partition);
     }
 }
 
@@ -237,11 +237,13 @@ fn a_killed_directory_recovers_to_what_kafka_recovers_to() {
 fn messages_of_magic_0_and_1_are_served_as_kafka_serves_them() {
     // The fixture has only `.log` files. Missing indexes are rebuilt even after a clean shutdown.
     let planted = Golden::unpack("legacy-magic01", "as-planted.tar.gz");
-    check_answers(&planted, &planted.expected["asPlanted"]["topics"], |_, _| StartMode::Clean);
+    check_all_partitions(&planted, &planted.expected["asPlanted"]["topics"], |_, _| {
+        StartMode::Clean
+    });
     let appended = Golden::unpack("legacy-magic01", "data.tar.gz");
     let topics = &appended.expected["withAppendedMagic2"]["topics"];
-    check_answers(&appended, topics, |_, _| StartMode::Clean);
-    check_answers(&appended, topics, unclean);
+    check_all_partitions(&appended, topics, |_, _| StartMode::Clean);
+    check_all_partitions(&appended, topics, unclean);
 }
 
 #[test]
@@ -260,13 +262,13 @@ fn damage_after_a_kill_is_repaired_as_kafka_repairs_it() {
             continue;
         }
         assert_eq!(expected["logEndOffset"], log.view().log_end.get(), "{partition}");
-        let answers = answers(&after["answers"]["topics"], &partition);
+        let kafka_results = kafka_results(&after["answers"]["topics"], &partition);
         // Kafka's cleaner compacted `compacted-0` before the results were recorded. In `timed-0` a
         // base offset is flipped to about 2^44, and where a consumer resumes depends on its buffer
         // sizes.
         let comparable = partition != "compacted-0" && partition != "timed-0";
-        if !answers.is_null() && comparable {
-            assert_answers(&log, answers, &partition);
+        if !kafka_results.is_null() && comparable {
+            assert_results(&log, kafka_results, &partition);
         }
         log.close().expect("closes");
     }
@@ -285,19 +287,19 @@ const LOST: [&str; 5] = [
 ];
 
 #[test]
-fn damage_after_a_clean_stop_loses_only_what_is_lost() {
+fn damage_after_a_clean_shutdown_loses_only_the_damaged_data() {
     let undamaged = Golden::unpack("clean-4.4", "data.tar.gz").expected;
     let golden = Golden::unpack("torn-after-clean-stop-4.4", "data.tar.gz");
     let kafka = golden.expected["afterKafkaStart"]["loaded"].clone();
     for partition in golden.partitions() {
         let mut log = Log::open(args(&golden, &partition, StartMode::Clean)).expect("opens");
-        let expected = answers(&undamaged["topics"], &partition);
+        let expected = kafka_results(&undamaged["topics"], &partition);
         if LOST.contains(&partition.as_str()) {
             assert_eq!(kafka[&partition]["logEndOffset"], log.view().log_end.get(), "{partition}");
         } else if !expected.is_null() {
             // Stricter than Kafka, which serves `segments-0` only up to offset 148, returns wrong
             // timestamp lookups for `logappend-0` and loses the producer state of `compacted-0`.
-            assert_answers(&log, expected, &partition);
+            assert_results(&log, expected, &partition);
         }
         log.close().expect("closes");
         let Some(path) = golden.last_log(&partition) else {
@@ -312,15 +314,15 @@ fn damage_after_a_clean_stop_loses_only_what_is_lost() {
 }
 
 #[test]
-fn a_zero_tail_after_a_clean_stop_is_cut_off() {
+fn a_zero_tail_after_a_clean_shutdown_is_truncated() {
     let golden = Golden::unpack("clean-4.4", "data.tar.gz");
-    let expected = answers(&golden.expected["topics"], "three-0").clone();
+    let expected = kafka_results(&golden.expected["topics"], "three-0").clone();
     let path = golden.last_log("three-0").expect("a segment");
     let whole = std::fs::read(&path).unwrap();
     std::fs::write(&path, [whole.as_slice(), &[0; 4096]].concat()).unwrap();
     let log = Log::open(args(&golden, "three-0", StartMode::Clean))
         .expect("the log opens, unlike in Kafka");
-    assert_answers(&log, &expected, "three-0");
+    assert_results(&log, &expected, "three-0");
     assert_eq!(std::fs::read(&path).unwrap(), whole);
 }
 
@@ -338,10 +340,10 @@ fn remove_all(golden: &Golden, kinds: &[&str]) {
 
 /// In this partition the cleaner emptied one batch of a producer and removed others. Replaying the
 /// log yields less producer state than the snapshot had, in Kafka too.
-const NOT_IN_THE_LOG: &str = "compacted-txn-0";
+const NOT_REPLAYABLE: &str = "compacted-txn-0";
 
 #[test]
-fn what_is_missing_after_a_clean_stop_is_made_anew() {
+fn missing_indexes_and_snapshots_are_rebuilt_after_a_clean_shutdown() {
     let files: [&[&str]; 5] = [
         &["txnindex"],
         &["snapshot"],
@@ -354,14 +356,14 @@ fn what_is_missing_after_a_clean_stop_is_made_anew() {
             let golden = Golden::unpack(fixture, "data.tar.gz");
             remove_all(&golden, kinds);
             for partition in golden.partitions() {
-                let expected = answers(&golden.expected["topics"], &partition);
+                let expected = kafka_results(&golden.expected["topics"], &partition);
                 let replayed = kinds.contains(&"index") || kinds.contains(&"snapshot");
-                if expected.is_null() || (replayed && partition == NOT_IN_THE_LOG) {
+                if expected.is_null() || (replayed && partition == NOT_REPLAYABLE) {
                     continue;
                 }
                 println!("{fixture} {kinds:?} {partition}");
                 let mut log = Log::open(args(&golden, &partition, StartMode::Clean)).unwrap();
-                assert_answers(&log, expected, &partition);
+                assert_results(&log, expected, &partition);
                 log.close().unwrap();
             }
         }
@@ -371,7 +373,7 @@ fn what_is_missing_after_a_clean_stop_is_made_anew() {
 /// Every segment gets an index, even an empty one, so that it is not scanned for aborted
 /// transactions again.
 #[test]
-fn lost_transaction_indexes_come_back_as_kafka_had_them() {
+fn rebuilt_transaction_indexes_match_kafkas() {
     let [kafkas, golden] = [(); 2].map(|()| Golden::unpack("clean-4.4", "data.tar.gz"));
     remove_all(&golden, &["txnindex"]);
     for partition in ["txn-0", "txn-1", "compacted-txn-0"] {
@@ -388,11 +390,11 @@ fn lost_transaction_indexes_come_back_as_kafka_had_them() {
 }
 
 #[test]
-fn deleted_records_do_not_come_back_without_the_checkpoint() {
+fn deleted_records_stay_deleted_without_the_log_start_checkpoint() {
     for fixture in ["clean-4.4", "clean-4.3", "clean-3.9"] {
         let golden = Golden::unpack(fixture, "data.tar.gz");
         for partition in golden.partitions() {
-            let expected = answers(&golden.expected["topics"], &partition);
+            let expected = kafka_results(&golden.expected["topics"], &partition);
             if expected.is_null() {
                 continue;
             }
@@ -403,7 +405,7 @@ fn deleted_records_do_not_come_back_without_the_checkpoint() {
                 ..args(&golden, &partition, StartMode::Clean)
             };
             let log = Log::open(args).unwrap();
-            assert_answers(&log, expected, &partition);
+            assert_results(&log, expected, &partition);
         }
     }
 }
@@ -411,9 +413,9 @@ fn deleted_records_do_not_come_back_without_the_checkpoint() {
 /// A checkpoint that was lost and recreated also starts in the middle of the log, but unlike one
 /// trimmed by DeleteRecords it does not start in the middle of its first epoch.
 #[test]
-fn epochs_that_were_lost_do_not_hide_records() {
+fn a_recreated_leader_epoch_checkpoint_hides_no_records() {
     let golden = Golden::unpack("clean-4.4", "data.tar.gz");
-    let expected = answers(&golden.expected["topics"], "plain-0").clone();
+    let expected = kafka_results(&golden.expected["topics"], "plain-0").clone();
     std::fs::write(golden.directory("plain-0").join("leader-epoch-checkpoint"), "0\n1\n4 13\n")
         .unwrap();
     let args = OpenLog {
@@ -429,7 +431,7 @@ fn epochs_that_were_lost_do_not_hide_records() {
 }
 
 #[test]
-fn lost_epochs_come_back_as_kafka_had_them() {
+fn a_rebuilt_leader_epoch_checkpoint_matches_kafkas() {
     for fixture in ["clean-4.4", "clean-3.9"] {
         let golden = Golden::unpack(fixture, "data.tar.gz");
         for partition in ["plain-0", "segments-0", "trimmed-0", "txn-0"] {

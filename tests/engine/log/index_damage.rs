@@ -48,7 +48,7 @@ fn append(log: &mut Log, letter: char, time: i64) {
     log.append(&checked(&bytes), LeaderEpoch::new(0), NOW).unwrap();
 }
 
-fn written() -> SimulatedDisk {
+fn write_log() -> SimulatedDisk {
     let disk = SimulatedDisk::new();
     let mut log = open(&args(&disk));
     SCRIPT.char_indices().for_each(|(offset, letter)| append(&mut log, letter, time_of(offset)));
@@ -70,7 +70,7 @@ fn overwrite(disk: &SimulatedDisk, file: &Path, bytes: &[u8]) {
 
 /// Returns damaged variants of a file: truncated at each entry, filled with a constant, and with
 /// single bits flipped in each byte.
-fn harmed(bytes: &[u8], entry_len: usize) -> Vec<Vec<u8>> {
+fn damaged_variants(bytes: &[u8], entry_len: usize) -> Vec<Vec<u8>> {
     let truncated = (0..bytes.len()).step_by(entry_len).map(|len| bytes[..len].to_vec());
     let filled = [0, 1, 0x7f, 0xff].map(|byte| vec![byte; bytes.len()]);
     let flipped =
@@ -84,10 +84,10 @@ fn harmed(bytes: &[u8], entry_len: usize) -> Vec<Vec<u8>> {
 
 /// Runs `check` on a copy of the log for each damaged variant of each file with the extension
 /// `kind`.
-fn for_each_harm(kind: &str, entry_len: usize, check: impl Fn(&SimulatedDisk, &str)) {
-    let disk = written();
+fn for_each_damage(kind: &str, entry_len: usize, check: impl Fn(&SimulatedDisk, &str)) {
+    let disk = write_log();
     for file in files(&disk, kind) {
-        for bytes in harmed(&disk.read(&file).unwrap().unwrap(), entry_len) {
+        for bytes in damaged_variants(&disk.read(&file).unwrap().unwrap(), entry_len) {
             let copy = disk.copy();
             overwrite(&copy, &file, &bytes);
             check(&copy, &format!("{} holds {bytes:?}", file.display()));
@@ -97,76 +97,75 @@ fn for_each_harm(kind: &str, entry_len: usize, check: impl Fn(&SimulatedDisk, &s
 
 fn committed_of(script: &str, from: usize) -> Vec<i64> {
     let commits = |at: usize, ends: [char; 2]| script[at..].matches(ends).next() >= Some("C");
-    let is_shown = |&(at, letter): &(usize, char)| match letter {
+    let is_delivered = |&(at, letter): &(usize, char)| match letter {
         'a' => commits(at, ['A', 'C']),
         'b' => commits(at, ['B', 'D']),
         _ => letter == 'p',
     };
-    script.char_indices().skip(from).filter(is_shown).map(|(at, _)| at as i64).collect()
+    script.char_indices().skip(from).filter(is_delivered).map(|(at, _)| at as i64).collect()
 }
 
 /// Returns the offsets delivered to a `read_committed` consumer that fetches 400 bytes at a time.
 fn consume(view: &LogView, from: usize) -> Vec<i64> {
-    let (mut next, mut shown) = (Offset::new(from as i64), Vec::new());
+    let (mut next, mut delivered) = (Offset::new(from as i64), Vec::new());
     while next < view.log_end {
         let bytes = bytes_of(&view.read_files(next, limit(view.log_end, 400)).unwrap());
-        let mut skipping =
-            AbortFilter::of(view.aborted_in(next, bytes.len(), view.log_end).unwrap());
+        let mut filter = AbortFilter::of(view.aborted_in(next, bytes.len(), view.log_end).unwrap());
         assert!(!bytes.is_empty(), "no progress at {next}");
         for (_, batch) in scan(&bytes) {
             assert_eq!(batch.last_offset(), next);
-            shown.extend(skipping.delivers(&batch.header().unwrap()).then_some(next.get()));
+            delivered.extend(filter.delivers(&batch.header().unwrap()).then_some(next.get()));
             next = next.plus(1);
         }
     }
-    shown
+    delivered
 }
 
-fn assert_times(view: &LogView, harm: &str) {
+fn assert_times(view: &LogView, damage: &str) {
     for time in (NOW.get()..=time_of(SCRIPT.len())).step_by(5) {
         let found = view.offset_at(TimeQuery::At(Timestamp::new(time)), view.log_end).unwrap();
         let first = (0..SCRIPT.len()).find(|offset| time_of(*offset) >= time);
-        assert_eq!(found.map(|hit| hit.offset.get() as usize), first, "at {time}: {harm}");
+        assert_eq!(found.map(|hit| hit.offset.get() as usize), first, "at {time}: {damage}");
     }
 }
 
 #[test]
 fn a_damaged_transaction_index_neither_shows_aborted_records_nor_hides_committed_ones() {
-    for_each_harm("txnindex", 34, |disk, harm| {
+    for_each_damage("txnindex", 34, |disk, damage| {
         let log = open(&args(disk));
         for from in [33, 21, 14, 3] {
-            assert_eq!(consume(log.view(), from), committed_of(SCRIPT, from), "{from}: {harm}");
+            assert_eq!(consume(log.view(), from), committed_of(SCRIPT, from), "{from}: {damage}");
         }
-        assert_eq!(consume(open(&args(disk)).view(), 0), committed_of(SCRIPT, 0), "{harm}");
+        assert_eq!(consume(open(&args(disk)).view(), 0), committed_of(SCRIPT, 0), "{damage}");
     });
 }
 
 #[test]
-fn a_damaged_offset_index_changes_no_answer() {
-    for_each_harm("index", 8, |disk, harm| {
+fn a_damaged_offset_index_changes_no_result() {
+    for_each_damage("index", 8, |disk, damage| {
         let log = open(&args(disk));
-        assert_eq!(consume(log.view(), 0), committed_of(SCRIPT, 0), "{harm}");
-        assert_times(log.view(), harm);
+        assert_eq!(consume(log.view(), 0), committed_of(SCRIPT, 0), "{damage}");
+        assert_times(log.view(), damage);
     });
 }
 
 #[test]
 fn a_damaged_time_index_changes_neither_a_search_nor_retention() {
-    for_each_harm("timeindex", 12, |disk, harm| {
-        assert_times(open(&args(disk)).view(), harm);
+    for_each_damage("timeindex", 12, |disk, damage| {
+        assert_times(open(&args(disk)).view(), damage);
         let mut log = open(&args(disk));
         log.set_settings(Arc::new(TopicSettings { retention_ms: 0, ..TopicSettings::default() }));
         let end = log.view().log_end;
         for (now, deleted) in [(time_of(7), 0), (time_of(7) + 1, 1)] {
             let done = log.apply_retention(Timestamp::new(now), end).unwrap();
-            assert_eq!(done.segments, deleted, "at {now}: {harm}");
+            assert_eq!(done.segments, deleted, "at {now}: {damage}");
         }
     });
 }
 
 #[test]
-fn indexes_that_were_found_damaged_are_rewritten_as_they_were() {
-    let disk = written();
+fn damaged_indexes_are_rebuilt_byte_for_byte() {
+    let disk = write_log();
     for (kind, fill) in
         [("index", Some(1)), ("timeindex", None), ("timeindex", Some(0)), ("txnindex", None)]
     {
@@ -183,8 +182,8 @@ fn indexes_that_were_found_damaged_are_rewritten_as_they_were() {
 }
 
 #[test]
-fn sound_indexes_are_not_rewritten() {
-    let mut log = open(&args(&written()));
+fn intact_indexes_are_not_rebuilt() {
+    let mut log = open(&args(&write_log()));
     consume(log.view(), 0);
     assert_times(log.view(), "none");
     append(&mut log, 'p', NOW.get());
@@ -192,7 +191,7 @@ fn sound_indexes_are_not_rewritten() {
 }
 
 #[test]
-fn indexes_that_are_emptied_while_the_log_is_open_change_no_answer() {
+fn emptying_the_indexes_of_an_open_log_changes_no_result() {
     let disk = SimulatedDisk::new();
     let mut log = open(&args(&disk));
     SCRIPT.char_indices().for_each(|(offset, letter)| append(&mut log, letter, time_of(offset)));
@@ -204,8 +203,8 @@ fn indexes_that_are_emptied_while_the_log_is_open_change_no_answer() {
 }
 
 #[test]
-fn aborts_after_the_damage_and_a_kill_do_not_hide_it() {
-    let disk = written();
+fn a_damaged_transaction_index_is_detected_after_more_aborts_and_a_crash() {
+    let disk = write_log();
     overwrite(&disk, files(&disk, "txnindex").last().unwrap(), &[]);
     let mut log = open(&args(&disk));
     "aA".chars().for_each(|letter| append(&mut log, letter, NOW.get()));
@@ -219,7 +218,7 @@ fn aborts_after_the_damage_and_a_kill_do_not_hide_it() {
 
 #[test]
 fn a_batch_with_a_flipped_base_offset_or_length_is_an_error_and_is_never_served() {
-    let disk = written();
+    let disk = write_log();
     let file = files(&disk, "log").remove(1);
     let original = disk.read(&file).unwrap().unwrap();
     for (position, damaged) in scan(&original) {
@@ -253,8 +252,8 @@ fn a_batch_with_a_flipped_base_offset_or_length_is_an_error_and_is_never_served(
 }
 
 #[test]
-fn a_flipped_base_offset_in_what_a_recovery_skips_is_not_served() {
-    let disk = written();
+fn a_flipped_base_offset_below_the_recovery_point_is_not_served() {
+    let disk = write_log();
     let file = files(&disk, "log").remove(2);
     let mut bytes = disk.read(&file).unwrap().unwrap();
     let (position, damaged) = scan(&bytes).nth(1).map(|(at, it)| (at, it.last_offset())).unwrap();
@@ -312,7 +311,7 @@ fn reads_under_one_long_transaction_grow_no_faster_than_the_log() {
 }
 
 #[test]
-fn a_consumer_near_the_end_pays_for_its_lag_only() {
+fn an_aborted_lookup_near_the_log_end_does_not_scan_the_log() {
     let [short, long] = [500, 5_000].map(|aborts| {
         let (disk, args) = with_long_transaction(aborts);
         let (log, before) = (open(&args), disk.count(DiskOp::Read));

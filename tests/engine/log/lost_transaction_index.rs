@@ -55,7 +55,7 @@ fn files(disk: &SimulatedDisk, kind: &str) -> Vec<PathBuf> {
     all.filter(|file| file.extension().is_some_and(|extension| extension == kind)).collect()
 }
 
-fn lose(disk: &SimulatedDisk, kind: &str) {
+fn remove_files(disk: &SimulatedDisk, kind: &str) {
     files(disk, kind).iter().for_each(|file| disk.remove_file(file).unwrap());
     disk.sync_dir(Path::new(DIRECTORY)).unwrap();
 }
@@ -65,7 +65,7 @@ fn without_indexes(script: &str) -> SimulatedDisk {
     let mut log = open(&args(&disk));
     write(&mut log, script);
     log.close().unwrap();
-    lose(&disk, "txnindex");
+    remove_files(&disk, "txnindex");
     disk
 }
 
@@ -80,14 +80,14 @@ fn aborted_at(log: &Log, offset: i64) -> Vec<i64> {
     aborted.unwrap().iter().map(|aborted| aborted.first_offset.get()).collect()
 }
 
-fn reads_of<T>(disk: &SimulatedDisk, work: impl FnOnce() -> T) -> usize {
+fn count_reads<T>(disk: &SimulatedDisk, work: impl FnOnce() -> T) -> usize {
     let before = disk.count(DiskOp::Read);
     work();
     disk.count(DiskOp::Read) - before
 }
 
 #[test]
-fn aborted_records_stay_hidden_wherever_they_lie() {
+fn aborted_records_stay_hidden_in_any_segment() {
     for script in ["ptAp", "tAtCpppppp", "pptppppppppAtCp", "pppppAtCtA"] {
         let disk = without_indexes(script);
         assert_eq!(committed(&open(&args(&disk.copy()))), committed_of(script), "{script}");
@@ -96,18 +96,18 @@ fn aborted_records_stay_hidden_wherever_they_lie() {
 }
 
 #[test]
-fn a_transaction_over_several_segments_is_found_from_either_end_without_snapshots_too() {
+fn a_transaction_spanning_segments_is_found_from_either_end_with_or_without_snapshots() {
     let disk = without_indexes("pptppppppppAp");
     for _ in ["with", "without"] {
         for offset in [2, 11] {
             assert_eq!(aborted_at(&open(&args(&disk)), offset), [2], "from {offset}");
         }
-        lose(&disk, "snapshot");
+        remove_files(&disk, "snapshot");
     }
 }
 
 #[test]
-fn what_is_written_before_anybody_reads_does_not_hide_the_loss() {
+fn appends_before_the_first_read_do_not_mask_a_lost_index() {
     for more in ["tA", "tC", "ppppp"] {
         let disk = without_indexes("tAp");
         let mut log = open(&args(&disk));
@@ -124,7 +124,7 @@ fn what_is_written_before_anybody_reads_does_not_hide_the_loss() {
 }
 
 #[test]
-fn a_recovery_that_meets_an_abort_writes_the_whole_index() {
+fn recovery_of_an_abort_marker_rebuilds_the_whole_index() {
     let disk = SimulatedDisk::new();
     let mut log = open(&args(&disk));
     write(&mut log, "tAp");
@@ -132,26 +132,26 @@ fn a_recovery_that_meets_an_abort_writes_the_whole_index() {
     write(&mut log, "tA");
     let index = files(&disk, "txnindex").remove(0);
     let whole = disk.read(&index).unwrap();
-    lose(&disk, "txnindex");
+    remove_files(&disk, "txnindex");
     recover(&disk, "tAp");
     assert_eq!(disk.read(&index).unwrap(), whole);
 }
 
 #[test]
-fn neither_a_start_nor_a_read_goes_through_segments_that_it_does_not_need() {
+fn startup_and_reads_scan_only_the_segments_they_need() {
     let [short, long] = [8, 80].map(|transactions| {
         let disk = without_indexes(&"tC".repeat(transactions));
-        reads_of(&disk, || aborted_at(&open(&args(&disk)), 0))
+        count_reads(&disk, || aborted_at(&open(&args(&disk)), 0))
     });
     assert_eq!(short, long);
 }
 
 #[test]
-fn a_log_without_transactions_is_looked_at_once_and_gets_no_index() {
+fn a_log_without_transactions_is_scanned_once_and_gets_no_index() {
     let disk = without_indexes("pppppp");
     let mut log = open(&args(&disk));
     assert_eq!(aborted_at(&log, 1), [0; 0]);
-    assert_eq!(reads_of(&disk, || aborted_at(&log, 1)), 0);
+    assert_eq!(count_reads(&disk, || aborted_at(&log, 1)), 0);
     write(&mut log, "p");
     assert!(
         !log.view().may_have_aborted(Offset::new(6)),
@@ -162,7 +162,7 @@ fn a_log_without_transactions_is_looked_at_once_and_gets_no_index() {
 }
 
 #[test]
-fn readers_of_a_log_where_all_was_committed_here_ask_no_file() {
+fn a_log_without_aborts_needs_no_repeated_index_reads() {
     let disk = SimulatedDisk::new();
     let mut log = open(&args(&disk));
     for _ in 0..1_000 {
@@ -175,20 +175,20 @@ fn readers_of_a_log_where_all_was_committed_here_ask_no_file() {
     let log = open(&args(&disk));
     assert!(!log.view().may_have_aborted(log.view().log_end));
     assert_eq!(aborted_at(&log, 0), [0; 0]);
-    assert!(reads_of(&disk, || aborted_at(&log, 0)) == 0 && !log.has_rebuilt_indexes());
+    assert!(count_reads(&disk, || aborted_at(&log, 0)) == 0 && !log.has_rebuilt_indexes());
 }
 
 #[test]
-fn a_read_that_fails_is_an_error_and_is_not_remembered() {
+fn a_failed_scan_returns_an_error_and_is_not_cached() {
     let disk = without_indexes("pptppppAp");
     for what in [DiskOp::Open, DiskOp::Read] {
         for after in 0.. {
             let log = open(&args(&disk));
             disk.inject_fault(Some(Fault { op: what, after, persistent: false, errno: libc::EIO }));
-            let answer = log.view().aborted_between(Offset::new(2), Offset::new(3));
+            let result = log.view().aborted_between(Offset::new(2), Offset::new(3));
             disk.inject_fault(None);
             assert_eq!(aborted_at(&log, 2), [2], "{what:?} {after}");
-            if let Ok(aborted) = answer {
+            if let Ok(aborted) = result {
                 assert!(after > 0 && aborted.len() == 1, "{what:?} {after}");
                 break;
             }
@@ -197,7 +197,7 @@ fn a_read_that_fails_is_an_error_and_is_not_remembered() {
 }
 
 #[test]
-fn a_full_disk_hides_aborted_records_all_the_same() {
+fn aborted_records_stay_hidden_on_a_full_disk() {
     let disk = without_indexes("tAp");
     disk.set_capacity(disk.used_bytes());
     for _ in 0..2 {
@@ -208,7 +208,7 @@ fn a_full_disk_hides_aborted_records_all_the_same() {
 }
 
 #[test]
-fn no_index_is_written_of_a_damaged_segment() {
+fn no_index_is_written_for_a_damaged_segment() {
     let second_batch = batch(&[(&[b'v'; 5_000], NOW.get())], None).len() as u64;
     for damage in [&[0; 16][..], &i64::MAX.to_be_bytes()] {
         let disk = without_indexes("tpAppppp");

@@ -22,7 +22,7 @@ const PRODUCERS: usize = 3;
 
 /// One stored batch.
 #[derive(Clone)]
-struct Stored {
+struct ModelBatch {
     base: i64,
     end: i64,
     /// Timestamp of each record.
@@ -35,12 +35,12 @@ struct Model {
     seed: u64,
     random: SeededRandom,
     disk: SimulatedDisk,
-    batches: Vec<Stored>,
+    batches: Vec<ModelBatch>,
     log_start: i64,
     /// The next sequence of each producer. `recognised` holds the batches that must still be
     /// detected as duplicates.
     sequences: [i32; PRODUCERS],
-    recognised: [VecDeque<Stored>; PRODUCERS],
+    recognised: [VecDeque<ModelBatch>; PRODUCERS],
     epoch: i32,
     now_ms: i64,
 }
@@ -112,7 +112,7 @@ impl Model {
         bytes[..8].copy_from_slice(&self.end().to_be_bytes());
         bytes[12..16].copy_from_slice(&self.epoch.to_be_bytes());
         let base = self.end();
-        let stored = Stored { base, end: base + count as i64, timestamps, bytes, sender };
+        let stored = ModelBatch { base, end: base + count as i64, timestamps, bytes, sender };
         if producer < PRODUCERS {
             self.sequences[producer] += count as i32;
             self.recognised[producer].push_back(stored.clone());
@@ -328,7 +328,7 @@ impl Model {
 }
 
 #[test]
-fn the_log_does_what_its_model_does() {
+fn the_log_matches_its_model() {
     for seed in tier::seeds(SEEDS) {
         let mut model = Model::new(seed);
         let mut log = Log::open(model.args(StartMode::Clean)).expect("opens");

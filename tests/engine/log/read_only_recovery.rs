@@ -25,7 +25,7 @@ fn path(base: i64, extension: &str) -> PathBuf {
     format!("{DIRECTORY}/{base:020}.{extension}").into()
 }
 
-fn written() -> (SimulatedDisk, Log) {
+fn write_log() -> (SimulatedDisk, Log) {
     let disk = SimulatedDisk::new();
     let mut log = open(&args(&disk));
     for record in 0..RECORDS {
@@ -43,9 +43,9 @@ fn recover(disk: &SimulatedDisk, recovery_point: i64) -> Log {
 }
 
 #[test]
-fn a_log_that_ends_at_its_recovery_point_is_only_read_and_complete_after_the_stop() {
+fn recovery_at_the_recovery_point_writes_nothing_until_shutdown() {
     for end in [Log::sync, Log::close] {
-        let (disk, mut log) = written();
+        let (disk, mut log) = write_log();
         end(&mut log).unwrap();
         let changes = disk.count(DiskOp::Change);
         let mut log = recover(&disk, RECORDS);
@@ -58,8 +58,8 @@ fn a_log_that_ends_at_its_recovery_point_is_only_read_and_complete_after_the_sto
 }
 
 #[test]
-fn what_only_the_page_cache_had_is_on_disk_before_it_is_served() {
-    let (disk, _) = written();
+fn recovered_data_is_synced_before_it_is_served() {
+    let (disk, _) = write_log();
     let files = disk.all_files();
     assert_eq!(recover(&disk, 0).recovery_point().get(), RECORDS);
     assert_eq!(disk.all_files(), files);
@@ -70,15 +70,18 @@ fn what_only_the_page_cache_had_is_on_disk_before_it_is_served() {
 
 /// Simulates a power cut during shutdown that removed the last batch and left no torn tail.
 #[test]
-fn no_file_is_left_that_tells_of_a_batch_that_is_gone() {
-    let beside = [path(0, "index"), path(0, "timeindex"), path(RECORDS, "snapshot")];
-    for survivor in &beside {
-        let (disk, mut log) = written();
+fn no_index_or_snapshot_refers_to_a_lost_batch_after_recovery() {
+    let derived_files = [path(0, "index"), path(0, "timeindex"), path(RECORDS, "snapshot")];
+    for survivor in &derived_files {
+        let (disk, mut log) = write_log();
         log.close().unwrap();
         let file = disk.open(&path(0, "log"), OpenMode::Existing).unwrap();
         file.set_len(file.len().unwrap() - one(100, NOW.get()).len() as u64).unwrap();
         file.sync().unwrap();
-        beside.iter().filter(|file| *file != survivor).for_each(|f| disk.remove_file(f).unwrap());
+        derived_files
+            .iter()
+            .filter(|file| *file != survivor)
+            .for_each(|f| disk.remove_file(f).unwrap());
         disk.sync_dir(Path::new(DIRECTORY)).unwrap();
         recover(&disk, RECORDS - 1);
         for seed in 0..16 {

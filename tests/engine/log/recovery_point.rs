@@ -17,7 +17,7 @@ use crate::support::simulated_disk::SimulatedDisk;
 /// Together more than 1 MiB.
 const BATCHES: i32 = 400;
 /// After an aborted record, its marker and [`BATCHES`] batches.
-const END: Offset = Offset::new(2 + BATCHES as i64);
+const LOG_END_OFFSET: Offset = Offset::new(2 + BATCHES as i64);
 
 fn args(disk: &SimulatedDisk) -> OpenLog {
     open_args(&disk.env(1), Path::new("/data/t-0"), TopicSettings::default())
@@ -37,7 +37,7 @@ fn append(log: &mut Log, bytes: &[u8]) -> Appended {
 }
 
 /// Returns a log synced up to [`LOG_END_OFFSET`], with the snapshot that precedes a checkpoint.
-fn filled() -> (SimulatedDisk, Log) {
+fn filled_log() -> (SimulatedDisk, Log) {
     let disk = SimulatedDisk::new();
     let mut log = open(&args(&disk));
     let sender = Sender { id: 9, epoch: 0, sequence: 0, transactional: true };
@@ -76,43 +76,43 @@ fn recover(disk: &SimulatedDisk, recovery_point: Offset) -> (Log, Scanned) {
 /// Recovers the log and triggers the index rebuild that the first `read_committed` fetch would.
 fn repair(disk: &SimulatedDisk, recovery_point: Offset) -> Log {
     let (mut log, _) = recover(disk, recovery_point);
-    log.view().aborted_between(Offset::ZERO, END).unwrap();
+    log.view().aborted_between(Offset::ZERO, LOG_END_OFFSET).unwrap();
     log.save_rebuilt_indexes();
     log
 }
 
 #[test]
-fn only_what_lies_above_the_recovery_point_is_scanned_however_often_it_is_killed() {
+fn repeated_recoveries_scan_only_above_the_recovery_point() {
     for was_stopped in [false, true] {
-        let (disk, mut log) = filled();
+        let (disk, mut log) = filled_log();
         if was_stopped {
             log.close().unwrap();
         }
         let above = numbered(BATCHES);
         append(&mut log, &above);
         for _ in 0..3 {
-            let (log, scanned) = recover(&disk, END);
+            let (log, scanned) = recover(&disk, LOG_END_OFFSET);
             assert_eq!([scanned.announced.get(), scanned.bytes.get()], [above.len() as u64; 2]);
-            assert_eq!(log.view().log_end, END.plus(1));
+            assert_eq!(log.view().log_end, LOG_END_OFFSET.plus(1));
         }
     }
 }
 
 #[test]
-fn all_five_batches_that_a_producer_may_resend_are_known() {
-    let (disk, _) = filled();
+fn the_last_five_batches_of_a_producer_are_deduplicated_after_recovery() {
+    let (disk, _) = filled_log();
     for _ in 0..2 {
-        let (mut log, _) = recover(&disk, END);
+        let (mut log, _) = recover(&disk, LOG_END_OFFSET);
         for back in 1..=5 {
             let again = append(&mut log, &numbered(BATCHES - back));
-            assert!(again.duplicate && again.base_offset == END.plus(-i64::from(back)));
+            assert!(again.duplicate && again.base_offset == LOG_END_OFFSET.plus(-i64::from(back)));
         }
     }
 }
 
 #[test]
-fn a_stop_leaves_one_snapshot_with_one_entry_for_each_producer() {
-    let (disk, mut log) = filled();
+fn shutdown_leaves_one_snapshot_with_one_entry_per_producer() {
+    let (disk, mut log) = filled_log();
     let snapshots = || {
         let files = disk.all_files().into_iter();
         files.filter(|file| file.extension().is_some_and(|e| e == "snapshot")).collect::<Vec<_>>()
@@ -123,16 +123,16 @@ fn a_stop_leaves_one_snapshot_with_one_entry_for_each_producer() {
         assert_eq!(snapshots().len(), 2);
     }
     log.close().unwrap();
-    assert_eq!(snapshots(), [path(END.plus(3), "snapshot")]);
+    assert_eq!(snapshots(), [path(LOG_END_OFFSET.plus(3), "snapshot")]);
     let bytes = disk.read(&snapshots()[0]).unwrap().unwrap();
     assert_eq!(producer_snapshot::decode(&bytes).unwrap().len(), 2);
 }
 
 #[test]
-fn whatever_is_lost_the_files_come_out_as_from_a_scan_of_the_whole_segment() {
-    let (killed, _) = filled();
+fn partial_recovery_writes_the_same_files_as_a_full_scan() {
+    let (killed, _) = filled_log();
     let files = ["log", "index", "timeindex", "txnindex"].map(|kind| path(Offset::ZERO, kind));
-    for file in files.iter().chain([&path(END, "snapshot")]) {
+    for file in files.iter().chain([&path(LOG_END_OFFSET, "snapshot")]) {
         for damage in ["none", "removed", "truncated", "zeros appended", "zeros at the end"] {
             let disk = killed.copy();
             let opened = disk.open(file, OpenMode::Existing).unwrap();
@@ -146,7 +146,7 @@ fn whatever_is_lost_the_files_come_out_as_from_a_scan_of_the_whole_segment() {
                 }
                 _ => {}
             }
-            let [resumed, whole] = [END, Offset::ZERO].map(|recovery_point| {
+            let [resumed, whole] = [LOG_END_OFFSET, Offset::ZERO].map(|recovery_point| {
                 let disk = disk.copy();
                 let log = repair(&disk, recovery_point);
                 (log.active_producers(), files.each_ref().map(|file| disk.read(file).unwrap()))
@@ -157,13 +157,13 @@ fn whatever_is_lost_the_files_come_out_as_from_a_scan_of_the_whole_segment() {
 }
 
 #[test]
-fn a_power_cut_in_a_repair_leaves_nothing_half_made_to_be_trusted() {
-    let (disk, mut log) = filled();
-    let active = (disk.copy(), END);
+fn a_power_cut_during_an_index_rebuild_leaves_no_trusted_partial_index() {
+    let (disk, mut log) = filled_log();
+    let active = (disk.copy(), LOG_END_OFFSET);
     log.set_settings(TopicSettings { segment_ms: 1, ..TopicSettings::default() }.into());
     append(&mut log, &numbered(BATCHES));
     log.close().unwrap();
-    for (disk, recovery_point) in [active, (disk, END.plus(1))] {
+    for (disk, recovery_point) in [active, (disk, LOG_END_OFFSET.plus(1))] {
         recover(&disk, recovery_point).0.sync().unwrap();
         let files = ["timeindex", "txnindex"].map(|kind| path(Offset::ZERO, kind));
         let contents = |disk: &SimulatedDisk| files.each_ref().map(|file| disk.read(file).unwrap());

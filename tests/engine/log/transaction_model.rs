@@ -30,22 +30,22 @@ const EPOCH: LeaderEpoch = LeaderEpoch::new(0);
 
 /// Whether a batch is visible to `read_committed` consumers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
-    Counts,
+enum Visibility {
+    Visible,
     Open,
     Aborted,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Written {
+struct ModelBatch {
     end: i64,
-    fate: Fate,
+    visibility: Visibility,
     /// `None` outside of transactions.
     producer: Option<usize>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Producing {
+struct ModelProducer {
     version: TransactionVersion,
     epoch: i16,
     sequence: i32,
@@ -59,9 +59,9 @@ struct Model {
     seed: u64,
     random: SeededRandom,
     disk: SimulatedDisk,
-    producing: [Producing; PRODUCERS],
+    producing: [ModelProducer; PRODUCERS],
     /// Data batches by base offset.
-    written: BTreeMap<i64, Written>,
+    written: BTreeMap<i64, ModelBatch>,
     /// The first offset and marker offset of each completed transaction.
     ended: Vec<(i64, i64)>,
     log_start: i64,
@@ -70,7 +70,7 @@ struct Model {
 
 impl Model {
     fn new(seed: u64) -> Self {
-        let producing = |number: usize| Producing {
+        let producing = |number: usize| ModelProducer {
             version: [TransactionVersion::V1, TransactionVersion::V2][number % 2],
             epoch: 0,
             sequence: 0,
@@ -115,8 +115,8 @@ impl Model {
             0 | 1 => self.write_plain(&mut log),
             2..=8 => self.write(&mut log),
             9..=12 => self.end(&mut log),
-            13 => self.end_again(&mut log),
-            14..=16 => self.see_more(&log),
+            13 => self.repeat_marker(&mut log),
+            14..=16 => self.advance_high_watermark(&log),
             17 => self.delete(&mut log),
             18 => {
                 log.apply_retention(NOW, Offset::new(self.high_watermark)).expect("works");
@@ -131,14 +131,14 @@ impl Model {
         let bytes = batch(&[(&vec![b'p'; self.below(200)], NOW.get())], None);
         let appended = log.append(&checked(&bytes), EPOCH, NOW).expect("fits");
         let end = appended.end_offset.get();
-        let written = Written { end, fate: Fate::Counts, producer: None };
+        let written = ModelBatch { end, visibility: Visibility::Visible, producer: None };
         self.written.insert(appended.base_offset.get(), written);
     }
 
     /// Appends a transactional batch, beginning the transaction if necessary.
     fn write(&mut self, log: &mut Log) {
         let number = self.below(PRODUCERS);
-        let Producing { version, epoch, sequence, open, .. } = self.producing[number];
+        let ModelProducer { version, epoch, sequence, open, .. } = self.producing[number];
         let guard = log
             .start_verification(producer(number, epoch), sequence, version, NOW)
             .expect("the current epoch");
@@ -152,8 +152,11 @@ impl Model {
             .append(&admitted(&bytes, admission), EPOCH, NOW)
             .unwrap_or_else(|e| self.fail(number, &e));
         let base = appended.base_offset.get();
-        let written =
-            Written { end: appended.end_offset.get(), fate: Fate::Open, producer: Some(number) };
+        let written = ModelBatch {
+            end: appended.end_offset.get(),
+            visibility: Visibility::Open,
+            producer: Some(number),
+        };
         self.written.insert(base, written);
         let producing = &mut self.producing[number];
         producing.open.get_or_insert(base);
@@ -183,19 +186,23 @@ impl Model {
         let at = append_marker(log, &marker).unwrap_or_else(|e| self.fail(number, &e));
         let Some(first) = open else { return };
         self.ended.push((first, at));
-        let fate = if outcome == TransactionResult::Commit { Fate::Counts } else { Fate::Aborted };
+        let visibility = if outcome == TransactionResult::Commit {
+            Visibility::Visible
+        } else {
+            Visibility::Aborted
+        };
         for written in self.written.range_mut(first..).map(|(_, written)| written) {
-            if written.producer == Some(number) && written.fate == Fate::Open {
-                written.fate = fate;
+            if written.producer == Some(number) && written.visibility == Visibility::Open {
+                written.visibility = visibility;
             }
         }
     }
 
     /// Repeats the last marker, as a coordinator does when it is unsure that the marker was
     /// written.
-    fn end_again(&mut self, log: &mut Log) {
+    fn repeat_marker(&mut self, log: &mut Log) {
         let number = self.below(PRODUCERS);
-        let Producing { version, open, last, .. } = self.producing[number];
+        let ModelProducer { version, open, last, .. } = self.producing[number];
         let Some(marker) = last else { return };
         match (version, open) {
             (_, None) => _ = append_marker(log, &marker).unwrap_or_else(|e| self.fail(number, &e)),
@@ -208,7 +215,7 @@ impl Model {
         }
     }
 
-    fn see_more(&mut self, log: &Log) {
+    fn advance_high_watermark(&mut self, log: &Log) {
         let unseen = (log.view().log_end.get() - self.high_watermark) as usize;
         self.high_watermark += self.below(unseen + 1) as i64;
     }
@@ -257,8 +264,8 @@ impl Model {
         let mut from = self.log_start;
         while from < stable {
             let (seen, next) = self.fetch(log, from, stable);
-            let counts = |(base, written): (&i64, &Written)| {
-                (written.fate == Fate::Counts).then_some((*base, written.end))
+            let counts = |(base, written): (&i64, &ModelBatch)| {
+                (written.visibility == Visibility::Visible).then_some((*base, written.end))
             };
             let wanted: Vec<_> = self
                 .written
@@ -286,10 +293,10 @@ impl Model {
         // A batch that contains the limit is excluded, so the read may be empty.
         let next = headers.last().map_or(stable, |header| header.last_offset().get() + 1);
         let aborted = log.view().aborted_between(Offset::new(from), Offset::new(next));
-        let mut skipping = AbortFilter::of(aborted.expect("readable"));
+        let mut filter = AbortFilter::of(aborted.expect("readable"));
         let seen = headers
             .iter()
-            .filter(|header| skipping.delivers(header))
+            .filter(|header| filter.delivers(header))
             .map(|header| (header.base_offset.get(), header.last_offset().get() + 1));
         (seen.collect(), next)
     }
@@ -308,7 +315,7 @@ fn append_marker(log: &mut Log, marker: &TransactionMarker) -> Result<i64, Appen
 }
 
 #[test]
-fn consumers_find_what_was_committed_and_nothing_else() {
+fn read_committed_returns_exactly_the_committed_batches() {
     for seed in tier::seeds(SEEDS) {
         let mut model = Model::new(seed);
         let mut log = model.open(StartMode::Clean);

@@ -33,7 +33,7 @@ fn append(journal: &mut Journal, batches: usize, time: i64) -> Result<(), Append
 }
 
 /// Returns the log end offset at which startup would resume, or the startup error.
-fn start(disk: &SimulatedDisk) -> Result<i64, String> {
+fn load_end_offset(disk: &SimulatedDisk) -> Result<i64, String> {
     let serving = NodeIdentity {
         node_id: BrokerId::new(1),
         metadata_directory: None,
@@ -41,8 +41,8 @@ fn start(disk: &SimulatedDisk) -> Result<i64, String> {
     };
     let found =
         MetadataLocation { directory: "/data".into(), cluster_id: None, serving, partition: None };
-    let understood = ValidatedLog::read(disk, &found).map_err(|error| error.to_string())?;
-    Ok(understood.image().end_offset.get())
+    let validated = ValidatedLog::read(disk, &found).map_err(|error| error.to_string())?;
+    Ok(validated.image().end_offset.get())
 }
 
 fn overwrite(disk: &SimulatedDisk, position: u64, bytes: &[u8]) {
@@ -61,11 +61,11 @@ fn a_hole_is_a_torn_tail_only_in_the_last_append() {
     for disk in [&disk, &later] {
         overwrite(disk, 512, &[0; 512]);
     }
-    let refusal = start(&later).unwrap_err();
-    assert!(refusal.contains("valid batches follow") && refusal.contains("repair"), "{refusal}");
+    let message = load_end_offset(&later).unwrap_err();
+    assert!(message.contains("valid batches follow") && message.contains("repair"), "{message}");
 
     let kept = 512 / batch_bytes;
-    assert_eq!(start(&disk), Ok(kept as i64));
+    assert_eq!(load_end_offset(&disk), Ok(kept as i64));
     let before = disk.read(&log()).unwrap().unwrap();
     resume(&disk);
     let copy = format!("/data/highwater-cut.__cluster_metadata-0.{:020}.{}", 0, kept * batch_bytes);
@@ -73,19 +73,19 @@ fn a_hole_is_a_torn_tail_only_in_the_last_append() {
 }
 
 #[test]
-fn nothing_is_torn_after_a_clean_stop() {
+fn a_torn_tail_is_rejected_after_a_clean_shutdown() {
     let disk = SimulatedDisk::new();
     append(&mut resume(&disk), 3, 1).unwrap();
     let mark = disk.open(Path::new("/data/.kafka_cleanshutdown"), OpenMode::CreateNew).unwrap();
     mark.write_all_at(br#"{"version":0,"brokerEpoch":2}"#, 0).unwrap();
-    assert_eq!(start(&disk), Ok(3));
+    assert_eq!(load_end_offset(&disk), Ok(3));
     let file = disk.open(&log(), OpenMode::Existing).unwrap();
     file.set_len(file.len().unwrap() - 1).unwrap();
-    assert!(start(&disk).unwrap_err().contains("shut down cleanly"));
+    assert!(load_end_offset(&disk).unwrap_err().contains("shut down cleanly"));
 }
 
 #[test]
-fn a_start_does_not_trust_pages_that_a_failed_sync_has_left() {
+fn startup_ignores_pages_left_in_the_cache_by_a_failed_sync() {
     let disk = SimulatedDisk::new();
     let mut journal = resume(&disk);
     append(&mut journal, 1, 1).unwrap();
@@ -95,21 +95,21 @@ fn a_start_does_not_trust_pages_that_a_failed_sync_has_left() {
     file.write_all_at(unsynced.bytes(), file.len().unwrap()).unwrap();
     disk.fail_next_sync(&log());
     file.sync().unwrap_err();
-    assert_eq!(start(&disk.restarted()), Ok(1));
+    assert_eq!(load_end_offset(&disk.restarted()), Ok(1));
 }
 
 #[test]
-fn a_sync_without_space_refuses_one_append_only() {
+fn enospc_during_a_sync_fails_only_that_append() {
     let disk = SimulatedDisk::new();
     let mut journal = resume(&disk);
     disk.inject_fault(Some(Fault { op: DiskOp::Sync, after: 0, persistent: false, errno: ENOSPC }));
     assert!(matches!(append(&mut journal, 3, 1), Err(AppendError::NoRoom(_))));
     append(&mut journal, 1, 2).unwrap();
-    assert_eq!(start(&disk.crashed(1)), Ok(1));
+    assert_eq!(load_end_offset(&disk.crashed(1)), Ok(1));
 }
 
 #[test]
-fn a_roll_without_descriptors_leaves_a_log_that_loads() {
+fn emfile_during_a_roll_leaves_a_loadable_log() {
     for after in 0..2 {
         let disk = SimulatedDisk::new();
         let mut journal = resume(&disk);
@@ -119,7 +119,7 @@ fn a_roll_without_descriptors_leaves_a_log_that_loads() {
         disk.inject_fault(None);
         append(&mut journal, 1, 2).unwrap();
         for seed in 0..8 {
-            assert_eq!(start(&disk.crashed(seed)), Ok(2), "{after}, seed {seed}");
+            assert_eq!(load_end_offset(&disk.crashed(seed)), Ok(2), "{after}, seed {seed}");
         }
     }
 }

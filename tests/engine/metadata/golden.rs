@@ -37,7 +37,7 @@ fn open(golden: &MetadataLog, snapshot_after_bytes: u64) -> MetadataStore {
 }
 
 /// Kafka's results, recorded before a clean shutdown or after the restart that followed a kill.
-fn answers(golden: &MetadataLog) -> &Value {
+fn kafka_results(golden: &MetadataLog) -> &Value {
     let after_kill = &golden.expected["afterKafkaStart"]["answers"];
     if after_kill.is_null() { golden.expected } else { after_kill }
 }
@@ -48,7 +48,7 @@ fn text_map(json: &Value) -> BTreeMap<String, String> {
 }
 
 #[test]
-fn every_record_is_written_again_as_kafka_wrote_it() {
+fn every_record_re_encodes_to_kafkas_bytes() {
     for fixture in FIXTURES {
         let golden = MetadataLog::copy(fixture);
         let mut records = 0;
@@ -97,30 +97,30 @@ fn rewrite_records(bytes: &[u8]) -> usize {
 }
 
 #[test]
-fn topics_ids_partitions_and_configs_are_those_that_kafka_answers() {
+fn topics_partitions_and_configs_match_kafka() {
     for fixture in FIXTURES {
         let golden = MetadataLog::copy(fixture);
         let image = load(&golden).image;
-        let expected = answers(&golden)["topics"].as_object().unwrap();
+        let expected = kafka_results(&golden)["topics"].as_object().unwrap();
         let names: Vec<&str> = expected.keys().map(String::as_str).collect();
         let mut found: Vec<&str> = image.topics.keys().map(TopicName::as_str).collect();
         found.sort_unstable();
         // Kafka kept running after the restart and may have created more internal topics.
         found.retain(|name| fixture != "killed-4.4" || names.contains(name));
         assert_eq!(found, names, "{fixture}");
-        for (name, answer) in expected {
+        for (name, recorded) in expected {
             let topic = image.topic(name).unwrap();
-            assert_eq!(topic.id.to_string(), answer["topicId"].as_str().unwrap());
-            let partitions = answer["partitions"].as_object().unwrap();
+            assert_eq!(topic.id.to_string(), recorded["topicId"].as_str().unwrap());
+            let partitions = recorded["partitions"].as_object().unwrap();
             assert_eq!(topic.partitions.len(), partitions.len(), "{fixture} {name}");
             let overrides = image.overrides(&ConfigResource::Topic(topic.name.clone()));
-            assert_eq!(*overrides, text_map(&answer["configs"]), "{fixture} {name}");
+            assert_eq!(*overrides, text_map(&recorded["configs"]), "{fixture} {name}");
         }
     }
 }
 
 #[test]
-fn features_voters_and_what_else_is_kept_are_those_that_kafka_answers() {
+fn features_voters_acls_quotas_and_credentials_match_kafka() {
     for fixture in CLEAN {
         let golden = MetadataLog::copy(fixture);
         let image = load(&golden).image;
@@ -144,7 +144,7 @@ fn features_voters_and_what_else_is_kept_are_those_that_kafka_answers() {
 }
 
 #[test]
-fn configs_of_other_resources_are_those_that_kafka_answers() {
+fn configs_of_non_topic_resources_match_kafka() {
     let golden = MetadataLog::copy("clean-4.4");
     let image = load(&golden).image;
     let other = &golden.expected["otherConfigs"];
@@ -161,7 +161,7 @@ fn configs_of_other_resources_are_those_that_kafka_answers() {
 /// The broker ran three times. Each startup and shutdown bumped the leader epoch, so the last data
 /// has epoch 4 and the final shutdown epoch 5.
 #[test]
-fn a_clean_stop_left_every_partition_without_a_leader_in_its_sixth_epoch() {
+fn kafkas_clean_shutdown_leaves_partitions_leaderless_in_a_new_epoch() {
     for (fixture, isr, elr) in [("clean-4.4", 0, 1), ("clean-4.3", 0, 1), ("clean-3.9", 1, 0)] {
         let image = load(&MetadataLog::copy(fixture)).image;
         let plain = image.topic("plain").unwrap().partition(PartitionIndex::new(0)).unwrap();
@@ -204,7 +204,7 @@ fn opening_makes_this_node_leader_in_an_epoch_above_all_data() {
 }
 
 #[test]
-fn a_clean_stop_of_ours_leaves_what_kafkas_leaves() {
+fn a_clean_shutdown_leaves_the_same_state_as_kafkas() {
     for fixture in CLEAN {
         let golden = MetadataLog::copy(fixture);
         let before = load(&golden).image;
@@ -228,11 +228,11 @@ fn a_clean_stop_of_ours_leaves_what_kafkas_leaves() {
 }
 
 #[test]
-fn a_snapshot_of_ours_loses_nothing() {
+fn a_snapshot_preserves_all_state() {
     for fixture in FIXTURES {
         let golden = MetadataLog::copy(fixture);
         let store = open(&golden, 1);
-        store.change_configs(vec![a_change()]).unwrap();
+        store.change_configs(vec![config_change()]).unwrap();
         let expected = store.image();
         drop(store);
         let segments = std::fs::read_dir(golden.directory()).unwrap();
@@ -247,7 +247,7 @@ fn a_snapshot_of_ours_loses_nothing() {
 /// Alice and bob had credentials for the same SCRAM mechanism, and bob's was removed. When Kafka
 /// replays that removal, it drops alice's too.
 #[test]
-fn a_log_in_which_kafka_would_lose_a_credential_gets_a_snapshot_that_has_it() {
+fn a_snapshot_is_written_if_kafkas_replay_would_lose_a_credential() {
     for fixture in FIXTURES {
         let golden = MetadataLog::copy(fixture);
         assert!(load(&golden).misleads_kafka, "{fixture}");
@@ -256,23 +256,23 @@ fn a_log_in_which_kafka_would_lose_a_credential_gets_a_snapshot_that_has_it() {
         let expected = store.image();
         // Drop the store without closing it, as in a crash.
         drop(store);
-        let given_back = load(&golden);
-        assert!(!given_back.misleads_kafka, "{fixture}");
-        assert_eq!(given_back.snapshot.unwrap().end, expected.end_offset, "{fixture}");
-        assert_same_state(&given_back.image, &expected);
+        let reloaded = load(&golden);
+        assert!(!reloaded.misleads_kafka, "{fixture}");
+        assert_eq!(reloaded.snapshot.unwrap().end, expected.end_offset, "{fixture}");
+        assert_same_state(&reloaded.image, &expected);
         let store = open(&golden, u64::MAX);
         store.write_auxiliary_files().unwrap();
         drop(store);
         assert_eq!(
             load(&golden).snapshot,
-            given_back.snapshot,
+            reloaded.snapshot,
             "{fixture}: no second snapshot is written"
         );
     }
 }
 
 #[test]
-fn acls_users_quotas_tokens_and_configs_are_given_back_byte_for_byte() {
+fn acls_users_quotas_tokens_and_configs_are_preserved_byte_for_byte() {
     for fixture in CLEAN {
         let golden = MetadataLog::copy(fixture);
         let kafkas: BTreeSet<Vec<u8>> = record_files(&golden)
@@ -286,13 +286,13 @@ fn acls_users_quotas_tokens_and_configs_are_given_back_byte_for_byte() {
             assert!(kafkas.contains(value.as_ref()), "{fixture}: {key:?} is not as Kafka wrote it");
         }
         let store = open(&golden, 1);
-        store.change_configs(vec![a_change()]).unwrap();
+        store.change_configs(vec![config_change()]).unwrap();
         store.write_auxiliary_files().unwrap();
         store.close().unwrap();
         let after = load(&golden).image;
         assert_eq!(after.opaque, before.opaque, "{fixture}");
         assert_eq!(after.features, before.features, "{fixture}");
-        let changed = a_change();
+        let changed = config_change();
         for (resource, configs) in before.configs.iter() {
             assert_eq!(after.configs.get(resource), Some(configs), "{fixture} {resource:?}");
         }
@@ -312,7 +312,7 @@ fn record_values(bytes: &[u8]) -> Vec<Vec<u8>> {
     values
 }
 
-fn a_change() -> ConfigChange {
+fn config_change() -> ConfigChange {
     ConfigChange {
         resource: ConfigResource::Group("new".to_owned()),
         key: "share.auto.offset.reset".to_owned(),
@@ -340,7 +340,7 @@ fn sorted(image: &Image) -> Vec<&Topic> {
 }
 
 #[test]
-fn producer_ids_and_topics_go_on_where_kafka_stopped() {
+fn producer_id_allocation_and_topic_creation_resume_after_kafka() {
     let golden = MetadataLog::copy("clean-4.4");
     let next = load(&golden).image.next_producer_id;
     assert!(next > ProducerId::new(0));

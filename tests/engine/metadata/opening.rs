@@ -24,13 +24,13 @@ fn open(root: &Path) -> Result<MetadataStore, String> {
     MetadataStore::open(OpenMetadata::new(env, &directory, NODE)).map_err(|e| e.to_string())
 }
 
-fn refusal(root: &Path) -> String {
+fn open_error(root: &Path) -> String {
     open(root).expect_err("opening must fail")
 }
 
 /// Creates a formatted directory whose metadata log is built by `write`, which receives the
 /// directory id.
-fn by_hand(write: impl FnOnce(&mut BatchWriter, DirectoryId)) -> TempDir {
+fn directory_with_log(write: impl FnOnce(&mut BatchWriter, DirectoryId)) -> TempDir {
     let root = TempDir::new().unwrap();
     let directory = LogDirectory::open(&Env::system(), root.path(), NODE, None).unwrap();
     let mut batches = BatchWriter::new(Offset::ZERO, LeaderEpoch::new(1), Timestamp::new(1));
@@ -66,13 +66,13 @@ fn voter(id: BrokerId, directory_id: DirectoryId) -> Voter {
 
 #[test]
 fn a_quorum_of_several_voters_is_refused() {
-    let dynamic = by_hand(|batches, directory_id| {
+    let dynamic = directory_with_log(|batches, directory_id| {
         let voters = vec![voter(NODE, directory_id), voter(OTHER, directory_id)];
         batches.control(&[ControlRecord::KraftVersion(1), ControlRecord::Voters(voters)]);
     });
-    let fixed = by_hand(|batches, _| elected(batches, &[NODE, OTHER]));
+    let fixed = directory_with_log(|batches, _| elected(batches, &[NODE, OTHER]));
     for root in [dynamic, fixed] {
-        let text = refusal(root.path());
+        let text = open_error(root.path());
         assert!(text.contains("controllers 1, 2"), "{text}");
         assert!(text.contains("kafka-metadata-quorum.sh remove-controller"), "{text}");
     }
@@ -81,18 +81,18 @@ fn a_quorum_of_several_voters_is_refused() {
 /// Kafka eventually deletes the segment with the record that lists the voters, but `quorum-state`
 /// remains.
 #[test]
-fn a_static_quorum_that_only_quorum_state_names_is_refused_too() {
-    let root = by_hand(|batches, _| data(batches, vec![level(14)]));
+fn several_voters_listed_only_in_quorum_state_are_refused() {
+    let root = directory_with_log(|batches, _| data(batches, vec![level(14)]));
     let path = root.path().join("__cluster_metadata-0/quorum-state");
     let state = r#"{"clusterId":"","leaderId":1,"leaderEpoch":1,"votedId":-1,"appliedOffset":0,"currentVoters":[{"voterId":1},{"voterId":2}],"data_version":0}"#;
     fs::write(path, state).unwrap();
-    let text = refusal(root.path());
+    let text = open_error(root.path());
     assert!(text.contains("controllers 1, 2"), "{text}");
 }
 
 #[test]
 fn a_static_quorum_of_this_node_is_opened_and_stays_static() {
-    let root = by_hand(|batches, _| {
+    let root = directory_with_log(|batches, _| {
         elected(batches, &[NODE]);
         data(batches, vec![level(14), topic("a")]);
     });
@@ -109,44 +109,44 @@ fn a_static_quorum_of_this_node_is_opened_and_stays_static() {
 }
 
 #[test]
-fn a_directory_that_is_not_the_voters_is_refused_with_the_id_to_restore() {
+fn a_directory_id_that_differs_from_the_voters_is_refused_with_the_id_to_restore() {
     let lost = Uuid::from_bytes([7; 16]);
-    let root = by_hand(|batches, _| {
+    let root = directory_with_log(|batches, _| {
         let voters = vec![voter(NODE, lost)];
         batches.control(&[ControlRecord::KraftVersion(1), ControlRecord::Voters(voters)]);
     });
-    let text = refusal(root.path());
+    let text = open_error(root.path());
     assert!(text.contains(&lost.to_string()) && text.contains("meta.properties"), "{text}");
 }
 
 #[test]
 fn a_log_older_than_kafka_3_3_is_refused() {
-    let root = by_hand(|batches, _| data(batches, vec![level(6)]));
-    let text = refusal(root.path());
+    let root = directory_with_log(|batches, _| data(batches, vec![level(6)]));
+    let text = open_error(root.path());
     assert!(text.contains("level 6") && text.contains("Kafka 3.9"), "{text}");
 }
 
 #[test]
 fn a_record_of_a_newer_kafka_is_refused_and_nothing_is_changed() {
-    let root = by_hand(|batches, _| batches.data(&[vec![1, 99, 0, 0]]));
+    let root = directory_with_log(|batches, _| batches.data(&[vec![1, 99, 0, 0]]));
     let before = fs::read(root.path().join(LOG)).unwrap();
-    let text = refusal(root.path());
+    let text = open_error(root.path());
     assert!(text.contains("record type 99") && text.contains("newer Kafka"), "{text}");
     assert_eq!(fs::read(root.path().join(LOG)).unwrap(), before);
 }
 
 #[test]
-fn partitions_without_a_metadata_log_are_not_disowned() {
-    let root = by_hand(|batches, _| data(batches, vec![level(25)]));
+fn partitions_without_a_metadata_log_are_refused() {
+    let root = directory_with_log(|batches, _| data(batches, vec![level(25)]));
     fs::remove_dir_all(root.path().join("__cluster_metadata-0")).unwrap();
     fs::create_dir(root.path().join("orders-0")).unwrap();
-    let text = refusal(root.path());
+    let text = open_error(root.path());
     assert!(text.contains("orders-0") && text.contains("restore"), "{text}");
 }
 
 #[test]
-fn a_metadata_transaction_that_never_ended_has_no_effect_then_or_later() {
-    let root = by_hand(|batches, _| {
+fn an_unfinished_metadata_transaction_never_takes_effect() {
+    let root = directory_with_log(|batches, _| {
         elected(batches, &[NODE]);
         data(batches, vec![level(25), topic("before")]);
         data(batches, vec![MetadataRecord::BeginTransaction { name: None }, topic("within")]);
@@ -160,8 +160,8 @@ fn a_metadata_transaction_that_never_ended_has_no_effect_then_or_later() {
 }
 
 #[test]
-fn an_ended_metadata_transaction_counts_and_an_aborted_one_does_not() {
-    let root = by_hand(|batches, _| {
+fn only_committed_metadata_transactions_take_effect() {
+    let root = directory_with_log(|batches, _| {
         data(batches, vec![level(25), MetadataRecord::BeginTransaction { name: None }]);
         data(batches, vec![topic("a"), MetadataRecord::EndTransaction]);
         data(batches, vec![MetadataRecord::BeginTransaction { name: None }, topic("b")]);
@@ -185,8 +185,8 @@ fn a_directory_that_kafka_formatted_and_never_started_keeps_its_levels_and_voter
     }
     let voters = load(golden.root()).quorum.voters.clone();
     let found = open(root.path()).unwrap().image();
-    let answered = golden.expected["cluster"]["finalizedFeatures"].as_object().unwrap();
-    for (name, level) in answered {
+    let features_in_kafka = golden.expected["cluster"]["finalizedFeatures"].as_object().unwrap();
+    for (name, level) in features_in_kafka {
         let found = found.finalized_features().get(name).copied();
         assert_eq!(found.map(i64::from), level.as_i64(), "{name}");
     }
@@ -215,7 +215,7 @@ fn first_offset(bytes: &[u8], at: usize) -> i64 {
 }
 
 #[test]
-fn a_torn_last_batch_is_cut_off_wherever_it_is_torn() {
+fn a_torn_last_batch_is_truncated() {
     let (root, bytes, starts) = kafkas_log();
     let last = *starts.last().unwrap();
     for end in (last..bytes.len()).step_by(7) {
@@ -240,7 +240,7 @@ fn a_flipped_bit_anywhere_in_a_batch_before_the_last_is_refused() {
         let mut flipped = bytes.clone();
         flipped[at] ^= 0x10;
         fs::write(root.path().join(LOG), &flipped).unwrap();
-        let text = refusal(root.path());
+        let text = open_error(root.path());
         assert!(text.contains(&format!("damaged at byte {batch}")), "flipped at {at}: {text}");
         assert_eq!(fs::read(root.path().join(LOG)).unwrap(), flipped);
     }
@@ -255,7 +255,7 @@ fn split(root: &Path, bytes: &[u8], at: usize) -> PathBuf {
 }
 
 #[test]
-fn several_segments_are_one_log() {
+fn a_log_of_several_segments_loads_like_a_single_segment() {
     let (root, bytes, starts) = kafkas_log();
     fs::write(root.path().join(LOG), &bytes).unwrap();
     let whole = load(root.path());
@@ -267,31 +267,31 @@ fn several_segments_are_one_log() {
 }
 
 #[test]
-fn damage_with_more_of_the_log_behind_it_is_refused() {
+fn damage_before_the_last_segment_is_refused() {
     let (root, bytes, starts) = kafkas_log();
     let middle = starts[starts.len() / 2];
     split(root.path(), &bytes, middle);
     let mut damaged = bytes[..middle].to_vec();
     damaged[middle - 1] ^= 1;
     fs::write(root.path().join(LOG), &damaged).unwrap();
-    let text = refusal(root.path());
+    let text = open_error(root.path());
     assert!(text.contains("damaged at byte") && text.contains("backup"), "{text}");
     fs::write(root.path().join(LOG), &bytes[..starts[1]]).unwrap();
-    let text = refusal(root.path());
+    let text = open_error(root.path());
     assert!(text.contains("a segment is missing or damaged"), "{text}");
 }
 
 #[test]
-fn a_log_that_begins_above_its_snapshots_is_refused() {
+fn a_gap_between_snapshot_and_log_is_refused() {
     let (root, bytes, starts) = kafkas_log();
     split(root.path(), &bytes, starts[starts.len() / 2]);
     fs::remove_file(root.path().join(LOG)).unwrap();
-    let text = refusal(root.path());
+    let text = open_error(root.path());
     assert!(text.contains("the newest snapshot ends at 0"), "{text}");
 }
 
 #[test]
-fn a_snapshot_without_its_end_is_refused() {
+fn a_truncated_snapshot_is_refused() {
     let (root, bytes, _) = kafkas_log();
     fs::write(root.path().join(LOG), &bytes).unwrap();
     let store = {
@@ -309,7 +309,7 @@ fn a_snapshot_without_its_end_is_refused() {
     let whole = fs::read(snapshot.as_ref().unwrap()).unwrap();
     for cut in [whole.len() - 1, whole.len() - 80, 100, 0] {
         fs::write(snapshot.as_ref().unwrap(), &whole[..cut]).unwrap();
-        let text = refusal(root.path());
+        let text = open_error(root.path());
         assert!(text.contains("is incomplete"), "truncated at {cut}: {text}");
     }
     fs::write(snapshot.unwrap(), &whole).unwrap();

@@ -42,7 +42,7 @@ enum Change {
     Delete {
         name: String,
     },
-    Grow {
+    AddPartitions {
         name: String,
     },
     /// Sets or deletes both a topic config and its cluster default in a single change.
@@ -61,7 +61,7 @@ impl Change {
         match below(random, 6) {
             0 | 1 => Self::Create { name, partitions: below(random, 4) + 1 },
             2 => Self::Delete { name },
-            3 => Self::Grow { name },
+            3 => Self::AddPartitions { name },
             4 => {
                 let value = below(random, 3);
                 Self::Configure { name, value: (value > 0).then(|| value.to_string()) }
@@ -72,8 +72,8 @@ impl Change {
 
     /// Applies the change to the store. Returns `false` if the store rejected it, as `model`
     /// predicts.
-    fn make(&self, store: &MetadataStore, model: &Model) -> Result<bool, MetadataError> {
-        match (self.ask(store, model), self.is_possible(model)) {
+    fn apply(&self, store: &MetadataStore, model: &Model) -> Result<bool, MetadataError> {
+        match (self.submit(store, model), self.is_valid(model)) {
             (Err(MetadataError::Journal(e)), _) => Err(MetadataError::Journal(e)),
             (Ok(()), true) => Ok(true),
             (Err(MetadataError::TopicExists(_) | MetadataError::UnknownTopic), false) => Ok(false),
@@ -81,7 +81,7 @@ impl Change {
         }
     }
 
-    fn ask(&self, store: &MetadataStore, model: &Model) -> Result<(), MetadataError> {
+    fn submit(&self, store: &MetadataStore, model: &Model) -> Result<(), MetadataError> {
         let topic_name = |name: &String| TopicName::new(name).unwrap();
         match self {
             Self::Create { name, partitions } => {
@@ -100,7 +100,7 @@ impl Change {
                 };
                 store.delete_topics(vec![topic]).remove(0).map(|_| ())
             }
-            Self::Grow { name } => {
+            Self::AddPartitions { name } => {
                 let (id, count) = model.topics.get(name).map_or((TopicId::ZERO, 0), |t| (t.0, t.1));
                 let present = PartitionIndex::new(count as i32);
                 store.create_partitions(id, present, vec![vec![NODE]; 2])
@@ -119,10 +119,10 @@ impl Change {
         }
     }
 
-    fn is_possible(&self, model: &Model) -> bool {
+    fn is_valid(&self, model: &Model) -> bool {
         match self {
             Self::Create { name, .. } => !model.topics.contains_key(name),
-            Self::Delete { name } | Self::Grow { name } | Self::Configure { name, .. } => {
+            Self::Delete { name } | Self::AddPartitions { name } | Self::Configure { name, .. } => {
                 model.topics.contains_key(name)
             }
             Self::ProducerIds => true,
@@ -146,18 +146,18 @@ impl Model {
     }
 
     /// Returns the model after a valid change. The ids of new topics are taken from `actual`.
-    fn after(&self, change: &Change, shown: &Self) -> Self {
+    fn after(&self, change: &Change, actual: &Self) -> Self {
         let mut model = self.clone();
         match change {
             Change::Create { name, partitions } => {
-                let id = shown.topics.get(name).map_or(TopicId::ZERO, |topic| topic.0);
+                let id = actual.topics.get(name).map_or(TopicId::ZERO, |topic| topic.0);
                 let overrides = BTreeMap::from([("retention.ms".to_owned(), "5".to_owned())]);
                 model.topics.insert(name.clone(), (id, *partitions, overrides));
             }
             Change::Delete { name } => {
                 model.topics.remove(name);
             }
-            Change::Grow { name } => {
+            Change::AddPartitions { name } => {
                 model.topics.entry(name.clone()).and_modify(|topic| topic.1 += 2);
             }
             Change::Configure { name, value } => {
@@ -176,7 +176,7 @@ impl Model {
 
     /// Applies a change and asserts that the store matches the model.
     fn step(&mut self, store: &MetadataStore, change: &Change) -> Result<(), MetadataError> {
-        if change.make(store, self)? {
+        if change.apply(store, self)? {
             *self = self.after(change, &Self::of(store));
         }
         assert_eq!(Self::of(store), *self);
@@ -185,14 +185,14 @@ impl Model {
 }
 
 #[test]
-fn random_changes_and_restarts_leave_what_the_model_says() {
+fn the_store_matches_the_model_across_random_changes_and_restarts() {
     for seed in 0..30 {
         println!("seed {seed}");
         let random = SeededRandom::new(seed);
         let disk = SimulatedDisk::new();
         let mut model = Model::default();
-        for life in 0..5 {
-            let store = try_open(&disk, seed * 100 + life, 2000).unwrap();
+        for run in 0..5 {
+            let store = try_open(&disk, seed * 100 + run, 2000).unwrap();
             assert_eq!(Model::of(&store), model);
             for _ in 0..below(&random, 30) {
                 model.step(&store, &Change::random(&random)).unwrap();
@@ -211,9 +211,9 @@ fn a_power_cut_loses_no_acknowledged_change() {
         let random = SeededRandom::new(seed);
         let mut disk = SimulatedDisk::new();
         let mut model = Model::default();
-        for life in 0..4 {
-            let store = try_open(&disk, seed * 100 + life, 1500).unwrap();
-            assert_eq!(Model::of(&store), model, "run {life}");
+        for run in 0..4 {
+            let store = try_open(&disk, seed * 100 + run, 1500).unwrap();
+            assert_eq!(Model::of(&store), model, "run {run}");
             for _ in 0..below(&random, 12) {
                 model.step(&store, &Change::random(&random)).unwrap();
             }
@@ -227,7 +227,7 @@ fn a_power_cut_loses_no_acknowledged_change() {
 
 /// The disk fails during startup or a change, and then the power is cut.
 #[test]
-fn a_failing_disk_ends_the_store_and_tears_no_change() {
+fn a_disk_failure_stops_the_store_and_changes_stay_atomic() {
     for seed in 0..300 {
         println!("seed {seed}");
         let random = SeededRandom::new(seed);
@@ -245,14 +245,14 @@ fn a_failing_disk_ends_the_store_and_tears_no_change() {
         }
         let left = disk.crashed(random.next_u64());
         let found = Model::of(&try_open(&left, seed + 1, 1500).unwrap());
-        let completed = in_flight.filter(|change| change.is_possible(&model));
+        let completed = in_flight.filter(|change| change.is_valid(&model));
         let completed = completed.map(|change| model.after(&change, &found));
         assert!(found == model || Some(&found) == completed.as_ref(), "{found:?} after {model:?}");
     }
 }
 
 #[test]
-fn partitions_are_added_only_to_as_many_as_the_caller_believes() {
+fn adding_partitions_with_a_stale_count_is_rejected() {
     let disk = SimulatedDisk::new();
     let store = try_open(&disk, 1, u64::MAX).unwrap();
     let topic = NewTopic {
@@ -267,7 +267,7 @@ fn partitions_are_added_only_to_as_many_as_the_caller_believes() {
 }
 
 #[test]
-fn changes_of_many_threads_are_all_made_and_each_listener_sees_them_in_order() {
+fn concurrent_changes_are_all_applied_and_reach_listeners_in_order() {
     let disk = SimulatedDisk::new();
     let store = Arc::new(try_open(&disk, 1, u64::MAX).unwrap());
     let seen = Arc::new(Mutex::new(vec![store.image().end_offset]));
@@ -306,7 +306,7 @@ fn changes_of_many_threads_are_all_made_and_each_listener_sees_them_in_order() {
 }
 
 #[test]
-fn a_thousand_partitions_are_one_append() {
+fn creating_a_thousand_partitions_takes_one_append() {
     let disk = SimulatedDisk::new();
     let store = try_open(&disk, 1, u64::MAX).unwrap();
     // Allow exactly one write and one sync.
@@ -318,7 +318,7 @@ fn a_thousand_partitions_are_one_append() {
 }
 
 #[test]
-fn a_closed_store_takes_no_change() {
+fn a_closed_store_rejects_changes() {
     let disk = SimulatedDisk::new();
     let store = try_open(&disk, 1, u64::MAX).unwrap();
     store.close().unwrap();

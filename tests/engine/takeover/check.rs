@@ -18,33 +18,33 @@ fn check(directories: &[&Path], more: &[&str]) -> (String, bool) {
     let words = words.chain(directories.iter().map(|path| path.to_str().unwrap()));
     let arguments = Arguments::try_parse_from(words.chain(more.iter().copied())).unwrap();
     let mut out = Vec::new();
-    let ran = cli::run(arguments.command.unwrap(), &mut out);
-    if let Err(error) = &ran {
+    let result = cli::run(arguments.command.unwrap(), &mut out);
+    if let Err(error) = &result {
         assert_eq!(error.exit_code(), 1, "{error}");
     }
-    (String::from_utf8(out).unwrap(), ran.is_ok())
+    (String::from_utf8(out).unwrap(), result.is_ok())
 }
 
 fn check_json(directory: &Path) -> Value {
     let (text, served) = check(&[directory], &["--json"]);
-    let found: Value = serde_json::from_str(&text).unwrap();
-    assert_eq!(found["served"], served);
-    found
+    let report: Value = serde_json::from_str(&text).unwrap();
+    assert_eq!(report["served"], served);
+    report
 }
 
 #[test]
-fn every_undamaged_golden_directory_is_served_and_each_stays_as_it_is() {
+fn only_damaged_golden_directories_fail_the_check_and_none_is_modified() {
     let clean = ["clean-4.4", "clean-4.3", "clean-3.9", "legacy-magic01"];
     for fixture in clean.into_iter().chain(["killed-4.4", "torn-4.4", "torn-after-clean-stop-4.4"])
     {
         let golden = Golden::unpack(fixture, "data.tar.gz");
         let before = snapshot_directory(golden.root());
-        let found = check_json(golden.root());
+        let report = check_json(golden.root());
         assert!(snapshot_directory(golden.root()) == before, "{fixture} was changed");
-        assert_eq!(found["served"], !fixture.starts_with("torn"), "{fixture}: {found:#}");
+        assert_eq!(report["served"], !fixture.starts_with("torn"), "{fixture}: {report:#}");
         if clean.contains(&fixture) {
             assert_eq!(
-                (&found["repairs"], &found["losses"]),
+                (&report["repairs"], &report["losses"]),
                 (&Value::Array(vec![]), &Value::Array(vec![])),
                 "{fixture}"
             );
@@ -53,11 +53,11 @@ fn every_undamaged_golden_directory_is_served_and_each_stays_as_it_is() {
 }
 
 #[test]
-fn what_kafka_says_of_the_cluster_is_found() {
+fn the_report_matches_kafkas_description_of_the_cluster() {
     for (fixture, release) in [("clean-4.4", "4.4"), ("clean-4.3", "4.3"), ("clean-3.9", "3.9")] {
         let golden = Golden::unpack(fixture, "data.tar.gz");
-        let found = check_json(golden.root());
-        let (metadata, kafka) = (&found["metadata"], &golden.expected);
+        let report = check_json(golden.root());
+        let (metadata, kafka) = (&report["metadata"], &golden.expected);
         assert_eq!(metadata["writtenBy"], format!("Apache Kafka {release}"));
         assert_eq!(metadata["clusterId"], kafka["cluster"]["clusterId"]);
         assert_eq!(metadata["features"], kafka["cluster"]["finalizedFeatures"]);
@@ -69,16 +69,16 @@ fn what_kafka_says_of_the_cluster_is_found() {
         assert_eq!(metadata["topics"], topics.len());
         let partitions = topics.values().flat_map(|topic| topic["partitions"].as_object().unwrap());
         let offsets: i64 = partitions
-            .map(|(_, answer)| {
-                answer["highWatermark"].as_i64().unwrap()
-                    - answer["logStartOffset"].as_i64().unwrap()
+            .map(|(_, recorded)| {
+                recorded["highWatermark"].as_i64().unwrap()
+                    - recorded["logStartOffset"].as_i64().unwrap()
             })
             .sum();
-        assert_eq!(found["offsets"], offsets, "{fixture}");
+        assert_eq!(report["offsets"], offsets, "{fixture}");
         let groups = kafka["groups"].as_object().unwrap();
         let named = |group: &Value| group["name"].as_str().unwrap().to_owned();
         let mut names: Vec<String> =
-            found["groups"].as_array().unwrap().iter().map(named).collect();
+            report["groups"].as_array().unwrap().iter().map(named).collect();
         names.sort();
         let expected: Vec<&String> = groups
             .iter()
@@ -89,12 +89,12 @@ fn what_kafka_says_of_the_cluster_is_found() {
         let open = kafka["transactions"].as_object().unwrap().iter();
         let open: Vec<&String> =
             open.filter(|(_, one)| one["state"] == "Ongoing").map(|(id, _)| id).collect();
-        assert_eq!(open, [found["openTransactions"][0]["id"].as_str().unwrap()]);
+        assert_eq!(open, [report["openTransactions"][0]["id"].as_str().unwrap()]);
     }
 }
 
 #[test]
-fn damage_is_named_with_what_a_start_would_do() {
+fn the_report_lists_damage_and_the_repairs_at_startup() {
     let golden = Golden::unpack("torn-after-clean-stop-4.4", "data.tar.gz");
     let (text, served) = check(&[golden.root()], &[]);
     assert!(!served);
@@ -113,7 +113,7 @@ fn damage_is_named_with_what_a_start_would_do() {
 }
 
 #[test]
-fn a_directory_that_a_start_refuses_ends_with_1_and_the_reason() {
+fn a_directory_that_startup_rejects_exits_with_1_and_the_reason() {
     let golden = Golden::unpack("clean-4.4", "data.tar.gz");
     let meta = golden.root().join("meta.properties");
     let text = fs::read_to_string(&meta).unwrap();
@@ -124,30 +124,30 @@ fn a_directory_that_a_start_refuses_ends_with_1_and_the_reason() {
 }
 
 #[test]
-fn one_bad_partition_is_named_and_the_others_are_served() {
+fn one_unreadable_partition_is_reported_and_the_others_pass() {
     let golden = Golden::unpack("clean-4.4", "data.tar.gz");
     let log = golden.root().join("plain-0/00000000000000000000.log");
     fs::remove_file(&log).unwrap();
     fs::create_dir(&log).unwrap();
-    let found = check_json(golden.root());
-    assert_eq!(found["notServed"].as_array().unwrap().len(), 1, "{found:#}");
-    assert!(found["notServed"][0].as_str().unwrap().starts_with("plain-0: "), "{found:#}");
+    let report = check_json(golden.root());
+    assert_eq!(report["notServed"].as_array().unwrap().len(), 1, "{report:#}");
+    assert!(report["notServed"][0].as_str().unwrap().starts_with("plain-0: "), "{report:#}");
 }
 
 /// Kafka takes the whole log directory offline in this case.
 #[test]
-fn a_damaged_checkpoint_of_epochs_is_a_repair() {
+fn a_damaged_leader_epoch_checkpoint_is_reported_as_a_repair() {
     let golden = Golden::unpack("clean-4.4", "data.tar.gz");
     fs::write(golden.root().join("plain-0/leader-epoch-checkpoint"), "nonsense\n").unwrap();
-    let found = check_json(golden.root());
-    assert_eq!(found["notServed"], serde_json::json!([]), "{found:#}");
+    let report = check_json(golden.root());
+    assert_eq!(report["notServed"], serde_json::json!([]), "{report:#}");
     let file = golden.root().join("plain-0/leader-epoch-checkpoint");
-    let told = format!("remove {}, which is damaged", file.display());
-    assert_eq!(found["repairs"], serde_json::json!([told]), "{found:#}");
+    let repair = format!("remove {}, which is damaged", file.display());
+    assert_eq!(report["repairs"], serde_json::json!([repair]), "{report:#}");
 }
 
 #[test]
-fn a_directory_that_is_not_there_is_an_error() {
+fn a_missing_directory_is_an_error() {
     let (text, served) = check(&[Path::new("/does/not/exist")], &[]);
     assert!(!served && text.is_empty());
 }

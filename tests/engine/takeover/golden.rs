@@ -18,7 +18,7 @@ use crate::support::golden::Golden;
 use crate::support::raw::Connection;
 use crate::support::serving::serve;
 
-const WITHIN: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Kafka's cleaner compacted this topic after startup, before the results were recorded.
 const CLEANED_SINCE: &str = "compacted";
@@ -30,21 +30,21 @@ const FLIPPED_OFFSET: &str = "timed";
 async fn records_of_every_release_are_read_as_kafka_served_them() {
     for fixture in ["clean-4.4", "clean-4.3", "clean-3.9", "killed-4.4"] {
         let golden = Golden::unpack(fixture, "data.tar.gz");
-        let topics = kafkas_answers(&golden.expected)["topics"].clone();
-        let left_out: &[&str] = if fixture == "killed-4.4" { &[CLEANED_SINCE] } else { &[] };
-        assert!(served_as(&golden, topics, left_out).await >= 24, "{fixture}");
+        let topics = kafka_results(&golden.expected)["topics"].clone();
+        let skipped: &[&str] = if fixture == "killed-4.4" { &[CLEANED_SINCE] } else { &[] };
+        assert!(serve_and_compare(&golden, topics, skipped).await >= 24, "{fixture}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn damage_after_a_kill_is_served_as_kafka_serves_it() {
     let golden = Golden::unpack("torn-4.4", "data.tar.gz");
-    let mut topics = kafkas_answers(&golden.expected)["topics"].clone();
+    let mut topics = kafka_results(&golden.expected)["topics"].clone();
     // Kafka discards synced records of the first partition and reuses offsets of both.
     for (topic, index) in [("plain", "0"), ("three", "1")] {
         topics[topic]["partitions"].as_object_mut().unwrap().remove(index).unwrap();
     }
-    assert!(served_as(&golden, topics, &[CLEANED_SINCE, FLIPPED_OFFSET]).await >= 24);
+    assert!(serve_and_compare(&golden, topics, &[CLEANED_SINCE, FLIPPED_OFFSET]).await >= 24);
 }
 
 /// Partitions whose damage loses data on any broker: a truncated batch, a flipped bit, a missing
@@ -55,16 +55,16 @@ const LOST: [&str; 5] = ["idempotent-0", "txn-0", "three-1", "timed-0", "plain-0
 /// serves only part of `segments-0`, returns wrong timestamp lookups for `logappend-0`, and does
 /// not start if zeros follow the last batch.
 #[tokio::test(flavor = "multi_thread")]
-async fn damage_after_a_clean_stop_loses_only_what_is_lost() {
+async fn damage_after_a_clean_shutdown_loses_only_the_damaged_data() {
     let mut topics = Golden::unpack("clean-4.4", "data.tar.gz").expected["topics"].clone();
     let golden = Golden::unpack("torn-after-clean-stop-4.4", "data.tar.gz");
     for partition in LOST {
         let (topic, index) = partition.rsplit_once('-').unwrap();
         topics[topic]["partitions"].as_object_mut().unwrap().remove(index).unwrap();
     }
-    put_behind(&golden, "three-0", &[0; 4096]);
-    put_behind(&golden, "shapes-0", b"\x00\x00\x00\x00\x00\x00\x00\x0fhalf a batch");
-    assert!(served_as(&golden, topics, &[]).await >= 24);
+    append_to_log(&golden, "three-0", &[0; 4096]);
+    append_to_log(&golden, "shapes-0", b"\x00\x00\x00\x00\x00\x00\x00\x0fhalf a batch");
+    assert!(serve_and_compare(&golden, topics, &[]).await >= 24);
     let kafka = &golden.expected["afterKafkaStart"]["loaded"];
     let running = serve(golden.root()).await;
     // Two logs end below their recovery point and stay offline. Kafka reuses the lost offsets.
@@ -78,7 +78,7 @@ async fn damage_after_a_clean_stop_loses_only_what_is_lost() {
         let consumer = consumer(&address, "read_uncommitted");
         served.map(|partition| {
             let (topic, index) = partition.rsplit_once('-').unwrap();
-            consumer.fetch_watermarks(topic, index.parse().unwrap(), WITHIN).unwrap().1
+            consumer.fetch_watermarks(topic, index.parse().unwrap(), TIMEOUT).unwrap().1
         })
     });
     for (partition, end) in served.iter().zip(ends.await.unwrap()) {
@@ -124,28 +124,28 @@ fn fetch(address: &str, topic: &str) -> PartitionData {
         .with_max_bytes(1 << 20)
         .with_session_epoch(-1)
         .with_topics(vec![topic]);
-    let mut answer = Connection::open(address, WITHIN).unwrap().call(12, &request).unwrap();
-    answer.responses.remove(0).partitions.remove(0)
+    let mut response = Connection::open(address, TIMEOUT).unwrap().call(12, &request).unwrap();
+    response.responses.remove(0).partitions.remove(0)
 }
 
-fn put_behind(golden: &Golden, partition: &str, bytes: &[u8]) {
+fn append_to_log(golden: &Golden, partition: &str, bytes: &[u8]) {
     let last = golden.last_log(partition).unwrap();
     let whole = std::fs::read(&last).unwrap();
     std::fs::write(&last, [&whole, bytes].concat()).unwrap();
 }
 
 /// Kafka's results, recorded before a clean shutdown or after the restart that followed a kill.
-fn kafkas_answers(expected: &Value) -> &Value {
+fn kafka_results(expected: &Value) -> &Value {
     let after_kill = &expected["afterKafkaStart"]["answers"];
     if after_kill.is_null() { expected } else { after_kill }
 }
 
 /// Serves a directory and compares what a consumer reads with Kafka's results. Returns the number
 /// of comparisons.
-async fn served_as(golden: &Golden, topics: Value, left_out: &'static [&str]) -> usize {
+async fn serve_and_compare(golden: &Golden, topics: Value, skipped: &'static [&str]) -> usize {
     let running = serve(golden.root()).await;
     let address = running.addresses()[0].to_string();
-    let compare = move || compare(&address, &topics, left_out);
+    let compare = move || compare(&address, &topics, skipped);
     let compared = tokio::task::spawn_blocking(compare).await.unwrap();
     running.stop().await.unwrap();
     compared
@@ -163,15 +163,15 @@ fn consumer(address: &str, level: &str) -> BaseConsumer {
         .unwrap()
 }
 
-fn compare(address: &str, topics: &Value, left_out: &[&str]) -> usize {
+fn compare(address: &str, topics: &Value, skipped: &[&str]) -> usize {
     let mut compared = 0;
     for level in ["read_uncommitted", "read_committed"] {
         let consumer = consumer(address, level);
         let topics = topics.as_object().unwrap().iter();
-        for (topic, answer) in topics.filter(|(topic, _)| !left_out.contains(&topic.as_str())) {
-            for (index, answer) in answer["partitions"].as_object().unwrap() {
+        for (topic, recorded) in topics.filter(|(topic, _)| !skipped.contains(&topic.as_str())) {
+            for (index, recorded) in recorded["partitions"].as_object().unwrap() {
                 println!("{topic}-{index} {level}");
-                compare_partition(&consumer, level, (topic, index.parse().unwrap()), answer);
+                compare_partition(&consumer, level, (topic, index.parse().unwrap()), recorded);
                 compared += 1;
             }
         }
@@ -183,19 +183,19 @@ fn compare_partition(
     consumer: &BaseConsumer,
     level: &str,
     (topic, partition): (&str, i32),
-    answer: &Value,
+    recorded: &Value,
 ) {
     let (key, end) = match level {
-        "read_committed" => ("readCommitted", &answer["lastStableOffset"]),
-        _ => ("readUncommitted", &answer["highWatermark"]),
+        "read_committed" => ("readCommitted", &recorded["lastStableOffset"]),
+        _ => ("readUncommitted", &recorded["highWatermark"]),
     };
-    let (low, high) = consumer.fetch_watermarks(topic, partition, WITHIN).unwrap();
+    let (low, high) = consumer.fetch_watermarks(topic, partition, TIMEOUT).unwrap();
     assert_eq!(
         (&json!(low), &json!(high)),
-        (&answer["logStartOffset"], end),
+        (&recorded["logStartOffset"], end),
         "{topic}-{partition}"
     );
-    let expected = json!([answer[key]["count"], answer[key]["sha256"]]);
+    let expected = json!([recorded[key]["count"], recorded[key]["sha256"]]);
     assert_eq!(read(consumer, topic, partition), expected, "{topic}-{partition} {level}");
 }
 
@@ -206,7 +206,7 @@ fn read(consumer: &BaseConsumer, topic: &str, partition: i32) -> Value {
     consumer.assign(&assignment).unwrap();
     let (mut count, mut digest) = (0, Sha256::new());
     loop {
-        match consumer.poll(WITHIN).expect("a message before the timeout") {
+        match consumer.poll(TIMEOUT).expect("a message before the timeout") {
             Ok(message) => {
                 count += 1;
                 put_message(&mut digest, &message);

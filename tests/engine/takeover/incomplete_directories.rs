@@ -13,7 +13,7 @@ use crate::support::serving::{open_all, serve};
 
 /// Non-empty partitions and the contents of their `partition.metadata`; `None` if the file is
 /// missing.
-const LEFT: [(&str, Option<&[u8]>); 3] =
+const INCOMPLETE: [(&str, Option<&[u8]>); 3] =
     [("plain-0", None), ("txn-0", Some(b"")), ("idempotent-0", Some(b"version: 0\ntopic"))];
 
 fn metadata(root: &Path, partition: &str) -> std::path::PathBuf {
@@ -37,31 +37,34 @@ fn repairs(root: &Path) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn partitions_that_a_killed_kafka_left_nameless_are_given_back_with_their_names() {
+async fn missing_or_torn_partition_metadata_files_are_restored() {
     let golden = Golden::unpack("killed-4.4", "data.tar.gz");
     let root = golden.root();
-    let kafkas: Vec<Vec<u8>> =
-        LEFT.iter().map(|(name, _)| fs::read(metadata(root, name)).unwrap()).collect();
-    for (name, left) in LEFT {
+    let original: Vec<Vec<u8>> =
+        INCOMPLETE.iter().map(|(name, _)| fs::read(metadata(root, name)).unwrap()).collect();
+    for (name, left) in INCOMPLETE {
         match left {
             None => fs::remove_file(metadata(root, name)).unwrap(),
             Some(bytes) => fs::write(metadata(root, name), bytes).unwrap(),
         }
     }
-    let said = tokio::task::spawn_blocking({
+    let reported = tokio::task::spawn_blocking({
         let root = root.to_owned();
         move || repairs(&root)
     });
-    let said = said.await.unwrap();
-    for (name, _) in LEFT {
+    let reported = reported.await.unwrap();
+    for (name, _) in INCOMPLETE {
         let wanted = format!("write {}, without which", metadata(root, name).display());
-        assert!(said.iter().any(|repair| repair.starts_with(&wanted)), "{wanted}: {said:#?}");
+        assert!(
+            reported.iter().any(|repair| repair.starts_with(&wanted)),
+            "{wanted}: {reported:#?}"
+        );
     }
 
     let running = serve(root).await;
     assert_eq!(open_all(&running), Vec::<String>::new());
     let topic = |name: &str| golden.expected["afterKafkaStart"]["loaded"][name].clone();
-    for (name, _) in LEFT {
+    for (name, _) in INCOMPLETE {
         let (topic_name, index) = name.rsplit_once('-').unwrap();
         let index = highwater::types::PartitionIndex::new(index.parse().unwrap());
         let highwater::broker::Lookup::Open(partition) =
@@ -69,12 +72,12 @@ async fn partitions_that_a_killed_kafka_left_nameless_are_given_back_with_their_
         else {
             panic!("{name} is not open");
         };
-        assert_eq!(partition.ends().view.log_end.get(), topic(name)["logEndOffset"], "{name}");
+        assert_eq!(partition.offsets().view.log_end.get(), topic(name)["logEndOffset"], "{name}");
     }
     running.stop().await.unwrap();
 
-    for ((name, _), kafkas) in LEFT.iter().zip(kafkas) {
-        assert_eq!(fs::read(metadata(root, name)).unwrap(), kafkas, "{name}");
+    for ((name, _), original) in INCOMPLETE.iter().zip(original) {
+        assert_eq!(fs::read(metadata(root, name)).unwrap(), original, "{name}");
     }
     assert_eq!(strays(root), Vec::<String>::new());
 }

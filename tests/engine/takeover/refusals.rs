@@ -114,7 +114,7 @@ fn settings(directories: &[&Path], more: &[(&str, &str)]) -> BrokerSettings {
 
 /// Returns the startup error. Asserts that the preflight check and a real startup fail with the
 /// same error and modify nothing.
-fn refusal(directories: &[&Path], more: &[(&str, &str)]) -> String {
+fn startup_error(directories: &[&Path], more: &[(&str, &str)]) -> String {
     let before: Vec<_> = directories.iter().map(|path| snapshot_directory(path)).collect();
     let settings = settings(directories, more);
     let looked = Preflight::read(&Env::system(), settings.clone()).unwrap_err().to_string();
@@ -127,51 +127,57 @@ fn refusal(directories: &[&Path], more: &[(&str, &str)]) -> String {
 }
 
 #[track_caller]
-fn assert_says(text: &str, words: &[&str]) {
+fn assert_contains_all(text: &str, words: &[&str]) {
     for word in words {
         assert!(text.contains(word), "{word:?} is missing: {text}");
     }
 }
 
 #[test]
-fn acls_unless_running_open_is_accepted() {
+fn acls_are_rejected_unless_unenforced_acls_are_allowed() {
     let golden = crate::support::golden::Golden::unpack("clean-4.4", "data.tar.gz");
-    let text = refusal(&[golden.root()], &[]);
-    assert_says(&text, &["4 ACLs", "highwater.allow.unenforced.acls=true", "nothing was changed"]);
+    let text = startup_error(&[golden.root()], &[]);
+    assert_contains_all(
+        &text,
+        &["4 ACLs", "highwater.allow.unenforced.acls=true", "nothing was changed"],
+    );
     let open = settings(&[golden.root()], &[("highwater.allow.unenforced.acls", "true")]);
     Preflight::read(&Env::system(), open).unwrap();
 }
 
 #[test]
-fn a_quorum_of_several_controllers() {
+fn a_quorum_of_several_controllers_is_rejected() {
     let root = node_with(
         &[ControlRecord::KraftVersion(1), voters(&[NODE, OTHER])],
         vec![feature("metadata.version", 33)],
     );
-    let text = refusal(&[root.path()], &[]);
-    assert_says(&text, &["controllers 1, 2", "remove-controller"]);
+    let text = startup_error(&[root.path()], &[]);
+    assert_contains_all(&text, &["controllers 1, 2", "remove-controller"]);
 }
 
 #[test]
-fn a_quorum_of_another_kind() {
+fn an_unknown_kraft_version_is_rejected() {
     let root = node_with(
         &[ControlRecord::KraftVersion(2), voters(&[NODE])],
         vec![feature("metadata.version", 33)],
     );
-    assert_says(&refusal(&[root.path()], &[]), &["kraft.version is at level 2"]);
+    assert_contains_all(&startup_error(&[root.path()], &[]), &["kraft.version is at level 2"]);
 }
 
 #[test]
-fn a_directory_of_the_zookeeper_age() {
+fn a_zookeeper_mode_directory_is_rejected() {
     let root = TempDir::new().unwrap();
     fs::create_dir(root.path().join("orders-0")).unwrap();
     fs::write(root.path().join("meta.properties"), "version=0\nbroker.id=1\ncluster.id=x\n")
         .unwrap();
-    assert_says(&refusal(&[root.path()], &[]), &["ZooKeeper", "migrate the cluster to KRaft"]);
+    assert_contains_all(
+        &startup_error(&[root.path()], &[]),
+        &["ZooKeeper", "migrate the cluster to KRaft"],
+    );
 }
 
 #[test]
-fn tiered_topics() {
+fn topics_with_tiered_storage_are_rejected() {
     for value in ["true", "True", " TRUE "] {
         let on = MetadataRecord::Config(ConfigRecord {
             resource_type: 2,
@@ -181,41 +187,47 @@ fn tiered_topics() {
         });
         let root =
             node(vec![feature("metadata.version", 33), topic("orders"), partition(NODE, HERE), on]);
-        assert_says(&refusal(&[root.path()], &[]), &["orders", "remote.storage.enable=false"]);
+        assert_contains_all(
+            &startup_error(&[root.path()], &[]),
+            &["orders", "remote.storage.enable=false"],
+        );
     }
 }
 
 #[test]
-fn features_of_a_newer_kafka() {
+fn feature_levels_of_a_newer_kafka_are_rejected() {
     for (name, level) in [("metadata.version", 34), ("share.version", 3), ("nine.lives", 1)] {
         let root = node(vec![feature("metadata.version", 33), feature(name, level)]);
-        let text = refusal(&[root.path()], &[]);
-        assert_says(&text, &[&format!("{name} at level {level}"), "kafka-features.sh"]);
+        let text = startup_error(&[root.path()], &[]);
+        assert_contains_all(&text, &[&format!("{name} at level {level}"), "kafka-features.sh"]);
     }
 }
 
 #[test]
-fn a_level_older_than_any_kafka_that_upgrades() {
+fn a_metadata_version_below_the_minimum_is_rejected() {
     let root = node(vec![feature("metadata.version", 6)]);
-    assert_says(&refusal(&[root.path()], &[]), &["level 6", "Kafka 3.9"]);
+    assert_contains_all(&startup_error(&[root.path()], &[]), &["level 6", "Kafka 3.9"]);
 }
 
 #[test]
-fn partitions_that_other_brokers_have() {
+fn partitions_assigned_to_other_brokers_are_rejected() {
     let root = node(vec![feature("metadata.version", 33), topic("orders"), partition(OTHER, HERE)]);
-    assert_says(&refusal(&[root.path()], &[]), &["orders-0", "kafka-reassign-partitions.sh"]);
+    assert_contains_all(
+        &startup_error(&[root.path()], &[]),
+        &["orders-0", "kafka-reassign-partitions.sh"],
+    );
 }
 
 #[test]
-fn a_log_directory_that_nobody_names_any_more() {
+fn partitions_in_an_unconfigured_log_directory_are_rejected() {
     let root = node(vec![
         feature("metadata.version", 33),
         registration(vec![HERE, ELSEWHERE]),
         topic("orders"),
         partition(NODE, ELSEWHERE),
     ]);
-    let text = refusal(&[root.path()], &[]);
-    assert_says(&text, &["orders-0", &ELSEWHERE.to_string(), "log.dirs"]);
+    let text = startup_error(&[root.path()], &[]);
+    assert_contains_all(&text, &["orders-0", &ELSEWHERE.to_string(), "log.dirs"]);
     // The remedy: with an empty directory in place of the missing one, the node starts.
     let empty = TempDir::new().unwrap();
     let both = settings(&[root.path(), empty.path()], &[]);
@@ -223,20 +235,20 @@ fn a_log_directory_that_nobody_names_any_more() {
 }
 
 #[test]
-fn another_node_and_another_cluster() {
+fn a_mismatched_node_id_or_cluster_id_is_rejected() {
     let root = node(vec![feature("metadata.version", 33)]);
-    let text = refusal(&[root.path()], &[("node.id", "7")]);
-    assert_says(&text, &["node.id=1", "configured as 7"]);
-    let text = refusal(&[root.path()], &[("highwater.cluster.id", "another")]);
-    assert_says(&text, &["cluster.id=Z29sZGVuLWNsdXN0ZXItMQ", "another"]);
+    let text = startup_error(&[root.path()], &[("node.id", "7")]);
+    assert_contains_all(&text, &["node.id=1", "configured as 7"]);
+    let text = startup_error(&[root.path()], &[("highwater.cluster.id", "another")]);
+    assert_contains_all(&text, &["cluster.id=Z29sZGVuLWNsdXN0ZXItMQ", "another"]);
     let other = node(vec![feature("metadata.version", 33)]);
     let meta = format!("version=1\ncluster.id=another\nnode.id=1\ndirectory.id={ELSEWHERE}\n");
     fs::write(other.path().join("meta.properties"), meta).unwrap();
-    assert_says(&refusal(&[root.path(), other.path()], &[]), &["cluster.id=another"]);
+    assert_contains_all(&startup_error(&[root.path(), other.path()], &[]), &["cluster.id=another"]);
 }
 
 #[test]
-fn metadata_that_lies_in_another_of_the_directories() {
+fn partitions_without_a_metadata_log_are_rejected() {
     let data = TempDir::new().unwrap();
     let meta = format!(
         "version=1\ncluster.id=Z29sZGVuLWNsdXN0ZXItMQ\nnode.id=1\ndirectory.id={ELSEWHERE}\n"
@@ -244,17 +256,17 @@ fn metadata_that_lies_in_another_of_the_directories() {
     fs::write(data.path().join("meta.properties"), meta).unwrap();
     fs::create_dir(data.path().join("orders-0")).unwrap();
     let empty = TempDir::new().unwrap();
-    let text = refusal(&[empty.path(), data.path()], &[]);
-    assert_says(&text, &["no metadata log", "orders-0", "metadata.log.dir"]);
+    let text = startup_error(&[empty.path(), data.path()], &[]);
+    assert_contains_all(&text, &["no metadata log", "orders-0", "metadata.log.dir"]);
 }
 
 #[test]
-fn a_directory_that_another_process_uses() {
+fn a_directory_locked_by_another_process_is_rejected() {
     let root = node(vec![feature("metadata.version", 33)]);
     let files = Disk;
     let held = highwater::env::FileSystem::lock(&files, &root.path().join(".lock")).unwrap();
-    let text = refusal(&[root.path()], &[]);
-    assert_says(&text, &["in use"]);
+    let text = startup_error(&[root.path()], &[]);
+    assert_contains_all(&text, &["in use"]);
     drop(held);
 }
 
@@ -264,8 +276,8 @@ fn a_lost_directory_id_is_taken_from_the_quorum() {
     let root = node(vec![feature("metadata.version", 33)]);
     let meta = root.path().join("meta.properties");
     fs::write(&meta, "version=1\ncluster.id=Z29sZGVuLWNsdXN0ZXItMQ\nnode.id=1\n").unwrap();
-    let understood = Preflight::read(&Env::system(), settings(&[root.path()], &[])).unwrap();
-    let claimed = understood.claim(&Env::system()).unwrap();
+    let preflight = Preflight::read(&Env::system(), settings(&[root.path()], &[])).unwrap();
+    let claimed = preflight.claim(&Env::system()).unwrap();
     assert_eq!(claimed.directories[0].directory_id(), HERE);
     assert!(fs::read_to_string(meta).unwrap().contains(&HERE.to_string()));
 }

@@ -25,20 +25,20 @@ fn run(disk: Arc<dyn FileSystem>, words: &[&str]) -> (String, Result<(), Command
     let line = CommandLine::try_parse_from(&[&["highwater"], words].concat()).unwrap();
     let mut out = Vec::new();
     // Commands create their own runtime, so they need a separate thread.
-    let ran = std::thread::scope(|threads| {
+    let result = std::thread::scope(|threads| {
         let command = line.command.unwrap();
         threads.spawn(|| command.run_with_repair_disk(disk, &mut out)).join().unwrap()
     });
-    (String::from_utf8(out).unwrap(), ran)
+    (String::from_utf8(out).unwrap(), result)
 }
 
 /// A stopped node on a simulated disk.
-struct Stopped {
+struct StoppedNode {
     node: Node,
     disk: SimulatedDisk,
 }
 
-impl Stopped {
+impl StoppedNode {
     fn new() -> Self {
         let disk = SimulatedDisk::new();
         let node =
@@ -50,12 +50,12 @@ impl Stopped {
     /// Writes offsets 0 to 11 of `t-0` in segments of four batches and leaves the broker running.
     async fn with_records() -> (Self, BrokerRun) {
         let stopped = Self::new();
-        let life = stopped.node.start();
-        life.create("t", 1, &[("internal.segment.bytes", "320")]);
+        let broker_run = stopped.node.start();
+        broker_run.create("t", 1, &[("internal.segment.bytes", "320")]);
         for number in 0..12 {
-            life.send_value("t", &format!("value {number:02}")).await;
+            broker_run.send_value("t", &format!("value {number:02}")).await;
         }
-        (stopped, life)
+        (stopped, broker_run)
     }
 
     fn use_disk(&mut self, disk: SimulatedDisk) {
@@ -68,7 +68,7 @@ impl Stopped {
     }
 
     /// Flips a bit in byte `at` of the batch with index `batch` in a segment.
-    fn flip(&self, path: &Path, batch: usize, at: usize) {
+    fn flip_bit(&self, path: &Path, batch: usize, at: usize) {
         let bytes = self.disk.read(path).unwrap().unwrap();
         let position = scan(&bytes).nth(batch).unwrap().0 + at;
         let file = self.disk.open(path, OpenMode::Existing).unwrap();
@@ -78,8 +78,8 @@ impl Stopped {
 
     fn repair(&self, more: &[&str]) -> String {
         let words = ["repair", "--data-dir", self.node.path().to_str().unwrap()];
-        let (text, ran) = run(Arc::new(self.disk.clone()), &[&words, more].concat());
-        ran.unwrap_or_else(|error| panic!("{error}\n{text}"));
+        let (text, result) = run(Arc::new(self.disk.clone()), &[&words, more].concat());
+        result.unwrap_or_else(|error| panic!("{error}\n{text}"));
         text
     }
 
@@ -90,20 +90,20 @@ impl Stopped {
 
     /// Restarts the broker and returns the committed record offsets and the next offset to be
     /// assigned.
-    async fn served(&self) -> (Vec<i64>, i64) {
-        let life = self.node.start();
-        let offsets = consume(&view(&life).unwrap(), Isolation::ReadCommitted).offsets;
-        let next = life.send_value("t", "next").await.get();
-        life.stop().await;
+    async fn restart_and_read(&self) -> (Vec<i64>, i64) {
+        let broker_run = self.node.start();
+        let offsets = consume(&view(&broker_run).unwrap(), Isolation::ReadCommitted).offsets;
+        let next = broker_run.send_value("t", "next").await.get();
+        broker_run.stop().await;
         assert!(self.repair(&[]).contains("No damage"));
         (offsets, next)
     }
 }
 
-fn view(life: &BrokerRun) -> Option<Arc<LogView>> {
-    match life.find("t", 0) {
-        Lookup::Open(partition) => Some(partition.ends().view),
-        Lookup::Closed(closed) => closed.open().ok().map(|partition| partition.ends().view),
+fn view(broker_run: &BrokerRun) -> Option<Arc<LogView>> {
+    match broker_run.find("t", 0) {
+        Lookup::Open(partition) => Some(partition.offsets().view),
+        Lookup::Closed(closed) => closed.open().ok().map(|partition| partition.offsets().view),
         Lookup::Unknown => panic!("the topic is lost"),
     }
 }
@@ -113,90 +113,90 @@ fn all_but(lost: std::ops::Range<i64>) -> (Vec<i64>, i64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dry_run_names_the_lost_offsets_and_each_choice_loses_just_those() {
-    let (mut stopped, life) = Stopped::with_records().await;
-    life.stop().await;
-    stopped.flip(&stopped.segment("t-0", 4), 1, 70);
+async fn a_dry_run_reports_exactly_the_offsets_that_each_strategy_loses() {
+    let (mut stopped, broker_run) = StoppedNode::with_records().await;
+    broker_run.stop().await;
+    stopped.flip_bit(&stopped.segment("t-0", 4), 1, 70);
     let (damaged, before) = (stopped.disk.copy(), stopped.files());
-    let shown = stopped.repair(&[]);
-    assert!(shown.contains("--drop-damaged loses offsets 5 to 5;"), "{shown}");
-    assert!(shown.contains("--truncate loses offsets 5 to 11;"), "{shown}");
+    let report = stopped.repair(&[]);
+    assert!(report.contains("--drop-damaged loses offsets 5 to 5;"), "{report}");
+    assert!(report.contains("--truncate loses offsets 5 to 11;"), "{report}");
     stopped.repair(&["--truncate"]);
     assert!(stopped.files() == before);
     for (choice, lost, copies) in [("--drop-damaged", 5..6, 1), ("--truncate", 5..12, 2)] {
         stopped.use_disk(damaged.copy());
         stopped.repair(&[choice, "--execute"]);
         assert_eq!(stopped.node.names("highwater-cut.t-0").len(), copies);
-        assert_eq!(stopped.served().await, all_but(lost));
+        assert_eq!(stopped.restart_and_read().await, all_but(lost));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_base_offset_length_or_magic_is_restored_without_loss() {
-    let (mut stopped, life) = Stopped::with_records().await;
-    life.stop().await;
-    let whole = stopped.disk.copy();
+    let (mut stopped, broker_run) = StoppedNode::with_records().await;
+    broker_run.stop().await;
+    let intact = stopped.disk.copy();
     for (base, batch) in [(0, 0), (4, 3), (8, 1), (8, 3)] {
         for at in [0, 2, 7, 8, 11, 16] {
-            stopped.use_disk(whole.copy());
+            stopped.use_disk(intact.copy());
             let path = stopped.segment("t-0", base);
-            stopped.flip(&path, batch, at);
-            let shown = stopped.repair(&["--drop-damaged", "--execute"]);
-            assert!(shown.contains("loses nothing"), "{base} {batch} {at}: {shown}");
-            assert!(stopped.disk.read(&path).unwrap() == whole.read(&path).unwrap());
+            stopped.flip_bit(&path, batch, at);
+            let report = stopped.repair(&["--drop-damaged", "--execute"]);
+            assert!(report.contains("loses nothing"), "{base} {batch} {at}: {report}");
+            assert!(stopped.disk.read(&path).unwrap() == intact.read(&path).unwrap());
         }
     }
-    assert_eq!(stopped.served().await, all_but(0..0));
+    assert_eq!(stopped.restart_and_read().await, all_but(0..0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_segments_keep_the_partition_offline_and_their_offsets_unused() {
-    let (mut stopped, life) = Stopped::with_records().await;
-    life.stop().await;
-    let whole = stopped.disk.copy();
+    let (mut stopped, broker_run) = StoppedNode::with_records().await;
+    broker_run.stop().await;
+    let intact = stopped.disk.copy();
     for (base, lost) in [(4, 4..8), (8, 8..12)] {
-        stopped.use_disk(whole.copy());
+        stopped.use_disk(intact.copy());
         stopped.disk.remove_file(&stopped.segment("t-0", base)).unwrap();
-        let life = stopped.node.start();
-        assert!(view(&life).is_none());
-        life.stop().await;
+        let broker_run = stopped.node.start();
+        assert!(view(&broker_run).is_none());
+        broker_run.stop().await;
         stopped.repair(&["--drop-damaged", "--execute"]);
-        assert_eq!(stopped.served().await, all_but(lost));
+        assert_eq!(stopped.restart_and_read().await, all_but(lost));
     }
     for (more, next) in [(&[][..], 12), (&["--partition", "t-0", "--next-offset", "90"], 90)] {
-        stopped.use_disk(whole.copy());
+        stopped.use_disk(intact.copy());
         stopped.disk.remove_dir_all(&stopped.node.path().join("t-0")).unwrap();
         stopped.repair(&[&["--recreate", "--execute"], more].concat());
-        assert_eq!(stopped.served().await, (Vec::new(), next));
+        assert_eq!(stopped.restart_and_read().await, (Vec::new(), next));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_recreated_log_continues_above_what_its_remaining_files_name() {
-    let (stopped, life) = Stopped::with_records().await;
-    life.crash().await;
+async fn a_recreated_log_continues_above_the_offsets_of_its_remaining_files() {
+    let (stopped, broker_run) = StoppedNode::with_records().await;
+    broker_run.crash().await;
     for base in [0, 4, 8] {
         stopped.disk.remove_file(&stopped.segment("t-0", base)).unwrap();
     }
     stopped.repair(&["--recreate", "--execute"]);
-    assert!(stopped.served().await.1 >= 8);
+    assert!(stopped.restart_and_read().await.1 >= 8);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_commit_is_not_replaced_by_the_abort_of_a_later_transaction() {
-    let stopped = Stopped::new();
-    let life = stopped.node.start();
-    life.create("t", 1, &[]);
-    let mut producer = Producer::init(&life, "id", TransactionVersion::V1).await;
+    let stopped = StoppedNode::new();
+    let broker_run = stopped.node.start();
+    broker_run.create("t", 1, &[]);
+    let mut producer = Producer::init(&broker_run, "id", TransactionVersion::V1).await;
     for outcome in [TransactionResult::Commit, TransactionResult::Abort, TransactionResult::Commit]
     {
-        producer.add(&life, &[("t", 0)]).await;
-        producer.send(&life).await.unwrap();
-        producer.end(&life, outcome).await;
+        producer.add(&broker_run, &[("t", 0)]).await;
+        producer.send(&broker_run).await.unwrap();
+        producer.end(&broker_run, outcome).await;
     }
     // EndTxn responds before the marker is written; the next transaction waits for the marker.
-    producer.add(&life, &[("t", 0)]).await;
-    life.stop().await;
+    producer.add(&broker_run, &[("t", 0)]).await;
+    broker_run.stop().await;
     let path = stopped.segment("t-0", 0);
     let bytes = stopped.disk.read(&path).unwrap().unwrap();
     let positions: Vec<usize> = scan(&bytes).map(|(position, _)| position).collect();
@@ -205,16 +205,16 @@ async fn a_lost_commit_is_not_replaced_by_the_abort_of_a_later_transaction() {
     file.write_all_at(&vec![0x55; positions[4] - positions[1]], positions[1] as u64).unwrap();
     file.sync().unwrap();
     stopped.repair(&["--drop-damaged", "--execute"]);
-    assert_eq!(stopped.served().await.0, [0, 4]);
+    assert_eq!(stopped.restart_and_read().await.0, [0, 4]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_power_cut_at_any_step_leaves_a_repair_that_can_be_finished() {
-    let (mut stopped, life) = Stopped::with_records().await;
-    life.crash().await;
+    let (mut stopped, broker_run) = StoppedNode::with_records().await;
+    broker_run.crash().await;
     stopped.disk.write_back_all();
     // Corrupt the last offset delta, which keeps the partition offline until it is repaired.
-    stopped.flip(&stopped.segment("t-0", 0), 2, 26);
+    stopped.flip_bit(&stopped.segment("t-0", 0), 2, 26);
     let damaged = stopped.disk.copy();
     for (choice, lost) in [("--drop-damaged", 2..3), ("--truncate", 2..12)] {
         for changes in 0.. {
@@ -223,21 +223,28 @@ async fn a_power_cut_at_any_step_leaves_a_repair_that_can_be_finished() {
             stopped.repair(&[choice, "--execute"]);
             let Some(left) = stopped.disk.after_power_cut(changes as u64) else { break };
             stopped.use_disk(left);
-            let life = stopped.node.start();
-            assert!(view(&life).is_none_or(|view| view.log_end.get() == 12), "{choice} {changes}");
-            life.stop().await;
+            let broker_run = stopped.node.start();
+            assert!(
+                view(&broker_run).is_none_or(|view| view.log_end.get() == 12),
+                "{choice} {changes}"
+            );
+            broker_run.stop().await;
             stopped.repair(&[choice, "--execute"]);
-            assert_eq!(stopped.served().await, all_but(lost.clone()), "{choice} {changes}");
+            assert_eq!(
+                stopped.restart_and_read().await,
+                all_but(lost.clone()),
+                "{choice} {changes}"
+            );
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_keeps_its_outcome_when_its_marker_is_removed() {
-    let mut stopped = Stopped::new();
-    let life = stopped.node.start();
-    life.create("t", 1, &[]);
-    let mut producer = Producer::init(&life, "p", TransactionVersion::V2).await;
+    let mut stopped = StoppedNode::new();
+    let broker_run = stopped.node.start();
+    broker_run.create("t", 1, &[]);
+    let mut producer = Producer::init(&broker_run, "p", TransactionVersion::V2).await;
     // Records at 0, 2, 4 and 6, each followed by its marker.
     for outcome in [
         TransactionResult::Abort,
@@ -245,20 +252,20 @@ async fn a_transaction_keeps_its_outcome_when_its_marker_is_removed() {
         TransactionResult::Abort,
         TransactionResult::Commit,
     ] {
-        producer.send(&life).await.unwrap();
-        producer.end(&life, outcome).await;
+        producer.send(&broker_run).await.unwrap();
+        producer.end(&broker_run, outcome).await;
     }
-    life.stop().await;
-    let whole = stopped.disk.copy();
+    broker_run.stop().await;
+    let intact = stopped.disk.copy();
     for (marker, choice, committed) in [
         (1, "--drop-damaged", &[2, 6][..]),
         (3, "--drop-damaged", &[2, 6]),
         (5, "--truncate", &[2]),
     ] {
-        stopped.use_disk(whole.copy());
-        stopped.flip(&stopped.segment("t-0", 0), marker, 30);
+        stopped.use_disk(intact.copy());
+        stopped.flip_bit(&stopped.segment("t-0", 0), marker, 30);
         stopped.repair(&[choice, "--execute"]);
-        let (offsets, next) = stopped.served().await;
+        let (offsets, next) = stopped.restart_and_read().await;
         assert_eq!(offsets, committed, "marker {marker}");
         // The coordinator may repeat the last marker.
         assert!(next >= 8, "marker {marker}");
@@ -267,18 +274,22 @@ async fn a_transaction_keeps_its_outcome_when_its_marker_is_removed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_metadata_log_loses_only_the_change_that_is_damaged() {
-    let mut stopped = Stopped::new();
-    let life = stopped.node.start();
+    let mut stopped = StoppedNode::new();
+    let broker_run = stopped.node.start();
     for topic in ["before", "damaged", "later"] {
-        life.create(topic, 1, &[]);
-        life.send_value(topic, topic).await;
+        broker_run.create(topic, 1, &[]);
+        broker_run.send_value(topic, topic).await;
     }
-    let given = life.broker.metadata.allocate_producer_ids().unwrap();
-    life.stop().await;
+    let given = broker_run.broker.metadata.allocate_producer_ids().unwrap();
+    broker_run.stop().await;
     let path = stopped.segment(METADATA, 0);
     let bytes = stopped.disk.read(&path).unwrap().unwrap();
     let creates = |batch: &[u8]| batch.windows(7).any(|text| text == b"damaged");
-    stopped.flip(&path, scan(&bytes).take_while(|(_, batch)| !creates(batch.bytes())).count(), 70);
+    stopped.flip_bit(
+        &path,
+        scan(&bytes).take_while(|(_, batch)| !creates(batch.bytes())).count(),
+        70,
+    );
     let damaged = stopped.disk.copy();
     let refusal = stopped.node.try_open().err().unwrap().to_string();
     assert!(refusal.contains("highwater repair"), "{refusal}");
@@ -294,43 +305,49 @@ async fn the_metadata_log_loses_only_the_change_that_is_damaged() {
             let Some(left) = stopped.disk.after_power_cut(changes as u64) else { break };
             stopped.use_disk(left);
             stopped.repair(&[choice, "--execute"]);
-            let life = stopped.node.start();
-            assert_eq!(life.broker.metadata.image().topics.len(), kept.len(), "{choice} {changes}");
+            let broker_run = stopped.node.start();
+            assert_eq!(
+                broker_run.broker.metadata.image().topics.len(),
+                kept.len(),
+                "{choice} {changes}"
+            );
             for topic in kept {
-                assert_eq!(life.values(topic, 0, 0).await, [(0, (*topic).to_owned())]);
+                assert_eq!(broker_run.values(topic, 0, 0).await, [(0, (*topic).to_owned())]);
             }
-            assert!(life.broker.metadata.allocate_producer_ids().unwrap().first > given.first);
-            life.stop().await;
+            assert!(
+                broker_run.broker.metadata.allocate_producer_ids().unwrap().first > given.first
+            );
+            broker_run.stop().await;
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_metadata_log_without_the_records_of_its_clean_stop_is_refused_until_repaired() {
-    let (stopped, life) = Stopped::with_records().await;
-    life.stop().await;
+async fn a_metadata_log_without_its_shutdown_records_is_rejected_until_repaired() {
+    let (stopped, broker_run) = StoppedNode::with_records().await;
+    broker_run.stop().await;
     let path = stopped.segment(METADATA, 0);
     let last = scan(&stopped.disk.read(&path).unwrap().unwrap()).last().unwrap().0;
     stopped.disk.open(&path, OpenMode::Existing).unwrap().set_len(last as u64).unwrap();
     assert!(stopped.node.try_open().is_err());
     stopped.repair(&["--drop-damaged", "--execute"]);
-    assert_eq!(stopped.served().await, all_but(0..0));
+    assert_eq!(stopped.restart_and_read().await, all_but(0..0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn check_escapes_control_characters_in_names() {
     let node = Node::new();
-    let life = node.start();
-    life.create("t", 1, &[]);
-    let mut producer = Producer::init(&life, "a\x1b[2J\nb", TransactionVersion::V2).await;
-    producer.send(&life).await.unwrap();
-    life.stop().await;
+    let broker_run = node.start();
+    broker_run.create("t", 1, &[]);
+    let mut producer = Producer::init(&broker_run, "a\x1b[2J\nb", TransactionVersion::V2).await;
+    producer.send(&broker_run).await.unwrap();
+    broker_run.stop().await;
     let (text, _) = run(Arc::new(Disk), &["check", node.path().to_str().unwrap()]);
     assert!(text.contains("[2J\\nb") && !text.contains('\x1b'), "{text:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn damaged_directories_of_kafka_are_served_whole_after_a_repair() {
+async fn damaged_kafka_directories_are_fully_served_after_a_repair() {
     for fixture in ["torn-4.4", "torn-after-clean-stop-4.4"] {
         let golden = Golden::unpack(fixture, "data.tar.gz");
         let root = golden.root().to_str().unwrap();
@@ -339,16 +356,16 @@ async fn damaged_directories_of_kafka_are_served_whole_after_a_repair() {
         bytes[70] ^= 1;
         std::fs::write(&commit, bytes).unwrap();
         let before = snapshot_directory(golden.root());
-        let (shown, _) = run(Arc::new(Disk), &["repair", root]);
-        assert!(shown.contains("__consumer_offsets-0:"), "{shown}");
+        let (report, _) = run(Arc::new(Disk), &["repair", root]);
+        assert!(report.contains("__consumer_offsets-0:"), "{report}");
         assert!(snapshot_directory(golden.root()) == before);
 
         let all = ["repair", root, "--drop-damaged", "--recreate", "--execute"];
-        let (text, ran) = run(Arc::new(Disk), &all);
-        assert!(ran.is_ok(), "{ran:?}: {text}");
+        let (text, result) = run(Arc::new(Disk), &all);
+        assert!(result.is_ok(), "{result:?}: {text}");
         let check = ["check", "--data-dir", root, "-s", "highwater.allow.unenforced.acls=true"];
-        let (text, ran) = run(Arc::new(Disk), &check);
-        assert!(ran.is_ok(), "{fixture}: {text}");
+        let (text, result) = run(Arc::new(Disk), &check);
+        assert!(result.is_ok(), "{fixture}: {text}");
 
         let running = serve(golden.root()).await;
         assert_eq!(open_all(&running), Vec::<String>::new());
@@ -383,32 +400,32 @@ async fn a_hole_above_the_recovery_point_is_damage_if_the_machine_has_not_reboot
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_epoch_in_the_metadata_log_is_repaired_without_loss() {
     const LAST_BYTE_OF_EPOCH: usize = 15;
-    let (stopped, life) = Stopped::with_records().await;
-    life.stop().await;
-    stopped.flip(&stopped.segment(METADATA, 0), 1, LAST_BYTE_OF_EPOCH);
+    let (stopped, broker_run) = StoppedNode::with_records().await;
+    broker_run.stop().await;
+    stopped.flip_bit(&stopped.segment(METADATA, 0), 1, LAST_BYTE_OF_EPOCH);
     assert!(stopped.node.try_open().is_err());
     assert!(stopped.repair(&["--drop-damaged", "--execute"]).contains("the epoch falls"));
-    assert_eq!(stopped.served().await, all_but(0..0));
+    assert_eq!(stopped.restart_and_read().await, all_but(0..0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_segment_that_is_gone_from_a_compacted_log_is_not_taken_for_compaction() {
-    let (stopped, life) = Stopped::with_records().await;
-    life.configure("t", &[("cleanup.policy", "compact")]);
-    life.stop().await;
+async fn a_missing_segment_of_a_compacted_log_is_detected_as_damage() {
+    let (stopped, broker_run) = StoppedNode::with_records().await;
+    broker_run.configure("t", &[("cleanup.policy", "compact")]);
+    broker_run.stop().await;
     stopped.disk.remove_file(&stopped.segment("t-0", 4)).unwrap();
-    let life = stopped.node.start();
-    assert!(view(&life).is_none());
-    life.configure("t", &[("cleanup.policy", "delete")]);
-    life.stop().await;
+    let broker_run = stopped.node.start();
+    assert!(view(&broker_run).is_none());
+    broker_run.configure("t", &[("cleanup.policy", "delete")]);
+    broker_run.stop().await;
     assert!(stopped.repair(&["--drop-damaged", "--execute"]).contains("offsets 4 to 7"));
-    assert_eq!(stopped.served().await, all_but(4..8));
+    assert_eq!(stopped.restart_and_read().await, all_but(4..8));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_segment_that_is_gone_below_the_log_start_offset_is_no_damage() {
-    let (stopped, life) = Stopped::with_records().await;
-    life.stop().await;
+async fn a_missing_segment_below_the_log_start_offset_is_not_damage() {
+    let (stopped, broker_run) = StoppedNode::with_records().await;
+    broker_run.stop().await;
     let root = stopped.node.path();
     for name in [".kafka_cleanshutdown", "recovery-point-offset-checkpoint"] {
         stopped.disk.remove_file(&root.join(name)).unwrap();
@@ -416,8 +433,8 @@ async fn a_segment_that_is_gone_below_the_log_start_offset_is_no_damage() {
     let starts = root.join("log-start-offset-checkpoint");
     highwater::env::write_atomically(&stopped.disk, &starts, b"0\n1\nt 0 9\n").unwrap();
     stopped.disk.remove_file(&stopped.segment("t-0", 4)).unwrap();
-    let life = stopped.node.start();
-    let offsets: Vec<i64> = life.values("t", 0, 9).await.iter().map(|(at, _)| *at).collect();
+    let broker_run = stopped.node.start();
+    let offsets: Vec<i64> = broker_run.values("t", 0, 9).await.iter().map(|(at, _)| *at).collect();
     assert_eq!(offsets, [9, 10, 11]);
-    life.stop().await;
+    broker_run.stop().await;
 }

@@ -10,7 +10,7 @@ pub fn supervise(world: &mut World) {
     loop {
         if world.node.has_crashed() {
             restart(world, Shutdown::Kill, None);
-        } else if world.node.has_given_up() {
+        } else if world.node.wants_to_exit() {
             assert!(world.node.injected.io_error, "the broker exits without an I/O error");
             trace::cover("exits after an I/O error");
             restart(world, Shutdown::Clean, None);

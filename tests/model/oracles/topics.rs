@@ -26,7 +26,7 @@ pub fn check_topics(world: &mut World) -> Option<()> {
             served = Some(Description { id, partitions, configs });
         }
         if world.ledger.restarted_since_doubt {
-            settle_doubt(world, name, served.as_ref());
+            resolve_in_doubt_change(world, name, served.as_ref());
         }
         if !world.ledger.in_doubt.contains_key(name) {
             assert_eq!(served, expected(world, name), "topic {name} is not as acknowledged");
@@ -37,7 +37,7 @@ pub fn check_topics(world: &mut World) -> Option<()> {
 
 /// Resolves a change with an unknown outcome: if the topic differs from its old state, the change
 /// took effect.
-fn settle_doubt(world: &mut World, name: &'static str, served: Option<&Description>) {
+fn resolve_in_doubt_change(world: &mut World, name: &'static str, served: Option<&Description>) {
     let Some(change) = world.ledger.in_doubt.remove(name) else { return };
     let took_effect = served != expected(world, name).as_ref();
     trace::detail(format_args!("{name}: {change:?} took effect: {took_effect}"));

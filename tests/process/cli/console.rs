@@ -22,7 +22,7 @@ struct Console {
     _directory: DataDirectories,
 }
 
-struct Ended {
+struct CommandOutput {
     code: Option<i32>,
     out: String,
     error: String,
@@ -34,13 +34,17 @@ fn spawn(words: &str, address: &str) -> Child {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }
 
-fn run(words: &str, address: &str, input: &[u8]) -> Ended {
+fn run(words: &str, address: &str, input: &[u8]) -> CommandOutput {
     let mut child = spawn(words, address);
     // A failing command may exit without reading all of its input.
     let _ = child.stdin.take().unwrap().write_all(input);
     let output = child.wait_with_output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    Ended { code: output.status.code(), out: text(&output.stdout), error: text(&output.stderr) }
+    CommandOutput {
+        code: output.status.code(),
+        out: text(&output.stdout),
+        error: text(&output.stderr),
+    }
 }
 
 impl Console {
@@ -49,22 +53,22 @@ impl Console {
         Self { process: Process::start(directory.path(), variables), _directory: directory }
     }
 
-    fn run(&self, words: &str, input: &[u8]) -> Ended {
+    fn run(&self, words: &str, input: &[u8]) -> CommandOutput {
         run(words, &self.process.address().to_string(), input)
     }
 
     #[track_caller]
-    fn succeed(&self, words: &str, input: &[u8]) -> Ended {
-        let ended = self.run(words, input);
-        assert_eq!(ended.code, Some(0), "{words}: {}", ended.error);
-        ended
+    fn succeed(&self, words: &str, input: &[u8]) -> CommandOutput {
+        let output = self.run(words, input);
+        assert_eq!(output.code, Some(0), "{words}: {}", output.error);
+        output
     }
 
     #[track_caller]
     fn fail(&self, words: &str, input: &[u8]) -> String {
-        let ended = self.run(words, input);
-        assert_eq!(ended.code, Some(1), "{words}: {}", ended.out);
-        ended.error
+        let output = self.run(words, input);
+        assert_eq!(output.code, Some(1), "{words}: {}", output.out);
+        output.error
     }
 
     /// Consumes a topic and returns two JSON fields of each record.
@@ -76,7 +80,7 @@ impl Console {
 }
 
 #[test]
-fn input_gives_the_same_records_however_it_was_saved() {
+fn encodings_and_line_endings_give_the_same_records() {
     let console = Console::start(&[]);
     let utf_16 = "\u{feff}k\ta\r\nl\tNULL\r\n".encode_utf16().flat_map(u16::to_le_bytes);
     let inputs: [&[u8]; 4] = [
@@ -115,9 +119,9 @@ fn all_lines_before_a_refused_one_are_written_and_counted() {
     for (round, (line, cause)) in
         [("nokey", "line 3 has no ':'"), (&large, "max.message.bytes")].into_iter().enumerate()
     {
-        let said = console.fail("produce t -k :", format!("a:1\nb:2\n{line}\nd:4\n").as_bytes());
-        assert!(said.contains(cause), "{said}");
-        assert!(said.contains("2 records to t, every line before line 3"), "{said}");
+        let message = console.fail("produce t -k :", format!("a:1\nb:2\n{line}\nd:4\n").as_bytes());
+        assert!(message.contains(cause), "{message}");
+        assert!(message.contains("2 records to t, every line before line 3"), "{message}");
         assert_eq!(console.succeed("consume t", b"").out.lines().count(), 2 * (round + 1));
     }
 }
@@ -133,7 +137,7 @@ fn batches_keep_to_the_limit_of_the_topic() {
 }
 
 #[test]
-fn lines_without_a_key_go_to_all_partitions_from_a_random_one_on() {
+fn keyless_lines_go_round_robin_from_a_random_partition() {
     let console = Console::start(&[("KAFKA_NUM_PARTITIONS", "6")]);
     console.succeed("produce many", "x\n".repeat(12).as_bytes());
     let printed = console.succeed("consume many --print partition --separator =", b"").out;
@@ -148,8 +152,8 @@ fn lines_without_a_key_go_to_all_partitions_from_a_random_one_on() {
 fn a_missing_topic_and_an_offset_out_of_range_are_named() {
     let console = Console::start(&[("KAFKA_AUTO_CREATE_TOPICS_ENABLE", "false")]);
     for words in ["produce typo", "produce typo --no-create", "consume typo"] {
-        let said = console.fail(words, b"x\n");
-        assert!(said.contains("topic typo: no such topic"), "{said}");
+        let message = console.fail(words, b"x\n");
+        assert!(message.contains("topic typo: no such topic"), "{message}");
     }
     console.succeed("topic create t", b"");
     console.succeed("produce t", b"x\n");
@@ -167,7 +171,7 @@ fn the_first_broker_of_a_list_that_responds_is_used() {
 }
 
 #[test]
-fn only_committed_records_are_shown_unless_the_others_are_asked_for() {
+fn consume_defaults_to_read_committed() {
     const TIMEOUT: Duration = Duration::from_secs(60);
     let console = Console::start(&[]);
     console.succeed("topic create t", b"");
@@ -196,7 +200,7 @@ fn only_committed_records_are_shown_unless_the_others_are_asked_for() {
 }
 
 #[test]
-fn following_goes_on_after_a_restart_of_the_broker() {
+fn follow_resumes_after_a_broker_restart() {
     let directory = DataDirectories::one();
     let address = free_address();
     let broker = Process::start_on(directory.path(), &address);

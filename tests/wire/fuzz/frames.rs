@@ -29,10 +29,10 @@ pub fn frame_reader(input: &[u8]) -> Allowance {
     let Some((&choice, stream)) = input.split_first() else { return Allowance(OVERHEAD) };
     let limits = FrameLimits { frame_bytes: FRAME_BYTES_MAX, budget_bytes: budget_of(choice) };
     let mut random = Random::new(u64::from(choice), "pieces", stream.len() as u64);
-    let read = Reading::new(limits).run(stream, &mut random);
-    assert!(read == at_once(stream, limits), "the result depends on the chunking");
+    let read = TestConnection::new(limits).run(stream, &mut random);
+    assert!(read == parse_reference(stream, limits), "the result depends on the chunking");
     // The current buffer, the one it is growing from, and an equally large one per retained frame.
-    Allowance(OVERHEAD + (2 + HELD_MAX) * most_held(stream.len()) + 4 * stream.len())
+    Allowance(OVERHEAD + (2 + HELD_MAX) * buffer_bytes_max(stream.len()) + 4 * stream.len())
 }
 
 /// A frame must fit in half of the budget, which for odd choices is stricter than the frame size
@@ -54,13 +54,13 @@ fn digest(frame: &[u8]) -> (usize, u64) {
 }
 
 /// The reference parser.
-fn at_once(mut stream: &[u8], limits: FrameLimits) -> Outcome {
+fn parse_reference(mut stream: &[u8], limits: FrameLimits) -> Outcome {
     let mut outcome = Outcome { frames: Vec::new(), error: None };
     while let Some((length, rest)) = stream.split_first_chunk::<4>() {
         let number = i32::from_be_bytes(*length);
         let Some(len) = usize::try_from(number).ok().filter(|len| *len <= limits.frame_bytes)
         else {
-            outcome.error = Some(refused(*length, limits));
+            outcome.error = Some(expected_error(*length, limits));
             break;
         };
         if len > limits.budget_bytes / 2 {
@@ -75,7 +75,7 @@ fn at_once(mut stream: &[u8], limits: FrameLimits) -> Outcome {
     outcome
 }
 
-fn refused(length: [u8; 4], limits: FrameLimits) -> FrameError {
+fn expected_error(length: [u8; 4], limits: FrameLimits) -> FrameError {
     let http = ["GET ", "HEAD", "POST", "PUT ", "DELE", "CONN", "OPTI", "TRAC", "PRI "];
     if length.starts_with(&[22, 3]) {
         FrameError::Tls
@@ -87,24 +87,24 @@ fn refused(length: [u8; 4], limits: FrameLimits) -> FrameError {
 }
 
 /// The maximum size of the reader's buffer after `arrived` bytes.
-fn most_held(arrived: usize) -> usize {
+fn buffer_bytes_max(arrived: usize) -> usize {
     READ_BYTES.max(2 * arrived)
 }
 
 /// The maximum that the reader may take from the budget after `arrived` bytes. Once a client has
 /// filled half of the initial buffer, the reader reserves memory for the whole frame.
-fn most_taken(arrived: usize) -> usize {
+fn budget_bytes_max(arrived: usize) -> usize {
     if arrived <= READ_BYTES / 2 { READ_BYTES } else { 2 * (FRAME_BYTES_MAX + READ_BYTES) }
 }
 
 /// A connection without a socket.
-struct Reading {
+struct TestConnection {
     reader: FrameReader,
     outcome: Outcome,
     held: Vec<Bytes>,
 }
 
-impl Reading {
+impl TestConnection {
     fn new(limits: FrameLimits) -> Self {
         let outcome = Outcome { frames: Vec::new(), error: None };
         Self { reader: FrameReader::new(limits), outcome, held: Vec::new() }
@@ -119,8 +119,11 @@ impl Reading {
                 self.reader.grow(permit);
             }
             self.reader.reclaim_retired();
-            let lent = self.held.len() * (FRAME_BYTES_MAX + READ_BYTES);
-            assert!(budget.used_bytes() <= most_taken(arrived) + lent, "{arrived} arrived");
+            let retained = self.held.len() * (FRAME_BYTES_MAX + READ_BYTES);
+            assert!(
+                budget.used_bytes() <= budget_bytes_max(arrived) + retained,
+                "{arrived} arrived"
+            );
             let most = piece_max(random);
             let piece = 1 + random.below(most);
             let mut socket = Socket { waiting: &stream[arrived..], piece };
@@ -130,7 +133,7 @@ impl Reading {
         self.held.clear();
         self.reader.reclaim_retired();
         assert!(
-            budget.used_bytes() <= most_taken(arrived),
+            budget.used_bytes() <= budget_bytes_max(arrived),
             "{arrived} arrived, no frame is retained"
         );
         self.outcome

@@ -76,7 +76,7 @@ fn change(random: &mut Random, input: &mut Vec<u8>, seeds: &[Seed]) {
 /// Returns a boundary value for a length or count, in one of the integer encodings that the formats
 /// use.
 fn number(random: &mut Random) -> Vec<u8> {
-    const LIES: [i64; 14] = [
+    const BOUNDARY_VALUES: [i64; 14] = [
         0,
         1,
         -1,
@@ -92,14 +92,14 @@ fn number(random: &mut Random) -> Vec<u8> {
         i32::MIN as i64,
         i64::MAX,
     ];
-    let lie = *random.pick(&LIES);
+    let value = *random.pick(&BOUNDARY_VALUES);
     match random.below(6) {
-        0 => (lie as i16).to_be_bytes().to_vec(),
-        1 => (lie as i32).to_be_bytes().to_vec(),
-        2 => lie.to_be_bytes().to_vec(),
-        3 => (lie as i32).to_le_bytes().to_vec(),
-        4 => leb128(((lie << 1) ^ (lie >> 63)) as u64),
-        _ => leb128(lie as u64),
+        0 => (value as i16).to_be_bytes().to_vec(),
+        1 => (value as i32).to_be_bytes().to_vec(),
+        2 => value.to_be_bytes().to_vec(),
+        3 => (value as i32).to_le_bytes().to_vec(),
+        4 => leb128(((value << 1) ^ (value >> 63)) as u64),
+        _ => leb128(value as u64),
     }
 }
 

@@ -19,7 +19,7 @@ const CODECS: [Codec; 5] = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4,
 /// The maximum size of a seed file.
 const FILE_LEN_MAX: u64 = 64 << 10;
 
-fn as_they_are(_: &mut [u8]) {}
+fn no_repair(_: &mut [u8]) {}
 
 fn seeds(inputs: impl IntoIterator<Item = Vec<u8>>, repair: fn(&mut [u8])) -> Vec<Seed> {
     inputs.into_iter().map(|bytes| Seed { bytes, repair }).collect()
@@ -40,19 +40,19 @@ fn files(directory: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
-fn golden_files(ending: &str) -> Vec<Vec<u8>> {
+fn golden_files(suffix: &str) -> Vec<Vec<u8>> {
     let mut paths = Vec::new();
     files(&golden_root().join("raw"), &mut paths);
     // Directory order depends on the file system, and cases must not.
     paths.sort();
-    paths.retain(|path| path.to_string_lossy().ends_with(ending));
+    paths.retain(|path| path.to_string_lossy().ends_with(suffix));
     paths.iter().map(|path| std::fs::read(path).expect("readable")).collect()
 }
 
 /// Kafka's files whose path ends with `suffix`.
-pub fn golden(ending: &str) -> Vec<Seed> {
-    let repair = if ending == ".snapshot" { repair_snapshot } else { as_they_are };
-    seeds(golden_files(ending), repair)
+pub fn golden(suffix: &str) -> Vec<Seed> {
+    let repair = if suffix == ".snapshot" { repair_snapshot } else { no_repair };
+    seeds(golden_files(suffix), repair)
 }
 
 fn repair_snapshot(bytes: &mut [u8]) {
@@ -123,7 +123,7 @@ pub fn batches() -> Vec<Seed> {
 /// Records without their batch header.
 pub fn records() -> Vec<Seed> {
     let plain = [batch(Codec::None, 5, b"some value"), batch(Codec::None, 1, b"")];
-    seeds(plain.map(|batch| batch[HEADER_LEN..].to_vec()), as_they_are)
+    seeds(plain.map(|batch| batch[HEADER_LEN..].to_vec()), no_repair)
 }
 
 /// Records compressed with the codec that has this id, by both Kafka and Highwater.
@@ -136,7 +136,7 @@ pub fn compressed(codec: i16) -> Vec<Seed> {
     });
     let ours = CODECS[codec as usize];
     let zeros = Compression::default_of(ours).compress(&[0; 100_000]).expect("memory");
-    seeds(stored.chain([zeros]), as_they_are)
+    seeds(stored.chain([zeros]), no_repair)
 }
 
 /// Messages of magic 0 and 1.
@@ -160,7 +160,7 @@ pub fn transaction_records() -> Vec<Seed> {
 fn coordinator_records(compressed: &[u8]) -> Vec<Seed> {
     let mut lines = String::new();
     GzDecoder::new(compressed).read_to_string(&mut lines).expect("gzip of text");
-    seeds(lines.lines().map(coordinator_record), as_they_are)
+    seeds(lines.lines().map(coordinator_record), no_repair)
 }
 
 fn coordinator_record(line: &str) -> Vec<u8> {
@@ -175,7 +175,7 @@ fn coordinator_record(line: &str) -> Vec<u8> {
 pub fn metadata_records() -> Vec<Seed> {
     seeds(
         metadata_log(|header, _, value| (!header.is_control()).then(|| value.to_vec())),
-        as_they_are,
+        no_repair,
     )
 }
 
@@ -184,7 +184,7 @@ pub fn metadata_control_records() -> Vec<Seed> {
     let joined = |key: &[u8], value: &[u8]| [key, value].concat();
     seeds(
         metadata_log(|header, key, value| header.is_control().then(|| joined(key, value))),
-        as_they_are,
+        no_repair,
     )
 }
 
@@ -231,7 +231,7 @@ pub fn properties_files() -> Vec<Seed> {
 
 /// Requests of real clients, including their headers.
 pub fn requests() -> Vec<Seed> {
-    seeds(captured(), as_they_are)
+    seeds(captured(), no_repair)
 }
 
 /// Streams of length-prefixed requests, each preceded by the byte that selects its chunking.
@@ -243,13 +243,13 @@ pub fn streams() -> Vec<Seed> {
     let mixed = stream(&[captured[0].clone(), large, Vec::new(), captured[1].clone()]);
     let streams = captured.chunks(12).map(stream).chain([mixed]);
     let arriving = |(number, stream): (usize, Vec<u8>)| [&[number as u8][..], &stream].concat();
-    seeds(streams.enumerate().map(arriving), as_they_are)
+    seeds(streams.enumerate().map(arriving), no_repair)
 }
 
 /// Requests of one API.
 pub fn requests_of(api_key: i16) -> Vec<Seed> {
     let wanted = api_key.to_be_bytes();
-    seeds(captured().into_iter().filter(|frame| frame.starts_with(&wanted)), as_they_are)
+    seeds(captured().into_iter().filter(|frame| frame.starts_with(&wanted)), no_repair)
 }
 
 fn captured() -> Vec<Vec<u8>> {

@@ -58,7 +58,7 @@ fn rules(
 }
 
 /// An accepted batch must be valid once stored, and must be accepted again.
-fn check_taken_batch(input: &[u8], rules: &BatchRules) {
+fn check_accepted_batch(input: &[u8], rules: &BatchRules) {
     let Ok(checked) = validate_batch(input, rules, NOW) else { return };
     let mut stored = vec![0; checked.bytes.len()];
     checked.write_to(&mut stored, Offset::new(1 << 40), LeaderEpoch::new(5));
@@ -79,8 +79,11 @@ pub fn produced_batch(input: &[u8]) -> Allowance {
     for timestamp_type in [TimestampType::CreateTime, TimestampType::LogAppendTime] {
         for keys_required in [false, true] {
             let rules = rules(TargetCodec::Producer, timestamp_type, keys_required);
-            check_taken_batch(input, &rules);
-            check_taken_batch(input, &BatchRules { validation: Validation::Fast, ..rules.clone() });
+            check_accepted_batch(input, &rules);
+            check_accepted_batch(
+                input,
+                &BatchRules { validation: Validation::Fast, ..rules.clone() },
+            );
             if let Some(inline) = validate_batch_inline(input, &rules, NOW) {
                 let pooled = validate_batch(input, &rules, NOW).map(|checked| checked.bytes);
                 assert_eq!(inline.map(|checked| checked.bytes), pooled);
@@ -93,7 +96,7 @@ pub fn produced_batch(input: &[u8]) -> Allowance {
 pub fn produced_batch_to_be_rewritten(input: &[u8]) -> Allowance {
     for codec in [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
         let rules = rules(TargetCodec::Fixed(codec), TimestampType::CreateTime, false);
-        check_taken_batch(input, &rules);
+        check_accepted_batch(input, &rules);
     }
     // Recompression holds another uncompressed and another compressed copy of the records.
     Allowance(2 * DECOMPRESSING.0 + 4 * input.len())
@@ -223,9 +226,9 @@ pub fn zstd(input: &[u8]) -> Allowance {
 pub fn offset_index(input: &[u8]) -> Allowance {
     let base = Offset::new(1000);
     let index = offsets::OffsetIndex::new(input, base);
-    let sound = index.prefix(index.valid_entries(1 << 30));
-    for entry in sound.iter() {
-        assert_eq!(sound.lookup(entry.offset), Some(entry));
+    let valid = index.prefix(index.valid_entries(1 << 30));
+    for entry in valid.iter() {
+        assert_eq!(valid.lookup(entry.offset), Some(entry));
     }
     let _ = (index.lookup(Offset::new(5000)), index.last());
     Allowance(0)
@@ -233,9 +236,9 @@ pub fn offset_index(input: &[u8]) -> Allowance {
 
 pub fn time_index(input: &[u8]) -> Allowance {
     let index = times::TimeIndex::new(input, Offset::new(1000));
-    let sound = index.prefix(index.valid_entries(Offset::new(i64::MAX)));
-    for entry in sound.iter() {
-        assert_eq!(sound.lookup(entry.timestamp), Some(entry));
+    let valid = index.prefix(index.valid_entries(Offset::new(i64::MAX)));
+    for entry in valid.iter() {
+        assert_eq!(valid.lookup(entry.timestamp), Some(entry));
     }
     let _ = (index.lookup(NOW), index.last());
     Allowance(0)
@@ -290,10 +293,10 @@ pub fn meta_properties(input: &[u8]) -> Allowance {
 }
 
 pub fn clean_shutdown(input: &[u8]) -> Allowance {
-    let mark = CleanShutdown::decode(input);
+    let marker = CleanShutdown::decode(input);
     assert_eq!(
-        CleanShutdown::decode(&mark.encode()).broker_epoch.unwrap_or(-1),
-        mark.broker_epoch.unwrap_or(-1)
+        CleanShutdown::decode(&marker.encode()).broker_epoch.unwrap_or(-1),
+        marker.broker_epoch.unwrap_or(-1)
     );
     Allowance(4096 + 64 * input.len())
 }
@@ -333,7 +336,7 @@ pub fn quorum_state(input: &[u8]) -> Allowance {
 }
 
 /// Returns the API, version and body of a request frame, if the broker supports that version.
-fn served(frame: &[u8]) -> Option<(&'static Api, i16, &[u8])> {
+fn supported_request(frame: &[u8]) -> Option<(&'static Api, i16, &[u8])> {
     let head: &[u8; 10] = frame.first_chunk()?;
     let api = Api::find(i16::from_be_bytes([head[0], head[1]]))?;
     let version = i16::from_be_bytes([head[2], head[3]]);
@@ -344,7 +347,7 @@ fn served(frame: &[u8]) -> Option<(&'static Api, i16, &[u8])> {
 
 /// A request that passes the guard must decode in bounded memory.
 pub fn request_body(input: &[u8]) -> Allowance {
-    if let Some((api, version, body)) = served(input)
+    if let Some((api, version, body)) = supported_request(input)
         && let Body::Guarded(fields) = api.body
         && guard::check(fields, version, api.is_flexible(version), body).is_ok()
     {
@@ -355,7 +358,7 @@ pub fn request_body(input: &[u8]) -> Allowance {
 }
 
 pub fn produce_body(input: &[u8]) -> Allowance {
-    if let Some((api, version, body)) = served(input)
+    if let Some((api, version, body)) = supported_request(input)
         && api.key == 0
         && let Ok(request) = ProduceRequest::parse_body(Bytes::copy_from_slice(body), version)
     {

@@ -31,12 +31,12 @@ impl Admin<'_> {
     ) -> Vec<AlterConfigOutcome> {
         let _changes = self.changes.lock();
         let image = self.metadata.image();
-        let plan = Plan {
+        let planner = ChangePlanner {
             node: self.settings.node_id,
             image: &image,
             configs: BrokerConfigs::at(&self.settings, &image),
         };
-        let planned = plan.all(request.resources);
+        let planned = planner.plan_all(request.resources);
         match request.mode {
             Mode::ValidateOnly => planned.into_iter().map(PlannedChange::outcome).collect(),
             Mode::Apply => self.write_changes(planned),
@@ -45,8 +45,8 @@ impl Admin<'_> {
 
     fn write_changes(&self, mut planned: Vec<PlannedChange>) -> Vec<AlterConfigOutcome> {
         planned.iter().filter_map(|p| p.log_level).for_each(observe::set_root_log_level);
-        let passed = planned.iter_mut().filter_map(|p| p.result.as_mut().ok());
-        let changes: Vec<ConfigChange> = passed.flat_map(std::mem::take).collect();
+        let valid = planned.iter_mut().filter_map(|p| p.result.as_mut().ok());
+        let changes: Vec<ConfigChange> = valid.flat_map(std::mem::take).collect();
         if changes.is_empty() {
             return planned.into_iter().map(PlannedChange::outcome).collect();
         }
@@ -88,13 +88,13 @@ impl Admin<'_> {
 /// expect it to be accepted.
 fn warn_if_ineffective(change: &ConfigChange) {
     let Some(value) = &change.value else { return };
-    let row_of = match change.resource {
+    let find_setting = match change.resource {
         ConfigResource::Topic(_) => config::table::topic,
         ConfigResource::Group(_) => config::table::group,
         _ => config::table::broker,
     };
     let set = Overrides::from([(change.key.clone(), value.clone())]);
-    for warning in config::ineffective_overrides(&set, row_of) {
+    for warning in config::ineffective_overrides(&set, find_setting) {
         tracing::warn!(resource = ?change.resource, "dynamic config {warning}");
     }
 }
@@ -114,35 +114,35 @@ impl PlannedChange {
 }
 
 /// Validates changes against one metadata image, without side effects.
-pub(super) struct Plan<'a> {
+pub(super) struct ChangePlanner<'a> {
     pub(super) node: BrokerId,
     pub(super) image: &'a Image,
     pub(super) configs: BrokerConfigs,
 }
 
-impl Plan<'_> {
-    pub(super) fn all(&self, resources: Vec<ResourceChange>) -> Vec<PlannedChange> {
+impl ChangePlanner<'_> {
+    pub(super) fn plan_all(&self, resources: Vec<ResourceChange>) -> Vec<PlannedChange> {
         let mut seen = HashSet::new();
-        let repeated: HashSet<ResourceName> = resources
+        let duplicates: HashSet<ResourceName> = resources
             .iter()
             .filter(|change| !seen.insert(&change.resource))
             .map(|change| change.resource.clone())
             .collect();
-        let plan = |change: ResourceChange| {
-            let result = if repeated.contains(&change.resource) {
+        let plan_change = |change: ResourceChange| {
+            let result = if duplicates.contains(&change.resource) {
                 Err(AlterConfigError::DuplicateResource)
             } else {
-                self.one(&change)
+                self.plan_one(&change)
             };
             let sets_level = result.is_ok() && change.resource.kind == ResourceType::BrokerLogger;
             let log_level = sets_level.then(|| loggers::requested_level(&change.change).ok()?);
             PlannedChange { resource: change.resource, result, log_level: log_level.flatten() }
         };
-        resources.into_iter().map(plan).collect()
+        resources.into_iter().map(plan_change).collect()
     }
 
-    fn one(&self, change: &ResourceChange) -> Result<Vec<ConfigChange>, AlterConfigError> {
-        check_form(&change.change)?;
+    fn plan_one(&self, change: &ResourceChange) -> Result<Vec<ConfigChange>, AlterConfigError> {
+        check_keys(&change.change)?;
         let name = &change.resource.name;
         match change.resource.kind {
             ResourceType::Topic => self.topic(name, &change.change),
@@ -154,11 +154,11 @@ impl Plan<'_> {
     }
 
     fn topic(&self, name: &str, change: &KeyChange) -> Result<Vec<ConfigChange>, AlterConfigError> {
-        let present = match TopicName::new(name) {
+        let current_overrides = match TopicName::new(name) {
             Ok(name) => self.image.overrides(&topic_resource(&name)),
             Err(_) => Default::default(),
         };
-        let after = after_change(&present, change, config::table::topic)?;
+        let after = apply_change(&current_overrides, change, config::table::topic)?;
         if name.is_empty() {
             return Err(AlterConfigError::TopicWithoutName);
         }
@@ -167,7 +167,7 @@ impl Plan<'_> {
         if self.image.topic(name).is_none() {
             return Err(AlterConfigError::UnknownTopic(topic));
         }
-        Ok(differences(&topic_resource(&topic), &present, &after))
+        Ok(diff_overrides(&topic_resource(&topic), &current_overrides, &after))
     }
 
     fn broker(
@@ -180,24 +180,24 @@ impl Plan<'_> {
             ConfigResource::ClusterDefault => BrokerScope::All,
             _ => BrokerScope::One,
         };
-        let present = self.image.overrides(&resource);
-        let after = after_change(&present, change, config::table::broker)?;
+        let current_overrides = self.image.overrides(&resource);
+        let after = apply_change(&current_overrides, change, config::table::broker)?;
         validate_broker_overrides(self.configs.layers().statics, scope, &after)?;
-        reject_restart_only(&present, &after)?;
-        validate_changes(self.configs.layers(), &present, &after)?;
-        Ok(differences(&resource, &present, &after))
+        reject_restart_only(&current_overrides, &after)?;
+        validate_changes(self.configs.layers(), &current_overrides, &after)?;
+        Ok(diff_overrides(&resource, &current_overrides, &after))
     }
 
     /// A group need not exist to have configs.
     fn group(&self, name: &str, change: &KeyChange) -> Result<Vec<ConfigChange>, AlterConfigError> {
         let resource = ConfigResource::Group(name.to_owned());
-        let present = self.image.overrides(&resource);
-        let after = after_change(&present, change, config::table::group)?;
+        let current_overrides = self.image.overrides(&resource);
+        let after = apply_change(&current_overrides, change, config::table::group)?;
         if name.is_empty() {
             return Err(AlterConfigError::GroupWithoutName);
         }
         validate_group_overrides(self.configs.layers(), &after)?;
-        Ok(differences(&resource, &present, &after))
+        Ok(diff_overrides(&resource, &current_overrides, &after))
     }
 
     /// A log level is not stored, so it needs no records.
@@ -213,7 +213,7 @@ impl Plan<'_> {
     }
 
     fn broker_resource(&self, name: &str) -> Result<ConfigResource, AlterConfigError> {
-        broker_resource(self.node, name).map_err(|why| match why {
+        broker_resource(self.node, name).map_err(|cause| match cause {
             NotThisBroker::NotANumber => AlterConfigError::BrokerNotANumber(name.to_owned()),
             NotThisBroker::AnotherBroker => {
                 AlterConfigError::AnotherBroker { node: self.node, received: name.to_owned() }
@@ -240,7 +240,9 @@ fn first_key(change: &KeyChange) -> Option<String> {
     }
 }
 
-fn no_repetition<'a>(mut keys: impl Iterator<Item = &'a String>) -> Result<(), AlterConfigError> {
+fn check_unique_keys<'a>(
+    mut keys: impl Iterator<Item = &'a String>,
+) -> Result<(), AlterConfigError> {
     let mut seen = HashSet::new();
     match keys.all(|key| seen.insert(key)) {
         true => Ok(()),
@@ -249,20 +251,20 @@ fn no_repetition<'a>(mut keys: impl Iterator<Item = &'a String>) -> Result<(), A
 }
 
 /// Runs the checks that apply to every resource type.
-fn check_form(change: &KeyChange) -> Result<(), AlterConfigError> {
+fn check_keys(change: &KeyChange) -> Result<(), AlterConfigError> {
     match change {
         KeyChange::Incremental(changes) => {
-            no_repetition(changes.iter().map(|(key, _)| key))?;
-            no_nulls(changes.iter().filter(|(_, op)| op.lacks_value()).map(|(key, _)| key))
+            check_unique_keys(changes.iter().map(|(key, _)| key))?;
+            check_no_nulls(changes.iter().filter(|(_, op)| op.lacks_value()).map(|(key, _)| key))
         }
         KeyChange::Replace(values) => {
-            no_repetition(values.iter().map(|(key, _)| key))?;
-            no_nulls(values.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key))
+            check_unique_keys(values.iter().map(|(key, _)| key))?;
+            check_no_nulls(values.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key))
         }
     }
 }
 
-fn no_nulls<'a>(keys: impl Iterator<Item = &'a String>) -> Result<(), AlterConfigError> {
+fn check_no_nulls<'a>(keys: impl Iterator<Item = &'a String>) -> Result<(), AlterConfigError> {
     let keys: Vec<&str> = keys.map(String::as_str).collect();
     if keys.is_empty() { Ok(()) } else { Err(AlterConfigError::NullValue(keys.join(", "))) }
 }
@@ -274,8 +276,8 @@ impl ConfigOperation {
 }
 
 /// Returns all overrides of a resource after the change.
-fn after_change(
-    present: &Overrides,
+fn apply_change(
+    current_overrides: &Overrides,
     change: &KeyChange,
     setting: impl Fn(&str) -> Option<&'static Setting>,
 ) -> Result<Overrides, AlterConfigError> {
@@ -284,9 +286,9 @@ fn after_change(
             values.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect()
         }
         KeyChange::Incremental(changes) => {
-            let mut after = present.clone();
+            let mut after = current_overrides.clone();
             for (key, operation) in changes {
-                match value_after(key, operation, present.get(key), setting(key))? {
+                match value_after(key, operation, current_overrides.get(key), setting(key))? {
                     Some(value) => after.insert(key.clone(), value),
                     None => after.remove(key),
                 };
@@ -294,7 +296,7 @@ fn after_change(
             after
         }
     };
-    let changed = after.iter().filter(|(key, value)| present.get(*key) != Some(value));
+    let changed = after.iter().filter(|(key, value)| current_overrides.get(*key) != Some(value));
     if changed.into_iter().any(|(_, value)| value.len() > VALUE_BYTES_MAX) {
         return Err(AlterConfigError::ValueTooLong);
     }
@@ -305,13 +307,13 @@ fn after_change(
 fn value_after(
     key: &str,
     operation: &ConfigOperation,
-    present: Option<&String>,
+    current_value: Option<&String>,
     setting: Option<&'static Setting>,
 ) -> Result<Option<String>, AlterConfigError> {
     let not_a_list = |verb| ListChangeError::NotAList { verb, name: key.to_owned() };
     let current = || {
         let default = setting.and_then(|setting| setting.default).unwrap_or_default();
-        present.map_or(default, String::as_str)
+        current_value.map_or(default, String::as_str)
     };
     match operation {
         ConfigOperation::Set(value) => Ok(value.clone()),
@@ -332,9 +334,9 @@ fn value_after(
 
 /// Returns the metadata records that turn one set of overrides into another. Unchanged keys need
 /// none.
-fn differences(
+fn diff_overrides(
     resource: &ConfigResource,
-    present: &BTreeMap<String, String>,
+    current_overrides: &BTreeMap<String, String>,
     after: &BTreeMap<String, String>,
 ) -> Vec<ConfigChange> {
     let change = |key: &String, value: Option<&String>| ConfigChange {
@@ -342,8 +344,8 @@ fn differences(
         key: key.clone(),
         value: value.cloned(),
     };
-    let set = after.iter().filter(|(key, value)| present.get(*key) != Some(value));
-    let unset = present.keys().filter(|key| !after.contains_key(*key));
+    let set = after.iter().filter(|(key, value)| current_overrides.get(*key) != Some(value));
+    let unset = current_overrides.keys().filter(|key| !after.contains_key(*key));
     let set = set.map(|(key, value)| change(key, Some(value)));
     set.chain(unset.map(|key| change(key, None))).collect()
 }

@@ -60,10 +60,10 @@ impl Admin<'_> {
     pub(in crate::broker) fn describe_configs(
         &self,
         image: &Image,
-        asked: &ResourceToDescribe,
+        requested: &ResourceToDescribe,
     ) -> Result<Vec<DescribedConfig>, DescribeConfigError> {
-        let all = self.all_configs(image, &asked.resource)?;
-        let keys = asked.keys.as_deref().unwrap_or_default();
+        let all = self.all_configs(image, &requested.resource)?;
+        let keys = requested.keys.as_deref().unwrap_or_default();
         let wanted =
             |entry: &DescribedConfig| keys.is_empty() || keys.iter().any(|k| *k == entry.name);
         Ok(all.into_iter().filter(wanted).collect())

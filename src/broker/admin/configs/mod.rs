@@ -32,8 +32,8 @@ use crate::metadata::{ConfigResource, Image};
 #[derive(Debug)]
 pub struct BrokerConfigs {
     settings: Arc<BrokerSettings>,
-    of_this_broker: Arc<Overrides>,
-    of_all_brokers: Arc<Overrides>,
+    broker_overrides: Arc<Overrides>,
+    cluster_overrides: Arc<Overrides>,
 }
 
 impl BrokerConfigs {
@@ -41,14 +41,14 @@ impl BrokerConfigs {
     pub fn at(settings: &Arc<BrokerSettings>, image: &Image) -> Self {
         Self {
             settings: Arc::clone(settings),
-            of_this_broker: image.overrides(&ConfigResource::Broker(settings.node_id)),
-            of_all_brokers: image.overrides(&ConfigResource::ClusterDefault),
+            broker_overrides: image.overrides(&ConfigResource::Broker(settings.node_id)),
+            cluster_overrides: image.overrides(&ConfigResource::ClusterDefault),
         }
     }
 
     /// Returns the config layers, highest precedence first.
     pub fn layers(&self) -> Layers<'_> {
-        self.settings.layers(&self.of_this_broker, &self.of_all_brokers)
+        self.settings.layers(&self.broker_overrides, &self.cluster_overrides)
     }
 
     /// Describes all configs of a topic with these overrides, ordered by name.

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use super::alter::Plan;
+use super::alter::ChangePlanner;
 use super::change::{AlterConfigError, ConfigOperation, KeyChange, ResourceChange};
 use super::{BrokerConfigs, ResourceName, ResourceType};
 use crate::config::BrokerSettings;
@@ -29,9 +29,13 @@ type Written = Result<Vec<(String, Option<String>)>, AlterConfigError>;
 
 fn change(image: &Image, change: KeyChange) -> Written {
     let settings = Arc::new(BrokerSettings::default());
-    let plan = Plan { node: settings.node_id, image, configs: BrokerConfigs::at(&settings, image) };
+    let plan = ChangePlanner {
+        node: settings.node_id,
+        image,
+        configs: BrokerConfigs::at(&settings, image),
+    };
     let resource = ResourceName { kind: ResourceType::Topic, name: "t".to_owned() };
-    let mut planned = plan.all(vec![ResourceChange { resource, change }]);
+    let mut planned = plan.plan_all(vec![ResourceChange { resource, change }]);
     let changes = planned.remove(0).result?;
     Ok(changes.into_iter().map(|change| (change.key, change.value)).collect())
 }
@@ -54,7 +58,7 @@ fn written(key: &str, value: Option<&str>) -> (String, Option<String>) {
 }
 
 #[test]
-fn what_stays_equal_is_not_written() {
+fn unchanged_keys_write_no_records() {
     let image = image(&[("retention.ms", "5"), ("flush.ms", "9")]);
     let changes = incremental(&[("retention.ms", set("5")), ("flush.ms", ConfigOperation::Delete)]);
     assert_eq!(change(&image, changes).unwrap(), [written("flush.ms", None)]);
@@ -63,7 +67,7 @@ fn what_stays_equal_is_not_written() {
 }
 
 #[test]
-fn replacing_unsets_what_is_not_named() {
+fn replacing_removes_the_keys_that_are_not_listed() {
     let image = image(&[("retention.ms", "5"), ("flush.ms", "9")]);
     let values = vec![("flush.ms".to_owned(), Some("8".to_owned()))];
     let expected = [written("flush.ms", Some("8")), written("retention.ms", None)];
@@ -80,14 +84,14 @@ fn appending_starts_from_the_override_or_else_the_default() {
 }
 
 #[test]
-fn values_are_checked_together_with_the_overrides_that_are_there() {
+fn values_are_validated_together_with_existing_overrides() {
     let image = image(&[("max.compaction.lag.ms", "5")]);
     let changes = incremental(&[("min.compaction.lag.ms", set("6"))]);
     assert!(matches!(change(&image, changes), Err(AlterConfigError::Topic(_))));
 }
 
 #[test]
-fn a_value_too_long_for_the_log_is_refused() {
+fn a_value_too_long_for_the_metadata_log_is_rejected() {
     let longest = vec!["0:0"; 8192].join(",");
     assert_eq!(longest.len(), 32_767);
     let key = "leader.replication.throttled.replicas";
@@ -97,7 +101,7 @@ fn a_value_too_long_for_the_log_is_refused() {
 }
 
 #[test]
-fn an_operation_that_there_is_not_changes_nothing() {
+fn an_unknown_operation_is_rejected() {
     let changes = incremental(&[("flush.ms", ConfigOperation::Unknown(9))]);
     assert!(matches!(change(&image(&[]), changes), Err(AlterConfigError::UnknownOperation(9))));
 }

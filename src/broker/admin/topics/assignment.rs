@@ -58,11 +58,11 @@ pub(super) fn check_replicas(
     }
     let mut sorted = replicas.to_vec();
     sorted.sort_unstable();
-    for (at, &broker) in sorted.iter().enumerate() {
+    for (index, &broker) in sorted.iter().enumerate() {
         if broker != node {
             return Err(InvalidAssignment::UnknownBroker(broker));
         }
-        if at > 0 && sorted[at - 1] == broker {
+        if index > 0 && sorted[index - 1] == broker {
             return Err(InvalidAssignment::Repeated(broker));
         }
     }
@@ -85,7 +85,10 @@ pub(super) fn by_index(
     for assignment in assignments {
         check_replicas(node, &assignment.replicas, before)?;
         before = Some(assignment.replicas.len());
-        match usize::try_from(assignment.partition.get()).ok().and_then(|at| placed.get_mut(at)) {
+        match usize::try_from(assignment.partition.get())
+            .ok()
+            .and_then(|index| placed.get_mut(index))
+        {
             Some(Some(_)) => return Err(InvalidAssignment::PartitionTwice(assignment.partition)),
             Some(slot) => *slot = Some(assignment.replicas.clone()),
             // An index beyond the number of entries leaves a gap below it.

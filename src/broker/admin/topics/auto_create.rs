@@ -36,7 +36,7 @@ impl Admin<'_> {
         let specs = missing.into_iter().map(|name| self.spec_of(name)).collect();
         let rules = CreationRules::of(&self.settings, &image, self.metadata.collisions());
         let planned = create::plan(&rules, specs);
-        let outcomes = self.carry_out(planned).into_iter();
+        let outcomes = self.create_planned(planned).into_iter();
         outcomes.filter_map(|(name, result)| not_created(name, result.err()?)).collect()
     }
 

@@ -159,39 +159,41 @@ impl Admin<'_> {
         let rules = CreationRules::of(&self.settings, &image, self.metadata.collisions());
         let planned = plan(&rules, request.topics);
         let created = match request.mode {
-            Mode::Apply => self.carry_out(planned),
-            Mode::ValidateOnly => self.only_tell(planned),
+            Mode::Apply => self.create_planned(planned),
+            Mode::ValidateOnly => self.simulate_creation(planned),
         };
-        let tell = |(name, result): (String, Result<Laid, CreateTopicError>)| CreateTopicOutcome {
-            name,
-            result: result.map(Laid::tell),
+        let to_outcome = |(name, result): (String, Result<IdentifiedTopic, CreateTopicError>)| {
+            CreateTopicOutcome { name, result: result.map(IdentifiedTopic::into_created) }
         };
-        created.into_iter().map(tell).collect()
+        created.into_iter().map(to_outcome).collect()
     }
 
-    pub(super) fn carry_out(
+    pub(super) fn create_planned(
         &self,
-        planned: Vec<Planned>,
-    ) -> Vec<(String, Result<Laid, CreateTopicError>)> {
+        planned: Vec<TopicPlan>,
+    ) -> Vec<(String, Result<IdentifiedTopic, CreateTopicError>)> {
         let new: Vec<NewTopic> = planned
             .iter()
-            .filter_map(|p| p.result.as_ref().ok().map(PlannedTopic::to_new))
+            .filter_map(|p| p.result.as_ref().ok().map(PlannedTopic::to_new_topic))
             .collect();
         let ids = if new.is_empty() { Vec::new() } else { self.metadata.create_topics(new) };
         let mut ids = ids.into_iter();
-        let mut settle = |topic: PlannedTopic| -> Result<Laid, CreateTopicError> {
+        let mut assign_id = |topic: PlannedTopic| -> Result<IdentifiedTopic, CreateTopicError> {
             let id = ids.next().expect("the store returns one result per topic")?;
             for warning in ineffective_overrides(&topic.configs, table::topic) {
                 tracing::warn!(topic = %topic.name, "topic config {warning}");
             }
-            Ok(Laid { id, topic })
+            Ok(IdentifiedTopic { id, topic })
         };
-        planned.into_iter().map(|p| (p.name, p.result.and_then(&mut settle))).collect()
+        planned.into_iter().map(|p| (p.name, p.result.and_then(&mut assign_id))).collect()
     }
 
-    fn only_tell(&self, planned: Vec<Planned>) -> Vec<(String, Result<Laid, CreateTopicError>)> {
-        let tell = |topic| Laid { id: self.env.random.uuid(), topic };
-        planned.into_iter().map(|p| (p.name, p.result.map(tell))).collect()
+    fn simulate_creation(
+        &self,
+        planned: Vec<TopicPlan>,
+    ) -> Vec<(String, Result<IdentifiedTopic, CreateTopicError>)> {
+        let assign_id = |topic| IdentifiedTopic { id: self.env.random.uuid(), topic };
+        planned.into_iter().map(|p| (p.name, p.result.map(assign_id))).collect()
     }
 }
 
@@ -226,7 +228,7 @@ impl<'a> CreationRules<'a> {
 
 /// A requested topic and the result of validating it.
 #[derive(Debug)]
-pub(super) struct Planned {
+pub(super) struct TopicPlan {
     pub(super) name: String,
     pub(super) result: Result<PlannedTopic, CreateTopicError>,
 }
@@ -241,13 +243,13 @@ pub(super) struct PlannedTopic {
 }
 
 /// A validated topic and its assigned id.
-pub(super) struct Laid {
+pub(super) struct IdentifiedTopic {
     id: TopicId,
     topic: PlannedTopic,
 }
 
-impl Laid {
-    fn tell(self) -> CreatedTopic {
+impl IdentifiedTopic {
+    fn into_created(self) -> CreatedTopic {
         CreatedTopic {
             id: self.id,
             partitions: i32::try_from(self.topic.partitions.len()).unwrap_or(i32::MAX),
@@ -258,7 +260,7 @@ impl Laid {
 }
 
 impl PlannedTopic {
-    fn to_new(&self) -> NewTopic {
+    fn to_new_topic(&self) -> NewTopic {
         NewTopic {
             name: self.name.clone(),
             partitions: self.partitions.clone(),
@@ -267,46 +269,46 @@ impl PlannedTopic {
     }
 
     /// Returns the number of records that it needs in the metadata log.
-    fn records(&self) -> usize {
+    fn record_count(&self) -> usize {
         1 + self.partitions.len() + self.configs.len()
     }
 }
 
 /// Validates all topics of a request, without side effects.
-pub(super) fn plan(rules: &CreationRules<'_>, specs: Vec<TopicSpec>) -> Vec<Planned> {
-    let (unique, repeated) = without_repetitions(specs);
-    let asked: usize = unique.iter().map(|spec| partitions_asked(rules, spec)).sum();
+pub(super) fn plan(rules: &CreationRules<'_>, specs: Vec<TopicSpec>) -> Vec<TopicPlan> {
+    let (unique, duplicates) = deduplicate(specs);
+    let requested: usize = unique.iter().map(|spec| requested_partitions(rules, spec)).sum();
     let check = |spec: TopicSpec| {
-        let result = if repeated.contains(&spec.name) {
+        let result = if duplicates.contains(&spec.name) {
             Err(CreateTopicError::Duplicate)
         } else if spec.name == CLUSTER_METADATA {
             Err(CreateTopicError::Prohibited)
-        } else if asked > BATCH_RECORDS_MAX {
+        } else if requested > BATCH_RECORDS_MAX {
             Err(CreateTopicError::TooManyPartitions)
         } else {
             plan_one(rules, &spec)
         };
-        Planned { name: spec.name, result }
+        TopicPlan { name: spec.name, result }
     };
-    within_batch(unique.into_iter().map(check).collect())
+    enforce_record_limit(unique.into_iter().map(check).collect())
 }
 
 /// Returns the first topic of each name, and the names that occur more than once.
-fn without_repetitions(specs: Vec<TopicSpec>) -> (Vec<TopicSpec>, HashSet<String>) {
+fn deduplicate(specs: Vec<TopicSpec>) -> (Vec<TopicSpec>, HashSet<String>) {
     let mut seen = HashSet::new();
-    let mut repeated = HashSet::new();
+    let mut duplicates = HashSet::new();
     let mut unique = Vec::with_capacity(specs.len());
     for spec in specs {
         if seen.insert(spec.name.clone()) {
             unique.push(spec);
         } else {
-            repeated.insert(spec.name);
+            duplicates.insert(spec.name);
         }
     }
-    (unique, repeated)
+    (unique, duplicates)
 }
 
-fn partitions_asked(rules: &CreationRules<'_>, spec: &TopicSpec) -> usize {
+fn requested_partitions(rules: &CreationRules<'_>, spec: &TopicSpec) -> usize {
     if !spec.assignments.is_empty() {
         return spec.assignments.len();
     }
@@ -315,9 +317,9 @@ fn partitions_asked(rules: &CreationRules<'_>, spec: &TopicSpec) -> usize {
 }
 
 /// Rejects all topics of a request if together they need too many metadata records.
-fn within_batch(mut planned: Vec<Planned>) -> Vec<Planned> {
+fn enforce_record_limit(mut planned: Vec<TopicPlan>) -> Vec<TopicPlan> {
     let records: usize =
-        planned.iter().filter_map(|p| p.result.as_ref().ok()).map(PlannedTopic::records).sum();
+        planned.iter().filter_map(|p| p.result.as_ref().ok()).map(PlannedTopic::record_count).sum();
     if records > BATCH_RECORDS_MAX {
         for topic in planned.iter_mut().filter(|p| p.result.is_ok()) {
             topic.result = Err(CreateTopicError::TooManyRecords);
@@ -336,7 +338,7 @@ fn plan_one(rules: &CreationRules<'_>, spec: &TopicSpec) -> Result<PlannedTopic,
     }
     let configs = overrides(&spec.configs)?;
     validate_topic_overrides(rules.configs.layers(), &configs)?;
-    let (partitions, replication_factor) = place(rules, spec)?;
+    let (partitions, replication_factor) = assign_replicas(rules, spec)?;
     Ok(PlannedTopic { name, partitions, replication_factor, configs })
 }
 
@@ -354,12 +356,12 @@ fn overrides(
 }
 
 /// Returns the replicas of each partition, and the replication factor.
-fn place(
+fn assign_replicas(
     rules: &CreationRules<'_>,
     spec: &TopicSpec,
 ) -> Result<(Vec<Vec<BrokerId>>, i16), CreateTopicError> {
     if !spec.assignments.is_empty() {
-        return place_as_told(rules, spec);
+        return assign_replicas_manually(rules, spec);
     }
     if spec.replication_factor < -1 || spec.replication_factor == 0 {
         return Err(CreateTopicError::ReplicationFactor);
@@ -380,7 +382,7 @@ fn place(
     Ok((vec![vec![rules.node]; count], 1))
 }
 
-fn place_as_told(
+fn assign_replicas_manually(
     rules: &CreationRules<'_>,
     spec: &TopicSpec,
 ) -> Result<(Vec<Vec<BrokerId>>, i16), CreateTopicError> {

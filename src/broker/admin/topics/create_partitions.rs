@@ -12,14 +12,14 @@ use crate::types::{BrokerId, PartitionIndex, TopicId};
 #[derive(Clone, Debug)]
 pub struct CreatePartitions {
     /// The topics, in request order.
-    pub topics: Vec<TopicGrowth>,
+    pub topics: Vec<NewPartitions>,
     /// Whether to add the partitions or only validate the request.
     pub mode: Mode,
 }
 
 /// A topic and its requested partition count.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TopicGrowth {
+pub struct NewPartitions {
     /// The topic name.
     pub name: String,
     /// The total number of partitions afterwards.
@@ -30,16 +30,16 @@ pub struct TopicGrowth {
 
 /// The outcome for one topic.
 #[derive(Debug)]
-pub struct GrowTopicOutcome {
+pub struct CreatePartitionsOutcome {
     /// The name in the request.
     pub name: String,
     /// The result of adding the partitions.
-    pub result: Result<(), GrowTopicError>,
+    pub result: Result<(), CreatePartitionsError>,
 }
 
 /// Why no partitions were added to a topic. The messages are Kafka's.
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum GrowTopicError {
+pub enum CreatePartitionsError {
     /// INVALID_REQUEST.
     #[error("Duplicate topic name.")]
     Duplicate,
@@ -82,7 +82,7 @@ pub enum GrowTopicError {
     Storage(String),
 }
 
-impl From<MetadataError> for GrowTopicError {
+impl From<MetadataError> for CreatePartitionsError {
     fn from(error: MetadataError) -> Self {
         match error {
             MetadataError::UnknownTopic => Self::UnknownTopic,
@@ -98,29 +98,29 @@ impl Admin<'_> {
     pub(in crate::broker) fn create_partitions(
         &self,
         request: CreatePartitions,
-    ) -> Vec<GrowTopicOutcome> {
+    ) -> Vec<CreatePartitionsOutcome> {
         let _changes = self.changes.lock();
         let planned = plan(&self.metadata.image(), self.settings.node_id, request.topics);
-        let settle = |(name, result): (String, Result<Growth, GrowTopicError>)| {
+        let apply = |(name, result): (String, Result<PlannedPartitions, CreatePartitionsError>)| {
             let result = result.and_then(|growth| match request.mode {
                 Mode::ValidateOnly => Ok(()),
-                Mode::Apply => self.grow(growth),
+                Mode::Apply => self.add_partitions(growth),
             });
-            GrowTopicOutcome { name, result }
+            CreatePartitionsOutcome { name, result }
         };
-        planned.into_iter().map(settle).collect()
+        planned.into_iter().map(apply).collect()
     }
 
-    fn grow(&self, growth: Growth) -> Result<(), GrowTopicError> {
-        Ok(self.metadata.create_partitions(growth.topic, growth.present, growth.added)?)
+    fn add_partitions(&self, growth: PlannedPartitions) -> Result<(), CreatePartitionsError> {
+        Ok(self.metadata.create_partitions(growth.topic, growth.current_count, growth.added)?)
     }
 }
 
 /// Partitions to add to a topic.
 #[derive(Debug)]
-pub(super) struct Growth {
+pub(super) struct PlannedPartitions {
     topic: TopicId,
-    present: PartitionIndex,
+    current_count: PartitionIndex,
     added: Vec<Vec<BrokerId>>,
 }
 
@@ -128,21 +128,21 @@ pub(super) struct Growth {
 pub(super) fn plan(
     image: &Image,
     node: BrokerId,
-    topics: Vec<TopicGrowth>,
-) -> Vec<(String, Result<Growth, GrowTopicError>)> {
+    topics: Vec<NewPartitions>,
+) -> Vec<(String, Result<PlannedPartitions, CreatePartitionsError>)> {
     let mut seen = HashSet::new();
-    let repeated: HashSet<String> =
+    let duplicates: HashSet<String> =
         topics.iter().filter(|t| !seen.insert(&t.name)).map(|t| t.name.clone()).collect();
-    let mut told = HashSet::new();
-    let unique: Vec<TopicGrowth> =
-        topics.into_iter().filter(|topic| told.insert(topic.name.clone())).collect();
+    let mut emitted = HashSet::new();
+    let unique: Vec<NewPartitions> =
+        topics.into_iter().filter(|topic| emitted.insert(topic.name.clone())).collect();
     let too_many =
         unique.iter().map(|topic| additional(image, topic)).sum::<usize>() > BATCH_RECORDS_MAX;
-    let check = |topic: TopicGrowth| {
-        let result = if repeated.contains(&topic.name) {
-            Err(GrowTopicError::Duplicate)
+    let check = |topic: NewPartitions| {
+        let result = if duplicates.contains(&topic.name) {
+            Err(CreatePartitionsError::Duplicate)
         } else if too_many {
-            Err(GrowTopicError::TooManyPartitions)
+            Err(CreatePartitionsError::TooManyPartitions)
         } else {
             plan_one(image, node, &topic)
         };
@@ -152,28 +152,32 @@ pub(super) fn plan(
 }
 
 /// Returns the number of partitions that a topic would gain, or 0 if it does not exist.
-fn additional(image: &Image, growth: &TopicGrowth) -> usize {
+fn additional(image: &Image, growth: &NewPartitions) -> usize {
     let Some(topic) = image.topic(&growth.name) else { return 0 };
     usize::try_from(growth.count).unwrap_or(0).saturating_sub(topic.partitions.len())
 }
 
-fn plan_one(image: &Image, node: BrokerId, growth: &TopicGrowth) -> Result<Growth, GrowTopicError> {
-    let topic = image.topic(&growth.name).ok_or(GrowTopicError::UnknownTopic)?;
+fn plan_one(
+    image: &Image,
+    node: BrokerId,
+    growth: &NewPartitions,
+) -> Result<PlannedPartitions, CreatePartitionsError> {
+    let topic = image.topic(&growth.name).ok_or(CreatePartitionsError::UnknownTopic)?;
     let additional = checked_increase(topic, growth)?;
     let added = match &growth.assignments {
         None => vec![vec![node]; additional],
         Some(assignments) => checked_assignments(node, topic, additional, assignments)?,
     };
     let present = i32::try_from(topic.partitions.len()).expect("partitions are numbered with i32");
-    Ok(Growth { topic: topic.id, present: PartitionIndex::new(present), added })
+    Ok(PlannedPartitions { topic: topic.id, current_count: PartitionIndex::new(present), added })
 }
 
-fn checked_increase(topic: &Topic, growth: &TopicGrowth) -> Result<usize, GrowTopicError> {
+fn checked_increase(topic: &Topic, growth: &NewPartitions) -> Result<usize, CreatePartitionsError> {
     let present = topic.partitions.len();
     match usize::try_from(growth.count) {
-        Ok(count) if count == present => Err(GrowTopicError::SameCount(present)),
+        Ok(count) if count == present => Err(CreatePartitionsError::SameCount(present)),
         Ok(count) if count > present => Ok(count - present),
-        Ok(_) | Err(_) => Err(GrowTopicError::FewerPartitions {
+        Ok(_) | Err(_) => Err(CreatePartitionsError::FewerPartitions {
             name: growth.name.clone(),
             present,
             count: growth.count,
@@ -186,10 +190,10 @@ fn checked_assignments(
     topic: &Topic,
     additional: usize,
     assignments: &[Vec<BrokerId>],
-) -> Result<Vec<Vec<BrokerId>>, GrowTopicError> {
+) -> Result<Vec<Vec<BrokerId>>, CreatePartitionsError> {
     if assignments.len() != additional {
         let assignments = assignments.len();
-        return Err(GrowTopicError::AssignmentCount { additional, assignments });
+        return Err(CreatePartitionsError::AssignmentCount { additional, assignments });
     }
     let replicas = topic.partitions.first().map(|partition| partition.replicas.len());
     for assignment in assignments {

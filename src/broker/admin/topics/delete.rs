@@ -68,20 +68,20 @@ impl Admin<'_> {
         }
         let _changes = self.changes.lock();
         let planned = plan(&self.metadata.image(), topics);
-        let doomed: Vec<TopicRef> =
+        let to_delete: Vec<TopicRef> =
             planned.iter().filter(|p| p.result.is_ok()).map(|p| TopicRef::Id(p.id)).collect();
-        if doomed.is_empty() {
+        if to_delete.is_empty() {
             return planned;
         }
         let before = |p: &DeleteTopicOutcome| self.metadata.image().topic_by_id(p.id).cloned();
         let topics: Vec<_> =
             planned.iter().filter(|p| p.result.is_ok()).filter_map(before).collect();
-        let results = self.metadata.delete_topics(doomed);
+        let results = self.metadata.delete_topics(to_delete);
         self.background.apply_topics(&topics);
-        Self::settle_deletions(planned, results)
+        Self::merge_results(planned, results)
     }
 
-    fn settle_deletions(
+    fn merge_results(
         mut planned: Vec<DeleteTopicOutcome>,
         results: Vec<Result<TopicId, MetadataError>>,
     ) -> Vec<DeleteTopicOutcome> {
@@ -108,16 +108,16 @@ fn disabled(topic: TopicToDelete) -> DeleteTopicOutcome {
 /// Determines which topics can be deleted, without side effects (Kafka's
 /// `ControllerApis.deleteTopics`).
 pub(super) fn plan(image: &Image, topics: Vec<TopicToDelete>) -> Vec<DeleteTopicOutcome> {
-    let repeated = Repetitions::of(&topics, image);
-    let mut told = HashSet::new();
-    let unique = topics.into_iter().filter(|topic| told.insert(topic.clone()));
-    let judged = unique.filter_map(|topic| match (&topic.name, topic.id.is_zero()) {
+    let duplicates = Duplicates::of(&topics, image);
+    let mut seen = HashSet::new();
+    let unique = topics.into_iter().filter(|topic| seen.insert(topic.clone()));
+    let checked = unique.filter_map(|topic| match (&topic.name, topic.id.is_zero()) {
         (None, true) => Some(outcome(None, Uuid::ZERO, Err(DeleteTopicError::Neither))),
         (Some(_), false) => Some(outcome(topic.name, topic.id, Err(DeleteTopicError::Both))),
-        (Some(name), true) => Some(repeated.judge_name(image, name)),
-        (None, false) => repeated.judge_id(image, topic.id),
+        (Some(name), true) => Some(duplicates.check_name(image, name)),
+        (None, false) => duplicates.check_id(image, topic.id),
     });
-    judged.collect()
+    checked.collect()
 }
 
 fn outcome(
@@ -129,32 +129,32 @@ fn outcome(
 }
 
 /// The topics that a request lists more than once.
-struct Repetitions {
+struct Duplicates {
     names: HashSet<String>,
     ids: HashSet<TopicId>,
     /// Topics that are listed both by name and by id.
-    both_ways: HashSet<TopicId>,
+    by_name_and_id: HashSet<TopicId>,
 }
 
-impl Repetitions {
+impl Duplicates {
     fn of(topics: &[TopicToDelete], image: &Image) -> Self {
         let by_name = topics.iter().filter(|t| t.id.is_zero()).filter_map(|t| t.name.clone());
         let by_id = topics.iter().filter(|t| t.name.is_none() && !t.id.is_zero()).map(|t| t.id);
-        let (seen_names, names) = seen_and_repeated(by_name);
-        let (seen_ids, ids) = seen_and_repeated(by_id);
+        let (seen_names, names) = seen_and_duplicates(by_name);
+        let (seen_ids, ids) = seen_and_duplicates(by_id);
         let ids_of_names = seen_names.iter().filter_map(|name| image.topic(name)).map(|t| t.id);
-        let both_ways = ids_of_names.filter(|id| seen_ids.contains(id)).collect();
-        Self { names, ids, both_ways }
+        let by_name_and_id = ids_of_names.filter(|id| seen_ids.contains(id)).collect();
+        Self { names, ids, by_name_and_id }
     }
 
-    fn judge_name(&self, image: &Image, name: &str) -> DeleteTopicOutcome {
+    fn check_name(&self, image: &Image, name: &str) -> DeleteTopicOutcome {
         let named = |id, result| outcome(Some(name.to_owned()), id, result);
         if self.names.contains(name) {
             return named(Uuid::ZERO, Err(DeleteTopicError::DuplicateName));
         }
         match image.topic(name) {
             None => named(Uuid::ZERO, Err(DeleteTopicError::UnknownName)),
-            Some(topic) if self.both_ways.contains(&topic.id) => {
+            Some(topic) if self.by_name_and_id.contains(&topic.id) => {
                 named(topic.id, Err(DeleteTopicError::NameAndIdOfOne))
             }
             Some(topic) => named(topic.id, Ok(())),
@@ -162,11 +162,11 @@ impl Repetitions {
     }
 
     /// Returns `None` for an id whose topic gets its result under its name.
-    fn judge_id(&self, image: &Image, id: TopicId) -> Option<DeleteTopicOutcome> {
+    fn check_id(&self, image: &Image, id: TopicId) -> Option<DeleteTopicOutcome> {
         if self.ids.contains(&id) {
             return Some(outcome(None, id, Err(DeleteTopicError::DuplicateId)));
         }
-        if self.both_ways.contains(&id) {
+        if self.by_name_and_id.contains(&id) {
             return None;
         }
         Some(match image.topic_by_id(id) {
@@ -180,14 +180,14 @@ fn name_of(name: &TopicName) -> String {
     name.as_str().to_owned()
 }
 
-fn seen_and_repeated<T: Clone + Eq + std::hash::Hash>(
+fn seen_and_duplicates<T: Clone + Eq + std::hash::Hash>(
     all: impl Iterator<Item = T>,
 ) -> (HashSet<T>, HashSet<T>) {
-    let (mut seen, mut repeated) = (HashSet::new(), HashSet::new());
+    let (mut seen, mut duplicates) = (HashSet::new(), HashSet::new());
     for one in all {
         if !seen.insert(one.clone()) {
-            repeated.insert(one);
+            duplicates.insert(one);
         }
     }
-    (seen, repeated)
+    (seen, duplicates)
 }

@@ -54,11 +54,12 @@ const INTERNAL_TOPICS: &[InternalTopic] = &[
 pub(super) fn spec(settings: &BrokerSettings, name: &str) -> Option<TopicSpec> {
     let internal = INTERNAL_TOPICS.iter().find(|topic| topic.name == name)?;
     let owned = |&(key, value): &(&str, &str)| (key.to_owned(), Some(value.to_owned()));
-    let segment_bytes = number(settings, internal.segment_bytes).to_string();
+    let segment_bytes = numeric_setting(settings, internal.segment_bytes).to_string();
     let mut configs: Vec<_> = internal.configs.iter().map(owned).collect();
     configs.push(("segment.bytes".to_owned(), Some(segment_bytes)));
     Some(TopicSpec {
-        partitions: i32::try_from(number(settings, internal.partitions)).unwrap_or(i32::MAX),
+        partitions: i32::try_from(numeric_setting(settings, internal.partitions))
+            .unwrap_or(i32::MAX),
         replication_factor: 1,
         configs,
         ..TopicSpec::with_defaults(name)
@@ -66,7 +67,7 @@ pub(super) fn spec(settings: &BrokerSettings, name: &str) -> Option<TopicSpec> {
 }
 
 /// Returns the static value of a numeric broker config, or its default.
-fn number(settings: &BrokerSettings, key: &str) -> i64 {
+fn numeric_setting(settings: &BrokerSettings, key: &str) -> i64 {
     let setting =
         table::broker(key).expect("the configs of internal topics are in the config table");
     match Layers::from_statics(&settings.statics).value(setting) {

@@ -20,13 +20,15 @@ mod tests;
 
 pub use self::assignment::{Assignment, InvalidAssignment};
 pub use self::create_partitions::{
-    CreatePartitions, GrowTopicError, GrowTopicOutcome, TopicGrowth,
+    CreatePartitions, CreatePartitionsError, CreatePartitionsOutcome, NewPartitions,
 };
 pub use auto_create::NotCreated;
 pub use create::{CreateTopicError, CreateTopicOutcome, CreateTopics, CreatedTopic, TopicSpec};
 pub use delete::{DeleteTopicError, DeleteTopicOutcome, TopicToDelete};
 
 pub use super::Mode;
+#[doc(hidden)]
+pub use crate::broker::compat::topics_aliases::*;
 pub use crate::broker::internal_topics::is_internal;
 
 /// The most partitions that one request may create, and the most metadata records that it may write

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::assignment::{Assignment, InvalidAssignment};
 use super::create::{self, CreationRules};
-use super::create_partitions::{GrowTopicError, TopicGrowth};
+use super::create_partitions::{CreatePartitionsError, NewPartitions};
 use super::delete::{self, DeleteTopicError, TopicToDelete};
 use super::{
     BATCH_RECORDS_MAX, CreateTopicError, TopicSpec, assignment, create_partitions, internal,
@@ -61,53 +61,55 @@ fn spec(name: &str, partitions: i32) -> TopicSpec {
 }
 
 #[test]
-fn outcomes_stand_in_the_order_of_the_request() {
+fn outcomes_are_in_request_order() {
     let specs = ["c", "a", "c", "b", "a"].map(TopicSpec::with_defaults).to_vec();
-    let told = plan(&image(&[]), specs);
-    let names: Vec<&str> = told.iter().map(|(name, _)| name.as_str()).collect();
+    let outcomes = plan(&image(&[]), specs);
+    let names: Vec<&str> = outcomes.iter().map(|(name, _)| name.as_str()).collect();
     assert_eq!(names, ["c", "a", "b"]);
-    assert!(matches!(told[0].1, Some(CreateTopicError::Duplicate)));
-    assert!(matches!(told[1].1, Some(CreateTopicError::Duplicate)));
-    assert!(told[2].1.is_none());
+    assert!(matches!(outcomes[0].1, Some(CreateTopicError::Duplicate)));
+    assert!(matches!(outcomes[1].1, Some(CreateTopicError::Duplicate)));
+    assert!(outcomes[2].1.is_none());
 }
 
 #[test]
-fn a_request_for_two_billion_partitions_costs_nothing() {
-    let told = plan(&image(&[]), vec![spec("huge", i32::MAX), spec("small", 1)]);
+fn creating_two_billion_partitions_is_rejected_before_allocating() {
+    let outcomes = plan(&image(&[]), vec![spec("huge", i32::MAX), spec("small", 1)]);
     assert!(
-        told.iter().all(|(_, error)| matches!(error, Some(CreateTopicError::TooManyPartitions)))
+        outcomes
+            .iter()
+            .all(|(_, error)| matches!(error, Some(CreateTopicError::TooManyPartitions)))
     );
 }
 
 #[test]
-fn records_count_besides_partitions() {
+fn the_record_limit_applies_in_addition_to_the_partition_limit() {
     let most = i32::try_from(BATCH_RECORDS_MAX).unwrap();
-    let told = plan(&image(&[]), vec![spec("just", most - 1)]);
-    assert!(told[0].1.is_none());
-    let told = plan(&image(&[]), vec![spec("over", most)]);
-    assert!(matches!(told[0].1, Some(CreateTopicError::TooManyRecords)));
+    let outcomes = plan(&image(&[]), vec![spec("just", most - 1)]);
+    assert!(outcomes[0].1.is_none());
+    let outcomes = plan(&image(&[]), vec![spec("over", most)]);
+    assert!(matches!(outcomes[0].1, Some(CreateTopicError::TooManyRecords)));
 }
 
 #[test]
-fn names_collide_only_with_topics_that_are_there() {
-    let told = plan(
+fn names_collide_only_with_existing_topics() {
+    let outcomes = plan(
         &image(&["a.b", "c"]),
         vec![spec("a_b", 1), spec("a.b", 1), spec("c", 1), spec("x.y", 1), spec("x_y", 1)],
     );
-    assert!(matches!(told[0].1, Some(CreateTopicError::Collides { .. })));
-    assert!(matches!(told[1].1, Some(CreateTopicError::Exists(_))));
-    assert!(matches!(told[2].1, Some(CreateTopicError::Exists(_))));
-    assert!(told[3].1.is_none() && told[4].1.is_none());
+    assert!(matches!(outcomes[0].1, Some(CreateTopicError::Collides { .. })));
+    assert!(matches!(outcomes[1].1, Some(CreateTopicError::Exists(_))));
+    assert!(matches!(outcomes[2].1, Some(CreateTopicError::Exists(_))));
+    assert!(outcomes[3].1.is_none() && outcomes[4].1.is_none());
 }
 
 #[test]
-fn internal_topics_are_laid_out_for_one_node_whatever_the_defaults() {
+fn internal_topics_have_one_replica_regardless_of_the_default() {
     let settings = BrokerSettings { default_replication_factor: 3, ..BrokerSettings::default() };
     for name in ["__consumer_offsets", "__transaction_state", "__share_group_state"] {
         let spec = internal::spec(&settings, name).unwrap();
         assert_eq!((spec.replication_factor, spec.partitions), (1, 50));
-        let told = plan(&image(&[]), vec![spec]);
-        assert!(told[0].1.is_none(), "{name}: {:?}", told[0].1);
+        let outcomes = plan(&image(&[]), vec![spec]);
+        assert!(outcomes[0].1.is_none(), "{name}: {:?}", outcomes[0].1);
     }
     assert!(internal::spec(&settings, "orders").is_none());
 }
@@ -127,48 +129,52 @@ fn assignments_must_cover_each_partition_once() {
     assert_eq!(place(&[assign(i32::MAX, &[1])]), Err(InvalidAssignment::Gap));
 }
 
-fn doomed(
+fn plan_deletion(
     image: &Image,
     topics: &[(Option<&str>, TopicId)],
 ) -> Vec<(Option<String>, TopicId, String)> {
     let topics =
         topics.iter().map(|&(name, id)| TopicToDelete { name: name.map(str::to_owned), id });
     let planned = delete::plan(image, topics.collect());
-    let told = |result: Result<(), DeleteTopicError>| {
+    let describe = |result: Result<(), DeleteTopicError>| {
         result.err().map_or("deleted".to_owned(), |e| e.to_string())
     };
-    planned.into_iter().map(|topic| (topic.name, topic.id, told(topic.result))).collect()
+    planned.into_iter().map(|topic| (topic.name, topic.id, describe(topic.result))).collect()
 }
 
 #[test]
-fn a_topic_pointed_at_in_two_ways_is_answered_once_and_stays() {
+fn a_topic_listed_by_name_and_by_id_gets_one_error_and_is_not_deleted() {
     let image = image(&["a", "b"]);
-    let told = doomed(&image, &[(None, id(1)), (Some("a"), Uuid::ZERO), (Some("b"), Uuid::ZERO)]);
+    let outcomes =
+        plan_deletion(&image, &[(None, id(1)), (Some("a"), Uuid::ZERO), (Some("b"), Uuid::ZERO)]);
     let expected = "The provided topic name maps to an ID that was already supplied.";
-    assert_eq!(told[0], (Some("a".to_owned()), id(1), expected.to_owned()));
-    assert_eq!(told[1], (Some("b".to_owned()), id(2), "deleted".to_owned()));
-    assert_eq!(told.len(), 2);
+    assert_eq!(outcomes[0], (Some("a".to_owned()), id(1), expected.to_owned()));
+    assert_eq!(outcomes[1], (Some("b".to_owned()), id(2), "deleted".to_owned()));
+    assert_eq!(outcomes.len(), 2);
 }
 
 #[test]
-fn ids_that_come_twice_or_are_unknown_delete_nothing() {
-    let told = doomed(&image(&["a"]), &[(None, id(1)), (None, id(9)), (None, id(1))]);
-    assert_eq!(told[0], (None, id(1), "Duplicate topic id.".to_owned()));
-    assert_eq!(told[1].2, DeleteTopicError::UnknownId.to_string());
-    assert_eq!(told.len(), 2);
+fn duplicate_or_unknown_ids_delete_nothing() {
+    let outcomes = plan_deletion(&image(&["a"]), &[(None, id(1)), (None, id(9)), (None, id(1))]);
+    assert_eq!(outcomes[0], (None, id(1), "Duplicate topic id.".to_owned()));
+    assert_eq!(outcomes[1].2, DeleteTopicError::UnknownId.to_string());
+    assert_eq!(outcomes.len(), 2);
 }
 
 #[test]
-fn growing_by_two_billion_partitions_costs_nothing() {
-    let grow = |name: &str, count| TopicGrowth { name: name.to_owned(), count, assignments: None };
-    let told = create_partitions::plan(
+fn adding_two_billion_partitions_is_rejected_before_allocating() {
+    let grow =
+        |name: &str, count| NewPartitions { name: name.to_owned(), count, assignments: None };
+    let outcomes = create_partitions::plan(
         &image(&["a"]),
         NODE,
         vec![grow("a", i32::MAX), grow("b", i32::MAX)],
     );
-    assert!(told.iter().all(|(_, r)| matches!(r, Err(GrowTopicError::TooManyPartitions))));
-    let told =
+    assert!(
+        outcomes.iter().all(|(_, r)| matches!(r, Err(CreatePartitionsError::TooManyPartitions)))
+    );
+    let outcomes =
         create_partitions::plan(&image(&["a"]), NODE, vec![grow("b", i32::MAX), grow("a", 2)]);
-    assert!(matches!(told[0].1, Err(GrowTopicError::UnknownTopic)));
-    assert!(told[1].1.is_ok());
+    assert!(matches!(outcomes[0].1, Err(CreatePartitionsError::UnknownTopic)));
+    assert!(outcomes[1].1.is_ok());
 }

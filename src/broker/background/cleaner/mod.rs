@@ -20,7 +20,7 @@ use std::thread::JoinHandle;
 
 use parking_lot::{Condvar, Mutex};
 
-pub(super) use self::worker::CleaningTools;
+pub(super) use self::worker::CleanerShared;
 use self::worker::Worker;
 use crate::broker::partition::Partition;
 use crate::env::spawn_thread;
@@ -29,7 +29,7 @@ use crate::env::spawn_thread;
 #[derive(Debug)]
 pub struct Cleaner {
     queue: Arc<CleaningQueue>,
-    tools: Arc<CleaningTools>,
+    shared: Arc<CleanerShared>,
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
@@ -52,14 +52,14 @@ struct QueueState {
 
 impl Cleaner {
     /// Starts `log.cleaner.threads` threads, or none if `log.cleaner.enable` is false.
-    pub(super) fn start(tools: CleaningTools) -> io::Result<Self> {
-        let settings = tools.settings();
+    pub(super) fn start(shared: CleanerShared) -> io::Result<Self> {
+        let settings = shared.settings();
         let cleaner =
-            Self { queue: Arc::default(), tools: Arc::new(tools), threads: Mutex::default() };
+            Self { queue: Arc::default(), shared: Arc::new(shared), threads: Mutex::default() };
         if settings.enable {
             cleaner.set_threads(settings.threads)?;
         } else {
-            cleaner.queue.end();
+            cleaner.queue.stop();
         }
         Ok(cleaner)
     }
@@ -69,12 +69,12 @@ impl Cleaner {
     pub(super) fn set_threads(&self, wanted: usize) -> io::Result<()> {
         let mut threads = self.threads.lock();
         threads.retain(|thread| !thread.is_finished());
-        for _ in 0..self.queue.want_threads(wanted) {
-            let worker = Worker::new(Arc::clone(&self.queue), Arc::clone(&self.tools));
+        for _ in 0..self.queue.set_thread_target(wanted) {
+            let worker = Worker::new(Arc::clone(&self.queue), Arc::clone(&self.shared));
             match spawn_thread("cleaner", move || worker.run()) {
                 Ok(thread) => threads.push(thread),
                 Err(error) => {
-                    self.queue.thread_missing();
+                    self.queue.thread_start_failed();
                     return Err(error);
                 }
             }
@@ -88,13 +88,13 @@ impl Cleaner {
     }
 
     /// Tells the threads to exit, which they do within a batch or two. Does not wait for them.
-    pub fn end(&self) {
-        self.queue.end();
+    pub fn stop(&self) {
+        self.queue.stop();
     }
 
     /// Stops and joins the threads, which leave their current logs consistent. Blocks.
     pub fn close(&self) {
-        self.end();
+        self.stop();
         for thread in std::mem::take(&mut *self.threads.lock()) {
             if thread.join().is_err() {
                 tracing::error!("a log cleaner thread panicked before shutdown");
@@ -106,7 +106,7 @@ impl Cleaner {
 impl Drop for Cleaner {
     /// Stops the threads if `close` was not called.
     fn drop(&mut self) {
-        self.end();
+        self.stop();
     }
 }
 
@@ -119,7 +119,7 @@ impl CleaningQueue {
         }
     }
 
-    fn end(&self) {
+    fn stop(&self) {
         let mut state = self.state.lock();
         state.closing = true;
         state.candidates.clear();
@@ -132,7 +132,7 @@ impl CleaningQueue {
 
     /// Sets the target number of threads. Returns how many must be started, and counts them as
     /// running.
-    fn want_threads(&self, wanted: usize) -> usize {
+    fn set_thread_target(&self, wanted: usize) -> usize {
         let mut state = self.state.lock();
         if state.closing {
             return 0;
@@ -146,7 +146,7 @@ impl CleaningQueue {
     }
 
     /// Records that a counted thread failed to start.
-    fn thread_missing(&self) {
+    fn thread_start_failed(&self) {
         self.state.lock().threads -= 1;
     }
 
@@ -171,9 +171,9 @@ impl CleaningQueue {
     }
 
     /// Waits for `timeout`. Returns true as soon as the queue is closing.
-    fn wait_closing(&self, time: std::time::Duration) -> bool {
+    fn wait_closing(&self, timeout: std::time::Duration) -> bool {
         let mut state = self.state.lock();
-        self.changed.wait_while_for(&mut state, |state| !state.closing, time);
+        self.changed.wait_while_for(&mut state, |state| !state.closing, timeout);
         state.closing
     }
 }
@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn threads_come_and_go_as_the_setting_changes() {
+    fn the_thread_count_follows_the_config() {
         let queue = Arc::new(CleaningQueue::default());
         let start = |count: usize| -> Vec<JoinHandle<bool>> {
             let thread = |_| {
@@ -192,17 +192,17 @@ mod tests {
             };
             (0..count).map(thread).collect()
         };
-        let first = start(queue.want_threads(3));
+        let first = start(queue.set_thread_target(3));
         assert_eq!(first.len(), 3);
-        assert_eq!(queue.want_threads(0), 0);
+        assert_eq!(queue.set_thread_target(0), 0);
         assert!(
             first.into_iter().all(|thread| thread.join().expect("no panic")),
             "surplus threads exit"
         );
-        let second = start(queue.want_threads(2));
+        let second = start(queue.set_thread_target(2));
         assert_eq!(second.len(), 2, "new threads replace them");
-        queue.end();
+        queue.stop();
         assert!(second.into_iter().all(|thread| thread.join().expect("no panic")));
-        assert_eq!(queue.want_threads(5), 0, "no thread starts during shutdown");
+        assert_eq!(queue.set_thread_target(5), 0, "no thread starts during shutdown");
     }
 }

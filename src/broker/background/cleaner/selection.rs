@@ -5,12 +5,12 @@ use std::cmp::Ordering;
 use crate::log::compaction::Assessment;
 
 /// Returns the index of the log to clean first.
-pub(super) fn first(assessments: &[Assessment]) -> Option<usize> {
-    let numbered = assessments.iter().enumerate();
-    numbered.max_by(|(_, a), (_, b)| urgency(a, b)).map(|(number, _)| number)
+pub(super) fn most_urgent(assessments: &[Assessment]) -> Option<usize> {
+    let indexed = assessments.iter().enumerate();
+    indexed.max_by(|(_, a), (_, b)| compare_urgency(a, b)).map(|(index, _)| index)
 }
 
-fn urgency(a: &Assessment, b: &Assessment) -> Ordering {
+fn compare_urgency(a: &Assessment, b: &Assessment) -> Ordering {
     let overdue = |assessment: &Assessment| assessment.overdue_ms > 0;
     overdue(a).cmp(&overdue(b)).then(a.dirty_ratio().total_cmp(&b.dirty_ratio()))
 }
@@ -34,13 +34,13 @@ mod tests {
     }
 
     #[test]
-    fn the_dirtiest_goes_first_and_overdue_ones_before_it() {
+    fn overdue_logs_come_first_and_then_the_dirtiest() {
         let half = assessment(50, 50, 0);
         let most = assessment(10, 90, 0);
         let late = assessment(90, 10, 5);
-        assert_eq!(first(&[half, most]), Some(1));
-        assert_eq!(first(&[most, half]), Some(0));
-        assert_eq!(first(&[late, most, half]), Some(0));
-        assert_eq!(first(&[]), None);
+        assert_eq!(most_urgent(&[half, most]), Some(1));
+        assert_eq!(most_urgent(&[most, half]), Some(0));
+        assert_eq!(most_urgent(&[late, most, half]), Some(0));
+        assert_eq!(most_urgent(&[]), None);
     }
 }

@@ -21,27 +21,27 @@ use crate::observe::Gauge;
 
 /// The size of a work slice: the bytes between checks of the clock and the stop conditions. A slice
 /// takes some tens of microseconds.
-const STEP_BYTES: u64 = 64 << 10;
+const SLICE_BYTES: u64 = 64 << 10;
 
 /// Elapsed time up to this limit counts towards the next delay, which covers the work itself and
 /// sleeps that overshoot. Without it the cleaner runs a third below its configured rate.
-const CREDIT: Duration = Duration::from_millis(5);
+const CREDIT_MAX: Duration = Duration::from_millis(5);
 
 /// A slice waits for a sync for at most this multiple of its own duration, so that the cleaner
 /// keeps a quarter of the time under continuous syncs.
-const PATIENCE: u32 = 3;
+const SYNC_WAIT_FACTOR: u32 = 3;
 
 /// A rate limiter shared by all cleaner threads.
 #[derive(Debug)]
-pub(super) struct Throttle {
+pub(super) struct RateLimiter {
     clock: Arc<dyn Clock>,
     /// The time at which the bytes charged so far are within the rate.
-    paid_to: Mutex<Duration>,
+    next_free_at: Mutex<Duration>,
 }
 
-impl Throttle {
+impl RateLimiter {
     pub(super) fn new(clock: Arc<dyn Clock>) -> Self {
-        Self { clock, paid_to: Mutex::default() }
+        Self { clock, next_free_at: Mutex::default() }
     }
 
     /// Charges `bytes`, and returns how long to wait to stay within the rate.
@@ -50,19 +50,19 @@ impl Throttle {
         // An invalid rate gives NaN or a negative cost, and disables throttling.
         let cost = Duration::try_from_secs_f64(cost).unwrap_or(Duration::ZERO);
         let now = self.clock.monotonic();
-        let mut paid_to = self.paid_to.lock();
-        *paid_to = paid_to.max(now.saturating_sub(CREDIT)).saturating_add(cost);
-        paid_to.saturating_sub(now)
+        let mut next_free_at = self.next_free_at.lock();
+        *next_free_at = next_free_at.max(now.saturating_sub(CREDIT_MAX)).saturating_add(cost);
+        next_free_at.saturating_sub(now)
     }
 }
 
 /// Throttles one cleaning round.
 #[derive(Debug)]
-pub(super) struct RoundPace<'p> {
+pub(super) struct RoundThrottler<'p> {
     pub(super) queue: &'p CleaningQueue,
     pub(super) partition: &'p Partition,
     pub(super) sync_threads: &'p SyncThreads,
-    pub(super) throttle: &'p Throttle,
+    pub(super) rate_limiter: &'p RateLimiter,
     pub(super) bytes_per_second: f64,
     /// Never contended. The lock exists only because the trait takes `&self`.
     pub(super) slice: Mutex<WorkSlice>,
@@ -72,20 +72,20 @@ pub(super) struct RoundPace<'p> {
 /// The work that this thread has done since the last check.
 #[derive(Debug)]
 pub(super) struct WorkSlice {
-    moved_bytes: u64,
+    io_bytes: u64,
     probe: BlockingProbe,
 }
 
 impl WorkSlice {
     pub(super) fn begin(clock: &dyn Clock) -> Self {
         let probe = BlockingProbe::start(clock.monotonic(), Some(voluntary_switches()));
-        Self { moved_bytes: 0, probe }
+        Self { io_bytes: 0, probe }
     }
 
     /// Returns how long to wait for a sync in flight, or `None` if the slice was served from the
     /// page cache and so delayed no sync.
-    fn patience(&self, now: Duration, switches: u64) -> Option<Duration> {
-        self.probe.has_blocked(|| switches).then(|| self.probe.elapsed(now) * PATIENCE)
+    fn sync_wait_max(&self, now: Duration, switches: u64) -> Option<Duration> {
+        self.probe.has_blocked(|| switches).then(|| self.probe.elapsed(now) * SYNC_WAIT_FACTOR)
     }
 }
 
@@ -122,32 +122,32 @@ fn signed(bytes: u64) -> i64 {
     i64::try_from(bytes).unwrap_or(i64::MAX)
 }
 
-impl RoundPace<'_> {
-    fn look(&self, moved: u64) -> Result<(), Cancelled> {
-        let gone = self.partition.is_retired() || self.partition.directory().is_offline();
-        let wait = self.throttle.charge(moved, self.bytes_per_second);
+impl RoundThrottler<'_> {
+    fn wait_for_rate(&self, io_bytes: u64) -> Result<(), Cancelled> {
+        let is_unavailable = self.partition.is_retired() || self.partition.directory().is_offline();
+        let wait = self.rate_limiter.charge(io_bytes, self.bytes_per_second);
         let closing =
             if wait.is_zero() { self.queue.is_closing() } else { self.queue.wait_closing(wait) };
-        if gone || closing { Err(Cancelled) } else { Ok(()) }
+        if is_unavailable || closing { Err(Cancelled) } else { Ok(()) }
     }
 }
 
-impl Throttler for RoundPace<'_> {
+impl Throttler for RoundThrottler<'_> {
     fn go_on(&self, bytes: u64) -> Result<(), Cancelled> {
         let mut slice = self.slice.lock();
-        slice.moved_bytes += bytes;
-        if slice.moved_bytes < STEP_BYTES {
+        slice.io_bytes += bytes;
+        if slice.io_bytes < SLICE_BYTES {
             return Ok(());
         }
-        let clock = self.throttle.clock.as_ref();
-        if let Some(patience) = slice.patience(clock.monotonic(), voluntary_switches()) {
+        let clock = self.rate_limiter.clock.as_ref();
+        if let Some(timeout) = slice.sync_wait_max(clock.monotonic(), voluntary_switches()) {
             let directory = self.partition.directory().id();
-            self.sync_threads.of(directory).wait_for_sync_in_flight(patience);
+            self.sync_threads.of(directory).wait_for_sync_in_flight(timeout);
         }
         yield_now();
-        let goes_on = self.look(slice.moved_bytes);
+        let result = self.wait_for_rate(slice.io_bytes);
         *slice = WorkSlice::begin(clock);
-        goes_on
+        result
     }
 
     fn has_read(&self, bytes: u64) {
@@ -162,38 +162,38 @@ mod tests {
     use crate::types::Timestamp;
 
     #[test]
-    fn bytes_take_the_time_that_the_rate_gives_them() {
+    fn the_delay_is_proportional_to_the_bytes_charged() {
         let clock = Arc::new(ManualClock::new(Timestamp::new(0)));
-        let throttle = Throttle::new(clock.clone());
-        assert_eq!(throttle.charge(500, 1000.0), Duration::from_millis(500));
+        let rate_limiter = RateLimiter::new(clock.clone());
+        assert_eq!(rate_limiter.charge(500, 1000.0), Duration::from_millis(500));
         assert_eq!(
-            throttle.charge(500, 1000.0),
+            rate_limiter.charge(500, 1000.0),
             Duration::from_secs(1),
             "charges of two threads add up"
         );
         clock.advance_ms(400);
-        assert_eq!(throttle.charge(0, 1000.0), Duration::from_millis(600));
+        assert_eq!(rate_limiter.charge(0, 1000.0), Duration::from_millis(600));
         clock.advance_ms(5000);
         assert_eq!(
-            throttle.charge(100, 1000.0),
-            Duration::from_millis(100) - CREDIT,
+            rate_limiter.charge(100, 1000.0),
+            Duration::from_millis(100) - CREDIT_MAX,
             "idle time earns only limited credit"
         );
     }
 
     #[test]
-    fn the_time_of_the_work_itself_does_not_lower_the_rate() {
+    fn time_spent_working_does_not_lower_the_rate() {
         let clock = Arc::new(ManualClock::new(Timestamp::new(0)));
-        let throttle = Throttle::new(clock.clone());
+        let rate_limiter = RateLimiter::new(clock.clone());
         for _ in 0..250 {
             clock.advance_ms(2);
-            clock.advance_ms(throttle.charge(4, 1000.0).as_millis().try_into().expect("short"));
+            clock.advance_ms(rate_limiter.charge(4, 1000.0).as_millis().try_into().expect("short"));
         }
         assert_eq!(clock.monotonic(), Duration::from_secs(1));
     }
 
     #[test]
-    fn what_is_left_of_a_round_falls_and_goes_with_it() {
+    fn the_bytes_left_gauge_decreases_and_is_cleared_on_drop() {
         let gauge = Gauge::default();
         let (first, second) = (BytesLeft::new(&gauge, 100), BytesLeft::new(&gauge, 50));
         first.read(70);
@@ -205,19 +205,19 @@ mod tests {
     }
 
     #[test]
-    fn only_a_step_that_needed_the_disk_waits_for_syncs_and_keeps_a_quarter_of_the_time() {
+    fn only_a_slice_that_blocked_waits_for_syncs_and_keeps_a_quarter_of_the_time() {
         let ms = Duration::from_millis;
         let slice =
-            WorkSlice { moved_bytes: STEP_BYTES, probe: BlockingProbe::start(ms(10), Some(7)) };
-        assert_eq!(slice.patience(ms(12), 7), None);
-        assert_eq!(slice.patience(ms(12), 8), Some(ms(6)));
+            WorkSlice { io_bytes: SLICE_BYTES, probe: BlockingProbe::start(ms(10), Some(7)) };
+        assert_eq!(slice.sync_wait_max(ms(12), 7), None);
+        assert_eq!(slice.sync_wait_max(ms(12), 8), Some(ms(6)));
     }
 
     #[test]
-    fn without_a_rate_there_is_no_wait() {
-        let throttle = Throttle::new(Arc::new(ManualClock::new(Timestamp::new(0))));
+    fn an_unlimited_or_invalid_rate_causes_no_delay() {
+        let rate_limiter = RateLimiter::new(Arc::new(ManualClock::new(Timestamp::new(0))));
         for rate in [f64::MAX, f64::INFINITY, f64::NAN, -1.0] {
-            assert_eq!(throttle.charge(1 << 20, rate), Duration::ZERO, "{rate}");
+            assert_eq!(rate_limiter.charge(1 << 20, rate), Duration::ZERO, "{rate}");
         }
     }
 }

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::throttler::{BytesLeft, RoundPace, Throttle, WorkSlice};
+use super::throttler::{BytesLeft, RateLimiter, RoundThrottler, WorkSlice};
 use super::{CleaningQueue, selection};
 use crate::broker::context::Context;
 use crate::broker::partition::Partition;
 use crate::broker::registry::PartitionRegistry;
-use crate::broker::scheduler::{Agenda, Job};
+use crate::broker::scheduler::{Job, Scheduler};
 use crate::broker::sync::SyncThreads;
 use crate::config::CleanerSettings;
 use crate::env::{ByteBudget, Env, Pool, lower_thread_priority};
@@ -29,30 +29,30 @@ const MAP_EIGHTHS: usize = 5;
 
 /// The maximum size of one read or write, regardless of `log.cleaner.io.buffer.size`. On most
 /// systems, a thread that wakes up on the same CPU must wait until the system call returns.
-const PIECE_BYTES_MAX: usize = 64 << 10;
+const IO_BYTES_MAX: usize = 64 << 10;
 
 /// The state shared by all cleaner threads.
 #[derive(Debug)]
-pub(in crate::broker) struct CleaningTools {
+pub(in crate::broker) struct CleanerShared {
     env: Env,
     registry: Arc<PartitionRegistry>,
-    agenda: Arc<Agenda>,
+    scheduler: Arc<Scheduler>,
     sync_threads: Arc<SyncThreads>,
     budget: Arc<ByteBudget>,
     metrics: Arc<Metrics>,
-    throttle: Throttle,
+    rate_limiter: RateLimiter,
 }
 
-impl CleaningTools {
+impl CleanerShared {
     pub(in crate::broker) fn new(context: &Context, sync_threads: &Arc<SyncThreads>) -> Self {
         Self {
             env: context.env.clone(),
             registry: Arc::clone(&context.partitions),
-            agenda: Arc::clone(&context.scheduler),
+            scheduler: Arc::clone(&context.scheduler),
             sync_threads: Arc::clone(sync_threads),
             budget: context.budget.pool(Pool::Cleaner),
             metrics: Arc::clone(&context.metrics),
-            throttle: Throttle::new(Arc::clone(&context.env.clock)),
+            rate_limiter: RateLimiter::new(Arc::clone(&context.env.clock)),
         }
     }
 
@@ -70,7 +70,7 @@ impl CleaningTools {
                 load_factor: settings.io_buffer_load_factor,
             },
             // Half for reading, half for writing.
-            buffer_bytes: (settings.io_buffer_bytes / threads / 2).min(PIECE_BYTES_MAX),
+            buffer_bytes: (settings.io_buffer_bytes / threads / 2).min(IO_BYTES_MAX),
         }
     }
 }
@@ -79,12 +79,12 @@ impl CleaningTools {
 #[derive(Debug)]
 pub(super) struct Worker {
     queue: Arc<CleaningQueue>,
-    tools: Arc<CleaningTools>,
+    shared: Arc<CleanerShared>,
 }
 
 impl Worker {
-    pub(super) fn new(queue: Arc<CleaningQueue>, tools: Arc<CleaningTools>) -> Self {
-        Self { queue, tools }
+    pub(super) fn new(queue: Arc<CleaningQueue>, shared: Arc<CleanerShared>) -> Self {
+        Self { queue, shared }
     }
 
     /// Checks and cleans logs until the thread is told to exit.
@@ -103,99 +103,106 @@ impl Worker {
         let mut due = Vec::new();
         let mut assessments = Vec::new();
         for partition in candidates {
-            if let Some(assessment) = self.look(&partition) {
+            if let Some(assessment) = self.check(&partition) {
                 due.push(partition);
                 assessments.push(assessment);
             }
         }
-        let chosen = due.swap_remove(selection::first(&assessments)?);
+        let chosen = due.swap_remove(selection::most_urgent(&assessments)?);
         self.queue.add(due);
         let dirty_percent = assessments.iter().map(Assessment::dirty_ratio).fold(0.0, f64::max);
-        self.tools.metrics.cleaner_max_dirty_percent.set((dirty_percent * 100.0) as i64);
+        self.shared.metrics.cleaner_max_dirty_percent.set((dirty_percent * 100.0) as i64);
         Some(chosen)
     }
 
     /// Returns the assessment of a log that is due for cleaning. Otherwise arranges another check
     /// if the log can become due without new writes.
-    fn look(&self, partition: &Arc<Partition>) -> Option<Assessment> {
+    fn check(&self, partition: &Arc<Partition>) -> Option<Assessment> {
         let state = partition.cleaning();
-        state.begin_look();
+        state.begin_check();
         let settings = Arc::clone(&partition.topic().policy().settings);
-        let is_out = partition.is_retired()
+        let is_excluded = partition.is_retired()
             || partition.directory().is_offline()
             || state.is_uncleanable()
             || !settings.cleanup_policy.compact;
-        if is_out {
+        if is_excluded {
             return None;
         }
-        let settled = settled_end(partition);
-        match self.assess(partition, settled) {
+        let limit = cleanable_limit(partition);
+        match self.assess(partition, limit) {
             Ok(assessment) if assessment.is_due(&settings) => Some(assessment),
             Ok(assessment) => {
-                self.plan_next_look(partition, &assessment, settled);
+                self.schedule_next_check(partition, &assessment, limit);
                 None
             }
             Err(error) => {
-                self.failed(partition, error);
+                self.handle_failure(partition, error);
                 None
             }
         }
     }
 
-    fn assess(&self, partition: &Partition, settled: Offset) -> Result<Assessment, CleanError> {
-        let standing = CleanerState {
+    fn assess(&self, partition: &Partition, limit: Offset) -> Result<Assessment, CleanError> {
+        let state = CleanerState {
             checkpoint: partition.cleaning().cleaned_to(),
-            settled,
-            now: self.tools.env.clock.wall(),
+            settled: limit,
+            now: self.shared.env.clock.wall(),
         };
         let settings = Arc::clone(&partition.topic().policy().settings);
-        assess(&partition.ends().view, &settings, &standing).map_err(CleanError::from_read)
+        assess(&partition.offsets().view, &settings, &state).map_err(CleanError::from_read)
     }
 
     /// `cleanable_limit` is the offset limit that the assessment used.
-    fn plan_next_look(&self, partition: &Arc<Partition>, assessment: &Assessment, settled: Offset) {
+    fn schedule_next_check(
+        &self,
+        partition: &Arc<Partition>,
+        assessment: &Assessment,
+        limit: Offset,
+    ) {
         let state = partition.cleaning();
         if assessment.waits_for_settled {
-            state.wait_for_settled();
-            if partition.ends().last_stable_offset > partition.synced_end() {
+            state.recheck_on_advance();
+            if partition.offsets().last_stable_offset > partition.synced_offset() {
                 // If producers do not wait for syncs, the next one may be a long way off.
                 partition.queue_sync();
             }
             // The limit may have advanced just before the flag was set.
-            if settled_end(partition) > settled && state.take_waits_for_settled() {
-                partition.consider_cleaning();
+            if cleanable_limit(partition) > limit && state.take_recheck_on_advance() {
+                partition.request_cleaning_check();
             }
         }
-        let now = self.tools.env.clock.wall();
-        if let Some(at) = assessment.next_look.filter(|at| state.plan_at(*at, now)) {
+        let now = self.shared.env.clock.wall();
+        if let Some(at) = assessment.next_look.filter(|at| state.mark_scheduled_at(*at, now)) {
             let delay_ms = at.get().saturating_sub(now.get());
-            self.tools.agenda.plan(delay_ms, Job::Clean(Arc::downgrade(partition)));
+            self.shared.scheduler.schedule(delay_ms, Job::Clean(Arc::downgrade(partition)));
         }
     }
 
     fn clean(&self, partition: &Arc<Partition>) {
-        let began = self.tools.env.clock.monotonic();
-        self.tools.metrics.cleaner_running.increment();
+        let started_at = self.shared.env.clock.monotonic();
+        self.shared.metrics.cleaner_running.increment();
         // A panic in one log must not stop the cleaning of the others.
         let result = catch_unwind(AssertUnwindSafe(|| self.clean_round(partition)));
-        self.tools.metrics.cleaner_running.decrement();
-        let took = self.tools.env.clock.monotonic().saturating_sub(began);
+        self.shared.metrics.cleaner_running.decrement();
+        let elapsed = self.shared.env.clock.monotonic().saturating_sub(started_at);
         match result {
             Ok(Ok(())) => {
-                self.tools.metrics.cleaner_round_seconds.observe(took);
+                self.shared.metrics.cleaner_round_seconds.observe(elapsed);
                 // The offset map may not have covered the whole dirty range.
                 self.queue.add([Arc::clone(partition)]);
             }
-            Ok(Err(error)) => self.failed(partition, error),
-            Err(_) => self.mark(partition, CleaningFailure::Panic, "the cleaner panicked"),
+            Ok(Err(error)) => self.handle_failure(partition, error),
+            Err(_) => {
+                self.mark_uncleanable(partition, CleaningFailure::Panic, "the cleaner panicked")
+            }
         }
     }
 
     /// Runs one cleaning round if the log is still due.
     fn clean_round(&self, partition: &Arc<Partition>) -> Result<(), CleanError> {
-        let _busy = partition.cleaning().lock();
-        let began = self.tools.env.clock.monotonic();
-        let assessment = self.assess(partition, settled_end(partition))?;
+        let _cleaning = partition.cleaning().lock();
+        let started_at = self.shared.env.clock.monotonic();
+        let assessment = self.assess(partition, cleanable_limit(partition))?;
         let topic_settings = Arc::clone(&partition.topic().policy().settings);
         if partition.is_retired() || !assessment.is_due(&topic_settings) {
             return Ok(());
@@ -204,28 +211,28 @@ impl Worker {
             let from = assessment.range.from;
             tracing::warn!(partition = %partition.name(), %from, "the cleaner checkpoint is outside the log's offset range; resetting the first dirty offset");
         }
-        let settings = self.tools.registry.cleaner_settings();
-        let pace = RoundPace {
+        let settings = self.shared.registry.cleaner_settings();
+        let throttler = RoundThrottler {
             queue: &self.queue,
             partition,
-            sync_threads: &self.tools.sync_threads,
-            throttle: &self.tools.throttle,
+            sync_threads: &self.shared.sync_threads,
+            rate_limiter: &self.shared.rate_limiter,
             bytes_per_second: settings.io_max_bytes_per_second,
-            slice: Mutex::new(WorkSlice::begin(self.tools.env.clock.as_ref())),
+            slice: Mutex::new(WorkSlice::begin(self.shared.env.clock.as_ref())),
             left: BytesLeft::new(
-                &self.tools.metrics.cleaner_bytes_left,
+                &self.shared.metrics.cleaner_bytes_left,
                 assessment.clean_bytes + 2 * assessment.cleanable_bytes,
             ),
         };
         let source = partition.lock().log.cleaning_source();
-        let limits = self.tools.limits(&settings);
-        let budget = &self.tools.budget;
-        let mut round = Round::begin(source, assessment.range, limits, budget, &pace)?;
-        self.put_gaps_below_the_recovery_point(partition)?;
-        self.replace_all(partition, &mut round, &pace)?;
+        let limits = self.shared.limits(&settings);
+        let budget = &self.shared.budget;
+        let mut round = Round::begin(source, assessment.range, limits, budget, &throttler)?;
+        self.checkpoint_recovery_point(partition)?;
+        self.replace_all(partition, &mut round, &throttler)?;
         partition.cleaning().set_cleaned_to(round.end());
         self.write_checkpoint(partition);
-        self.tell(partition, &assessment, &round, began);
+        self.log_round(partition, &assessment, &round, started_at);
         Ok(())
     }
 
@@ -233,12 +240,12 @@ impl Worker {
         &self,
         partition: &Arc<Partition>,
         round: &mut Round,
-        pace: &RoundPace<'_>,
+        throttler: &RoundThrottler<'_>,
     ) -> Result<(), CleanError> {
         loop {
             let before = round.stats();
-            let next = round.next(pace);
-            self.count(before, round.stats());
+            let next = round.next(throttler);
+            self.update_metrics(before, round.stats());
             let Some(replacement) = next? else { return Ok(()) };
             self.replace(partition, &replacement)?;
         }
@@ -255,7 +262,7 @@ impl Worker {
             replacement.abandon();
             return Err(CleanError::Stopped);
         }
-        let replaced = appender.log.replace(replacement, self.tools.env.clock.wall());
+        let replaced = appender.log.replace(replacement, self.shared.env.clock.wall());
         partition.publish(&appender);
         drop(appender);
         match replaced {
@@ -264,7 +271,7 @@ impl Worker {
                 partition.queue_sync();
                 let delay_ms = partition.topic().policy().settings.file_delete_delay_ms;
                 let job = Job::RemoveDeletedFiles(Arc::downgrade(partition));
-                self.tools.agenda.plan(delay_ms, job);
+                self.shared.scheduler.schedule(delay_ms, job);
                 Ok(())
             }
             Err(ReplaceError::Changed) => {
@@ -281,48 +288,54 @@ impl Worker {
     /// Checkpoints the recovery point before compaction creates offset gaps. If the cleanup policy
     /// later changes, recovery treats gaps above the recovery point as lost records. Everything
     /// being cleaned is already synced, and the next startup must know that.
-    fn put_gaps_below_the_recovery_point(&self, partition: &Partition) -> Result<(), CleanError> {
-        let (registry, directory) = (&self.tools.registry, partition.directory());
+    fn checkpoint_recovery_point(&self, partition: &Partition) -> Result<(), CleanError> {
+        let (registry, directory) = (&self.shared.registry, partition.directory());
         let written = registry.write_checkpoint(&directory, Checkpoint::RecoveryPoint);
         written.map_err(CleanError::from_write)
     }
 
     fn write_checkpoint(&self, partition: &Partition) {
         let kind = Checkpoint::Cleaner;
-        if let Err(error) = self.tools.registry.write_checkpoint(&partition.directory(), kind) {
+        if let Err(error) = self.shared.registry.write_checkpoint(&partition.directory(), kind) {
             // The only consequence is that the next run cleans this range again.
             tracing::warn!(checkpoint = kind.file_name(), %error, "failed to write the checkpoint; the cleaned range may be cleaned again after a restart");
         }
     }
 
     /// Updates the metrics after each group of segments, because a large log takes a while.
-    fn count(&self, before: CleanerStats, now: CleanerStats) {
-        let metrics = &self.tools.metrics;
-        let removed = |tally: CleanerStats| tally.records_read.saturating_sub(tally.records_kept);
+    fn update_metrics(&self, before: CleanerStats, now: CleanerStats) {
+        let metrics = &self.shared.metrics;
+        let removed = |stats: CleanerStats| stats.records_read.saturating_sub(stats.records_kept);
         metrics.cleaner_bytes_read.add(now.bytes_read - before.bytes_read);
         metrics.cleaner_bytes_written.add(now.bytes_kept - before.bytes_kept);
         metrics.cleaner_records_removed.add(removed(now) - removed(before));
     }
 
-    fn tell(&self, partition: &Partition, assessment: &Assessment, round: &Round, began: Duration) {
-        let (tally, (keys, map_bytes)) = (round.stats(), round.map_size());
-        let took = self.tools.env.clock.monotonic().saturating_sub(began);
+    fn log_round(
+        &self,
+        partition: &Partition,
+        assessment: &Assessment,
+        round: &Round,
+        started_at: Duration,
+    ) {
+        let (stats, (keys, map_bytes)) = (round.stats(), round.map_size());
+        let elapsed = self.shared.env.clock.monotonic().saturating_sub(started_at);
         tracing::info!(
             partition = %partition.name(),
             from = %assessment.range.from,
             to = %round.end(),
-            bytes_before = tally.bytes_read,
-            bytes_after = tally.bytes_kept,
-            records_before = tally.records_read,
-            records_after = tally.records_kept,
+            bytes_before = stats.bytes_read,
+            bytes_after = stats.bytes_kept,
+            records_before = stats.records_read,
+            records_after = stats.records_kept,
             keys,
             map_bytes,
-            millis = u64::try_from(took.as_millis()).unwrap_or(u64::MAX),
+            millis = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX),
             "log cleaned"
         );
     }
 
-    fn failed(&self, partition: &Arc<Partition>, error: CleanError) {
+    fn handle_failure(&self, partition: &Arc<Partition>, error: CleanError) {
         if partition.is_retired() || partition.directory().is_offline() {
             return;
         }
@@ -330,25 +343,25 @@ impl Worker {
             CleanError::Stopped => return,
             CleanError::NoMemory | CleanError::NoRoom => {
                 tracing::warn!(partition = %partition.name(), %error, "log cleaning failed for lack of resources; will retry");
-                partition.consider_cleaning();
+                partition.request_cleaning_check();
                 return;
             }
             CleanError::Damaged { .. } => CleaningFailure::Damaged,
             CleanError::KeysDoNotFit { .. } => CleaningFailure::Keys,
             CleanError::Read(_) | CleanError::Write(_) => CleaningFailure::Disk,
         };
-        self.mark(partition, failure, &error.to_string());
+        self.mark_uncleanable(partition, failure, &error.to_string());
     }
 
-    fn mark(&self, partition: &Partition, failure: CleaningFailure, reason: &str) {
+    fn mark_uncleanable(&self, partition: &Partition, failure: CleaningFailure, reason: &str) {
         if partition.cleaning().mark_uncleanable() {
-            self.tools.metrics.cleaner_uncleanable.of(failure).increment();
+            self.shared.metrics.cleaner_uncleanable.of(failure).increment();
             tracing::error!(partition = %partition.name(), reason, "log cleaning failed; marking the partition uncleanable until the broker restarts");
         }
     }
 }
 
 /// Returns the offset below which all records are synced and all transactions are decided.
-fn settled_end(partition: &Partition) -> Offset {
-    partition.ends().last_stable_offset.min(partition.synced_end())
+fn cleanable_limit(partition: &Partition) -> Offset {
+    partition.offsets().last_stable_offset.min(partition.synced_offset())
 }

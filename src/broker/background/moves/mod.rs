@@ -30,7 +30,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
-pub(in crate::broker) use self::mover::MoveTools;
+pub(in crate::broker) use self::mover::MoverShared;
 use crate::broker::log_dir::DataDirectory;
 use crate::env::spawn_thread;
 use crate::types::{Offset, TopicId, TopicPartition};
@@ -45,9 +45,9 @@ pub struct Move {
     future: PathBuf,
     stopped: AtomicBool,
     /// The move was stopped by a cancellation rather than by shutdown.
-    called_off: AtomicBool,
+    cancelled: AtomicBool,
     /// Held while the partition switches to the target directory.
-    window: Mutex<()>,
+    switching: Mutex<()>,
     copied_to: AtomicI64,
     copied_bytes: AtomicU64,
 }
@@ -66,8 +66,8 @@ impl Move {
             to,
             future,
             stopped: AtomicBool::new(false),
-            called_off: AtomicBool::new(false),
-            window: Mutex::new(()),
+            cancelled: AtomicBool::new(false),
+            switching: Mutex::new(()),
             copied_to: AtomicI64::new(0),
             copied_bytes: AtomicU64::new(0),
         })
@@ -93,7 +93,7 @@ impl Move {
         self.copied_bytes.load(Ordering::Acquire)
     }
 
-    fn note(&self, copied_to: Offset, bytes: u64) {
+    fn record_progress(&self, copied_to: Offset, bytes: u64) {
         self.copied_to.store(copied_to.get(), Ordering::Release);
         self.copied_bytes.store(bytes, Ordering::Release);
     }
@@ -102,8 +102,8 @@ impl Move {
         self.stopped.store(true, Ordering::Release);
     }
 
-    fn is_called_off(&self) -> bool {
-        self.called_off.load(Ordering::Acquire)
+    fn is_cancelled(&self) -> bool {
+        self.cancelled.load(Ordering::Acquire)
     }
 
     fn is_stopped(&self) -> bool {
@@ -114,7 +114,7 @@ impl Move {
 /// All moves in progress, and the threads that run them.
 #[derive(Debug)]
 pub struct Moves {
-    tools: MoveTools,
+    shared: MoverShared,
     /// One per log directory, the default of Kafka's `num.replica.alter.log.dirs.threads`.
     threads_max: usize,
     requests: Mutex<()>,
@@ -133,10 +133,10 @@ struct State {
 }
 
 impl Moves {
-    pub(in crate::broker) fn new(tools: MoveTools, threads_max: usize) -> Arc<Self> {
+    pub(in crate::broker) fn new(shared: MoverShared, threads_max: usize) -> Arc<Self> {
         let threads_max = threads_max.max(1);
         Arc::new(Self {
-            tools,
+            shared,
             threads_max,
             requests: Mutex::new(()),
             state: Mutex::default(),
@@ -184,29 +184,29 @@ impl Moves {
 
     /// Cancels the move of a partition. On return, the switch has either happened or never will.
     /// Blocks.
-    pub fn call_off(&self, name: &TopicPartition) {
+    pub fn cancel(&self, name: &TopicPartition) {
         let mut state = self.state.lock();
         let Some(job) = state.moves.remove(name) else { return };
-        let waited = state.queue.iter().position(|waiting| Arc::ptr_eq(waiting, &job));
-        if let Some(at) = waited {
-            state.queue.remove(at);
+        let queue_position = state.queue.iter().position(|waiting| Arc::ptr_eq(waiting, &job));
+        if let Some(index) = queue_position {
+            state.queue.remove(index);
         }
         drop(state);
-        job.called_off.store(true, Ordering::Release);
+        job.cancelled.store(true, Ordering::Release);
         job.stop();
-        drop(job.window.lock());
-        if waited.is_some() {
-            self.clear(&job);
+        drop(job.switching.lock());
+        if queue_position.is_some() {
+            self.delete_future_log(&job);
         }
         self.move_ended.notify_all();
-        self.tools.metrics.moves_running.set(self.count());
+        self.shared.metrics.moves_running.set(self.count());
     }
 
     /// Cancels the moves of deleted topics. Blocks.
-    pub(in crate::broker) fn call_off_deleted(&self) {
-        let image = self.tools.metadata.image();
+    pub(in crate::broker) fn cancel_deleted(&self) {
+        let image = self.shared.metadata.image();
         for job in self.all().iter().filter(|job| image.topic_by_id(job.topic).is_none()) {
-            self.call_off(&job.name);
+            self.cancel(&job.name);
         }
     }
 
@@ -220,7 +220,7 @@ impl Moves {
     }
 
     fn is_closing(&self) -> bool {
-        self.state.lock().closing || self.tools.shutdown.is_requested()
+        self.state.lock().closing || self.shared.shutdown.is_requested()
     }
 
     fn count(&self) -> i64 {
@@ -230,15 +230,15 @@ impl Moves {
     /// Runs queued moves until none is left.
     fn run(&self) {
         while let Some(job) = self.next() {
-            self.tools.metrics.moves_running.set(self.count());
-            self.make(&job);
+            self.shared.metrics.moves_running.set(self.count());
+            self.run_move(&job);
             let mut state = self.state.lock();
             if state.moves.get(&job.name).is_some_and(|other| Arc::ptr_eq(other, &job)) {
                 state.moves.remove(&job.name);
                 self.move_ended.notify_all();
             }
             drop(state);
-            self.tools.metrics.moves_running.set(self.count());
+            self.shared.metrics.moves_running.set(self.count());
         }
     }
 

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::markers::MarkError;
+use super::markers::WriteMarkerError;
 use crate::broker::coordinators::Coordinators;
 use crate::broker::registry::{Lookup, Readable};
 use crate::broker::step::BoxFuture;
@@ -33,19 +33,21 @@ pub enum DescribeProducersError {
 impl Coordinators {
     pub(in crate::broker) fn write_transaction_markers(
         self: &Arc<Self>,
-        asked: Vec<WriteMarker>,
-    ) -> BoxFuture<Vec<Vec<Result<(), MarkError>>>> {
+        requested: Vec<WriteMarker>,
+    ) -> BoxFuture<Vec<Vec<Result<(), WriteMarkerError>>>> {
         let coordinators = Arc::clone(self);
         Box::pin(async move {
-            let mut verdicts = Vec::with_capacity(asked.len());
-            for WriteMarker { marker, partitions } in &asked {
+            let mut results = Vec::with_capacity(requested.len());
+            for WriteMarker { marker, partitions } in &requested {
                 if marker.producer.id.get() < 0 || marker.producer.epoch == ProducerEpoch::NONE {
-                    verdicts.push(partitions.iter().map(|_| Err(MarkError::NoProducer)).collect());
+                    results.push(
+                        partitions.iter().map(|_| Err(WriteMarkerError::NoProducer)).collect(),
+                    );
                     continue;
                 }
-                verdicts.push(coordinators.write_markers(marker, partitions).await);
+                results.push(coordinators.write_markers(marker, partitions).await);
             }
-            verdicts
+            results
         })
     }
 
@@ -57,7 +59,7 @@ impl Coordinators {
             Lookup::Open(partition) => partition,
             Lookup::Closed(closed) => match closed.readable() {
                 Readable::Open(partition) => partition,
-                Readable::Unwritten(_) => return Ok(Vec::new()),
+                Readable::NoLog(_) => return Ok(Vec::new()),
                 Readable::OnDisk => closed.open().map_err(|_| DescribeProducersError::Storage)?,
                 Readable::Removed => return Err(DescribeProducersError::UnknownPartition),
             },

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::markers::MarkError;
+use super::markers::WriteMarkerError;
 use crate::broker::coordinators::Coordinators;
 use crate::coordinator::TransactionalId;
 use crate::coordinator::runtime::CallError;
@@ -23,35 +23,35 @@ use crate::env;
 use crate::types::{PartitionIndex, TopicName, TopicPartition, TransactionMarker};
 
 /// The initial retry backoff, which doubles after each attempt.
-const RETRY_AFTER_MIN: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(50);
 
 /// The maximum retry backoff.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(10);
+const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(10);
 
 /// The transactional ids whose markers are being written, each with the latest request that arrived
 /// in the meantime. Its size is bounded by the transactions that the coordinator is completing.
 #[derive(Debug, Default)]
-pub(in crate::broker) struct Errands(Mutex<HashMap<TransactionalId, Option<WriteMarkers>>>);
+pub(in crate::broker) struct MarkerWriter(Mutex<HashMap<TransactionalId, Option<WriteMarkers>>>);
 
-impl Errands {
+impl MarkerWriter {
     /// Registers a request. Returns true if the caller must start it, or false if it is queued
     /// after the one in progress.
-    fn take_on(&self, asked: &WriteMarkers) -> bool {
-        let mut errands = self.0.lock();
-        if let Some(under_way) = errands.get_mut(&asked.id) {
-            *under_way = Some(asked.clone());
+    fn enqueue(&self, request: &WriteMarkers) -> bool {
+        let mut in_progress = self.0.lock();
+        if let Some(queued) = in_progress.get_mut(&request.id) {
+            *queued = Some(request.clone());
             return false;
         }
-        errands.insert(asked.id.clone(), None);
+        in_progress.insert(request.id.clone(), None);
         true
     }
 
     /// Completes the request in progress for `id`, and returns the queued one, if any.
-    fn done(&self, id: &TransactionalId) -> Option<WriteMarkers> {
-        let mut errands = self.0.lock();
-        let next = errands.get_mut(id).and_then(Option::take);
+    fn complete(&self, id: &TransactionalId) -> Option<WriteMarkers> {
+        let mut in_progress = self.0.lock();
+        let next = in_progress.get_mut(id).and_then(Option::take);
         if next.is_none() {
-            errands.remove(id);
+            in_progress.remove(id);
         }
         next
     }
@@ -59,60 +59,64 @@ impl Errands {
 
 impl Coordinators {
     /// Runs an effect of a transaction shard: writes the markers of a transaction.
-    pub(in crate::broker) fn run_transaction_errand(
+    pub(in crate::broker) fn run_transaction_effect(
         self: Arc<Self>,
         shard: PartitionIndex,
-        errand: TransactionEffect,
+        effect: TransactionEffect,
     ) {
-        let TransactionEffect::WriteMarkers(asked) = errand;
-        if self.marker_writer.take_on(&asked) {
+        let TransactionEffect::WriteMarkers(request) = effect;
+        if self.marker_writer.enqueue(&request) {
             // Detached: the task ends when all markers are written or the broker shuts down.
-            drop(env::spawn(async move { self.end_transactions(shard, asked).await }));
+            drop(env::spawn(async move { self.write_queued_markers(shard, request).await }));
         }
     }
 
-    async fn end_transactions(self: Arc<Self>, shard: PartitionIndex, asked: WriteMarkers) {
-        let id = asked.id.clone();
-        self.end_transaction(shard, asked).await;
-        while let Some(next) = self.marker_writer.done(&id) {
-            self.end_transaction(shard, next).await;
+    async fn write_queued_markers(self: Arc<Self>, shard: PartitionIndex, request: WriteMarkers) {
+        let id = request.id.clone();
+        self.write_markers_with_retry(shard, request).await;
+        while let Some(next) = self.marker_writer.complete(&id) {
+            self.write_markers_with_retry(shard, next).await;
         }
     }
 
     /// Writes the markers, retrying until all are done, then notifies the coordinator.
-    async fn end_transaction(self: &Arc<Self>, shard: PartitionIndex, asked: WriteMarkers) {
+    async fn write_markers_with_retry(
+        self: &Arc<Self>,
+        shard: PartitionIndex,
+        request: WriteMarkers,
+    ) {
         let marker = TransactionMarker {
-            producer: asked.producer,
-            outcome: asked.outcome,
+            producer: request.producer,
+            outcome: request.outcome,
             coordinator_epoch: self.coordinator_epoch(shard),
-            version: asked.version,
+            version: request.version,
         };
-        let mut pauses = Pauses::default();
-        let mut left = asked.partitions.clone();
-        let orphaned = self.partitions.orphaned_transactions.take(asked.producer.id);
-        left.retain(|partition| !orphaned.contains(partition));
+        let mut backoff = Backoff::default();
+        let mut remaining = request.partitions.clone();
+        let orphaned = self.partitions.orphaned_transactions.take(request.producer.id);
+        remaining.retain(|partition| !orphaned.contains(partition));
         let topic_id =
             |name: &TopicName| self.metadata.image().topic(name.as_str()).map(|it| it.id);
         let topics: HashMap<_, _> =
-            left.iter().map(|it| (it.topic.clone(), topic_id(&it.topic))).collect();
-        while !left.is_empty() {
-            let verdicts = self.write_markers(&marker, &left).await;
-            left = left_over(&asked.id, left, verdicts, &pauses);
-            if !left.is_empty() && !self.pause(&mut pauses).await {
+            remaining.iter().map(|it| (it.topic.clone(), topic_id(&it.topic))).collect();
+        while !remaining.is_empty() {
+            let results = self.write_markers(&marker, &remaining).await;
+            remaining = partitions_to_retry(&request.id, remaining, results, &backoff);
+            if !remaining.is_empty() && !self.back_off(&mut backoff).await {
                 return;
             }
             // A retry must not reach a later topic of the same name.
-            left.retain(|it| topics.get(&it.topic) == Some(&topic_id(&it.topic)));
+            remaining.retain(|it| topics.get(&it.topic) == Some(&topic_id(&it.topic)));
         }
         // Discard the entries of topics that were deleted in the meantime.
-        self.partitions.orphaned_transactions.take(asked.producer.id);
-        self.report_written(shard, asked).await;
+        self.partitions.orphaned_transactions.take(request.producer.id);
+        self.report_written(shard, request).await;
     }
 
-    async fn report_written(&self, shard: PartitionIndex, asked: WriteMarkers) {
-        let mut pauses = Pauses::default();
+    async fn report_written(&self, shard: PartitionIndex, request: WriteMarkers) {
+        let mut backoff = Backoff::default();
         loop {
-            let WriteMarkers { id, errand, partitions, .. } = asked.clone();
+            let WriteMarkers { id, errand, partitions, .. } = request.clone();
             let written = TransactionCommand::MarkersWritten { id, errand, partitions };
             match self.transactions.call(shard, written).await {
                 // A shard that was unloaded in the meantime repeats the request when it is
@@ -120,16 +124,16 @@ impl Coordinators {
                 Ok(_) | Err(CallError::GivenUp) => return,
                 Err(CallError::NotAvailable | CallError::Overloaded | CallError::NoMemory) => {}
             }
-            if !self.pause(&mut pauses).await {
+            if !self.back_off(&mut backoff).await {
                 return;
             }
         }
     }
 
     /// Waits before the next attempt. Returns false if the broker is shutting down.
-    async fn pause(&self, pauses: &mut Pauses) -> bool {
+    async fn back_off(&self, backoff: &mut Backoff) -> bool {
         tokio::select! {
-            () = self.env.clock.sleep(pauses.next()) => true,
+            () = self.env.clock.sleep(backoff.next()) => true,
             () = self.shutdown.requested() => false,
         }
     }
@@ -145,41 +149,42 @@ impl Coordinators {
 
 /// Exponential backoff.
 #[derive(Debug, Default)]
-struct Pauses {
-    taken: u32,
+struct Backoff {
+    attempts: u32,
 }
 
-impl Pauses {
+impl Backoff {
     fn next(&mut self) -> Duration {
-        let pause = RETRY_AFTER_MIN.saturating_mul(1 << self.taken.min(16)).min(RETRY_AFTER_MAX);
-        self.taken += 1;
-        pause
+        let delay =
+            RETRY_BACKOFF_MIN.saturating_mul(1 << self.attempts.min(16)).min(RETRY_BACKOFF_MAX);
+        self.attempts += 1;
+        delay
     }
 }
 
 /// Returns the partitions in which writing the marker must be retried.
-fn left_over(
+fn partitions_to_retry(
     id: &TransactionalId,
-    asked: Vec<TopicPartition>,
-    verdicts: Vec<Result<(), MarkError>>,
-    pauses: &Pauses,
+    attempted: Vec<TopicPartition>,
+    results: Vec<Result<(), WriteMarkerError>>,
+    backoff: &Backoff,
 ) -> Vec<TopicPartition> {
-    let mut left = Vec::new();
-    for (partition, verdict) in asked.into_iter().zip(verdicts) {
-        let Err(error) = verdict else { continue };
+    let mut remaining = Vec::new();
+    for (partition, result) in attempted.into_iter().zip(results) {
+        let Err(error) = result else { continue };
         if error.is_final() {
-            if !matches!(error, MarkError::Gone) {
+            if !matches!(error, WriteMarkerError::Gone) {
                 tracing::warn!(id = id.as_str(), %partition, %error, "the partition rejected a transaction marker; not retrying");
             }
             continue;
         }
         // Log only the first attempt of each transaction, because a failed disk stays offline.
-        if pauses.taken == 0 {
+        if backoff.attempts == 0 {
             tracing::warn!(id = id.as_str(), %partition, %error, "failed to write a transaction marker; retrying");
         }
-        left.push(partition);
+        remaining.push(partition);
     }
-    left
+    remaining
 }
 
 #[cfg(test)]
@@ -199,23 +204,23 @@ mod tests {
     }
 
     #[test]
-    fn an_id_has_one_errand_at_a_time_and_the_newest_that_waits() {
-        let errands = Errands::default();
+    fn an_id_has_one_write_in_progress_and_queues_only_the_latest_request() {
+        let writer = MarkerWriter::default();
         let id = errand().id;
-        assert!(errands.take_on(&errand()));
-        assert!(!errands.take_on(&errand()));
-        assert!(!errands.take_on(&WriteMarkers { outcome: TransactionResult::Abort, ..errand() }));
-        assert_eq!(errands.done(&id).map(|next| next.outcome), Some(TransactionResult::Abort));
-        assert!(errands.done(&id).is_none());
-        assert!(errands.0.lock().is_empty(), "no entry remains");
-        assert!(errands.take_on(&errand()));
+        assert!(writer.enqueue(&errand()));
+        assert!(!writer.enqueue(&errand()));
+        assert!(!writer.enqueue(&WriteMarkers { outcome: TransactionResult::Abort, ..errand() }));
+        assert_eq!(writer.complete(&id).map(|next| next.outcome), Some(TransactionResult::Abort));
+        assert!(writer.complete(&id).is_none());
+        assert!(writer.0.lock().is_empty(), "no entry remains");
+        assert!(writer.enqueue(&errand()));
     }
 
     #[test]
-    fn pauses_grow_up_to_a_bound() {
-        let mut pauses = Pauses::default();
-        let first: Vec<_> = (0..3).map(|_| pauses.next().as_millis()).collect();
+    fn the_backoff_doubles_up_to_its_maximum() {
+        let mut backoff = Backoff::default();
+        let first: Vec<_> = (0..3).map(|_| backoff.next().as_millis()).collect();
         assert_eq!(first, [50, 100, 200]);
-        assert_eq!((0..100).map(|_| pauses.next()).max(), Some(RETRY_AFTER_MAX));
+        assert_eq!((0..100).map(|_| backoff.next()).max(), Some(RETRY_BACKOFF_MAX));
     }
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use crate::broker::coordinators::Coordinators;
 use crate::broker::internal_topics::CONSUMER_OFFSETS;
-use crate::broker::partition::{Partition, PartitionAppendError, SyncNeed, SyncWait};
+use crate::broker::partition::{Partition, PartitionAppendError, SyncNeed, SyncWaiter};
 use crate::broker::registry::{Lookup, OpenPartitionError};
 use crate::broker::step::{BoxFuture, off_thread};
 use crate::coordinator::groups::{GroupCommand, GroupReply, MarkerError};
@@ -20,7 +20,7 @@ use crate::types::{Offset, PartitionIndex, Timestamp, TopicPartition, Transactio
 
 /// Why a transaction marker was not written to a partition.
 #[derive(Debug, thiserror::Error)]
-pub enum MarkError {
+pub enum WriteMarkerError {
     /// UNKNOWN_TOPIC_OR_PARTITION: there is no transaction left to end.
     #[error("there is no such partition")]
     Gone,
@@ -44,7 +44,7 @@ pub enum MarkError {
     Offline,
 }
 
-impl MarkError {
+impl WriteMarkerError {
     /// Returns true if a retry cannot succeed: the partition is gone, or it has seen a newer
     /// producer or coordinator epoch.
     pub(in crate::broker) fn is_final(&self) -> bool {
@@ -68,15 +68,15 @@ impl MarkError {
 }
 
 /// The progress of one partition's marker.
-enum Marking {
+enum MarkerWrite {
     /// The result is known.
-    Done(Result<(), MarkError>),
+    Done(Result<(), WriteMarkerError>),
     /// The marker is appended, and the log must be synced up to this offset.
     Appended(Arc<Partition>, Offset),
     /// The log is not open or the append may block, so it needs the blocking pool.
-    Slow(Lookup),
+    Blocking(Lookup),
     /// The partition belongs to `__consumer_offsets`, whose shard writes the marker itself.
-    Group(BoxFuture<Result<(), MarkError>>),
+    Group(BoxFuture<Result<(), WriteMarkerError>>),
 }
 
 impl Coordinators {
@@ -86,59 +86,67 @@ impl Coordinators {
         self: &Arc<Self>,
         marker: &TransactionMarker,
         partitions: &[TopicPartition],
-    ) -> Vec<Result<(), MarkError>> {
-        let mut markings: Vec<Marking> =
-            partitions.iter().map(|partition| self.begin_marking(marker, partition)).collect();
-        let wait = SyncWait::new();
-        hold(&markings, &wait);
-        let slow = take_slow(&mut markings);
-        if !slow.is_empty() {
+    ) -> Vec<Result<(), WriteMarkerError>> {
+        let mut writes: Vec<MarkerWrite> =
+            partitions.iter().map(|partition| self.start_marker_write(marker, partition)).collect();
+        let waiter = SyncWaiter::new();
+        wait_for_syncs(&writes, &waiter);
+        let blocking = take_blocking(&mut writes);
+        if !blocking.is_empty() {
             let (env, marker) = (self.env.clone(), *marker);
             let append_all = move || {
                 let now = env.clock.wall();
-                let marked = slow.into_iter().map(|(at, lookup)| {
-                    let marking = mark(lookup, &marker, now);
-                    if let Marking::Appended(partition, _) = &marking {
+                let appended = blocking.into_iter().map(|(index, lookup)| {
+                    let write = append_marker(lookup, &marker, now);
+                    if let MarkerWrite::Appended(partition, _) = &write {
                         partition.wait_for_descriptors();
                     }
-                    (at, marking)
+                    (index, write)
                 });
-                marked.collect::<Vec<_>>()
+                appended.collect::<Vec<_>>()
             };
-            for (at, marking) in off_thread(append_all).await {
-                hold(std::slice::from_ref(&marking), &wait);
-                markings[at] = marking;
+            for (index, write) in off_thread(append_all).await {
+                wait_for_syncs(std::slice::from_ref(&write), &waiter);
+                writes[index] = write;
             }
         }
-        wait.settled().await;
-        let mut verdicts = Vec::with_capacity(markings.len());
-        for marking in markings {
-            verdicts.push(verdict(marking).await);
+        waiter.completed().await;
+        let mut results = Vec::with_capacity(writes.len());
+        for write in writes {
+            results.push(write_result(write).await);
         }
-        verdicts
+        results
     }
 
-    fn begin_marking(&self, marker: &TransactionMarker, partition: &TopicPartition) -> Marking {
-        let found = self.partitions.find_by_name(partition.topic.as_str(), partition.partition);
-        if partition.topic.as_str() == CONSUMER_OFFSETS && !matches!(found, Lookup::Unknown) {
-            return Marking::Group(self.mark_group(marker, partition.partition));
+    fn start_marker_write(
+        &self,
+        marker: &TransactionMarker,
+        partition: &TopicPartition,
+    ) -> MarkerWrite {
+        let lookup = self.partitions.find_by_name(partition.topic.as_str(), partition.partition);
+        if partition.topic.as_str() == CONSUMER_OFFSETS && !matches!(lookup, Lookup::Unknown) {
+            return MarkerWrite::Group(self.write_group_marker(marker, partition.partition));
         }
-        let is_quick = match &found {
-            Lookup::Open(open) => open.takes_inline(0, self.env.clock.monotonic()),
+        let can_append_inline = match &lookup {
+            Lookup::Open(open) => open.can_append_inline(0, self.env.clock.monotonic()),
             Lookup::Closed(_) => false,
             Lookup::Unknown => true,
         };
-        if is_quick { mark(found, marker, self.env.clock.wall()) } else { Marking::Slow(found) }
+        if can_append_inline {
+            append_marker(lookup, marker, self.env.clock.wall())
+        } else {
+            MarkerWrite::Blocking(lookup)
+        }
     }
 
-    fn mark_group(
+    fn write_group_marker(
         &self,
         marker: &TransactionMarker,
         shard: PartitionIndex,
-    ) -> BoxFuture<Result<(), MarkError>> {
-        let answer = self.groups.call(shard, GroupCommand::EndTransaction(*marker));
+    ) -> BoxFuture<Result<(), WriteMarkerError>> {
+        let result = self.groups.call(shard, GroupCommand::EndTransaction(*marker));
         Box::pin(async move {
-            match answer.await? {
+            match result.await? {
                 GroupReply::EndTransaction(taken) => Ok(taken?),
                 other => unreachable!("the shard's response does not match the command: {other:?}"),
             }
@@ -147,54 +155,58 @@ impl Coordinators {
 }
 
 /// Appends the marker. Blocks if the partition is not open.
-fn mark(found: Lookup, marker: &TransactionMarker, now: Timestamp) -> Marking {
-    let partition = match found {
+fn append_marker(lookup: Lookup, marker: &TransactionMarker, now: Timestamp) -> MarkerWrite {
+    let partition = match lookup {
         Lookup::Open(partition) => partition,
         Lookup::Closed(closed) => match closed.open() {
             Ok(partition) => partition,
-            Err(OpenPartitionError::Removed) => return Marking::Done(Err(MarkError::Gone)),
-            Err(error) => return Marking::Done(Err(error.into())),
+            Err(OpenPartitionError::Removed) => {
+                return MarkerWrite::Done(Err(WriteMarkerError::Gone));
+            }
+            Err(error) => return MarkerWrite::Done(Err(error.into())),
         },
-        Lookup::Unknown => return Marking::Done(Err(MarkError::Gone)),
+        Lookup::Unknown => return MarkerWrite::Done(Err(WriteMarkerError::Gone)),
     };
     match partition.end_transaction(marker, now) {
-        Err(error) => Marking::Done(Err(error.into())),
+        Err(error) => MarkerWrite::Done(Err(error.into())),
         Ok((appended, need)) => {
             if need > SyncNeed::None {
                 partition.queue_sync();
             }
             if need < SyncNeed::AcksAll {
-                return Marking::Done(Ok(()));
+                return MarkerWrite::Done(Ok(()));
             }
-            Marking::Appended(partition, appended.end_offset)
+            MarkerWrite::Appended(partition, appended.end_offset)
         }
     }
 }
 
-fn hold(markings: &[Marking], wait: &Arc<SyncWait>) {
-    for marking in markings {
-        if let Marking::Appended(partition, end) = marking {
-            partition.hold_until_synced(*end, wait);
+fn wait_for_syncs(writes: &[MarkerWrite], waiter: &Arc<SyncWaiter>) {
+    for write in writes {
+        if let MarkerWrite::Appended(partition, end) = write {
+            partition.add_sync_waiter(*end, waiter);
         }
     }
 }
 
 /// Takes out the partitions that need the blocking pool, with their indexes.
-fn take_slow(markings: &mut [Marking]) -> Vec<(usize, Lookup)> {
-    let take = |(at, marking): (usize, &mut Marking)| match marking {
-        Marking::Slow(lookup) => Some((at, std::mem::replace(lookup, Lookup::Unknown))),
-        Marking::Done(_) | Marking::Appended(..) | Marking::Group(_) => None,
+fn take_blocking(writes: &mut [MarkerWrite]) -> Vec<(usize, Lookup)> {
+    let take = |(index, write): (usize, &mut MarkerWrite)| match write {
+        MarkerWrite::Blocking(lookup) => Some((index, std::mem::replace(lookup, Lookup::Unknown))),
+        MarkerWrite::Done(_) | MarkerWrite::Appended(..) | MarkerWrite::Group(_) => None,
     };
-    markings.iter_mut().enumerate().filter_map(take).collect()
+    writes.iter_mut().enumerate().filter_map(take).collect()
 }
 
-async fn verdict(marking: Marking) -> Result<(), MarkError> {
-    match marking {
-        Marking::Done(verdict) => verdict,
-        Marking::Appended(partition, end) if partition.synced_end() >= end => Ok(()),
-        Marking::Appended(partition, _) if partition.is_retired() => Err(MarkError::Gone),
-        Marking::Appended(..) => Err(MarkError::Offline),
-        Marking::Group(answer) => answer.await,
-        Marking::Slow(_) => unreachable!("all blocking appends have completed"),
+async fn write_result(write: MarkerWrite) -> Result<(), WriteMarkerError> {
+    match write {
+        MarkerWrite::Done(outcome) => outcome,
+        MarkerWrite::Appended(partition, end) if partition.synced_offset() >= end => Ok(()),
+        MarkerWrite::Appended(partition, _) if partition.is_retired() => {
+            Err(WriteMarkerError::Gone)
+        }
+        MarkerWrite::Appended(..) => Err(WriteMarkerError::Offline),
+        MarkerWrite::Group(result) => result.await,
+        MarkerWrite::Blocking(_) => unreachable!("all blocking appends have completed"),
     }
 }

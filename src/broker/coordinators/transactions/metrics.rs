@@ -25,11 +25,11 @@ pub struct OpenTransactions {
 
 impl Coordinators {
     pub(in crate::broker) fn open_transactions(self: &Arc<Self>) -> BoxFuture<OpenTransactions> {
-        let answers = self.transaction_call_each(|| TransactionCommand::Overview);
+        let results = self.transaction_call_each(|| TransactionCommand::Overview);
         Box::pin(async move {
             let mut open = OpenTransactions::default();
-            for answer in answers.await {
-                if let Ok(TransactionReply::Overview(transactions)) = answer {
+            for result in results.await {
+                if let Ok(TransactionReply::Overview(transactions)) = result {
                     open.shards_active += 1;
                     open.transactions.extend(transactions);
                 } else {
@@ -50,7 +50,7 @@ impl Coordinators {
 
 /// A transaction whose records have no timestamp is never late.
 fn is_late(partition: &Partition, late_before: i64) -> bool {
-    let has_open = partition.ends().view.first_open.is_some();
+    let has_open = partition.offsets().view.first_open.is_some();
     let written = || partition.lock().log.oldest_transaction_last_write();
     has_open && written().is_some_and(|at| at > Timestamp::new(0) && at.get() < late_before)
 }

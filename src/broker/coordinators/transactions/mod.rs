@@ -12,10 +12,10 @@ mod metrics;
 
 use std::sync::Arc;
 
-pub(in crate::broker) use self::marker_writer::Errands;
+pub(in crate::broker) use self::marker_writer::MarkerWriter;
 pub use self::metrics::OpenTransactions;
 pub use admin::{DescribeProducersError, WriteMarker};
-pub use markers::MarkError;
+pub use markers::WriteMarkerError;
 
 use super::Coordinators;
 use super::producer_ids::ProducerIds;
@@ -59,7 +59,7 @@ pub(in crate::broker) fn start(
             Transactions::new(Arc::clone(&settings), ids, Arc::clone(&metrics))
                 .with_verification(Arc::clone(&verifies))
         },
-        Coordinators::run_transaction_errand,
+        Coordinators::run_transaction_effect,
     )
 }
 
@@ -76,7 +76,7 @@ impl Coordinators {
         command: TransactionCommand,
     ) -> BoxFuture<Result<TransactionReply, CoordinatorError>> {
         match command {
-            TransactionCommand::InitProducer(asked) => self.init_producer(id, asked),
+            TransactionCommand::InitProducer(request) => self.init_producer(id, request),
             command => self.call_shard_of::<Transactions>(id, command),
         }
     }
@@ -86,27 +86,29 @@ impl Coordinators {
     fn init_producer(
         self: &Arc<Self>,
         id: &str,
-        asked: InitProducer,
+        request: InitProducer,
     ) -> BoxFuture<Result<TransactionReply, CoordinatorError>> {
         let (coordinators, id) = (Arc::clone(self), id.to_owned());
         let send = move |coordinators: &Arc<Self>| {
-            coordinators
-                .call_shard_of::<Transactions>(&id, TransactionCommand::InitProducer(asked.clone()))
+            coordinators.call_shard_of::<Transactions>(
+                &id,
+                TransactionCommand::InitProducer(request.clone()),
+            )
         };
         let first = send(self);
         Box::pin(async move {
-            let mut reply = first.await?;
+            let mut response = first.await?;
             for _ in 0..PRODUCER_ID_RETRIES_MAX {
-                let lacked_id = matches!(
-                    reply,
+                let ran_out_of_ids = matches!(
+                    response,
                     TransactionReply::InitProducer(Err(TransactionError::NotAvailable))
                 );
-                if !lacked_id || coordinators.ensure_producer_ids().finish().await.is_err() {
+                if !ran_out_of_ids || coordinators.ensure_producer_ids().finish().await.is_err() {
                     break;
                 }
-                reply = send(&coordinators).await?;
+                response = send(&coordinators).await?;
             }
-            Ok(reply)
+            Ok(response)
         })
     }
 
@@ -125,30 +127,30 @@ impl Coordinators {
         self.shard_of::<Transactions>(id)
     }
 
-    pub(in crate::broker) fn join_transaction(
+    pub(in crate::broker) fn verify_transaction(
         self: &Arc<Self>,
-        asked: Partitions,
+        request: Partitions,
     ) -> BoxFuture<Result<(), TransactionError>> {
-        let verdicts = self.join_partitions(asked);
-        Box::pin(async move { verdicts.await.into_iter().collect() })
+        let results = self.verify_partitions(request);
+        Box::pin(async move { results.await.into_iter().collect() })
     }
 
     /// Like [`Self::verify_transaction`], with one result per partition. In transaction version 1
     /// the results are independent.
-    pub(in crate::broker) fn join_partitions(
+    pub(in crate::broker) fn verify_partitions(
         self: &Arc<Self>,
-        asked: Partitions,
+        request: Partitions,
     ) -> BoxFuture<Vec<Result<(), TransactionError>>> {
-        let (id, count) = (asked.id.clone(), asked.partitions.len());
-        let command = match asked.version {
-            TransactionVersion::V1 => TransactionCommand::VerifyPartitions(asked),
-            TransactionVersion::V2 => TransactionCommand::AddPartitions(asked),
+        let (id, count) = (request.id.clone(), request.partitions.len());
+        let command = match request.version {
+            TransactionVersion::V1 => TransactionCommand::VerifyPartitions(request),
+            TransactionVersion::V2 => TransactionCommand::AddPartitions(request),
         };
-        let reply = self.transaction_call(id.as_str(), command);
+        let response = self.transaction_call(id.as_str(), command);
         Box::pin(async move {
-            match reply.await {
-                Ok(TransactionReply::AddPartitions(verdict)) => vec![verdict; count],
-                Ok(TransactionReply::VerifyPartitions(verdicts)) => verdicts,
+            match response.await {
+                Ok(TransactionReply::AddPartitions(result)) => vec![result; count],
+                Ok(TransactionReply::VerifyPartitions(results)) => results,
                 Ok(other) => {
                     unreachable!("the shard's response does not match the command: {other:?}")
                 }

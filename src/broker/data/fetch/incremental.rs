@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::sessions::{
-    Answer, Included, MustSend, Readings, SessionError, SessionFetch, SessionPartition,
+    Included, MustSend, PartitionReads, ReadSummary, SessionError, SessionFetch, SessionPartition,
     SessionTopic,
 };
 use super::{Fetch, FetchError, FetchPartition, Fetched, FetchedPartitions, purgatory_of, read};
@@ -30,20 +30,20 @@ impl DataPlane {
         mut session: SessionFetch,
         request: Fetch,
     ) -> Step<Result<SessionFetched, SessionError>> {
-        let request = self.request_of(&session, &request);
+        let request = self.build_session_fetch(&session, &request);
         let attempt = self.first_attempt(&request);
         if attempt.is_final(&request) {
-            return Step::Now(self.finish_session(session, &request, self.counted(attempt)));
+            return Step::Now(self.finish_session(session, &request, self.record_metrics(attempt)));
         }
         let this = Arc::clone(self);
         Step::later(async move {
-            let (request, attempt) = this.fetch_later(request, attempt, Some(&mut session)).await;
-            this.finish_session(session, &request, this.counted(attempt))
+            let (request, attempt) = this.fetch_delayed(request, attempt, Some(&mut session)).await;
+            this.finish_session(session, &request, this.record_metrics(attempt))
         })
     }
 
     /// Builds a fetch with the given `limits` for the partitions that `session` must read now.
-    pub(super) fn request_of(&self, session: &SessionFetch, limits: &Fetch) -> Fetch {
+    pub(super) fn build_session_fetch(&self, session: &SessionFetch, limits: &Fetch) -> Fetch {
         let image = self.metadata.image();
         let mut partitions = Vec::with_capacity(session.partitions.len());
         for run in session.partitions.chunk_by(|(a, _), (b, _)| a.topic == b.topic) {
@@ -52,12 +52,13 @@ impl DataPlane {
                 SessionTopic::Id(id) => image.topic_by_id(*id),
             };
             let find = |topic: &Arc<Topic>, index| self.partitions.find(topic, index);
-            partitions.extend(run.iter().map(|(named, ask)| FetchPartition {
-                partition: topic.map_or(Lookup::Unknown, |topic| find(topic, named.partition)),
-                offset: ask.offset,
-                current_leader_epoch: ask.current_leader_epoch,
-                last_fetched_epoch: ask.last_fetched_epoch,
-                bytes_max: usize::try_from(ask.bytes_max).unwrap_or(0),
+            partitions.extend(run.iter().map(|(session_partition, params)| FetchPartition {
+                partition:
+                    topic.map_or(Lookup::Unknown, |topic| find(topic, session_partition.partition)),
+                offset: params.offset,
+                current_leader_epoch: params.current_leader_epoch,
+                last_fetched_epoch: params.last_fetched_epoch,
+                bytes_max: usize::try_from(params.bytes_max).unwrap_or(0),
             }));
         }
         let wait = if session.may_wait() { limits.wait } else { Duration::ZERO };
@@ -70,28 +71,29 @@ impl DataPlane {
         request: &Fetch,
         fetched: FetchedPartitions,
     ) -> Result<SessionFetched, SessionError> {
-        let answers: Vec<Answer> = fetched.iter().map(session_answer).collect();
-        let readings = Read { request, fetched: &fetched };
+        let summaries: Vec<ReadSummary> = fetched.iter().map(to_read_summary).collect();
+        let readings = SessionReads { request, fetched: &fetched };
         let (now, random) = (self.env.clock.monotonic(), self.env.random.as_ref());
-        let reply = session.record(&self.fetch_sessions, &answers, &readings, now, random)?;
-        let is_included = |place: usize| match &reply.included {
+        let response = session.record(&self.fetch_sessions, &summaries, &readings, now, random)?;
+        let is_included = |position: usize| match &response.included {
             Included::All => true,
-            Included::Marked(marks) => marks[place],
+            Included::Marked(marks) => marks[position],
         };
         let all = session.partitions.into_iter().zip(fetched).enumerate();
-        let sent = all.filter(|(place, _)| is_included(*place));
-        let partitions = sent.map(|(_, ((named, _), result))| (named, result)).collect();
-        Ok(SessionFetched { session_id: reply.session_id, partitions })
+        let sent = all.filter(|(position, _)| is_included(*position));
+        let partitions =
+            sent.map(|(_, ((session_partition, _), result))| (session_partition, result)).collect();
+        Ok(SessionFetched { session_id: response.session_id, partitions })
     }
 }
 
 /// The partitions of a fetch, and their results.
-struct Read<'a> {
+struct SessionReads<'a> {
     request: &'a Fetch,
     fetched: &'a FetchedPartitions,
 }
 
-impl Readings for Read<'_> {
+impl PartitionReads for SessionReads<'_> {
     fn topic_id(&self, index: usize) -> Option<TopicId> {
         match &self.request.partitions[index].partition {
             Lookup::Open(partition) => Some(partition.topic().id),
@@ -101,25 +103,25 @@ impl Readings for Read<'_> {
     }
 
     fn watch_if_idle(&self, index: usize, watcher: &dyn Fn() -> Watcher) -> Option<Watch> {
-        let (asked, fetched) =
+        let (requested, fetched) =
             (&self.request.partitions[index], self.fetched[index].as_ref().ok()?);
-        let end = match self.request.isolation {
+        let upper_bound = match self.request.isolation {
             Isolation::ReadUncommitted => fetched.high_watermark,
             Isolation::ReadCommitted => fetched.last_stable_offset,
         };
         // A partition whose records were withheld by a byte limit is not idle.
-        if asked.offset < end || fetched.diverging.is_some() {
+        if requested.offset < upper_bound || fetched.diverging.is_some() {
             return None;
         }
-        let watch = purgatory_of(asked)?.watch(watcher());
+        let watch = purgatory_of(requested)?.watch(watcher());
         // Register, then check again: a change since the read was not reported to any watcher.
-        (!read::has_changed(asked, fetched)).then_some(watch)
+        (!read::has_changed(requested, fetched)).then_some(watch)
     }
 }
 
-fn session_answer(result: &Result<Fetched, FetchError>) -> Answer {
+fn to_read_summary(result: &Result<Fetched, FetchError>) -> ReadSummary {
     match result {
-        Ok(fetched) => Answer {
+        Ok(fetched) => ReadSummary {
             bytes: fetched.records.len,
             high_watermark: fetched.high_watermark,
             log_start: fetched.log_start,
@@ -128,7 +130,7 @@ fn session_answer(result: &Result<Fetched, FetchError>) -> Answer {
                 None => MustSend::IfNew,
             },
         },
-        Err(_) => Answer {
+        Err(_) => ReadSummary {
             bytes: 0,
             high_watermark: Offset::NONE,
             log_start: Offset::NONE,

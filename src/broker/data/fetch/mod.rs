@@ -20,15 +20,15 @@ use std::time::Duration;
 
 pub(crate) use self::incremental::SessionFetched;
 pub use self::plan::{
-    EpochEnd, FetchError, Reader, check_leader_epoch, end_of_epoch, end_of_epoch_unwritten,
+    EpochEnd, FetchError, Reader, check_leader_epoch, end_of_epoch, end_of_epoch_without_log,
 };
 pub(in crate::broker) use self::read::read_failed;
-use self::read::{Attempt, Depth};
+use self::read::{ReadAttempt, ReadSource};
 use self::sessions::SessionFetch;
 
-use self::metrics::FetchWaiting;
+use self::metrics::DelayedFetchTimer;
 use super::DataPlane;
-use crate::broker::partition::{FetchInterests, FetchWait};
+use crate::broker::partition::{DelayedFetch, FetchPurgatory};
 use crate::broker::registry::{Lookup, Readable};
 use crate::broker::step::{Step, off_thread};
 use crate::log::{AbortedTransaction, Isolation, Slice};
@@ -96,67 +96,69 @@ impl DataPlane {
     pub(in crate::broker) fn fetch(self: &Arc<Self>, request: Fetch) -> Step<FetchedPartitions> {
         let attempt = self.first_attempt(&request);
         if attempt.is_final(&request) || request.partitions.is_empty() {
-            return Step::Now(self.counted(attempt));
+            return Step::Now(self.record_metrics(attempt));
         }
         let this = Arc::clone(self);
-        Step::later(async move { this.counted(this.fetch_later(request, attempt, None).await.1) })
+        Step::later(async move {
+            this.record_metrics(this.fetch_delayed(request, attempt, None).await.1)
+        })
     }
 
-    fn first_attempt(&self, request: &Fetch) -> Attempt {
+    fn first_attempt(&self, request: &Fetch) -> ReadAttempt {
         self.metrics.reads.of(ReadFrom::Memory).increment();
-        read::attempt(request, Depth::Cached)
+        read::attempt(request, ReadSource::Cached)
     }
 
-    fn counted(&self, attempt: Attempt) -> FetchedPartitions {
-        metrics::fetched(&self.metrics, &attempt.answers);
-        attempt.answers
+    fn record_metrics(&self, attempt: ReadAttempt) -> FetchedPartitions {
+        metrics::record_fetch(&self.metrics, &attempt.results);
+        attempt.results
     }
 
     /// Completes a fetch that needs files or more data: reads, waits in the purgatory, and reads
     /// again. Returns the last attempt with its request, to which changed partitions of `session`
     /// are added.
-    async fn fetch_later(
+    async fn fetch_delayed(
         &self,
         request: Fetch,
-        first: Attempt,
+        first: ReadAttempt,
         mut session: Option<&mut SessionFetch>,
-    ) -> (Arc<Fetch>, Attempt) {
+    ) -> (Arc<Fetch>, ReadAttempt) {
         let mut request = Arc::new(request);
         let mut attempt = first;
-        let deadline = self.wait_ends(request.wait);
+        let deadline = self.wait_deadline(request.wait);
         tokio::pin!(deadline);
-        let mut has_ended = false;
+        let mut has_expired = false;
         loop {
-            if !attempt.is_whole() {
+            if !attempt.is_complete() {
                 self.metrics.reads.of(ReadFrom::Files).increment();
-                let lookups = request.partitions.iter().map(|asked| &asked.partition);
-                self.partitions.open_together(lookups).await;
+                let lookups = request.partitions.iter().map(|requested| &requested.partition);
+                self.partitions.open_parallel(lookups).await;
                 (request, attempt) = read_on_blocking_pool(request).await;
             }
-            if attempt.satisfies(&request) || has_ended {
+            if attempt.satisfies(&request) || has_expired {
                 return (request, attempt);
             }
-            let parked = Parked::register(&request, &attempt);
+            let registration = PurgatoryRegistration::register(&request, &attempt);
             if let Some(changes) = session.as_deref().and_then(SessionFetch::changes) {
-                changes.wake_on_change(&parked.wait);
+                changes.wake_on_change(&registration.delayed_fetch);
             }
             // Check again after registering, because an append since the read has woken no waiter.
             if attempt.is_outdated(&request) {
-                parked.wait.add(usize::MAX);
+                registration.delayed_fetch.add(usize::MAX);
             }
-            has_ended = self.wait(&parked, deadline.as_mut()).await;
-            drop(parked);
+            has_expired = self.wait_in_purgatory(&registration, deadline.as_mut()).await;
+            drop(registration);
             if let Some(session) = session.as_deref_mut()
                 && session.refresh()
             {
-                request = Arc::new(self.request_of(session, &request));
+                request = Arc::new(self.build_session_fetch(session, &request));
             }
-            attempt = read::attempt(&request, Depth::Cached);
+            attempt = read::attempt(&request, ReadSource::Cached);
         }
     }
 
     /// Returns a future that completes after `wait`, or earlier under memory pressure.
-    fn wait_ends(&self, wait: Duration) -> impl Future<Output = ()> + Send {
+    fn wait_deadline(&self, wait: Duration) -> impl Future<Output = ()> + Send {
         let deadline = self.env.clock.sleep(wait);
         async move {
             let pressure = async {
@@ -173,43 +175,43 @@ impl DataPlane {
 
     /// Waits until the delayed fetch is satisfied or the deadline passes. Returns true for the
     /// deadline.
-    async fn wait(
+    async fn wait_in_purgatory(
         &self,
-        parked: &Parked<'_>,
+        registration: &PurgatoryRegistration<'_>,
         deadline: Pin<&mut impl Future<Output = ()>>,
     ) -> bool {
-        let _waiting = FetchWaiting::begin(self);
+        let _waiting = DelayedFetchTimer::begin(self);
         tokio::select! {
             biased;
             () = deadline => true,
-            () = parked.wait.satisfied() => false,
+            () = registration.delayed_fetch.satisfied() => false,
         }
     }
 }
 
 /// Opens the closed logs and reads from files.
-async fn read_on_blocking_pool(request: Arc<Fetch>) -> (Arc<Fetch>, Attempt) {
+async fn read_on_blocking_pool(request: Arc<Fetch>) -> (Arc<Fetch>, ReadAttempt) {
     off_thread(move || {
         let request = open_closed(request);
-        let attempt = read::attempt(&request, Depth::Files);
+        let attempt = read::attempt(&request, ReadSource::Files);
         (request, attempt)
     })
     .await
 }
 
 fn open_closed(mut request: Arc<Fetch>) -> Arc<Fetch> {
-    let is_closed = |asked: &FetchPartition| matches!(asked.partition, Lookup::Closed(_));
+    let is_closed = |requested: &FetchPartition| matches!(requested.partition, Lookup::Closed(_));
     if !request.partitions.iter().any(is_closed) {
         return request;
     }
     // This is the only reference, because the fetch is not registered anywhere during a read.
     if let Some(request) = Arc::get_mut(&mut request) {
-        for asked in &mut request.partitions {
-            if let Lookup::Closed(closed) = &asked.partition
+        for requested in &mut request.partitions {
+            if let Lookup::Closed(closed) = &requested.partition
                 && let Readable::OnDisk = closed.readable()
                 && let Ok(partition) = closed.open()
             {
-                asked.partition = Lookup::Open(partition);
+                requested.partition = Lookup::Open(partition);
             }
         }
     }
@@ -217,37 +219,37 @@ fn open_closed(mut request: Arc<Fetch>) -> Arc<Fetch> {
 }
 
 /// A delayed fetch's registration in the purgatories of its partitions, removed on drop.
-struct Parked<'a> {
-    wait: Arc<FetchWait>,
+struct PurgatoryRegistration<'a> {
+    delayed_fetch: Arc<DelayedFetch>,
     request: &'a Fetch,
 }
 
-impl<'a> Parked<'a> {
-    fn register(request: &'a Fetch, attempt: &Attempt) -> Self {
-        let wait = FetchWait::new(request.bytes_min.saturating_sub(attempt.bytes));
-        for (asked, answer) in request.partitions.iter().zip(&attempt.answers) {
-            if let Some(purgatory) = purgatory_of(asked) {
-                let have = answer.as_ref().map_or(0, |fetched| fetched.records.len);
-                let room = asked.bytes_max.saturating_sub(have);
-                purgatory.register(&wait, request.isolation, room);
+impl<'a> PurgatoryRegistration<'a> {
+    fn register(request: &'a Fetch, attempt: &ReadAttempt) -> Self {
+        let delayed_fetch = DelayedFetch::new(request.bytes_min.saturating_sub(attempt.bytes));
+        for (requested, result) in request.partitions.iter().zip(&attempt.results) {
+            if let Some(purgatory) = purgatory_of(requested) {
+                let bytes_read = result.as_ref().map_or(0, |fetched| fetched.records.len);
+                let bytes_left = requested.bytes_max.saturating_sub(bytes_read);
+                purgatory.register(&delayed_fetch, request.isolation, bytes_left);
             }
         }
-        Self { wait, request }
+        Self { delayed_fetch, request }
     }
 }
 
-impl Drop for Parked<'_> {
+impl Drop for PurgatoryRegistration<'_> {
     fn drop(&mut self) {
         for purgatory in self.request.partitions.iter().filter_map(purgatory_of) {
-            purgatory.deregister(&self.wait);
+            purgatory.deregister(&self.delayed_fetch);
         }
     }
 }
 
-fn purgatory_of(asked: &FetchPartition) -> Option<&FetchInterests> {
-    match &asked.partition {
-        Lookup::Open(partition) => Some(partition.fetch_interests()),
-        Lookup::Closed(closed) => Some(closed.fetch_interests()),
+fn purgatory_of(requested: &FetchPartition) -> Option<&FetchPurgatory> {
+    match &requested.partition {
+        Lookup::Open(partition) => Some(partition.purgatory()),
+        Lookup::Closed(closed) => Some(closed.purgatory()),
         Lookup::Unknown => None,
     }
 }

@@ -81,15 +81,16 @@ pub fn end_of_epoch(
     epoch: LeaderEpoch,
     known: Option<(LeaderEpoch, Offset)>,
     leader_epoch: LeaderEpoch,
-    log_end: Offset,
+    log_end_offset: Offset,
 ) -> Option<EpochEnd> {
-    let (epoch, end) = known.or_else(|| (epoch == leader_epoch).then_some((epoch, log_end)))?;
+    let (epoch, end) =
+        known.or_else(|| (epoch == leader_epoch).then_some((epoch, log_end_offset)))?;
     Some(EpochEnd { epoch, end })
 }
 
 /// Like [`end_of_epoch`], for a partition without a log. All epochs before the current one end at
 /// offset 0.
-pub fn end_of_epoch_unwritten(epoch: LeaderEpoch, leader_epoch: LeaderEpoch) -> Option<EpochEnd> {
+pub fn end_of_epoch_without_log(epoch: LeaderEpoch, leader_epoch: LeaderEpoch) -> Option<EpochEnd> {
     let has_ended = epoch != LeaderEpoch::NONE && epoch < leader_epoch;
     end_of_epoch(epoch, has_ended.then_some((epoch, Offset::ZERO)), leader_epoch, Offset::ZERO)
 }
@@ -99,14 +100,14 @@ pub fn end_of_epoch_unwritten(epoch: LeaderEpoch, leader_epoch: LeaderEpoch) -> 
 pub fn check_divergence(
     offset: Offset,
     last_fetched_epoch: LeaderEpoch,
-    log_start: Offset,
+    log_start_offset: Offset,
     known_end: Option<EpochEnd>,
 ) -> Result<Option<EpochEnd>, FetchError> {
     if last_fetched_epoch == LeaderEpoch::NONE {
         return Ok(None);
     }
     let known_end = known_end.ok_or(FetchError::OutOfRange)?;
-    if offset < log_start {
+    if offset < log_start_offset {
         return Err(FetchError::OutOfRange);
     }
     let diverges = known_end.epoch < last_fetched_epoch || known_end.end < offset;
@@ -115,13 +116,13 @@ pub fn check_divergence(
 
 /// The bytes that a fetch response may still contain.
 #[derive(Clone, Copy, Debug)]
-pub struct Allowance {
+pub struct FetchBudget {
     left: usize,
     /// Nothing has been read yet, so the next batch is returned even if it exceeds the limits.
     first_batch_whole: bool,
 }
 
-impl Allowance {
+impl FetchBudget {
     pub fn new(bytes_max: usize) -> Self {
         Self { left: bytes_max, first_batch_whole: true }
     }
@@ -138,7 +139,7 @@ impl Allowance {
     }
 
     /// Records that a partition returned `bytes`.
-    pub fn took(&mut self, bytes: usize) {
+    pub fn consume(&mut self, bytes: usize) {
         self.left = self.left.saturating_sub(bytes);
         if bytes > 0 {
             self.first_batch_whole = false;
@@ -158,24 +159,24 @@ mod tests {
 
     #[test]
     fn only_the_first_partition_with_data_may_exceed_the_limit() {
-        let mut allowance = Allowance::new(10);
-        assert!(allowance.limit(5, END).is_some_and(|l| l.first_batch_whole && l.bytes_max == 5));
-        allowance.took(0);
-        assert!(allowance.limit(0, END).is_some_and(|l| l.first_batch_whole), "nothing read yet");
-        allowance.took(1000);
-        assert!(allowance.limit(5, END).is_none());
+        let mut budget = FetchBudget::new(10);
+        assert!(budget.limit(5, END).is_some_and(|l| l.first_batch_whole && l.bytes_max == 5));
+        budget.consume(0);
+        assert!(budget.limit(0, END).is_some_and(|l| l.first_batch_whole), "nothing read yet");
+        budget.consume(1000);
+        assert!(budget.limit(5, END).is_none());
     }
 
     #[test]
-    fn what_one_partition_takes_the_next_ones_lack() {
-        let mut allowance = Allowance::new(10);
-        allowance.took(4);
-        let limit = allowance.limit(100, END).expect("six bytes are left");
+    fn bytes_of_one_partition_reduce_the_limit_of_the_next() {
+        let mut budget = FetchBudget::new(10);
+        budget.consume(4);
+        let limit = budget.limit(100, END).expect("six bytes are left");
         assert_eq!((limit.bytes_max, limit.first_batch_whole, limit.end), (6, false, END));
     }
 
     #[test]
-    fn a_wrong_leader_epoch_is_refused_by_its_direction() {
+    fn an_older_leader_epoch_is_fenced_and_a_newer_one_is_unknown() {
         assert_eq!(check_leader_epoch(LeaderEpoch::NONE, epoch(3)), Ok(()));
         assert_eq!(check_leader_epoch(epoch(3), epoch(3)), Ok(()));
         assert_eq!(check_leader_epoch(epoch(2), epoch(3)), Err(FetchError::FencedLeaderEpoch));
@@ -183,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn no_replica_may_read() {
+    fn replica_fetches_are_rejected() {
         let check = |claimed| check_reader(Reader::Replica, epoch(claimed), epoch(3));
         assert_eq!(check(-1), Err(FetchError::UnknownReplica));
         assert_eq!(check(2), Err(FetchError::FencedLeaderEpoch));
@@ -191,17 +192,17 @@ mod tests {
     }
 
     #[test]
-    fn a_consumer_ahead_of_its_epoch_is_sent_back_to_the_end_of_it() {
-        let ends = |raw, end| Some(EpochEnd { epoch: epoch(raw), end: Offset::new(end) });
+    fn a_consumer_beyond_the_end_of_its_epoch_gets_a_diverging_epoch() {
+        let offsets = |raw, end| Some(EpochEnd { epoch: epoch(raw), end: Offset::new(end) });
         let check = |offset, last, known| {
             check_divergence(Offset::new(offset), epoch(last), Offset::new(5), known)
         };
         assert_eq!(check(10, -1, None), Ok(None), "no last fetched epoch");
-        assert_eq!(check(10, 2, ends(2, 10)), Ok(None));
-        assert_eq!(check(11, 2, ends(2, 10)), Ok(ends(2, 10)), "beyond the end of the epoch");
-        assert_eq!(check(8, 3, ends(2, 10)), Ok(ends(2, 10)), "an unknown epoch");
+        assert_eq!(check(10, 2, offsets(2, 10)), Ok(None));
+        assert_eq!(check(11, 2, offsets(2, 10)), Ok(offsets(2, 10)), "beyond the end of the epoch");
+        assert_eq!(check(8, 3, offsets(2, 10)), Ok(offsets(2, 10)), "an unknown epoch");
         assert_eq!(
-            check(4, 3, ends(2, 10)),
+            check(4, 3, offsets(2, 10)),
             Err(FetchError::OutOfRange),
             "below the log start offset"
         );

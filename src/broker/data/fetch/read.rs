@@ -4,11 +4,11 @@ use std::io;
 use std::sync::Arc;
 
 use super::plan::{
-    Allowance, FetchError, check_divergence, check_reader, end_of_epoch, end_of_epoch_unwritten,
+    FetchBudget, FetchError, check_divergence, check_reader, end_of_epoch, end_of_epoch_without_log,
 };
 use super::{Fetch, FetchPartition, Fetched, FetchedPartitions, Reader};
 use crate::broker::log_dir::open_logs::FILES_PER_RESPONSE_MAX;
-use crate::broker::partition::{Ends, Partition};
+use crate::broker::partition::{OffsetSnapshot, Partition};
 use crate::broker::registry::{Lookup, Readable};
 use crate::log::{AbortedTransaction, Isolation, ReadError, ReadLimit, Slice};
 use crate::types::{LeaderEpoch, Offset};
@@ -19,7 +19,7 @@ const CACHED_READS_MAX: usize = 16;
 
 /// The sources that a pass may read from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Depth {
+pub(super) enum ReadSource {
     /// The tail cache only. Never blocks.
     Memory,
     /// The tail cache and the page cache. Never blocks.
@@ -30,15 +30,15 @@ pub(super) enum Depth {
 
 /// The result of one pass.
 #[derive(Debug)]
-pub(super) struct Attempt {
+pub(super) struct ReadAttempt {
     /// The results in request order, up to the first partition that needs files.
-    pub(super) answers: FetchedPartitions,
+    pub(super) results: FetchedPartitions,
     /// The total size of the records.
     pub(super) bytes: usize,
     /// The fetch must not be delayed, because of an error, a diverging epoch, records from a sealed
     /// segment, or the limit on open files.
     immediate: bool,
-    whole: bool,
+    complete: bool,
 }
 
 /// The outcome of reading one partition.
@@ -50,63 +50,63 @@ enum PartitionRead {
 }
 
 /// Reads the partitions in order.
-pub(super) fn attempt(request: &Fetch, depth: Depth) -> Attempt {
-    let mut allowance = Allowance::new(request.bytes_max);
-    let answers = Vec::with_capacity(request.partitions.len());
-    let mut attempt = Attempt { answers, bytes: 0, immediate: false, whole: true };
+pub(super) fn attempt(request: &Fetch, source: ReadSource) -> ReadAttempt {
+    let mut budget = FetchBudget::new(request.bytes_max);
+    let results = Vec::with_capacity(request.partitions.len());
+    let mut attempt = ReadAttempt { results, bytes: 0, immediate: false, complete: true };
     let mut from_files = 0;
-    for asked in &request.partitions {
-        let is_long = depth == Depth::Cached && from_files == CACHED_READS_MAX;
-        let depth = if is_long { Depth::Memory } else { depth };
-        let answer = match read_partition(request, asked, &allowance, depth) {
+    for requested in &request.partitions {
+        let is_long = source == ReadSource::Cached && from_files == CACHED_READS_MAX;
+        let source = if is_long { ReadSource::Memory } else { source };
+        let result = match read_partition(request, requested, &budget, source) {
             PartitionRead::Fetched(fetched) => Ok(fetched),
             PartitionRead::Failed(error) => Err(error),
             PartitionRead::NeedsFiles => {
-                attempt.whole = false;
+                attempt.complete = false;
                 return attempt;
             }
         };
-        if let Ok(fetched) = &answer {
-            allowance.took(fetched.records.len);
+        if let Ok(fetched) = &result {
+            budget.consume(fetched.records.len);
             attempt.bytes += fetched.records.len;
             attempt.immediate |= request.bytes_min > attempt.bytes
                 && fetched.records.len > 0
-                && is_behind(asked, request.isolation);
+                && is_in_older_segment(requested, request.isolation);
             from_files += usize::from(fetched.records.is_in_file());
             if from_files == *FILES_PER_RESPONSE_MAX {
-                allowance.took(usize::MAX);
+                budget.consume(usize::MAX);
                 attempt.immediate = true;
             }
         }
-        attempt.immediate |= answer.as_ref().map_or(true, |fetched| fetched.diverging.is_some());
-        attempt.answers.push(answer);
+        attempt.immediate |= result.as_ref().map_or(true, |fetched| fetched.diverging.is_some());
+        attempt.results.push(result);
     }
     attempt
 }
 
 /// Returns true if the fetch offset is in an earlier segment than the partition's readable end. A
 /// read stops at the end of a segment, so waiting would add nothing (Kafka's `DelayedFetch`).
-fn is_behind(asked: &FetchPartition, isolation: Isolation) -> bool {
-    let ends = match &asked.partition {
-        Lookup::Open(partition) => partition.ends(),
+fn is_in_older_segment(requested: &FetchPartition, isolation: Isolation) -> bool {
+    let offsets = match &requested.partition {
+        Lookup::Open(partition) => partition.offsets(),
         Lookup::Closed(closed) => match closed.readable() {
-            Readable::Open(partition) => partition.ends(),
+            Readable::Open(partition) => partition.offsets(),
             _ => return false,
         },
         Lookup::Unknown => return false,
     };
-    ends.view.is_in_older_segment(asked.offset, ends.visible(isolation))
+    offsets.view.is_in_older_segment(requested.offset, offsets.upper_bound(isolation))
 }
 
-impl Attempt {
+impl ReadAttempt {
     /// Returns true if this attempt can be sent as the response.
     pub(super) fn is_final(&self, request: &Fetch) -> bool {
-        self.whole && self.satisfies(request)
+        self.complete && self.satisfies(request)
     }
 
     /// Returns false if some partition must first be read from files.
-    pub(super) fn is_whole(&self) -> bool {
-        self.whole
+    pub(super) fn is_complete(&self) -> bool {
+        self.complete
     }
 
     /// Returns true if the fetch has no reason to wait.
@@ -119,59 +119,59 @@ impl Attempt {
     /// Returns true if a partition has changed or failed, so that another pass would give a
     /// different result.
     pub(super) fn is_outdated(&self, request: &Fetch) -> bool {
-        let changed = |(asked, answer): (&FetchPartition, &Result<Fetched, FetchError>)| {
-            answer.as_ref().map_or(true, |fetched| has_changed(asked, fetched))
+        let changed = |(requested, result): (&FetchPartition, &Result<Fetched, FetchError>)| {
+            result.as_ref().map_or(true, |fetched| has_changed(requested, fetched))
         };
-        request.partitions.iter().zip(&self.answers).any(changed)
+        request.partitions.iter().zip(&self.results).any(changed)
     }
 }
 
 /// Returns true if reading the partition again would not return `since`.
-pub(super) fn has_changed(asked: &FetchPartition, since: &Fetched) -> bool {
-    match &asked.partition {
-        Lookup::Open(partition) => has_moved(partition, since),
+pub(super) fn has_changed(requested: &FetchPartition, since: &Fetched) -> bool {
+    match &requested.partition {
+        Lookup::Open(partition) => offsets_changed(partition, since),
         // The lookup stays `Closed` even if another request has opened the log since.
         Lookup::Closed(closed) => match closed.readable() {
-            Readable::Open(partition) => has_moved(&partition, since),
-            Readable::Unwritten(_) => false,
+            Readable::Open(partition) => offsets_changed(&partition, since),
+            Readable::NoLog(_) => false,
             Readable::OnDisk | Readable::Removed => true,
         },
         Lookup::Unknown => true,
     }
 }
 
-fn has_moved(partition: &Partition, since: &Fetched) -> bool {
-    let ends = partition.ends();
-    ends.high_watermark != since.high_watermark
-        || ends.last_stable_offset != since.last_stable_offset
-        || ends.view.log_start != since.log_start
+fn offsets_changed(partition: &Partition, since: &Fetched) -> bool {
+    let offsets = partition.offsets();
+    offsets.high_watermark != since.high_watermark
+        || offsets.last_stable_offset != since.last_stable_offset
+        || offsets.view.log_start != since.log_start
         || partition.is_retired()
         || partition.directory().is_offline()
 }
 
 fn read_partition(
     request: &Fetch,
-    asked: &FetchPartition,
-    allowance: &Allowance,
-    depth: Depth,
+    requested: &FetchPartition,
+    budget: &FetchBudget,
+    source: ReadSource,
 ) -> PartitionRead {
-    let readable = match &asked.partition {
+    let readable = match &requested.partition {
         Lookup::Open(partition) => {
-            return read_open(partition, request, asked, allowance, depth);
+            return read_open(partition, request, requested, budget, source);
         }
         Lookup::Closed(closed) => closed.readable(),
         Lookup::Unknown => Readable::Removed,
     };
-    match (readable, depth) {
-        (Readable::Open(partition), _) => read_open(&partition, request, asked, allowance, depth),
-        (Readable::Unwritten(epoch), _) => read_unwritten(request, asked, epoch)
+    match (readable, source) {
+        (Readable::Open(partition), _) => read_open(&partition, request, requested, budget, source),
+        (Readable::NoLog(epoch), _) => read_without_log(request, requested, epoch)
             .map_or_else(PartitionRead::Failed, PartitionRead::Fetched),
-        (Readable::OnDisk, _) if asked.partition.lacks_leader() => {
+        (Readable::OnDisk, _) if requested.partition.lacks_leader() => {
             PartitionRead::Failed(FetchError::NOT_LEADER)
         }
-        (Readable::OnDisk, Depth::Memory | Depth::Cached) => PartitionRead::NeedsFiles,
+        (Readable::OnDisk, ReadSource::Memory | ReadSource::Cached) => PartitionRead::NeedsFiles,
         // Opening the log has just failed.
-        (Readable::OnDisk, Depth::Files) => PartitionRead::Failed(FetchError::Storage),
+        (Readable::OnDisk, ReadSource::Files) => PartitionRead::Failed(FetchError::Storage),
         (Readable::Removed, _) => PartitionRead::Failed(FetchError::UnknownPartition),
     }
 }
@@ -179,25 +179,26 @@ fn read_partition(
 fn read_open(
     partition: &Arc<Partition>,
     request: &Fetch,
-    asked: &FetchPartition,
-    allowance: &Allowance,
-    depth: Depth,
+    requested: &FetchPartition,
+    budget: &FetchBudget,
+    source: ReadSource,
 ) -> PartitionRead {
-    let ends = partition.ends();
-    let mut fetched = match check(partition, request.reader, asked, &ends) {
+    let offsets = partition.offsets();
+    let mut fetched = match validate(partition, request.reader, requested, &offsets) {
         Ok(fetched) => fetched,
         Err(error) => return PartitionRead::Failed(error),
     };
     if request.isolation == Isolation::ReadCommitted {
         fetched.aborted = Some(Vec::new());
     }
-    let end = ends.visible(request.isolation);
-    let limit = allowance.limit(asked.bytes_max, end);
-    let (Some(limit), None, true) = (limit, fetched.diverging, asked.offset < end) else {
+    let upper_bound = offsets.upper_bound(request.isolation);
+    let limit = budget.limit(requested.bytes_max, upper_bound);
+    let (Some(limit), None, true) = (limit, fetched.diverging, requested.offset < upper_bound)
+    else {
         return PartitionRead::Fetched(fetched);
     };
-    let read = read_records(&ends, asked.offset, limit, depth);
-    if matches!(depth, Depth::Files) {
+    let read = read_records(&offsets, requested.offset, limit, source);
+    if matches!(source, ReadSource::Files) {
         partition.files_were_read();
     }
     match read {
@@ -206,7 +207,7 @@ fn read_open(
         Err(error) => return PartitionRead::Failed(read_failed(partition, error)),
     }
     if fetched.aborted.is_some() && fetched.records.len > 0 {
-        match list_aborted(&ends, asked.offset, fetched.records.len, end, depth) {
+        match list_aborted(&offsets, requested.offset, fetched.records.len, upper_bound, source) {
             Ok(Some(aborted)) => fetched.aborted = Some(aborted),
             Ok(None) => return PartitionRead::NeedsFiles,
             Err(error) => return PartitionRead::Failed(read_failed(partition, error.into())),
@@ -216,16 +217,16 @@ fn read_open(
 }
 
 /// Reads a partition without a log, as if the log were empty.
-fn read_unwritten(
+fn read_without_log(
     request: &Fetch,
-    asked: &FetchPartition,
+    requested: &FetchPartition,
     leader_epoch: LeaderEpoch,
 ) -> Result<Fetched, FetchError> {
-    check_reader(request.reader, asked.current_leader_epoch, leader_epoch)?;
-    let last_epoch = asked.last_fetched_epoch;
-    let known_end = end_of_epoch_unwritten(last_epoch, leader_epoch);
-    let diverging = check_divergence(asked.offset, last_epoch, Offset::ZERO, known_end)?;
-    if diverging.is_none() && asked.offset != Offset::ZERO {
+    check_reader(request.reader, requested.current_leader_epoch, leader_epoch)?;
+    let last_epoch = requested.last_fetched_epoch;
+    let known_end = end_of_epoch_without_log(last_epoch, leader_epoch);
+    let diverging = check_divergence(requested.offset, last_epoch, Offset::ZERO, known_end)?;
+    if diverging.is_none() && requested.offset != Offset::ZERO {
         return Err(FetchError::OutOfRange);
     }
     let reads = diverging.is_none() && request.isolation == Isolation::ReadCommitted;
@@ -234,11 +235,11 @@ fn read_unwritten(
 }
 
 /// Validates the request, and returns the parts of the response that need no read.
-fn check(
+fn validate(
     partition: &Partition,
     reader: Reader,
-    asked: &FetchPartition,
-    ends: &Ends,
+    requested: &FetchPartition,
+    offsets: &OffsetSnapshot,
 ) -> Result<Fetched, FetchError> {
     if partition.is_retired() {
         return Err(FetchError::UnknownPartition);
@@ -246,17 +247,18 @@ fn check(
     if partition.directory().is_offline() {
         return Err(FetchError::Storage);
     }
-    check_reader(reader, asked.current_leader_epoch, partition.leader_epoch())?;
-    let (view, last_epoch) = (&ends.view, asked.last_fetched_epoch);
+    check_reader(reader, requested.current_leader_epoch, partition.leader_epoch())?;
+    let (view, last_epoch) = (&offsets.view, requested.last_fetched_epoch);
     let known_end = view.end_of_epoch(last_epoch);
     let known_end = end_of_epoch(last_epoch, known_end, partition.leader_epoch(), view.log_end);
-    let diverging = check_divergence(asked.offset, last_epoch, view.log_start, known_end)?;
-    if diverging.is_none() && (asked.offset < view.log_start || asked.offset > view.log_end) {
+    let diverging = check_divergence(requested.offset, last_epoch, view.log_start, known_end)?;
+    if diverging.is_none() && (requested.offset < view.log_start || requested.offset > view.log_end)
+    {
         return Err(FetchError::OutOfRange);
     }
     Ok(Fetched {
-        high_watermark: ends.high_watermark,
-        last_stable_offset: ends.last_stable_offset,
+        high_watermark: offsets.high_watermark,
+        last_stable_offset: offsets.last_stable_offset,
         log_start: view.log_start,
         diverging,
         ..Fetched::default()
@@ -264,17 +266,17 @@ fn check(
 }
 
 fn read_records(
-    ends: &Ends,
+    offsets: &OffsetSnapshot,
     from: Offset,
     limit: ReadLimit,
-    depth: Depth,
+    source: ReadSource,
 ) -> Result<Option<Slice>, ReadError> {
-    let view = &ends.view;
+    let view = &offsets.view;
     match view.read_tail(from, limit) {
-        Ok(None) => match depth {
-            Depth::Memory => Ok(None),
-            Depth::Cached => view.read_cached(from, limit),
-            Depth::Files => view.read_files(from, limit).map(Some),
+        Ok(None) => match source {
+            ReadSource::Memory => Ok(None),
+            ReadSource::Cached => view.read_cached(from, limit),
+            ReadSource::Files => view.read_files(from, limit).map(Some),
         },
         read => read,
     }
@@ -283,18 +285,18 @@ fn read_records(
 /// Returns the aborted transactions that overlap the `len` bytes starting at `from`, or `None` if
 /// that requires reading files.
 fn list_aborted(
-    ends: &Ends,
+    offsets: &OffsetSnapshot,
     from: Offset,
     len: usize,
     to: Offset,
-    depth: Depth,
+    source: ReadSource,
 ) -> io::Result<Option<Vec<AbortedTransaction>>> {
-    if !ends.view.may_have_aborted(from) {
+    if !offsets.view.may_have_aborted(from) {
         return Ok(Some(Vec::new()));
     }
-    match depth {
-        Depth::Files => ends.view.aborted_in(from, len, to).map(Some),
-        Depth::Memory | Depth::Cached => Ok(None),
+    match source {
+        ReadSource::Files => offsets.view.aborted_in(from, len, to).map(Some),
+        ReadSource::Memory | ReadSource::Cached => Ok(None),
     }
 }
 
@@ -306,7 +308,7 @@ pub(in crate::broker) fn read_failed(partition: &Partition, error: ReadError) ->
         ReadError::Io(_) if partition.is_retired() => FetchError::UnknownPartition,
         ReadError::Io(error) => {
             partition.free_descriptors_after(&error);
-            partition.note_failed_read(&error);
+            partition.record_failed_read(&error);
             FetchError::Storage
         }
     }

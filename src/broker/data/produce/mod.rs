@@ -17,9 +17,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::metrics::Waiting;
+use super::metrics::GaugeGuard;
 use super::{DataPlane, metrics};
-use crate::broker::partition::{Partition, PartitionAppendError, SyncNeed, SyncWait};
+use crate::broker::partition::{Partition, PartitionAppendError, SyncNeed, SyncWaiter};
 use crate::broker::registry::{Lookup, OpenPartitionError};
 use crate::broker::step::{Step, off_thread};
 use crate::coordinator::TransactionalId;
@@ -103,8 +103,8 @@ impl ProduceBatch {
     /// Rejects a batch with invalid acks or an internal topic. Errors that Kafka checks earlier
     /// take precedence: partition, framing, transaction. For other batches this returns `None`, and
     /// the append path reports those errors.
-    fn refusal(&self, request: &Produce) -> Option<ProduceError> {
-        let last = match request.acks {
+    fn rejection(&self, request: &Produce) -> Option<ProduceError> {
+        let fallback = match request.acks {
             Acks::Undefined => ProduceError::UndefinedAcks,
             _ if self.is_of_internal_topic => ProduceError::InternalTopic,
             Acks::None | Acks::Leader | Acks::All => return None,
@@ -112,9 +112,10 @@ impl ProduceBatch {
         if matches!(self.partition, Lookup::Unknown) {
             return Some(ProduceError::UnknownPartition);
         }
-        let form = validate_framing(&self.records, request.zstd_allowed).err().map(Into::into);
-        let refusal = form.or_else(|| self.admission.err().map(Into::into));
-        Some(refusal.unwrap_or(last))
+        let framing_error =
+            validate_framing(&self.records, request.zstd_allowed).err().map(Into::into);
+        let rejection = framing_error.or_else(|| self.admission.err().map(Into::into));
+        Some(rejection.unwrap_or(fallback))
     }
 }
 
@@ -170,10 +171,10 @@ impl DataPlane {
         let probe = self.stalls.begin(now.monotonic, env::voluntary_switches);
         let mut appends = Vec::with_capacity(request.batches.len());
         let mut listed = ListedRecordErrors::default();
-        for (number, batch) in request.batches.iter().enumerate() {
-            let is_long = number % BATCHES_PER_CLOCK_READ == BATCHES_PER_CLOCK_READ - 1
+        for (index, batch) in request.batches.iter().enumerate() {
+            let is_over_time = index % BATCHES_PER_CLOCK_READ == BATCHES_PER_CLOCK_READ - 1
                 && self.env.clock.monotonic().saturating_sub(now.monotonic) > INLINE_TIME_MAX;
-            match if is_long { None } else { append_inline(batch, &request, now) } {
+            match if is_over_time { None } else { append_inline(batch, &request, now) } {
                 Some(append) => appends.push(listed.limit(append)),
                 None => return Arc::clone(self).produce_blocking(request, appends),
             }
@@ -181,10 +182,10 @@ impl DataPlane {
         let ended = self.env.clock.monotonic();
         if self.stalls.end(&probe, ended, env::voluntary_switches) {
             for append in appends.iter().flatten() {
-                append.partition.directory().note_stall(ended);
+                append.partition.directory().record_stall(ended);
             }
         }
-        self.reply(&request, appends)
+        self.respond(&request, appends)
     }
 
     /// Appends the batches after those already in `appends` on the blocking pool, because they may
@@ -194,31 +195,32 @@ impl DataPlane {
         request: Produce,
         mut appends: Vec<AppendResult>,
     ) -> Step<Produced> {
-        let rest = request.batches[appends.len()..].iter().map(|batch| &batch.partition);
-        let unprepared: Vec<_> = rest.filter(|lookup| is_unprepared(lookup)).cloned().collect();
+        let remaining = request.batches[appends.len()..].iter().map(|batch| &batch.partition);
+        let unprepared: Vec<_> =
+            remaining.filter(|lookup| is_unprepared(lookup)).cloned().collect();
         let partitions = Arc::clone(&self.partitions);
-        let append_rest = move || {
+        let append_remaining = move || {
             let now = self.env.clock.wall();
-            let rest = &request.batches[appends.len()..];
+            let remaining = &request.batches[appends.len()..];
             let mut listed = ListedRecordErrors::default();
             let append = |batch| listed.limit(append_blocking(batch, &request, now));
-            appends.extend(rest.iter().map(append));
-            self.reply(&request, appends)
+            appends.extend(remaining.iter().map(append));
+            self.respond(&request, appends)
         };
         Step::serial(async move {
-            partitions.prepare_together(unprepared).await;
-            off_thread(append_rest).await
+            partitions.prepare_parallel(unprepared).await;
+            off_thread(append_remaining).await
         })
     }
 
     /// Requests the syncs that the appends need, and responds either immediately or once the
     /// required data is durable.
-    fn reply(self: &Arc<Self>, request: &Produce, appends: Vec<AppendResult>) -> Step<Produced> {
-        let mut tally = metrics::Appends::default();
+    fn respond(self: &Arc<Self>, request: &Produce, appends: Vec<AppendResult>) -> Step<Produced> {
+        let mut totals = metrics::AppendTotals::default();
         for (batch, append) in request.batches.iter().zip(&appends) {
-            tally.add(batch.records.len(), append.as_ref().ok().map(|append| &append.appended));
+            totals.add(batch.records.len(), append.as_ref().ok().map(|append| &append.appended));
         }
-        tally.count_in(&self.metrics);
+        totals.record(&self.metrics);
         let acks = request.acks;
         // Request the syncs only after all appends, so that they form one group.
         for append in appends.iter().flatten() {
@@ -226,20 +228,20 @@ impl DataPlane {
                 append.partition.queue_sync();
             }
         }
-        let held = appends.iter().flatten().any(|append| is_held(append, acks));
-        if !held {
+        let must_wait = appends.iter().flatten().any(|append| awaits_sync(append, acks));
+        if !must_wait {
             return Step::Now(appends.into_iter().map(|append| Ok(append?.appended)).collect());
         }
-        let wait = SyncWait::new();
-        for append in appends.iter().flatten().filter(|append| is_held(append, acks)) {
-            append.partition.hold_until_synced(append.appended.end_offset, &wait);
+        let waiter = SyncWaiter::new();
+        for append in appends.iter().flatten().filter(|append| awaits_sync(append, acks)) {
+            append.partition.add_sync_waiter(append.appended.end_offset, &waiter);
         }
         let (this, timeout) = (Arc::clone(self), request.timeout);
         Step::later(async move {
-            let _waiting = Waiting::begin(&this.metrics.acks_waiting);
+            let _waiting = GaugeGuard::begin(&this.metrics.acks_waiting);
             // After a timeout, each partition's synced offset shows what is still unsynced.
-            let _ = this.env.clock.timeout(timeout, wait.settled()).await;
-            appends.into_iter().map(|append| settle(append?, acks)).collect()
+            let _ = this.env.clock.timeout(timeout, waiter.completed()).await;
+            appends.into_iter().map(|append| result_after_wait(append?, acks)).collect()
         })
     }
 }
@@ -292,15 +294,15 @@ type AppendResult = Result<Append, ProduceError>;
 /// Appends on an async thread. Returns `None` if the append may be slow: the log must be opened or
 /// prepared, the batch is large, or the disk has stalled recently.
 fn append_inline(batch: &ProduceBatch, request: &Produce, now: Now) -> Option<AppendResult> {
-    if let Some(refusal) = batch.refusal(request) {
-        return Some(Err(refusal));
+    if let Some(rejection) = batch.rejection(request) {
+        return Some(Err(rejection));
     }
     let partition = match &batch.partition {
         Lookup::Open(partition) => partition,
         Lookup::Closed(_) => return None,
         Lookup::Unknown => return Some(Err(ProduceError::UnknownPartition)),
     };
-    if !partition.takes_inline(batch.records.len(), now.monotonic) {
+    if !partition.can_append_inline(batch.records.len(), now.monotonic) {
         return None;
     }
     let policy = partition.topic().policy();
@@ -311,8 +313,8 @@ fn append_inline(batch: &ProduceBatch, request: &Produce, now: Now) -> Option<Ap
 
 /// Like [`append_inline`], on a thread that may block.
 fn append_blocking(batch: &ProduceBatch, request: &Produce, now: Timestamp) -> AppendResult {
-    if let Some(refusal) = batch.refusal(request) {
-        return Err(refusal);
+    if let Some(rejection) = batch.rejection(request) {
+        return Err(rejection);
     }
     let partition = match &batch.partition {
         Lookup::Open(partition) => Arc::clone(partition),
@@ -353,17 +355,17 @@ fn append(
     Ok(Append { partition: Arc::clone(partition), appended, need })
 }
 
-fn is_held(append: &Append, acks: Acks) -> bool {
-    let held = match acks {
+fn awaits_sync(append: &Append, acks: Acks) -> bool {
+    let needs_sync = match acks {
         Acks::None | Acks::Undefined => false,
         Acks::Leader => append.need == SyncNeed::EveryReply,
         Acks::All => append.need >= SyncNeed::AcksAll,
     };
-    held && append.partition.synced_end() < append.appended.end_offset
+    needs_sync && append.partition.synced_offset() < append.appended.end_offset
 }
 
-fn settle(append: Append, acks: Acks) -> Result<Appended, ProduceError> {
-    if !is_held(&append, acks) {
+fn result_after_wait(append: Append, acks: Acks) -> Result<Appended, ProduceError> {
+    if !awaits_sync(&append, acks) {
         return Ok(append.appended);
     }
     let partition = &append.partition;

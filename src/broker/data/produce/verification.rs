@@ -21,18 +21,18 @@ use crate::types::{ProducerIdAndEpoch, Timestamp, TopicPartition, TransactionVer
 
 /// How often verification is repeated because a marker arrived before the coordinator's response.
 /// Once is normal when a producer starts its next transaction immediately.
-const VOIDED_MAX: usize = 3;
+const INVALIDATIONS_MAX: usize = 3;
 
 /// A producer and the transaction in which it writes.
 #[derive(Clone, Debug)]
-struct Writer {
+struct TransactionalProducer {
     producer: ProducerIdAndEpoch,
     transaction: ProduceTransaction,
 }
 
 /// A partition in which the transaction is not open yet.
 #[derive(Debug, PartialEq, Eq)]
-struct Join {
+struct PendingVerification {
     /// The index of the batch in the request.
     batch: usize,
     partition: TopicPartition,
@@ -50,8 +50,8 @@ impl DataPlane {
             batch.transactional = transactional_header(batch, request.zstd_allowed);
         }
         let Ok(producer) = producer_of(&request.batches) else {
-            let refused = |_: &ProduceBatch| Err(ProduceError::SeveralProducers);
-            return Step::Now(request.batches.iter().map(refused).collect());
+            let reject = |_: &ProduceBatch| Err(ProduceError::SeveralProducers);
+            return Step::Now(request.batches.iter().map(reject).collect());
         };
         let Some(producer) = producer else { return self.produce_admitted(request) };
         let written = request.batches.iter().filter_map(|batch| match &batch.partition {
@@ -59,105 +59,110 @@ impl DataPlane {
             Lookup::Closed(closed) => Some(closed.name()),
             Lookup::Unknown => None,
         });
-        self.partitions.orphaned_transactions.revive(producer.id, written);
+        self.partitions.orphaned_transactions.record_write(producer.id, written);
         let verifies = self.dynamic_config.get().transaction_partition_verification_enable;
         if transaction.version == TransactionVersion::V1 && !verifies {
             let admit = |batch: &mut ProduceBatch| batch.admission = Ok(Admission::Unverified);
             request.batches.iter_mut().for_each(admit);
             return self.produce_admitted(request);
         }
-        let writer = Writer { producer, transaction };
+        let txn_producer = TransactionalProducer { producer, transaction };
         let is_closed = |batch: &ProduceBatch| matches!(batch.partition, Lookup::Closed(_));
         if !request.batches.iter().any(|batch| is_closed(batch) && batch.transactional.is_some()) {
-            return self.join_and_append(request, writer);
+            return self.verify_and_append(request, txn_producer);
         }
         let this = Arc::clone(self);
         Step::serial(async move {
             let request = off_thread(move || with_open_partitions(request)).await;
-            this.join_and_append(request, writer)
+            this.verify_and_append(request, txn_producer)
         })
     }
 
-    fn join_and_append(self: &Arc<Self>, mut request: Produce, writer: Writer) -> Step<Produced> {
-        let joins = begin_joins(&mut request.batches, &writer, self.env.clock.wall());
-        if joins.is_empty() {
+    fn verify_and_append(
+        self: &Arc<Self>,
+        mut request: Produce,
+        txn_producer: TransactionalProducer,
+    ) -> Step<Produced> {
+        let pending =
+            start_verifications(&mut request.batches, &txn_producer, self.env.clock.wall());
+        if pending.is_empty() {
             return self.produce_admitted(request);
         }
         let this = Arc::clone(self);
         Step::serial(async move {
-            this.join(&mut request.batches, &writer, joins).await;
+            this.verify_with_retry(&mut request.batches, &txn_producer, pending).await;
             this.produce_admitted(request)
         })
     }
 
     /// Verifies the partitions with the coordinator. In version 2, retries while the coordinator
     /// cannot queue another request to wait for the previous transaction.
-    async fn join(
+    async fn verify_with_retry(
         self: &Arc<Self>,
         batches: &mut [ProduceBatch],
-        writer: &Writer,
-        mut joins: Vec<Join>,
+        txn_producer: &TransactionalProducer,
+        mut pending: Vec<PendingVerification>,
     ) {
         let clock = Arc::clone(&self.env.clock);
-        let begun = clock.monotonic();
-        let mut voided = 0;
-        while !joins.is_empty() {
-            let verdicts = self.ask_to_join(writer, &joins).await;
-            if writer.transaction.version == TransactionVersion::V1 {
-                return settle(batches, &joins, verdicts);
+        let started_at = clock.monotonic();
+        let mut invalidations = 0;
+        while !pending.is_empty() {
+            let results = self.call_coordinator(txn_producer, &pending).await;
+            if txn_producer.transaction.version == TransactionVersion::V1 {
+                return apply_results(batches, &pending, results);
             }
-            let waited = clock.monotonic().saturating_sub(begun);
-            let is_busy = verdicts.contains(&Err(TransactionError::ConcurrentTransactions))
+            let waited = clock.monotonic().saturating_sub(started_at);
+            let is_busy = results.contains(&Err(TransactionError::ConcurrentTransactions))
                 && waited < self.settings.add_partitions_to_txn_retry_backoff_max;
             if is_busy {
                 self.env.clock.sleep(self.settings.add_partitions_to_txn_retry_backoff).await;
             }
-            let again = begin_joins(batches, writer, clock.wall());
+            let restarted = start_verifications(batches, txn_producer, clock.wall());
             // If the previous transaction ended while the coordinator held this request, its marker
             // has invalidated the guards.
-            let is_void = verdicts.iter().all(Result::is_ok) && again != joins;
-            voided += usize::from(is_void);
-            if !(is_busy || is_void && voided <= VOIDED_MAX) {
-                return settle(batches, &joins, verdicts);
+            let is_invalidated = results.iter().all(Result::is_ok) && restarted != pending;
+            invalidations += usize::from(is_invalidated);
+            if !(is_busy || is_invalidated && invalidations <= INVALIDATIONS_MAX) {
+                return apply_results(batches, &pending, results);
             }
-            joins = again;
+            pending = restarted;
         }
     }
 
-    fn ask_to_join(
+    fn call_coordinator(
         self: &Arc<Self>,
-        writer: &Writer,
-        joins: &[Join],
+        txn_producer: &TransactionalProducer,
+        pending: &[PendingVerification],
     ) -> BoxFuture<Vec<Result<(), TransactionError>>> {
-        self.coordinators.join_partitions(Partitions {
-            id: writer.transaction.id.clone(),
-            producer: writer.producer,
-            partitions: joins.iter().map(|join| join.partition.clone()).collect(),
-            version: writer.transaction.version,
+        self.coordinators.verify_partitions(Partitions {
+            id: txn_producer.transaction.id.clone(),
+            producer: txn_producer.producer,
+            partitions: pending.iter().map(|verification| verification.partition.clone()).collect(),
+            version: txn_producer.transaction.version,
         })
     }
 }
 
 /// Stores the coordinator's result for each partition in its batch.
-fn settle(
+fn apply_results(
     batches: &mut [ProduceBatch],
-    joins: &[Join],
-    verdicts: Vec<Result<(), TransactionError>>,
+    pending: &[PendingVerification],
+    results: Vec<Result<(), TransactionError>>,
 ) {
-    for (join, verdict) in joins.iter().zip(verdicts) {
-        let batch = &mut batches[join.batch];
-        batch.admission = verdict.map(|()| Admission::Joined(join.guard));
-        if let (Err(error), Lookup::Open(partition)) = (verdict, &batch.partition)
-            && let Some(header) = batch.transactional.filter(|_| !may_come_again(error))
+    for (verification, result) in pending.iter().zip(results) {
+        let batch = &mut batches[verification.batch];
+        batch.admission = result.map(|()| Admission::Joined(verification.guard));
+        if let (Err(error), Lookup::Open(partition)) = (result, &batch.partition)
+            && let Some(header) = batch.transactional.filter(|_| !is_retriable(error))
         {
-            partition.give_up_join(header.producer_id, join.guard);
+            partition.cancel_verification(header.producer_id, verification.guard);
         }
     }
 }
 
 /// Returns true for transient errors. The producer resends the batch, so the verification state
 /// must be kept to preserve the order of the batches that wait with it.
-fn may_come_again(error: TransactionError) -> bool {
+fn is_retriable(error: TransactionError) -> bool {
     matches!(error, TransactionError::ConcurrentTransactions | TransactionError::NotAvailable)
 }
 
@@ -195,8 +200,8 @@ fn with_open_partitions(mut request: Produce) -> Produce {
         if let Lookup::Closed(closed) = &batch.partition
             && batch.transactional.is_some()
         {
-            let refused = |_| Lookup::Closed(closed.after_failed_open());
-            batch.partition = closed.open().map_or_else(refused, Lookup::Open);
+            let reject = |_| Lookup::Closed(closed.after_failed_open());
+            batch.partition = closed.open().map_or_else(reject, Lookup::Open);
         }
     }
     request
@@ -205,13 +210,21 @@ fn with_open_partitions(mut request: Produce) -> Produce {
 /// Starts verification in each partition where the transaction is not open yet. If a partition has
 /// seen a newer epoch of the producer, the batch is fenced without calling the coordinator, and
 /// that error takes precedence.
-fn begin_joins(batches: &mut [ProduceBatch], writer: &Writer, now: Timestamp) -> Vec<Join> {
-    let begin = |(at, batch): (usize, &mut ProduceBatch)| {
+fn start_verifications(
+    batches: &mut [ProduceBatch],
+    txn_producer: &TransactionalProducer,
+    now: Timestamp,
+) -> Vec<PendingVerification> {
+    let begin = |(index, batch): (usize, &mut ProduceBatch)| {
         let Lookup::Open(partition) = &batch.partition else { return None };
         let sequence = batch.transactional?.base_sequence;
-        let version = writer.transaction.version;
-        match partition.begin_join(writer.producer, sequence, version, now) {
-            Ok(guard) => Some(Join { batch: at, partition: partition.name(), guard: guard? }),
+        let version = txn_producer.transaction.version;
+        match partition.start_verification(txn_producer.producer, sequence, version, now) {
+            Ok(guard) => Some(PendingVerification {
+                batch: index,
+                partition: partition.name(),
+                guard: guard?,
+            }),
             Err(StaleEpoch) => {
                 batch.admission = Err(TransactionError::ProducerFenced);
                 None

@@ -31,17 +31,17 @@ fn text(path: &Path) -> &str {
 
 #[track_caller]
 fn succeed(arguments: &[&str]) -> String {
-    let ended = highwater(arguments);
-    let said = String::from_utf8_lossy(&ended.stderr).into_owned();
-    assert!(ended.status.success(), "{arguments:?}: {said}");
-    said
+    let output = highwater(arguments);
+    let message = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(output.status.success(), "{arguments:?}: {message}");
+    message
 }
 
 #[track_caller]
 fn fail(arguments: &[&str]) -> String {
-    let ended = highwater(arguments);
-    assert_eq!(ended.status.code(), Some(1), "{arguments:?}");
-    String::from_utf8(ended.stderr).expect("UTF-8")
+    let output = highwater(arguments);
+    assert_eq!(output.status.code(), Some(1), "{arguments:?}");
+    String::from_utf8(output.stderr).expect("UTF-8")
 }
 
 /// Lists the files under `root` that a restore must reproduce.
@@ -53,12 +53,12 @@ fn archived(root: &Path) -> Vec<PathBuf> {
             found.extend(archived(&path));
         } else {
             let name = path.file_name().expect("a name").to_str().expect("UTF-8").to_owned();
-            let made_again = [".index", ".timeindex", ".txnindex", ".snapshot"];
+            let rebuilt_suffixes = [".index", ".timeindex", ".txnindex", ".snapshot"];
             let is_log = name.ends_with(".log") || name.ends_with(".checkpoint");
             let is_state =
                 ["partition.metadata", "leader-epoch-checkpoint", "log-start-offset-checkpoint"];
             if is_log || is_state.contains(&name.as_str()) {
-                assert!(!made_again.iter().any(|suffix| name.ends_with(suffix)));
+                assert!(!rebuilt_suffixes.iter().any(|suffix| name.ends_with(suffix)));
                 found.push(path);
             }
         }
@@ -84,7 +84,7 @@ fn assert_same(root: &Path, restored: &Path) {
 }
 
 #[test]
-fn a_directory_comes_back_as_it_was() {
+fn a_restored_directory_matches_the_original() {
     let golden = Golden::unpack("clean-4.4", "data.tar.gz");
     let work = TempDir::new().expect("a directory");
     let (archive, restored) = (work.path().join("a.tar.zst"), work.path().join("restored"));
@@ -105,7 +105,7 @@ fn a_directory_comes_back_as_it_was() {
 }
 
 #[test]
-fn others_can_read_an_archive() {
+fn an_archive_is_a_standard_tar_zst_file() {
     let golden = Golden::unpack("clean-3.9", "data.tar.gz");
     let work = TempDir::new().expect("a directory");
     let archive = work.path().join("a.tar.zst");
@@ -123,7 +123,7 @@ fn others_can_read_an_archive() {
 }
 
 #[test]
-fn a_damaged_archive_is_refused_and_leaves_nothing_to_start_on() {
+fn a_damaged_archive_is_refused_and_leaves_no_startable_directory() {
     /// The position of the first zstd frame header descriptor. Its bit 4 is unused (RFC 8878,
     /// 3.1.1.1.1.3), so flipping it is harmless.
     const FRAME_DESCRIPTOR: usize = 4;
@@ -131,16 +131,16 @@ fn a_damaged_archive_is_refused_and_leaves_nothing_to_start_on() {
     let work = TempDir::new().expect("a directory");
     let archive = work.path().join("a.tar.zst");
     succeed(&["backup", text(&archive), "--data-dir", text(golden.root())]);
-    let whole = fs::read(&archive).expect("the path exists");
+    let intact = fs::read(&archive).expect("the path exists");
     let seed = 20_261_130;
     println!("seed {seed}");
     let random = SeededRandom::new(seed);
     for round in 0..12 {
-        let anywhere = (random.next_u64() % whole.len() as u64) as usize;
+        let anywhere = (random.next_u64() % intact.len() as u64) as usize;
         let at = if round == 0 { FRAME_DESCRIPTOR } else { anywhere };
-        let mut bytes = whole.clone();
-        let is_cut = round % 2 == 1;
-        if is_cut {
+        let mut bytes = intact.clone();
+        let is_truncated = round % 2 == 1;
+        if is_truncated {
             bytes.truncate(at);
         } else {
             bytes[at] ^= 0x10;
@@ -149,14 +149,14 @@ fn a_damaged_archive_is_refused_and_leaves_nothing_to_start_on() {
         fs::write(&damaged, &bytes).expect("the write succeeds");
         let target = work.path().join(format!("restored-{round}"));
         let restore = ["restore", text(&damaged), "--data-dir", text(&target)];
-        if !is_cut && highwater(&["restore", text(&damaged), "--check"]).status.success() {
+        if !is_truncated && highwater(&["restore", text(&damaged), "--check"]).status.success() {
             succeed(&restore);
             assert_same(golden.root(), &target);
             continue;
         }
-        let said = fail(&restore);
-        assert!(said.contains("damaged.tar.zst"), "{said}");
-        assert!(!target.join("meta.properties").exists(), "byte {at}: {said}");
+        let message = fail(&restore);
+        assert!(message.contains("damaged.tar.zst"), "{message}");
+        assert!(!target.join("meta.properties").exists(), "byte {at}: {message}");
         fail(&["restore", text(&damaged), "--check"]);
     }
 }
@@ -183,15 +183,15 @@ fn kill_after(arguments: &[&str], lines: usize) {
         .stderr(Stdio::piped())
         .spawn()
         .expect("the command starts");
-    let said = BufReader::new(process.stderr.take().expect("piped"));
-    let count = said.lines().take(lines).filter(Result::is_ok).count();
+    let message = BufReader::new(process.stderr.take().expect("piped"));
+    let count = message.lines().take(lines).filter(Result::is_ok).count();
     assert_eq!(count, lines, "the command ended before it could be killed");
     process.kill().expect("SIGKILL");
     process.wait().expect("the process exits");
 }
 
 #[test]
-fn an_interrupted_backup_and_an_interrupted_restore_go_on() {
+fn an_interrupted_backup_or_restore_resumes() {
     let golden = large();
     let work = TempDir::new().expect("a directory");
     let archive = work.path().join("a.tar.zst");
@@ -200,8 +200,8 @@ fn an_interrupted_backup_and_an_interrupted_restore_go_on() {
     assert!(!archive.exists());
     let partial = work.path().join("a.tar.zst.partial");
     assert!(partial.exists(), "the partial archive remains");
-    let said = succeed(&backup);
-    assert!(said.contains("resuming interrupted backup"), "{said}");
+    let message = succeed(&backup);
+    assert!(message.contains("resuming interrupted backup"), "{message}");
     assert!(archive.exists() && !partial.exists());
     let restored = work.path().join("restored");
     let restore = ["restore", text(&archive), "--data-dir", text(&restored)];
@@ -212,7 +212,7 @@ fn an_interrupted_backup_and_an_interrupted_restore_go_on() {
 }
 
 #[test]
-fn a_backup_does_not_go_on_with_other_files() {
+fn a_backup_does_not_resume_if_its_files_changed() {
     let golden = large();
     let work = TempDir::new().expect("a directory");
     let archive = work.path().join("a.tar.zst");
@@ -221,8 +221,8 @@ fn a_backup_does_not_go_on_with_other_files() {
     // Replace a file that the backup plan includes, as compaction would.
     fs::write(golden.directory("timed-0").join("00000000000000000000.log"), b"other")
         .expect("the write succeeds");
-    let said = fail(&backup);
-    assert!(said.contains("timed-0") && said.contains("--restart"), "{said}");
+    let message = fail(&backup);
+    assert!(message.contains("timed-0") && message.contains("--restart"), "{message}");
     succeed(&[&backup[..], &["--restart"]].concat());
     succeed(&["restore", text(&archive), "--check"]);
 }
@@ -278,13 +278,13 @@ fn topics_in(root: &Path) -> BTreeSet<String> {
 
 fn iso(millis: i64) -> String {
     let seconds = format!("@{}.{:03}", millis / 1000, millis % 1000);
-    let said =
+    let message =
         Command::new("date").args(["-u", "-d", &seconds, "+%Y-%m-%dT%H:%M:%S.%3NZ"]).output();
-    String::from_utf8(said.expect("date").stdout).expect("UTF-8").trim().to_owned()
+    String::from_utf8(message.expect("date").stdout).expect("UTF-8").trim().to_owned()
 }
 
 #[test]
-fn a_directory_of_kafkas_comes_back_as_of_any_time_that_its_metadata_tells() {
+fn a_kafka_directory_can_be_restored_to_any_time_in_its_metadata_log() {
     let golden = Golden::unpack("clean-4.4", "data.tar.gz");
     let work = TempDir::new().expect("a directory");
     let archive = work.path().join("a.tar.zst");
@@ -298,9 +298,12 @@ fn a_directory_of_kafkas_comes_back_as_of_any_time_that_its_metadata_tells() {
         let at_text = iso(at);
         let restore = ["restore", text(&archive), "--data-dir", text(&restored), "--at", &at_text];
         if topics_at(&history, at).contains("doomed") {
-            let said = fail(&restore);
-            assert!(said.contains("topic doomed was deleted with its records at 2026-"), "{said}");
-            assert!(said.contains("--incomplete"), "{said}");
+            let message = fail(&restore);
+            assert!(
+                message.contains("topic doomed was deleted with its records at 2026-"),
+                "{message}"
+            );
+            assert!(message.contains("--incomplete"), "{message}");
             assert!(!restored.join("meta.properties").exists(), "a failed restore cannot start");
         }
         succeed(&[&restore[..], &["--incomplete"]].concat());
@@ -326,10 +329,10 @@ fn a_directory_of_kafkas_comes_back_as_of_any_time_that_its_metadata_tells() {
     }
     let restored = work.path().join("early");
     let early = ["restore", text(&archive), "--data-dir", text(&restored), "--at", "2020-01-01"];
-    let said = fail(&early);
-    assert!(said.contains("covers 2026-"), "{said}");
-    let said = fail(&[&early[..5], &["2100-01-01"]].concat());
-    assert!(said.contains("after the archive's snapshot time"), "{said}");
+    let message = fail(&early);
+    assert!(message.contains("covers 2026-"), "{message}");
+    let message = fail(&[&early[..5], &["2100-01-01"]].concat());
+    assert!(message.contains("after the archive's snapshot time"), "{message}");
 }
 
 #[test]
@@ -351,12 +354,15 @@ fn directories_are_archived_together_or_not_at_all() {
         fs::rename(golden.directory(name), second.join(name)).expect("the rename succeeds");
     }
     let (first, second) = (text(golden.root()), text(&second));
-    let said = fail(&["backup", text(&archive), "--data-dir", second]);
-    assert!(said.contains("__cluster_metadata-0") && said.contains("--data-dir"), "{said}");
+    let message = fail(&["backup", text(&archive), "--data-dir", second]);
+    assert!(
+        message.contains("__cluster_metadata-0") && message.contains("--data-dir"),
+        "{message}"
+    );
     succeed(&["backup", text(&archive), "--data-dir", second, "--data-dir", first]);
     let (a, b) = (work.path().join("a"), work.path().join("b"));
-    let said = fail(&["restore", text(&archive), "--data-dir", text(&a)]);
-    assert!(said.contains("2 log directories but 1"), "{said}");
+    let message = fail(&["restore", text(&archive), "--data-dir", text(&a)]);
+    assert!(message.contains("2 log directories but 1"), "{message}");
     succeed(&["restore", text(&archive), "--data-dir", text(&a), "--data-dir", text(&b)]);
     assert_same(golden.root(), &b);
     for name in ["plain-0", "three-1"] {
@@ -369,7 +375,7 @@ fn directories_are_archived_together_or_not_at_all() {
 }
 
 #[test]
-fn a_node_of_kafkas_whose_metadata_has_a_directory_of_its_own_is_understood_and_comes_back() {
+fn a_kafka_node_with_a_separate_metadata_log_dir_is_backed_up_and_restored() {
     let golden = golden::unpack("metadata-alone-4.4", "data.tar.gz");
     let found = ["m", "a", "b"].map(|name| golden.path().join(name));
     let work = TempDir::new().expect("a directory");
@@ -385,16 +391,16 @@ fn a_node_of_kafkas_whose_metadata_has_a_directory_of_its_own_is_understood_and_
     }
     for [m, a, b] in [&found, &restored] {
         let checked = highwater(&["check", WITH_ACLS, text(m), text(a), text(b)]);
-        let said = String::from_utf8(checked.stdout).expect("UTF-8");
-        assert!(checked.status.success(), "{said}");
-        assert!(said.contains("2 topics with 5 partitions, 2007 offsets"), "{said}");
-        assert!(said.contains("4 SCRAM credentials"), "{said}");
+        let message = String::from_utf8(checked.stdout).expect("UTF-8");
+        assert!(checked.status.success(), "{message}");
+        assert!(message.contains("2 topics with 5 partitions, 2007 offsets"), "{message}");
+        assert!(message.contains("4 SCRAM credentials"), "{message}");
         for (path, holds) in
             [(m, "only the metadata log"), (a, "3 partitions"), (b, "2 partitions")]
         {
             let mut lines =
-                said.lines().filter(|line| line.starts_with(&format!("{}: ", text(path))));
-            assert!(lines.next().is_some_and(|line| line.contains(holds)), "{said}");
+                message.lines().filter(|line| line.starts_with(&format!("{}: ", text(path))));
+            assert!(lines.next().is_some_and(|line| line.contains(holds)), "{message}");
         }
         succeed(&["dump", "--verify", text(m), text(a), text(b)]);
     }

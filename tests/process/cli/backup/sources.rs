@@ -51,7 +51,7 @@ impl Case {
 }
 
 /// Runs the binary after a shell command that sets a limit.
-fn limited(limit: &str, arguments: &[&str]) -> Output {
+fn run_with_limit(limit: &str, arguments: &[&str]) -> Output {
     limited_command(limit).args(arguments).output().expect("the command starts")
 }
 
@@ -60,14 +60,14 @@ fn more_segments_than_descriptors_are_backed_up_and_restored() {
     let case = Case::new();
     (100..400).for_each(|base| case.add_segment(base));
     for arguments in [case.backup(&["--strict"]), case.restore()] {
-        let ended = limited("ulimit -n 48", &arguments);
-        assert!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stderr));
+        let output = run_with_limit("ulimit -n 48", &arguments);
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
     assert_same(case.golden.root(), &case.restored);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_that_was_once_compacted_keeps_the_segments_behind_its_gaps() {
+async fn a_formerly_compacted_topic_keeps_the_segments_after_its_offset_gaps() {
     let case = Case::new();
     [100, 200].into_iter().for_each(|base| case.add_segment(base));
     succeed(&case.backup(&[]));
@@ -83,7 +83,7 @@ async fn a_topic_that_was_once_compacted_keeps_the_segments_behind_its_gaps() {
 }
 
 #[test]
-fn a_zeroed_sector_in_any_segment_of_a_restored_log_is_damage_and_no_torn_tail() {
+fn a_zeroed_sector_in_a_restored_log_is_damage_rather_than_a_torn_tail() {
     for is_last in [true, false] {
         let case = Case::new();
         let segment = case.golden.directory("plain-0").join(FIRST_SEGMENT);
@@ -95,14 +95,14 @@ fn a_zeroed_sector_in_any_segment_of_a_restored_log_is_damage_and_no_torn_tail()
         }
         succeed(&case.backup(&[]));
         succeed(&case.restore());
-        let shown = highwater(&["repair", text(&case.restored)]).stdout;
-        let shown = String::from_utf8(shown).expect("UTF-8");
-        assert!(shown.contains("plain-0") && shown.contains("Damaged logs: 1."), "{shown}");
+        let report = highwater(&["repair", text(&case.restored)]).stdout;
+        let report = String::from_utf8(report).expect("UTF-8");
+        assert!(report.contains("plain-0") && report.contains("Damaged logs: 1."), "{report}");
     }
 }
 
 #[test]
-fn a_linked_partition_is_followed_and_a_link_without_a_target_is_refused() {
+fn a_symlinked_partition_is_followed_and_a_dangling_symlink_is_refused() {
     let case = Case::new();
     let (link, target) = (case.golden.directory("plain-0"), case.work.path().join("elsewhere"));
     fs::rename(&link, case.work.path().join("unmounted")).expect("moved");
@@ -124,17 +124,17 @@ fn a_missing_partition_directory_is_refused_or_named_in_the_archive() {
     fs::remove_dir_all(case.golden.directory("three-1")).expect("the path exists");
     // This partition never had a record, so its absence is not an error.
     fs::remove_dir_all(case.golden.directory("empty-0")).expect("the path exists");
-    let said = fail(&case.backup(&[]));
-    assert!(said.contains("1 partition") && said.contains("three-1"), "{said}");
-    assert!(said.contains("--incomplete") && !case.archive.exists(), "{said}");
+    let message = fail(&case.backup(&[]));
+    assert!(message.contains("1 partition") && message.contains("three-1"), "{message}");
+    assert!(message.contains("--incomplete") && !case.archive.exists(), "{message}");
     for arguments in [case.backup(&["--incomplete"]), case.restore()] {
-        let said = succeed(&arguments);
-        assert!(said.contains("three-1: the partition directory is missing"), "{said}");
+        let message = succeed(&arguments);
+        assert!(message.contains("three-1: the partition directory is missing"), "{message}");
     }
 }
 
 #[test]
-fn a_partition_that_only_the_brokers_manifest_names_is_missed_too() {
+fn a_missing_log_listed_only_in_the_partition_manifest_is_detected() {
     let case = Case::new();
     let directory = case.golden.directory("empty-0");
     let identity =
@@ -147,7 +147,7 @@ fn a_partition_that_only_the_brokers_manifest_names_is_missed_too() {
 }
 
 #[test]
-fn damaged_logs_are_copied_as_they_are_and_named() {
+fn damaged_logs_are_copied_unchanged_and_reported() {
     let case = Case::new();
     let flipped = case.golden.directory("plain-0").join(FIRST_SEGMENT);
     let mut bytes = fs::read(&flipped).expect("the path exists");
@@ -163,13 +163,13 @@ fn damaged_logs_are_copied_as_they_are_and_named() {
     let strict = highwater(&case.backup(&["--strict"]));
     assert_eq!(strict.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&strict.stdout).contains("INCOMPLETE: 3 files"));
-    for said in [String::from_utf8(strict.stderr).expect("UTF-8"), succeed(&case.restore())] {
+    for message in [String::from_utf8(strict.stderr).expect("UTF-8"), succeed(&case.restore())] {
         assert!(
-            said.contains(&format!("plain-0/{FIRST_SEGMENT}: invalid batch at byte 0")),
-            "{said}"
+            message.contains(&format!("plain-0/{FIRST_SEGMENT}: invalid batch at byte 0")),
+            "{message}"
         );
-        assert!(said.contains("ends at offset 0, but was synced up to 12"), "{said}");
-        assert!(said.contains("the segment is missing"), "{said}");
+        assert!(message.contains("ends at offset 0, but was synced up to 12"), "{message}");
+        assert!(message.contains("the segment is missing"), "{message}");
     }
     assert_same(case.golden.root(), &case.restored);
 }
@@ -216,7 +216,7 @@ fn only_the_owner_can_read_an_archive_and_its_partial_files() {
     let mode =
         |path: PathBuf| fs::metadata(path).expect("the path exists").permissions().mode() & 0o777;
     let case = Case::new();
-    assert!(limited("umask 0", &case.backup(&[])).status.success());
+    assert!(run_with_limit("umask 0", &case.backup(&[])).status.success());
     assert_eq!(mode(case.archive.clone()), 0o600);
     let case = Case { golden: large(), ..Case::new() };
     kill_after(&case.backup(&[]), 1);

@@ -24,14 +24,14 @@ pub fn parse(text: &[u8]) -> BTreeMap<String, Vec<Value>> {
 
 fn parse_line(file: &str, line: &str) -> Option<Value> {
     if let Some(record) = line.strip_prefix("| offset: ") {
-        return Some(record_of(file, &format!("offset: {record}")));
+        return Some(parse_record(file, &format!("offset: {record}")));
     }
     let begins = |prefixes: &[&str]| prefixes.iter().any(|prefix| line.starts_with(prefix));
     if begins(&["baseOffset: "]) || (file.ends_with(".log") && begins(&["offset: "])) {
-        return Some(batch_of(line));
+        return Some(parse_batch(line));
     }
     let is_entry = begins(&["offset: ", "timestamp: ", "version: ", "producerId: "]);
-    (is_entry && !file.ends_with(".log")).then(|| entry_of(line))
+    (is_entry && !file.ends_with(".log")).then(|| parse_entry(line))
 }
 
 /// Splits a line into `name: value` pairs. Values contain no spaces.
@@ -53,7 +53,7 @@ fn optional(value: &str) -> Value {
     inner.map_or(Value::Null, plain)
 }
 
-fn batch_of(line: &str) -> Value {
+fn parse_batch(line: &str) -> Value {
     let mut fields = Map::new();
     let is_legacy = line.starts_with("offset: ");
     for (name, value) in pairs(line) {
@@ -78,7 +78,7 @@ fn batch_of(line: &str) -> Value {
     Value::Object(fields)
 }
 
-fn entry_of(line: &str) -> Value {
+fn parse_entry(line: &str) -> Value {
     let mut fields = Map::new();
     for (name, value) in pairs(line) {
         let (name, value) = match name {
@@ -100,7 +100,7 @@ const CONTROLS: [(&str, &str); 5] = [
     ("SnapshotFooter ", "SNAPSHOT_FOOTER"),
 ];
 
-fn record_of(file: &str, line: &str) -> Value {
+fn parse_record(file: &str, line: &str) -> Value {
     let mut fields = Map::new();
     let head = line.split(" headerKeys: ").next().expect("a line");
     for (name, value) in pairs(head) {
@@ -126,12 +126,12 @@ fn record_of(file: &str, line: &str) -> Value {
         }
     }
     if file.starts_with("__") && !fields.contains_key("control") {
-        decoded(line, &mut fields);
+        add_decoded_fields(line, &mut fields);
     }
     Value::Object(fields)
 }
 
-fn decoded(line: &str, fields: &mut Map<String, Value>) {
+fn add_decoded_fields(line: &str, fields: &mut Map<String, Value>) {
     let Some((_, rest)) = line.split_once("] ") else { return };
     let (key, value) = match rest.split_once("payload: ") {
         Some((key, value)) => (key, value),

@@ -22,8 +22,8 @@ fn run(arguments: &[&str]) -> (String, Result<(), CommandError>) {
     let command =
         Arguments::try_parse_from(arguments).expect("arguments").command.expect("a command");
     let mut out = Vec::new();
-    let ended = cli::run(command, &mut out);
-    (String::from_utf8(out).expect("UTF-8"), ended)
+    let result = cli::run(command, &mut out);
+    (String::from_utf8(out).expect("UTF-8"), result)
 }
 
 /// Dumps a whole directory, including all records.
@@ -69,7 +69,7 @@ fn hex(line: &Value, name: &str) -> Value {
 /// Asserts that every batch, and every record of a non-internal topic, matches what Kafka's classes
 /// decode.
 #[track_caller]
-fn batches_and_records_are_kafkas(fixture: &str) {
+fn assert_batches_match_kafka(fixture: &str) {
     let golden = Golden::unpack(fixture, "data.tar.gz");
     let dump = dump(golden.root(), &[]);
     let expected: Value =
@@ -78,13 +78,13 @@ fn batches_and_records_are_kafkas(fixture: &str) {
     for (partition, segments) in expected.as_object().expect("partitions") {
         for segment in segments.as_array().expect("segments") {
             let file = format!("{partition}/{}", segment["file"].as_str().expect("a name"));
-            let wanted = segment["batches"].as_array().expect("batches");
-            compare_batches(&file, wanted, &of_kind(&dump[&file], "batch"));
-            let wanted = wanted.iter().flat_map(|b| b["records"].as_array().into_iter().flatten());
+            let kafka = segment["batches"].as_array().expect("batches");
+            compare_batches(&file, kafka, &of_kind(&dump[&file], "batch"));
+            let kafka = kafka.iter().flat_map(|b| b["records"].as_array().into_iter().flatten());
             if !partition.starts_with("__") {
                 compare_records(
                     &file,
-                    &wanted.collect::<Vec<_>>(),
+                    &kafka.collect::<Vec<_>>(),
                     &of_kind(&dump[&file], "record"),
                 );
             }
@@ -95,11 +95,11 @@ fn batches_and_records_are_kafkas(fixture: &str) {
 }
 
 #[track_caller]
-fn compare_batches(file: &str, wanted: &[Value], found: &[&Value]) {
-    assert_eq!(found.len(), wanted.len(), "{file}");
-    for (wanted, found) in wanted.iter().zip(found) {
-        for (name, value) in wanted.as_object().expect("fields") {
-            let is_legacy = wanted["magic"] != 2;
+fn compare_batches(file: &str, kafka: &[Value], found: &[&Value]) {
+    assert_eq!(found.len(), kafka.len(), "{file}");
+    for (kafka, found) in kafka.iter().zip(found) {
+        for (name, value) in kafka.as_object().expect("fields") {
+            let is_legacy = kafka["magic"] != 2;
             let is_derived = ["records", "leaderEpoch", "baseOffset", "count"]
                 .contains(&name.as_str())
                 || ![
@@ -116,58 +116,58 @@ fn compare_batches(file: &str, wanted: &[Value], found: &[&Value]) {
             if name == "records" || (is_legacy && is_derived) {
                 continue;
             }
-            assert_eq!(&found[name], value, "{file} at {}: {name}", wanted["position"]);
+            assert_eq!(&found[name], value, "{file} at {}: {name}", kafka["position"]);
         }
     }
 }
 
 #[track_caller]
-fn compare_records(file: &str, wanted: &[&Value], found: &[&Value]) {
-    assert_eq!(found.len(), wanted.len(), "{file}");
-    for (wanted, found) in wanted.iter().zip(found) {
-        assert_eq!(found["offset"], wanted["offset"], "{file}");
-        assert_eq!(found["timestamp"], wanted["timestamp"], "{file} {found}");
+fn compare_records(file: &str, kafka: &[&Value], found: &[&Value]) {
+    assert_eq!(found.len(), kafka.len(), "{file}");
+    for (kafka, found) in kafka.iter().zip(found) {
+        assert_eq!(found["offset"], kafka["offset"], "{file}");
+        assert_eq!(found["timestamp"], kafka["timestamp"], "{file} {found}");
         if found["control"].is_null() {
-            assert_eq!(hex(found, "key"), wanted["key"], "{file} {found}");
-            assert_eq!(hex(found, "value"), wanted["value"], "{file} {found}");
+            assert_eq!(hex(found, "key"), kafka["key"], "{file} {found}");
+            assert_eq!(hex(found, "value"), kafka["value"], "{file} {found}");
         }
-        let headers = wanted.get("headers").and_then(Value::as_array).map_or(0, Vec::len);
+        let headers = kafka.get("headers").and_then(Value::as_array).map_or(0, Vec::len);
         assert_eq!(found["headers"].as_array().map_or(0, Vec::len), headers, "{file} {found}");
     }
 }
 
 #[test]
-fn batches_and_records_of_4_4_are_kafkas() {
-    batches_and_records_are_kafkas("clean-4.4");
+fn batches_and_records_match_kafka_4_4() {
+    assert_batches_match_kafka("clean-4.4");
 }
 
 #[test]
-fn batches_and_records_of_3_9_are_kafkas() {
-    batches_and_records_are_kafkas("clean-3.9");
+fn batches_and_records_match_kafka_3_9() {
+    assert_batches_match_kafka("clean-3.9");
 }
 
 #[test]
-fn batches_and_records_of_a_killed_broker_are_kafkas() {
-    batches_and_records_are_kafkas("killed-4.4");
+fn batches_and_records_of_a_killed_broker_match_kafka() {
+    assert_batches_match_kafka("killed-4.4");
 }
 
 #[test]
-fn messages_of_the_old_formats_are_kafkas() {
-    batches_and_records_are_kafkas("legacy-magic01");
+fn legacy_messages_match_kafka() {
+    assert_batches_match_kafka("legacy-magic01");
 }
 
 /// Asserts that every line of Kafka's dump tool has a counterpart, in the same order.
 #[track_caller]
-fn what_kafkas_tool_shows_is_shown(fixture: &str, at_least: usize) {
+fn assert_matches_kafka_dump(fixture: &str, at_least: usize) {
     let golden = Golden::unpack(fixture, "data.tar.gz");
     let dump = dump(golden.root(), &[]);
     let mut compared = 0;
-    for (file, wanted) in kafka_format::parse(&gunzip(&format!("{fixture}/dump.txt.gz"))) {
+    for (file, kafka) in kafka_format::parse(&gunzip(&format!("{fixture}/dump.txt.gz"))) {
         let found = of_kinds(&dump[&file]);
-        assert_eq!(found.len(), wanted.len(), "{file}");
-        for (wanted, found) in wanted.iter().zip(found) {
-            for (name, value) in wanted.as_object().expect("fields") {
-                assert_eq!(&found[name], value, "{file}: {name} of {wanted}\nin {found}");
+        assert_eq!(found.len(), kafka.len(), "{file}");
+        for (kafka, found) in kafka.iter().zip(found) {
+            for (name, value) in kafka.as_object().expect("fields") {
+                assert_eq!(&found[name], value, "{file}: {name} of {kafka}\nin {found}");
                 compared += 1;
             }
         }
@@ -181,23 +181,23 @@ fn of_kinds(lines: &[Value]) -> Vec<&Value> {
 }
 
 #[test]
-fn what_kafkas_tool_shows_of_4_4_is_shown() {
-    what_kafkas_tool_shows_is_shown("clean-4.4", 20_000);
+fn output_covers_the_dump_tool_of_kafka_4_4() {
+    assert_matches_kafka_dump("clean-4.4", 20_000);
 }
 
 #[test]
-fn what_kafkas_tool_shows_of_3_9_is_shown() {
-    what_kafkas_tool_shows_is_shown("clean-3.9", 20_000);
+fn output_covers_the_dump_tool_of_kafka_3_9() {
+    assert_matches_kafka_dump("clean-3.9", 20_000);
 }
 
 #[test]
-fn what_kafkas_tool_shows_of_the_old_formats_is_shown() {
-    what_kafkas_tool_shows_is_shown("legacy-magic01", 1_000);
+fn output_covers_kafkas_dump_tool_for_legacy_messages() {
+    assert_matches_kafka_dump("legacy-magic01", 1_000);
 }
 
 /// The expected numbers come from Kafka's `IntegerDecoder` and `LongDecoder`.
 #[test]
-fn keys_and_values_are_numbers_where_that_is_said() {
+fn key_type_and_value_type_decode_numbers() {
     let golden = Golden::unpack("clean-4.4", "data.tar.gz");
     let record = |file: &str, offset: i64, more: &[&str]| {
         let found = dump(&golden.root().join(file), more).remove("").expect("the file");
@@ -224,12 +224,12 @@ fn keys_and_values_are_numbers_where_that_is_said() {
 
 /// The two options are commonly passed together to Kafka's tool.
 #[test]
-fn kafkas_two_options_for_records_mean_the_same_also_together() {
+fn print_data_log_and_deep_iteration_are_aliases_of_records() {
     let golden = Golden::unpack("clean-4.4", "data.tar.gz");
     let path = golden.root().join("segments-0");
     let path = path.to_str().expect("UTF-8");
-    let (records, ended) = run(&["-r", path]);
-    ended.expect("the dump succeeds");
+    let (records, result) = run(&["-r", path]);
+    result.expect("the dump succeeds");
     assert!(records.contains("record offset=199"));
     for options in [
         &["--print-data-log"][..],
@@ -237,29 +237,29 @@ fn kafkas_two_options_for_records_mean_the_same_also_together() {
         &["--deep-iteration", "--print-data-log"],
         &["--deep-iteration", "--print-data-log", "-r"],
     ] {
-        let (found, ended) = run(&[options, &[path]].concat());
-        ended.expect("the dump succeeds");
+        let (found, result) = run(&[options, &[path]].concat());
+        result.expect("the dump succeeds");
         assert_eq!(found, records, "{options:?}");
     }
 }
 
 #[test]
-fn nothing_is_wrong_with_what_kafka_left_behind() {
+fn verify_accepts_undamaged_kafka_directories() {
     for fixture in ["clean-4.4", "clean-4.3", "clean-3.9", "legacy-magic01"] {
         let golden = Golden::unpack(fixture, "data.tar.gz");
-        let (out, ended) = run(&["--verify", golden.root().to_str().expect("UTF-8")]);
+        let (out, result) = run(&["--verify", golden.root().to_str().expect("UTF-8")]);
         assert_eq!(out, "", "{fixture}");
-        ended.expect(fixture);
+        result.expect(fixture);
     }
 }
 
 /// Covers the damage in `torn-4.4` that is detectable from the files alone.
 #[test]
-fn every_damage_is_found_where_it_is() {
+fn verify_reports_the_position_of_each_corruption() {
     let golden = Golden::unpack("torn-4.4", "data.tar.gz");
     let root = golden.root();
-    let (out, ended) = run(&["--verify", "--json", root.to_str().expect("UTF-8")]);
-    assert_eq!(ended.expect_err("damage").exit_code(), 1);
+    let (out, result) = run(&["--verify", "--json", root.to_str().expect("UTF-8")]);
+    assert_eq!(result.expect_err("damage").exit_code(), 1);
     let problems: Vec<Value> =
         out.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
     let at = |partition: &str, name: &str| -> Vec<Option<u64>> {

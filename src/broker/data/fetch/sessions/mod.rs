@@ -27,7 +27,9 @@ use parking_lot::Mutex;
 use self::cache::SessionCache;
 use self::session::Session;
 use super::plan::Reader;
-use crate::broker::partition::{Changes, Watch, Watcher};
+#[doc(hidden)]
+pub use crate::broker::compat::fetch_sessions_aliases::*;
+use crate::broker::partition::{SessionChanges, Watch, Watcher};
 use crate::env::{ByteBudget, BytePermit, Pool, Random};
 use crate::log::Isolation;
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
@@ -63,7 +65,7 @@ pub struct SessionPartition {
 
 /// A client's fetch parameters for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SessionAsk {
+pub struct PartitionFetchParams {
     /// The fetch offset.
     pub offset: Offset,
     /// The leader epoch known to the client, or -1.
@@ -85,7 +87,7 @@ pub struct SessionRequest {
     /// The request identifies topics by id.
     pub uses_topic_ids: bool,
     /// The requested partitions; in an incremental fetch, those that were added or changed.
-    pub asked: Vec<(SessionPartition, SessionAsk)>,
+    pub asked: Vec<(SessionPartition, PartitionFetchParams)>,
     /// The partitions to remove from the session.
     pub forgotten: Vec<SessionPartition>,
 }
@@ -107,7 +109,7 @@ pub enum SessionError {
 /// The parts of a partition's result that determine whether it is included in an incremental
 /// response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct ReadSummary {
     /// The size of the records.
     pub bytes: usize,
     /// The high watermark, or -1 on error.
@@ -132,7 +134,7 @@ pub enum MustSend {
 
 /// The inputs to a read other than the partition and the client's position in it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Conditions {
+pub(crate) struct ReadConditions {
     pub(crate) isolation: Option<Isolation>,
     pub(crate) reader: Option<Reader>,
     /// Included because a log directory that goes offline does not notify each of its partitions.
@@ -141,7 +143,7 @@ pub(crate) struct Conditions {
 
 /// What a session needs to know about the partitions that a fetch has read, by their index in the
 /// fetch.
-pub(in crate::broker) trait Readings {
+pub(in crate::broker) trait PartitionReads {
     /// Returns the id of the topic that was read, or `None` if it does not exist.
     fn topic_id(&self, index: usize) -> Option<TopicId>;
     /// Returns a watch on the partition, if reading it again would return nothing new until the
@@ -152,7 +154,7 @@ pub(in crate::broker) trait Readings {
 /// Watches nothing, so every partition is read in every fetch.
 struct Unwatched;
 
-impl Readings for Unwatched {
+impl PartitionReads for Unwatched {
     fn topic_id(&self, _: usize) -> Option<TopicId> {
         None
     }
@@ -175,21 +177,21 @@ pub struct FetchSessions {
 #[derive(Debug)]
 pub struct SessionFetch {
     /// The partitions to read, in order.
-    pub partitions: Vec<(SessionPartition, SessionAsk)>,
+    pub partitions: Vec<(SessionPartition, PartitionFetchParams)>,
     kind: Kind,
 }
 
 #[derive(Debug)]
 enum Kind {
     Sessionless,
-    Full { uses_topic_ids: bool, conditions: Conditions },
+    Full { uses_topic_ids: bool, conditions: ReadConditions },
     Incremental(Incremental),
 }
 
 #[derive(Debug)]
 struct Incremental {
     session: Arc<Mutex<Session>>,
-    changes: Arc<Changes>,
+    changes: Arc<SessionChanges>,
     epoch: i32,
     /// The memory charged for reading the partitions.
     memory: BytePermit,
@@ -199,7 +201,7 @@ struct Incremental {
 
 impl Incremental {
     /// Returns the active partitions of `session`, or as many as there is memory to read.
-    fn select(&mut self, session: &Session) -> Vec<(SessionPartition, SessionAsk)> {
+    fn select(&mut self, session: &Session) -> Vec<(SessionPartition, PartitionFetchParams)> {
         let active = session.active();
         let mut count = active.len();
         while count > UNCOUNTED_READS_MAX && !self.memory.try_grow(count * READ_BYTES) {
@@ -212,7 +214,7 @@ impl Incremental {
 
 /// The session part of a Fetch response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SessionReply {
+pub struct SessionResponse {
     /// The session id, or 0 for none.
     pub session_id: i32,
     /// Which entries of [`SessionFetch::partitions`] are included in the response.
@@ -231,11 +233,11 @@ pub enum Included {
 impl FetchSessions {
     /// Creates a cache for `slots` sessions; 0 disables sessions.
     pub fn new(slots: usize) -> Self {
-        Self::within(slots, &ByteBudget::new(usize::MAX))
+        Self::with_budget(slots, &ByteBudget::new(usize::MAX))
     }
 
     /// Like [`FetchSessions::new`], with the memory charged to `budget`.
-    pub(in crate::broker) fn within(slots: usize, budget: &ByteBudget) -> Self {
+    pub(in crate::broker) fn with_budget(slots: usize, budget: &ByteBudget) -> Self {
         Self {
             cache: Arc::new(Mutex::new(SessionCache::new(slots))),
             pool: budget.pool(Pool::FetchSessions),
@@ -263,15 +265,15 @@ impl FetchSessions {
         request: SessionRequest,
         now: Duration,
     ) -> Result<SessionFetch, SessionError> {
-        self.begin_under(request, Conditions::default(), now)
+        self.begin_with_conditions(request, ReadConditions::default(), now)
     }
 
     /// Like [`FetchSessions::begin`]. Idle partitions are skipped as long as `conditions` are
     /// unchanged.
-    pub(crate) fn begin_under(
+    pub(crate) fn begin_with_conditions(
         &self,
         request: SessionRequest,
-        conditions: Conditions,
+        conditions: ReadConditions,
         now: Duration,
     ) -> Result<SessionFetch, SessionError> {
         let full = request.epoch == INITIAL_EPOCH || request.epoch == FINAL_EPOCH;
@@ -302,7 +304,7 @@ impl FetchSessions {
     fn begin_incremental(
         &self,
         request: SessionRequest,
-        conditions: Conditions,
+        conditions: ReadConditions,
         now: Duration,
     ) -> Result<SessionFetch, SessionError> {
         let mut cache = self.cache.lock();
@@ -344,7 +346,11 @@ impl FetchSessions {
     }
 
     /// Adds `partitions` to a new session if there is a slot and memory for it.
-    fn admit(&self, session: &mut Session, partitions: &[(SessionPartition, SessionAsk)]) -> bool {
+    fn admit(
+        &self,
+        session: &mut Session,
+        partitions: &[(SessionPartition, PartitionFetchParams)],
+    ) -> bool {
         let (bytes, now) = (session.bytes_with(partitions), session.created);
         let mut cache = self.cache.lock();
         let is_admitted = bytes <= self.pool.limit_bytes()
@@ -364,11 +370,11 @@ impl SessionFetch {
     pub fn finish(
         self,
         sessions: &FetchSessions,
-        answers: &[Answer],
+        summaries: &[ReadSummary],
         now: Duration,
         random: &dyn Random,
-    ) -> Result<SessionReply, SessionError> {
-        self.record(sessions, answers, &Unwatched, now, random)
+    ) -> Result<SessionResponse, SessionError> {
+        self.record(sessions, summaries, &Unwatched, now, random)
     }
 
     /// Like [`SessionFetch::finish`]. Partitions that `readings` finds idle are not read again
@@ -376,19 +382,21 @@ impl SessionFetch {
     pub(in crate::broker) fn record(
         &self,
         sessions: &FetchSessions,
-        answers: &[Answer],
-        readings: &dyn Readings,
+        summaries: &[ReadSummary],
+        partition_reads: &dyn PartitionReads,
         now: Duration,
         random: &dyn Random,
-    ) -> Result<SessionReply, SessionError> {
-        debug_assert_eq!(self.partitions.len(), answers.len(), "each partition has one result");
+    ) -> Result<SessionResponse, SessionError> {
+        debug_assert_eq!(self.partitions.len(), summaries.len(), "each partition has one result");
         let session_id = match &self.kind {
             Kind::Sessionless => NO_SESSION,
             &Kind::Full { uses_topic_ids, conditions } => {
                 let memory = sessions.pool.empty_permit();
                 let mut session = Session::new(uses_topic_ids, conditions, memory, now);
                 let is_open = sessions.admit(&mut session, &self.partitions)
-                    && session.take_note(&self.partitions, answers, readings, |_| false).is_ok();
+                    && session
+                        .record_results(&self.partitions, summaries, partition_reads, |_| false)
+                        .is_ok();
                 if is_open { sessions.cache.lock().insert(session, random) } else { NO_SESSION }
             }
             Kind::Incremental(fetch) => {
@@ -397,18 +405,19 @@ impl SessionFetch {
                 if session.epoch != fetch.epoch {
                     return Err(SessionError::WrongEpoch);
                 }
-                let goes_last = |answer: &Answer| answer.bytes > 0 || fetch.is_partial;
-                let noted = session.take_note(&self.partitions, answers, readings, goes_last);
+                let goes_last = |summary: &ReadSummary| summary.bytes > 0 || fetch.is_partial;
+                let recorded =
+                    session.record_results(&self.partitions, summaries, partition_reads, goes_last);
                 let session_id = session.id;
                 drop(session);
-                let Ok(marks) = noted else {
+                let Ok(included) = recorded else {
                     sessions.cache.lock().remove(session_id);
                     return Err(SessionError::NotFound);
                 };
-                return Ok(SessionReply { session_id, included: Included::Marked(marks) });
+                return Ok(SessionResponse { session_id, included: Included::Marked(included) });
             }
         };
-        Ok(SessionReply { session_id, included: Included::All })
+        Ok(SessionResponse { session_id, included: Included::All })
     }
 
     /// Returns false if there is nothing to wait for, or if this fetch skips readable partitions.
@@ -420,7 +429,7 @@ impl SessionFetch {
     }
 
     /// Returns where the session's idle partitions report their changes.
-    pub(in crate::broker) fn changes(&self) -> Option<&Changes> {
+    pub(in crate::broker) fn changes(&self) -> Option<&SessionChanges> {
         match &self.kind {
             Kind::Incremental(fetch) => Some(&fetch.changes),
             Kind::Sessionless | Kind::Full { .. } => None,

@@ -9,9 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{
-    Answer, Conditions, MustSend, Readings, SessionAsk, SessionPartition, SessionTopic, next_epoch,
+    MustSend, PartitionFetchParams, PartitionReads, ReadConditions, ReadSummary, SessionPartition,
+    SessionTopic, next_epoch,
 };
-use crate::broker::partition::{Changes, Watch, Watcher};
+use crate::broker::partition::{SessionChanges, Watch, Watcher};
 use crate::env::BytePermit;
 use crate::types::{Offset, TopicId};
 
@@ -32,30 +33,30 @@ pub(super) struct Session {
     pub(super) uses_topic_ids: bool,
     pub(super) created: Duration,
     pub(super) last_used: Duration,
-    pub(super) changes: Arc<Changes>,
+    pub(super) changes: Arc<SessionChanges>,
     /// Grown before partitions are added.
     pub(super) memory: BytePermit,
-    conditions: Conditions,
+    conditions: ReadConditions,
     /// The positions in `cached` of the active partitions, by rank.
     active: BTreeMap<u64, u32>,
     next_rank: u64,
-    places: HashMap<SessionPartition, u32>,
-    cached: Vec<Option<Cached>>,
+    positions: HashMap<SessionPartition, u32>,
+    cached: Vec<Option<CachedPartition>>,
     free: Vec<u32>,
     name_bytes: usize,
 }
 
 #[derive(Debug)]
-struct Cached {
+struct CachedPartition {
     partition: SessionPartition,
-    ask: SessionAsk,
+    params: PartitionFetchParams,
     /// The value last sent, or -1.
     high_watermark: Offset,
-    log_start: Offset,
+    log_start_offset: Offset,
     /// The id of the topic that was last read.
     topic_id: Option<TopicId>,
     /// The client has sent `params` since that read.
-    is_restated: bool,
+    params_resent: bool,
     /// A partition that returns records gets the highest rank, so that a small size limit starves
     /// no partition.
     rank: u64,
@@ -71,7 +72,7 @@ pub(super) struct TopicRecreated;
 impl Session {
     pub(super) fn new(
         uses_topic_ids: bool,
-        conditions: Conditions,
+        conditions: ReadConditions,
         memory: BytePermit,
         now: Duration,
     ) -> Self {
@@ -86,7 +87,7 @@ impl Session {
             conditions,
             active: BTreeMap::new(),
             next_rank: 0,
-            places: HashMap::new(),
+            positions: HashMap::new(),
             cached: Vec::new(),
             free: Vec::new(),
             name_bytes: 0,
@@ -94,49 +95,54 @@ impl Session {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.places.is_empty()
+        self.positions.is_empty()
     }
 
     pub(super) fn len(&self) -> usize {
-        self.places.len()
+        self.positions.len()
     }
 
     /// Returns the session's memory after adding `requested`.
-    pub(super) fn bytes_with(&self, asked: &[(SessionPartition, SessionAsk)]) -> usize {
-        let (mut places, mut name_bytes) = (self.len(), self.name_bytes);
-        for (partition, _) in asked.iter().filter(|(asked, _)| !self.places.contains_key(asked)) {
-            places += 1;
+    pub(super) fn bytes_with(
+        &self,
+        requested: &[(SessionPartition, PartitionFetchParams)],
+    ) -> usize {
+        let (mut positions, mut name_bytes) = (self.len(), self.name_bytes);
+        for (partition, _) in
+            requested.iter().filter(|(requested, _)| !self.positions.contains_key(requested))
+        {
+            positions += 1;
             name_bytes += name_len(partition);
         }
-        SESSION_BYTES + places.max(self.cached.len()) * PARTITION_BYTES + name_bytes
+        SESSION_BYTES + positions.max(self.cached.len()) * PARTITION_BYTES + name_bytes
     }
 
     /// Applies the partition changes of a request.
     pub(super) fn update(
         &mut self,
-        asked: &[(SessionPartition, SessionAsk)],
+        requested: &[(SessionPartition, PartitionFetchParams)],
         forgotten: &[SessionPartition],
     ) {
         if self.cached.is_empty() {
-            self.places.reserve(asked.len());
-            self.cached.reserve_exact(asked.len());
+            self.positions.reserve(requested.len());
+            self.cached.reserve_exact(requested.len());
         }
-        for (partition, ask) in asked {
-            let known = self.places.get(partition).copied();
-            let place = known.unwrap_or_else(|| self.add(partition, *ask));
-            if let Some(cached) = self.activate(place) {
-                cached.ask = *ask;
-                cached.is_restated = true;
+        for (partition, params) in requested {
+            let existing = self.positions.get(partition).copied();
+            let position = existing.unwrap_or_else(|| self.add(partition, *params));
+            if let Some(cached) = self.activate(position) {
+                cached.params = *params;
+                cached.params_resent = true;
             }
         }
         forgotten.iter().for_each(|partition| self.forget(partition));
     }
 
     /// Activates all partitions if the conditions have changed, because idleness depends on them.
-    pub(super) fn set_conditions(&mut self, conditions: Conditions) {
+    pub(super) fn set_conditions(&mut self, conditions: ReadConditions) {
         if std::mem::replace(&mut self.conditions, conditions) != conditions {
-            for place in (0..).take(self.cached.len()) {
-                self.activate(place);
+            for position in (0..).take(self.cached.len()) {
+                self.activate(position);
             }
         }
     }
@@ -144,91 +150,93 @@ impl Session {
     /// Activates the partitions that have reported a change. Returns true if there were any.
     pub(super) fn activate_changed(&mut self) -> bool {
         let changed = self.changes.take();
-        for &place in &changed {
-            self.activate(place);
+        for &position in &changed {
+            self.activate(position);
         }
         !changed.is_empty()
     }
 
     /// Returns the partitions to read, in order.
-    pub(super) fn active(&self) -> impl ExactSizeIterator<Item = (SessionPartition, SessionAsk)> {
-        self.active.values().map(|&place| {
+    pub(super) fn active(
+        &self,
+    ) -> impl ExactSizeIterator<Item = (SessionPartition, PartitionFetchParams)> {
+        self.active.values().map(|&position| {
             let cached =
-                self.cached[place as usize].as_ref().expect("an active position is occupied");
-            (cached.partition.clone(), cached.ask)
+                self.cached[position as usize].as_ref().expect("an active position is occupied");
+            (cached.partition.clone(), cached.params)
         })
     }
 
     /// Returns which results are new to the client, and records them as sent. Partitions for which
     /// `goes_last` holds move to the end of the read order.
-    pub(super) fn take_note(
+    pub(super) fn record_results(
         &mut self,
-        partitions: &[(SessionPartition, SessionAsk)],
-        answers: &[Answer],
-        readings: &dyn Readings,
-        goes_last: impl Fn(&Answer) -> bool,
+        partitions: &[(SessionPartition, PartitionFetchParams)],
+        summaries: &[ReadSummary],
+        partition_reads: &dyn PartitionReads,
+        goes_last: impl Fn(&ReadSummary) -> bool,
     ) -> Result<Vec<bool>, TopicRecreated> {
-        let mut included = Vec::with_capacity(answers.len());
-        for (index, ((partition, _), answer)) in partitions.iter().zip(answers).enumerate() {
-            let place = self.places.get(partition).copied();
-            let cached = place.and_then(|place| self.cached[place as usize].as_mut());
-            let (Some(place), Some(cached)) = (place, cached) else {
+        let mut included = Vec::with_capacity(summaries.len());
+        for (index, ((partition, _), summary)) in partitions.iter().zip(summaries).enumerate() {
+            let position = self.positions.get(partition).copied();
+            let cached = position.and_then(|position| self.cached[position as usize].as_mut());
+            let (Some(position), Some(cached)) = (position, cached) else {
                 included.push(false);
                 continue;
             };
-            cached.read_from(readings.topic_id(index))?;
-            included.push(cached.is_new(answer));
-            let watcher = || Watcher { changes: Arc::clone(&self.changes), place };
+            cached.record_topic_id(partition_reads.topic_id(index))?;
+            included.push(cached.update_response_data(summary));
+            let watcher = || Watcher { changes: Arc::clone(&self.changes), position };
             cached.watch = None;
-            cached.watch = readings.watch_if_idle(index, &watcher);
+            cached.watch = partition_reads.watch_if_idle(index, &watcher);
             self.active.remove(&cached.rank);
-            if goes_last(answer) {
+            if goes_last(summary) {
                 cached.rank = self.next_rank;
                 self.next_rank += 1;
             }
             if cached.watch.is_none() {
-                self.active.insert(cached.rank, place);
+                self.active.insert(cached.rank, position);
             }
         }
         Ok(included)
     }
 
-    fn activate(&mut self, place: u32) -> Option<&mut Cached> {
-        let cached = self.cached.get_mut(place as usize)?.as_mut()?;
+    fn activate(&mut self, position: u32) -> Option<&mut CachedPartition> {
+        let cached = self.cached.get_mut(position as usize)?.as_mut()?;
         if cached.watch.take().is_some() {
-            self.active.insert(cached.rank, place);
+            self.active.insert(cached.rank, position);
         }
         Some(cached)
     }
 
-    fn add(&mut self, partition: &SessionPartition, ask: SessionAsk) -> u32 {
-        let place = self.free.pop().unwrap_or_else(|| {
+    fn add(&mut self, partition: &SessionPartition, params: PartitionFetchParams) -> u32 {
+        let position = self.free.pop().unwrap_or_else(|| {
             self.cached.push(None);
             u32::try_from(self.cached.len() - 1).expect("a budget holds fewer than 2^32 partitions")
         });
-        self.cached[place as usize] = Some(Cached {
+        self.cached[position as usize] = Some(CachedPartition {
             partition: partition.clone(),
-            ask,
+            params,
             high_watermark: Offset::NONE,
-            log_start: Offset::NONE,
+            log_start_offset: Offset::NONE,
             topic_id: None,
-            is_restated: true,
+            params_resent: true,
             rank: self.next_rank,
             watch: None,
         });
-        self.places.insert(partition.clone(), place);
-        self.active.insert(self.next_rank, place);
+        self.positions.insert(partition.clone(), position);
+        self.active.insert(self.next_rank, position);
         self.next_rank += 1;
         self.name_bytes += name_len(partition);
-        place
+        position
     }
 
     fn forget(&mut self, partition: &SessionPartition) {
-        let Some(place) = self.places.remove(partition) else { return };
-        if let Some(cached) = self.cached[place as usize].take() {
+        let Some(position) = self.positions.remove(partition) else { return };
+        if let Some(cached) = self.cached[position as usize].take() {
             self.active.remove(&cached.rank);
         }
-        self.free.push(place);
+        self.free.push(position);
         self.name_bytes -= name_len(partition);
     }
 }
@@ -241,30 +249,30 @@ fn name_len(partition: &SessionPartition) -> usize {
     }
 }
 
-impl Cached {
+impl CachedPartition {
     /// Records the topic that was read. Nothing from a deleted topic applies to a new topic of the
     /// same name: neither what the client was sent, nor a fetch offset that the client has not sent
     /// again.
-    fn read_from(&mut self, topic_id: Option<TopicId>) -> Result<(), TopicRecreated> {
-        let is_restated = std::mem::take(&mut self.is_restated);
+    fn record_topic_id(&mut self, topic_id: Option<TopicId>) -> Result<(), TopicRecreated> {
+        let params_resent = std::mem::take(&mut self.params_resent);
         let Some(topic_id) = topic_id else { return Ok(()) };
         if self.topic_id.replace(topic_id).is_none_or(|before| before == topic_id) {
             return Ok(());
         }
         self.high_watermark = Offset::NONE;
-        if is_restated { Ok(()) } else { Err(TopicRecreated) }
+        if params_resent { Ok(()) } else { Err(TopicRecreated) }
     }
 
     /// Returns true if the result must be sent (Kafka's `maybeUpdateResponseData`).
-    fn is_new(&mut self, answer: &Answer) -> bool {
-        let moved =
-            self.high_watermark != answer.high_watermark || self.log_start != answer.log_start;
-        self.high_watermark = answer.high_watermark;
-        self.log_start = answer.log_start;
-        if answer.must_send == MustSend::Error {
+    fn update_response_data(&mut self, summary: &ReadSummary) -> bool {
+        let offsets_changed = self.high_watermark != summary.high_watermark
+            || self.log_start_offset != summary.log_start;
+        self.high_watermark = summary.high_watermark;
+        self.log_start_offset = summary.log_start;
+        if summary.must_send == MustSend::Error {
             // Ensure that the first result after the error counts as changed.
             self.high_watermark = Offset::NONE;
         }
-        moved || answer.bytes > 0 || answer.must_send != MustSend::IfNew
+        offsets_changed || summary.bytes > 0 || summary.must_send != MustSend::IfNew
     }
 }

@@ -10,8 +10,8 @@ fn partition(number: i32) -> SessionPartition {
     }
 }
 
-fn ask(offset: i64) -> SessionAsk {
-    SessionAsk {
+fn params(offset: i64) -> PartitionFetchParams {
+    PartitionFetchParams {
         offset: Offset::new(offset),
         current_leader_epoch: LeaderEpoch::NONE,
         last_fetched_epoch: LeaderEpoch::NONE,
@@ -19,18 +19,18 @@ fn ask(offset: i64) -> SessionAsk {
     }
 }
 
-fn request(session_id: i32, epoch: i32, asked: &[i32]) -> SessionRequest {
+fn request(session_id: i32, epoch: i32, requested: &[i32]) -> SessionRequest {
     SessionRequest {
         session_id,
         epoch,
         uses_topic_ids: false,
-        asked: asked.iter().map(|&number| (partition(number), ask(0))).collect(),
+        asked: requested.iter().map(|&number| (partition(number), params(0))).collect(),
         forgotten: Vec::new(),
     }
 }
 
-fn answer(bytes: usize, high_watermark: i64) -> Answer {
-    Answer {
+fn summary(bytes: usize, high_watermark: i64) -> ReadSummary {
+    ReadSummary {
         bytes,
         high_watermark: Offset::new(high_watermark),
         log_start: Offset::ZERO,
@@ -38,8 +38,8 @@ fn answer(bytes: usize, high_watermark: i64) -> Answer {
     }
 }
 
-fn error() -> Answer {
-    Answer {
+fn error() -> ReadSummary {
+    ReadSummary {
         bytes: 0,
         high_watermark: Offset::NONE,
         log_start: Offset::NONE,
@@ -61,20 +61,20 @@ impl Client {
     fn fetch(
         &self,
         request: SessionRequest,
-        answers: &[Answer],
-    ) -> Result<SessionReply, SessionError> {
+        summaries: &[ReadSummary],
+    ) -> Result<SessionResponse, SessionError> {
         let fetch = self.sessions.begin(request, self.now)?;
-        fetch.finish(&self.sessions, answers, self.now, &self.random)
+        fetch.finish(&self.sessions, summaries, self.now, &self.random)
     }
 
     /// Opens a session for empty `partitions`.
     fn open(&self, partitions: &[i32]) -> i32 {
-        let answers = vec![answer(0, 0); partitions.len()];
-        self.fetch(request(0, 0, partitions), &answers).expect("a full fetch").session_id
+        let summaries = vec![summary(0, 0); partitions.len()];
+        self.fetch(request(0, 0, partitions), &summaries).expect("a full fetch").session_id
     }
 }
 
-fn numbers(fetch: &SessionFetch) -> Vec<i32> {
+fn partition_indexes(fetch: &SessionFetch) -> Vec<i32> {
     fetch.partitions.iter().map(|(partition, _)| partition.partition.get()).collect()
 }
 
@@ -83,22 +83,23 @@ fn a_full_fetch_opens_a_session_and_later_ones_send_only_what_is_new() {
     let client = Client::new(10);
     let id = client.open(&[0, 1, 2]);
     assert!(id > 0);
-    let answers = [answer(0, 0), answer(10, 5), answer(0, 3)];
-    let reply = client.fetch(request(id, 1, &[]), &answers).unwrap();
-    assert_eq!(reply.session_id, id);
-    assert_eq!(reply.included, Included::Marked(vec![false, true, true]));
+    let summaries = [summary(0, 0), summary(10, 5), summary(0, 3)];
+    let response = client.fetch(request(id, 1, &[]), &summaries).unwrap();
+    assert_eq!(response.session_id, id);
+    assert_eq!(response.included, Included::Marked(vec![false, true, true]));
     // Partition 1 returned records and moved to the end, so the order is now 0, 2, 1.
-    let reply = client.fetch(request(id, 2, &[]), &[answer(0, 0), answer(0, 3), answer(0, 5)]);
-    assert_eq!(reply.unwrap().included, Included::Marked(vec![false, false, false]));
+    let response =
+        client.fetch(request(id, 2, &[]), &[summary(0, 0), summary(0, 3), summary(0, 5)]);
+    assert_eq!(response.unwrap().included, Included::Marked(vec![false, false, false]));
 }
 
 #[test]
 fn partitions_that_got_records_are_served_last_next_time() {
     let client = Client::new(10);
     let id = client.open(&[0, 1, 2]);
-    client.fetch(request(id, 1, &[]), &[answer(9, 1), answer(0, 0), answer(0, 0)]).unwrap();
+    client.fetch(request(id, 1, &[]), &[summary(9, 1), summary(0, 0), summary(0, 0)]).unwrap();
     let fetch = client.sessions.begin(request(id, 2, &[]), START).unwrap();
-    assert_eq!(numbers(&fetch), [1, 2, 0]);
+    assert_eq!(partition_indexes(&fetch), [1, 2, 0]);
 }
 
 #[test]
@@ -106,40 +107,40 @@ fn a_request_changes_adds_and_forgets_partitions() {
     let client = Client::new(10);
     let id = client.open(&[0, 1]);
     let mut change = request(id, 1, &[2]);
-    change.asked.push((partition(1), ask(50)));
+    change.asked.push((partition(1), params(50)));
     change.forgotten.push(partition(0));
     let fetch = client.sessions.begin(change, START).unwrap();
-    assert_eq!(fetch.partitions, [(partition(1), ask(50)), (partition(2), ask(0))]);
-    let reply = fetch.finish(&client.sessions, &[answer(0, 0); 2], START, &client.random);
+    assert_eq!(fetch.partitions, [(partition(1), params(50)), (partition(2), params(0))]);
+    let response = fetch.finish(&client.sessions, &[summary(0, 0); 2], START, &client.random);
     let included = Included::Marked(vec![false, true]);
-    assert_eq!(reply.unwrap().included, included, "an added partition is always sent");
+    assert_eq!(response.unwrap().included, included, "an added partition is always sent");
 }
 
 #[test]
-fn an_error_is_sent_each_time_and_the_partition_again_when_it_is_gone() {
+fn an_error_is_always_sent_and_the_partition_is_resent_once_it_clears() {
     let client = Client::new(10);
     let id = client.open(&[0]);
     for epoch in 1..3 {
-        let reply = client.fetch(request(id, epoch, &[]), &[error()]).unwrap();
-        assert_eq!(reply.included, Included::Marked(vec![true]));
+        let response = client.fetch(request(id, epoch, &[]), &[error()]).unwrap();
+        assert_eq!(response.included, Included::Marked(vec![true]));
     }
-    let reply = client.fetch(request(id, 3, &[]), &[answer(0, 0)]).unwrap();
-    assert_eq!(reply.included, Included::Marked(vec![true]));
-    let reply = client.fetch(request(id, 4, &[]), &[answer(0, 0)]).unwrap();
-    assert_eq!(reply.included, Included::Marked(vec![false]));
+    let response = client.fetch(request(id, 3, &[]), &[summary(0, 0)]).unwrap();
+    assert_eq!(response.included, Included::Marked(vec![true]));
+    let response = client.fetch(request(id, 4, &[]), &[summary(0, 0)]).unwrap();
+    assert_eq!(response.included, Included::Marked(vec![false]));
 }
 
 #[test]
-fn a_moved_log_start_is_new() {
+fn a_changed_log_start_offset_is_sent() {
     let client = Client::new(10);
     let id = client.open(&[0]);
-    let moved = Answer { log_start: Offset::new(3), ..answer(0, 0) };
-    let reply = client.fetch(request(id, 1, &[]), &[moved]).unwrap();
-    assert_eq!(reply.included, Included::Marked(vec![true]));
+    let moved = ReadSummary { log_start: Offset::new(3), ..summary(0, 0) };
+    let response = client.fetch(request(id, 1, &[]), &[moved]).unwrap();
+    assert_eq!(response.included, Included::Marked(vec![true]));
 }
 
 #[test]
-fn a_session_is_refused_when_it_is_unknown_at_another_epoch_or_named_differently() {
+fn an_unknown_session_a_wrong_epoch_and_mixed_topic_ids_are_rejected() {
     let client = Client::new(10);
     let id = client.open(&[0]);
     let begin = |request| client.sessions.begin(request, START).map(|_| ());
@@ -152,12 +153,12 @@ fn a_session_is_refused_when_it_is_unknown_at_another_epoch_or_named_differently
 }
 
 #[test]
-fn an_answer_that_comes_after_the_next_request_began_is_refused() {
+fn a_fetch_that_finishes_after_the_next_one_started_is_rejected() {
     let client = Client::new(10);
     let id = client.open(&[0]);
     let slow = client.sessions.begin(request(id, 1, &[]), START).unwrap();
-    client.fetch(request(id, 2, &[]), &[answer(0, 0)]).unwrap();
-    let late = slow.finish(&client.sessions, &[answer(5, 5)], START, &client.random);
+    client.fetch(request(id, 2, &[]), &[summary(0, 0)]).unwrap();
+    let late = slow.finish(&client.sessions, &[summary(5, 5)], START, &client.random);
     assert_eq!(late, Err(SessionError::WrongEpoch));
 }
 
@@ -165,10 +166,10 @@ fn an_answer_that_comes_after_the_next_request_began_is_refused() {
 fn full_fetches_close_the_session_they_name() {
     let client = Client::new(10);
     let (a, b) = (client.open(&[0]), client.open(&[0]));
-    let reply = client.fetch(request(a, -1, &[0]), &[answer(0, 0)]).unwrap();
-    assert_eq!(reply.session_id, NO_SESSION);
-    let reply = client.fetch(request(b, 0, &[0]), &[answer(0, 0)]).unwrap();
-    assert!(reply.session_id != b && reply.session_id > 0);
+    let response = client.fetch(request(a, -1, &[0]), &[summary(0, 0)]).unwrap();
+    assert_eq!(response.session_id, NO_SESSION);
+    let response = client.fetch(request(b, 0, &[0]), &[summary(0, 0)]).unwrap();
+    assert!(response.session_id != b && response.session_id > 0);
     assert_eq!(client.sessions.len(), 1);
 }
 
@@ -178,13 +179,13 @@ fn a_session_that_forgets_everything_ends() {
     let id = client.open(&[0]);
     let mut change = request(id, 1, &[]);
     change.forgotten.push(partition(0));
-    let reply = client.fetch(change, &[]).unwrap();
-    assert_eq!(reply.session_id, NO_SESSION);
+    let response = client.fetch(change, &[]).unwrap();
+    assert_eq!(response.session_id, NO_SESSION);
     assert!(client.sessions.is_empty());
 }
 
 #[test]
-fn a_full_cache_keeps_young_sessions_and_gives_up_stale_ones() {
+fn a_full_cache_keeps_recent_sessions_and_evicts_stale_ones() {
     let mut client = Client::new(1);
     let first = client.open(&[0]);
     assert_eq!(client.open(&[0, 1]), NO_SESSION, "the first one is young");
@@ -194,17 +195,17 @@ fn a_full_cache_keeps_young_sessions_and_gives_up_stale_ones() {
 }
 
 #[test]
-fn a_full_cache_gives_up_an_old_session_for_a_larger_one_only() {
+fn a_full_cache_evicts_an_old_session_only_for_a_larger_one() {
     let mut client = Client::new(1);
     let id = client.open(&[0, 1]);
     client.now += Duration::from_secs(121);
-    client.fetch(request(id, 1, &[]), &[answer(0, 0); 2]).unwrap();
+    client.fetch(request(id, 1, &[]), &[summary(0, 0); 2]).unwrap();
     assert_eq!(client.open(&[0, 1]), NO_SESSION);
     assert!(client.open(&[0, 1, 2]) > 0);
 }
 
 #[test]
-fn epochs_start_again_at_one() {
+fn the_session_epoch_wraps_to_one() {
     assert_eq!(next_epoch(i32::MAX), 1);
     assert_eq!(next_epoch(1), 2);
 }
@@ -218,7 +219,7 @@ fn without_slots_there_are_no_sessions() {
 fn a_full_pool_evicts_idle_sessions_and_closes_one_that_outgrows_it() {
     // A pool of 64 KiB holds one session of 100 partitions.
     let budget = ByteBudget::new(512 << 10);
-    let mut client = Client { sessions: FetchSessions::within(10, &budget), ..Client::new(0) };
+    let mut client = Client { sessions: FetchSessions::with_budget(10, &budget), ..Client::new(0) };
     let hundred: Vec<i32> = (0..100).collect();
     let first = client.open(&hundred);
     assert_ne!(first, NO_SESSION);
@@ -233,18 +234,18 @@ fn a_full_pool_evicts_idle_sessions_and_closes_one_that_outgrows_it() {
 }
 
 #[test]
-fn without_memory_to_read_all_partitions_they_take_turns() {
+fn partitions_are_read_in_turns_when_memory_is_short() {
     let budget = ByteBudget::new(512 << 10);
-    let client = Client { sessions: FetchSessions::within(10, &budget), ..Client::new(0) };
+    let client = Client { sessions: FetchSessions::with_budget(10, &budget), ..Client::new(0) };
     let id = client.open(&(0..60).collect::<Vec<_>>());
     let _others = budget.try_take(budget.limit_bytes() - budget.used_bytes()).unwrap();
     let mut read = Vec::new();
     for epoch in 1..=2 {
         let fetch = client.sessions.begin(request(id, epoch, &[]), client.now).unwrap();
         assert!(!fetch.may_wait());
-        read.extend(numbers(&fetch));
-        let answers = vec![answer(0, 0); fetch.partitions.len()];
-        fetch.finish(&client.sessions, &answers, client.now, &client.random).unwrap();
+        read.extend(partition_indexes(&fetch));
+        let summaries = vec![summary(0, 0); fetch.partitions.len()];
+        fetch.finish(&client.sessions, &summaries, client.now, &client.random).unwrap();
     }
     assert_eq!(read, (0..60).collect::<Vec<_>>());
 }
