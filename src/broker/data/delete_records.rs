@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::DataPlane;
 use crate::broker::internal_topics::is_internal;
 use crate::broker::partition::{Partition, SyncWaiter};
-use crate::broker::registry::Lookup;
+use crate::broker::registry::{Lookup, OpenPartitionError};
 use crate::broker::scheduler::Job;
 use crate::broker::step::{Step, off_thread};
 use crate::env::is_resource_exhausted;
@@ -115,7 +115,10 @@ fn open_all(requested: Vec<DeleteRecords>) -> (Vec<OpenedPartition>, Arc<SyncWai
     let open = |entry: DeleteRecords| {
         let partition = match entry.partition {
             Lookup::Open(partition) => partition,
-            Lookup::Closed(closed) => closed.open().map_err(|_| DeleteRecordsError::Storage)?,
+            Lookup::Closed(closed) => closed.open().map_err(|error| match error {
+                OpenPartitionError::Removed => DeleteRecordsError::UnknownPartition,
+                _ => DeleteRecordsError::Storage,
+            })?,
             Lookup::Unknown => return Err(DeleteRecordsError::UnknownPartition),
         };
         partition.add_visibility_waiter(&waiter);

@@ -318,7 +318,10 @@ fn append_blocking(batch: &ProduceBatch, request: &Produce, now: Timestamp) -> A
     }
     let partition = match &batch.partition {
         Lookup::Open(partition) => Arc::clone(partition),
-        Lookup::Closed(closed) => closed.open()?,
+        Lookup::Closed(closed) => closed.open().map_err(|error| match error {
+            OpenPartitionError::Removed => ProduceError::UnknownPartition,
+            error => ProduceError::Open(error),
+        })?,
         Lookup::Unknown => return Err(ProduceError::UnknownPartition),
     };
     partition.wait_for_descriptors();
