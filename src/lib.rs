@@ -6,6 +6,8 @@
 //! The other modules are internals and are hidden from these docs. Their released paths keep
 //! compiling. `ARCHITECTURE.md` describes them, and `tests/tidy` enforces their layering.
 
+#![deny(unsafe_code)]
+
 pub mod app;
 #[doc(hidden)]
 pub mod broker;

@@ -1,5 +1,7 @@
 //! The [`FileSystem`] of the operating system.
 
+#![allow(unsafe_code, reason = "system calls")]
+
 use std::fs::{self, OpenOptions};
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};

@@ -1,6 +1,8 @@
 //! Access to what a configuration refers to: files, which may be pipes, and host names. Every call
 //! blocks.
 
+#![allow(unsafe_code, reason = "system calls")]
+
 use std::ffi::{CStr, CString};
 use std::io::{self, Read};
 use std::net::{IpAddr, ToSocketAddrs};

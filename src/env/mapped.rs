@@ -9,6 +9,8 @@
 //! No reference into a map is ever created, so concurrent changes to the file cannot violate Rust's
 //! aliasing rules. See `docs/decisions/19-mapped-indexes.md`.
 
+#![allow(unsafe_code, reason = "system calls")]
+
 use std::ffi::{c_int, c_void};
 use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicUsize, Ordering, compiler_fence, fence};
 use std::sync::{LazyLock, OnceLock};

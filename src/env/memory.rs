@@ -1,5 +1,7 @@
 //! The process's memory limit, and tuning of the allocator.
 
+#![allow(unsafe_code, reason = "system calls")]
+
 use std::path::{Path, PathBuf};
 
 /// The allocator is tuned for low memory use below this budget.

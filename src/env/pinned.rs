@@ -6,6 +6,8 @@
 //! A mapping is never dereferenced: the kernel copies from it, so a truncated file or a bad sector
 //! is an error and not SIGBUS. Nothing is written to the file system.
 
+#![allow(unsafe_code, reason = "system calls")]
+
 use std::fs;
 use std::io;
 use std::os::fd::AsRawFd;

@@ -1,5 +1,7 @@
 //! The process's environment, host name, limits and resource usage.
 
+#![allow(unsafe_code, reason = "system calls")]
+
 use std::io;
 use std::time::Duration;
 

@@ -11,6 +11,8 @@
 //!   written, and loaded with acquire ordering before they are read, so a reader sees them complete
 //!   however it obtained the chunk.
 
+#![allow(unsafe_code, reason = "a buffer with one writer and lock-free readers")]
+
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
 use std::fmt;
 use std::ops::Range;
