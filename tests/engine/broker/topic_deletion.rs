@@ -1,12 +1,15 @@
 //! Deleting a topic renames its directory under concurrent operations. Their errors must not be
 //! mistaken for disk failures.
 
-use highwater::broker::{Acks, FetchError, OffsetQuery};
+use highwater::broker::{
+    Acks, DeleteRecords, DeleteRecordsError, FetchError, OffsetQuery, Produce, ProduceBatch,
+    ProduceError,
+};
 use highwater::metadata::TopicRef;
-use highwater::types::{Timestamp, TopicName};
+use highwater::types::{Offset, Timestamp, TopicName};
 
 use crate::support::batches::batch;
-use crate::support::broker::{BrokerRun, Node, now, only};
+use crate::support::broker::{BrokerRun, LONG_TIMEOUT, Node, now, only};
 
 async fn send(run: &BrokerRun, topic: &str) {
     let value = batch(&[(b"value", now())], None);
@@ -113,4 +116,24 @@ async fn a_deleted_directory_restored_by_hand_becomes_a_stray() {
         assert!(only(node.names("t-0.")).ends_with("-stray"));
         assert_healthy_and_stop(run).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deletion_between_lookup_and_opening_the_log_is_an_unknown_partition() {
+    let node = Node::new();
+    let run = node.start();
+    run.create("t", 1, &[]);
+    let closed = run.find("t", 0);
+    run.delete("t");
+
+    let batches = vec![ProduceBatch::new(closed.clone(), batch(&[(b"value", now())], None).into())];
+    let (acks, timeout) = (Acks::All, LONG_TIMEOUT);
+    let request = Produce { acks, timeout, zstd_allowed: true, transaction: None, batches };
+    let produced = only(run.broker.produce(request).finish().await);
+    assert!(matches!(produced, Err(ProduceError::UnknownPartition)), "{produced:?}");
+
+    let request = vec![DeleteRecords { partition: closed, before: Offset::ZERO }];
+    let deleted = run.broker.delete_records(request, timeout).finish().await;
+    assert!(matches!(deleted[..], [Err(DeleteRecordsError::UnknownPartition)]), "{deleted:?}");
+    assert_healthy_and_stop(run).await;
 }
