@@ -1,4 +1,5 @@
-//! Released entry points that take the broker itself.
+//! Released entry points that take the broker instead of a session factory. They keep compiling;
+//! new code does not use them.
 
 use std::sync::Arc;
 

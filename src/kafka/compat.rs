@@ -1,4 +1,5 @@
-//! Released paths that have moved, and the adapter from the released [`Request`] to a session.
+//! Released names and paths of items that were renamed or moved, and the adapter from the released
+//! [`Request`] to a session. New code does not use the old names.
 
 use super::handler::Request;
 use super::request::RequestContext;

@@ -1,4 +1,5 @@
-//! The result of a read: references to log bytes that can be sent without copying.
+//! The result of a read: references to log bytes that can be sent without copying (Kafka's
+//! `FileRecords.slice` and `MemoryRecords`).
 
 use std::sync::Arc;
 

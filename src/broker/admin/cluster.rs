@@ -55,7 +55,6 @@ const fn bits(operations: &[u32]) -> i32 {
 pub struct Endpoint<'a> {
     /// The host name or IP address.
     pub host: &'a str,
-    /// The port.
     pub port: u16,
 }
 

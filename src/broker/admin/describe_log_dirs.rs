@@ -28,7 +28,6 @@ pub struct DirectoryUsage {
 /// One current or future log in a log directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionUsage {
-    /// The partition.
     pub name: TopicPartition,
     /// The total size of its segments.
     pub bytes: u64,

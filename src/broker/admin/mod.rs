@@ -50,6 +50,5 @@ impl<'a> Admin<'a> {
 pub enum Mode {
     /// Validate and apply.
     Apply,
-    /// Validate only.
     ValidateOnly,
 }

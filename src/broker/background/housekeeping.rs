@@ -223,7 +223,7 @@ impl Background {
         for closed in self.until_shutdown(self.partitions.due_for_cleaning(self.env.files.as_ref()))
         {
             if let Err(error) = closed.open() {
-                tracing::error!(partition = %closed.name(), %error, "failed to open a log for cleaning");
+                tracing::error!(partition = %closed.name(), %error, "failed to open a log for cleaning; it is not compacted until it can be opened");
             }
         }
     }
@@ -237,7 +237,7 @@ impl Background {
             match closed.open() {
                 Ok(partition) => self.apply_retention_to(&partition),
                 Err(error) => {
-                    tracing::error!(partition = %closed.name(), %error, "failed to open a log for retention");
+                    tracing::error!(partition = %closed.name(), %error, "failed to open a log for retention; its old segments remain until it can be opened");
                 }
             }
         }
@@ -298,7 +298,7 @@ impl Background {
                 self.scheduler.schedule(next.get().saturating_sub(now.get()), job);
             }
             Err(error) => {
-                tracing::error!(partition = %partition.name(), %error, "failed to remove the files of deleted segments");
+                tracing::error!(partition = %partition.name(), %error, "failed to remove the files of deleted segments; retrying with the partition's next removal");
                 partition.lock().log.requeue_removal(removal);
             }
         }

@@ -32,7 +32,6 @@ pub struct GroupLags {
 /// A group and its committed offsets.
 #[derive(Debug)]
 pub struct GroupLag {
-    /// The group id.
     pub group: GroupId,
     /// `classic` or `consumer`.
     pub group_type: &'static str,
@@ -47,7 +46,6 @@ pub struct GroupLag {
 /// A group's committed offset and lag in one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionLag {
-    /// The partition.
     pub partition: TopicPartition,
     /// The next offset that the group reads.
     pub committed: Offset,

@@ -82,7 +82,6 @@ pub enum CoordinatorError {
     /// The internal topic could not be created.
     #[error("{topic} cannot be created: {source}")]
     NoTopic {
-        /// The name of the topic.
         topic: &'static str,
         /// The cause.
         source: CreateTopicError,

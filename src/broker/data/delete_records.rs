@@ -16,7 +16,6 @@ use crate::types::Offset;
 /// The records to delete from one partition.
 #[derive(Clone, Debug)]
 pub struct DeleteRecords {
-    /// The partition.
     pub partition: Lookup,
     /// The first offset to keep, or -1 for the high watermark.
     pub before: Offset,

@@ -18,7 +18,6 @@ use crate::types::{LeaderEpoch, Offset, Timestamp};
 /// An offset lookup in one partition.
 #[derive(Clone, Debug)]
 pub struct ListOffsetsPartition {
-    /// The partition.
     pub partition: Lookup,
     /// The leader epoch known to the client, or -1.
     pub current_leader_epoch: LeaderEpoch,
@@ -47,7 +46,6 @@ pub enum OffsetQuery {
 /// The result of an offset lookup. Unknown fields are -1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListedOffset {
-    /// The offset.
     pub offset: Offset,
     /// The record's timestamp, for lookups by time.
     pub timestamp: Timestamp,

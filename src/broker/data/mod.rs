@@ -1,4 +1,5 @@
-//! The data plane: the requests that write, read and delete records.
+//! The data plane (Kafka's `ReplicaManager`, without replication): the requests that write, read
+//! and delete records.
 //!
 //! - `produce`: Produce, including transaction verification.
 //! - `fetch`: Fetch, including delayed fetches and incremental fetch sessions.

@@ -146,7 +146,7 @@ fn add_partitions(
         );
         rename_to_stray(duplicate.env(), duplicate.path(), &name);
         if let Err(error) = duplicate.sync_dir() {
-            tracing::warn!(directory = %duplicate.path().display(), %error, "failed to sync the rename of a stray partition directory");
+            tracing::warn!(directory = %duplicate.path().display(), %error, "failed to sync the rename of a stray partition directory; after a crash, the next startup repeats it");
         }
         found.insert(name, kept);
     }
@@ -179,7 +179,8 @@ fn update_directory_assignments(args: &OpenBroker, image: &Image, found: &Partit
     }
 }
 
-/// Returns the partitions of a log directory that the image knows, and sets the others aside.
+/// Returns the partitions of a log directory that the image knows, and renames the others to
+/// `-stray` or `-delete`.
 fn known_partitions(
     env: &Env,
     directory: &LogDirectory,
@@ -202,7 +203,7 @@ fn known_partitions(
         }
     }
     if strays && let Err(error) = directory.sync_dir() {
-        tracing::warn!(directory = %directory.path().display(), %error, "failed to sync the renames of stray partition directories");
+        tracing::warn!(directory = %directory.path().display(), %error, "failed to sync the renames of stray partition directories; after a crash, the next startup repeats them");
     }
     known
 }

@@ -200,7 +200,7 @@ fn rename_to_stray(args: &OpenBroker, future_log: &DiscoveredFutureLog) {
 
 fn remove(files: &dyn FileSystem, path: &Path) {
     if let Err(error) = FutureLog::remove(files, path) {
-        tracing::warn!(future_log = %path.display(), %error, "failed to delete an obsolete future log");
+        tracing::warn!(future_log = %path.display(), %error, "failed to delete an obsolete future log; retrying at the next startup");
     }
 }
 

@@ -195,7 +195,7 @@ pub(super) fn read_checkpoint(
             tracing::error!(%error, "checkpoint file is corrupt; treating it as missing");
             // Kafka refuses to start with a corrupt checkpoint, but starts without one.
             if let Err(error) = directory.remove_checkpoint(kind) {
-                tracing::warn!(checkpoint = kind.file_name(), %error, "failed to delete the corrupt checkpoint file");
+                tracing::warn!(checkpoint = kind.file_name(), %error, "failed to delete the corrupt checkpoint file; Kafka would fail to start with it");
             }
             Ok(None)
         }

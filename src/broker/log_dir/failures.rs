@@ -1,4 +1,5 @@
-//! Tracks failed log directories, and shuts the broker down if it cannot continue without them.
+//! Tracks failed log directories, and shuts the broker down if it cannot continue without them
+//! (Kafka's `LogDirFailureChannel`).
 
 use super::DataDirectory;
 use super::open_logs::OpenLogs;

@@ -1,4 +1,5 @@
-//! An open partition: its log, the offsets that consumers see, and the requests that wait on them.
+//! An open partition (Kafka's `Partition`): its log, the offsets that consumers see, and the
+//! requests that wait on them.
 //!
 //! - `append`: appends, transaction verification and transaction markers.
 //! - `offsets`: the high watermark, the last stable offset and the synced offset.
@@ -230,7 +231,7 @@ impl Partition {
         &self.cleaning
     }
 
-    /// Asks the cleaner to check this log, if the topic is compacted.
+    /// Schedules a check of this log by the cleaner, if the topic is compacted.
     pub fn request_cleaning_check(self: &Arc<Self>) {
         self.emit(PartitionEvent::CleaningCheckRequested);
     }

@@ -1,9 +1,10 @@
 //! Publishes the high watermark, the last stable offset and the synced offset of a partition.
 //!
-//! The high watermark follows the synced offset if the topic's durability is `fsync`, and the log
-//! end offset otherwise. It never decreases, and neither does the last stable offset: a transaction
-//! starts at or above the high watermark, and holds back the last stable offset until its marker is
-//! below the high watermark.
+//! This node is the whole ISR, so no follower holds the high watermark back (compare Kafka's
+//! `Partition.maybeIncrementLeaderHW`). It follows the synced offset if the topic's durability is
+//! `fsync`, and the log end offset otherwise. It never decreases, and neither does the last stable
+//! offset: a transaction starts at or above the high watermark, and holds back the last stable
+//! offset until its marker is below the high watermark.
 //!
 //! All offsets are read without the partition's lock. Writers store the log view, then the high
 //! watermark, then the last stable offset; a reader that needs several loads them in reverse order.

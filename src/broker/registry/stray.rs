@@ -58,8 +58,8 @@ impl UnknownDirectory<'_> {
     }
 }
 
-/// Has `rename` move a partition directory to its `-delete` name, and schedules its removal after
-/// `delay_ms` if that succeeds.
+/// Calls `rename` to move a partition directory to its `-delete` name, and schedules its removal
+/// after `delay_ms` if that succeeds.
 pub(super) fn rename_for_deletion(
     env: &Env,
     log_dir: &Path,

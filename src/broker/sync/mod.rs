@@ -2,10 +2,11 @@
 //! ordinary topics and one for internal topics; `pool` lets a thread fsync several files in
 //! parallel.
 //!
-//! Partitions with unsynced appends are queued, each at most once. The thread takes the whole queue
-//! as a group, fsyncs its files, and releases the responses and fetches that waited. Partitions
-//! that arrive in the meantime form the next group. The sync in flight is thus the batching window:
-//! a thousand records cost the same one `fdatasync` and two wake-ups as a single record.
+//! A sync is what Kafka calls a flush (`UnifiedLog.flush`). Partitions with unsynced appends are
+//! queued, each at most once. The thread takes the whole queue as a group, fsyncs its files, and
+//! releases the responses and fetches that waited. Partitions that arrive in the meantime form the
+//! next group. The sync in flight is thus the batching window: a thousand records cost the same one
+//! `fdatasync` and two wake-ups as a single record.
 //!
 //! A failed fsync is final, because the kernel may have dropped the dirty pages and a retry could
 //! succeed without the data. The log directory goes offline, and all waiters are released to

@@ -81,7 +81,6 @@ pub struct PartitionDescription {
     pub index: i32,
     /// The node id of the leader, or -1 if there is none.
     pub leader: i32,
-    /// The leader epoch.
     pub leader_epoch: i32,
     /// The node ids of the replicas.
     pub replicas: Vec<i32>,

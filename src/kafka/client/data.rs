@@ -40,9 +40,7 @@ pub enum Acks {
 /// The destination of a produce request.
 #[derive(Clone, Copy, Debug)]
 pub struct ProduceTo<'a> {
-    /// The topic name.
     pub topic: &'a str,
-    /// The partition index.
     pub partition: PartitionIndex,
     /// The acknowledgement to wait for.
     pub acks: Acks,
@@ -51,9 +49,7 @@ pub struct ProduceTo<'a> {
 /// The parameters of a fetch request.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchFrom<'a> {
-    /// The topic name.
     pub topic: &'a str,
-    /// The partition index.
     pub partition: PartitionIndex,
     /// The fetch offset.
     pub offset: Offset,

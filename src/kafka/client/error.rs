@@ -57,7 +57,6 @@ pub enum ClientError {
     Broker {
         /// The subject of the request, such as `topic orders`.
         what: String,
-        /// The error code.
         code: ErrorCode,
         /// The broker's error message, if the response has one.
         message: Option<String>,

@@ -31,9 +31,7 @@ const NO_GENERATION: i32 = -1;
 /// A partition and the offset that a group has committed for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedOffset {
-    /// The topic name.
     pub topic: String,
-    /// The partition index.
     pub partition: PartitionIndex,
     /// The next offset to consume.
     pub offset: Offset,
@@ -44,9 +42,7 @@ pub struct CommittedOffset {
 /// The result of a request for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionOutcome {
-    /// The topic name.
     pub topic: String,
-    /// The partition index.
     pub partition: PartitionIndex,
     /// The error code, or `None` on success.
     pub refused: Option<ErrorCode>,

@@ -70,7 +70,6 @@ pub struct GroupDescription {
     pub members: Vec<GroupMember>,
 }
 
-/// A member of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupMember {
     /// The member id.

@@ -31,7 +31,6 @@ pub struct LogDirDescription {
 /// A replica in a log directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlacedPartition {
-    /// The topic name.
     pub topic: String,
     /// The partition index.
     pub index: i32,

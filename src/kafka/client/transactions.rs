@@ -50,7 +50,6 @@ pub struct TransactionFilter {
 pub struct ListedTransaction {
     /// The transactional id.
     pub id: String,
-    /// The producer id.
     pub producer: ProducerId,
     /// The state, such as `Ongoing`.
     pub state: String,
@@ -63,7 +62,6 @@ pub struct TransactionDescription {
     pub id: String,
     /// The state, such as `Ongoing`.
     pub state: String,
-    /// The producer id and epoch.
     pub producer: ProducerIdAndEpoch,
     /// The transaction timeout.
     pub timeout_ms: i32,
@@ -76,7 +74,6 @@ pub struct TransactionDescription {
 /// The state of a producer in a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ActiveProducer {
-    /// The producer id and epoch.
     pub producer: ProducerIdAndEpoch,
     /// The sequence number of its last record.
     pub last_sequence: i32,

@@ -20,7 +20,6 @@ const BUFFER_RELEASE_DELAY: Duration = Duration::from_secs(5);
 /// What a connection is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitingFor {
-    /// The next request.
     NextRequest,
     /// The rest of a frame, or the client's read of a response that holds memory.
     Transfer,

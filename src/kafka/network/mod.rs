@@ -1,4 +1,5 @@
-//! The socket server: listeners, connections, framing and in-order responses.
+//! The socket server (Kafka's `SocketServer`): listeners, connections, framing and in-order
+//! responses.
 //!
 //! Each connection is one task, with no queue between the socket and the handlers. The task reads
 //! frames, calls the handlers in order, polls pending responses in order and writes them. See

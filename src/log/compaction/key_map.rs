@@ -1,4 +1,5 @@
-//! The newest offset of each key in the dirty part of a log (Kafka's `SkimpyOffsetMap`).
+//! The key map: the newest offset of each key in the dirty part of a log. Kafka and the config
+//! descriptions call it the offset map (`SkimpyOffsetMap`).
 //!
 //! Open addressing over 24-byte slots. A key is represented by a seeded 128-bit hash, so two keys
 //! collide in one of 10²⁰ logs with a billion keys each. The map grows on demand up to
@@ -28,7 +29,6 @@ const SLOTS_MIN: usize = 1 << 10;
 /// sequences short.
 const LOAD_WHILE_GROWING: f64 = 0.7;
 
-/// The limits of a key map.
 #[derive(Clone, Copy, Debug)]
 pub struct KeyMapLimits {
     /// Maximum memory in bytes.

@@ -55,7 +55,6 @@ pub struct DirtyRange {
 /// The memory limits of a round.
 #[derive(Clone, Copy, Debug)]
 pub struct CleaningLimits {
-    /// The limits of the key map.
     pub keys: KeyMapLimits,
     /// The size of reads and writes; a larger batch is read whole.
     pub buffer_bytes: usize,
@@ -63,8 +62,8 @@ pub struct CleaningLimits {
 
 /// Throttles and cancels background I/O. It is called between batches.
 pub trait Throttler: Debug {
-    /// Accounts for bytes read or written, and sleeps as the rate limit requires. An error cancels
-    /// the work.
+    /// Accounts for bytes read or written, and sleeps as the rate limit requires (Kafka's
+    /// `Throttler.maybeThrottle`). An error cancels the work.
     fn go_on(&self, bytes: u64) -> Result<(), Cancelled>;
 
     /// Reports progress in bytes read. A round counts the dirty part twice and the clean part once.

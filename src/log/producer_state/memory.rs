@@ -107,7 +107,7 @@ impl ProducerMemory {
         if self.refusal_warning.is_due(now.into()) {
             tracing::warn!(
                 limit_bytes = self.pool.limit_bytes(),
-                "producer state is at its memory limit: refusing new producers with a retriable error until others \
+                "producer state is at its memory limit: rejecting new producers with a retriable error until others \
                  have been idle for a minute; reuse producers or raise highwater.memory.bytes"
             );
         }

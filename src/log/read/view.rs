@@ -73,7 +73,6 @@ pub enum ReadError {
 /// An immutable view of a log. Cheap to publish: one small allocation per append.
 #[derive(Debug)]
 pub struct LogView {
-    /// The log start offset.
     pub log_start: Offset,
     /// The log end offset, which the next record will get.
     pub log_end: Offset,

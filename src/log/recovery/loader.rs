@@ -377,7 +377,7 @@ impl<'a> Recovery<'a> {
             && let Err(error) = active.release_previous_preallocation()
         {
             let directory = self.directory.display();
-            tracing::warn!(%directory, %error, "failed to release preallocated space");
+            tracing::warn!(%directory, %error, "failed to release the active segment's preallocated disk space; no records are affected");
         }
     }
 

@@ -248,7 +248,7 @@ fn read_leader_epoch_checkpoint(
         // Kafka takes the whole log directory offline for a corrupt checkpoint, but starts without
         // one.
         if let Err(error) = files.remove_file(&file) {
-            tracing::warn!(file = %file.display(), %error, "failed to delete the corrupt leader epoch checkpoint");
+            tracing::warn!(file = %file.display(), %error, "failed to delete the corrupt leader epoch checkpoint; Kafka would take the log directory offline for it");
         }
         Ok(LeaderEpochCache::default())
     })

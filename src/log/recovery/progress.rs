@@ -4,7 +4,8 @@ use std::fmt::Debug;
 
 /// Receives the progress of a recovery.
 pub trait RecoveryProgress: Debug {
-    /// Recovery is about to scan this many segments, with this many bytes in total.
+    /// Called before the scan: recovery is about to scan this many segments, with this many bytes
+    /// in total.
     fn begins(&self, segments: usize, bytes: u64);
     /// This many more bytes have been scanned.
     fn scanned(&self, bytes: u64);

@@ -91,7 +91,7 @@ impl Recovery<'_> {
         }
         tracing::warn!(
             directory = %self.directory.display(), log_start_offset = %first.start,
-            "log-start-offset-checkpoint is missing a deletion; taking the log start offset from the leader epoch cache"
+            "log-start-offset-checkpoint predates the last deletion of records; taking the log start offset from the leader epoch cache"
         );
         Ok(first.start)
     }

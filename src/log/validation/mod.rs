@@ -51,7 +51,7 @@ const RECORD_BYTES_UNLIMITED: i32 = i32::MAX - 8;
 /// The most that [`validate_batch_inline`] decompresses: about half a millisecond of work.
 const INLINE_DECOMPRESSED_MAX: usize = 512 << 10;
 
-/// Larger compressed batches go directly to the CPU pool.
+/// Larger compressed batches go directly to the blocking pool.
 const INLINE_COMPRESSED_MAX: usize = 64 << 10;
 
 /// What a batch must satisfy in one topic.
@@ -326,12 +326,12 @@ pub fn validate_batch<'a>(
 fn warn_of_own_limit(rejection: &BatchRejection, now: Timestamp) {
     static WARNING: LogInterval<10> = LogInterval::new();
     if rejection.is_own_limit() && WARNING.is_due(now.get().unsigned_abs() / 1000) {
-        tracing::warn!(reason = %rejection, "refusing a batch with MESSAGE_TOO_LARGE");
+        tracing::warn!(reason = %rejection, "rejecting a batch with MESSAGE_TOO_LARGE: it exceeds a limit that Kafka does not have");
     }
 }
 
 /// As [`validate_batch`], for an async thread. Returns `None` if the batch is large and compressed,
-/// expands too much, or needs recompression; the caller then validates it on the CPU pool.
+/// expands too much, or needs recompression; the caller then validates it on the blocking pool.
 pub fn validate_batch_inline<'a>(
     records: &'a [u8],
     rules: &BatchRules,

@@ -117,7 +117,7 @@ impl Log {
         &self.view
     }
 
-    /// The base offset of the first damaged batch that recovery has met and kept.
+    /// The base offset of the first damaged batch that recovery found and kept.
     pub(crate) fn first_damaged_offset(&self) -> Option<Offset> {
         self.first_damaged_offset
     }
@@ -298,7 +298,7 @@ impl Log {
         // errors. With `os` durability no fsync is pending.
         let can_close = self.may_close_files();
         if can_close && let Err(error) = self.active.release_files() {
-            tracing::warn!(directory = %self.directory.display(), %error, "failed to release preallocated space");
+            tracing::warn!(directory = %self.directory.display(), %error, "failed to release the active segment's preallocated disk space; no records are affected");
         }
         self.publish();
         can_close

@@ -19,7 +19,6 @@ pub struct AlterConfigs {
 /// The change to one resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResourceChange {
-    /// The resource.
     pub resource: ResourceName,
     /// The change to its keys.
     pub change: KeyChange,
@@ -102,7 +101,6 @@ pub enum AlterConfigError {
     /// INVALID_REQUEST.
     #[error("Unexpected broker id, expected {node}, but received {received}")]
     AnotherBroker {
-        /// The id of this node.
         node: BrokerId,
         /// The id in the request.
         received: String,

@@ -11,7 +11,6 @@ use crate::types::{BrokerId, InvalidTopicName, TopicName};
 /// A resource and the keys to describe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResourceToDescribe {
-    /// The resource.
     pub resource: ResourceName,
     /// The keys to return; `None` or an empty list selects all.
     pub keys: Option<Vec<String>>,
@@ -32,7 +31,6 @@ pub enum DescribeConfigError {
     /// INVALID_REQUEST.
     #[error("Unexpected broker id, expected {node} or empty string, but received {received}")]
     AnotherBroker {
-        /// The id of this node.
         node: BrokerId,
         /// The id in the request.
         received: String,
@@ -43,7 +41,6 @@ pub enum DescribeConfigError {
     /// INVALID_REQUEST.
     #[error("Unexpected broker id, expected {node} but received {received}")]
     LoggersOfAnotherBroker {
-        /// The id of this node.
         node: BrokerId,
         /// The id in the request.
         received: String,

@@ -6,7 +6,6 @@ use crate::types::{BrokerId, TopicName};
 /// The type of a resource (Kafka's `ConfigResource.Type`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ResourceType {
-    /// A topic.
     Topic,
     /// One broker, or the cluster default if the name is empty.
     Broker,
@@ -14,7 +13,6 @@ pub enum ResourceType {
     BrokerLogger,
     /// A client metrics subscription.
     ClientMetrics,
-    /// A group.
     Group,
 }
 
@@ -46,7 +44,6 @@ impl ResourceType {
 /// A resource as a request identifies it. The name has not been validated.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ResourceName {
-    /// The resource type.
     pub kind: ResourceType,
     /// The resource name.
     pub name: String,

@@ -7,7 +7,6 @@ use crate::types::{BrokerId, PartitionIndex};
 /// The requested replicas of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Assignment {
-    /// The partition index.
     pub partition: PartitionIndex,
     /// The replicas, with the preferred leader first.
     pub replicas: Vec<BrokerId>,

@@ -1,4 +1,5 @@
-//! Automatic topic creation on first use (`auto.create.topics.enable`).
+//! Automatic topic creation on first use (`auto.create.topics.enable`; Kafka's
+//! `AutoTopicCreationManager`).
 
 use super::create::{self, CreateTopicError, CreationRules, TopicSpec};
 use super::internal;

@@ -91,7 +91,6 @@ pub enum CreateTopicError {
     Collides {
         /// The new name.
         name: TopicName,
-        /// The name of the existing topic.
         existing: TopicName,
     },
     /// TOPIC_ALREADY_EXISTS.

@@ -23,7 +23,7 @@ use crate::observe::{CleaningFailure, Metrics};
 use crate::storage::Checkpoint;
 use crate::types::Offset;
 
-/// Eighths of the cleaner's memory pool that the offset maps of all threads may use. The rest is
+/// Eighths of the cleaner's memory pool that the key maps of all threads may use. The rest is
 /// for a map's old table while it grows, and for the bitmap of superseded records.
 const MAP_EIGHTHS: usize = 5;
 
@@ -188,7 +188,7 @@ impl Worker {
         match result {
             Ok(Ok(())) => {
                 self.shared.metrics.cleaner_round_seconds.observe(elapsed);
-                // The offset map may not have covered the whole dirty range.
+                // The key map may not have covered the whole dirty range.
                 self.queue.add([Arc::clone(partition)]);
             }
             Ok(Err(error)) => self.handle_failure(partition, error),

@@ -99,7 +99,7 @@ impl Moves {
                 tracing::info!(partition = %name, to = %to, bytes = job.copied_bytes(), "moved the partition to another log directory");
             }
             Ok(Err(MoveError::Copy(CopyError::Stopped))) => {
-                tracing::info!(partition = %name, to = %to, "stopped the partition move before completion");
+                tracing::info!(partition = %name, to = %to, "stopped an unfinished partition move: it was cancelled, its topic was deleted, a log directory is offline or the broker is shutting down");
                 self.delete_future_log(job);
             }
             Ok(Err(error)) => {
@@ -292,7 +292,7 @@ impl Moves {
         job.record_progress(copy.end(), copy.bytes());
         drop(appender);
         let blocked_for = self.shared.env.clock.monotonic().saturating_sub(locked_at);
-        tracing::info!(partition = %job.name, blocked_us = blocked_for.as_micros(), "unblocked appends after the switch to the future log");
+        tracing::info!(partition = %job.name, blocked_us = blocked_for.as_micros(), "appends were blocked during the switch to the future log");
         committed?;
         self.write_checkpoints(&job.to);
         self.write_checkpoints(&from);

@@ -59,7 +59,6 @@ pub struct Fetch {
 /// The request for one partition.
 #[derive(Clone, Debug)]
 pub struct FetchPartition {
-    /// The partition.
     pub partition: Lookup,
     /// The fetch offset.
     pub offset: Offset,
@@ -78,7 +77,6 @@ pub struct Fetched {
     pub high_watermark: Offset,
     /// The exclusive upper bound for read_committed consumers.
     pub last_stable_offset: Offset,
-    /// The log start offset.
     pub log_start: Offset,
     /// Set, instead of records, if the consumer's log has diverged.
     pub diverging: Option<EpochEnd>,

@@ -35,7 +35,6 @@ impl FetchError {
 /// The kind of client that a fetch claims to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reader {
-    /// A consumer.
     Consumer,
     /// A follower replica on another broker.
     Replica,
@@ -44,7 +43,6 @@ pub enum Reader {
 /// A leader epoch and its end offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEnd {
-    /// The leader epoch.
     pub epoch: LeaderEpoch,
     /// The exclusive end offset of the epoch's records.
     pub end: Offset,

@@ -63,7 +63,6 @@ pub struct Produce {
 /// The transaction to which a request's batches belong.
 #[derive(Clone, Debug)]
 pub struct ProduceTransaction {
-    /// The transactional id.
     pub id: TransactionalId,
     /// The transaction protocol version, determined by the request version.
     pub version: TransactionVersion,

@@ -1,4 +1,4 @@
-//! The bounded cache of fetch sessions, and its eviction policy.
+//! The bounded cache of fetch sessions, and its eviction policy (Kafka's `FetchSessionCache`).
 
 use std::collections::HashMap;
 use std::sync::Arc;

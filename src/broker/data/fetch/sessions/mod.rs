@@ -57,9 +57,7 @@ pub enum SessionTopic {
 /// A partition as the client identifies it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SessionPartition {
-    /// The topic.
     pub topic: SessionTopic,
-    /// The partition index.
     pub partition: PartitionIndex,
 }
 
@@ -377,8 +375,8 @@ impl SessionFetch {
         self.record(sessions, summaries, &Unwatched, now, random)
     }
 
-    /// Like [`SessionFetch::finish`]. Partitions that `readings` finds idle are not read again
-    /// until they change.
+    /// Like [`SessionFetch::finish`]. Partitions that `partition_reads` finds idle are not read
+    /// again until they change.
     pub(in crate::broker) fn record(
         &self,
         sessions: &FetchSessions,
