@@ -1,5 +1,8 @@
-//! The rdkafka crate as a client under `compat/run`: writes the common records, reads them back,
-//! compares.
+//! A client for `compat/run`, built on the rdkafka crate.
+//!
+//! Usage: `compat-rdkafka write|check BOOTSTRAP PREFIX`. `write` produces the records that all
+//! clients of the suite share, and `check` consumes and verifies them. Each case prints one
+//! tab-separated result line.
 
 #![allow(clippy::print_stdout, missing_docs, reason = "a program that reports on standard output")]
 
@@ -126,7 +129,7 @@ impl Run {
         Ok(())
     }
 
-    /// Sends everything before it waits for the first acknowledgement.
+    /// Queues all records, then waits for their acknowledgements.
     async fn produce(
         &self,
         case: &str,
@@ -179,7 +182,7 @@ impl Run {
         Ok(())
     }
 
-    /// Every partition from the beginning to its end, by direct assignment.
+    /// Consumes every partition to its end with manual assignment.
     fn read(&self, topic: &str, count: i32) -> Result<BTreeMap<i32, Vec<OwnedMessage>>, Wrong> {
         let mut config = self.config();
         config.set("group.id", "not-used").set("enable.auto.commit", "false");
@@ -200,7 +203,9 @@ impl Run {
                 }
                 Some(Err(KafkaError::PartitionEOF(_))) => left -= 1,
                 Some(Err(error)) => return Err(text(error)),
-                None => return Err(format!("{left} partitions did not end")),
+                None => {
+                    return Err(format!("timed out before reaching the end of {left} partitions"));
+                }
             }
         }
         Ok(read)

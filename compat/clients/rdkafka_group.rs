@@ -1,11 +1,15 @@
-//! The rdkafka crate as a consumer for `compat/run groups`: BOOTSTRAP TOPIC GROUP PROTOCOL
-//! [INSTANCE].
+//! A group member for `compat/run groups`, built on the rdkafka crate.
+//!
+//! Usage: `compat-rdkafka-group BOOTSTRAP TOPIC GROUP PROTOCOL
+//! [INSTANCE]`. `PROTOCOL` is `consumer` (KIP-848) or a classic assignment strategy. The program
+//! prints a line for each assignment, processed record and committed offset, and runs until it gets
+//! SIGTERM or is fenced.
 
 #![allow(
     clippy::disallowed_methods,
     clippy::print_stdout,
     missing_docs,
-    reason = "a program that reports on standard output and has one task of its own"
+    reason = "a program that reports on standard output and spawns its own signal task"
 )]
 
 use std::collections::BTreeMap;
@@ -19,7 +23,7 @@ use rdkafka::{ClientConfig, ClientContext, Message, Offset, TopicPartitionList};
 
 const COMMIT_EVERY: usize = 50;
 
-/// Says what it is given.
+/// A rebalance listener that prints the newly assigned partitions.
 struct Told;
 
 impl ClientContext for Told {}
@@ -55,8 +59,9 @@ async fn main() {
     if let [instance] = instance {
         config.set("group.instance.id", instance);
     }
-    let consumer: BaseConsumer<Told> = config.create_with_context(Told).expect("a consumer");
-    consumer.subscribe(&[topic]).expect("a subscription");
+    let consumer: BaseConsumer<Told> =
+        config.create_with_context(Told).expect("failed to create the consumer");
+    consumer.subscribe(&[topic]).expect("failed to subscribe");
     let stopped = stopped_by_a_signal();
     consume(&consumer, topic, &stopped);
 }
@@ -65,7 +70,7 @@ fn stopped_by_a_signal() -> Arc<AtomicBool> {
     let stopped = Arc::new(AtomicBool::new(false));
     let flag = Arc::clone(&stopped);
     let kind = tokio::signal::unix::SignalKind::terminate();
-    let mut terminate = tokio::signal::unix::signal(kind).expect("a signal handler");
+    let mut terminate = tokio::signal::unix::signal(kind).expect("failed to handle SIGTERM");
     tokio::spawn(async move {
         terminate.recv().await;
         flag.store(true, Ordering::Relaxed);
@@ -84,7 +89,8 @@ fn consume(consumer: &BaseConsumer<Told>, topic: &str, stopped: &AtomicBool) {
                 uncommitted += 1;
             }
             Some(Err(error)) if is_fenced(&error) => return println!("fenced"),
-            // Connections break, the coordinator is away: the client goes on by itself.
+            // The client retries by itself after a disconnect or while the coordinator is
+            // unavailable.
             Some(Err(_)) | None => {}
         }
         if uncommitted >= COMMIT_EVERY {
@@ -99,14 +105,15 @@ fn is_fenced(error: &KafkaError) -> bool {
     matches!(code, Some(RDKafkaErrorCode::Fatal | RDKafkaErrorCode::FencedInstanceId))
 }
 
-/// Commits what is still assigned, and says so if it was acknowledged.
+/// Commits the positions of the partitions that are still assigned, and prints them if the commit
+/// succeeds.
 fn commit(consumer: &BaseConsumer<Told>, topic: &str, positions: &mut BTreeMap<i32, i64>) {
     let Ok(owned) = consumer.assignment() else { return };
     positions.retain(|partition, _| owned.find_partition(topic, *partition).is_some());
     let mut offsets = TopicPartitionList::new();
     for (partition, offset) in &*positions {
         let offset = Offset::Offset(*offset);
-        offsets.add_partition_offset(topic, *partition, offset).expect("an offset");
+        offsets.add_partition_offset(topic, *partition, offset).expect("the offset is valid");
     }
     if offsets.count() > 0 && consumer.commit(&offsets, CommitMode::Sync).is_ok() {
         for (partition, offset) in positions {

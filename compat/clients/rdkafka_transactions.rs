@@ -1,11 +1,13 @@
-//! The rdkafka crate under `compat/run transactions`: `write BOOTSTRAP TOPIC`, see
-//! `compat/clients/python/txn_spec.py`.
+//! A transactional producer for `compat/run transactions`, built on the rdkafka crate.
+//!
+//! Usage: `compat-transactions write BOOTSTRAP TOPIC`. `compat/clients/python/txn_spec.py`
+//! specifies the cases.
 
 #![allow(
     clippy::disallowed_methods,
     clippy::print_stdout,
     missing_docs,
-    reason = "a program that lets time pass and reports on standard output"
+    reason = "a program that sleeps and reports on standard output"
 )]
 
 use std::time::Duration;
@@ -18,7 +20,7 @@ use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 const PARTITIONS: i32 = 3;
 const RECORDS: i32 = 10;
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// `LATE_TIMEOUT_MS` and `LATE_SECONDS` of the specification.
+/// The values of `LATE_TIMEOUT_MS` and `LATE_SECONDS` in `txn_spec.py`.
 const LATE_TIMEOUT_MS: &str = "4000";
 const LATE: Duration = Duration::from_secs(15);
 
@@ -27,7 +29,7 @@ type Instance = ThreadedProducer<DefaultProducerContext>;
 fn main() {
     let arguments: Vec<String> = std::env::args().collect();
     let mut cases = Cases { bootstrap: arguments[2].clone(), topic: arguments[3].clone() };
-    let producer = cases.instance().expect("a first instance");
+    let producer = cases.instance().expect("failed to initialize the producer");
     report("two in a row", cases.commit(&producer, &["first", "second"]).map(|()| String::new()));
     report("abort", cases.abort(&producer).map(|()| String::new()));
     report("offsets", cases.offsets(&producer).map(|()| String::new()));
@@ -115,11 +117,11 @@ impl Cases {
         let consumer: BaseConsumer = self.config().set("group.id", group).create()?;
         let mut next = TopicPartitionList::new();
         next.add_partition_offset(&format!("{}-in", self.topic), 0, Offset::Offset(offset))?;
-        let group = consumer.group_metadata().expect("it has a group");
+        let group = consumer.group_metadata().expect("group.id is set");
         producer.send_offsets_to_transaction(&next, &group, TIMEOUT)
     }
 
-    /// The error that the first instance gets.
+    /// Fences `first` with a new producer instance, and returns the error of its commit.
     fn fence(&mut self, first: &Instance) -> Result<String, KafkaError> {
         first.begin_transaction()?;
         self.send(first, "zombie")?;
@@ -128,7 +130,7 @@ impl Cases {
         refused(first.commit_transaction(TIMEOUT))
     }
 
-    /// The error of a commit that comes after its time.
+    /// Lets a transaction time out, and returns the error of its commit.
     fn outlive(&self) -> Result<String, KafkaError> {
         let late = self.late_instance()?;
         late.begin_transaction()?;
@@ -144,6 +146,6 @@ fn refused(commit: Result<(), KafkaError>) -> Result<String, KafkaError> {
     match commit {
         Err(KafkaError::Transaction(error)) => Ok(format!("{:?}", error.code())),
         Err(error) => Err(error),
-        Ok(()) => panic!("it committed"),
+        Ok(()) => panic!("the commit succeeded but should have failed"),
     }
 }

@@ -10,7 +10,7 @@ use crate::report::Report;
 use crate::single::round_trips;
 use crate::wire::Connection;
 
-/// Time for the broker to settle after the connections are opened.
+/// Time for the broker to become idle after the connections are opened.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 
 #[derive(clap::Args)]

@@ -109,7 +109,7 @@ impl Preflight {
         let mut claimed: Vec<LogDirectory> = Vec::with_capacity(directories.len());
         let is_only_directory = directories.len() == 1;
         for directory in directories {
-            // The quorum only knows the id of the first directory, which has the metadata.
+            // The quorum records only the id of the metadata directory, which comes first.
             let path = directory.path().to_owned();
             let directory = directory.claim(cluster.as_deref(), lost_id.take());
             let directory = match directory.and_then(|directory| {

@@ -39,7 +39,10 @@ pub(super) fn warn(settings: &BrokerSettings, image: &Image) {
     }
     let quotas = image.opaque.keys().filter(|key| matches!(key, OpaqueKey::Quota(..))).count();
     if quotas > 0 {
-        tracing::warn!(quotas, "client quotas in the metadata are not enforced");
+        tracing::warn!(
+            quotas,
+            "client quotas in the metadata are not enforced; clients are not throttled"
+        );
     }
     for resource in [ConfigResource::Broker(settings.node_id), ConfigResource::ClusterDefault] {
         let overrides = image.overrides(&resource);
@@ -66,7 +69,7 @@ fn warn_about_resources(image: &Image) {
         tracing::warn!(?resource, "dynamic config {warning}");
     }
     if warnings.next().is_some() {
-        tracing::warn!("further configs of topics and groups have no effect and are not listed");
+        tracing::warn!("more topic and group configs have no effect; omitting their warnings");
     }
 }
 

@@ -204,7 +204,7 @@ fn check(arguments: &BrokerArguments, out: &mut dyn Write) -> Result<(), Command
 fn wrapped(text: &str, width: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in text.split_whitespace() {
-        let last = lines.last_mut().expect("it starts with one line");
+        let last = lines.last_mut().expect("there is always a line");
         if !last.is_empty() && last.len() + 1 + word.len() > width {
             lines.push(word.to_owned());
             continue;

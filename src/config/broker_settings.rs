@@ -280,7 +280,8 @@ fn http_listen(layers: Layers<'_>) -> Result<Option<String>, Conflict> {
 
 fn replication_factor(layers: Layers<'_>) -> Result<i16, Conflict> {
     const KEY: &str = "default.replication.factor";
-    i16::try_from(layers.number(KEY)).map_err(|_| conflict(KEY, "it does not fit into 16 bits"))
+    i16::try_from(layers.number(KEY))
+        .map_err(|_| conflict(KEY, "the value is outside the range of a 16-bit integer"))
 }
 
 /// The blocking pool gets one thread per this many bytes of memory budget. That is about twice what

@@ -1,8 +1,8 @@
 //! Java's `.properties` syntax as `java.util.Properties.load` reads it: `=`, `:` or white space
 //! after the key, comments with `#` and `!`, continuation lines, `\t \n \r \f \uXXXX` escapes.
 //!
-//! Unlike Java, this detects the encoding (see `encoding`) and takes no-break and zero-width
-//! spaces, which come with text copied from web pages, for white space.
+//! Unlike Java, this detects the encoding (see `encoding`) and treats no-break and zero-width
+//! spaces, which are common in text copied from web pages, as white space.
 
 use std::iter::Peekable;
 use std::str::Chars;
@@ -32,7 +32,7 @@ pub struct MalformedEscape {
 #[derive(Debug)]
 pub(super) struct Entry {
     pub(super) property: Property,
-    /// A backslash stands before a letter or digit that it does not escape, as in `..\data`.
+    /// A backslash precedes a letter or digit that it does not escape, as in `..\data`.
     pub(super) has_dropped_backslash: bool,
     /// The line ends with a backslash and white space.
     pub(super) has_broken_continuation: bool,
@@ -75,8 +75,8 @@ fn has_dropped_backslash(line: &str) -> bool {
     false
 }
 
-/// Joins continued lines and drops comments and blank lines; each with the number of its first
-/// line.
+/// Joins continued lines and drops comments and blank lines. Returns each logical line with the
+/// number of its first line.
 fn logical_lines(text: &str) -> Vec<(usize, String)> {
     let mut lines = Vec::new();
     let mut open: Option<(usize, String)> = None;

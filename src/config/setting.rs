@@ -53,7 +53,7 @@ pub enum Kind {
 
 /// Kafka's `ConfigDef.Importance`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the names say it")]
+#[expect(missing_docs, reason = "the variant names are self-explanatory")]
 pub enum Importance {
     High,
     Medium,

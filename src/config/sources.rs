@@ -71,7 +71,7 @@ pub(super) struct Assignment {
 /// Whether a value is a default or was set explicitly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SetBy {
-    /// Highwater or a container image.
+    /// A default of Highwater or of a container image.
     Default,
     Operator,
 }

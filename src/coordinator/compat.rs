@@ -1,4 +1,6 @@
-//! Released items that the broker no longer uses, kept for source compatibility.
+//! Hidden aliases and forwarders for released items that were renamed or are no longer used.
+//!
+//! They keep existing callers compiling. New code uses the current names.
 
 use super::transactions::TransactionState;
 use crate::coordinator::machine::Machine;

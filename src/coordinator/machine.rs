@@ -31,7 +31,8 @@ pub trait Machine: Debug + Send + Sized + 'static {
     type Hard: Debug + Default + Send + 'static;
     /// Identifies a timer. Setting a timer that is already set reschedules it.
     type Timer: Clone + Debug + Eq + Hash + Send + 'static;
-    /// An effect: work delegated to the broker, whose result returns as a command.
+    /// An effect: work delegated to the broker, whose result returns as a command. The name
+    /// `Errand`, like the fields `errand` and `errands`, is part of the released API.
     type Errand: Debug + Send + 'static;
 
     /// Executes a command. It must respond to `token`, in this turn or a later one.

@@ -1,4 +1,6 @@
-//! Released names of items that were renamed. They keep compiling; new code does not use them.
+//! Hidden aliases and forwarders for released items that were renamed.
+//!
+//! They keep existing callers compiling. New code uses the current names.
 
 use crate::env::ByteBudget;
 use crate::env::GrowError;

@@ -24,7 +24,7 @@ use crate::types::Timestamp;
 #[derive(Clone, Copy, Debug)]
 pub struct Disk;
 
-#[expect(clippy::disallowed_methods, reason = "this is the seam that touches files")]
+#[expect(clippy::disallowed_methods, reason = "env is the only module allowed to call this")]
 impl FileSystem for Disk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         let mut options = OpenOptions::new();

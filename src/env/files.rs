@@ -162,7 +162,7 @@ pub enum Cached {
     All,
     /// At least one page is not cached.
     Part,
-    /// The kernel cannot tell.
+    /// The kernel does not report it.
     Unknown,
 }
 

@@ -74,7 +74,7 @@ impl Usage {
 }
 
 impl Overlay {
-    /// Creates an overlay that never modifies `below`.
+    /// Creates an overlay that never modifies `lower`.
     pub fn new(lower: Arc<dyn FileSystem>) -> Self {
         Self { lower, nodes: Mutex::new(BTreeMap::new()), usage: Arc::default(), is_locked: false }
     }

@@ -33,7 +33,7 @@ pub enum ApplyError {
     #[error("a record changes the topic {0}, which does not exist")]
     NoTopic(TopicId),
     /// The partition does not exist, or a lower partition index is missing.
-    #[error("a record concerns partition {1} of topic {0}, which does not exist or leaves a gap")]
+    #[error("a record refers to partition {1} of topic {0}, which does not exist or leaves a gap")]
     NoPartition(TopicId, PartitionIndex),
     #[error("a record changes the registration of broker {0}, which is not registered")]
     NoBroker(BrokerId),

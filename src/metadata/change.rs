@@ -58,7 +58,7 @@ pub enum MetadataError {
     #[error("the topic does not exist")]
     UnknownTopic,
     /// The topic's partition count is no longer the one that the caller expected.
-    #[error("the topic now has {0} partitions")]
+    #[error("the topic was changed concurrently and now has {0} partitions")]
     PartitionCountChanged(usize),
     /// The metadata log could not be written. This is temporary after resource exhaustion and
     /// permanent otherwise.

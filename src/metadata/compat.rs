@@ -1,4 +1,6 @@
-//! Released paths that have moved or been renamed.
+//! Hidden aliases and forwarders for released items that were moved or renamed.
+//!
+//! They keep existing callers compiling. New code uses the current names.
 
 use crate::metadata::Image;
 use crate::metadata::ImageBuilder;

@@ -20,7 +20,7 @@ const ELR_FEATURE: &str = "eligible.leader.replicas.version";
 
 const NO_LEADER: BrokerId = BrokerId::new(-1);
 
-/// What formatted a directory whose metadata log is still empty.
+/// The program that formatted a directory whose metadata log is still empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FormattedBy {
     /// Kafka 4.0 to 4.3, recognized by `bootstrap.checkpoint`.

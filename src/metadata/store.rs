@@ -137,7 +137,7 @@ impl MetadataStore {
         self.listeners.write().push(listener);
     }
 
-    /// Creates topics in one journal append; one result per topic, in order. Blocks.
+    /// Creates topics in one append to the metadata log; one result per topic, in order. Blocks.
     pub fn create_topics(&self, topics: Vec<NewTopic>) -> Vec<Result<TopicId, MetadataError>> {
         let count = topics.len();
         if let Err(full) = self.size_limit.lock().admit_topics(&self.image(), &topics) {
@@ -149,7 +149,7 @@ impl MetadataStore {
         self.change(plan).unwrap_or_else(|e| fail_all(count, &e))
     }
 
-    /// Deletes topics in one journal append. Blocks.
+    /// Deletes topics in one append to the metadata log. Blocks.
     pub fn delete_topics(&self, topics: Vec<TopicRef>) -> Vec<Result<TopicId, MetadataError>> {
         let count = topics.len();
         let plan = move |planner: &mut Planner| {
@@ -172,7 +172,7 @@ impl MetadataStore {
         self.change(plan).map_err(MetadataError::Journal)?
     }
 
-    /// Changes configs in one journal append. Blocks.
+    /// Changes configs in one append to the metadata log. Blocks.
     pub fn change_configs(&self, changes: Vec<ConfigChange>) -> Result<(), MetadataError> {
         self.size_limit.lock().admit_configs(&self.image(), &changes)?;
         let plan = move |planner: &mut Planner| planner.change_configs(changes);

@@ -196,7 +196,7 @@ label! {
     CoordinatorOf as "coordinator" {
         /// Groups and committed offsets.
         Groups = "group",
-        /// Transactions.
+        /// Transactional ids and their transactions.
         Transactions = "transaction",
     }
 }

@@ -1,9 +1,9 @@
-//! The boot marker: evidence that the machine has not rebooted since the previous run, so that the
+//! The boot mark: evidence that the machine has not rebooted since the previous run, so that the
 //! page cache still has all of its writes (`docs/decisions/14-damaged-logs.md`).
 //!
-//! The marker is the content of the log directory's `.lock`, which Kafka ignores and a clean
-//! shutdown removes: one line, `highwater-boot 1 <the kernel's boot id>`. It is never synced. Any
-//! other content means "unknown", so a failure here only makes recovery assume a power loss.
+//! The mark is the content of the log directory's `.lock`, which Kafka ignores and a clean shutdown
+//! removes: one line, `highwater-boot 1 <the kernel's boot id>`. It is never synced. Any other
+//! content means "unknown", so a failure here only makes recovery assume a power loss.
 
 use std::io;
 use std::path::Path;
@@ -11,28 +11,28 @@ use std::path::Path;
 use super::log_directory::LOCK_FILE;
 use crate::env::{FileSystem, OpenMode};
 
-/// True if the marker was set since the machine last booted and has not been cleared.
+/// True if the mark was set since the machine last booted and has not been cleared.
 pub(crate) fn is_current(files: &dyn FileSystem, directory: &Path) -> bool {
     files.boot_id().is_some_and(|id| {
         files.read(&directory.join(LOCK_FILE)).is_ok_and(|found| found == Some(encode(&id)))
     })
 }
 
-/// Sets the marker. Call this once no log in the directory awaits recovery.
+/// Sets the mark. Call this once no log in the directory awaits recovery.
 pub(crate) fn set(files: &dyn FileSystem, directory: &Path) {
     if let Some(id) = files.boot_id() {
         let _ = write(files, directory, &encode(&id));
     }
 }
 
-/// Sets the marker in a directory that no broker has locked yet and whose files are all synced.
+/// Sets the mark in a directory that no broker has locked yet and whose files are all synced.
 pub(crate) fn create(files: &dyn FileSystem, directory: &Path) -> io::Result<()> {
     files.open(&directory.join(LOCK_FILE), OpenMode::CreateOrTruncate)?;
     set(files, directory);
     Ok(())
 }
 
-/// Clears the marker after a failed write or sync, because the kernel may have dropped dirty pages.
+/// Clears the mark after a failed write or sync, because the kernel may have dropped dirty pages.
 pub(crate) fn clear(files: &dyn FileSystem, directory: &Path) {
     if files.boot_id().is_some() {
         let _ = write(files, directory, &[]);

@@ -29,7 +29,7 @@ const VERSION: &str = "1";
 /// The file is not rewritten while it has at most this many obsolete lines.
 const OBSOLETE_LINES_MIN: usize = 100;
 
-/// The topic that each partition's log belongs to, or last belonged to.
+/// The id of the topic that each partition's log belongs to, or last belonged to.
 pub(crate) type Entries = HashMap<TopicPartition, TopicId>;
 
 /// The manifest of one log directory.

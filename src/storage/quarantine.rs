@@ -37,7 +37,7 @@ pub(crate) fn save(
 pub(crate) fn save_torn_tail(files: &dyn FileSystem, path: &Path, bytes: Range<u64>) {
     if let Err(error) = save(files, path, bytes) {
         let file = path.display();
-        tracing::warn!(%file, %error, "saving the torn tail failed; truncating without a copy");
+        tracing::warn!(%file, %error, "failed to save the torn tail; truncating without a copy");
     }
 }
 

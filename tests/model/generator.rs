@@ -1,4 +1,4 @@
-//! Turns a seed into operations. It does not look at the broker: operations name topics and
+//! Turns a seed into operations. It does not inspect the broker: operations name topics and
 //! partitions by small numbers that they resolve when they run.
 //!
 //! Each seed switches some kinds of operation off and makes others frequent (swarm testing), which

@@ -1,4 +1,5 @@
-//! What a release promised: its stored data opens, and programs written against it keep working.
+//! Backward compatibility with earlier releases: their stored data opens, and programs written
+//! against them keep working.
 //!
 //! `fixtures/README.md` says how the fixtures of a release are generated.
 

@@ -20,7 +20,7 @@ use crate::process::{Process, run_command};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The fixtures age; nothing in them may expire. No log line precedes the one with the address.
+/// Nothing in the fixtures may expire as they age, and no log line may precede the startup line.
 const VARIABLES: &[(&str, &str)] = &[
     ("RUST_LOG", "error"),
     ("KAFKA_OFFSETS_RETENTION_MINUTES", "2147483647"),
@@ -62,7 +62,7 @@ fn verify_backup(release: &str) {
     verify(release, data.path());
 }
 
-/// Twice: the second start reads what this version wrote over the release's files.
+/// Run twice, so that the second startup reads what this version wrote over the release's files.
 fn verify(release: &str, data: &Path) {
     let expected = std::fs::read(fixture(release, "expected.json")).expect("a fixture");
     let expected: Value = serde_json::from_slice(&expected).expect("JSON");

@@ -47,7 +47,7 @@ pub(crate) fn limited_command(limit: &str) -> Command {
 }
 
 impl Process {
-    /// Starts a broker on `directory` and waits for the line that says it is ready.
+    /// Starts a broker on `directory` and waits for its startup line.
     pub(crate) fn start(directory: &Path, variables: &[(&str, &str)]) -> Self {
         Self::start_as(command(), directory, variables)
     }
@@ -134,7 +134,7 @@ impl Process {
     }
 
     /// Sends SIGTERM until the process exits, and returns its exit code. One repeated signal is not
-    /// enough: the broker takes those of the first second for copies of the first one.
+    /// enough: the broker treats signals within a second of the first as duplicates.
     pub(crate) fn terminate_repeatedly(&mut self) -> Option<i32> {
         while self.exit_status().is_none() {
             self.signal(libc::SIGTERM);

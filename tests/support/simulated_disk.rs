@@ -85,10 +85,10 @@ pub struct Fault {
 struct Inode {
     /// The content on the device.
     durable: Vec<u8>,
-    /// What reads return. Differs from `safe` plus `pending` where a failed sync left clean but
+    /// What reads return. Differs from `durable` plus `pending` where a failed sync left clean but
     /// unwritten pages.
     cached: Vec<u8>,
-    /// Dirty: the next successful sync applies these to `safe`.
+    /// Dirty: the next successful sync applies these to `durable`.
     pending: Vec<Change>,
     /// Changed only by [`File::set_modified`]; writes do not update it.
     modified: i64,

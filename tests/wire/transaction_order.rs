@@ -63,7 +63,6 @@ fn code(key: i16, version: i16, mut body: Bytes) -> i16 {
     }
 }
 
-/// Returns the last stable offset.
 async fn last_stable_offset(session: &mut Session) -> i64 {
     let partition = ListOffsetsPartition::default()
         .with_partition_index(0)

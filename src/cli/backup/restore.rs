@@ -192,10 +192,10 @@ fn restore(
 ///
 /// - The partition manifest, so that a log that is lost before the broker first opens it is not
 ///   served as an empty log.
-/// - A recovery point at the base offset of each log's last segment. Recovery would otherwise
-///   treat a gap between segments as writes lost in a crash and truncate the log there, and a topic
-///   that was ever compacted has such gaps.
-/// - The boot marker. No write is missing from the last segments either, so zeros there are
+/// - A recovery point at the base offset of each log's last segment. Recovery would otherwise treat
+///   a gap between segments as writes lost in a crash and truncate the log there, and a topic that
+///   was ever compacted has such gaps.
+/// - The boot mark. No write is missing from the last segments either, so zeros there are
 ///   corruption.
 fn finalize_log_dir(disk: &Arc<dyn FileSystem>, root: &Path) -> io::Result<()> {
     let files = disk.as_ref();

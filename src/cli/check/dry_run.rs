@@ -208,15 +208,15 @@ fn add_changes(overlay: &Overlay, report: &mut Report) -> Result<(), CommandErro
                 before - after
             )),
             Change::RenamedTo(to) if is_log(&name) || to.to_string_lossy().ends_with("-stray") => {
-                report.repairs.push(format!("set {path} aside as {}", to.display()));
+                report.repairs.push(format!("rename {path} to {}", to.display()));
             }
             Change::RenamedTo(_) | Change::Removed if is_partition(&name) => {
                 report.repairs.push(format!("remove {path}, whose topic was deleted or moved"));
             }
             Change::Created(_) | Change::Rewritten(..) if name == PARTITION_METADATA => {
-                report
-                    .repairs
-                    .push(format!("write {path}, without which Kafka sets the partition aside"));
+                report.repairs.push(format!(
+                    "write {path}, without which Kafka treats the partition as a stray"
+                ));
             }
             Change::Removed if name.ends_with("-checkpoint") => {
                 report.repairs.push(format!("remove {path}, which is damaged"));

@@ -83,7 +83,7 @@ pub(super) fn stop_rebalance(turn: &mut GroupTurn<'_>, group: &GroupId, member: 
     ));
 }
 
-/// Starts the time that a classic member has to rejoin, unless it is already running.
+/// Starts the timeout within which a classic member must rejoin, unless it is already running.
 pub(in crate::coordinator) fn ensure_join_timer(
     turn: &mut GroupTurn<'_>,
     group: &GroupId,
@@ -104,7 +104,7 @@ pub(in crate::coordinator) fn stop_join(
     turn.cancel_timer(&GroupTimer::Consumer(group.clone(), ConsumerTimer::Join(member.clone())));
 }
 
-/// Starts the time that a classic member has to send SyncGroup after joining.
+/// Starts the timeout within which a classic member must send SyncGroup after joining.
 pub(in crate::coordinator) fn start_sync(
     turn: &mut GroupTurn<'_>,
     group: &GroupId,

@@ -2,7 +2,7 @@
 
 use crate::coordinator::group_state::{GroupTimer, GroupTurn, Groups};
 
-/// The log expires a producer up to this long after its time (Kafka's
+/// The log expires a producer up to this long after its expiration time (Kafka's
 /// `producer.id.expiration.check.interval.ms`).
 const EXPIRATION_CHECK_INTERVAL_MS: i64 = 600_000;
 

@@ -1,8 +1,9 @@
-//! Which incarnation of each topic an open transaction wrote to.
+//! Tracks which incarnation of each topic an open transaction wrote to.
 //!
 //! Transaction records name topics but not their ids. If a topic is deleted and created again while
 //! a transaction is open, the new topic gets a marker only in partitions that the producer has
-//! added or verified since. This is soft state: after a restart, the topics of that moment count.
+//! added or verified since. This is soft state: a reload binds each transaction to the topics that
+//! exist at that time.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;

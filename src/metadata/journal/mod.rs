@@ -1,5 +1,5 @@
-//! The metadata log on disk, `__cluster_metadata-0`. It has a single writer, and snapshots bound
-//! its size.
+//! The journal: the files of the metadata log, `__cluster_metadata-0`. It has a single writer, and
+//! snapshots bound its size.
 //!
 //! | file | content |
 //! |---|---|

@@ -345,7 +345,7 @@ async fn a_move_interrupted_by_shutdown_resumes_at_startup() {
     begin_move(&run, "t", &to).unwrap();
     let broker = Arc::clone(&run.broker);
     let stopping = tokio::task::spawn_blocking(move || broker.close());
-    // Shutdown tells the mover to stop before it waits for it.
+    // Shutdown signals the mover to stop before waiting for it.
     run.shutdown.requested().await;
     node.faults.release_syncs();
     stopping.await.unwrap().unwrap();

@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
 use super::{Reply, TopicPartition, TransactionalId, check, text, topic_name};
 use crate::node::Node;
 
-/// The timestamps of ListOffsets that ask for the high watermark and the log start offset.
+/// The timestamps of ListOffsets that select the high watermark and the log start offset.
 pub const LATEST: i64 = -1;
 pub const EARLIEST: i64 = -2;
 

@@ -20,7 +20,7 @@ pub const GROUPS: [&str; 2] = ["g0", "g1"];
 pub struct Ledger {
     pub topics: BTreeMap<&'static str, Topic>,
     /// Changes with an unknown outcome. A change that failed may still be in the metadata log, so
-    /// the topic is left alone until a restart has settled it.
+    /// the topic is not used until a restart has resolved the outcome.
     pub in_doubt: BTreeMap<&'static str, TopicChange>,
     /// The broker has restarted since the changes in `in_doubt` were sent.
     pub restarted_since_doubt: bool,

@@ -41,7 +41,7 @@ pub fn run(world: &mut World, victim: Victim) {
     check(world).expect("a check after a repair");
     world.unreported_damage = None;
     world.node.start().expect("a start after a repair");
-    // The ledger cannot tell what remains of an internal log without one of its batches.
+    // The ledger cannot determine what remains of an internal log without one of its batches.
     if !matches!(victim, Victim::InternalLog) {
         oracles::audit(world);
         write_everywhere(world);

@@ -1,4 +1,4 @@
-//! What an administrator does to topics and partitions.
+//! Admin operations on topics and partitions.
 
 use kafka_protocol::ResponseError;
 
@@ -54,7 +54,7 @@ pub fn shrink_coordinator_segments(world: &mut World, which: usize) {
 
 pub fn delete_records(world: &mut World, at: TopicPartition, percent: i64) -> Option<()> {
     if world.ledger.topics[at.topic].config.policy == CleanupPolicy::Compact {
-        // Kafka refuses it with POLICY_VIOLATION.
+        // Kafka rejects it with POLICY_VIOLATION.
         return None;
     }
     let partition = world.ledger.partition(at);

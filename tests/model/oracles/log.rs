@@ -42,7 +42,7 @@ fn list_offset(world: &mut World, at: TopicPartition, timestamp: i64) -> Option<
     })
 }
 
-/// The lookup came before the scan, so it may name a record that has been removed since.
+/// The lookup ran before the scan, so it may name a record that has been removed since.
 fn check_lookup(at: TopicPartition, scan: &Scan, timestamp: i64, found: i64) {
     let first = scan.records.iter().find(|(_, it)| it.record.timestamp >= timestamp);
     let skipped = first.is_some_and(|(first, _)| found < 0 || found > *first);

@@ -161,7 +161,7 @@ impl<'a> Snapshotter<'a> {
         if self.clock_offset_ms().abs_diff(clock_offset) > CLOCK_STEP_MS_MAX {
             return Err(AttemptError::retry(
                 "the system clock",
-                "the time jumped during the attempt",
+                "the time was stepped during the attempt",
             ));
         }
         self.truncate_to_snapshot(&first_pass, logs, at)
@@ -223,7 +223,7 @@ impl<'a> Snapshotter<'a> {
                 ));
             }
             return Err(AttemptError::Fatal(BackupError::Refused(format!(
-                "{} exists in both {} and {}; start the broker once, which sets one copy aside",
+                "{} exists in both {} and {}; start the broker once to resolve the duplicate",
                 log.name,
                 self.log_dirs.paths[other].display(),
                 self.log_dirs.paths[log.root].display()

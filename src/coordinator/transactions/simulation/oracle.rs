@@ -54,7 +54,8 @@ impl Oracle {
         assert!(producer.epoch.get() >= newest, "{producer} writes after epoch {newest} has begun");
     }
 
-    /// Asserts that a read_committed consumer sees exactly what the producers were told.
+    /// Asserts that a read_committed consumer sees exactly the outcomes that were reported to the
+    /// producers.
     pub(super) fn check_end(&self, partitions: &[Partition]) {
         let committed: Vec<_> = partitions.iter().map(Partition::committed).collect();
         for (index, partition) in partitions.iter().enumerate() {
