@@ -13,8 +13,9 @@ use crate::types::{BrokerId, TopicId, TopicPartition, Uuid};
 
 /// Discards the entries of a deleted topic, which the first release kept until its next periodic
 /// checkpoint. They are recognized by the topic's `-delete` directory, which is kept for about as
-/// long. If an entry did belong to the new topic, its log is merely recovered and cleaned from the
-/// beginning. Blocks.
+/// long. If an entry did belong to the new topic, its log is recovered and cleaned from the
+/// beginning, and may serve deleted records again; trusting a wrong entry would lose records.
+/// Blocks.
 pub(super) fn discard_inherited(
     directory: &Arc<DataDirectory>,
     being_deleted: &[String],

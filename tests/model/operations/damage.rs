@@ -144,6 +144,7 @@ fn flip_in_file(world: &mut World, suffixes: &[&str]) -> Option<()> {
     let file = world.pick(&non_empty_files(&world.node.disk, suffixes))?;
     let len = world.node.disk.stat(&file).unwrap()?.len_bytes as usize;
     flip(world, &file, 0..len);
+    account_for_damaged_manifest(world, &file);
     Some(())
 }
 
@@ -207,8 +208,24 @@ fn lose_node_file(world: &mut World) -> Option<Victim> {
     {
         paths.push(Path::new(LOG_DIRS[0]).join(METADATA_LOG));
     }
-    lose(world, &world.pick(&paths)?);
+    let path = world.pick(&paths)?;
+    lose(world, &path);
+    account_for_damaged_manifest(world, &path);
     Some(Victim::Irreparable)
+}
+
+/// Without its manifest line, the checkpointed log start offset of a re-created topic cannot be
+/// told from that of its predecessor, and is discarded while the `-delete` directory exists.
+fn account_for_damaged_manifest(world: &mut World, damaged: &Path) {
+    let is_being_deleted = |file: &PathBuf| {
+        let partition = file.parent().unwrap();
+        partition.parent() == damaged.parent() && partition.to_str().unwrap().ends_with("-delete")
+    };
+    if damaged.to_str().unwrap().ends_with(MANIFEST)
+        && world.node.disk.all_files().iter().any(is_being_deleted)
+    {
+        world.ledger.all_partitions().for_each(|partition| partition.start_min = 0);
+    }
 }
 
 fn mark_damaged(world: &mut World, at: TopicPartition, hit: Range<i64>, log: &[StoredBatch]) {
