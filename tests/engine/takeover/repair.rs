@@ -255,6 +255,8 @@ async fn a_transaction_keeps_its_outcome_when_its_marker_is_removed() {
         producer.send(&broker_run).await.unwrap();
         producer.end(&broker_run, outcome).await;
     }
+    // EndTxn returns before the marker is written; the next transaction waits for it.
+    producer.add(&broker_run, &[("t", 0)]).await;
     broker_run.stop().await;
     let intact = stopped.disk.copy();
     for (marker, choice, committed) in [
