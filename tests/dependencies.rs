@@ -28,8 +28,10 @@ const LICENCES: &[&str] = &[
 ];
 
 /// Crates that are present in two versions, and why that is accepted.
-const DUPLICATES: &[(&str, &str)] =
-    &[("syn", "some derive macros still take 2; nothing of it is in the binary")];
+const DUPLICATES: &[(&str, &str)] = &[
+    ("hashbrown", "dashmap 6 uses 0.14; the newer one is only used to build the tests"),
+    ("syn", "some derive macros still take 2; nothing of it is in the binary"),
+];
 
 #[test]
 fn every_dependency_has_a_permissive_licence() {

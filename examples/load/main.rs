@@ -2,10 +2,11 @@
 //! library.
 //!
 //! ```text
-//! cargo build --release && cargo run --release --example load -- raw --size 1024 --partitions 6 --connections 4
+//! cargo build --release
+//! cargo run --release --example load -- raw --size 1024 --partitions 6 --connections 4
 //! cargo run --release --example load -- single --durability fsync
-//! cargo run --release --example load -- rate --broker 127.0.0.1:9092 --pid 4711      # a running broker
-//! cargo run --release --example load -- start --broker 127.0.0.1:9092 --command "program arguments"
+//! cargo run --release --example load -- rate --broker 127.0.0.1:9092 --pid 4711   # already running
+//! cargo run --release --example load -- start --broker 127.0.0.1:9092 --command "PROGRAM"
 //! ```
 //!
 //! When the load generator and the broker share cores, compare broker CPU per record and not

@@ -1,8 +1,8 @@
 //! Request and response headers (Kafka's `RequestHeader.json`, `ResponseHeader.json`).
 //!
 //! ```text
-//! request   key i16, version i16, correlation id i32, client id (16-bit length, nullable, also in flexible versions),
-//!           tags if the version is flexible
+//! request   key i16, version i16, correlation id i32, client id (nullable, with a 16-bit length
+//!           also in flexible versions), tags if the version is flexible
 //! response  correlation id i32, tags if the version is flexible (never for ApiVersions)
 //! ```
 

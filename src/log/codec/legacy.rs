@@ -3,8 +3,8 @@
 //! them.
 //!
 //! ```text
-//! offset i64 · size i32 · CRC-32 u32 of what follows it · magic i8 · attributes i8 · [timestamp i64, magic 1]
-//! · key size i32 (-1 null), key · value size i32 (-1 null), value
+//! offset i64 · size i32 · CRC-32 u32 of what follows it · magic i8 · attributes i8
+//! · [timestamp i64, magic 1] · key size i32 (-1 null), key · value size i32 (-1 null), value
 //! ```
 //!
 //! A wrapper is a message whose value is a compressed message set. Its offset is that of the last

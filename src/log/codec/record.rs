@@ -3,7 +3,8 @@
 //! ```text
 //! length varint · attributes i8 · timestamp delta varlong · offset delta varint
 //! · key length varint (-1 null), key · value length varint (-1 null), value
-//! · header count varint · per header: key length varint, key · value length varint (-1 null), value
+//! · header count varint
+//! · per header: key length varint, key · value length varint (-1 null), value
 //! ```
 //!
 //! Nothing is copied or allocated. Every length is checked against the bytes that are there, so a
