@@ -23,8 +23,10 @@ static DISPLAY: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
 
 /// Writes a line to standard error without mixing it with the progress line.
 pub(in crate::cli) fn note(text: &str) {
-    // A closed standard error is not a reason to fail the command.
-    let _ = DISPLAY.suspend(|| writeln!(io::stderr(), "{text}"));
+    // A closed standard error is not a reason to fail the command, and `MultiProgress::suspend`
+    // would panic on it. The next update draws the progress line again.
+    let _ = DISPLAY.clear();
+    let _ = writeln!(io::stderr(), "{text}");
 }
 
 /// Counts and displays processed records and bytes. Dropping it clears the progress line.
