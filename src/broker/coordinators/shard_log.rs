@@ -21,7 +21,7 @@ use crate::types::{PartitionIndex, ProducerIdAndEpoch, Timestamp};
 
 /// The remedy that `/readyz` suggests for a log that cannot be loaded.
 const REMEDY: &str =
-    "if the log is damaged, stop the coordinators and run `highwater repair --data-dir DIR`";
+    "if the log is damaged, stop the broker and run `highwater repair --data-dir DIR`";
 
 /// A partition of an internal topic. It is looked up for each use, because the topic may be deleted
 /// and recreated.

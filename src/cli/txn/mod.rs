@@ -48,7 +48,7 @@ Examples:
     FindHanging(hanging::HangingArguments),
     /// Abort a hanging transaction in one partition, bypassing its coordinator
     #[command(after_help = "\
-Do not use this for a transaction that its coordinator still knows: the producer would continue \
+Do not use this for a transaction that its coordinator still tracks: the producer would continue \
 and assume that the transaction is intact.
 
 Examples:
