@@ -4,8 +4,8 @@
 //! Instead, a change that would grow it beyond a limit is rejected. Changes that do not grow it
 //! always pass, and a metadata log that is already larger still loads.
 
-use std::io;
 use std::sync::Arc;
+use std::{array, io, iter, mem};
 
 use super::change::{ConfigChange, MetadataError, NewTopic};
 use super::image::{ConfigResource, Image};
@@ -21,37 +21,73 @@ const CONFIG_BYTES: usize = 96;
 /// A resource name is also stored in the spare maps.
 const NAME_COPIES: usize = 4;
 
+/// The parts of the image that have a limit each. Groups have their own, so that their configs
+/// cannot keep an operator from changing a topic's retention.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Share {
+    Topics,
+    Configs,
+    GroupConfigs,
+}
+
+impl Share {
+    const ALL: [Self; 3] = [Self::Topics, Self::Configs, Self::GroupConfigs];
+
+    fn of(resource: &ConfigResource) -> Self {
+        match resource {
+            ConfigResource::Group(_) => Self::GroupConfigs,
+            _ => Self::Configs,
+        }
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Topics => "topics and partitions",
+            Self::Configs => "topic and broker configs",
+            Self::GroupConfigs => "group configs",
+        }
+    }
+
+    fn limit_bytes(self, budget_bytes: usize) -> usize {
+        match self {
+            Self::Topics => budget_bytes,
+            Self::Configs => budget_bytes / 2,
+            Self::GroupConfigs => budget_bytes / 4,
+        }
+    }
+
+    /// For configs this visits all of them.
+    fn used_bytes(self, image: &Image) -> usize {
+        if self == Self::Topics {
+            return image.topics.len() * TOPIC_BYTES + image.partition_count * PARTITION_BYTES;
+        }
+        let resources = image.configs.iter().filter(|(resource, _)| Self::of(resource) == self);
+        resources.map(|(resource, configs)| resource_bytes(resource, configs.iter())).sum()
+    }
+}
+
+/// A number of bytes for each [`Share`].
+type Sizes = [usize; Share::ALL.len()];
+
 /// The limits, and how much of them is in use.
 #[derive(Debug)]
 pub(super) struct SizeLimit {
-    topic_bytes_max: usize,
-    config_bytes_max: usize,
+    budget_bytes: usize,
     /// Topics that the broker itself needs, and that are therefore never rejected.
     is_exempt: fn(&str) -> bool,
-    /// An upper bound: deletions are only accounted for when it reaches the limit.
-    config_bytes: usize,
-    /// A rejection was logged, and nothing has been admitted since.
+    /// Upper bounds: deletions are only accounted for when a limit is reached.
+    used: Sizes,
+    /// A rejection was logged, and no growth has been admitted since.
     is_logged: bool,
 }
 
 impl SizeLimit {
-    pub(super) const NONE: Self = Self {
-        topic_bytes_max: usize::MAX,
-        config_bytes_max: usize::MAX,
-        is_exempt: |_| true,
-        config_bytes: 0,
-        is_logged: false,
-    };
+    pub(super) const NONE: Self =
+        Self { budget_bytes: usize::MAX, is_exempt: |_| true, used: [0; _], is_logged: false };
 
-    /// Topics and partitions may use as much as the memory budget, dynamic configs half of that.
     pub(super) fn new(image: &Image, budget_bytes: usize, is_exempt: fn(&str) -> bool) -> Self {
-        Self {
-            topic_bytes_max: budget_bytes,
-            config_bytes_max: budget_bytes / 2,
-            is_exempt,
-            config_bytes: config_bytes_of(image),
-            is_logged: false,
-        }
+        let used = Share::ALL.map(|share| share.used_bytes(image));
+        Self { budget_bytes, is_exempt, used, is_logged: false }
     }
 
     pub(super) fn admit_topics(
@@ -59,16 +95,23 @@ impl SizeLimit {
         image: &Image,
         topics: &[NewTopic],
     ) -> Result<(), SizeLimitExceeded> {
-        let (mut topic_bytes, mut config_bytes) = (0, 0);
-        for topic in topics.iter().filter(|topic| !(self.is_exempt)(topic.name.as_str())) {
-            topic_bytes += TOPIC_BYTES + topic.partitions.len() * PARTITION_BYTES;
+        let mut growth = Sizes::default();
+        let mut is_exempt = true;
+        for topic in topics {
+            is_exempt &= (self.is_exempt)(topic.name.as_str());
+            growth[Share::Topics as usize] +=
+                TOPIC_BYTES + topic.partitions.len() * PARTITION_BYTES;
             if !topic.configs.is_empty() {
-                config_bytes += resource_bytes(&ConfigResource::Topic(topic.name.clone()));
-                config_bytes += topic.configs.iter().map(|(k, v)| entry_bytes(k, v)).sum::<usize>();
+                let configs = topic.configs.iter().map(|(key, value)| (key, value));
+                growth[Share::Configs as usize] +=
+                    resource_bytes(&ConfigResource::Topic(topic.name.clone()), configs);
             }
         }
-        self.admit_topic_bytes(image, topic_bytes)?;
-        self.admit_config_bytes(image, config_bytes)
+        if is_exempt {
+            self.add(growth);
+            return Ok(());
+        }
+        self.admit(image, growth)
     }
 
     pub(super) fn admit_partitions(
@@ -76,7 +119,9 @@ impl SizeLimit {
         image: &Image,
         count: usize,
     ) -> Result<(), SizeLimitExceeded> {
-        self.admit_topic_bytes(image, count * PARTITION_BYTES)
+        let mut growth = Sizes::default();
+        growth[Share::Topics as usize] = count * PARTITION_BYTES;
+        self.admit(image, growth)
     }
 
     pub(super) fn admit_configs(
@@ -84,58 +129,44 @@ impl SizeLimit {
         image: &Image,
         changes: &[ConfigChange],
     ) -> Result<(), SizeLimitExceeded> {
-        let mut growth = 0;
+        let (mut added, mut removed) = (Sizes::default(), Sizes::default());
         for changes in changes.chunk_by(|a, b| a.resource == b.resource) {
-            let current = image.configs.get(&changes[0].resource);
+            let resource = &changes[0].resource;
+            let (share, current) = (Share::of(resource) as usize, image.configs.get(resource));
             for ConfigChange { key, value, .. } in changes {
-                let old = current.and_then(|configs| configs.get(key));
                 let bytes = |value: Option<&String>| value.map_or(0, |it| entry_bytes(key, it));
-                growth += bytes(value.as_ref()).saturating_sub(bytes(old));
+                added[share] += bytes(value.as_ref());
+                removed[share] += bytes(current.and_then(|configs| configs.get(key)));
             }
             if current.is_none() && changes.iter().any(|change| change.value.is_some()) {
-                growth += resource_bytes(&changes[0].resource);
+                added[share] += resource_bytes(resource, iter::empty());
             }
         }
-        self.admit_config_bytes(image, growth)
+        self.admit(image, array::from_fn(|share| added[share].saturating_sub(removed[share])))
     }
 
-    fn admit_topic_bytes(&mut self, image: &Image, growth: usize) -> Result<(), SizeLimitExceeded> {
-        let used = image.topics.len() * TOPIC_BYTES + image.partition_count * PARTITION_BYTES;
-        self.check("topics and partitions", used, growth, self.topic_bytes_max)
-    }
-
-    fn admit_config_bytes(
-        &mut self,
-        image: &Image,
-        growth: usize,
-    ) -> Result<(), SizeLimitExceeded> {
-        if growth > 0 && self.config_bytes + growth > self.config_bytes_max {
-            self.config_bytes = config_bytes_of(image);
+    fn admit(&mut self, image: &Image, growth: Sizes) -> Result<(), SizeLimitExceeded> {
+        for (share, growth) in Share::ALL.into_iter().zip(growth).filter(|(_, bytes)| *bytes > 0) {
+            let (used, limit_bytes) =
+                (&mut self.used[share as usize], share.limit_bytes(self.budget_bytes));
+            if *used + growth > limit_bytes {
+                *used = share.used_bytes(image);
+            }
+            if *used + growth > limit_bytes {
+                let error = SizeLimitExceeded { what: share.name(), limit_bytes };
+                if !mem::replace(&mut self.is_logged, true) {
+                    tracing::warn!("rejecting a metadata change: {error}");
+                }
+                return Err(error);
+            }
         }
-        self.check("dynamic configs", self.config_bytes, growth, self.config_bytes_max)?;
-        self.config_bytes += growth;
+        self.is_logged &= growth == Sizes::default();
+        self.add(growth);
         Ok(())
     }
 
-    fn check(
-        &mut self,
-        what: &'static str,
-        used: usize,
-        growth: usize,
-        limit_bytes: usize,
-    ) -> Result<(), SizeLimitExceeded> {
-        if growth == 0 {
-            return Ok(());
-        }
-        if used + growth <= limit_bytes {
-            self.is_logged = false;
-            return Ok(());
-        }
-        let full = SizeLimitExceeded { what, limit_bytes };
-        if !std::mem::replace(&mut self.is_logged, true) {
-            tracing::warn!("rejecting a metadata change: {full}");
-        }
-        Err(full)
+    fn add(&mut self, growth: Sizes) {
+        self.used.iter_mut().zip(growth).for_each(|(used, growth)| *used += growth);
     }
 }
 
@@ -162,14 +193,10 @@ impl From<SizeLimitExceeded> for MetadataError {
     }
 }
 
-fn config_bytes_of(image: &Image) -> usize {
-    let resources = image.configs.iter().map(|(resource, configs)| {
-        resource_bytes(resource) + configs.iter().map(|(k, v)| entry_bytes(k, v)).sum::<usize>()
-    });
-    resources.sum()
-}
-
-fn resource_bytes(resource: &ConfigResource) -> usize {
+fn resource_bytes<'a>(
+    resource: &ConfigResource,
+    configs: impl Iterator<Item = (&'a String, &'a String)>,
+) -> usize {
     let name = match resource {
         ConfigResource::Topic(name) => name.as_str(),
         ConfigResource::ClientMetrics(name)
@@ -177,7 +204,8 @@ fn resource_bytes(resource: &ConfigResource) -> usize {
         | ConfigResource::Other { name, .. } => name,
         ConfigResource::Broker(_) | ConfigResource::ClusterDefault => "",
     };
-    RESOURCE_BYTES + NAME_COPIES * name.len()
+    let entries: usize = configs.map(|(key, value)| entry_bytes(key, value)).sum();
+    RESOURCE_BYTES + NAME_COPIES * name.len() + entries
 }
 
 fn entry_bytes(key: &str, value: &str) -> usize {

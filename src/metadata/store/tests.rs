@@ -85,11 +85,12 @@ fn dynamic_configs_stop_growing_at_their_limit_but_can_be_changed_and_deleted() 
     store.limit_size(BUDGET_BYTES, |_| false);
     let set = |group, value| store.change_configs(group_config(group, value));
     let stored = (0..100).take_while(|group| set(*group, Some("50000")).is_ok()).count();
-    assert!(stored > 0 && stored * 20_000 <= BUDGET_BYTES / 2, "{stored} groups");
+    assert!(stored > 0 && stored * 20_000 <= BUDGET_BYTES / 4, "{stored} groups");
     let error = set(stored, Some("50000")).unwrap_err().to_string();
-    assert!(error.contains("dynamic configs") && error.contains("highwater.memory.bytes"));
+    assert!(error.contains("group configs") && error.contains("highwater.memory.bytes"));
     assert_eq!(store.image().configs.len(), stored);
 
+    store.create_topics(vec![topic("with-a-config", 1)]).remove(0).unwrap();
     set(0, Some("60000")).unwrap();
     set(0, None).unwrap();
     set(stored, Some("50000")).unwrap();
@@ -110,4 +111,20 @@ fn topics_and_partitions_stop_growing_at_their_limit_except_for_exempt_topics() 
     store.delete_topics(vec![TopicRef::Id(first)]).remove(0).unwrap();
     create("second", 3_000).unwrap();
     create("internal", 3_000).unwrap();
+}
+
+#[test]
+fn a_change_that_shrinks_the_configs_passes_above_the_limit() {
+    let root = tempfile::tempdir().unwrap();
+    let Node { store, _directory } = open(root.path());
+    let change = |key: &str, value: Option<String>| ConfigChange {
+        resource: ConfigResource::ClusterDefault,
+        key: key.to_owned(),
+        value,
+    };
+    store.change_configs(vec![change("large", Some("x".repeat(1000)))]).unwrap();
+    store.limit_size(100, |_| false);
+    let small = change("small", Some("x".to_owned()));
+    assert!(store.change_configs(vec![small.clone()]).is_err());
+    store.change_configs(vec![change("large", None), small]).unwrap();
 }
