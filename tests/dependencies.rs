@@ -29,7 +29,7 @@ const LICENCES: &[&str] = &[
 
 /// Crates that are present in two versions, and why that is accepted.
 const DUPLICATES: &[(&str, &str)] = &[
-    ("hashbrown", "dashmap 6 uses 0.14; the newer one is only used to build the tests"),
+    ("hashbrown", "dashmap 6 uses 0.14, and kafka-protocol a newer one"),
     ("syn", "some derive macros still take 2; nothing of it is in the binary"),
 ];
 

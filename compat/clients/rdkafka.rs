@@ -19,11 +19,11 @@ use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
 
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 const PARTITIONS: i32 = 64;
-const RECORDS_EACH: usize = 10;
-const SEQUENCE: usize = 5000;
+const RECORDS_PER_PARTITION: usize = 10;
+const IDEMPOTENT_RECORDS: usize = 5000;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-type Wrong = String;
+type Failure = String;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Content {
@@ -64,20 +64,20 @@ fn values(texts: impl Iterator<Item = String>) -> Vec<Content> {
 #[tokio::main(flavor = "current_thread")]
 async fn main() {
     let arguments: Vec<String> = std::env::args().collect();
-    let [_, verb, bootstrap, prefix] = arguments.as_slice() else {
+    let [_, command, bootstrap, prefix] = arguments.as_slice() else {
         panic!("usage: compat-rdkafka write|check BOOTSTRAP PREFIX")
     };
     let run = Run { bootstrap: bootstrap.clone(), prefix: prefix.clone() };
-    match verb.as_str() {
+    match command.as_str() {
         "write" => run.write().await,
         _ => run.check(),
     }
 }
 
-fn report(case: &str, result: Result<(), Wrong>) {
+fn report(case: &str, result: Result<(), Failure>) {
     match result {
         Ok(()) => println!("{case}\tok\t"),
-        Err(wrong) => println!("{case}\tFAIL\t{}", wrong.replace(['\n', '\t'], " ")),
+        Err(failure) => println!("{case}\tFAIL\t{}", failure.replace(['\n', '\t'], " ")),
     }
 }
 
@@ -103,16 +103,16 @@ impl Run {
             let records = records().into_iter().map(|record| (0, record)).collect();
             report(codec, self.produce(codec, records, ("compression.type", codec)).await);
         }
-        let spread = (0..RECORDS_EACH).flat_map(|i| (0..PARTITIONS).map(move |p| (p, i)));
+        let spread = (0..RECORDS_PER_PARTITION).flat_map(|i| (0..PARTITIONS).map(move |p| (p, i)));
         let records = spread.map(|(p, i)| (p, content(None, Some(&format!("{p}-{i}"))))).collect();
         report("partitions", self.produce("partitions", records, ("acks", "all")).await);
-        let records = values((0..SEQUENCE).map(|i| i.to_string()));
+        let records = values((0..IDEMPOTENT_RECORDS).map(|i| i.to_string()));
         let records = records.into_iter().map(|record| (0, record)).collect();
         let option = ("enable.idempotence", "true");
         report("idempotent", self.produce("idempotent", records, option).await);
     }
 
-    async fn create_topics(&self) -> Result<(), Wrong> {
+    async fn create_topics(&self) -> Result<(), Failure> {
         let admin: AdminClient<DefaultClientContext> = self.config().create().map_err(text)?;
         let mut names: Vec<(String, i32)> =
             CODECS.iter().map(|codec| (self.topic(codec), 1)).collect();
@@ -135,7 +135,7 @@ impl Run {
         case: &str,
         records: Vec<(i32, Content)>,
         option: (&str, &str),
-    ) -> Result<(), Wrong> {
+    ) -> Result<(), Failure> {
         let mut config = self.config();
         let producer: FutureProducer = config
             .set("acks", "all")
@@ -162,9 +162,9 @@ impl Run {
         for codec in CODECS {
             report(codec, self.check_partitions(codec, 1, |_| records()));
         }
-        let each = |p| values((0..RECORDS_EACH).map(move |i| format!("{p}-{i}")));
+        let each = |p| values((0..RECORDS_PER_PARTITION).map(move |i| format!("{p}-{i}")));
         report("partitions", self.check_partitions("partitions", PARTITIONS, each));
-        let all = |_| values((0..SEQUENCE).map(|i| i.to_string()));
+        let all = |_| values((0..IDEMPOTENT_RECORDS).map(|i| i.to_string()));
         report("idempotent", self.check_partitions("idempotent", 1, all));
     }
 
@@ -173,17 +173,17 @@ impl Run {
         case: &str,
         count: i32,
         expected: impl Fn(i32) -> Vec<Content>,
-    ) -> Result<(), Wrong> {
+    ) -> Result<(), Failure> {
         let read = self.read(&self.topic(case), count)?;
         for (partition, messages) in read {
             compare(&messages, &expected(partition))
-                .map_err(|wrong| format!("{partition}: {wrong}"))?;
+                .map_err(|failure| format!("{partition}: {failure}"))?;
         }
         Ok(())
     }
 
     /// Consumes every partition to its end with manual assignment.
-    fn read(&self, topic: &str, count: i32) -> Result<BTreeMap<i32, Vec<OwnedMessage>>, Wrong> {
+    fn read(&self, topic: &str, count: i32) -> Result<BTreeMap<i32, Vec<OwnedMessage>>, Failure> {
         let mut config = self.config();
         config.set("group.id", "not-used").set("enable.auto.commit", "false");
         config.set("enable.partition.eof", "true").set("check.crcs", "true");
@@ -195,16 +195,18 @@ impl Run {
         consumer.assign(&assigned).map_err(text)?;
         let mut read: BTreeMap<i32, Vec<OwnedMessage>> =
             (0..count).map(|p| (p, Vec::new())).collect();
-        let mut left = count;
-        while left > 0 {
+        let mut remaining = count;
+        while remaining > 0 {
             match consumer.poll(TIMEOUT) {
                 Some(Ok(message)) => {
                     read.entry(message.partition()).or_default().push(message.detach());
                 }
-                Some(Err(KafkaError::PartitionEOF(_))) => left -= 1,
+                Some(Err(KafkaError::PartitionEOF(_))) => remaining -= 1,
                 Some(Err(error)) => return Err(text(error)),
                 None => {
-                    return Err(format!("timed out before reaching the end of {left} partitions"));
+                    return Err(format!(
+                        "timed out before reaching the end of {remaining} partitions"
+                    ));
                 }
             }
         }
@@ -234,18 +236,18 @@ fn message<'a>(
     message.headers(headers)
 }
 
-fn compare(messages: &[OwnedMessage], expected: &[Content]) -> Result<(), Wrong> {
+fn compare(messages: &[OwnedMessage], expected: &[Content]) -> Result<(), Failure> {
     if messages.len() != expected.len() {
         return Err(format!("{} records instead of {}", messages.len(), expected.len()));
     }
-    for (index, (message, want)) in messages.iter().zip(expected).enumerate() {
+    for (index, (message, expected_record)) in messages.iter().zip(expected).enumerate() {
         if message.offset() != index as i64 {
             return Err(format!("record {index} is at offset {}", message.offset()));
         }
         if message.timestamp().to_millis().is_none_or(|time| time <= 0) {
             return Err(format!("record {index} has no timestamp"));
         }
-        if content_of(message) != *want {
+        if content_of(message) != *expected_record {
             return Err(format!("record {index} differs"));
         }
     }
@@ -262,6 +264,6 @@ fn content_of(message: &OwnedMessage) -> Content {
     }
 }
 
-fn text(error: impl std::fmt::Display) -> Wrong {
+fn text(error: impl std::fmt::Display) -> Failure {
     error.to_string()
 }

@@ -21,17 +21,17 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer, ConsumerContext, Reb
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::{ClientConfig, ClientContext, Message, Offset, TopicPartitionList};
 
-const COMMIT_EVERY: usize = 50;
+const RECORDS_PER_COMMIT: usize = 50;
 
 /// A rebalance listener that prints the newly assigned partitions.
-struct Told;
+struct AssignmentPrinter;
 
-impl ClientContext for Told {}
+impl ClientContext for AssignmentPrinter {}
 
-impl ConsumerContext for Told {
+impl ConsumerContext for AssignmentPrinter {
     fn post_rebalance(&self, _: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
-        if let Rebalance::Assign(given) = rebalance {
-            let mut owned: Vec<i32> = given.elements().iter().map(|it| it.partition()).collect();
+        if let Rebalance::Assign(assigned) = rebalance {
+            let mut owned: Vec<i32> = assigned.elements().iter().map(|it| it.partition()).collect();
             owned.sort_unstable();
             let owned: Vec<String> = owned.iter().map(i32::to_string).collect();
             println!("assigned {}", owned.join(","));
@@ -59,14 +59,14 @@ async fn main() {
     if let [instance] = instance {
         config.set("group.instance.id", instance);
     }
-    let consumer: BaseConsumer<Told> =
-        config.create_with_context(Told).expect("failed to create the consumer");
+    let consumer: BaseConsumer<AssignmentPrinter> =
+        config.create_with_context(AssignmentPrinter).expect("failed to create the consumer");
     consumer.subscribe(&[topic]).expect("failed to subscribe");
-    let stopped = stopped_by_a_signal();
+    let stopped = stop_on_sigterm();
     consume(&consumer, topic, &stopped);
 }
 
-fn stopped_by_a_signal() -> Arc<AtomicBool> {
+fn stop_on_sigterm() -> Arc<AtomicBool> {
     let stopped = Arc::new(AtomicBool::new(false));
     let flag = Arc::clone(&stopped);
     let kind = tokio::signal::unix::SignalKind::terminate();
@@ -78,7 +78,7 @@ fn stopped_by_a_signal() -> Arc<AtomicBool> {
     stopped
 }
 
-fn consume(consumer: &BaseConsumer<Told>, topic: &str, stopped: &AtomicBool) {
+fn consume(consumer: &BaseConsumer<AssignmentPrinter>, topic: &str, stopped: &AtomicBool) {
     let mut positions = BTreeMap::new();
     let mut uncommitted = 0;
     while !stopped.load(Ordering::Relaxed) {
@@ -93,7 +93,7 @@ fn consume(consumer: &BaseConsumer<Told>, topic: &str, stopped: &AtomicBool) {
             // unavailable.
             Some(Err(_)) | None => {}
         }
-        if uncommitted >= COMMIT_EVERY {
+        if uncommitted >= RECORDS_PER_COMMIT {
             uncommitted = 0;
             commit(consumer, topic, &mut positions);
         }
@@ -107,7 +107,11 @@ fn is_fenced(error: &KafkaError) -> bool {
 
 /// Commits the positions of the partitions that are still assigned, and prints them if the commit
 /// succeeds.
-fn commit(consumer: &BaseConsumer<Told>, topic: &str, positions: &mut BTreeMap<i32, i64>) {
+fn commit(
+    consumer: &BaseConsumer<AssignmentPrinter>,
+    topic: &str,
+    positions: &mut BTreeMap<i32, i64>,
+) {
     let Ok(owned) = consumer.assignment() else { return };
     positions.retain(|partition, _| owned.find_partition(topic, *partition).is_some());
     let mut offsets = TopicPartitionList::new();

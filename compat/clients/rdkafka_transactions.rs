@@ -22,19 +22,19 @@ const RECORDS: i32 = 10;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The values of `LATE_TIMEOUT_MS` and `LATE_SECONDS` in `txn_spec.py`.
 const LATE_TIMEOUT_MS: &str = "4000";
-const LATE: Duration = Duration::from_secs(15);
+const LATE_DELAY: Duration = Duration::from_secs(15);
 
-type Instance = ThreadedProducer<DefaultProducerContext>;
+type TransactionalProducer = ThreadedProducer<DefaultProducerContext>;
 
 fn main() {
     let arguments: Vec<String> = std::env::args().collect();
     let mut cases = Cases { bootstrap: arguments[2].clone(), topic: arguments[3].clone() };
-    let producer = cases.instance().expect("failed to initialize the producer");
+    let producer = cases.init_producer().expect("failed to initialize the producer");
     report("two in a row", cases.commit(&producer, &["first", "second"]).map(|()| String::new()));
     report("abort", cases.abort(&producer).map(|()| String::new()));
     report("offsets", cases.offsets(&producer).map(|()| String::new()));
     report("fencing", cases.fence(&producer));
-    report("timeout", cases.outlive());
+    report("timeout", cases.time_out());
 }
 
 fn report(name: &str, result: Result<String, KafkaError>) {
@@ -57,22 +57,23 @@ impl Cases {
         config
     }
 
-    fn instance(&self) -> Result<Instance, KafkaError> {
+    fn init_producer(&self) -> Result<TransactionalProducer, KafkaError> {
         let id = format!("{}-id", self.topic);
-        let producer: Instance = self.config().set("transactional.id", id).create()?;
+        let producer: TransactionalProducer = self.config().set("transactional.id", id).create()?;
         producer.init_transactions(TIMEOUT)?;
         Ok(producer)
     }
 
-    fn late_instance(&self) -> Result<Instance, KafkaError> {
+    fn init_short_timeout_producer(&self) -> Result<TransactionalProducer, KafkaError> {
         let mut config = self.config();
         config.set("transactional.id", format!("{}-late", self.topic));
-        let producer: Instance = config.set("transaction.timeout.ms", LATE_TIMEOUT_MS).create()?;
+        let producer: TransactionalProducer =
+            config.set("transaction.timeout.ms", LATE_TIMEOUT_MS).create()?;
         producer.init_transactions(TIMEOUT)?;
         Ok(producer)
     }
 
-    fn send(&self, producer: &Instance, phase: &str) -> Result<(), KafkaError> {
+    fn send(&self, producer: &TransactionalProducer, phase: &str) -> Result<(), KafkaError> {
         for number in 0..RECORDS {
             let value = format!("{phase}-{number}");
             let record: BaseRecord<'_, str, str> =
@@ -82,7 +83,7 @@ impl Cases {
         producer.flush(TIMEOUT)
     }
 
-    fn commit(&self, producer: &Instance, phases: &[&str]) -> Result<(), KafkaError> {
+    fn commit(&self, producer: &TransactionalProducer, phases: &[&str]) -> Result<(), KafkaError> {
         for phase in phases {
             producer.begin_transaction()?;
             self.send(producer, phase)?;
@@ -91,14 +92,14 @@ impl Cases {
         Ok(())
     }
 
-    fn abort(&self, producer: &Instance) -> Result<(), KafkaError> {
+    fn abort(&self, producer: &TransactionalProducer) -> Result<(), KafkaError> {
         producer.begin_transaction()?;
         self.send(producer, "aborted")?;
         producer.abort_transaction(TIMEOUT)?;
         self.commit(producer, &["after"])
     }
 
-    fn offsets(&self, producer: &Instance) -> Result<(), KafkaError> {
+    fn offsets(&self, producer: &TransactionalProducer) -> Result<(), KafkaError> {
         self.send_with_offset(producer, "offsets", 5)?;
         producer.commit_transaction(TIMEOUT)?;
         self.send_with_offset(producer, "no-offsets", 8)?;
@@ -107,7 +108,7 @@ impl Cases {
 
     fn send_with_offset(
         &self,
-        producer: &Instance,
+        producer: &TransactionalProducer,
         phase: &str,
         offset: i64,
     ) -> Result<(), KafkaError> {
@@ -122,22 +123,22 @@ impl Cases {
     }
 
     /// Fences `first` with a new producer instance, and returns the error of its commit.
-    fn fence(&mut self, first: &Instance) -> Result<String, KafkaError> {
+    fn fence(&mut self, first: &TransactionalProducer) -> Result<String, KafkaError> {
         first.begin_transaction()?;
         self.send(first, "zombie")?;
-        let second = self.instance()?;
+        let second = self.init_producer()?;
         self.commit(&second, &["heir"])?;
         refused(first.commit_transaction(TIMEOUT))
     }
 
     /// Lets a transaction time out, and returns the error of its commit.
-    fn outlive(&self) -> Result<String, KafkaError> {
-        let late = self.late_instance()?;
+    fn time_out(&self) -> Result<String, KafkaError> {
+        let late = self.init_short_timeout_producer()?;
         late.begin_transaction()?;
         self.send(&late, "late")?;
-        std::thread::sleep(LATE);
+        std::thread::sleep(LATE_DELAY);
         let refused = refused(late.commit_transaction(TIMEOUT))?;
-        self.commit(&self.late_instance()?, &["in-time"])?;
+        self.commit(&self.init_short_timeout_producer()?, &["in-time"])?;
         Ok(refused)
     }
 }

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use super::log_dir::{DataDirectory, DirectoryEvent, DirectoryListener};
+use super::log_dir::{DirectoryEvent, DirectoryListener, LogDir};
 use super::partition::{Partition, PartitionEvent, PartitionListener};
 use super::scheduler::{Job, Scheduler};
 use super::sync::SyncThreads;
@@ -92,7 +92,7 @@ pub(super) struct DirectoryEventHandler {
 }
 
 impl DirectoryListener for DirectoryEventHandler {
-    fn on_event(&self, directory: &Arc<DataDirectory>, event: DirectoryEvent) {
+    fn on_event(&self, directory: &Arc<LogDir>, event: DirectoryEvent) {
         let directory = Arc::downgrade(directory);
         let (delay_ms, job) = match event {
             DirectoryEvent::OffsetsChanged => {

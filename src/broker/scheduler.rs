@@ -10,7 +10,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::log_dir::DataDirectory;
+use super::log_dir::LogDir;
 use super::partition::Partition;
 use crate::env::Clock;
 use crate::types::{PartitionIndex, TopicId, TopicPartition};
@@ -22,9 +22,9 @@ pub enum Job {
     /// append.
     Sync(Weak<Partition>),
     /// Writes the checkpoints of a log directory.
-    Checkpoint(Weak<DataDirectory>),
+    Checkpoint(Weak<LogDir>),
     /// Rewrites the checkpoints of a directory if they still hold entries of deleted topics.
-    PurgeCheckpoints(Weak<DataDirectory>),
+    PurgeCheckpoints(Weak<LogDir>),
     /// Checks partition directories for symbolic links and missing segments.
     CheckDirectories(Vec<TopicPartition>),
     /// Retries opening an offline partition.
@@ -32,7 +32,7 @@ pub enum Job {
     /// Closes the files of all idle logs, because the process ran out of file descriptors.
     CloseIdleLogs,
     /// Releases the resources of the logs in a directory that have had no recent appends.
-    ReleaseIdleLogs(Weak<DataDirectory>),
+    ReleaseIdleLogs(Weak<LogDir>),
     /// Starts the cleaner's backoff for a compacted log that may have become dirty.
     StartCleanerBackoff(Weak<Partition>),
     /// Passes a log to the cleaner.

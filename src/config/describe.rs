@@ -180,13 +180,17 @@ const SYNONYM_GROUPS: &[&[&str]] = &[
 /// layer shows nothing even if a lower-precedence synonym has a value
 /// (`ConfigHelper.configSynonyms`).
 fn broker_synonyms(layers: Layers<'_>, name: &str) -> Vec<Synonym> {
-    let alone = [name];
+    let only_name = [name];
     // The scheduler interval is only a fallback, so this synonym applies in one direction.
     let family = match name {
         "log.flush.interval.ms" => {
             &["log.flush.interval.ms", "log.flush.scheduler.interval.ms"][..]
         }
-        _ => SYNONYM_GROUPS.iter().copied().find(|family| family.contains(&name)).unwrap_or(&alone),
+        _ => SYNONYM_GROUPS
+            .iter()
+            .copied()
+            .find(|family| family.contains(&name))
+            .unwrap_or(&only_name),
     };
     let settings = family.iter().filter_map(|name| table::broker(name));
     let of_setting = |row: &'static Setting| {

@@ -101,7 +101,7 @@ pub(super) struct Findings {
 }
 
 impl Findings {
-    pub(super) fn refuse(&mut self, origin: Origin, key: &str, reason: String) {
+    pub(super) fn reject(&mut self, origin: Origin, key: &str, reason: String) {
         let (origin, key) = (Some(origin), key.to_owned());
         self.problems.push(Problem { origin, key, reason, accepted: String::new() });
     }

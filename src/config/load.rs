@@ -105,7 +105,7 @@ impl Loader<'_> {
             return self.assign_unknown_key(key, origin);
         };
         if *has_dropped_backslash && paths::KEYS.contains(&setting.name) {
-            return self.findings.refuse(origin.clone(), key, paths::WINDOWS_PATH.to_owned());
+            return self.findings.reject(origin.clone(), key, paths::WINDOWS_PATH.to_owned());
         }
         match (author, setting.status) {
             (SetBy::Default, _) | (_, Status::Acts) => {}
@@ -123,7 +123,7 @@ impl Loader<'_> {
                 // What looks like a placeholder may be part of a password.
                 let shown = if setting.is_sensitive() { "a placeholder" } else { placeholder };
                 let reason = format!("{} cannot be resolved: {reason}", shown.escape_debug());
-                return self.findings.refuse(origin.clone(), key, reason);
+                return self.findings.reject(origin.clone(), key, reason);
             }
         };
         match parsed {
@@ -147,7 +147,7 @@ impl Loader<'_> {
         } else if *origin == Origin::Flag {
             let hint = similar(key).map(|name| format!("; did you mean {name}?"));
             let reason = format!("unknown setting{}", hint.unwrap_or_default());
-            self.findings.refuse(Origin::Flag, key, reason);
+            self.findings.reject(Origin::Flag, key, reason);
         } else if PLUG_IN_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) {
             self.ignored.push(key.escape_debug().to_string());
             let text = "has no effect: per-listener and plug-in settings are not supported";

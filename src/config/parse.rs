@@ -13,9 +13,9 @@ impl Setting {
         let value = self.parse_kind(text)?;
         match self.valid.check(self.name, &value) {
             Ok(()) => Ok(value),
-            Err(objection) => {
-                let shown = objection.part.unwrap_or_else(|| in_message(&value));
-                Err(self.invalid(&shown, objection.reason))
+            Err(violation) => {
+                let shown = violation.part.unwrap_or_else(|| in_message(&value));
+                Err(self.invalid(&shown, violation.reason))
             }
         }
     }

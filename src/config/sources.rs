@@ -128,7 +128,7 @@ impl Merge<'_> {
         let origin = |line| Origin::File { path: file.path.clone(), line };
         let decoded = match encoding::decode(&file.bytes) {
             Ok(decoded) => decoded,
-            Err(error) => return self.findings.refuse(origin(1), "encoding", error.to_string()),
+            Err(error) => return self.findings.reject(origin(1), "encoding", error.to_string()),
         };
         for entry in properties::entries(&decoded.text) {
             let entry = match entry {
@@ -136,12 +136,12 @@ impl Merge<'_> {
                 Err((error, key)) => {
                     let key = key.unwrap_or_else(|| "properties".to_owned());
                     let reason = "malformed \\uXXXX escape; a backslash in a value is written \\\\";
-                    return self.findings.refuse(origin(error.line), &key, reason.to_owned());
+                    return self.findings.reject(origin(error.line), &key, reason.to_owned());
                 }
             };
             let origin = origin(entry.property.line);
             if let Some((subject, reason)) = detect_mistake(&entry, decoded.wide) {
-                return self.findings.refuse(origin, subject, reason);
+                return self.findings.reject(origin, subject, reason);
             }
             let (key, text) = (entry.property.key, entry.property.value);
             let replaced = self.assign(&key, &text, origin.clone(), SetBy::Operator);

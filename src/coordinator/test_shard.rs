@@ -35,7 +35,7 @@ pub(super) struct TestShard<M: Machine, L, E> {
     /// Emitted effects that the test has not taken yet.
     pub(super) effects_emitted: Vec<E>,
     pub(super) timers: Timers<M::Timer>,
-    replies: HashMap<Token, M::Reply>,
+    responses: HashMap<Token, M::Reply>,
     next_token: u64,
     next_id: Cell<u128>,
 }
@@ -52,7 +52,7 @@ impl<M: Machine, L: Log<M> + Default, E: From<M::Errand>> TestShard<M, L, E> {
             log: L::default(),
             effects_emitted: Vec::new(),
             timers: Timers::new(),
-            replies: HashMap::new(),
+            responses: HashMap::new(),
             next_token: 0,
             next_id: Cell::new(1),
         };
@@ -76,7 +76,7 @@ impl<M: Machine, L: Log<M> + Default, E: From<M::Errand>> TestShard<M, L, E> {
 
     /// Takes the response, if it has been sent.
     pub(super) fn take(&mut self, token: Token) -> Option<M::Reply> {
-        self.replies.remove(&token)
+        self.responses.remove(&token)
     }
 
     /// Advances the clock, firing each timer at its deadline.
@@ -97,7 +97,7 @@ impl<M: Machine, L: Log<M> + Default, E: From<M::Errand>> TestShard<M, L, E> {
         self.machine = machine;
         self.hard = M::Hard::default();
         self.timers = Timers::new();
-        self.replies.clear();
+        self.responses.clear();
         self.effects_emitted.clear();
         self.log.read(|entry| M::apply(&mut self.hard, entry));
         self.machine.restore_producers(&self.log.producers());
@@ -125,7 +125,7 @@ impl<M: Machine, L: Log<M> + Default, E: From<M::Errand>> TestShard<M, L, E> {
         effects.writes.iter().for_each(|write| self.log.append(write));
         self.effects_emitted.extend(effects.errands.into_iter().map(E::from));
         for (token, reply) in effects.replies {
-            let known = self.replies.insert(token, reply);
+            let known = self.responses.insert(token, reply);
             assert!(known.is_none(), "responded twice: {token:?}");
         }
         outcome

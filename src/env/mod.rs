@@ -55,7 +55,7 @@ pub use process::{host_name, raise_descriptor_limit, variables};
 pub use random::{Random, SeededRandom, SystemRandom};
 #[doc(hidden)]
 pub use shutdown::Shutdown;
-pub(crate) use standard_output::is_standard_output_stored;
+pub(crate) use standard_output::is_standard_output_redirected_to_file;
 #[doc(hidden)]
 pub use tasks::{lower_thread_priority, spawn, spawn_blocking, spawn_thread, yield_now};
 mod compat;

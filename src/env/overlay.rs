@@ -80,7 +80,7 @@ impl Overlay {
     }
 
     /// Like [`Overlay::new`], for directories whose locks the caller holds.
-    pub(crate) fn over_locked(lower: Arc<dyn FileSystem>) -> Self {
+    pub(crate) fn with_locks_held(lower: Arc<dyn FileSystem>) -> Self {
         Self { is_locked: true, ..Self::new(lower) }
     }
 

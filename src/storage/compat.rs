@@ -41,3 +41,10 @@ impl LogDirectory {
         self.pending_deletion()
     }
 }
+
+impl FoundDirectory {
+    #[doc(hidden)]
+    pub fn last_stop(&self) -> LastShutdown {
+        self.last_shutdown()
+    }
+}

@@ -95,7 +95,7 @@ impl FoundDirectory {
     }
 
     /// Returns how the previous run left the directory.
-    pub fn last_stop(&self) -> LastShutdown {
+    pub fn last_shutdown(&self) -> LastShutdown {
         match (&self.meta, self.marker) {
             (None, _) => LastShutdown::Fresh,
             (Some(_), Some(marker)) => LastShutdown::Clean(marker),
@@ -143,7 +143,7 @@ impl FoundDirectory {
     ) -> Result<Identity, OpenDirectoryError> {
         let random = self.env.random.as_ref();
         let found = self.meta.as_ref();
-        let origin = if found.is_some() { Origin::Found } else { Origin::Made };
+        let origin = if found.is_some() { Origin::Existing } else { Origin::Formatted };
         let cluster_id = match (found, cluster_id) {
             (Some(meta), _) => meta.cluster_id.clone(),
             (None, Some(given)) => given.to_owned(),
@@ -159,7 +159,7 @@ impl FoundDirectory {
             directory_id: Some(directory_id),
         };
         self.write(&meta)?;
-        if origin == Origin::Found {
+        if origin == Origin::Existing {
             let synced = self.env.files.sync_dir(&self.path);
             synced.map_err(|source| self.io_error(source))?;
         }

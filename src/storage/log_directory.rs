@@ -64,9 +64,9 @@ pub(super) struct Identity {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
     /// `meta.properties` already existed.
-    Found,
+    Existing,
     /// The directory was just formatted.
-    Made,
+    Formatted,
 }
 
 /// A log directory that this process owns.
@@ -94,8 +94,8 @@ impl LogDirectory {
         identity: &Identity,
     ) -> Result<Self, OpenDirectoryError> {
         let last_shutdown = match identity.origin {
-            Origin::Made => LastShutdown::Fresh,
-            Origin::Found => take_clean_shutdown(env, path)?,
+            Origin::Formatted => LastShutdown::Fresh,
+            Origin::Existing => take_clean_shutdown(env, path)?,
         };
         let mut partitions = Vec::new();
         let mut pending_deletion = Vec::new();

@@ -142,7 +142,7 @@ fn an_edge_against_the_table_is_reported() {
     assert_eq!(violations("src/log/x.rs", "use super::super::broker::Broker;"), 1);
     assert_eq!(violations("src/types/x.rs", "fn f() -> crate::env::Env { loop {} }"), 1);
     assert_eq!(violations("src/gateway/x.rs", "use crate::{kafka::X, broker::Y};"), 1);
-    assert_eq!(violations("src/kafka/x.rs", "use crate::storage::DataDirectory;"), 1);
+    assert_eq!(violations("src/kafka/x.rs", "use crate::storage::LogDir;"), 1);
     assert_eq!(violations("src/broker/x.rs", "fn f() { m!(crate::kafka::g()) }"), 1);
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::Admin;
 use crate::broker::OpenPartitionError;
 use crate::broker::background::moves::Move;
-use crate::broker::log_dir::DataDirectory;
+use crate::broker::log_dir::LogDir;
 use crate::broker::registry::Lookup;
 use crate::log::moving::{CopyError, FutureLog};
 use crate::storage::{NAME_LENGTH_MAX, future_name};
@@ -102,7 +102,7 @@ impl Admin<'_> {
         })
     }
 
-    fn directory_by_path(&self, directory: &str) -> Result<Arc<DataDirectory>, MoveRequestError> {
+    fn directory_by_path(&self, directory: &str) -> Result<Arc<LogDir>, MoveRequestError> {
         let has_path = |path: &Path| {
             std::path::absolute(path).is_ok_and(|absolute| absolute == Path::new(directory))
         };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::Admin;
 use crate::broker::Lookup;
-use crate::broker::log_dir::DataDirectory;
+use crate::broker::log_dir::LogDir;
 use crate::env::{DiskSpace, FileSystem};
 use crate::types::{DirectoryId, TopicPartition};
 
@@ -43,7 +43,7 @@ impl Admin<'_> {
         self.partitions.directories().iter().map(|directory| self.usage_of(directory)).collect()
     }
 
-    fn usage_of(&self, directory: &Arc<DataDirectory>) -> DirectoryUsage {
+    fn usage_of(&self, directory: &Arc<LogDir>) -> DirectoryUsage {
         let mut sizes: std::collections::BTreeMap<TopicPartition, u64> = self
             .partitions
             .open_partitions()
@@ -74,7 +74,7 @@ impl Admin<'_> {
         }
     }
 
-    fn future_logs_in(&self, directory: &Arc<DataDirectory>) -> Vec<PartitionUsage> {
+    fn future_logs_in(&self, directory: &Arc<LogDir>) -> Vec<PartitionUsage> {
         let incoming_moves =
             self.moves.all().into_iter().filter(|job| Arc::ptr_eq(job.to(), directory));
         let usage = incoming_moves.map(|job| {

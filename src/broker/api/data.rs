@@ -44,10 +44,10 @@ impl Broker {
     /// Looks up offsets by position, timestamp or leader epoch.
     pub fn list_offsets(
         self: &Arc<Self>,
-        questions: Vec<ListOffsetsPartition>,
+        partitions: Vec<ListOffsetsPartition>,
         isolation: Isolation,
     ) -> Step<ListedOffsets> {
-        self.data_plane.list_offsets(questions, isolation)
+        self.data_plane.list_offsets(partitions, isolation)
     }
 
     /// Validates batches and appends them to their partitions.

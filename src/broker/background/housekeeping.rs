@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::Background;
-use crate::broker::log_dir::{CHECKPOINTS, DataDirectory};
+use crate::broker::log_dir::{CHECKPOINTS, LogDir};
 use crate::broker::partition::Partition;
 use crate::broker::registry::{Lookup, remove_deleted_directory};
 use crate::broker::scheduler::Job;
@@ -159,7 +159,7 @@ impl Background {
     }
 
     /// Removes the entries of deleted topics from the checkpoints of a directory.
-    pub(super) fn purge_checkpoints(&self, directory: &Arc<DataDirectory>) {
+    pub(super) fn purge_checkpoints(&self, directory: &Arc<LogDir>) {
         if let Err(error) = self.partitions.purge_checkpoints(directory) {
             tracing::warn!(directory = %directory.path().display(), %error, "cannot remove deleted topics from the checkpoints; retrying with the next checkpoint");
             directory.mark_changed();
@@ -167,7 +167,7 @@ impl Background {
     }
 
     /// Syncs the partition manifest of a directory and drops the entries of deleted topics.
-    fn compact_manifest(&self, directory: &DataDirectory) {
+    fn compact_manifest(&self, directory: &LogDir) {
         let (manifest, stale) = (directory.manifest(), directory.stale_entries());
         // Read the current image for each entry, because its topic may have just been created.
         let exists = |topic| self.metadata.image().topic_by_id(topic).is_some();
@@ -191,7 +191,7 @@ impl Background {
     }
 
     /// Writes the checkpoints of a directory if any of their offsets have changed.
-    pub(in crate::broker) fn checkpoint(&self, directory: &Arc<DataDirectory>) {
+    pub(in crate::broker) fn checkpoint(&self, directory: &Arc<LogDir>) {
         self.purge_checkpoints(directory);
         if directory.is_offline() || !directory.take_changed() {
             return;
@@ -305,7 +305,7 @@ impl Background {
     }
 
     /// Releases the resources of idle logs, and schedules another check if any log is still active.
-    fn release_idle_logs(&self, directory: &Arc<DataDirectory>) {
+    fn release_idle_logs(&self, directory: &Arc<LogDir>) {
         directory.begin_idle_check();
         let partitions = self.until_shutdown(self.partitions.open_in(directory));
         // Use `count` rather than `any`, so that every log is visited.

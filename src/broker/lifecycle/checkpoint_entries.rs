@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use super::PartitionLocations;
-use crate::broker::log_dir::{CHECKPOINTS, DataDirectory};
+use crate::broker::log_dir::{CHECKPOINTS, LogDir};
 use crate::log::topic_id_in;
 use crate::metadata::Image;
 use crate::storage::deleted_name;
@@ -17,9 +17,9 @@ use crate::types::{BrokerId, TopicId, TopicPartition, Uuid};
 /// beginning, and may serve deleted records again; trusting a wrong entry would lose records.
 /// Blocks.
 pub(super) fn discard_inherited(
-    directory: &Arc<DataDirectory>,
+    directory: &Arc<LogDir>,
     being_deleted: &[String],
-    held: &[TopicPartition],
+    stored_partitions: &[TopicPartition],
     image: &Image,
 ) {
     if being_deleted.is_empty() {
@@ -31,14 +31,14 @@ pub(super) fn discard_inherited(
         let id = topic_id_in(files, &directory.path().join(name)).ok().flatten();
         deleted.entry(stem(name)).or_default().extend(id);
     }
-    let held: BTreeSet<_> = held.iter().collect();
+    let stored_partitions: BTreeSet<_> = stored_partitions.iter().collect();
     for name in checkpointed(directory) {
         let Some(topic) = image.topic(name.topic.as_str()) else { continue };
         let ids = deleted.get(stem(&deleted_name(name, Uuid::ZERO)));
         let has_predecessor = ids.is_some_and(|ids| ids.iter().any(|id| *id != topic.id));
         // A clean shutdown wrote current entries for every log in use.
         let is_current = directory.manifest().topic_of(name) == Some(topic.id)
-            || (held.contains(name) && !directory.needs_recovery());
+            || (stored_partitions.contains(name) && !directory.needs_recovery());
         if has_predecessor && !is_current {
             tracing::warn!(partition = %name, "discarding checkpoint entries that may belong to a deleted topic of the same name");
             directory.discard_entries(name);
@@ -49,7 +49,7 @@ pub(super) fn discard_inherited(
 /// Adds the partitions that had a log but have no directory to `found`, and returns them. They will
 /// fail to open, and keep their checkpoint entries.
 pub(super) fn add_absent(
-    directories: &[Arc<DataDirectory>],
+    directories: &[Arc<LogDir>],
     found: &mut PartitionLocations,
     image: &Image,
     node: BrokerId,
@@ -64,7 +64,7 @@ pub(super) fn add_absent(
             let Some(topic) = image.topic(name.topic.as_str()) else { continue };
             let Some(state) = topic.partition(name.partition) else { continue };
             // An unfinished move leaves checkpoint entries, but no manifest entry, in its target.
-            let is_listed = |it: &Arc<DataDirectory>| it.manifest().topic_of(name).is_some();
+            let is_listed = |it: &Arc<LogDir>| it.manifest().topic_of(name).is_some();
             if !recorded.contains_key(name) && directories.iter().any(is_listed) {
                 continue;
             }
@@ -83,7 +83,7 @@ pub(super) fn add_absent(
 }
 
 /// Discards the checkpoint entries of partitions that are not in this log directory.
-pub(super) fn discard_orphans(directory: &Arc<DataDirectory>, found: &PartitionLocations) {
+pub(super) fn discard_orphans(directory: &Arc<LogDir>, found: &PartitionLocations) {
     for name in checkpointed(directory) {
         if !found.get(name).is_some_and(|location| Arc::ptr_eq(location, directory)) {
             directory.discard_entries(name);
@@ -92,7 +92,7 @@ pub(super) fn discard_orphans(directory: &Arc<DataDirectory>, found: &PartitionL
 }
 
 /// Returns the partitions that have an entry in any checkpoint read at startup.
-fn checkpointed(directory: &DataDirectory) -> BTreeSet<&TopicPartition> {
+fn checkpointed(directory: &LogDir) -> BTreeSet<&TopicPartition> {
     CHECKPOINTS.iter().flat_map(|kind| directory.checkpoint_at_startup(*kind).keys()).collect()
 }
 

@@ -14,9 +14,7 @@ use super::future_logs::{DiscoveredFutureLog, recover_future_logs};
 use super::{OpenBroker, PartitionLocations};
 use crate::broker::background::moves::Move;
 use crate::broker::listeners::DirectoryEventHandler;
-use crate::broker::log_dir::{
-    DataDirectory, DirectoryFailures, DirectoryListener, FailedDirectory,
-};
+use crate::broker::log_dir::{DirectoryFailures, DirectoryListener, FailedDirectory, LogDir};
 use crate::broker::registry::Placement;
 use crate::broker::registry::stray::{StrayOrigin, UnknownDirectory, rename_to_stray};
 use crate::broker::scheduler::{Job, Scheduler};
@@ -112,11 +110,10 @@ fn start_directory(
     directory: LogDirectory,
     listener: &Arc<dyn DirectoryListener>,
     failures: &Arc<DirectoryFailures>,
-) -> Result<(Arc<DataDirectory>, SyncQueues), OpenDirectoryError> {
+) -> Result<(Arc<LogDir>, SyncQueues), OpenDirectoryError> {
     let queues = SyncQueues::start(env, directory.directory_id(), metrics)
         .map_err(|source| OpenDirectoryError::Io { path: directory.path().to_owned(), source })?;
-    let directory =
-        DataDirectory::start(env, directory, Arc::clone(listener), Arc::clone(failures))?;
+    let directory = LogDir::start(env, directory, Arc::clone(listener), Arc::clone(failures))?;
     Ok((directory, queues))
 }
 
@@ -124,7 +121,7 @@ fn start_directory(
 fn add_partitions(
     found: &mut PartitionLocations,
     held: Vec<TopicPartition>,
-    directory: &Arc<DataDirectory>,
+    directory: &Arc<LogDir>,
     image: &Image,
     node: BrokerId,
 ) {
@@ -199,7 +196,7 @@ fn known_partitions(
             known.push(name.clone());
         } else {
             let unknown = UnknownDirectory { log_dir: directory.path(), name, origin };
-            strays |= unknown.set_aside(env, image, scheduler);
+            strays |= unknown.delete_or_mark_stray(env, image, scheduler);
         }
     }
     if strays && let Err(error) = directory.sync_dir() {

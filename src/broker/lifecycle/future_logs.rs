@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::{OpenBroker, PartitionLocations};
 use crate::broker::background::moves::Move;
-use crate::broker::log_dir::DataDirectory;
+use crate::broker::log_dir::LogDir;
 use crate::broker::scheduler::{Job, Scheduler};
 use crate::env::{FileSystem, is_resource_exhausted};
 use crate::log::moving::FutureLog;
@@ -22,7 +22,7 @@ use crate::types::{DirectoryId, TopicPartition};
 pub(super) struct DiscoveredFutureLog {
     pub(super) name: TopicPartition,
     pub(super) path: PathBuf,
-    pub(super) directory: Arc<DataDirectory>,
+    pub(super) directory: Arc<LogDir>,
 }
 
 /// What to do with a future log.
@@ -51,19 +51,19 @@ struct FutureLogState {
     some_failed: bool,
 }
 
-fn recovery_action(facts: FutureLogState) -> RecoveryAction {
-    if facts.current_dir == Some(facts.future_dir) {
+fn recovery_action(state: FutureLogState) -> RecoveryAction {
+    if state.current_dir == Some(state.future_dir) {
         return RecoveryAction::Delete;
     }
-    if facts.assigned_dir == Some(facts.future_dir) {
+    if state.assigned_dir == Some(state.future_dir) {
         return RecoveryAction::Promote;
     }
-    match facts.current_dir {
-        Some(_) if facts.some_failed => RecoveryAction::Keep,
+    match state.current_dir {
+        Some(_) if state.some_failed => RecoveryAction::Keep,
         Some(_) => RecoveryAction::Resume,
         // The metadata version has no directory assignments. The source was renamed, and renaming
         // the future log was the next step.
-        None if facts.assigned_dir.is_none() && !facts.some_failed => RecoveryAction::Promote,
+        None if state.assigned_dir.is_none() && !state.some_failed => RecoveryAction::Promote,
         None => RecoveryAction::Keep,
     }
 }
@@ -174,7 +174,7 @@ fn promote(
 
 /// Syncs a log directory. If file descriptors or disk space are short, the next checkpoint syncs it
 /// instead; if a crash undoes the rename before that, the next startup repeats it.
-fn sync_or_defer(directory: &Arc<DataDirectory>) -> std::io::Result<()> {
+fn sync_or_defer(directory: &Arc<LogDir>) -> std::io::Result<()> {
     match directory.sync_dir() {
         Err(error) if is_resource_exhausted(&error) => {
             directory.mark_changed();

@@ -17,7 +17,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 pub use self::shutdown::CloseError;
-use super::log_dir::{DataDirectory, FailedDirectory};
+use super::log_dir::{FailedDirectory, LogDir};
 use crate::config::BrokerSettings;
 use crate::env::{ByteBudget, Env, Shutdown};
 use crate::metadata::MetadataStore;
@@ -50,4 +50,4 @@ pub struct OpenBroker {
 }
 
 /// Maps each partition to the log directory that holds it.
-type PartitionLocations = HashMap<TopicPartition, Arc<DataDirectory>>;
+type PartitionLocations = HashMap<TopicPartition, Arc<LogDir>>;

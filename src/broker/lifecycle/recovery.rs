@@ -13,7 +13,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use crate::broker::Broker;
-use crate::broker::log_dir::DataDirectory;
+use crate::broker::log_dir::LogDir;
 use crate::broker::registry::{ClosedPartition, OpenPartitionError};
 use crate::env::{self, Clock, Shutdown};
 
@@ -23,7 +23,7 @@ const REPORTS: usize = 10;
 /// The recovery of one log directory.
 #[derive(Debug)]
 pub(super) struct DirectoryRecovery {
-    directory: Arc<DataDirectory>,
+    directory: Arc<LogDir>,
     remaining: Mutex<Vec<ClosedPartition>>,
     total: usize,
     done: AtomicUsize,
@@ -35,7 +35,7 @@ pub(super) struct DirectoryRecovery {
 
 impl DirectoryRecovery {
     /// Starts recovering on `threads` threads of the blocking pool.
-    pub(super) fn start(broker: &Broker, directory: &Arc<DataDirectory>, threads: usize) {
+    pub(super) fn start(broker: &Broker, directory: &Arc<LogDir>, threads: usize) {
         let remaining = broker.partitions.unopened(directory);
         if remaining.is_empty() {
             return directory.mark_recovered();

@@ -1,7 +1,7 @@
 //! The offset checkpoints of a log directory: the entries read at startup, the entries of future
 //! logs, and writing the files. The registry collects the current values.
 
-use super::{DataDirectory, DirectoryEvent};
+use super::{DirectoryEvent, LogDir};
 use crate::env::is_resource_exhausted;
 use crate::log::{Evidence, LogStartCheckpoint, StartMode};
 use crate::storage::{Checkpoint, LogDirectory, OffsetCheckpoint, OpenDirectoryError};
@@ -41,7 +41,7 @@ impl FutureLogOffsets {
     }
 }
 
-impl DataDirectory {
+impl LogDir {
     /// Returns how the log of `partition` must be opened.
     pub fn start_mode(&self, partition: &TopicPartition) -> StartMode {
         if self.needs_recovery() {

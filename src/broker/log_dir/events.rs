@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use super::DataDirectory;
+use super::LogDir;
 
 /// A change in a log directory that requires background work. Each event is emitted once and not
 /// again until that work has started.
@@ -20,5 +20,5 @@ pub(in crate::broker) enum DirectoryEvent {
 /// Receives the events of all log directories.
 pub(in crate::broker) trait DirectoryListener: Debug + Send + Sync {
     /// May be called on an async thread with a partition's lock held, so it must not block.
-    fn on_event(&self, directory: &Arc<DataDirectory>, event: DirectoryEvent);
+    fn on_event(&self, directory: &Arc<LogDir>, event: DirectoryEvent);
 }

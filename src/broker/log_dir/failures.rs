@@ -1,7 +1,7 @@
 //! Tracks failed log directories, and shuts the broker down if it cannot continue without them
 //! (Kafka's `LogDirFailureChannel`).
 
-use super::DataDirectory;
+use super::LogDir;
 use super::open_logs::OpenLogs;
 use crate::env::{Shutdown, descriptor_limit};
 use crate::metadata::MetadataStore;
@@ -60,7 +60,7 @@ impl DirectoryFailures {
         self.health.directory_failed(failed.path.clone(), failed.reason.clone());
     }
 
-    pub(super) fn directory_failed(&self, directory: &DataDirectory, reason: &str) {
+    pub(super) fn directory_failed(&self, directory: &LogDir, reason: &str) {
         let path = directory.path();
         self.health.directory_failed(path.to_owned(), reason.to_owned());
         self.metadata.directory_failed(directory.id);

@@ -50,7 +50,7 @@ const STALL_DURATION: Duration = Duration::from_millis(100);
 
 /// A log directory in use.
 #[derive(Debug)]
-pub struct DataDirectory {
+pub struct LogDir {
     env: Env,
     path: PathBuf,
     id: DirectoryId,
@@ -85,7 +85,7 @@ pub struct DataDirectory {
     disk_full: DiskFullState,
 }
 
-impl DataDirectory {
+impl LogDir {
     /// Reads the partition manifest and the checkpoints. Blocks.
     pub(super) fn start(
         env: &Env,

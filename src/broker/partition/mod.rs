@@ -48,7 +48,7 @@ pub(super) use self::sync::{SyncLane, TakenSync};
 pub(super) use self::sync_waiter::SyncWaiter;
 pub(super) use self::topic::{Slot, SlotState, TopicPartitions, TopicPolicy};
 use crate::broker::internal_topics::is_internal;
-use crate::broker::log_dir::DataDirectory;
+use crate::broker::log_dir::LogDir;
 use crate::broker::log_dir::open_logs::ListKey;
 use crate::log::{Log, LogView};
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, TopicPartition};
@@ -60,7 +60,7 @@ pub struct Partition {
     topic: Arc<TopicPartitions>,
     slot: Arc<Slot>,
     /// Replaced, under the partition's lock, when the partition moves.
-    directory: ArcSwap<DataDirectory>,
+    directory: ArcSwap<LogDir>,
     leader_epoch: AtomicI32,
     /// The leader epoch for which the log is prepared, so that an append only writes to the page
     /// cache. Initially below every epoch.
@@ -112,7 +112,7 @@ impl Partition {
     pub fn new(
         topic: Arc<TopicPartitions>,
         slot: Arc<Slot>,
-        directory: Arc<DataDirectory>,
+        directory: Arc<LogDir>,
         leader_epoch: LeaderEpoch,
         log: Log,
         cleaned_to: Option<Offset>,
@@ -168,7 +168,7 @@ impl Partition {
     }
 
     /// Returns the log directory that stores the partition. Hold the guard only briefly.
-    pub fn directory(&self) -> Guard<Arc<DataDirectory>> {
+    pub fn directory(&self) -> Guard<Arc<LogDir>> {
         self.directory.load()
     }
 
@@ -179,7 +179,7 @@ impl Partition {
 
     /// Completes a move: the log is now in `to`, and fully synced there. Requires the partition's
     /// lock.
-    pub fn moved(self: &Arc<Self>, appender: &mut Appender, to: &Arc<DataDirectory>) {
+    pub fn moved(self: &Arc<Self>, appender: &mut Appender, to: &Arc<LogDir>) {
         self.directory().mark_changed();
         self.change_directory(to);
         appender.sync_taken_bytes = appender.appended_bytes;
@@ -190,7 +190,7 @@ impl Partition {
 
     /// Assigns the partition to another log directory, regardless of the state of its log there.
     /// Requires the partition's lock.
-    pub fn change_directory(&self, to: &Arc<DataDirectory>) {
+    pub fn change_directory(&self, to: &Arc<LogDir>) {
         self.directory.store(Arc::clone(to));
     }
 

@@ -170,11 +170,11 @@ mod tests {
 
     #[test]
     fn a_cancelled_fetch_is_removed() {
-        let (gone, stays) = (DelayedFetch::new(1), DelayedFetch::new(1));
+        let (cancelled, waiting) = (DelayedFetch::new(1), DelayedFetch::new(1));
         let purgatory = FetchPurgatory::default();
-        purgatory.register(&gone, UNCOMMITTED, 1);
-        purgatory.register(&stays, UNCOMMITTED, 1);
-        purgatory.deregister(&gone);
+        purgatory.register(&cancelled, UNCOMMITTED, 1);
+        purgatory.register(&waiting, UNCOMMITTED, 1);
+        purgatory.deregister(&cancelled);
         assert_eq!(purgatory.len(), 1);
     }
 }

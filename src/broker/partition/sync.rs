@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::{Appender, Partition, PartitionEvent, SyncWaiter};
-use crate::broker::log_dir::DataDirectory;
+use crate::broker::log_dir::LogDir;
 use crate::env::is_resource_exhausted;
 use crate::log::SyncWork;
 use crate::types::{DirectoryId, Offset};
@@ -29,7 +29,7 @@ pub enum SyncLane {
 pub struct TakenSync {
     pub work: SyncWork,
     /// The log directory that held the partition when the work was taken.
-    pub directory: Arc<DataDirectory>,
+    pub directory: Arc<LogDir>,
     appended_bytes: u64,
 }
 

@@ -14,7 +14,7 @@ use parking_lot::{Mutex, RwLock};
 use super::Partition;
 use super::events::PartitionListener;
 use super::purgatory::FetchPurgatory;
-use crate::broker::log_dir::DataDirectory;
+use crate::broker::log_dir::LogDir;
 use crate::config::{TopicSettings, Validation};
 use crate::env::ByteBudget;
 use crate::log::BatchRules;
@@ -65,7 +65,7 @@ pub struct Slot {
 #[derive(Debug, Default)]
 pub struct SlotState {
     /// The log directory that holds the partition, or `None` if it has no directory yet.
-    pub directory: Option<Arc<DataDirectory>>,
+    pub directory: Option<Arc<LogDir>>,
     /// The topic was deleted, so the log must not be opened again.
     pub removed: bool,
     /// A failure to open the log has been logged.
@@ -130,7 +130,7 @@ impl TopicPartitions {
     pub fn grow(
         &self,
         count: usize,
-        mut find_directory: impl FnMut(PartitionIndex) -> Option<Arc<DataDirectory>>,
+        mut find_directory: impl FnMut(PartitionIndex) -> Option<Arc<LogDir>>,
     ) {
         let mut slots = self.slots.write();
         for index in slots.len()..count {
@@ -142,7 +142,7 @@ impl TopicPartitions {
 }
 
 impl Slot {
-    fn new(index: PartitionIndex, directory: Option<Arc<DataDirectory>>) -> Self {
+    fn new(index: PartitionIndex, directory: Option<Arc<LogDir>>) -> Self {
         let state = Mutex::new(SlotState { directory, ..SlotState::default() });
         let purgatory = FetchPurgatory::default();
         let is_missing = AtomicBool::new(false);

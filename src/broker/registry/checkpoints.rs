@@ -8,7 +8,7 @@ use std::io;
 use std::sync::Arc;
 
 use super::PartitionRegistry;
-use crate::broker::log_dir::{CHECKPOINTS, DataDirectory};
+use crate::broker::log_dir::{CHECKPOINTS, LogDir};
 use crate::broker::partition::Partition;
 use crate::log::LogStartCheckpoint;
 use crate::storage::{Checkpoint, OffsetCheckpoint};
@@ -18,7 +18,7 @@ impl PartitionRegistry {
     /// Writes one checkpoint of `directory` with the current values. Blocks.
     pub fn write_checkpoint(
         self: &Arc<Self>,
-        directory: &Arc<DataDirectory>,
+        directory: &Arc<LogDir>,
         kind: Checkpoint,
     ) -> io::Result<()> {
         let _checkpointing = directory.lock_checkpoints();
@@ -29,7 +29,7 @@ impl PartitionRegistry {
     /// be opened first. Blocks.
     pub(in crate::broker) fn persist_log_start_offsets(
         self: &Arc<Self>,
-        directory: &Arc<DataDirectory>,
+        directory: &Arc<LogDir>,
     ) -> io::Result<()> {
         if self.lacks_log_start_offsets(directory) {
             // `open` reports its own failures.
@@ -41,7 +41,7 @@ impl PartitionRegistry {
     /// Rewrites all checkpoints of `directory` if they may hold stale entries. Blocks.
     pub(in crate::broker) fn purge_checkpoints(
         self: &Arc<Self>,
-        directory: &Arc<DataDirectory>,
+        directory: &Arc<LogDir>,
     ) -> io::Result<()> {
         let _checkpointing = directory.lock_checkpoints();
         // Take the list first: a topic that is deleted during the rewrite may still appear in the
@@ -63,7 +63,7 @@ impl PartitionRegistry {
     pub(in crate::broker) fn purge_predecessor(
         self: &Arc<Self>,
         name: &TopicPartition,
-        directory: &Arc<DataDirectory>,
+        directory: &Arc<LogDir>,
     ) -> io::Result<()> {
         for other in self.directories() {
             if other.stale_entries().is_on_disk(name)
@@ -76,11 +76,7 @@ impl PartitionRegistry {
         Ok(())
     }
 
-    fn write_locked(
-        self: &Arc<Self>,
-        directory: &Arc<DataDirectory>,
-        kind: Checkpoint,
-    ) -> io::Result<()> {
+    fn write_locked(self: &Arc<Self>, directory: &Arc<LogDir>, kind: Checkpoint) -> io::Result<()> {
         if kind == Checkpoint::LogStart && self.lacks_log_start_offsets(directory) {
             return Ok(());
         }
@@ -89,7 +85,7 @@ impl PartitionRegistry {
 
     /// Takes producer state snapshots, so that recovery of each log in `directory` can start at its
     /// current log end offset. Blocks.
-    pub(in crate::broker) fn take_interim_snapshots(&self, directory: &Arc<DataDirectory>) {
+    pub(in crate::broker) fn take_interim_snapshots(&self, directory: &Arc<LogDir>) {
         for partition in self.open_in(directory) {
             let mut appender = partition.lock();
             if !partition.is_retired() && appender.log.wants_interim_snapshot() {
@@ -102,17 +98,13 @@ impl PartitionRegistry {
     /// Returns true if the log start offset checkpoint was lost and some logs are still unopened. A
     /// checkpoint without their entries would wrongly tell the next run that no records were
     /// deleted from them.
-    fn lacks_log_start_offsets(self: &Arc<Self>, directory: &Arc<DataDirectory>) -> bool {
+    fn lacks_log_start_offsets(self: &Arc<Self>, directory: &Arc<LogDir>) -> bool {
         directory.log_start_checkpoint() == LogStartCheckpoint::Lost
             && self.unopened(directory).iter().any(|closed| !closed.is_missing())
     }
 
     /// Returns the current content for one checkpoint of `directory`.
-    fn collect_checkpoint(
-        &self,
-        directory: &Arc<DataDirectory>,
-        kind: Checkpoint,
-    ) -> OffsetCheckpoint {
+    fn collect_checkpoint(&self, directory: &Arc<LogDir>, kind: Checkpoint) -> OffsetCheckpoint {
         let at_startup = directory.checkpoint_at_startup(kind);
         let found = self.found_in(directory);
         let mut offsets: OffsetCheckpoint = at_startup

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::{Lookup, PartitionRegistry};
-use crate::broker::log_dir::DataDirectory;
+use crate::broker::log_dir::LogDir;
 use crate::broker::scheduler::Job;
 use crate::env::{FileSystem, write_atomically};
 use crate::log::format::partition_metadata;
@@ -81,7 +81,7 @@ impl PartitionRegistry {
     /// Returns all partitions whose log is missing, ordered by name. Blocks.
     pub(crate) fn missing_logs(&self) -> Vec<MissingLog> {
         let image = self.metadata.image();
-        let missing = |(name, directory): (TopicPartition, Arc<DataDirectory>)| {
+        let missing = |(name, directory): (TopicPartition, Arc<LogDir>)| {
             let topic_id = image.topic(name.topic.as_str())?.id;
             let path = directory.path().join(name.to_string());
             let cause = self.find_missing(&directory, &name, topic_id).ok()?.or_else(|| {
@@ -98,7 +98,8 @@ impl PartitionRegistry {
                 cause,
             })
         };
-        let mut all: Vec<_> = self.placement.all_found().into_iter().filter_map(missing).collect();
+        let mut all: Vec<_> =
+            self.placement.stored_partitions().into_iter().filter_map(missing).collect();
         all.sort_by(|a, b| a.name.cmp(&b.name));
         all
     }
@@ -108,7 +109,8 @@ impl PartitionRegistry {
     pub(in crate::broker) fn check_at_startup(self: &Arc<Self>, absent: &[TopicPartition]) {
         self.report_unavailable();
         absent.iter().for_each(|name| self.check_directory_of(name));
-        let mut names: Vec<_> = self.placement.all_found().into_iter().map(|it| it.0).collect();
+        let mut names: Vec<_> =
+            self.placement.stored_partitions().into_iter().map(|it| it.0).collect();
         let later = names.split_off(names.len().min(CHECKED_AT_STARTUP_MAX));
         names.iter().for_each(|name| self.check_directory_of(name));
         if !later.is_empty() {
@@ -158,7 +160,7 @@ impl PartitionRegistry {
     /// Blocks.
     pub(super) fn find_missing(
         &self,
-        directory: &DataDirectory,
+        directory: &LogDir,
         name: &TopicPartition,
         topic: TopicId,
     ) -> io::Result<Option<MissingCause>> {

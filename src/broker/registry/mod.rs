@@ -40,7 +40,7 @@ pub use self::placement::Placement;
 pub(super) use self::remove::remove_deleted_directory;
 pub(crate) use self::stored::StoredLog;
 use super::dynamic_config::DynamicConfig;
-use super::log_dir::DataDirectory;
+use super::log_dir::LogDir;
 use super::partition::{Partition, Slot, TopicPartitions, TopicPolicy};
 use super::scheduler::Scheduler;
 use crate::broker::partition::PartitionListener;
@@ -157,7 +157,7 @@ impl PartitionRegistry {
     }
 
     /// Returns the log directories that were usable at startup.
-    pub fn directories(&self) -> &[Arc<DataDirectory>] {
+    pub fn directories(&self) -> &[Arc<LogDir>] {
         self.placement.directories()
     }
 
@@ -245,8 +245,8 @@ impl PartitionRegistry {
     }
 
     /// Returns the partitions that are stored in `directory`, whether or not they are open.
-    pub fn found_in(&self, directory: &Arc<DataDirectory>) -> BTreeSet<TopicPartition> {
-        let found = self.placement.all_found().into_iter();
+    pub fn found_in(&self, directory: &Arc<LogDir>) -> BTreeSet<TopicPartition> {
+        let found = self.placement.stored_partitions().into_iter();
         found
             .filter(|(_, location)| Arc::ptr_eq(location, directory))
             .map(|(name, _)| name)
@@ -254,7 +254,7 @@ impl PartitionRegistry {
     }
 
     /// Returns the partitions that are stored in `directory` and are not open.
-    pub fn unopened(self: &Arc<Self>, directory: &Arc<DataDirectory>) -> Vec<ClosedPartition> {
+    pub fn unopened(self: &Arc<Self>, directory: &Arc<LogDir>) -> Vec<ClosedPartition> {
         let image = self.metadata.image();
         let closed = |name: &TopicPartition| match self
             .find_replica(image.topic(name.topic.as_str())?, name.partition)
@@ -276,7 +276,7 @@ impl PartitionRegistry {
 
     /// Returns the open partitions in `directory`. Each partition's directory is checked when the
     /// iterator reaches it.
-    pub fn open_in(&self, directory: &Arc<DataDirectory>) -> impl Iterator<Item = Arc<Partition>> {
+    pub fn open_in(&self, directory: &Arc<LogDir>) -> impl Iterator<Item = Arc<Partition>> {
         self.open_partitions().into_iter().filter(|open| Arc::ptr_eq(&open.directory(), directory))
     }
 
@@ -293,7 +293,8 @@ impl PartitionRegistry {
                 None => self.remove(&partitions),
             }
         }
-        let mut deleted: Vec<_> = self.placement.all_found().into_iter().map(|it| it.0).collect();
+        let mut deleted: Vec<_> =
+            self.placement.stored_partitions().into_iter().map(|it| it.0).collect();
         deleted.retain(|name| image.topic(name.topic.as_str()).is_none());
         // The ids of these topics are no longer known. No topic has the zero id.
         self.remove_unused(Uuid::ZERO, deleted);

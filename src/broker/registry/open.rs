@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use super::ClosedPartition;
 use super::recovery_progress::LogRecovery;
 use super::stray::{StrayOrigin, UnknownDirectory};
-use crate::broker::log_dir::DataDirectory;
+use crate::broker::log_dir::LogDir;
 use crate::broker::partition::{Partition, SlotState};
 use crate::broker::scheduler::Job;
 use crate::env::{is_out_of_descriptors, is_path_error, is_resource_exhausted};
@@ -202,7 +202,7 @@ impl ClosedPartition {
             // was replaced and the partition stays offline.
             Err(OpenPartitionError::Log(OpenError::OtherTopic { found: found_id, .. }))
                 if !self.registry.is_recorded(&self.name(), self.topic.id)
-                    && self.set_predecessor_aside(&log_dir, found_id, state) =>
+                    && self.rename_predecessor(&log_dir, found_id, state) =>
             {
                 state.directory = None;
                 self.open_or_create(state)
@@ -212,9 +212,9 @@ impl ClosedPartition {
     }
 
     /// Renames the directory of an earlier topic with this name. Returns true on success.
-    fn set_predecessor_aside(
+    fn rename_predecessor(
         &self,
-        log_dir: &Arc<DataDirectory>,
+        log_dir: &Arc<LogDir>,
         predecessor: TopicId,
         state: &SlotState,
     ) -> bool {
@@ -226,7 +226,7 @@ impl ClosedPartition {
             false => StrayOrigin::Operator,
         };
         let unknown = UnknownDirectory { log_dir: log_dir.path(), name: &name, origin };
-        let is_renamed = unknown.set_aside(
+        let is_renamed = unknown.delete_or_mark_stray(
             log_dir.env(),
             &self.registry.metadata.image(),
             &self.registry.scheduler,
@@ -238,10 +238,7 @@ impl ClosedPartition {
     }
 
     /// Opens the log of a partition that had one at startup.
-    fn open_existing(
-        &self,
-        log_dir: &Arc<DataDirectory>,
-    ) -> Result<Arc<Partition>, OpenPartitionError> {
+    fn open_existing(&self, log_dir: &Arc<LogDir>) -> Result<Arc<Partition>, OpenPartitionError> {
         let (name, path) = (self.name(), self.path_in(log_dir));
         let missing = self.registry.find_missing(log_dir, &name, self.topic.id);
         let missing = missing.map_err(|source| io_error(path.clone(), source))?;
@@ -269,7 +266,7 @@ impl ClosedPartition {
         Ok(self.to_partition(log_dir, log, &params))
     }
 
-    fn create(&self, log_dir: &Arc<DataDirectory>) -> Result<Arc<Partition>, OpenPartitionError> {
+    fn create(&self, log_dir: &Arc<LogDir>) -> Result<Arc<Partition>, OpenPartitionError> {
         let failed = |source| io_error(self.path_in(log_dir), source);
         self.registry.purge_predecessor(&self.name(), log_dir).map_err(failed)?;
         let new = OpenParams {
@@ -286,7 +283,7 @@ impl ClosedPartition {
 
     /// Records an existing log in the manifest and syncs it. A restored log, or one taken over from
     /// Kafka, already has records, so the sync cannot wait for an append.
-    fn record_existing(&self, log_dir: &DataDirectory, log: &mut Log) -> io::Result<()> {
+    fn record_existing(&self, log_dir: &LogDir, log: &mut Log) -> io::Result<()> {
         self.record_in_manifest(log_dir, log)?;
         log_dir.manifest().sync().inspect_err(|error| {
             log_dir.fail(&format!("syncing the partition manifest failed: {error}"));
@@ -295,7 +292,7 @@ impl ClosedPartition {
 
     /// Makes the partition directory durable, then records in the manifest that the partition has a
     /// log.
-    fn record_in_manifest(&self, log_dir: &DataDirectory, log: &mut Log) -> io::Result<()> {
+    fn record_in_manifest(&self, log_dir: &LogDir, log: &mut Log) -> io::Result<()> {
         let name = self.name();
         if log_dir.manifest().topic_of(&name) == Some(self.topic.id) {
             return Ok(());
@@ -309,13 +306,13 @@ impl ClosedPartition {
         })
     }
 
-    fn path_in(&self, log_dir: &DataDirectory) -> PathBuf {
+    fn path_in(&self, log_dir: &LogDir) -> PathBuf {
         log_dir.path().join(self.name().to_string())
     }
 
     /// Returns the log directory that the metadata assigns to a new log. If there is none, chooses
     /// one and records it in the metadata.
-    fn choose_directory(&self) -> Result<Arc<DataDirectory>, OpenPartitionError> {
+    fn choose_directory(&self) -> Result<Arc<LogDir>, OpenPartitionError> {
         let image = self.registry.metadata.image();
         let topic = image.topic_by_id(self.topic.id).ok_or(OpenPartitionError::Removed)?;
         let state = topic.partition(self.slot.index).ok_or(OpenPartitionError::Removed)?;
@@ -333,7 +330,7 @@ impl ClosedPartition {
         Ok(log_dir)
     }
 
-    fn open_log(&self, directory: &DataDirectory, params: &OpenParams) -> Result<Log, OpenError> {
+    fn open_log(&self, directory: &LogDir, params: &OpenParams) -> Result<Log, OpenError> {
         let path = self.path_in(directory);
         let env = directory.env();
         let progress = LogRecovery::new(directory.metrics(), env.clock.as_ref(), &path);
@@ -368,12 +365,7 @@ impl ClosedPartition {
         Ok(log)
     }
 
-    fn to_partition(
-        &self,
-        log_dir: &Arc<DataDirectory>,
-        log: Log,
-        params: &OpenParams,
-    ) -> Arc<Partition> {
+    fn to_partition(&self, log_dir: &Arc<LogDir>, log: Log, params: &OpenParams) -> Arc<Partition> {
         let (topic, slot) = (Arc::clone(&self.topic), Arc::clone(&self.slot));
         Partition::new(topic, slot, Arc::clone(log_dir), self.leader_epoch, log, params.cleaned_to)
     }

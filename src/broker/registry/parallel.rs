@@ -53,7 +53,10 @@ impl PartitionRegistry {
         let open = |chunk: &[Lookup]| {
             let chunk = chunk.to_vec();
             env::spawn_blocking(move || {
-                chunk.iter().filter_map(Lookup::opened).for_each(|opened| then(&opened));
+                chunk
+                    .iter()
+                    .filter_map(Lookup::get_or_open)
+                    .for_each(|get_or_open| then(&get_or_open));
             })
         };
         let tasks: Vec<_> = lookups.chunks(chunk_len).map(open).collect();
@@ -72,7 +75,7 @@ impl Lookup {
     }
 
     /// Returns the partition, opening it if necessary. Blocks.
-    fn opened(&self) -> Option<Arc<Partition>> {
+    fn get_or_open(&self) -> Option<Arc<Partition>> {
         match self {
             Self::Open(partition) => Some(Arc::clone(partition)),
             Self::Closed(closed) => closed.open().ok(),

@@ -10,31 +10,31 @@ use std::sync::Arc;
 use dashmap::DashMap;
 
 use super::OpenPartitionError;
-use crate::broker::log_dir::{DataDirectory, FailedDirectory};
+use crate::broker::log_dir::{FailedDirectory, LogDir};
 use crate::types::{DirectoryId, PartitionIndex, TopicName, TopicPartition};
 
 /// The log directories and the partitions that they hold.
 #[derive(Debug)]
 pub struct Placement {
-    directories: Vec<Arc<DataDirectory>>,
+    directories: Vec<Arc<LogDir>>,
     failed: Vec<FailedDirectory>,
     /// No operation needs a consistent view of several partitions. Guards never leave this type.
-    found: DashMap<TopicPartition, Arc<DataDirectory>>,
+    found: DashMap<TopicPartition, Arc<LogDir>>,
 }
 
 impl Placement {
     /// `found` maps partitions to the directory that holds them. `failed` lists the directories
     /// that could not be read.
     pub fn new(
-        directories: Vec<Arc<DataDirectory>>,
+        directories: Vec<Arc<LogDir>>,
         failed: Vec<FailedDirectory>,
-        found: HashMap<TopicPartition, Arc<DataDirectory>>,
+        found: HashMap<TopicPartition, Arc<LogDir>>,
     ) -> Self {
         Self { directories, failed, found: found.into_iter().collect() }
     }
 
     /// Returns the directories that were usable at startup.
-    pub fn directories(&self) -> &[Arc<DataDirectory>] {
+    pub fn directories(&self) -> &[Arc<LogDir>] {
         &self.directories
     }
 
@@ -50,11 +50,7 @@ impl Placement {
     }
 
     /// Returns the directory that holds a partition, if any.
-    pub fn found(
-        &self,
-        topic: &TopicName,
-        partition: PartitionIndex,
-    ) -> Option<Arc<DataDirectory>> {
+    pub fn found(&self, topic: &TopicName, partition: PartitionIndex) -> Option<Arc<LogDir>> {
         let name = TopicPartition { topic: topic.clone(), partition };
         self.found.get(&name).map(|entry| Arc::clone(entry.value()))
     }
@@ -71,7 +67,7 @@ impl Placement {
     pub fn directory_for_new_log(
         &self,
         assigned: Option<DirectoryId>,
-    ) -> Result<Arc<DataDirectory>, OpenPartitionError> {
+    ) -> Result<Arc<LogDir>, OpenPartitionError> {
         let Some(id) = assigned else {
             return self.least_loaded().ok_or(OpenPartitionError::Offline);
         };
@@ -84,8 +80,8 @@ impl Placement {
     }
 
     /// Returns the online directory with the fewest partitions (Kafka's `LogManager.nextLogDirs`).
-    fn least_loaded(&self) -> Option<Arc<DataDirectory>> {
-        let held = |directory: &Arc<DataDirectory>| {
+    fn least_loaded(&self) -> Option<Arc<LogDir>> {
+        let held = |directory: &Arc<LogDir>| {
             self.found.iter().filter(|entry| Arc::ptr_eq(entry.value(), directory)).count()
         };
         let online = self.directories.iter().filter(|directory| !directory.is_offline());
@@ -93,7 +89,7 @@ impl Placement {
     }
 
     /// Records that a partition is now stored in `to`.
-    pub fn moved(&self, partition: &TopicPartition, to: &Arc<DataDirectory>) {
+    pub fn moved(&self, partition: &TopicPartition, to: &Arc<LogDir>) {
         self.found.insert(partition.clone(), Arc::clone(to));
     }
 
@@ -104,7 +100,7 @@ impl Placement {
     }
 
     /// Returns every partition that has a directory, with its log directory.
-    pub fn all_found(&self) -> Vec<(TopicPartition, Arc<DataDirectory>)> {
+    pub fn stored_partitions(&self) -> Vec<(TopicPartition, Arc<LogDir>)> {
         self.found.iter().map(|entry| (entry.key().clone(), Arc::clone(entry.value()))).collect()
     }
 }

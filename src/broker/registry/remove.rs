@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::PartitionRegistry;
 use super::stray::rename_for_deletion;
 use crate::broker::internal_topics::is_internal;
-use crate::broker::log_dir::DataDirectory;
+use crate::broker::log_dir::LogDir;
 use crate::broker::partition::{Partition, Slot, TopicPartitions};
 use crate::env::{FileSystem, is_resource_exhausted};
 use crate::log::{remove_log_files, topic_id_in};
@@ -19,7 +19,7 @@ use crate::types::{TopicId, TopicPartition};
 /// A partition of a deleted topic that has a directory.
 pub(super) struct DeletedLog {
     name: TopicPartition,
-    directory: Arc<DataDirectory>,
+    directory: Arc<LogDir>,
     partition: Option<Arc<Partition>>,
 }
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::PartitionRegistry;
-use crate::broker::log_dir::DataDirectory;
+use crate::broker::log_dir::LogDir;
 use crate::log::{DamageRules, topic_id_in};
 use crate::storage::Checkpoint;
 use crate::types::{Offset, TopicPartition};
@@ -21,7 +21,7 @@ impl PartitionRegistry {
     /// Returns all partitions that have a log, ordered by name. Blocks.
     pub(crate) fn stored_logs(&self) -> Vec<StoredLog> {
         let image = self.metadata.image();
-        let stored = |(name, directory): (TopicPartition, Arc<DataDirectory>)| {
+        let stored = |(name, directory): (TopicPartition, Arc<LogDir>)| {
             let topic = image.topic(name.topic.as_str())?;
             let path = directory.path().join(name.to_string());
             let owner = topic_id_in(directory.env().files.as_ref(), &path).ok().flatten();
@@ -39,7 +39,8 @@ impl PartitionRegistry {
             );
             Some(StoredLog { name, path, rules })
         };
-        let mut all: Vec<_> = self.placement.all_found().into_iter().filter_map(stored).collect();
+        let mut all: Vec<_> =
+            self.placement.stored_partitions().into_iter().filter_map(stored).collect();
         all.sort_by(|a, b| a.name.cmp(&b.name));
         all
     }

@@ -35,7 +35,7 @@ impl UnknownDirectory<'_> {
     ///
     /// Data is deleted only if the metadata log records the removal of its topic: if the metadata
     /// has merely lost the topic, this directory may be all that is left of it.
-    pub(in crate::broker) fn set_aside(
+    pub(in crate::broker) fn delete_or_mark_stray(
         &self,
         env: &Env,
         image: &Image,

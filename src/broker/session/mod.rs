@@ -36,8 +36,8 @@ pub(crate) use self::monitoring::{BrokerStats, MemoryStats, PartitionStats};
 pub(crate) use self::offsets::{OffsetLookup, RecordDeletion};
 pub(crate) use self::produce::{ProduceOptions, ProduceRequestError};
 pub(crate) use self::transactions::{
-    TransactionRequestError, TransactionResult, TxnPartition, TxnPartitionError, TxnPartitions,
-    TxnRequester,
+    TransactionRequestError, TransactionRequestResult, TxnPartition, TxnPartitionError,
+    TxnPartitions, TxnRequester,
 };
 use crate::broker::{Broker, Step};
 use crate::env::Clock;

@@ -23,7 +23,7 @@ use crate::types::{
     TransactionVersion,
 };
 
-pub(crate) type TransactionResult<T> = Result<T, TransactionRequestError>;
+pub(crate) type TransactionRequestResult<T> = Result<T, TransactionRequestError>;
 
 /// Why a request about a transaction or a producer id failed.
 #[derive(Debug)]
@@ -99,7 +99,9 @@ impl Session {
     }
 
     /// Allocates a producer id, with epoch 0, for a producer without a transactional id.
-    pub(crate) fn init_idempotent_producer(&self) -> Step<TransactionResult<ProducerIdAndEpoch>> {
+    pub(crate) fn init_idempotent_producer(
+        &self,
+    ) -> Step<TransactionRequestResult<ProducerIdAndEpoch>> {
         map_step(self.broker().next_producer_id(), |id| {
             Ok(ProducerIdAndEpoch {
                 id: id.map_err(no_producer_ids)?,
@@ -112,7 +114,7 @@ impl Session {
     pub(crate) fn init_transactional_producer(
         &self,
         init: InitProducer,
-    ) -> Step<TransactionResult<ProducerIdAndEpoch>> {
+    ) -> Step<TransactionRequestResult<ProducerIdAndEpoch>> {
         let session = self.clone();
         let send = move |allocated: Result<(), MetadataError>| match allocated {
             Ok(()) => Step::Later(session.send_init_producer(init)),
@@ -128,7 +130,7 @@ impl Session {
     pub(crate) fn add_partitions_to_txn(
         &self,
         partitions: TxnPartitions,
-    ) -> BoxFuture<TransactionResult<()>> {
+    ) -> BoxFuture<TransactionRequestResult<()>> {
         let id = partitions.id.clone();
         self.send(&id, TransactionCommand::AddPartitions(partitions.into_command()), |reply| {
             match reply {
@@ -142,7 +144,7 @@ impl Session {
     pub(crate) fn verify_txn_partitions(
         &self,
         partitions: TxnPartitions,
-    ) -> BoxFuture<TransactionResult<Vec<Result<(), TransactionError>>>> {
+    ) -> BoxFuture<TransactionRequestResult<Vec<Result<(), TransactionError>>>> {
         let id = partitions.id.clone();
         self.send(&id, TransactionCommand::VerifyPartitions(partitions.into_command()), |reply| {
             match reply {
@@ -160,7 +162,7 @@ impl Session {
         id: TransactionalId,
         producer: ProducerIdAndEpoch,
         group: &str,
-    ) -> Step<TransactionResult<()>> {
+    ) -> Step<TransactionRequestResult<()>> {
         if self.broker().group_shard(group).is_some() {
             return self.add_offsets_partition(id, producer, group);
         }
@@ -174,7 +176,10 @@ impl Session {
     }
 
     /// Commits or aborts a transaction, and returns the producer id and epoch for the next one.
-    pub(crate) fn end_txn(&self, end: End) -> BoxFuture<TransactionResult<ProducerIdAndEpoch>> {
+    pub(crate) fn end_txn(
+        &self,
+        end: End,
+    ) -> BoxFuture<TransactionRequestResult<ProducerIdAndEpoch>> {
         let id = end.id.clone();
         self.send(&id, TransactionCommand::End(end), |reply| match reply {
             TransactionReply::End(result) => result,
@@ -185,7 +190,7 @@ impl Session {
     pub(crate) fn describe_transaction(
         &self,
         id: &str,
-    ) -> BoxFuture<TransactionResult<TransactionDescription>> {
+    ) -> BoxFuture<TransactionRequestResult<TransactionDescription>> {
         let id = TransactionalId::new(id);
         self.send(&id, TransactionCommand::Describe(id.clone()), |reply| match reply {
             TransactionReply::Describe(result) => result,
@@ -223,7 +228,7 @@ impl Session {
     fn send_init_producer(
         &self,
         init: InitProducer,
-    ) -> BoxFuture<TransactionResult<ProducerIdAndEpoch>> {
+    ) -> BoxFuture<TransactionRequestResult<ProducerIdAndEpoch>> {
         let id = init.id.clone();
         self.send(&id, TransactionCommand::InitProducer(init), |reply| match reply {
             TransactionReply::InitProducer(result) => result,
@@ -236,7 +241,7 @@ impl Session {
         id: TransactionalId,
         producer: ProducerIdAndEpoch,
         group: &str,
-    ) -> Step<TransactionResult<()>> {
+    ) -> Step<TransactionRequestResult<()>> {
         let Some(partition) = self.broker().group_shard(group) else {
             return Step::Now(Err(TransactionError::NotAvailable.into()));
         };
@@ -255,7 +260,7 @@ impl Session {
         id: &TransactionalId,
         command: TransactionCommand,
         extract: fn(TransactionReply) -> Result<T, TransactionError>,
-    ) -> BoxFuture<TransactionResult<T>> {
+    ) -> BoxFuture<TransactionRequestResult<T>> {
         if id.as_str().is_empty() {
             return Box::pin(ready(Err(TransactionError::InvalidRequest.into())));
         }

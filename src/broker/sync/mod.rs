@@ -24,7 +24,7 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use self::pool::{SyncFailed, SyncPool};
-use super::log_dir::DataDirectory;
+use super::log_dir::LogDir;
 use super::partition::{Partition, SyncLane, TakenSync};
 use crate::env::{Env, is_path_error, spawn_thread};
 use crate::observe::Metrics;
@@ -254,8 +254,7 @@ fn sync_group(
     group: &[Arc<Partition>],
     metrics: &Metrics,
 ) {
-    let is_offline =
-        |directory: &DataDirectory| directory.id() == directory_id && directory.is_offline();
+    let is_offline = |directory: &LogDir| directory.id() == directory_id && directory.is_offline();
     if group.iter().any(|partition| is_offline(&partition.directory())) {
         group.iter().for_each(|partition| partition.release_waiters());
         return;

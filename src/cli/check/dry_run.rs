@@ -68,7 +68,7 @@ fn preflight_report(preflight: &Preflight) -> Report {
     let directory = |(at, found): (usize, &crate::storage::FoundDirectory)| DirectorySummary {
         path: found.path().to_owned(),
         id: found.directory_id(),
-        last_shutdown: match found.last_stop() {
+        last_shutdown: match found.last_shutdown() {
             // The clean shutdown marker applies only to directories with partition logs.
             _ if at == 0 && preflight.has_dedicated_metadata_dir() => "metadata only",
             LastShutdown::Fresh => "empty",

@@ -115,22 +115,22 @@ pub(super) async fn consume(
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
     let mut client = arguments.address.connect().await?;
-    let mut spans = Vec::new();
+    let mut ranges = Vec::new();
     for partition in partitions(&mut client, arguments).await? {
-        spans.push(span(&mut client, arguments, partition).await?);
+        ranges.push(range(&mut client, arguments, partition).await?);
     }
-    check_start(arguments, &spans)?;
+    check_start(arguments, &ranges)?;
     let progress = Progress::for_output();
     let mut printer = Printer { arguments, out, remaining: arguments.max, progress };
     let mut positions = Vec::new();
-    for span in &spans {
-        positions.push((span.partition, catch_up(&mut client, &mut printer, span).await?));
-        if span.end < span.high_watermark && !arguments.follow && printer.wants_more() {
+    for range in &ranges {
+        positions.push((range.partition, catch_up(&mut client, &mut printer, range).await?));
+        if range.end < range.high_watermark && !arguments.follow && printer.wants_more() {
             printer.out.flush()?;
             note(&format!(
                 "{}-{}: stopped before an open transaction at offset {}; --isolation \
                  read_uncommitted shows the rest",
-                arguments.topic, span.partition, span.end
+                arguments.topic, range.partition, range.end
             ));
         }
     }
@@ -174,7 +174,7 @@ struct OffsetRange {
     high_watermark: Offset,
 }
 
-async fn span(
+async fn range(
     client: &mut Client,
     arguments: &ConsumeArguments,
     partition: PartitionIndex,
@@ -206,9 +206,9 @@ async fn span(
 }
 
 /// Rejects a start offset that is beyond the end of every selected partition.
-fn check_start(arguments: &ConsumeArguments, spans: &[OffsetRange]) -> Result<(), CommandError> {
+fn check_start(arguments: &ConsumeArguments, ranges: &[OffsetRange]) -> Result<(), CommandError> {
     let (StartPosition::Offset(offset), Some(longest)) =
-        (arguments.from, spans.iter().max_by_key(|span| span.high_watermark))
+        (arguments.from, ranges.iter().max_by_key(|range| range.high_watermark))
     else {
         return Ok(());
     };
@@ -226,13 +226,13 @@ fn check_start(arguments: &ConsumeArguments, spans: &[OffsetRange]) -> Result<()
 async fn catch_up(
     client: &mut Client,
     printer: &mut Printer<'_>,
-    span: &OffsetRange,
+    range: &OffsetRange,
 ) -> Result<Offset, CommandError> {
-    let mut next = span.start;
-    while next < span.end && printer.wants_more() {
-        let fetched = fetch(client, printer.arguments, span.partition, next).await?;
-        printer.print(span.partition, &fetched, span.end)?;
-        next = fetched.next_offset.min(span.end);
+    let mut next = range.start;
+    while next < range.end && printer.wants_more() {
+        let fetched = fetch(client, printer.arguments, range.partition, next).await?;
+        printer.print(range.partition, &fetched, range.end)?;
+        next = fetched.next_offset.min(range.end);
     }
     Ok(next)
 }

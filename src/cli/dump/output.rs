@@ -19,7 +19,7 @@ pub(super) struct Output<'a> {
     json: bool,
     only_problems: bool,
     file: String,
-    head: Option<Entry>,
+    header: Option<Entry>,
     problems: u64,
     file_problems: u64,
 }
@@ -32,7 +32,7 @@ impl<'a> Output<'a> {
             json,
             only_problems,
             file: String::new(),
-            head: None,
+            header: None,
             problems: 0,
             file_problems: 0,
         }
@@ -41,7 +41,7 @@ impl<'a> Output<'a> {
     /// Starts a new file.
     pub fn begin_file(&mut self, found: &DumpFile) {
         self.file = found.path.display().to_string();
-        self.head = None;
+        self.header = None;
         self.file_problems = 0;
     }
 
@@ -58,23 +58,23 @@ impl<'a> Output<'a> {
 
     /// Writes the header line of the current file. With `--verify` it is deferred until the first
     /// problem.
-    pub fn head(&mut self, head: Entry) -> io::Result<()> {
+    pub fn header(&mut self, header: Entry) -> io::Result<()> {
         if self.only_problems {
-            self.head = Some(head);
+            self.header = Some(header);
             return Ok(());
         }
-        self.write_head(&head)
+        self.write_header(&header)
     }
 
-    fn write_head(&mut self, head: &Entry) -> io::Result<()> {
+    fn write_header(&mut self, header: &Entry) -> io::Result<()> {
         if self.json {
-            writeln!(self.out, "{}", head.json(&self.file))
+            writeln!(self.out, "{}", header.json(&self.file))
         } else {
             writeln!(
                 self.out,
                 "{}:{}",
                 printable(&self.file),
-                head.text().trim_start_matches(' ').trim_start_matches(head.kind)
+                header.text().trim_start_matches(' ').trim_start_matches(header.kind)
             )
         }
     }
@@ -98,8 +98,8 @@ impl<'a> Output<'a> {
         if self.file_problems > LISTED_MAX {
             return Ok(());
         }
-        if let Some(head) = self.head.take() {
-            self.write_head(&head)?;
+        if let Some(header) = self.header.take() {
+            self.write_header(&header)?;
         }
         let entry = Entry::new("problem");
         let entry = match position {

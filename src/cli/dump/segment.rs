@@ -24,7 +24,7 @@ pub(super) fn dump(
     let file = files.open(&found.path, OpenMode::ReadOnly).map_err(DumpError::Read)?;
     let bytes = file.len().map_err(DumpError::Read)?;
     let what = if found.kind == FileKind::MetadataSnapshot { "metadata snapshot" } else { "log" };
-    output.head(
+    output.header(
         Entry::new("file").with("type", what).with("baseOffset", base.get()).with("bytes", bytes),
     )?;
     let mut scanner = SegmentScanner::new(file, arguments.max_bytes).map_err(DumpError::Read)?;

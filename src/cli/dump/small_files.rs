@@ -23,7 +23,7 @@ pub(super) fn dump(
     output: &mut Output<'_>,
 ) -> Result<(), DumpError> {
     let len = file_len(files, &found.path).map_err(DumpError::Read)?;
-    output.head(Entry::new("file").with("type", name(found.kind)).with("bytes", len))?;
+    output.header(Entry::new("file").with("type", name(found.kind)).with("bytes", len))?;
     if found.kind == FileKind::Unknown {
         return Ok(());
     }

@@ -147,7 +147,7 @@ async fn offsets(
     let owners = owners(group);
     let partitions: BTreeSet<&PartitionKey> =
         committed.keys().chain(owners.keys().copied()).collect();
-    let ends = lag::ends(client, partitions.iter().copied()).await?;
+    let log_offsets = lag::log_offsets(client, partitions.iter().copied()).await?;
     headline(group, out)?;
     if partitions.is_empty() {
         return Ok(writeln!(out, "no committed offsets")?);
@@ -158,7 +158,7 @@ async fn offsets(
     for partition in partitions {
         let offset = committed.get(partition).copied();
         let [committed, end, lag, time_lag_text] =
-            lag_columns(client, partition, offset, ends.get(partition).copied()).await?;
+            lag_columns(client, partition, offset, log_offsets.get(partition).copied()).await?;
         let owner = owners.get(partition);
         let of_owner = |field: fn(&GroupMember) -> &str| {
             owner.map(|member| field(member).to_owned()).unwrap_or_default()
@@ -191,16 +191,17 @@ async fn lag_columns(
     client: &mut Client,
     partition: &PartitionKey,
     committed: Option<Offset>,
-    ends: Option<LogOffsets>,
+    log_offsets: Option<LogOffsets>,
 ) -> Result<[String; 4], CommandError> {
     let text = |offset: Option<Offset>| offset.map(|offset| offset.to_string()).unwrap_or_default();
-    let (committed_text, end_text) = (text(committed), text(ends.map(|ends| ends.high_watermark)));
-    let (Some(committed), Some(ends)) = (committed, ends) else {
+    let (committed_text, end_text) =
+        (text(committed), text(log_offsets.map(|log_offsets| log_offsets.high_watermark)));
+    let (Some(committed), Some(log_offsets)) = (committed, log_offsets) else {
         return Ok([committed_text, end_text, String::new(), String::new()]);
     };
-    let lag = lag::lag(committed, ends);
+    let lag = lag::lag(committed, log_offsets);
     let time_lag_text =
-        if lag > 0 { time_lag(client, partition, committed, ends).await? } else { None };
+        if lag > 0 { time_lag(client, partition, committed, log_offsets).await? } else { None };
     let time_lag_text = time_lag_text.map(format_duration).unwrap_or_default();
     Ok([committed_text, end_text, lag.to_string(), time_lag_text])
 }

@@ -21,9 +21,9 @@ pub(super) struct LogOffsets {
 }
 
 /// The number of offsets that a group has yet to consume.
-pub(super) fn lag(committed: Offset, ends: LogOffsets) -> i64 {
+pub(super) fn lag(committed: Offset, log_offsets: LogOffsets) -> i64 {
     // A recreated topic can end below the offset that was committed for the deleted one.
-    ends.high_watermark.get().saturating_sub(committed.get()).max(0)
+    log_offsets.high_watermark.get().saturating_sub(committed.get()).max(0)
 }
 
 /// Indexes committed offsets by partition.
@@ -32,7 +32,7 @@ pub(super) fn by_partition(committed: Vec<CommittedOffset>) -> BTreeMap<Partitio
 }
 
 /// Fetches the offset range of each partition. Partitions that do not exist are omitted.
-pub(super) async fn ends(
+pub(super) async fn log_offsets(
     client: &mut Client,
     partitions: impl IntoIterator<Item = &PartitionKey>,
 ) -> Result<BTreeMap<PartitionKey, LogOffsets>, CommandError> {
@@ -86,9 +86,10 @@ mod tests {
 
     #[test]
     fn lag_is_never_negative() {
-        let ends = LogOffsets { log_start_offset: Offset::new(3), high_watermark: Offset::new(10) };
-        assert_eq!(lag(Offset::new(4), ends), 6);
-        assert_eq!(lag(Offset::new(10), ends), 0);
-        assert_eq!(lag(Offset::new(11), ends), 0);
+        let log_offsets =
+            LogOffsets { log_start_offset: Offset::new(3), high_watermark: Offset::new(10) };
+        assert_eq!(lag(Offset::new(4), log_offsets), 6);
+        assert_eq!(lag(Offset::new(10), log_offsets), 0);
+        assert_eq!(lag(Offset::new(11), log_offsets), 0);
     }
 }

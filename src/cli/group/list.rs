@@ -53,10 +53,10 @@ pub(super) async fn list(
         }
     }
     let partitions = rows.iter().flat_map(|row| row.committed.keys());
-    let ends = lag::ends(&mut client, partitions).await?;
+    let log_offsets = lag::log_offsets(&mut client, partitions).await?;
     let mut table = Table::new(["group", "type", "state", "members", "lag"]);
     for row in rows {
-        let lag = lag_sum(&row.committed, &ends);
+        let lag = lag_sum(&row.committed, &log_offsets);
         let members = row.members.map(|members| members.to_string()).unwrap_or_default();
         let ListedGroup { group, state, group_type, .. } = row.listed;
         table.push([group, group_type.to_lowercase(), state, members, lag]);
@@ -88,11 +88,11 @@ fn is_group_not_found(error: &ClientError) -> bool {
 /// The total lag over the partitions that exist; empty if there are none.
 fn lag_sum(
     committed: &BTreeMap<PartitionKey, Offset>,
-    ends: &BTreeMap<PartitionKey, LogOffsets>,
+    log_offsets: &BTreeMap<PartitionKey, LogOffsets>,
 ) -> String {
     let lags: Vec<i64> = committed
         .iter()
-        .filter_map(|(named, offset)| Some(lag::lag(*offset, *ends.get(named)?)))
+        .filter_map(|(named, offset)| Some(lag::lag(*offset, *log_offsets.get(named)?)))
         .collect();
     if lags.is_empty() {
         return String::new();

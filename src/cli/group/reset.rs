@@ -121,10 +121,13 @@ pub(super) async fn reset(
         }
         None => scope(&mut client, arguments, &committed).await?,
     };
-    let places = places(&mut client, partitions, &committed).await?;
-    let targets = targets(&mut client, &arguments.goal, entries, &places).await?;
-    let planned: Result<Vec<PlannedReset>, _> =
-        places.into_iter().zip(targets).map(|(place, target)| plan(place, target)).collect();
+    let current_offsets = current_offsets(&mut client, partitions, &committed).await?;
+    let targets = targets(&mut client, &arguments.goal, entries, &current_offsets).await?;
+    let planned: Result<Vec<PlannedReset>, _> = current_offsets
+        .into_iter()
+        .zip(targets)
+        .map(|(current, target)| plan(current, target))
+        .collect();
     let planned = planned.map_err(|refused| CommandError::Failed(refused.to_string()))?;
     if arguments.execute {
         commit(&mut client, &arguments.group, &planned).await?;
@@ -209,14 +212,14 @@ async fn all_partitions(
     Ok(partitions.map(|partition| PartitionIndex::new(partition.index)).collect())
 }
 
-async fn places(
+async fn current_offsets(
     client: &mut Client,
     partitions: BTreeSet<PartitionKey>,
     committed: &BTreeMap<PartitionKey, Offset>,
 ) -> Result<Vec<PartitionOffsets>, CommandError> {
-    let ends = lag::ends(client, &partitions).await?;
-    let place = |named: PartitionKey| {
-        let Some(ends) = ends.get(&named) else {
+    let log_offsets = lag::log_offsets(client, &partitions).await?;
+    let current = |named: PartitionKey| {
+        let Some(log_offsets) = log_offsets.get(&named) else {
             let (topic, partition) = (printable(&named.0), named.1);
             return Err(CommandError::Failed(format!("{topic}-{partition} does not exist")));
         };
@@ -225,12 +228,12 @@ async fn places(
         Ok(PartitionOffsets {
             topic,
             partition,
-            log_start_offset: ends.log_start_offset,
-            end_offset: ends.high_watermark,
+            log_start_offset: log_offsets.log_start_offset,
+            end_offset: log_offsets.high_watermark,
             committed,
         })
     };
-    partitions.into_iter().map(place).collect()
+    partitions.into_iter().map(current).collect()
 }
 
 /// Resolves the target of each partition.
@@ -238,7 +241,7 @@ async fn targets(
     client: &mut Client,
     goal: &TargetArguments,
     entries: Option<Vec<Entry>>,
-    places: &[PartitionOffsets],
+    current_offsets: &[PartitionOffsets],
 ) -> Result<Vec<Target>, CommandError> {
     if let Some(entries) = entries {
         let offset = |entry: Entry| ((entry.topic, entry.partition), entry.offset);
@@ -247,12 +250,12 @@ async fn targets(
         return Ok(offsets.into_values().map(Target::Offset).collect());
     }
     if let Some(target) = goal.target() {
-        return Ok(vec![target; places.len()]);
+        return Ok(vec![target; current_offsets.len()]);
     }
     let time = goal.time().expect("clap requires a target, and all others are handled above");
-    let mut targets = Vec::with_capacity(places.len());
-    for run in places.chunk_by(|a, b| a.topic == b.topic) {
-        let partitions: Vec<PartitionIndex> = run.iter().map(|place| place.partition).collect();
+    let mut targets = Vec::with_capacity(current_offsets.len());
+    for run in current_offsets.chunk_by(|a, b| a.topic == b.topic) {
+        let partitions: Vec<PartitionIndex> = run.iter().map(|current| current.partition).collect();
         let at = OffsetAt::Time(time);
         let found = lag::offsets(client, &run[0].topic, &partitions, at).await?;
         let first = |index| found.get(index).copied().filter(|offset| *offset > Offset::NONE);
@@ -293,11 +296,11 @@ fn show(
         return Ok(export(planned, out)?);
     }
     let mut table = Table::new(["topic", "partition", "committed", "new offset", ""]);
-    for PlannedReset { current: place, offset, warning } in planned {
-        let committed = place.committed.map(|offset| offset.to_string());
+    for PlannedReset { current, offset, warning } in planned {
+        let committed = current.committed.map(|offset| offset.to_string());
         table.push([
-            place.topic.clone(),
-            place.partition.to_string(),
+            current.topic.clone(),
+            current.partition.to_string(),
             committed.unwrap_or_default(),
             offset.to_string(),
             warning.map_or_else(|| " ".to_owned(), |warning| warning.to_string()),
@@ -312,8 +315,8 @@ fn show(
 
 /// Writes the CSV for `--from-file`. Warnings go to standard error.
 fn export(planned: &[PlannedReset], out: &mut dyn Write) -> io::Result<()> {
-    for PlannedReset { current: place, offset, warning } in planned {
-        let PartitionOffsets { topic, partition, .. } = place;
+    for PlannedReset { current, offset, warning } in planned {
+        let PartitionOffsets { topic, partition, .. } = current;
         if let Some(warning) = warning {
             // A closed standard error is not a reason to fail.
             let _ = writeln!(io::stderr(), "{topic}-{partition}: {warning}");

@@ -24,11 +24,11 @@ pub(super) async fn time_lag(
     client: &mut Client,
     partition: &PartitionKey,
     committed: Offset,
-    ends: LogOffsets,
+    log_offsets: LogOffsets,
 ) -> Result<Option<Duration>, CommandError> {
-    let mut next = committed.max(ends.log_start_offset);
+    let mut next = committed.max(log_offsets.log_start_offset);
     for _ in 0..FETCHES_MAX {
-        if next >= ends.high_watermark {
+        if next >= log_offsets.high_watermark {
             break;
         }
         let from = FetchFrom {

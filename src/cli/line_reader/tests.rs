@@ -6,13 +6,13 @@ use super::*;
 fn read(mode: Mode, input: &[u8], chunk: usize) -> (Vec<Vec<u8>>, Option<TextError>) {
     let (mut reader, mut lines) = (LineReader::new(mode), Vec::new());
     for chunk in input.chunks(chunk).chain([&[][..]]) {
-        let fed = reader.feed(chunk);
+        let feed_result = reader.feed(chunk);
         for (number, line) in reader.lines() {
             lines.push(line.to_vec());
             assert_eq!(number, lines.len() as u64);
         }
-        if fed.is_err() {
-            return (lines, fed.err());
+        if feed_result.is_err() {
+            return (lines, feed_result.err());
         }
     }
     (lines, None)

@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 
 use super::human::format_count;
-use crate::env::is_standard_output_stored;
+use crate::env::is_standard_output_redirected_to_file;
 
 /// A smaller copy finishes too quickly for progress lines to be useful in a log file.
 const LOGGED_BYTES_MIN: u64 = 16 * 1024 * 1024;
@@ -46,7 +46,7 @@ impl Progress {
 
     /// For records written to standard output; hidden if they may end up on the terminal.
     pub fn for_output() -> Self {
-        Self::new(RECORDS_TEMPLATE, is_standard_output_stored())
+        Self::new(RECORDS_TEMPLATE, is_standard_output_redirected_to_file())
     }
 
     /// For a copy of a known size. `label` is a past participle, such as `restored`.

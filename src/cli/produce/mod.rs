@@ -170,7 +170,7 @@ async fn send_all(
         let read =
             read.map_err(|error| (format!("failed to read the input: {error}"), next_line))?;
         let (length, known) = (read.len(), reader.encoding());
-        let fed =
+        let feed_result =
             reader.feed(read).map_err(|error| format!("{error}; --raw sends bytes unchanged"));
         input.consume(length);
         if let (None, Some(encoding)) = (known, reader.encoding()) {
@@ -184,7 +184,7 @@ async fn send_all(
         });
         let sent = sender.send(&lines).await;
         sent.map_err(|error| (error.to_string(), sender.first_unwritten.unwrap_or(next_line)))?;
-        parsed.and(fed).map_err(|error| (error, next_line))?;
+        parsed.and(feed_result).map_err(|error| (error, next_line))?;
         if length == 0 {
             return Ok(());
         }

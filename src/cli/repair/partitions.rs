@@ -36,7 +36,7 @@ impl Repair<'_> {
     fn list_logs(&self) -> Result<(Vec<StoredLog>, Vec<MissingLog>), CommandError> {
         let refused =
             |error: StartError| CommandError::Failed(format!("startup would fail: {error}"));
-        let files = Arc::new(Overlay::over_locked(Arc::clone(&self.files)));
+        let files = Arc::new(Overlay::with_locks_held(Arc::clone(&self.files)));
         let env = Env { files, ..self.env.clone() };
         let preflight = self.arguments.node.preflight(&env, self.settings.clone());
         let preflight = preflight.map_err(refused)?;
@@ -73,7 +73,7 @@ impl Repair<'_> {
     }
 
     fn print_plan(&mut self, strategy: Strategy, plan: &Survey) -> Result<(), CommandError> {
-        let (flag, lost, end) = (strategy.flag(), format_offsets(&plan.lost()), plan.end);
+        let (flag, lost, end) = (strategy.flag(), format_offsets(&plan.lost_offsets()), plan.end);
         self.print_line(&format!("  {flag} loses {lost}; the next record gets offset {end}"))?;
         for producer in plan.transactions_in_doubt() {
             self.print_line(&format!(
@@ -140,6 +140,6 @@ impl Repair<'_> {
 fn plan(found: &Survey, strategy: Strategy) -> Survey {
     match strategy {
         Strategy::DropDamaged => found.clone(),
-        Strategy::Truncate => found.truncating(),
+        Strategy::Truncate => found.truncation_plan(),
     }
 }

@@ -9,10 +9,10 @@ const BROKER: &str = "group.consumer.min.session.timeout.ms=500\n\
     group.share.min.session.timeout.ms=500\n\
     group.share.min.record.lock.duration.ms=1000\n";
 
-type Judged = (&'static [(&'static str, &'static str)], Result<(), &'static str>);
+type ValidationCase = (&'static [(&'static str, &'static str)], Result<(), &'static str>);
 
 /// Group overrides and the result of IncrementalAlterConfigs in Apache Kafka 4.4.0.
-const KAFKA_ON_GROUP_OVERRIDES: &[Judged] = &[
+const KAFKA_ON_GROUP_OVERRIDES: &[ValidationCase] = &[
     (&[("consumer.session.timeout.ms", "44999")], Ok(())),
     (
         &[("consumer.session.timeout.ms", "60001")],
@@ -173,12 +173,12 @@ fn a_groups_settings_fall_back_on_the_brokers() {
     let session = "consumer.session.timeout.ms";
     let (value, source, synonyms) = described(&[(session, "55000")], session).unwrap();
     assert_eq!((value.as_deref(), source.wire_code()), (Some("55000"), 8));
-    let behind =
+    let fallback =
         ["group.consumer.session.timeout.ms=50000", "group.consumer.session.timeout.ms=45000"];
-    assert_eq!(synonyms, [&["consumer.session.timeout.ms=55000"][..], &behind].concat());
+    assert_eq!(synonyms, [&["consumer.session.timeout.ms=55000"][..], &fallback].concat());
     let (value, source, synonyms) = described(&[], session).unwrap();
     assert_eq!((value.as_deref(), source), (Some("50000"), Source::StaticBroker));
-    assert_eq!(synonyms, behind);
+    assert_eq!(synonyms, fallback);
     let (value, source, synonyms) = described(&[], "share.auto.offset.reset").unwrap();
     assert_eq!((value.as_deref(), source), (Some("latest"), Source::Default));
     assert_eq!(synonyms, ["share.auto.offset.reset=latest"]);

@@ -12,7 +12,7 @@ use crate::types::error_code::ErrorCode;
 
 /// The first DescribeGroups version that returns `GROUP_ID_NOT_FOUND`. Older versions report an
 /// unknown group as `Dead`.
-const DESCRIBE_NOT_FOUND_FROM: i16 = 6;
+const GROUP_ID_NOT_FOUND_SINCE: i16 = 6;
 
 /// DescribeGroups. The response for an unknown group depends on the version.
 pub(super) fn describe_classic(
@@ -40,7 +40,7 @@ fn in_state(group: &GroupId, state: &'static str) -> DescribedGroup {
 
 fn not_classic(version: i16, group: &GroupId, reason: &str) -> DescribedGroup {
     let dead = in_state(group, "Dead");
-    if version < DESCRIBE_NOT_FOUND_FROM {
+    if version < GROUP_ID_NOT_FOUND_SINCE {
         return dead;
     }
     dead.with_error_code(ErrorCode::GroupIdNotFound.number())

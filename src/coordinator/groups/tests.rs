@@ -184,7 +184,9 @@ impl Member {
             self.consumer_join().with_topic_partitions(Some(vec![TopicPartitions::default()])),
             self.consumer_join(),
         ];
-        all.extend(heartbeats.into_iter().map(|beat| Command::ConsumerHeartbeat(call(1, beat))));
+        all.extend(
+            heartbeats.into_iter().map(|heartbeat| Command::ConsumerHeartbeat(call(1, heartbeat))),
+        );
         all.push(self.fetch());
         all
     }
@@ -243,7 +245,7 @@ const STATES: [(&str, Setup); 13] = [
     ("replaced", replaced),
     ("consumer", |stepper| consumer(stepper, None)),
     ("static consumer", |stepper| consumer(stepper, Some("i"))),
-    ("consumer that is away", away),
+    ("consumer that is away", temporarily_left),
     ("mixed", mixed),
 ];
 
@@ -324,8 +326,8 @@ fn rejection(reply: &GroupReply) -> Option<ErrorCode> {
 }
 
 fn simple(shard: &mut TestGroups) -> Member {
-    let nobody = Member { generation: -1, ..Member::new("") };
-    shard.call(GroupCommand::CommitOffsets(call(9, nobody.commit(""))));
+    let non_member = Member { generation: -1, ..Member::new("") };
+    shard.call(GroupCommand::CommitOffsets(call(9, non_member.commit(""))));
     Member::new("stranger")
 }
 
@@ -396,7 +398,7 @@ fn consumer(shard: &mut TestGroups, instance: Option<&'static str>) -> Member {
     }
 }
 
-fn away(shard: &mut TestGroups) -> Member {
+fn temporarily_left(shard: &mut TestGroups) -> Member {
     let member = consumer(shard, Some("i"));
     let leave = Member { generation: -2, ..member.clone() }.consumer_heartbeat();
     shard.call(GroupCommand::ConsumerHeartbeat(call(1, leave)));

@@ -21,7 +21,7 @@ use crate::types::error_code::ErrorCode;
 use crate::types::{PartitionIndex, TopicName, Uuid};
 
 /// The first version that identifies topics by id.
-const TOPIC_IDS_FROM: i16 = 10;
+const TOPIC_IDS_SINCE: i16 = 10;
 
 /// An OffsetFetch request for one group.
 #[derive(Debug)]
@@ -159,7 +159,7 @@ impl Fetch {
 
     /// Versions without topic ids group offsets by topic name only.
     fn response_topic_id(&self, committed: &CommittedOffset<'_>) -> Uuid {
-        if self.version >= TOPIC_IDS_FROM { committed.topic_id } else { Uuid::ZERO }
+        if self.version >= TOPIC_IDS_SINCE { committed.topic_id } else { Uuid::ZERO }
     }
 }
 

@@ -34,7 +34,7 @@ use crate::types::{LeaderEpoch, Offset, PartitionIndex, ProducerId, TransactionM
 const ABORTABLE_SINCE: i16 = 4;
 
 /// The first version that supports `GROUP_ID_NOT_FOUND`.
-const GROUP_NOT_FOUND_SINCE: i16 = 6;
+const GROUP_ID_NOT_FOUND_SINCE: i16 = 6;
 
 /// Handles TxnOffsetCommit. The offsets take effect when the transaction commits.
 pub(in crate::coordinator) fn commit_in_transaction(
@@ -158,7 +158,7 @@ fn check(
         Some(GroupKind::Classic) => classic::check_commit_in_transaction(shard, request),
         // The group has no members.
         Some(GroupKind::Simple) if request.generation_id >= 0 => Err(ErrorCode::UnknownMemberId),
-        None if request.generation_id >= 0 && call.version >= GROUP_NOT_FOUND_SINCE => {
+        None if request.generation_id >= 0 && call.version >= GROUP_ID_NOT_FOUND_SINCE => {
             Err(ErrorCode::GroupIdNotFound)
         }
         None if request.generation_id >= 0 => Err(ErrorCode::IllegalGeneration),

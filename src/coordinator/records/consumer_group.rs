@@ -207,7 +207,7 @@ impl RecordValue for TargetAssignmentValue {
     fn decode(_version: i16, r: &mut StructReader<'_>) -> Result<Self, WireError> {
         let assignment_epoch = r.i32()?;
         let mut timestamp = 0;
-        r.tags(|tag, r| read_tag_0(tag, || r.i64().map(|made| timestamp = made)))?;
+        r.tags(|tag, r| read_tag_0(tag, || r.i64().map(|millis| timestamp = millis)))?;
         Ok(Self { assignment_epoch, assignment_timestamp: Timestamp::new(timestamp) })
     }
 }

@@ -64,7 +64,7 @@ impl<M: Machine> Shard<M> {
         turn_ends: &[usize],
     ) -> Result<Written, ShardLogError> {
         let (mut chunk, mut must_sync) = (Chunk::default(), false);
-        let atomic_bytes_max = self.world.parts.memory.record_bytes_max().max(BATCH_BYTES_MAX);
+        let atomic_bytes_max = self.shared.parts.memory.record_bytes_max().max(BATCH_BYTES_MAX);
         for (index, write) in writes.into_iter().enumerate() {
             let starts_turn = turn_ends.binary_search(&index).is_ok();
             let bytes_max = match &write {
@@ -88,7 +88,7 @@ impl<M: Machine> Shard<M> {
     }
 
     async fn append_chunk(&self, chunk: Chunk) -> Result<Written, ShardLogError> {
-        let NewCoordinator { metrics, coordinates, .. } = &self.world.parts;
+        let NewCoordinator { metrics, coordinates, .. } = &self.shared.parts;
         let appended = match self.log().append(chunk.batches, self.now().wall) {
             Append::Done(result) => result,
             Append::Blocking(append) => append.await,

@@ -17,7 +17,7 @@ impl<M: Machine> Shard<M> {
             return Some(self.state(Replay::default()));
         }
         let log = Arc::clone(self.log());
-        let NewCoordinator { env, metrics, coordinates, .. } = &self.world.parts;
+        let NewCoordinator { env, metrics, coordinates, .. } = &self.shared.parts;
         let (coordinator, shard) = (self.coordinator_name(), self.number.get());
         let started = env.clock.monotonic();
         let read = spawn_blocking(move || {
@@ -28,8 +28,8 @@ impl<M: Machine> Shard<M> {
         });
         match read.await {
             Ok(Ok(replay)) => {
-                let took = env.clock.monotonic().saturating_sub(started);
-                metrics.coordinator_load_seconds.of(*coordinates).observe(took);
+                let elapsed = env.clock.monotonic().saturating_sub(started);
+                metrics.coordinator_load_seconds.of(*coordinates).observe(elapsed);
                 tracing::info!(
                     coordinator,
                     shard,
@@ -56,7 +56,7 @@ impl<M: Machine> Shard<M> {
     }
 
     fn state(&self, replay: Replay<M>) -> Box<State<M>> {
-        let mut machine = (self.world.parts.machine)();
+        let mut machine = (self.shared.parts.machine)();
         machine.restore_producers(&replay.producers);
         Box::new(State {
             machine,
@@ -66,7 +66,11 @@ impl<M: Machine> Shard<M> {
             next_token: 0,
             image_end: Offset::ZERO,
             written: None,
-            memory: self.world.parts.memory.share(self.world.parts.coordinates, &self.state_bytes),
+            memory: self
+                .shared
+                .parts
+                .memory
+                .share(self.shared.parts.coordinates, &self.state_bytes),
         })
     }
 }

@@ -104,7 +104,7 @@ impl StateMemory {
     }
 
     /// The most memory that the response about one group may use.
-    pub(super) fn reply_bytes_max(&self) -> usize {
+    pub(super) fn response_bytes_max(&self) -> usize {
         self.budget.limit_bytes() / 2
     }
 

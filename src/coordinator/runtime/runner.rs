@@ -81,7 +81,7 @@ impl<M: Machine> Shard<M> {
             return LoadState { state: None, failed_at: Some(now) };
         };
         let pinned = self.image_before_load.lock().take();
-        let image = pinned.unwrap_or_else(|| (self.world.parts.image)());
+        let image = pinned.unwrap_or_else(|| (self.shared.parts.image)());
         state.image_end = image.end_offset;
         let mut output = TurnOutput::default();
         self.turn(&mut state, (&image, self.now()), &mut output, M::loaded);
@@ -111,8 +111,8 @@ impl<M: Machine> Shard<M> {
         burst: &mut Burst<M>,
     ) -> Option<Box<State<M>>> {
         let mut output = TurnOutput::default();
-        let image = (self.world.parts.image)();
-        let NewCoordinator { metrics, coordinates, .. } = &self.world.parts;
+        let image = (self.shared.parts.image)();
+        let NewCoordinator { metrics, coordinates, .. } = &self.shared.parts;
         metrics.coordinator_bursts.of(*coordinates).increment();
         metrics.coordinator_commands.of(*coordinates).add(burst.commands.len() as u64);
         self.handle_events(&mut state, &image, burst.events, &mut output);
@@ -147,7 +147,7 @@ impl<M: Machine> Shard<M> {
 
     /// False if the command would grow the state while the memory pool is full.
     fn may_execute(&self, state: &State<M>, command: &M::Command) -> bool {
-        let NewCoordinator { memory, coordinates, .. } = &self.world.parts;
+        let NewCoordinator { memory, coordinates, .. } = &self.shared.parts;
         memory.may_grow(*coordinates)
             || !state.machine.grows(&state.hard, command)
             || self.admit_growth()
@@ -155,7 +155,7 @@ impl<M: Machine> Shard<M> {
 
     /// False while the memory pool is full. A rejection is counted and logged.
     fn admit_growth(&self) -> bool {
-        let NewCoordinator { memory, metrics, coordinates, .. } = &self.world.parts;
+        let NewCoordinator { memory, metrics, coordinates, .. } = &self.shared.parts;
         if memory.may_grow(*coordinates) {
             return true;
         }
@@ -186,7 +186,7 @@ impl<M: Machine> Shard<M> {
                 machine.expired(turn, timer);
             });
         }
-        let memory = &self.world.parts.memory;
+        let memory = &self.shared.parts.memory;
         if events.evict && memory.needs_eviction() {
             let evicted = self.turn(state, (image, now), output, M::evict_idle);
             memory.report_evictions(evicted, now.monotonic);
@@ -232,7 +232,7 @@ impl<M: Machine> Shard<M> {
             return;
         }
         let Some(durable) = written.and_then(|written| self.log().durable(written)) else {
-            let send = &self.world.parts.errands;
+            let send = &self.shared.parts.errands;
             return effects.into_iter().for_each(|effect| send(self.number, effect));
         };
         let shard = Arc::clone(self);
@@ -240,7 +240,7 @@ impl<M: Machine> Shard<M> {
         // are offline.
         drop(env::spawn(async move {
             if durable.await.is_ok() {
-                let send = &shard.world.parts.errands;
+                let send = &shard.shared.parts.errands;
                 effects.into_iter().for_each(|effect| send(shard.number, effect));
             }
         }));
@@ -253,7 +253,7 @@ impl<M: Machine> Shard<M> {
         output: &mut TurnOutput<M>,
         step: impl FnOnce(&mut M, &mut Turn<'_, M>) -> T,
     ) -> T {
-        let ids = || -> Uuid { self.world.parts.env.random.uuid() };
+        let ids = || -> Uuid { self.shared.parts.env.random.uuid() };
         let (limits, admit_growth) = (|| self.size_limits(), || self.admit_growth());
         let turn = Turn::new(TurnParts {
             now,
@@ -271,16 +271,16 @@ impl<M: Machine> Shard<M> {
 
     fn size_limits(&self) -> SizeLimits {
         let message_bytes_max = self.log().message_bytes_max();
-        let memory = &self.world.parts.memory;
+        let memory = &self.shared.parts.memory;
         SizeLimits {
             message_bytes_max,
             record_bytes_max: message_bytes_max.max(memory.record_bytes_max()),
-            response_bytes_max: memory.reply_bytes_max(),
+            response_bytes_max: memory.response_bytes_max(),
         }
     }
 
     pub(super) fn now(&self) -> Now {
-        let clock = &self.world.parts.env.clock;
+        let clock = &self.shared.parts.env.clock;
         Now { wall: clock.wall(), monotonic: clock.monotonic() }
     }
 }

@@ -24,7 +24,7 @@ const MAILBOX_MAX: usize = 16_384;
 /// One partition of the coordinator's internal topic.
 pub(super) struct Shard<M: Machine> {
     pub(super) number: PartitionIndex,
-    pub(super) world: Arc<Shared<M>>,
+    pub(super) shared: Arc<Shared<M>>,
     log: Arc<dyn ShardLog>,
     mailbox: Mutex<Mailbox<M>>,
     /// The estimated memory used by the state, which callers read to size large responses.
@@ -112,8 +112,8 @@ impl<M: Machine> Mailbox<M> {
 }
 
 impl<M: Machine> Shard<M> {
-    pub(super) fn new(number: PartitionIndex, world: Arc<Shared<M>>) -> Arc<Self> {
-        let log = (world.parts.log)(number);
+    pub(super) fn new(number: PartitionIndex, shared: Arc<Shared<M>>) -> Arc<Self> {
+        let log = (shared.parts.log)(number);
         let mailbox = Mutex::new(Mailbox {
             commands: VecDeque::new(),
             inspections: Vec::new(),
@@ -122,11 +122,11 @@ impl<M: Machine> Shard<M> {
             closed: false,
             next_wakeup: None,
         });
-        let image_before_load = Mutex::new(log.exists().then(|| (world.parts.image)()));
+        let image_before_load = Mutex::new(log.exists().then(|| (shared.parts.image)()));
         Arc::new(Self {
             number,
             image_before_load,
-            world,
+            shared,
             log,
             mailbox,
             state_bytes: Arc::default(),
@@ -140,7 +140,7 @@ impl<M: Machine> Shard<M> {
 
     /// The coordinator's name for log lines, since shard numbers repeat across coordinators.
     pub(super) fn coordinator_name(&self) -> &'static str {
-        self.world.parts.coordinates.text()
+        self.shared.parts.coordinates.text()
     }
 
     /// Queues a command, or fails it immediately if the mailbox is closed or full.
@@ -212,7 +212,7 @@ impl<M: Machine> Shard<M> {
         let mut mailbox = self.mailbox.lock();
         if mailbox.next_wakeup.is_none_or(|next_wakeup| due < next_wakeup) {
             mailbox.next_wakeup = Some(due);
-            self.world.scheduler.schedule(due, self.number);
+            self.shared.scheduler.schedule(due, self.number);
         }
     }
 

@@ -115,15 +115,15 @@ pub(super) fn fetch_offsets(partitions: Vec<i32>, member: Option<Membership>) ->
         let topic = OffsetFetchRequestTopics::default()
             .with_name(TopicName(StrBytes::from_static_str(TOPIC)))
             .with_partition_indexes(partitions.clone());
-        let mut asked = OffsetFetchRequestGroup::default()
+        let mut requested = OffsetFetchRequestGroup::default()
             .with_group_id(group())
             .with_member_epoch(-1)
             .with_topics(Some(vec![topic]));
         if let Some(member) = &member {
-            asked.member_id = Some(text(&member.id));
-            asked.member_epoch = member.epoch;
+            requested.member_id = Some(text(&member.id));
+            requested.member_epoch = member.epoch;
         }
-        GroupCommand::FetchOffsets { version: 9, group: asked, require_stable: false }
+        GroupCommand::FetchOffsets { version: 9, group: requested, require_stable: false }
     })
 }
 

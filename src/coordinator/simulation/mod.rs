@@ -144,7 +144,7 @@ impl Simulation {
         self.schedule.faulty = false;
         self.run_until(FAULTS_MS + SETTLING_MS);
         let owned: Vec<_> = self.members.iter().map(|member| member.client.owned()).collect();
-        self.oracle.check_settled(&owned);
+        self.oracle.check_converged(&owned);
     }
 
     fn run_until(&mut self, end_ms: u64) {

@@ -30,8 +30,8 @@ impl Oracle {
 
     /// Asserts that no committed offset decreases.
     fn check_offsets(&mut self, shard: &mut TestGroups) {
-        let ask = fetch_offsets((0..PARTITIONS).collect(), None);
-        let GroupReply::FetchOffsets(group) = shard.call(ask()) else {
+        let build_request = fetch_offsets((0..PARTITIONS).collect(), None);
+        let GroupReply::FetchOffsets(group) = shard.call(build_request()) else {
             panic!("unexpected response type")
         };
         for partition in group.topics.iter().flat_map(|topic| &topic.partitions) {
@@ -47,7 +47,7 @@ impl Oracle {
     }
 
     /// Asserts that every partition has exactly one owner after the faults have stopped.
-    pub(super) fn check_settled(&self, owned: &[BTreeSet<i32>]) {
+    pub(super) fn check_converged(&self, owned: &[BTreeSet<i32>]) {
         let all: Vec<i32> = owned.iter().flatten().copied().collect();
         let once: BTreeSet<i32> = all.iter().copied().collect();
         assert_eq!(all.len(), once.len(), "a partition has two owners: {owned:?}");
@@ -81,14 +81,14 @@ fn check_owners<'a>(shard: &mut TestGroups, clients: impl Iterator<Item = &'a dy
             }
         }
     }
-    let mut believers = HashMap::new();
+    let mut claimed_owners = HashMap::new();
     for client in clients {
         let Some((id, epoch)) = client.identity() else { continue };
         if epoch == 0 || !members.contains(&id) {
             continue;
         }
         for partition in client.owned() {
-            let other = believers.insert(partition, id.clone());
+            let other = claimed_owners.insert(partition, id.clone());
             assert!(other.is_none(), "{partition} is claimed by both {other:?} and {id}");
         }
     }

@@ -146,7 +146,7 @@ impl Simulation {
         let ended = [TransactionResult::Commit, TransactionResult::Abort]
             .map(|outcome| self.oracle.ended(outcome));
         assert!(ended[0] > 50 && ended[1] > 10, "too few were committed and aborted: {ended:?}");
-        self.settle();
+        self.end_open_transactions();
     }
 
     fn run_until(&mut self, end_ms: u64) {
@@ -161,7 +161,7 @@ impl Simulation {
     }
 
     /// Ends all open transactions and asserts that none hangs.
-    fn settle(&mut self) {
+    fn end_open_transactions(&mut self) {
         self.schedule.retain(|event| !matches!(event, Event::Bystander));
         for index in 0..PRODUCERS {
             self.producers[index].phase = Phase::Init;

@@ -343,9 +343,9 @@ fn fetch(shard: &mut TestGroups, group: &str, require_stable: bool) -> Vec<(i32,
         .with_member_epoch(-1)
         .with_topics(Some(vec![topic]));
     let command = GroupCommand::FetchOffsets { version: 9, group, require_stable };
-    let GroupReply::FetchOffsets(answer) = shard.call(command) else {
+    let GroupReply::FetchOffsets(response) = shard.call(command) else {
         panic!("unexpected response type")
     };
-    let partitions = answer.topics.into_iter().flat_map(|topic| topic.partitions);
+    let partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
     partitions.map(|at| (at.partition_index, at.committed_offset, at.error_code)).collect()
 }

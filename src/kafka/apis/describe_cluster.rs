@@ -14,7 +14,7 @@ const CONTROLLERS: i8 = 2;
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: DescribeClusterRequest = request.decode()?;
     let response = match body.endpoint_type {
-        BROKERS => described(&request, &body),
+        BROKERS => build_response(&request, &body),
         CONTROLLERS => error_response(
             ErrorCode::MismatchedEndpointType,
             "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER",
@@ -27,7 +27,10 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     Ok(codec::respond(&response, request.version))
 }
 
-fn described(request: &RequestContext, body: &DescribeClusterRequest) -> DescribeClusterResponse {
+fn build_response(
+    request: &RequestContext,
+    body: &DescribeClusterRequest,
+) -> DescribeClusterResponse {
     let session = &request.session;
     let Node { id, host, port, rack } = session.node();
     let node = DescribeClusterBroker::default()

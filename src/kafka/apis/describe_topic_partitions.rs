@@ -58,7 +58,7 @@ fn respond(page: &Page, body: &DescribeTopicPartitionsRequest) -> DescribeTopicP
 }
 
 /// The first partition of a page.
-struct Start<'a> {
+struct PageStart<'a> {
     topic: &'a str,
     partition: usize,
 }
@@ -66,12 +66,12 @@ struct Start<'a> {
 /// The cursor has a topic that is not in the request, or a negative partition index.
 struct InvalidCursor;
 
-fn page_start(body: &DescribeTopicPartitionsRequest) -> Result<Start<'_>, InvalidCursor> {
-    let Some(cursor) = &body.cursor else { return Ok(Start { topic: "", partition: 0 }) };
+fn page_start(body: &DescribeTopicPartitionsRequest) -> Result<PageStart<'_>, InvalidCursor> {
+    let Some(cursor) = &body.cursor else { return Ok(PageStart { topic: "", partition: 0 }) };
     let topic = cursor.topic_name.as_str();
     let requested = body.topics.is_empty() || body.topics.iter().any(|t| t.name.as_str() == topic);
     match usize::try_from(cursor.partition_index) {
-        Ok(partition) if requested => Ok(Start { topic, partition }),
+        Ok(partition) if requested => Ok(PageStart { topic, partition }),
         Ok(_) | Err(_) => Err(InvalidCursor),
     }
 }
@@ -96,7 +96,7 @@ struct Page {
 impl Page {
     fn build(
         &self,
-        start: &Start<'_>,
+        start: &PageStart<'_>,
         body: &DescribeTopicPartitionsRequest,
     ) -> DescribeTopicPartitionsResponse {
         let mut remaining = self.partitions_max;
@@ -124,7 +124,7 @@ impl Page {
     /// The selected topics from `start` onward, sorted by name.
     fn names<'a>(
         &'a self,
-        start: &Start<'_>,
+        start: &PageStart<'_>,
         body: &'a DescribeTopicPartitionsRequest,
     ) -> BTreeSet<&'a str> {
         let reached = |name: &&str| *name >= start.topic;

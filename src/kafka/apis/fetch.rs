@@ -203,11 +203,12 @@ impl Responder {
         session_id: i32,
         sent: Vec<(SessionPartition, Result<Fetched, FetchError>)>,
     ) -> Response {
-        let runs = runs(&sent);
+        let topic_run_lengths = topic_run_lengths(&sent);
         let head = FetchHead { throttle_ms: 0, error: ErrorCode::None, session_id };
-        let mut response = FetchResponse::new(self.version, head, runs.len(), sent.len());
+        let mut response =
+            FetchResponse::new(self.version, head, topic_run_lengths.len(), sent.len());
         let (mut sent, mut has_leader) = (sent.into_iter(), false);
-        for run in runs {
+        for run in topic_run_lengths {
             for (place, (partition, result)) in sent.by_ref().take(run).enumerate() {
                 if place == 0 {
                     response.topic(topic_key(&partition.topic), run);
@@ -294,7 +295,7 @@ fn write_partition(response: &mut FetchResponse, partition: &SessionPartition, f
 
 /// The lengths of the runs of consecutive partitions with the same topic. Each run is one topic
 /// entry.
-fn runs<T>(sent: &[(SessionPartition, T)]) -> Vec<usize> {
+fn topic_run_lengths<T>(sent: &[(SessionPartition, T)]) -> Vec<usize> {
     sent.chunk_by(|(a, _), (b, _)| a.topic == b.topic).map(<[_]>::len).collect()
 }
 

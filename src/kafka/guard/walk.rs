@@ -47,9 +47,9 @@ pub(in crate::kafka) fn with_valid_text(
     body: &[u8],
 ) -> Result<Bytes, Malformed> {
     let mut walk = Walk::new(body, version, flexible);
-    walk.repair = Some(Repair { copy: Writer::new(body.len(), flexible), copied_to: 0 });
+    walk.repair = Some(Utf8Repair { copy: Writer::new(body.len(), flexible), copied_to: 0 });
     walk.fields(fields)?;
-    let Repair { mut copy, copied_to } = walk.repair.expect("set above");
+    let Utf8Repair { mut copy, copied_to } = walk.repair.expect("set above");
     copy.raw(&body[copied_to..]);
     Ok(copy.into_inner().freeze())
 }
@@ -86,11 +86,11 @@ struct Walk<'a> {
     bytes_max: usize,
     footprint: Footprint,
     stripper: Option<Stripper<'a>>,
-    repair: Option<Repair>,
+    repair: Option<Utf8Repair>,
 }
 
 /// The state of copying a body with repaired strings.
-struct Repair {
+struct Utf8Repair {
     copy: Writer,
     /// The body has been copied up to this position.
     copied_to: usize,

@@ -253,7 +253,7 @@ impl Connection {
     /// Acquires a permit for a large backlog of unsent responses. Returns false if the budget is
     /// exhausted, in which case no request is started until the client reads some.
     fn reserve_unsent(&mut self) -> bool {
-        let unsent = self.outbox.uncovered_len();
+        let unsent = self.outbox.unaccounted_len();
         if unsent <= UNSENT_BYTES_FREE {
             // The hot path: responses are sent as soon as they are ready.
             self.unsent = None;
@@ -378,7 +378,7 @@ impl Connection {
     }
 
     fn holds_response(&self) -> bool {
-        self.outbox.uncovered_len() > UNSENT_BYTES_FREE || self.outbox.holds_permit()
+        self.outbox.unaccounted_len() > UNSENT_BYTES_FREE || self.outbox.holds_permit()
     }
 
     /// Handles shutdown: sends the pending responses and starts no new request. Delayed fetches are

@@ -92,8 +92,9 @@ mod tests {
     fn truncated_headers_are_rejected() {
         let frame = [0, 3, 0, 12, 0, 0, 0, 7, 0, 2, b'a', b'b', 1, 5, 1, 0xee];
         for len in 0..frame.len() {
-            let cut = &frame[..len];
-            let parsed = RequestHead::parse(cut).and_then(|_| RequestHead::parse_rest(cut, true));
+            let truncated = &frame[..len];
+            let parsed = RequestHead::parse(truncated)
+                .and_then(|_| RequestHead::parse_rest(truncated, true));
             assert!(parsed.is_err(), "{len}");
         }
     }

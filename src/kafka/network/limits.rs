@@ -19,12 +19,12 @@ use crate::broker::DynamicConfig;
 pub struct ConnectionLimits {
     settings: Arc<DynamicConfig>,
     descriptors_max: usize,
-    open: Mutex<Open>,
+    open: Mutex<ConnectionCounts>,
     freed: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Open {
+struct ConnectionCounts {
     total: usize,
     per_address: HashMap<IpAddr, usize>,
 }
@@ -95,33 +95,33 @@ impl ConnectionLimits {
         let address = address.to_canonical();
         loop {
             match self.try_admit(address) {
-                Verdict::Admitted => {
+                AdmitOutcome::Admitted => {
                     return Some(ConnectionSlot { limits: Arc::clone(self), address });
                 }
-                Verdict::TooManyFromAddress => return None,
-                Verdict::TooMany => self.wait_for_slot().await,
+                AdmitOutcome::TooManyFromAddress => return None,
+                AdmitOutcome::TooMany => self.wait_for_slot().await,
             }
         }
     }
 
-    fn try_admit(&self, address: IpAddr) -> Verdict {
+    fn try_admit(&self, address: IpAddr) -> AdmitOutcome {
         let settings = self.settings.get();
         let own_limit = settings.max_connections_per_ip_overrides.get(&address).copied();
         let mut open = self.open.lock();
         if open.total >= settings.max_connections.min(self.descriptors_max) {
-            return Verdict::TooMany;
+            return AdmitOutcome::TooMany;
         }
         let from_address = open.per_address.get(&address).copied().unwrap_or(0);
         if from_address >= own_limit.unwrap_or(settings.max_connections_per_ip) {
-            return Verdict::TooManyFromAddress;
+            return AdmitOutcome::TooManyFromAddress;
         }
         open.total += 1;
         open.per_address.insert(address, from_address + 1);
-        Verdict::Admitted
+        AdmitOutcome::Admitted
     }
 }
 
-enum Verdict {
+enum AdmitOutcome {
     Admitted,
     TooMany,
     TooManyFromAddress,
@@ -167,13 +167,13 @@ mod tests {
     #[tokio::test]
     async fn per_address_limit_is_enforced_and_released_on_close() {
         let (one, other) = (IpAddr::from([10, 0, 0, 1]), IpAddr::from([10, 0, 0, 2]));
-        let barred = IpAddr::from([10, 0, 0, 3]);
-        let limits = limits(10, 2, &[(barred, 0)]);
+        let blocked = IpAddr::from([10, 0, 0, 3]);
+        let limits = limits(10, 2, &[(blocked, 0)]);
         let (first, second) = (limits.admit(one).await, limits.admit(one).await);
         assert!(first.is_some() && second.is_some());
         assert!(limits.admit(one).await.is_none());
         assert!(limits.admit(other).await.is_some());
-        assert!(limits.admit(barred).await.is_none());
+        assert!(limits.admit(blocked).await.is_none());
         drop(first);
         assert!(limits.admit(one).await.is_some());
         drop(second);

@@ -42,7 +42,7 @@ pub struct Outbox {
     /// The total unsent bytes.
     len: usize,
     /// The unsent bytes in owned memory that no permit covers.
-    uncovered_len: usize,
+    unaccounted_len: usize,
     /// The disk read for the file range at the front, running on the blocking pool.
     loading: Option<sendfile::DiskRead>,
     memory: Arc<ResponseMemory>,
@@ -63,7 +63,7 @@ enum Chunk {
 enum ChargedTo {
     /// The permit that came with a large response.
     Own { _permit: Arc<ResponsePermit> },
-    /// The connection, through [`Outbox::uncovered_len`].
+    /// The connection, through [`Outbox::unaccounted_len`].
     Connection,
 }
 
@@ -75,7 +75,7 @@ impl Outbox {
             chunks,
             small,
             len: 0,
-            uncovered_len: 0,
+            unaccounted_len: 0,
             loading: None,
             memory,
             sendfile_permit: None,
@@ -88,8 +88,8 @@ impl Outbox {
     }
 
     /// Returns the unsent bytes in owned memory, excluding responses with their own permit.
-    pub fn uncovered_len(&self) -> usize {
-        self.uncovered_len
+    pub fn unaccounted_len(&self) -> usize {
+        self.unaccounted_len
     }
 
     /// True if an unsent response holds a permit.
@@ -100,20 +100,20 @@ impl Outbox {
     /// Appends a response: its length and header, then its body.
     pub fn push(&mut self, head: &[u8], response: Response) {
         self.len += head.len() + response.len();
-        self.uncovered_len += head.len();
+        self.unaccounted_len += head.len();
         self.small.extend_from_slice(head);
         let permit = response.memory.map(Arc::new);
         for part in response.parts {
             match part {
                 ResponsePart::Inline(bytes) if bytes.len() <= COPIED_BYTES_MAX => {
-                    self.uncovered_len += bytes.len();
+                    self.unaccounted_len += bytes.len();
                     self.small.extend_from_slice(&bytes);
                 }
                 ResponsePart::Inline(bytes) => {
                     let charged_to = match permit.clone() {
                         Some(permit) => ChargedTo::Own { _permit: permit },
                         None => {
-                            self.uncovered_len += bytes.len();
+                            self.unaccounted_len += bytes.len();
                             ChargedTo::Connection
                         }
                     };
@@ -129,7 +129,7 @@ impl Outbox {
     fn push_part(&mut self, part: Part) {
         match part {
             Part::Shared(bytes) if bytes.len() <= COPIED_BYTES_MAX => {
-                self.uncovered_len += bytes.len();
+                self.unaccounted_len += bytes.len();
                 self.small.extend_from_slice(&bytes);
             }
             Part::Shared(bytes) => self.push_chunk(Chunk::Shared(bytes)),
@@ -229,7 +229,7 @@ impl Outbox {
                 Chunk::Inline(bytes, ChargedTo::Connection) => {
                     let before = bytes.len();
                     let left = advance_buf(bytes, &mut written);
-                    self.uncovered_len -= before - left;
+                    self.unaccounted_len -= before - left;
                     left
                 }
                 Chunk::Shared(bytes) => advance_buf(bytes, &mut written),
@@ -242,7 +242,7 @@ impl Outbox {
     }
 
     fn advance_small(&mut self, written: usize) {
-        self.uncovered_len -= written;
+        self.unaccounted_len -= written;
         if written == self.small.len() {
             // Rewind, so that the next response reuses memory that is in the CPU cache.
             self.small.clear();

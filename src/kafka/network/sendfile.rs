@@ -57,7 +57,7 @@ impl FileRange {
             if bytes.is_empty() {
                 Err(truncated_segment())
             } else {
-                Ok(Loaded { bytes, _permit: permit })
+                Ok(LoadedBytes { bytes, _permit: permit })
             }
         }))
     }
@@ -65,10 +65,10 @@ impl FileRange {
 
 /// A read on the blocking pool.
 #[derive(Debug)]
-pub struct DiskRead(JoinHandle<io::Result<Loaded>>);
+pub struct DiskRead(JoinHandle<io::Result<LoadedBytes>>);
 
 #[derive(Debug)]
-struct Loaded {
+struct LoadedBytes {
     bytes: Vec<u8>,
     _permit: Option<ResponsePermit>,
 }

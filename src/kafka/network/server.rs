@@ -155,8 +155,8 @@ impl Connections {
 
     fn reject(&self, address: SocketAddr) {
         self.broker.metrics.connections_refused.increment();
-        let why = "too many connections from this address (max.connections.per.ip)";
-        self.rate_limited_log.closed(address, Cause::PerIpLimit, &why);
+        let reason = "too many connections from this address (max.connections.per.ip)";
+        self.rate_limited_log.closed(address, Cause::PerIpLimit, &reason);
     }
 
     fn start(self: &Arc<Self>, stream: TcpStream, peer: Peer, admission: ConnectionSlot) {

@@ -43,7 +43,7 @@ const STORED: i16 = 108;
 const LARGE: i16 = 109;
 const RETAINED: i16 = 110;
 const THREADS: i16 = 111;
-const COVERED: i16 = 112;
+const WITH_PERMIT: i16 = 112;
 
 const fn row(key: i16, handler: Handler) -> (Api, Handler) {
     let api = Api {
@@ -87,8 +87,8 @@ static ROWS: [(Api, Handler); 13] = [
         Ok(Outcome::Ready(Response::from(BytesMut::zeroed(LARGE_BYTES))))
     }),
     row(RETAINED, |request| {
-        let mut parked = PARKED_LAST.lock();
-        PARKED_BYTES.fetch_add(request.body.len(), Ordering::Relaxed);
+        let mut parked = RETAINED_BODY.lock();
+        RETAINED_BYTES.fetch_add(request.body.len(), Ordering::Relaxed);
         *parked = request.body;
         Ok(Outcome::Later(Box::pin(std::future::pending())))
     }),
@@ -99,7 +99,7 @@ static ROWS: [(Api, Handler); 13] = [
             Ok(echo(format!("{handled} {}", thread_name()).as_bytes()))
         })))
     }),
-    row(COVERED, |request| {
+    row(WITH_PERMIT, |request| {
         let memory = request.session.response_memory();
         let permit = memory.try_take(memory.limit_bytes()).expect("the pool is unused");
         let response = Response::from(BytesMut::zeroed(memory.limit_bytes()));
@@ -447,14 +447,14 @@ async fn pending_requests_hold_only_the_memory_that_handlers_retain() {
     client.send(&[(RETAINED, &body[..]); 60]).await;
     let sent = 60 * body.len();
     assert!(sent > budget.limit_bytes(), "more than there is memory for");
-    wait_until(|| PARKED_BYTES.load(Ordering::Relaxed) == sent).await;
+    wait_until(|| RETAINED_BYTES.load(Ordering::Relaxed) == sent).await;
     let kept = budget.used_bytes() - before;
     assert!(kept <= 2 * (body.len() + READ_BYTES), "{kept} bytes for dropped requests");
 }
 
-static PARKED_BYTES: AtomicUsize = AtomicUsize::new(0);
+static RETAINED_BYTES: AtomicUsize = AtomicUsize::new(0);
 /// The last request is retained, so that the next one never finds the buffer free.
-static PARKED_LAST: Mutex<Bytes> = Mutex::new(Bytes::new());
+static RETAINED_BODY: Mutex<Bytes> = Mutex::new(Bytes::new());
 
 /// This applies whether the client sends nothing or an occasional byte.
 #[tokio::test(flavor = "multi_thread")]
@@ -465,7 +465,7 @@ async fn stalled_frame_is_closed_under_memory_pressure() {
     let mut first = stalled(&bench, 1).await.remove(0);
     let budget = &bench.running.broker().budget;
     wait_until(|| budget.used_bytes() >= LARGE_FRAME_BYTES).await;
-    let drips = async {
+    let slow_sender = async {
         let mut pause = tokio::time::interval(Duration::from_millis(100));
         while first.peer.write_all(&[7]).await.is_ok() {
             pause.tick().await;
@@ -476,7 +476,7 @@ async fn stalled_frame_is_closed_under_memory_pressure() {
         client.send(&[(READY, &vec![7; LARGE_FRAME_BYTES])]).await;
         client.response().await
     };
-    let both = async { tokio::join!(honest, drips) };
+    let both = async { tokio::join!(honest, slow_sender) };
     let (response, ()) =
         timeout(Duration::from_secs(20), both).await.expect("the stalled connection is closed");
     assert_eq!(response.map(|(_, body)| body.len()), Some(LARGE_FRAME_BYTES));
@@ -712,7 +712,7 @@ async fn unread_response_is_closed_under_memory_pressure() {
     let settings = BrokerSettings { connections_max_idle_ms: 2_000, ..BrokerSettings::default() };
     let bench = TestBroker::start_with(settings).await;
     let mut silent = bench.connect().await;
-    silent.send(&[(COVERED, b"")]).await;
+    silent.send(&[(WITH_PERMIT, b"")]).await;
     let memory = &bench.running.broker().answer_memory;
     wait_until(|| memory.used_bytes() > 0).await;
     assert!(memory.take(1 << 20).await.is_some());

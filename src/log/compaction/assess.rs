@@ -41,7 +41,7 @@ pub struct Assessment {
 
 /// The properties of a sealed segment that the plan uses.
 #[derive(Clone, Copy, Debug)]
-struct SegmentFacts {
+struct SegmentSummary {
     base_offset: Offset,
     /// The base offset of the next segment.
     end: Offset,
@@ -73,7 +73,7 @@ pub fn assess(
     state: &CleanerState,
 ) -> io::Result<Assessment> {
     let (from, checkpoint_invalid) = first_dirty(view, state.checkpoint);
-    let facts = gather(view, settings, from)?;
+    let facts = summarize_segments(view, settings, from)?;
     let active_base = view.segments.active.base_offset;
     let plan = Plan { facts: &facts, active_base, settings, state, from };
     Ok(Assessment { checkpoint_invalid, ..plan.assess() })
@@ -90,7 +90,11 @@ fn first_dirty(view: &LogView, checkpoint: Option<Offset>) -> (Offset, bool) {
     }
 }
 
-fn gather(view: &LogView, settings: &TopicSettings, from: Offset) -> io::Result<Vec<SegmentFacts>> {
+fn summarize_segments(
+    view: &LogView,
+    settings: &TopicSettings,
+    from: Offset,
+) -> io::Result<Vec<SegmentSummary>> {
     let sealed = &view.segments.sealed;
     let mut facts = Vec::with_capacity(sealed.len());
     for (number, segment) in sealed.iter().enumerate() {
@@ -98,7 +102,7 @@ fn gather(view: &LogView, settings: &TopicSettings, from: Offset) -> io::Result<
             .get(number + 1)
             .map_or(view.segments.active.base_offset, |next| next.base_offset);
         let dirty = end > from;
-        let mut segment_facts = SegmentFacts {
+        let mut segment_facts = SegmentSummary {
             base_offset: segment.base_offset,
             end,
             len: segment.sealed_len,
@@ -119,7 +123,7 @@ fn gather(view: &LogView, settings: &TopicSettings, from: Offset) -> io::Result<
 }
 
 struct Plan<'p> {
-    facts: &'p [SegmentFacts],
+    facts: &'p [SegmentSummary],
     active_base: Offset,
     settings: &'p TopicSettings,
     state: &'p CleanerState,
@@ -133,9 +137,9 @@ impl Plan<'_> {
         let to = self.segment_start(self.state.settled.min(bound)).max(self.from);
         let is_empty = to <= self.from;
         let dirty =
-            |facts: &&SegmentFacts| !is_empty && facts.end > self.from && facts.base_offset < to;
-        let clean = |facts: &&SegmentFacts| facts.base_offset < self.from;
-        let bytes = |facts: &SegmentFacts| facts.len;
+            |facts: &&SegmentSummary| !is_empty && facts.end > self.from && facts.base_offset < to;
+        let clean = |facts: &&SegmentSummary| facts.base_offset < self.from;
+        let bytes = |facts: &SegmentSummary| facts.len;
         let oldest = self.oldest_dirty_batch();
         let lag_ms = self.settings.max_compaction_lag_ms;
         let due_at = oldest.map(|oldest| Timestamp::new(oldest.get().saturating_add(lag_ms)));
@@ -160,7 +164,7 @@ impl Plan<'_> {
     }
 
     /// The first dirty segment that `min.compaction.lag.ms` excludes.
-    fn first_too_young(&self) -> Option<&SegmentFacts> {
+    fn first_too_young(&self) -> Option<&SegmentSummary> {
         let lag_ms = self.settings.min_compaction_lag_ms;
         if lag_ms <= 0 {
             return None;

@@ -75,7 +75,7 @@ pub struct CleanerStats {
 
 /// Whether a batch without records is retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Empty {
+enum EmptyBatch {
     Kept,
     Dropped,
 }
@@ -319,7 +319,7 @@ impl<'r> Filter<'r> {
     }
 
     fn finish_empty(&self, header: &BatchHeader, out: &mut Vec<u8>) {
-        if self.rules.retention_if_empty(header) == Empty::Kept {
+        if self.rules.retention_if_empty(header) == EmptyBatch::Kept {
             rewrite::write_empty(header, out);
         }
     }
@@ -368,12 +368,12 @@ impl Rules<'_> {
         Timestamp::new(self.now.get().saturating_add(self.delete_retention_ms))
     }
 
-    fn retention_if_empty(&self, header: &BatchHeader) -> Empty {
+    fn retention_if_empty(&self, header: &BatchHeader) -> EmptyBatch {
         let ends_round = header.last_offset().plus(1) == self.round_end;
         if ends_round || self.last_records.is_last_batch(header) {
-            Empty::Kept
+            EmptyBatch::Kept
         } else {
-            Empty::Dropped
+            EmptyBatch::Dropped
         }
     }
 }

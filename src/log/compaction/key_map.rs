@@ -74,7 +74,7 @@ impl Slot {
 
 /// Why a key could not be inserted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Full {
+pub(super) enum InsertError {
     /// The map has reached its configured size.
     Limit,
     /// The memory budget is exhausted.
@@ -147,7 +147,11 @@ impl KeyMap {
 
     /// Records that a key was written at `offset`, which must be above its earlier offsets. Returns
     /// its previous offset.
-    pub(super) fn put(&mut self, hash: KeyHash, offset: Offset) -> Result<Option<Offset>, Full> {
+    pub(super) fn put(
+        &mut self,
+        hash: KeyHash,
+        offset: Offset,
+    ) -> Result<Option<Offset>, InsertError> {
         if self.slots.is_empty() {
             self.grow()?;
         }
@@ -198,20 +202,20 @@ impl KeyMap {
     }
 
     /// Grows the map or, if it cannot grow, allows it to fill up to the load factor.
-    fn ensure_capacity(&mut self) -> Result<(), Full> {
+    fn ensure_capacity(&mut self) -> Result<(), InsertError> {
         let Err(full) = self.grow() else { return Ok(()) };
         if self.used < self.keys_at(self.limits.load_factor) { Ok(()) } else { Err(full) }
     }
 
-    fn grow(&mut self) -> Result<(), Full> {
+    fn grow(&mut self) -> Result<(), InsertError> {
         let slots_max = self.limits.bytes_max / SLOT_BYTES;
         // The old and new slots coexist, so the last step starts from at most half of the maximum.
         let doubled = (self.slots.len() * 2).max(SLOTS_MIN);
         let len = if doubled > slots_max / 2 { slots_max } else { doubled };
         if len <= self.slots.len() {
-            return Err(Full::Limit);
+            return Err(InsertError::Limit);
         }
-        let permit = self.budget.try_take(len * SLOT_BYTES).ok_or(Full::Memory)?;
+        let permit = self.budget.try_take(len * SLOT_BYTES).ok_or(InsertError::Memory)?;
         let old = std::mem::replace(&mut self.slots, Vec::with_capacity(len));
         while self.slots.len() < len {
             self.slots.resize(len.min(self.slots.len() + SLOTS_PER_YIELD), Slot::default());
@@ -234,7 +238,7 @@ mod tests {
     use super::*;
 
     impl KeyMap {
-        fn put_key(&mut self, key: &[u8], offset: Offset) -> Result<Option<Offset>, Full> {
+        fn put_key(&mut self, key: &[u8], offset: Offset) -> Result<Option<Offset>, InsertError> {
             self.put(self.hash(key), offset)
         }
 
@@ -294,7 +298,7 @@ mod tests {
         let fits =
             (0..).take_while(|key: &u32| map.put_key(&key.to_be_bytes(), Offset::ZERO).is_ok());
         assert_eq!(fits.count(), 1_800, "nine tenths of the slots");
-        assert_eq!(map.put_key(b"new", Offset::new(1)), Err(Full::Limit));
+        assert_eq!(map.put_key(b"new", Offset::new(1)), Err(InsertError::Limit));
         map.put_key(&5_u32.to_be_bytes(), Offset::new(9)).expect("it is there already");
         assert_eq!(map.get_key(&5_u32.to_be_bytes()), Some(Offset::new(9)));
     }
@@ -305,8 +309,8 @@ mod tests {
         let fits =
             (0..).take_while(|key: &u32| map.put_key(&key.to_be_bytes(), Offset::ZERO).is_ok());
         assert_eq!(fits.count(), 1_843, "2048 slots, nine tenths of them; 4096 exceed the budget");
-        assert_eq!(map.put_key(b"new", Offset::new(1)), Err(Full::Memory));
+        assert_eq!(map.put_key(b"new", Offset::new(1)), Err(InsertError::Memory));
         let mut none = super::tests::map(1 << 20, 10);
-        assert_eq!(none.put_key(b"new", Offset::new(1)), Err(Full::Memory));
+        assert_eq!(none.put_key(b"new", Offset::new(1)), Err(InsertError::Memory));
     }
 }

@@ -1,7 +1,7 @@
 //! The first pass of a round: finds the newest offset of each key in the dirty part of a log
 //! (Kafka's `buildOffsetMap`).
 
-use super::key_map::{Full, KeyHash, KeyMap, PREFETCH_KEYS};
+use super::key_map::{InsertError, KeyHash, KeyMap, PREFETCH_KEYS};
 use super::source::{CleaningSource, SegmentScan};
 use super::spill::Spill;
 use super::superseded::Superseded;
@@ -46,7 +46,7 @@ pub(super) struct RecordKey {
 }
 
 /// The map became full within a batch.
-struct MapFull(Full);
+struct MapFull(InsertError);
 
 /// The progress of the pass.
 struct Progress {
@@ -65,8 +65,8 @@ impl Mapping<'_> {
             if let Some(MapFull(full)) = self.map_segment(&segment, end, &mut progress)? {
                 return match full {
                     _ if progress.end > from => Ok(progress.end),
-                    Full::Limit => Err(CleanError::KeysDoNotFit { offset: progress.end }),
-                    Full::Memory => Err(CleanError::NoMemory),
+                    InsertError::Limit => Err(CleanError::KeysDoNotFit { offset: progress.end }),
+                    InsertError::Memory => Err(CleanError::NoMemory),
                 };
             }
             // An earlier cleaning may have left a gap before the next segment.
@@ -111,7 +111,7 @@ impl Mapping<'_> {
                 Some(header) => self.find_in_records(&header, &batch),
             };
             let records = records.map_err(|reason| scan.damaged(len, reason))?;
-            if let Err(full) = self.put_found(records)? {
+            if let Err(full) = self.store_batch_keys(records)? {
                 return Ok(Some(MapFull(full)));
             }
             progress.end = progress.end.max(last_offset.plus(1));
@@ -156,7 +156,7 @@ impl Mapping<'_> {
     }
 
     /// Stores the collected keys of a batch of `records` records.
-    fn put_found(&mut self, records: u32) -> Result<Result<(), Full>, CleanError> {
+    fn store_batch_keys(&mut self, records: u32) -> Result<Result<(), InsertError>, CleanError> {
         match &mut self.target {
             Target::Map(superseded) => Ok(put_in_map(&self.found, self.keys, superseded)),
             Target::Spill(spill) => match spill.number(records.into()) {
@@ -174,7 +174,7 @@ fn put_in_map(
     found: &[RecordKey],
     keys: &mut KeyMap,
     superseded: &mut Superseded,
-) -> Result<(), Full> {
+) -> Result<(), InsertError> {
     for found in found.chunks(PREFETCH_KEYS) {
         keys.prefetch(found.iter().map(|key| key.hash));
         for key in found {

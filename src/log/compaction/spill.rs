@@ -13,7 +13,7 @@
 use std::io;
 use std::sync::Arc;
 
-use super::key_map::{Full, KeyHash, KeyMap, KeyMapLimits, PREFETCH_KEYS};
+use super::key_map::{InsertError, KeyHash, KeyMap, KeyMapLimits, PREFETCH_KEYS};
 use super::source::CleaningSource;
 use super::{CleanError, Throttler};
 use crate::env::{ByteBudget, BytePermit, File, OpenMode};
@@ -100,10 +100,10 @@ impl Spill {
     /// Assigns numbers to the `count` records of the next batch, and returns the first. The bitmap
     /// may take half of the memory. A bucket then holds at most 1/128 as many keys as there are
     /// bytes, and its map has slots for 1/72.
-    pub(super) fn number(&mut self, count: u64) -> Result<u64, Full> {
+    pub(super) fn number(&mut self, count: u64) -> Result<u64, InsertError> {
         let first = self.records;
         if first + count > self.limits.bytes_max as u64 / 2 * 8 {
-            return Err(Full::Limit);
+            return Err(InsertError::Limit);
         }
         self.records += count;
         Ok(first)

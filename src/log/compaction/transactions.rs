@@ -19,7 +19,7 @@ pub(super) struct CleanedTransactions {
     committed: HashSet<ProducerId>,
     aborted: HashMap<ProducerId, Aborted>,
     /// Aborted transactions that start later, ordered by first offset.
-    upcoming: BinaryHeap<Reverse<Upcoming>>,
+    upcoming: BinaryHeap<Reverse<UpcomingAbort>>,
 }
 
 #[derive(Debug)]
@@ -31,7 +31,7 @@ struct Aborted {
 
 /// Ordered by first offset.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Upcoming {
+struct UpcomingAbort {
     first_offset: Offset,
     last_offset: Offset,
     producer_id: ProducerId,
@@ -55,7 +55,7 @@ impl CleanedTransactions {
     /// transaction is open.
     pub(super) fn add_aborted(&mut self, entries: impl IntoIterator<Item = AbortedEntry>) {
         for entry in entries {
-            self.upcoming.push(Reverse(Upcoming {
+            self.upcoming.push(Reverse(UpcomingAbort {
                 first_offset: entry.first_offset,
                 last_offset: entry.last_offset,
                 producer_id: entry.producer_id,

@@ -102,7 +102,7 @@ impl ProducerMemory {
         }
     }
 
-    fn refuse(&self, now: Seconds) -> io::Error {
+    fn reject(&self, now: Seconds) -> io::Error {
         self.refused.increment();
         if self.refusal_warning.is_due(now.into()) {
             tracing::warn!(
@@ -260,7 +260,7 @@ impl ProducerState {
             None => return Ok(()),
         }
         memory.check_pressure();
-        Err(memory.refuse(now))
+        Err(memory.reject(now))
     }
 
     /// Resizes the permit to the table's current size.

@@ -27,7 +27,7 @@ pub(in crate::log) enum SnapshotBatches {
 }
 
 impl SnapshotBatches {
-    fn older(self, producer: &ProducerStateEntry) -> &[RecentBatch] {
+    fn older_batches(self, producer: &ProducerStateEntry) -> &[RecentBatch] {
         match self {
             Self::Newest => &[],
             Self::AllRecent => {
@@ -43,7 +43,8 @@ pub(in crate::log) fn write(
     producers: &ProducerState,
     batches: SnapshotBatches,
 ) -> io::Result<()> {
-    let older: usize = producers.sorted().map(|(_, producer)| batches.older(&producer).len()).sum();
+    let older: usize =
+        producers.sorted().map(|(_, producer)| batches.older_batches(&producer).len()).sum();
     let mut header = Header::new(producers.len() + older);
     let (mut first_chunk, mut chunk) = (vec![0; HEADER_LEN], Vec::new());
     let mut rest = producers.sorted();
@@ -75,7 +76,7 @@ fn push_entries(
     producer: &ProducerStateEntry,
     batches: SnapshotBatches,
 ) {
-    for batch in batches.older(producer) {
+    for batch in batches.older_batches(producer) {
         let entry = to_entry(id, producer, Some(batch));
         producer_snapshot::push(bytes, &ProducerEntry { timestamp: batch.timestamp, ..entry });
     }

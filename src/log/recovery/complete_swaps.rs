@@ -149,8 +149,8 @@ fn remove(
     names: &mut BTreeSet<String>,
     should_delete: impl Fn(&String) -> bool,
 ) -> io::Result<()> {
-    let doomed: Vec<String> = names.iter().filter(|name| should_delete(name)).cloned().collect();
-    for name in doomed {
+    let to_delete: Vec<String> = names.iter().filter(|name| should_delete(name)).cloned().collect();
+    for name in to_delete {
         files.remove_file(&directory.join(&name))?;
         names.remove(&name);
     }

@@ -263,10 +263,10 @@ impl<'a> Recovery<'a> {
         while let Some(segment) = rest.next() {
             let next_base = rest.peek().map(|next| next.segment.base_offset);
             self.next_base = next_base;
-            let is_here = |resumed: &mut RebuiltSegment| {
+            let is_same_segment = |resumed: &mut RebuiltSegment| {
                 resumed.active.segment.base_offset == segment.segment.base_offset
             };
-            let recovered = if let Some(resumed) = resumed.take_if(is_here) {
+            let recovered = if let Some(resumed) = resumed.take_if(is_same_segment) {
                 self.recover_from_snapshot(resumed, &segment, &sealed)?
             } else if segment.must_be_rebuilt || self.may_be_unsynced(next_base) {
                 if !self.may_be_unsynced(next_base) {

@@ -88,7 +88,7 @@ impl fmt::Display for Finding {
 
 impl Survey {
     /// Returns the plan that instead discards all records from the first loss on.
-    pub(crate) fn truncating(&self) -> Self {
+    pub(crate) fn truncation_plan(&self) -> Self {
         let Some(at) = self.findings.iter().position(Finding::loses_records) else {
             return self.clone();
         };
@@ -127,7 +127,7 @@ impl Survey {
     }
 
     /// The offsets whose records the plan discards.
-    pub(crate) fn lost(&self) -> Vec<Range<Offset>> {
+    pub(crate) fn lost_offsets(&self) -> Vec<Range<Offset>> {
         let lost = self.findings.iter().filter(|finding| finding.loses_records());
         lost.map(|finding| finding.offsets.clone()).collect()
     }

@@ -39,7 +39,8 @@ impl Survey {
 
     /// Repairs the log. Returns the files that hold what was removed. Blocks.
     pub(crate) fn apply(&self, files: &dyn FileSystem, now: Timestamp) -> io::Result<Vec<PathBuf>> {
-        if let Some(lost) = self.lost().iter().find(|lost| span(lost) > MISSING_OFFSETS_MAX) {
+        if let Some(lost) = self.lost_offsets().iter().find(|lost| span(lost) > MISSING_OFFSETS_MAX)
+        {
             let text =
                 format!("{} offsets cannot be missing: check the recovery point", span(lost));
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));

@@ -350,7 +350,7 @@ impl ActiveSegment {
         }
         let index = Arc::new(SegmentIndex::new(old.base_offset, self.saved));
         let new = Segment::new(old.base_offset, Arc::clone(&old.files), index, old.sealed_len);
-        self.segment = Arc::new(new.inheriting(old));
+        self.segment = Arc::new(new.with_verification_of(old));
         true
     }
 
@@ -453,7 +453,7 @@ impl ActiveSegment {
     fn sealed_with(&self, index: Arc<SegmentIndex>) -> Segment {
         let files = Arc::clone(&self.segment.files);
         Segment::sealed(self.segment.base_offset, files, index, self.position, self.largest)
-            .inheriting(&self.segment)
+            .with_verification_of(&self.segment)
     }
 }
 

@@ -158,7 +158,7 @@ impl Segment {
     }
 
     /// Shares the verification state of `other`, which this segment replaces.
-    pub(super) fn inheriting(self, other: &Self) -> Self {
+    pub(super) fn with_verification_of(self, other: &Self) -> Self {
         Self { txn_index: Arc::clone(&other.txn_index), checks: Arc::clone(&other.checks), ..self }
     }
 

@@ -337,7 +337,7 @@ pub fn validate_batch_inline<'a>(
     rules: &BatchRules,
     now: Timestamp,
 ) -> Option<Result<ValidatedBatch<'a>, BatchRejection>> {
-    if needs_cpu_pool(records, rules, now) {
+    if needs_blocking_pool(records, rules, now) {
         return None;
     }
     let header = match check_header(records, rules) {
@@ -361,7 +361,7 @@ pub fn validate_batch_inline<'a>(
 }
 
 /// Estimates from the header alone whether the batch is too expensive to validate inline.
-fn needs_cpu_pool(records: &[u8], rules: &BatchRules, now: Timestamp) -> bool {
+fn needs_blocking_pool(records: &[u8], rules: &BatchRules, now: Timestamp) -> bool {
     let is_expensive = |header: BatchHeader| {
         header.codec() != Ok(Codec::None) && !rules.header_suffices(&header, now)
     };

@@ -77,8 +77,8 @@ impl RecordValidator {
         // If the batch claims LogAppendTime, this is the record's timestamp once that flag is
         // cleared.
         let timestamp = self.base_timestamp.wrapping_add(record.timestamp_delta);
-        if let Some(fault) = self.fault(record, timestamp) {
-            self.add(fault, *record, timestamp);
+        if let Some(find_error) = self.find_error(record, timestamp) {
+            self.add(find_error, *record, timestamp);
         }
         self.summary.offsets_in_order &= record.offset_delta == self.index;
         self.summary.max_timestamp = self.summary.max_timestamp.max(Timestamp::new(timestamp));
@@ -86,7 +86,7 @@ impl RecordValidator {
     }
 
     #[inline(always)]
-    fn fault(&self, record: &Record<'_>, timestamp: i64) -> Option<RecordError> {
+    fn find_error(&self, record: &Record<'_>, timestamp: i64) -> Option<RecordError> {
         if self.keys_required && record.key.is_none() {
             return Some(RecordError::NoKey);
         }
@@ -99,15 +99,15 @@ impl RecordValidator {
 
     /// Takes the record by value, so that valid records never need to be materialized in memory.
     #[cold]
-    fn add(&mut self, fault: RecordError, record: Record<'_>, timestamp: i64) {
-        if self.summary.errors.count(fault) {
-            let text = self.describe(fault, &record, timestamp);
+    fn add(&mut self, find_error: RecordError, record: Record<'_>, timestamp: i64) {
+        if self.summary.errors.count(find_error) {
+            let text = self.describe(find_error, &record, timestamp);
             self.summary.errors.listed.push((self.index, text));
         }
     }
 
-    fn describe(&self, fault: RecordError, record: &Record<'_>, timestamp: i64) -> String {
-        match fault {
+    fn describe(&self, find_error: RecordError, record: &Record<'_>, timestamp: i64) -> String {
+        match find_error {
             RecordError::NoKey => "Compacted topic cannot accept message without key".to_owned(),
             RecordError::Timestamp => format!(
                 "Timestamp {timestamp} of message with offset {} is out of range. The timestamp should be within [{}, {}]",
@@ -142,9 +142,9 @@ pub(super) struct RecordErrors {
 
 impl RecordErrors {
     /// Counts an error; returns true if it should also be listed.
-    fn count(&mut self, fault: RecordError) -> bool {
+    fn count(&mut self, find_error: RecordError) -> bool {
         self.total += 1;
-        self.has_timestamp_error |= fault != RecordError::NoKey;
+        self.has_timestamp_error |= find_error != RecordError::NoKey;
         self.listed.len() < ERRORS_LISTED_MAX
     }
 

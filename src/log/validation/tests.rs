@@ -495,7 +495,7 @@ fn with_half_the_budget_free_a_rewrite_never_fails_retriably() {
 }
 
 #[test]
-fn expensive_batches_are_left_to_the_cpu_pool() {
+fn expensive_batches_are_left_to_the_blocking_pool() {
     let rules = rules();
     for codec in CODECS {
         let batch = batch(codec);
@@ -505,14 +505,14 @@ fn expensive_batches_are_left_to_the_cpu_pool() {
     let mut builder = BatchBuilder::new(template(Codec::Zstd));
     builder.append(NOW, None, Some(&vec![0; 10_000_000]));
     let bomb = builder.build().unwrap();
-    assert!(!needs_cpu_pool(&bomb, &rules, NOW));
+    assert!(!needs_blocking_pool(&bomb, &rules, NOW));
     assert!(validate_batch_inline(&bomb, &rules, NOW).is_none());
     let other_codec = BatchRules { compression: TargetCodec::Fixed(Codec::Gzip), ..rules.clone() };
     assert!(validate_batch_inline(&batch(Codec::None), &other_codec, NOW).is_none());
     let big = patched(&vec![0; 70_000], 22, &[1]);
-    assert!(needs_cpu_pool(&big, &rules, NOW));
+    assert!(needs_blocking_pool(&big, &rules, NOW));
     assert!(validate_batch_inline(&big, &rules, NOW).is_none());
-    assert!(!needs_cpu_pool(&vec![0; 70_000], &rules, NOW), "uncompressed");
+    assert!(!needs_blocking_pool(&vec![0; 70_000], &rules, NOW), "uncompressed");
 }
 
 #[test]

@@ -35,9 +35,11 @@ pub(in crate::log) fn snapshot_interval_bytes(settings: &TopicSettings) -> u64 {
 impl Log {
     /// True if an interim snapshot would shorten recovery significantly.
     pub fn wants_interim_snapshot(&self) -> bool {
-        let will_be_reached = self.settings.durability != Durability::Os
+        let recovery_point_will_reach_it = self.settings.durability != Durability::Os
             || self.recovery_point == self.log_end_offset;
-        will_be_reached && self.is_snapshot_interval_reached() && self.failure.is_none()
+        recovery_point_will_reach_it
+            && self.is_snapshot_interval_reached()
+            && self.failure.is_none()
     }
 
     pub(in crate::log) fn is_snapshot_interval_reached(&self) -> bool {

@@ -73,10 +73,11 @@ pub fn rewind(
     for base in &found.segments {
         point.segment(files, &directory.join(segment(*base)), *base)?;
     }
-    let cut = point.truncation.as_ref().map_or(latest.image.end_offset, |cut| cut.offset);
-    found.check_reachable(cut, &point)?;
-    if let Some(cut) = point.truncation {
-        cut.apply(files, directory, &found).map_err(io_error(directory))?;
+    let truncation =
+        point.truncation.as_ref().map_or(latest.image.end_offset, |truncation| truncation.offset);
+    found.check_reachable(truncation, &point)?;
+    if let Some(truncation) = point.truncation {
+        truncation.apply(files, directory, &found).map_err(io_error(directory))?;
     }
     let loaded = load(files, directory, cluster_id)?;
     let (image, end) = (loaded.image.clone(), latest.image);
@@ -207,8 +208,10 @@ impl PointInTimeScan {
                 self.truncation = Some(Truncation { segment, position, offset, time });
             }
             None => return Ok(()),
-            Some(cut) if time <= self.at && cut.time.get() - time.get() > CLOCK_TOLERANCE_MS => {
-                return Err(RewindError::ClockSetBack { before: cut.time, after: time });
+            Some(truncation)
+                if time <= self.at && truncation.time.get() - time.get() > CLOCK_TOLERANCE_MS =>
+            {
+                return Err(RewindError::ClockSetBack { before: truncation.time, after: time });
             }
             Some(_) => {}
         }

@@ -27,8 +27,9 @@ pub(super) struct InvalidTail {
 pub(super) fn is_last_append(file: &dyn File, bad: &BadRange) -> io::Result<bool> {
     // A header cannot be torn unless it crosses a sector boundary.
     let is_header_whole = bad.bytes.start % 512 + HEADER_LEN as u64 <= 512;
-    let stamp = |header: BatchHeader| (header.max_timestamp, header.partition_leader_epoch);
-    let mut append = bad.header.filter(|_| is_header_whole).map(stamp);
+    let time_and_epoch =
+        |header: BatchHeader| (header.max_timestamp, header.partition_leader_epoch);
+    let mut append = bad.header.filter(|_| is_header_whole).map(time_and_epoch);
     let mut bad = bad.clone();
     while bad.hides_valid_data() {
         let (true, Some(mut next)) = (bad.looks_unwritten, bad.resumes_at) else {
@@ -39,7 +40,8 @@ pub(super) fn is_last_append(file: &dyn File, bad: &BadRange) -> io::Result<bool
                 return Verdict::Damaged(String::new());
             };
             next = header.last_offset().plus(1);
-            let is_same_append = *append.get_or_insert(stamp(header)) == stamp(header);
+            let is_same_append =
+                *append.get_or_insert(time_and_epoch(header)) == time_and_epoch(header);
             if is_same_append { Verdict::Valid } else { Verdict::Fatal(()) }
         });
         match walked {

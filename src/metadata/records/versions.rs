@@ -55,7 +55,7 @@ impl MetadataRecord {
                 DIRECTORIES.. => 1,
                 _ => 0,
             },
-            Self::BrokerRegistrationChange(change) => change.least_version(),
+            Self::BrokerRegistrationChange(change) => change.lowest_version(),
             _ => 0,
         };
         Versioned { version, record: self }
@@ -64,7 +64,7 @@ impl MetadataRecord {
 
 impl BrokerRegistrationChange {
     /// Kafka picks the lowest version that can hold the fields set.
-    fn least_version(&self) -> u32 {
+    fn lowest_version(&self) -> u32 {
         if self.cordoned_log_dirs.is_some() {
             3
         } else if !self.log_dirs.is_empty() {

@@ -73,9 +73,9 @@ fn missing_directory_id_is_generated_once() {
     let root = tempfile::tempdir().unwrap();
     let file = root.path().join("meta.properties");
     fs::write(&file, "version=1\ncluster.id=c\nnode.id=1\n").unwrap();
-    let made = open(root.path()).unwrap().directory_id();
-    assert!(!made.is_zero());
-    assert_eq!(open(root.path()).unwrap().directory_id(), made);
+    let generated = open(root.path()).unwrap().directory_id();
+    assert!(!generated.is_zero());
+    assert_eq!(open(root.path()).unwrap().directory_id(), generated);
 }
 
 #[test]

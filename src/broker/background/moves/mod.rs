@@ -31,7 +31,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 pub(in crate::broker) use self::mover::MoverShared;
-use crate::broker::log_dir::DataDirectory;
+use crate::broker::log_dir::LogDir;
 use crate::env::spawn_thread;
 use crate::types::{Offset, TopicId, TopicPartition};
 
@@ -40,7 +40,7 @@ use crate::types::{Offset, TopicId, TopicPartition};
 pub struct Move {
     name: TopicPartition,
     topic: TopicId,
-    to: Arc<DataDirectory>,
+    to: Arc<LogDir>,
     /// The `-future` directory.
     future: PathBuf,
     stopped: AtomicBool,
@@ -57,7 +57,7 @@ impl Move {
     pub fn new(
         name: TopicPartition,
         topic: TopicId,
-        to: Arc<DataDirectory>,
+        to: Arc<LogDir>,
         future: PathBuf,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -79,7 +79,7 @@ impl Move {
     }
 
     /// Returns the target log directory.
-    pub fn to(&self) -> &Arc<DataDirectory> {
+    pub fn to(&self) -> &Arc<LogDir> {
         &self.to
     }
 

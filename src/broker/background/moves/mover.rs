@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::{Move, Moves};
-use crate::broker::log_dir::{CHECKPOINTS, DataDirectory, FutureLogOffsets};
+use crate::broker::log_dir::{CHECKPOINTS, FutureLogOffsets, LogDir};
 use crate::broker::partition::{Appender, Partition};
 use crate::broker::registry::{Lookup, PartitionRegistry};
 use crate::broker::scheduler::{Job, Scheduler};
@@ -57,7 +57,7 @@ enum MoveError {
 }
 
 /// The outcome of one attempt to switch to the future log.
-enum Switched {
+enum SwitchOutcome {
     Yes,
     /// The log changed too much in the meantime, or the cleaner is running.
     NotYet,
@@ -200,7 +200,7 @@ impl Moves {
             }
             copy.sync()?;
             let incoming = self.checkpoint_future_log(job, &partition, &copy)?;
-            if let Switched::Yes =
+            if let SwitchOutcome::Yes =
                 self.switch(job, &partition, &mut copy, (incoming, locked_copy_bytes_max))?
             {
                 return Ok(());
@@ -238,7 +238,7 @@ impl Moves {
         Ok(incoming)
     }
 
-    fn write_checkpoints(&self, directory: &Arc<DataDirectory>) {
+    fn write_checkpoints(&self, directory: &Arc<LogDir>) {
         for kind in CHECKPOINTS {
             if let Err(error) = self.shared.registry.write_checkpoint(directory, kind) {
                 tracing::warn!(checkpoint = kind.file_name(), %error, "failed to write the checkpoint; will retry");
@@ -255,11 +255,13 @@ impl Moves {
         partition: &Arc<Partition>,
         copy: &mut FutureLog,
         (checkpointed, locked_copy_bytes_max): (FutureLogOffsets, u64),
-    ) -> Result<Switched, MoveError> {
+    ) -> Result<SwitchOutcome, MoveError> {
         // Wait for the cleaner without holding any other lock.
         drop(partition.cleaning().lock());
         let mut slot = partition.slot().lock();
-        let Some(_cleaning) = partition.cleaning().try_lock() else { return Ok(Switched::NotYet) };
+        let Some(_cleaning) = partition.cleaning().try_lock() else {
+            return Ok(SwitchOutcome::NotYet);
+        };
         let _switching = job.switching.lock();
         // Send appends to the blocking pool until the switch is over.
         partition.unprepare();
@@ -278,7 +280,7 @@ impl Moves {
             || source.log_start_offset() != checkpointed.log_start
             || partition.cleaning().cleaned_to() != checkpointed.cleaned_to
         {
-            return Ok(Switched::NotYet);
+            return Ok(SwitchOutcome::NotYet);
         }
         appender.log.complete_future_log(copy)?;
         // From now on, a startup that finds the log nowhere reports it as missing.
@@ -296,7 +298,7 @@ impl Moves {
         committed?;
         self.write_checkpoints(&job.to);
         self.write_checkpoints(&from);
-        Ok(Switched::Yes)
+        Ok(SwitchOutcome::Yes)
     }
 
     /// Commits a move whose future log is complete and durable. Once the metadata is updated,
@@ -358,7 +360,7 @@ impl Moves {
     fn roll_back(
         &self,
         job: &Move,
-        from: &DataDirectory,
+        from: &LogDir,
         appender: &mut Appender,
         deleted_path: Option<&Path>,
     ) -> bool {
@@ -396,7 +398,7 @@ impl Moves {
 
 /// Syncs a log directory, or defers that to the log's next sync if file descriptors or disk space
 /// are short.
-fn sync_or_defer(directory: &DataDirectory, deferred: &mut Vec<PathBuf>) -> io::Result<()> {
+fn sync_or_defer(directory: &LogDir, deferred: &mut Vec<PathBuf>) -> io::Result<()> {
     match directory.sync_dir() {
         Err(error) if is_resource_exhausted(&error) => {
             deferred.push(directory.path().to_owned());

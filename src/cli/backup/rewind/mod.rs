@@ -149,8 +149,8 @@ fn clock_set_back_error(before: Timestamp, after: Timestamp) -> RewindError {
 /// Messages about topics that existed at the restore point but were deleted before the backup.
 fn deleted_topics(metadata: &journal::Rewound) -> Vec<String> {
     let topics = metadata.image.topics.values();
-    let gone = topics.filter(|topic| metadata.latest.topic_by_id(topic.id).is_none());
-    let mut gone: Vec<String> = gone
+    let deleted = topics.filter(|topic| metadata.latest.topic_by_id(topic.id).is_none());
+    let mut deleted: Vec<String> = deleted
         .map(|topic| match metadata.removed.get(&topic.id) {
             Some(time) => format!(
                 "topic {} was deleted with its records at {}",
@@ -160,8 +160,8 @@ fn deleted_topics(metadata: &journal::Rewound) -> Vec<String> {
             None => format!("topic {} was deleted with its records", topic.name),
         })
         .collect();
-    gone.sort();
-    gone
+    deleted.sort();
+    deleted
 }
 
 /// A partition that existed at the restore point.

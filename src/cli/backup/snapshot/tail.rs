@@ -65,7 +65,7 @@ impl Tail {
         let end = measured.and_then(|log| log.segments.last().copied());
         let late = tail.scan(log, end.unwrap_or((Offset::ZERO, 0)), *window.start());
         match late.map_err(AttemptError::at(Path::new(&log.name)))? {
-            Some(stamp) if stamp > *window.end() => Err(AttemptError::retry(
+            Some(timestamp) if timestamp > *window.end() => Err(AttemptError::retry(
                 &log.name,
                 "the broker's clock is ahead of the local clock; run the backup on the broker's \
                  host",

@@ -84,17 +84,21 @@ impl Node {
     }
 
     /// The offsets that the snapshot includes, by log.
-    fn snapshot(&self, survey: &FirstPass, at: Timestamp) -> Result<SnapshotOffsets, AttemptError> {
+    fn snapshot(
+        &self,
+        measured: &FirstPass,
+        at: Timestamp,
+    ) -> Result<SnapshotOffsets, AttemptError> {
         let mut snapshotter = Snapshotter::new(&self.env, &self.roots);
         snapshotter.compacted.insert("compacted-0".to_owned());
-        let logs = snapshotter.pin(survey, &mut PinBudget::new(2, 1000))?;
+        let logs = snapshotter.pin(measured, &mut PinBudget::new(2, 1000))?;
         let offsets = |log: PinnedLog| {
             let mut offsets = Vec::new();
             log.for_each_batch(|_, _, batch| offsets.push(batch.last_offset().get())).unwrap();
             (log.name, offsets)
         };
         Ok(snapshotter
-            .truncate_to_snapshot(survey, logs, at)?
+            .truncate_to_snapshot(measured, logs, at)?
             .logs
             .into_iter()
             .map(offsets)
@@ -207,8 +211,9 @@ impl Producer {
     }
 
     /// Asserts that the snapshot includes everything its batches depend on.
-    fn assert_consistent(&self, cut: &SnapshotOffsets) {
-        let has = |log: &str, offset: &i64| cut.get(log).is_some_and(|all| all.contains(offset));
+    fn assert_consistent(&self, included: &SnapshotOffsets) {
+        let has =
+            |log: &str, offset: &i64| included.get(log).is_some_and(|all| all.contains(offset));
         let knows = |offset: Option<i64>| offset.is_some_and(|at| has(&self.coordinator(), &at));
         for history in &self.transactions {
             for (log, offset) in &history.data {
@@ -272,21 +277,21 @@ fn snapshot_during_transactions_is_consistent_and_complete() {
         };
         let mut node = Node::new();
         load.run(&mut node);
-        let survey = node.first_pass();
+        let measured = node.first_pass();
         load.run(&mut node);
         let (at, ends) = (node.clock.wall(), node.ends.clone());
         node.tick();
         load.run(&mut node);
-        let Ok(cut) = node.snapshot(&survey, at) else {
+        let Ok(included) = node.snapshot(&measured, at) else {
             repeated += 1;
             continue;
         };
-        load.producers.iter().for_each(|producer| producer.assert_consistent(&cut));
+        load.producers.iter().for_each(|producer| producer.assert_consistent(&included));
         for (log, record, commit) in load.commits {
-            assert!(cut[log].contains(&record) || !cut[GROUPS].contains(&commit));
+            assert!(included[log].contains(&record) || !included[GROUPS].contains(&commit));
         }
         for (log, (_, end)) in ends {
-            assert!(cut[&log].starts_with(&Vec::from_iter(0..end)), "{log}");
+            assert!(included[&log].starts_with(&Vec::from_iter(0..end)), "{log}");
         }
     }
     assert!(repeated < SEEDS / 10, "{repeated} attempts had to be retried");
@@ -299,11 +304,11 @@ fn batch_written_during_a_pass_is_complete_or_omitted() {
     let mut second = batch(BatchTemplate::default(), Timestamp::new(1), b"k", &[7; 200]);
     set_offset_and_epoch(&mut second, Offset::new(1), LeaderEpoch::new(0));
     node.write("a-0", 0, &second[..100]);
-    let survey = node.first_pass();
+    let measured = node.first_pass();
     node.write("a-0", 0, &[&second[100..], &second[..100]].concat());
     let mut snapshotter = Snapshotter::new(&node.env, &node.roots);
-    let logs = snapshotter.pin(&survey, &mut PinBudget::new(1, 0)).unwrap();
-    let moment = snapshotter.truncate_to_snapshot(&survey, logs, node.clock.wall()).unwrap();
+    let logs = snapshotter.pin(&measured, &mut PinBudget::new(1, 0)).unwrap();
+    let moment = snapshotter.truncate_to_snapshot(&measured, logs, node.clock.wall()).unwrap();
     let segment = &moment.logs[0].segments[0];
     assert_eq!(segment.bytes, segment.file.len().unwrap() - 100);
 }
@@ -313,13 +318,13 @@ fn compaction_past_the_snapshot_time_forces_a_retry() {
     let mut node = Node::new();
     node.append_plain(GROUPS);
     node.roll(GROUPS);
-    let (survey, at) = (node.first_pass(), node.clock.wall());
+    let (measured, at) = (node.first_pass(), node.clock.wall());
     node.tick();
     node.append_plain(GROUPS);
     node.roll(GROUPS);
-    assert_eq!(node.snapshot(&survey, at).unwrap()[GROUPS], [0]);
+    assert_eq!(node.snapshot(&measured, at).unwrap()[GROUPS], [0]);
     fs::rename(node.segment(GROUPS, 1), node.segment(GROUPS, 0)).unwrap();
-    assert!(matches!(node.snapshot(&survey, at), Err(AttemptError::Retry { .. })));
+    assert!(matches!(node.snapshot(&measured, at), Err(AttemptError::Retry { .. })));
 }
 
 #[test]
@@ -346,9 +351,9 @@ fn snapshot_is_complete_at_every_step_of_a_segment_swap() {
 #[test]
 fn broker_clock_ahead_of_the_local_clock_is_detected() {
     let mut node = Node::new();
-    let (survey, at) = (node.first_pass(), node.clock.wall());
+    let (measured, at) = (node.first_pass(), node.clock.wall());
     node.append(GROUPS, batch(BatchTemplate::default(), Timestamp::new(9000), b"k", b"v"));
-    let Err(AttemptError::Retry { reason, .. }) = node.snapshot(&survey, at) else {
+    let Err(AttemptError::Retry { reason, .. }) = node.snapshot(&measured, at) else {
         panic!("expected a retry")
     };
     assert!(reason.contains("clock"));

@@ -28,13 +28,13 @@ impl CoordinatorState {
             tails.iter().flat_map(|tail| tail.open.keys().copied()).collect();
         let mut state = Self::default();
         for (log, tail) in logs.iter().zip(tails) {
-            let (Role::Transactions, Some(cut), false) =
+            let (Role::Transactions, Some(snapshot_end), false) =
                 (log.role, tail.first_late, wanted.is_empty())
             else {
                 continue;
             };
             let walked = log.for_each_batch(|segment, byte, batch| {
-                let is_late = Position { segment, byte } >= cut;
+                let is_late = Position { segment, byte } >= snapshot_end;
                 for_each_record(batch, |key, value| state.apply(key, value, is_late, &wanted));
             });
             walked.map_err(AttemptError::at(Path::new(&log.name)))?;

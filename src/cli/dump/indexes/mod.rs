@@ -65,7 +65,7 @@ pub(super) fn dump<K: IndexKind<LEN>, const LEN: usize>(
 ) -> Result<(), DumpError> {
     let file = files.open(&found.path, OpenMode::ReadOnly).map_err(DumpError::Read)?;
     let mut entries = Entries::<LEN>::new(file).map_err(DumpError::Read)?;
-    output.head(head(K::NAME, base, entries.file_bytes()))?;
+    output.header(header_entry(K::NAME, base, entries.file_bytes()))?;
     let range = arguments.offsets.unwrap_or(OffsetRange::ALL);
     let log = if arguments.verify { SegmentCursor::open(files, &found.path)? } else { None };
     if arguments.verify && log.is_none() {
@@ -146,7 +146,7 @@ fn log_path(index: &Path) -> PathBuf {
     index.with_file_name(log)
 }
 
-fn head(what: &str, base: Offset, bytes: u64) -> Entry {
+fn header_entry(what: &str, base: Offset, bytes: u64) -> Entry {
     Entry::new("file").with("type", what).with("baseOffset", base.get()).with("bytes", bytes)
 }
 
@@ -167,7 +167,7 @@ pub(super) fn dump_txn_index(
 ) -> Result<(), DumpError> {
     let file = files.open(&found.path, OpenMode::ReadOnly).map_err(DumpError::Read)?;
     let len = file.len().map_err(DumpError::Read)?;
-    output.head(head("aborted transactions", base, len))?;
+    output.header(header_entry("aborted transactions", base, len))?;
     if len > TXN_INDEX_BYTES_MAX {
         return Ok(output.problem(None, "the file is too large to be a transaction index")?);
     }

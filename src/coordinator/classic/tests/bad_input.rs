@@ -67,9 +67,9 @@ fn pending_member_joining_as_static_is_rejected_and_stays_pending() {
 #[test]
 fn known_member_with_unknown_instance_id_is_rejected() {
     let (mut fixture, members) = Fixture::stable(2);
-    let strange = Consumer { instance: Some("i"), ..members[0].clone() };
-    assert_eq!(fixture.join_error(&strange).0, ErrorCode::UnknownMemberId);
-    assert_eq!(fixture.heartbeat(&strange), Err(ErrorCode::UnknownMemberId));
+    let unknown_instance = Consumer { instance: Some("i"), ..members[0].clone() };
+    assert_eq!(fixture.join_error(&unknown_instance).0, ErrorCode::UnknownMemberId);
+    assert_eq!(fixture.heartbeat(&unknown_instance), Err(ErrorCode::UnknownMemberId));
     assert_eq!(fixture.heartbeat(&members[0]), Ok(()));
 }
 

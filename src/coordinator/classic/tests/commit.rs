@@ -60,19 +60,19 @@ fn commit_requires_the_current_generation() {
         let refused = fixture.check_commit(&in_generation(generation));
         assert_eq!(refused, Err(ErrorCode::IllegalGeneration), "{generation}");
     }
-    let stranger = Consumer { generation: 1, ..non_member().as_member("stranger") };
-    assert_eq!(fixture.check_commit(&stranger), Err(ErrorCode::UnknownMemberId));
+    let unknown_member = Consumer { generation: 1, ..non_member().as_member("stranger") };
+    assert_eq!(fixture.check_commit(&unknown_member), Err(ErrorCode::UnknownMemberId));
     assert_eq!(fixture.check_commit(&non_member()), Err(ErrorCode::UnknownMemberId));
-    let strange = Consumer { instance: Some("i"), ..member.clone() };
-    assert_eq!(fixture.check_commit(&strange), Err(ErrorCode::UnknownMemberId));
+    let unknown_instance = Consumer { instance: Some("i"), ..member.clone() };
+    assert_eq!(fixture.check_commit(&unknown_instance), Err(ErrorCode::UnknownMemberId));
 }
 
 #[test]
 fn commit_with_another_members_instance_id_is_fenced() {
     let mut fixture = Fixture::new();
     let members = fixture.form_group(vec![Consumer::with_instance("i"), Consumer::new()]);
-    let strange = Consumer { instance: Some("i"), ..members[1].clone() };
-    assert_eq!(fixture.check_commit(&strange), Err(ErrorCode::FencedInstanceId));
+    let unknown_instance = Consumer { instance: Some("i"), ..members[1].clone() };
+    assert_eq!(fixture.check_commit(&unknown_instance), Err(ErrorCode::FencedInstanceId));
 }
 
 #[test]
@@ -220,13 +220,13 @@ fn transactional_commit_ignores_rebalance_state_and_allows_no_member_id() {
         let refused = check(&fixture, &Consumer { generation, ..member.clone() });
         assert_eq!(refused, Err(ErrorCode::IllegalGeneration), "{generation}");
     }
-    for stranger in [
+    for unknown_member in [
         Consumer { generation: 2, ..non_member() },
         Consumer { generation: 2, ..non_member().as_member("stranger") },
         Consumer { instance: Some("i"), ..member.clone() },
         non_member().as_member("stranger"),
     ] {
-        assert_eq!(check(&fixture, &stranger), Err(ErrorCode::UnknownMemberId));
+        assert_eq!(check(&fixture, &unknown_member), Err(ErrorCode::UnknownMemberId));
     }
     let token = fixture.join(&members[0]);
     assert_eq!((fixture.state(), check(&fixture, &members[1])), ("PreparingRebalance", Ok(())));

@@ -136,10 +136,10 @@ fn member_awaiting_join_needs_no_heartbeats() {
 #[test]
 fn new_member_times_out_after_five_minutes_in_the_join_phase() {
     let mut fixture = Fixture::new();
-    let patient = || Consumer { rebalance_timeout_ms: 1_800_000, ..Consumer::new() };
-    let members = fixture.form_group(vec![patient()]);
-    let id = fixture.new_member_id(&patient());
-    let token = fixture.join(&patient().as_member(&id));
+    let long_timeout_consumer = || Consumer { rebalance_timeout_ms: 1_800_000, ..Consumer::new() };
+    let members = fixture.form_group(vec![long_timeout_consumer()]);
+    let id = fixture.new_member_id(&long_timeout_consumer());
+    let token = fixture.join(&long_timeout_consumer().as_member(&id));
     fixture.advance_with_heartbeats(300_000 - 1, &[&members[0]]);
     assert!(fixture.try_join_response(token).is_none());
     fixture.advance_with_heartbeats(1, &[&members[0]]);
@@ -279,8 +279,8 @@ fn group_left_during_the_initial_delay_becomes_empty() {
 #[test]
 fn members_vote_among_commonly_supported_protocols() {
     let mut fixture = Fixture::new();
-    let speakers = [&["b", "a", "c"][..], &["a", "b"], &["a", "b", "d"]];
-    let ids: Vec<_> = speakers
+    let protocol_lists = [&["b", "a", "c"][..], &["a", "b"], &["a", "b", "d"]];
+    let ids: Vec<_> = protocol_lists
         .iter()
         .map(|protocols| {
             let consumer = Consumer::with_protocols(protocols);

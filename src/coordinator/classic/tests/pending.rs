@@ -39,10 +39,10 @@ fn abandoned_member_ids_expire_without_records() {
 fn duplicate_member_id_delays_a_rebalance_until_it_expires_or_leaves() {
     for leaves in [false, true] {
         let mut fixture = Fixture::new();
-        let ghost = fixture.new_member_id(&Consumer::new());
+        let abandoned_id = fixture.new_member_id(&Consumer::new());
         let member = fixture.new_member_id(&Consumer::new());
         if leaves {
-            assert_eq!(fixture.leave_one(&Consumer::new().as_member(&ghost)), 0);
+            assert_eq!(fixture.leave_one(&Consumer::new().as_member(&abandoned_id)), 0);
         }
         // The first generation does not wait for pending members; the next one does.
         let first = fixture.join(&Consumer::new().as_member(&member));

@@ -245,9 +245,9 @@ impl World {
     fn send_invalid(&mut self, at: usize, generation: i32) {
         let invalid = Consumer { generation, ..self.clients[at].consumer.clone() };
         let _ = self.fixture.heartbeat(&invalid);
-        let stranger = invalid.as_member("stranger");
-        assert!(self.fixture.heartbeat(&stranger).is_err());
-        let token = self.fixture.join(&stranger);
+        let unknown_member = invalid.as_member("stranger");
+        assert!(self.fixture.heartbeat(&unknown_member).is_err());
+        let token = self.fixture.join(&unknown_member);
         assert_ne!(self.fixture.join_response(token).error_code, 0);
     }
 
@@ -277,7 +277,7 @@ impl World {
         assert!(group.pending.iter().all(|id| !group.has_member(id.as_str())));
         assert_eq!(
             group.state == crate::coordinator::group_state::classic::group::State::Empty,
-            group.is_settled_empty()
+            group.is_empty_without_members()
         );
         for (id, member) in group.members() {
             let known = member.instance.as_ref().map(|it| group.static_member(it.as_str()));
@@ -294,14 +294,14 @@ impl World {
             }
             self.fixture.shard.advance_ms(1_000);
             self.check();
-            if self.is_settled() {
+            if self.has_converged() {
                 return;
             }
         }
     }
 
     /// True if the group consists of exactly the live clients, all in the newest generation.
-    fn is_settled(&self) -> bool {
+    fn has_converged(&self) -> bool {
         let alive: Vec<&Client> =
             self.clients.iter().filter(|client| client.phase != Phase::Gone).collect();
         let works = |client: &&Client| {
@@ -318,7 +318,7 @@ impl World {
 
 impl super::super::ClassicGroup {
     /// True if the group is `Empty` and has no members.
-    fn is_settled_empty(&self) -> bool {
+    fn is_empty_without_members(&self) -> bool {
         self.members().len() == 0
             && self.state == crate::coordinator::group_state::classic::group::State::Empty
     }
@@ -334,6 +334,6 @@ proptest! {
             world.apply(event);
         }
         world.converge();
-        prop_assert!(world.is_settled(), "{} {:#?}", world.fixture.state(), world.clients);
+        prop_assert!(world.has_converged(), "{} {:#?}", world.fixture.state(), world.clients);
     }
 }

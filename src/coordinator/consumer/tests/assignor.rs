@@ -237,11 +237,11 @@ proptest! {
     #[test]
     fn no_single_move_improves_the_balance(case in cases()) {
         let targets = case.assign(Assignor::Uniform);
-        for (giver, target) in targets.iter().enumerate() {
+        for (donor, target) in targets.iter().enumerate() {
             for at in target {
                 let topic = u128::from_be_bytes(at.topic.to_bytes()) as usize - 1;
-                for (taker, other) in targets.iter().enumerate() {
-                    let can = giver != taker && subscribes(&case, taker, topic);
+                for (receiver, other) in targets.iter().enumerate() {
+                    let can = donor != receiver && subscribes(&case, receiver, topic);
                     prop_assert!(!can || target.len() <= other.len() + 1, "{:?}", shown(&targets));
                 }
             }

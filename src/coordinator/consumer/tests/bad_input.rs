@@ -6,7 +6,7 @@ use crate::types::error_code::ErrorCode as E;
 #[test]
 fn invalid_heartbeat_fields_are_rejected() {
     let join = Consumer::new("a", &["t"]).full();
-    let beat = Consumer { epoch: 1, ..Consumer::new("a", &["t"]) }.delta();
+    let heartbeat = Consumer { epoch: 1, ..Consumer::new("a", &["t"]) }.delta();
     let mut fixture = Fixture::new();
     fixture.shard.topic("t", 1);
     for request in [
@@ -22,7 +22,7 @@ fn invalid_heartbeat_fields_are_rejected() {
         join.clone().with_member_epoch(-3),
         join.clone().with_member_epoch(i32::MIN),
         join.clone().with_member_epoch(-2),
-        beat.with_member_id(text("")),
+        heartbeat.with_member_id(text("")),
     ] {
         assert_eq!(fixture.error(request.clone()), Some(E::InvalidRequest), "{request:?}");
     }
@@ -36,18 +36,26 @@ fn invalid_heartbeat_fields_are_rejected() {
 fn unknown_group_or_member_is_rejected() {
     let mut fixture = Fixture::new();
     fixture.shard.topic("t", 1);
-    let nobody = |epoch| Consumer { epoch, ..Consumer::new("x", &["t"]) };
+    let unknown_member = |epoch| Consumer { epoch, ..Consumer::new("x", &["t"]) };
     for epoch in [1, -1] {
-        assert_eq!(fixture.error(nobody(epoch).delta()), Some(E::GroupIdNotFound), "{epoch}");
+        assert_eq!(
+            fixture.error(unknown_member(epoch).delta()),
+            Some(E::GroupIdNotFound),
+            "{epoch}"
+        );
     }
     let mut a = Consumer::new("a", &["t"]);
     fixture.join(&mut a);
     let mark = fixture.log_len();
     for epoch in [1, -1] {
-        assert_eq!(fixture.error(nobody(epoch).delta()), Some(E::UnknownMemberId), "{epoch}");
+        assert_eq!(
+            fixture.error(unknown_member(epoch).delta()),
+            Some(E::UnknownMemberId),
+            "{epoch}"
+        );
     }
-    let somebody = Consumer { instance: Some("i"), ..nobody(1) };
-    assert_eq!(fixture.error(somebody.delta()), Some(E::UnknownMemberId));
+    let unknown_static_member = Consumer { instance: Some("i"), ..unknown_member(1) };
+    assert_eq!(fixture.error(unknown_static_member.delta()), Some(E::UnknownMemberId));
     assert_eq!(fixture.log_len(), mark);
 }
 

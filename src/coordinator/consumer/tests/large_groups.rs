@@ -25,8 +25,8 @@ fn thousand_members_join_and_converge() {
     }
     assert_eq!(fixture.log_len(), mark);
     // When one member leaves, its partitions are reassigned and no other partition moves.
-    let gone = members.remove(500);
-    fixture.send(Consumer { epoch: -1, ..gone }.delta());
+    let leaving = members.remove(500);
+    fixture.send(Consumer { epoch: -1, ..leaving }.delta());
     fixture.shard.advance_ms(5_000);
     let before: Vec<_> = members.iter().map(|member| member.owned.clone()).collect();
     for member in &mut members {

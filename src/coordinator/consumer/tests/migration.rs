@@ -100,7 +100,7 @@ impl Fixture {
         }
     }
 
-    fn ask_sync(&mut self, request: SyncGroupRequest) -> SyncGroupResponse {
+    fn send_sync(&mut self, request: SyncGroupRequest) -> SyncGroupResponse {
         let call = Call { version: 5, client: client(), request };
         match self.shard.call(GroupCommand::Sync(call)) {
             GroupReply::Sync(response) => response,
@@ -109,11 +109,12 @@ impl Fixture {
     }
 
     fn leave(&mut self, member: &str, instance: Option<&str>) -> Option<E> {
-        let who = MemberIdentity::default()
+        let identity = MemberIdentity::default()
             .with_member_id(text(member))
             .with_group_instance_id(instance.map(text));
-        let request =
-            LeaveGroupRequest::default().with_group_id(text(GROUP).into()).with_members(vec![who]);
+        let request = LeaveGroupRequest::default()
+            .with_group_id(text(GROUP).into())
+            .with_members(vec![identity]);
         let call = Call { version: 5, client: client(), request };
         match self.shard.call(GroupCommand::Leave(call)) {
             GroupReply::Leave(response) => error_of(response.members[0].error_code),
@@ -131,7 +132,7 @@ impl Fixture {
         assert_eq!(response.error_code, 0, "{member:?}");
         member.id = response.member_id.to_string();
         member.generation = response.generation_id;
-        let synced = self.ask_sync(member.sync());
+        let synced = self.send_sync(member.sync());
         assert_eq!(synced.error_code, 0, "{member:?}");
         member.owned = given(&synced);
     }
@@ -157,7 +158,7 @@ impl Fixture {
         let assignment = SyncGroupRequestAssignment::default()
             .with_member_id(text(&member.id))
             .with_assignment(write_assignment(b"\x00\x01", &all));
-        let synced = self.ask_sync(member.sync().with_assignments(vec![assignment]));
+        let synced = self.send_sync(member.sync().with_assignments(vec![assignment]));
         member.owned = given(&synced);
         assert_eq!(member.owned, [0, 1, 2, 3]);
         member
@@ -311,15 +312,15 @@ fn classic_requests_to_a_consumer_group_are_validated() {
     fixture.rejoin(&mut old);
     let of_new = Classic { id: "n".to_owned(), generation: 2, ..Classic::new() };
     assert_eq!(fixture.heartbeat(&of_new), Some(E::UnknownMemberId), "not a classic member");
-    assert_eq!(fixture.ask_sync(of_new.sync()).error_code, E::UnknownMemberId.number());
-    let stranger = Classic { id: "x".to_owned(), ..old.clone() };
-    assert_eq!(fixture.heartbeat(&stranger), Some(E::UnknownMemberId));
+    assert_eq!(fixture.send_sync(of_new.sync()).error_code, E::UnknownMemberId.number());
+    let unknown_member = Classic { id: "x".to_owned(), ..old.clone() };
+    assert_eq!(fixture.heartbeat(&unknown_member), Some(E::UnknownMemberId));
     assert_eq!(fixture.leave("x", None), Some(E::UnknownMemberId));
     let ahead = Classic { generation: 9, ..old.clone() };
     assert_eq!(fixture.heartbeat(&ahead), Some(E::IllegalGeneration));
-    assert_eq!(fixture.ask_sync(ahead.sync()).error_code, E::IllegalGeneration.number());
+    assert_eq!(fixture.send_sync(ahead.sync()).error_code, E::IllegalGeneration.number());
     let other = old.sync().with_protocol_name(Some(text("range")));
-    assert_eq!(fixture.ask_sync(other).error_code, E::InconsistentGroupProtocol.number());
+    assert_eq!(fixture.send_sync(other).error_code, E::InconsistentGroupProtocol.number());
     let mark = fixture.log_len();
     for break_it in [
         |request: &mut JoinGroupRequest| request.protocol_type = text("connect"),
@@ -358,16 +359,17 @@ fn classic_member_that_does_not_sync_or_rejoin_is_removed() {
     fixture.converge(&mut [&mut new]);
     // The member joins but never sends SyncGroup.
     joined(fixture.shard.call(old.join()));
-    let beats = |fixture: &mut Fixture, old: &Classic, new: &mut Consumer, count: usize| {
-        for _ in 0..count {
-            fixture.shard.advance_ms(5_000);
-            fixture.heartbeat(old);
-            fixture.heartbeat_owning(new);
-        }
-    };
-    beats(&mut fixture, &old, &mut new, 11);
+    let send_heartbeats =
+        |fixture: &mut Fixture, old: &Classic, new: &mut Consumer, count: usize| {
+            for _ in 0..count {
+                fixture.shard.advance_ms(5_000);
+                fixture.heartbeat(old);
+                fixture.heartbeat_owning(new);
+            }
+        };
+    send_heartbeats(&mut fixture, &old, &mut new, 11);
     assert!(fixture.is_member(&old.id));
-    beats(&mut fixture, &old, &mut new, 1);
+    send_heartbeats(&mut fixture, &old, &mut new, 1);
     assert!(!fixture.is_member(&old.id), "no SyncGroup");
 
     // The member gets `REBALANCE_IN_PROGRESS` but never rejoins.
@@ -377,9 +379,9 @@ fn classic_member_that_does_not_sync_or_rejoin_is_removed() {
     fixture.follow(&mut old);
     fixture.join(&mut Consumer::new("third", &["t"]));
     assert_eq!(fixture.heartbeat(&old), Some(E::RebalanceInProgress));
-    beats(&mut fixture, &old, &mut new, 11);
+    send_heartbeats(&mut fixture, &old, &mut new, 11);
     assert!(fixture.is_member(&old.id));
-    beats(&mut fixture, &old, &mut new, 1);
+    send_heartbeats(&mut fixture, &old, &mut new, 1);
     assert!(!fixture.is_member(&old.id), "no JoinGroup");
 }
 
@@ -394,7 +396,7 @@ fn static_member_keeps_its_assignment_across_upgrade_and_downgrade() {
     let assignment = SyncGroupRequestAssignment::default()
         .with_member_id(text(&old.id))
         .with_assignment(write_assignment(b"\x00\x01", &all));
-    fixture.ask_sync(old.sync().with_assignments(vec![assignment]));
+    fixture.send_sync(old.sync().with_assignments(vec![assignment]));
 
     let mut new = Consumer::with_instance("n", "i", &["t"]);
     fixture.join(&mut new);
@@ -410,7 +412,7 @@ fn static_member_keeps_its_assignment_across_upgrade_and_downgrade() {
         matches!(fixture.shard.hard.groups.get(GROUP), Some(HardGroup::Classic(_))),
         "no member of the consumer protocol is left"
     );
-    let synced = fixture.ask_sync(back.sync());
+    let synced = fixture.send_sync(back.sync());
     assert_eq!((synced.error_code, given(&synced)), (0, vec![0, 1, 2, 3]));
 }
 
@@ -440,7 +442,7 @@ fn group_with_custom_assignor_data_is_not_upgraded() {
     let assignment = SyncGroupRequestAssignment::default()
         .with_member_id(text(&member.id))
         .with_assignment(custom.into());
-    fixture.ask_sync(member.sync().with_assignments(vec![assignment]));
+    fixture.send_sync(member.sync().with_assignments(vec![assignment]));
     let mark = fixture.log_len();
     let new = Consumer::new("n", &["t"]);
     assert_eq!(fixture.error(new.full()), Some(E::GroupIdNotFound));

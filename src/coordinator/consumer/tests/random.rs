@@ -41,9 +41,9 @@ struct Simulated {
 #[derive(Clone, Copy, Debug)]
 enum Event {
     /// A heartbeat, sent before or after revoking partitions.
-    Beat(usize, Revoke),
+    Heartbeat(usize, Revoke),
     /// A heartbeat whose response is lost.
-    BeatWithLostResponse(usize),
+    HeartbeatWithLostResponse(usize),
     Start(usize),
     Leave(usize),
     /// Leaves temporarily if the member is static, and crashes otherwise.
@@ -68,9 +68,9 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
     let client = || 0..CLIENTS;
     let topic = || 0..TOPICS.len();
     let event = prop_oneof![
-        14 => client().prop_map(|at| Event::Beat(at, Revoke::First)),
-        6 => client().prop_map(|at| Event::Beat(at, Revoke::Later)),
-        2 => client().prop_map(Event::BeatWithLostResponse),
+        14 => client().prop_map(|at| Event::Heartbeat(at, Revoke::First)),
+        6 => client().prop_map(|at| Event::Heartbeat(at, Revoke::Later)),
+        2 => client().prop_map(Event::HeartbeatWithLostResponse),
         5 => client().prop_map(Event::Start),
         1 => client().prop_map(Event::Leave),
         1 => client().prop_map(Event::Pause),
@@ -117,8 +117,8 @@ impl World {
 
     fn apply(&mut self, event: Event) {
         match event {
-            Event::Beat(at, revoke) => self.beat(at, revoke),
-            Event::BeatWithLostResponse(at) => {
+            Event::Heartbeat(at, revoke) => self.heartbeat(at, revoke),
+            Event::HeartbeatWithLostResponse(at) => {
                 if let Some(request) = self.request(at) {
                     self.fixture.send(request);
                     self.clients[at].needs_full_heartbeat = true;
@@ -174,7 +174,7 @@ impl World {
             client.consumer.id = format!("c{at}-{}", client.starts);
             client.is_up = true;
             self.begin(at);
-            self.beat(at, Revoke::First);
+            self.heartbeat(at, Revoke::First);
         }
     }
 
@@ -203,7 +203,7 @@ impl World {
         client.is_up.then(|| if is_full { consumer.full() } else { consumer.owning() })
     }
 
-    fn beat(&mut self, at: usize, revoke: Revoke) {
+    fn heartbeat(&mut self, at: usize, revoke: Revoke) {
         if revoke == Revoke::First {
             let Simulated { consumer, assigned_last, .. } = &mut self.clients[at];
             consumer.owned.retain(|partition| assigned_last.contains(partition));
@@ -253,19 +253,19 @@ impl World {
         for _ in 0..CONVERGENCE_ROUNDS_MAX {
             self.fixture.shard.advance_ms(5_000);
             for at in 0..CLIENTS {
-                self.beat(at, Revoke::First);
+                self.heartbeat(at, Revoke::First);
                 self.check();
             }
         }
         let written = self.fixture.log_len();
         for at in 0..CLIENTS {
-            self.beat(at, Revoke::First);
+            self.heartbeat(at, Revoke::First);
         }
         assert_eq!(self.fixture.log_len(), written, "{:?}", self.fixture.written(written));
-        self.check_settled();
+        self.check_converged();
     }
 
-    fn check_settled(&self) {
+    fn check_converged(&self) {
         let up: Vec<_> = self.clients.iter().filter(|client| client.is_up).collect();
         if up.is_empty() {
             return;

@@ -164,15 +164,15 @@ fn unsubscribed_topics_are_revoked_in_any_state() {
         (Stable, 10, vec![1, 2, 3], vec![]),
         "the subscription did not change"
     );
-    let asked = Case { subscription_changed: true, ..elsewhere.clone() };
-    assert_eq!(asked.shown(), (UnrevokedPartitions, 10, vec![], vec![1, 2, 3]));
-    let gone = Case { owned: Some(vec![]), ..asked.clone() };
-    assert_eq!(gone.shown(), (Stable, 10, vec![], vec![]));
+    let unsubscribed = Case { subscription_changed: true, ..elsewhere.clone() };
+    assert_eq!(unsubscribed.shown(), (UnrevokedPartitions, 10, vec![], vec![1, 2, 3]));
+    let revoked = Case { owned: Some(vec![]), ..unsubscribed.clone() };
+    assert_eq!(revoked.shown(), (Stable, 10, vec![], vec![]));
     let more = Case {
         state: UnrevokedPartitions,
         assigned: vec![2, 3],
         pending: vec![1],
-        ..asked.clone()
+        ..unsubscribed.clone()
     };
     assert_eq!(more.shown(), (UnrevokedPartitions, 10, vec![], vec![1, 2, 3]));
     let target = Case { target_epoch: 11, subscribed: vec![OTHER], ..Case::default() };

@@ -41,8 +41,8 @@ fn static_member_rejoins_under_a_new_id_with_its_assignment() {
     fixture.heartbeat_owning(&mut b);
     assert_eq!(b.epoch, 3);
     assert_eq!(fixture.error(a.delta()), Some(E::FencedInstanceId), "the old one is fenced");
-    let gone = Consumer { instance: None, ..a };
-    assert_eq!(fixture.error(gone.delta()), Some(E::UnknownMemberId));
+    let without_instance = Consumer { instance: None, ..a };
+    assert_eq!(fixture.error(without_instance.delta()), Some(E::UnknownMemberId));
 }
 
 #[test]

@@ -20,7 +20,7 @@ use crate::types::{
 };
 
 /// The highest producer epoch.
-const LAST_EPOCH: ProducerEpoch = ProducerEpoch::new(i16::MAX);
+const EPOCH_MAX: ProducerEpoch = ProducerEpoch::new(i16::MAX);
 
 /// The size of a producer and its map entry.
 const PRODUCER_BYTES: usize = 48;
@@ -119,7 +119,7 @@ impl ShardProducerState {
         let is_late = marker.version == TransactionVersion::V2
             && epoch == known.epoch
             && known.in_transaction
-            && epoch != LAST_EPOCH;
+            && epoch != EPOCH_MAX;
         if epoch < known.epoch || is_late {
             Err(MarkerError::ProducerEpoch)
         } else if marker.coordinator_epoch < known.coordinator_epoch {

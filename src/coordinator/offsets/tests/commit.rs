@@ -96,14 +96,14 @@ fn only_current_members_can_commit_to_a_non_empty_group() {
     assert_eq!(commit(&mut shard, 9, request), [0]);
     let stale = member.request(&shard, 0, "t", 11);
     assert_eq!(commit(&mut shard, 9, stale), [22]);
-    let stranger = member.request(&shard, 1, "t", 12).with_member_id(text("stranger"));
-    assert_eq!(commit(&mut shard, 9, stranger), [25]);
-    let nobody = simple(&shard, "g", "t", vec![at(0, 13)]);
-    assert_eq!(commit(&mut shard, 9, nobody.clone()), [25]);
+    let unknown_member = member.request(&shard, 1, "t", 12).with_member_id(text("stranger"));
+    assert_eq!(commit(&mut shard, 9, unknown_member), [25]);
+    let non_member = simple(&shard, "g", "t", vec![at(0, 13)]);
+    assert_eq!(commit(&mut shard, 9, non_member.clone()), [25]);
     assert_eq!(offset(&mut shard, "g", "t", 0), 10);
 
     member.leave(&mut shard);
-    assert_eq!(commit(&mut shard, 9, nobody), [0]);
+    assert_eq!(commit(&mut shard, 9, non_member), [0]);
     assert_eq!(offset(&mut shard, "g", "t", 0), 13);
 }
 
@@ -136,19 +136,19 @@ fn fetch_with_another_topic_id_returns_no_offset() {
     let mut shard = shard();
     let id = shard.topic("t", 1);
     commit_simple(&mut shard, "g", "t", 0, 5);
-    let ask = |shard: &mut TestGroups, id: [u8; 16]| {
-        let asked = OffsetFetchRequestTopics::default()
+    let fetch_by_id = |shard: &mut TestGroups, id: [u8; 16]| {
+        let requested = OffsetFetchRequestTopics::default()
             .with_name(text("t").into())
             .with_topic_id(uuid::Uuid::from_bytes(id))
             .with_partition_indexes(vec![0]);
         let group = OffsetFetchRequestGroup::default()
             .with_group_id(text("g").into())
             .with_member_epoch(-1)
-            .with_topics(Some(vec![asked]));
+            .with_topics(Some(vec![requested]));
         fetch_with(shard, 10, group, false).topics[0].partitions[0].committed_offset
     };
-    assert_eq!(ask(&mut shard, id.to_bytes()), 5);
-    assert_eq!(ask(&mut shard, [9; 16]), -1);
+    assert_eq!(fetch_by_id(&mut shard, id.to_bytes()), 5);
+    assert_eq!(fetch_by_id(&mut shard, [9; 16]), -1);
 }
 
 #[test]

@@ -113,16 +113,16 @@ fn fetch(
     topic: &str,
     partition: i32,
 ) -> OffsetFetchResponsePartitions {
-    let asked = OffsetFetchRequestTopics::default()
+    let requested = OffsetFetchRequestTopics::default()
         .with_name(text(topic).into())
         .with_partition_indexes(vec![partition]);
     let group = OffsetFetchRequestGroup::default()
         .with_group_id(text(group).into())
         .with_member_epoch(-1)
-        .with_topics(Some(vec![asked]));
-    let mut answer = fetch_with(shard, 9, group, true);
-    assert_eq!(answer.error_code, 0);
-    answer.topics.remove(0).partitions.remove(0)
+        .with_topics(Some(vec![requested]));
+    let mut response = fetch_with(shard, 9, group, true);
+    assert_eq!(response.error_code, 0);
+    response.topics.remove(0).partitions.remove(0)
 }
 
 fn offset(shard: &mut TestGroups, group: &str, topic: &str, partition: i32) -> i64 {
@@ -135,9 +135,9 @@ fn fetch_all(shard: &mut TestGroups, group: &str) -> Vec<(String, i32, i64)> {
         .with_group_id(text(group).into())
         .with_member_epoch(-1)
         .with_topics(None);
-    let answer = fetch_with(shard, 9, group, false);
+    let response = fetch_with(shard, 9, group, false);
     let mut all = Vec::new();
-    for topic in answer.topics {
+    for topic in response.topics {
         let name = topic.name.to_string();
         let partitions = topic.partitions.iter();
         all.extend(partitions.map(|p| (name.clone(), p.partition_index, p.committed_offset)));

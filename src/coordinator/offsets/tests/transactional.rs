@@ -444,8 +444,8 @@ fn invalid_partitions_fail_individually() {
 #[test]
 fn rejected_commit_opens_no_transaction() {
     let (mut shard, p) = (with_topic(), producer(7, 0));
-    let stranger = request(p, "g", 0, 5).with_generation_id(3);
-    assert_ne!(commit_in(&mut shard, 5, stranger), [0]);
+    let unknown_member = request(p, "g", 0, 5).with_generation_id(3);
+    assert_ne!(commit_in(&mut shard, 5, unknown_member), [0]);
     let token = send(&mut shard, 5, request(p, "g", 0, 5));
     assert_eq!(response_codes(&mut shard, token), None, "the commit must be verified again");
 }

@@ -56,7 +56,7 @@ struct MarkerWrite {
     /// The number of partitions whose marker is durable.
     done: usize,
     /// If the next partition's marker is written but not synced: the log length to wait for.
-    under_way: Option<usize>,
+    awaited_sync: Option<usize>,
     next: Option<WriteMarkers>,
 }
 
@@ -125,15 +125,15 @@ impl Broker {
     }
 
     fn verify(&mut self, exchange: Exchange, writing: Writing, guard: u64) {
-        let asked = Partitions {
+        let requested = Partitions {
             id: writing.id.as_str().into(),
             producer: writing.write.producer,
             partitions: vec![name_of(writing.partition)],
             version: writing.version,
         };
         let command = match writing.version {
-            TransactionVersion::V1 => TransactionCommand::VerifyPartitions(asked),
-            TransactionVersion::V2 => TransactionCommand::AddPartitions(asked),
+            TransactionVersion::V1 => TransactionCommand::VerifyPartitions(requested),
+            TransactionVersion::V2 => TransactionCommand::AddPartitions(requested),
         };
         self.call_coordinator(Requester::Partition(exchange, writing, guard), command);
     }
@@ -183,12 +183,12 @@ impl Broker {
 
     fn release(&mut self, held: Held, oracle: &Oracle) {
         match held {
-            Held::MarkerWrite(asked) => match self.marker_writes.get_mut(&asked.id) {
-                Some(under_way) => under_way.next = Some(asked),
+            Held::MarkerWrite(requested) => match self.marker_writes.get_mut(&requested.id) {
+                Some(in_progress) => in_progress.next = Some(requested),
                 None => {
-                    let id = asked.id.clone();
+                    let id = requested.id.clone();
                     let write =
-                        MarkerWrite { request: asked, done: 0, under_way: None, next: None };
+                        MarkerWrite { request: requested, done: 0, awaited_sync: None, next: None };
                     self.marker_writes.insert(id, write);
                 }
             },
@@ -218,28 +218,28 @@ impl Broker {
         let WriteMarkers { producer, outcome, version, partitions, .. } = &write.request;
         if let Some(partition) = partitions.get(write.done) {
             let log = &mut self.partitions[number_of(partition)];
-            match write.under_way {
+            match write.awaited_sync {
                 // A rejected marker means that a newer epoch has already ended the transaction.
                 None => {
                     log.write_marker(*producer, *outcome, *version);
-                    write.under_way = Some(log.log.len());
+                    write.awaited_sync = Some(log.log.len());
                     return;
                 }
                 Some(end) if log.synced < end => return,
                 Some(_) => {}
             }
-            (write.done, write.under_way) = (write.done + 1, None);
+            (write.done, write.awaited_sync) = (write.done + 1, None);
         }
-        let (asked, is_done) = (write.request.clone(), write.done == partitions.len());
-        let written: Vec<TopicPartition> = asked.partitions[..write.done].to_vec();
+        let (requested, is_done) = (write.request.clone(), write.done == partitions.len());
+        let written: Vec<TopicPartition> = requested.partitions[..write.done].to_vec();
         if is_done || reports {
-            self.shard.report(&asked, written);
+            self.shard.report(&requested, written);
             self.collect();
         }
         if is_done
-            && let Some(MarkerWrite { next: Some(asked), .. }) = self.marker_writes.remove(id)
+            && let Some(MarkerWrite { next: Some(requested), .. }) = self.marker_writes.remove(id)
         {
-            let next = MarkerWrite { request: asked, done: 0, under_way: None, next: None };
+            let next = MarkerWrite { request: requested, done: 0, awaited_sync: None, next: None };
             self.marker_writes.insert(id.clone(), next);
         }
     }

@@ -288,12 +288,12 @@ impl Simulation {
             let begins =
                 matches!(&response, Response::Coordinator(TransactionReply::InitProducer(_)));
             if let Response::Coordinator(
-                TransactionReply::InitProducer(Ok(who)) | TransactionReply::End(Ok(who)),
+                TransactionReply::InitProducer(Ok(identity)) | TransactionReply::End(Ok(identity)),
             ) = &response
             {
-                self.oracle.given(*who, exchange.incarnation);
+                self.oracle.given(*identity, exchange.incarnation);
                 if begins {
-                    self.oracle.began(*who);
+                    self.oracle.began(*identity);
                 }
             }
             if !self.schedule.one_in(30) {

@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn asked(id: &str, timeout_ms: i32) -> TransactionCommand {
+fn init_command(id: &str, timeout_ms: i32) -> TransactionCommand {
     TransactionCommand::InitProducer(InitProducer {
         id: id.into(),
         timeout_ms,
@@ -21,7 +21,7 @@ fn transaction_timeout_is_validated() {
         (900_000, Ok(producer(1000, 0))),
     ] {
         let mut it = TestCoordinator::new(2);
-        let token = it.send(asked("t", timeout_ms));
+        let token = it.send(init_command("t", timeout_ms));
         assert_eq!(it.init_reply(token), Some(expected), "{timeout_ms}");
     }
 }
@@ -29,7 +29,7 @@ fn transaction_timeout_is_validated() {
 #[test]
 fn empty_transactional_id_is_rejected() {
     let mut it = TestCoordinator::new(2);
-    let token = it.send(asked("", 1));
+    let token = it.send(init_command("", 1));
     assert_eq!(it.init_reply(token), Some(Err(E::InvalidRequest)));
 }
 
@@ -83,8 +83,8 @@ fn epoch_given_to_another_producer_is_not_returned_to_a_retry() {
 #[test]
 fn latest_init_sets_the_transaction_timeout() {
     let mut it = TestCoordinator::new(2);
-    it.send(asked("t", 5_000));
-    it.send(asked("t", 7_000));
+    it.send(init_command("t", 5_000));
+    it.send(init_command("t", 7_000));
     assert_eq!(it.get("t").timeout_ms, 7_000);
 }
 

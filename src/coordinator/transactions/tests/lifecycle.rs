@@ -48,7 +48,9 @@ fn requests_during_completion_are_delayed() {
         let added = it.send(add("t", next, &[at("a", 0)], version));
         assert!(it.take(repeated).is_none() && it.take(added).is_none());
         it.write_markers();
-        assert!(matches!(it.take(repeated), Some(TransactionReply::End(Ok(who))) if who == next));
+        assert!(
+            matches!(it.take(repeated), Some(TransactionReply::End(Ok(identity))) if identity == next)
+        );
         assert!(matches!(it.take(added), Some(TransactionReply::AddPartitions(Ok(())))));
         assert_eq!((it.get("t").state, it.get("t").producer), (S::Ongoing, next));
     }
@@ -68,7 +70,7 @@ fn competing_init_aborts_the_open_transaction_and_waits_for_completion() {
         it.write_markers();
         let response = it.take(rival);
         assert!(
-            matches!(response, Some(TransactionReply::InitProducer(Ok(who))) if who == producer(1000, 2)),
+            matches!(response, Some(TransactionReply::InitProducer(Ok(identity))) if identity == producer(1000, 2)),
             "{response:?}"
         );
         assert_eq!(it.end("t", me, Commit, V1), Err(E::ProducerFenced));

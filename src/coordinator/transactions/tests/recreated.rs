@@ -40,9 +40,9 @@ fn recreated_topic_gets_no_marker() {
 fn used_partition_of_a_recreated_topic_gets_its_marker() {
     let added = marked(false, |it, producer| it.add("id", producer, &[at("t", 1)], V2).unwrap());
     let verified = marked(false, |it, producer| {
-        let asked =
+        let requested =
             Partitions { id: "id".into(), producer, partitions: vec![at("t", 1)], version: V1 };
-        it.call(TransactionCommand::VerifyPartitions(asked));
+        it.call(TransactionCommand::VerifyPartitions(requested));
     });
     assert_eq!(added, [at("kept", 0), at("t", 1)]);
     assert_eq!(verified, added);

@@ -110,13 +110,14 @@ fn check(
 ) {
     let mut rows = 0;
     for line in table.lines().map(str::trim).filter(|line| !line.is_empty()) {
-        let [state, asking, left, right] = line.split_whitespace().collect::<Vec<_>>()[..] else {
+        let [state, requester_name, left, right] = line.split_whitespace().collect::<Vec<_>>()[..]
+        else {
             panic!("{line}");
         };
         for before in WRITTEN.into_iter().filter(|it| state == "any" || it.name() == state) {
             for (column, expected) in [left, right].into_iter().enumerate() {
                 let outcome =
-                    outcome_of(before, version, build(requester(asking), column), expected);
+                    outcome_of(before, version, build(requester(requester_name), column), expected);
                 assert_eq!(outcome, expected, "{version:?} {line}: column {column} of {before:?}");
                 rows += 1;
             }

@@ -21,10 +21,10 @@ pub(crate) fn merge<T, K: Eq + Hash>(
     if items.len() < 2 {
         return;
     }
-    let mut places = HashMap::new();
+    let mut positions = HashMap::new();
     for item in std::mem::take(items) {
-        let place = *places.entry(key(&item)).or_insert(items.len());
-        match items.get_mut(place) {
+        let position = *positions.entry(key(&item)).or_insert(items.len());
+        match items.get_mut(position) {
             Some(first) => join(first, item),
             None => items.push(item),
         }

@@ -1,6 +1,6 @@
 //! Error codes and state names for the transaction APIs.
 
-use crate::broker::session::{TransactionRequestError, TransactionResult};
+use crate::broker::session::{TransactionRequestError, TransactionRequestResult};
 use crate::coordinator::transactions::{TransactionError, TransactionState};
 use crate::kafka::ErrorCode;
 use crate::kafka::responses::coordinators;
@@ -26,7 +26,7 @@ impl SupportedCodes {
     }
 
     /// Replaces the error of `result` with its error code.
-    pub fn translate<T>(self, result: TransactionResult<T>) -> Result<T, ErrorCode> {
+    pub fn translate<T>(self, result: TransactionRequestResult<T>) -> Result<T, ErrorCode> {
         result.map_err(|error| match error {
             TransactionRequestError::NotCoordinator => ErrorCode::NotCoordinator,
             TransactionRequestError::Unavailable(error) => coordinators::code(&error),

@@ -218,9 +218,9 @@ fn starts_unwritten(head: &[u8], position: u64, expected: Offset) -> bool {
     let in_sector = (SECTOR_BYTES - position % SECTOR_BYTES) as usize;
     let head = &head[..head.len().min(in_sector)];
     // The high bytes of an offset and of a length are zero anyway.
-    let is_zero_anyway =
+    let is_expected_zero =
         head.len() < LENGTH_PREFIX && is_zero(&expected.get().to_be_bytes()[..head.len().min(8)]);
-    is_zero(head) && !is_zero_anyway
+    is_zero(head) && !is_expected_zero
 }
 
 fn has_zero_sector(file: &dyn File, range: &Range<u64>) -> io::Result<bool> {

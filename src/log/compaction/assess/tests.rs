@@ -2,10 +2,10 @@ use super::*;
 
 /// Segments of ten offsets each, from 0 on: length, largest timestamp, timestamp of the first
 /// batch.
-fn facts(segments: &[(u64, i64, i64)]) -> Vec<SegmentFacts> {
+fn facts(segments: &[(u64, i64, i64)]) -> Vec<SegmentSummary> {
     let numbered = (0..).zip(segments);
     numbered
-        .map(|(number, &(len, largest, first_batch))| SegmentFacts {
+        .map(|(number, &(len, largest, first_batch))| SegmentSummary {
             base_offset: Offset::new(number * 10),
             end: Offset::new(number * 10 + 10),
             len,

@@ -94,8 +94,8 @@ fn fast_validates_records_if_the_header_looks_wrong() {
 #[test]
 fn large_compressed_batches_need_no_pool_when_they_are_not_decompressed() {
     let big = patched(&vec![0; 70_000], 22, &[1]);
-    assert!(needs_cpu_pool(&big, &rules(), NOW));
-    assert!(!needs_cpu_pool(&big, &fast(), NOW));
+    assert!(needs_blocking_pool(&big, &rules(), NOW));
+    assert!(!needs_blocking_pool(&big, &fast(), NOW));
 }
 
 /// Kafka: `DefaultRecord.readFrom(InputStream, ..., maxRecordSize)`; uncompressed records are

@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::NO_SESSION;
-use super::session::Session;
+use super::session::FetchSession;
 use crate::env::{BytePermit, Random};
 
 /// A session unused for this long can be evicted by any new session, and a session older than this
@@ -21,7 +21,7 @@ const IDLE_AGE: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(super) struct SessionCache {
     slots: usize,
-    sessions: HashMap<i32, Arc<Mutex<Session>>>,
+    sessions: HashMap<i32, Arc<Mutex<FetchSession>>>,
 }
 
 impl SessionCache {
@@ -33,7 +33,7 @@ impl SessionCache {
         self.sessions.len()
     }
 
-    pub(super) fn get(&self, id: i32) -> Option<Arc<Mutex<Session>>> {
+    pub(super) fn get(&self, id: i32) -> Option<Arc<Mutex<FetchSession>>> {
         self.sessions.get(&id).cloned()
     }
 
@@ -48,7 +48,7 @@ impl SessionCache {
     }
 
     /// Inserts a session and returns its id, or 0 if the slot has been taken in the meantime.
-    pub(super) fn insert(&mut self, mut session: Session, random: &dyn Random) -> i32 {
+    pub(super) fn insert(&mut self, mut session: FetchSession, random: &dyn Random) -> i32 {
         if self.sessions.len() >= self.slots {
             return NO_SESSION;
         }
@@ -75,7 +75,7 @@ impl SessionCache {
 
     /// Returns the idle sessions, least recently used first. A locked session is in use.
     fn idle(&self, now: Duration) -> Vec<(Duration, i32)> {
-        let last_used = |(&id, session): (_, &Arc<Mutex<Session>>)| {
+        let last_used = |(&id, session): (_, &Arc<Mutex<FetchSession>>)| {
             session.try_lock().map(|session| (session.last_used, id))
         };
         let mut idle: Vec<_> = self.sessions.iter().filter_map(last_used).collect();

@@ -25,7 +25,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use self::cache::SessionCache;
-use self::session::Session;
+use self::session::FetchSession;
 use super::plan::Reader;
 #[doc(hidden)]
 pub use crate::broker::compat::fetch_sessions_aliases::*;
@@ -188,7 +188,7 @@ enum Kind {
 
 #[derive(Debug)]
 struct Incremental {
-    session: Arc<Mutex<Session>>,
+    session: Arc<Mutex<FetchSession>>,
     changes: Arc<SessionChanges>,
     epoch: i32,
     /// The memory charged for reading the partitions.
@@ -199,7 +199,7 @@ struct Incremental {
 
 impl Incremental {
     /// Returns the active partitions of `session`, or as many as there is memory to read.
-    fn select(&mut self, session: &Session) -> Vec<(SessionPartition, PartitionFetchParams)> {
+    fn select(&mut self, session: &FetchSession) -> Vec<(SessionPartition, PartitionFetchParams)> {
         let active = session.active();
         let mut count = active.len();
         while count > UNCOUNTED_READS_MAX && !self.memory.try_grow(count * READ_BYTES) {
@@ -346,7 +346,7 @@ impl FetchSessions {
     /// Adds `partitions` to a new session if there is a slot and memory for it.
     fn admit(
         &self,
-        session: &mut Session,
+        session: &mut FetchSession,
         partitions: &[(SessionPartition, PartitionFetchParams)],
     ) -> bool {
         let (bytes, now) = (session.bytes_with(partitions), session.created);
@@ -390,7 +390,7 @@ impl SessionFetch {
             Kind::Sessionless => NO_SESSION,
             &Kind::Full { uses_topic_ids, conditions } => {
                 let memory = sessions.pool.empty_permit();
-                let mut session = Session::new(uses_topic_ids, conditions, memory, now);
+                let mut session = FetchSession::new(uses_topic_ids, conditions, memory, now);
                 let is_open = sessions.admit(&mut session, &self.partitions)
                     && session
                         .record_results(&self.partitions, summaries, partition_reads, |_| false)

@@ -25,7 +25,7 @@ const PARTITION_BYTES: usize = 384;
 
 /// The broker's state for one client's session.
 #[derive(Debug)]
-pub(super) struct Session {
+pub(super) struct FetchSession {
     /// Assigned by the cache.
     pub(super) id: i32,
     /// The epoch that the next request must carry.
@@ -69,7 +69,7 @@ struct CachedPartition {
 #[derive(Debug)]
 pub(super) struct TopicRecreated;
 
-impl Session {
+impl FetchSession {
     pub(super) fn new(
         uses_topic_ids: bool,
         conditions: ReadConditions,
@@ -168,13 +168,13 @@ impl Session {
     }
 
     /// Returns which results are new to the client, and records them as sent. Partitions for which
-    /// `goes_last` holds move to the end of the read order.
+    /// `moves_to_end` holds move to the end of the read order.
     pub(super) fn record_results(
         &mut self,
         partitions: &[(SessionPartition, PartitionFetchParams)],
         summaries: &[ReadSummary],
         partition_reads: &dyn PartitionReads,
-        goes_last: impl Fn(&ReadSummary) -> bool,
+        moves_to_end: impl Fn(&ReadSummary) -> bool,
     ) -> Result<Vec<bool>, TopicRecreated> {
         let mut included = Vec::with_capacity(summaries.len());
         for (index, ((partition, _), summary)) in partitions.iter().zip(summaries).enumerate() {
@@ -190,7 +190,7 @@ impl Session {
             cached.watch = None;
             cached.watch = partition_reads.watch_if_idle(index, &watcher);
             self.active.remove(&cached.rank);
-            if goes_last(summary) {
+            if moves_to_end(summary) {
                 cached.rank = self.next_rank;
                 self.next_rank += 1;
             }
