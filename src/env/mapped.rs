@@ -136,7 +136,6 @@ impl Drop for Slot {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "env is the only module allowed to call this")]
 fn max_map_count() -> usize {
     let setting = fs::read_to_string("/proc/sys/vm/max_map_count").ok();
     setting.and_then(|text| text.trim().parse().ok()).unwrap_or(DEFAULT_MAX_MAP_COUNT)

@@ -34,7 +34,7 @@ impl Admin<'_> {
         let planner = ChangePlanner {
             node: self.settings.node_id,
             image: &image,
-            configs: BrokerConfigs::at(&self.settings, &image),
+            configs: BrokerConfigs::at(self.settings, &image),
         };
         let planned = planner.plan_all(request.resources);
         match request.mode {

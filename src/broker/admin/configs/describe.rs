@@ -71,7 +71,7 @@ impl Admin<'_> {
         image: &Image,
         resource: &ResourceName,
     ) -> Result<Vec<DescribedConfig>, DescribeConfigError> {
-        let configs = BrokerConfigs::at(&self.settings, image);
+        let configs = BrokerConfigs::at(self.settings, image);
         let name = &resource.name;
         match resource.kind {
             ResourceType::Topic => {

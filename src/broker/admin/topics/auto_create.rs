@@ -35,7 +35,7 @@ impl Admin<'_> {
         missing.sort_unstable();
         missing.dedup();
         let specs = missing.into_iter().map(|name| self.spec_of(name)).collect();
-        let rules = CreationRules::of(&self.settings, &image, self.metadata.collisions());
+        let rules = CreationRules::of(self.settings, &image, self.metadata.collisions());
         let planned = create::plan(&rules, specs);
         let outcomes = self.create_planned(planned).into_iter();
         outcomes.filter_map(|(name, result)| not_created(name, result.err()?)).collect()
@@ -57,7 +57,7 @@ impl Admin<'_> {
     }
 
     fn spec_of(&self, name: &str) -> TopicSpec {
-        internal::spec(&self.settings, name).unwrap_or_else(|| TopicSpec::with_defaults(name))
+        internal::spec(self.settings, name).unwrap_or_else(|| TopicSpec::with_defaults(name))
     }
 }
 

@@ -155,7 +155,7 @@ impl Admin<'_> {
     ) -> Vec<CreateTopicOutcome> {
         let _changes = self.changes.lock();
         let image = self.metadata.image();
-        let rules = CreationRules::of(&self.settings, &image, self.metadata.collisions());
+        let rules = CreationRules::of(self.settings, &image, self.metadata.collisions());
         let planned = plan(&rules, request.topics);
         let created = match request.mode {
             Mode::Apply => self.create_planned(planned),
