@@ -3,7 +3,7 @@
 //!
 //! A key is an `i16` record type followed by that type's fields, with `i16` string lengths. A value
 //! is an `i16` version followed by that version's fields, in the encoding of
-//! [`crate::types::wire`]. A null value is a tombstone. Other types (share and streams groups) are
+//! `types::wire`. A null value is a tombstone. Other types (share and streams groups) are
 //! skipped on replay and stay in the log.
 
 mod classic_group;
