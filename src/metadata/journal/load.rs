@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::file_names::{FileKind, SnapshotId, segment};
 use super::torn_tail::{self, InvalidTail};
 use super::walk::{Verdict, WalkError, walk};
-use super::{quorum_state, snapshot};
+use super::{quorum_state, snapshot, synced_offset};
 use crate::env::{File, FileSystem, OpenMode};
 use crate::log::format::leader_epochs::EpochStart;
 use crate::log::scan::StoredBatch;
@@ -108,7 +108,16 @@ pub(crate) fn load_for_startup(
             dropped.map_err(|source| LoadError::Io { path, source })?;
         }
     }
-    load_files(files, directory, cluster_id, &names, previous_run)
+    let loaded = load_files(files, directory, cluster_id, &names, previous_run)?;
+    let synced = synced_offset::read(files, directory)
+        .map_err(|source| LoadError::Io { path: directory.to_owned(), source })?;
+    let end = loaded.image.end_offset;
+    if end < synced {
+        let reason =
+            format!("the log ends at offset {end} but was synced beyond offset {synced}; {REMEDY}");
+        return Err(LoadError::Unusable { path: directory.to_owned(), reason });
+    }
+    Ok(loaded)
 }
 
 /// What is known about how the previous run ended.

@@ -6,6 +6,7 @@
 //! | `<base>.log` | record batches; see `batches` |
 //! | `<end>-<epoch>.checkpoint` | a snapshot of everything below `end`; see `snapshot` |
 //! | `quorum-state` | see `quorum_state` |
+//! | `highwater-synced-offset` | see `synced_offset` |
 //! | `leader-epoch-checkpoint`, `partition.metadata` | as in any partition directory |
 //!
 //! There are no indexes: Kafka rebuilds them, and Highwater reads the log sequentially. A
@@ -18,6 +19,7 @@ pub mod quorum_state;
 pub mod rewind;
 pub(crate) mod salvage;
 mod snapshot;
+mod synced_offset;
 mod torn_tail;
 mod walk;
 
@@ -151,6 +153,7 @@ impl Journal {
         }
         self.write(bytes)?;
         self.sync()?;
+        synced_offset::record(self.files.as_ref(), &self.directory, self.end_offset);
         if self.epochs.last().is_none_or(|last| last.epoch < self.epoch) {
             self.epochs.push(EpochStart { epoch: self.epoch, start: self.end_offset });
         }

@@ -12,7 +12,9 @@ use super::file_names::{SnapshotId, segment};
 use super::load::{LoadError, LogFiles, clean_shutdown, load_snapshot};
 use super::torn_tail::lacks_clean_shutdown;
 use super::walk::{Verdict, WalkError, walk_from};
-use super::{batches, create_segment, delete_below_snapshot, snapshot, write_snapshot_file};
+use super::{
+    batches, create_segment, delete_below_snapshot, snapshot, synced_offset, write_snapshot_file,
+};
 use crate::env::{File, FileSystem, OpenMode};
 use crate::log::batch::{BatchHeader, HEADER_LEN};
 use crate::log::scan::StoredBatch;
@@ -81,6 +83,7 @@ impl Salvage {
         if let Some(marker) = clean_shutdown(files, directory)? {
             reader.check_shutdown_records(marker);
         }
+        reader.check_reaches(synced_offset::read(files, directory).map_err(io_error(directory))?);
         reader.finish(directory, names)
     }
 
@@ -272,6 +275,15 @@ impl SalvageReader {
             self.findings.push(format!("an unknown number of offsets from {next} on is missing"));
             let reached = next.max(Offset::new(marker.broker_epoch.unwrap_or(0)));
             self.mark_lost_below(reached.plus(UNKNOWN_RECORDS));
+        }
+    }
+
+    /// At least one more append, of unknown size, followed the synced offset.
+    fn check_reaches(&mut self, synced: Offset) {
+        let end = self.next.max(self.snapshot_end);
+        if end < synced {
+            self.findings.push(format!("offsets from {end} to at least {synced} are missing"));
+            self.mark_lost_below(synced.plus(UNKNOWN_RECORDS));
         }
     }
 

@@ -440,3 +440,29 @@ async fn a_missing_segment_below_the_log_start_offset_is_not_damage() {
     assert_eq!(offsets, [9, 10, 11]);
     broker_run.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_metadata_log_that_lost_several_appends_after_a_crash_needs_a_repair() {
+    let mut stopped = StoppedNode::new();
+    let broker_run = stopped.node.start();
+    let path = stopped.segment(METADATA, 0);
+    broker_run.create("kept", 1, &[]);
+    let kept_bytes = stopped.disk.read(&path).unwrap().unwrap().len() as u64;
+    broker_run.create("lost", 1, &[]);
+    broker_run.create("last", 1, &[]);
+    broker_run.crash().await;
+    let intact = stopped.disk.copy();
+    // At a batch boundary, and within a batch.
+    for len in [kept_bytes, kept_bytes + 30] {
+        stopped.use_disk(intact.copy());
+        stopped.disk.open(&path, OpenMode::Existing).unwrap().set_len(len).unwrap();
+        let report = stopped.repair(&[]);
+        assert!(report.contains("are missing") && report.contains("Damaged logs: 1"), "{report}");
+
+        stopped.repair(&["--drop-damaged", "--execute"]);
+        let broker_run = stopped.node.start();
+        let image = broker_run.broker.metadata.image();
+        assert!(image.topic("kept").is_some() && image.topic("lost").is_none());
+        broker_run.stop().await;
+    }
+}
