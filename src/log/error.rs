@@ -42,7 +42,7 @@ pub enum OpenError {
     #[error("{} is damaged: {reason}", .file.display())]
     Damaged { file: PathBuf, reason: String },
     /// The directory belongs to another topic, such as a deleted one of the same name.
-    #[error("{} belongs to topic {found}", .directory.display())]
+    #[error("{} belongs to topic {found}, according to its partition.metadata; delete that file if it is damaged, or run `highwater repair`", .directory.display())]
     OtherTopic {
         directory: PathBuf,
         /// The id in its `partition.metadata`.

@@ -98,7 +98,7 @@ pub enum OpenMetadataError {
     #[error("{0}")]
     Unusable(String),
     /// The log is valid but uses something that this release does not support.
-    #[error("{} is not supported by this release; nothing was changed: {}", .directory.display(), .refusals.join("; "))]
+    #[error("cannot start with the metadata in {}; nothing was changed: {}", .directory.display(), .refusals.join("; "))]
     CannotServe {
         /// The directory of the metadata log.
         directory: PathBuf,

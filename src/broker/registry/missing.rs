@@ -33,7 +33,9 @@ pub(crate) enum MissingCause {
     LinkTarget(PathBuf),
     #[error("the partition directory has lost its segments")]
     Segments,
-    #[error("the partition directory holds the log of another topic, {0}")]
+    #[error(
+        "the partition directory holds the log of another topic, {0}, and --recreate renames it to -stray. If only its partition.metadata is damaged, delete that file instead"
+    )]
     Replaced(TopicId),
 }
 

@@ -236,7 +236,7 @@ fn plan(env: &Env, arguments: &BackupArguments, log_dirs: &LogDirs) -> Result<Pl
         let names: Vec<&str> =
             capture.missing.iter().take(LISTED_MAX).map(|name| &**name).collect();
         return Err(BackupError::Refused(format!(
-            "the directory of {} is missing, empty or a dangling symbolic link: {}\n\
+            "the directory of {} is missing, empty, a dangling symbolic link or of another topic: {}\n\
              Restore the directory, or use --incomplete to back up the other partitions",
             format_count(capture.missing.len() as u64, "partition"),
             names.join(", ")

@@ -144,8 +144,7 @@ impl Repair<'_> {
             (0, _) => self.print_line("No damage was found. Nothing was changed."),
             (_, false) => self.print_line(&format!(
                 "Damaged logs: {damaged}. This was a dry run and nothing was changed: add \
-                 --execute \
-                 and one of the options above."
+                 --execute and one of the options above."
             )),
             (_, true) if repaired == damaged => {
                 self.print_line(&format!("Repaired logs: {repaired}."))

@@ -1,7 +1,7 @@
 //! Repairs partition logs, including those of the coordinators.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::{Repair, Strategy, format_offsets};
@@ -12,16 +12,28 @@ use crate::cli::stopped_node::find_damage;
 use crate::env::{Env, Overlay, write_atomically};
 use crate::log::repair::{Survey, survey};
 use crate::storage::checkpoint_file::{decode_offsets, encode_offsets};
-use crate::storage::{Checkpoint, METADATA_DIRECTORY};
+use crate::storage::{Checkpoint, DirectoryName, METADATA_DIRECTORY};
 use crate::types::Offset;
+
+/// The partitions of a node, as a startup finds them.
+struct Logs {
+    stored: Vec<StoredLog>,
+    missing: Vec<MissingLog>,
+    /// The name of each offline partition, with the cause. Those that are in neither of the other
+    /// lists belong to a log directory that is gone, or have no leader.
+    unavailable: Vec<(String, String)>,
+}
 
 impl Repair<'_> {
     pub(super) fn repair_partitions(&mut self) -> Result<(), CommandError> {
-        let (mut stored, mut missing) = self.list_logs()?;
+        let Logs { mut stored, mut missing, mut unavailable } = self.list_logs()?;
+        unavailable.retain(|(name, _)| self.arguments.selects(name));
         stored.retain(|log| self.arguments.selects(&log.name.to_string()));
         missing.retain(|log| self.arguments.selects(&log.name.to_string()));
         let names = stored.iter().map(|log| &log.name).chain(missing.iter().map(|log| &log.name));
         let names: Vec<String> = names.map(ToString::to_string).collect();
+        unavailable.retain(|(name, _)| !names.contains(name));
+        let names = [names, unavailable.iter().map(|(name, _)| name.clone()).collect()].concat();
         let is_unknown = |named: &&String| *named != METADATA_DIRECTORY && !names.contains(named);
         if let Some(unknown) = self.arguments.partitions.iter().find(is_unknown) {
             return Err(CommandError::Failed(format!(
@@ -29,11 +41,15 @@ impl Repair<'_> {
             )));
         }
         stored.iter().try_for_each(|log| self.repair_stored_log(log))?;
-        missing.iter().try_for_each(|log| self.repair_missing_log(log))
+        missing.iter().try_for_each(|log| self.repair_missing_log(log))?;
+        unavailable.iter().try_for_each(|(name, cause)| {
+            self.begin_log(Path::new(name))?;
+            self.print_line(&format!("  cannot be repaired: {cause}"))
+        })
     }
 
     /// Starts a broker on an overlay to find out which logs exist and which are missing.
-    fn list_logs(&self) -> Result<(Vec<StoredLog>, Vec<MissingLog>), CommandError> {
+    fn list_logs(&self) -> Result<Logs, CommandError> {
         let refused =
             |error: StartError| CommandError::Failed(format!("startup would fail: {error}"));
         let files = Arc::new(Overlay::with_locks_held(Arc::clone(&self.files)));
@@ -42,7 +58,11 @@ impl Repair<'_> {
         let preflight = preflight.map_err(refused)?;
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
         let listed = runtime.block_on(app::open_checked(env, preflight)).map(|broker| {
-            let listed = (broker.partitions.stored_logs(), broker.partitions.missing_logs());
+            let mut unavailable = broker.health.problems();
+            unavailable.retain(|(name, _)| DirectoryName::parse(name).partition().is_some());
+            let (stored, missing) =
+                (broker.partitions.stored_logs(), broker.partitions.missing_logs());
+            let listed = Logs { stored, missing, unavailable };
             // Cancel background recovery, which would read the logs a second time.
             broker.shutdown.request();
             listed
@@ -124,8 +144,7 @@ impl Repair<'_> {
         ))?;
         self.print_line(&format!(
             "    {known} is the last checkpointed offset; after a crash the log may have ended \
-             above \
-             it (--next-offset)"
+             above it (--next-offset)"
         ))?;
         match (self.arguments.execute, self.arguments.recreate) {
             (false, _) => Ok(()),

@@ -44,7 +44,7 @@ pub(in crate::log) fn discover_segments(
         if *name == file_name(base_offset, FileKind::Log) {
             found.push(discover_segment(files, directory, names, base_offset)?);
         } else if !is_log(base_offset) && is_index(name) {
-            tracing::warn!(directory = %directory.display(), name, "deleting an orphaned index file that has no .log file");
+            tracing::warn!(directory = %directory.display(), name, "deleting an index whose segment is missing; unless retention deleted that segment, its records are lost");
             files.remove_file(&directory.join(name))?;
         }
     }

@@ -287,7 +287,8 @@ impl LogReader {
         let path = directory.join(id.file_name());
         let bytes = read(files, &path)?.unwrap_or_default();
         snapshot::replay(&bytes, &mut self.replay).map_err(|reason| {
-            let advice = "restore the file from a backup, or start the Kafka release that wrote it";
+            let advice =
+                "restore the file from a backup, or, if a newer Kafka wrote it, start that release";
             LoadError::Unusable { path, reason: format!("{reason}; {advice}") }
         })?;
         self.snapshot = Some(id);

@@ -121,7 +121,7 @@ pub enum AlterConfigError {
     #[error("Unknown client metrics configuration: {0}")]
     UnknownSubscriptionConfig(String),
     /// KAFKA_STORAGE_ERROR.
-    #[error("The metadata log cannot be written: {0}")]
+    #[error("The change was not applied: {0}")]
     Storage(String),
 }
 

@@ -132,7 +132,7 @@ pub enum CreateTopicError {
     #[error("Unable to perform excessively large batch operation.")]
     TooManyRecords,
     /// KAFKA_STORAGE_ERROR.
-    #[error("The metadata log cannot be written: {0}")]
+    #[error("The change was not applied: {0}")]
     Storage(String),
 }
 

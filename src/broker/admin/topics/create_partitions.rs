@@ -78,7 +78,7 @@ pub enum CreatePartitionsError {
     #[error("Excessively large number of additional partitions per request.")]
     TooManyPartitions,
     /// KAFKA_STORAGE_ERROR.
-    #[error("The metadata log cannot be written: {0}")]
+    #[error("The change was not applied: {0}")]
     Storage(String),
 }
 

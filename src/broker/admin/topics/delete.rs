@@ -54,7 +54,7 @@ pub enum DeleteTopicError {
     #[error("This server does not host this topic ID.")]
     UnknownId,
     /// KAFKA_STORAGE_ERROR.
-    #[error("The metadata log cannot be written: {0}")]
+    #[error("The change was not applied: {0}")]
     Storage(String),
 }
 
