@@ -466,3 +466,21 @@ async fn a_metadata_log_that_lost_several_appends_after_a_crash_needs_a_repair()
         broker_run.stop().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn partitions_of_a_replaced_log_directory_are_reported_as_beyond_repair() {
+    let mut node = Node::with_directories(2);
+    node.directories.skip_verification();
+    let broker_run = node.start();
+    broker_run.create("t", 2, &[]);
+    broker_run.stop().await;
+    node.directories.replace_last(tempfile::tempdir().unwrap());
+    node.start().stop().await;
+
+    let paths = node.paths();
+    let mut words = vec!["repair", "--recreate", "--execute"];
+    words.extend(paths.iter().map(|path| path.to_str().unwrap()));
+    let (report, result) = run(Arc::new(Disk), &words);
+    assert!(result.is_err(), "{report}");
+    assert!(report.contains("cannot be repaired") && report.contains("directory.id"), "{report}");
+}
