@@ -5,7 +5,7 @@
 //! cargo build --release
 //! cargo run --release --example load -- raw --size 1024 --partitions 6 --connections 4
 //! cargo run --release --example load -- single --durability fsync
-//! cargo run --release --example load -- rate --broker 127.0.0.1:9092 --pid 4711   # already running
+//! cargo run --release --example load -- rate --broker HOST:PORT --pid PID
 //! cargo run --release --example load -- start --broker 127.0.0.1:9092 --command "PROGRAM"
 //! ```
 //!

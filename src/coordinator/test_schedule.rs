@@ -12,7 +12,7 @@ use crate::env::{Random, SeededRandom};
 /// The seeds to run: the one in `HIGHWATER_SEED`, else the first `HIGHWATER_SEEDS`, else the first
 /// `count` in the long form of the tests and a fifth of them in the short form.
 pub(super) fn seeds(count: u64) -> Vec<u64> {
-    let is_long = std::env::var_os("HIGHWATER_LONG_TESTS").is_some_and(|value| value != "0");
+    let is_long = std::env::var_os("LONG_TESTS").is_some_and(|value| value != "0");
     let count = if is_long { count } else { count.div_ceil(5) };
     let number = |name: &str| std::env::var(name).ok().map(|n| n.parse::<u64>().expect("a number"));
     match number("HIGHWATER_SEED") {
