@@ -280,7 +280,8 @@ impl SalvageReader {
 
     /// At least one more append, of unknown size, followed the synced offset.
     fn check_reaches(&mut self, synced: Offset) {
-        let end = self.next.max(self.snapshot_end);
+        let lost_tail = self.lost.last().filter(|lost| lost.end == self.next);
+        let end = lost_tail.map_or(self.next.max(self.snapshot_end), |lost| lost.start);
         if end < synced {
             self.findings.push(format!("offsets from {end} to at least {synced} are missing"));
             self.mark_lost_below(synced.plus(UNKNOWN_RECORDS));
