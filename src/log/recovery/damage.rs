@@ -13,6 +13,7 @@ use crate::log::codec::scan::StoredBatch;
 use crate::log::codec::scan::resync::BadRange;
 use crate::log::segment::header_scan::HeaderScan;
 use crate::log::segment::{FileKind, base_offset_of, file_name};
+use crate::storage::Checkpoint;
 use crate::types::Offset;
 
 /// What the log directory's checkpoints record about the previous run of a log.
@@ -85,6 +86,27 @@ impl DamageRules {
     /// True if a log that ends at `log_end` has lost synced records.
     pub(in crate::log) fn ends_early(&self, log_end_offset: Offset) -> bool {
         log_end_offset.max(self.log_start_offset) < self.synced_offset
+    }
+
+    /// Fails if the log start offset is beyond the end of a log that was shut down cleanly. Only
+    /// lost writes explain that, so the checkpoint, which has no checksum, must be corrupt.
+    pub(in crate::log) fn check_log_start_offset(
+        &self,
+        directory: &Path,
+        log_end_offset: Offset,
+    ) -> io::Result<()> {
+        let ended_there = self.synced_offset > Offset::ZERO && self.synced_offset == log_end_offset;
+        let start = self.log_start_offset;
+        if !matches!(self.start_mode, StartMode::Clean) || !ended_there || start <= log_end_offset {
+            return Ok(());
+        }
+        Err(io::Error::other(Corruption {
+            file: directory.with_file_name(Checkpoint::LogStart.file_name()),
+            reason: format!(
+                "the log start offset {start} is beyond the log end offset {log_end_offset}; no \
+                 record was removed. Stop the broker and correct this partition's line"
+            ),
+        }))
     }
 
     /// True if a crash may have lost the write of the batch at `offset` and kept later ones.

@@ -141,6 +141,7 @@ impl<'a> Recovery<'a> {
         let (mut sealed, recovered) = self.load(found, resumed)?;
         let mut recovered = recovered.unwrap_or_else(|| self.empty_at(self.args.log_start));
         self.check_reaches_synced_offset(recovered.log_end_offset)?;
+        self.rules.check_log_start_offset(&self.directory, recovered.log_end_offset)?;
         if recovered.log_end_offset < self.args.log_start {
             recovered =
                 self.restart_at_log_start_offset(&std::mem::take(&mut sealed), &recovered.active)?;

@@ -484,3 +484,22 @@ async fn partitions_of_a_replaced_log_directory_are_reported_as_beyond_repair() 
     assert!(result.is_err(), "{report}");
     assert!(report.contains("cannot be repaired") && report.contains("directory.id"), "{report}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_checkpointed_log_start_offset_beyond_a_cleanly_closed_log_removes_nothing() {
+    let (stopped, broker_run) = StoppedNode::with_records().await;
+    broker_run.stop().await;
+    let path = stopped.node.path().join("log-start-offset-checkpoint");
+    let set_log_start_offset = |offset: i64| {
+        let file = stopped.disk.open(&path, OpenMode::CreateOrTruncate).unwrap();
+        file.write_all_at(format!("0\n1\nt 0 {offset}\n").as_bytes(), 0).unwrap();
+    };
+    set_log_start_offset(90);
+    for _ in 0..2 {
+        let broker_run = stopped.node.start();
+        assert!(view(&broker_run).is_none());
+        broker_run.stop().await;
+    }
+    set_log_start_offset(0);
+    assert_eq!(stopped.restart_and_read().await, all_but(0..0));
+}
