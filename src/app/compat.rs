@@ -2,9 +2,10 @@
 //!
 //! They keep existing callers compiling. New code uses the current names.
 
+use crate::app::Preflight;
+
 pub use crate::app::ClaimedStorage as Claimed;
 pub use crate::app::DRAIN_TIMEOUT as ANSWER_WITHIN;
-use crate::app::Preflight;
 pub use crate::app::Preflight as Understanding;
 pub use crate::app::open_checked as open_understood;
 

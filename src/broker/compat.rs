@@ -1,42 +1,28 @@
 //! Released names of items that were renamed. They keep compiling; new code does not use them.
 
-use crate::broker::BoxFuture;
-use crate::broker::Broker;
-use crate::broker::ClosedPartition;
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::broker::partition::{Appender, FetchPurgatory, SyncNeed, SyncWaiter};
+use crate::broker::{
+    BoxFuture, Broker, ClosedPartition, Lookup, MoveRequestError, Moves, OffsetSnapshot, Partition,
+    PartitionAppendError, PartitionRegistry, ResponseMemory,
+};
+use crate::coordinator::transactions::{Partitions, TransactionError};
+use crate::log::{Appended, Isolation, Origin, StaleEpoch, VerificationGuard};
+use crate::types::{
+    Offset, ProducerId, ProducerIdAndEpoch, Timestamp, TopicPartition, TransactionVersion,
+};
+
 pub use crate::broker::DynamicConfig as SettingsInForce;
 pub use crate::broker::ListOffsetsPartition as OffsetQuestion;
-use crate::broker::Lookup;
-use crate::broker::MoveRequestError;
-use crate::broker::Moves;
-use crate::broker::OffsetSnapshot;
 pub use crate::broker::OffsetSnapshot as Ends;
-use crate::broker::Partition;
-use crate::broker::PartitionAppendError;
-use crate::broker::PartitionRegistry;
-use crate::broker::ResponseMemory;
 pub use crate::broker::ResponseMemory as AnswerMemory;
 pub use crate::broker::ResponsePermit as AnswerPermit;
 pub use crate::broker::WriteMarkerError as MarkError;
-use crate::broker::partition::Appender;
-use crate::broker::partition::FetchPurgatory;
-use crate::broker::partition::SyncNeed;
-use crate::broker::partition::SyncWaiter;
-use crate::coordinator::transactions::Partitions;
-use crate::coordinator::transactions::TransactionError;
-use crate::log::Appended;
-use crate::log::Isolation;
-use crate::log::Origin;
-use crate::log::StaleEpoch;
-use crate::log::VerificationGuard;
-use crate::types::Offset;
-use crate::types::ProducerId;
-use crate::types::ProducerIdAndEpoch;
-use crate::types::Timestamp;
-use crate::types::TopicPartition;
-use crate::types::TransactionVersion;
-use std::sync::Arc;
-use std::time::Duration;
-use tokio::sync::OwnedSemaphorePermit;
 
 pub(super) mod cluster_aliases {
     pub use crate::broker::cluster::OPERATIONS_NOT_REQUESTED as OPERATIONS_NOT_ASKED;
@@ -53,6 +39,11 @@ pub(super) mod topics_aliases {
     pub use crate::broker::topics::CreatePartitionsOutcome as GrowTopicOutcome;
     pub use crate::broker::topics::NewPartitions as TopicGrowth;
 }
+
+// Released with these auto traits, which its `dyn Clock` would take away. It only starts timers on
+// that clock, so a panic leaves no broken state there.
+impl UnwindSafe for ResponseMemory {}
+impl RefUnwindSafe for ResponseMemory {}
 
 impl Broker {
     #[doc(hidden)]

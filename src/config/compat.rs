@@ -2,10 +2,8 @@
 //!
 //! They keep existing callers compiling. New code uses the current names.
 
-use crate::config::BrokerSettings;
-use crate::config::Layers;
-use crate::config::Setting;
-use crate::config::StaticValues;
+use crate::config::{BrokerSettings, Layers, Setting, StaticValues};
+
 pub use crate::config::reject_restart_only as refuse_restart_only;
 
 impl BrokerSettings {

@@ -3,9 +3,7 @@
 //! They keep existing callers compiling. New code uses the current names.
 
 use super::transactions::TransactionState;
-use crate::coordinator::machine::Machine;
-use crate::coordinator::machine::Token;
-use crate::coordinator::machine::Turn;
+use crate::coordinator::machine::{Machine, Token, Turn};
 use crate::coordinator::pattern::Pattern;
 
 impl TransactionState {

@@ -2,16 +2,16 @@
 //!
 //! They keep existing callers compiling. New code uses the current names.
 
-use crate::env::ByteBudget;
-use crate::env::GrowError;
+use std::sync::Arc;
+
+use crate::env::{ByteBudget, GrowError, GrowingPermit};
+
 pub use crate::env::GrowError as NotCovered;
-use crate::env::GrowingPermit;
 pub use crate::env::is_path_error as is_of_a_name;
 pub use crate::env::is_resource_exhausted as is_no_room;
 pub use crate::env::trim_heap as give_memory_back;
 pub use crate::env::tune_allocator as bound_allocator;
 pub use crate::env::yield_now as give_way;
-use std::sync::Arc;
 
 impl ByteBudget {
     #[doc(hidden)]

@@ -3,9 +3,10 @@
 
 use std::sync::Arc;
 
-use super::{BoundGateway, Gateway};
 use crate::broker::Broker;
 use crate::broker::session::SessionFactory;
+
+use super::{BoundGateway, Gateway};
 
 impl BoundGateway {
     /// Starts serving the metrics and health of `broker`.

@@ -5,14 +5,10 @@ use super::handler::Request;
 use super::request::RequestContext;
 use crate::broker::Step;
 use crate::broker::session::Session;
-use crate::kafka::Disconnect;
-use crate::kafka::Outcome;
-use crate::kafka::Response;
-use crate::kafka::codec::fetch::FetchResponse;
-use crate::kafka::codec::fetch::LeaderEndpoint;
-use crate::kafka::codec::produce::ProduceRequest;
-use crate::kafka::codec::produce::ProduceResponse;
+use crate::kafka::codec::fetch::{FetchResponse, LeaderEndpoint};
+use crate::kafka::codec::produce::{ProduceRequest, ProduceResponse};
 use crate::kafka::network::frame::FrameReader;
+use crate::kafka::{Disconnect, Outcome, Response};
 
 impl From<Request> for RequestContext {
     fn from(request: Request) -> Self {

@@ -1,35 +1,24 @@
 //! Released names of items that were renamed. They keep compiling; new code does not use them.
 
-use crate::log::Log;
-use crate::log::OpenError;
-use crate::log::OpenLog;
-use crate::log::RecoveryProgress;
-use crate::log::Removal;
-use crate::log::StaleEpoch;
-use crate::log::SyncWork;
-use crate::log::ValidatedBatch;
-pub use crate::log::ValidatedBatch as CheckedBatch;
-use crate::log::VerificationGuard;
-pub use crate::log::VerificationGuard as JoinGuard;
-use crate::log::compaction::CleanError;
-use crate::log::compaction::CleanerStats;
-use crate::log::compaction::Round;
-use crate::log::format::offset_index::OffsetIndex;
-use crate::log::format::time_index::TimeIndex;
-use crate::log::moving::CopyError;
-use crate::log::moving::CopySource;
-use crate::log::moving::FutureLog;
-pub use crate::log::validate_batch as check_batch;
-pub use crate::log::validate_batch_inline as check_batch_inline;
-pub use crate::log::validate_framing as check_form;
-use crate::types::Offset;
-use crate::types::ProducerId;
-use crate::types::ProducerIdAndEpoch;
-use crate::types::Timestamp;
-use crate::types::TransactionVersion;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+
+use crate::log::compaction::{CleanError, CleanerStats, Round};
+use crate::log::format::offset_index::OffsetIndex;
+use crate::log::format::time_index::TimeIndex;
+use crate::log::moving::{CopyError, CopySource, FutureLog};
+use crate::log::{
+    Log, OpenError, OpenLog, RecoveryProgress, Removal, StaleEpoch, SyncWork, ValidatedBatch,
+    VerificationGuard,
+};
+use crate::types::{Offset, ProducerId, ProducerIdAndEpoch, Timestamp, TransactionVersion};
+
+pub use crate::log::ValidatedBatch as CheckedBatch;
+pub use crate::log::VerificationGuard as JoinGuard;
+pub use crate::log::validate_batch as check_batch;
+pub use crate::log::validate_batch_inline as check_batch_inline;
+pub use crate::log::validate_framing as check_form;
 
 pub(super) mod compaction_aliases {
     pub use crate::log::compaction::Cancelled as Stop;

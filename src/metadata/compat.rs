@@ -2,20 +2,18 @@
 //!
 //! They keep existing callers compiling. New code uses the current names.
 
-use crate::metadata::Image;
-use crate::metadata::ImageBuilder;
-use crate::metadata::MetadataError;
-pub use crate::metadata::MetadataLocation as FoundMetadata;
-use crate::metadata::MetadataStore;
-pub use crate::metadata::NodeIdentity as Serving;
-use crate::metadata::OpenMetadata;
-use crate::metadata::OpenMetadataError;
-use crate::metadata::ValidatedLog;
-pub use crate::metadata::ValidatedLog as Understood;
-use crate::metadata::journal::Journal;
-use crate::types::BrokerId;
-use crate::types::Timestamp;
 use std::io;
+
+use crate::metadata::journal::Journal;
+use crate::metadata::{
+    Image, ImageBuilder, MetadataError, MetadataStore, OpenMetadata, OpenMetadataError,
+    ValidatedLog,
+};
+use crate::types::{BrokerId, Timestamp};
+
+pub use crate::metadata::MetadataLocation as FoundMetadata;
+pub use crate::metadata::NodeIdentity as Serving;
+pub use crate::metadata::ValidatedLog as Understood;
 /// The released path of the record field codec.
 pub mod wire {
     pub use crate::types::wire::{

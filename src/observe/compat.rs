@@ -2,10 +2,9 @@
 //!
 //! They keep existing callers compiling. New code uses the current names.
 
+use crate::observe::{Gauge, Label, PerLabel};
+
 pub use crate::observe::DurationHistogram as Durations;
-use crate::observe::Gauge;
-use crate::observe::Label;
-use crate::observe::PerLabel;
 pub use crate::observe::write_header as header;
 
 impl<L: Label> PerLabel<L, Gauge> {

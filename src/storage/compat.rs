@@ -2,16 +2,14 @@
 //!
 //! They keep existing callers compiling. New code uses the current names.
 
-use crate::env::Env;
-use crate::storage::FoundDirectory;
-use crate::storage::LastShutdown;
-pub use crate::storage::LastShutdown as LastStop;
-use crate::storage::LogDirectory;
-use crate::storage::OpenDirectoryError;
-use crate::types::BrokerId;
-use crate::types::TopicPartition;
 use std::io;
 use std::path::Path;
+
+use crate::env::Env;
+use crate::storage::{FoundDirectory, LastShutdown, LogDirectory, OpenDirectoryError};
+use crate::types::{BrokerId, TopicPartition};
+
+pub use crate::storage::LastShutdown as LastStop;
 
 impl FoundDirectory {
     #[doc(hidden)]
