@@ -50,8 +50,15 @@ use self::runner::Case;
 
 const FIXED_SEEDS: u64 = 20;
 /// Seeds that found bugs. They are useful only while the generator draws the same operations.
-const REGRESSION_SEEDS: [u64; 5] =
-    [2_663_606_113, 72_027_950, 1_931_206_446, 1_931_206_513, 1_931_207_144];
+const REGRESSION_SEEDS: [u64; 7] = [
+    2_663_606_113,
+    72_027_950,
+    1_931_206_446,
+    1_931_206_513,
+    1_931_207_144,
+    440_083_098,
+    1_970_934_480,
+];
 
 #[test]
 fn the_broker_keeps_everything_it_acknowledged() {

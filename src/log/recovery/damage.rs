@@ -205,8 +205,10 @@ impl DamageRules {
         let changed = (header.base_offset.get() ^ log_end_offset.get()).to_be_bytes();
         let is_one_byte = changed.iter().filter(|byte| **byte != 0).count() == 1;
         let is_confirmed = header.last_offset().plus(1) == self.synced_offset;
-        end_without_gap == self.synced_offset
-            || (is_one_byte && !is_confirmed && self.is_unexplained_gap(header.base_offset))
+        // Compaction explains a gap, but not one that is too large for a segment's indexes.
+        let is_too_far = header.base_offset.get() - log_end_offset.get() > i64::from(i32::MAX);
+        let is_unexplained = is_too_far || self.is_unexplained_gap(header.base_offset);
+        end_without_gap == self.synced_offset || (is_one_byte && !is_confirmed && is_unexplained)
     }
 
     /// Finds a segment in the middle of the log whose `.log` is missing while its index exists.

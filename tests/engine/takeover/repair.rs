@@ -503,3 +503,21 @@ async fn a_checkpointed_log_start_offset_beyond_a_cleanly_closed_log_removes_not
     set_log_start_offset(0);
     assert_eq!(stopped.restart_and_read().await, all_but(0..0));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_far_too_high_base_offset_at_the_end_of_a_compacted_log_is_repaired() {
+    let (mut stopped, broker_run) = StoppedNode::with_records().await;
+    broker_run
+        .configure("t", &[("cleanup.policy", "compact"), ("min.compaction.lag.ms", "999999")]);
+    broker_run.crash().await;
+    let intact = stopped.disk.copy();
+    for byte in 0..4 {
+        stopped.use_disk(intact.copy());
+        stopped.flip_bit(&stopped.segment("t-0", 8), 3, byte);
+        assert!(stopped.repair(&["--drop-damaged", "--execute"]).contains("loses nothing"));
+        let broker_run = stopped.node.start();
+        let offsets = consume(&view(&broker_run).unwrap(), Isolation::ReadCommitted).offsets;
+        assert_eq!(offsets, all_but(0..0).0);
+        broker_run.stop().await;
+    }
+}
