@@ -38,8 +38,11 @@ impl Background {
                     () = this.shutdown.requested() => return this.cleaner.stop(),
                 }
                 let worker = Arc::clone(&this);
-                if env::spawn_blocking(move || worker.run_due_jobs()).await.is_err() {
-                    tracing::error!("a housekeeping job panicked; shutting down");
+                if let Err(error) = env::spawn_blocking(move || worker.run_due_jobs()).await {
+                    // The job is cancelled instead if the runtime is shutting down.
+                    if error.is_panic() {
+                        tracing::error!("a housekeeping job panicked; shutting down");
+                    }
                     this.shutdown.request();
                 }
             }
