@@ -50,7 +50,7 @@ use self::runner::Case;
 
 const FIXED_SEEDS: u64 = 20;
 /// Seeds that found bugs. They are useful only while the generator draws the same operations.
-const REGRESSION_SEEDS: [u64; 7] = [
+const REGRESSION_SEEDS: [u64; 8] = [
     2_663_606_113,
     72_027_950,
     1_931_206_446,
@@ -58,6 +58,7 @@ const REGRESSION_SEEDS: [u64; 7] = [
     1_931_207_144,
     440_083_098,
     1_970_934_480,
+    1_970_935_286,
 ];
 
 #[test]

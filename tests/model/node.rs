@@ -72,6 +72,8 @@ pub struct Injected {
 pub struct Node {
     pub disk: SimulatedDisk,
     pub injected: Injected,
+    /// A full disk was injected at some time, also before a restart.
+    pub has_been_full: bool,
     clock: Arc<ManualClock>,
     random: SeededRandom,
     settings: BrokerSettings,
@@ -84,6 +86,7 @@ impl Node {
         Self {
             disk: SimulatedDisk::new(),
             injected: Injected::default(),
+            has_been_full: false,
             clock: Arc::new(ManualClock::new(Timestamp::new(1_700_000_000_000))),
             settings: settings(&random),
             random,
@@ -154,6 +157,7 @@ impl Node {
             }
             Fault::DiskFull { free_bytes } => {
                 self.injected.exhaustion = true;
+                self.has_been_full = true;
                 self.disk.set_capacity(self.disk.used_bytes() + free_bytes);
             }
             Fault::NoDescriptors { after, persistent: lasting } => {
