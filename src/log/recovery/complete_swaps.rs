@@ -133,7 +133,11 @@ fn swap_range(
 }
 
 /// The offset after the last complete batch of a file.
-fn end_offset_of(files: &dyn FileSystem, path: &Path, base: Offset) -> io::Result<Offset> {
+pub(super) fn end_offset_of(
+    files: &dyn FileSystem,
+    path: &Path,
+    base: Offset,
+) -> io::Result<Offset> {
     let file = files.open(path, OpenMode::ReadOnly)?;
     let mut scan = HeaderScan::new(Arc::clone(&file), 0, file.len()?);
     let mut end = base;

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use super::complete_swaps::end_offset_of;
 use super::open::StartMode;
 use crate::config::{Durability, TopicSettings};
-use crate::env::{File, FileSystem, OpenMode};
+use crate::env::{File, FileSystem};
 use crate::log::codec::batch::BatchHeader;
 use crate::log::codec::scan::StoredBatch;
 use crate::log::codec::scan::resync::BadRange;
-use crate::log::segment::header_scan::HeaderScan;
 use crate::log::segment::{FileKind, base_offset_of, file_name};
 use crate::storage::Checkpoint;
 use crate::types::Offset;
@@ -241,16 +241,6 @@ pub(in crate::log) fn base_offsets_of(
 ) -> BTreeSet<Offset> {
     let of_kind = names.iter().filter(|name| name.get(21..) == Some(kind.extension()));
     of_kind.filter_map(base_offset_of).collect()
-}
-
-fn end_offset_of(files: &dyn FileSystem, path: &Path, base: Offset) -> io::Result<Offset> {
-    let file = files.open(path, OpenMode::ReadOnly)?;
-    let len = file.len()?;
-    let (mut scan, mut end) = (HeaderScan::new(file, 0, len), base);
-    while let Some(start) = scan.next()? {
-        end = start.last_offset.plus(1);
-    }
-    Ok(end)
 }
 
 fn offset_at(file: &dyn File, position: u64) -> io::Result<Option<Offset>> {
