@@ -192,7 +192,7 @@ mod tests {
     use super::*;
     use crate::types::{ProducerIdAndEpoch, TransactionResult, TransactionVersion, Uuid};
 
-    fn errand() -> WriteMarkers {
+    fn write_markers() -> WriteMarkers {
         WriteMarkers {
             id: TransactionalId::new("t"),
             errand: Uuid::from_bytes([1; 16]),
@@ -206,14 +206,16 @@ mod tests {
     #[test]
     fn an_id_has_one_write_in_progress_and_queues_only_the_latest_request() {
         let writer = MarkerWriter::default();
-        let id = errand().id;
-        assert!(writer.enqueue(&errand()));
-        assert!(!writer.enqueue(&errand()));
-        assert!(!writer.enqueue(&WriteMarkers { outcome: TransactionResult::Abort, ..errand() }));
+        let id = write_markers().id;
+        assert!(writer.enqueue(&write_markers()));
+        assert!(!writer.enqueue(&write_markers()));
+        assert!(
+            !writer.enqueue(&WriteMarkers { outcome: TransactionResult::Abort, ..write_markers() })
+        );
         assert_eq!(writer.complete(&id).map(|next| next.outcome), Some(TransactionResult::Abort));
         assert!(writer.complete(&id).is_none());
         assert!(writer.0.lock().is_empty(), "no entry remains");
-        assert!(writer.enqueue(&errand()));
+        assert!(writer.enqueue(&write_markers()));
     }
 
     #[test]
