@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use super::features::default_level;
 use super::image::{ConfigResource, Image, PartitionState, Topic};
 use super::records::{
     BrokerRegistrationChange, ConfigRecord, ControlRecord, FeatureLevel, MetadataRecord,
@@ -299,7 +300,8 @@ impl ImageBuilder {
     fn set_feature(&mut self, record: &FeatureLevel) {
         let features = Arc::make_mut(&mut self.image.features);
         match record.level {
-            0 => features.remove(&record.name),
+            // Level 0 must be remembered for a feature that is otherwise enabled by default.
+            0 if default_level(&record.name) == 0 => features.remove(&record.name),
             level => features.insert(record.name.clone(), level),
         };
     }

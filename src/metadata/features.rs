@@ -2,6 +2,9 @@
 //!
 //! The checks, their order and their messages are those of Kafka's `FeatureControlManager`. In
 //! addition, a level is only raised if Highwater implements everything that it promises.
+//!
+//! Some features are enabled without a level in the metadata log, because older Kafka releases do
+//! not start with a level that they do not know. A recorded level overrides that, even level 0.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -14,14 +17,40 @@ use super::records::{
 use crate::types::BrokerId;
 
 const KRAFT_VERSION: &str = "kraft.version";
+pub(crate) const SHARE_VERSION: &str = "share.version";
+
+/// The features that have this level unless the metadata log records another one.
+const DEFAULT_LEVELS: [(&str, i16); 1] = [(SHARE_VERSION, 2)];
 
 /// The features that Highwater implements, sorted by name.
-pub(crate) const IMPLEMENTED_FEATURES: [(&str, RangeInclusive<i16>); 4] = [
+pub(crate) const IMPLEMENTED_FEATURES: [(&str, RangeInclusive<i16>); 5] = [
     ("group.version", 0..=1),
     (KRAFT_VERSION, 0..=1),
     (METADATA_VERSION, OLDEST_LEVEL..=FORMAT_LEVEL),
+    (SHARE_VERSION, 0..=2),
     ("transaction.version", 0..=2),
 ];
+
+/// The level of a feature that the metadata log does not mention.
+pub(super) fn default_level(feature: &str) -> i16 {
+    DEFAULT_LEVELS.iter().find(|(name, _)| *name == feature).map_or(0, |(_, level)| *level)
+}
+
+impl Image {
+    /// The level of `share.version`: 1 enables share groups, and 2 their dead-letter queues.
+    #[allow(dead_code, reason = "share groups are not served yet")]
+    pub(crate) fn share_version(&self) -> i16 {
+        self.features.get(SHARE_VERSION).copied().unwrap_or_else(|| default_level(SHARE_VERSION))
+    }
+
+    /// The levels above 0 that are in effect, whether recorded or by default.
+    pub(crate) fn effective_features(&self) -> BTreeMap<String, i16> {
+        let mut levels = self.finalized_features();
+        let defaults = DEFAULT_LEVELS.iter().filter(|(name, _)| !self.features.contains_key(*name));
+        levels.extend(defaults.map(|(name, level)| ((*name).to_owned(), *level)));
+        levels
+    }
+}
 
 /// The levels that `feature` can be set to. A directory written by Kafka may have finalized a
 /// higher level than Highwater would; that level can be kept or lowered.
@@ -66,12 +95,13 @@ pub(crate) struct FeatureRules<'a> {
 }
 
 impl FeatureRules<'_> {
-    /// Returns the records for the levels that change. One invalid update fails them all.
+    /// Returns the records for the levels that change or are not recorded yet. One invalid update
+    /// fails them all.
     pub(crate) fn plan(
         &self,
         updates: &BTreeMap<&str, FeatureUpdate>,
     ) -> Result<Vec<FeatureLevel>, InvalidUpdate> {
-        let finalized = self.image.finalized_features();
+        let finalized = self.image.effective_features();
         let mut records = Vec::new();
         for (&feature, &update) in updates {
             let (current, level) = (finalized.get(feature).copied().unwrap_or(0), update.level);
@@ -83,7 +113,10 @@ impl FeatureRules<'_> {
             if feature == METADATA_VERSION {
                 check_lossless(current, update)?;
             }
-            if level != current {
+            let is_default = level > 0
+                && level == default_level(feature)
+                && !self.image.features.contains_key(feature);
+            if level != current || is_default {
                 records.push(FeatureLevel { name: feature.to_owned(), level });
             }
         }
@@ -172,8 +205,8 @@ mod tests {
 
     #[test]
     fn a_level_that_is_not_implemented_can_be_kept_or_lowered_but_not_raised() {
-        assert!(is_allowed("share.version", 1, 1, 1) && is_allowed("share.version", 1, 0, 1));
-        assert!(!is_allowed("share.version", 0, 1, 1) && !is_allowed("share.version", 1, 2, 1));
+        let elr = "eligible.leader.replicas.version";
+        assert!(is_allowed(elr, 1, 1, 1) && is_allowed(elr, 1, 0, 1) && !is_allowed(elr, 0, 1, 1));
         assert!(
             is_allowed(METADATA_VERSION, 29, 25, 1) && !is_allowed(METADATA_VERSION, 25, 26, 1)
         );

@@ -133,10 +133,10 @@ impl Image {
         self.brokers.get(&id)
     }
 
-    /// Returns the feature levels for ApiVersions and DescribeFeatures, including `kraft.version`
-    /// if it is above 0.
+    /// Returns the recorded feature levels above 0, including `kraft.version`.
     pub fn finalized_features(&self) -> BTreeMap<String, i16> {
         let mut features = self.features.as_ref().clone();
+        features.retain(|_, level| *level > 0);
         if self.quorum.kraft_version > 0 {
             features.insert("kraft.version".to_owned(), self.quorum.kraft_version);
         }

@@ -152,8 +152,9 @@ async fn levels_survive_a_restart() {
     let directory = DataDirectories::one();
     let path = directory.path().to_str().expect("UTF-8");
     let settings = [("log.dirs", path), ("listeners", "PLAINTEXT://127.0.0.1:0")];
-    let mut expected = [1, 25];
-    for (levels, allow_downgrade) in [([0, 23], true), ([1, 24], false), ([1, 24], false)] {
+    let mut expected = [1, 25, 2];
+    let steps = [([0, 23, 0], true), ([1, 24, 1], false), ([1, 24, 1], false)];
+    for (levels, allow_downgrade) in steps {
         let args = StartArgs { env: Env::system(), settings: parse_settings(&settings) };
         let running = start(args).await.expect("a broker");
         let mut peer = Peer::connect(running.addresses()[0]).await;
@@ -173,10 +174,10 @@ async fn levels_survive_a_restart() {
     }
 }
 
-const FEATURES: [&str; 2] = ["group.version", "metadata.version"];
+const FEATURES: [&str; 3] = ["group.version", "metadata.version", "share.version"];
 
 /// The levels of [`FEATURES`] according to ApiVersions.
-async fn finalized(peer: &mut Peer) -> [i16; 2] {
+async fn finalized(peer: &mut Peer) -> [i16; 3] {
     let request = ApiVersionsRequest::default()
         .with_client_software_name(text("test"))
         .with_client_software_version(text("1"));

@@ -158,6 +158,7 @@ async fn supported_and_finalized_features_are_reported_as_in_kafka() {
             ("group.version", 0, 1),
             ("kraft.version", 0, 1),
             ("metadata.version", 7, 25),
+            ("share.version", 0, 2),
             ("transaction.version", 0, 2),
         ];
         let listed = if version >= 4 { &all[..] } else { &all[2..3] };
@@ -171,6 +172,7 @@ async fn supported_and_finalized_features_are_reported_as_in_kafka() {
             ("group.version", 1),
             ("kraft.version", 1),
             ("metadata.version", 25),
+            ("share.version", 2),
             ("transaction.version", 2),
         ];
         assert_eq!(finalized, expected, "v{version}");

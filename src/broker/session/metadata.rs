@@ -84,7 +84,7 @@ impl MetadataView {
 
     /// The finalized level of each feature (KIP-584), and the epoch of these levels.
     pub(crate) fn finalized_features(&self) -> (BTreeMap<String, i16>, i64) {
-        (self.image.finalized_features(), self.image.finalized_features_epoch())
+        (self.image.effective_features(), self.image.finalized_features_epoch())
     }
 
     /// Finds a topic if the caller may describe it.
