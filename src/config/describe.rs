@@ -67,7 +67,8 @@ fn topic_setting(
 /// Describes all settings of a group with these overrides.
 pub fn describe_group(layers: Layers<'_>, overrides: &Overrides) -> Vec<DescribedConfig> {
     let listed = |row: &&Setting| {
-        !table::is_internal_group_setting(row.name) || overrides.contains_key(row.name)
+        let is_hidden = table::is_internal_group_setting(row.name) || row.is_highwater_specific();
+        !is_hidden || overrides.contains_key(row.name)
     };
     table::GROUP.iter().filter(listed).map(|row| group_setting(layers, overrides, row)).collect()
 }

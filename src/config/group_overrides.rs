@@ -3,6 +3,7 @@
 
 use super::findings::Conflict;
 use super::layers::{Layers, Overrides};
+use super::share_settings::check_dead_letter_override;
 use super::table;
 use super::value::{InvalidValue, Value};
 
@@ -157,6 +158,7 @@ pub fn validate_group_overrides(
     config.at_least("streams.task.offset.interval.ms", TASK_OFFSET_INTERVAL_MS_MIN)?;
     GROUP_TYPES.iter().try_for_each(|kind| config.session_outlasts_heartbeat(kind))?;
     config.check_unique_tags()?;
+    check_dead_letter_override(layers, overrides)?;
     config.assignor_is_known()
 }
 

@@ -29,6 +29,7 @@ mod paths;
 mod properties;
 mod providers;
 mod setting;
+pub(crate) mod share_settings;
 mod sources;
 #[doc(hidden)]
 pub mod table;

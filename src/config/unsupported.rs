@@ -218,9 +218,7 @@ fn is_neutral(row: &Setting, given: &StaticValue, listeners: &[Listener]) -> boo
             servers.iter().all(|server| is_this_host(server, listeners))
         }
         (
-            "transaction.state.log.min.isr"
-            | "share.coordinator.state.topic.min.isr"
-            | "share.coordinator.state.topic.replication.factor",
+            "transaction.state.log.min.isr" | "share.coordinator.state.topic.min.isr",
             Value::Number(1),
         ) => true,
         _ => false,

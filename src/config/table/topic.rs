@@ -20,8 +20,8 @@ pub(super) const ROWS: &[Setting] = topic_settings! {
         => "The level for compression.type=zstd.";
     "delete.retention.ms": Long = "86400000", at_least(0), Medium, ["log.cleaner.delete.retention.ms"], supported
         => "How long a tombstone or transaction marker is retained in a compacted topic after the records it refers to have been removed.";
-    "errors.deadletterqueue.group.enable": Boolean = "false", ANY, Medium, [], not_yet
-        => "Allows share groups to use this topic as a dead-letter queue. Not supported yet.";
+    "errors.deadletterqueue.group.enable": Boolean = "false", ANY, Medium, [], supported
+        => "Allows share groups to use this topic for their dead letters.";
     "file.delete.delay.ms": Long = "60000", at_least(0), Medium, ["log.segment.delete.delay.ms"], supported
         => "How long the renamed files of deleted segments are kept before they are removed.";
     "flush.messages": Long = "9223372036854775807", at_least(1), Medium, ["log.flush.interval.messages"], supported

@@ -3,46 +3,43 @@
 use super::super::setting::{Setting, settings};
 use super::super::valid::*;
 
-const SHARE_STATE: &str =
-    "Configures the state of share groups (KIP-932), which are not supported yet.";
-const DEAD_LETTERS: &str =
-    "Configures dead-letter queues of share groups, which are not supported yet.";
+const SHARE_COORDINATOR: &str = "Tunes the internals of Kafka's share groups.";
 
 pub(super) const ROWS: &[Setting] = settings! {
     "add.partitions.to.txn.retry.backoff.max.ms": Int = "100", at_least(0), High, read_only, supported
         => "How long the broker retries adding a partition to a transaction while the previous transaction is completing and too many requests already wait for it.";
     "add.partitions.to.txn.retry.backoff.ms": Int = "20", at_least(1), High, read_only, supported
         => "The backoff between attempts to add a partition to a transaction.";
-    "errors.deadletterqueue.auto.create.topics.enable": Boolean = "false", ANY, Medium, cluster_wide, not_yet
-        => DEAD_LETTERS;
-    "errors.deadletterqueue.topic.name.prefix": String = "dlq.", ANY, Medium, cluster_wide, not_yet
-        => DEAD_LETTERS;
+    "errors.deadletterqueue.auto.create.topics.enable": Boolean = "false", ANY, Medium, cluster_wide, supported
+        => "Whether a missing dead-letter topic is created when its first dead letter is written.";
+    "errors.deadletterqueue.topic.name.prefix": String = "dlq.", ANY, Medium, cluster_wide, supported
+        => "The prefix that the name of a dead-letter topic must have. Empty allows any name.";
     "producer.id.expiration.ms": Int = "86400000", at_least(1), Low, cluster_wide, supported
         => "The idle time after which a partition expires the state of an idempotent producer.";
-    "share.coordinator.append.linger.ms": Int = "-1", at_least(-1), Medium, read_only, not_yet
-        => SHARE_STATE;
-    "share.coordinator.cached.buffer.max.bytes": Int = "1048588", at_least(524288), Medium, cluster_wide, not_yet
-        => SHARE_STATE;
-    "share.coordinator.load.buffer.size": Int = "5242880", at_least(1), High, read_only, not_yet
-        => SHARE_STATE;
-    "share.coordinator.snapshot.update.records.per.snapshot": Int = "500", between(0, 500), Medium, read_only, not_yet
-        => SHARE_STATE;
-    "share.coordinator.state.topic.compression.codec": Int = "0", ANY, High, read_only, not_yet
-        => SHARE_STATE;
-    "share.coordinator.state.topic.min.isr": Short = "2", at_least(1), High, read_only, not_yet
-        => SHARE_STATE;
-    "share.coordinator.state.topic.num.partitions": Int = "50", at_least(1), High, read_only, not_yet
-        => SHARE_STATE;
-    "share.coordinator.state.topic.replication.factor": Short = "3", at_least(1), High, read_only, not_yet
-        => SHARE_STATE;
-    "share.coordinator.state.topic.segment.bytes": Int = "104857600", at_least(1), High, read_only, not_yet
-        => SHARE_STATE;
+    "share.coordinator.append.linger.ms": Int = "-1", at_least(-1), Medium, read_only, ignored
+        => SHARE_COORDINATOR;
+    "share.coordinator.cached.buffer.max.bytes": Int = "1048588", at_least(524288), Medium, cluster_wide, ignored
+        => SHARE_COORDINATOR;
+    "share.coordinator.load.buffer.size": Int = "5242880", at_least(1), High, read_only, ignored
+        => SHARE_COORDINATOR;
+    "share.coordinator.snapshot.update.records.per.snapshot": Int = "500", between(0, 500), Medium, read_only, supported
+        => "The number of updates to a share-partition's state after which a snapshot of it is written.";
+    "share.coordinator.state.topic.compression.codec": Int = "0", ANY, High, read_only, ignored
+        => "The compression codec of __share_group_state in Kafka. Highwater does not compress these records.";
+    "share.coordinator.state.topic.min.isr": Short = "2", at_least(1), High, read_only, ignored
+        => "The min.insync.replicas of __share_group_state in Kafka. On one node it is 1.";
+    "share.coordinator.state.topic.num.partitions": Int = "50", at_least(1), High, read_only, supported
+        => "The number of partitions of __share_group_state. Applies when the topic is created on first use.";
+    "share.coordinator.state.topic.replication.factor": Short = "3", at_least(1), High, read_only, supported
+        => "The replication factor of __share_group_state, capped at the number of brokers, which is 1.";
+    "share.coordinator.state.topic.segment.bytes": Int = "104857600", at_least(1), High, read_only, supported
+        => "The segment size of __share_group_state. Applies when the topic is created on first use.";
     "share.coordinator.threads": Int = "1", at_least(1), Medium, read_only, ignored
-        => SHARE_STATE;
-    "share.coordinator.write.timeout.ms": Int = "5000", at_least(1), High, read_only, not_yet
-        => SHARE_STATE;
-    "share.fetch.purgatory.purge.interval.requests": Int = "1000", ANY, Medium, read_only, not_yet
-        => SHARE_STATE;
+        => SHARE_COORDINATOR;
+    "share.coordinator.write.timeout.ms": Int = "5000", at_least(1), High, read_only, ignored
+        => "How long Kafka waits for share state to be replicated. In Highwater a write waits for the disk.";
+    "share.fetch.purgatory.purge.interval.requests": Int = "1000", ANY, Medium, read_only, ignored
+        => SHARE_COORDINATOR;
     "transaction.abort.timed.out.transaction.cleanup.interval.ms": Int = "10000", at_least(1), Low, read_only, ignored
         => "How often Kafka checks for timed-out transactions. Highwater aborts each transaction at its deadline.";
     "transaction.max.timeout.ms": Int = "900000", at_least(1), High, read_only, supported

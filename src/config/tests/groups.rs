@@ -129,7 +129,6 @@ const KAFKA_ON_GROUP_OVERRIDES: &[ValidationCase] = &[
             "streams.assignor.name 'foo' is not a registered task assignor. Registered assignors are: [sticky].",
         ),
     ),
-    (&[("errors.deadletterqueue.topic.name", "bad name")], Ok(())),
 ];
 
 #[test]
@@ -142,6 +141,20 @@ fn group_override_validation_matches_kafka() {
         let found = verdict.map_err(|e| e.to_string());
         assert_eq!(found.as_ref().copied().map_err(String::as_str), *expected, "{pairs:?}");
     }
+}
+
+/// Kafka rejects only the first of these, and drops the dead letters for the others.
+#[test]
+fn a_dead_letter_topic_that_could_never_be_written_is_rejected() {
+    let (settings, none) = (settings(BROKER), Overrides::new());
+    let validate = |name| {
+        let set = overrides(&[("errors.deadletterqueue.topic.name", name)]);
+        validate_group_overrides(settings.layers(&none, &none), &set).map_err(|e| e.to_string())
+    };
+    for (name, reason) in [("__dlq", "'__'"), ("dlq.bad name", "ASCII"), ("failed", "'dlq.'")] {
+        assert!(validate(name).unwrap_err().contains(reason), "{name}");
+    }
+    assert_eq!((validate("dlq.jobs"), validate("")), (Ok(()), Ok(())));
 }
 
 #[test]

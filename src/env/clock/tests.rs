@@ -28,7 +28,7 @@ fn manual_timer_fires_when_the_monotonic_clock_reaches_its_deadline() {
     assert_eq!(clock.pending_timers(), [MILLISECOND]);
     clock.advance_ms(1);
     assert!(has_fired(sleep));
-    assert_eq!(clock.pending_timers(), []);
+    assert!(clock.pending_timers().is_empty());
 }
 
 #[test]
