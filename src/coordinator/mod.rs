@@ -34,6 +34,7 @@ mod packed;
 pub mod pattern;
 pub mod records;
 pub mod runtime;
+pub(crate) mod share_state;
 #[cfg(test)]
 mod simulation;
 #[cfg(test)]

@@ -6,6 +6,7 @@
 //!   partition of an internal topic.
 //! - `groups`, `group_lag` and `group_metrics` are the entry points for groups.
 //! - `transactions` is the entry point for transactions, and writes transaction markers.
+//! - `share_state` is the entry point for the durable state of share-partitions.
 //! - `producer_ids` allocates producer ids.
 
 mod group_lag;
@@ -15,6 +16,7 @@ mod producer_ids;
 pub(super) mod regex_rights;
 mod shard_log;
 mod shards;
+mod share_state;
 mod transactions;
 
 use std::fmt::Debug;
@@ -27,6 +29,8 @@ use self::producer_ids::ProducerIds;
 pub(crate) use self::shards::Coordinated;
 pub use self::shards::CoordinatorError;
 use self::shards::CoordinatorParts;
+use self::share_state::ShareCoordinator;
+pub(crate) use self::share_state::ShareStateError;
 use self::transactions::MarkerWriter;
 pub use self::transactions::{
     DescribeProducersError, OpenTransactions, TRANSACTION_VERSION, WriteMarker, WriteMarkerError,
@@ -38,6 +42,7 @@ use super::registry::PartitionRegistry;
 use crate::config::{BrokerSettings, Layers};
 use crate::coordinator::groups::{GroupSettings, Groups};
 use crate::coordinator::runtime::{Coordinator, StateMemory};
+use crate::coordinator::share_state::ShareStates;
 use crate::coordinator::transactions::{TransactionSettings, Transactions};
 use crate::env::{Env, Shutdown};
 use crate::metadata::MetadataStore;
@@ -60,6 +65,7 @@ pub(crate) struct Coordinators {
     groups: Arc<Coordinator<Groups>>,
     transactions: Arc<Coordinator<Transactions>>,
     transaction_settings: Arc<TransactionSettings>,
+    share_state: ShareCoordinator,
     marker_writer: MarkerWriter,
     producer_ids: Arc<ProducerIds>,
 }
@@ -82,6 +88,7 @@ impl Coordinators {
                 coordinators: Weak::clone(this),
             };
             let groups = start_groups(parts.clone(), &settings);
+            let share_state = ShareCoordinator::start(parts.clone());
             let transactions = transactions::start(
                 parts,
                 Arc::clone(&transaction_settings),
@@ -97,6 +104,7 @@ impl Coordinators {
                 groups,
                 transactions,
                 transaction_settings,
+                share_state,
                 marker_writer: MarkerWriter::default(),
                 producer_ids,
             }
@@ -107,6 +115,7 @@ impl Coordinators {
     pub(super) fn load_shards(&self) {
         self.load_shards_of::<Groups>();
         self.load_shards_of::<Transactions>();
+        self.load_shards_of::<ShareStates>();
     }
 }
 

@@ -1,0 +1,234 @@
+//! The entry point to the share coordinator, which stores the state of share-partitions.
+//!
+//! Each operation resolves once its result is durable. Operations on one key take effect in call
+//! order, even if their futures are dropped.
+
+use std::fmt;
+use std::sync::Arc;
+
+use parking_lot::RwLock;
+
+use super::Coordinators;
+use super::shards::{Coordinated, CoordinatorError, CoordinatorParts};
+use crate::broker::admin::configs::BrokerConfigs;
+use crate::broker::internal_topics::SHARE_GROUP_STATE;
+use crate::broker::partition::{Partition, SyncWaiter};
+use crate::broker::registry::Lookup;
+use crate::broker::step::{BoxFuture, off_thread};
+use crate::config::Layers;
+use crate::config::share_settings::ShareSettings;
+use crate::coordinator::runtime::{CallError, Coordinator};
+use crate::coordinator::share_state::{
+    PruneLog, Rejection, SharePartitionKey, ShareState, ShareStateCommand, ShareStates,
+};
+use crate::env;
+use crate::metadata::ConfigResource;
+use crate::observe::CoordinatorOf;
+use crate::types::{LeaderEpoch, Offset, PartitionIndex};
+
+/// Why the state of a share-partition was not read or changed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ShareStateError {
+    #[error("the share group has no state for this partition")]
+    NotInitialized,
+    #[error("the state of the share-partition has been reset")]
+    FencedStateEpoch,
+    #[error("the partition has a newer leader")]
+    FencedLeaderEpoch,
+    #[error("the partition does not exist")]
+    UnknownPartition,
+    /// A change may or may not have been stored.
+    #[error(transparent)]
+    Unavailable(#[from] CoordinatorError),
+}
+
+type StateFuture<T> = BoxFuture<Result<T, ShareStateError>>;
+type ResetListener = Box<dyn Fn(&SharePartitionKey) + Send + Sync>;
+
+/// The share coordinator, and those who cache its state.
+pub(super) struct ShareCoordinator {
+    shards: Arc<Coordinator<ShareStates>>,
+    reset_listeners: RwLock<Vec<ResetListener>>,
+}
+
+impl ShareCoordinator {
+    pub(super) fn start(parts: CoordinatorParts) -> Self {
+        let metadata = Arc::clone(&parts.context.metadata);
+        let updates_per_snapshot = Layers::from_statics(&parts.context.settings.statics)
+            .int("share.coordinator.snapshot.update.records.per.snapshot");
+        let machine = move || ShareStates::new(updates_per_snapshot.unsigned_abs());
+        let shards = parts.start(CoordinatorOf::Groups, machine, |this, shard, PruneLog| {
+            // Detached: the task ends with the sync of the snapshots.
+            drop(env::spawn(async move { this.prune_share_state(shard).await }));
+        });
+        let weak = Arc::downgrade(&shards);
+        metadata.subscribe(Box::new(move |before, after| {
+            if !Arc::ptr_eq(&before.removed_topics, &after.removed_topics)
+                && let Some(shards) = weak.upgrade()
+            {
+                shards.image_changed();
+            }
+        }));
+        Self { shards, reset_listeners: RwLock::default() }
+    }
+}
+
+impl Coordinated for ShareStates {
+    const TOPIC: &'static str = SHARE_GROUP_STATE;
+
+    fn coordinator(coordinators: &Coordinators) -> &Arc<Coordinator<Self>> {
+        &coordinators.share_state.shards
+    }
+}
+
+impl Coordinators {
+    /// Returns the effective settings of a share group.
+    pub(in crate::broker) fn share_settings(&self, group: &str) -> ShareSettings {
+        let image = self.metadata.image();
+        let overrides = image.overrides(&ConfigResource::Group(group.to_owned()));
+        ShareSettings::resolve(BrokerConfigs::at(&self.settings, &image).layers(), &overrides)
+    }
+
+    /// Replaces the state by one without batches. Repeating a call without a start offset changes
+    /// nothing.
+    pub(in crate::broker) fn initialize_share_state(
+        self: &Arc<Self>,
+        key: SharePartitionKey,
+        state_epoch: i32,
+        start_offset: Option<Offset>,
+    ) -> StateFuture<()> {
+        let command = ShareStateCommand::Initialize { key: key.clone(), state_epoch, start_offset };
+        self.notify_reset_after(self.call_share_state(&key, command), key)
+    }
+
+    /// Returns the state, and fences leaders with a lower epoch.
+    pub(in crate::broker) fn read_share_state(
+        self: &Arc<Self>,
+        key: SharePartitionKey,
+        leader_epoch: LeaderEpoch,
+    ) -> StateFuture<ShareState> {
+        let command = ShareStateCommand::Read { key: key.clone(), leader_epoch };
+        let read = self.call_share_state(&key, command);
+        Box::pin(async move { read.await?.ok_or(ShareStateError::NotInitialized) })
+    }
+
+    /// Merges `update` into the state.
+    pub(in crate::broker) fn write_share_state(
+        self: &Arc<Self>,
+        key: SharePartitionKey,
+        update: ShareState,
+    ) -> StateFuture<()> {
+        let command = ShareStateCommand::Write { key: key.clone(), update };
+        let written = self.call_share_state(&key, command);
+        Box::pin(async move { written.await.map(drop) })
+    }
+
+    /// Returns the state without its batches, or `None` if it is not initialized.
+    pub(in crate::broker) fn share_state_summary(
+        self: &Arc<Self>,
+        key: SharePartitionKey,
+    ) -> StateFuture<Option<ShareState>> {
+        self.call_share_state(&key, ShareStateCommand::Summary(key.clone()))
+    }
+
+    /// Removes the state. Succeeds if there is none.
+    pub(in crate::broker) fn delete_share_state(
+        self: &Arc<Self>,
+        key: SharePartitionKey,
+    ) -> StateFuture<()> {
+        let deleted = self.call_share_state(&key, ShareStateCommand::Delete(key.clone()));
+        self.notify_reset_after(deleted, key)
+    }
+
+    /// Registers a function that is called when a state may have been initialized or deleted,
+    /// before that operation resolves.
+    pub(in crate::broker) fn on_share_state_reset(&self, listener: ResetListener) {
+        self.share_state.reset_listeners.write().push(listener);
+    }
+
+    pub(in crate::broker) fn stop_share_state(&self) {
+        self.share_state.shards.close();
+    }
+
+    fn call_share_state(
+        self: &Arc<Self>,
+        key: &SharePartitionKey,
+        command: ShareStateCommand,
+    ) -> StateFuture<Option<ShareState>> {
+        // Only an initialization creates the topic.
+        if self.metadata.image().topic(SHARE_GROUP_STATE).is_none() {
+            match command {
+                ShareStateCommand::Initialize { .. } => {}
+                ShareStateCommand::Write { .. } => {
+                    return Box::pin(async { Err(ShareStateError::NotInitialized) });
+                }
+                _ => return Box::pin(async { Ok(None) }),
+            }
+        }
+        let reply = self.call_shard_of::<ShareStates>(&key.to_string(), command);
+        Box::pin(async move { Ok(reply.await??) })
+    }
+
+    fn notify_reset_after(
+        self: &Arc<Self>,
+        reset: StateFuture<Option<ShareState>>,
+        key: SharePartitionKey,
+    ) -> StateFuture<()> {
+        let this = Arc::clone(self);
+        // A task, so that the listeners are called even if the caller has gone.
+        let task = env::spawn(async move {
+            let result = reset.await.map(drop);
+            if matches!(result, Ok(()) | Err(ShareStateError::Unavailable(_))) {
+                this.share_state.reset_listeners.read().iter().for_each(|notify| notify(&key));
+            }
+            result
+        });
+        Box::pin(async move { task.await.map_err(|_| CoordinatorError::Call(CallError::GivenUp))? })
+    }
+
+    /// Deletes the records that precede a fresh snapshot of every share-partition. After a failure
+    /// the log stays as it is until the shard asks again.
+    async fn prune_share_state(&self, shard: PartitionIndex) {
+        let Lookup::Open(partition) = self.partitions.find_by_name(SHARE_GROUP_STATE, shard) else {
+            return;
+        };
+        let redundant_end = partition.offsets().view.log_end;
+        if self.share_state.shards.call(shard, ShareStateCommand::SnapshotAll).await.is_err() {
+            return;
+        }
+        // Whatever the durability mode, the snapshots must be on disk before their sources go.
+        let (snapshots_end, sync) = (partition.offsets().view.log_end, SyncWaiter::new());
+        partition.add_sync_waiter(snapshots_end, &sync);
+        partition.queue_sync();
+        sync.completed().await;
+        if partition.synced_offset() >= snapshots_end {
+            off_thread(move || delete_before(&partition, redundant_end)).await;
+        }
+    }
+}
+
+/// Raises the log start offset; retention then deletes the segments below it. Blocks.
+fn delete_before(partition: &Arc<Partition>, offset: Offset) {
+    let mut appender = partition.lock();
+    if !partition.is_retired() && appender.log.raise_log_start_offset(offset) {
+        partition.publish_log_start_offset(&mut appender);
+        partition.directory().mark_changed();
+    }
+}
+
+impl From<Rejection> for ShareStateError {
+    fn from(rejection: Rejection) -> Self {
+        match rejection {
+            Rejection::NotInitialized => Self::NotInitialized,
+            Rejection::FencedStateEpoch => Self::FencedStateEpoch,
+            Rejection::FencedLeaderEpoch => Self::FencedLeaderEpoch,
+            Rejection::UnknownPartition => Self::UnknownPartition,
+        }
+    }
+}
+
+impl fmt::Debug for ShareCoordinator {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.shards.fmt(f)
+    }
+}

@@ -1,0 +1,262 @@
+//! The share coordinator: the durable state of share-partitions (KIP-932; Kafka's
+//! `ShareCoordinatorShard`), as the state machine of one `__share_group_state` partition.
+//!
+//! It stores what the leader of a partition reports, and decides nothing about delivery. The topic
+//! is not compacted, so a shard that has accumulated enough records emits [`PruneLog`]; the broker
+//! then has it write a snapshot of every share-partition, and deletes the records before those.
+
+mod batches;
+pub(crate) mod records;
+mod stored;
+#[cfg(test)]
+mod tests;
+mod types;
+
+use std::convert::Infallible;
+
+use self::records::{ShareRecord, Snapshot, Update};
+pub(crate) use self::stored::StoredStates;
+pub(crate) use self::types::{DeliveryState, SharePartitionKey, ShareState, StateBatch};
+use super::machine::{Entry, InvalidRecord, KeyValue, Machine, Now, Token, Turn};
+use crate::types::{LeaderEpoch, Offset};
+
+/// The log is pruned after this many records, plus [`PRUNE_RECORDS_PER_KEY`] for each
+/// share-partition. This bounds the time to load a shard.
+const PRUNE_RECORDS_MIN: u64 = 20_000;
+
+/// Keeps the snapshots that pruning writes to a small fraction of the log.
+const PRUNE_RECORDS_PER_KEY: u64 = 8;
+
+/// One shard of the share coordinator.
+#[derive(Debug)]
+pub(crate) struct ShareStates {
+    /// `share.coordinator.snapshot.update.records.per.snapshot`.
+    updates_per_snapshot: u32,
+    /// The number of applied records when pruning was last requested.
+    records_at_prune: u64,
+}
+
+/// A request to the share coordinator.
+#[derive(Debug)]
+pub(crate) enum ShareStateCommand {
+    /// Replaces the state by one without batches.
+    Initialize { key: SharePartitionKey, state_epoch: i32, start_offset: Option<Offset> },
+    /// Returns the state, and fences leaders with a lower epoch.
+    Read { key: SharePartitionKey, leader_epoch: LeaderEpoch },
+    /// Merges a change into the state.
+    Write { key: SharePartitionKey, update: ShareState },
+    /// Returns the state without its batches, if there is one.
+    Summary(SharePartitionKey),
+    /// Removes the state, if there is one.
+    Delete(SharePartitionKey),
+    /// Writes a snapshot of every share-partition, which makes all earlier records redundant.
+    SnapshotAll,
+}
+
+/// Why a command changed nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Rejection {
+    NotInitialized,
+    FencedStateEpoch,
+    FencedLeaderEpoch,
+    UnknownPartition,
+}
+
+/// Asks the broker to delete the redundant records of the shard's log.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct PruneLog;
+
+type Reply = Result<Option<ShareState>, Rejection>;
+type StateTurn<'a> = Turn<'a, ShareStates>;
+
+impl Machine for ShareStates {
+    type Command = ShareStateCommand;
+    type Reply = Reply;
+    type Record = ShareRecord;
+    type Hard = StoredStates;
+    type Timer = Infallible;
+    type Errand = PruneLog;
+
+    fn decide(&mut self, turn: &mut StateTurn<'_>, command: ShareStateCommand, token: Token) {
+        use ShareStateCommand as Command;
+        let reply = match command {
+            Command::Initialize { key, state_epoch, start_offset } => {
+                initialize(turn, key, state_epoch, start_offset)
+            }
+            Command::Read { key, leader_epoch } => read(turn, &key, leader_epoch),
+            Command::Write { key, update } => self.write(turn, key, update),
+            Command::Summary(key) => Ok(turn.hard().get(&key).map(|it| it.state.summary())),
+            Command::Delete(key) => {
+                if turn.hard().get(&key).is_some() {
+                    turn.write(ShareRecord::Tombstone(key));
+                }
+                Ok(None)
+            }
+            Command::SnapshotAll => {
+                for key in turn.hard().keys().cloned().collect::<Vec<_>>() {
+                    write_snapshot(turn, key);
+                }
+                Ok(None)
+            }
+        };
+        turn.respond(token, reply);
+        self.prune_if_due(turn);
+    }
+
+    fn expired(&mut self, _: &mut StateTurn<'_>, timer: Infallible) {
+        match timer {}
+    }
+
+    fn loaded(&mut self, turn: &mut StateTurn<'_>) {
+        self.image_changed(turn);
+        self.prune_if_due(turn);
+    }
+
+    fn image_changed(&mut self, turn: &mut StateTurn<'_>) {
+        let is_deleted = |key: &&SharePartitionKey| turn.image.topic_by_id(key.topic_id).is_none();
+        for key in turn.hard().keys().filter(is_deleted).cloned().collect::<Vec<_>>() {
+            turn.write(ShareRecord::Tombstone(key));
+        }
+    }
+
+    fn apply(hard: &mut StoredStates, entry: &Entry<ShareRecord>) {
+        if let Entry::Record(record) = entry {
+            hard.apply(record);
+        }
+    }
+
+    fn encode(record: &ShareRecord) -> KeyValue {
+        records::encode(record)
+    }
+
+    fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<ShareRecord>, InvalidRecord> {
+        records::decode(key, value)
+    }
+
+    fn state_bytes(&self, hard: &StoredStates) -> usize {
+        hard.footprint_bytes()
+    }
+
+    /// Acknowledgements are never rejected: the window of a share-partition bounds its batches.
+    fn grows(&self, hard: &StoredStates, command: &ShareStateCommand) -> bool {
+        matches!(command, ShareStateCommand::Initialize { key, .. } if hard.get(key).is_none())
+    }
+
+    fn is_slow(&self, _: &StoredStates, command: &ShareStateCommand, _: Now) -> bool {
+        matches!(command, ShareStateCommand::SnapshotAll)
+    }
+
+    fn may_start_batch(_: &ShareRecord) -> bool {
+        true
+    }
+}
+
+impl ShareStates {
+    pub(crate) fn new(updates_per_snapshot: u32) -> Self {
+        Self { updates_per_snapshot, records_at_prune: 0 }
+    }
+
+    fn write(&self, turn: &mut StateTurn<'_>, key: SharePartitionKey, update: ShareState) -> Reply {
+        let stored = current(turn, &key, update.leader_epoch)?;
+        // Kafka accepts a higher epoch too, but its writer has not seen the current state either.
+        if update.state_epoch != stored.state.state_epoch {
+            return Err(Rejection::FencedStateEpoch);
+        }
+        let update = Update {
+            snapshot_epoch: stored.snapshot_epoch,
+            leader_epoch: update.leader_epoch,
+            start_offset: update.start_offset,
+            delivery_complete_count: update.delivery_complete_count,
+            batches: update.batches,
+        };
+        turn.write(ShareRecord::Update(key.clone(), update));
+        if turn.hard().updates_since_snapshot(&key) >= self.updates_per_snapshot {
+            write_snapshot(turn, key);
+        }
+        Ok(None)
+    }
+
+    fn prune_if_due(&mut self, turn: &mut StateTurn<'_>) {
+        let (records, keys) = (turn.hard().records(), turn.hard().keys().len() as u64);
+        if records - self.records_at_prune >= PRUNE_RECORDS_MIN + PRUNE_RECORDS_PER_KEY * keys {
+            self.records_at_prune = records;
+            turn.emit(PruneLog);
+        }
+    }
+}
+
+fn initialize(
+    turn: &mut StateTurn<'_>,
+    key: SharePartitionKey,
+    state_epoch: i32,
+    start_offset: Option<Offset>,
+) -> Reply {
+    check_partition(turn, &key)?;
+    let previous = turn.hard().get(&key);
+    match previous.map(|it| it.state.state_epoch) {
+        Some(epoch) if epoch > state_epoch => return Err(Rejection::FencedStateEpoch),
+        // A retry after a crash must not discard what has been acknowledged since.
+        Some(epoch) if epoch == state_epoch && start_offset.is_none() => return Ok(None),
+        _ => {}
+    }
+    let snapshot = Snapshot {
+        snapshot_epoch: previous.map_or(0, |it| it.snapshot_epoch.wrapping_add(1)),
+        created: turn.now.wall,
+        written: turn.now.wall,
+        state: ShareState {
+            state_epoch,
+            leader_epoch: previous.map_or(LeaderEpoch::new(0), |it| it.state.leader_epoch),
+            start_offset,
+            delivery_complete_count: start_offset.map(|_| 0),
+            batches: Vec::new(),
+        },
+    };
+    turn.write(ShareRecord::Snapshot(key, snapshot));
+    Ok(None)
+}
+
+fn read(turn: &mut StateTurn<'_>, key: &SharePartitionKey, leader_epoch: LeaderEpoch) -> Reply {
+    let stored = current(turn, key, leader_epoch)?;
+    let mut state = stored.state.clone();
+    if leader_epoch > state.leader_epoch {
+        state.leader_epoch = leader_epoch;
+        let update = Update {
+            snapshot_epoch: stored.snapshot_epoch,
+            leader_epoch,
+            start_offset: state.start_offset,
+            delivery_complete_count: state.delivery_complete_count,
+            batches: Vec::new(),
+        };
+        turn.write(ShareRecord::Update(key.clone(), update));
+    }
+    Ok(Some(state))
+}
+
+/// Returns the state for a caller that leads the partition in `leader_epoch`.
+fn current<'a>(
+    turn: &'a StateTurn<'_>,
+    key: &SharePartitionKey,
+    leader_epoch: LeaderEpoch,
+) -> Result<&'a Snapshot, Rejection> {
+    check_partition(turn, key)?;
+    let stored = turn.hard().get(key).ok_or(Rejection::NotInitialized)?;
+    if leader_epoch != LeaderEpoch::NONE && leader_epoch < stored.state.leader_epoch {
+        return Err(Rejection::FencedLeaderEpoch);
+    }
+    Ok(stored)
+}
+
+fn check_partition(turn: &StateTurn<'_>, key: &SharePartitionKey) -> Result<(), Rejection> {
+    let topic = turn.image.topic_by_id(key.topic_id);
+    topic.and_then(|it| it.partition(key.partition)).map(drop).ok_or(Rejection::UnknownPartition)
+}
+
+fn write_snapshot(turn: &mut StateTurn<'_>, key: SharePartitionKey) {
+    let stored = turn.hard().get(&key).expect("only existing states are snapshotted");
+    let snapshot = Snapshot {
+        snapshot_epoch: stored.snapshot_epoch.wrapping_add(1),
+        written: turn.now.wall,
+        ..stored.clone()
+    };
+    turn.write(ShareRecord::Snapshot(key, snapshot));
+}

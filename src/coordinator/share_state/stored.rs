@@ -1,0 +1,95 @@
+//! The hard state of a shard: the result of replaying its records.
+
+use std::collections::BTreeMap;
+
+use super::batches;
+use super::records::{ShareRecord, Snapshot, Update};
+use super::types::{SharePartitionKey, ShareState, StateBatch};
+use crate::types::LeaderEpoch;
+
+/// The states of the share-partitions in one `__share_group_state` partition.
+#[derive(Debug, Default)]
+pub(crate) struct StoredStates {
+    states: BTreeMap<SharePartitionKey, Stored>,
+    /// The number of records applied since the shard was loaded, including the replayed ones.
+    records: u64,
+    bytes: usize,
+}
+
+#[derive(Debug, Default)]
+struct Stored {
+    /// The last snapshot with all later updates merged in.
+    current: Snapshot,
+    updates: u32,
+}
+
+impl StoredStates {
+    pub(crate) fn get(&self, key: &SharePartitionKey) -> Option<&Snapshot> {
+        self.states.get(key).map(|stored| &stored.current)
+    }
+
+    pub(crate) fn keys(&self) -> impl ExactSizeIterator<Item = &SharePartitionKey> {
+        self.states.keys()
+    }
+
+    pub(super) fn updates_since_snapshot(&self, key: &SharePartitionKey) -> u32 {
+        self.states.get(key).map_or(0, |stored| stored.updates)
+    }
+
+    pub(super) fn records(&self) -> u64 {
+        self.records
+    }
+
+    pub(super) fn footprint_bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(crate) fn apply(&mut self, record: &ShareRecord) {
+        self.records += 1;
+        self.bytes -= self.footprint_of(record.key());
+        match record {
+            ShareRecord::Snapshot(key, snapshot) => {
+                let mut state = snapshot.state.summary();
+                merge_batches(&mut state, &snapshot.state.batches);
+                let current = Snapshot { state, ..*snapshot };
+                self.states.insert(key.clone(), Stored { current, updates: 0 });
+            }
+            // The snapshot is missing if the log was pruned. A later one then replaces this state.
+            ShareRecord::Update(key, update) => {
+                self.states.entry(key.clone()).or_default().merge(update);
+            }
+            ShareRecord::Tombstone(key) => drop(self.states.remove(key)),
+        }
+        self.bytes += self.footprint_of(record.key());
+    }
+
+    fn footprint_of(&self, key: &SharePartitionKey) -> usize {
+        // The nodes of a B-tree are at least half full.
+        const ENTRY_BYTES: usize = 2 * size_of::<(SharePartitionKey, Stored)>();
+        self.get(key).map_or(0, |current| {
+            ENTRY_BYTES
+                + key.group.len()
+                + current.state.batches.capacity() * size_of::<StateBatch>()
+        })
+    }
+}
+
+impl Stored {
+    fn merge(&mut self, update: &Update) {
+        self.updates = self.updates.saturating_add(1);
+        let state = &mut self.current.state;
+        if update.leader_epoch != LeaderEpoch::NONE {
+            state.leader_epoch = update.leader_epoch;
+        }
+        state.start_offset = update.start_offset.or(state.start_offset);
+        state.delivery_complete_count = update.delivery_complete_count;
+        merge_batches(state, &update.batches);
+    }
+}
+
+fn merge_batches(state: &mut ShareState, new: &[StateBatch]) {
+    new.iter().for_each(|batch| batches::merge(&mut state.batches, *batch));
+    if let Some(start) = state.start_offset {
+        batches::trim(&mut state.batches, start);
+    }
+}
