@@ -24,6 +24,7 @@ mod bootstrap_loops;
 mod context;
 mod coordinators;
 mod data;
+mod dead_letters;
 mod dynamic_config;
 mod internal_topics;
 mod lifecycle;
@@ -65,6 +66,8 @@ pub use self::data::list_offsets::{
 pub use self::data::produce::{
     Acks, Produce, ProduceBatch, ProduceError, ProduceTransaction, Produced,
 };
+pub(crate) use self::dead_letters::DeadLetterCounts;
+use self::dead_letters::DeadLetters;
 pub use self::dynamic_config::DynamicConfig;
 pub use self::internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 pub use self::lifecycle::{CloseError, OpenBroker};
@@ -130,6 +133,7 @@ pub struct Broker {
     bootstrap_loops: Mutex<bootstrap_loops::BootstrapLoops>,
     data_plane: Arc<DataPlane>,
     coordinators: Arc<Coordinators>,
+    dead_letters: Arc<DeadLetters>,
     background: Arc<Background>,
     sync_threads: Arc<SyncThreads>,
 }

@@ -3,7 +3,7 @@
 
 use super::clock::ClockSteps;
 use super::format::{counter, gauge};
-use super::{groups, log_dirs, process, sasl, tls, topics, transactions};
+use super::{dead_letters, groups, log_dirs, process, sasl, tls, topics, transactions};
 use crate::broker::session::{BrokerStats, MemoryStats, Session};
 use crate::broker::{GroupScrape, OpenTransactions};
 use crate::env::{ByteBudget, Clock, Pool};
@@ -54,6 +54,7 @@ pub(super) fn text(
     log_dirs::expose(&mut out, session);
     let now = session.clock().wall();
     groups::expose(&mut out, coordinator_stats.groups.as_ref(), now);
+    dead_letters::expose(&mut out, session);
     transactions::expose(&mut out, coordinator_stats.transactions.as_ref(), now);
     transactions::expose_evictions(&mut out, stats.transactional_ids_evicted);
     state.clock_steps.expose(&mut out, &**session.clock());

@@ -9,6 +9,7 @@ mod compat;
 mod connections;
 #[cfg(feature = "cli")]
 mod control;
+mod dead_letters;
 mod exposition;
 mod format;
 mod groups;

@@ -47,6 +47,7 @@ pub use error::{AppendError, OpenError};
 pub(crate) use producer_state::ProducerMemory;
 pub use producer_state::verification::StaleEpoch;
 pub use read::entries::{LogEntry, LogEntryKind};
+pub(crate) use read::records::StoredRecord;
 pub use read::view::{
     AbortedTransaction, Isolation, LogView, OffsetAtTime, ReadError, ReadLimit, TimeQuery,
 };

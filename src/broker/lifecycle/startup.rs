@@ -16,6 +16,7 @@ use crate::broker::context::Context;
 use crate::broker::coordinators::{Coordinators, InternalTopicCreator};
 use crate::broker::data::DataPlane;
 use crate::broker::data::fetch::sessions::FetchSessions;
+use crate::broker::dead_letters::DeadLetters;
 use crate::broker::dynamic_config::DynamicConfig;
 use crate::broker::internal_topics::is_internal;
 use crate::broker::listeners::PartitionEventHandler;
@@ -76,6 +77,7 @@ impl Broker {
                 context.settings.memory_limit_bytes,
                 Arc::clone(&context.env.clock),
             ),
+            dead_letters: DeadLetters::new(this, &context),
             moves: Arc::clone(background.moves()),
             tls: Arc::new(TlsListeners::new(&context.settings, Arc::clone(&context.env.clock))),
             sasl: OnceLock::new(),

@@ -1,10 +1,11 @@
 //! Health, metrics and statistics. Nothing here opens a log, and ACLs hide nothing.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use super::{MetadataView, Session};
 use crate::broker::cluster::LeaderState;
-use crate::broker::{BoxFuture, GroupScrape, OpenTransactions};
+use crate::broker::{BoxFuture, DeadLetterCounts, GroupScrape, OpenTransactions};
 use crate::env::DiskSpace;
 use crate::observe::{Health, Metrics};
 use crate::security::tls::TlsListener;
@@ -48,6 +49,11 @@ pub(crate) struct PartitionStats {
 }
 
 impl Session {
+    /// The dead letters of each share group since the start.
+    pub(crate) fn dead_letter_counts(&self) -> Vec<(Arc<str>, DeadLetterCounts)> {
+        self.broker().dead_letters.counts()
+    }
+
     pub(crate) fn health(&self) -> &Health {
         &self.broker().health
     }

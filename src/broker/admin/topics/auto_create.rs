@@ -56,6 +56,23 @@ impl Admin<'_> {
         Err(error)
     }
 
+    /// Creates a topic with these configs unless it exists. Blocks.
+    pub(in crate::broker) fn create_missing_topic(
+        &self,
+        name: &str,
+        configs: &[(&str, &str)],
+    ) -> Result<(), CreateTopicError> {
+        let configs =
+            configs.iter().map(|&(key, value)| (key.into(), Some(value.into()))).collect();
+        let topics = vec![TopicSpec { configs, ..TopicSpec::with_defaults(name) }];
+        let _changes = self.changes.lock();
+        let image = self.metadata.image();
+        let rules = CreationRules::of(self.settings, &image, self.metadata.collisions());
+        let mut outcomes = self.create_planned(create::plan(&rules, topics)).into_iter();
+        let failed = outcomes.find_map(|(name, result)| not_created(name, result.err()?));
+        failed.map_or(Ok(()), |failed| Err(failed.error))
+    }
+
     fn spec_of(&self, name: &str) -> TopicSpec {
         internal::spec(self.settings, name).unwrap_or_else(|| TopicSpec::with_defaults(name))
     }

@@ -1,0 +1,160 @@
+//! Builds a batch of dead letters from the records of the source partition.
+//!
+//! A dead letter has the record's own headers followed by KIP-1191's, and in copy mode its key and
+//! value. One whose record is deleted, corrupt or too large for the topic has only KIP-1191's
+//! headers.
+
+use std::io;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use super::{DeadLetter, DeadLetterCause};
+use crate::broker::partition::Partition;
+use crate::config::share_settings::DeadLetterSettings;
+use crate::config::{Codec, TargetCodec};
+use crate::env::ByteBudget;
+use crate::log::StoredRecord;
+use crate::log::builder::{BatchBuilder, BatchTemplate};
+use crate::log::compress::Compression;
+use crate::types::{Offset, Timestamp};
+
+const HEADER_PREFIX: &[u8] = b"__dlq.errors.";
+
+/// A batch takes no further record beyond this size before compression.
+const BATCH_BYTES_TARGET: usize = 256 << 10;
+
+/// An upper bound on KIP-1191's headers without the group id.
+const HEADERS_BYTES_MAX: usize = 640;
+
+/// The dead letters to build.
+pub(super) struct Copy<'a> {
+    pub(super) letter: &'a DeadLetter,
+    pub(super) settings: &'a DeadLetterSettings,
+    pub(super) source: &'a Partition,
+    pub(super) target: &'a Partition,
+    pub(super) now: Timestamp,
+}
+
+/// The offset after the records that were handled, and their dead letters if there are any.
+type Built = (Offset, Option<Vec<u8>>);
+
+impl Copy<'_> {
+    /// Builds one batch for a non-empty prefix of the range. Blocks.
+    pub(super) fn build(&self, budget: &Arc<ByteBudget>) -> io::Result<Built> {
+        let (first, view) = (self.letter.first, self.source.offsets().view);
+        if first < view.log_start {
+            return self.pointers(first, view.log_start);
+        }
+        let (mut batch, mut next) = (None::<BatchBuilder>, self.letter.last.plus(1));
+        let mut copied_end = first;
+        let read = view.read_records(first..next, budget, &mut |record| {
+            let bytes = self.letter_bytes(&record);
+            if batch.as_ref().is_some_and(|it| it.len() + bytes > self.batch_bytes_target()) {
+                next = record.offset;
+                return ControlFlow::Break(());
+            }
+            let batch = batch.get_or_insert_with(|| self.builder(record.codec));
+            self.append(batch, record.offset, Some(&record));
+            copied_end = record.offset.plus(1);
+            ControlFlow::Continue(())
+        });
+        self.source.count_read_descriptors();
+        match (read, batch) {
+            (Ok(()), None) => Ok((next, None)),
+            (Ok(()), Some(batch)) => self.finish(batch, next, copied_end),
+            (Err(_), Some(batch)) => self.finish(batch, copied_end, copied_end),
+            (Err(error), None) if error.kind() == io::ErrorKind::InvalidData => {
+                self.warn_of_pointer(first, &error.to_string());
+                self.pointers(first, first.plus(1))
+            }
+            (Err(error), None) => Err(error),
+        }
+    }
+
+    /// Only a batch with a single record can be too large. The added headers are not counted, so
+    /// that any record that the source accepted fits a topic with the same limit.
+    fn finish(&self, batch: BatchBuilder, next: Offset, copied_end: Offset) -> io::Result<Built> {
+        let is_single = batch.count() == 1;
+        let bytes = batch.build()?;
+        if is_single && bytes.len() > self.message_bytes_max() + self.added_bytes() {
+            let offset = copied_end.plus(-1);
+            self.warn_of_pointer(offset, "it exceeds max.message.bytes of the dead-letter topic");
+            return self.pointers(offset, copied_end);
+        }
+        Ok((next, Some(bytes)))
+    }
+
+    /// Builds dead letters without their records for a prefix of `from..end`.
+    fn pointers(&self, from: Offset, end: Offset) -> io::Result<Built> {
+        let (mut batch, mut next) = (self.builder(Codec::None), from);
+        let end = end.min(self.letter.last.plus(1));
+        while batch.is_empty()
+            || next < end && batch.len() + self.added_bytes() <= self.batch_bytes_target()
+        {
+            self.append(&mut batch, next, None);
+            next = next.plus(1);
+        }
+        Ok((next, Some(batch.build()?)))
+    }
+
+    fn append(&self, batch: &mut BatchBuilder, offset: Offset, record: Option<&StoredRecord<'_>>) {
+        let DeadLetter { key, delivery_count, cause, .. } = self.letter;
+        let message = match cause {
+            DeadLetterCause::Rejected => "Offset rejected by client.",
+            DeadLetterCause::DeliveryLimit => "Offset delivery count exceeded the threshold.",
+        };
+        let numbers = [key.partition.to_string(), offset.to_string(), delivery_count.to_string()];
+        let added = [
+            ("__dlq.errors.topic", self.source.topic().name.as_str()),
+            ("__dlq.errors.partition", &numbers[0]),
+            ("__dlq.errors.offset", &numbers[1]),
+            ("__dlq.errors.group", &key.group),
+            ("__dlq.errors.delivery.count", &numbers[2]),
+            ("__dlq.errors.message", message),
+        ];
+        // A record that was a dead letter before must not carry two sets of these headers.
+        let own = record.into_iter().flat_map(StoredRecord::headers);
+        let mut headers: Vec<_> = own.filter(|(key, _)| !key.starts_with(HEADER_PREFIX)).collect();
+        headers.extend(added.map(|(key, value)| (key.as_bytes(), Some(value.as_bytes()))));
+        let copied = record.filter(|_| self.settings.copy_record);
+        let (key, value) = copied.map_or((None, None), |record| (record.key, record.value));
+        batch.append_with_headers(self.now, key, value, headers);
+    }
+
+    fn builder(&self, source_codec: Codec) -> BatchBuilder {
+        let codec = match self.target.topic().policy().settings.compression_type {
+            TargetCodec::Fixed(codec) => codec,
+            TargetCodec::Producer => source_codec,
+        };
+        let compression = Compression::default_of(codec);
+        BatchBuilder::new(BatchTemplate { compression, ..BatchTemplate::default() })
+    }
+
+    /// An upper bound on the size of a record's dead letter.
+    fn letter_bytes(&self, record: &StoredRecord<'_>) -> usize {
+        const LENGTHS_BYTES_MAX: usize = 10;
+        let pair = |key: &[u8], value: Option<&[u8]>| {
+            LENGTHS_BYTES_MAX + key.len() + value.map_or(0, <[u8]>::len)
+        };
+        let headers: usize = record.headers().map(|(key, value)| pair(key, value)).sum();
+        let copied = pair(record.key.unwrap_or_default(), record.value);
+        self.added_bytes() + headers + if self.settings.copy_record { copied } else { 0 }
+    }
+
+    fn added_bytes(&self) -> usize {
+        HEADERS_BYTES_MAX + self.letter.key.group.len()
+    }
+
+    fn batch_bytes_target(&self) -> usize {
+        BATCH_BYTES_TARGET.min(self.message_bytes_max())
+    }
+
+    fn message_bytes_max(&self) -> usize {
+        usize::try_from(self.target.topic().policy().settings.max_message_bytes).unwrap_or(0)
+    }
+
+    fn warn_of_pointer(&self, offset: Offset, reason: &str) {
+        let (group, partition) = (&self.letter.key.group, self.source.name());
+        tracing::warn!(?group, %partition, %offset, reason, "cannot copy a record; its dead letter only points to it");
+    }
+}

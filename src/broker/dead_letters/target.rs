@@ -1,0 +1,61 @@
+//! Finds the partition for a dead letter, and checks that its topic may be used.
+
+use crate::broker::Broker;
+use crate::broker::admin::Admin;
+use crate::broker::admin::configs::BrokerConfigs;
+use crate::broker::admin::topics::CreateTopicError;
+use crate::broker::registry::Lookup;
+use crate::config::share_settings::{check_dead_letter_name, creates_dead_letter_topics};
+use crate::metadata::ConfigResource;
+use crate::types::PartitionIndex;
+
+const ENABLED: &str = "errors.deadletterqueue.group.enable";
+
+/// The configs of a dead-letter topic that the broker creates, as in Kafka.
+const CREATED_CONFIGS: [(&str, &str); 2] =
+    [(ENABLED, "true"), ("message.timestamp.type", "CreateTime")];
+
+/// Why a group's dead-letter topic cannot be used. The operator must act.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum TargetError {
+    #[error("{0}")]
+    Name(String),
+    #[error("topic {0} does not exist; create it with {ENABLED}=true")]
+    Missing(String),
+    #[error("topic {0} cannot be created: {1}")]
+    NotCreated(String, CreateTopicError),
+    #[error("topic {0} does not accept dead letters; set {ENABLED}=true on it")]
+    NotEnabled(String),
+    #[error("topic {0} is a schedule topic, which cannot take dead letters")]
+    Schedule(String),
+}
+
+/// Returns the partition of `name` for dead letters from partition `source`. Blocks.
+pub(super) fn find(
+    broker: &Broker,
+    name: &str,
+    source: PartitionIndex,
+) -> Result<Lookup, TargetError> {
+    let configs = BrokerConfigs::at(&broker.settings, &broker.metadata.image());
+    check_dead_letter_name(configs.layers(), name).map_err(TargetError::Name)?;
+    if broker.metadata.image().topic(name).is_none() && creates_dead_letter_topics(configs.layers())
+    {
+        let created = Admin::of(broker).create_missing_topic(name, &CREATED_CONFIGS);
+        created.map_err(|error| TargetError::NotCreated(name.to_owned(), error))?;
+    }
+    let image = broker.metadata.image();
+    let topic = image.topic(name).ok_or_else(|| TargetError::Missing(name.to_owned()))?;
+    let overrides = image.overrides(&ConfigResource::Topic(topic.name.clone()));
+    let is_set = |key, value: &str| {
+        overrides.get::<str>(key).is_some_and(|set| set.trim().eq_ignore_ascii_case(value))
+    };
+    if !is_set(ENABLED, "true") {
+        return Err(TargetError::NotEnabled(name.to_owned()));
+    }
+    // The copied headers would choose a target without the check of the producer's rights.
+    if is_set("highwater.delivery.mode", "schedule") {
+        return Err(TargetError::Schedule(name.to_owned()));
+    }
+    let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX).max(1);
+    Ok(broker.partitions.find(topic, PartitionIndex::new(source.get() % count)))
+}

@@ -1,0 +1,35 @@
+//! The dead-letter metrics of share groups. A group appears with its first dead letter.
+
+use super::format::escaped;
+use crate::broker::DeadLetterCounts;
+use crate::broker::session::Session;
+use crate::observe::write_header;
+
+pub(super) fn expose(out: &mut String, session: &Session) {
+    let groups = session.dead_letter_counts();
+    let mut family = |name: &str, kind: &str, help: &str, value: fn(&DeadLetterCounts) -> u64| {
+        write_header(out, name, kind, help);
+        for (group, counts) in &groups {
+            out.push_str(&format!(
+                "{name}{{consumergroup=\"{}\"}} {}\n",
+                escaped(group),
+                value(counts)
+            ));
+        }
+    };
+    family("highwater_share_dead_letters_total", "counter", "Dead letters written.", |it| {
+        it.written
+    });
+    family(
+        "highwater_share_dead_letters_waiting",
+        "gauge",
+        "Records whose dead letters have not been written yet.",
+        |it| it.waiting,
+    );
+    family(
+        "highwater_share_dead_letter_failures_total",
+        "counter",
+        "Failed attempts to write dead letters; each is retried.",
+        |it| it.failures,
+    );
+}
