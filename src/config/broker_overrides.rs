@@ -136,9 +136,17 @@ pub fn reject_restart_only(
     after: &Overrides,
 ) -> Result<(), InvalidBrokerOverride> {
     let mut set = after.clone();
-    set.retain(|key, value| before.get(key) != Some(value));
+    set.retain(|key, value| before.get(key) != Some(value) && !is_for_own_login(key));
     let names = names(&set, |update| update == Update::PerBroker);
     if names.is_empty() { Ok(()) } else { Err(InvalidBrokerOverride::NeedsRestart(names)) }
+}
+
+/// True for the settings with which a Kafka broker renews its own login. They change nothing that a
+/// client could rely on, so they are stored with a warning like other ignored settings.
+fn is_for_own_login(key: &str) -> bool {
+    ["sasl.kerberos.min.time.", "sasl.kerberos.ticket.renew.", "sasl.login.refresh."]
+        .iter()
+        .any(|prefix| key.starts_with(prefix))
 }
 
 /// Lists the overridden keys whose update mode matches `kind`, in Kafka's format.

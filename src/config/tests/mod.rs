@@ -510,6 +510,8 @@ fn dynamic_listener_configs_are_rejected() {
         "an existing value may be kept"
     );
     assert_eq!(verdict(&Overrides::new()), Ok(()), "an existing value may be removed");
+    let relogin = after(&[("sasl.kerberos.min.time.before.relogin", "58000")]);
+    assert_eq!(verdict(&relogin), Ok(()), "librdkafka's test 0081 sets it");
     let moved = after(&[("listeners", "PLAINTEXT://:2"), ("ssl.keystore.location", "/k")]);
     assert_eq!(
         verdict(&moved).unwrap_err(),
