@@ -14,7 +14,7 @@ use super::BackupError;
 use super::checkpoints::{CheckpointFile, TopicCreationTimes};
 use super::log_dirs::LogDirs;
 use super::metadata::{self, MetadataFile, PinnedMetadata};
-use super::snapshot::{AttemptError, PinnedLog, Role, Snapshot, Snapshotter, role};
+use super::snapshot::{AttemptError, PinnedLog, Role, Snapshot, Snapshotter, is_share_state, role};
 use super::stored_log::for_each_record;
 use crate::coordinator::records::{self, GroupRecord};
 use crate::env::{Env, FileSystem, PinBudget};
@@ -205,7 +205,8 @@ fn missing(
 }
 
 /// Filters the log start offset checkpoints down to the logs that are in the backup and have ever
-/// held a record.
+/// held a record. Share state is replayed from its first segment instead, because the records that
+/// justify its log start offset may be later than the snapshot or a restore point.
 fn filter_log_start_checkpoints(
     logs: &[PinnedLog],
     checkpoints: Vec<Option<CheckpointFile>>,
@@ -214,7 +215,8 @@ fn filter_log_start_checkpoints(
     let is_written = |log: &&PinnedLog| {
         log.segments.iter().any(|segment| segment.bytes > 0 || segment.base_offset > Offset::ZERO)
     };
-    let written: HashSet<&str> = logs.iter().filter(is_written).map(|log| &*log.name).collect();
+    let names = logs.iter().filter(is_written).map(|log| &*log.name);
+    let written: HashSet<&str> = names.filter(|name| !is_share_state(name)).collect();
     let keep = |name: &TopicPartition| written.contains(name.to_string().as_str());
     checkpoints
         .into_iter()

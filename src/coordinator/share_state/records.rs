@@ -34,7 +34,7 @@ pub(crate) enum ShareRecord {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Snapshot {
     pub(super) snapshot_epoch: i32,
-    pub(super) created: Timestamp,
+    pub(crate) created: Timestamp,
     pub(super) written: Timestamp,
     pub(crate) state: ShareState,
 }

@@ -14,6 +14,8 @@ use crate::types::{Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TopicP
 #[derive(Debug, Default)]
 pub(in crate::cli::backup) struct Coordinators {
     commits: BTreeMap<(String, TopicPartition), Offset>,
+    /// The offsets below which share groups had been given records.
+    delivered: Vec<(TopicPartition, Offset)>,
     transactions: BTreeMap<String, Transaction>,
 }
 
@@ -44,6 +46,10 @@ impl Coordinators {
         })
     }
 
+    pub fn add_delivered(&mut self, ends: impl Iterator<Item = (TopicPartition, Offset)>) {
+        self.delivered.extend(ends);
+    }
+
     /// Reads a partition of `__transaction_state`.
     pub fn read_transactions(&mut self, log: &RestoredLog<'_>) -> io::Result<()> {
         read(log, |key, value| {
@@ -58,7 +64,9 @@ impl Coordinators {
 
     pub fn constraints(&self) -> Constraints {
         let mut constraints = Constraints::default();
-        for ((_, partition), offset) in &self.commits {
+        let commits = self.commits.iter().map(|((_, partition), offset)| (partition, offset));
+        let delivered = self.delivered.iter().map(|(partition, offset)| (partition, offset));
+        for (partition, offset) in commits.chain(delivered) {
             let committed = constraints.committed.entry(partition.clone()).or_insert(*offset);
             *committed = (*committed).max(*offset);
         }

@@ -14,6 +14,7 @@
 
 mod coordinators;
 mod point;
+mod share_state;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -21,8 +22,9 @@ use std::path::{Path, PathBuf};
 
 use self::coordinators::{Constraints, Coordinators};
 use self::point::{ClockSetBack, Evidence, Truncation, TruncationFinder};
+use self::share_state::ShareStatesAt;
 use super::manifest::Manifest;
-use super::snapshot::{Role, role};
+use super::snapshot::{Role, is_share_state, role};
 use super::stored_log::RestoredLog;
 use crate::cli::datetime::format_timestamp;
 use crate::env::{FileSystem, write_atomically};
@@ -92,7 +94,7 @@ pub(super) fn rewind(
             .missing
             .push("a version 1 archive does not record which logs were compacted".to_owned());
     }
-    rewinder.rewind_all(&logs)?;
+    rewinder.rewind_all(&logs, &metadata.image)?;
     for root in log_dirs {
         trim_log_starts(files, root, &logs).map_err(failed(root))?;
     }
@@ -205,9 +207,12 @@ impl<'a> Rewinder<'a> {
         Ok(kept)
     }
 
-    fn rewind_all(&mut self, logs: &[KeptPartition]) -> Result<(), RewindError> {
+    fn rewind_all(&mut self, logs: &[KeptPartition], image: &Image) -> Result<(), RewindError> {
         let mut coordinators = Coordinators::default();
         for kept in logs.iter().filter(|kept| kept.role != Role::Records) {
+            if is_share_state(&kept.name.to_string()) {
+                coordinators.add_delivered(self.read_share_state(kept)?.delivered_ends(image));
+            }
             let log = self.truncate(kept, &Constraints::default())?;
             let read = match kept.role {
                 Role::Transactions => coordinators.read_transactions(&log),
@@ -224,6 +229,15 @@ impl<'a> Rewinder<'a> {
             self.finalize(kept, &log, &constraints).map_err(failed(&kept.directory))?;
         }
         Ok(())
+    }
+
+    fn read_share_state(&mut self, kept: &KeptPartition) -> Result<ShareStatesAt, RewindError> {
+        let states = ShareStatesAt::read(&self.find(kept)?, self.at);
+        let states = states.map_err(failed(&kept.directory))?;
+        self.summary.missing.extend(states.incomplete_groups().into_iter().map(|group| {
+            format!("{}: the state of share group {group:?} at that time was pruned", kept.name)
+        }));
+        Ok(states)
     }
 
     fn find(&self, kept: &KeptPartition) -> Result<RestoredLog<'a>, RewindError> {

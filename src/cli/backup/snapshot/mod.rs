@@ -63,6 +63,13 @@ pub(super) fn role(name: &str) -> Role {
     }
 }
 
+/// True for a directory of `__share_group_state`, whose old records are deleted once later records
+/// have replaced them.
+pub(super) fn is_share_state(name: &str) -> bool {
+    let partition = DirectoryName::parse(name).partition();
+    partition.is_some_and(|partition| partition.topic.as_str() == "__share_group_state")
+}
+
 /// A consistent snapshot of all topic and coordinator logs.
 #[derive(Debug)]
 pub(super) struct Snapshot {

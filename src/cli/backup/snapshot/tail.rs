@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 
 use super::first_pass::FirstPass;
-use super::{AttemptError, PinnedLog, PinnedSegment, Role};
+use super::{AttemptError, PinnedLog, PinnedSegment, Role, is_share_state};
 use crate::env::File;
 use crate::log::batch::{BatchHeader, HEADER_LEN};
 use crate::log::scan::{Framing, frame};
@@ -53,6 +53,12 @@ impl Tail {
         is_compacted: bool,
     ) -> Result<Self, AttemptError> {
         let measured = first_pass.get(&log.name);
+        let measured_start = measured.and_then(|log| log.segments.first()).map(|(base, _)| *base);
+        let start = log.segments.first().map(|segment| segment.base_offset);
+        if is_share_state(&log.name) && start > measured_start.or(Some(Offset::ZERO)) {
+            // The records that replace the deleted ones may be later than the snapshot time.
+            return Err(AttemptError::retry(&log.name, "the log was pruned during the attempt"));
+        }
         let mut tail = Self {
             first_late: None,
             open: BTreeMap::new(),

@@ -1,0 +1,68 @@
+//! The state of share groups at the restore point.
+//!
+//! `__share_group_state` is pruned rather than compacted, so the snapshot from which a state at the
+//! restore point follows may have been deleted since.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+
+use crate::cli::backup::stored_log::{RestoredLog, for_each_record};
+use crate::coordinator::share_state::records::{self, ShareRecord};
+use crate::coordinator::share_state::{SharePartitionKey, StoredStates};
+use crate::metadata::Image;
+use crate::types::{Offset, Timestamp, TopicPartition};
+
+/// The share-partitions of one partition of `__share_group_state`.
+#[derive(Debug, Default)]
+pub(super) struct ShareStatesAt {
+    states: StoredStates,
+    /// Whether the earliest remaining records of each key give its state at the restore point.
+    is_complete: BTreeMap<SharePartitionKey, bool>,
+}
+
+impl ShareStatesAt {
+    /// Reads a log that has not been truncated yet.
+    pub(super) fn read(log: &RestoredLog<'_>, at: Timestamp) -> io::Result<Self> {
+        let mut read = Self::default();
+        log.for_each_batch(|_, batch| {
+            for_each_record(batch, |key, value| {
+                if let Ok(Some(record)) = records::decode(key, value) {
+                    read.observe(&record, batch.max_timestamp() <= at, at);
+                }
+            });
+            io::Result::Ok(())
+        })?;
+        Ok(read)
+    }
+
+    fn observe(&mut self, record: &ShareRecord, is_kept: bool, at: Timestamp) {
+        let settles = match record {
+            ShareRecord::Snapshot(_, snapshot) => is_kept || snapshot.created > at,
+            ShareRecord::Update(..) => false,
+            ShareRecord::Tombstone(_) => is_kept,
+        };
+        let is_complete = self.is_complete.entry(record.key().clone()).or_insert(settles);
+        if is_kept {
+            *is_complete |= settles;
+            self.states.apply(record);
+        }
+    }
+
+    /// The groups for which some state at the restore point has been pruned.
+    pub(super) fn incomplete_groups(&self) -> BTreeSet<&str> {
+        let incomplete = self.is_complete.iter().filter(|(_, is_complete)| !**is_complete);
+        incomplete.map(|(key, _)| &*key.group).collect()
+    }
+
+    /// For each share-partition, the offset below which its group had been given records.
+    pub(super) fn delivered_ends<'a>(
+        &'a self,
+        image: &'a Image,
+    ) -> impl Iterator<Item = (TopicPartition, Offset)> + 'a {
+        self.states.keys().filter_map(|key| {
+            let (topic, state) = (image.topic_by_id(key.topic_id)?, &self.states.get(key)?.state);
+            let end = state.batches.last().map(|batch| batch.last.plus(1)).or(state.start_offset)?;
+            Some((TopicPartition { topic: topic.name.clone(), partition: key.partition }, end))
+        })
+    }
+}
