@@ -3,6 +3,7 @@
 use clap::{Arg, Command};
 
 use super::command_line::parser;
+use super::connect::HEADING;
 
 const INTRODUCTION: &str = "\
 # Command-line reference
@@ -18,6 +19,8 @@ accepts.
 |---|---|
 ";
 
+const ARGUMENTS: &str = "\n| Argument | Default | Description |\n|---|---|---|\n";
+
 fn page() -> String {
     let mut root = parser().disable_help_subcommand(true);
     root.build();
@@ -31,7 +34,18 @@ fn page() -> String {
     for (name, command) in &commands {
         page += &section(name, command);
     }
-    page
+    page += &format!("\n## {HEADING}\n\nSee [connecting.md](connecting.md).\n{ARGUMENTS}");
+    let mut arguments = commands.iter().map(|(_, command)| command.get_arguments());
+    let client = arguments.find_map(|all| {
+        Some(all.filter(is_shared).map(argument_row).collect::<String>())
+            .filter(|it| !it.is_empty())
+    });
+    page + &client.unwrap_or_default()
+}
+
+/// Whether every client command has this option, so that the page lists it only once.
+fn is_shared(arg: &&Arg) -> bool {
+    arg.get_help_heading() == Some(HEADING)
 }
 
 /// Collects each command with its full name, except those that only group subcommands.
@@ -58,9 +72,12 @@ fn section(name: &str, command: &Command) -> String {
     if !notes.trim().is_empty() {
         text += &format!("\n{}\n", escape(notes.trim()));
     }
-    text += "\n| Argument | Default | Description |\n|---|---|---|\n";
-    let is_listed = |arg: &&Arg| !arg.is_hide_set() && arg.get_id() != "help";
+    text += ARGUMENTS;
+    let is_listed = |arg: &&Arg| !arg.is_hide_set() && arg.get_id() != "help" && !is_shared(arg);
     text.extend(command.get_arguments().filter(is_listed).map(argument_row));
+    if command.get_arguments().any(|arg| is_shared(&arg)) {
+        text += &format!("| [{HEADING}](#tls-sasl-and-profiles) | | |\n");
+    }
     let examples: Vec<&str> =
         examples.lines().skip(1).map(|line| line.strip_prefix("  ").unwrap_or(line)).collect();
     if !examples.is_empty() {

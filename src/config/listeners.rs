@@ -45,6 +45,15 @@ impl SecurityProtocol {
         find(&protocol_map(layers).ok()?, name)
     }
 
+    pub(crate) fn with(uses_tls: bool, uses_sasl: bool) -> Self {
+        match (uses_tls, uses_sasl) {
+            (false, false) => Self::Plaintext,
+            (true, false) => Self::Ssl,
+            (false, true) => Self::SaslPlaintext,
+            (true, true) => Self::SaslSsl,
+        }
+    }
+
     pub(crate) fn uses_tls(self) -> bool {
         matches!(self, Self::Ssl | Self::SaslSsl)
     }

@@ -6,6 +6,7 @@
 
 pub(crate) mod acl;
 mod audit;
+mod client;
 mod der;
 mod principal;
 pub(crate) mod sasl;
@@ -17,6 +18,7 @@ mod test_fixtures;
 pub(crate) mod tls;
 mod x509;
 
+pub(crate) use self::client::{ClientProperties, ClientSecurity, read_secret};
 pub(crate) use self::principal::Principal;
 pub(crate) use self::secret::Secret;
 pub(crate) use self::settings::{InvalidSetting, ListenerSettings, Lookup};

@@ -3,13 +3,17 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::failure::{Exception, Failure, warn};
 use super::flags::Flags;
-use crate::config::{FILE_BYTES_MAX, parse_properties};
-use crate::env::{Clock, Disk, FileSystem, SystemClock};
+use crate::cli::connect::{read_properties, unused_keys};
+use crate::cli::output::table::printable;
+use crate::config::resolve_client_placeholders;
+use crate::env::{self, Clock, SystemClock};
 use crate::kafka::client::{Backoff, Cluster, ClusterOptions, REQUEST_TIMEOUT};
+use crate::security::{ClientProperties, ClientSecurity};
 
 /// Kafka's default for `default.api.timeout.ms` and `max.block.ms`.
 const WAIT_DEFAULT: Duration = Duration::from_secs(60);
@@ -18,7 +22,7 @@ const WAIT_DEFAULT: Duration = Duration::from_secs(60);
 const REFUSED: [&str; 3] = ["transactional.id", "partitioner.class", "interceptor.classes"];
 
 /// Properties that the tool has not applied yet. Each is removed when it is read.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Properties(pub(super) BTreeMap<String, String>);
 
 impl Properties {
@@ -33,12 +37,7 @@ impl Properties {
     }
 
     pub(super) fn read(path: &str) -> Result<Self, Failure> {
-        let unreadable = |reason: String| Failure::Message(format!("cannot read {path}: {reason}"));
-        let bytes = Disk.read_stream(Path::new(path), FILE_BYTES_MAX);
-        let bytes = bytes.map_err(|error| unreadable(error.to_string()))?;
-        let bytes = bytes.ok_or_else(|| unreadable("no such file".to_owned()))?;
-        let entries = parse_properties(&bytes).map_err(|error| unreadable(error.to_string()))?;
-        Ok(Self(entries.into_iter().map(|entry| (entry.key, entry.value)).collect()))
+        read_properties(Path::new(path)).map(Self).map_err(Failure::Message)
     }
 
     /// Lets the value of an option, if it was given, replace a property.
@@ -78,14 +77,22 @@ impl Properties {
         })
     }
 
+    /// Resolves placeholders, and reads the stores and credentials of `security.protocol`.
+    fn take_security(&mut self) -> Result<ClientSecurity, Failure> {
+        let invalid = |text: String| Failure::Message(printable(&text).into_owned());
+        let variables = env::variables();
+        resolve_client_placeholders(&mut self.0, &variables).map_err(invalid)?;
+        let security = ClientSecurity::load(ClientProperties::take(&mut self.0, &variables));
+        security.map_err(|error| invalid(error.to_string()))
+    }
+
     /// Fails for, or warns about, each property that nothing has read.
     pub(super) fn finish(self) -> Result<(), Failure> {
         if let Some(key) = REFUSED.iter().find(|key| self.0.contains_key(**key)) {
             return Err(Failure::unsupported(key));
         }
         if !self.0.is_empty() {
-            let keys: Vec<String> = self.0.into_keys().collect();
-            warn(&format!("These properties have no effect: {}", keys.join(", ")));
+            warn(&format!("These properties have no effect: {}", unused_keys(self.0.into_keys())));
         }
         Ok(())
     }
@@ -121,10 +128,7 @@ impl ClientConfig {
         properties: &mut Properties,
         client_id: &str,
     ) -> Result<Self, Failure> {
-        let protocol = properties.take("security.protocol");
-        if let Some(name) = protocol.filter(|name| !name.trim().eq_ignore_ascii_case("PLAINTEXT")) {
-            return Err(Failure::unsupported(&format!("security.protocol={name}")));
-        }
+        let security = Arc::new(properties.take_security()?);
         properties.take("bootstrap.servers");
         let bootstrap = flags.required("bootstrap-server")?;
         check_addresses(bootstrap)?;
@@ -132,6 +136,7 @@ impl ClientConfig {
             bootstrap: bootstrap.to_owned(),
             client_id: properties.take("client.id").unwrap_or_else(|| client_id.to_owned()),
             timeout: properties.take_millis("request.timeout.ms")?.unwrap_or(REQUEST_TIMEOUT),
+            security,
         };
         let wait = properties.take_millis("default.api.timeout.ms")?.unwrap_or(WAIT_DEFAULT);
         Ok(Self { options, wait })

@@ -94,6 +94,9 @@ impl From<ClientError> for Exception {
             ClientError::Unsupported { .. } => {
                 Self::kafka("UnsupportedVersion", &error.to_string())
             }
+            ClientError::Connect { .. } if error.is_tls_failure() => {
+                Self::kafka("SslAuthentication", &error.to_string())
+            }
             // The Java clients retry all of these until their timeout.
             ClientError::Connect { .. }
             | ClientError::Io { .. }

@@ -23,6 +23,7 @@ mod partitions;
 mod retry;
 mod topic;
 mod transactions;
+mod users;
 
 use std::collections::BTreeSet;
 
@@ -37,6 +38,8 @@ pub(crate) use self::group_member::{Member, Subscription};
 pub use self::group_offsets::{CommittedOffset, PartitionOutcome};
 use self::retry::RetryPolicy;
 pub(crate) use self::retry::{Backoff, Deadline};
+pub(crate) use self::users::{CredentialChange, ScramUsers};
+use crate::security::ClientSecurity;
 use crate::types::PartitionIndex;
 pub use admin::{
     BrokerAddress, ClusterDescription, NewTopic, PartitionDescription, TopicDescription, Topics,
@@ -60,7 +63,16 @@ pub struct Client {
 impl Client {
     /// Connects and requests the API versions that the broker supports.
     pub async fn connect(args: Connect<'_>) -> Result<Self, ClientError> {
-        Ok(Self { connection: Connection::open(args).await?, retry_policy: RetryPolicy::default() })
+        Self::connect_with(args, &ClientSecurity::default()).await
+    }
+
+    /// Like [`Client::connect`], with TLS or a login.
+    pub(crate) async fn connect_with(
+        args: Connect<'_>,
+        security: &ClientSecurity,
+    ) -> Result<Self, ClientError> {
+        let connection = Connection::open(args, security).await?;
+        Ok(Self { connection, retry_policy: RetryPolicy::default() })
     }
 
     /// Makes calls return retriable errors instead of retrying.

@@ -4,6 +4,7 @@
 //! the next [`Step`]. The front end carries the tokens. Kafka departs from the RFCs in ways that
 //! clients depend on (no SASLprep, extensions, librdkafka's nonce), so no library is used.
 
+mod client;
 mod exchange;
 mod jaas;
 mod listeners;
@@ -14,6 +15,7 @@ mod plain;
 pub(crate) mod scram;
 mod step;
 
+pub(crate) use self::client::Login;
 pub(crate) use self::exchange::Exchange;
 pub(crate) use self::listeners::{SaslListener, SaslListeners};
 pub(crate) use self::mechanism::Mechanism;

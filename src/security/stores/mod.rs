@@ -11,6 +11,7 @@ mod identity;
 mod jks;
 mod pem;
 mod pkcs12;
+mod system;
 #[cfg(test)]
 mod tests;
 
@@ -22,6 +23,7 @@ use rustls::sign::CertifiedKey;
 
 use self::contents::{Contents, Passwords};
 use self::error::StoreError;
+pub(super) use self::system::system_authorities;
 use super::{InvalidSetting, Lookup, Secret, der};
 use crate::env;
 

@@ -23,7 +23,8 @@ use crate::types::Timestamp;
 pub(super) const CLIENT_AUTH: &str = "ssl.client.auth";
 pub(super) const MAPPING_RULES: &str = "ssl.principal.mapping.rules";
 
-const ENGINE_FACTORY: &str = "org.apache.kafka.common.security.ssl.DefaultSslEngineFactory";
+pub(super) const ENGINE_FACTORY: &str =
+    "org.apache.kafka.common.security.ssl.DefaultSslEngineFactory";
 
 #[derive(Debug)]
 pub(crate) struct ServerContext {

@@ -3,9 +3,11 @@
 
 use crate::security::der::{self, Element, Malformed, Reader};
 
+const COMMON_NAME: &str = "2.5.4.3";
+
 /// The attribute types that have a keyword in RFC 2253.
 const KEYWORDS: [(&str, &str); 9] = [
-    ("2.5.4.3", "CN"),
+    (COMMON_NAME, "CN"),
     ("2.5.4.6", "C"),
     ("2.5.4.7", "L"),
     ("2.5.4.8", "ST"),
@@ -34,6 +36,21 @@ impl Name<'_> {
         }
         components.reverse();
         Ok(components.join(","))
+    }
+
+    /// Returns the most specific common name, which is the last.
+    pub(in crate::security) fn common_name(self) -> Option<String> {
+        let (mut sets, mut found) = (Reader(self.0), None);
+        while !sets.is_empty() {
+            let mut set = sets.nested(der::SET).ok()?;
+            while !set.is_empty() {
+                let (oid, mut value) = set.identified().ok()?;
+                if oid == COMMON_NAME {
+                    found = decode_string(value.element().ok()?);
+                }
+            }
+        }
+        found
     }
 
     /// Formats the name for a message, without control characters and at a bounded length.

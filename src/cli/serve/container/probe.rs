@@ -15,8 +15,10 @@ use super::variables::Variables;
 use crate::app::Running;
 use crate::cli::CommandError;
 use crate::cli::connect;
+use crate::config::resolve_client_placeholders;
 use crate::env::{self, Env, FileSystem, OpenMode};
 use crate::kafka::client::{Backoff, Client, ClientError, Connect, Topics};
+use crate::security::{ClientProperties, ClientSecurity};
 
 /// Checked if the broker has left no file, as when the image's entry point was replaced.
 const DEFAULT_ADDRESS: &str = "127.0.0.1:9092";
@@ -55,8 +57,24 @@ struct KafkaReady {
     )]
     bootstrap: String,
     /// Security protocol of the listener
-    #[arg(short, long = "security-protocol", value_parser = ["PLAINTEXT"])]
+    #[arg(short, long = "security-protocol", value_name = "PROTOCOL")]
     security_protocol: Option<String>,
+    /// Client properties with the TLS and SASL settings
+    #[arg(short, long, value_name = "FILE")]
+    config: Option<PathBuf>,
+}
+
+impl KafkaReady {
+    fn security(&self) -> Result<ClientSecurity, String> {
+        let properties = self.config.as_deref().map(connect::read_properties).transpose()?;
+        let (mut properties, variables) = (properties.unwrap_or_default(), env::variables());
+        resolve_client_placeholders(&mut properties, &variables)?;
+        if let Some(protocol) = &self.security_protocol {
+            properties.entry("security.protocol".to_owned()).or_insert(protocol.clone());
+        }
+        let security = ClientSecurity::load(ClientProperties::take(&mut properties, &variables));
+        security.map_err(|error| error.to_string())
+    }
 }
 
 impl AddressFile {
@@ -114,20 +132,28 @@ pub(super) fn health(env: &Env) -> Result<(), CommandError> {
         return TcpStream::connect(address).map(drop).map_err(failed);
     }
     connect::run(async {
-        count_brokers(address).await.map(drop).map_err(|e| CommandError::Failed(e.to_string()))
+        count_brokers(address, &ClientSecurity::default())
+            .await
+            .map(drop)
+            .map_err(|e| CommandError::Failed(e.to_string()))
     })
 }
 
 /// Runs `cub` with the arguments of the process.
 pub(super) fn cub(env: &Env) -> Result<(), CommandError> {
-    let Cub::KafkaReady(KafkaReady { brokers, timeout, bootstrap, .. }) = Cub::parse();
+    let Cub::KafkaReady(arguments) = Cub::parse();
+    let security = arguments.security().map_err(CommandError::Usage)?;
+    let KafkaReady { brokers, timeout, bootstrap, .. } = arguments;
     let deadline = env.clock.monotonic() + Duration::from_secs(timeout.into());
     connect::run(async {
         let mut backoff = Backoff::default();
         loop {
-            let problem = match count_brokers(&bootstrap).await {
+            let problem = match count_brokers(&bootstrap, &security).await {
                 Ok(found) if found >= brokers => return Ok(()),
                 Ok(found) => format!("expected {brokers} brokers but found {found}"),
+                Err(error) if error.is_rejected_client() => {
+                    return Err(CommandError::Failed(error.to_string()));
+                }
                 Err(error) => error.to_string(),
             };
             if env.clock.monotonic() >= deadline {
@@ -140,7 +166,7 @@ pub(super) fn cub(env: &Env) -> Result<(), CommandError> {
     })
 }
 
-async fn count_brokers(address: &str) -> Result<usize, ClientError> {
+async fn count_brokers(address: &str, security: &ClientSecurity) -> Result<usize, ClientError> {
     let connect = Connect { address, client_id: "highwater-probe", timeout: PROBE_TIMEOUT };
-    Ok(Client::connect(connect).await?.describe(Topics::None).await?.brokers.len())
+    Ok(Client::connect_with(connect, security).await?.describe(Topics::None).await?.brokers.len())
 }

@@ -13,6 +13,7 @@ mod producer;
 mod routing;
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 use std::time::Duration;
 
 pub(crate) use self::fetcher::Fetcher;
@@ -22,6 +23,7 @@ pub(crate) use super::data::PartitionKey;
 use super::retry::Deadline;
 use super::{Client, ClientError, Connect, Topics};
 use crate::kafka::ErrorCode;
+use crate::security::ClientSecurity;
 use crate::types::PartitionIndex;
 
 /// How to reach a cluster.
@@ -32,6 +34,7 @@ pub(crate) struct ClusterOptions {
     pub client_id: String,
     /// The timeout for connecting, for each response, and for the retries of one call.
     pub timeout: Duration,
+    pub security: Arc<ClientSecurity>,
 }
 
 impl ClusterOptions {
@@ -40,7 +43,7 @@ impl ClusterOptions {
         let connect =
             Connect { address: addresses, client_id: &self.client_id, timeout: self.timeout };
         // A retry on the same connection cannot follow a leader, so the cluster retries instead.
-        Ok(Client::connect(connect).await?.without_retries())
+        Ok(Client::connect_with(connect, &self.security).await?.without_retries())
     }
 }
 

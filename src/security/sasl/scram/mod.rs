@@ -2,11 +2,14 @@
 //!
 //! As in Kafka there is no channel binding and no SASLprep: names and passwords are their UTF-8.
 
+mod client;
 mod credential;
 mod messages;
 mod server;
 mod user_spec;
 
+pub(crate) use self::client::SaltedPassword;
+pub(super) use self::client::{ScramLogin, ServerSignature};
 pub(crate) use self::credential::{
     Credentials, InvalidCredential, ScramCredential, ScramMechanism, ScramUser,
 };

@@ -40,12 +40,12 @@ fn every_tool_fails_if_no_broker_comes_up() {
 #[test]
 fn unsupported_and_invalid_input_is_refused_by_name_before_connecting() {
     let tools = Installation::new();
-    tools.write("tls", "security.protocol=SSL\n");
+    tools.write("tls", "security.protocol=SSL\nssl.truststore.location=nosuch.jks\n");
     tools.write("sasl", "security.protocol : SASL_PLAINTEXT\n");
     tools.write("number", "request.timeout.ms=soon\n");
     for (line, named) in [
-        ("kafka-topics --list --command-config tls", "security.protocol=SSL is not supported"),
-        ("kafka-broker-api-versions --command-config sasl", "SASL_PLAINTEXT is not supported"),
+        ("kafka-topics --list --command-config tls", "cannot read nosuch.jks"),
+        ("kafka-broker-api-versions --command-config sasl", "sasl.mechanism: expected PLAIN"),
         (
             "kafka-topics --list --command-config number",
             "soon for configuration request.timeout.ms",
@@ -62,7 +62,7 @@ fn unsupported_and_invalid_input_is_refused_by_name_before_connecting() {
             "kafka-consumer-groups --reset-offsets --group g --topic t --to-datetime x",
             "to-datetime",
         ),
-        ("kafka-console-producer --topic t --producer.config tls", "SSL is not supported"),
+        ("kafka-console-producer --topic t --producer.config tls", "cannot read nosuch.jks"),
         ("kafka-console-producer --topic t --line-reader a.B", "--line-reader is not supported"),
         ("kafka-console-producer --topic t --compression-codec rar", "rar for configuration"),
         ("kafka-console-producer --topic t --property key.separator=", "key.separator"),
@@ -70,7 +70,7 @@ fn unsupported_and_invalid_input_is_refused_by_name_before_connecting() {
             "kafka-console-producer --topic t --command-property transactional.id=a",
             "transactional.id",
         ),
-        ("kafka-console-consumer --topic t --consumer.config sasl", "PLAINTEXT is not supported"),
+        ("kafka-console-consumer --topic t --consumer.config sasl", "sasl.mechanism: expected"),
         ("kafka-console-consumer --topic t --formatter a.B", "--formatter a.B is not supported"),
         ("kafka-console-consumer --topic t --key-deserializer a.B", "a.B is not supported"),
         ("kafka-console-consumer --include a)|(b", "invalid regex"),

@@ -1,30 +1,29 @@
 //! One connection to a broker: version negotiation, request framing and response matching.
 
+mod login;
+mod transport;
+
 use std::collections::HashMap;
 use std::future::Future;
 use std::io;
-use std::mem::MaybeUninit;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
-use socket2::SockRef;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
+use self::login::Session;
+use self::transport::{Transport, is_closed, tls_failure};
 use super::ClientError;
 use crate::env::{Clock, Elapsed, SystemClock};
 use crate::kafka::ErrorCode;
+use crate::security::ClientSecurity;
+use crate::security::tls::ClientTls;
 use crate::types::wire::Reader;
 
 /// The default timeout for a response.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// The largest accepted response. A peer that is not a Kafka broker can send arbitrary bytes as the
-/// length prefix.
-const FRAME_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// How long an address may stay silent before the next one is tried beside it.
 const NEXT_ADDRESS_DELAY: Duration = Duration::from_secs(1);
@@ -46,18 +45,35 @@ pub(super) struct Connection {
     address: String,
     client_id: String,
     timeout: Duration,
-    stream: TcpStream,
+    transport: Transport,
+    /// `None` unless a login has to be renewed.
+    session: Option<Box<Session>>,
+    /// A renewal has failed, so the broker is about to close the connection.
+    has_failed_login: bool,
     next_correlation_id: i32,
     /// The supported version range of each API key.
     versions: HashMap<i16, (i16, i16)>,
 }
 
 impl Connection {
-    pub(super) async fn open(args: Connect<'_>) -> Result<Self, ClientError> {
+    /// Connects to the first address that responds, and logs in only there.
+    pub(super) async fn open(
+        args: Connect<'_>,
+        security: &ClientSecurity,
+    ) -> Result<Self, ClientError> {
+        let mut connection = Self::open_first(args, security.tls.as_ref()).await?;
+        if let Some(login) = &security.login {
+            connection.log_in(login).await?;
+        }
+        Ok(connection)
+    }
+
+    async fn open_first(args: Connect<'_>, tls: Option<&ClientTls>) -> Result<Self, ClientError> {
         let mut untried = bootstrap_addresses(args.address).into_iter();
         let (mut attempts, mut failures) = (FuturesUnordered::new(), Vec::new());
         loop {
-            let next = untried.next().map(|address| Self::open_one(Connect { address, ..args }));
+            let next =
+                untried.next().map(|address| Self::open_one(Connect { address, ..args }, tls));
             attempts.extend(next);
             match timeout(NEXT_ADDRESS_DELAY, attempts.next()).await {
                 Ok(Some(Ok(connection))) => return Ok(connection),
@@ -65,6 +81,9 @@ impl Connection {
                 Ok(None) => break,
                 Err(_) => {}
             }
+        }
+        if let Some(index) = failures.iter().position(ClientError::is_tls_failure) {
+            return Err(failures.swap_remove(index));
         }
         let causes: Vec<String> = failures.iter().map(ToString::to_string).collect();
         let cause = match <[ClientError; 1]>::try_from(failures) {
@@ -76,14 +95,10 @@ impl Connection {
         Err(ClientError::Connect { address, source })
     }
 
-    async fn open_one(args: Connect<'_>) -> Result<Self, ClientError> {
+    async fn open_one(args: Connect<'_>, tls: Option<&ClientTls>) -> Result<Self, ClientError> {
         let address = args.address.to_owned();
-        // As in Java, `:9092` is a port of this host.
-        let host = if address.starts_with(':') { "localhost" } else { "" };
-        let connecting =
-            timeout(args.timeout, TcpStream::connect(format!("{host}{address}"))).await;
-        let stream = match connecting {
-            Ok(Ok(stream)) => stream,
+        let transport = match timeout(args.timeout, Transport::open(args.address, tls)).await {
+            Ok(Ok(transport)) => transport,
             Ok(Err(source)) => return Err(ClientError::Connect { address, source }),
             Err(_) => return Err(ClientError::Timeout { address, after: args.timeout }),
         };
@@ -91,11 +106,12 @@ impl Connection {
             address,
             client_id: args.client_id.to_owned(),
             timeout: args.timeout,
-            stream,
+            transport,
+            session: None,
+            has_failed_login: false,
             next_correlation_id: 0,
             versions: HashMap::new(),
         };
-        connection.stream.set_nodelay(true).map_err(|source| connection.io_error(source))?;
         connection.versions = connection.request_api_versions().await?;
         Ok(connection)
     }
@@ -119,6 +135,7 @@ impl Connection {
         broker_wait: Duration,
     ) -> Result<R::Response, ClientError> {
         let version = self.negotiate_version::<R>(version_max)?;
+        self.renew_session().await?;
         self.exchange(R::KEY, version, request, broker_wait).await
     }
 
@@ -129,6 +146,7 @@ impl Connection {
         version_max: i16,
     ) -> Result<(), ClientError> {
         let version = self.negotiate_version::<R>(version_max)?;
+        self.renew_session().await?;
         let frame = self.frame(R::KEY, version, request)?;
         self.write(&frame).await
     }
@@ -151,11 +169,9 @@ impl Connection {
         &self.address
     }
 
-    /// Whether the broker has left this idle connection open. It asks the kernel, because the
-    /// runtime may not have run since the last request.
+    /// Whether this idle connection can take another request.
     pub(super) fn is_open(&self) -> bool {
-        let peeked = SockRef::from(&self.stream).peek(&mut [MaybeUninit::uninit()]);
-        peeked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+        !self.has_failed_login && self.transport.is_open()
     }
 
     /// Builds the error for an invalid response.
@@ -240,7 +256,7 @@ impl Connection {
     ) -> Result<Bytes, ClientError> {
         self.write(frame).await?;
         let after = self.timeout + broker_wait;
-        let response = match timeout(after, read_frame(&mut self.stream)).await {
+        let response = match timeout(after, self.transport.read_frame()).await {
             Ok(response) => response.map_err(|source| self.io_error(source))?,
             Err(_) => {
                 return Err(ClientError::Timeout { address: self.address.clone(), after });
@@ -258,7 +274,7 @@ impl Connection {
 
     async fn write(&mut self, frame: &[u8]) -> Result<(), ClientError> {
         let after = self.timeout;
-        let written = timeout(after, self.stream.write_all(frame)).await;
+        let written = timeout(after, self.transport.write(frame)).await;
         match written {
             Ok(written) => written.map_err(|source| self.io_error(source)),
             Err(_) => Err(ClientError::Timeout { address: self.address.clone(), after }),
@@ -267,10 +283,13 @@ impl Connection {
 
     fn io_error(&self, source: io::Error) -> ClientError {
         let address = self.address.clone();
+        // With TLS 1.3, the broker's verdict on a client certificate takes the place of the first
+        // response.
+        if let Some(source) = tls_failure(&source).filter(|_| self.versions.is_empty()) {
+            return ClientError::Connect { address, source };
+        }
         match source.kind() {
-            io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
-                ClientError::Closed { address }
-            }
+            _ if is_closed(&source) => ClientError::Closed { address },
             io::ErrorKind::InvalidData => {
                 ClientError::Malformed { address, what: source.to_string() }
             }
@@ -287,22 +306,6 @@ pub(super) fn bootstrap_addresses(list: &str) -> Vec<&str> {
 
 async fn timeout<F: Future>(limit: Duration, future: F) -> Result<F::Output, Elapsed> {
     <dyn Clock>::timeout(&SystemClock::default(), limit, future).await
-}
-
-async fn read_frame(stream: &mut TcpStream) -> io::Result<Bytes> {
-    let length = stream.read_i32().await?;
-    let length = usize::try_from(length).ok().filter(|&length| length <= FRAME_BYTES_MAX);
-    let Some(length) = length else {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "invalid response length"));
-    };
-    let mut frame = BytesMut::new();
-    while frame.len() < length {
-        let left = length - frame.len();
-        if stream.read_buf(&mut (&mut frame).limit(left)).await? == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-    }
-    Ok(frame.freeze())
 }
 
 fn name_of(key: ApiKey) -> &'static str {

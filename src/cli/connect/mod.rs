@@ -1,0 +1,188 @@
+//! Connects commands to a broker, and turns client errors into messages with advice.
+
+mod properties;
+mod security;
+
+use std::future::Future;
+use std::io::{self, Write};
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+
+pub(super) use self::properties::read_properties;
+use self::properties::{Origins, PropertyFlags};
+use self::security::SecurityFlags;
+use super::CommandError;
+use super::output::table::printable;
+use crate::config::resolve_client_placeholders;
+use crate::env;
+use crate::kafka::ErrorCode;
+use crate::kafka::client::{ClientError, Cluster, ClusterOptions};
+use crate::security::{ClientProperties, ClientSecurity};
+
+/// The heading in `--help` of the options that secure a connection.
+pub(super) const HEADING: &str = "TLS, SASL and profiles";
+
+/// The client id that appears in the broker's logs and quotas.
+const CLIENT_ID: &str = "highwater-cli";
+
+/// The connection options shared by all commands that talk to a broker.
+#[derive(Clone, Debug, Args)]
+pub struct ConnectionArguments {
+    #[command(flatten)]
+    origins: Origins,
+    /// Bootstrap address as host:port, or a comma-separated list; the other brokers are learned
+    /// from the first that responds
+    #[arg(
+        long,
+        short,
+        visible_alias = "bootstrap-server",
+        value_name = "ADDRESS",
+        env = "HIGHWATER_BROKER",
+        hide_env_values = true,
+        default_value = "127.0.0.1:9092"
+    )]
+    pub broker: String,
+    /// Timeout in seconds for connecting, for each response, and for retrying while a leader or
+    /// coordinator moves
+    #[arg(
+        long,
+        value_name = "SECONDS",
+        default_value_t = 30,
+        value_parser = clap::value_parser!(u64).range(1..=3600)
+    )]
+    pub timeout: u64,
+    #[command(flatten)]
+    properties: PropertyFlags,
+    #[command(flatten)]
+    security: SecurityFlags,
+}
+
+impl ConnectionArguments {
+    /// Connects to the cluster.
+    pub(super) async fn cluster(&self) -> Result<Cluster, CommandError> {
+        let options =
+            self.options().map_err(|text| CommandError::Usage(printable(&text).into()))?;
+        let security = Arc::clone(&options.security);
+        Cluster::connect(options).await.map_err(|error| match error {
+            // A listener closes the connection of a client that lacks what it requires.
+            ClientError::Closed { .. } if security.login.is_none() => {
+                let tls = if security.tls.is_none() { "TLS (--tls) or " } else { "" };
+                let advice = format!("The listener may require {tls}a login (--sasl-user).");
+                CommandError::Failed(format!("{}\n{advice}", printable(&error.to_string())))
+            }
+            error => error.into(),
+        })
+    }
+
+    /// Reads the files that the options name. Blocks.
+    fn options(&self) -> Result<ClusterOptions, String> {
+        let variables = env::variables();
+        let mut properties = self.properties.read(self.origins, &variables)?;
+        resolve_client_placeholders(&mut properties, &variables)?;
+        let mut security = ClientProperties::take(&mut properties, &variables);
+        let security =
+            self.security.apply(&mut security).and_then(|()| ClientSecurity::load(security));
+        let options = ClusterOptions {
+            bootstrap: properties.remove("bootstrap.servers").unwrap_or(self.broker.clone()),
+            client_id: properties.remove("client.id").unwrap_or(CLIENT_ID.to_owned()),
+            timeout: Duration::from_secs(self.timeout),
+            security: Arc::new(security.map_err(|error| error.to_string())?),
+        };
+        if !properties.is_empty() {
+            let keys = unused_keys(properties.into_keys());
+            // If writing to standard error fails, there is nowhere left to report it.
+            let _ = writeln!(io::stderr(), "highwater: these properties have no effect: {keys}");
+        }
+        Ok(options)
+    }
+}
+
+/// Lists the keys of properties for a warning. What does not look like one may be a part of a
+/// password or private key on a line of its own, and is hidden.
+pub(super) fn unused_keys(keys: impl Iterator<Item = String>) -> String {
+    let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || ".-_".contains(c);
+    let shown = keys.map(|key| if key.chars().all(is_plain) { key } else { "[hidden]".into() });
+    shown.collect::<Vec<_>>().join(", ")
+}
+
+/// Runs an asynchronous command on a new single-threaded runtime.
+pub(super) fn run<F>(command: F) -> Result<(), CommandError>
+where
+    F: Future<Output = Result<(), CommandError>>,
+{
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(command)
+}
+
+impl From<ClientError> for CommandError {
+    fn from(error: ClientError) -> Self {
+        command_error(&error)
+    }
+}
+
+/// Converts a client error into a command error, adding advice where there is any.
+pub(super) fn command_error(error: &ClientError) -> CommandError {
+    let text = match error {
+        ClientError::Broker { what, code: ErrorCode::UnknownTopicOrPartition, .. } => {
+            format!("{what}: no such topic or partition")
+        }
+        _ => error.to_string(),
+    };
+    let text = printable(&text);
+    CommandError::Failed(match advice(error) {
+        Some(advice) => format!("{text}\n{advice}"),
+        None => text.into_owned(),
+    })
+}
+
+fn advice(error: &ClientError) -> Option<&'static str> {
+    match error {
+        ClientError::Connect { .. } if error.is_tls_failure() => None,
+        ClientError::Connect { .. } => Some(
+            "Is a broker running there? Start one with `highwater`, or use --broker HOST:PORT.",
+        ),
+        ClientError::Timeout { .. } => Some(
+            "The broker may be overloaded, or this is not a Kafka listener. Try a higher \
+             --timeout.",
+        ),
+        ClientError::Closed { .. } => Some(
+            "The broker may have shut down, or its listener needs other --tls or --sasl options.",
+        ),
+        ClientError::Malformed { .. } => Some("Check that this is a Kafka listener."),
+        ClientError::Broker { code, .. } => advice_for_code(*code),
+        ClientError::Io { .. } | ClientError::Unsupported { .. } => None,
+    }
+}
+
+/// Advice for the error codes that users of these commands can act on.
+fn advice_for_code(code: ErrorCode) -> Option<&'static str> {
+    if code == ErrorCode::UnknownTopicOrPartition {
+        Some(
+            "List topics with `highwater topic list`; create one with `highwater topic create \
+             NAME`.",
+        )
+    } else if code == ErrorCode::MessageTooLarge {
+        Some("Raise the topic's max.message.bytes, or compress with --codec zstd.")
+    } else if code == ErrorCode::GroupIdNotFound {
+        Some("Check the id with `highwater group list`.")
+    } else if code == ErrorCode::TransactionalIdNotFound {
+        Some("Check the id with `highwater txn list`.")
+    } else if code == ErrorCode::NonEmptyGroup {
+        Some("Stop its members first; list them with `highwater group describe GROUP --members`.")
+    } else if code == ErrorCode::InconsistentGroupProtocol {
+        Some("The group's members must be consumers that offer the range or roundrobin assignor.")
+    } else if code == ErrorCode::SaslAuthenticationFailed {
+        Some("Check the user and the password or token. The broker's audit log has the cause.")
+    } else if matches!(
+        code,
+        ErrorCode::TopicAuthorizationFailed
+            | ErrorCode::GroupAuthorizationFailed
+            | ErrorCode::ClusterAuthorizationFailed
+            | ErrorCode::TransactionalIdAuthorizationFailed
+    ) {
+        Some("An administrator can find the missing ACL with `highwater acl explain`.")
+    } else {
+        None
+    }
+}

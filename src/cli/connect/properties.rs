@@ -1,0 +1,130 @@
+//! The client properties of a command: a profile or `--command-config` file, and single overrides.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, Command, FromArgMatches};
+
+use super::HEADING;
+use crate::config::{FILE_BYTES_MAX, parse_properties};
+use crate::env::{Disk, FileSystem};
+use crate::security::Secret;
+
+#[derive(Clone, Debug, Args)]
+#[group(skip)]
+pub(super) struct PropertyFlags {
+    /// Read client properties from ~/.config/highwater/profiles/NAME.properties
+    #[arg(long, value_name = "NAME", env = "HIGHWATER_PROFILE", hide_env_values = true, help_heading = HEADING)]
+    profile: Option<String>,
+    /// Read Kafka client properties from this file
+    #[arg(long, value_name = "FILE", env = "HIGHWATER_COMMAND_CONFIG", hide_env_values = true, help_heading = HEADING)]
+    command_config: Option<String>,
+    /// Set a client property; may be repeated
+    #[arg(long, short = 'X', value_name = "KEY=VALUE", value_parser = hide, help_heading = HEADING)]
+    command_property: Vec<Secret>,
+}
+
+/// Whether each option came from its default, a variable or the command line. It must be parsed
+/// before them, because clap removes what it has parsed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Origins {
+    broker: Option<ValueSource>,
+    profile: Option<ValueSource>,
+    command_config: Option<ValueSource>,
+}
+
+impl PropertyFlags {
+    /// Reads the properties. A flag takes precedence over a variable, so `bootstrap.servers` is
+    /// omitted unless it was chosen more explicitly than `--broker`.
+    pub(super) fn read(
+        &self,
+        origins: Origins,
+        variables: &[(String, String)],
+    ) -> Result<BTreeMap<String, String>, String> {
+        let (mut properties, origin) = self.read_file(origins, variables)?;
+        if origin <= origins.broker {
+            properties.remove("bootstrap.servers");
+        }
+        for pair in &self.command_property {
+            let pair = String::from_utf8_lossy(pair.expose());
+            // The argument is not quoted, since it may be a password.
+            let (key, value) = pair.split_once('=').ok_or("-X: expected KEY=VALUE")?;
+            properties.insert(key.trim().to_owned(), value.to_owned());
+        }
+        Ok(properties)
+    }
+
+    fn read_file(
+        &self,
+        origins: Origins,
+        variables: &[(String, String)],
+    ) -> Result<(BTreeMap<String, String>, Option<ValueSource>), String> {
+        let profile = self.profile.as_deref().filter(|name| !name.is_empty());
+        let file = self.command_config.as_deref().filter(|path| !path.is_empty());
+        let (path, origin) = match (profile, file) {
+            (None, None) => return Ok((BTreeMap::new(), None)),
+            (Some(_), Some(_)) if origins.profile == origins.command_config => {
+                return Err("a profile and a --command-config file cannot be combined".to_owned());
+            }
+            (Some(name), file) if file.is_none() || origins.profile > origins.command_config => {
+                (profile_path(name, variables)?, origins.profile)
+            }
+            (_, file) => (file.unwrap_or_default().into(), origins.command_config),
+        };
+        Ok((read_properties(&path)?, origin))
+    }
+}
+
+/// Reads a properties file, which may be a pipe.
+pub(in crate::cli) fn read_properties(path: &Path) -> Result<BTreeMap<String, String>, String> {
+    let unreadable = |reason: String| format!("cannot read {}: {reason}", path.display());
+    let bytes = Disk.read_stream(path, FILE_BYTES_MAX);
+    let bytes = bytes.map_err(|error| unreadable(error.to_string()))?;
+    let bytes = bytes.ok_or_else(|| unreadable("no such file".to_owned()))?;
+    let entries = parse_properties(&bytes).map_err(|error| unreadable(error.to_string()))?;
+    Ok(entries.into_iter().map(|entry| (entry.key, entry.value)).collect())
+}
+
+fn profile_path(name: &str, variables: &[(String, String)]) -> Result<PathBuf, String> {
+    if name.contains('/') {
+        return Err("a profile is a name; use --command-config for a path".to_owned());
+    }
+    let directory = |wanted: &str| {
+        let found = variables.iter().find(|(name, value)| name == wanted && !value.is_empty());
+        found.map(|(_, value)| PathBuf::from(value))
+    };
+    let base = directory("XDG_CONFIG_HOME").or_else(|| Some(directory("HOME")?.join(".config")));
+    let base = base.ok_or("profiles need the variable HOME or XDG_CONFIG_HOME")?;
+    Ok(base.join(format!("highwater/profiles/{name}.properties")))
+}
+
+fn hide(text: &str) -> Result<Secret, std::convert::Infallible> {
+    Ok(text.to_owned().into())
+}
+
+impl FromArgMatches for Origins {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        Ok(Self {
+            broker: matches.value_source("broker"),
+            profile: matches.value_source("profile"),
+            command_config: matches.value_source("command_config"),
+        })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+/// It has no arguments of its own.
+impl Args for Origins {
+    fn augment_args(command: Command) -> Command {
+        command
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        command
+    }
+}

@@ -1,0 +1,117 @@
+//! The byte stream of a connection: TCP, or TLS over it.
+
+use std::io;
+use std::mem::MaybeUninit;
+use std::sync::Arc;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use rustls::pki_types::ServerName;
+use socket2::SockRef;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+use crate::security::tls::ClientTls;
+
+/// The largest accepted response. A peer that is not a Kafka broker can send arbitrary bytes as the
+/// length prefix.
+const FRAME_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+/// The first bytes of a TLS alert.
+const TLS_ALERT: [u8; 2] = [0x15, 0x03];
+
+#[derive(Debug)]
+pub(super) enum Transport {
+    Plain(TcpStream),
+    Tls(Box<TlsStream<TcpStream>>),
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("the listener expects TLS; use --tls, or set security.protocol to SSL or SASL_SSL")]
+struct ExpectsTls;
+
+impl Transport {
+    /// Connects to `host:port`. An error of kind `InvalidData` is a failed TLS handshake.
+    pub(super) async fn open(address: &str, tls: Option<&ClientTls>) -> io::Result<Self> {
+        // As in Java, `:9092` is a port of this host.
+        let address =
+            format!("{}{address}", if address.starts_with(':') { "localhost" } else { "" });
+        let socket = TcpStream::connect(&address).await?;
+        socket.set_nodelay(true)?;
+        let Some(tls) = tls else { return Ok(Self::Plain(socket)) };
+        let host = address.rsplit_once(':').map_or("", |(host, _)| host).trim_matches(['[', ']']);
+        let name = ServerName::try_from(host.to_owned());
+        let name = name.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+        match TlsConnector::from(Arc::clone(&tls.config)).connect(name, socket).await {
+            Ok(stream) => Ok(Self::Tls(Box::new(stream))),
+            Err(error) if is_closed(&error) => Err(io::Error::new(
+                error.kind(),
+                "it closed the connection during the TLS handshake; if the listener has no TLS, \
+                 remove --tls or change security.protocol",
+            )),
+            Err(error) => Err(tls_failure(&error).unwrap_or(error)),
+        }
+    }
+
+    /// Whether the peer has left this idle connection open. It asks the kernel, because the runtime
+    /// may not have run since the last request.
+    pub(super) fn is_open(&self) -> bool {
+        let socket = match self {
+            Self::Plain(socket) => socket,
+            Self::Tls(stream) => stream.get_ref().0,
+        };
+        let peeked = SockRef::from(socket).peek(&mut [MaybeUninit::uninit()]);
+        peeked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+    }
+
+    pub(super) async fn write(&mut self, frame: &[u8]) -> io::Result<()> {
+        match self {
+            Self::Plain(socket) => socket.write_all(frame).await,
+            Self::Tls(stream) => {
+                stream.write_all(frame).await?;
+                stream.flush().await
+            }
+        }
+    }
+
+    pub(super) async fn read_frame(&mut self) -> io::Result<Bytes> {
+        match self {
+            Self::Plain(socket) => read_frame(socket).await,
+            Self::Tls(stream) => read_frame(stream).await,
+        }
+    }
+}
+
+pub(super) fn is_closed(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset)
+}
+
+/// If `error` means that the two sides do not agree on TLS, returns one that says what to change.
+pub(super) fn tls_failure(error: &io::Error) -> Option<io::Error> {
+    let cause = error.get_ref()?;
+    let text = match cause.downcast_ref() {
+        Some(error) => ClientTls::explain(error),
+        None => cause.downcast_ref::<ExpectsTls>()?.to_string(),
+    };
+    Some(io::Error::new(io::ErrorKind::InvalidData, text))
+}
+
+async fn read_frame(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes> {
+    let length = stream.read_i32().await?;
+    if length.to_be_bytes().starts_with(&TLS_ALERT) {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, ExpectsTls));
+    }
+    let length = usize::try_from(length).ok().filter(|&length| length <= FRAME_BYTES_MAX);
+    let Some(length) = length else {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "invalid response length"));
+    };
+    let mut frame = BytesMut::new();
+    while frame.len() < length {
+        let left = length - frame.len();
+        if stream.read_buf(&mut (&mut frame).limit(left)).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+    }
+    Ok(frame.freeze())
+}

@@ -1,0 +1,24 @@
+//! The certificate authorities that the operating system trusts.
+
+use std::path::Path;
+
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+
+use super::STORE_BYTES_MAX;
+use crate::env;
+
+/// Where Linux distributions and macOS keep the public certificate authorities.
+const BUNDLES: [&str; 4] = [
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/ca-bundle.pem",
+    "/etc/ssl/cert.pem",
+];
+
+/// Reads the system's bundle, or returns `None` if there is none. Blocks.
+pub(in crate::security) fn system_authorities() -> Option<Vec<CertificateDer<'static>>> {
+    let read = |path| env::read_regular_file(Path::new(path), STORE_BYTES_MAX).ok();
+    let bundle = BUNDLES.into_iter().find_map(read)?;
+    Some(CertificateDer::pem_slice_iter(&bundle).flatten().collect())
+}

@@ -1,0 +1,218 @@
+//! The TLS configuration of a client. It verifies brokers as Java's client does: version 1 and
+//! directly trusted certificates are accepted, and the common name stands in for missing DNS names.
+
+use std::sync::Arc;
+
+use rustls::client::ResolvesClientCert;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::sign::CertifiedKey;
+use rustls::{
+    AlertDescription as Alert, CertificateError, ClientConfig, DigitallySignedStruct, OtherError,
+    SignatureScheme,
+};
+use webpki::{EndEntityCert, Error, KeyUsage};
+
+use super::context::ENGINE_FACTORY;
+use super::protocols::Protocols;
+use super::trust::{Presented, Trust, readable, timestamp};
+use crate::security::client::ClientProperties;
+use crate::security::stores::{Source, StoreSources, system_authorities};
+use crate::security::x509::Certificate;
+use crate::security::{InvalidSetting, Lookup};
+
+const IDENTIFICATION: &str = "ssl.endpoint.identification.algorithm";
+
+/// The tag of a DNS name among the subject alternative names.
+const DNS_NAME: u8 = 0x82;
+
+#[derive(Clone, Debug)]
+pub(crate) struct ClientTls {
+    pub(crate) config: Arc<ClientConfig>,
+}
+
+/// Why the broker's certificate was rejected, and the remedy.
+#[derive(Debug, thiserror::Error)]
+#[error("the broker's certificate {subject} {cause}")]
+struct RejectedBroker {
+    subject: String,
+    cause: String,
+}
+
+#[derive(Debug)]
+struct BrokerVerifier {
+    trust: Trust,
+    verifies_host_name: bool,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+/// The keys of the key store, if there is one. The broker gets the first that it can verify.
+#[derive(Debug)]
+struct Identities(Vec<Arc<CertifiedKey>>);
+
+impl ClientTls {
+    /// Reads the stores. Blocks.
+    pub(in crate::security) fn load(settings: &ClientProperties) -> Result<Self, InvalidSetting> {
+        settings.require_class("ssl.engine.factory.class", &[ENGINE_FACTORY])?;
+        let StoreSources { keys, trust } = StoreSources::read(settings)?;
+        let identities = keys.as_ref().map(Source::identities).transpose()?.unwrap_or_default();
+        let Protocols { provider, versions, .. } = Protocols::select(settings)?;
+        let verifier = BrokerVerifier {
+            trust: trust.as_ref().map_or_else(|| Ok(system_trust()), Trust::load)?,
+            verifies_host_name: verifies_host_name(settings)?,
+            algorithms: provider.signature_verification_algorithms,
+        };
+        let config = ClientConfig::builder_with_provider(Arc::new(provider))
+            .with_protocol_versions(&versions)
+            .map_err(|error| settings.invalid("ssl.cipher.suites", error))?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier))
+            .with_client_cert_resolver(Arc::new(Identities(identities)));
+        Ok(Self { config: Arc::new(config) })
+    }
+
+    /// Describes why a handshake failed, and what to change.
+    pub(crate) fn explain(error: &rustls::Error) -> String {
+        use rustls::Error::{AlertReceived, InvalidCertificate, InvalidMessage, PeerIncompatible};
+        match error {
+            InvalidCertificate(CertificateError::Other(cause)) => cause.to_string(),
+            AlertReceived(Alert::CertificateRequired) => "the broker requires a client \
+                certificate; give one with --tls-cert or ssl.keystore.location"
+                .to_owned(),
+            AlertReceived(
+                alert @ (Alert::BadCertificate
+                | Alert::CertificateExpired
+                | Alert::CertificateUnknown
+                | Alert::UnknownCA
+                | Alert::UnsupportedCertificate),
+            ) => format!(
+                "the broker did not accept the client certificate ({alert:?}); give a valid one \
+                 from an issuer that it trusts with --tls-cert or ssl.keystore.location"
+            ),
+            AlertReceived(Alert::HandshakeFailure | Alert::ProtocolVersion)
+            | PeerIncompatible(_) => format!(
+                "the TLS handshake failed ({error}); check ssl.enabled.protocols and \
+                 ssl.cipher.suites, and whether the broker requires a client certificate"
+            ),
+            InvalidMessage(_) => "the response is not TLS; check the port".to_owned(),
+            _ => format!("the TLS handshake failed: {error}"),
+        }
+    }
+}
+
+/// Java turns the check off with an empty value, and librdkafka with `none`.
+fn verifies_host_name(settings: &ClientProperties) -> Result<bool, InvalidSetting> {
+    match settings.text(IDENTIFICATION).map(|text| text.to_ascii_lowercase()).as_deref() {
+        None => Ok(!settings.has(IDENTIFICATION)),
+        Some("https") => Ok(true),
+        Some("none") => Ok(false),
+        Some(_) => Err(settings.invalid(IDENTIFICATION, "expected https, none or an empty value")),
+    }
+}
+
+/// On a system without authorities, every broker is reported as not trusted.
+fn system_trust() -> Trust {
+    let certificates = system_authorities().unwrap_or_default();
+    let anchor = |certificate| Some(webpki::anchor_from_trusted_cert(certificate).ok()?.to_owned());
+    let anchors = certificates.iter().filter_map(anchor).collect();
+    Trust { certificates, anchors }
+}
+
+impl ServerCertVerifier for BrokerVerifier {
+    fn verify_server_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        host: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        let parsed = Certificate::parse(leaf).map_err(|_| CertificateError::BadEncoding)?;
+        let presented = Presented { leaf, intermediates, usage: KeyUsage::server_auth(), now };
+        let cause = match self.trust.verify(&presented, self.algorithms.all) {
+            Err(error) => distrust(&error, &parsed, now),
+            Ok(()) if !self.verifies_host_name || names_host(leaf, &parsed, host) => {
+                return Ok(ServerCertVerified::assertion());
+            }
+            Ok(()) => format!(
+                "is not for the host {}; connect by one of its alternative names, or issue a \
+                 certificate with this one",
+                host.to_str()
+            ),
+        };
+        let rejected = RejectedBroker { subject: parsed.subject.for_log(), cause };
+        Err(CertificateError::Other(OtherError(Arc::new(rejected))).into())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls12_signature(message, &readable(certificate), signature, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls13_signature(message, &readable(certificate), signature, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
+/// The rules of RFC 2818, section 3.1, as in Java's `HostnameChecker`.
+fn names_host(leaf: &CertificateDer<'_>, parsed: &Certificate<'_>, host: &ServerName<'_>) -> bool {
+    let leaf = readable(leaf);
+    if EndEntityCert::try_from(&*leaf)
+        .is_ok_and(|it| it.verify_is_valid_for_subject_name(host).is_ok())
+    {
+        return true;
+    }
+    let (ServerName::DnsName(host), Ok(names)) = (host, parsed.alternative_names()) else {
+        return false;
+    };
+    let (host, has_dns_name) = (host.as_ref(), names.iter().any(|it| it.starts_with(&[DNS_NAME])));
+    let matches = |name: String| match (name.strip_prefix("*."), host.split_once('.')) {
+        (Some(domain), Some((_, parent))) => domain.eq_ignore_ascii_case(parent),
+        _ => name.eq_ignore_ascii_case(host),
+    };
+    !has_dns_name && parsed.subject.common_name().is_some_and(matches)
+}
+
+/// Returns the cause and the remedy as the rest of a sentence about the certificate.
+fn distrust(error: &Error, leaf: &Certificate<'_>, now: UnixTime) -> String {
+    if let Some(problem) = leaf.validity_problem(timestamp(now)) {
+        return format!("{problem}; renew it or correct the clock");
+    }
+    match error {
+        Error::UnknownIssuer | Error::InvalidSignatureForPublicKey | Error::CaUsedAsEndEntity => {
+            format!(
+                "is not trusted; give the certificate of its issuer {} with --tls-ca or \
+                 ssl.truststore.location",
+                leaf.issuer.for_log()
+            )
+        }
+        Error::RequiredEkuNotFoundContext(_) => {
+            "is not for a server; issue it with the extended key usage serverAuth".into()
+        }
+        other => format!("is invalid: {other}"),
+    }
+}
+
+impl ResolvesClientCert for Identities {
+    fn resolve(&self, _: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        self.0.iter().find(|identity| identity.key.choose_scheme(schemes).is_some()).cloned()
+    }
+
+    fn has_certs(&self) -> bool {
+        !self.0.is_empty()
+    }
+}
