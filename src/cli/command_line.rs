@@ -11,6 +11,7 @@ use super::bench::{self, BenchCommand};
 use super::completion::{self, CompletionArguments, ManArguments};
 use super::dev::DevArguments;
 use super::repair::{self, RepairArguments};
+use super::user::{self, UserCommand};
 use super::{Arguments, BrokerArguments, Command, CommandError};
 use crate::env::{Disk, FileSystem};
 
@@ -41,6 +42,9 @@ enum AddedCommand {
     /// List, create, delete and explain ACLs
     #[command(subcommand)]
     Acl(AclCommand),
+    /// List, create, change and delete SCRAM users
+    #[command(subcommand)]
+    User(UserCommand),
     Repair(RepairArguments),
     /// Measure produce and consume throughput
     #[command(subcommand)]
@@ -98,6 +102,7 @@ impl AnyCommand {
                     Err(CommandError::Usage("dev can only run as a process".to_owned()))
                 }
                 AddedCommand::Acl(command) => acl::run(&command, out),
+                AddedCommand::User(command) => user::run(&command, out),
                 AddedCommand::Repair(arguments) => repair::run(&arguments, &disk, out),
                 AddedCommand::Bench(command) => bench::run(&command, out),
                 AddedCommand::Completion(arguments) => {

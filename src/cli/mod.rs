@@ -34,6 +34,7 @@ mod stopped_node;
 mod tests;
 mod topic;
 mod txn;
+mod user;
 
 use std::io::{self, Write};
 

@@ -1,0 +1,132 @@
+//! Where the users are: in a running cluster, or in the metadata log of a stopped node.
+
+use std::fmt::Display;
+use std::path::PathBuf;
+
+use clap::Args;
+
+use crate::app::Preflight;
+use crate::cli::connect::ConnectionArguments;
+use crate::cli::output::table::printable;
+use crate::cli::{BrokerArguments, CommandError};
+use crate::config::ALLOW_UNENFORCED_ACLS;
+use crate::env::Env;
+use crate::kafka::client::{Cluster, CredentialChange, Route, ScramUsers};
+use crate::metadata::records::{scram, scram_supported};
+use crate::security::sasl::scram::{Credentials, ScramMechanism};
+
+#[derive(Debug, Args)]
+pub(super) struct StoreArguments {
+    /// Work on the data directory of a stopped or new node instead of connecting
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<String>,
+    /// Work on the stopped or new node that this server.properties file describes
+    #[arg(long, short, value_name = "FILE")]
+    config: Option<PathBuf>,
+    #[command(flatten)]
+    address: ConnectionArguments,
+}
+
+pub(super) enum UserStore {
+    Running(Box<Cluster>),
+    /// Holds the locks of the directories.
+    Stopped(Box<Preflight>),
+}
+
+impl StoreArguments {
+    pub(super) async fn open(&self) -> Result<UserStore, CommandError> {
+        if self.data_dir.is_none() && self.config.is_none() {
+            return Ok(UserStore::Running(Box::new(self.address.cluster().await?)));
+        }
+        let node = BrokerArguments {
+            data_dir: self.data_dir.clone(),
+            config: self.config.clone(),
+            // No client is served, so the ACLs need no authorizer.
+            set: vec![(ALLOW_UNENFORCED_ACLS.to_owned(), "true".to_owned())],
+            ..BrokerArguments::default()
+        };
+        let env = Env::system();
+        let loaded = node.load(&*env.files).map_err(|e| CommandError::Usage(e.to_string()))?;
+        Ok(UserStore::Stopped(Box::new(Preflight::read(&env, loaded.settings).map_err(failed)?)))
+    }
+}
+
+impl UserStore {
+    /// Describes all users, or only `name` if that user exists.
+    pub(super) async fn describe(
+        &mut self,
+        name: Option<&str>,
+    ) -> Result<ScramUsers, CommandError> {
+        let image = match self {
+            Self::Running(cluster) => {
+                return Ok(cluster
+                    .on(Route::Any, async |it| it.describe_users(name).await)
+                    .await?);
+            }
+            Self::Stopped(node) => node.image(),
+        };
+        let names = image.scram_records().map(|(found, _)| found);
+        let describe = |user: &str| {
+            let find = |mechanism| {
+                Some((mechanism, Credentials::find(&image, user, mechanism)?.iterations))
+            };
+            (user.to_owned(), ScramMechanism::ALL.into_iter().filter_map(find).collect())
+        };
+        Ok(names.filter(|found| name.is_none_or(|name| name == *found)).map(describe).collect())
+    }
+
+    /// A cluster takes the changes one by one.
+    pub(super) async fn alter(
+        self,
+        name: &str,
+        changes: &[CredentialChange],
+    ) -> Result<(), CommandError> {
+        let mut cluster = match self {
+            Self::Running(cluster) => cluster,
+            Self::Stopped(node) => return alter_stopped(*node, name, changes),
+        };
+        for change in changes {
+            cluster.on(Route::Controller, async |it| it.alter_user(name, change).await).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Opens the metadata log as a startup does, which formats new directories. The partitions are not
+/// opened, so the directories are left without a clean shutdown marker.
+fn alter_stopped(
+    node: Preflight,
+    name: &str,
+    changes: &[CredentialChange],
+) -> Result<(), CommandError> {
+    let records = changes.iter().map(|change| match change {
+        CredentialChange::Set(password) => password.for_user(name).map(|user| scram::upsert(&user)),
+        CredentialChange::Delete(mechanism) => Ok(scram::remove(name, *mechanism)),
+    });
+    let records = records.collect::<Result<_, _>>().map_err(failed)?;
+    require_all_directories(&node)?;
+    let claimed = node.claim(&Env::system()).map_err(failed)?;
+    if !scram_supported(claimed.metadata.image().metadata_version()) {
+        return Err(failed("SCRAM users need metadata.version 3.5-IV2 or later"));
+    }
+    claimed.metadata.change_scram_users(records).map_err(failed)?;
+    // The change is durable. After a failed close, the broker starts as it does after a crash.
+    let _ = claimed.metadata.close();
+    Ok(())
+}
+
+/// Opening registers the node's directories, and one that is left out would count as removed.
+fn require_all_directories(node: &Preflight) -> Result<(), CommandError> {
+    let Some(registered) = node.image().broker(node.node_id()) else { return Ok(()) };
+    let found: Vec<_> = node.directories().iter().filter_map(|it| it.directory_id()).collect();
+    if registered.log_dirs.iter().all(|id| found.contains(id))
+        && (node.has_dedicated_metadata_dir() || !node.had_dedicated_metadata_dir())
+    {
+        return Ok(());
+    }
+    Err(failed("these are not the directories of the node's last run; give its --config file"))
+}
+
+fn failed(error: impl Display) -> CommandError {
+    CommandError::Failed(printable(&error.to_string()).into_owned())
+}
