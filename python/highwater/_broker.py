@@ -20,7 +20,8 @@ class TestBroker:
     """A running broker on a free loopback port. `close`, or the end of a `with` block, removes it.
 
     `topics` maps names to partition counts, or lists `NAME[:PARTITIONS]`. `settings` uses Kafka's
-    names. `timeout` limits the start, the shutdown and each control call, in seconds.
+    names. `tls` serves TLS with generated certificates. `users` maps names to passwords, and makes
+    a login necessary. `timeout` limits the start, the shutdown and each control call, in seconds.
 
     Every call returns when it has taken effect, or raises `BrokerError`.
     """
@@ -28,9 +29,16 @@ class TestBroker:
     __test__ = False  # Keeps pytest from collecting this class because of its name.
 
     def __init__(
-        self, *, topics: Topics = (), settings: Settings | None = None, timeout: float = 60
+        self,
+        *,
+        topics: Topics = (),
+        settings: Settings | None = None,
+        timeout: float = 60,
+        tls: bool = False,
+        users: Mapping[str, str] | None = None,
     ) -> None:
-        self._process = DevProcess(_options(topics, settings or {}), timeout)
+        options = _options(topics, settings or {}) + _security_options(tls, users or {})
+        self._process = DevProcess(options, timeout)
         try:
             ready = self._process.wait_until_ready()
         except BaseException:
@@ -42,6 +50,15 @@ class TestBroker:
         self.pid: int = ready["pid"]
         self.http_url: str | None = ready.get("http")
         """The URL of the metrics and health checks, if `highwater.http.listen` is set."""
+        plaintext = {"bootstrap.servers": self.bootstrap_servers}
+        client = ready.get("client", {})
+        self.client_settings: dict[str, str] = dict(client.get("librdkafka", plaintext))
+        """All that confluent-kafka needs to connect as the first user."""
+        self.java_client_settings: dict[str, str] = dict(client.get("java", plaintext))
+        """The same for Java's clients."""
+        path = ready.get("command_config")
+        self.command_config: Path | None = Path(path) if path else None
+        """A `--command-config` file with the latter, if the broker has TLS or users."""
 
     def __enter__(self) -> "TestBroker":
         return self
@@ -141,6 +158,13 @@ def _options(topics: Topics, settings: Settings) -> list[str]:
     for name, value in {"highwater.log.level": "info", **settings}.items():
         options.append(f"--set={name}={str(value).lower() if isinstance(value, bool) else value}")
     return options
+
+
+def _security_options(tls: bool, users: Mapping[str, str]) -> list[str]:
+    if any(":" in name for name in users):
+        raise ValueError("a user name cannot contain a colon")
+    options = [f"--user={name}:{password}" for name, password in users.items()]
+    return ["--tls", *options] if tls else options
 
 
 def _milliseconds(duration: timedelta | float) -> int:

@@ -12,7 +12,7 @@ from ._broker import TestBroker, log_tail
 @pytest.fixture
 def highwater_broker(request: pytest.FixtureRequest) -> Iterator[TestBroker]:
     """A new broker for this test. `@pytest.mark.highwater(...)` gives `TestBroker`'s arguments."""
-    arguments: dict[str, Any] = {}
+    arguments = _configured_security(request.config)
     settings = _configured_settings(request.config)
     # The closest marker comes last and wins: module, class, function.
     for marker in reversed(list(request.node.iter_markers("highwater"))):
@@ -29,18 +29,22 @@ def highwater_broker(request: pytest.FixtureRequest) -> Iterator[TestBroker]:
 def highwater_session_broker(pytestconfig: pytest.Config) -> Iterator[TestBroker]:
     """One broker for all tests, or for each pytest-xdist worker. Markers do not affect it."""
     topics = pytestconfig.getini("highwater_topics")
-    with closing(TestBroker(topics=topics, settings=_configured_settings(pytestconfig))) as broker:
+    settings, security = _configured_settings(pytestconfig), _configured_security(pytestconfig)
+    with closing(TestBroker(topics=topics, settings=settings, **security)) as broker:
         yield broker
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addini("highwater_topics", "Topics of each broker: NAME[:PARTITIONS]", type="args")
     parser.addini("highwater_settings", "Settings of each broker: KEY=VALUE", type="linelist")
+    parser.addini("highwater_tls", "Whether each broker serves TLS", type="bool", default=False)
+    parser.addini("highwater_users", "Users of each broker: NAME:PASSWORD", type="linelist")
 
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line(
-        "markers", "highwater(topics, settings, timeout): configures the highwater_broker fixture"
+        "markers",
+        "highwater(topics, settings, timeout, tls, users): configures the highwater_broker fixture",
     )
 
 
@@ -65,3 +69,9 @@ def _configured_settings(config: pytest.Config) -> dict[str, str]:
             raise pytest.UsageError(f"highwater_settings: expected KEY=VALUE, not {line!r}")
         settings[name.strip()] = value.strip()
     return settings
+
+
+def _configured_security(config: pytest.Config) -> dict[str, Any]:
+    lines = [line.partition(":") for line in config.getini("highwater_users")]
+    users = {name: password for name, _, password in lines}
+    return {"tls": config.getini("highwater_tls"), "users": users}

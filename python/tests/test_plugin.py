@@ -103,3 +103,33 @@ def test_killed_pytest_leaves_no_process_and_no_data(pytester, monkeypatch):
 def test_binary_of_the_wheel_is_found_without_path(monkeypatch):
     monkeypatch.setenv("PATH", "")
     assert find_binary() == (Path(sys.prefix) / "bin" / "highwater").resolve()
+
+
+def test_confluent_kafka_connects_with_the_client_settings_of_a_secured_broker(pytester):
+    pytester.makeini("""
+        [pytest]
+        highwater_topics = orders
+        highwater_tls = true
+        highwater_users = alice:se:cret
+    """)
+    pytester.makepyfile("""
+        import pytest
+        from confluent_kafka import Producer
+
+        def check(broker, protocol):
+            assert broker.java_client_settings["security.protocol"] == protocol
+            assert protocol in broker.command_config.read_text()
+            assert "orders" in Producer(broker.client_settings).list_topics(timeout=30).topics
+
+        def test_file(highwater_session_broker):
+            check(highwater_session_broker, "SASL_SSL")
+
+        @pytest.mark.highwater(settings={"sasl.enabled.mechanisms": "SCRAM-SHA-512"})
+        def test_scram(highwater_broker):
+            check(highwater_broker, "SASL_SSL")
+
+        @pytest.mark.highwater(users={}, settings={"ssl.client.auth": "required"})
+        def test_client_certificate(highwater_broker):
+            check(highwater_broker, "SSL")
+    """)
+    pytester.runpytest_subprocess().assert_outcomes(passed=3)

@@ -12,6 +12,7 @@ use super::TestBrokerBuilder;
 use super::clock::AdvancingClock;
 use super::port::ReservedPorts;
 use super::run::Run;
+use super::security::{ClientSettings, Security, SecurityFiles};
 use crate::app::{BrokerError, StartArgs, Topic};
 use crate::broker::Broker;
 use crate::config::BrokerSettings;
@@ -35,6 +36,8 @@ pub struct TestBroker {
     http_address: Option<SocketAddr>,
     /// `None` if the caller owns the data directory.
     directory: Option<TempDir>,
+    client_settings: ClientSettings,
+    security_files: Option<SecurityFiles>,
 }
 
 /// While there is no run, the ports are reserved for the next one.
@@ -80,6 +83,17 @@ impl TestBroker {
         Ok(broker)
     }
 
+    /// Keeps the files that the broker has started with, and adds those of its clients.
+    pub(super) fn secured(
+        mut self,
+        security: &Security,
+        files: SecurityFiles,
+    ) -> Result<Self, BrokerError> {
+        files.write_for_client(security, &self.settings, &mut self.client_settings)?;
+        self.security_files = Some(files);
+        Ok(self)
+    }
+
     fn launch(args: StartArgs, topics: Vec<Topic>) -> Result<Self, BrokerError> {
         raise_descriptor_limit();
         let StartArgs { env, settings } = args;
@@ -99,6 +113,8 @@ impl TestBroker {
             addresses: running.addresses().to_vec(),
             http_address: running.http_address(),
             directory: None,
+            client_settings: ClientSettings::plaintext(&running.bootstrap_servers()),
+            security_files: None,
             state: Mutex::new(State { run: Some(run), reserved: None }),
         })
     }
@@ -106,6 +122,17 @@ impl TestBroker {
     /// Returns the value for a client's `bootstrap.servers`. It stays the same across restarts.
     pub fn bootstrap_servers(&self) -> &str {
         &self.bootstrap_servers
+    }
+
+    /// Returns `bootstrap.servers` and what [`TestBrokerBuilder::tls`] and
+    /// [`TestBrokerBuilder::user`] require of a client.
+    pub fn client_settings(&self) -> &ClientSettings {
+        &self.client_settings
+    }
+
+    /// Returns a `--command-config` file with the client settings, if the broker has TLS or users.
+    pub fn command_config(&self) -> Option<PathBuf> {
+        self.security_files.as_ref().map(SecurityFiles::client_properties)
     }
 
     /// Returns the bound addresses of the Kafka listeners, in the order of the settings.

@@ -1,12 +1,14 @@
 //! The settings of a throwaway broker.
 
+use std::path::Path;
+
 use super::TestBroker;
+use super::security::{Security, SecurityFiles};
 use crate::app::{Blueprint, BrokerError, Topic};
-use crate::config::BrokerSettings;
+use crate::config::{BrokerSettings, SecurityProtocol};
 
 /// The settings that differ from those of an ordinary start.
 const DEFAULTS: &[(&str, &str)] = &[
-    ("listeners", "PLAINTEXT://127.0.0.1:0"),
     ("highwater.durability", "os"),
     ("highwater.log.level", "warn"),
     ("group.initial.rebalance.delay.ms", "0"),
@@ -26,6 +28,7 @@ const DIRECTORY_SETTINGS: [&str; 3] = ["log.dir", "log.dirs", "metadata.log.dir"
 #[must_use]
 pub struct TestBrokerBuilder {
     blueprint: Blueprint,
+    security: Security,
 }
 
 impl TestBrokerBuilder {
@@ -46,25 +49,68 @@ impl TestBrokerBuilder {
         self
     }
 
+    /// Serves TLS, with a new certificate authority and a certificate for `localhost` and the
+    /// advertised hosts. [`TestBroker::client_settings`] trusts that authority, and has a client
+    /// certificate if `ssl.client.auth` is set.
+    pub fn tls(mut self) -> Self {
+        self.security.tls = true;
+        self
+    }
+
+    /// Requires a login, and creates a user for PLAIN and both SCRAM mechanisms. The first user is
+    /// that of [`TestBroker::client_settings`], and the super user if there is an authorizer.
+    pub fn user(mut self, name: &str, password: &str) -> Self {
+        self.security.users.push((name.to_owned(), password.to_owned().into()));
+        self
+    }
+
     /// Starts the broker. It accepts requests once this returns.
     ///
     /// # Errors
     ///
     /// Fails if a setting is unknown or invalid, a topic is invalid, or a port is in use.
     pub fn start(self) -> Result<TestBroker, BrokerError> {
-        let is_set = |key: &&str| self.blueprint.settings.iter().any(|(set, _)| set == key);
-        if let Some(key) = DIRECTORY_SETTINGS.into_iter().find(is_set) {
+        if let Some(key) = DIRECTORY_SETTINGS.into_iter().find(|key| self.is_set(key)) {
             let reason = "a throwaway broker keeps its data in a temporary directory; set TMPDIR \
                           to choose where";
             return Err(BrokerError::setting(key, reason.to_owned()));
         }
-        let settings = self.blueprint.resolve(DEFAULTS)?;
-        TestBroker::start_in_temporary_directory(settings, self.blueprint.topics)
+        let is_secure = self.protocol() != SecurityProtocol::Plaintext;
+        let files = is_secure.then(SecurityFiles::new).transpose()?;
+        let directory = files.as_ref().map_or(Path::new(""), SecurityFiles::path);
+        let settings = self.with_security(directory)?.resolve(DEFAULTS)?;
+        let topics = self.blueprint.topics;
+        let Some(files) = files else {
+            return TestBroker::start_in_temporary_directory(settings, topics);
+        };
+        self.security.check(&settings)?;
+        files.write_for_broker(&self.security, &settings)?;
+        TestBroker::start_in_temporary_directory(settings, topics)?.secured(&self.security, files)
+    }
+
+    /// The protocol of the default listener.
+    pub(crate) fn protocol(&self) -> SecurityProtocol {
+        self.security.protocol()
     }
 
     /// Validates and returns the settings, without logging anything.
     #[cfg_attr(not(feature = "cli"), expect(dead_code, reason = "only `highwater dev` needs it"))]
     pub(crate) fn settings(&self) -> Result<BrokerSettings, BrokerError> {
-        Ok(self.blueprint.load(DEFAULTS)?.settings)
+        Ok(self.with_security(Path::new(""))?.load(DEFAULTS)?.settings)
+    }
+
+    /// Adds the defaults for TLS and SASL, whose files are in `directory`.
+    fn with_security(&self, directory: &Path) -> Result<Blueprint, BrokerError> {
+        let mut defaults = self.security.defaults(directory)?;
+        let first_user =
+            self.security.users.first().filter(|_| self.is_set("authorizer.class.name"));
+        defaults.extend(first_user.map(|(name, _)| ("super.users", format!("User:{name}"))));
+        let defaults = defaults.into_iter().map(|(key, value)| (key.to_owned(), value));
+        let settings = defaults.chain(self.blueprint.settings.iter().cloned()).collect();
+        Ok(Blueprint { settings, topics: Vec::new() })
+    }
+
+    fn is_set(&self, key: &str) -> bool {
+        self.blueprint.settings.iter().any(|(set, _)| set == key)
     }
 }

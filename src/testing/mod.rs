@@ -29,10 +29,12 @@ mod builder;
 mod clock;
 mod port;
 mod run;
+mod security;
 mod unsynced;
 
 pub use self::broker::TestBroker;
 pub use self::builder::TestBrokerBuilder;
+pub use self::security::ClientSettings;
 pub use crate::app::{BrokerError, Topic};
 pub use crate::kafka::faults::{Action, Fault, FaultId, FaultStatus, InvalidFault, Timing};
 pub use crate::types::error_code::ErrorCode;

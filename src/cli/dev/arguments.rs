@@ -1,11 +1,13 @@
 //! The options of `highwater dev`.
 
+use std::convert::Infallible;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::Args;
 
-use crate::cli::broker_arguments::{listener, parse_key_value};
+use crate::cli::broker_arguments::parse_key_value;
+use crate::security::Secret;
 use crate::testing::{TestBroker, TestBrokerBuilder, Topic};
 
 /// Run a throwaway broker for tests and development
@@ -20,6 +22,8 @@ Examples:
   highwater dev --topic orders:6 -- pytest
   # run a broker on Kafka's usual port until Ctrl-C
   highwater dev --listen 127.0.0.1:9092
+  # run a test suite against SASL_SSL
+  highwater dev --tls --user alice:secret -- pytest
   # start a broker from a test fixture
   highwater dev --ready-file - --exit-on-stdin-close")]
 pub(in crate::cli) struct DevArguments {
@@ -29,6 +33,12 @@ pub(in crate::cli) struct DevArguments {
     /// Create a topic; may be repeated
     #[arg(long = "topic", value_name = "NAME[:PARTITIONS]", value_parser = parse_topic)]
     topics: Vec<Topic>,
+    /// Serve TLS with generated certificates
+    #[arg(long)]
+    tls: bool,
+    /// Require a login, and create this user for PLAIN and SCRAM; may be repeated
+    #[arg(long = "user", value_name = "NAME:PASSWORD", value_parser = parse_user)]
+    users: Vec<(String, Secret)>,
     /// Override a broker setting; may be repeated
     #[arg(long, short, value_name = "KEY=VALUE", value_parser = parse_key_value)]
     set: Vec<(String, String)>,
@@ -52,13 +62,29 @@ pub(in crate::cli) struct DevArguments {
 impl DevArguments {
     /// The broker that the options describe. `--set` comes last and so takes precedence.
     pub(super) fn broker(&self) -> TestBrokerBuilder {
-        let mut builder = TestBroker::builder().set("listeners", listener(&self.listen));
+        let mut builder =
+            if self.tls { TestBroker::builder().tls() } else { TestBroker::builder() };
+        for (name, password) in &self.users {
+            builder = builder.user(name, &String::from_utf8_lossy(password.expose()));
+        }
+        let prefix = if self.listen.contains("://") {
+            String::new()
+        } else {
+            format!("{}://", builder.protocol())
+        };
+        builder = builder.set("listeners", prefix + &self.listen);
         if let Some(address) = &self.http {
             builder = builder.set("highwater.http.listen", address);
         }
         builder = self.set.iter().fold(builder, |builder, (key, value)| builder.set(key, value));
         self.topics.iter().cloned().fold(builder, TestBrokerBuilder::topic_with)
     }
+}
+
+/// A missing password is rejected later, because clap would quote the argument.
+fn parse_user(text: &str) -> Result<(String, Secret), Infallible> {
+    let (name, password) = text.split_once(':').unwrap_or((text, ""));
+    Ok((name.to_owned(), password.to_owned().into()))
 }
 
 fn parse_topic(text: &str) -> Result<Topic, String> {

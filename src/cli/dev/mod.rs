@@ -19,7 +19,7 @@ use tokio::runtime;
 use tokio::sync::oneshot;
 
 pub(super) use self::arguments::DevArguments;
-use self::ready_file::ReadyFile;
+use self::ready_file::{Readers, ReadyFile};
 use self::signals::ExitSignals;
 use super::CommandError;
 use super::output::table::printable;
@@ -49,15 +49,21 @@ async fn serve(arguments: &DevArguments) -> Result<ExitCode, CommandError> {
     let broker = Arc::new(arguments.broker().start()?);
     let control_url = serve_controls(controls, Arc::clone(&broker));
     if let Some(file) = &ready_file {
-        file.write(&describe(&broker, &control_url))?;
+        let readers = broker.command_config().map_or(Readers::Default, |_| Readers::Owner);
+        file.write(&describe(&broker, &control_url), readers)?;
     }
     announce(arguments, &broker, &control_url);
     if let [program, rest @ ..] = arguments.command.as_slice() {
+        let command_config = broker.command_config().unwrap_or_default();
+        let command_config = command_config.to_string_lossy();
         let variables = [
             ("KAFKA_BOOTSTRAP_SERVERS", broker.bootstrap_servers()),
             ("HIGHWATER_CONTROL_URL", control_url.as_str()),
             // The default address of the other `highwater` commands.
             ("HIGHWATER_BROKER", broker.bootstrap_servers()),
+            // Their credentials. The caller's are for another cluster, and empty means none.
+            ("HIGHWATER_COMMAND_CONFIG", &*command_config),
+            ("HIGHWATER_PROFILE", ""),
         ];
         return child::run(program, rest, &variables, &mut signals).await;
     }
@@ -103,6 +109,11 @@ fn describe(broker: &TestBroker, control_url: &str) -> String {
     if let Some(address) = broker.http_address() {
         ready["http"] = url(address).into();
     }
+    if let Some(path) = broker.command_config() {
+        let client = broker.client_settings();
+        ready["client"] = json!({ "java": client.java(), "librdkafka": client.librdkafka() });
+        ready["command_config"] = path.to_string_lossy().into();
+    }
     ready.to_string()
 }
 
@@ -113,9 +124,12 @@ fn announce(arguments: &DevArguments, broker: &TestBroker, control_url: &str) {
     } else if arguments.command.is_empty() {
         let version = env!("CARGO_PKG_VERSION");
         let (address, directory) = (broker.bootstrap_servers(), broker.data_dir().display());
-        let line = format!(
+        let mut line = format!(
             "highwater {version} listening on {address}, controls on {control_url}, temporary data in {directory}"
         );
+        if let Some(path) = broker.command_config() {
+            line += &format!(", client settings in {}", path.display());
+        }
         write_line(io::stdout, line);
     }
 }

@@ -4,10 +4,19 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::cli::CommandError;
-use crate::env::{Disk, FileSystem, OpenMode};
+use crate::env::{Disk, FileSystem, OpenMode, create_private};
 
 /// A file that exists only while the broker does.
 pub(super) struct ReadyFile(PathBuf);
+
+/// Who may read the file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Readers {
+    /// As the umask allows.
+    Default,
+    /// The file may have a password.
+    Owner,
+}
 
 impl ReadyFile {
     /// Removes the file of an earlier run, so that nobody reads a stale address.
@@ -25,9 +34,10 @@ impl ReadyFile {
     }
 
     /// Makes the whole content appear at once. Nothing is synced.
-    pub(super) fn write(&self, json: &str) -> Result<(), CommandError> {
+    pub(super) fn write(&self, json: &str, readers: Readers) -> Result<(), CommandError> {
         let temporary = self.0.with_added_extension("tmp");
-        Disk.open(&temporary, OpenMode::CreateOrTruncate)
+        (if readers == Readers::Owner { create_private(&temporary) } else { Ok(()) })
+            .and_then(|()| Disk.open(&temporary, OpenMode::CreateOrTruncate))
             .and_then(|file| file.write_all_at(format!("{json}\n").as_bytes(), 0))
             .and_then(|()| Disk.rename(&temporary, &self.0))
             .map_err(|error| self.failure(&error))

@@ -1,0 +1,115 @@
+//! The settings with which a client reaches a throwaway broker.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Write};
+use std::path::Path;
+
+use super::{AUTHORITY_FILE, CLIENT_FILE, Security, jaas_quoted};
+use crate::config::{BrokerSettings, Layers, SecurityProtocol};
+use crate::security::{ListenerSettings, Lookup};
+
+/// What a client needs to connect to the first listener of a [`TestBroker`](crate::testing::TestBroker)
+/// as its first user, in the notations of the common clients.
+#[derive(Clone, Default)]
+pub struct ClientSettings {
+    java: BTreeMap<String, String>,
+    librdkafka: BTreeMap<String, String>,
+}
+
+impl ClientSettings {
+    /// Returns the settings of librdkafka and the clients that wrap it.
+    pub fn librdkafka(&self) -> &BTreeMap<String, String> {
+        &self.librdkafka
+    }
+
+    /// Returns the settings of Java's clients.
+    pub fn java(&self) -> &BTreeMap<String, String> {
+        &self.java
+    }
+
+    /// Returns [`java`](Self::java) as the text of a `--command-config` file.
+    pub fn to_properties(&self) -> String {
+        let mut text = String::new();
+        for (key, value) in &self.java {
+            text.extend([key, "="]);
+            for unit in value.encode_utf16() {
+                match u8::try_from(unit) {
+                    Ok(b'\\') => text.push_str("\\\\"),
+                    Ok(byte @ b' '..=b'~') => text.push(char::from(byte)),
+                    _ => write!(text, "\\u{unit:04x}").expect("a string accepts any text"),
+                }
+            }
+            text.push('\n');
+        }
+        text
+    }
+
+    pub(in crate::testing) fn plaintext(bootstrap_servers: &str) -> Self {
+        let mut client = Self::default();
+        client.set_both("bootstrap.servers", bootstrap_servers);
+        client
+    }
+
+    /// Adds what the first listener requires. `directory` has the generated files.
+    pub(super) fn secure(
+        &mut self,
+        security: &Security,
+        broker: &BrokerSettings,
+        directory: &Path,
+    ) {
+        let Some(first) = broker.listeners.first() else { return };
+        let protocol = broker.security_protocol(first);
+        let listener =
+            ListenerSettings::new(Layers::from_statics(&broker.statics), &first.name, None);
+        let path = |name: &str| directory.join(name).display().to_string();
+        if protocol != SecurityProtocol::Plaintext {
+            self.set_both("security.protocol", &protocol.to_string());
+        }
+        if security.tls && protocol.uses_tls() {
+            self.set_store("truststore", &["ssl.ca.location"], &path(AUTHORITY_FILE));
+            if listener.text("ssl.client.auth").is_some_and(|mode| mode != "none") {
+                let names = ["ssl.certificate.location", "ssl.key.location"];
+                self.set_store("keystore", &names, &path(CLIENT_FILE));
+            }
+        }
+        let mut mechanisms = listener.list("sasl.enabled.mechanisms").into_iter();
+        let mechanism = mechanisms.find(|name| name == "PLAIN" || name.starts_with("SCRAM-"));
+        if let Some((mechanism, (user, password))) = mechanism.zip(security.users.first())
+            && protocol.uses_sasl()
+        {
+            self.set_login(&mechanism, user, &String::from_utf8_lossy(password.expose()));
+        }
+    }
+
+    fn set_both(&mut self, key: &str, value: &str) {
+        self.java.insert(key.to_owned(), value.to_owned());
+        self.librdkafka.insert(key.to_owned(), value.to_owned());
+    }
+
+    fn set_store(&mut self, java: &str, librdkafka: &[&str], path: &str) {
+        self.java.insert(format!("ssl.{java}.type"), "PEM".to_owned());
+        self.java.insert(format!("ssl.{java}.location"), path.to_owned());
+        self.librdkafka.extend(librdkafka.iter().map(|key| ((*key).to_owned(), path.to_owned())));
+    }
+
+    fn set_login(&mut self, mechanism: &str, user: &str, password: &str) {
+        self.set_both("sasl.mechanism", mechanism);
+        self.librdkafka.insert("sasl.username".to_owned(), user.to_owned());
+        self.librdkafka.insert("sasl.password".to_owned(), password.to_owned());
+        let module =
+            if mechanism == "PLAIN" { "plain.PlainLoginModule" } else { "scram.ScramLoginModule" };
+        let entry = format!(
+            "org.apache.kafka.common.security.{module} required username={} password={};",
+            jaas_quoted(user),
+            jaas_quoted(password)
+        );
+        self.java.insert("sasl.jaas.config".to_owned(), entry);
+    }
+}
+
+/// Omits the values, one of which may be a password.
+impl fmt::Debug for ClientSettings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ClientSettings").field("keys", &self.java.keys()).finish_non_exhaustive()
+    }
+}
