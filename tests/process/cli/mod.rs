@@ -4,3 +4,4 @@ mod backup;
 mod console;
 mod dump;
 mod kafka_tools;
+mod security;

@@ -36,6 +36,11 @@ fn examples_run_and_print_the_documented_output() {
     let mut paths = files(&root().join("docs"), "md");
     paths.retain(|path| !GENERATED.iter().any(|name| path.ends_with(name)));
     paths.push(root().join("README.md"));
+    // Every example of this page depends on the certificate that its first one creates.
+    if !terminal::is_installed("openssl") {
+        println!("skipping docs/security.md: openssl is not installed");
+        paths.retain(|path| !path.ends_with("security.md"));
+    }
     let pages: Vec<Page> = paths.iter().map(|path| Page::read(path)).collect();
     let steps: usize = pages.iter().map(|page| page.steps.len()).sum();
     assert!(steps > 50, "only {steps} examples were found");

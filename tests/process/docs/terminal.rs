@@ -157,6 +157,7 @@ impl Terminal {
         let mut command = command_of(program);
         command.current_dir(self.directory.path()).stdin(Stdio::null());
         command.env("PATH", path).env("HOME", self.directory.path()).env("no_proxy", "*");
+        command.env_remove("XDG_CONFIG_HOME");
         command
     }
 
@@ -186,7 +187,7 @@ impl Drop for Broker {
     }
 }
 
-fn is_installed(program: &str) -> bool {
+pub(super) fn is_installed(program: &str) -> bool {
     let path = env::var_os("PATH").unwrap_or_default();
     env::split_paths(&path).any(|directory| directory.join(program).is_file())
 }

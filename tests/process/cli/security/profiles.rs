@@ -1,0 +1,52 @@
+//! Profiles and `--command-config` files, and their precedence.
+
+use highwater::testing::TestBroker;
+
+use super::Shell;
+
+#[test]
+fn a_flag_takes_precedence_over_a_variable() {
+    let secure = TestBroker::builder().tls().user("alice", "alice-secret").topic("secure", 1);
+    let secure = secure.start().unwrap();
+    let open = TestBroker::builder().topic("open", 1).start().unwrap();
+    let shell = Shell::to(&open);
+    shell.write(
+        ".config/highwater/profiles/prod.properties",
+        &secure.client_settings().to_properties(),
+    );
+    shell.write("open", &open.client_settings().to_properties());
+    for (script, topic) in [
+        ("highwater topic list", "open"),
+        ("highwater topic list --profile prod", "secure"),
+        ("HIGHWATER_COMMAND_CONFIG=open highwater topic list --profile prod", "secure"),
+        ("HIGHWATER_PROFILE=prod highwater topic list --command-config open", "open"),
+        ("HIGHWATER_PROFILE=prod highwater dev --topic own -- highwater topic list", "own"),
+    ] {
+        assert!(shell.succeed(script).contains(topic), "{script}");
+    }
+    shell.fail("highwater topic list --profile prod --broker $BROKER", "TLS handshake");
+    shell.fail("highwater topic list --profile prod --command-config open", "cannot be combined");
+    shell.fail("highwater topic list --profile test", "profiles/test.properties: no such file");
+    // The profile's password is not sent for another user.
+    shell.fail("highwater topic list --profile prod --sasl-user bob", "there is no password");
+}
+
+#[test]
+fn a_password_can_come_from_a_config_provider_and_is_never_quoted() {
+    let broker = TestBroker::builder().user("alice", "alice-secret").start().unwrap();
+    let shell = Shell::to(&broker);
+    let properties = "security.protocol=sasl_plaintext\nsasl.username=alice\n\
+        sasl.password=${env:PASSWORD}\nconfig.providers=env\n\
+        config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider\n";
+    shell.write("client", properties);
+    let list = "highwater topic list --command-config client";
+    let printed = shell.succeed(&format!("PASSWORD=alice-secret {list} -X sasl.mechansim=PLAIN"));
+    assert!(printed.contains("no effect: sasl.mechansim"), "{printed}");
+    shell.fail(list, "cannot resolve ${env:PASSWORD}");
+    shell.fail("highwater topic list -X alice-secret", "expected KEY=VALUE");
+    shell.write(
+        "client",
+        "security.protocol=SASL_PLAINTEXT\nsasl.jaas.config=M required password=\"a-secret\n",
+    );
+    shell.fail(list, "invalid JAAS syntax");
+}

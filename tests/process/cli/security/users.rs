@@ -1,0 +1,81 @@
+//! `highwater user`, on a running broker and on a data directory.
+
+use highwater::app::EmbeddedBroker;
+use highwater::testing::TestBroker;
+
+use super::{AUTHORIZER, Shell};
+
+fn log_in(user: &str, password: &str, mechanism: &str) -> String {
+    let flags = format!("--sasl-user {user} --sasl-mechanism SCRAM-SHA-{mechanism}");
+    format!("HIGHWATER_SASL_PASSWORD={password} highwater topic list {flags}")
+}
+
+#[test]
+fn a_user_can_log_in_with_its_current_password_until_it_is_deleted() {
+    let broker = TestBroker::builder().user("admin", "admin-secret");
+    let broker = broker.set("authorizer.class.name", AUTHORIZER).start().unwrap();
+    let shell = Shell::to(&broker);
+    let config = broker.command_config().unwrap();
+    let user = |rest: &str| format!("highwater user {rest} --command-config {}", config.display());
+    let create = user("create bob --iterations 8192 --password-file <(echo one-secret)");
+    assert_eq!(shell.succeed(&create), "created user bob\n");
+    shell.fail(&create, "user bob exists");
+    shell.succeed(&log_in("bob", "one-secret", "256"));
+    shell.fail(&log_in("bob", "one-secret", "256").replace("topic", "user"), "acl explain");
+
+    shell.succeed(&format!("HIGHWATER_NEW_PASSWORD=two-secret {}", user("set-password bob")));
+    for mechanism in ["256", "512"] {
+        shell.fail(&log_in("bob", "one-secret", mechanism), "cannot log in");
+        shell.succeed(&log_in("bob", "two-secret", mechanism));
+    }
+    let listed: serde_json::Value =
+        serde_json::from_str(&shell.succeed(&user("list -o json"))).unwrap();
+    let expected =
+        serde_json::json!({ "user": "bob", "mechanism": "SCRAM-SHA-512", "iterations": 8192 });
+    assert_eq!(listed[3], expected);
+
+    shell.succeed(&user("delete bob"));
+    shell.fail(&log_in("bob", "two-secret", "512"), "cannot log in");
+    shell.fail(&user("delete bob"), "no such user: bob");
+    shell.fail(&user("create bob"), "give --password-file");
+}
+
+#[test]
+fn users_of_a_new_or_stopped_node_are_changed_offline() {
+    let home = Shell::offline();
+    let start = || {
+        let builder = EmbeddedBroker::builder(home.home.path().join("data"))
+            .set("listeners", "SASL_PLAINTEXT://127.0.0.1:0")
+            .set("sasl.enabled.mechanisms", "SCRAM-SHA-512");
+        let broker = builder.start().unwrap();
+        (Shell::at(broker.bootstrap_servers()), broker)
+    };
+    let user = |password, rest| {
+        format!("HIGHWATER_NEW_PASSWORD={password} highwater user {rest} --data-dir data")
+    };
+    home.succeed(&user("one-secret", "create admin"));
+    let (shell, broker) = start();
+    let produce = log_in("admin", "one-secret", "512").replace("topic list", "produce orders");
+    shell.succeed(&format!("echo kept | {produce}"));
+    home.fail(&user("two-secret", "set-password admin"), "lock");
+    broker.stop().unwrap();
+
+    home.succeed(&user("two-secret", "set-password admin"));
+    assert_eq!(home.succeed(&user("", "list")).matches("admin").count(), 2);
+    let (shell, _broker) = start();
+    shell.fail(&log_in("admin", "one-secret", "512"), "cannot log in");
+    let consume = log_in("admin", "two-secret", "512").replace("topic list", "consume orders");
+    assert_eq!(shell.succeed(&consume), "kept\n");
+}
+
+#[test]
+fn a_node_is_not_opened_without_all_of_its_directories() {
+    let shell = Shell::offline();
+    let create = "HIGHWATER_NEW_PASSWORD=a-secret highwater user create";
+    shell.succeed(&format!("{create} alice --data-dir one,two"));
+    shell.fail(
+        &format!("{create} bob --data-dir one"),
+        "not the directories of the node's last run",
+    );
+    shell.succeed(&format!("{create} bob --data-dir one,two"));
+}
