@@ -47,7 +47,7 @@ pub use self::admin::{DirectoryUsage, MoveRequestError, PartitionUsage, cluster,
 use self::background::Background;
 pub use self::background::moves::{Move, Moves};
 use self::coordinators::Coordinators;
-pub(crate) use self::coordinators::{Coordinated, GroupScrape};
+pub(crate) use self::coordinators::{Coordinated, GroupScrape, ShareGroupLag, SharePartitionLag};
 pub use self::coordinators::{
     CoordinatorError, DescribeProducersError, GROUP_VERSION, GroupLag, GroupLags, OpenTransactions,
     PartitionLag, TRANSACTION_VERSION, WriteMarker, WriteMarkerError,

@@ -232,6 +232,32 @@ impl<'a, M: Machine> Turn<'a, M> {
         Self { limits, admit_growth, ..self }
     }
 
+    /// A turn for a state machine `N` that is part of this one. The caller must pass on its output,
+    /// the writes with [`Self::extend_writes`].
+    pub(super) fn nested<'b, N: Machine>(
+        &'b mut self,
+        hard: impl FnOnce(&mut M::Hard) -> &mut N::Hard,
+        effects: &'b mut Effects<N>,
+        timers: &'b mut Timers<N::Timer>,
+    ) -> Turn<'b, N> {
+        let Self { now, image, ids, limits, admit_growth, .. } = *self;
+        Turn { now, image, ids, limits, admit_growth, hard: hard(self.hard), effects, timers }
+    }
+
+    /// Queues the writes of a nested turn, which has applied them.
+    pub(super) fn extend_writes<R>(&mut self, writes: Vec<Write<R>>, wrap: fn(R) -> M::Record) {
+        self.effects.writes.extend(writes.into_iter().map(|write| match write {
+            Write::Record(record) => Write::Record(wrap(record)),
+            Write::Pending(producer, record) => Write::Pending(producer, wrap(record)),
+            Write::Marker(marker) => Write::Marker(marker),
+        }));
+    }
+
+    /// Sets or reschedules a timer to expire at a time of the monotonic clock.
+    pub(super) fn set_timer_at(&mut self, timer: M::Timer, due: Duration) {
+        self.timers.set(timer, due);
+    }
+
     /// True if the state may grow, for growth that [`Machine::grows`] cannot predict from the
     /// command. A rejection is counted and logged.
     pub(super) fn admit_growth(&self) -> bool {

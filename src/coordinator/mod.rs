@@ -14,7 +14,8 @@
 //! The group coordinator is layered, and each layer imports only those below it:
 //!
 //! ```text
-//! groups                dispatches commands, timers and records
+//! group_shard           keeps the group types apart, and runs the state machine of each
+//! groups, share         the state machines of classic and consumer groups, and of share groups
 //! migration, offsets    upgrade and downgrade; commit, fetch, deletion and expiration of offsets
 //! classic, consumer     the rules of one group protocol each
 //! group_state           the data model, commands, settings and timers of a shard
@@ -24,6 +25,7 @@ mod classic;
 mod compat;
 mod consumer;
 mod footprint;
+pub(crate) mod group_shard;
 mod group_state;
 pub mod groups;
 mod ids;
@@ -34,6 +36,7 @@ mod packed;
 pub mod pattern;
 pub mod records;
 pub mod runtime;
+pub(crate) mod share;
 pub(crate) mod share_state;
 #[cfg(test)]
 mod simulation;

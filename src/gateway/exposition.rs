@@ -3,7 +3,9 @@
 
 use super::clock::ClockSteps;
 use super::format::{counter, gauge};
-use super::{dead_letters, groups, log_dirs, process, sasl, tls, topics, transactions};
+use super::{
+    dead_letters, groups, log_dirs, process, sasl, share_groups, tls, topics, transactions,
+};
 use crate::broker::session::{BrokerStats, MemoryStats, Session};
 use crate::broker::{GroupScrape, OpenTransactions};
 use crate::env::{ByteBudget, Clock, Pool};
@@ -54,6 +56,9 @@ pub(super) fn text(
     log_dirs::expose(&mut out, session);
     let now = session.clock().wall();
     groups::expose(&mut out, coordinator_stats.groups.as_ref(), now);
+    if let Some(scrape) = &coordinator_stats.groups {
+        share_groups::expose(&mut out, &scrape.share_lags);
+    }
     dead_letters::expose(&mut out, session);
     transactions::expose(&mut out, coordinator_stats.transactions.as_ref(), now);
     transactions::expose_evictions(&mut out, stats.transactional_ids_evicted);

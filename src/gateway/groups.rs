@@ -25,6 +25,8 @@ const CLASSIC_STATES: [(&str, &str); 5] = [
 /// The states of a group that uses the consumer protocol (KIP-848).
 const CONSUMER_STATES: [&str; 5] = ["Empty", "Assigning", "Reconciling", "Stable", "Dead"];
 
+const SHARE_STATES: [&str; 3] = ["Empty", "Stable", "Dead"];
+
 pub(super) fn expose(out: &mut String, scrape: Option<&GroupScrape>, now: Timestamp) {
     gauge(
         out,
@@ -59,7 +61,7 @@ fn counts(out: &mut String, scrape: &GroupScrape) {
     };
     let name = "kafka_server_group_coordinator_metrics_group_count";
     write_header(out, name, "gauge", "Groups, by protocol.");
-    for protocol in ["classic", "consumer"] {
+    for protocol in ["classic", "consumer", "share"] {
         line(out, name, &format!("protocol=\"{protocol}\""), count(protocol, None));
     }
     let name = "kafka_server_group_coordinator_metrics_classic_group_count";
@@ -71,6 +73,11 @@ fn counts(out: &mut String, scrape: &GroupScrape) {
     write_header(out, name, "gauge", "Groups that use the consumer protocol, by state.");
     for state in CONSUMER_STATES {
         line(out, name, &format!("state=\"{state}\""), count("consumer", Some(state)));
+    }
+    let name = "kafka_server_group_coordinator_metrics_share_group_count";
+    write_header(out, name, "gauge", "Share groups, by state.");
+    for state in SHARE_STATES {
+        line(out, name, &format!("state=\"{state}\""), count("share", Some(state)));
     }
     for name in [
         "kafka_server_group_coordinator_metrics_offset_count",
@@ -178,7 +185,7 @@ fn sums(out: &mut String, groups: &[GroupLag]) {
     }
 }
 
-fn line(out: &mut String, name: &str, labels: &str, value: impl Display) {
+pub(super) fn line(out: &mut String, name: &str, labels: &str, value: impl Display) {
     // Writing to a `String` cannot fail.
     let _ = writeln!(out, "{name}{{{labels}}} {value}");
 }

@@ -18,6 +18,7 @@ mod process;
 mod routes;
 mod sasl;
 mod server;
+mod share_groups;
 mod tls;
 mod topics;
 mod transactions;

@@ -38,7 +38,6 @@ pub(super) fn default_level(feature: &str) -> i16 {
 
 impl Image {
     /// The level of `share.version`: 1 enables share groups, and 2 their dead-letter queues.
-    #[allow(dead_code, reason = "share groups are not served yet")]
     pub(crate) fn share_version(&self) -> i16 {
         self.features.get(SHARE_VERSION).copied().unwrap_or_else(|| default_level(SHARE_VERSION))
     }

@@ -17,6 +17,7 @@ pub(crate) const WRITE_TXN_MARKERS: i16 = 27;
 pub(crate) const DESCRIBE_LOG_DIRS: i16 = 35;
 pub(crate) const DELETE_GROUPS: i16 = 42;
 pub(crate) const ADD_RAFT_VOTER: i16 = 80;
+pub(crate) const DESCRIBE_SHARE_GROUP_OFFSETS: i16 = 90;
 
 /// Decodes a request that has fields unknown to the generated codec; `None` for other requests.
 pub(crate) fn request(key: i16, version: i16, body: &Bytes) -> Option<Result<Decoded, String>> {
@@ -39,6 +40,11 @@ pub(crate) fn response(key: i16, version: i16, body: &Bytes) -> Option<Result<De
     match (key, version) {
         (DELETE_GROUPS, 3) => {
             Some(re_encode(body, |body| DeletedGroups::decode(&body), DeletedGroups::encode))
+        }
+        (DESCRIBE_SHARE_GROUP_OFFSETS, 1) => {
+            let decode = |body: Bytes| crate::share_groups::offsets::decode(&body);
+            let decoded = re_encode(body, decode, |_| Bytes::new());
+            Some(decoded.map(|decoded| Decoded { encoded: body.clone(), ..decoded }))
         }
         (DESCRIBE_LOG_DIRS, 5) => {
             Some(re_encode(body, |body| LogDirs::decode(&body), LogDirs::encode))

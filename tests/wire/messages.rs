@@ -43,7 +43,7 @@ pub(crate) fn generated_version(key: i16, version: i16) -> i16 {
         lifted::WRITE_TXN_MARKERS => version.min(1),
         lifted::DESCRIBE_LOG_DIRS => version.min(4),
         lifted::DELETE_GROUPS => version.min(2),
-        lifted::ADD_RAFT_VOTER => 0,
+        lifted::ADD_RAFT_VOTER | lifted::DESCRIBE_SHARE_GROUP_OFFSETS => 0,
         _ => version,
     }
 }
@@ -133,7 +133,12 @@ by_key! {
     69 => ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse;
     74 => ListConfigResourcesRequest, ListConfigResourcesResponse;
     75 => DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse;
+    76 => ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse;
+    77 => ShareGroupDescribeRequest, ShareGroupDescribeResponse;
     80 => AddRaftVoterRequest, AddRaftVoterResponse;
     81 => RemoveRaftVoterRequest, RemoveRaftVoterResponse;
+    90 => DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse;
+    91 => AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse;
+    92 => DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse;
     94 => UnregisterControllerRequest, UnregisterControllerResponse;
 }

@@ -29,7 +29,7 @@ async fn start() -> TestBroker {
 
 /// The removed versions of all APIs except Produce and Fetch.
 fn removed_versions() -> impl Iterator<Item = (&'static Api, i16)> {
-    let apis = APIS.iter().filter(|api| api.key > FETCH);
+    let apis = APIS.iter().filter(|api| api.key > FETCH && !(76..=79).contains(&api.key));
     apis.flat_map(|api| (0..*api.versions.start()).map(move |version| (api, version)))
 }
 
@@ -99,7 +99,13 @@ async fn every_api_but_fetch_is_advertised_from_version_0_and_old_fetches_are_re
     let mut peer = Peer::connect(broker.address).await;
     let response = peer.round_trip(api(API_VERSIONS), 0, &[]).await.expect("a response");
     for listed in decoded::<ApiVersionsResponse>(0, &response).api_keys {
-        assert_eq!(listed.min_version, if listed.api_key == FETCH { 4 } else { 0 }, "{listed:?}");
+        let oldest = match listed.api_key {
+            FETCH => 4,
+            // The share group APIs, whose version 0 was a preview.
+            76..=79 => 1,
+            _ => 0,
+        };
+        assert_eq!(listed.min_version, oldest, "{listed:?}");
     }
     for (key, version) in [(0, 2), (FETCH, 3), (OFFSET_COMMIT, -1)] {
         let mut peer = Peer::connect(broker.address).await;

@@ -106,19 +106,11 @@ impl LagCalculator<'_> {
     }
 
     fn partition(&mut self, partition: TopicPartition, committed: Offset) -> PartitionLag {
-        let (lag, waiting_since) = match self.find(&partition) {
-            Lookup::Open(open) if !open.is_retired() => {
-                let offsets = open.offsets();
-                let lag = lag(committed, offsets.high_watermark);
-                (Some(lag), if lag > 0 { self.timestamp_of(&open, committed) } else { None })
-            }
-            Lookup::Closed(closed) => (
-                closed
-                    .checkpointed_high_watermark()
-                    .map(|high_watermark| lag(committed, high_watermark)),
-                None,
-            ),
-            Lookup::Open(_) | Lookup::Unknown => (None, None),
+        let found = self.find(&partition);
+        let lag = known_high_watermark(&found).map(|high_watermark| lag(committed, high_watermark));
+        let waiting_since = match found {
+            Lookup::Open(open) if lag > Some(0) => self.timestamp_of(&open, committed),
+            _ => None,
         };
         PartitionLag { partition, committed, lag, waiting_since }
     }
@@ -145,6 +137,15 @@ impl LagCalculator<'_> {
             tracing::debug!(partition = %partition.name(), %error, "failed to read a record timestamp; reporting the lag without an age");
         })
         .unwrap_or_default()
+    }
+}
+
+/// The high watermark, if it is known without opening the log.
+pub(super) fn known_high_watermark(partition: &Lookup) -> Option<Offset> {
+    match partition {
+        Lookup::Open(open) if !open.is_retired() => Some(open.offsets().high_watermark),
+        Lookup::Closed(closed) => closed.checkpointed_high_watermark(),
+        Lookup::Open(_) | Lookup::Unknown => None,
     }
 }
 

@@ -9,10 +9,14 @@ use std::sync::Arc;
 
 use super::Coordinators;
 use super::group_lag::{GroupLags, compute_lags};
+use super::share_lag::ShareGroupLag;
 use crate::broker::step::off_thread;
 use crate::config::Layers;
-use crate::coordinator::groups::{GroupOverview, GroupSummary, Groups};
+use crate::coordinator::GroupId;
+use crate::coordinator::group_shard::GroupShard;
+use crate::coordinator::groups::{GroupOverview, GroupSummary};
 use crate::coordinator::runtime::ShardView;
+use crate::coordinator::share::TopicIdPartition;
 
 /// The number of series per group, per committed offset, and per topic of a group.
 const SERIES_PER_GROUP: usize = 2;
@@ -35,6 +39,8 @@ pub(crate) struct GroupScrape {
     pub(crate) counts: BTreeMap<(&'static str, &'static str), usize>,
     /// The number of committed offsets of all groups.
     pub(crate) offsets: usize,
+    /// The lag of the share groups in `shown`.
+    pub(crate) share_lags: Vec<ShareGroupLag>,
 }
 
 impl GroupScrape {
@@ -59,6 +65,8 @@ struct Selection {
     pass: Priority,
     series_left: usize,
     selected: BTreeMap<String, GroupOverview>,
+    /// The partitions of the selected share groups.
+    share_partitions: BTreeMap<GroupId, Vec<TopicIdPartition>>,
 }
 
 impl Coordinators {
@@ -77,15 +85,24 @@ impl Coordinators {
                 (selection, _) = self.fold_shards(selection, Selection::add_shard).await;
             }
         }
-        let (Selection { mut scrape, selected, .. }, coordinators) = (selection, Arc::clone(self));
-        scrape.shown.groups =
-            off_thread(move || compute_lags(&coordinators, selected.into_values().collect())).await;
-        scrape
+        let Selection { mut scrape, selected, share_partitions, .. } = selection;
+        let mut positions = Vec::new();
+        for (group, partitions) in share_partitions {
+            positions.extend(self.share_positions(group, partitions).await);
+        }
+        let coordinators = Arc::clone(self);
+        off_thread(move || {
+            scrape.shown.groups = compute_lags(&coordinators, selected.into_values().collect());
+            scrape.share_lags =
+                positions.into_iter().map(|it| coordinators.share_lag(it)).collect();
+            scrape
+        })
+        .await
     }
 }
 
 impl Selection {
-    fn add_shard(&mut self, shard: &ShardView<'_, Groups>) {
+    fn add_shard(&mut self, shard: &ShardView<'_, GroupShard>) {
         let is_first_pass = self.pass == Priority::HasMembers;
         for group in shard.machine.summaries(shard.hard) {
             if !is_first_pass && self.series_left < SERIES_PER_GROUP {
@@ -102,7 +119,12 @@ impl Selection {
                 && !self.selected.contains_key(group.id)
             {
                 self.series_left -= series;
-                self.selected.insert(group.id.to_owned(), group.to_overview(shard.hard));
+                self.selected.insert(group.id.to_owned(), group.to_overview(&shard.hard.groups));
+                let partitions: Vec<_> =
+                    shard.hard.share.initialized_partitions(group.id).collect();
+                if !partitions.is_empty() {
+                    self.share_partitions.insert(group.id.into(), partitions);
+                }
             }
         }
     }
@@ -110,20 +132,24 @@ impl Selection {
 
 /// Returns a group's priority, its number of offsets, and its cost in series.
 fn priority_and_cost(
-    shard: &ShardView<'_, Groups>,
+    shard: &ShardView<'_, GroupShard>,
     group: &GroupSummary<'_>,
 ) -> (Priority, usize, usize) {
     let (mut offsets, mut topics, mut last_topic, mut newest_ms) = (0, 0, None, i64::MIN);
-    for committed in shard.hard.offsets.of_group(group.id) {
+    for committed in shard.hard.groups.offsets.of_group(group.id) {
         offsets += 1;
         topics += usize::from(last_topic.replace(committed.topic) != Some(committed.topic));
         newest_ms = newest_ms.max(committed.commit_timestamp.get());
     }
+    let share_partitions = shard.hard.share.initialized_partitions(group.id).count();
     let priority = match group.members {
+        // The lag of a share group without members is what starts its workers.
+        0 if share_partitions > 0 => Priority::CommittedRecently,
         0 if newest_ms > shard.now.wall.get() - RECENT_COMMIT_MS => Priority::CommittedRecently,
         0 => Priority::Idle,
         _ => Priority::HasMembers,
     };
-    let series = SERIES_PER_GROUP + offsets * SERIES_PER_OFFSET + topics * SERIES_PER_TOPIC;
+    let positions = offsets + share_partitions;
+    let series = SERIES_PER_GROUP + positions * SERIES_PER_OFFSET + topics * SERIES_PER_TOPIC;
     (priority, offsets, series * (1 + group.id.len() / ID_BYTES_PER_SERIES))
 }

@@ -5,14 +5,17 @@ use std::sync::Arc;
 use super::Coordinators;
 use super::regex_rights::DescribableTopics;
 use super::shards::{Coordinated, CoordinatorError, CoordinatorParts};
+use super::share_groups::BrokerShareSettings;
 use crate::broker::internal_topics::CONSUMER_OFFSETS;
 use crate::broker::step::{BoxFuture, Step};
 use crate::config::Overrides;
+use crate::coordinator::group_shard::{GroupShard, ShardCommand, ShardEffect, ShardReply};
 use crate::coordinator::groups::{
     GroupCommand, GroupEffect, GroupReply, GroupSettings, Groups, UNPACKED_GROUP_BYTES_MAX,
     VerifyTransaction,
 };
 use crate::coordinator::runtime::Coordinator;
+use crate::coordinator::share::ShareGroups;
 use crate::coordinator::transactions::Partitions;
 use crate::env;
 use crate::observe::CoordinatorOf;
@@ -24,7 +27,7 @@ pub const GROUP_VERSION: &str = "group.version";
 /// The config that lists the enabled rebalance protocols.
 const REBALANCE_PROTOCOLS: &str = "group.coordinator.rebalance.protocols";
 
-impl Coordinated for Groups {
+impl Coordinated for GroupShard {
     const TOPIC: &'static str = CONSUMER_OFFSETS;
 
     fn coordinator(coordinators: &Coordinators) -> &Arc<Coordinator<Self>> {
@@ -36,9 +39,10 @@ impl Coordinated for Groups {
 pub(super) fn start(
     parts: CoordinatorParts,
     settings: Arc<GroupSettings>,
-) -> Arc<Coordinator<Groups>> {
+) -> Arc<Coordinator<GroupShard>> {
     let metrics = Arc::clone(&parts.context.metrics);
     let authorizer = parts.context.metadata.authorizer().cloned();
+    let share_settings = Arc::new(BrokerShareSettings(Arc::clone(&parts.context.settings)));
     parts.start(
         CoordinatorOf::Groups,
         move || {
@@ -47,9 +51,14 @@ pub(super) fn start(
                 let visibility = DescribableTopics(Arc::clone(authorizer));
                 groups.consumer_topics.visibility = Some(Box::new(visibility));
             }
-            groups
+            let share = ShareGroups::new(Arc::clone(&share_settings) as _);
+            GroupShard::new(groups, share)
         },
-        Coordinators::run_group_effect,
+        |coordinators, shard, effect| match effect {
+            ShardEffect::Groups(effect) => coordinators.run_group_effect(shard, effect),
+            // Detached: the task ends when it has delivered the result.
+            ShardEffect::Share(it) => drop(env::spawn(coordinators.change_share_state(shard, it))),
+        },
     )
 }
 
@@ -57,7 +66,7 @@ impl Coordinators {
     pub(in crate::broker) fn ensure_group_topic(
         self: &Arc<Self>,
     ) -> Step<Result<(), CoordinatorError>> {
-        self.ensure_topic_of::<Groups>()
+        self.ensure_topic_of::<GroupShard>()
     }
 
     pub(in crate::broker) fn group_call(
@@ -65,18 +74,20 @@ impl Coordinators {
         group: &str,
         command: GroupCommand,
     ) -> BoxFuture<Result<GroupReply, CoordinatorError>> {
-        self.call_shard_of::<Groups>(group, command)
+        let reply = self.call_shard_of::<GroupShard>(group, ShardCommand::Groups(command));
+        Box::pin(async move { reply.await.map(group_reply) })
     }
 
     pub(in crate::broker) fn group_call_each(
         &self,
         command: impl Fn() -> GroupCommand,
     ) -> BoxFuture<Vec<Result<GroupReply, CoordinatorError>>> {
-        self.call_each_shard_of::<Groups>(command)
+        let replies = self.call_each_shard_of::<GroupShard>(|| ShardCommand::Groups(command()));
+        Box::pin(async move { replies.await.into_iter().map(|it| it.map(group_reply)).collect() })
     }
 
     pub(in crate::broker) fn group_state_bytes(&self, group: &str) -> usize {
-        let shard_bytes = self.state_bytes_of::<Groups>(group);
+        let shard_bytes = self.state_bytes_of::<GroupShard>(group);
         // A small group is stored packed, at no less than a tenth of its unpacked size.
         shard_bytes + (shard_bytes * 10).min(UNPACKED_GROUP_BYTES_MAX)
     }
@@ -105,7 +116,7 @@ impl Coordinators {
             let verified =
                 GroupCommand::TransactionVerified { errand: effect, producer, verdict: result };
             // A shard that was unloaded in the meantime no longer has the pending request.
-            let _ = self.groups.call(shard, verified).await;
+            let _ = self.groups.call(shard, ShardCommand::Groups(verified)).await;
         }));
     }
 
@@ -122,6 +133,15 @@ impl Coordinators {
     }
 
     pub(in crate::broker) fn group_shard(&self, group: &str) -> Option<PartitionIndex> {
-        self.shard_of::<Groups>(group)
+        self.shard_of::<GroupShard>(group)
+    }
+}
+
+fn group_reply(reply: ShardReply) -> GroupReply {
+    match reply {
+        ShardReply::Groups(reply) => reply,
+        other @ ShardReply::Share(_) => {
+            unreachable!("{other:?} does not respond to a group command")
+        }
     }
 }

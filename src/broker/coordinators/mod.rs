@@ -4,7 +4,8 @@
 //!
 //! - `shards` maps a group or transactional id to its shard, and `shard_log` stores a shard in a
 //!   partition of an internal topic.
-//! - `groups`, `group_lag` and `group_metrics` are the entry points for groups.
+//! - `groups`, `group_lag` and `group_metrics` are the entry points for groups, and
+//!   `share_groups` and `share_lag` for share groups.
 //! - `transactions` is the entry point for transactions, and writes transaction markers.
 //! - `share_state` is the entry point for the durable state of share-partitions.
 //! - `producer_ids` allocates producer ids.
@@ -16,6 +17,8 @@ mod producer_ids;
 pub(super) mod regex_rights;
 mod shard_log;
 mod shards;
+mod share_groups;
+mod share_lag;
 mod share_state;
 mod transactions;
 
@@ -29,6 +32,8 @@ use self::producer_ids::ProducerIds;
 pub(crate) use self::shards::Coordinated;
 pub use self::shards::CoordinatorError;
 use self::shards::CoordinatorParts;
+pub(super) use self::share_groups::SharePosition;
+pub(crate) use self::share_lag::{ShareGroupLag, SharePartitionLag};
 use self::share_state::ShareCoordinator;
 pub(crate) use self::share_state::ShareStateError;
 use self::transactions::MarkerWriter;
@@ -40,7 +45,8 @@ use super::admin::topics::CreateTopicError;
 use super::context::Context;
 use super::registry::PartitionRegistry;
 use crate::config::{BrokerSettings, Layers};
-use crate::coordinator::groups::{GroupSettings, Groups};
+use crate::coordinator::group_shard::GroupShard;
+use crate::coordinator::groups::GroupSettings;
 use crate::coordinator::runtime::{Coordinator, StateMemory};
 use crate::coordinator::share_state::ShareStates;
 use crate::coordinator::transactions::{TransactionSettings, Transactions};
@@ -62,7 +68,7 @@ pub(crate) struct Coordinators {
     partitions: Arc<PartitionRegistry>,
     shutdown: Shutdown,
     topic_creator: Box<dyn InternalTopicCreator>,
-    groups: Arc<Coordinator<Groups>>,
+    groups: Arc<Coordinator<GroupShard>>,
     transactions: Arc<Coordinator<Transactions>>,
     transaction_settings: Arc<TransactionSettings>,
     share_state: ShareCoordinator,
@@ -113,13 +119,16 @@ impl Coordinators {
 
     /// Starts loading every shard that has a log.
     pub(super) fn load_shards(&self) {
-        self.load_shards_of::<Groups>();
+        self.load_shards_of::<GroupShard>();
         self.load_shards_of::<Transactions>();
         self.load_shards_of::<ShareStates>();
     }
 }
 
-fn start_groups(parts: CoordinatorParts, settings: &BrokerSettings) -> Arc<Coordinator<Groups>> {
+fn start_groups(
+    parts: CoordinatorParts,
+    settings: &BrokerSettings,
+) -> Arc<Coordinator<GroupShard>> {
     let metadata = Arc::clone(&parts.context.metadata);
     let layers = Layers::from_statics(&settings.statics);
     let groups = groups::start(parts, Arc::new(GroupSettings::of(settings.node_id, layers)));
@@ -128,7 +137,7 @@ fn start_groups(parts: CoordinatorParts, settings: &BrokerSettings) -> Arc<Coord
 }
 
 /// Notifies the group coordinator when topics or configs change.
-fn subscribe_to_metadata(metadata: &MetadataStore, groups: &Arc<Coordinator<Groups>>) {
+fn subscribe_to_metadata(metadata: &MetadataStore, groups: &Arc<Coordinator<GroupShard>>) {
     let groups = Arc::downgrade(groups);
     metadata.subscribe(Box::new(move |before, after| {
         let same = Arc::ptr_eq(&before.topics, &after.topics)

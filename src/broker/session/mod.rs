@@ -24,6 +24,7 @@ mod quorum;
 mod resources;
 mod rights;
 mod shards;
+mod share_groups;
 mod topics;
 mod transactions;
 mod users;
@@ -42,6 +43,10 @@ pub(crate) use self::offsets::{OffsetLookup, RecordDeletion};
 pub(crate) use self::produce::{ProduceOptions, ProduceRequestError};
 pub(crate) use self::quorum::{MembershipChangeError, QuorumDescription, UpdateFeaturesError};
 pub(crate) use self::rights::{ApiRights, Denied, Screened};
+pub(crate) use self::share_groups::{
+    DescribablePartitions, DescribableShareGroup, ShareGroupRequestError, ShareOffset,
+    ShareOffsetError,
+};
 pub(crate) use self::transactions::{
     TransactionRequestError, TransactionRequestResult, TxnPartition, TxnPartitionError,
     TxnPartitions, TxnRequester,

@@ -29,6 +29,7 @@ pub(crate) struct GroupFilter {
 
 const STATES: [&str; 6] =
     ["Empty", "PreparingRebalance", "CompletingRebalance", "Stable", "Assigning", "Reconciling"];
+const TYPES: [&str; 3] = ["classic", "consumer", "share"];
 
 impl GroupFilter {
     /// An empty list matches everything. Case and surrounding whitespace are ignored.
@@ -38,7 +39,7 @@ impl GroupFilter {
                 |name: &&str| wanted.iter().any(|it| it.trim().eq_ignore_ascii_case(name));
             (!wanted.is_empty()).then(|| known.iter().copied().filter(is_wanted).collect())
         };
-        Self { states: select(states, &STATES), types: select(types, &["classic", "consumer"]) }
+        Self { states: select(states, &STATES), types: select(types, &TYPES) }
     }
 
     pub(crate) fn matches(&self, group: &GroupSummary<'_>) -> bool {

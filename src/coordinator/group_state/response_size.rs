@@ -1,12 +1,12 @@
 //! The limit on the size of a response about one group.
 
-use super::GroupTurn;
+use crate::coordinator::machine::{Machine, Turn};
 use crate::types::error_code::ErrorCode;
 
 /// Fails with `POLICY_VIOLATION`, which clients do not retry, if a response of `bytes` about
 /// `group` exceeds the limit.
-pub(crate) fn check_response_size(
-    turn: &GroupTurn<'_>,
+pub(crate) fn check_response_size<M: Machine>(
+    turn: &Turn<'_, M>,
     group: &str,
     bytes: usize,
 ) -> Result<(), ErrorCode> {

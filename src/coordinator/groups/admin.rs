@@ -14,6 +14,9 @@ use crate::types::error_code::ErrorCode;
 /// unknown group as `Dead`.
 const GROUP_ID_NOT_FOUND_SINCE: i16 = 6;
 
+pub(super) const NOT_CLASSIC: &str = "is not a classic group";
+pub(super) const NOT_CONSUMER: &str = "is not a consumer group";
+
 /// DescribeGroups. The response for an unknown group depends on the version.
 pub(super) fn describe_classic(
     shard: &mut Groups,
@@ -26,7 +29,7 @@ pub(super) fn describe_classic(
     let described = match GroupKind::of(shard, hard, group.as_str()) {
         Some(GroupKind::Classic) => classic::describe(shard, group),
         Some(GroupKind::Simple) => in_state(group, "Empty"),
-        Some(GroupKind::Consumer) => not_classic(version, group, "is not a classic group"),
+        Some(GroupKind::Consumer) => not_classic(version, group, NOT_CLASSIC),
         None => not_classic(version, group, "not found"),
     };
     turn.respond(token, GroupReply::DescribeClassic(described));
@@ -38,7 +41,7 @@ fn in_state(group: &GroupId, state: &'static str) -> DescribedGroup {
         .with_group_state(StrBytes::from_static_str(state))
 }
 
-fn not_classic(version: i16, group: &GroupId, reason: &str) -> DescribedGroup {
+pub(super) fn not_classic(version: i16, group: &GroupId, reason: &str) -> DescribedGroup {
     let dead = in_state(group, "Dead");
     if version < GROUP_ID_NOT_FOUND_SINCE {
         return dead;
@@ -56,15 +59,13 @@ pub(super) fn describe_consumer(
 ) {
     let described = match GroupKind::of(shard, turn.hard(), group.as_str()) {
         Some(GroupKind::Consumer) => consumer::describe(shard, turn, group),
-        Some(GroupKind::Classic | GroupKind::Simple) => {
-            not_consumer(group, "is not a consumer group")
-        }
+        Some(GroupKind::Classic | GroupKind::Simple) => not_consumer(group, NOT_CONSUMER),
         None => not_consumer(group, "not found"),
     };
     turn.respond(token, GroupReply::DescribeConsumer(described));
 }
 
-fn not_consumer(group: &GroupId, reason: &str) -> DescribedConsumerGroup {
+pub(super) fn not_consumer(group: &GroupId, reason: &str) -> DescribedConsumerGroup {
     DescribedConsumerGroup::default()
         .with_group_id(text(group.as_str()).into())
         .with_error_code(ErrorCode::GroupIdNotFound.number())
@@ -92,7 +93,7 @@ pub(super) fn overview(shard: &mut Groups, turn: &mut GroupTurn<'_>, token: Toke
     turn.respond(token, GroupReply::Overview(groups));
 }
 
-fn message(group: &GroupId, reason: &str) -> StrBytes {
+pub(super) fn message(group: &GroupId, reason: &str) -> StrBytes {
     StrBytes::from_string(format!("Group {group} {reason}."))
 }
 

@@ -1,16 +1,18 @@
-//! The group coordinator: the state machine of one `__consumer_offsets` partition (Kafka's
-//! `GroupCoordinatorShard`).
+//! The state machine of the classic and consumer groups in one `__consumer_offsets` partition, and
+//! of their offsets (Kafka's `GroupCoordinatorShard`).
 //!
-//! This is the top layer. It dispatches each command, timer and record to `classic`, `consumer`,
-//! `migration` or `offsets`, and re-exports the types of `group_state` that callers need.
+//! It dispatches each command, timer and record to `classic`, `consumer`, `migration` or `offsets`,
+//! and re-exports the types of `group_state` that callers need.
 
 mod admin;
 mod consumer_heartbeat;
 mod growth;
+mod other_type;
 mod oversized;
 #[cfg(test)]
 mod tests;
 
+pub(super) use self::other_type::reply_for_other_type;
 pub(crate) use super::group_state::consumer::seen_topics::TopicVisibility;
 use super::group_state::with_group;
 pub use super::group_state::{
@@ -29,6 +31,20 @@ fn is_consumer(turn: &GroupTurn<'_>, group: &str) -> bool {
 }
 
 impl Groups {
+    /// Applies a record that is not part of a transaction.
+    pub(super) fn apply_record(hard: &mut GroupsHard, record: &GroupRecord) {
+        match record {
+            GroupRecord::OffsetCommit { group, topic, partition, value } => {
+                hard.offsets.apply(group, topic, *partition, value.as_ref());
+            }
+            GroupRecord::ClassicGroup { group, value } => {
+                hard.unpack(group);
+                classic::apply(hard, group, value.as_ref());
+            }
+            record => consumer::apply(hard, record),
+        }
+    }
+
     /// Executes a command. The group that it addresses must be unpacked.
     fn dispatch(&mut self, turn: &mut GroupTurn<'_>, command: GroupCommand, token: Token) {
         use GroupCommand as Command;
@@ -146,14 +162,7 @@ impl Machine for Groups {
 
     fn apply(hard: &mut GroupsHard, entry: &Entry<GroupRecord>) {
         match entry {
-            Entry::Record(GroupRecord::OffsetCommit { group, topic, partition, value }) => {
-                hard.offsets.apply(group, topic, *partition, value.as_ref());
-            }
-            Entry::Record(GroupRecord::ClassicGroup { group, value }) => {
-                hard.unpack(group);
-                classic::apply(hard, group, value.as_ref());
-            }
-            Entry::Record(record) => consumer::apply(hard, record),
+            Entry::Record(record) => Self::apply_record(hard, record),
             Entry::Pending { producer, record } => hard.offsets.apply_pending(*producer, record),
             Entry::Ended { producer, outcome } => hard.offsets.apply_ended(*producer, *outcome),
         }

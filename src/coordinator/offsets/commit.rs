@@ -41,6 +41,15 @@ pub(in crate::coordinator) fn commit(
     turn.respond(token, GroupReply::CommitOffsets(response));
 }
 
+/// The response that fails every partition of `request`.
+pub(in crate::coordinator) fn commit_error(
+    request: &OffsetCommitRequest,
+    error: ErrorCode,
+) -> GroupReply {
+    let topics = request.topics.iter().map(|topic| topic_response(topic, |_| Err(error)));
+    GroupReply::CommitOffsets(OffsetCommitResponse::default().with_topics(topics.collect()))
+}
+
 fn check(
     shard: &mut Groups,
     turn: &mut GroupTurn<'_>,

@@ -30,14 +30,16 @@ mod tests;
 mod transactional;
 
 pub(super) use bulk_delete::resume_deletions;
-pub(super) use commit::commit;
+pub(super) use commit::{commit, commit_error};
 pub(super) use delete::delete;
 pub(super) use delete_group::delete_group;
 pub(super) use expiry::{expire, loaded};
 pub(super) use fetch::{Fetch, fetch};
 pub(super) use growth::{commit_grows, transactional_commit_grows};
 pub(super) use producer_expiry::expire_producers;
-pub(super) use transactional::{commit_in_transaction, complete_verification, write_marker};
+pub(super) use transactional::{
+    commit_in_transaction, complete_verification, transactional_commit_error, write_marker,
+};
 
 use super::group_state::{GroupTurn, Groups};
 

@@ -211,9 +211,17 @@ fn reject(
     token: Token,
     error: ErrorCode,
 ) {
-    let topics = call.request.topics.iter().map(|topic| topic_response(topic, |_| Err(error)));
+    turn.respond(token, transactional_commit_error(&call.request, error));
+}
+
+/// The response that fails every partition of `request`.
+pub(in crate::coordinator) fn transactional_commit_error(
+    request: &TxnOffsetCommitRequest,
+    error: ErrorCode,
+) -> GroupReply {
+    let topics = request.topics.iter().map(|topic| topic_response(topic, |_| Err(error)));
     let response = TxnOffsetCommitResponse::default().with_topics(topics.collect());
-    turn.respond(token, GroupReply::CommitInTransaction(response));
+    GroupReply::CommitInTransaction(response)
 }
 
 /// Builds the response for one topic, with partitions in request order.

@@ -321,7 +321,7 @@ fn read_tag_0(tag: u32, read: impl FnOnce() -> Result<(), WireError>) -> Result<
 }
 
 /// Reads topic names. Kafka accepts any string here; invalid names are dropped.
-fn topic_names(r: &mut StructReader<'_>) -> Result<Vec<TopicName>, WireError> {
+pub(super) fn topic_names(r: &mut StructReader<'_>) -> Result<Vec<TopicName>, WireError> {
     let names = r.array_of(|r| r.text().map(|name| TopicName::new(name).ok()))?;
     Ok(names.into_iter().flatten().collect())
 }

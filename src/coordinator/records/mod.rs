@@ -3,12 +3,13 @@
 //!
 //! A key is an `i16` record type followed by that type's fields, with `i16` string lengths. A value
 //! is an `i16` version followed by that version's fields, in the encoding of
-//! `types::wire`. A null value is a tombstone. Other types (share and streams groups) are
-//! skipped on replay and stay in the log.
+//! `types::wire`. A null value is a tombstone. Share groups have a record type of their own,
+//! `ShareGroupRecord`. Other types (streams groups) are skipped on replay and stay in the log.
 
 mod classic_group;
 mod consumer_group;
 mod offset_commit;
+mod share_group;
 #[cfg(test)]
 mod tests;
 
@@ -18,6 +19,10 @@ pub use consumer_group::{
     CurrentAssignmentValue, RegularExpressionValue, TargetAssignmentValue, TargetMemberValue,
 };
 pub use offset_commit::OffsetCommitValue;
+pub(crate) use share_group::{
+    NamedPartitions, ShareAssignmentValue, ShareEpochValue, ShareGroupEntry, ShareGroupRecord,
+    ShareMemberValue, StatePartitionsValue,
+};
 
 use super::machine::{InvalidRecord, KeyValue};
 use super::{GroupId, MemberId};
@@ -110,9 +115,17 @@ pub fn encode(record: &GroupRecord) -> KeyValue {
 /// Never panics, and allocates at most a small multiple of the input. Trailing bytes are ignored,
 /// as in Kafka, so that any log that Kafka loads also loads here.
 pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<GroupRecord>, InvalidRecord> {
+    decode_with(key, |kind, key| decode_type(kind, key, value))
+}
+
+/// Calls `decode` with the record type and the rest of the key.
+fn decode_with<R>(
+    key: &[u8],
+    decode: impl FnOnce(i16, &mut StructReader<'_>) -> Result<R, DecodeError>,
+) -> Result<R, InvalidRecord> {
     let mut key = StructReader::inflexible(key);
     let kind = key.i16().map_err(|error| InvalidRecord(format!("invalid record key: {error}")))?;
-    decode_type(kind, &mut key, value)
+    decode(kind, &mut key)
         .map_err(|error| InvalidRecord(format!("invalid record of type {kind}: {error}")))
 }
 

@@ -102,9 +102,12 @@ pub(crate) fn unsupported_api_versions() -> Outcome {
 fn advertised_versions(session: &Session) -> Vec<ApiVersion> {
     /// `removed_versions` does not serve old fetches, which need message conversion.
     const FETCH: i16 = 1;
+    /// Version 0 of the share group APIs was a preview with other layouts.
+    const SHARE_GROUPS: RangeInclusive<i16> = 76..=79;
     let has_removed_versions = session.serves_removed_versions();
     let range = |api: &Api| match api.advertised_range() {
-        range if has_removed_versions && api.key != FETCH => range.with_min_version(0),
+        range if api.key == FETCH || SHARE_GROUPS.contains(&api.key) => range,
+        range if has_removed_versions => range.with_min_version(0),
         range => range,
     };
     APIS.iter().map(range).collect()
@@ -127,6 +130,7 @@ impl Api {
     /// address that the broker has advertised.
     pub(crate) fn needs_advertised_address(&self) -> bool {
         matches!(self.key, 0..=2 | 8 | 9 | 11..=15 | 21 | 23..=28 | 42 | 47 | 61 | 65 | 68 | 69)
+            || matches!(self.key, 76..=79 | 90..=92)
     }
 
     /// Whether `version` has compact lengths and tagged fields.

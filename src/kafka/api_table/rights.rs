@@ -52,7 +52,7 @@ pub(super) const OFFSET_COMMIT: Rights = needs(&[(Read, Group), (Read, Topic)]);
 pub(super) const OFFSET_FETCH: Rights =
     needs(&[(Describe, Group), (Describe, Topic)]).note("A list of all topics is filtered.");
 pub(super) const FIND_COORDINATOR: Rights =
-    needs(&[(Describe, Group), (Describe, TransactionalId)])
+    needs(&[(Describe, Group), (Describe, TransactionalId), (ClusterAction, Cluster)])
         .note("One of them, by the type of the key.");
 pub(super) const READ_GROUP: Rights = needs(&[(Read, Group)]);
 pub(super) const DESCRIBE_GROUP: Rights = needs(&[(Describe, Group)]);
@@ -102,6 +102,7 @@ pub(super) const CONSUMER_GROUP_HEARTBEAT: Rights = needs(&[(Read, Group), (Desc
     .note("A regular expression matches only the topics with Describe.");
 pub(super) const CONSUMER_GROUP_DESCRIBE: Rights =
     needs(&[(Describe, Group)]).note("Also Describe on every assigned topic.");
+pub(super) const SHARE_GROUP_HEARTBEAT: Rights = needs(&[(Read, Group), (Describe, Topic)]);
 pub(super) const LIST_CONFIG_RESOURCES: Rights = needs(&[(DescribeConfigs, Cluster)]);
 pub(super) const DESCRIBE_TOPIC_PARTITIONS: Rights =
     needs(&[(Describe, Topic)]).note("A list of all topics is filtered.");

@@ -16,6 +16,9 @@ use crate::kafka::responses::describe_list::{self, Entries, EntrySize};
 use crate::kafka::responses::oversized;
 use crate::security::acl::{Operation, Resource};
 
+pub(super) const HIDDEN_TOPICS: &str =
+    "The group has described topic(s) that the client is not authorized to describe.";
+
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let mut body: ConsumerGroupDescribeRequest = request.decode()?;
     let RequestContext { version, session, .. } = request;
@@ -74,8 +77,7 @@ fn unless_hidden(session: &Session, group: DescribedGroup) -> DescribedGroup {
     {
         return group;
     }
-    let message = "The group has described topic(s) that the client is not authorized to describe.";
-    failed(ErrorCode::TopicAuthorizationFailed).with_error_message(Some(message.into()))
+    failed(ErrorCode::TopicAuthorizationFailed).with_error_message(Some(HIDDEN_TOPICS.into()))
 }
 
 fn with_operations(group: DescribedGroup, operations: Option<i32>) -> DescribedGroup {

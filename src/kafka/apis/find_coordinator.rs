@@ -1,9 +1,8 @@
 //! FindCoordinator (10), versions 0-6. KIP-98, KIP-482, KIP-699, KIP-890, KIP-932.
 //!
-//! One broker coordinates every group and transaction. Deviation: the first request creates
-//! `__consumer_offsets` or `__transaction_state` and then succeeds, whereas Kafka returns
-//! COORDINATOR_NOT_AVAILABLE until the topic exists. Share groups are not supported, so their key
-//! type (version 6) is rejected like an unknown one.
+//! One broker coordinates every group, transaction and share-partition. Deviation: the first request
+//! creates the coordinator's internal topic and then succeeds, whereas Kafka returns
+//! COORDINATOR_NOT_AVAILABLE until the topic exists.
 
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
@@ -14,10 +13,14 @@ use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::coordinators;
 use crate::kafka::{Disconnect, ErrorCode, Outcome, Response, codec};
 use crate::security::acl::{Operation, Resource};
+use crate::types::TopicId;
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
+const SHARE: i8 = 2;
 
+/// The first version with the key type [`SHARE`].
+const SHARE_FROM: i16 = 6;
 /// The first version with several keys.
 const BATCHED_FROM: i16 = 4;
 /// The first version with an error message.
@@ -26,7 +29,8 @@ const MESSAGE_FROM: i16 = 1;
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let mut body: FindCoordinatorRequest = request.decode()?;
     duplicates::remove(&mut body.coordinator_keys, StrBytes::clone);
-    let known = matches!(body.key_type, GROUP | TRANSACTION);
+    let known = matches!(body.key_type, GROUP | TRANSACTION)
+        || body.key_type == SHARE && request.version >= SHARE_FROM;
     // A request without keys does not create the internal topic.
     let has_no_keys = request.version >= BATCHED_FROM && body.coordinator_keys.is_empty();
     if !known || has_no_keys {
@@ -40,6 +44,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     request.session.record_bootstrap(&request.client_id);
     let step = match body.key_type {
         TRANSACTION => request.session.find_transaction_coordinator(),
+        SHARE => request.session.find_share_coordinator(),
         _ => request.session.find_group_coordinator(),
     };
     Ok(Outcome::from_step(step, move |found| {
@@ -48,7 +53,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     }))
 }
 
-/// For each key, the error code if the caller may not describe it.
+/// For each key, the error code if it is invalid or the caller may not describe it.
 fn denials(request: &RequestContext, body: &FindCoordinatorRequest) -> Vec<Option<ErrorCode>> {
     let is_batched = request.version >= BATCHED_FROM;
     let keys =
@@ -56,11 +61,24 @@ fn denials(request: &RequestContext, body: &FindCoordinatorRequest) -> Vec<Optio
     let denial = |key: &StrBytes| {
         let resource = match body.key_type {
             TRANSACTION => Resource::transactional_id(key),
+            SHARE => return share_key_error(request, key),
             _ => Resource::group(key),
         };
         request.session.authorize(Operation::Describe, resource).err().map(ErrorCode::from)
     };
     keys.iter().map(denial).collect()
+}
+
+/// Only brokers look for a share coordinator. The key is `group:topic id:partition`.
+fn share_key_error(request: &RequestContext, key: &str) -> Option<ErrorCode> {
+    if let Err(denied) = request.session.authorize(Operation::ClusterAction, Resource::CLUSTER) {
+        return Some(denied.into());
+    }
+    let mut parts = key.rsplitn(3, ':');
+    let is_valid = parts.next().is_some_and(|partition| partition.parse::<i32>().is_ok())
+        && parts.next().is_some_and(|topic| topic.parse::<TopicId>().is_ok())
+        && parts.next().is_some_and(|group| !group.trim().is_empty());
+    (!is_valid).then_some(ErrorCode::InvalidRequest)
 }
 
 fn respond(

@@ -4,7 +4,8 @@ use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 
 use crate::broker::session::Session;
-use crate::coordinator::groups::{GroupFilter, GroupSummary, Groups};
+use crate::coordinator::group_shard::GroupShard;
+use crate::coordinator::groups::{GroupFilter, GroupSummary};
 use crate::coordinator::runtime::ShardView;
 use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::listing::{self, Listing};
@@ -34,7 +35,7 @@ impl Query {
 }
 
 impl Listing for Query {
-    type Machine = Groups;
+    type Machine = GroupShard;
     type Row = ListedGroup;
     type Message = ListGroupsResponse;
 
@@ -43,7 +44,7 @@ impl Listing for Query {
 
     fn rows(
         &self,
-        shard: &ShardView<'_, Groups>,
+        shard: &ShardView<'_, GroupShard>,
         emit: impl FnMut(ListedGroup),
     ) -> Result<(), ErrorCode> {
         let matching =

@@ -7,6 +7,7 @@ pub mod fetch;
 pub mod newer_versions;
 pub mod offsets;
 pub mod produce;
+pub(crate) mod share_offsets;
 pub mod txn_markers;
 pub mod txn_offsets;
 

@@ -88,11 +88,21 @@ pub struct Extended<M, F> {
 pub trait Element {
     /// Appends the element, encoded in `version`.
     fn put(&self, buffer: &mut BytesMut, version: i16) -> Result<(), Disconnect>;
+
+    /// The size of the encoded element, or an upper bound on it; 0 if it cannot be encoded.
+    fn encoded_len(&self, version: i16) -> usize {
+        let mut buffer = BytesMut::new();
+        self.put(&mut buffer, version).map_or(0, |()| buffer.len())
+    }
 }
 
 impl<M: Encodable> Element for M {
     fn put(&self, buffer: &mut BytesMut, version: i16) -> Result<(), Disconnect> {
         self.encode(buffer, version).map_err(|error| unencodable::<M>(version, &error))
+    }
+
+    fn encoded_len(&self, version: i16) -> usize {
+        self.compute_size(version).unwrap_or(0)
     }
 }
 

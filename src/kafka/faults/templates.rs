@@ -196,7 +196,15 @@ static TEMPLATES: &[(&str, Template)] = &[
     ("DescribeTopicPartitions", &[
         THROTTLE, Each(&[Code, NAME, NO_UUID, FALSE, Empty, NO_OPERATIONS]), NO_STRUCT,
     ]),
+    ("ShareGroupHeartbeat", &[THROTTLE, Code, NULL, NULL, Int(4, 0), Int(4, 0), NO_STRUCT]),
+    ("ShareGroupDescribe", &[
+        THROTTLE, Each(&[Code, NULL, KEY, BLANK, Int(4, 0), Int(4, 0), BLANK, Empty, NO_OPERATIONS]),
+    ]),
     ("AddRaftVoter", &[THROTTLE, Code, NULL]),
     ("RemoveRaftVoter", &[THROTTLE, Code, NULL]),
+    // topics, error_code, error_message
+    ("DescribeShareGroupOffsets", &[THROTTLE, Each(&[KEY, Empty, Code, NULL])]),
+    ("AlterShareGroupOffsets", &[THROTTLE, Code, NULL, Empty]),
+    ("DeleteShareGroupOffsets", &[THROTTLE, Code, NULL, Empty]),
     ("UnregisterController", &[THROTTLE, Code, NULL]),
 ];

@@ -19,6 +19,8 @@ mod requests;
 #[rustfmt::skip] // One field per line, with its name.
 mod sasl_requests;
 mod schema;
+#[rustfmt::skip] // One field per line, with its name.
+mod share_group_requests;
 mod walk;
 
 pub(crate) use acl_requests::*;
@@ -27,6 +29,7 @@ pub(crate) use quorum_requests::*;
 pub use requests::*;
 pub(crate) use sasl_requests::*;
 pub use schema::{Field, Kind};
+pub(crate) use share_group_requests::*;
 pub use walk::{ELEMENTS_MAX, Stripped, check, strip_new_fields};
 pub(super) use walk::{measure, with_valid_text};
 

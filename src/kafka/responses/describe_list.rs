@@ -8,7 +8,6 @@
 use std::collections::VecDeque;
 
 use bytes::{BufMut, BytesMut};
-use kafka_protocol::protocol::Encodable;
 
 use super::{coordinators, oversized};
 use crate::broker::session::Session;
@@ -55,7 +54,7 @@ pub(crate) trait Entries: Send + 'static {
     /// The first version with compact lengths and tagged fields.
     const FLEXIBLE_FROM: i16;
     type Key: Send + 'static;
-    type Entry: Encodable + Send + 'static;
+    type Entry: Element + Send + 'static;
 
     fn size(&self, session: &Session, key: &Self::Key) -> EntrySize;
     /// Must queue the command at its coordinator before returning.
@@ -142,7 +141,7 @@ impl<E: Entries> ListBuilder<E> {
         while let Some((_, key, result)) = self.window.pop_front() {
             let entry = result.await;
             // If the size cannot be computed, encoding fails below and reports the cause.
-            let len = entry.compute_size(version).unwrap_or(0);
+            let len = entry.encoded_len(version);
             if oversized::too_large(&self.session, E::API, chunks.len + len) {
                 chunks.put(&self.entries.oversized_entry(key), 0)?;
                 break;

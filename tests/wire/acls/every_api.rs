@@ -31,6 +31,7 @@ const CASES: &[Case] = &[
     (9, ANY, "_ _ _ _ 0 _ _ ~ -1", &[(DESCRIBE, GROUP), (DESCRIBE, TOPIC)]),
     (10, ANY, "", &[(DESCRIBE, GROUP)]),
     (10, 1..=6, "_ 1", &[(DESCRIBE, TXN_ID)]),
+    (10, 6..=6, "_ 2", &[(CLUSTER_ACTION, CLUSTER)]),
     (11, ANY, "", &[(READ, GROUP)]),
     (12, ANY, "", &[(READ, GROUP)]),
     (13, ANY, "", &[(READ, GROUP)]),
@@ -86,15 +87,20 @@ const CASES: &[Case] = &[
     (69, ANY, "", &[(DESCRIBE, GROUP)]),
     (74, ANY, "[]", &[(DESCRIBE_CONFIGS, CLUSTER)]),
     (75, ANY, "_ _ 100", &[(DESCRIBE, TOPIC)]),
+    (76, ANY, "_ _ 7 ~", &[(READ, GROUP), (DESCRIBE, TOPIC)]),
+    (77, ANY, "", &[(DESCRIBE, GROUP)]),
     (80, ANY, "~ 30000 9", ALTER_CLUSTER),
     (81, ANY, "~ 9", ALTER_CLUSTER),
+    (90, ANY, "", &[(DESCRIBE, GROUP), (DESCRIBE, TOPIC)]),
+    (91, ANY, "", &[(READ, GROUP), (READ, TOPIC)]),
+    (92, ANY, "", &[(DELETE, GROUP), (READ, TOPIC)]),
     (94, ANY, "9", ALTER_CLUSTER),
 ];
 
 /// The requests of a case, including the versions that Kafka 4 removed.
 fn requests((key, versions, values, _): &Case) -> impl Iterator<Item = Request<'static>> {
     let supported = &api(*key).versions;
-    let first = if *key > 1 { 0 } else { *supported.start() };
+    let first = if *key > 1 && !(76..=79).contains(key) { 0 } else { *supported.start() };
     let all = (first..=*supported.end()).filter(|version| versions.contains(version));
     all.map(|version| Request::new(*key, version, values))
 }
@@ -175,6 +181,11 @@ async fn the_required_rights_suffice_and_each_of_them_is_necessary() {
         // Recreate what an earlier case has deleted.
         cluster.topic(NAME).await;
         Request::new(8, 8, "_ -1 '' ~").send(&mut cluster.admin).await;
+        if matches!(case.0, 91 | 92) {
+            // These need a share group in place of the classic one.
+            Request::new(42, 2, "").send(&mut cluster.admin).await;
+            Request::new(91, 0, "").send(&mut cluster.admin).await;
+        }
         // The lack of a single right is the subject of the test above.
         let partial = rights.iter().filter(|_| rights.len() > 1).map(Some);
         for missing in partial.chain([None]) {

@@ -13,6 +13,7 @@ use crate::broker::internal_topics::CONSUMER_OFFSETS;
 use crate::broker::partition::{Partition, PartitionAppendError, SyncNeed, SyncWaiter};
 use crate::broker::registry::{Lookup, OpenPartitionError};
 use crate::broker::step::{BoxFuture, off_thread};
+use crate::coordinator::group_shard::{ShardCommand, ShardReply};
 use crate::coordinator::groups::{GroupCommand, GroupReply, MarkerError};
 use crate::coordinator::runtime::CallError;
 use crate::log::AppendError;
@@ -144,10 +145,11 @@ impl Coordinators {
         marker: &TransactionMarker,
         shard: PartitionIndex,
     ) -> BoxFuture<Result<(), WriteMarkerError>> {
-        let result = self.groups.call(shard, GroupCommand::EndTransaction(*marker));
+        let result =
+            self.groups.call(shard, ShardCommand::Groups(GroupCommand::EndTransaction(*marker)));
         Box::pin(async move {
             match result.await? {
-                GroupReply::EndTransaction(taken) => Ok(taken?),
+                ShardReply::Groups(GroupReply::EndTransaction(taken)) => Ok(taken?),
                 other => unreachable!("the shard's response does not match the command: {other:?}"),
             }
         })

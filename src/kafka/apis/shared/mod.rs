@@ -8,4 +8,5 @@ pub(super) mod groups;
 pub(super) mod membership;
 pub(in crate::kafka) mod read_errors;
 pub(super) mod requested_topics;
+pub(super) mod share_groups;
 pub(super) mod transactions;

@@ -1,0 +1,190 @@
+//! Routes the requests of share groups to the group coordinator, and carries its changes to the
+//! share coordinator.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::shards::CoordinatorError;
+use super::{Coordinators, ShareStateError};
+use crate::broker::admin::configs::BrokerConfigs;
+use crate::broker::step::{BoxFuture, Step};
+use crate::config::BrokerSettings;
+use crate::config::share_settings::ShareSettings;
+use crate::coordinator::GroupId;
+use crate::coordinator::group_shard::{GroupShard, ShardCommand, ShardReply};
+use crate::coordinator::runtime::CallError;
+use crate::coordinator::share::{
+    MembershipSettings, ShareGroupCommand, ShareGroupReply, ShareSettingsSource, StateChange,
+    StateChanges, TopicIdPartition,
+};
+use crate::coordinator::share_state::{SharePartitionKey, ShareState, ShareStates};
+use crate::metadata::{ConfigResource, Image};
+use crate::types::{Offset, PartitionIndex};
+
+/// The most calls to the share coordinator that one operation has in flight.
+const CALLS_IN_FLIGHT_MAX: usize = 512;
+
+/// The delay before a result is offered again to a shard whose mailbox was full.
+const MAILBOX_BACKOFF: Duration = Duration::from_millis(100);
+
+/// The stored position of a share group in one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct SharePosition {
+    /// Every record below it is finished.
+    pub(crate) start_offset: Offset,
+    /// The number of finished records at or above the start offset, if known.
+    finished: Option<i32>,
+}
+
+impl SharePosition {
+    /// Returns `None` until the first fetch or a reset has chosen the start offset.
+    pub(crate) fn of(state: &ShareState) -> Option<Self> {
+        Some(Self { start_offset: state.start_offset?, finished: state.delivery_complete_count })
+    }
+
+    /// The number of unfinished records below `end` (KIP-1226). Clamped at 0, because a start
+    /// offset can be reset to beyond the end.
+    pub(crate) fn lag(self, end: Offset) -> Option<i64> {
+        let ahead = end.get().saturating_sub(self.start_offset.get());
+        Some(ahead.saturating_sub(self.finished?.into()).max(0))
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct BrokerShareSettings(pub(super) Arc<BrokerSettings>);
+
+impl ShareSettingsSource for BrokerShareSettings {
+    fn resolve(&self, image: &Image, group: &str) -> MembershipSettings {
+        let overrides = image.overrides(&ConfigResource::Group(group.to_owned()));
+        let all = ShareSettings::resolve(BrokerConfigs::at(&self.0, image).layers(), &overrides);
+        MembershipSettings {
+            session_timeout_ms: all.session_timeout_ms,
+            heartbeat_interval_ms: all.heartbeat_interval_ms,
+            assignment_interval_ms: all.assignment_interval_ms,
+            members_max: all.members_max,
+        }
+    }
+}
+
+impl Coordinators {
+    /// Creates `__share_group_state` if it does not exist.
+    pub(in crate::broker) fn ensure_share_state_topic(
+        self: &Arc<Self>,
+    ) -> Step<Result<(), CoordinatorError>> {
+        self.ensure_topic_of::<ShareStates>()
+    }
+
+    /// Sends a command to the shard of its group. The command is queued in order before this
+    /// returns, unless `__consumer_offsets` must be created first.
+    pub(in crate::broker) fn share_group_call(
+        self: &Arc<Self>,
+        command: ShareGroupCommand,
+    ) -> BoxFuture<Result<ShareGroupReply, CoordinatorError>> {
+        let group = command.group_id().to_owned();
+        let reply = self.call_shard_of::<GroupShard>(&group, ShardCommand::Share(command));
+        Box::pin(async move {
+            match reply.await? {
+                ShardReply::Share(reply) => Ok(reply),
+                other => unreachable!("{other:?} does not respond to a share group command"),
+            }
+        })
+    }
+
+    /// Returns the state of each partition without its batches, or `None` if it has none.
+    pub(in crate::broker) async fn share_state_summaries(
+        self: &Arc<Self>,
+        group: &str,
+        partitions: &[TopicIdPartition],
+    ) -> Result<Vec<Option<ShareState>>, CoordinatorError> {
+        let group = Arc::from(group);
+        let mut summaries = Vec::with_capacity(partitions.len());
+        for chunk in partitions.chunks(CALLS_IN_FLIGHT_MAX) {
+            let calls: Vec<_> =
+                chunk.iter().map(|at| self.share_state_summary(key_of(&group, *at))).collect();
+            for call in calls {
+                summaries.push(unless_gone(call.await)?.flatten());
+            }
+        }
+        Ok(summaries)
+    }
+
+    /// Runs an effect of a share group, and reports its result to the group's shard.
+    pub(super) async fn change_share_state(
+        self: Arc<Self>,
+        shard: PartitionIndex,
+        effect: StateChanges,
+    ) {
+        let StateChanges { group, operation, state_epoch, changes } = effect;
+        let mut result = Ok(());
+        for chunk in changes.chunks(CALLS_IN_FLIGHT_MAX) {
+            result = self.apply_state_changes(&group, state_epoch, chunk).await;
+            match &result {
+                Ok(()) => continue,
+                Err(CoordinatorError::Call(CallError::GivenUp)) => {}
+                Err(error) => {
+                    tracing::warn!(?group, %error, "failed to change the state of a share group; will retry");
+                }
+            }
+            break;
+        }
+        let succeeded = result.is_ok();
+        loop {
+            let changed =
+                ShareGroupCommand::StateChanged { group: group.clone(), operation, succeeded };
+            match self.groups.call(shard, ShardCommand::Share(changed)).await {
+                Err(CallError::Overloaded) => self.env.clock.sleep(MAILBOX_BACKOFF).await,
+                // After any other error the shard is reloaded, and resumes from its records.
+                _ => return,
+            }
+        }
+    }
+
+    /// Waits for all changes, even after one has failed, so that none can overtake a retry.
+    async fn apply_state_changes(
+        self: &Arc<Self>,
+        group: &GroupId,
+        state_epoch: i32,
+        changes: &[(TopicIdPartition, StateChange)],
+    ) -> Result<(), CoordinatorError> {
+        let partitions: Vec<_> = changes.iter().map(|(at, _)| *at).collect();
+        let stored = self.share_state_summaries(group.as_str(), &partitions).await?;
+        let group = Arc::from(group.as_str());
+        let start = |(&(at, change), stored): (&(_, _), Option<ShareState>)| {
+            let key = key_of(&group, at);
+            Some(match (change, stored) {
+                (StateChange::Create, Some(_)) | (StateChange::Delete, None) => return None,
+                (StateChange::Create, None) => self.initialize_share_state(key, state_epoch, None),
+                (StateChange::Delete, Some(_)) => self.delete_share_state(key),
+                (StateChange::Reset(offset), stored) => {
+                    // After a restore from a backup, the state can be ahead of its group. Without
+                    // an offset, the same epoch would be taken for a retry and ignored.
+                    let step = i32::from(offset.is_none());
+                    let next = stored.map_or(0, |state| state.state_epoch.saturating_add(step));
+                    self.initialize_share_state(key, state_epoch.max(next), offset)
+                }
+            })
+        };
+        let calls: Vec<_> = changes.iter().zip(stored).filter_map(start).collect();
+        let mut result = Ok(());
+        for call in calls {
+            result = result.and(unless_gone(call.await).map(drop));
+        }
+        result
+    }
+}
+
+fn key_of(group: &Arc<str>, at: TopicIdPartition) -> SharePartitionKey {
+    SharePartitionKey { group: Arc::clone(group), topic_id: at.topic, partition: at.partition }
+}
+
+/// Returns `None` if the state, or its topic, does not exist.
+fn unless_gone<T>(result: Result<T, ShareStateError>) -> Result<Option<T>, CoordinatorError> {
+    match result {
+        Ok(value) => Ok(Some(value)),
+        Err(ShareStateError::NotInitialized | ShareStateError::UnknownPartition) => Ok(None),
+        Err(ShareStateError::FencedStateEpoch | ShareStateError::FencedLeaderEpoch) => {
+            Err(CallError::NotAvailable.into())
+        }
+        Err(ShareStateError::Unavailable(error)) => Err(error),
+    }
+}

@@ -1,0 +1,265 @@
+//! Requests about share groups (KIP-932): membership, and the administration of their offsets.
+
+use super::{Denied, Session, TopicRef};
+use crate::broker::coordinators::SharePosition;
+use crate::broker::{
+    BoxFuture, CoordinatorError, FetchError, ListOffsetsPartition, OffsetQuery, Step,
+};
+use crate::coordinator::GroupId;
+use crate::coordinator::share::{
+    ShareAdministration, ShareGroupCommand, ShareGroupError, ShareGroupReply, TopicIdPartition,
+};
+use crate::log::Isolation;
+use crate::security::acl::{Operation, Resource};
+use crate::types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
+
+/// Why a request about a share group fails as a whole.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ShareGroupRequestError {
+    #[error("share groups are disabled, because share.version is 0")]
+    Disabled,
+    #[error("the group id is empty")]
+    EmptyGroupId,
+    #[error(transparent)]
+    Denied(#[from] Denied),
+    #[error(transparent)]
+    Group(#[from] ShareGroupError),
+    #[error(transparent)]
+    Coordinator(#[from] CoordinatorError),
+}
+
+/// Why the offset of a topic or partition is not changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ShareOffsetError {
+    Denied(Denied),
+    UnknownPartition,
+    /// The group has never used the topic.
+    NoOffsets,
+}
+
+/// The position of a share group in one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ShareOffset {
+    /// `None` until the first fetch or a reset has chosen it.
+    pub(crate) start_offset: Option<Offset>,
+    pub(crate) leader_epoch: LeaderEpoch,
+    /// The number of unfinished records, if known.
+    pub(crate) lag: Option<i64>,
+}
+
+/// A share group whose offsets the caller may describe.
+#[derive(Debug)]
+pub(crate) struct DescribableShareGroup {
+    session: Session,
+    id: GroupId,
+}
+
+type Pending<T> = BoxFuture<Result<T, ShareGroupRequestError>>;
+
+/// The outcome for each item of a request, in request order.
+type Outcomes<T> = Vec<Result<T, ShareOffsetError>>;
+
+impl Session {
+    /// Makes a share coordinator available, creating `__share_group_state` on first use.
+    pub(crate) fn find_share_coordinator(&self) -> Step<Result<(), CoordinatorError>> {
+        self.broker().coordinators.ensure_share_state_topic()
+    }
+
+    /// Sends a heartbeat or describes a group. The command is queued before this returns.
+    pub(crate) fn share_group_request(
+        &self,
+        command: ShareGroupCommand,
+    ) -> Result<Pending<ShareGroupReply>, ShareGroupRequestError> {
+        let group = command.group_id();
+        match &command {
+            ShareGroupCommand::Heartbeat(_) => {
+                self.authorize_share_group(Operation::Read, group)?
+            }
+            ShareGroupCommand::Describe(_) => {
+                self.authorize_share_group(Operation::Describe, group)?;
+                require_id(group)?;
+            }
+            // Callers reach these through the methods below, which also check the topics.
+            ShareGroupCommand::ListPartitions(_)
+            | ShareGroupCommand::Administer(..)
+            | ShareGroupCommand::StateChanged { .. } => {
+                self.authorize(Operation::ClusterAction, Resource::CLUSTER)?;
+            }
+        }
+        for topic in command.subscribed_topics() {
+            self.authorize(Operation::Describe, Resource::topic(topic))?;
+        }
+        Ok(self.send_to_share_group(command))
+    }
+
+    pub(crate) fn share_group_for_describe(
+        &self,
+        group: &str,
+    ) -> Result<DescribableShareGroup, ShareGroupRequestError> {
+        self.authorize_share_group(Operation::Describe, group)?;
+        Ok(DescribableShareGroup { session: self.clone(), id: group.into() })
+    }
+
+    /// Sets start offsets and discards the state of the records in flight. The group must have no
+    /// members, and is created if necessary. A negative offset applies `share.auto.offset.reset`.
+    pub(crate) fn alter_share_offsets<'a>(
+        &self,
+        group: &str,
+        offsets: impl Iterator<Item = (&'a str, PartitionIndex, Offset)>,
+    ) -> Result<Pending<Outcomes<()>>, ShareGroupRequestError> {
+        self.authorize_share_group(Operation::Read, group)?;
+        require_id(group)?;
+        let (metadata, mut accepted) = (self.metadata(), Vec::new());
+        let outcomes = offsets.map(|(name, partition, offset)| {
+            let topic = metadata.topic_for(Operation::Read, TopicRef::Name(name));
+            let topic = topic.map_err(ShareOffsetError::Denied)?;
+            let topic = topic.filter(|topic| topic.partition(partition).is_some());
+            let topic = topic.ok_or(ShareOffsetError::UnknownPartition)?.id;
+            let offset = (offset >= Offset::ZERO).then_some(offset);
+            accepted.push((TopicIdPartition { topic, partition }, offset));
+            Ok(())
+        });
+        let outcomes: Outcomes<()> = outcomes.collect();
+        let reset = ShareAdministration::ResetOffsets(accepted);
+        let reply = self.send_to_share_group(ShareGroupCommand::Administer(group.into(), reset));
+        Ok(Box::pin(async move {
+            let ShareGroupReply::OffsetsReset(result) = reply.await? else { mismatched_reply() };
+            result?;
+            Ok(outcomes)
+        }))
+    }
+
+    /// Deletes the state of whole topics from a group without members. Returns their ids.
+    pub(crate) fn delete_share_offsets<'a>(
+        &self,
+        group: &str,
+        topics: impl Iterator<Item = &'a str>,
+    ) -> Result<Pending<Outcomes<TopicId>>, ShareGroupRequestError> {
+        self.authorize_share_group(Operation::Delete, group)?;
+        require_id(group)?;
+        let metadata = self.metadata();
+        let found = topics.map(|name| {
+            let topic = metadata.topic_for(Operation::Read, TopicRef::Name(name));
+            let topic = topic.map_err(ShareOffsetError::Denied)?;
+            topic.map(|topic| topic.id).ok_or(ShareOffsetError::UnknownPartition)
+        });
+        let found: Outcomes<TopicId> = found.collect();
+        let delete = ShareAdministration::DeleteOffsets(found.iter().flatten().copied().collect());
+        let reply = self.send_to_share_group(ShareGroupCommand::Administer(group.into(), delete));
+        Ok(Box::pin(async move {
+            let ShareGroupReply::OffsetsDeleted(deleted) = reply.await? else { mismatched_reply() };
+            let deleted = deleted?;
+            let was_deleted =
+                |id| deleted.binary_search(&id).map(|_| id).or(Err(ShareOffsetError::NoOffsets));
+            Ok(found.into_iter().map(|topic| topic.and_then(was_deleted)).collect())
+        }))
+    }
+
+    fn authorize_share_group(
+        &self,
+        operation: Operation,
+        group: &str,
+    ) -> Result<(), ShareGroupRequestError> {
+        if self.broker().metadata.image().share_version() == 0 {
+            return Err(ShareGroupRequestError::Disabled);
+        }
+        Ok(self.authorize(operation, Resource::group(group))?)
+    }
+
+    fn send_to_share_group(&self, command: ShareGroupCommand) -> Pending<ShareGroupReply> {
+        let reply = self.broker().coordinators.share_group_call(command);
+        Box::pin(async move { Ok(reply.await?) })
+    }
+}
+
+/// The partitions of one topic that a caller may describe.
+#[derive(Clone, Debug)]
+pub(crate) struct DescribablePartitions {
+    id: TopicId,
+    name: TopicName,
+    partitions: Vec<PartitionIndex>,
+}
+
+impl DescribablePartitions {
+    pub(crate) fn topic(&self) -> (&TopicName, TopicId) {
+        (&self.name, self.id)
+    }
+
+    pub(crate) fn partitions(&self) -> &[PartitionIndex] {
+        &self.partitions
+    }
+
+    fn ids(&self) -> impl Iterator<Item = TopicIdPartition> {
+        self.partitions.iter().map(|&partition| TopicIdPartition { topic: self.id, partition })
+    }
+}
+
+impl DescribableShareGroup {
+    /// Returns `None` if the topic does not exist.
+    pub(crate) fn select(
+        &self,
+        topic: &str,
+        partitions: Vec<PartitionIndex>,
+    ) -> Result<Option<DescribablePartitions>, Denied> {
+        let metadata = self.session.metadata();
+        let topic = metadata.topic_for(Operation::Describe, TopicRef::Name(topic))?;
+        Ok(topic.map(|it| DescribablePartitions { id: it.id, name: it.name.clone(), partitions }))
+    }
+
+    /// The partitions that the group has state for, by topic name, without hidden topics.
+    pub(crate) async fn select_all(
+        &self,
+    ) -> Result<Vec<DescribablePartitions>, ShareGroupRequestError> {
+        let listed = ShareGroupCommand::ListPartitions(self.id.clone());
+        let ShareGroupReply::Partitions(all) = self.session.send_to_share_group(listed).await?
+        else {
+            mismatched_reply()
+        };
+        let metadata = self.session.metadata();
+        let topics = all.chunk_by(|a, b| a.topic == b.topic).filter_map(|chunk| {
+            let topic = metadata.topic_for_describe(TopicRef::Id(chunk[0].topic))?;
+            let partitions = chunk.iter().map(|at| at.partition).collect();
+            Some(DescribablePartitions { id: topic.id, name: topic.name.clone(), partitions })
+        });
+        let mut topics: Vec<_> = topics.collect();
+        topics.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+        Ok(topics)
+    }
+
+    /// Returns a result for each partition of each topic, in order.
+    pub(crate) async fn offsets(
+        &self,
+        topics: &[DescribablePartitions],
+    ) -> Result<Vec<Result<ShareOffset, FetchError>>, ShareGroupRequestError> {
+        let broker = self.session.broker();
+        let ids: Vec<_> = topics.iter().flat_map(DescribablePartitions::ids).collect();
+        let states = broker.coordinators.share_state_summaries(self.id.as_str(), &ids).await?;
+        let positions: Vec<_> =
+            states.iter().map(|state| state.as_ref().and_then(SharePosition::of)).collect();
+        let started = ids.iter().zip(&positions).filter(|(_, position)| position.is_some());
+        let lookups = started.map(|(at, _)| ListOffsetsPartition {
+            partition: self.session.find(TopicRef::Id(at.topic), at.partition),
+            current_leader_epoch: LeaderEpoch::NONE,
+            query: OffsetQuery::Latest,
+        });
+        let ends = broker.list_offsets(lookups.collect(), Isolation::ReadUncommitted);
+        let mut ends = ends.finish().await.into_iter();
+        let offsets = states.iter().zip(positions).map(|(state, position)| {
+            let end = position.and_then(|_| ends.next()).transpose()?;
+            Ok(ShareOffset {
+                start_offset: position.map(|position| position.start_offset),
+                leader_epoch: state.as_ref().map_or(LeaderEpoch::new(0), |it| it.leader_epoch),
+                lag: position.zip(end).and_then(|(position, end)| position.lag(end.offset)),
+            })
+        });
+        Ok(offsets.collect())
+    }
+}
+
+fn require_id(group: &str) -> Result<(), ShareGroupRequestError> {
+    if group.is_empty() { Err(ShareGroupRequestError::EmptyGroupId) } else { Ok(()) }
+}
+
+fn mismatched_reply() -> ! {
+    unreachable!("the group coordinator's reply matches the command")
+}

@@ -1,0 +1,273 @@
+//! The state machine of one `__consumer_offsets` partition, with groups of every type.
+//!
+//! It consists of independent parts that share the log and one name space: `groups` has the classic
+//! and consumer groups with their offsets, and `share` the share groups. A command for an id that
+//! belongs to another part is refused here. A new group type is a new part: a variant in each enum
+//! below, an implementation of `ShardPart`, and a case in `owner`.
+
+mod part;
+
+use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
+
+use self::part::{Part, ShardPart};
+use super::groups::{
+    GroupCommand, GroupEffect, GroupFilter, GroupReply, GroupSummary, Groups, GroupsHard,
+    reply_for_other_type,
+};
+use super::machine::{Entry, InvalidRecord, KeyValue, LogProducer, Machine, Now, Token, Turn};
+use super::records::{GroupRecord, ShareGroupRecord};
+use super::share::{
+    ShareAdministration, ShareGroupCommand, ShareGroupReply, ShareGroups, ShareGroupsHard,
+    StateChanges,
+};
+
+/// The soft state of a shard.
+#[derive(Debug)]
+pub(crate) struct GroupShard {
+    groups: Part<Groups>,
+    share: Part<ShareGroups>,
+}
+
+/// The hard state of a shard.
+#[derive(Debug, Default)]
+pub(crate) struct ShardHard {
+    pub(crate) groups: GroupsHard,
+    pub(crate) share: ShareGroupsHard,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum PartKind {
+    Groups,
+    Share,
+}
+
+#[derive(Debug)]
+pub(crate) enum ShardCommand {
+    Groups(GroupCommand),
+    Share(ShareGroupCommand),
+}
+
+/// The response to the [`ShardCommand`] of the same name.
+#[derive(Debug)]
+pub(crate) enum ShardReply {
+    Groups(GroupReply),
+    Share(ShareGroupReply),
+}
+
+#[derive(Debug)]
+pub(crate) enum ShardRecord {
+    Groups(GroupRecord),
+    Share(ShareGroupRecord),
+}
+
+#[derive(Debug)]
+pub(crate) enum ShardEffect {
+    Groups(GroupEffect),
+    Share(StateChanges),
+}
+
+impl GroupShard {
+    pub(crate) fn new(groups: Groups, share: ShareGroups) -> Self {
+        Self { groups: Part::new(groups), share: Part::new(share) }
+    }
+
+    /// Iterates over every group of the shard exactly once.
+    pub(crate) fn summaries<'a>(
+        &'a self,
+        hard: &'a ShardHard,
+    ) -> impl Iterator<Item = GroupSummary<'a>> {
+        let groups = self.groups.machine.summaries(&hard.groups);
+        let groups = groups.filter(|group| !self.is_share_group(hard, group.id));
+        groups.chain(hard.share.summaries().filter(|group| self.is_share_group(hard, group.id)))
+    }
+
+    /// The part that has a group with this id.
+    ///
+    /// Both parts can have it: if a release without share groups has reused the id, which then stays
+    /// with its new group, or if a transactional commit was being verified when the share group was
+    /// created, whose offsets then stay unused.
+    fn owner(&self, hard: &ShardHard, id: &str) -> Option<PartKind> {
+        if self.groups.machine.has_record(&hard.groups, id) {
+            Some(PartKind::Groups)
+        } else if hard.share.contains(id) {
+            Some(PartKind::Share)
+        } else {
+            hard.groups.offsets.has_group(id).then_some(PartKind::Groups)
+        }
+    }
+
+    /// Costs nothing in a shard without share groups.
+    fn is_share_group(&self, hard: &ShardHard, id: &str) -> bool {
+        hard.share.contains(id) && self.owner(hard, id) == Some(PartKind::Share)
+    }
+
+    fn decide_groups(&mut self, turn: &mut Turn<'_, Self>, command: GroupCommand, token: Token) {
+        if let GroupCommand::List { states, types } = &command {
+            let filter = GroupFilter::new(states, types);
+            let wanted = self.summaries(turn.hard()).filter(|group| filter.matches(group));
+            let listed = wanted.map(GroupSummary::to_listed_group).collect();
+            return turn.respond(token, ShardReply::Groups(GroupReply::List(listed)));
+        }
+        let hard = turn.hard();
+        if !hard.share.is_empty()
+            && command.group_id().is_some_and(|id| self.is_share_group(hard, &id))
+        {
+            if let GroupCommand::DeleteGroup(id) = command {
+                let delete = ShareGroupCommand::Administer(id, ShareAdministration::DeleteGroup);
+                return self.share.run(turn, |share, turn| share.decide(turn, delete, token));
+            }
+            if let Some(reply) = reply_for_other_type(&command) {
+                return turn.respond(token, ShardReply::Groups(reply));
+            }
+        }
+        self.groups.run(turn, |groups, turn| groups.decide(turn, command, token));
+    }
+
+    fn decide_share(
+        &mut self,
+        turn: &mut Turn<'_, Self>,
+        command: ShareGroupCommand,
+        token: Token,
+    ) {
+        let is_taken = self.owner(turn.hard(), command.group_id()) == Some(PartKind::Groups);
+        match is_taken.then(|| command.reply_for_other_type()).flatten() {
+            Some(reply) => turn.respond(token, ShardReply::Share(reply)),
+            None => self.share.run(turn, |share, turn| share.decide(turn, command, token)),
+        }
+    }
+}
+
+impl Machine for GroupShard {
+    type Command = ShardCommand;
+    type Reply = ShardReply;
+    type Record = ShardRecord;
+    type Hard = ShardHard;
+    type Timer = PartKind;
+    type Errand = ShardEffect;
+
+    fn decide(&mut self, turn: &mut Turn<'_, Self>, command: ShardCommand, token: Token) {
+        match command {
+            ShardCommand::Groups(command) => self.decide_groups(turn, command, token),
+            ShardCommand::Share(command) => self.decide_share(turn, command, token),
+        }
+    }
+
+    fn expired(&mut self, turn: &mut Turn<'_, Self>, timer: PartKind) {
+        match timer {
+            PartKind::Groups => self.groups.expire(turn),
+            PartKind::Share => self.share.expire(turn),
+        }
+    }
+
+    fn restore_producers(&mut self, producers: &[LogProducer]) {
+        self.groups.machine.restore_producers(producers);
+    }
+
+    fn loaded(&mut self, turn: &mut Turn<'_, Self>) {
+        self.groups.run(turn, Groups::loaded);
+        self.share.run(turn, ShareGroups::loaded);
+    }
+
+    fn image_changed(&mut self, turn: &mut Turn<'_, Self>) {
+        self.groups.run(turn, Groups::image_changed);
+        self.share.run(turn, ShareGroups::image_changed);
+    }
+
+    fn apply(hard: &mut ShardHard, entry: &Entry<ShardRecord>) {
+        let groups = &mut hard.groups;
+        match entry {
+            Entry::Record(ShardRecord::Groups(record)) => Groups::apply_record(groups, record),
+            Entry::Record(ShardRecord::Share(record)) => hard.share.apply(record),
+            Entry::Pending { producer, record: ShardRecord::Groups(record) } => {
+                groups.offsets.apply_pending(*producer, record);
+            }
+            // Only offsets are written in transactions.
+            Entry::Pending { record: ShardRecord::Share(_), .. } => {}
+            Entry::Ended { producer, outcome } => groups.offsets.apply_ended(*producer, *outcome),
+        }
+    }
+
+    fn encode(record: &ShardRecord) -> KeyValue {
+        match record {
+            ShardRecord::Groups(record) => Groups::encode(record),
+            ShardRecord::Share(record) => ShareGroups::encode(record),
+        }
+    }
+
+    fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<ShardRecord>, InvalidRecord> {
+        match Groups::decode(key, value)? {
+            Some(record) => Ok(Some(ShardRecord::Groups(record))),
+            None => Ok(ShareGroups::decode(key, value)?.map(ShardRecord::Share)),
+        }
+    }
+
+    fn state_bytes(&self, hard: &ShardHard) -> usize {
+        self.groups.machine.state_bytes(&hard.groups) + self.share.machine.state_bytes(&hard.share)
+    }
+
+    fn grows(&self, hard: &ShardHard, command: &ShardCommand) -> bool {
+        match command {
+            ShardCommand::Groups(command) => self.groups.machine.grows(&hard.groups, command),
+            ShardCommand::Share(command) => self.share.machine.grows(&hard.share, command),
+        }
+    }
+
+    fn is_slow(&self, hard: &ShardHard, command: &ShardCommand, now: Now) -> bool {
+        match command {
+            ShardCommand::Groups(it) => self.groups.machine.is_slow(&hard.groups, it, now),
+            ShardCommand::Share(it) => self.share.machine.is_slow(&hard.share, it, now),
+        }
+    }
+
+    fn may_start_batch(record: &ShardRecord) -> bool {
+        matches!(record, ShardRecord::Groups(record) if Groups::may_start_batch(record))
+    }
+}
+
+impl ShardPart for Groups {
+    const KIND: PartKind = PartKind::Groups;
+
+    fn hard(shard: &mut ShardHard) -> &mut GroupsHard {
+        &mut shard.groups
+    }
+
+    fn record(record: GroupRecord) -> ShardRecord {
+        ShardRecord::Groups(record)
+    }
+
+    fn reply(reply: GroupReply) -> ShardReply {
+        ShardReply::Groups(reply)
+    }
+
+    fn effect(effect: GroupEffect) -> ShardEffect {
+        ShardEffect::Groups(effect)
+    }
+}
+
+impl ShardPart for ShareGroups {
+    const KIND: PartKind = PartKind::Share;
+
+    fn hard(shard: &mut ShardHard) -> &mut ShareGroupsHard {
+        &mut shard.share
+    }
+
+    fn record(record: ShareGroupRecord) -> ShardRecord {
+        ShardRecord::Share(record)
+    }
+
+    fn reply(reply: ShareGroupReply) -> ShardReply {
+        match reply {
+            // DeleteGroups is one command for every type of group. The caller sets the group id.
+            ShareGroupReply::GroupDeleted(result) => {
+                let code = result.err().map_or(0, |error| error.code().number());
+                let result = DeletableGroupResult::default().with_error_code(code);
+                ShardReply::Groups(GroupReply::DeleteGroup(result))
+            }
+            reply => ShardReply::Share(reply),
+        }
+    }
+
+    fn effect(effect: StateChanges) -> ShardEffect {
+        ShardEffect::Share(effect)
+    }
+}

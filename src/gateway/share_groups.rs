@@ -1,0 +1,46 @@
+//! The start offsets and the lag of share groups. A partition has series once the group has
+//! fetched from it, or its offset has been set.
+
+use super::format::escaped;
+use super::groups::line;
+use crate::broker::{ShareGroupLag, SharePartitionLag};
+use crate::observe::write_header;
+
+pub(super) fn expose(out: &mut String, groups: &[ShareGroupLag]) {
+    let help = "Offset below which the share group has finished every record.";
+    per_partition(out, ("highwater_share_start_offset", help), groups, |entry| {
+        Some(entry.start_offset.get())
+    });
+    let help = "Records that the share group has not finished, including those in flight.";
+    per_partition(out, ("highwater_share_lag", help), groups, |entry| entry.lag);
+    let name = "highwater_share_lag_sum";
+    write_header(out, name, "gauge", help);
+    for group in groups {
+        for topic in group.partitions.chunk_by(|a, b| a.partition.topic == b.partition.topic) {
+            if let Some(sum) = topic.iter().filter_map(|it| it.lag).reduce(i64::saturating_add) {
+                line(out, name, &topic_labels(group, &topic[0]), sum);
+            }
+        }
+    }
+}
+
+fn per_partition(
+    out: &mut String,
+    (name, help): (&str, &str),
+    groups: &[ShareGroupLag],
+    value: fn(&SharePartitionLag) -> Option<i64>,
+) {
+    write_header(out, name, "gauge", help);
+    for group in groups {
+        for entry in &group.partitions {
+            let Some(value) = value(entry) else { continue };
+            let (topic, index) = (topic_labels(group, entry), entry.partition.partition);
+            line(out, name, &format!("{topic},partition=\"{index}\""), value);
+        }
+    }
+}
+
+fn topic_labels(group: &ShareGroupLag, entry: &SharePartitionLag) -> String {
+    let (group, topic) = (escaped(group.group.as_str()), &entry.partition.topic);
+    format!("consumergroup=\"{group}\",topic=\"{topic}\"")
+}

@@ -1,0 +1,147 @@
+//! DescribeShareGroupOffsets (90), versions 0-1. KIP-932, KIP-1226.
+//!
+//! Deviations: a lag is never negative. A group or partition that is listed twice is returned once.
+
+use std::sync::Arc;
+
+use kafka_protocol::messages::DescribeShareGroupOffsetsRequest;
+use kafka_protocol::messages::describe_share_group_offsets_request::{
+    DescribeShareGroupOffsetsRequestGroup as RequestedGroup,
+    DescribeShareGroupOffsetsRequestTopic as RequestedTopic,
+};
+
+use super::shared::{duplicates, read_errors, share_groups};
+use crate::broker::session::{
+    DescribablePartitions, DescribableShareGroup, Session, ShareGroupRequestError, ShareOffset,
+};
+use crate::broker::{BoxFuture, FetchError};
+use crate::kafka::codec::share_offsets::{GroupOffsets, PartitionOffset, TopicOffsets};
+use crate::kafka::request::{HandlerResult, RequestContext};
+use crate::kafka::responses::describe_list::{self, Entries, EntrySize};
+use crate::kafka::responses::oversized;
+use crate::kafka::{ErrorCode, guard};
+use crate::types::{Offset, PartitionIndex, TopicId};
+
+/// The least memory that a group's shard uses for one of its partitions.
+const STATE_BYTES_PER_PARTITION: usize = 40;
+
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let mut body: DescribeShareGroupOffsetsRequest =
+        request.decode_newer(guard::DESCRIBE_SHARE_GROUP_OFFSETS)?;
+    duplicates::remove(&mut body.groups, |group| group.group_id.clone());
+    for topics in body.groups.iter_mut().filter_map(|group| group.topics.as_mut()) {
+        duplicates::merge_topics(
+            topics,
+            |it| it.topic_name.clone(),
+            |it| &mut it.partitions,
+            |it| *it,
+        );
+    }
+    let groups = body.groups.into_iter().map(Arc::new).collect();
+    Ok(describe_list::respond(&request.session, request.version, Groups, groups))
+}
+
+struct Groups;
+
+impl Entries for Groups {
+    const API: &'static str = "DescribeShareGroupOffsets";
+    const FLEXIBLE_FROM: i16 = 0;
+    type Key = Arc<RequestedGroup>;
+    type Entry = GroupOffsets;
+
+    fn size(&self, session: &Session, group: &Self::Key) -> EntrySize {
+        let rows = match &group.topics {
+            Some(topics) => topics.iter().map(|topic| 1 + topic.partitions.len()).sum(),
+            None => (session.group_state_bytes(&group.group_id) / STATE_BYTES_PER_PARTITION)
+                .min(session.metadata().partition_count()),
+        };
+        EntrySize { state_bytes: 0, rows }
+    }
+
+    fn send(&self, session: &Session, requested: &Self::Key) -> BoxFuture<GroupOffsets> {
+        let (group, requested) =
+            (session.share_group_for_describe(&requested.group_id), Arc::clone(requested));
+        Box::pin(async move {
+            let mut entry =
+                GroupOffsets { group_id: requested.group_id.to_string(), ..Default::default() };
+            match async { describe(&group?, requested.topics.as_deref()).await }.await {
+                Ok(topics) => entry.topics = topics,
+                Err(error) => entry.error_code = share_groups::code(&error).number(),
+            }
+            entry
+        })
+    }
+
+    fn oversized_entry(&self, group: Self::Key) -> GroupOffsets {
+        GroupOffsets {
+            group_id: group.group_id.to_string(),
+            topics: Vec::new(),
+            error_code: oversized::CODE.number(),
+            error_message: Some(oversized::MESSAGE.to_owned()),
+        }
+    }
+}
+
+/// As in Kafka, topics that are unknown or denied come last.
+async fn describe(
+    group: &DescribableShareGroup,
+    requested: Option<&[RequestedTopic]>,
+) -> Result<Vec<TopicOffsets>, ShareGroupRequestError> {
+    let (known, others) = match requested {
+        Some(requested) => select(group, requested),
+        None => (group.select_all().await?, Vec::new()),
+    };
+    let mut offsets = group.offsets(&known).await?.into_iter();
+    let known = known.iter().map(|selected| {
+        let (name, id) = selected.topic();
+        let partitions = selected.partitions().iter().zip(offsets.by_ref());
+        let partitions = partitions.map(|(index, offset)| partition(index.get(), offset));
+        TopicOffsets { name: name.to_string(), id, partitions: partitions.collect() }
+    });
+    Ok(known.chain(others).collect())
+}
+
+/// Returns the topics to look up, and the results for the others.
+fn select(
+    group: &DescribableShareGroup,
+    requested: &[RequestedTopic],
+) -> (Vec<DescribablePartitions>, Vec<TopicOffsets>) {
+    let (mut known, mut others) = (Vec::new(), Vec::new());
+    for topic in requested {
+        let indexes = topic.partitions.iter().copied();
+        let error = match group
+            .select(&topic.topic_name, indexes.clone().map(PartitionIndex::new).collect())
+        {
+            Ok(Some(selected)) => {
+                known.push(selected);
+                continue;
+            }
+            Ok(None) => ErrorCode::None,
+            Err(denied) => denied.into(),
+        };
+        let partitions = indexes.map(|index| without_offset(index, error)).collect();
+        others.push(TopicOffsets {
+            name: topic.topic_name.to_string(),
+            id: TopicId::ZERO,
+            partitions,
+        });
+    }
+    (known, others)
+}
+
+fn partition(index: i32, offset: Result<ShareOffset, FetchError>) -> PartitionOffset {
+    match offset {
+        Ok(ShareOffset { start_offset, leader_epoch, lag }) => PartitionOffset {
+            index,
+            start_offset: start_offset.unwrap_or(Offset::NONE).get(),
+            leader_epoch: leader_epoch.get(),
+            lag: lag.unwrap_or(-1),
+            error: ErrorCode::None,
+        },
+        Err(error) => without_offset(index, read_errors::code(error)),
+    }
+}
+
+fn without_offset(index: i32, error: ErrorCode) -> PartitionOffset {
+    PartitionOffset { index, start_offset: -1, leader_epoch: 0, lag: -1, error }
+}

@@ -1,0 +1,24 @@
+//! ShareGroupHeartbeat (76), version 1. KIP-932.
+//!
+//! Deviation: the heartbeat interval is shorter while a member waits for its assignment.
+
+use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+
+use super::shared::{groups, share_groups};
+use crate::coordinator::share::{ShareGroupCommand, ShareGroupReply};
+use crate::kafka::request::{HandlerResult, RequestContext};
+use crate::kafka::responses::coordinators;
+
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let body: ShareGroupHeartbeatRequest = request.decode()?;
+    let command = ShareGroupCommand::Heartbeat(groups::call(&request, body));
+    let pending = request.session.share_group_request(command);
+    Ok(coordinators::later(request.version, async move {
+        match async { pending?.await }.await {
+            Ok(ShareGroupReply::Heartbeat(response)) => response,
+            Ok(other) => unreachable!("{other:?} does not respond to a heartbeat"),
+            Err(error) => ShareGroupHeartbeatResponse::default()
+                .with_error_code(share_groups::code(&error).number()),
+        }
+    }))
+}

@@ -1,0 +1,89 @@
+//! The response to DescribeShareGroupOffsets. Version 1 adds the lag in the middle of each
+//! partition (KIP-1226), which the generated codec lacks.
+
+use bytes::BytesMut;
+
+use super::newer_versions::Element;
+use crate::kafka::handler::Disconnect;
+use crate::types::wire::Writer;
+use crate::types::{TopicId, error_code::ErrorCode};
+
+/// The first version with the lag.
+const LAG_FROM: i16 = 1;
+
+/// Upper bounds on the encoded size of each struct, excluding its strings.
+const GROUP_BYTES: usize = 16;
+const TOPIC_BYTES: usize = 28;
+const PARTITION_BYTES: usize = 32;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct GroupOffsets {
+    pub(crate) group_id: String,
+    pub(crate) topics: Vec<TopicOffsets>,
+    pub(crate) error_code: i16,
+    pub(crate) error_message: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct TopicOffsets {
+    pub(crate) name: String,
+    pub(crate) id: TopicId,
+    pub(crate) partitions: Vec<PartitionOffset>,
+}
+
+/// An unknown start offset or lag is -1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct PartitionOffset {
+    pub(crate) index: i32,
+    pub(crate) start_offset: i64,
+    pub(crate) leader_epoch: i32,
+    pub(crate) lag: i64,
+    /// The error message is the standard text of this code.
+    pub(crate) error: ErrorCode,
+}
+
+impl PartitionOffset {
+    fn error_message(&self) -> Option<&'static str> {
+        self.error.is_error().then(|| self.error.text())
+    }
+}
+
+impl Element for GroupOffsets {
+    fn put(&self, buffer: &mut BytesMut, version: i16) -> Result<(), Disconnect> {
+        let mut out = Writer::new(self.encoded_len(version), true);
+        out.text(Some(&self.group_id));
+        out.len(Some(self.topics.len()));
+        for topic in &self.topics {
+            out.text(Some(&topic.name));
+            out.uuid(topic.id);
+            out.len(Some(topic.partitions.len()));
+            for partition in &topic.partitions {
+                out.int32(partition.index);
+                out.int64(partition.start_offset);
+                out.int32(partition.leader_epoch);
+                if version >= LAG_FROM {
+                    out.int64(partition.lag);
+                }
+                out.int16(partition.error.number());
+                out.text(partition.error_message());
+                out.tag_count(0);
+            }
+            out.tag_count(0);
+        }
+        out.int16(self.error_code);
+        out.text(self.error_message.as_deref());
+        out.tag_count(0);
+        buffer.extend_from_slice(&out.into_inner());
+        Ok(())
+    }
+
+    fn encoded_len(&self, _version: i16) -> usize {
+        let partition =
+            |it: &PartitionOffset| PARTITION_BYTES + it.error_message().map_or(0, str::len);
+        let topic = |it: &TopicOffsets| {
+            TOPIC_BYTES + it.name.len() + it.partitions.iter().map(partition).sum::<usize>()
+        };
+        let texts = self.group_id.len() + self.error_message.as_ref().map_or(0, String::len);
+        GROUP_BYTES + texts + self.topics.iter().map(topic).sum::<usize>()
+    }
+}
