@@ -25,6 +25,7 @@ mod context;
 mod coordinators;
 mod data;
 mod dead_letters;
+mod delivery_context;
 mod dynamic_config;
 mod internal_topics;
 mod lifecycle;

@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
+use super::delivery_settings::{DELIVERY_PREFIX, Delivery};
 use super::layers::{Layers, Overrides, Source};
 use super::listener_keys::ListenerKey;
 use super::load::shown;
@@ -45,10 +46,19 @@ pub struct Synonym {
 
 /// Describes all settings of a topic with these overrides.
 pub fn describe_topic(layers: Layers<'_>, overrides: &Overrides) -> Vec<DescribedConfig> {
-    // Kafka shows its internal test setting only where it is set.
-    let listed =
-        |row: &&Setting| row.name != "internal.segment.bytes" || overrides.contains_key(row.name);
-    table::TOPIC.iter().filter(listed).map(|row| topic_setting(layers, overrides, row)).collect()
+    // Kafka shows its internal test setting only where it is set. So are the delivery settings.
+    let is_optional =
+        |name: &str| name == "internal.segment.bytes" || name.starts_with(DELIVERY_PREFIX);
+    let listed = |row: &&Setting| !is_optional(row.name) || overrides.contains_key(row.name);
+    let implies_append_time = Delivery::of(overrides) != Delivery::Immediate;
+    let describe = |row: &'static Setting| {
+        let mut config = topic_setting(layers, overrides, row);
+        if implies_append_time && row.name == "message.timestamp.type" {
+            config.value = Some("LogAppendTime".to_owned());
+        }
+        config
+    };
+    table::TOPIC.iter().filter(listed).map(describe).collect()
 }
 
 fn topic_setting(

@@ -1,6 +1,7 @@
 //! Validates topic config overrides (Kafka's `LogConfig.validate` and
 //! `ControllerConfigurationValidator`).
 
+use super::delivery_settings::validate_delivery;
 use super::layers::{Layers, Overrides};
 use super::table;
 use super::topic_settings::TopicSettings;
@@ -44,6 +45,7 @@ pub fn validate_topic_overrides(
         let setting = table::topic(name).expect("looked up above");
         setting.parse(text)?;
     }
+    validate_delivery(overrides)?;
     if overrides
         .get("remote.storage.enable")
         .is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))

@@ -42,6 +42,7 @@ pub(super) fn text(
     let mut out = String::with_capacity(16 * 1024);
     build_info(&mut out);
     session.metrics().expose(&mut out);
+    session.delivery_metrics().expose(&mut out);
     memory(&mut out, session.memory_stats());
     memory_pools(&mut out, session);
     producer_state(&mut out, &stats);

@@ -5,6 +5,7 @@
 //! probes.
 
 mod api_names;
+mod delivery_metrics;
 mod health;
 mod log_interval;
 mod loggers;
@@ -16,6 +17,7 @@ mod tests;
 
 #[cfg(test)]
 pub(crate) use api_names::api_name;
+pub(crate) use delivery_metrics::DeliveryMetrics;
 pub use health::{Health, OfflineDirectory, Phase};
 pub(crate) use log_interval::LogInterval;
 pub(crate) use loggers::{ROOT_LOGGER, logger_levels, set_logger_level};

@@ -18,6 +18,7 @@ pub mod metadata_logs;
 pub mod process;
 pub mod raw;
 pub mod requests;
+pub mod scheduling;
 pub mod serving;
 pub mod simulated_disk;
 pub mod sparse_logs;

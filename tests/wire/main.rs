@@ -63,6 +63,7 @@ mod replay;
 mod request_memory;
 mod response_memory;
 mod sasl;
+mod scheduling;
 mod share_groups;
 mod synthetic;
 mod testing;

@@ -14,7 +14,7 @@ use crate::broker::partition::Partition;
 use crate::broker::registry::{Lookup, remove_deleted_directory};
 use crate::broker::scheduler::Job;
 use crate::env::{self, is_resource_exhausted};
-use crate::log::Deleted;
+use crate::log::{Deleted, Isolation};
 use crate::types::{PartitionIndex, TopicId};
 
 /// The longest interval between the passes that expire idle producers, close leftover files of idle
@@ -263,9 +263,10 @@ impl Background {
         if partition.is_offline() || partition.is_retired() {
             return;
         }
-        let high_watermark = partition.high_watermark();
+        let deletable_end =
+            partition.readable_end(&partition.offsets(), Isolation::ReadUncommitted);
         let mut appender = partition.lock();
-        let deleted = appender.log.apply_retention(self.env.clock.wall(), high_watermark);
+        let deleted = appender.log.apply_retention(self.env.clock.wall(), deletable_end);
         partition.publish_log_start_offset(&mut appender);
         if deleted.as_ref().is_ok_and(|deleted| deleted.more_after_sync) {
             partition.retain_after_sync(&mut appender);

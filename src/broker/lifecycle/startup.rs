@@ -17,6 +17,7 @@ use crate::broker::coordinators::{Coordinators, InternalTopicCreator};
 use crate::broker::data::DataPlane;
 use crate::broker::data::fetch::sessions::FetchSessions;
 use crate::broker::dead_letters::DeadLetters;
+use crate::broker::delivery_context::DeliveryContext;
 use crate::broker::dynamic_config::DynamicConfig;
 use crate::broker::internal_topics::is_internal;
 use crate::broker::listeners::PartitionEventHandler;
@@ -151,6 +152,7 @@ fn new_context(
         placement,
         scheduler: Arc::clone(&scheduler),
         listener,
+        delivery_context: DeliveryContext::new(Arc::clone(&env.clock), &budget),
         tail_pool: TailPool::new(Arc::clone(&budget)),
         settings: Arc::clone(&settings),
         dynamic_config: Arc::clone(&dynamic_config),

@@ -80,6 +80,7 @@ impl Partition {
         if std::mem::take(&mut appender.is_idle) {
             self.hold_descriptors(WRITER_DESCRIPTORS);
         }
+        self.delay_append(appended.base_offset);
         self.publish(&appender);
         if durability != Durability::Fsync {
             let visible = self.visible_at(&mut appender, appended.end_offset);

@@ -5,6 +5,7 @@
 //! - `offsets`: the high watermark, the last stable offset and the synced offset.
 //! - `sync`, `sync_waiter`: sync work, and the responses that wait for it.
 //! - `purgatory`, `delayed_fetch`, `fetch_watch`: the fetches that wait for data.
+//! - `delay`: the records that a delay topic still hides.
 //! - `events`: what a partition reports to its listener.
 //! - `idle`, `failure`, `cleaning_state`: idle logs, offline partitions and the cleaner's state.
 //! - `topic`: the partition slots and config of one topic.
@@ -20,6 +21,7 @@
 
 mod append;
 mod cleaning_state;
+mod delay;
 mod delayed_fetch;
 mod events;
 mod failure;
@@ -32,13 +34,14 @@ mod sync_waiter;
 mod topic;
 
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::{Mutex, MutexGuard};
 
 pub use self::append::{PartitionAppendError, SyncNeed};
 use self::cleaning_state::CleaningState;
+use self::delay::DelayQueue;
 pub(super) use self::delayed_fetch::DelayedFetch;
 pub(super) use self::events::{PartitionEvent, PartitionListener};
 pub(super) use self::fetch_watch::{SessionChanges, Watch, Watcher};
@@ -88,6 +91,8 @@ pub struct Partition {
     read_corruption: AtomicBool,
     cleaning: CleaningState,
     sync_waiters: Mutex<Vec<(Offset, Arc<SyncWaiter>)>>,
+    /// Set once the topic has had a delay.
+    delay: OnceLock<Arc<DelayQueue>>,
 }
 
 /// The state guarded by the partition's lock.
@@ -152,6 +157,7 @@ impl Partition {
             read_corruption: AtomicBool::new(false),
             cleaning: CleaningState::new(cleaned_to),
             sync_waiters: Mutex::new(Vec::new()),
+            delay: OnceLock::new(),
         })
     }
 
@@ -234,6 +240,11 @@ impl Partition {
     /// Schedules a check of this log by the cleaner, if the topic is compacted.
     pub fn request_cleaning_check(self: &Arc<Self>) {
         self.emit(PartitionEvent::CleaningCheckRequested);
+    }
+
+    /// Applies the topic's current `highwater.delivery.*` configs.
+    pub(super) fn apply_delivery(&self) {
+        self.update_delay();
     }
 
     /// Returns a weak reference to this partition, for work that is scheduled for later.

@@ -14,8 +14,9 @@ use parking_lot::{Mutex, RwLock};
 use super::Partition;
 use super::events::PartitionListener;
 use super::purgatory::FetchPurgatory;
+use crate::broker::delivery_context::DeliveryContext;
 use crate::broker::log_dir::LogDir;
-use crate::config::{TopicSettings, Validation};
+use crate::config::{Delivery, TopicSettings, Validation};
 use crate::env::ByteBudget;
 use crate::log::BatchRules;
 use crate::types::{PartitionIndex, TopicId, TopicName};
@@ -29,6 +30,7 @@ pub struct TopicPartitions {
     slots: RwLock<Vec<Arc<Slot>>>,
     /// Receives the events of the open partitions.
     pub(super) listener: Arc<dyn PartitionListener>,
+    pub(in crate::broker) delivery_context: Arc<DeliveryContext>,
 }
 
 /// A topic's config, and the validation rules derived from it.
@@ -38,13 +40,23 @@ pub struct TopicPolicy {
     pub settings: Arc<TopicSettings>,
     /// The rules that produced batches must satisfy.
     pub rules: BatchRules,
+    pub(in crate::broker) delivery: Delivery,
 }
 
 impl TopicPolicy {
-    pub fn new(settings: TopicSettings, validation: Validation, memory: &Arc<ByteBudget>) -> Self {
+    pub(in crate::broker) fn new(
+        mut settings: TopicSettings,
+        delivery: Delivery,
+        validation: Validation,
+        memory: &Arc<ByteBudget>,
+    ) -> Self {
+        delivery.adjust(&mut settings);
+        // The headers of every record are read anyway.
+        let validation =
+            if delivery.schedule().is_some() { Validation::Strict } else { validation };
         let memory = Some(Arc::clone(memory));
         let rules = BatchRules { validation, memory, ..BatchRules::of(&settings) };
-        Self { rules, settings: Arc::new(settings) }
+        Self { rules, settings: Arc::new(settings), delivery }
     }
 }
 
@@ -85,9 +97,17 @@ impl TopicPartitions {
         name: TopicName,
         policy: TopicPolicy,
         listener: Arc<dyn PartitionListener>,
+        delivery_context: Arc<DeliveryContext>,
     ) -> Arc<Self> {
         let slots = RwLock::default();
-        Arc::new(Self { id, name, policy: ArcSwap::from_pointee(policy), slots, listener })
+        Arc::new(Self {
+            id,
+            name,
+            policy: ArcSwap::from_pointee(policy),
+            slots,
+            listener,
+            delivery_context,
+        })
     }
 
     /// Returns the effective config. Hold the guard only briefly.
@@ -101,6 +121,7 @@ impl TopicPartitions {
         self.policy.store(Arc::new(policy));
         for partition in self.open_partitions() {
             partition.lock().log.set_settings(Arc::clone(&settings));
+            partition.apply_delivery();
             partition.request_cleaning_check();
         }
     }

@@ -39,12 +39,14 @@ use self::orphaned_transactions::OrphanedTransactions;
 pub use self::placement::Placement;
 pub(super) use self::remove::remove_deleted_directory;
 pub(crate) use self::stored::StoredLog;
+use super::delivery_context::DeliveryContext;
 use super::dynamic_config::DynamicConfig;
+use super::internal_topics::is_internal;
 use super::log_dir::LogDir;
 use super::partition::{Partition, Slot, TopicPartitions, TopicPolicy};
 use super::scheduler::Scheduler;
 use crate::broker::partition::PartitionListener;
-use crate::config::{BrokerSettings, CleanerSettings, TopicSettings};
+use crate::config::{BrokerSettings, CleanerSettings, Delivery, TopicSettings};
 use crate::env::ByteBudget;
 use crate::log::TailPool;
 use crate::metadata::{ConfigResource, Image, MetadataStore, Topic};
@@ -59,6 +61,7 @@ pub struct PartitionRegistry {
     placement: Placement,
     scheduler: Arc<Scheduler>,
     listener: Arc<dyn PartitionListener>,
+    pub(super) delivery_context: Arc<DeliveryContext>,
     tail_pool: Arc<TailPool>,
     settings: Arc<BrokerSettings>,
     dynamic_config: Arc<DynamicConfig>,
@@ -83,6 +86,7 @@ pub struct NewRegistry {
     pub scheduler: Arc<Scheduler>,
     /// Receives the events of all partitions.
     pub(super) listener: Arc<dyn PartitionListener>,
+    pub(super) delivery_context: Arc<DeliveryContext>,
     /// The memory for the tail caches of all logs.
     pub tail_pool: Arc<TailPool>,
     /// The static config.
@@ -132,6 +136,7 @@ impl PartitionRegistry {
             placement: args.placement,
             scheduler: args.scheduler,
             listener: args.listener,
+            delivery_context: args.delivery_context,
             tail_pool: args.tail_pool,
             settings: args.settings,
             dynamic_config: args.dynamic_config,
@@ -333,11 +338,15 @@ impl PartitionRegistry {
     }
 
     /// Resolves a topic's config: its overrides on top of the broker's.
-    fn settings_of(&self, image: &Image, topic: &Topic) -> TopicSettings {
+    pub(super) fn policy_of(&self, image: &Image, topic: &Topic) -> TopicPolicy {
         let broker = image.overrides(&ConfigResource::Broker(self.settings.node_id));
         let cluster = image.overrides(&ConfigResource::ClusterDefault);
         let overrides = image.overrides(&ConfigResource::Topic(topic.name.clone()));
-        TopicSettings::resolve(self.settings.layers(&broker, &cluster), &overrides)
+        let settings = TopicSettings::resolve(self.settings.layers(&broker, &cluster), &overrides);
+        // A coordinator's log is always delivered as it is.
+        let is_ordinary = !is_internal(topic.name.as_str());
+        let delivery = if is_ordinary { Delivery::of(&overrides) } else { Delivery::Immediate };
+        TopicPolicy::new(settings, delivery, self.settings.validation, &self.budget)
     }
 
     fn partitions_of(&self, topic: &Topic) -> Option<Arc<TopicPartitions>> {
@@ -351,16 +360,12 @@ impl PartitionRegistry {
         let image = self.metadata.image();
         let topic = image.topic_by_id(topic.id)?;
         let created = topics.entry(topic.id).or_insert_with(|| {
-            let policy = TopicPolicy::new(
-                self.settings_of(&image, topic),
-                self.settings.validation,
-                &self.budget,
-            );
             let created = TopicPartitions::new(
                 topic.id,
                 topic.name.clone(),
-                policy,
+                self.policy_of(&image, topic),
                 Arc::clone(&self.listener),
+                Arc::clone(&self.delivery_context),
             );
             self.grow(&created, topic);
             created
@@ -378,13 +383,9 @@ impl PartitionRegistry {
                 partition.set_leader_epoch(state.leader_epoch);
             }
         }
-        let settings = self.settings_of(image, topic);
-        if settings != *partitions.policy().settings {
-            partitions.set_policy(TopicPolicy::new(
-                settings,
-                self.settings.validation,
-                &self.budget,
-            ));
+        let (policy, current) = (self.policy_of(image, topic), partitions.policy());
+        if policy.settings != current.settings || policy.delivery != current.delivery {
+            partitions.set_policy(policy);
         }
     }
 }

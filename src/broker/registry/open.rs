@@ -97,7 +97,10 @@ impl ClosedPartition {
             result = self.open_or_create(&mut state);
         }
         let partition = result.inspect_err(|error| self.open_failed(&mut state, error))?;
+        partition.restore_delay();
         self.slot.set_partition(Some(Arc::clone(&partition)));
+        // A change of the config since the log was opened has not reached this partition.
+        partition.apply_delivery();
         if std::mem::take(&mut state.failure_logged) {
             tracing::info!(partition = %self.name(), "opened the log; the partition is online again");
             self.registry.health.clear_offline(self.name());

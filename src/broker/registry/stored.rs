@@ -31,7 +31,7 @@ impl PartitionRegistry {
             }
             let entry = |kind| directory.checkpoint_entry(kind, &name).unwrap_or(Offset::ZERO);
             let rules = DamageRules::new(
-                &self.settings_of(&image, topic),
+                &self.policy_of(&image, topic).settings,
                 directory.start_mode(&name),
                 directory.evidence(&name),
                 entry(Checkpoint::LogStart),

@@ -7,7 +7,7 @@ use super::{MetadataView, Session};
 use crate::broker::cluster::LeaderState;
 use crate::broker::{BoxFuture, DeadLetterCounts, GroupScrape, OpenTransactions};
 use crate::env::DiskSpace;
-use crate::observe::{Health, Metrics};
+use crate::observe::{DeliveryMetrics, Health, Metrics};
 use crate::security::tls::TlsListener;
 use crate::types::{Offset, PartitionIndex, TopicPartition};
 
@@ -60,6 +60,10 @@ impl Session {
 
     pub(crate) fn metrics(&self) -> &Metrics {
         &self.broker().metrics
+    }
+
+    pub(crate) fn delivery_metrics(&self) -> &DeliveryMetrics {
+        &self.broker().partitions.delivery_context.metrics
     }
 
     pub(crate) fn tls_listeners(&self) -> &[TlsListener] {

@@ -25,11 +25,13 @@ pub(crate) enum Pool {
     Tls,
     /// Large requests of clients that have not authenticated.
     Logins,
+    /// The timers and indexes of delay and schedule topics.
+    Schedules,
 }
 
 impl Pool {
     /// Every pool, in the order of the variants.
-    pub(crate) const ALL: [Self; 11] = [
+    pub(crate) const ALL: [Self; 12] = [
         Self::Requests,
         Self::DecodedRequests,
         Self::Responses,
@@ -41,6 +43,7 @@ impl Pool {
         Self::FetchSessions,
         Self::Tls,
         Self::Logins,
+        Self::Schedules,
     ];
 
     /// The value of the `pool` label in metrics.
@@ -57,6 +60,7 @@ impl Pool {
             Self::FetchSessions => "fetch_sessions",
             Self::Tls => "tls",
             Self::Logins => "logins",
+            Self::Schedules => "schedules",
         }
     }
 
@@ -70,6 +74,7 @@ impl Pool {
             Self::Responses | Self::TailCache | Self::Cleaner | Self::ProducerState => {
                 budget_bytes / 4
             }
+            Self::Schedules => budget_bytes / 4,
             Self::FetchSessions => budget_bytes / 8,
             Self::Logins => budget_bytes / 16,
         }
@@ -81,6 +86,7 @@ impl Pool {
             Self::Requests | Self::Decompression | Self::Logins => Role::Transient,
             Self::DecodedRequests | Self::Responses => Role::Completion,
             Self::Cleaner | Self::Coordinators | Self::ProducerState | Self::Tls => Role::State,
+            Self::Schedules => Role::State,
             Self::TailCache | Self::FetchSessions => Role::Cache,
         }
     }

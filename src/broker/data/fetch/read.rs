@@ -39,7 +39,12 @@ pub(super) struct ReadAttempt {
     /// segment, or the limit on open files.
     immediate: bool,
     complete: bool,
+    withheld: Withheld,
 }
+
+/// The partitions in which a delay kept the pass from reading further, each with the offset at which
+/// it stopped.
+type Withheld = Vec<(Arc<Partition>, Offset)>;
 
 /// The outcome of reading one partition.
 enum PartitionRead {
@@ -53,19 +58,21 @@ enum PartitionRead {
 pub(super) fn attempt(request: &Fetch, source: ReadSource) -> ReadAttempt {
     let mut budget = FetchBudget::new(request.bytes_max);
     let results = Vec::with_capacity(request.partitions.len());
-    let mut attempt = ReadAttempt { results, bytes: 0, immediate: false, complete: true };
+    let mut attempt =
+        ReadAttempt { results, bytes: 0, immediate: false, complete: true, withheld: Vec::new() };
     let mut from_files = 0;
     for requested in &request.partitions {
         let is_long = source == ReadSource::Cached && from_files == CACHED_READS_MAX;
         let source = if is_long { ReadSource::Memory } else { source };
-        let result = match read_partition(request, requested, &budget, source) {
-            PartitionRead::Fetched(fetched) => Ok(fetched),
-            PartitionRead::Failed(error) => Err(error),
-            PartitionRead::NeedsFiles => {
-                attempt.complete = false;
-                return attempt;
-            }
-        };
+        let result =
+            match read_partition(request, requested, &budget, source, &mut attempt.withheld) {
+                PartitionRead::Fetched(fetched) => Ok(fetched),
+                PartitionRead::Failed(error) => Err(error),
+                PartitionRead::NeedsFiles => {
+                    attempt.complete = false;
+                    return attempt;
+                }
+            };
         if let Ok(fetched) = &result {
             budget.consume(fetched.records.len);
             attempt.bytes += fetched.records.len;
@@ -87,15 +94,16 @@ pub(super) fn attempt(request: &Fetch, source: ReadSource) -> ReadAttempt {
 /// Returns true if the fetch offset is in an earlier segment than the partition's readable end. A
 /// read stops at the end of a segment, so waiting would add nothing (Kafka's `DelayedFetch`).
 fn is_in_older_segment(requested: &FetchPartition, isolation: Isolation) -> bool {
-    let offsets = match &requested.partition {
-        Lookup::Open(partition) => partition.offsets(),
-        Lookup::Closed(closed) => match closed.readable() {
-            Readable::Open(partition) => partition.offsets(),
-            _ => return false,
-        },
-        Lookup::Unknown => return false,
+    let is_older = |partition: &Partition| {
+        let offsets = partition.offsets();
+        let end = partition.readable_end(&offsets, isolation);
+        offsets.view.is_in_older_segment(requested.offset, end)
     };
-    offsets.view.is_in_older_segment(requested.offset, offsets.upper_bound(isolation))
+    match &requested.partition {
+        Lookup::Open(partition) => is_older(partition),
+        Lookup::Closed(closed) => matches!(closed.readable(), Readable::Open(it) if is_older(&it)),
+        Lookup::Unknown => false,
+    }
 }
 
 impl ReadAttempt {
@@ -122,7 +130,11 @@ impl ReadAttempt {
         let changed = |(requested, result): (&FetchPartition, &Result<Fetched, FetchError>)| {
             result.as_ref().map_or(true, |fetched| has_changed(requested, fetched))
         };
+        let has_come_due = |(partition, end): &(Arc<Partition>, Offset)| {
+            partition.delivery_watermark() != Some(*end)
+        };
         request.partitions.iter().zip(&self.results).any(changed)
+            || self.withheld.iter().any(has_come_due)
     }
 }
 
@@ -154,16 +166,19 @@ fn read_partition(
     requested: &FetchPartition,
     budget: &FetchBudget,
     source: ReadSource,
+    withheld: &mut Withheld,
 ) -> PartitionRead {
     let readable = match &requested.partition {
         Lookup::Open(partition) => {
-            return read_open(partition, request, requested, budget, source);
+            return read_open(partition, request, requested, budget, source, withheld);
         }
         Lookup::Closed(closed) => closed.readable(),
         Lookup::Unknown => Readable::Removed,
     };
     match (readable, source) {
-        (Readable::Open(partition), _) => read_open(&partition, request, requested, budget, source),
+        (Readable::Open(partition), _) => {
+            read_open(&partition, request, requested, budget, source, withheld)
+        }
         (Readable::NoLog(epoch), _) => read_without_log(request, requested, epoch)
             .map_or_else(PartitionRead::Failed, PartitionRead::Fetched),
         (Readable::OnDisk, _) if requested.partition.lacks_leader() => {
@@ -182,6 +197,7 @@ fn read_open(
     requested: &FetchPartition,
     budget: &FetchBudget,
     source: ReadSource,
+    withheld: &mut Withheld,
 ) -> PartitionRead {
     let offsets = partition.offsets();
     let mut fetched = match validate(partition, request.reader, requested, &offsets) {
@@ -191,7 +207,10 @@ fn read_open(
     if request.isolation == Isolation::ReadCommitted {
         fetched.aborted = Some(Vec::new());
     }
-    let upper_bound = offsets.upper_bound(request.isolation);
+    let upper_bound = partition.readable_end(&offsets, request.isolation);
+    if upper_bound < offsets.upper_bound(request.isolation) {
+        withheld.push((Arc::clone(partition), upper_bound));
+    }
     let limit = budget.limit(requested.bytes_max, upper_bound);
     let (Some(limit), None, true) = (limit, fetched.diverging, requested.offset < upper_bound)
     else {

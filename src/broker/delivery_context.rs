@@ -1,0 +1,89 @@
+//! What all delay and schedule topics of a broker share: the clocks with their step detection, the
+//! metrics and the memory pool.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use crate::env::{ByteBudget, Clock, Pool};
+use crate::observe::DeliveryMetrics;
+use crate::types::Timestamp;
+
+/// A larger change of the wall clock against the monotonic clock is a step.
+pub(super) const STEP_MS_MIN: i64 = 1_000;
+
+#[derive(Debug)]
+pub(super) struct DeliveryContext {
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) metrics: DeliveryMetrics,
+    pub(super) memory: Arc<ByteBudget>,
+    /// The clocks at startup. Times in the logs of earlier runs are interpreted by this reading.
+    pub(super) started: ClockReading,
+    latest: Mutex<ClockReading>,
+}
+
+/// Both clocks at one moment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct ClockReading {
+    pub(super) wall: Timestamp,
+    pub(super) monotonic: Duration,
+}
+
+impl DeliveryContext {
+    pub(super) fn new(clock: Arc<dyn Clock>, budget: &ByteBudget) -> Arc<Self> {
+        let started = ClockReading::of(clock.as_ref());
+        let (memory, latest) = (budget.pool(Pool::Schedules), Mutex::new(started));
+        Arc::new(Self { clock, metrics: DeliveryMetrics::default(), memory, started, latest })
+    }
+
+    /// Reads the clocks, and counts and logs a step since the previous reading.
+    pub(super) fn read_clocks(&self) -> ClockReading {
+        let mut latest = self.latest.lock();
+        let now = ClockReading::of(self.clock.as_ref());
+        let step_ms = now.step_ms_since(std::mem::replace(&mut latest, now));
+        drop(latest);
+        if step_ms > STEP_MS_MIN {
+            self.metrics.steps_forward.increment();
+            tracing::warn!(
+                step_ms,
+                "the system clock stepped forward; delay topics are not affected, and schedule topics catch up gradually"
+            );
+        } else if step_ms < -STEP_MS_MIN {
+            self.metrics.steps_backward.increment();
+            tracing::warn!(
+                step_ms,
+                "the system clock stepped backward; delayed and scheduled records stay due after the same waiting time"
+            );
+        }
+        now
+    }
+}
+
+impl ClockReading {
+    /// A thread that is preempted between the two clocks would see a step that did not happen, so
+    /// such a reading is repeated.
+    fn of(clock: &dyn Clock) -> Self {
+        const ATTEMPTS_MAX: usize = 4;
+        const SPREAD_MAX: Duration = Duration::from_millis(1);
+        let mut attempts = 0;
+        loop {
+            let (before, wall, monotonic) = (clock.monotonic(), clock.wall(), clock.monotonic());
+            attempts += 1;
+            if monotonic.saturating_sub(before) <= SPREAD_MAX || attempts == ATTEMPTS_MAX {
+                return Self { wall, monotonic };
+            }
+        }
+    }
+
+    pub(super) fn elapsed_ms_since(self, earlier: Self) -> i64 {
+        let millis = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
+        millis(self.monotonic) - millis(earlier.monotonic)
+    }
+
+    /// How much further the wall clock has moved than the monotonic clock.
+    pub(super) fn step_ms_since(self, earlier: Self) -> i64 {
+        let wall_ms = self.wall.get().saturating_sub(earlier.wall.get());
+        wall_ms.saturating_sub(self.elapsed_ms_since(earlier))
+    }
+}

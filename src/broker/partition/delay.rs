@@ -1,0 +1,230 @@
+//! Delay topics: hides each record from consumers until `highwater.delivery.delay.ms` after its
+//! append.
+//!
+//! The partition keeps a queue of its hidden offsets with their append times on the monotonic
+//! clock, so steps of the wall clock have no effect. The first offset that is not due is the
+//! delivery watermark. Readers compute it from the clock; a task, which exists only while the queue
+//! is not empty, drops the due entries and wakes the delayed fetches.
+//!
+//! Nothing is stored. A delay topic has LogAppendTime timestamps, so the queue is rebuilt from the
+//! time index when the log is opened.
+
+use std::collections::VecDeque;
+use std::io;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::{OffsetSnapshot, Partition};
+use crate::broker::delivery_context::DeliveryContext;
+use crate::env::{self, BytePermit};
+use crate::log::{Isolation, LogView, TimeQuery};
+use crate::types::{Offset, Timestamp};
+
+/// Appends within this fraction of the delay share an entry, and become visible with the last of
+/// them. This bounds the queue.
+const ENTRIES_PER_DELAY: i64 = 1024;
+
+/// The hidden records of one partition.
+#[derive(Debug)]
+pub(super) struct DelayQueue {
+    context: Arc<DeliveryContext>,
+    state: Mutex<State>,
+    delay_changed: Notify,
+}
+
+#[derive(Debug)]
+struct State {
+    delay_ms: i64,
+    /// Ascending in both fields.
+    entries: VecDeque<Entry>,
+    has_task: bool,
+    memory: BytePermit,
+}
+
+/// The offsets from `first` to the next entry.
+#[derive(Clone, Copy, Debug)]
+struct Entry {
+    first: Offset,
+    /// The last of their appends, on the monotonic clock. Negative for an earlier run.
+    appended_micros: i64,
+}
+
+impl Partition {
+    /// Returns the exclusive upper bound of what a consumer of any kind may read. `offsets` must
+    /// have been taken before this call.
+    pub(in crate::broker) fn readable_end(
+        &self,
+        offsets: &OffsetSnapshot,
+        isolation: Isolation,
+    ) -> Offset {
+        let end = offsets.upper_bound(isolation);
+        self.delivery_watermark().map_or(end, |watermark| watermark.min(end))
+    }
+
+    /// Returns the first offset that the delay hides, if there is one. It never decreases.
+    pub(in crate::broker) fn delivery_watermark(&self) -> Option<Offset> {
+        let queue = self.delay.get()?;
+        let state = queue.state.lock();
+        state.entries.get(state.count_due(queue.now_micros())).map(|entry| entry.first)
+    }
+
+    /// Hides the records of earlier runs that are not due. Called before the partition is
+    /// published. Blocks.
+    pub(in crate::broker) fn restore_delay(&self) {
+        self.update_delay();
+        let Some(queue) = self.delay.get() else { return };
+        let view = self.view.load_full();
+        let mut state = queue.state.lock();
+        state.entries = find_hidden(&view, &queue.context, state.delay_ms).unwrap_or_else(|error| {
+            tracing::warn!(partition = %self.name(), %error, "cannot read the append times of a delay topic; its records stay hidden until one delay after startup");
+            let appended_micros = micros(queue.context.started.monotonic);
+            [Entry { first: view.log_start, appended_micros }].into()
+        });
+        self.watch_queue(queue, &mut state);
+        drop(state);
+        view.close_files();
+    }
+
+    /// Applies the topic's current delay to the records that are still hidden, and to later ones.
+    pub(super) fn update_delay(&self) {
+        let delay_ms = self.topic.policy().delivery.delay_ms();
+        if delay_ms == 0 && self.delay.get().is_none() {
+            return;
+        }
+        let queue = self.delay.get_or_init(|| DelayQueue::new(&self.topic.delivery_context));
+        let mut state = queue.state.lock();
+        // A longer delay must not hide what has been visible.
+        state.drop_due(queue.now_micros());
+        state.delay_ms = delay_ms;
+        drop(state);
+        queue.delay_changed.notify_one();
+    }
+
+    /// Hides a batch that was just appended. Requires the partition's lock, and must precede the
+    /// advance of the high watermark.
+    pub(super) fn delay_append(&self, base_offset: Offset) {
+        let Some(queue) = self.delay.get() else { return };
+        let mut state = queue.state.lock();
+        if state.delay_ms == 0 {
+            return;
+        }
+        let now = queue.now_micros();
+        let width = resolution_ms(state.delay_ms).saturating_mul(1_000);
+        match state.entries.back_mut() {
+            // The width is at most the delay, so this entry is not due.
+            Some(last) if last.appended_micros.div_euclid(width) == now / width => {
+                last.appended_micros = now;
+            }
+            _ => state.entries.push_back(Entry { first: base_offset, appended_micros: now }),
+        }
+        self.watch_queue(queue, &mut state);
+    }
+
+    fn watch_queue(&self, queue: &Arc<DelayQueue>, state: &mut State) {
+        state.count_memory();
+        if !state.entries.is_empty() && !std::mem::replace(&mut state.has_task, true) {
+            drop(env::spawn(Arc::clone(queue).wake_fetches(self.downgrade())));
+        }
+    }
+}
+
+impl DelayQueue {
+    fn new(context: &Arc<DeliveryContext>) -> Arc<Self> {
+        let memory = context.memory.empty_permit();
+        let state = State { delay_ms: 0, entries: VecDeque::new(), has_task: false, memory };
+        let context = Arc::clone(context);
+        Arc::new(Self { context, state: Mutex::new(state), delay_changed: Notify::new() })
+    }
+
+    /// Must be read under the queue's lock, so that its users see the time in order.
+    fn now_micros(&self) -> i64 {
+        micros(self.context.clock.monotonic())
+    }
+
+    /// Runs until the queue is empty, or the partition is found closed.
+    async fn wake_fetches(self: Arc<Self>, partition: Weak<Partition>) {
+        loop {
+            // Only to report steps.
+            self.context.read_clocks();
+            let next_due = self.drop_due();
+            match partition.upgrade() {
+                Some(partition) => partition.purgatory().wake_all(),
+                None => return,
+            }
+            let Some(next_due) = next_due else { return };
+            tokio::select! {
+                () = self.context.clock.sleep_until(next_due) => {}
+                () = self.delay_changed.notified() => {}
+            }
+        }
+    }
+
+    /// Returns when the next entry is due. If there is none, the task must end.
+    fn drop_due(&self) -> Option<Duration> {
+        let mut state = self.state.lock();
+        state.drop_due(self.now_micros());
+        state.has_task = !state.entries.is_empty();
+        let due = state.entries.front().map(|entry| state.due_micros(entry));
+        due.map(|due| Duration::from_micros(due.unsigned_abs()))
+    }
+}
+
+impl State {
+    fn due_micros(&self, entry: &Entry) -> i64 {
+        entry.appended_micros.saturating_add(self.delay_ms.saturating_mul(1_000))
+    }
+
+    fn count_due(&self, now_micros: i64) -> usize {
+        self.entries.partition_point(|entry| self.due_micros(entry) <= now_micros)
+    }
+
+    fn drop_due(&mut self, now_micros: i64) {
+        let due = self.count_due(now_micros);
+        self.entries.drain(..due);
+        if self.entries.is_empty() {
+            self.entries.shrink_to_fit();
+            self.count_memory();
+        }
+    }
+
+    fn count_memory(&mut self) {
+        self.memory.resize(self.entries.capacity() * size_of::<Entry>());
+    }
+}
+
+/// Builds the queue for the records of earlier runs, with one lookup by time for each entry. A
+/// timestamp after startup, as a backward step leaves it, counts as the time of startup. Blocks.
+fn find_hidden(
+    view: &LogView,
+    context: &DeliveryContext,
+    delay_ms: i64,
+) -> io::Result<VecDeque<Entry>> {
+    let lookup = |query| view.offset_at(query, view.log_end);
+    let (started_ms, started_micros) =
+        (context.started.wall.get(), micros(context.started.monotonic));
+    let uptime_ms = (micros(context.clock.monotonic()) - started_micros) / 1_000;
+    let mut entries = VecDeque::new();
+    let Some(newest) = lookup(TimeQuery::Max)? else { return Ok(entries) };
+    let newest_ms = newest.timestamp.get().min(started_ms);
+    let mut from_ms = (started_ms + uptime_ms).saturating_sub(delay_ms).max(0);
+    while from_ms <= newest_ms
+        && let Some(found) = lookup(TimeQuery::At(Timestamp::new(from_ms)))?
+    {
+        from_ms = found.timestamp.get().saturating_add(resolution_ms(delay_ms));
+        let age_ms = started_ms - (from_ms - 1).min(newest_ms);
+        let appended_micros = started_micros - age_ms * 1_000;
+        entries.push_back(Entry { first: found.offset, appended_micros });
+    }
+    Ok(entries)
+}
+
+fn resolution_ms(delay_ms: i64) -> i64 {
+    (delay_ms / ENTRIES_PER_DELAY).max(1)
+}
+
+fn micros(time: Duration) -> i64 {
+    i64::try_from(time.as_micros()).unwrap_or(i64::MAX)
+}
