@@ -7,14 +7,15 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use bytes::{BufMut, BytesMut};
+use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
-    CreateTopicsRequest, FindCoordinatorRequest, GroupId, OffsetCommitRequest, ProduceRequest,
-    RequestHeader, TopicName,
+    AlterClientQuotasRequest, CreateTopicsRequest, FindCoordinatorRequest, GroupId,
+    OffsetCommitRequest, ProduceRequest, RequestHeader, TopicName,
 };
 use kafka_protocol::protocol::{Encodable, Request, StrBytes};
 use regex::Regex;
@@ -38,6 +39,7 @@ format.
 - Series by `api` and `version` appear after the first such request.
 - Partition offsets and sizes appear once the partition's log has been opened. A scrape opens no logs.
 - The `highwater_tls_` metrics appear if a listener uses TLS, and those of SASL logins if one uses SASL.
+- The `highwater_quota_tenant_` metrics appear once a client has been charged to a [quota](quotas.md#metrics).
 - `highwater.metrics.group.series.max` limits the series by `consumergroup`.
 - Group and transaction metrics are omitted if the coordinators do not respond within five seconds, for example while they
   load. `highwater_consumergroups_complete` and `highwater_transactions_complete` are then 0.
@@ -118,6 +120,11 @@ async fn scrape_active_broker() -> String {
 async fn produce_and_commit(stream: &mut TcpStream) {
     let name = || TopicName(StrBytes::from_static_str("orders"));
     let group = StrBytes::from_static_str("billing");
+
+    let users = EntityData::default().with_entity_type("user".into()).with_entity_name(None);
+    let rate = OpData::default().with_key("producer_byte_rate".into()).with_value(1e9);
+    let quota = EntryData::default().with_entity(vec![users]).with_ops(vec![rate]);
+    call(stream, 1, AlterClientQuotasRequest::default().with_entries(vec![quota])).await;
 
     let topic = CreatableTopic::default().with_name(name());
     let topic = topic.with_num_partitions(1).with_replication_factor(1);

@@ -5,7 +5,8 @@ use crate::config::{
     ALLOW_UNENFORCED_ACLS, BrokerSettings, Overrides, STANDARD_AUTHORIZER, ineffective_overrides,
     reject_restart_only, table,
 };
-use crate::metadata::{ConfigResource, Image, OpaqueKey, OpenMetadataError};
+use crate::metadata::{ConfigResource, Image, OpenMetadataError};
+use crate::security::quota::{Quota, QuotaKey};
 use crate::storage::METADATA_DIRECTORY;
 
 /// Limits the warnings about topic and group configs, since every topic could cause one.
@@ -48,13 +49,7 @@ pub(super) fn warn(settings: &BrokerSettings, image: &Image) {
              ({ALLOW_UNENFORCED_ACLS}=true)"
         );
     }
-    let quotas = image.opaque.keys().filter(|key| matches!(key, OpaqueKey::Quota(..))).count();
-    if quotas > 0 {
-        tracing::warn!(
-            quotas,
-            "client quotas in the metadata are not enforced; clients are not throttled"
-        );
-    }
+    warn_about_quotas(image);
     for resource in [ConfigResource::Broker(settings.node_id), ConfigResource::ClusterDefault] {
         let overrides = image.overrides(&resource);
         let mut ignored = Overrides::clone(&overrides);
@@ -67,6 +62,16 @@ pub(super) fn warn(settings: &BrokerSettings, image: &Image) {
         }
     }
     warn_about_resources(image);
+}
+
+/// Kafka accepts some quotas that are rejected here, such as those for a host name.
+fn warn_about_quotas(image: &Image) {
+    let invalid = image.quotas().filter_map(|Quota { entity, key, value }| {
+        Some((QuotaKey::validate(&entity, &key, value).err()?.to_string(), entity))
+    });
+    for (reason, entity) in invalid.take(RESOURCE_WARNINGS_MAX) {
+        tracing::warn!(%entity, ?reason, "a client quota in the metadata is not enforced");
+    }
 }
 
 fn warn_about_resources(image: &Image) {

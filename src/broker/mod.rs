@@ -14,6 +14,7 @@
 //! - `listeners`: turns the events of partitions and log directories into syncs and jobs.
 //! - `registry`: looks up, opens and removes partitions.
 //! - `background`, `admin`, `coordinators`, `data`: the four components of a [`Broker`].
+//! - `quotas`: measures the usage of clients against their quotas.
 //! - `lifecycle`, `api`: startup and shutdown, and the methods that forward to the components.
 //! - `session`: the boundary through which every front end calls the broker.
 
@@ -32,6 +33,7 @@ mod lifecycle;
 mod listeners;
 mod log_dir;
 mod partition;
+mod quotas;
 mod registry;
 mod response_memory;
 mod scheduler;
@@ -74,6 +76,7 @@ pub use self::internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 pub use self::lifecycle::{CloseError, OpenBroker};
 pub use self::log_dir::FailedDirectory;
 pub use self::partition::{OffsetSnapshot, Partition, PartitionAppendError};
+pub(crate) use self::quotas::{ConnectionVerdict, QuotaStats, Tenant, TenantStats};
 pub use self::registry::{ClosedPartition, Lookup, OpenPartitionError, PartitionRegistry};
 pub(crate) use self::registry::{MissingLog, StoredLog};
 pub use self::response_memory::{ResponseMemory, ResponsePermit};
@@ -131,6 +134,7 @@ pub struct Broker {
     pub(crate) tls: Arc<TlsListeners>,
     /// Set before the listeners accept connections.
     pub(crate) sasl: OnceLock<SaslListeners>,
+    quotas: quotas::Quotas,
     bootstrap_loops: Mutex<bootstrap_loops::BootstrapLoops>,
     data_plane: Arc<DataPlane>,
     coordinators: Arc<Coordinators>,

@@ -10,6 +10,7 @@ use super::acl::{self, AclCommand};
 use super::bench::{self, BenchCommand};
 use super::completion::{self, CompletionArguments, ManArguments};
 use super::dev::DevArguments;
+use super::quota::{self, QuotaCommand};
 use super::repair::{self, RepairArguments};
 use super::user::{self, UserCommand};
 use super::{Arguments, BrokerArguments, Command, CommandError};
@@ -45,6 +46,9 @@ enum AddedCommand {
     /// List, create, change and delete SCRAM users
     #[command(subcommand)]
     User(UserCommand),
+    /// List, set, delete and explain client quotas
+    #[command(subcommand)]
+    Quota(QuotaCommand),
     Repair(RepairArguments),
     /// Measure produce and consume throughput
     #[command(subcommand)]
@@ -103,6 +107,7 @@ impl AnyCommand {
                 }
                 AddedCommand::Acl(command) => acl::run(&command, out),
                 AddedCommand::User(command) => user::run(&command, out),
+                AddedCommand::Quota(command) => quota::run(&command, out),
                 AddedCommand::Repair(arguments) => repair::run(&arguments, &disk, out),
                 AddedCommand::Bench(command) => bench::run(&command, out),
                 AddedCommand::Completion(arguments) => {

@@ -30,6 +30,7 @@ mod parse;
 mod paths;
 mod properties;
 mod providers;
+mod quota_windows;
 mod setting;
 pub(crate) mod share_settings;
 mod sources;
@@ -57,11 +58,14 @@ pub use listeners::Listener;
 pub(crate) use listeners::SecurityProtocol;
 pub(crate) use load::load_with_host_name;
 pub use load::{LoadError, Loaded, load};
+pub(crate) use quota_windows::QuotaWindows;
 pub(crate) use sources::FILE_BYTES_MAX;
 pub use sources::{PropertiesFile, Sources};
 pub use topic_settings::{
     CleanupPolicy, Codec, Durability, TargetCodec, TimestampType, TopicSettings,
 };
+#[cfg(feature = "cli")]
+pub(crate) use units::parse_bytes;
 pub(crate) use unsupported::ineffective_overrides;
 pub use value::Value;
 pub(crate) use wide_encoding::{WIDE_ENCODINGS, WideEncoding};

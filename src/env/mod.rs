@@ -25,6 +25,7 @@ mod random;
 mod shutdown;
 mod standard_output;
 mod tasks;
+mod thread_time;
 
 use std::sync::Arc;
 
@@ -66,6 +67,7 @@ pub use shutdown::Shutdown;
 pub(crate) use standard_output::is_standard_output_redirected_to_file;
 #[doc(hidden)]
 pub use tasks::{lower_thread_priority, spawn, spawn_blocking, spawn_thread, yield_now};
+pub(crate) use thread_time::ThreadTime;
 mod compat;
 #[doc(hidden)]
 pub use self::compat::*;

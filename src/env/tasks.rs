@@ -7,6 +7,7 @@ use std::thread;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
+use super::ThreadTime;
 use super::platform::platform;
 
 /// Spawns `task` on the async runtime. The caller owns the handle, which also reports a panic.
@@ -26,7 +27,11 @@ where
     F: FnOnce() -> T + Send + 'static,
     T: Send + 'static,
 {
-    tokio::task::spawn_blocking(work)
+    let request = ThreadTime::current();
+    tokio::task::spawn_blocking(move || match request {
+        Some(request) => request.measure(work),
+        None => work(),
+    })
 }
 
 /// Lowers the scheduling priority of the calling thread. Best effort.

@@ -4,7 +4,7 @@
 use super::clock::ClockSteps;
 use super::format::{counter, gauge};
 use super::{
-    dead_letters, groups, log_dirs, process, sasl, share_groups, tls, topics, transactions,
+    dead_letters, groups, log_dirs, process, quotas, sasl, share_groups, tls, topics, transactions,
 };
 use crate::broker::session::{BrokerStats, MemoryStats, Session};
 use crate::broker::{GroupScrape, OpenTransactions};
@@ -39,6 +39,8 @@ pub(super) fn text(
     coordinator_stats: &CoordinatorStats,
 ) -> String {
     let (stats, partitions) = (session.broker_stats(), session.partition_stats());
+    // This expires idle counters, so it precedes the figures for memory.
+    let quota_stats = session.quota_stats();
     let mut out = String::with_capacity(16 * 1024);
     build_info(&mut out);
     session.metrics().expose(&mut out);
@@ -64,6 +66,7 @@ pub(super) fn text(
     transactions::expose(&mut out, coordinator_stats.transactions.as_ref(), now);
     transactions::expose_evictions(&mut out, stats.transactional_ids_evicted);
     state.clock_steps.expose(&mut out, &**session.clock());
+    quotas::expose(&mut out, quota_stats);
     sasl::expose(&mut out, session.sasl_listeners());
     tls::expose(&mut out, session.tls_listeners(), now);
     process::expose(&mut out, state.started_at);

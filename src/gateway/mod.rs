@@ -15,6 +15,7 @@ mod format;
 mod groups;
 mod log_dirs;
 mod process;
+mod quotas;
 mod routes;
 mod sasl;
 mod server;

@@ -18,6 +18,7 @@ pub(crate) mod membership;
 mod open;
 mod placement;
 mod planner;
+pub(crate) mod quotas;
 pub mod records;
 pub(crate) mod scram;
 mod size_limit;

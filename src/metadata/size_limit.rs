@@ -24,6 +24,8 @@ const CONFIG_BYTES: usize = 96;
 const CREDENTIAL_BYTES: usize = 160;
 /// Estimated heap bytes of an ACL in the image, its spare maps and the index, excluding strings.
 const ACL_BYTES: usize = 896;
+/// Estimated heap bytes of a quota in the image, its spare maps and the table, excluding strings.
+const QUOTA_BYTES: usize = 1024;
 /// A resource name is also stored in the spare maps, and an ACL in its index.
 const NAME_COPIES: usize = 4;
 
@@ -35,12 +37,19 @@ enum Share {
     Configs,
     GroupConfigs,
     Acls,
+    Quotas,
     ScramUsers,
 }
 
 impl Share {
-    const ALL: [Self; 5] =
-        [Self::Topics, Self::Configs, Self::GroupConfigs, Self::Acls, Self::ScramUsers];
+    const ALL: [Self; 6] = [
+        Self::Topics,
+        Self::Configs,
+        Self::GroupConfigs,
+        Self::Acls,
+        Self::Quotas,
+        Self::ScramUsers,
+    ];
 
     fn of(resource: &ConfigResource) -> Self {
         match resource {
@@ -55,6 +64,7 @@ impl Share {
             Self::Configs => "topic and broker configs",
             Self::GroupConfigs => "group configs",
             Self::Acls => "ACLs",
+            Self::Quotas => "client quotas",
             Self::ScramUsers => "SCRAM users",
         }
     }
@@ -63,7 +73,7 @@ impl Share {
         match self {
             Self::Topics | Self::Acls => budget_bytes,
             Self::Configs => budget_bytes / 2,
-            Self::GroupConfigs => budget_bytes / 4,
+            Self::GroupConfigs | Self::Quotas => budget_bytes / 4,
             Self::ScramUsers => budget_bytes / 8,
         }
     }
@@ -75,6 +85,9 @@ impl Share {
         }
         if self == Self::Acls {
             return image.acl_records().map(|(_, record)| acl_bytes(record.len())).sum();
+        }
+        if self == Self::Quotas {
+            return image.quota_records().map(quota_bytes).sum();
         }
         if self == Self::ScramUsers {
             return image.scram_records().map(|(name, value)| credential_bytes(name, value)).sum();
@@ -176,20 +189,42 @@ impl SizeLimit {
         self.admit(image, growth)
     }
 
+    pub(super) fn admit_quotas(
+        &mut self,
+        image: &Image,
+        records: &[MetadataRecord],
+    ) -> Result<(), SizeLimitExceeded> {
+        self.admit_opaque(image, Share::Quotas, records, |_, record| quota_bytes(record))
+    }
+
     pub(super) fn admit_scram_users(
         &mut self,
         image: &Image,
         records: &[MetadataRecord],
     ) -> Result<(), SizeLimitExceeded> {
+        self.admit_opaque(image, Share::ScramUsers, records, |key, record| match key {
+            OpaqueKey::Scram(name, _) => credential_bytes(name, record),
+            _ => 0,
+        })
+    }
+
+    /// Admits records that add, replace or remove entries of `share`.
+    fn admit_opaque(
+        &mut self,
+        image: &Image,
+        share: Share,
+        records: &[MetadataRecord],
+        bytes: fn(&OpaqueKey, &[u8]) -> usize,
+    ) -> Result<(), SizeLimitExceeded> {
         let (mut added, mut removed) = (0_usize, 0);
         for record in records {
             let MetadataRecord::Opaque(change) = record else { continue };
-            let Some(key @ OpaqueKey::Scram(name, _)) = &change.key else { continue };
-            added += if change.removes { 0 } else { credential_bytes(name, &change.value) };
-            removed += image.opaque.get(key).map_or(0, |value| credential_bytes(name, value));
+            let Some(key) = &change.key else { continue };
+            added += if change.removes { 0 } else { bytes(key, &change.value) };
+            removed += image.opaque.get(key).map_or(0, |value| bytes(key, value));
         }
         let mut growth = Sizes::default();
-        growth[Share::ScramUsers as usize] = added.saturating_sub(removed);
+        growth[share as usize] = added.saturating_sub(removed);
         self.admit(image, growth)
     }
 
@@ -258,6 +293,10 @@ fn resource_bytes<'a>(
 
 fn acl_bytes(record_len: usize) -> usize {
     ACL_BYTES + NAME_COPIES * record_len
+}
+
+fn quota_bytes(record: &[u8]) -> usize {
+    QUOTA_BYTES + NAME_COPIES * record.len()
 }
 
 fn entry_bytes(key: &str, value: &str) -> usize {

@@ -252,6 +252,12 @@ impl MetadataStore {
         Ok(())
     }
 
+    /// Writes validated records of client quotas as one atomic change. Blocks.
+    pub(crate) fn change_quotas(&self, records: Vec<MetadataRecord>) -> Result<(), MetadataError> {
+        self.size_limit.lock().admit_quotas(&self.image(), &records)?;
+        self.append(records)
+    }
+
     /// Writes records that the caller has validated, as one atomic change. Blocks.
     pub(crate) fn append(&self, records: Vec<MetadataRecord>) -> Result<(), MetadataError> {
         let plan = |planner: &mut Planner| records.into_iter().for_each(|it| planner.emit(it));

@@ -1,5 +1,6 @@
 //! Who a client is, how it proves it and what it may do: principals, secrets, key and trust stores,
-//! the TLS and SASL configuration of listeners, and ACLs. Sockets are the front ends' concern.
+//! the TLS and SASL configuration of listeners, ACLs and quotas. Sockets are the front ends'
+//! concern.
 //!
 //! All cryptography is `ring`'s, except for the block ciphers that decrypt key stores. Nothing here
 //! runs unless a listener is secured or an authorizer is configured.
@@ -9,6 +10,7 @@ mod audit;
 mod client;
 mod der;
 mod principal;
+pub(crate) mod quota;
 pub(crate) mod sasl;
 mod secret;
 mod settings;

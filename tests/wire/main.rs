@@ -56,6 +56,7 @@ mod pipelining;
 mod produce;
 mod produce_error_precedence;
 mod quorum;
+mod quotas;
 mod recording;
 mod records;
 mod removed_versions;

@@ -120,6 +120,8 @@ by_key! {
     45 => AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse;
     46 => ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse;
     47 => OffsetDeleteRequest, OffsetDeleteResponse;
+    48 => DescribeClientQuotasRequest, DescribeClientQuotasResponse;
+    49 => AlterClientQuotasRequest, AlterClientQuotasResponse;
     50 => DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse;
     51 => AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse;
     55 => DescribeQuorumRequest, DescribeQuorumResponse;

@@ -42,6 +42,20 @@ pub(crate) fn value(metrics: &str, series: &str) -> Option<f64> {
     line.map(|value| value.parse().unwrap())
 }
 
+/// Like [`run`], for the commands that the released `Arguments` lacks.
+pub(crate) async fn run_added(broker: &TestBroker, words: &str) -> Result<String, String> {
+    let line = format!("highwater {words} --broker {}", broker.address);
+    let run = move || {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        let parsed = highwater::cli::CommandLine::try_parse_from(&words)
+            .map_err(|error| error.to_string())?;
+        let mut out = Vec::new();
+        parsed.command.unwrap().run(&mut out).map_err(|error| error.to_string())?;
+        Ok(String::from_utf8(out).unwrap())
+    };
+    tokio::task::spawn_blocking(run).await.unwrap()
+}
+
 /// Splits each line into whitespace-separated fields.
 pub(crate) fn fields(text: &str) -> Vec<Vec<&str>> {
     text.lines().map(|line| line.split_whitespace().collect()).collect()

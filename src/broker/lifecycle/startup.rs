@@ -21,6 +21,7 @@ use crate::broker::delivery_context::DeliveryContext;
 use crate::broker::dynamic_config::DynamicConfig;
 use crate::broker::internal_topics::is_internal;
 use crate::broker::listeners::PartitionEventHandler;
+use crate::broker::quotas::Quotas;
 use crate::broker::registry::{NewRegistry, PartitionRegistry, Placement};
 use crate::broker::response_memory::ResponseMemory;
 use crate::broker::scheduler::Scheduler;
@@ -82,6 +83,7 @@ impl Broker {
             moves: Arc::clone(background.moves()),
             tls: Arc::new(TlsListeners::new(&context.settings, Arc::clone(&context.env.clock))),
             sasl: OnceLock::new(),
+            quotas: Quotas::new(&context),
             env: context.env,
             settings: context.settings,
             in_force: context.dynamic_config,

@@ -56,7 +56,7 @@ impl Session {
         options: FetchOptions,
     ) -> Step<Result<SessionFetched, SessionError>> {
         let broker_max_bytes = usize::try_from(self.broker().settings.fetch_max_bytes).unwrap_or(0);
-        let bytes_max = options.max_bytes.min(broker_max_bytes);
+        let bytes_max = options.max_bytes.min(broker_max_bytes).min(self.fetch_bytes_max());
         let limits = Fetch {
             wait: options.max_wait,
             bytes_min: options.min_bytes.min(bytes_max),
@@ -69,7 +69,7 @@ impl Session {
             let readable = Readable { session: self.clone(), reader: options.reader };
             partitions.filter = Some(Box::new(readable));
         }
-        self.broker().fetch_in_session(partitions, limits)
+        self.fetch_within_quota(partitions, limits)
     }
 
     /// Whether the caller may fetch from `topic`. A replica needs no right on the topic.

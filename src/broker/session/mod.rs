@@ -18,13 +18,16 @@ mod groups;
 mod log_dirs;
 mod metadata;
 mod monitoring;
+mod mutations;
 mod offsets;
 mod produce;
 mod quorum;
+mod quotas;
 mod resources;
 mod rights;
 mod shards;
 mod share_groups;
+mod throttling;
 mod topics;
 mod transactions;
 mod users;
@@ -42,11 +45,14 @@ pub(crate) use self::monitoring::{BrokerStats, MemoryStats, PartitionStats};
 pub(crate) use self::offsets::{OffsetLookup, RecordDeletion};
 pub(crate) use self::produce::{ProduceOptions, ProduceRequestError};
 pub(crate) use self::quorum::{MembershipChangeError, QuorumDescription, UpdateFeaturesError};
+pub(crate) use self::quotas::StoredQuotas;
 pub(crate) use self::rights::{ApiRights, Denied, Screened};
 pub(crate) use self::share_groups::{
     DescribablePartitions, DescribableShareGroup, ShareGroupRequestError, ShareOffset,
     ShareOffsetError,
 };
+pub(crate) use self::throttling::OverQuota;
+pub(crate) use self::topics::TopicChanges;
 pub(crate) use self::transactions::{
     TransactionRequestError, TransactionRequestResult, TxnPartition, TxnPartitionError,
     TxnPartitions, TxnRequester,
@@ -60,9 +66,9 @@ use crate::security::Principal;
 ///
 /// A Kafka connection owns one session; the HTTP gateway opens one for each request. Cloning costs
 /// one reference count, which is not shared with other sessions. A handle also knows the API that
-/// it currently serves, for the audit log.
+/// it currently serves, for the audit log, and the request that it charges to quotas.
 #[derive(Clone, Debug)]
-pub(crate) struct Session(Arc<Inner>, Option<&'static ApiRights>);
+pub(crate) struct Session(Arc<Inner>, Option<&'static ApiRights>, Option<Arc<throttling::Meter>>);
 
 #[derive(Debug)]
 struct Inner {
@@ -71,12 +77,17 @@ struct Inner {
     /// `None` if ACLs are not enforced.
     subject: Option<rights::Subject>,
     hints: bootstrap::ClientHints,
+    throttling: throttling::Throttling,
 }
 
 impl Session {
     pub(crate) fn new(broker: Arc<Broker>, caller: Caller) -> Self {
         let (subject, hints) = (rights::Subject::of(&broker, &caller), Default::default());
-        Self(Arc::new(Inner { broker, caller, subject, hints }), None)
+        Self(
+            Arc::new(Inner { broker, caller, subject, hints, throttling: Default::default() }),
+            None,
+            None,
+        )
     }
 
     pub(crate) fn caller(&self) -> &Caller {

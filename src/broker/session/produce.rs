@@ -52,6 +52,7 @@ impl Session {
         P: Iterator<Item = (PartitionIndex, Bytes)>,
     {
         let ProduceOptions { client_id, acks, timeout, zstd_allowed, transaction, .. } = options;
+        self.charge_produce();
         let mut batches = Vec::with_capacity(options.partition_count);
         for (topic, partitions) in topics {
             let is_writable = self.is_writable(topic, client_id);

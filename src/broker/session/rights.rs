@@ -49,7 +49,7 @@ impl Subject {
 impl Session {
     /// This handle, for serving one request of an API.
     pub(crate) fn for_api(self, rights: &'static ApiRights) -> Self {
-        Self(self.0, Some(rights))
+        Self(self.0, Some(rights), self.2)
     }
 
     pub(crate) fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {

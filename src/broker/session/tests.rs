@@ -47,7 +47,9 @@ impl Fixture {
         let session = SessionFactory::new(Arc::clone(running.broker())).open(caller);
         let topics = vec![TopicSpec::with_defaults(TOPIC)];
         assert!(
-            session.create_topics(CreateTopics { mode: Mode::Apply, topics }).outcomes[0]
+            session
+                .create_topics(CreateTopics { mode: Mode::Apply, topics }, super::OverQuota::Reject)
+                .outcomes[0]
                 .result
                 .is_ok()
         );

@@ -3,38 +3,57 @@
 
 use std::iter::once;
 
-use super::{MetadataView, Screened, Session, TopicRef};
+use super::{MetadataView, OverQuota, Screened, Session, TopicRef};
 use crate::broker::topics::{
     CreatePartitions, CreatePartitionsOutcome, CreateTopicOutcome, CreateTopics, DeleteTopicError,
     DeleteTopicOutcome, NotCreated, TopicToDelete,
 };
 use crate::security::acl::{Operation, Resource};
 
+/// The outcomes of the topics that were processed, and those that were not.
+#[derive(Debug)]
+pub(crate) struct TopicChanges<Outcome, Item = String> {
+    pub(crate) outcomes: Vec<Outcome>,
+    /// Over the caller's mutation quota.
+    pub(crate) throttled: Vec<Item>,
+    pub(crate) denied: Vec<Item>,
+}
+
 impl Session {
-    pub(crate) fn create_topics(&self, mut request: CreateTopics) -> Screened<CreateTopicOutcome> {
+    pub(crate) fn create_topics(
+        &self,
+        mut request: CreateTopics,
+        over_quota: OverQuota,
+    ) -> TopicChanges<CreateTopicOutcome> {
         let denied = request.topics.extract_if(.., |topic| !self.authorize_creation(&topic.name));
         let denied = denied.map(|topic| topic.name).collect();
-        Screened { outcomes: self.broker().create_topics(request), denied }
+        let throttled = self.throttle_creations(&mut request, over_quota);
+        TopicChanges { outcomes: self.broker().create_topics(request), throttled, denied }
     }
 
     pub(crate) fn create_partitions(
         &self,
         mut request: CreatePartitions,
-    ) -> Screened<CreatePartitionsOutcome> {
+        over_quota: OverQuota,
+    ) -> TopicChanges<CreatePartitionsOutcome> {
         let is_denied =
             |name: &str| self.authorize(Operation::Alter, Resource::topic(name)).is_err();
         let denied = request.topics.extract_if(.., |topic| is_denied(&topic.name));
         let denied = denied.map(|topic| topic.name).collect();
-        Screened { outcomes: self.broker().create_partitions(request), denied }
+        let throttled = self.throttle_growth(&mut request, over_quota);
+        TopicChanges { outcomes: self.broker().create_partitions(request), throttled, denied }
     }
 
     /// A topic that is given by id gets its name in the result only if the caller may describe it.
     pub(crate) fn delete_topics(
         &self,
-        topics: Vec<TopicToDelete>,
-    ) -> Screened<DeleteTopicOutcome, TopicToDelete> {
+        mut topics: Vec<TopicToDelete>,
+        over_quota: OverQuota,
+    ) -> TopicChanges<DeleteTopicOutcome, TopicToDelete> {
         if self.allows(Operation::Delete, Resource::CLUSTER) {
-            return Screened { outcomes: self.broker().delete_topics(topics), denied: Vec::new() };
+            let throttled = self.throttle_deletions(&mut topics, over_quota);
+            let outcomes = self.broker().delete_topics(topics);
+            return TopicChanges { outcomes, throttled, denied: Vec::new() };
         }
         let metadata = self.metadata();
         let visible_name =
@@ -59,12 +78,14 @@ impl Session {
                 });
             }
         }
+        let mut throttled = self.throttle_deletions(&mut allowed, over_quota);
         let mut outcomes = self.broker().delete_topics(allowed);
-        for outcome in &mut outcomes {
-            outcome.name.take_if(|name| !self.allows(Operation::Describe, Resource::topic(name)));
+        let names = outcomes.iter_mut().map(|outcome| &mut outcome.name);
+        for name in names.chain(throttled.iter_mut().map(|topic| &mut topic.name)) {
+            name.take_if(|name| !self.allows(Operation::Describe, Resource::topic(name)));
         }
         outcomes.append(&mut missing);
-        Screened { outcomes, denied }
+        TopicChanges { outcomes, throttled, denied }
     }
 
     /// Whether [`Self::auto_create_topics`] would try to create any of `names`. Does not block.
@@ -87,7 +108,9 @@ impl Session {
         let (allowed, denied): (Vec<_>, Vec<_>) =
             missing.partition(|name| self.authorize_creation(name));
         let denied = denied.into_iter().map(str::to_owned).collect();
-        Screened { outcomes: self.broker().auto_create(allowed.into_iter()), denied }
+        let outcomes = self.broker().auto_create(allowed.iter().copied());
+        self.charge_auto_creations(&allowed);
+        Screened { outcomes, denied }
     }
 
     fn authorize_creation(&self, topic: &str) -> bool {

@@ -215,7 +215,6 @@ impl Report {
         }
         let preserved = [
             (if self.enforces_acls { 0 } else { found.acls }, "ACLs"),
-            (found.quotas, "quotas"),
             (found.tokens, "delegation tokens"),
         ];
         let preserved: Vec<String> = preserved
@@ -229,6 +228,9 @@ impl Report {
                 "{}: preserved for a rollback to Kafka, but not enforced",
                 preserved.join(", ")
             )?;
+        }
+        if found.quotas > 0 {
+            writeln!(out, "{} quotas: enforced", found.quotas)?;
         }
         if found.scram_credentials > 0 {
             writeln!(

@@ -101,6 +101,12 @@ impl Flags {
         given.filter_map(|given| given.value.as_deref()).collect()
     }
 
+    /// The value of each use of any of `names`, in the order of the command line.
+    pub(super) fn in_order(&self, names: &[&str]) -> impl Iterator<Item = Option<&str>> + use<'_> {
+        let given = self.given.iter().filter(|given| names.contains(&given.name));
+        given.map(|given| given.value.as_deref()).collect::<Vec<_>>().into_iter()
+    }
+
     pub(super) fn value(&self, name: &str) -> Result<Option<&str>, Failure> {
         match self.values(name)[..] {
             [] => Ok(None),

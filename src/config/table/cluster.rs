@@ -3,7 +3,8 @@
 use super::super::setting::{Setting, settings};
 use super::super::valid::*;
 
-const QUOTA_WINDOWS: &str = "Configures quota sampling in Kafka. Quotas are not supported yet.";
+const QUOTA_WINDOWS: &str =
+    "Configures the throttling of replication and of partition moves, which is not supported.";
 const QUORUM: &str =
     "Configures the controller quorum in Kafka. Highwater is a single node with both roles.";
 const REPLICATION: &str = "Configures replication in Kafka. Highwater runs a single broker.";
@@ -25,7 +26,7 @@ pub(super) const ROWS: &[Setting] = settings! {
     "broker.session.timeout.ms": Int = "9000", ANY, Medium, read_only, ignored
         => QUORUM;
     "client.quota.callback.class": Class = null, ANY, Low, read_only, not_yet
-        => "A Java class that computes quotas. Java classes are not loaded.";
+        => "A Java class that computes quotas. Java classes are not loaded; only the quotas in the metadata apply.";
     "config.providers": List = "", ANY, Low, cluster_wide, supported
         => "Names of the providers that replace ${provider:path:key} in values at startup. Kafka's FileConfigProvider, \
             DirectoryConfigProvider and EnvVarConfigProvider are built in. Dynamic configs are not resolved.";
@@ -53,10 +54,10 @@ pub(super) const ROWS: &[Setting] = settings! {
         => QUORUM;
     "controller.quorum.voters": List = "", ANY, High, read_only, ignored
         => "The controllers of a static quorum. Startup fails if a voter is another node.";
-    "controller.quota.window.num": Int = "11", at_least(1), Low, read_only, not_yet
-        => QUOTA_WINDOWS;
-    "controller.quota.window.size.seconds": Int = "1", at_least(1), Low, read_only, not_yet
-        => QUOTA_WINDOWS;
+    "controller.quota.window.num": Int = "11", at_least(1), Low, read_only, supported
+        => "The number of windows of controller_mutation_rate that an idle client may use at once.";
+    "controller.quota.window.size.seconds": Int = "1", at_least(1), Low, read_only, supported
+        => "The length of a window of controller_mutation_rate.";
     "controller.socket.timeout.ms": Int = "30000", ANY, Medium, read_only, ignored
         => QUORUM;
     "initial.broker.registration.timeout.ms": Int = "60000", ANY, Medium, read_only, ignored
@@ -85,10 +86,10 @@ pub(super) const ROWS: &[Setting] = settings! {
         => REPLICATION;
     "process.roles": List = null, list_of(&["broker", "controller"]), High, read_only, supported
         => "The roles of this process: 'broker', 'controller' or both. The broker manages the metadata itself, so 'controller' alone is rejected, and so is 'broker' alone with a controller on another host.";
-    "quota.window.num": Int = "11", at_least(1), Low, read_only, not_yet
-        => QUOTA_WINDOWS;
-    "quota.window.size.seconds": Int = "1", at_least(1), Low, read_only, not_yet
-        => QUOTA_WINDOWS;
+    "quota.window.num": Int = "11", at_least(1), Low, read_only, supported
+        => "An idle client may use the quota of one window less than this at once. Also applies to max.connection.creation.rate.";
+    "quota.window.size.seconds": Int = "1", at_least(1), Low, read_only, supported
+        => "The length of a quota window, and the longest throttle time of request_percentage.";
     "replica.fetch.backoff.ms": Int = "1000", at_least(0), Medium, read_only, ignored
         => REPLICATION;
     "replica.fetch.max.bytes": Int = "1048576", at_least(0), Medium, read_only, ignored

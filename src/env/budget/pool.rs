@@ -27,11 +27,13 @@ pub(crate) enum Pool {
     Logins,
     /// The timers and indexes of delay and schedule topics.
     Schedules,
+    /// The usage counters of client quotas.
+    Quotas,
 }
 
 impl Pool {
     /// Every pool, in the order of the variants.
-    pub(crate) const ALL: [Self; 12] = [
+    pub(crate) const ALL: [Self; 13] = [
         Self::Requests,
         Self::DecodedRequests,
         Self::Responses,
@@ -44,6 +46,7 @@ impl Pool {
         Self::Tls,
         Self::Logins,
         Self::Schedules,
+        Self::Quotas,
     ];
 
     /// The value of the `pool` label in metrics.
@@ -61,6 +64,7 @@ impl Pool {
             Self::Tls => "tls",
             Self::Logins => "logins",
             Self::Schedules => "schedules",
+            Self::Quotas => "quotas",
         }
     }
 
@@ -77,6 +81,7 @@ impl Pool {
             Self::Schedules => budget_bytes / 4,
             Self::FetchSessions => budget_bytes / 8,
             Self::Logins => budget_bytes / 16,
+            Self::Quotas => budget_bytes / 32,
         }
     }
 
@@ -86,7 +91,7 @@ impl Pool {
             Self::Requests | Self::Decompression | Self::Logins => Role::Transient,
             Self::DecodedRequests | Self::Responses => Role::Completion,
             Self::Cleaner | Self::Coordinators | Self::ProducerState | Self::Tls => Role::State,
-            Self::Schedules => Role::State,
+            Self::Schedules | Self::Quotas => Role::State,
             Self::TailCache | Self::FetchSessions => Role::Cache,
         }
     }

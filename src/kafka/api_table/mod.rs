@@ -33,7 +33,7 @@ pub struct Api {
     pub flexible_from: i16,
     /// Whether the API needs authentication on a SASL listener.
     pub access: Access,
-    /// The quota that Kafka charges the API to. Not enforced: there are no quotas.
+    /// The quota that the API is charged to, besides the request time. `Session` enforces it.
     pub throttle: Throttle,
     /// How the request body is validated before it is decoded.
     pub body: Body,

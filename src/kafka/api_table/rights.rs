@@ -93,6 +93,8 @@ pub(super) const ALTER_CONFIGS: Rights =
 pub(super) const CREATE_PARTITIONS: Rights = needs(&[(Alter, Topic)]);
 pub(super) const DELETE_GROUPS: Rights = needs(&[(Delete, Group)]);
 pub(super) const OFFSET_DELETE: Rights = needs(&[(Delete, Group), (Read, Topic)]);
+pub(super) const DESCRIBE_CLIENT_QUOTAS: Rights = needs(&[(DescribeConfigs, Cluster)]);
+pub(super) const ALTER_CLIENT_QUOTAS: Rights = needs(&[(AlterConfigs, Cluster)]);
 pub(super) const DESCRIBE_PRODUCERS: Rights = needs(&[(Read, Topic)]);
 pub(super) const DESCRIBE_TRANSACTIONS: Rights =
     needs(&[(Describe, TransactionalId)]).note("Topics without Describe are omitted.");

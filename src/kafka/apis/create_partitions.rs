@@ -1,12 +1,14 @@
 //! CreatePartitions (37), versions 0-3. KIP-195, KIP-482, KIP-599.
 //!
-//! Results are in request order, followed by denied topics; Kafka puts failures first.
+//! Results are in request order, followed by throttled and denied topics; Kafka puts failures
+//! first.
 
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
-use crate::broker::session::Screened;
+use super::shared::mutations::{THROTTLED, over_quota};
+use crate::broker::session::TopicChanges;
 use crate::broker::topics::{
     CreatePartitions, CreatePartitionsError, CreatePartitionsOutcome, Mode, NewPartitions,
 };
@@ -14,6 +16,9 @@ use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::blocking;
 use crate::kafka::{ErrorCode, codec};
 use crate::types::BrokerId;
+
+/// The first version with THROTTLING_QUOTA_EXCEEDED.
+const THROTTLED_FROM: i16 = 3;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: CreatePartitionsRequest = request.decode()?;
@@ -24,11 +29,13 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         topics: body.topics.iter().map(growth).collect(),
     };
     Ok(blocking::serial_message(session, version, bytes, move |session| {
-        let Screened { outcomes, denied } = session.create_partitions(command);
+        let TopicChanges { outcomes, throttled, denied } =
+            session.create_partitions(command, over_quota(version, THROTTLED_FROM));
         let results = outcomes
             .into_iter()
             .map(result)
-            .chain(denied.iter().map(|name| denied_result(name)))
+            .chain(throttled.iter().map(|name| rejected(name, THROTTLED)))
+            .chain(denied.iter().map(|name| rejected(name, ErrorCode::TopicAuthorizationFailed)))
             .collect();
         CreatePartitionsResponse::default().with_results(results)
     }))
@@ -48,10 +55,10 @@ fn growth(topic: &CreatePartitionsTopic) -> NewPartitions {
     }
 }
 
-fn denied_result(name: &str) -> CreatePartitionsTopicResult {
+fn rejected(name: &str, code: ErrorCode) -> CreatePartitionsTopicResult {
     CreatePartitionsTopicResult::default()
         .with_name(codec::topic_name(name))
-        .with_error_code(ErrorCode::TopicAuthorizationFailed.number())
+        .with_error_code(code.number())
         .with_error_message(None)
 }
 

@@ -1,6 +1,7 @@
 //! CreateTopics (19), versions 2-7. KIP-4, KIP-195, KIP-464, KIP-482, KIP-525, KIP-599.
 //!
-//! Results are in request order; Kafka puts duplicate names last. Denied topics come last in both.
+//! Results are in request order; Kafka puts duplicate names last. Throttled and denied topics
+//! come last.
 
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
@@ -8,7 +9,8 @@ use kafka_protocol::messages::create_topics_response::{
     CreatableTopicConfigs, CreatableTopicResult,
 };
 
-use crate::broker::session::{Screened, Session};
+use super::shared::mutations::{THROTTLED, over_quota};
+use crate::broker::session::{Session, TopicChanges};
 use crate::broker::topics::{
     Assignment, CreateTopicError, CreateTopicOutcome, CreateTopics, CreatedTopic, Mode, TopicSpec,
 };
@@ -23,6 +25,9 @@ const TOPIC_BYTES: usize = 2 * 1024;
 
 /// The first version with compact lengths and tagged fields.
 const FLEXIBLE_FROM: i16 = 5;
+
+/// The first version with THROTTLING_QUOTA_EXCEEDED.
+const THROTTLED_FROM: i16 = 6;
 
 const DENIED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
 
@@ -70,14 +75,14 @@ fn spec(topic: &CreatableTopic) -> TopicSpec {
 /// Each result includes the topic's configs. For ten thousand topics that fits in memory only in
 /// encoded form, so results are encoded one at a time.
 fn respond(session: &Session, command: CreateTopics, version: i16) -> Result<Response, Disconnect> {
-    let Screened { outcomes, denied } = session.create_topics(command);
+    let TopicChanges { outcomes, throttled, denied } =
+        session.create_topics(command, over_quota(version, THROTTLED_FROM));
     let configs = session.created_topic_configs();
-    codec::encode_list(version, FLEXIBLE_FROM, outcomes.len() + denied.len(), |number, _| {
-        match outcomes.get(number) {
-            Some(outcome) => result(outcome, &configs, version),
-            None => failed(&denied[number - outcomes.len()], DENIED, "Authorization failed."),
-        }
-    })
+    let len = outcomes.len() + throttled.len() + denied.len();
+    let mut results = (outcomes.iter().map(|outcome| result(outcome, &configs, version)))
+        .chain(throttled.iter().map(|name| failed(name, THROTTLED, "").with_error_message(None)))
+        .chain(denied.iter().map(|name| failed(name, DENIED, "Authorization failed.")));
+    codec::encode_list(version, FLEXIBLE_FROM, len, |_, _| results.next().expect("`len` results"))
 }
 
 fn failed(name: &str, code: ErrorCode, message: &str) -> CreatableTopicResult {

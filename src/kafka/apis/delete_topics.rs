@@ -1,16 +1,20 @@
 //! DeleteTopics (20), versions 1-6. KIP-4, KIP-322, KIP-482, KIP-516, KIP-599.
 //!
-//! Results are in request order, followed by denied topics; Kafka shuffles them.
+//! Results are in request order, followed by throttled and denied topics; Kafka shuffles them.
 
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 
-use crate::broker::session::Screened;
+use super::shared::mutations::{THROTTLED, over_quota};
+use crate::broker::session::TopicChanges;
 use crate::broker::topics::{DeleteTopicError, DeleteTopicOutcome, TopicToDelete};
 use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::blocking;
 use crate::kafka::{ErrorCode, codec};
 use crate::types::Uuid;
+
+/// The first version with THROTTLING_QUOTA_EXCEEDED.
+const THROTTLED_FROM: i16 = 5;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body: DeleteTopicsRequest = request.decode()?;
@@ -18,17 +22,21 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let bytes = blocking::estimate_from_request(frame.len());
     let topics_to_delete = topics_to_delete(&body);
     Ok(blocking::serial_message(session, version, bytes, move |session| {
-        let Screened { outcomes, denied } = session.delete_topics(topics_to_delete);
+        let TopicChanges { outcomes, throttled, denied } =
+            session.delete_topics(topics_to_delete, over_quota(version, THROTTLED_FROM));
         let results =
             outcomes.into_iter().map(|DeleteTopicOutcome { name, id, result: deleted }| {
                 let failure = deleted.err().map(|error| (code(&error, version), error.to_string()));
                 result(TopicToDelete { name, id }, failure, version)
             });
+        let throttled = throttled
+            .into_iter()
+            .map(|topic| result(topic, None, version).with_error_code(THROTTLED.number()));
         let denial = ErrorCode::TopicAuthorizationFailed;
         let denied = denied
             .into_iter()
             .map(|topic| result(topic, Some((denial, denial.text().to_owned())), version));
-        let results = results.chain(denied);
+        let results = results.chain(throttled).chain(denied);
         DeleteTopicsResponse::default().with_responses(results.collect())
     }))
 }

@@ -20,6 +20,7 @@ mod groups;
 mod kafka_tools;
 mod log_dirs;
 mod partitions;
+mod quotas;
 mod retry;
 mod topic;
 mod transactions;

@@ -25,6 +25,8 @@ pub(super) enum Item {
     Empty,
     /// A copy of the request's first field of this type.
     Echo(Type),
+    /// Like `Echo`, for the last such field.
+    EchoLast(Type),
     /// Like `Echo`, for the name or id of a topic.
     Topic(Type),
     /// An array with a struct for each element of the request's first array.
@@ -215,9 +217,10 @@ impl<'a> Encoder<'a> {
             }
             Item::Text(text) => self.writer.text(text),
             Item::Empty | Item::FromHandler(_) => self.writer.len(Some(0)),
-            Item::Echo(kind) | Item::Topic(kind) => {
-                let value =
-                    scope.first(kind).expect("a template echoes only fields of its request");
+            Item::Echo(kind) | Item::EchoLast(kind) | Item::Topic(kind) => {
+                let is_last = matches!(item, Item::EchoLast(_));
+                let value = if is_last { scope.last(kind) } else { scope.first(kind) };
+                let value = value.expect("a template echoes only fields of its request");
                 self.writer.raw(self.request.bytes(value));
             }
             Item::Each(template) => self.put_array(template, scope.elements()),

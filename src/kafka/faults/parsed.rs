@@ -42,6 +42,10 @@ impl Struct {
         self.fields.iter().find(|value| value.kind == kind)
     }
 
+    pub(super) fn last(&self, kind: Type) -> Option<&Value> {
+        self.fields.iter().rfind(|value| value.kind == kind)
+    }
+
     /// The elements of the first array.
     pub(super) fn elements(&self) -> &[Struct] {
         self.first(Type::Array).map_or(&[], |array| &array.elements)

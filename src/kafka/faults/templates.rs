@@ -1,7 +1,7 @@
 //! The error response of each API, field by field in wire order (Kafka's `*Response.json`).
 
 use super::error_response::Item::{
-    self, Code, CodeIf, Each, EachNested, EachOfAll, Echo, Empty, FromHandler, Int, One, Text,
+    self, Code, CodeIf, Each, EachNested, EachOfAll, Echo, EchoLast, Empty, FromHandler, Int, One, Text,
     Topic, Versions,
 };
 use super::error_response::Template;
@@ -167,6 +167,9 @@ static TEMPLATES: &[(&str, Template)] = &[
     ]),
     ("ListPartitionReassignments", &[THROTTLE, Code, NULL, Empty]),
     ("OffsetDelete", &[Code, THROTTLE, Each(&[NAME, PARTITIONS])]),
+    ("DescribeClientQuotas", &[THROTTLE, Code, NULL, Empty]),
+    // The entity's type and name.
+    ("AlterClientQuotas", &[THROTTLE, Each(&[Code, NULL, Each(&[KEY, EchoLast(Type::Text)])])]),
     ("DescribeUserScramCredentials", &[THROTTLE, Code, NULL, Each(&[KEY, Code, NULL, Empty])]),
     ("AlterUserScramCredentials", &[THROTTLE, EachOfAll(&[KEY, Code, NULL])]),
     // error_message, topics, nodes

@@ -15,6 +15,8 @@ mod footprint;
 #[rustfmt::skip] // One field per line, with its name.
 mod quorum_requests;
 #[rustfmt::skip] // One field per line, with its name.
+mod quota_requests;
+#[rustfmt::skip] // One field per line, with its name.
 mod requests;
 #[rustfmt::skip] // One field per line, with its name.
 mod sasl_requests;
@@ -26,6 +28,7 @@ mod walk;
 pub(crate) use acl_requests::*;
 pub(super) use footprint::{Footprint, Weights};
 pub(crate) use quorum_requests::*;
+pub(crate) use quota_requests::*;
 pub use requests::*;
 pub(crate) use sasl_requests::*;
 pub use schema::{Field, Kind};

@@ -8,8 +8,9 @@
 //! back to share a write with the next.
 //!
 //! Requests are started in arrival order, even while earlier responses are pending, and responses
-//! are sent in that order. Reading stops while the limits of [`super::response_queue`] are reached
-//! or the client is not reading its responses.
+//! are sent in that order. Reading stops while the limits of [`super::response_queue`] are reached,
+//! the client is not reading its responses, or a quota throttles it. Requests that have already
+//! been read then wait too.
 //!
 //! A client that half-closes the connection still receives its pending responses.
 
@@ -31,7 +32,7 @@ use super::metrics::RequestMetrics;
 use super::outbox::Outbox;
 use super::response_queue::{Progress, ResponseQueue};
 use super::transport::Transport;
-use crate::broker::Broker;
+use crate::broker::{BoxFuture, Broker};
 use crate::env::{ByteBudget, BytePermit, Pool, Sleep};
 
 /// No request is started while more than this many bytes are unsent.
@@ -98,6 +99,8 @@ pub struct Connection {
     held_response: bool,
     /// The deadline for delayed fetches, set when the client stops sending.
     half_closed: Option<Pin<Box<Sleep>>>,
+    /// The rest of the client's throttle time.
+    pause: Option<BoxFuture<()>>,
 }
 
 impl Connection {
@@ -133,6 +136,7 @@ impl Connection {
             written_bytes: 0,
             held_response: false,
             half_closed: None,
+            pause: None,
             dispatch,
         }
     }
@@ -168,7 +172,7 @@ impl Connection {
                 return self.poll_closing(flushed, cx);
             }
             if !all_started {
-                if flushed.is_ready() && self.responses.has_capacity() {
+                if flushed.is_ready() && self.responses.has_capacity() && self.pause.is_none() {
                     continue;
                 }
                 return self.poll_idle(cx);
@@ -204,7 +208,7 @@ impl Connection {
     /// true if no complete request remains.
     fn poll_requests(&mut self, cx: &mut Context<'_>) -> bool {
         loop {
-            let all_started = self.start_requests();
+            let all_started = self.start_requests(cx);
             match self.responses.poll(&mut self.outbox, cx) {
                 Progress::Some if !all_started => {}
                 Progress::Some | Progress::None if self.is_poll_abandoned(cx) => {
@@ -227,10 +231,10 @@ impl Connection {
     }
 
     /// Calls the handlers of the complete buffered requests. Returns true if none remains.
-    fn start_requests(&mut self) -> bool {
+    fn start_requests(&mut self, cx: &mut Context<'_>) -> bool {
         loop {
             let is_slow = self.outbox.len() > UNSENT_BYTES_MAX || !self.reserve_unsent();
-            if is_slow || !self.responses.has_capacity() {
+            if self.poll_pause(cx).is_pending() || is_slow || !self.responses.has_capacity() {
                 return false;
             }
             match self.frames.next_frame() {
@@ -241,6 +245,19 @@ impl Connection {
                 }
                 Ok(None) => return true,
                 Err(error) => self.responses.end(error.into()),
+            }
+        }
+    }
+
+    /// Waits out the client's throttle time, which the client may be ignoring.
+    fn poll_pause(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        loop {
+            if let Some(pause) = &mut self.pause {
+                ready!(pause.as_mut().poll(cx));
+            }
+            self.pause = self.dispatch.take_pause();
+            if self.pause.is_none() {
+                return Poll::Ready(());
             }
         }
     }
@@ -326,7 +343,12 @@ impl Connection {
 
     fn poll_idle(&mut self, cx: &mut Context<'_>) -> PollClose {
         loop {
-            match ready!(self.idle.poll(self.waiting_for(), cx)) {
+            let action = ready!(self.idle.poll(self.waiting_for(), cx));
+            if self.pause.is_some() {
+                // A long pause must not keep the buffer of a large request from other clients.
+                self.frames.shrink(&self.budget);
+            }
+            match action {
                 IdleAction::CheckProgress if self.is_slow_sender() => {
                     return Poll::Ready(Err(CloseReason::SlowSender));
                 }

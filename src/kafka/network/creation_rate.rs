@@ -3,7 +3,8 @@
 //!
 //! Kafka measures the rate over ten seconds and delays a connection that exceeds it after accepting
 //! it, so that later ones stay in the backlog. This uses the generic cell rate algorithm with a
-//! ten-second burst, which gives the same long-term rate and the same burst after an idle period.
+//! burst of that length (`quota.window.num`), which gives the same long-term rate and the same
+//! burst after an idle period.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,14 +15,12 @@ use crate::broker::DynamicConfig;
 use crate::config::UNLIMITED_CREATION_RATE;
 use crate::env::Clock;
 
-/// The burst allowed after an idle period (Kafka's ten one-second samples, `quota.window.num`).
-const BURST: Duration = Duration::from_secs(10);
-
 /// The rate limiters of the broker and its listeners.
 #[derive(Debug)]
 pub struct CreationRate {
     settings: Arc<DynamicConfig>,
     clock: Arc<dyn Clock>,
+    burst: Duration,
     limiters: Mutex<Limiters>,
 }
 
@@ -40,7 +39,8 @@ impl CreationRate {
         let listeners = settings.get().listeners.len();
         let of_listeners = vec![RateLimiter::default(); listeners];
         let limiters = Mutex::new(Limiters { of_broker: RateLimiter::default(), of_listeners });
-        Self { settings, clock, limiters }
+        let burst = settings.get().quota_windows().burst;
+        Self { settings, clock, burst, limiters }
     }
 
     /// Records a new connection on `listener` and returns how long it must be delayed.
@@ -51,14 +51,16 @@ impl CreationRate {
         let now = self.clock.monotonic();
         let mut limiters = self.limiters.lock();
         let wait = limiters.of_broker.acquire(now, of_broker);
-        match (limiters.of_listeners.get_mut(listener), of_listener) {
+        let wait = match (limiters.of_listeners.get_mut(listener), of_listener) {
             (Some(limiter), Some(rate)) => wait.max(limiter.acquire(now, rate)),
             _ => wait,
-        }
+        };
+        wait.saturating_sub(self.burst)
     }
 }
 
 impl RateLimiter {
+    /// Returns how far the connections are ahead of the rate.
     fn acquire(&mut self, now: Duration, per_second: u32) -> Duration {
         if per_second == UNLIMITED_CREATION_RATE {
             // Forget what was recorded under an earlier rate.
@@ -68,7 +70,7 @@ impl RateLimiter {
         // A rate of zero allows one connection per second. Kafka rejects zero as a dynamic value.
         let interval = Duration::from_secs(1) / per_second.max(1);
         self.0 = self.0.max(now).saturating_add(interval);
-        self.0.saturating_sub(now).saturating_sub(BURST)
+        self.0.saturating_sub(now)
     }
 }
 

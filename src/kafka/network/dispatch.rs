@@ -8,8 +8,9 @@ use bytes::Bytes;
 
 use super::header::{RequestHead, ResponseHead};
 use super::sasl::{Gate, GatedRequest, LoginError, Reply};
-use crate::broker::Broker;
+use super::throttle::Metered;
 use crate::broker::session::{Caller, Session};
+use crate::broker::{BoxFuture, Broker};
 use crate::env::{ByteBudget, Pool};
 use crate::kafka::admission::{self, Admitted};
 use crate::kafka::api_table::{self, API_VERSIONS, Api, Route};
@@ -86,6 +87,11 @@ impl Dispatch {
         self.gate.as_deref()
     }
 
+    /// If a quota has throttled the client, returns the wait that must precede its next request.
+    pub fn take_pause(&self) -> Option<BoxFuture<()>> {
+        self.session.take_pause()
+    }
+
     /// Passes a frame without a header to the SASL exchange, if there is one.
     pub fn bare_token(&mut self, token: &[u8]) -> Option<Reply> {
         Some(self.gate.as_mut()?.bare_token(&mut self.session, token))
@@ -153,16 +159,28 @@ impl Dispatch {
     }
 
     fn call(&mut self, route: Route, version: i16, frame: Bytes) -> Admitted {
-        let api = route.api;
-        match self.request(api, version, frame) {
-            Ok(request) => match &self.faults {
-                None => admission::start(route, request, &self.decoded_requests),
-                Some(faults) => faults.start(route, request, &self.decoded_requests),
-            },
+        let (api, frame_bytes) = (route.api, frame.len());
+        let request = match self.request(api, version, frame) {
+            Ok(request) => request,
             Err(malformed) => {
                 let text = format!("malformed {} v{version} request: {malformed}", api.name);
-                Admitted { outcome: Outcome::Close(Disconnect(text)), uncounted_bytes: 0 }
+                return Admitted { outcome: Outcome::Close(Disconnect(text)), uncounted_bytes: 0 };
             }
+        };
+        // Before its login, a client is not yet the user whose quotas apply.
+        let metered = self.session.metered(&request.client_id, frame_bytes);
+        let Some(session) = metered.filter(|_| self.gate().is_none_or(Gate::is_ready)) else {
+            return self.admit(route, request);
+        };
+        let request = RequestContext { session: session.clone(), ..request };
+        let admitted = session.measure(|| self.admit(route, request));
+        Admitted { outcome: Metered { session, api, version }.attach(admitted.outcome), ..admitted }
+    }
+
+    fn admit(&self, route: Route, request: RequestContext) -> Admitted {
+        match &self.faults {
+            None => admission::start(route, request, &self.decoded_requests),
+            Some(faults) => faults.start(route, request, &self.decoded_requests),
         }
     }
 

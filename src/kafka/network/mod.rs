@@ -5,6 +5,7 @@
 //! frames, calls the handlers in order, polls pending responses in order and writes them. See
 //! `connection` for the details. On a secured listener, `authentication` comes first.
 
+mod address_quota;
 mod authentication;
 mod close_reason;
 mod connection;
@@ -24,6 +25,7 @@ mod response_queue;
 mod sasl;
 mod sendfile;
 mod server;
+mod throttle;
 mod tls;
 mod tls_error;
 mod transport;

@@ -12,6 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
+use super::address_quota::HeldConnections;
 use super::authentication::{Authenticator, Unauthenticated};
 use super::close_reason::CloseReason;
 use super::connection::Connection;
@@ -25,7 +26,7 @@ use super::metrics;
 use super::rate_limited_log::{Cause, RateLimitedLog};
 use super::sasl::LoginError;
 use super::transport::Transport;
-use crate::broker::session::Caller;
+use crate::broker::session::{Caller, SessionFactory};
 use crate::broker::{BoxFuture, Broker};
 use crate::env::{Shutdown, descriptor_limit, spawn, spawn_blocking};
 use crate::kafka::api_table::Route;
@@ -150,15 +151,15 @@ impl Server {
 
 impl Connections {
     async fn accept_all(self: &Arc<Self>, listener: usize, socket: &TcpListener) {
+        let sessions = SessionFactory::new(Arc::clone(&self.broker));
+        let mut held = HeldConnections::new(sessions, Arc::clone(&self.broker.metrics));
         loop {
             if let Some(full) = self.limits.limit_reached() {
                 self.rate_limited_log.not_accepting(Cause::ConnectionLimit, &full);
                 self.limits.wait_for_slot().await;
             }
-            match socket.accept().await {
-                Ok((stream, mut address)) => {
-                    // A dual-stack socket reports IPv4 clients as ::ffff:a.b.c.d.
-                    address.set_ip(address.ip().to_canonical());
+            match held.accept(socket).await {
+                Ok((stream, address)) => {
                     self.throttle(listener).await;
                     match self.limits.admit(address.ip()).await {
                         Some(admission) => {

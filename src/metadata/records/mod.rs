@@ -9,6 +9,7 @@ pub(super) mod acls;
 mod brokers;
 mod control;
 mod opaque;
+pub(super) mod quotas;
 pub(crate) mod scram;
 mod topics;
 mod versions;

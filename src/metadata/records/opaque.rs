@@ -62,8 +62,8 @@ impl OpaqueChange {
             11 => (Some(scram(r)?), false),
             22 => (Some(OpaqueKey::Scram(r.string()?, r.i8()?)), true),
             14 => {
-                let (key, removes) = quota(r)?;
-                (Some(key), removes)
+                let quota = super::quotas::Body::decode(r)?;
+                (Some(super::quotas::image_key(quota.parts, quota.key)), quota.removes)
             }
             18 => (Some(OpaqueKey::Acl(super::acls::body(r)?.0)), false),
             19 => (Some(OpaqueKey::Acl(r.uuid()?)), true),
@@ -107,26 +107,6 @@ fn scram(r: &mut StructReader<'_>) -> Result<OpaqueKey, WireError> {
     }
     r.i32()?;
     Ok(key)
-}
-
-/// `ClientQuotaRecord`: entity, key, value f64, remove. The entity is encoded again in the order of
-/// its types, so that the order on the wire does not matter.
-fn quota(r: &mut StructReader<'_>) -> Result<(OpaqueKey, bool), WireError> {
-    let mut entity = r.array_of(|r| {
-        let part = (r.string()?, r.nullable_string()?);
-        r.no_tags()?;
-        Ok(part)
-    })?;
-    entity.sort();
-    let mut encoded = StructWriter::default();
-    encoded.array_of(&entity, |w, (kind, name)| {
-        w.string(kind);
-        w.nullable_string(name.as_deref());
-    });
-    let name = r.string()?;
-    r.i64()?;
-    let removes = r.bool()?;
-    Ok((OpaqueKey::Quota(encoded.into_bytes(), name), removes))
 }
 
 /// `RegisterControllerRecord`: id, incarnation, migration flag, end points, features.

@@ -1,21 +1,11 @@
 //! The `highwater acl` command, and the metrics of a broker with an authorizer.
 
-use highwater::cli::CommandLine;
-
 use super::requests::Request;
 use super::*;
-use crate::operator::{fields, metrics, value};
+use crate::operator::{fields, metrics, run_added, value};
 
 async fn run(broker: &TestBroker, words: &str) -> Result<String, String> {
-    let line = format!("highwater acl {words} --broker {}", broker.address);
-    let run = move || {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        let parsed = CommandLine::try_parse_from(&words).map_err(|error| error.to_string())?;
-        let mut out = Vec::new();
-        parsed.command.unwrap().run(&mut out).map_err(|error| error.to_string())?;
-        Ok(String::from_utf8(out).unwrap())
-    };
-    tokio::task::spawn_blocking(run).await.unwrap()
+    run_added(broker, &format!("acl {words}")).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

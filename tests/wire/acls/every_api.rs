@@ -73,6 +73,8 @@ const CASES: &[Case] = &[
     (45, ANY, "30000 1", ALTER_CLUSTER),
     (46, ANY, "30000 ~", DESCRIBE_CLUSTER),
     (47, ANY, "", &[(DELETE, GROUP), (READ, TOPIC)]),
+    (48, ANY, "[]", &[(DESCRIBE_CONFIGS, CLUSTER)]),
+    (49, ANY, "_ _ user _ _ producer_byte_rate 0 1", &[(ALTER_CONFIGS, CLUSTER)]),
     (50, ANY, "", DESCRIBE_CLUSTER),
     (50, ANY, "~", DESCRIBE_CLUSTER),
     (51, ANY, "[] _ _ 1 4096", ALTER_CLUSTER),

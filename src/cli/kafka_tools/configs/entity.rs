@@ -40,12 +40,12 @@ impl Kind {
     }
 
     fn parse(text: &str) -> Result<Self, Failure> {
-        if matches!(text, "users" | "clients" | "ips" | "client-metrics") {
+        if text == "client-metrics" {
             return Err(Failure::unsupported(&format!("--entity-type {text}")));
         }
         Self::ALL.into_iter().find(|kind| kind.plural() == text).ok_or_else(|| {
             let all = Self::ALL.map(Self::plural).join(", ");
-            message(&format!("Invalid entity type {text}, the entity type must be one of {all}"))
+            message(&format!("Invalid entity type {text}, the entity type must be one of {all}, users, clients, ips"))
         })
     }
 

@@ -1,12 +1,15 @@
-//! `kafka-configs`: describes and changes the configs of topics, brokers, loggers and groups.
+//! `kafka-configs`: describes and changes the configs of topics, brokers, loggers and groups, and
+//! the quotas of users, clients and ips.
 
 mod entity;
+mod quotas;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::process::ExitCode;
 
 use self::entity::{Entity, Kind};
+use self::quotas::Selection;
 use super::client_config::{ClientConfig, Properties};
 use super::failure::{Exception, Failure, to_stderr};
 use super::flags::{Flag, Flags, flag, unsupported};
@@ -30,15 +33,25 @@ const FLAGS: &[Flag] = &[
     flag("add-config", "<k1=v1,k2=[v2,v3]>", "The configs to set."),
     flag("add-config-file", "<file>", "A properties file with the configs to set."),
     flag("delete-config", "<k1,k2>", "The configs to remove."),
-    flag("entity-type", "<type>", "topics, brokers, broker-loggers or groups."),
-    flag("entity-name", "<name>", "A topic, a broker id or a group."),
-    flag("entity-default", "", "The defaults of all brokers."),
+    flag(
+        "entity-type",
+        "<type>",
+        "topics, brokers, broker-loggers, groups, users, clients or ips.",
+    ),
+    flag("entity-name", "<name>", "The name for the type at the same position."),
+    flag("entity-default", "", "The defaults of all brokers, users, clients or ips."),
     flag("topic", "<name>", "Short for the type topics with this name."),
     flag("broker", "<id>", "Short for the type brokers with this name."),
     flag("broker-defaults", "", "Short for the type brokers with --entity-default."),
     flag("broker-logger", "<id>", "Short for the type broker-loggers with this name."),
     flag("group", "<name>", "Short for the type groups with this name."),
-    unsupported("user|user-defaults|client|client-defaults|ip|ip-defaults|client-metrics"),
+    flag("user", "<name>", "Short for the type users with this name."),
+    flag("user-defaults", "", "Short for the type users with --entity-default."),
+    flag("client", "<id>", "Short for the type clients with this name."),
+    flag("client-defaults", "", "Short for the type clients with --entity-default."),
+    flag("ip", "<address>", "Short for the type ips with this name."),
+    flag("ip-defaults", "", "Short for the type ips with --entity-default."),
+    unsupported("client-metrics"),
     unsupported("bootstrap-controller"),
 ];
 
@@ -50,6 +63,9 @@ fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
     }
     flags.exclude("describe", &CHANGES)?;
     flags.exclude("alter", &["all"])?;
+    if let Some(selection) = Selection::parse(flags)? {
+        return run_for_quotas(flags, &selection, out);
+    }
     let entity = Entity::parse(flags)?;
     let changes = flags.has("alter").then(|| changes(flags)).transpose()?;
     let config = ClientConfig::for_admin(flags)?;
@@ -63,6 +79,22 @@ fn run(flags: &Flags, out: &mut dyn Write) -> Result<(), Failure> {
                 "An entity name must be specified with --alter of {}",
                 entity.kind.plural()
             ))),
+        }
+    })
+}
+
+fn run_for_quotas(
+    flags: &Flags,
+    selection: &Selection,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let changes = flags.has("alter").then(|| changes(flags)).transpose()?;
+    let config = ClientConfig::for_admin(flags)?;
+    block_on(async {
+        let mut cluster = config.connect().await?;
+        match changes {
+            Some(changes) => selection.alter(&mut cluster, &changes, out).await,
+            None => selection.describe(&mut cluster, out).await,
         }
     })
 }

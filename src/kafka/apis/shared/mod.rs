@@ -6,6 +6,7 @@ pub(super) mod denials;
 pub(super) mod duplicates;
 pub(super) mod groups;
 pub(super) mod membership;
+pub(super) mod mutations;
 pub(in crate::kafka) mod read_errors;
 pub(super) mod requested_topics;
 pub(super) mod share_groups;

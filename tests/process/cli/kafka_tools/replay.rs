@@ -107,11 +107,9 @@ fn the_steps_of_the_compatibility_suite_print_what_kafkas_tools_print() {
             continue;
         }
         let printed = tools.run_with_input(step.command, &step.input());
-        if step.command.contains("-type users") || step.command.contains("-type clients") {
-            assert!(
-                printed.code == 1 && printed.stderr.contains("s is not supported"),
-                "{printed:?}"
-            );
+        // These involve SCRAM credentials, which this tool does not manage.
+        if ["config-user-scram", "config-user-describe", "config-user-cleanup"].contains(&step.name)
+        {
             continue;
         }
         // Where the brokers differ, this is what Kafka's tool prints about Highwater.

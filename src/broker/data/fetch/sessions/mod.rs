@@ -385,6 +385,15 @@ impl FetchSessions {
 }
 
 impl SessionFetch {
+    /// Ends the fetch without reading, and returns the session id of its empty response. The
+    /// partitions stay active, and a full fetch opens no session.
+    pub(in crate::broker) fn skip(self) -> i32 {
+        match &self.kind {
+            Kind::Incremental(fetch) => fetch.session.lock().id,
+            Kind::Sessionless | Kind::Full { .. } => NO_SESSION,
+        }
+    }
+
     /// Records the results of the read, one for each of `self.partitions`. For a full fetch, opens
     /// a session if the cache has capacity. `now` is monotonic.
     pub fn finish(

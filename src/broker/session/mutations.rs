@@ -1,0 +1,96 @@
+//! Applies `controller_mutation_rate` to changes of topics (KIP-599).
+//!
+//! As in Kafka, only a change that would succeed is charged, so a request is first run in
+//! validate-only mode. That happens only for a caller that has this quota.
+
+use std::collections::{HashMap, HashSet};
+
+use super::{OverQuota, Session, TopicRef};
+use crate::broker::topics::{CreatePartitions, CreateTopics, Mode, TopicToDelete};
+
+impl Session {
+    /// Removes the topics that exceed the quota from `request`, and returns their names.
+    pub(super) fn throttle_creations(
+        &self,
+        request: &mut CreateTopics,
+        over_quota: OverQuota,
+    ) -> Vec<String> {
+        if !self.has_mutation_quota() {
+            return Vec::new();
+        }
+        let dry_run = CreateTopics { mode: Mode::ValidateOnly, topics: request.topics.clone() };
+        let valid = self.broker().create_topics(dry_run).into_iter().filter_map(|outcome| {
+            Some((outcome.name, usize::try_from(outcome.result.ok()?.partitions).ok()?))
+        });
+        let rejected = self.rejected(valid, over_quota);
+        request.topics.extract_if(.., |it| rejected.contains(&it.name)).map(|it| it.name).collect()
+    }
+
+    /// Like [`Self::throttle_creations`].
+    pub(super) fn throttle_growth(
+        &self,
+        request: &mut CreatePartitions,
+        over_quota: OverQuota,
+    ) -> Vec<String> {
+        if !self.has_mutation_quota() {
+            return Vec::new();
+        }
+        let dry_run = CreatePartitions { mode: Mode::ValidateOnly, topics: request.topics.clone() };
+        let outcomes = self.broker().create_partitions(dry_run);
+        let valid: HashSet<_> =
+            outcomes.iter().filter(|it| it.result.is_ok()).map(|it| &it.name).collect();
+        let metadata = self.metadata();
+        let added = request.topics.iter().filter(|it| valid.contains(&it.name)).filter_map(|it| {
+            let current = metadata.topic(TopicRef::Name(&it.name))?.partitions.len();
+            Some((it.name.clone(), usize::try_from(it.count).ok()?.saturating_sub(current)))
+        });
+        let rejected = self.rejected(added, over_quota);
+        request.topics.extract_if(.., |it| rejected.contains(&it.name)).map(|it| it.name).collect()
+    }
+
+    /// Removes the topics that exceed the quota from `topics`, and returns them with name and id.
+    pub(super) fn throttle_deletions(
+        &self,
+        topics: &mut Vec<TopicToDelete>,
+        over_quota: OverQuota,
+    ) -> Vec<TopicToDelete> {
+        if !self.has_mutation_quota() || !self.broker().settings.delete_topic_enable {
+            return Vec::new();
+        }
+        let metadata = self.metadata();
+        let find = |topic: &TopicToDelete| match &topic.name {
+            Some(name) => metadata.topic(TopicRef::Name(name)).filter(|_| topic.id.is_zero()),
+            None => metadata.topic(TopicRef::Id(topic.id)),
+        };
+        let mut listings = HashMap::new();
+        topics.iter().filter_map(find).for_each(|it| *listings.entry(it.id).or_insert(0) += 1);
+        let mut rejected = Vec::new();
+        topics.retain(|topic| match find(topic).filter(|it| listings[&it.id] == 1) {
+            Some(found) if !self.admit_mutation(found.partitions.len(), over_quota) => {
+                rejected.push(TopicToDelete { name: Some(found.name.to_string()), id: found.id });
+                false
+            }
+            _ => true,
+        });
+        rejected
+    }
+
+    /// Charges the topics among `names` that exist now.
+    pub(super) fn charge_auto_creations(&self, names: &[&str]) {
+        if self.has_mutation_quota() {
+            let (metadata, names) = (self.metadata(), names.iter().collect::<HashSet<_>>());
+            let created = names.into_iter().filter_map(|name| metadata.topic(TopicRef::Name(name)));
+            self.admit_mutation(created.map(|it| it.partitions.len()).sum(), OverQuota::Throttle);
+        }
+    }
+
+    fn rejected(
+        &self,
+        partitions_by_topic: impl Iterator<Item = (String, usize)>,
+        over_quota: OverQuota,
+    ) -> HashSet<String> {
+        let rejected =
+            partitions_by_topic.filter(|(_, count)| !self.admit_mutation(*count, over_quota));
+        rejected.map(|(name, _)| name).collect()
+    }
+}

@@ -1,0 +1,66 @@
+//! Describing and changing client quotas. `throttling` applies them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::{Denied, MetadataView, Session};
+use crate::broker::quotas::QuotaStats;
+use crate::broker::topics::{BATCH_RECORDS_MAX, Mode};
+use crate::metadata::quotas::{EntityParts, QuotaChange, QuotaChangeError};
+use crate::metadata::records::MetadataRecord;
+use crate::security::acl::{Operation, Resource};
+use crate::security::quota::Quota;
+
+impl Session {
+    pub(crate) fn describe_quotas(&self) -> Result<StoredQuotas, Denied> {
+        self.authorize(Operation::DescribeConfigs, Resource::CLUSTER)?;
+        Ok(StoredQuotas(self.metadata()))
+    }
+
+    /// Returns one result for each entity. The valid changes are written as one atomic change, and
+    /// are in force when this returns. Blocks until the metadata log is synced.
+    pub(crate) fn alter_quotas<'a>(
+        &self,
+        changes: impl Iterator<Item = QuotaChange<'a>>,
+        mode: Mode,
+    ) -> Result<BTreeMap<EntityParts<'a>, Result<(), QuotaChangeError>>, Denied> {
+        self.authorize(Operation::AlterConfigs, Resource::CLUSTER)?;
+        let _changes = self.broker().changes.lock();
+        let planned = self.broker().metadata.image().plan_quota_changes(changes);
+        let records: Vec<_> = planned.values().flatten().flatten().cloned().collect();
+        let written = match records.len() {
+            count if count > BATCH_RECORDS_MAX => Err(QuotaChangeError::TooMany),
+            1.. if mode == Mode::Apply => self.write_quotas(records),
+            _ => Ok(()),
+        };
+        Ok(planned.into_iter().map(|(entity, plan)| (entity, plan.and(written.clone()))).collect())
+    }
+
+    fn write_quotas(&self, records: Vec<MetadataRecord>) -> Result<(), QuotaChangeError> {
+        let (metadata, quotas) = (&self.broker().metadata, records.len());
+        metadata.change_quotas(records).map_err(|it| QuotaChangeError::Storage(Arc::new(it)))?;
+        self.quotas().publish(&metadata.image());
+        tracing::info!(quotas, caller = ?self.caller().to_string(), "changed client quotas");
+        Ok(())
+    }
+
+    pub(crate) fn quota_stats(&self) -> QuotaStats {
+        self.quotas().stats()
+    }
+}
+
+/// The quotas at one point in time.
+#[derive(Debug)]
+pub(crate) struct StoredQuotas(MetadataView);
+
+impl StoredQuotas {
+    /// Those of one entity are adjacent.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Quota> {
+        self.0.image.quotas()
+    }
+
+    /// An estimate of the memory needed to decode them all and to encode them again.
+    pub(crate) fn bytes(&self) -> usize {
+        self.0.image.quota_records().map(|record| size_of::<Quota>() + 4 * record.len()).sum()
+    }
+}

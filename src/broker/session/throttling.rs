@@ -1,0 +1,223 @@
+//! Charges requests to the caller's quotas.
+//!
+//! A front end runs each request on the handle that [`Session::metered`] returns, and operations
+//! charge their usage to that handle's meter. The front end then reports
+//! [`Session::throttle_time`] with the response, and awaits [`Session::take_pause`] before it
+//! starts another request. Without quotas there is no meter, and each of these is one branch.
+
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use super::{Session, SessionFactory, map_step};
+use crate::broker::fetch_sessions::{SessionError, SessionFetch};
+use crate::broker::quotas::{Client, ConnectionVerdict, Quotas};
+use crate::broker::{BoxFuture, Fetch, SessionFetched, Step};
+use crate::env::ThreadTime;
+use crate::security::quota::QuotaKey;
+
+/// The usage of one request.
+#[derive(Debug)]
+pub(super) struct Meter {
+    client: Client,
+    request_bytes: usize,
+    /// `None` if the client has no request quota.
+    thread_time: Option<Arc<ThreadTime>>,
+    /// The longest time by which any quota throttles the request.
+    throttle_time: Mutex<Duration>,
+}
+
+/// The throttling state of a session.
+#[derive(Debug, Default)]
+pub(super) struct Throttling {
+    /// The principal's name, shared by the session's meters.
+    user: OnceLock<Arc<str>>,
+    /// Whether `pause` is set, so that checking it needs no lock.
+    has_pause: AtomicBool,
+    pause: Mutex<Option<Pause>>,
+    /// The last fetch was refused. The next one is served even if the tenant's other connections
+    /// have run up a new debt, because they could otherwise starve this one.
+    is_owed_a_fetch: AtomicBool,
+}
+
+#[derive(Debug)]
+struct Pause {
+    /// On the monotonic clock.
+    until: Duration,
+    key: QuotaKey,
+    client: Client,
+}
+
+/// What happens to a topic change while the caller is over its mutation quota (KIP-599).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OverQuota {
+    Reject,
+    /// The change is made and the client is throttled, for clients that cannot retry.
+    Throttle,
+}
+
+impl SessionFactory {
+    /// Applies the connection creation rate of a canonical address to a new connection.
+    pub(crate) fn admit_connection(&self, address: IpAddr) -> ConnectionVerdict {
+        self.broker.quotas.admit_connection(address)
+    }
+}
+
+impl Session {
+    /// Returns a handle that charges one request of `request_bytes` to the caller's quotas, or
+    /// `None` if it has none.
+    pub(crate) fn metered(&self, client_id: &Arc<str>, request_bytes: usize) -> Option<Self> {
+        if !self.quotas().has_client_quotas() {
+            return None;
+        }
+        let user = self.0.throttling.user.get_or_init(|| self.caller().principal.name().into());
+        if !self.quotas().limits(user, client_id) {
+            return None;
+        }
+        let client = Client { user: Arc::clone(user), id: Arc::clone(client_id) };
+        let is_timed = self.quotas().applies(QuotaKey::RequestTime, &client);
+        let thread_time = is_timed.then(|| ThreadTime::new(Arc::clone(self.clock())));
+        let meter = Meter { client, request_bytes, thread_time, throttle_time: Mutex::default() };
+        Some(Self(Arc::clone(&self.0), self.1, Some(Arc::new(meter))))
+    }
+
+    /// Runs a part of the request, and measures its thread time if that is limited.
+    pub(crate) fn measure<T>(&self, work: impl FnOnce() -> T) -> T {
+        match self.2.as_ref().and_then(|meter| meter.thread_time.as_ref()) {
+            Some(thread_time) => thread_time.measure(work),
+            None => work(),
+        }
+    }
+
+    /// Charges the thread time of a completed request, and returns its throttle time.
+    pub(crate) fn throttle_time(&self) -> Duration {
+        let Some(meter) = &self.2 else { return Duration::ZERO };
+        if let Some(thread_time) = &meter.thread_time {
+            self.charge(QuotaKey::RequestTime, thread_time.take().as_secs_f64());
+        }
+        *meter.throttle_time.lock()
+    }
+
+    /// If the caller was throttled since the last call, returns the wait that must precede its next
+    /// request. The wait gets shorter if the quota is raised or removed.
+    pub(crate) fn take_pause(&self) -> Option<BoxFuture<()>> {
+        let throttling = &self.0.throttling;
+        if !throttling.has_pause.load(Relaxed) {
+            return None;
+        }
+        let mut pause = throttling.pause.lock();
+        throttling.has_pause.store(false, Relaxed);
+        let (pause, session) = (pause.take()?, self.clone());
+        Some(Box::pin(async move { session.wait(pause).await }))
+    }
+
+    async fn wait(&self, Pause { mut until, key, client }: Pause) {
+        loop {
+            let changed = self.quotas().changed();
+            let (repaid, now) =
+                (self.quotas().time_until_repaid(key, &client), self.clock().monotonic());
+            until = until.min(now + repaid);
+            if until <= now || self.clock().timeout(until - now, changed).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Charges the whole request, whether or not its batches are accepted.
+    pub(super) fn charge_produce(&self) {
+        if let Some(meter) = &self.2 {
+            self.charge(QuotaKey::Produce, meter.request_bytes as f64);
+        }
+    }
+
+    /// The limit that the caller's quota puts on the size of a fetch.
+    pub(crate) fn fetch_bytes_max(&self) -> usize {
+        self.2.as_ref().map_or(usize::MAX, |meter| self.quotas().fetch_bytes_max(&meter.client))
+    }
+
+    /// Charges records that are returned whatever the quota says, such as those of a share fetch.
+    pub(crate) fn charge_fetch(&self, record_bytes: usize) {
+        self.charge(QuotaKey::Fetch, record_bytes as f64);
+    }
+
+    /// Fetches, or returns nothing and throttles the caller if it is in debt. The fetch that causes
+    /// a debt is not throttled: Kafka's responses have either records or a throttle time.
+    pub(super) fn fetch_within_quota(
+        &self,
+        partitions: SessionFetch,
+        limits: Fetch,
+    ) -> Step<Result<SessionFetched, SessionError>> {
+        let Some(meter) =
+            self.2.as_ref().filter(|it| self.quotas().applies(QuotaKey::Fetch, &it.client))
+        else {
+            return self.broker().fetch_in_session(partitions, limits);
+        };
+        if !self.admit_fetch(meter) {
+            let session_id = partitions.skip();
+            return Step::Now(Ok(SessionFetched { session_id, partitions: Vec::new() }));
+        }
+        let (broker, client) = (Arc::clone(self.broker()), meter.client.clone());
+        map_step(self.broker().fetch_in_session(partitions, limits), move |fetched| {
+            let results = fetched.iter().flat_map(|it| &it.partitions);
+            let bytes: usize = results.flat_map(|(_, it)| it).map(|it| it.records.len).sum();
+            broker.quotas.charge(QuotaKey::Fetch, &client, bytes as f64);
+            fetched
+        })
+    }
+
+    fn admit_fetch(&self, meter: &Meter) -> bool {
+        let is_owed = &self.0.throttling.is_owed_a_fetch;
+        if is_owed.swap(false, Relaxed) {
+            return true;
+        }
+        let wait = self.quotas().time_until_repaid(QuotaKey::Fetch, &meter.client);
+        self.throttle(meter, QuotaKey::Fetch, wait);
+        is_owed.store(!wait.is_zero(), Relaxed);
+        wait.is_zero()
+    }
+
+    /// Whether changes to topics must pass [`Self::admit_mutation`].
+    pub(super) fn has_mutation_quota(&self) -> bool {
+        self.2.as_ref().is_some_and(|it| self.quotas().applies(QuotaKey::Mutations, &it.client))
+    }
+
+    /// Charges the creation or deletion of partitions. Returns false if it must not happen.
+    pub(super) fn admit_mutation(&self, partitions: usize, over_quota: OverQuota) -> bool {
+        const KEY: QuotaKey = QuotaKey::Mutations;
+        let Some(meter) = &self.2 else { return true };
+        if over_quota == OverQuota::Throttle {
+            self.charge(KEY, partitions as f64);
+            return true;
+        }
+        let charged = self.quotas().try_charge(KEY, &meter.client, partitions as f64);
+        charged.map_err(|time| self.throttle(meter, KEY, time)).is_ok()
+    }
+
+    fn charge(&self, key: QuotaKey, amount: f64) {
+        if let Some(meter) = &self.2 {
+            self.throttle(meter, key, self.quotas().charge(key, &meter.client, amount));
+        }
+    }
+
+    /// If several quotas throttle a request, the longest time counts.
+    fn throttle(&self, meter: &Meter, key: QuotaKey, time: Duration) {
+        let mut throttle_time = meter.throttle_time.lock();
+        if time <= *throttle_time {
+            return;
+        }
+        self.quotas().record_throttle(key, &meter.client, time - *throttle_time);
+        *throttle_time = time;
+        let (until, mut pause) = (self.clock().monotonic() + time, self.0.throttling.pause.lock());
+        if pause.as_ref().is_none_or(|earlier| earlier.until < until) {
+            *pause = Some(Pause { until, key, client: meter.client.clone() });
+            self.0.throttling.has_pause.store(true, Relaxed);
+        }
+    }
+
+    pub(super) fn quotas(&self) -> &Quotas {
+        &self.broker().quotas
+    }
+}

@@ -1,0 +1,71 @@
+//! AlterClientQuotas (49), versions 0-1. KIP-546, KIP-482, KIP-599, KIP-612.
+//!
+//! Deviations: an `ip` entity must be an address, because a request never causes a DNS lookup. An
+//! entity that is listed twice is not changed; Kafka reports the same error, but applies the first
+//! entry.
+
+use kafka_protocol::messages::alter_client_quotas_request::EntryData as RequestEntry;
+use kafka_protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
+use kafka_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
+
+use super::shared::denials;
+use crate::broker::session::Session;
+use crate::broker::topics::Mode;
+use crate::kafka::request::{HandlerResult, RequestContext};
+use crate::kafka::responses::blocking;
+use crate::kafka::{ErrorCode, codec};
+use crate::metadata::quotas::{EntityParts, QuotaChange, QuotaChangeError};
+
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let body: AlterClientQuotasRequest = request.decode()?;
+    let (version, bytes) = (request.version, blocking::estimate_from_request(request.body.len()));
+    Ok(blocking::serial_message(request.session, version, bytes, move |session| {
+        AlterClientQuotasResponse::default().with_entries(alter(session, &body))
+    }))
+}
+
+fn alter(session: &Session, body: &AlterClientQuotasRequest) -> Vec<EntryData> {
+    let mode = if body.validate_only { Mode::ValidateOnly } else { Mode::Apply };
+    let changes = || body.entries.iter().map(change);
+    match session.alter_quotas(changes(), mode) {
+        Ok(results) => {
+            results.iter().map(|(entity, it)| result(entity, it.as_ref().err())).collect()
+        }
+        Err(denied) => changes()
+            .map(|change| {
+                result(&change.entity, None)
+                    .with_error_code(denials::code(denied))
+                    .with_error_message(denials::message(denied))
+            })
+            .collect(),
+    }
+}
+
+fn change(entry: &RequestEntry) -> QuotaChange<'_> {
+    let entity = entry.entity.iter().map(|it| (it.entity_type.as_str(), it.entity_name.as_deref()));
+    let values = entry.ops.iter().map(|op| (op.key.as_str(), (!op.remove).then_some(op.value)));
+    QuotaChange { entity: entity.collect(), values: values.collect() }
+}
+
+fn result(entity: &EntityParts<'_>, error: Option<&QuotaChangeError>) -> EntryData {
+    let entity = entity.iter().map(|(entity_type, name)| {
+        EntityData::default()
+            .with_entity_type(codec::text(entity_type))
+            .with_entity_name(codec::optional_text(*name))
+    });
+    EntryData::default()
+        .with_entity(entity.collect())
+        .with_error_code(error.map_or(ErrorCode::None, code).number())
+        .with_error_message(error.map(codec::error_message))
+}
+
+fn code(error: &QuotaChangeError) -> ErrorCode {
+    match error {
+        QuotaChangeError::Entity(_)
+        | QuotaChangeError::Value(_)
+        | QuotaChangeError::RepeatedEntity(_)
+        | QuotaChangeError::RepeatedKey(_) => ErrorCode::InvalidRequest,
+        QuotaChangeError::TooMany => ErrorCode::PolicyViolation,
+        QuotaChangeError::Storage(_) => ErrorCode::KafkaStorageError,
+    }
+}

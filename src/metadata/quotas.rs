@@ -1,0 +1,94 @@
+//! The client quotas of an image, and the rules for changing them (Kafka's
+//! `ClientQuotaControlManager`).
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::change::MetadataError;
+use super::image::Image;
+use super::records::{MetadataRecord, OpaqueKey, quotas};
+use crate::security::quota::{Entity, InvalidEntity, InvalidQuota, Quota, QuotaKey};
+
+/// The name of each type in an entity, before validation. `None` is the default.
+pub(crate) type EntityParts<'a> = BTreeMap<&'a str, Option<&'a str>>;
+
+/// The changes to one entity, before validation.
+#[derive(Debug)]
+pub(crate) struct QuotaChange<'a> {
+    pub(crate) entity: EntityParts<'a>,
+    /// A key without a value is removed.
+    pub(crate) values: Vec<(&'a str, Option<f64>)>,
+}
+
+/// Why the quotas of an entity were not changed.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum QuotaChangeError {
+    #[error(transparent)]
+    Entity(#[from] InvalidEntity),
+    #[error(transparent)]
+    Value(#[from] InvalidQuota),
+    #[error("Ignoring duplicate entity {0}")]
+    RepeatedEntity(Entity),
+    #[error("Duplicate quota key {0}")]
+    RepeatedKey(String),
+    #[error("Unable to perform excessively large batch operation.")]
+    TooMany,
+    #[error(transparent)]
+    Storage(Arc<MetadataError>),
+}
+
+impl Image {
+    /// Every quota. Those of one entity are adjacent, and sorted by key.
+    pub(crate) fn quotas(&self) -> impl Iterator<Item = Quota> {
+        self.quota_records().filter_map(quotas::decode)
+    }
+
+    pub(crate) fn quota_records(&self) -> impl Iterator<Item = &[u8]> {
+        let from_first = self.opaque.range(OpaqueKey::Quota(Vec::new(), String::new())..);
+        from_first.map_while(|(key, value)| matches!(key, OpaqueKey::Quota(..)).then_some(&**value))
+    }
+
+    /// Returns the records for each entity. An entity that is listed twice is not changed.
+    pub(crate) fn plan_quota_changes<'a>(
+        &self,
+        changes: impl Iterator<Item = QuotaChange<'a>>,
+    ) -> BTreeMap<EntityParts<'a>, Result<Vec<MetadataRecord>, QuotaChangeError>> {
+        let mut planned = BTreeMap::new();
+        for QuotaChange { entity: parts, values } in changes {
+            let entity = Entity::parse(parts.clone()).map_err(QuotaChangeError::from);
+            match planned.entry(parts) {
+                Entry::Vacant(entry) => {
+                    entry.insert(entity.and_then(|it| self.plan_quota_change(&it, &values)));
+                }
+                Entry::Occupied(mut entry) => {
+                    *entry.get_mut() =
+                        entity.and_then(|it| Err(QuotaChangeError::RepeatedEntity(it)));
+                }
+            }
+        }
+        planned
+    }
+
+    /// A removal is not validated, so that a stored quota that cannot be enforced can be removed.
+    fn plan_quota_change(
+        &self,
+        entity: &Entity,
+        values: &[(&str, Option<f64>)],
+    ) -> Result<Vec<MetadataRecord>, QuotaChangeError> {
+        let (mut keys, mut records) = (BTreeSet::new(), Vec::new());
+        for &(key, value) in values {
+            if !keys.insert(key) {
+                return Err(QuotaChangeError::RepeatedKey(key.to_owned()));
+            }
+            if let Some(value) = value {
+                QuotaKey::validate(entity, key, value)?;
+            }
+            let stored = self.opaque.get(&quotas::image_key(entity.parts().collect(), key));
+            if stored.and_then(|record| quotas::decode(record)).map(|it| it.value) != value {
+                records.push(quotas::change(entity, key, value));
+            }
+        }
+        Ok(records)
+    }
+}

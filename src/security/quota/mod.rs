@@ -1,0 +1,20 @@
+//! The definitions of client quotas (KIP-13, KIP-55, KIP-124, KIP-546, KIP-599, KIP-612): what can
+//! be limited, for whom, and which quota applies to a client. `broker::quotas` enforces them.
+
+mod entity;
+mod filter;
+mod key;
+mod table;
+
+pub(crate) use self::entity::{Entity, EntityType, InvalidEntity, Name};
+pub(crate) use self::filter::{Filter, FilterComponent, InvalidFilter, MATCH_ANY};
+pub(crate) use self::key::{InvalidQuota, QuotaKey};
+pub(crate) use self::table::{Match, QuotaTable};
+
+/// One value of one entity. The key is text, because a later Kafka may have stored an unknown one.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Quota {
+    pub(crate) entity: Entity,
+    pub(crate) key: String,
+    pub(crate) value: f64,
+}
