@@ -7,6 +7,7 @@
 
 use highwater::env::{Random, SeededRandom};
 
+use crate::client::quotas::QUOTAS;
 use crate::ledger::{CleanupPolicy, Outcome, TopicConfig};
 use crate::node::{Fault, Shutdown};
 use crate::operations::{Acks, Damage, Operation, Payload, Target};
@@ -26,6 +27,8 @@ const CHOICES: &[(usize, Draw)] = &[
     (3, |d| Operation::RecreateTopic(d.topic(), 1 + d.below(2), d.config())),
     (1, |d| Operation::AddPartition(d.topic())),
     (2, |d| Operation::AlterConfig(d.topic(), d.config())),
+    // High enough never to throttle.
+    (3, |d| Operation::AlterQuota(d.pick(&QUOTAS), d.pick(&[None, Some(1 << 29), Some(1 << 30)]))),
     (2, |d| Operation::ShrinkCoordinatorSegments(d.below(2))),
     (16, |d| Operation::Produce(d.target(), d.payload(), d.pick(&[Acks::All, Acks::Leader]))),
     (12, |d| Operation::ProduceIdempotent(d.below(2), d.target(), d.payload())),

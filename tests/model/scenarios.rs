@@ -1,12 +1,13 @@
 //! Short sequences that once lost data or failed, reduced from failing seeds. Unlike a seed, they
 //! keep their meaning when the generator changes.
 
+use crate::client::quotas::QUOTAS;
 use crate::ledger::{CleanupPolicy, TopicConfig};
 use crate::node::Fault;
 use crate::node::Shutdown::{Clean, Kill, PowerCut};
 use crate::operations::Operation::{
-    Audit, Backup, CommitOffset, CreateTopic, DeleteRecords, Inject, Move, Produce, RecreateTopic,
-    Restart, Restore,
+    AlterQuota, Audit, Backup, CommitOffset, CreateTopic, DeleteRecords, Inject, Move, Produce,
+    RecreateTopic, Restart, Restore,
 };
 use crate::operations::{Acks, Damage, Operation, Payload, Target};
 use crate::support::simulated_disk::DiskOp;
@@ -65,6 +66,19 @@ pub const ALL: &[(&str, &[Operation])] = &[
             Operation::AwaitMoves,
             Move(PARTITION, 0),
             Operation::AwaitMoves,
+        ],
+    ),
+    (
+        "quotas and their removal survive a power cut and a restore",
+        &[
+            AlterQuota(QUOTAS[0], Some(1 << 30)),
+            AlterQuota(QUOTAS[3], Some(5)),
+            Restart(PowerCut, None),
+            AlterQuota(QUOTAS[0], None),
+            Backup,
+            AlterQuota(QUOTAS[3], Some(6)),
+            Restore,
+            Audit,
         ],
     ),
     (

@@ -4,6 +4,7 @@
 pub mod admin;
 pub mod coordinators;
 pub mod data;
+pub mod quotas;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::TopicName;

@@ -12,6 +12,7 @@ use uuid::Uuid;
 pub use self::partition::{Commit, IdempotentBatch, Partition, Sent};
 pub use self::topic::{CleanupPolicy, Topic, TopicChange, TopicConfig};
 pub use self::transactions::{Outcome, TransactionNumber, TransactionalClient, Transactions};
+use crate::client::quotas::Quota;
 use crate::client::{Producer, TopicPartition};
 
 pub const GROUPS: [&str; 2] = ["g0", "g1"];
@@ -22,7 +23,10 @@ pub struct Ledger {
     /// Changes with an unknown outcome. A change that failed may still be in the metadata log, so
     /// the topic is not used until a restart has resolved the outcome.
     pub in_doubt: BTreeMap<&'static str, TopicChange>,
-    /// The broker has restarted since the changes in `in_doubt` were sent.
+    /// `None` if it was removed.
+    pub quotas: BTreeMap<Quota, Option<u32>>,
+    pub quotas_in_doubt: BTreeMap<Quota, Option<u32>>,
+    /// The broker has restarted since the changes that are in doubt were sent.
     pub restarted_since_doubt: bool,
     pub transactions: Transactions,
     pub idempotent_producers: [Option<Producer>; 2],

@@ -6,6 +6,7 @@ mod damage;
 mod faults;
 mod offsets;
 mod produce;
+mod quotas;
 mod repair;
 mod topics;
 mod transactions;
@@ -14,6 +15,7 @@ pub use self::damage::Damage;
 pub use self::faults::supervise;
 use crate::client::TopicPartition;
 pub use crate::client::data::Acks;
+use crate::client::quotas::Quota;
 use crate::ledger::{Outcome, TopicChange, TopicConfig};
 use crate::node::{Fault, Shutdown};
 use crate::oracles;
@@ -30,6 +32,8 @@ pub enum Operation {
     RecreateTopic(&'static str, usize, TopicConfig),
     AddPartition(&'static str),
     AlterConfig(&'static str, TopicConfig),
+    /// Sets or removes a quota.
+    AlterQuota(Quota, Option<u32>),
     /// Makes a coordinator's log roll and get compacted.
     ShrinkCoordinatorSegments(Index),
     Produce(Target, Payload, Acks),
@@ -111,6 +115,7 @@ fn try_apply(world: &mut World, operation: Operation) -> Option<()> {
         Operation::AlterConfig(name, config) => {
             topics::change(world, name, TopicChange::Configure(config))?;
         }
+        Operation::AlterQuota(quota, value) => quotas::change(world, quota, value),
         Operation::ShrinkCoordinatorSegments(which) => {
             topics::shrink_coordinator_segments(world, which);
         }

@@ -4,6 +4,7 @@
 mod consumer;
 mod log;
 mod offsets;
+mod quotas;
 mod topics;
 
 pub use self::topics::check_topics;
@@ -15,6 +16,7 @@ use crate::world::World;
 pub fn audit(world: &mut World) {
     trace::cover("audits");
     check_topics(world);
+    quotas::check_quotas(world);
     for partition in world.ledger.settled_partitions() {
         log::check_log(world, partition);
     }
