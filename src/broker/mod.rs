@@ -86,6 +86,7 @@ use crate::config::BrokerSettings;
 use crate::coordinator::runtime::StateMemory;
 use crate::env::{ByteBudget, Env, Shutdown};
 use crate::metadata::MetadataStore;
+use crate::metadata::tokens::TokenStore;
 use crate::observe::{Health, Metrics};
 use crate::security::sasl::SaslListeners;
 use crate::security::tls::TlsListeners;
@@ -135,6 +136,8 @@ pub struct Broker {
     /// Set before the listeners accept connections.
     pub(crate) sasl: OnceLock<SaslListeners>,
     quotas: quotas::Quotas,
+    /// `None` if delegation tokens are disabled.
+    tokens: Option<Arc<TokenStore>>,
     bootstrap_loops: Mutex<bootstrap_loops::BootstrapLoops>,
     data_plane: Arc<DataPlane>,
     coordinators: Arc<Coordinators>,

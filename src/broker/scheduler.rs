@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 use super::log_dir::LogDir;
 use super::partition::Partition;
 use crate::env::Clock;
+use crate::metadata::tokens::TokenStore;
 use crate::types::{PartitionIndex, TopicId, TopicPartition};
 
 /// A unit of background work that runs once.
@@ -50,6 +51,8 @@ pub enum Job {
     ExpireProducers(u64),
     /// Evicts producers, because producer state is near its memory limit.
     EvictProducers,
+    /// Removes the delegation tokens that have expired.
+    RemoveExpiredTokens(Arc<TokenStore>),
 }
 
 /// Jobs ordered by due time.

@@ -12,6 +12,7 @@ use super::completion::{self, CompletionArguments, ManArguments};
 use super::dev::DevArguments;
 use super::quota::{self, QuotaCommand};
 use super::repair::{self, RepairArguments};
+use super::token::{self, TokenCommand};
 use super::user::{self, UserCommand};
 use super::{Arguments, BrokerArguments, Command, CommandError};
 use crate::env::{Disk, FileSystem};
@@ -49,6 +50,9 @@ enum AddedCommand {
     /// List, set, delete and explain client quotas
     #[command(subcommand)]
     Quota(QuotaCommand),
+    /// Create, list, renew and expire delegation tokens
+    #[command(subcommand)]
+    Token(TokenCommand),
     Repair(RepairArguments),
     /// Measure produce and consume throughput
     #[command(subcommand)]
@@ -108,6 +112,7 @@ impl AnyCommand {
                 AddedCommand::Acl(command) => acl::run(&command, out),
                 AddedCommand::User(command) => user::run(&command, out),
                 AddedCommand::Quota(command) => quota::run(&command, out),
+                AddedCommand::Token(command) => token::run(&command, out),
                 AddedCommand::Repair(arguments) => repair::run(&arguments, &disk, out),
                 AddedCommand::Bench(command) => bench::run(&command, out),
                 AddedCommand::Completion(arguments) => {

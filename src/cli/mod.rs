@@ -33,6 +33,7 @@ mod serve;
 mod stopped_node;
 #[cfg(test)]
 mod tests;
+mod token;
 mod topic;
 mod txn;
 mod user;

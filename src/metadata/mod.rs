@@ -24,6 +24,7 @@ pub(crate) mod scram;
 mod size_limit;
 mod spare_maps;
 mod store;
+pub(crate) mod tokens;
 
 #[doc(hidden)]
 pub use self::compat::*;

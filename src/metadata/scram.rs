@@ -7,6 +7,9 @@ use std::sync::Arc;
 use super::change::MetadataError;
 use super::image::Image;
 use super::records::{MetadataRecord, OpaqueKey, scram, scram_supported};
+use super::tokens::TokenStore;
+use crate::security::Secret;
+use crate::security::sasl::DelegationToken;
 use crate::security::sasl::scram::{
     Credentials, InvalidCredential, ScramCredential, ScramMechanism, ScramUser,
 };
@@ -35,6 +38,23 @@ pub(crate) enum ScramChangeError {
 impl Credentials for &Image {
     fn find(&self, user: &str, mechanism: ScramMechanism) -> Option<ScramCredential> {
         scram::decode(self.opaque.get(&OpaqueKey::Scram(user.to_owned(), mechanism as i8))?).ok()
+    }
+}
+
+/// Everything with which a SCRAM client can log in.
+pub(crate) struct StoredCredentials<'a> {
+    pub(crate) image: &'a Image,
+    /// `None` if delegation tokens are disabled.
+    pub(crate) tokens: Option<&'a TokenStore>,
+}
+
+impl Credentials for StoredCredentials<'_> {
+    fn find(&self, user: &str, mechanism: ScramMechanism) -> Option<ScramCredential> {
+        self.image.find(user, mechanism)
+    }
+
+    fn find_token(&self, id: &str) -> Option<(DelegationToken, Secret)> {
+        Some((self.image.token(id)?, self.tokens?.key.password(id)))
     }
 }
 

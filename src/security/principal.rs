@@ -21,6 +21,20 @@ impl Principal {
         Self { principal_type: USER, name: name.into() }
     }
 
+    pub(crate) fn new(principal_type: &str, name: &str) -> Self {
+        let principal_type =
+            if principal_type == USER { USER } else { principal_type.to_owned().into() };
+        Self { principal_type, name: name.to_owned().into() }
+    }
+
+    pub(crate) fn is_user(&self) -> bool {
+        self.principal_type == USER
+    }
+
+    pub(crate) fn principal_type(&self) -> &str {
+        &self.principal_type
+    }
+
     pub(crate) fn name(&self) -> &str {
         &self.name
     }

@@ -114,6 +114,10 @@ by_key! {
     35 => DescribeLogDirsRequest, DescribeLogDirsResponse;
     36 => SaslAuthenticateRequest, SaslAuthenticateResponse;
     37 => CreatePartitionsRequest, CreatePartitionsResponse;
+    38 => CreateDelegationTokenRequest, CreateDelegationTokenResponse;
+    39 => RenewDelegationTokenRequest, RenewDelegationTokenResponse;
+    40 => ExpireDelegationTokenRequest, ExpireDelegationTokenResponse;
+    41 => DescribeDelegationTokenRequest, DescribeDelegationTokenResponse;
     42 => DeleteGroupsRequest, DeleteGroupsResponse;
     43 => ElectLeadersRequest, ElectLeadersResponse;
     44 => IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse;

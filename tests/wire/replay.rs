@@ -47,6 +47,7 @@ async fn every_captured_request_gets_a_decodable_response() {
     // No captured client sends these.
     let broker_apis = ["OffsetForLeaderEpoch", "WriteTxnMarkers", "AlterReplicaLogDirs"];
     let controller_apis = ["AddRaftVoter", "RemoveRaftVoter", "UnregisterController"];
-    assert_eq!(unseen, [broker_apis, controller_apis].concat());
+    let token_apis = ["RenewDelegationToken", "ExpireDelegationToken", "DescribeDelegationToken"];
+    assert_eq!(unseen, [broker_apis, token_apis, controller_apis].concat());
     broker.stop().await;
 }

@@ -15,6 +15,7 @@ use crate::broker::registry::{Lookup, remove_deleted_directory};
 use crate::broker::scheduler::Job;
 use crate::env::{self, is_resource_exhausted};
 use crate::log::{Deleted, Isolation};
+use crate::metadata::tokens::TokenStore;
 use crate::types::{PartitionIndex, TopicId};
 
 /// The longest interval between the passes that expire idle producers, close leftover files of idle
@@ -129,6 +130,10 @@ impl Background {
                     .schedule(self.settings.log_retention_check_interval_ms, Job::Retention);
             }
             Job::EvictProducers => self.evict_producers(),
+            Job::RemoveExpiredTokens(tokens) => {
+                tokens.remove_expired();
+                self.schedule_token_expiry(tokens);
+            }
             Job::ExpireProducers(generation) => {
                 if generation == self.expiry_generation.load(Ordering::Relaxed) {
                     self.expire_producers();
@@ -136,6 +141,10 @@ impl Background {
                 }
             }
         }
+    }
+
+    pub(in crate::broker) fn schedule_token_expiry(&self, tokens: Arc<TokenStore>) {
+        self.scheduler.schedule(tokens.check_interval_ms, Job::RemoveExpiredTokens(tokens));
     }
 
     /// Retries opening an offline partition.

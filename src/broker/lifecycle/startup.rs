@@ -30,6 +30,7 @@ use crate::broker::{ADMIN_REQUESTS_MAX, Broker};
 use crate::coordinator::runtime::StateMemory;
 use crate::log::{LogStartCheckpoint, TailPool};
 use crate::metadata::Image;
+use crate::metadata::tokens::TokenStore;
 use crate::security::acl::Authorizer;
 use crate::security::tls::TlsListeners;
 use crate::storage::OpenDirectoryError;
@@ -84,6 +85,7 @@ impl Broker {
             tls: Arc::new(TlsListeners::new(&context.settings, Arc::clone(&context.env.clock))),
             sasl: OnceLock::new(),
             quotas: Quotas::new(&context),
+            tokens: TokenStore::configured(&context.env, &context.settings, &context.metadata),
             env: context.env,
             settings: context.settings,
             in_force: context.dynamic_config,
@@ -106,6 +108,9 @@ impl Broker {
 
     fn start_background(self: &Arc<Self>) {
         self.background.start();
+        if let Some(tokens) = &self.tokens {
+            self.background.schedule_token_expiry(Arc::clone(tokens));
+        }
         self.start_recovery();
         self.coordinators.load_shards();
     }

@@ -28,6 +28,7 @@ mod rights;
 mod shards;
 mod share_groups;
 mod throttling;
+mod tokens;
 mod topics;
 mod transactions;
 mod users;
@@ -128,12 +129,14 @@ pub(crate) struct Caller {
     /// The client's address.
     pub(crate) address: SocketAddr,
     pub(crate) listener: ListenerId,
+    /// The caller has logged in with a delegation token, whose owner is the principal.
+    pub(crate) uses_delegation_token: bool,
 }
 
 impl Caller {
     /// A caller that has not authenticated.
     pub(crate) fn anonymous(address: SocketAddr, listener: ListenerId) -> Self {
-        Self { principal: Principal::ANONYMOUS, address, listener }
+        Self { principal: Principal::ANONYMOUS, address, listener, uses_delegation_token: false }
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{Caller, Denied, ListenerId, MetadataView, Session};
-use crate::metadata::scram::{ScramChange, ScramChangeError};
+use crate::metadata::scram::{ScramChange, ScramChangeError, StoredCredentials};
 use crate::security::Principal;
 use crate::security::acl::{Operation, Resource};
 use crate::security::sasl::scram::{Credentials, ScramMechanism};
@@ -35,7 +35,7 @@ impl Session {
         exchange.step(
             token,
             &Context {
-                credentials: &*image,
+                credentials: StoredCredentials { image: &image, tokens: broker.tokens.as_deref() },
                 node_secret,
                 random: &*broker.env.random,
                 now: self.clock().wall(),
@@ -45,7 +45,23 @@ impl Session {
 
     /// Returns the session that replaces this one once its caller has authenticated.
     pub(crate) fn authenticated_as(&self, principal: Principal) -> Self {
-        let caller = Caller { principal, ..self.caller().clone() };
+        self.replace_caller(Caller {
+            principal,
+            uses_delegation_token: false,
+            ..self.caller().clone()
+        })
+    }
+
+    /// Like [`Self::authenticated_as`], for the owner of a delegation token.
+    pub(crate) fn authenticated_by_token(&self, owner: Principal) -> Self {
+        self.replace_caller(Caller {
+            principal: owner,
+            uses_delegation_token: true,
+            ..self.caller().clone()
+        })
+    }
+
+    fn replace_caller(&self, caller: Caller) -> Self {
         let session = Self::new(Arc::clone(self.broker()), caller);
         session.0.hints.adopt(&self.0.hints);
         session

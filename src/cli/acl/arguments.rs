@@ -10,7 +10,7 @@ use crate::security::acl::{
 pub(super) const RESOURCE: &str = "resource";
 
 #[derive(Debug, Args)]
-#[command(group = ArgGroup::new(RESOURCE).args(["topic", "group", "transactional_id", "cluster"]))]
+#[command(group = ArgGroup::new(RESOURCE).args(["topic", "group", "transactional_id", "cluster", "delegation_token", "user_principal"]))]
 pub(super) struct ResourceArguments {
     /// A topic; '*' stands for all
     #[arg(long, value_name = "NAME")]
@@ -24,6 +24,12 @@ pub(super) struct ResourceArguments {
     /// The cluster
     #[arg(long)]
     cluster: bool,
+    /// A delegation token; '*' stands for all
+    #[arg(long, value_name = "ID")]
+    delegation_token: Option<String>,
+    /// The owner of delegation tokens, such as User:alice; '*' stands for all
+    #[arg(long, value_name = "TYPE:NAME")]
+    user_principal: Option<String>,
 }
 
 impl ResourceArguments {
@@ -32,6 +38,8 @@ impl ResourceArguments {
             (ResourceType::Topic, &self.topic),
             (ResourceType::Group, &self.group),
             (ResourceType::TransactionalId, &self.transactional_id),
+            (ResourceType::DelegationToken, &self.delegation_token),
+            (ResourceType::User, &self.user_principal),
         ];
         let mut given = named.into_iter().filter_map(|(resource_type, name)| {
             Some(Resource { resource_type, name: name.as_deref()? })

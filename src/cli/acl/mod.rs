@@ -72,7 +72,7 @@ pub(super) struct CreateArguments {
     #[arg(long, value_name = "TYPE:NAME", required = true, requires = RESOURCE)]
     principal: Vec<String>,
     /// The operations: all, read, write, create, delete, alter, describe, describe-configs,
-    /// alter-configs, cluster-action, idempotent-write
+    /// alter-configs, cluster-action, idempotent-write, create-tokens, describe-tokens
     #[arg(long, value_name = "OPERATION,...", required = true, value_delimiter = ',', value_parser = parse_operation)]
     operation: Vec<Operation>,
     #[command(flatten)]
@@ -92,7 +92,7 @@ pub(super) struct CreateArguments {
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("scope").required(true).multiple(true)
-    .args(["principal", "topic", "group", "transactional_id", "cluster"]))]
+    .args(["principal", "topic", "group", "transactional_id", "cluster", "delegation_token", "user_principal"]))]
 pub(super) struct DeleteArguments {
     #[command(flatten)]
     filter: FilterArguments,

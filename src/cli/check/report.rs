@@ -212,22 +212,9 @@ impl Report {
         )?;
         if self.enforces_acls {
             writeln!(out, "{} ACLs: enforced", found.acls)?;
-        }
-        let preserved = [
-            (if self.enforces_acls { 0 } else { found.acls }, "ACLs"),
-            (found.tokens, "delegation tokens"),
-        ];
-        let preserved: Vec<String> = preserved
-            .iter()
-            .filter(|(count, _)| *count > 0)
-            .map(|(count, what)| format!("{count} {what}"))
-            .collect();
-        if !preserved.is_empty() {
-            writeln!(
-                out,
-                "{}: preserved for a rollback to Kafka, but not enforced",
-                preserved.join(", ")
-            )?;
+        } else if found.acls > 0 {
+            let status = "preserved for a rollback to Kafka, but not enforced";
+            writeln!(out, "{} ACLs: {status}", found.acls)?;
         }
         if found.quotas > 0 {
             writeln!(out, "{} quotas: enforced", found.quotas)?;
@@ -238,6 +225,10 @@ impl Report {
                 "{} SCRAM credentials: valid on SASL listeners",
                 found.scram_credentials
             )?;
+        }
+        if found.tokens > 0 {
+            let condition = "valid with the delegation.token.secret.key that created them";
+            writeln!(out, "{} delegation tokens: {condition}", found.tokens)?;
         }
         if found.share_groups {
             writeln!(

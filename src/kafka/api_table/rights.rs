@@ -91,6 +91,14 @@ pub(super) const ALTER_CONFIGS: Rights =
     needs(&[(AlterConfigs, Topic), (AlterConfigs, Group), (AlterConfigs, Cluster)])
         .note("One of them for each resource, as for DescribeConfigs.");
 pub(super) const CREATE_PARTITIONS: Rights = needs(&[(Alter, Topic)]);
+pub(super) const CREATE_DELEGATION_TOKEN: Rights =
+    needs(&[(Operation::CreateTokens, ResourceType::User)]).note("Only for another owner.");
+pub(super) const CHANGE_DELEGATION_TOKEN: Rights =
+    needs(&[]).note("The caller must be the token's owner or one of its renewers.");
+pub(super) const DESCRIBE_DELEGATION_TOKEN: Rights = needs(&[]).note(
+    "Lists the tokens that the caller owns, has requested or may renew, and those with Describe \
+     on the token or DescribeTokens on its owner.",
+);
 pub(super) const DELETE_GROUPS: Rights = needs(&[(Delete, Group)]);
 pub(super) const OFFSET_DELETE: Rights = needs(&[(Delete, Group), (Read, Topic)]);
 pub(super) const DESCRIBE_CLIENT_QUOTAS: Rights = needs(&[(DescribeConfigs, Cluster)]);

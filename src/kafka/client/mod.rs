@@ -22,6 +22,7 @@ mod log_dirs;
 mod partitions;
 mod quotas;
 mod retry;
+mod tokens;
 mod topic;
 mod transactions;
 mod users;

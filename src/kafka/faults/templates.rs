@@ -158,6 +158,13 @@ static TEMPLATES: &[(&str, Template)] = &[
     // error_message, auth_bytes, session_lifetime_ms
     ("SaslAuthenticate", &[Code, NULL, Empty, since(1, &[Int(8, 0)])]),
     ("CreatePartitions", &[THROTTLE, Each(&[NAME, Code, NULL])]),
+    // owner, requester, issue, expiry and maximum timestamps, token_id, hmac
+    ("CreateDelegationToken", &[
+        Code, BLANK, BLANK, since(3, &[BLANK, BLANK]), NO_INT64, NO_INT64, NO_INT64, BLANK, Empty, THROTTLE,
+    ]),
+    ("RenewDelegationToken", &[Code, NO_INT64, THROTTLE]),
+    ("ExpireDelegationToken", &[Code, NO_INT64, THROTTLE]),
+    ("DescribeDelegationToken", &[Code, Empty, THROTTLE]),
     ("DeleteGroups", &[THROTTLE, Each(&[KEY, Code, since(3, &[NULL])])]),
     ("ElectLeaders", &[THROTTLE, since(1, &[Code]), Each(&[NAME, Each(&[INDEX, Code, NULL])])]),
     ("IncrementalAlterConfigs", &[THROTTLE, Each(&[RESOURCE])]),

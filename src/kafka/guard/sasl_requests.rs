@@ -1,8 +1,8 @@
-//! The layouts of the requests for authentication and for SCRAM users.
+//! The layouts of the requests for authentication, SCRAM users and delegation tokens.
 
 use super::requests::{BYTE, INT32};
-use super::schema::Kind::{Blob, Structs, Text};
-use super::schema::{Field, always};
+use super::schema::Kind::{Blob, Fixed, Structs, Text};
+use super::schema::{Field, always, since};
 
 /// SaslHandshake (17).
 pub(crate) static SASL_HANDSHAKE: &[Field] = &[
@@ -34,4 +34,28 @@ pub(crate) static ALTER_USER_SCRAM_CREDENTIALS: &[Field] = &[
         always(Blob),                   // salt
         always(Blob),                   // salted_password
     ])),
+];
+
+static PRINCIPAL: &[Field] = &[
+    always(Text),                       // principal_type
+    always(Text),                       // principal_name
+];
+
+/// CreateDelegationToken (38).
+pub(crate) static CREATE_DELEGATION_TOKEN: &[Field] = &[
+    since(3, Text),                     // owner_principal_type
+    since(3, Text),                     // owner_principal_name
+    always(Structs(PRINCIPAL)),         // renewers
+    always(Fixed(8)),                   // max_lifetime_ms
+];
+
+/// RenewDelegationToken (39) and ExpireDelegationToken (40).
+pub(crate) static CHANGE_DELEGATION_TOKEN: &[Field] = &[
+    always(Blob),                       // hmac
+    always(Fixed(8)),                   // renew_period_ms or expiry_time_period_ms
+];
+
+/// DescribeDelegationToken (41).
+pub(crate) static DESCRIBE_DELEGATION_TOKEN: &[Field] = &[
+    always(Structs(PRINCIPAL)),         // owners
 ];

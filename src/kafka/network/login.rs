@@ -44,6 +44,9 @@ impl Login<'_> {
             if gate.is_ready() {
                 return Ok(());
             }
+            if gate.is_rejected() {
+                return Err(LoginError::Rejected.into());
+            }
             let (limit, is_bare) = (gate.listener().frame_bytes_max, gate.expects_bare_token());
             let (frame, _permit) = self.read_frame(limit).await?;
             if is_bare {

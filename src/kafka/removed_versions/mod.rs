@@ -56,6 +56,10 @@ fn handler(key: i16) -> Option<Handler> {
         32 => |request| translate(32, table::DESCRIBE_CONFIGS, request),
         34 => |request| translate(34, table::UNCHANGED, request),
         35 => |request| translate(35, table::UNCHANGED, request),
+        38 => |request| translate(38, table::UNCHANGED, request),
+        39 => |request| translate(39, table::UNCHANGED, request),
+        40 => |request| translate(40, table::UNCHANGED, request),
+        41 => |request| translate(41, table::UNCHANGED, request),
         _ => return None,
     })
 }

@@ -11,6 +11,7 @@ mod control;
 mod opaque;
 pub(super) mod quotas;
 pub(crate) mod scram;
+pub(super) mod tokens;
 mod topics;
 mod versions;
 
@@ -26,7 +27,7 @@ pub use versions::{
 };
 pub(crate) use versions::{
     cidr_acls_supported, controller_unregistration_supported, records_changed_between,
-    scram_supported,
+    scram_supported, tokens_supported,
 };
 
 #[doc(hidden)]

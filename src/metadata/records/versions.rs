@@ -22,6 +22,7 @@ const NEWEST_LEVELS: [(&str, i16); 6] = [
 const ZK_MIGRATION: i16 = 8; // 3.4-IV0
 const SCRAM: i16 = 11; // 3.5-IV2
 const TRANSACTIONS: i16 = 13; // 3.6-IV1
+const DELEGATION_TOKENS: i16 = 14; // 3.6-IV2
 const DIRECTORIES: i16 = 17; // 3.7-IV2
 const ELR: i16 = 23; // 4.0-IV1
 const CORDONED: i16 = 30; // 4.3-IV0
@@ -33,7 +34,7 @@ const RECORDS_CHANGED: [i16; 10] = [
     ZK_MIGRATION,
     SCRAM,
     TRANSACTIONS,
-    14,
+    DELEGATION_TOKENS,
     15,
     DIRECTORIES,
     ELR,
@@ -60,6 +61,11 @@ pub fn directories_supported(level: i16) -> bool {
 /// True if the log may contain SCRAM credentials.
 pub(crate) fn scram_supported(level: i16) -> bool {
     level >= SCRAM
+}
+
+/// True if the log may contain delegation tokens.
+pub(crate) fn tokens_supported(level: i16) -> bool {
+    level >= DELEGATION_TOKENS
 }
 
 /// True if the registration of a controller can be removed.

@@ -25,7 +25,21 @@ impl Exchange {
         }
     }
 
-    /// Evaluates the client's next token. Costs a few hashes, or the check of a signature.
+    /// True if the client logs in with a delegation token.
+    pub(crate) fn uses_delegation_token(&self) -> bool {
+        matches!(self, Self::Scram(exchange) if exchange.uses_delegation_token())
+    }
+
+    /// True if the step for `token` must not run on an async thread. Such a step is never the last.
+    pub(crate) fn may_block(&self, token: &[u8]) -> bool {
+        match self {
+            Self::Plain(_) | Self::OAuthBearer(_) => false,
+            Self::Scram(exchange) => exchange.may_block(token),
+        }
+    }
+
+    /// Evaluates the client's next token. Unless it [may block](Self::may_block), that costs a few
+    /// hashes or the check of a signature.
     pub(crate) fn step(
         &mut self,
         token: &[u8],

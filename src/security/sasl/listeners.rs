@@ -4,6 +4,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
 use super::exchange::Exchange;
 use super::login_modules::LoginModules;
 use super::mechanism::Mechanism;
@@ -16,6 +18,9 @@ use crate::security::audit::{self, LineRate};
 use crate::security::{InvalidSetting, ListenerSettings, Lookup};
 
 const ENABLED: &str = "sasl.enabled.mechanisms";
+
+/// The threads of the blocking pool that the logins of one listener may occupy. Others wait.
+const BLOCKING_STEPS_MAX: usize = 2;
 
 /// The listeners that use SASL. Usually empty.
 #[derive(Debug, Default)]
@@ -35,6 +40,7 @@ pub(crate) struct SaslListener {
     mechanisms: Vec<Enabled>,
     warnings: Vec<String>,
     audit_rate: LineRate,
+    blocking_steps: Arc<Semaphore>,
 }
 
 #[derive(Debug, Default)]
@@ -115,6 +121,12 @@ impl SaslListener {
         self.enabled(mechanism)?.session_lifetime
     }
 
+    /// Waits until a step may run on the blocking pool.
+    pub(crate) async fn blocking_permit(&self) -> OwnedSemaphorePermit {
+        let permit = Arc::clone(&self.blocking_steps).acquire_owned().await;
+        permit.expect("the semaphore is never closed")
+    }
+
     /// Writes a failed login to the audit log. `now` is monotonic.
     pub(crate) fn audit(
         &self,
@@ -165,6 +177,7 @@ impl SaslListener {
             mechanisms: mechanisms.collect::<Result<_, _>>()?,
             warnings,
             audit_rate: LineRate::default(),
+            blocking_steps: Arc::new(Semaphore::new(BLOCKING_STEPS_MAX)),
         })
     }
 }

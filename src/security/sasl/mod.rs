@@ -5,6 +5,7 @@
 //! clients depend on (no SASLprep, extensions, librdkafka's nonce), so no library is used.
 
 mod client;
+mod delegation;
 mod exchange;
 mod jaas;
 mod listeners;
@@ -16,6 +17,7 @@ pub(crate) mod scram;
 mod step;
 
 pub(crate) use self::client::Login;
+pub(crate) use self::delegation::{DelegationToken, HmacDigest, TokenKey};
 pub(crate) use self::exchange::Exchange;
 pub(crate) use self::listeners::{SaslListener, SaslListeners};
 pub(crate) use self::mechanism::Mechanism;

@@ -60,8 +60,10 @@ pub(crate) enum RejectionCause {
     InvalidToken(&'static str),
     #[error("the client acknowledged its refusal")]
     Acknowledged,
-    #[error("delegation tokens are not supported")]
-    DelegationToken,
+    #[error("the delegation token is unknown, or delegation.token.secret.key is not set")]
+    UnknownDelegationToken,
+    #[error("the delegation token has expired")]
+    ExpiredDelegationToken,
     #[error("the connection belongs to {before}, but re-authenticated as {after}")]
     PrincipalChanged { before: Principal, after: Principal },
 }

@@ -65,6 +65,10 @@ const CASES: &[Case] = &[
     (35, ANY, "~", DESCRIBE_CLUSTER),
     (36, ANY, "", &[]),
     (37, ANY, "_ _ 2 ~ 30000", &[(ALTER, TOPIC)]),
+    (38, ANY, "", &[]),
+    (39, ANY, "", &[]),
+    (40, ANY, "", &[]),
+    (41, ANY, "~", &[]),
     (42, ANY, "", &[(DELETE, GROUP)]),
     (43, ANY, "0 _ _ _ 0 30000", ALTER_CLUSTER),
     (44, ANY, "_ 2 _ _ retention.ms 0 invalid", &[(ALTER_CONFIGS, TOPIC)]),
@@ -168,6 +172,8 @@ async fn without_rights_every_request_is_denied_changes_nothing_and_reveals_noth
                 Some(right) => assert_denied(request, response, *right),
                 // SASL is out of place on this listener.
                 None if matches!(case.0, 17 | 36) => assert_eq!(request.codes_in(response), [34]),
+                // So are tokens, whose rights `sasl::tokens` tests.
+                None if matches!(case.0, 38..=41) => assert_eq!(response[..2], [0, 64]),
                 None => assert_eq!(request.codes_in(response), [0; 0], "{request:?}"),
             }
         }

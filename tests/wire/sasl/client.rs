@@ -84,17 +84,23 @@ impl Scram<'_> {
     /// Returns whether the login succeeds. If so, the server has proved its identity too.
     pub(super) async fn logs_in(self, address: SocketAddr) -> bool {
         let mut peer = Peer::connect(address).await;
-        let challenge = login(&mut peer, self.mechanism, &self.first()).await;
+        self.session_lifetime(&mut peer, "").await.is_some()
+    }
+
+    /// Logs in with `extensions` behind the nonce. Returns `None` if that fails.
+    pub(super) async fn session_lifetime(self, peer: &mut Peer, extensions: &str) -> Option<i64> {
+        let first = self.first() + extensions;
+        let challenge = login(peer, self.mechanism, &first).await;
         assert_eq!(challenge.error_code, 0, "also for an unknown user");
-        let (last, expected) = self.last(&challenge.auth_bytes);
-        let response = send_token(&mut peer, &last).await;
+        let (last, expected) = self.last_after(&first, &challenge.auth_bytes);
+        let response = send_token(peer, &last).await;
         if response.error_code == AUTHENTICATION_FAILED {
             peer.closed().await;
-            return false;
+            return None;
         }
         assert_eq!((response.error_code, response.auth_bytes), (0, expected.into()));
-        topics(&mut peer).await;
-        true
+        topics(peer).await;
+        Some(response.session_lifetime_ms)
     }
 
     pub(super) fn first(self) -> String {
@@ -103,11 +109,15 @@ impl Scram<'_> {
 
     /// Returns the client's final message and the server's expected one.
     pub(super) fn last(self, challenge: &[u8]) -> (String, String) {
+        self.last_after(&self.first(), challenge)
+    }
+
+    pub(super) fn last_after(self, first: &str, challenge: &[u8]) -> (String, String) {
         let challenge = str::from_utf8(challenge).unwrap();
         let fields: Vec<&str> = challenge.split(',').map(|field| &field[2..]).collect();
         let salted = self.salted(&STANDARD.decode(fields[1]).unwrap(), fields[2].parse().unwrap());
         let without_proof = format!("c=biws,r={}", fields[0]);
-        let signed = format!("{},{challenge},{without_proof}", &self.first()[3..]);
+        let signed = format!("{},{challenge},{without_proof}", &first[3..]);
         let algorithm =
             if self.mechanism == SHA_256 { hmac::HMAC_SHA256 } else { hmac::HMAC_SHA512 };
         let sign =

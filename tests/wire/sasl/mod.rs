@@ -6,6 +6,7 @@ mod oauth;
 mod recorded;
 mod sessions;
 mod startup;
+mod tokens;
 mod users;
 
 use std::net::SocketAddr;

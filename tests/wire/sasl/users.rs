@@ -20,7 +20,7 @@ use crate::support::golden;
 
 const ALICE: Scram<'static> = Scram { mechanism: SHA_256, user: "alice", password: "secret" };
 
-fn upsertion(user: Scram<'_>) -> ScramCredentialUpsertion {
+pub(super) fn upsertion(user: Scram<'_>) -> ScramCredentialUpsertion {
     ScramCredentialUpsertion::default()
         .with_name(text(user.user))
         .with_mechanism(if user.mechanism == SHA_256 { 1 } else { 2 })
@@ -29,7 +29,7 @@ fn upsertion(user: Scram<'_>) -> ScramCredentialUpsertion {
         .with_salted_password(user.salted(b"salt", 4096.try_into().unwrap()).into())
 }
 
-async fn alter(
+pub(super) async fn alter(
     listeners: &[SocketAddr],
     delete: &[&str],
     upsert: Vec<ScramCredentialUpsertion>,
@@ -44,14 +44,14 @@ async fn alter(
     response.results.iter().map(|result| result.error_code).collect()
 }
 
-async fn names(listeners: &[SocketAddr]) -> Vec<String> {
+pub(super) async fn names(listeners: &[SocketAddr]) -> Vec<String> {
     let mut peer = Peer::connect(listeners[0]).await;
     let all = DescribeUserScramCredentialsRequest::default().with_users(None);
     let response: DescribeUserScramCredentialsResponse = call(&mut peer, 50, 0, &all).await;
     response.results.iter().map(|result| result.user.to_string()).collect()
 }
 
-async fn start_at(directory: &Path, overrides: &[(&str, &str)]) -> Running {
+pub(super) async fn start_at(directory: &Path, overrides: &[(&str, &str)]) -> Running {
     let directory = [("log.dirs", directory.to_str().unwrap())];
     let settings = parse_settings(&[&FLAGS[..], &directory, overrides].concat());
     highwater::app::start(StartArgs { env: Env::system(), settings }).await.unwrap()

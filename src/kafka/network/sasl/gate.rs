@@ -10,9 +10,11 @@
 //! Anything else fails the connection. Kafka re-authenticates only a session that has a lifetime,
 //! and at most once a second; some clients do so regardless, and nothing is gained by refusing.
 
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::blocking_step::{BlockingStep, Suspended};
 use super::error::LoginError;
 use super::messages::{self, Encoded, Framing};
 use crate::broker::session::Session;
@@ -47,6 +49,11 @@ enum State {
     },
     Exchanging {
         exchange: Box<Exchange>,
+        is_bare: bool,
+    },
+    /// A step runs on the blocking pool. The next frame finds its result.
+    Suspended {
+        exchange: Suspended,
         is_bare: bool,
     },
     /// `expires_at` is monotonic.
@@ -90,7 +97,15 @@ impl Gate {
 
     /// True if the next frame is for [`Self::bare_token`].
     pub(crate) fn expects_bare_token(&self) -> bool {
-        matches!(self.state, State::Exchanging { is_bare: true, .. })
+        matches!(
+            self.state,
+            State::Exchanging { is_bare: true, .. } | State::Suspended { is_bare: true, .. }
+        )
+    }
+
+    /// True if a step on the blocking pool has failed. Valid once its response has been sent.
+    pub(crate) fn is_rejected(&self) -> bool {
+        matches!(&self.state, State::Suspended { exchange, .. } if !exchange.has_succeeded())
     }
 
     /// Returns `None` if the request may go to its handler. A successful login replaces `session`.
@@ -99,6 +114,9 @@ impl Gate {
         session: &mut Session,
         request: GatedRequest<'_>,
     ) -> Option<Reply> {
+        if let Some(rejected) = self.resume() {
+            return Some(rejected);
+        }
         let (key, version) = (request.api.key, request.version);
         let is_supported = request.api.versions.contains(&version);
         let reply = match (&mut self.state, key) {
@@ -126,15 +144,31 @@ impl Gate {
                 });
             }
             (State::Ready { .. }, _) => return None,
-            (State::Failed, _) => Err(LoginError::OutOfTurn(request.api.name)),
+            (State::Suspended { .. } | State::Failed, _) => {
+                Err(LoginError::OutOfTurn(request.api.name))
+            }
         };
         Some(reply.unwrap_or_else(|error| self.fail(session, None, error)))
     }
 
     /// Evaluates a frame that is only a token. The response has no header either.
     pub(crate) fn bare_token(&mut self, session: &mut Session, token: &[u8]) -> Reply {
+        if let Some(rejected) = self.resume() {
+            return rejected;
+        }
         let reply = self.step(session, token, Framing::Bare);
         reply.unwrap_or_else(|error| self.fail(session, None, error))
+    }
+
+    /// Continues after a step on the blocking pool. Returns the reply if that step has failed.
+    fn resume(&mut self) -> Option<Reply> {
+        let State::Suspended { exchange, is_bare } = &self.state else { return None };
+        let Some(exchange) = exchange.resume() else {
+            self.state = State::Failed;
+            return Some(Reply { outcome: Outcome::NoReply, failure: Some(LoginError::Rejected) });
+        };
+        self.state = State::Exchanging { exchange, is_bare: *is_bare };
+        None
     }
 
     fn handshake(
@@ -161,24 +195,33 @@ impl Gate {
         token: &[u8],
         framing: Framing,
     ) -> Result<Reply, LoginError> {
-        let State::Exchanging { exchange, .. } = &mut self.state else {
+        let State::Exchanging { mut exchange, is_bare } =
+            mem::replace(&mut self.state, State::Failed)
+        else {
             return Err(LoginError::OutOfTurn("a token"));
         };
         let (length, limit) = (token.len(), self.listener.frame_bytes_max);
         if length > limit {
             return Err(LoginError::TooLarge { length, limit });
         }
+        if exchange.may_block(token) {
+            return Ok(self.suspend(session, exchange, token, framing));
+        }
         let mechanism = exchange.mechanism();
-        let response = session.sasl_step(exchange, token).and_then(|step| match step {
-            Step::Challenge(token) => Ok(messages::token(token, None, framing)),
+        let response = session.sasl_step(&mut exchange, token).and_then(|step| match step {
+            Step::Challenge(token) => {
+                self.state = State::Exchanging { exchange, is_bare };
+                Ok(messages::token(token, None, framing))
+            }
             Step::Refused { token, rejection } => {
                 self.audit(session, mechanism, &rejection);
+                self.state = State::Exchanging { exchange, is_bare };
                 Ok(messages::token(token, None, framing))
             }
             Step::Authenticated { token, principal, valid_for } => {
                 let configured = self.listener.session_lifetime(mechanism);
                 let lifetime = configured.into_iter().chain(valid_for).min();
-                self.accept(session, mechanism, principal, lifetime)?;
+                self.accept(session, &exchange, principal, lifetime)?;
                 Ok(messages::token(token, lifetime, framing))
             }
         });
@@ -191,6 +234,26 @@ impl Gate {
         }))
     }
 
+    fn suspend(
+        &mut self,
+        session: &Session,
+        exchange: Box<Exchange>,
+        token: &[u8],
+        framing: Framing,
+    ) -> Reply {
+        let step = BlockingStep {
+            listener: Arc::clone(&self.listener),
+            session: session.clone(),
+            suspended: Suspended::default(),
+            framing,
+            is_reauthentication: self.mechanism.is_some(),
+        };
+        let is_bare = framing == Framing::Bare;
+        self.state = State::Suspended { exchange: step.suspended.clone(), is_bare };
+        let outcome = Outcome::Serial(Box::pin(step.run(exchange, token.to_vec())));
+        Reply { outcome, failure: None }
+    }
+
     fn audit(&self, session: &Session, mechanism: Mechanism, rejection: &Rejection) {
         let (host, now) = (session.caller().address.ip(), session.clock().monotonic());
         self.listener.audit(host, mechanism, rejection, now);
@@ -200,20 +263,27 @@ impl Gate {
     fn accept(
         &mut self,
         session: &mut Session,
-        mechanism: Mechanism,
+        exchange: &Exchange,
         principal: Principal,
         lifetime: Option<Duration>,
     ) -> Result<(), Rejection> {
         let (counters, before) = (&self.listener.counters, &session.caller().principal);
         if self.mechanism.is_none() {
-            *session = session.authenticated_as(principal);
-            self.mechanism = Some(mechanism);
+            self.mechanism = Some(exchange.mechanism());
             counters.authenticated.increment();
         } else if *before == principal {
             counters.reauthenticated.increment();
         } else {
             let (before, after) = (before.clone(), principal.clone());
             return Err(RejectionCause::PrincipalChanged { before, after }.of(principal.name()));
+        }
+        // A re-authentication may change from a password to a token, or back.
+        let by_token = exchange.uses_delegation_token();
+        if *before != principal || session.caller().uses_delegation_token != by_token {
+            *session = match by_token {
+                true => session.authenticated_by_token(principal),
+                false => session.authenticated_as(principal),
+            };
         }
         let now = session.clock().monotonic();
         self.state = State::Ready { expires_at: lifetime.and_then(|it| now.checked_add(it)) };

@@ -70,7 +70,7 @@ fn rejection_text(mechanism: Mechanism, cause: &RejectionCause) -> String {
         UnknownUser | WrongPassword if mechanism == Mechanism::Plain => {
             "Invalid username or password"
         }
-        UnknownUser | WrongPassword | Malformed(_) => {
+        UnknownUser | UnknownDelegationToken | WrongPassword | Malformed(_) => {
             return format!(
                 "Authentication failed during authentication due to invalid credentials with SASL \
                  mechanism {mechanism}"
@@ -80,7 +80,7 @@ fn rejection_text(mechanism: Mechanism, cause: &RejectionCause) -> String {
         InvalidToken(_) | Acknowledged => return INVALID_TOKEN.to_owned(),
         NoUser => "username not specified",
         NoPassword => "password not specified",
-        DelegationToken => "delegation tokens are not supported",
+        ExpiredDelegationToken => "the delegation token has expired",
         FieldCount(count) => {
             return format!("Invalid SASL/PLAIN response: expected 3 tokens, got {count}");
         }

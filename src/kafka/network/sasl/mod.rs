@@ -5,6 +5,7 @@
 //! succeeded. Re-authentication takes place among the ordinary requests, so its responses keep
 //! their place behind those that are still owed.
 
+mod blocking_step;
 mod error;
 mod gate;
 mod messages;

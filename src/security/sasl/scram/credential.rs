@@ -6,6 +6,7 @@ use ring::{digest, hmac, pbkdf2};
 
 use crate::env::Random;
 use crate::security::Secret;
+use crate::security::sasl::delegation::DelegationToken;
 
 /// Kafka's default, and its lower limit.
 pub(super) const ITERATIONS_MIN: i32 = 4096;
@@ -41,6 +42,11 @@ pub(crate) struct ScramUser {
 /// Finds the stored credential of a user.
 pub(crate) trait Credentials {
     fn find(&self, user: &str, mechanism: ScramMechanism) -> Option<ScramCredential>;
+
+    /// Returns a delegation token and its password, even if it has expired.
+    fn find_token(&self, _id: &str) -> Option<(DelegationToken, Secret)> {
+        None
+    }
 }
 
 /// A credential that cannot be created. The messages are Kafka's where it has the same rule.
@@ -98,6 +104,20 @@ impl ScramMechanism {
         salted.into()
     }
 
+    pub(super) fn credential(
+        self,
+        salt: &[u8],
+        salted_password: &[u8],
+        iterations: i32,
+    ) -> ScramCredential {
+        ScramCredential {
+            salt: salt.to_vec(),
+            stored_key: self.hash(self.hmac(salted_password, b"Client Key").expose()),
+            server_key: self.hmac(salted_password, b"Server Key"),
+            iterations,
+        }
+    }
+
     fn algorithm(self) -> hmac::Algorithm {
         match self {
             Self::Sha256 => hmac::HMAC_SHA256,
@@ -126,12 +146,7 @@ impl ScramUser {
         if let Some((_, error)) = checks.into_iter().find(|(has_failed, _)| *has_failed) {
             return Err(error);
         }
-        let credential = ScramCredential {
-            salt: salt.to_vec(),
-            stored_key: mechanism.hash(mechanism.hmac(salted_password, b"Client Key").expose()),
-            server_key: mechanism.hmac(salted_password, b"Server Key"),
-            iterations,
-        };
+        let credential = mechanism.credential(salt, salted_password, iterations);
         Ok(Self { name: name.to_owned(), mechanism, credential })
     }
 

@@ -2,6 +2,9 @@
 //!
 //! An unknown user gets a decoy salt and fails at the proof, like a wrong password. Kafka fails at
 //! the first message, which tells anyone who can reach the port which users exist.
+//!
+//! With `tokenauth=true` the user is the id of a delegation token. Its keys are derived for each
+//! login, with the decoy's salt, so that nothing has to be stored or kept in step with the tokens.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -18,6 +21,8 @@ pub(crate) struct ScramExchange {
     mechanism: ScramMechanism,
     /// `None` until the client's first message.
     challenge: Option<Challenge>,
+    /// The keys of the delegation token that the client has named, or a decoy.
+    token_credential: Option<ScramCredential>,
 }
 
 /// What the final message is checked against.
@@ -34,11 +39,20 @@ struct Challenge {
 
 impl ScramExchange {
     pub(crate) fn new(mechanism: ScramMechanism) -> Self {
-        Self { mechanism, challenge: None }
+        Self { mechanism, challenge: None, token_credential: None }
     }
 
     pub(crate) fn mechanism(&self) -> ScramMechanism {
         self.mechanism
+    }
+
+    pub(crate) fn uses_delegation_token(&self) -> bool {
+        self.token_credential.is_some()
+    }
+
+    /// Deriving the keys of a delegation token takes milliseconds.
+    pub(crate) fn may_block(&self, token: &[u8]) -> bool {
+        self.challenge.is_none() && ClientFirst::parse(token).is_ok_and(|first| first.is_token)
     }
 
     pub(crate) fn step(
@@ -49,13 +63,7 @@ impl ScramExchange {
         match self.challenge.take() {
             None => self.challenge(token, &random_text(context.random), context),
             Some(challenge) => {
-                let verified = self.verify(&challenge, token, context);
-                let token = verified.map_err(|cause| cause.of(&challenge.user))?;
-                Ok(Step::Authenticated {
-                    token,
-                    principal: Principal::user(challenge.user),
-                    valid_for: None,
-                })
+                self.verify(&challenge, token, context).map_err(|cause| cause.of(&challenge.user))
             }
         }
     }
@@ -67,13 +75,14 @@ impl ScramExchange {
         context: &Context<'_, impl Credentials>,
     ) -> Result<Step, Rejection> {
         let first = ClientFirst::parse(token)?;
-        if first.is_token {
-            return Err(RejectionCause::DelegationToken.of(&first.user));
-        }
         if first.authorization_id.is_some_and(|id| id != first.user) {
             return Err(RejectionCause::AuthorizationId.of(&first.user));
         }
-        let (ScramCredential { salt, iterations, .. }, _) = self.credential(&first.user, context);
+        self.token_credential =
+            first.is_token.then(|| self.derive_token_credential(&first.user, context));
+        let of_user = || self.credential(&first.user, context).0;
+        let ScramCredential { salt, iterations, .. } =
+            self.token_credential.clone().unwrap_or_else(of_user);
         let nonce = format!("{}{server_nonce}", first.nonce);
         let response = format!("r={nonce},s={},i={iterations}", STANDARD.encode(salt));
         self.challenge = Some(Challenge {
@@ -86,26 +95,46 @@ impl ScramExchange {
         Ok(Step::Challenge(response.into_bytes()))
     }
 
-    /// Returns the server's final message. The credential is looked up again, so that a stalled
-    /// login does not outlive a deleted user.
+    /// The user or token is looked up again, so that a stalled login does not outlive it.
     fn verify(
         &self,
         challenge: &Challenge,
         token: &[u8],
         context: &Context<'_, impl Credentials>,
-    ) -> Result<Vec<u8>, RejectionCause> {
+    ) -> Result<Step, RejectionCause> {
         let last = ClientFinal::parse(token)?;
         challenge.check_echo(&last)?;
+        if let Some(credential) = &self.token_credential {
+            let proven = self.check_proof(challenge, &last, credential);
+            let found = context.credentials.find_token(&challenge.user);
+            let (delegation, _) = found.ok_or(RejectionCause::UnknownDelegationToken)?;
+            let token = proven?;
+            let left = delegation.time_left(context.now);
+            let valid_for = Some(left.ok_or(RejectionCause::ExpiredDelegationToken)?);
+            return Ok(Step::Authenticated { token, principal: delegation.owner, valid_for });
+        }
         let (credential, exists) = self.credential(&challenge.user, context);
+        let proven = self.check_proof(challenge, &last, &credential);
+        if !exists {
+            return Err(RejectionCause::UnknownUser);
+        }
+        let principal = Principal::user(challenge.user.clone());
+        Ok(Step::Authenticated { token: proven?, principal, valid_for: None })
+    }
+
+    /// Returns the server's final message.
+    fn check_proof(
+        &self,
+        challenge: &Challenge,
+        last: &ClientFinal<'_>,
+        credential: &ScramCredential,
+    ) -> Result<Vec<u8>, RejectionCause> {
         let signed = format!("{},{}", challenge.transcript, last.without_proof);
         let sign = |key: &Secret| self.mechanism.hmac(key.expose(), signed.as_bytes());
         let signature = sign(&credential.stored_key);
         let pairs = last.proof.iter().zip(signature.expose());
         let client_key = Secret::from(pairs.map(|(a, b)| a ^ b).collect::<Vec<u8>>());
         let is_proven = self.mechanism.hash(client_key.expose()) == credential.stored_key;
-        if !exists {
-            return Err(RejectionCause::UnknownUser);
-        }
         if !is_proven || last.proof.len() != signature.expose().len() {
             return Err(RejectionCause::WrongPassword);
         }
@@ -119,15 +148,31 @@ impl ScramExchange {
         user: &str,
         context: &Context<'_, impl Credentials>,
     ) -> (ScramCredential, bool) {
-        let key = self.mechanism.hmac(context.node_secret, user.as_bytes());
+        let decoy = self.decoy(user, context.node_secret);
+        context.credentials.find(user, self.mechanism).map_or((decoy, false), |it| (it, true))
+    }
+
+    /// Only a known id costs the derivation. Ids are random, so the time helps nobody to find one.
+    fn derive_token_credential(
+        &self,
+        id: &str,
+        context: &Context<'_, impl Credentials>,
+    ) -> ScramCredential {
+        let decoy = self.decoy(id, context.node_secret);
+        let Some((_, password)) = context.credentials.find_token(id) else { return decoy };
+        let salted = self.mechanism.salt_password(password.expose(), &decoy.salt, ITERATIONS_MIN);
+        self.mechanism.credential(&decoy.salt, salted.expose(), ITERATIONS_MIN)
+    }
+
+    fn decoy(&self, user: &str, node_secret: &[u8]) -> ScramCredential {
+        let key = self.mechanism.hmac(node_secret, user.as_bytes());
         let bits = key.expose().first_chunk().expect("a digest has at least 16 bytes");
-        let decoy = ScramCredential {
+        ScramCredential {
             salt: printable(u128::from_be_bytes(*bits)).into_bytes(),
             stored_key: key.clone(),
             server_key: key,
             iterations: ITERATIONS_MIN,
-        };
-        context.credentials.find(user, self.mechanism).map_or((decoy, false), |it| (it, true))
+        }
     }
 }
 

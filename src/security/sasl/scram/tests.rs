@@ -123,7 +123,6 @@ fn first_messages_are_validated() {
         "n,,n=a=b,r=x",
         "n,,n=,r=x",
         "n,,n=user,r=",
-        "n,,n=user,r=x,tokenauth=true",
         &format!("n,,n=user,r={}", "x".repeat(10_000)),
     ] {
         assert!(begin(invalid.as_bytes()).is_err(), "{invalid}");

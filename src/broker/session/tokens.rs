@@ -1,0 +1,101 @@
+//! Creating, renewing, expiring and describing delegation tokens.
+
+use std::sync::Arc;
+
+use super::Session;
+use crate::metadata::tokens::{TokenError, TokenStore};
+use crate::security::acl::{Operation, Resource, ResourceType};
+use crate::security::sasl::DelegationToken;
+use crate::security::{Principal, Secret};
+use crate::types::Timestamp;
+
+impl Session {
+    /// Returns the new token and its HMAC. Blocks until the metadata log is synced.
+    pub(crate) fn create_token(
+        &self,
+        owner: &Principal,
+        renewers: impl Iterator<Item = Principal>,
+        lifetime_ms: i64,
+    ) -> Result<(DelegationToken, Secret), TokenError> {
+        let (store, requester) = (self.token_store()?, &self.caller().principal);
+        if owner != requester {
+            let authorized = self.authorize(Operation::CreateTokens, user(&owner.to_string()));
+            authorized.map_err(|_| TokenError::Denied)?;
+        }
+        let token = store.create(owner.clone(), requester.clone(), renewers, lifetime_ms)?;
+        self.log_token_change("created", &token);
+        let hmac = store.key.hmac(&token.id);
+        Ok((token, hmac))
+    }
+
+    /// Returns the new expiry time. Blocks until the metadata log is synced.
+    pub(crate) fn renew_token(&self, hmac: &[u8], period_ms: i64) -> Result<Timestamp, TokenError> {
+        let token = self.token_store()?.renew(&self.caller().principal, hmac, period_ms)?;
+        self.log_token_change("renewed", &token);
+        Ok(token.expires_at)
+    }
+
+    /// Returns the new expiry time. Blocks until the metadata log is synced.
+    pub(crate) fn expire_token(
+        &self,
+        hmac: &[u8],
+        period_ms: i64,
+    ) -> Result<Timestamp, TokenError> {
+        let token = self.token_store()?.expire(&self.caller().principal, hmac, period_ms)?;
+        self.log_token_change("expired", &token);
+        Ok(token.expires_at)
+    }
+
+    /// The number of all tokens and the size of their records, for reserving memory.
+    pub(crate) fn token_sizes(&self) -> Result<(usize, usize), TokenError> {
+        self.token_store()?;
+        let image = self.broker().metadata.image();
+        let sizes = image.token_records().map(<[u8]>::len);
+        Ok(sizes.fold((0, 0), |(count, bytes), len| (count + 1, bytes + len)))
+    }
+
+    /// The tokens that the caller may see and `is_wanted` selects, with their HMACs, sorted by id.
+    pub(crate) fn describe_tokens(
+        &self,
+        is_wanted: impl Fn(&DelegationToken) -> bool,
+    ) -> Result<Vec<(DelegationToken, Secret)>, TokenError> {
+        let (store, image) = (self.token_store()?, self.broker().metadata.image());
+        let visible = image.tokens().filter(|token| is_wanted(token) && self.may_see(token));
+        let with_hmac = |token: DelegationToken| {
+            let hmac = store.key.hmac(&token.id);
+            (token, hmac)
+        };
+        Ok(visible.map(with_hmac).collect())
+    }
+
+    fn may_see(&self, token: &DelegationToken) -> bool {
+        let by_id = Resource { resource_type: ResourceType::DelegationToken, name: &token.id };
+        token.parties().any(|party| *party == self.caller().principal)
+            || self.allows(Operation::Describe, by_id)
+            || self.allows(Operation::DescribeTokens, user(&token.owner.to_string()))
+    }
+
+    /// A token must not beget others, or its lifetime would not be a limit.
+    fn token_store(&self) -> Result<&Arc<TokenStore>, TokenError> {
+        let caller = self.caller();
+        if caller.principal == Principal::ANONYMOUS || caller.uses_delegation_token {
+            return Err(TokenError::NotAllowed);
+        }
+        self.broker().tokens.as_ref().ok_or(TokenError::Disabled)
+    }
+
+    fn log_token_change(&self, action: &str, token: &DelegationToken) {
+        tracing::info!(
+            token = ?token.id,
+            owner = ?token.owner.to_string(),
+            expiry_timestamp = token.expires_at.get(),
+            caller = ?self.caller().to_string(),
+            "{action} a delegation token"
+        );
+    }
+}
+
+/// `principal` includes its type, as in `User:alice`.
+fn user(principal: &str) -> Resource<'_> {
+    Resource { resource_type: ResourceType::User, name: principal }
+}

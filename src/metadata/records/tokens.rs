@@ -1,0 +1,67 @@
+//! The records of delegation tokens. The image keeps them encoded, like other [`OpaqueChange`]s.
+//!
+//! ```text
+//! DelegationTokenRecord (10)        owner, requester, renewers[], issue, maximum and expiry
+//!                                   timestamps i64, token id
+//! RemoveDelegationTokenRecord (26)  token id
+//! ```
+
+use super::{FRAME_VERSION, OpaqueChange, OpaqueKey};
+use crate::security::Principal;
+use crate::security::sasl::DelegationToken;
+use crate::types::Timestamp;
+use crate::types::wire::{StructReader, StructWriter, WireError};
+
+const UPSERT: u32 = 10;
+const REMOVE: u32 = 26;
+
+/// Creates a token, or replaces it with another expiry time.
+pub(in crate::metadata) fn upsert(token: &DelegationToken) -> OpaqueChange {
+    record(UPSERT, &token.id, |w| {
+        w.string(&token.owner.to_string());
+        w.string(&token.requester.to_string());
+        w.array_of(&token.renewers, |w, renewer| w.string(&renewer.to_string()));
+        for time in [token.issued_at, token.lifetime_ends_at, token.expires_at] {
+            w.i64(time.get());
+        }
+    })
+}
+
+pub(in crate::metadata) fn remove(id: &str) -> OpaqueChange {
+    record(REMOVE, id, |_| {})
+}
+
+/// Decodes the value of an [`upsert`] record.
+pub(in crate::metadata) fn decode(value: &[u8]) -> Result<DelegationToken, WireError> {
+    let mut r = StructReader::new(value);
+    for _ in ["frame version", "type", "version"] {
+        r.unsigned_varint()?;
+    }
+    Ok(DelegationToken {
+        owner: principal(&mut r)?,
+        requester: principal(&mut r)?,
+        renewers: r.array_of(principal)?,
+        issued_at: Timestamp::new(r.i64()?),
+        lifetime_ends_at: Timestamp::new(r.i64()?),
+        expires_at: Timestamp::new(r.i64()?),
+        id: r.string()?,
+    })
+}
+
+fn principal(r: &mut StructReader<'_>) -> Result<Principal, WireError> {
+    let text = r.text()?;
+    let (principal_type, name) = text.split_once(':').unwrap_or(("", text));
+    Ok(Principal::new(principal_type, name))
+}
+
+fn record(kind: u32, id: &str, before_id: impl FnOnce(&mut StructWriter)) -> OpaqueChange {
+    let mut w = StructWriter::default();
+    for number in [FRAME_VERSION, kind, 0] {
+        w.unsigned_varint(number);
+    }
+    before_id(&mut w);
+    w.string(id);
+    w.no_tags();
+    let (key, value) = (Some(OpaqueKey::Token(id.to_owned())), w.into_bytes().into());
+    OpaqueChange { kind, key, removes: kind == REMOVE, value }
+}
