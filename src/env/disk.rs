@@ -3,7 +3,7 @@
 use std::fs::{self, OpenOptions};
 use std::io;
 use std::os::fd::BorrowedFd;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -18,6 +18,9 @@ use super::mapped::MappedFile;
 use super::platform::{LockState, platform};
 use crate::types::Timestamp;
 
+/// The umask still applies, so the usual result is 0640.
+const OWNER_AND_GROUP: u32 = 0o660;
+
 /// The real file system. Its listings omit the files `.DS_Store` and `._*`, which macOS creates.
 #[derive(Clone, Copy, Debug)]
 pub struct Disk;
@@ -25,21 +28,11 @@ pub struct Disk;
 #[expect(clippy::disallowed_methods, reason = "env is the only module allowed to call this")]
 impl FileSystem for Disk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        let mut options = OpenOptions::new();
-        options.read(true).write(mode != OpenMode::ReadOnly);
-        match mode {
-            OpenMode::Existing | OpenMode::ReadOnly => {}
-            OpenMode::CreateNew => {
-                options.create_new(true);
-            }
-            OpenMode::CreateOrKeep => {
-                options.create(true).truncate(false);
-            }
-            OpenMode::CreateOrTruncate => {
-                options.create(true).truncate(true);
-            }
-        }
-        Ok(Arc::new(DiskFile(options.open(path)?)))
+        Ok(Arc::new(DiskFile(open_options(mode).open(path)?)))
+    }
+
+    fn open_restricted(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
+        Ok(Arc::new(DiskFile(open_options(mode).mode(OWNER_AND_GROUP).open(path)?)))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -123,6 +116,18 @@ impl FileSystem for Disk {
             usable_bytes: stat.f_bavail.saturating_mul(stat.f_frsize),
         })
     }
+}
+
+fn open_options(mode: OpenMode) -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.read(true).write(mode != OpenMode::ReadOnly);
+    match mode {
+        OpenMode::Existing | OpenMode::ReadOnly => &mut options,
+        OpenMode::CreateNew => options.create_new(true),
+        OpenMode::CreateOrKeep => options.create(true).truncate(false),
+        OpenMode::CreateOrTruncate => options.create(true).truncate(true),
+    };
+    options
 }
 
 /// Returns `None` for an entry that is not listed.

@@ -93,6 +93,11 @@ pub trait FileLock: Send + Sync + Debug {}
 pub trait FileSystem: Send + Sync + Debug {
     /// Opens a file.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>>;
+    /// As [`FileSystem::open`], for a file that may hold secrets: if it is created, users outside
+    /// its group get no access, whatever the umask.
+    fn open_restricted(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
+        self.open(path, mode)
+    }
     /// Creates a directory and its parents. Succeeds if it already exists.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
     /// Renames a file or directory, replacing a file of that name. Durable only after

@@ -247,7 +247,11 @@ impl MetadataStore {
         self.append(records)?;
         if has_removal {
             // Kafka may lose other credentials when it replays a removal.
-            self.snapshot_now();
+            let mut writer = self.writer.lock();
+            if writer.fatal_error.is_none() {
+                writer.journal.require_snapshot_for_kafka();
+                self.snapshot_if_due(&mut writer, &self.image());
+            }
         }
         Ok(())
     }
@@ -456,7 +460,15 @@ impl MetadataStore {
             return;
         }
         let written = writer.journal.write_snapshot(image, self.env.clock.wall());
-        let rolled = written.map(|()| writer.journal.roll_after_snapshot());
+        // A snapshot for Kafka alone must not shorten the time that a restore can reach.
+        let keeps_history = !is_due && writer.journal.segment_bytes() < self.snapshot_after_bytes;
+        let rolled = written.map(|()| {
+            if !keeps_history {
+                return writer.journal.roll_after_snapshot();
+            }
+            writer.journal.keep_history_after_snapshot();
+            Ok(())
+        });
         match rolled {
             Ok(Ok(())) => writer.next_snapshot_bytes = self.snapshot_after_bytes,
             // The directory entry of the new segment may not be durable, so appends must stop.

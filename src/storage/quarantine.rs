@@ -72,7 +72,8 @@ fn copy(
         let wanted = COPY_BYTES.min(bytes.end - position) as usize;
         let read = source.read_at(&mut buffer[..wanted], position)?;
         if copy.is_none() && buffer[..read].iter().any(|&byte| byte != 0) {
-            copy = Some(files.open(target, OpenMode::CreateNew)?);
+            // The bytes may come from the metadata log.
+            copy = Some(files.open_restricted(target, OpenMode::CreateNew)?);
         }
         if let Some(copy) = &copy {
             copy.write_all_at(&buffer[..read], position - bytes.start)?;

@@ -35,6 +35,10 @@ impl FileSystem for UnsyncedFiles {
         Ok(Arc::new(UnsyncedFile(self.inner.open(path, mode)?)))
     }
 
+    fn open_restricted(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
+        Ok(Arc::new(UnsyncedFile(self.inner.open_restricted(path, mode)?)))
+    }
+
     fn sync_dir(&self, _path: &Path) -> io::Result<()> {
         Ok(())
     }

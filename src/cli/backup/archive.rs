@@ -101,7 +101,7 @@ impl<'a> ArchiveWriter<'a> {
 fn header(bytes: u64, snapshot_time: Timestamp) -> Header {
     let mut header = Header::new_gnu();
     header.set_size(bytes);
-    header.set_mode(0o644);
+    header.set_mode(0o640);
     header.set_mtime(u64::try_from(snapshot_time.get() / 1000).unwrap_or(0));
     header
 }

@@ -26,7 +26,9 @@ use crate::log::{segment_bases, topic_id_in};
 use crate::storage::checkpoint_file::encode_offsets;
 use crate::storage::letter_case::{find_case_collision, ignores_case};
 use crate::storage::manifest::Manifest as PartitionManifest;
-use crate::storage::{Checkpoint, DirectoryName, MetaProperties, OffsetCheckpoint, boot_mark};
+use crate::storage::{
+    Checkpoint, DirectoryName, METADATA_DIRECTORY, MetaProperties, OffsetCheckpoint, boot_mark,
+};
 use crate::types::Timestamp;
 
 /// The file that marks an unfinished restore and identifies its archive.
@@ -413,7 +415,9 @@ impl Sink {
                 true => (path.to_owned(), OpenMode::Existing),
                 false => (temporary(path), OpenMode::CreateOrTruncate),
             };
-            let file = files.open(&name, mode)?;
+            let is_metadata = path.parent().is_some_and(|it| it.ends_with(METADATA_DIRECTORY));
+            let open = if is_metadata { FileSystem::open_restricted } else { FileSystem::open };
+            let file = open(files, &name, mode)?;
             Ok::<_, io::Error>(Target { path: path.to_owned(), file, exists })
         };
         Ok(Self { target: target.map(open).transpose()?, position: 0, crc: 0 })

@@ -34,6 +34,7 @@ pub use load::{ActiveSegment, LoadError, LoadedLog, load};
 pub use snapshot::replay as replay_snapshot;
 
 use self::file_names::{FileKind, segment};
+use self::load::LogFiles;
 use super::image::Image;
 pub use super::records::{ControlRecord, Voter};
 use crate::env::{FileSystem, OpenMode, is_resource_exhausted, write_atomically};
@@ -229,6 +230,16 @@ impl Journal {
         self.needs_snapshot_for_kafka
     }
 
+    /// Records that a SCRAM credential was removed; see [`Journal::needs_snapshot_for_kafka`].
+    pub(crate) fn require_snapshot_for_kafka(&mut self) {
+        self.needs_snapshot_for_kafka = true;
+    }
+
+    /// The size of the active segment, which a snapshot that keeps the history does not end.
+    pub(crate) fn segment_bytes(&self) -> u64 {
+        self.active.good_bytes
+    }
+
     /// Writes a snapshot of `image`, which must cover exactly the whole log. An error changes
     /// nothing.
     pub fn write_snapshot(&mut self, image: &Image, now: Timestamp) -> io::Result<()> {
@@ -252,6 +263,16 @@ impl Journal {
             tracing::warn!(error = %e, "failed to delete metadata files below the latest snapshot; will retry after the next snapshot");
         }
         Ok(())
+    }
+
+    /// The alternative to [`Journal::roll_after_snapshot`] for a snapshot that only Kafka needs.
+    /// The log and the snapshot that it starts from stay, so that it can still be rewound.
+    pub(crate) fn keep_history_after_snapshot(&mut self) {
+        self.bytes_since_snapshot = 0;
+        self.needs_snapshot_for_kafka = false;
+        if let Err(error) = delete_intermediate_snapshots(self.files.as_ref(), &self.directory) {
+            tracing::warn!(%error, "failed to delete superseded metadata snapshots; will retry after the next snapshot");
+        }
     }
 
     fn snapshot_id(&self) -> SnapshotId {
@@ -309,7 +330,7 @@ fn write_snapshot_file(
     bytes: &[u8],
 ) -> io::Result<()> {
     let part = directory.join(format!("{}.part", id.file_name()));
-    let file = files.open(&part, OpenMode::CreateOrTruncate)?;
+    let file = files.open_restricted(&part, OpenMode::CreateOrTruncate)?;
     file.write_all_at(bytes, 0)?;
     file.sync()?;
     files.rename(&part, &directory.join(id.file_name()))?;
@@ -353,6 +374,15 @@ fn delete_below_snapshot(
     obsolete.iter().try_for_each(|name| files.remove_file(&directory.join(name)))
 }
 
+/// Deletes the snapshots between the latest one and the oldest from which the log can be replayed.
+fn delete_intermediate_snapshots(files: &dyn FileSystem, directory: &Path) -> io::Result<()> {
+    let names = LogFiles::list(files, directory).map_err(io::Error::other)?;
+    let start = names.segments.first().copied().unwrap_or(Offset::ZERO);
+    let superseded = names.snapshots.split_last().map_or(&[][..], |(_latest, older)| older);
+    let usable = superseded.iter().filter(|id| id.end >= start && id.end > Offset::ZERO);
+    usable.skip(1).try_for_each(|id| files.remove_file(&directory.join(id.file_name())))
+}
+
 /// Creates an empty segment without syncing the directory.
 fn create_segment(
     files: &dyn FileSystem,
@@ -360,6 +390,6 @@ fn create_segment(
     base: Offset,
 ) -> io::Result<ActiveSegment> {
     files.create_dir_all(directory)?;
-    let file = files.open(&directory.join(segment(base)), OpenMode::CreateOrTruncate)?;
+    let file = files.open_restricted(&directory.join(segment(base)), OpenMode::CreateOrTruncate)?;
     Ok(ActiveSegment { base, file, good_bytes: 0 })
 }

@@ -6,6 +6,7 @@ mod oauth;
 mod recorded;
 mod sessions;
 mod startup;
+mod stored_secrets;
 mod tokens;
 mod users;
 
