@@ -9,6 +9,7 @@ mod startup;
 mod stored_secrets;
 mod tokens;
 mod users;
+mod vulnerabilities;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
