@@ -29,6 +29,7 @@
 #[path = "../support/mod.rs"]
 mod support;
 
+mod access;
 mod client;
 mod disk_image;
 mod generator;

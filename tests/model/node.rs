@@ -3,7 +3,7 @@
 //! A crash takes a snapshot of the disk. The old broker keeps running on the abandoned disk until
 //! the test notices, and its responses after the snapshot count as lost.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use tokio::runtime::Runtime;
 use crate::client::{Failure, Reply};
 use crate::support::raw::Connection;
 use crate::support::simulated_disk::{self, DiskOp, SimulatedDisk, below};
-use crate::trace;
+use crate::{access, trace};
 
 pub const LOG_DIRS: [&str; 2] = ["/data/first", "/data/second"];
 
@@ -215,12 +215,25 @@ impl Node {
     }
 
     pub fn call<R: Request>(&mut self, version: i16, request: &R) -> Reply<R::Response> {
+        self.call_on(Listener::Plaintext, version, request)
+    }
+
+    pub fn call_logged_in<R: Request>(&mut self, version: i16, request: &R) -> Reply<R::Response> {
+        self.call_on(Listener::Sasl, version, request)
+    }
+
+    fn call_on<R: Request>(
+        &mut self,
+        listener: Listener,
+        version: i16,
+        request: &R,
+    ) -> Reply<R::Response> {
         if self.has_crashed() {
             return Err(Failure::NoResponse);
         }
         let wait = if self.is_impaired() { WAIT_UNDER_FAULT } else { HANG_TIMEOUT };
         let process = self.process.as_mut().unwrap();
-        match process.connection(wait).call(version, request) {
+        match process.connection(listener, wait).and_then(|it| it.call(version, request)) {
             Ok(response) if self.disk.has_power() => Ok(response),
             Ok(_) => Err(Failure::NoResponse),
             Err(error) => {
@@ -237,19 +250,32 @@ impl Node {
     }
 }
 
+/// In the order of the `listeners` setting.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Listener {
+    Plaintext,
+    Sasl,
+}
+
 struct Process {
     /// `None` once stopped.
     broker: Option<(Runtime, Running)>,
-    /// The connection and its read timeout.
-    connection: Option<(Connection, Duration)>,
+    /// The connection, its listener and its read timeout.
+    connection: Option<(Connection, (Listener, Duration))>,
 }
 
 impl Process {
-    fn connection(&mut self, wait: Duration) -> &mut Connection {
-        self.connection.take_if(|(_, current)| *current != wait);
-        let address = self.broker.as_ref().unwrap().1.addresses()[0];
-        let open = || (Connection::open(&address.to_string(), wait).unwrap(), wait);
-        &mut self.connection.get_or_insert_with(open).0
+    fn connection(&mut self, listener: Listener, wait: Duration) -> io::Result<&mut Connection> {
+        self.connection.take_if(|(_, current)| *current != (listener, wait));
+        if self.connection.is_none() {
+            let address = self.broker.as_ref().unwrap().1.addresses()[listener as usize];
+            let mut connection = Connection::open(&address.to_string(), wait).unwrap();
+            if listener == Listener::Sasl {
+                access::log_in(&mut connection)?;
+            }
+            self.connection = Some((connection, (listener, wait)));
+        }
+        Ok(&mut self.connection.as_mut().unwrap().0)
     }
 
     fn stop(&mut self) -> Result<(), String> {
@@ -283,7 +309,7 @@ fn settings(random: &SeededRandom) -> BrokerSettings {
     let pick = |choices: &[&'static str]| choices[below(random, choices.len())];
     let log_dirs = LOG_DIRS.join(",");
     let flags = [
-        ("listeners", "PLAINTEXT://127.0.0.1:0"),
+        ("listeners", "PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0"),
         ("log.dirs", &log_dirs),
         ("auto.create.topics.enable", "false"),
         // The ledger does not model the expiry of producers and offsets.
@@ -300,6 +326,7 @@ fn settings(random: &SeededRandom) -> BrokerSettings {
         ("log.segment.delete.delay.ms", pick(&["0", "60000"])),
     ];
     trace::line(format!("settings: {flags:?}"));
-    let flags = flags.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+    let flags = flags.into_iter().chain(access::SETTINGS);
+    let flags = flags.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
     load(Sources { flags, ..Sources::default() }).expect("valid settings").settings
 }

@@ -18,7 +18,10 @@ pub struct Case {
 
 impl Case {
     pub fn generated(seed: u64) -> Self {
-        let operations = generator::generate(seed, OPERATIONS);
+        let mut operations = generator::generate(seed, OPERATIONS);
+        if !crate::REGRESSION_SEEDS.contains(&seed) {
+            operations = crate::access::interleave(seed, operations);
+        }
         Self { name: format!("MODEL_SEED={seed}"), seed, operations }
     }
 

@@ -1,13 +1,15 @@
 //! Short sequences that once lost data or failed, reduced from failing seeds. Unlike a seed, they
 //! keep their meaning when the generator changes.
 
+use crate::access::AccessChange::{Delete, Put};
+use crate::access::Entry::{Acl, Token, User};
 use crate::client::quotas::QUOTAS;
 use crate::ledger::{CleanupPolicy, TopicConfig};
 use crate::node::Fault;
 use crate::node::Shutdown::{Clean, Kill, PowerCut};
 use crate::operations::Operation::{
-    AlterQuota, Audit, Backup, CommitOffset, CreateTopic, DeleteRecords, Inject, Move, Produce,
-    RecreateTopic, Restart, Restore,
+    AlterQuota, Audit, Backup, ChangeAccess, CommitOffset, CreateTopic, DeleteRecords, Inject,
+    Move, Produce, RecreateTopic, Restart, Restore,
 };
 use crate::operations::{Acks, Damage, Operation, Payload, Target};
 use crate::support::simulated_disk::DiskOp;
@@ -93,6 +95,27 @@ pub const ALL: &[(&str, &[Operation])] = &[
             Restore,
             Audit,
             Operation::Damage(PowerCut, Damage::LosePartitionDirectory),
+        ],
+    ),
+    (
+        "ACLs, users and tokens survive a power cut, and a restore brings back deleted ones",
+        &[
+            ChangeAccess(Put(Acl("x"))),
+            ChangeAccess(Put(User("x"))),
+            ChangeAccess(Put(User("y"))),
+            ChangeAccess(Put(Token("x"))),
+            ChangeAccess(Delete(User("y"))),
+            Restart(PowerCut, None),
+            Audit,
+            Backup,
+            ChangeAccess(Delete(Acl("x"))),
+            ChangeAccess(Delete(User("x"))),
+            ChangeAccess(Delete(Token("x"))),
+            Restart(PowerCut, None),
+            Audit,
+            Restore,
+            Audit,
+            ChangeAccess(Delete(Token("x"))),
         ],
     ),
 ];

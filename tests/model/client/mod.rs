@@ -60,7 +60,7 @@ pub struct TransactionalId {
     pub uses_version_2: bool,
 }
 
-fn check(error_code: i16) -> Reply<()> {
+pub fn check(error_code: i16) -> Reply<()> {
     ResponseError::try_from_code(error_code).map_or(Ok(()), |error| Err(Failure::Error(error)))
 }
 

@@ -12,6 +12,7 @@ use uuid::Uuid;
 pub use self::partition::{Commit, IdempotentBatch, Partition, Sent};
 pub use self::topic::{CleanupPolicy, Topic, TopicChange, TopicConfig};
 pub use self::transactions::{Outcome, TransactionNumber, TransactionalClient, Transactions};
+use crate::access::AccessLedger;
 use crate::client::quotas::Quota;
 use crate::client::{Producer, TopicPartition};
 
@@ -31,6 +32,7 @@ pub struct Ledger {
     pub transactions: Transactions,
     pub idempotent_producers: [Option<Producer>; 2],
     pub transactional_clients: [TransactionalClient; 2],
+    pub access: AccessLedger,
     topic_ids: BTreeSet<Uuid>,
     producers: BTreeSet<Producer>,
 }

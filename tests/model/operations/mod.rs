@@ -13,6 +13,7 @@ mod transactions;
 
 pub use self::damage::Damage;
 pub use self::faults::supervise;
+use crate::access::{self, AccessChange};
 use crate::client::TopicPartition;
 pub use crate::client::data::Acks;
 use crate::client::quotas::Quota;
@@ -51,6 +52,8 @@ pub enum Operation {
     DeleteRecords(Target, i64),
     Move(Target, Index),
     AwaitMoves,
+    /// Changes an ACL, a SCRAM user or a delegation token.
+    ChangeAccess(AccessChange),
     /// In milliseconds; triggers retention, compaction and checkpoints.
     AdvanceClock(i64),
     Audit,
@@ -142,6 +145,7 @@ fn try_apply(world: &mut World, operation: Operation) -> Option<()> {
         }
         Operation::Move(at, to) => topics::move_partition(world, at.resolve(world)?, to)?,
         Operation::AwaitMoves => (!world.may_fail()).then(|| world.node.await_moves())?,
+        Operation::ChangeAccess(change) => access::change(world, change)?,
         Operation::AdvanceClock(step_ms) => world.advance_clock(step_ms),
         Operation::Audit => oracles::audit(world),
         Operation::EvictPageCache => world.node.disk.evict(),

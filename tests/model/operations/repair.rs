@@ -53,7 +53,8 @@ pub fn run(world: &mut World, victim: Victim) {
 
 /// Runs `highwater check`; `Err` corresponds to exit code 1.
 pub fn check(world: &World) -> Result<String, String> {
-    DiskImage::export(&world.node.disk).run(&["check"], None)
+    let authorizer = format!("authorizer.class.name={}", crate::access::AUTHORIZER);
+    DiskImage::export(&world.node.disk).run(&["check", "--set", &authorizer], None)
 }
 
 /// Picks the repair flags and records in the ledger which offsets they discard.

@@ -21,6 +21,7 @@ pub fn audit(world: &mut World) {
         log::check_log(world, partition);
     }
     offsets::check_offsets(world);
+    crate::access::check_access(world);
 }
 
 /// Called when every transactional producer has been fenced.
