@@ -1,5 +1,6 @@
 //! Delegation tokens: logging in with them, their expiry, and their limits.
 
+mod command;
 mod recorded;
 
 use std::net::SocketAddr;
