@@ -1,20 +1,17 @@
 //! Builds the validator of a listener from the `sasl.oauthbearer.*` settings. What is missing
 //! stops the start; nothing is left unchecked by default.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::Uri;
 use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 
 use super::exchange::OAuthExchange;
 use super::http::Endpoint;
 use super::jwt::Validator;
 use super::key_source::{KeySource, Location, Schedule};
-use crate::env;
-use crate::security::stores::StoreSources;
+use crate::security::stores::{StoreSources, system_authorities};
 use crate::security::{InvalidSetting, Lookup};
 
 const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
@@ -26,15 +23,6 @@ const VALIDATORS: [&str; 2] = [
     "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator",
     "org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator",
 ];
-
-/// Where Linux distributions keep the public certificate authorities.
-const SYSTEM_BUNDLES: [&str; 4] = [
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/tls/certs/ca-bundle.crt",
-    "/etc/ssl/ca-bundle.pem",
-    "/etc/ssl/cert.pem",
-];
-const BUNDLE_BYTES_MAX: u64 = 4 << 20;
 
 /// Reading a file is cheap, so a change is noticed within this time.
 const FILE_INTERVAL: Duration = Duration::from_secs(5);
@@ -125,10 +113,8 @@ fn trusted(options: &impl Lookup) -> Result<Vec<CertificateDer<'static>>, Invali
     if let Some(store) = StoreSources::read(options)?.trust {
         return store.trusted();
     }
-    let read = |path| env::read_regular_file(Path::new(path), BUNDLE_BYTES_MAX).ok();
-    let bundle = SYSTEM_BUNDLES.into_iter().find_map(read).ok_or_else(|| {
+    system_authorities().ok_or_else(|| {
         let reason = "an HTTPS JWKS needs it, because the system has no CA certificates";
         options.invalid("ssl.truststore.location", reason)
-    })?;
-    Ok(CertificateDer::pem_slice_iter(&bundle).flatten().collect())
+    })
 }
