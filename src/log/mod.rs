@@ -23,6 +23,7 @@ mod error;
 pub mod format;
 mod leader_epochs;
 pub mod moving;
+mod partitioner;
 mod producer_state;
 mod read;
 mod recovery;
@@ -44,6 +45,7 @@ pub use codec::scan;
 #[cfg(test)]
 pub(crate) use codec::test_bytes;
 pub use error::{AppendError, OpenError};
+pub(crate) use partitioner::partition_of;
 pub(crate) use producer_state::ProducerMemory;
 pub use producer_state::verification::StaleEpoch;
 pub use read::entries::{LogEntry, LogEntryKind};

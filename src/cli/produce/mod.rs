@@ -4,7 +4,6 @@
 //! sent in batches of the buffer size. One request per leader is in flight at a time.
 
 pub(super) mod parse;
-mod partitioner;
 pub(super) mod sender;
 
 use std::io::{self, BufRead, BufReader, Write};

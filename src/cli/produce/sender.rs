@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 
 use super::parse::Line;
-use super::partitioner::partition_of;
 use super::{AcksName, CodecName, ProduceArguments};
 use crate::cli::CommandError;
 use crate::cli::consume::consumer::select_partitions;
@@ -17,6 +16,7 @@ use crate::kafka::client::{ClientError, Cluster, ClusterDescription, Producer, S
 use crate::log::batch::HEADER_LEN;
 use crate::log::builder::{BatchBuilder, BatchTemplate};
 use crate::log::compress::Compression;
+use crate::log::partition_of;
 use crate::types::PartitionIndex;
 
 /// The maximum uncompressed size of a batch, unless the topic's limit is lower.
