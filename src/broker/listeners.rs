@@ -40,6 +40,9 @@ impl PartitionListener for PartitionEventHandler {
             PartitionEvent::RetentionUnblocked => {
                 self.scheduler.schedule(0, Job::RetentionOf(partition.downgrade()));
             }
+            PartitionEvent::SchedulerNeeded => {
+                self.scheduler.schedule(0, Job::StartFiring(partition.downgrade()));
+            }
             PartitionEvent::Active { descriptors } => {
                 let key = partition.open_logs_key();
                 partition.directory().open_logs().add(key, partition.downgrade(), descriptors);

@@ -42,6 +42,8 @@ pub enum Job {
     RemoveDeletedFiles(Weak<Partition>),
     /// Removes the directory of a deleted partition.
     RemoveDirectory(PathBuf),
+    /// Starts firing the records of a schedule partition.
+    StartFiring(Weak<Partition>),
     /// Applies retention to one partition without waiting for the next pass.
     RetentionOf(Weak<Partition>),
     /// Applies retention to all partitions.

@@ -50,7 +50,7 @@ pub(crate) use authorizer::{ALLOW_UNENFORCED_ACLS, STANDARD_AUTHORIZER};
 pub use broker_settings::{BrokerSettings, UNLIMITED_CREATION_RATE, Validation};
 pub use cleaner_settings::CleanerSettings;
 pub(crate) use client_properties::{jaas_file_of, resolve_client_placeholders};
-pub(crate) use delivery_settings::Delivery;
+pub(crate) use delivery_settings::{DELIVERY_MODE, DELIVERY_TARGET, Delivery, ScheduleSettings};
 pub use findings::{Note, Problem};
 pub use layers::{Origin, StaticValue, StaticValues};
 pub(crate) use listener_keys::{ListenerKey, validate_tls_changes};

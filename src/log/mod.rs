@@ -16,6 +16,7 @@
 //! | `write` | the log: append, roll, sync and retention |
 //! | `recovery`, `compaction` | opening a log and rebuilding its state; the log cleaner |
 //! | `moving`, `repair` | future logs in another log directory; offline repair |
+//! | `schedule` | the headers, the firing journal and the index of schedule topics |
 
 mod codec;
 pub mod compaction;
@@ -28,6 +29,7 @@ mod producer_state;
 mod read;
 mod recovery;
 pub(crate) mod repair;
+pub(crate) mod schedule;
 mod segment;
 mod slice;
 mod tail;

@@ -7,6 +7,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use super::Background;
 use crate::broker::log_dir::{CHECKPOINTS, LogDir};
@@ -25,6 +26,10 @@ const EXPIRY_INTERVAL_MS_MAX: i64 = 600_000;
 const EXPIRY_INTERVAL_MS_MIN: i64 = 1_000;
 /// The backoff before retrying a removal that failed for lack of file descriptors or disk space.
 const REMOVAL_RETRY_MS: i64 = 1_000;
+/// The delay of retention and compaction while schedulers look up the firings in doubt.
+const RECOVERY_WAIT_MS: i64 = 1_000;
+/// Guards a jump of the test clock against a scheduler that never becomes idle.
+const FIRING_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Background {
     /// Starts the housekeeping task, which ends when shutdown is requested.
@@ -58,6 +63,7 @@ impl Background {
     }
 
     pub(in crate::broker) fn run_expiration(&self) {
+        self.schedules.catch_up(FIRING_TIMEOUT);
         self.run_due_jobs();
         let _running = self.running_jobs.lock();
         self.apply_retention();
@@ -77,6 +83,10 @@ impl Background {
 
     fn run_job(&self, job: Job) {
         match job {
+            Job::Retention | Job::Clean(_) if self.schedules.is_recovering() => {
+                self.scheduler.schedule(RECOVERY_WAIT_MS, job);
+            }
+            Job::StartFiring(partition) => self.schedules.start_partition(&partition),
             Job::Sync(partition) => {
                 if let Some(partition) = partition.upgrade() {
                     partition.queue_sync();
@@ -272,8 +282,8 @@ impl Background {
         if partition.is_offline() || partition.is_retired() {
             return;
         }
-        let deletable_end =
-            partition.readable_end(&partition.offsets(), Isolation::ReadUncommitted);
+        let readable_end = partition.readable_end(&partition.offsets(), Isolation::ReadUncommitted);
+        let deletable_end = partition.first_held().map_or(readable_end, |it| it.min(readable_end));
         let mut appender = partition.lock();
         let deleted = appender.log.apply_retention(self.env.clock.wall(), deletable_end);
         partition.publish_log_start_offset(&mut appender);

@@ -5,11 +5,13 @@
 //! - `producer_eviction` keeps producer state within its memory limit.
 //! - `cleaner` compacts logs on its own threads.
 //! - `moves` moves partitions between log directories.
+//! - `schedules` fires the records of schedule topics.
 
 mod cleaner;
 mod housekeeping;
 pub(super) mod moves;
 mod producer_eviction;
+mod schedules;
 
 use std::io;
 use std::sync::Arc;
@@ -19,6 +21,7 @@ use parking_lot::Mutex;
 
 use self::cleaner::{Cleaner, CleanerShared};
 use self::moves::{MoverShared, Moves};
+use self::schedules::Schedules;
 use super::context::Context;
 use super::dynamic_config::DynamicConfig;
 use super::registry::PartitionRegistry;
@@ -42,6 +45,7 @@ pub(super) struct Background {
     shutdown: Shutdown,
     cleaner: Cleaner,
     moves: Arc<Moves>,
+    schedules: Arc<Schedules>,
     /// Identifies the producer expiry job that was scheduled last; earlier ones do nothing.
     expiry_generation: AtomicU64,
     /// Held while scheduled jobs run.
@@ -83,6 +87,7 @@ impl Background {
             shutdown,
             cleaner,
             moves,
+            schedules: Schedules::new(context),
             expiry_generation: AtomicU64::new(0),
             running_jobs: Mutex::new(()),
         }))
@@ -95,6 +100,7 @@ impl Background {
             self.purge_checkpoints(directory);
         }
         self.watch_producer_memory();
+        self.schedules.start_all();
         self.start_housekeeping();
     }
 
@@ -102,6 +108,7 @@ impl Background {
     /// requested. Blocks.
     pub(super) fn close(&self) {
         self.cleaner.close();
+        self.schedules.close();
         self.moves.close();
         self.wait_for_housekeeping();
     }
@@ -119,6 +126,7 @@ impl Background {
             self.schedule_expiry();
         }
         self.partitions.apply_image();
+        self.schedules.start_all();
         self.moves.cancel_deleted();
         let threads = self.partitions.cleaner_settings().threads;
         if let Err(error) = self.cleaner.set_threads(threads) {
@@ -130,6 +138,7 @@ impl Background {
     /// not depend on the number of other topics. Blocks.
     pub(super) fn apply_topics(&self, topics: &[Arc<Topic>]) {
         self.partitions.apply_topics(topics);
+        self.schedules.start_topics(topics);
         self.moves.cancel_deleted();
     }
 }

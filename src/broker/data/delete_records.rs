@@ -30,7 +30,7 @@ pub enum DeleteRecordsError {
     /// The topic is internal.
     #[error("records of internal topics cannot be deleted")]
     InternalTopic,
-    /// The topic's `cleanup.policy` does not include `delete`.
+    /// The topic's `cleanup.policy` does not include `delete`, or a scheduled record is pending.
     #[error("the topic's cleanup policy does not allow deletion")]
     Policy,
     /// The offset is negative or above the high watermark.
@@ -55,8 +55,12 @@ impl DataPlane {
     ) -> Step<DeletedRecords> {
         let this = Arc::clone(self);
         Step::serial(async move {
-            let (opened, waiter) = off_thread(move || open_all(requested)).await;
-            let synced_in_time = this.env.clock.timeout(timeout, waiter.completed()).await.is_ok();
+            let (mut opened, waiter) = off_thread(move || open_all(requested)).await;
+            let ready = async {
+                waiter.completed().await;
+                wait_for_schedulers(&mut opened).await;
+            };
+            let synced_in_time = this.env.clock.timeout(timeout, ready).await.is_ok();
             Step::Now(off_thread(move || this.advance_all(&opened, synced_in_time)).await)
         })
     }
@@ -126,6 +130,19 @@ fn open_all(requested: Vec<DeleteRecords>) -> (Vec<OpenedPartition>, Arc<SyncWai
     (requested.into_iter().map(open).collect(), waiter)
 }
 
+/// Waits for the firings in progress, and until a schedule partition knows what is pending.
+async fn wait_for_schedulers(opened: &mut [OpenedPartition]) {
+    for (partition, before) in opened.iter_mut().flatten() {
+        if partition.first_held().is_some() {
+            let high_watermark = partition.high_watermark();
+            if *before == Offset::NONE {
+                *before = high_watermark;
+            }
+            partition.holds_settled(high_watermark.min(*before)).await;
+        }
+    }
+}
+
 fn advance_log_start_offset(
     opened: &OpenedPartition,
     synced_in_time: bool,
@@ -144,6 +161,15 @@ fn advance_log_start_offset(
             DeleteRecordsError::TimedOut
         };
         return Err(error);
+    }
+    if let Some(pending) =
+        partition.first_pending().filter(|pending| *pending < to && synced_in_time)
+    {
+        tracing::info!(partition = %partition.name(), %pending, "refusing DeleteRecords: a scheduled record is pending; cancel it first");
+        return Err(DeleteRecordsError::Policy);
+    }
+    if partition.first_held().is_some_and(|held| held < to) {
+        return Err(DeleteRecordsError::TimedOut);
     }
     let mut appender = partition.lock();
     if appender.log.raise_log_start_offset(to) {

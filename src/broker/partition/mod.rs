@@ -6,6 +6,7 @@
 //! - `sync`, `sync_waiter`: sync work, and the responses that wait for it.
 //! - `purgatory`, `delayed_fetch`, `fetch_watch`: the fetches that wait for data.
 //! - `delay`: the records that a delay topic still hides.
+//! - `holds`: the records that scheduled delivery keeps from being deleted.
 //! - `events`: what a partition reports to its listener.
 //! - `idle`, `failure`, `cleaning_state`: idle logs, offline partitions and the cleaner's state.
 //! - `topic`: the partition slots and config of one topic.
@@ -26,6 +27,7 @@ mod delayed_fetch;
 mod events;
 mod failure;
 mod fetch_watch;
+mod holds;
 mod idle;
 mod offsets;
 mod purgatory;
@@ -33,11 +35,13 @@ mod sync;
 mod sync_waiter;
 mod topic;
 
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::watch;
 
 pub use self::append::{PartitionAppendError, SyncNeed};
 use self::cleaning_state::CleaningState;
@@ -45,6 +49,8 @@ use self::delay::DelayQueue;
 pub(super) use self::delayed_fetch::DelayedFetch;
 pub(super) use self::events::{PartitionEvent, PartitionListener};
 pub(super) use self::fetch_watch::{SessionChanges, Watch, Watcher};
+use self::holds::Holds;
+pub(super) use self::holds::{FiringHold, ScheduleProgress};
 pub use self::offsets::OffsetSnapshot;
 pub(super) use self::purgatory::FetchPurgatory;
 pub(super) use self::sync::{SyncLane, TakenSync};
@@ -93,6 +99,8 @@ pub struct Partition {
     sync_waiters: Mutex<Vec<(Offset, Arc<SyncWaiter>)>>,
     /// Set once the topic has had a delay.
     delay: OnceLock<Arc<DelayQueue>>,
+    /// Set once the partition has been the source or the target of scheduled records.
+    holds: OnceLock<watch::Sender<Holds>>,
 }
 
 /// The state guarded by the partition's lock.
@@ -158,6 +166,7 @@ impl Partition {
             cleaning: CleaningState::new(cleaned_to),
             sync_waiters: Mutex::new(Vec::new()),
             delay: OnceLock::new(),
+            holds: OnceLock::new(),
         })
     }
 
@@ -176,6 +185,11 @@ impl Partition {
     /// Returns the log directory that stores the partition. Hold the guard only briefly.
     pub fn directory(&self) -> Guard<Arc<LogDir>> {
         self.directory.load()
+    }
+
+    /// Returns the partition's own directory. A move or the deletion of the topic changes it.
+    pub(super) fn path(&self) -> PathBuf {
+        self.directory().path().join(self.name().to_string())
     }
 
     /// Returns the partition's slot in its topic.
@@ -245,6 +259,12 @@ impl Partition {
     /// Applies the topic's current `highwater.delivery.*` configs.
     pub(super) fn apply_delivery(&self) {
         self.update_delay();
+        if self.topic.policy().delivery.schedule().is_some() {
+            self.emit(PartitionEvent::SchedulerNeeded);
+        } else if self.holds.get().is_some() {
+            // A scheduler that is no longer needed waits there.
+            self.purgatory().wake_all();
+        }
     }
 
     /// Returns a weak reference to this partition, for work that is scheduled for later.

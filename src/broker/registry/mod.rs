@@ -349,6 +349,18 @@ impl PartitionRegistry {
         TopicPolicy::new(settings, delivery, self.settings.validation, &self.budget)
     }
 
+    /// Returns the config of a topic that scheduled records are to be fired into, or why they
+    /// cannot be.
+    pub(super) fn target_policy(&self, topic: &Topic) -> Result<Arc<TopicPolicy>, &'static str> {
+        let policy =
+            Arc::clone(&self.partitions_of(topic).ok_or("the topic does not exist")?.policy());
+        match policy.delivery.schedule() {
+            _ if is_internal(topic.name.as_str()) => Err("the topic is internal"),
+            Some(_) => Err("the topic is itself a schedule topic"),
+            None => Ok(policy),
+        }
+    }
+
     fn partitions_of(&self, topic: &Topic) -> Option<Arc<TopicPartitions>> {
         if let Some(partitions) = self.topics.read().get(&topic.id) {
             return Some(Arc::clone(partitions));

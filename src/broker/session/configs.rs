@@ -48,6 +48,7 @@ impl Session {
         let mut verdicts = Vec::with_capacity(request.resources.len());
         request.resources.retain(|change| {
             let verdict = self.authorize(Operation::AlterConfigs, acl_resource(&change.resource));
+            let verdict = verdict.and_then(|()| self.authorize_redirection(change));
             verdicts.push(verdict);
             verdict.is_ok()
         });

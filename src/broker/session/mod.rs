@@ -25,6 +25,7 @@ mod quorum;
 mod quotas;
 mod resources;
 mod rights;
+mod schedules;
 mod shards;
 mod share_groups;
 mod throttling;

@@ -59,7 +59,8 @@ impl Session {
             let is_allowed = self.authorize_topic(Operation::Write, topic).is_ok();
             for (partition, records) in partitions {
                 let found = if is_allowed { self.find(topic, partition) } else { Lookup::Unknown };
-                let batch = ProduceBatch::new(found, records);
+                let mut batch = ProduceBatch::new(found, records);
+                batch.rights = self.write_rights();
                 batches.push(if is_writable { batch } else { batch.to_internal_topic() });
             }
         }

@@ -355,6 +355,7 @@ fn code(error: &ProduceError, version: i16) -> ErrorCode {
     match error {
         ProduceError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
         ProduceError::Rejected(rejection) => match rejection {
+            _ if rejection.is_target_denied() => ErrorCode::TopicAuthorizationFailed,
             BatchRejection::NoMemory => ErrorCode::KafkaStorageError,
             BatchRejection::Corrupt(_) => ErrorCode::CorruptMessage,
             BatchRejection::NotOneBatch(_) | BatchRejection::InvalidRecord { .. } => {

@@ -8,6 +8,7 @@ mod command;
 mod every_api;
 mod filtering;
 mod requests;
+mod schedules;
 mod vulnerabilities;
 
 use std::net::SocketAddr;

@@ -363,5 +363,6 @@ impl Worker {
 
 /// Returns the offset below which all records are synced and all transactions are decided.
 fn cleanable_limit(partition: &Partition) -> Offset {
-    partition.offsets().last_stable_offset.min(partition.synced_offset())
+    let stable = partition.offsets().last_stable_offset.min(partition.synced_offset());
+    partition.first_held().map_or(stable, |held| held.min(stable))
 }

@@ -42,8 +42,8 @@ pub(super) struct ReadAttempt {
     withheld: Withheld,
 }
 
-/// The partitions in which a delay kept the pass from reading further, each with the offset at which
-/// it stopped.
+/// The partitions in which a delay kept the pass from reading further, each with the offset at
+/// which it stopped.
 type Withheld = Vec<(Arc<Partition>, Offset)>;
 
 /// The outcome of reading one partition.

@@ -9,6 +9,7 @@
 //! `ReplicaManager.handleProduceAppend`): partition, batch framing, transaction, acks, internal
 //! topic, batch contents, producer state.
 
+mod schedule;
 mod verification;
 
 use std::borrow::Cow;
@@ -17,9 +18,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use self::schedule::ScheduleCheck;
+pub(in crate::broker) use self::schedule::WriteRights;
 use super::metrics::GaugeGuard;
 use super::{DataPlane, metrics};
-use crate::broker::partition::{Partition, PartitionAppendError, SyncNeed, SyncWaiter};
+use crate::broker::partition::{
+    Partition, PartitionAppendError, SyncNeed, SyncWaiter, TopicPolicy,
+};
 use crate::broker::registry::{Lookup, OpenPartitionError};
 use crate::broker::step::{Step, off_thread};
 use crate::coordinator::TransactionalId;
@@ -80,6 +85,8 @@ pub struct ProduceBatch {
     /// The batch header, if the batch belongs to the request's transaction.
     transactional: Option<BatchHeader>,
     is_of_internal_topic: bool,
+    /// For the targets of scheduled records; `None` if ACLs are not enforced.
+    pub(in crate::broker) rights: Option<Arc<dyn WriteRights>>,
 }
 
 impl ProduceBatch {
@@ -91,6 +98,7 @@ impl ProduceBatch {
             admission: Ok(Admission::Open),
             transactional: None,
             is_of_internal_topic: false,
+            rights: None,
         }
     }
 
@@ -173,7 +181,7 @@ impl DataPlane {
         for (index, batch) in request.batches.iter().enumerate() {
             let is_over_time = index % BATCHES_PER_CLOCK_READ == BATCHES_PER_CLOCK_READ - 1
                 && self.env.clock.monotonic().saturating_sub(now.monotonic) > INLINE_TIME_MAX;
-            match if is_over_time { None } else { append_inline(batch, &request, now) } {
+            match if is_over_time { None } else { append_inline(self, batch, &request, now) } {
                 Some(append) => appends.push(listed.limit(append)),
                 None => return Arc::clone(self).produce_blocking(request, appends),
             }
@@ -202,7 +210,7 @@ impl DataPlane {
             let now = self.env.clock.wall();
             let remaining = &request.batches[appends.len()..];
             let mut listed = ListedRecordErrors::default();
-            let append = |batch| listed.limit(append_blocking(batch, &request, now));
+            let append = |batch| listed.limit(append_blocking(&self, batch, &request, now));
             appends.extend(remaining.iter().map(append));
             self.respond(&request, appends)
         };
@@ -292,7 +300,12 @@ type AppendResult = Result<Append, ProduceError>;
 
 /// Appends on an async thread. Returns `None` if the append may be slow: the log must be opened or
 /// prepared, the batch is large, or the disk has stalled recently.
-fn append_inline(batch: &ProduceBatch, request: &Produce, now: Now) -> Option<AppendResult> {
+fn append_inline(
+    data_plane: &DataPlane,
+    batch: &ProduceBatch,
+    request: &Produce,
+    now: Now,
+) -> Option<AppendResult> {
     if let Some(rejection) = batch.rejection(request) {
         return Some(Err(rejection));
     }
@@ -307,11 +320,16 @@ fn append_inline(batch: &ProduceBatch, request: &Produce, now: Now) -> Option<Ap
     let policy = partition.topic().policy();
     let rules = rules(&policy.rules, request);
     let checked = validate_batch_inline(&batch.records, &rules, now.wall)?;
-    Some(append(partition, checked, batch.admission, now.wall))
+    Some(append(data_plane, (partition, &policy), batch, checked, now.wall))
 }
 
 /// Like [`append_inline`], on a thread that may block.
-fn append_blocking(batch: &ProduceBatch, request: &Produce, now: Timestamp) -> AppendResult {
+fn append_blocking(
+    data_plane: &DataPlane,
+    batch: &ProduceBatch,
+    request: &Produce,
+    now: Timestamp,
+) -> AppendResult {
     if let Some(rejection) = batch.rejection(request) {
         return Err(rejection);
     }
@@ -326,7 +344,13 @@ fn append_blocking(batch: &ProduceBatch, request: &Produce, now: Timestamp) -> A
     partition.wait_for_descriptors();
     let policy = partition.topic().policy();
     let rules = rules(&policy.rules, request);
-    append(&partition, validate_batch(&batch.records, &rules, now), batch.admission, now)
+    append(
+        data_plane,
+        (&partition, &policy),
+        batch,
+        validate_batch(&batch.records, &rules, now),
+        now,
+    )
 }
 
 /// Returns true if the next append may block, because it is the first of the leader epoch or the
@@ -347,12 +371,17 @@ fn rules<'a>(rules: &'a BatchRules, request: &Produce) -> Cow<'a, BatchRules> {
 }
 
 fn append(
-    partition: &Arc<Partition>,
+    data_plane: &DataPlane,
+    (partition, policy): (&Arc<Partition>, &TopicPolicy),
+    batch: &ProduceBatch,
     checked: Result<ValidatedBatch<'_>, BatchRejection>,
-    admission: Result<Admission, TransactionError>,
     now: Timestamp,
 ) -> AppendResult {
-    let checked = ValidatedBatch { origin: Origin::Client(admission?), ..checked? };
+    let checked = ValidatedBatch { origin: Origin::Client(batch.admission?), ..checked? };
+    if let Some(settings) = policy.delivery.schedule() {
+        let (topic, rights) = (&partition.topic().name, batch.rights.as_deref());
+        ScheduleCheck { data_plane, topic, settings, rights, now }.run(&checked)?;
+    }
     let (appended, need) = partition.append(&checked, now)?;
     Ok(Append { partition: Arc::clone(partition), appended, need })
 }

@@ -1,0 +1,108 @@
+//! The target topics that one scheduler cannot write to.
+//!
+//! The due records of such a topic are skipped and stay pending; only the first of them is
+//! remembered. After a pause the index is rewound to it, so they fire in their original order.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Schedules;
+use crate::log::schedule::{TimerKey, target_hash};
+use crate::types::TopicPartition;
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Added to the pause for each skipped record, so that skipping them again takes a small part of
+/// the scheduler's time.
+const RETRY_INTERVAL_PER_RECORD: Duration = Duration::from_micros(10);
+
+/// All maps are by [`target_hash`].
+#[derive(Debug)]
+pub(super) struct BlockedTargets {
+    schedules: Arc<Schedules>,
+    source: TopicPartition,
+    blocked: HashMap<u32, Blocked>,
+    /// The subjects in the health report. They stay there during a retry.
+    reported: HashMap<u32, String>,
+}
+
+#[derive(Debug)]
+struct Blocked {
+    first_skipped: TimerKey,
+    retry_at: Duration,
+}
+
+impl BlockedTargets {
+    pub(super) fn new(schedules: Arc<Schedules>, source: TopicPartition) -> Self {
+        Self { schedules, source, blocked: HashMap::new(), reported: HashMap::new() }
+    }
+
+    /// Blocks `topic`, whose records from `key` on have not been fired.
+    pub(super) fn block(&mut self, topic: &str, key: TimerKey, reason: &str) {
+        let (hash, schedules) = (target_hash(topic), &self.schedules);
+        let retry_at = schedules.env.clock.monotonic() + RETRY_INTERVAL;
+        let blocked = self.blocked.entry(hash).or_insert(Blocked { first_skipped: key, retry_at });
+        blocked.first_skipped = blocked.first_skipped.min(key);
+        let subject = self.reported.entry(hash).or_insert_with(|| {
+            tracing::warn!(partition = %self.source, topic, reason, "cannot fire into a target; its records stay pending, and other targets are not affected");
+            schedules.context.metrics.blocked_targets.increment();
+            format!("the target '{topic}' of {}", self.source)
+        });
+        schedules.health.note(subject, format!("its due records stay pending: {reason}"));
+    }
+
+    pub(super) fn contains(&self, topic: &str) -> bool {
+        self.blocked.contains_key(&target_hash(topic))
+    }
+
+    /// Returns true, and remembers the record, if its target is blocked.
+    pub(super) fn skip(&mut self, target: u32, key: TimerKey) -> bool {
+        let Some(blocked) = self.blocked.get_mut(&target) else { return false };
+        blocked.first_skipped = blocked.first_skipped.min(key);
+        blocked.retry_at += RETRY_INTERVAL_PER_RECORD;
+        true
+    }
+
+    pub(super) fn next_retry(&self) -> Option<Duration> {
+        self.blocked.values().map(|blocked| blocked.retry_at).min()
+    }
+
+    /// Unblocks the targets whose pause is over, and returns the first record that they skipped.
+    pub(super) fn take_due(&mut self, now: Duration) -> Option<TimerKey> {
+        let due = self.blocked.extract_if(|_, blocked| blocked.retry_at <= now);
+        due.map(|(_, blocked)| blocked.first_skipped).min()
+    }
+
+    /// Unblocks all targets, for an index that starts from its first record.
+    pub(super) fn clear(&mut self) {
+        self.blocked.clear();
+    }
+
+    /// Withdraws the report of a target that has been written to.
+    pub(super) fn clear_report(&mut self, topic: &str) {
+        self.withdraw(target_hash(topic));
+    }
+
+    /// Withdraws the reports of the targets that were retried without being blocked again. Nothing
+    /// may be due.
+    pub(super) fn clear_reports(&mut self) {
+        let reported: Vec<_> = self.reported.keys().copied().collect();
+        reported.into_iter().for_each(|hash| self.withdraw(hash));
+    }
+
+    fn withdraw(&mut self, hash: u32) {
+        if !self.blocked.contains_key(&hash)
+            && let Some(subject) = self.reported.remove(&hash)
+        {
+            self.schedules.context.metrics.blocked_targets.decrement();
+            self.schedules.health.forget(subject);
+        }
+    }
+}
+
+impl Drop for BlockedTargets {
+    fn drop(&mut self) {
+        self.clear();
+        self.clear_reports();
+    }
+}

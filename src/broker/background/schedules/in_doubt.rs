@@ -1,0 +1,84 @@
+//! Decides an intent that has no outcome, by searching its target for the fired records.
+//!
+//! Nothing else appends these records, and the scheduler is not appending now, so what the target's
+//! log holds is final once it is synced.
+
+use std::collections::HashSet;
+use std::io;
+
+use super::{Schedules, open};
+use crate::broker::partition::{FiringHold, Partition};
+use crate::broker::registry::Lookup;
+use crate::log::record::Record;
+use crate::log::schedule::headers::PROVENANCE;
+use crate::log::schedule::journal::{Intent, Target, may_be_fired};
+use crate::log::schedule::reading::{for_each_record, read_batches, whole_batches};
+use crate::types::{Offset, TopicPartition};
+
+/// Returns the records of `intent` that are durable in the target, each with its offset there, or
+/// why that cannot be known now. Adds a hold on the target to `holds`. Blocks.
+pub(super) fn find_fired(
+    schedules: &Schedules,
+    source: &TopicPartition,
+    intent: &Intent,
+    holds: &mut Vec<(Target, FiringHold)>,
+) -> Result<Vec<(Offset, Offset)>, String> {
+    let target =
+        match schedules.partitions.find_by_id(intent.target.topic_id, intent.target.partition) {
+            // The records were deleted with the topic, if they were ever there.
+            Lookup::Unknown => return Ok(Vec::new()),
+            lookup => open(lookup)?,
+        };
+    if !holds.iter().any(|(held, _)| *held == intent.target) {
+        holds.push((intent.target.clone(), target.hold_for_firing(intent.search_from)));
+    }
+    let searched = search(&target, source, intent);
+    target.files_were_read();
+    let fired = searched.map_err(|error| format!("cannot read {}: {error}", target.name()))?;
+    if fired.last().is_some_and(|(_, offset)| *offset >= target.synced_offset()) {
+        target.queue_sync();
+        return Err(format!("{} has not been synced", target.name()));
+    }
+    if fired.len() < intent.offsets.len() && target.offsets().view.log_start > intent.search_from {
+        tracing::warn!(partition = %source, target = %target.name(), "records were deleted from a target while a firing was in doubt; firing again what is not there");
+    }
+    Ok(fired)
+}
+
+fn search(
+    target: &Partition,
+    source: &TopicPartition,
+    intent: &Intent,
+) -> io::Result<Vec<(Offset, Offset)>> {
+    let view = target.offsets().view;
+    let mut missing: HashSet<Offset> = intent.offsets.iter().copied().collect();
+    let (mut fired, mut next) = (Vec::new(), intent.search_from.max(view.log_start));
+    while next < view.log_end && !missing.is_empty() {
+        let bytes = read_batches(&view, next..view.log_end)?;
+        next = view.log_end;
+        for (_, batch) in whole_batches(&bytes)? {
+            next = batch.last_offset().plus(1);
+            if !batch.header().is_some_and(|header| may_be_fired(&header)) {
+                continue;
+            }
+            for_each_record(&batch, |header, record| {
+                let origin = origin_of(record, source).filter(|offset| missing.remove(offset));
+                fired.extend(origin.map(|origin| (origin, record.offset(header))));
+                Ok(())
+            })?;
+        }
+    }
+    Ok(fired)
+}
+
+/// The offset in `source` from which a record was fired.
+fn origin_of(record: &Record<'_>, source: &TopicPartition) -> Option<Offset> {
+    let text = |name: &str| {
+        let (_, value) = record.headers.iter().find(|(key, _)| *key == name.as_bytes())?;
+        str::from_utf8(value?).ok()
+    };
+    let [topic, partition, offset, ..] = PROVENANCE;
+    let is_ours = text(topic)? == source.topic.as_str()
+        && text(partition)?.parse() == Ok(source.partition.get());
+    is_ours.then_some(Offset::new(text(offset)?.parse().ok()?))
+}

@@ -1,0 +1,232 @@
+//! Fires the records of schedule topics into their targets, exactly once
+//! (`docs/decisions/21-scheduled-delivery.md`).
+//!
+//! Each open schedule partition that this node leads has one task. Other partitions have nothing.
+//!
+//! - `task`: the loop that waits for time, appends and syncs.
+//! - `scheduler`: what the task does in between, on the blocking pool.
+//! - `round`: the records that are fired together. `in_doubt` completes an interrupted round.
+//! - `blocked`: the targets that cannot be written.
+//! - `clock`: the time by which records come due.
+
+mod blocked;
+mod clock;
+mod in_doubt;
+mod round;
+mod scheduler;
+mod task;
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::convert::Infallible;
+use std::io;
+use std::sync::{Arc, Weak, mpsc};
+use std::time::Duration;
+
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::{Notify, Semaphore};
+
+use crate::broker::context::Context;
+use crate::broker::delivery_context::DeliveryContext;
+use crate::broker::partition::Partition;
+use crate::broker::registry::{Lookup, PartitionRegistry};
+use crate::broker::step::off_thread;
+use crate::config::Delivery;
+use crate::env::{self, Env, Shutdown};
+use crate::metadata::{ConfigResource, MetadataStore, Topic};
+use crate::observe::Health;
+use crate::types::{PartitionIndex, TopicId};
+
+/// The most threads of the blocking pool that fire records, and that write checkpoints. The others
+/// stay free for producers.
+const FIRING_THREADS_MAX: usize = 4;
+const CHECKPOINT_THREADS_MAX: usize = 2;
+
+/// The schedulers of all partitions.
+#[derive(Debug)]
+pub(super) struct Schedules {
+    env: Env,
+    metadata: Arc<MetadataStore>,
+    partitions: Arc<PartitionRegistry>,
+    context: Arc<DeliveryContext>,
+    health: Arc<Health>,
+    shutdown: Shutdown,
+    tasks: Mutex<HashMap<(TopicId, PartitionIndex), Arc<Mailbox>>>,
+    /// Cloned for each partition that may have a firing in doubt that it has not looked at.
+    recovering: Arc<()>,
+    firing_threads: Semaphore,
+    checkpoint_threads: Semaphore,
+    /// Read-locked by all work that changes files, and write-locked by shutdown.
+    working: RwLock<()>,
+}
+
+/// The requests to one task. It answers by dropping them.
+#[derive(Debug, Default)]
+struct Mailbox {
+    /// Dropped once the firings in doubt have been looked at.
+    recovering: Mutex<Vec<Arc<()>>>,
+    /// Dropped once nothing is left to do.
+    idle: Mutex<Vec<mpsc::Sender<Infallible>>>,
+    changed: Notify,
+}
+
+impl Schedules {
+    pub(super) fn new(context: &Context) -> Arc<Self> {
+        Arc::new(Self {
+            env: context.env.clone(),
+            metadata: Arc::clone(&context.metadata),
+            partitions: Arc::clone(&context.partitions),
+            context: Arc::clone(&context.partitions.delivery_context),
+            health: Arc::clone(&context.health),
+            shutdown: context.shutdown.clone(),
+            tasks: Mutex::default(),
+            recovering: Arc::default(),
+            firing_threads: Semaphore::new(FIRING_THREADS_MAX),
+            checkpoint_threads: Semaphore::new(CHECKPOINT_THREADS_MAX),
+            working: RwLock::default(),
+        })
+    }
+
+    /// Starts the schedulers of all schedule topics.
+    pub(super) fn start_all(self: &Arc<Self>) {
+        self.start_topics(&self.configured_topics());
+    }
+
+    /// Starts the schedulers of the schedule topics among `topics`. Their logs are opened in the
+    /// background; a partition without a log gets its scheduler when the log is created.
+    pub(super) fn start_topics(self: &Arc<Self>, topics: &[Arc<Topic>]) {
+        for lookup in self.stored_partitions(topics) {
+            let (this, recovering) = (Arc::clone(self), Arc::clone(&self.recovering));
+            drop(env::spawn(async move {
+                let _permit = this.firing_threads.acquire().await;
+                // The registry reports a log that cannot be opened.
+                if let Ok(partition) = off_thread(move || open(lookup)).await {
+                    this.start(&partition, |mailbox| mailbox.recovering.lock().push(recovering));
+                }
+            }));
+        }
+    }
+
+    /// Starts the scheduler of an open partition, or wakes it.
+    pub(super) fn start_partition(self: &Arc<Self>, partition: &Weak<Partition>) {
+        if let Some(partition) = partition.upgrade() {
+            self.start(&partition, |_| {});
+        }
+    }
+
+    /// True until the firings that the previous run left in doubt have been looked up in their
+    /// targets. Retention and compaction must wait, or they could remove the evidence.
+    pub(super) fn is_recovering(&self) -> bool {
+        Arc::strong_count(&self.recovering) > 1
+    }
+
+    /// Waits until everything that is due has been fired, for at most `timeout`. Blocks.
+    pub(super) fn catch_up(self: &Arc<Self>, timeout: Duration) {
+        let (sender, all_idle) = mpsc::channel();
+        let stored = self.stored_partitions(&self.configured_topics());
+        for partition in stored.into_iter().filter_map(|lookup| open(lookup).ok()) {
+            self.start(&partition, |mailbox| mailbox.idle.lock().push(sender.clone()));
+        }
+        drop(sender);
+        let _ = all_idle.recv_timeout(timeout);
+    }
+
+    /// Waits for the work in progress. Shutdown must have been requested. Blocks.
+    pub(super) fn close(&self) {
+        drop(self.working.write());
+    }
+
+    fn configured_topics(&self) -> Vec<Arc<Topic>> {
+        let image = self.metadata.image();
+        let topics = image.configs.iter().filter_map(|(resource, overrides)| match resource {
+            ConfigResource::Topic(name) if Delivery::of(overrides).schedule().is_some() => {
+                image.topic(name.as_str()).cloned()
+            }
+            _ => None,
+        });
+        topics.collect()
+    }
+
+    fn stored_partitions(&self, topics: &[Arc<Topic>]) -> Vec<Lookup> {
+        let image = self.metadata.image();
+        let mut lookups = Vec::new();
+        for topic in topics {
+            let overrides = image.overrides(&ConfigResource::Topic(topic.name.clone()));
+            if Delivery::of(&overrides).schedule().is_some() {
+                let indexes = (0..).map(PartitionIndex::new).take(topic.partitions.len());
+                let stored = indexes.filter(|index| self.partitions.holds(topic, *index));
+                lookups.extend(stored.map(|index| self.partitions.find(topic, index)));
+            }
+        }
+        lookups
+    }
+
+    fn start(self: &Arc<Self>, partition: &Arc<Partition>, post: impl FnOnce(&Mailbox)) {
+        let mut tasks = self.tasks.lock();
+        let mailbox = match tasks.entry((partition.topic().id, partition.index())) {
+            Entry::Occupied(running) => running.into_mut(),
+            Entry::Vacant(vacant) => {
+                let mailbox = vacant.insert(Arc::default());
+                let task = task::run(Arc::clone(self), Arc::clone(partition), Arc::clone(mailbox));
+                drop(env::spawn(task));
+                mailbox
+            }
+        };
+        post(mailbox);
+        mailbox.changed.notify_one();
+    }
+
+    /// True while this node must fire the partition's records.
+    fn is_responsible_for(&self, partition: &Partition) -> bool {
+        let is_led = || {
+            matches!(
+                self.partitions.find_by_id(partition.topic().id, partition.index()),
+                Lookup::Open(_)
+            )
+        };
+        let is_schedule = partition.topic().policy().delivery.schedule().is_some();
+        is_schedule && !partition.is_retired() && !self.shutdown.is_requested() && is_led()
+    }
+
+    /// Removes the task of a partition, unless it has become necessary again. Deciding under the
+    /// lock ensures that there are never two, and that no start is lost.
+    fn try_remove(&self, partition: &Partition) -> bool {
+        let mut tasks = self.tasks.lock();
+        !self.is_responsible_for(partition)
+            && tasks.remove(&(partition.topic().id, partition.index())).is_some()
+    }
+
+    /// Runs `work` on the blocking pool, unless shutdown has been requested.
+    async fn run_blocking<T: Send + 'static>(
+        self: &Arc<Self>,
+        threads: &Semaphore,
+        work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let (_permit, this) = (threads.acquire().await, Arc::clone(self));
+        off_thread(move || {
+            let _working = this.working.read();
+            if this.shutdown.is_requested() {
+                Err(io::ErrorKind::Interrupted.into())
+            } else {
+                work()
+            }
+        })
+        .await
+    }
+}
+
+/// Returns the partition, or why it cannot be used. Blocks.
+fn open(lookup: Lookup) -> Result<Arc<Partition>, String> {
+    let partition = match lookup {
+        Lookup::Open(partition) => partition,
+        Lookup::Closed(closed) => {
+            closed.open().map_err(|error| format!("{}: {error}", closed.name()))?
+        }
+        Lookup::Unknown => return Err("the partition does not exist".to_owned()),
+    };
+    if partition.is_offline() {
+        Err(format!("{} is offline", partition.name()))
+    } else {
+        Ok(partition)
+    }
+}

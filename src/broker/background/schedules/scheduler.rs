@@ -1,0 +1,420 @@
+//! The scheduler of one partition: keeps its index up to date, and decides what its task does next.
+//! Everything here blocks.
+//!
+//! The scheduler appends to the journal, but learns of its own appends only by replaying them. It
+//! fires nothing until it has replayed the log as of the moment whose due records it takes. So a
+//! record that was cancelled or replaced before its due time never fires.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Schedules;
+use super::blocked::BlockedTargets;
+use super::clock::ScheduleClock;
+use super::in_doubt::find_fired;
+use super::round::{Planner, Round};
+use crate::broker::delivery_context::{ClockReading, STEP_MS_MIN};
+use crate::broker::partition::{FiringHold, Partition, ScheduleProgress};
+use crate::config::ScheduleSettings;
+use crate::env::BytePermit;
+use crate::log::Origin;
+use crate::log::batch::BatchHeader;
+use crate::log::schedule::journal::{Event, Target};
+use crate::log::schedule::{
+    CheckpointWork, SavedClock, ScheduleIndex, TimerKey, WrittenRuns, is_index_damage,
+};
+use crate::types::{LeaderEpoch, Offset};
+
+/// A checkpoint is taken after this much of the log, which bounds the replay after a restart.
+const CHECKPOINT_LOG_BYTES: usize = 32 << 20;
+/// And at the latest this long after a change.
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(30);
+/// The memory pool of all schedulers divided by this is the number of index entries at which they
+/// take checkpoints: 65,536 by default.
+const POOL_BYTES_PER_UNSAVED_ENTRY: usize = 1024;
+/// That number is divided among this many schedulers at most.
+const SHARES_MAX: usize = 16;
+/// With this many times its share, a scheduler stops reading until its checkpoint is written.
+const UNSAVED_FACTOR_MAX: usize = 3;
+
+/// What the task does after a step.
+#[derive(Debug)]
+pub(super) enum Next {
+    Again,
+    BeginCheckpoint(Box<CheckpointWork>),
+    AwaitCheckpoint,
+    /// Sync the schedule partition.
+    Sync,
+    /// The intents of this round have been appended.
+    Fire(Round),
+    /// Nothing is due before the monotonic time `until`, unless the log grows beyond `position`.
+    Idle {
+        position: Offset,
+        until: Option<Duration>,
+    },
+}
+
+#[derive(Debug)]
+pub(super) struct Scheduler {
+    schedules: Arc<Schedules>,
+    partition: Arc<Partition>,
+    /// The leader epoch in which the term began.
+    leader_epoch: LeaderEpoch,
+    term: Option<Term>,
+    /// The result of a checkpoint, for the next step to install.
+    pub(super) written: Option<WrittenRuns>,
+    /// Set once the log has been replayed for the first time.
+    clock: Option<ScheduleClock>,
+    blocked: BlockedTargets,
+    /// Keeps fired records in their targets until their outcome is durable.
+    holds: Vec<(Target, FiringHold)>,
+    must_rebuild: bool,
+    has_failed: bool,
+    /// This partition's part of the pending gauge.
+    counted: usize,
+    memory: BytePermit,
+}
+
+/// The state that is valid for one leader epoch and one config.
+#[derive(Debug)]
+struct Term {
+    settings: ScheduleSettings,
+    index: ScheduleIndex,
+    /// The clock as of the last checkpoint.
+    saved: SavedClock,
+    /// The log end offset when the term began.
+    start: Offset,
+    /// The moment whose log is being replayed.
+    goal: Option<Goal>,
+    checkpoint_due: Option<Duration>,
+    is_checkpointing: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Goal {
+    clocks: ClockReading,
+    log_end: Offset,
+}
+
+impl Scheduler {
+    pub(super) fn new(schedules: Arc<Schedules>, partition: Arc<Partition>) -> Self {
+        Self {
+            blocked: BlockedTargets::new(Arc::clone(&schedules), partition.name()),
+            memory: schedules.context.memory.empty_permit(),
+            leader_epoch: partition.leader_epoch(),
+            schedules,
+            partition,
+            term: None,
+            written: None,
+            clock: None,
+            holds: Vec::new(),
+            must_rebuild: false,
+            has_failed: false,
+            counted: 0,
+        }
+    }
+
+    /// Does a bounded amount of work.
+    pub(super) fn step(&mut self) -> io::Result<Next> {
+        let is_current = self.is_current();
+        let mut term = match self.term.take() {
+            Some(term) if is_current => term,
+            Some(term) if term.is_checkpointing && self.written.is_none() => {
+                self.term = Some(term);
+                return Ok(Next::AwaitCheckpoint);
+            }
+            _ => self.begin_term()?,
+        };
+        if let Some(written) = self.written.take() {
+            term.index.install(written);
+            (term.is_checkpointing, self.must_rebuild) = (false, false);
+        }
+        let next = self.advance(&mut term)?;
+        self.publish(&term.index);
+        self.term = Some(term);
+        Ok(next)
+    }
+
+    /// Appends the records of a round, whose intents are now durable, to their targets.
+    pub(super) fn deliver(&mut self, mut round: Round) -> io::Result<Round> {
+        self.check_leader_epoch()?;
+        if let Some(term) = &self.term {
+            self.holds.retain(|(target, _)| is_in_doubt(&term.index, target));
+        }
+        self.holds.extend(round.holds());
+        round.append(self.schedules.env.clock.as_ref());
+        Ok(round)
+    }
+
+    /// Journals what a round has made durable. The rest stays in doubt.
+    pub(super) fn complete(&mut self, round: &Round) -> io::Result<()> {
+        for firing in round.firings() {
+            let target = firing.intent.target.clone();
+            match firing.result() {
+                Ok(fired) => {
+                    firing.observe_lateness(&self.schedules.context);
+                    self.journal_outcome(target, fired)?;
+                }
+                Err(reason) => {
+                    self.blocked.block(target.topic.as_str(), firing.first_key(), &reason)
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// False if the leader epoch or the topic's config has changed.
+    pub(super) fn is_current(&self) -> bool {
+        self.term.as_ref().is_some_and(|term| {
+            self.leader_epoch == self.partition.leader_epoch()
+                && self.partition.topic().policy().delivery.schedule() == Some(&term.settings)
+        })
+    }
+
+    /// Drops the state after an error. Returns true if loading it again should succeed at once.
+    pub(super) fn reset_after(&mut self, error: &io::Error) -> bool {
+        (self.term, self.written) = (None, None);
+        let name = self.partition.name();
+        if is_index_damage(error) && !std::mem::replace(&mut self.must_rebuild, true) {
+            tracing::warn!(partition = %name, %error, "rebuilding the schedule index from the log");
+            return true;
+        }
+        if !std::mem::replace(&mut self.has_failed, true) {
+            tracing::error!(partition = %name, %error, "cannot fire scheduled records; they stay pending, and the attempt is repeated every second");
+        }
+        self.schedules.health.note(self.subject(), format!("fires no records: {error}"));
+        false
+    }
+
+    /// Ends the responsibility for the partition.
+    pub(super) fn stop(&mut self) {
+        let is_schedule = self.partition.topic().policy().delivery.schedule().is_some();
+        if !is_schedule && self.counted > 0 {
+            tracing::warn!(partition = %self.partition.name(), pending = self.counted, "the topic is no longer a schedule topic; its pending records do not fire, and retention may delete them");
+        }
+        self.count_pending(0);
+        self.partition.set_schedule_progress(None);
+        self.schedules.health.forget(self.subject());
+        *self = Self::new(Arc::clone(&self.schedules), Arc::clone(&self.partition));
+    }
+
+    fn begin_term(&mut self) -> io::Result<Term> {
+        self.written = None;
+        self.blocked.clear();
+        let (partition, topic) = (&self.partition, self.partition.topic());
+        self.leader_epoch = partition.leader_epoch();
+        let settings = topic.policy().delivery.schedule().cloned();
+        let settings = settings.ok_or_else(|| io::Error::other("not a schedule topic"))?;
+        let view = partition.offsets().view;
+        let (index, saved) = if self.must_rebuild {
+            (ScheduleIndex::empty(topic.id), SavedClock::default())
+        } else {
+            ScheduleIndex::load(
+                self.schedules.env.files.as_ref(),
+                &partition.path(),
+                topic.id,
+                &view,
+            )?
+        };
+        let start = view.log_end;
+        Ok(Term {
+            settings,
+            index,
+            saved,
+            start,
+            goal: None,
+            checkpoint_due: None,
+            is_checkpointing: false,
+        })
+    }
+
+    fn advance(&mut self, term: &mut Term) -> io::Result<Next> {
+        let is_fresh = term.goal.is_none();
+        let goal = term.goal.unwrap_or_else(|| self.next_goal(term));
+        term.goal = Some(goal);
+        if let Some(next) = self.checkpoint_if_due(term, goal.clocks) {
+            return Ok(next);
+        }
+        if !term.index.has_replayed(goal.log_end) {
+            self.replay(term, goal)?;
+            if !term.index.has_replayed(goal.log_end) {
+                return Ok(Next::Again);
+            }
+        }
+        term.goal = None;
+        let clock = *self.clock.get_or_insert_with(|| {
+            ScheduleClock::resume(
+                &self.schedules.context,
+                goal.clocks,
+                term.saved,
+                term.index.last_append(),
+            )
+        });
+        if let Some(first_skipped) = self.blocked.take_due(goal.clocks.monotonic) {
+            term.index.rewind(first_skipped);
+        }
+        if self.resolve_intents(&term.index)? {
+            return Ok(Next::Again);
+        }
+        let planner =
+            Planner::new(&self.schedules, &self.partition, &term.settings, &mut self.blocked);
+        match planner.plan(&mut term.index, clock)? {
+            Some(round) => self.begin_round(round),
+            None if is_fresh => Ok(self.idle(term, clock)),
+            None => Ok(Next::Again),
+        }
+    }
+
+    /// The clock is read first, so the log includes every append that was acknowledged by then.
+    fn next_goal(&mut self, term: &Term) -> Goal {
+        let clocks = self.schedules.context.read_clocks();
+        if let Some(clock) = &mut self.clock {
+            // A term that has just begun knows of no timer yet.
+            let is_loading = !term.index.has_replayed(term.start);
+            let has_pending = is_loading || term.index.pending_len() > 0;
+            let next_due_ms = if is_loading { Some(0) } else { term.index.next_due_ms() };
+            clock.tick(clocks, has_pending.then(|| next_due_ms.unwrap_or(i64::MAX)));
+        }
+        Goal { clocks, log_end: self.partition.offsets().view.log_end }
+    }
+
+    fn replay(&self, term: &mut Term, goal: Goal) -> io::Result<()> {
+        let (start, saved_lead_ms) = (term.start, term.saved.lead_ms);
+        let lead_ms = self.clock.map_or(0, ScheduleClock::lead_ms);
+        // After a backward step, new records are stamped by a clock that is behind the scheduler's.
+        let lead = |header: &BatchHeader| match header.base_offset < start {
+            true => saved_lead_ms.max(0),
+            false if header.max_timestamp.get() > goal.clocks.wall.get() + STEP_MS_MIN => 0,
+            false => lead_ms.max(0),
+        };
+        let replayed = term.index.replay(&self.partition.offsets().view, goal.log_end, &lead);
+        self.partition.files_were_read();
+        term.checkpoint_due.get_or_insert(goal.clocks.monotonic + CHECKPOINT_INTERVAL);
+        replayed
+    }
+
+    fn checkpoint_if_due(&self, term: &mut Term, clocks: ClockReading) -> Option<Next> {
+        let shares = self.schedules.tasks.lock().len().clamp(1, SHARES_MAX);
+        let share =
+            self.schedules.context.memory.limit_bytes() / POOL_BYTES_PER_UNSAVED_ENTRY / shares;
+        let unsaved = term.index.unsaved_entries();
+        if term.is_checkpointing {
+            return (unsaved > UNSAVED_FACTOR_MAX * share).then_some(Next::AwaitCheckpoint);
+        }
+        let clock = self.clock.map_or(term.saved, ScheduleClock::saved);
+        let is_due = unsaved > share
+            || term.index.unsaved_bytes() > CHECKPOINT_LOG_BYTES
+            || term.checkpoint_due.is_some_and(|due| due <= clocks.monotonic)
+            || self.clock.is_some_and(|clock| clock.has_stepped_since(term.saved));
+        is_due.then(|| {
+            (term.saved, term.checkpoint_due, term.is_checkpointing) = (clock, None, true);
+            Next::BeginCheckpoint(Box::new(term.index.begin_checkpoint(clock)))
+        })
+    }
+
+    /// Looks up the firings in doubt in their targets. Returns true if any was resolved.
+    fn resolve_intents(&mut self, index: &ScheduleIndex) -> io::Result<bool> {
+        let mut has_resolved = false;
+        for intent in index.intents() {
+            let topic = intent.target.topic.as_str();
+            if self.blocked.contains(topic) {
+                continue;
+            }
+            match find_fired(&self.schedules, &self.partition.name(), intent, &mut self.holds) {
+                Ok(fired) => {
+                    self.journal_outcome(intent.target.clone(), fired)?;
+                    has_resolved = true;
+                }
+                Err(reason) => self.blocked.block(topic, TimerKey::MAX, &reason),
+            }
+        }
+        Ok(has_resolved)
+    }
+
+    fn begin_round(&mut self, round: Round) -> io::Result<Next> {
+        if !round.expired.is_empty() {
+            self.journal(&Event::Expired(round.expired.clone()))?;
+            self.schedules.context.metrics.expired.add(round.expired.len() as u64);
+        }
+        round
+            .firings()
+            .iter()
+            .try_for_each(|it| self.journal(&Event::Intent(it.intent.clone())))?;
+        Ok(if round.firings().is_empty() { Next::Again } else { Next::Fire(round) })
+    }
+
+    fn idle(&mut self, term: &Term, clock: ScheduleClock) -> Next {
+        let position = term.index.position();
+        if self.holds.iter().any(|(target, _)| !is_in_doubt(&term.index, target)) {
+            if self.partition.synced_offset() < position {
+                return Next::Sync;
+            }
+            self.holds.retain(|(target, _)| is_in_doubt(&term.index, target));
+        }
+        self.blocked.clear_reports();
+        self.clear_failure();
+        let checkpoint_due = term.checkpoint_due.filter(|_| !term.is_checkpointing);
+        let next_due = term.index.next_due_ms().map(|due_ms| clock.wake_time(due_ms));
+        let until =
+            [next_due, checkpoint_due, self.blocked.next_retry()].into_iter().flatten().min();
+        Next::Idle { position, until }
+    }
+
+    fn journal_outcome(&mut self, target: Target, fired: Vec<(Offset, Offset)>) -> io::Result<()> {
+        let (count, topic) = (fired.len(), target.topic.clone());
+        self.journal(&Event::Outcome { target, fired })?;
+        if count > 0 {
+            self.schedules.context.metrics.fired.add(count as u64);
+            self.blocked.clear_report(topic.as_str());
+            self.clear_failure();
+        }
+        Ok(())
+    }
+
+    fn journal(&self, event: &Event) -> io::Result<()> {
+        self.check_leader_epoch()?;
+        self.partition.wait_for_descriptors();
+        // A backup relies on this time being later than everything that the event reports.
+        let now = self.schedules.env.clock.wall();
+        let appended =
+            self.partition.append_internal(event.to_batch(now)?, Origin::Coordinator, now);
+        appended.map(drop).map_err(io::Error::other)
+    }
+
+    /// Another leader may have fired records that this term takes for pending.
+    fn check_leader_epoch(&self) -> io::Result<()> {
+        match self.leader_epoch == self.partition.leader_epoch() {
+            true => Ok(()),
+            false => Err(io::Error::other("the leader epoch has changed")),
+        }
+    }
+
+    fn publish(&mut self, index: &ScheduleIndex) {
+        let progress =
+            ScheduleProgress { replayed: index.position(), first_needed: index.first_needed() };
+        self.partition.set_schedule_progress(Some(progress));
+        self.count_pending(index.pending_len());
+        self.memory.resize(index.memory_bytes());
+    }
+
+    fn count_pending(&mut self, pending: usize) {
+        let before = std::mem::replace(&mut self.counted, pending);
+        self.schedules.context.metrics.pending.add(pending as i64 - before as i64);
+    }
+
+    fn clear_failure(&mut self) {
+        if std::mem::take(&mut self.has_failed) {
+            tracing::info!(partition = %self.partition.name(), "firing scheduled records again");
+            self.schedules.health.forget(self.subject());
+        }
+    }
+
+    fn subject(&self) -> String {
+        format!("the scheduler of {}", self.partition.name())
+    }
+}
+
+fn is_in_doubt(index: &ScheduleIndex, target: &Target) -> bool {
+    index.intents().iter().any(|intent| intent.target == *target)
+}

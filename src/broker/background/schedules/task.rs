@@ -1,0 +1,211 @@
+//! The task of one schedule partition. It does all the waiting, and leaves the work to the
+//! [`Scheduler`].
+//!
+//! After any error the scheduler's state is dropped and loaded again from the log, exactly as after
+//! a crash.
+
+use std::convert::Infallible;
+use std::io;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::task::JoinHandle;
+
+use super::round::Round;
+use super::scheduler::{Next, Scheduler};
+use super::{Mailbox, Schedules};
+use crate::broker::partition::{DelayedFetch, Partition, SyncWaiter};
+use crate::env;
+use crate::log::Isolation;
+use crate::log::schedule::{CheckpointWork, WrittenRuns};
+use crate::types::Offset;
+
+/// The pause after an error.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The longest that a round waits for its targets to sync. A slower target is then treated as
+/// failing, so that it cannot hold back the others.
+const TARGET_SYNC_TIMEOUT: Duration = Duration::from_secs(2);
+
+struct Task {
+    schedules: Arc<Schedules>,
+    partition: Arc<Partition>,
+    mailbox: Arc<Mailbox>,
+    /// Locked by one piece of blocking work at a time, so never contended.
+    scheduler: Arc<Mutex<Scheduler>>,
+    checkpoint: Option<JoinHandle<io::Result<WrittenRuns>>>,
+    /// The requests that the next idle moment answers.
+    awaiting_idle: Vec<mpsc::Sender<Infallible>>,
+}
+
+pub(super) async fn run(
+    schedules: Arc<Schedules>,
+    partition: Arc<Partition>,
+    mailbox: Arc<Mailbox>,
+) {
+    let scheduler = Scheduler::new(Arc::clone(&schedules), Arc::clone(&partition));
+    let scheduler = Arc::new(Mutex::new(scheduler));
+    let mut task = Task {
+        schedules,
+        partition,
+        mailbox,
+        scheduler,
+        checkpoint: None,
+        awaiting_idle: Vec::new(),
+    };
+    loop {
+        while task.schedules.is_responsible_for(&task.partition) {
+            task.awaiting_idle.append(&mut task.mailbox.idle.lock());
+            if let Err(error) = task.turn().await {
+                task.recover(&error).await;
+            }
+        }
+        let _ = task.finish_checkpoint().await;
+        task.scheduler.lock().stop();
+        if task.schedules.try_remove(&task.partition) {
+            return;
+        }
+    }
+}
+
+impl Task {
+    async fn turn(&mut self) -> io::Result<()> {
+        if self.checkpoint.as_ref().is_some_and(JoinHandle::is_finished) {
+            self.finish_checkpoint().await?;
+        }
+        match self.work(Scheduler::step).await? {
+            Next::Again => {}
+            Next::BeginCheckpoint(work) => self.begin_checkpoint(*work),
+            Next::AwaitCheckpoint => self.finish_checkpoint().await?,
+            Next::Sync => sync(&self.partition).await?,
+            Next::Fire(round) => {
+                self.mailbox.recovering.lock().clear();
+                self.fire(round).await?;
+            }
+            Next::Idle { position, until } => {
+                self.mailbox.recovering.lock().clear();
+                self.idle(position, until).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Each write is durable before the next one: the intents, the records, the outcomes.
+    async fn fire(&self, round: Round) -> io::Result<()> {
+        sync(&self.partition).await?;
+        let round = self.work(|scheduler| scheduler.deliver(round)).await?;
+        let waiter = SyncWaiter::new();
+        round.request_syncs(&waiter);
+        let _ = self.schedules.env.clock.timeout(TARGET_SYNC_TIMEOUT, waiter.completed()).await;
+        self.work(move |scheduler| scheduler.complete(&round)).await
+    }
+
+    /// Waits for an append beyond `position`, for the monotonic time `until`, or for a change.
+    async fn idle(&mut self, position: Offset, until: Option<Duration>) -> io::Result<()> {
+        if self.checkpoint.is_none() {
+            self.awaiting_idle.clear();
+        }
+        let appended = DelayedFetch::new(1);
+        self.partition.purgatory().register(&appended, Isolation::ReadUncommitted, usize::MAX);
+        let is_current = self.partition.high_watermark() <= position
+            && self.scheduler.lock().is_current()
+            && !self.partition.is_retired();
+        let clock = &self.schedules.env.clock;
+        let mut written = None;
+        if is_current {
+            tokio::select! {
+                () = appended.satisfied() => {}
+                () = self.mailbox.changed.notified() => {}
+                () = self.schedules.shutdown.requested() => {}
+                Some(()) = maybe(until.map(|until| clock.sleep_until(until))) => {}
+                Some(result) = maybe(self.checkpoint.as_mut()) => written = Some(result),
+            }
+        }
+        self.partition.purgatory().deregister(&appended);
+        written.map_or(Ok(()), |result| self.install(result.unwrap_or_else(|it| Err(it.into()))))
+    }
+
+    async fn recover(&mut self, error: &io::Error) {
+        // It must not replace files that the next state has loaded.
+        let _ = self.finish_checkpoint().await;
+        let is_over = !self.schedules.is_responsible_for(&self.partition);
+        if is_over || self.scheduler.lock().reset_after(error) {
+            return;
+        }
+        self.mailbox.recovering.lock().clear();
+        self.awaiting_idle.clear();
+        let clock = &self.schedules.env.clock;
+        tokio::select! {
+            () = clock.sleep_until(clock.monotonic() + RETRY_INTERVAL) => {}
+            () = self.mailbox.changed.notified() => {}
+            () = self.schedules.shutdown.requested() => {}
+        }
+    }
+
+    fn begin_checkpoint(&mut self, work: CheckpointWork) {
+        let (schedules, partition) = (Arc::clone(&self.schedules), Arc::clone(&self.partition));
+        self.checkpoint = Some(env::spawn(async move {
+            // A checkpoint must not know more than the log will after a power failure.
+            sync(&partition).await?;
+            let shared = Arc::clone(&schedules);
+            let write = move || {
+                // Topic deletion and a move wait for this lock before they rename the directory.
+                let _directory_stays = partition.cleaning().lock();
+                let is_cancelled = || partition.is_retired() || shared.shutdown.is_requested();
+                if is_cancelled() || partition.is_offline() {
+                    return Err(io::Error::other("the partition is closed or offline"));
+                }
+                work.write(&shared.env, &partition.path(), &is_cancelled)
+            };
+            schedules.run_blocking(&schedules.checkpoint_threads, write).await
+        }));
+    }
+
+    async fn finish_checkpoint(&mut self) -> io::Result<()> {
+        let Some(running) = &mut self.checkpoint else { return Ok(()) };
+        let result = running.await;
+        self.install(result.unwrap_or_else(|failed| Err(failed.into())))
+    }
+
+    fn install(&mut self, result: io::Result<WrittenRuns>) -> io::Result<()> {
+        self.checkpoint = None;
+        self.scheduler.lock().written = Some(result?);
+        Ok(())
+    }
+
+    async fn work<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Scheduler) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let scheduler = Arc::clone(&self.scheduler);
+        let threads = &self.schedules.firing_threads;
+        self.schedules.run_blocking(threads, move || work(&mut scheduler.lock())).await
+    }
+}
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            tracing::error!(partition = %self.partition.name(), "the scheduler panicked; shutting down");
+            self.schedules.shutdown.request();
+        }
+    }
+}
+
+/// Syncs everything that has been appended, whatever the durability of the topic.
+async fn sync(partition: &Arc<Partition>) -> io::Result<()> {
+    let (end, waiter) = (partition.offsets().view.log_end, SyncWaiter::new());
+    if partition.synced_offset() < end {
+        partition.queue_sync();
+        partition.add_sync_waiter(end, &waiter);
+        waiter.completed().await;
+    }
+    let is_synced = partition.synced_offset() >= end;
+    is_synced.then_some(()).ok_or_else(|| io::Error::other("the log could not be synced"))
+}
+
+/// Yields `None` at once if there is no future, which disables a branch of `select!`.
+async fn maybe<F: Future>(future: Option<F>) -> Option<F::Output> {
+    Some(future?.await)
+}

@@ -1,0 +1,135 @@
+//! The checks of a batch for a schedule topic. Whatever could keep a record from firing is rejected
+//! now, while the producer can still learn the reason.
+
+use std::collections::HashMap;
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use crate::broker::data::DataPlane;
+use crate::broker::partition::TopicPolicy;
+use crate::config::ScheduleSettings;
+use crate::log::batch::HEADER_LEN;
+use crate::log::reader::RecordReader;
+use crate::log::record::Record;
+use crate::log::schedule::headers::{
+    Deliver, Instruction, TARGET_DENIED, provenance_bytes, record_bytes,
+};
+use crate::log::{BatchRejection, ValidatedBatch};
+use crate::types::{Timestamp, TopicName};
+
+/// The most records that a rejection lists.
+const LISTED_MAX: usize = 100;
+
+/// The rights of a producer on a broker that enforces ACLs.
+pub(in crate::broker) trait WriteRights: Debug + Send + Sync {
+    /// Audits a denial.
+    fn may_write(&self, topic: &str) -> bool;
+}
+
+/// Checks the records of one batch.
+pub(super) struct ScheduleCheck<'a> {
+    pub(super) data_plane: &'a DataPlane,
+    pub(super) topic: &'a TopicName,
+    pub(super) settings: &'a ScheduleSettings,
+    pub(super) rights: Option<&'a dyn WriteRights>,
+    pub(super) now: Timestamp,
+}
+
+/// Why a record is rejected.
+#[derive(Clone, Debug)]
+enum Refusal {
+    Invalid(String),
+    TooLate(String),
+}
+
+/// A target's config and partition count, by its name.
+type Targets = HashMap<String, Result<(Arc<TopicPolicy>, usize), Refusal>>;
+
+impl ScheduleCheck<'_> {
+    pub(super) fn run(&self, batch: &ValidatedBatch<'_>) -> Result<(), BatchRejection> {
+        let mut reader = RecordReader::new(&batch.header, &batch.bytes[HEADER_LEN..], usize::MAX)?
+            .with_budget(Some(&self.data_plane.budget));
+        let (mut targets, mut first, mut records) = (Targets::new(), None, Vec::new());
+        let memory = &self.data_plane.partitions.delivery_context.memory;
+        let is_full = memory.used_bytes() > memory.limit_bytes();
+        while records.len() < LISTED_MAX
+            && let Some(record) = reader.next()
+        {
+            let record = record?;
+            let checked = match Instruction::of(&record, self.now) {
+                Ok(Instruction::Deliver(_)) if is_full => return Err(BatchRejection::NoMemory),
+                Ok(Instruction::Deliver(deliver)) => self.check(&record, &deliver, &mut targets),
+                Ok(Instruction::CancelId(_) | Instruction::CancelOffset(_)) => Ok(()),
+                Err(invalid) => Err(Refusal::Invalid(invalid.to_string())),
+            };
+            if let Err(refusal) = checked {
+                let (Refusal::Invalid(reason) | Refusal::TooLate(reason)) = &refusal;
+                records.push((record.offset_delta, reason.clone()));
+                first.get_or_insert(refusal);
+            }
+        }
+        match first {
+            None => Ok(()),
+            Some(Refusal::Invalid(reason)) => {
+                Err(BatchRejection::InvalidRecord { reason, records })
+            }
+            Some(Refusal::TooLate(reason)) => {
+                Err(BatchRejection::InvalidTimestamp { reason, records })
+            }
+        }
+    }
+
+    fn check(
+        &self,
+        record: &Record<'_>,
+        deliver: &Deliver<'_>,
+        targets: &mut Targets,
+    ) -> Result<(), Refusal> {
+        let invalid = |reason: String| Err(Refusal::Invalid(reason));
+        let (delay_ms, delay_ms_max) =
+            (deliver.due.get().saturating_sub(self.now.get()), self.settings.delay_ms_max);
+        if delay_ms > delay_ms_max {
+            return Err(Refusal::TooLate(format!(
+                "The record is due in {delay_ms} ms, which exceeds highwater.delivery.max.delay.ms ({delay_ms_max})"
+            )));
+        }
+        let Some(name) = deliver.topic.or(self.settings.target.as_ref().map(TopicName::as_str))
+        else {
+            return invalid("The record has no header x-deliver-topic, and the topic has no highwater.delivery.target.topic".to_owned());
+        };
+        if !targets.contains_key(name) {
+            targets.insert(name.to_owned(), self.find_target(name));
+        }
+        let (policy, partitions) = targets[name].as_ref().map_err(Refusal::clone)?;
+        if let Some(index) =
+            deliver.partition.filter(|it| it.get().unsigned_abs() as usize >= *partitions)
+        {
+            return invalid(format!("The target topic {name} has no partition {index}"));
+        }
+        if policy.rules.keys_required && record.key.is_none() {
+            return invalid(format!(
+                "The target topic {name} is compacted, so the record needs a key"
+            ));
+        }
+        let bytes = HEADER_LEN + record_bytes(record) + provenance_bytes(self.topic.as_str());
+        let bytes_max = policy.rules.max_message_bytes;
+        if bytes > usize::try_from(bytes_max).unwrap_or(0) {
+            return invalid(format!(
+                "The record needs up to {bytes} bytes in the target topic {name}, which exceeds its max.message.bytes ({bytes_max})"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Rights come first, so that a producer cannot learn which topics exist.
+    fn find_target(&self, name: &str) -> Result<(Arc<TopicPolicy>, usize), Refusal> {
+        if self.rights.is_some_and(|rights| !rights.may_write(name)) {
+            return Err(Refusal::Invalid(format!("{TARGET_DENIED} {name}")));
+        }
+        let image = self.data_plane.metadata.image();
+        let found = image.topic(name).ok_or("the topic does not exist").and_then(|topic| {
+            Ok((self.data_plane.partitions.target_policy(topic)?, topic.partitions.len()))
+        });
+        found.map_err(|reason| Refusal::Invalid(format!("Cannot deliver to {name}: {reason}")))
+    }
+}

@@ -1,0 +1,91 @@
+//! The records that scheduled delivery keeps from being deleted: those that are pending in a
+//! schedule partition, and those that prove a firing in a target until its outcome is durable.
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use super::Partition;
+use crate::types::Offset;
+
+#[derive(Debug, Default)]
+pub(super) struct Holds {
+    /// The first offset of each [`FiringHold`].
+    firings: Vec<Offset>,
+    schedule: Option<ScheduleProgress>,
+}
+
+/// How far the scheduler of a partition has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::broker) struct ScheduleProgress {
+    /// It has read the log up to here.
+    pub(in crate::broker) replayed: Offset,
+    /// The first offset that is pending or may become so.
+    pub(in crate::broker) first_needed: Offset,
+}
+
+/// Keeps retention, compaction and DeleteRecords below an offset until it is dropped.
+#[derive(Debug)]
+pub(in crate::broker) struct FiringHold {
+    partition: Arc<Partition>,
+    from: Offset,
+}
+
+impl Partition {
+    /// Returns the first offset that must not be deleted or compacted, if there is one.
+    pub(in crate::broker) fn first_held(&self) -> Option<Offset> {
+        self.first_held_by_firing().into_iter().chain(self.first_pending()).min()
+    }
+
+    pub(in crate::broker) fn first_held_by_firing(&self) -> Option<Offset> {
+        self.holds.get()?.borrow().firings.iter().min().copied()
+    }
+
+    /// Returns the first offset of a schedule partition that may be pending. Until its scheduler
+    /// has read the log, every offset may be.
+    pub(in crate::broker) fn first_pending(&self) -> Option<Offset> {
+        self.topic.policy().delivery.schedule()?;
+        let progress = self.holds.get().and_then(|holds| holds.borrow().schedule);
+        Some(progress.map_or(Offset::ZERO, |progress| progress.first_needed))
+    }
+
+    /// Waits until only pending records hold offsets below `end`. Cancel safe.
+    pub(in crate::broker) async fn holds_settled(&self, end: Offset) {
+        let is_schedule = self.topic.policy().delivery.schedule().is_some();
+        if !is_schedule && self.holds.get().is_none() {
+            return;
+        }
+        let is_settled = |holds: &Holds| {
+            holds.firings.iter().all(|from| *from >= end)
+                && (!is_schedule || holds.schedule.is_some_and(|it| it.replayed >= end))
+        };
+        // The partition keeps the sender alive, so this cannot fail.
+        let _ = self.holds().subscribe().wait_for(is_settled).await;
+    }
+
+    pub(in crate::broker) fn hold_for_firing(self: &Arc<Self>, from: Offset) -> FiringHold {
+        self.holds().send_modify(|holds| holds.firings.push(from));
+        FiringHold { partition: Arc::clone(self), from }
+    }
+
+    pub(in crate::broker) fn set_schedule_progress(&self, progress: Option<ScheduleProgress>) {
+        self.holds().send_modify(|holds| holds.schedule = progress);
+    }
+
+    fn holds(&self) -> &watch::Sender<Holds> {
+        self.holds.get_or_init(|| watch::Sender::new(Holds::default()))
+    }
+}
+
+impl Drop for FiringHold {
+    fn drop(&mut self) {
+        self.partition.holds().send_modify(|holds| {
+            if let Some(position) = holds.firings.iter().position(|from| *from == self.from) {
+                holds.firings.swap_remove(position);
+            }
+        });
+        if self.partition.cleaning().take_recheck_on_advance() {
+            self.partition.request_cleaning_check();
+        }
+    }
+}

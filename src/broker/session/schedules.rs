@@ -1,0 +1,49 @@
+//! The rights that schedule topics need, because the broker writes to their targets on behalf of a
+//! producer.
+
+use std::sync::Arc;
+
+use super::{Denied, Inner, Session};
+use crate::broker::configs::{ConfigOperation, KeyChange, ResourceChange};
+use crate::broker::data::produce::WriteRights;
+use crate::config::{DELIVERY_MODE, DELIVERY_TARGET};
+use crate::security::acl::{Denial, Operation, Resource};
+
+impl Session {
+    /// The caller's rights, for the targets that its records name. `None` if ACLs are not enforced.
+    pub(super) fn write_rights(&self) -> Option<Arc<dyn WriteRights>> {
+        self.subject().map(|_| Arc::clone(&self.0) as Arc<dyn WriteRights>)
+    }
+
+    /// Setting the mode or the target of an existing topic sends records that it already holds to
+    /// topics for which nobody checked their producers. So it takes the right to configure the
+    /// cluster.
+    pub(super) fn authorize_redirection(&self, change: &ResourceChange) -> Result<(), Denied> {
+        let redirects = |name: &str| name == DELIVERY_MODE || name == DELIVERY_TARGET;
+        let is_redirection = match &change.change {
+            KeyChange::Replace(values) => values.iter().any(|(name, _)| redirects(name)),
+            KeyChange::Incremental(operations) => operations
+                .iter()
+                .any(|(name, it)| redirects(name) && *it != ConfigOperation::Delete),
+        };
+        if is_redirection {
+            self.authorize(Operation::AlterConfigs, Resource::CLUSTER)
+        } else {
+            Ok(())
+        }
+    }
+}
+
+impl WriteRights for Inner {
+    fn may_write(&self, topic: &str) -> bool {
+        let Some(subject) = &self.subject else { return true };
+        let (who, operation, resource) =
+            (&subject.identity, Operation::Write, Resource::topic(topic));
+        let is_allowed = subject.authorizer.allows(who, operation, resource);
+        if !is_allowed {
+            let denial = Denial { who, operation, resource, api: "Produce" };
+            subject.authorizer.audit(denial, self.broker.env.clock.monotonic());
+        }
+        is_allowed
+    }
+}

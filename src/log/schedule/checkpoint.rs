@@ -1,0 +1,126 @@
+//! The checkpoint of a schedule index (`schedule-index.checkpoint`): the state that replaying the
+//! log up to one position yields, and the runs that belong to it. It is replaced atomically.
+//!
+//! ```text
+//! version i16 (0) · topic id uuid · schedule time i64 · its lead over the wall clock i64
+//! position i64 · base offset i64 and CRC i32 of the batch before it
+//! commit in progress: count i32 (0 or 1) · (producer id i64, next offset i64)
+//! open transactions:  count i32 · (producer id i64, first offset i64) ...
+//! open intents:       count i32 · intent as in the journal ...
+//! runs by due time, then runs by id: count i32 · id i64 ...
+//! pending offsets:    count i32 · (first offset i64, bitmap of 64 offsets i64) ...
+//! CRC-32C u32 of all the above
+//! ```
+
+use std::collections::BTreeMap;
+use std::io;
+
+use super::journal::{Intent, read_list, read_offset};
+use super::offset_set::OffsetSet;
+use super::run::{damage, verified};
+use crate::types::wire::{Reader, Writer};
+use crate::types::{Offset, ProducerId, TopicId};
+
+pub(crate) const CHECKPOINT_FILE: &str = "schedule-index.checkpoint";
+const VERSION: i16 = 0;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Checkpoint {
+    pub(super) topic_id: TopicId,
+    pub(super) clock: SavedClock,
+    pub(super) state: ReplayState,
+    /// The ids of the runs by due time and by id.
+    pub(super) runs: [Vec<u64>; 2],
+}
+
+/// The scheduler's clock when a checkpoint was taken.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct SavedClock {
+    pub(crate) now_ms: i64,
+    /// How far it was ahead of the wall clock.
+    pub(crate) lead_ms: i64,
+}
+
+/// What the log below `position` amounts to.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct ReplayState {
+    pub(super) position: Offset,
+    /// The base offset and checksum of the last batch, which tie a checkpoint to its log.
+    pub(super) last_batch: (Offset, u32),
+    /// The transaction whose commit marker precedes `position`, and the offset from which its
+    /// records have yet to be applied.
+    pub(super) commit: Option<(ProducerId, Offset)>,
+    /// The first offset of each open transaction.
+    pub(super) open: BTreeMap<ProducerId, Offset>,
+    /// The intents without an outcome; at most one for each target partition.
+    pub(super) intents: Vec<Intent>,
+    pub(super) pending: OffsetSet,
+}
+
+impl Checkpoint {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let (state, mut to) = (&self.state, Writer::new(256, false));
+        to.int16(VERSION);
+        to.uuid(self.topic_id);
+        let (last_offset, last_crc) = state.last_batch;
+        for field in
+            [self.clock.now_ms, self.clock.lead_ms, state.position.get(), last_offset.get()]
+        {
+            to.int64(field);
+        }
+        to.int32(last_crc.cast_signed());
+        let open = state.open.iter().map(|(producer, first)| (*producer, *first));
+        for transactions in [Vec::from_iter(state.commit), open.collect()] {
+            to.len(Some(transactions.len()));
+            for (producer, offset) in transactions {
+                to.int64(producer.get());
+                to.int64(offset.get());
+            }
+        }
+        to.len(Some(state.intents.len()));
+        state.intents.iter().for_each(|intent| intent.write(&mut to));
+        for ids in &self.runs {
+            to.len(Some(ids.len()));
+            ids.iter().for_each(|id| to.int64(id.cast_signed()));
+        }
+        state.pending.write(&mut to);
+        let mut bytes = Vec::from(to.into_inner());
+        bytes.extend(crc32c::crc32c(&bytes).to_be_bytes());
+        bytes
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> io::Result<Self> {
+        let from = &mut Reader::new(verified(bytes)?, false);
+        let checkpoint = Self::read(from).filter(|_| from.remaining() == 0);
+        checkpoint.ok_or_else(|| damage("the checkpoint is malformed or has a newer version"))
+    }
+
+    fn read(from: &mut Reader<'_>) -> Option<Self> {
+        let transaction =
+            |from: &mut Reader<'_>| Some((ProducerId::new(from.int64().ok()?), read_offset(from)?));
+        let run_id = |from: &mut Reader<'_>| from.int64().ok().map(i64::cast_unsigned);
+        from.int16().ok().filter(|version| *version == VERSION)?;
+        let topic_id = from.uuid().ok()?;
+        let clock = SavedClock { now_ms: from.int64().ok()?, lead_ms: from.int64().ok()? };
+        let position = read_offset(from)?;
+        let last_batch = (read_offset(from)?, from.int32().ok()?.cast_unsigned());
+        let commit = read_list(from, transaction)?.pop();
+        let open = read_list(from, transaction)?.into_iter().collect();
+        let intents = read_list(from, Intent::read)?;
+        let runs = [read_list(from, run_id)?, read_list(from, run_id)?];
+        let pending = OffsetSet::read(from)?;
+        let state = ReplayState { position, last_batch, commit, open, intents, pending };
+        Some(Self { topic_id, clock, state, runs })
+    }
+}
+
+/// The names of the files that a checkpoint refers to.
+#[cfg(feature = "cli")]
+pub(crate) fn run_files_of(checkpoint: &[u8]) -> io::Result<Vec<String>> {
+    Ok(Checkpoint::decode(checkpoint)?
+        .runs
+        .concat()
+        .into_iter()
+        .map(super::run::file_name)
+        .collect())
+}

@@ -1,0 +1,202 @@
+//! The record headers of schedule topics: those that producers set, and those that a fired record
+//! gets. All values are text.
+
+use jiff::{Span, SpanRelativeTo};
+
+use crate::log::codec::record::Record;
+use crate::log::validation::BatchRejection;
+use crate::types::{Offset, PartitionIndex, Timestamp};
+
+pub(crate) const DELIVER_AT: &str = "x-deliver-at";
+pub(crate) const DELIVER_AFTER: &str = "x-deliver-after";
+pub(crate) const DELIVER_TOPIC: &str = "x-deliver-topic";
+pub(crate) const DELIVER_PARTITION: &str = "x-deliver-partition";
+pub(crate) const EXPIRES_AT: &str = "x-expires-at";
+pub(crate) const SCHEDULE_ID: &str = "x-schedule-id";
+pub(crate) const SCHEDULE_OFFSET: &str = "x-schedule-offset";
+
+const INSTRUCTIONS: [&str; 7] = [
+    DELIVER_AT,
+    DELIVER_AFTER,
+    DELIVER_TOPIC,
+    DELIVER_PARTITION,
+    EXPIRES_AT,
+    SCHEDULE_ID,
+    SCHEDULE_OFFSET,
+];
+
+/// The headers that say where a fired record comes from: topic, partition, offset, append time and
+/// due time.
+pub(crate) const PROVENANCE: [&str; 5] = [
+    "x-scheduled-topic",
+    "x-scheduled-partition",
+    "x-scheduled-offset",
+    "x-scheduled-created-at",
+    "x-scheduled-due-at",
+];
+
+/// The most bytes of a header's value that an error quotes.
+const QUOTED_BYTES_MAX: usize = 64;
+
+/// The start of the reason for TOPIC_AUTHORIZATION_FAILED. [`BatchRejection`] cannot gain variants,
+/// so the text carries the distinction.
+pub(crate) const TARGET_DENIED: &str = "Not authorized to write to the target topic";
+
+/// What a record of a schedule topic asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Instruction<'a> {
+    Deliver(Deliver<'a>),
+    /// Cancels the pending record with this id.
+    CancelId(&'a [u8]),
+    /// Cancels the pending record at this offset.
+    CancelOffset(Offset),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Deliver<'a> {
+    pub(crate) due: Timestamp,
+    pub(crate) id: Option<&'a [u8]>,
+    /// `None` for the topic's default target.
+    pub(crate) topic: Option<&'a str>,
+    pub(crate) partition: Option<PartitionIndex>,
+    pub(crate) expires: Option<Timestamp>,
+}
+
+/// Why a record is not a valid instruction.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum InvalidHeaders {
+    #[error("The header {name} must be {expected}, but it is {value}")]
+    Value { name: &'static str, expected: &'static str, value: String },
+    #[error(
+        "A record of a schedule topic needs the header x-deliver-at or x-deliver-after, or x-schedule-id with a null value to cancel"
+    )]
+    NoDueTime,
+    #[error("The headers x-deliver-at and x-deliver-after exclude each other")]
+    TwoDueTimes,
+    #[error("The header x-schedule-offset cancels a record, so the value must be null")]
+    CancelWithValue,
+}
+
+impl<'a> Instruction<'a> {
+    /// Parses a record that was appended at `appended`. Of repeated headers the last one counts.
+    pub(crate) fn of(record: &Record<'a>, appended: Timestamp) -> Result<Self, InvalidHeaders> {
+        let mut headers = INSTRUCTIONS.map(|name| Header { name, value: None });
+        for (key, value) in record.headers.iter() {
+            if let Some(header) = headers.iter_mut().find(|it| it.name.as_bytes() == key) {
+                header.value = Some(value);
+            }
+        }
+        let [at, after, topic, partition, expires, id, offset] = headers;
+        let id = id.bytes("an id of at least one byte", |id| (!id.is_empty()).then_some(id))?;
+        match (offset.text("an offset", natural)?, id, record.value) {
+            (Some(_), _, Some(_)) => return Err(InvalidHeaders::CancelWithValue),
+            (Some(offset), _, None) => return Ok(Self::CancelOffset(Offset::new(offset))),
+            (None, Some(id), None) => return Ok(Self::CancelId(id)),
+            (None, _, _) => {}
+        }
+        const TIME: &str = "Unix milliseconds or an RFC 3339 time";
+        let after = after.text("milliseconds or an ISO 8601 duration", parse_duration_ms)?;
+        let due = match (at.text(TIME, parse_time)?, after) {
+            (Some(at), None) => at,
+            (None, Some(after_ms)) => Timestamp::new(appended.get().saturating_add(after_ms)),
+            (None, None) => return Err(InvalidHeaders::NoDueTime),
+            (Some(_), Some(_)) => return Err(InvalidHeaders::TwoDueTimes),
+        };
+        let index = |text| i32::try_from(natural(text)?).ok().map(PartitionIndex::new);
+        Ok(Self::Deliver(Deliver {
+            due,
+            id,
+            topic: topic.text("a topic name", |name| is_topic_name(name).then_some(name))?,
+            partition: partition.text("a partition number", index)?,
+            expires: expires.text(TIME, parse_time)?,
+        }))
+    }
+}
+
+/// True for the headers that are copied to the target: all that are not ours.
+pub(crate) fn is_copied(key: &[u8]) -> bool {
+    !INSTRUCTIONS.iter().chain(&PROVENANCE).any(|name| name.as_bytes() == key)
+}
+
+/// An upper bound for the encoded size of a record.
+pub(crate) fn record_bytes(record: &Record<'_>) -> usize {
+    const RECORD_OVERHEAD: usize = 36;
+    const HEADER_OVERHEAD: usize = 10;
+    let len = |field: Option<&[u8]>| field.map_or(0, <[u8]>::len);
+    let headers =
+        record.headers.iter().map(|(key, value)| key.len() + len(value) + HEADER_OVERHEAD);
+    RECORD_OVERHEAD + len(record.key) + len(record.value) + headers.sum::<usize>()
+}
+
+/// An upper bound for the encoded size of the [`PROVENANCE`] headers.
+pub(crate) fn provenance_bytes(schedule_topic: &str) -> usize {
+    const DIGITS_AND_LENGTHS: usize = 22;
+    schedule_topic.len()
+        + PROVENANCE.iter().map(|name| name.len() + DIGITS_AND_LENGTHS).sum::<usize>()
+}
+
+impl BatchRejection {
+    /// True if the producer lacks Write on the target of a scheduled record.
+    pub(crate) fn is_target_denied(&self) -> bool {
+        matches!(self, Self::InvalidRecord { reason, .. } if reason.starts_with(TARGET_DENIED))
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Header<'a> {
+    name: &'static str,
+    /// `None` if the header is absent, and `Some(None)` if it is null.
+    value: Option<Option<&'a [u8]>>,
+}
+
+impl<'a> Header<'a> {
+    fn bytes<T>(
+        self,
+        expected: &'static str,
+        parse: impl FnOnce(&'a [u8]) -> Option<T>,
+    ) -> Result<Option<T>, InvalidHeaders> {
+        let Some(value) = self.value else { return Ok(None) };
+        value.and_then(parse).map(Some).ok_or_else(|| {
+            let quote =
+                |it: &[u8]| format!("'{}'", it[..it.len().min(QUOTED_BYTES_MAX)].escape_ascii());
+            let value = value.map_or_else(|| "null".to_owned(), quote);
+            InvalidHeaders::Value { name: self.name, expected, value }
+        })
+    }
+
+    fn text<T>(
+        self,
+        expected: &'static str,
+        parse: impl FnOnce(&'a str) -> Option<T>,
+    ) -> Result<Option<T>, InvalidHeaders> {
+        self.bytes(expected, |bytes| parse(str::from_utf8(bytes).ok()?))
+    }
+}
+
+/// Digits only, without a sign.
+fn natural(text: &str) -> Option<i64> {
+    text.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse().ok())?
+}
+
+fn parse_time(text: &str) -> Option<Timestamp> {
+    let rfc_3339 = || millis_rounded_up(text.parse::<jiff::Timestamp>().ok()?.as_nanosecond());
+    natural(text).or_else(rfc_3339).map(Timestamp::new)
+}
+
+/// Months and years have no fixed length, so `jiff` rejects them.
+fn parse_duration_ms(text: &str) -> Option<i64> {
+    natural(text).or_else(|| {
+        let span: Span = text.starts_with(['P', 'p']).then(|| text.parse().ok())??;
+        millis_rounded_up(span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?.as_nanos())
+    })
+}
+
+fn millis_rounded_up(nanos: i128) -> Option<i64> {
+    i64::try_from(u128::try_from(nanos).ok()?.div_ceil(1_000_000)).ok()
+}
+
+/// The characters and the length of a topic name, checked without allocating.
+fn is_topic_name(name: &str) -> bool {
+    let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    (1..=crate::types::TopicName::LENGTH_MAX).contains(&name.len()) && name.bytes().all(is_legal)
+}

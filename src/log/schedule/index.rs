@@ -1,0 +1,222 @@
+//! The index of the pending records of one schedule partition.
+//!
+//! It belongs to the partition's scheduler, and changes only by replaying the log (`replay`). A
+//! checkpoint is written from a snapshot on another thread, while the index goes on changing.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use super::checkpoint::{CHECKPOINT_FILE, Checkpoint, ReplayState, SavedClock};
+use super::journal::Intent;
+use super::reading::header_at;
+use super::run::{FILE_PREFIX, RUN_SUFFIX, Run, damage, file_name};
+use super::table::{Flush, Kind, Table};
+use super::timer::{Timer, TimerKey};
+use super::wheel::Wheel;
+use crate::env::{Env, FileSystem, write_atomically};
+use crate::log::read::view::LogView;
+use crate::types::{Offset, Timestamp, TopicId};
+
+#[derive(Debug)]
+pub(crate) struct ScheduleIndex {
+    pub(super) state: ReplayState,
+    pub(super) by_due_time: Table,
+    pub(super) by_id: Table,
+    pub(super) wheel: Wheel,
+    /// The log bytes that were replayed since the last checkpoint was taken.
+    pub(super) unsaved_bytes: usize,
+    /// The timestamp of the last batch that was replayed since the index was loaded.
+    pub(super) last_append: Option<Timestamp>,
+    topic_id: TopicId,
+}
+
+/// A snapshot of an index, to be written once the log is durable up to its position.
+#[derive(Debug)]
+pub(crate) struct CheckpointWork {
+    checkpoint: Checkpoint,
+    tables: [Table; 2],
+}
+
+/// The runs of a checkpoint that has been written.
+#[derive(Debug)]
+pub(crate) struct WrittenRuns {
+    runs: [Vec<Arc<Run>>; 2],
+}
+
+impl ScheduleIndex {
+    /// An index that has yet to replay the whole log.
+    pub(crate) fn empty(topic_id: TopicId) -> Self {
+        Self {
+            state: ReplayState::default(),
+            by_due_time: Table::new(Kind::ByDueTime, Vec::new()),
+            by_id: Table::new(Kind::ById, Vec::new()),
+            wheel: Wheel::new(),
+            unsaved_bytes: 0,
+            last_append: None,
+            topic_id,
+        }
+    }
+
+    /// Loads the checkpoint in a partition directory, if there is one. One that is damaged or does
+    /// not belong to the log is an error for which `is_index_damage` holds. Blocks.
+    pub(crate) fn load(
+        files: &dyn FileSystem,
+        directory: &Path,
+        topic_id: TopicId,
+        view: &LogView,
+    ) -> io::Result<(Self, SavedClock)> {
+        let mut index = Self::empty(topic_id);
+        let Some(bytes) = files.read(&directory.join(CHECKPOINT_FILE))? else {
+            return Ok((index, SavedClock::default()));
+        };
+        let Checkpoint { topic_id: found_id, clock, state, runs } = Checkpoint::decode(&bytes)?;
+        if found_id != topic_id || state.position > view.log_end {
+            return Err(damage("the checkpoint belongs to another log, or is ahead of this one"));
+        }
+        if state.position <= view.log_start {
+            // Everything that it describes has been deleted.
+            return Ok((index, clock));
+        }
+        let last = header_at(view, state.last_batch.0.max(view.log_start))?;
+        if last.map(|header| (header.base_offset, header.crc)) != Some(state.last_batch) {
+            return Err(damage("the log has changed below the checkpoint"));
+        }
+        for (table, ids) in [&mut index.by_due_time, &mut index.by_id].into_iter().zip(runs) {
+            let runs = ids.into_iter().map(|id| Run::open(files, directory, id).map(Arc::new));
+            table.install(runs.collect::<io::Result<_>>()?);
+        }
+        index.state = state;
+        Ok((index, clock))
+    }
+
+    /// True if everything below `end` has been applied.
+    pub(crate) fn has_replayed(&self, end: Offset) -> bool {
+        self.state.position >= end && self.state.commit.is_none()
+    }
+
+    /// The offset up to which the log has been read.
+    pub(crate) fn position(&self) -> Offset {
+        self.state.position
+    }
+
+    /// The first offset that is pending or may become so.
+    pub(crate) fn first_needed(&self) -> Offset {
+        let ReplayState { position, commit, open, pending, .. } = &self.state;
+        let undecided = open.values().copied().chain(commit.map(|(_, next)| next));
+        undecided.chain(pending.first()).fold(*position, Offset::min)
+    }
+
+    pub(crate) fn pending_len(&self) -> usize {
+        self.state.pending.len()
+    }
+
+    /// The intents that have no outcome.
+    pub(crate) fn intents(&self) -> &[Intent] {
+        &self.state.intents
+    }
+
+    pub(crate) fn last_append(&self) -> Option<Timestamp> {
+        self.last_append
+    }
+
+    /// Takes the first timer that is due. Its record stays pending until the journal says
+    /// otherwise, but the timer is not returned again without a [`Self::rewind`]. Blocks.
+    pub(crate) fn pop_due(&mut self, now_ms: i64) -> io::Result<Option<Timer>> {
+        loop {
+            if let Some(from) = self.wheel.needs_load(now_ms) {
+                let entries = self.by_due_time.scan(from.0, &self.state.pending);
+                self.wheel.load(entries.map(|entry| entry.map(Timer::from_entry)))?;
+            }
+            match self.wheel.pop_due(now_ms) {
+                Some(timer) if !self.state.pending.contains(timer.key.offset()) => {}
+                timer => return Ok(timer),
+            }
+        }
+    }
+
+    /// No timer is due before this time. `None` if there is no timer to wait for.
+    pub(crate) fn next_due_ms(&self) -> Option<i64> {
+        let key = self.wheel.next_key();
+        (key != TimerKey::MAX && self.pending_len() > 0).then(|| key.due_ms())
+    }
+
+    /// Makes the timers of pending records from `key` on due again.
+    pub(crate) fn rewind(&mut self, key: TimerKey) {
+        self.wheel.rewind(key);
+    }
+
+    /// Drops a record that is no longer in the log.
+    pub(crate) fn forget(&mut self, offset: Offset) {
+        self.state.pending.remove(offset);
+    }
+
+    /// The entries that only the memory holds and no checkpoint has taken.
+    pub(crate) fn unsaved_entries(&self) -> usize {
+        self.by_due_time.unsaved_len() + self.by_id.unsaved_len()
+    }
+
+    /// The log bytes that a restart would have to replay.
+    pub(crate) fn unsaved_bytes(&self) -> usize {
+        self.unsaved_bytes
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let tables = self.by_due_time.memory_bytes() + self.by_id.memory_bytes();
+        tables + self.state.pending.memory_bytes() + self.wheel.memory_bytes()
+    }
+
+    /// Takes a snapshot. Its result must be passed to [`Self::install`] before the next one is
+    /// taken.
+    pub(crate) fn begin_checkpoint(&mut self, clock: SavedClock) -> CheckpointWork {
+        self.unsaved_bytes = 0;
+        let (topic_id, state) = (self.topic_id, self.state.clone());
+        CheckpointWork {
+            checkpoint: Checkpoint { topic_id, clock, state, runs: Default::default() },
+            tables: [self.by_due_time.freeze(), self.by_id.freeze()],
+        }
+    }
+
+    pub(crate) fn install(&mut self, written: WrittenRuns) {
+        let [by_due_time, by_id] = written.runs;
+        self.by_due_time.install(by_due_time);
+        self.by_id.install(by_id);
+    }
+}
+
+impl CheckpointWork {
+    /// Writes the checkpoint to the partition's current directory, and removes the runs that it
+    /// supersedes. Blocks.
+    pub(crate) fn write(
+        mut self,
+        env: &Env,
+        directory: &Path,
+        is_cancelled: &dyn Fn() -> bool,
+    ) -> io::Result<WrittenRuns> {
+        let files = env.files.as_ref();
+        let before = run_files(files, directory)?;
+        let pending = &self.checkpoint.state.pending;
+        let flush = Flush { env, directory, present: &before, pending, is_cancelled };
+        let flushed = self.tables[0]
+            .flush(&flush)
+            .and_then(|first| Ok([first, self.tables[1].flush(&flush)?]));
+        // Partial runs must not pile up while the disk is full.
+        let runs = flushed.inspect_err(|_| drop(remove_runs_except(files, directory, &before)))?;
+        self.checkpoint.runs = runs.each_ref().map(|runs| runs.iter().map(|run| run.id).collect());
+        files.sync_dir(directory)?;
+        write_atomically(files, &directory.join(CHECKPOINT_FILE), &self.checkpoint.encode())?;
+        let current: Vec<_> = self.checkpoint.runs.concat().into_iter().map(file_name).collect();
+        remove_runs_except(files, directory, &current)?;
+        Ok(WrittenRuns { runs })
+    }
+}
+
+fn run_files(files: &dyn FileSystem, directory: &Path) -> io::Result<Vec<String>> {
+    let names = files.list(directory)?.into_iter().map(|entry| entry.name);
+    Ok(names.filter(|name| name.starts_with(FILE_PREFIX) && name.ends_with(RUN_SUFFIX)).collect())
+}
+
+fn remove_runs_except(files: &dyn FileSystem, directory: &Path, kept: &[String]) -> io::Result<()> {
+    let mut obsolete = run_files(files, directory)?.into_iter().filter(|name| !kept.contains(name));
+    obsolete.try_for_each(|name| files.remove_if_there(&directory.join(name)))
+}

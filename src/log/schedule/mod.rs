@@ -1,0 +1,32 @@
+//! The stored side of a schedule topic: what its records mean, and an index of the pending ones.
+//! `docs/decisions/21-scheduled-delivery.md` has the design.
+//!
+//! The partition's log is the only source of truth. It holds the producers' records, and a journal
+//! of their firings in control batches. Everything else is derived from it by `replay`.
+//!
+//! - `headers`, `journal`: the two kinds of content. `reading` reads them from a log.
+//! - `replay`: applies the log to the index.
+//! - `index`: the pending offsets (`offset_set`), sorted by due time and by id (`table`, `run`),
+//!   with the near future in a timer wheel (`wheel`).
+//! - `checkpoint`: the stored index.
+
+mod checkpoint;
+pub(crate) mod headers;
+mod index;
+pub(crate) mod journal;
+mod offset_set;
+pub(crate) mod reading;
+mod replay;
+mod run;
+mod table;
+#[cfg(test)]
+mod tests;
+mod timer;
+mod wheel;
+
+pub(crate) use self::checkpoint::SavedClock;
+#[cfg(feature = "cli")]
+pub(crate) use self::checkpoint::{CHECKPOINT_FILE, run_files_of};
+pub(crate) use self::index::{CheckpointWork, ScheduleIndex, WrittenRuns};
+pub(crate) use self::run::is_index_damage;
+pub(crate) use self::timer::{Timer, TimerKey, target_hash};

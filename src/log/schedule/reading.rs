@@ -1,0 +1,150 @@
+//! Reads the batches and single records of a schedule partition. Everything here blocks.
+
+use std::io;
+use std::ops::Range;
+
+use super::timer::Timer;
+use crate::log::codec::batch::{BatchHeader, HEADER_LEN};
+use crate::log::codec::reader::{RecordReader, STORED_BYTES_MAX};
+use crate::log::codec::record::{Record, Records};
+use crate::log::codec::scan::{StoredBatch, scan};
+use crate::log::read::view::{LogView, ReadError, ReadLimit};
+use crate::log::slice::{Part, Slice};
+use crate::types::Offset;
+
+/// The size of one sequential read, unless its first batch is larger.
+const READ_BYTES: usize = 256 << 10;
+
+/// Reads the batches at the start of `offsets`. The last one may be partial.
+pub(crate) fn read_batches(view: &LogView, offsets: Range<Offset>) -> io::Result<Vec<u8>> {
+    let limit = ReadLimit { end: offsets.end, bytes_max: READ_BYTES, first_batch_whole: true };
+    let slice = match view.read_tail(offsets.start, limit).map_err(to_io_error)? {
+        Some(slice) => slice,
+        None => view.read_files(offsets.start, limit).map_err(to_io_error)?,
+    };
+    copy(&slice, 0..slice.len)
+}
+
+/// Iterates over what [`read_batches`] has returned. Fails if its first batch is not whole, because
+/// reading on from there would repeat forever.
+pub(crate) fn whole_batches(
+    bytes: &[u8],
+) -> io::Result<impl Iterator<Item = (usize, StoredBatch<'_>)>> {
+    if !bytes.is_empty() && StoredBatch::first(bytes).is_none() {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "a batch has invalid framing"));
+    }
+    Ok(scan(bytes))
+}
+
+/// Verifies a batch, and visits its records unless it is a control batch or a legacy message.
+pub(crate) fn for_each_record(
+    batch: &StoredBatch<'_>,
+    mut visit: impl FnMut(&BatchHeader, &Record<'_>) -> io::Result<()>,
+) -> io::Result<()> {
+    let invalid = |error: &dyn std::fmt::Display| {
+        let reason = format!("the batch at offset {} is damaged: {error}", batch.offset_field());
+        io::Error::new(io::ErrorKind::InvalidData, reason)
+    };
+    batch.verify().map_err(|error| invalid(&error))?;
+    let Some(header) = batch.header().filter(|header| !header.is_control()) else { return Ok(()) };
+    let reader = RecordReader::new(&header, &batch.bytes()[HEADER_LEN..], STORED_BYTES_MAX);
+    let mut reader = reader.map_err(|error| invalid(&error))?;
+    while let Some(record) = reader.next() {
+        visit(&header, &record.map_err(|error| invalid(&error))?)?;
+    }
+    Ok(())
+}
+
+/// Visits the records of `timers`, which must be ascending by offset. Those that are not in the log
+/// are left out.
+pub(crate) fn read_records(
+    view: &LogView,
+    mut timers: &[Timer],
+    mut visit: impl FnMut(&BatchHeader, &Record<'_>),
+) -> io::Result<()> {
+    timers = &timers[timers.partition_point(|timer| timer.key.offset() < view.log_start)..];
+    while let Some(first) = timers.first() {
+        let Some((header, slice)) = locate(view, first.key.offset())? else { return Ok(()) };
+        let count = timers.partition_point(|timer| timer.key.offset() <= header.last_offset());
+        let (mut wanted, rest) = timers.split_at(count.max(1));
+        timers = rest;
+        while let Some(timer) = wanted.first()
+            && read_single(&header, &slice, timer, &mut visit)?
+        {
+            wanted = &wanted[1..];
+        }
+        if wanted.is_empty() {
+            continue;
+        }
+        let bytes = copy(&slice, 0..slice.len)?;
+        let batch = StoredBatch::first(&bytes).ok_or(io::ErrorKind::InvalidData)?;
+        for_each_record(&batch, |header, record| {
+            if wanted.binary_search_by_key(&record.offset(header), |it| it.key.offset()).is_ok() {
+                visit(header, record);
+            }
+            Ok(())
+        })?;
+    }
+    Ok(())
+}
+
+/// Reads one record of an uncompressed batch by its position. Returns false if it is not there.
+fn read_single(
+    header: &BatchHeader,
+    batch: &Slice,
+    timer: &Timer,
+    visit: &mut impl FnMut(&BatchHeader, &Record<'_>),
+) -> io::Result<bool> {
+    let range = timer.position as usize..timer.position as usize + timer.bytes as usize;
+    if timer.position == 0 || range.end > batch.len {
+        return Ok(false);
+    }
+    let bytes = copy(batch, range)?;
+    let record = Records::new(&bytes, 1).next().and_then(Result::ok);
+    let is_intact = crc32c::crc32c(&bytes) == timer.crc;
+    let record = record.filter(|record| is_intact && record.offset(header) == timer.key.offset());
+    Ok(record.inspect(|record| visit(header, record)).is_some())
+}
+
+/// The header of the first batch that ends at or above `offset`.
+pub(super) fn header_at(view: &LogView, offset: Offset) -> io::Result<Option<BatchHeader>> {
+    Ok(locate(view, offset)?.map(|(header, _)| header))
+}
+
+fn locate(view: &LogView, offset: Offset) -> io::Result<Option<(BatchHeader, Slice)>> {
+    let one_batch = ReadLimit { end: view.log_end, bytes_max: 1, first_batch_whole: true };
+    let slice = view.read_files(offset, one_batch).map_err(to_io_error)?;
+    let header = BatchHeader::parse(&copy(&slice, 0..HEADER_LEN.min(slice.len))?);
+    Ok(header.map(|header| (header, slice)))
+}
+
+/// Copies a range of a slice, which must contain it.
+fn copy(slice: &Slice, range: Range<usize>) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; range.len()];
+    let (mut skip, mut rest) = (range.start, &mut bytes[..]);
+    for part in &slice.parts {
+        let part_len = match part {
+            Part::Shared(shared) => shared.len(),
+            Part::File { len, .. } => *len,
+        };
+        let from = skip.min(part_len);
+        let (to, later) = rest.split_at_mut(rest.len().min(part_len - from));
+        (skip, rest) = (skip - from, later);
+        match part {
+            Part::Shared(shared) => to.copy_from_slice(&shared[from..from + to.len()]),
+            Part::File { file, position, .. } => {
+                if file.read_at(to, position + from as u64)? < to.len() {
+                    return Err(io::ErrorKind::UnexpectedEof.into());
+                }
+            }
+        }
+    }
+    Ok(bytes)
+}
+
+fn to_io_error(error: ReadError) -> io::Error {
+    match error {
+        ReadError::Io(error) => error,
+        ReadError::OutOfRange { .. } => io::Error::other(error),
+    }
+}

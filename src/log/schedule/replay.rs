@@ -1,0 +1,187 @@
+//! Applies the log of a schedule partition to its index. Live traffic, a restart and a rebuild all
+//! take this path.
+//!
+//! Transactional batches are skipped at first, so an open transaction holds nothing else back. At
+//! its commit marker, replay goes back and applies them.
+
+use std::io;
+
+use twox_hash::XxHash3_128;
+
+use super::headers::{Instruction, record_bytes};
+use super::index::ScheduleIndex;
+use super::journal::{Control, Event};
+use super::reading::{for_each_record, read_batches, whole_batches};
+use super::timer::{Timer, TimerKey, target_hash};
+use crate::config::Codec;
+use crate::log::codec::batch::{BatchHeader, HEADER_LEN};
+use crate::log::codec::cursor::Cursor;
+use crate::log::codec::scan::StoredBatch;
+use crate::log::read::view::LogView;
+use crate::types::{Offset, ProducerId, TransactionResult};
+
+/// Returns what to add to the due times of a batch to get the scheduler's time.
+type Lead<'a> = &'a dyn Fn(&BatchHeader) -> i64;
+
+impl ScheduleIndex {
+    /// Applies the next few batches below `end`. After an error the index must be dropped. Blocks.
+    pub(crate) fn replay(&mut self, view: &LogView, end: Offset, lead: Lead<'_>) -> io::Result<()> {
+        self.state.position = self.state.position.max(view.log_start);
+        if let Some((producer, next)) = self.state.commit {
+            return self.replay_commit(view, producer, next.max(view.log_start), lead);
+        }
+        let bytes = read_batches(view, self.state.position..end)?;
+        if bytes.is_empty() {
+            // Compaction, before this became a schedule topic, may have left nothing here.
+            self.state.position = self.state.position.max(end);
+        }
+        for (_, batch) in whole_batches(&bytes)? {
+            if let Some(header) = batch.header() {
+                self.apply_batch(&header, &batch, view.log_start, lead)?;
+                self.state.last_batch = (header.base_offset, header.crc);
+                self.last_append = Some(header.max_timestamp);
+            }
+            self.state.position = batch.last_offset().plus(1);
+            self.unsaved_bytes += batch.bytes().len();
+            if self.state.commit.is_some() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn replay_commit(
+        &mut self,
+        view: &LogView,
+        producer: ProducerId,
+        mut next: Offset,
+        lead: Lead<'_>,
+    ) -> io::Result<()> {
+        let bytes = read_batches(view, next..self.state.position)?;
+        for (_, batch) in whole_batches(&bytes)? {
+            if batch.header().is_some_and(|it| it.is_transactional() && it.producer_id == producer)
+            {
+                self.apply_records(&batch, view.log_start, lead)?;
+            }
+            next = batch.last_offset().plus(1);
+        }
+        let is_complete = bytes.is_empty() || next >= self.state.position;
+        self.state.commit = (!is_complete).then_some((producer, next));
+        Ok(())
+    }
+
+    fn apply_batch(
+        &mut self,
+        header: &BatchHeader,
+        batch: &StoredBatch<'_>,
+        log_start: Offset,
+        lead: Lead<'_>,
+    ) -> io::Result<()> {
+        let producer = header.producer_id;
+        if header.is_transactional() && !header.is_control() {
+            self.state.open.entry(producer).or_insert(header.base_offset);
+            return Ok(());
+        }
+        // For a control batch, this only verifies the checksum.
+        self.apply_records(batch, log_start, lead)?;
+        if !header.is_control() {
+            return Ok(());
+        }
+        match Control::of(header, batch.bytes())? {
+            Control::Event(event) => self.apply_event(event),
+            Control::Marker(outcome) => {
+                let first = self.state.open.remove(&producer);
+                let committed = first.filter(|_| outcome == TransactionResult::Commit);
+                self.state.commit = committed.map(|first| (producer, first));
+            }
+            Control::Other => {}
+        }
+        Ok(())
+    }
+
+    fn apply_event(&mut self, event: Event) {
+        let state = &mut self.state;
+        match event {
+            Event::Intent(intent) => state.intents.push(intent),
+            Event::Outcome { target, fired } => {
+                state.intents.retain(|intent| intent.target != target);
+                fired.into_iter().for_each(|(offset, _)| state.pending.remove(offset));
+            }
+            Event::Expired(offsets) => offsets.into_iter().for_each(|it| state.pending.remove(it)),
+        }
+    }
+
+    fn apply_records(
+        &mut self,
+        batch: &StoredBatch<'_>,
+        from: Offset,
+        lead: Lead<'_>,
+    ) -> io::Result<()> {
+        let is_plain = batch.header().is_some_and(|header| header.codec() == Ok(Codec::None));
+        let mut position = HEADER_LEN;
+        for_each_record(batch, |header, record| {
+            let (offset, start) = (record.offset(header), position);
+            let encoded = is_plain.then(|| encoded_record(batch.bytes(), start)).flatten();
+            position += encoded.map_or(0, <[u8]>::len);
+            // A record without valid headers is from before this became a schedule topic.
+            let instruction = Instruction::of(record, record.timestamp(header));
+            let (Ok(instruction), true) = (instruction, offset >= from) else { return Ok(()) };
+            let deliver = match instruction {
+                Instruction::Deliver(deliver) => deliver,
+                Instruction::CancelId(id) => return self.supersede(id_hash(id), offset).map(drop),
+                Instruction::CancelOffset(cancelled) => {
+                    if cancelled < offset {
+                        self.state.pending.remove(cancelled);
+                    }
+                    return Ok(());
+                }
+            };
+            let timer = Timer {
+                key: TimerKey::new(deliver.due.get().saturating_add(lead(header)), offset),
+                target: target_hash(deliver.topic.unwrap_or_default()),
+                bytes: encoded.map_or_else(|| record_bytes(record), <[u8]>::len) as u32,
+                position: encoded.map_or(0, |_| start as u32),
+                crc: encoded.map_or(0, crc32c::crc32c),
+            };
+            self.add(timer, deliver.id.map(id_hash))
+        })
+    }
+
+    fn add(&mut self, timer: Timer, id: Option<u128>) -> io::Result<()> {
+        let offset = timer.key.offset();
+        if let Some(id) = id {
+            if !self.supersede(id, offset)? {
+                return Ok(());
+            }
+            self.by_id.insert((id, u128::from(offset.get().unsigned_abs())));
+        }
+        self.state.pending.insert(offset);
+        self.by_due_time.insert(timer.to_entry());
+        self.wheel.insert(timer);
+        Ok(())
+    }
+
+    /// Removes the pending record with this id. Returns false, and keeps it, if it is newer than
+    /// `offset`, whose transaction was still open. A record thus depends only on later ones, so
+    /// that deleting the start of the log never revives one.
+    fn supersede(&mut self, id: u128, offset: Offset) -> io::Result<bool> {
+        match self.by_id.find(id, &self.state.pending)? {
+            Some(newer) if newer > offset => return Ok(false),
+            Some(older) => self.state.pending.remove(older),
+            None => {}
+        }
+        Ok(true)
+    }
+}
+
+/// The record at `position` of an uncompressed batch, with its length prefix.
+fn encoded_record(batch: &[u8], position: usize) -> Option<&[u8]> {
+    let rest = batch.get(position..)?;
+    let mut cursor = Cursor::new(rest);
+    let len = usize::try_from(cursor.varint().ok()?).ok()?;
+    rest.get(..rest.len() - cursor.rest().len() + len)
+}
+
+fn id_hash(id: &[u8]) -> u128 {
+    XxHash3_128::oneshot(id)
+}

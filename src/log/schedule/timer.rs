@@ -1,0 +1,57 @@
+//! The entry of a pending record in the index by due time.
+
+use super::run::Entry;
+use crate::types::Offset;
+
+/// Orders the pending records: by due time, then by offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct TimerKey(pub(super) u128);
+
+/// When a record is due, and what is needed to skip it or to read it quickly.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Timer {
+    pub(crate) key: TimerKey,
+    /// The [`target_hash`] of its `x-deliver-topic`, or of the empty name.
+    pub(crate) target: u32,
+    /// The size of the record; an upper bound if `position` is 0.
+    pub(crate) bytes: u32,
+    /// Where the record starts in its batch, or 0 if the batch is compressed.
+    pub(super) position: u32,
+    /// The CRC-32C of the record, which can then be verified without the rest of its batch.
+    pub(super) crc: u32,
+}
+
+impl TimerKey {
+    pub(super) const MIN: Self = Self(0);
+    pub(crate) const MAX: Self = Self(u128::MAX);
+
+    pub(super) fn new(due_ms: i64, offset: Offset) -> Self {
+        let [due, offset] = [due_ms, offset.get()].map(|it| u128::from(it.max(0).unsigned_abs()));
+        Self(due << 64 | offset)
+    }
+
+    pub(crate) fn due_ms(self) -> i64 {
+        i64::try_from(self.0 >> 64).unwrap_or(i64::MAX)
+    }
+
+    pub(crate) fn offset(self) -> Offset {
+        Offset::new(self.0 as i64)
+    }
+}
+
+impl Timer {
+    pub(super) fn to_entry(self) -> Entry {
+        let fields = [self.target, self.bytes, self.position, self.crc];
+        (self.key.0, fields.into_iter().fold(0, |value, field| value << 32 | u128::from(field)))
+    }
+
+    pub(super) fn from_entry((key, value): Entry) -> Self {
+        let [target, bytes, position, crc] = [96, 64, 32, 0].map(|shift| (value >> shift) as u32);
+        Self { key: TimerKey(key), target, bytes, position, crc }
+    }
+}
+
+/// Identifies a target topic in a [`Timer`]. Topics that collide only share their outages.
+pub(crate) fn target_hash(topic: &str) -> u32 {
+    crc32c::crc32c(topic.as_bytes())
+}
