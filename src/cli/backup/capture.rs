@@ -14,6 +14,7 @@ use super::BackupError;
 use super::checkpoints::{CheckpointFile, TopicCreationTimes};
 use super::log_dirs::LogDirs;
 use super::metadata::{self, MetadataFile, PinnedMetadata};
+use super::schedule_indexes::{self, PinnedIndex};
 use super::snapshot::{AttemptError, PinnedLog, Role, Snapshot, Snapshotter, is_share_state, role};
 use super::stored_log::for_each_record;
 use crate::coordinator::records::{self, GroupRecord};
@@ -37,6 +38,8 @@ pub(super) struct Capture {
     pub compacted: HashSet<String>,
     /// Partitions that once had a log but whose directory is missing or has no segment.
     pub missing: BTreeSet<String>,
+    /// By partition directory name.
+    pub schedule_indexes: HashMap<String, PinnedIndex>,
 }
 
 /// Makes one attempt to capture the state. Blocks.
@@ -51,7 +54,9 @@ pub(super) fn capture(
     let high_watermarks = checkpoints(files, log_dirs, Checkpoint::HighWatermark)?;
     let RegisteredPartitions { current, deleted } = registered(env, log_dirs, &earlier_image)?;
     snapshotter.compacted = compacted(files, log_dirs, &earlier_image)?;
-    let mut snapshot = snapshotter.take(&mut PinBudget::within_limits())?;
+    let mut pins = PinBudget::within_limits();
+    let schedule_indexes = schedule_indexes::pin_all(files, log_dirs, &earlier_image, &mut pins);
+    let mut snapshot = snapshotter.take(&mut pins)?;
     let log_starts = checkpoints(files, log_dirs, Checkpoint::LogStart)?;
     let metadata = PinnedMetadata::open(files, log_dirs)?;
     let image = &metadata.image;
@@ -77,6 +82,7 @@ pub(super) fn capture(
         recovery_points: synced,
         compacted,
         missing,
+        schedule_indexes,
     })
 }
 

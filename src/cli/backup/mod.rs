@@ -16,6 +16,7 @@ mod plan;
 pub(super) mod restore;
 mod resume;
 mod rewind;
+mod schedule_indexes;
 mod snapshot;
 mod stored_log;
 mod tar_reader;

@@ -15,6 +15,7 @@ use super::snapshot::{PinnedLog, segment_base_offset};
 use crate::env::{File, FileSystem, OpenMode, PinnedFile};
 use crate::log::format::partition_metadata;
 use crate::log::moving::PARTITION_METADATA;
+use crate::log::schedule::CHECKPOINT_FILE;
 use crate::log::topic_id_in;
 use crate::storage::{Checkpoint, METADATA_DIRECTORY, MetaProperties};
 use crate::types::{Offset, TopicId};
@@ -88,6 +89,7 @@ impl Plan {
         for log in &capture.logs {
             let path = log_dirs.paths[log.root].join(&log.name);
             sources.extend(small_files(log));
+            sources.extend(schedule_index(log, capture).map_err(BackupError::at(&path))?);
             sources.extend(segments(log, capture).map_err(BackupError::at(&path))?);
         }
         // `meta.properties` comes last, so that a partly extracted directory is not mistaken for a
@@ -235,6 +237,20 @@ fn small_files(log: &PinnedLog) -> impl Iterator<Item = Source> {
         };
         Source { root: log.root, path: format!("{}/{name}", log.name), origin: from }
     })
+}
+
+fn schedule_index(log: &PinnedLog, capture: &Capture) -> io::Result<Vec<Source>> {
+    let Some(index) = capture.schedule_indexes.get(&log.name) else { return Ok(Vec::new()) };
+    let source = |name: &str, origin| Source {
+        root: log.root,
+        path: format!("{}/{name}", log.name),
+        origin,
+    };
+    let mut sources = vec![source(CHECKPOINT_FILE, Origin::Captured(index.checkpoint.clone()))];
+    for (name, file) in &index.runs {
+        sources.push(source(name, Origin::Prefix(Prefix::new(file, file.bytes())?)));
+    }
+    Ok(sources)
 }
 
 /// Lists the segments newest first, so that a segment that expires before it is copied leaves no

@@ -52,6 +52,7 @@ impl Planned {
             recovery_points: Default::default(),
             compacted: is_compacted.then(|| LOG.to_owned()).into_iter().collect(),
             missing: Default::default(),
+            schedule_indexes: Default::default(),
         };
         let plan = Plan::new(&roots, &capture).unwrap();
         Self { directory, roots, plan }

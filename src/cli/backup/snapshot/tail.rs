@@ -11,6 +11,7 @@ use super::{AttemptError, PinnedLog, PinnedSegment, Role, is_share_state};
 use crate::env::File;
 use crate::log::batch::{BatchHeader, HEADER_LEN};
 use crate::log::scan::{Framing, frame};
+use crate::log::schedule::journal::may_be_fired;
 use crate::types::{Offset, ProducerEpoch, ProducerId, Timestamp};
 
 /// The start position of a batch.
@@ -112,7 +113,9 @@ impl Tail {
                     || i64::from(header.records_count) <= i64::from(header.last_offset_delta);
                 next_offset = Some(header.last_offset().plus(1));
                 let is_new = byte > old_bytes || self.is_cleaned && !is_last;
-                let has_broker_timestamp = log.role != Role::Records || header.is_control();
+                // A fired batch without its intent would be fired again after a restore.
+                let has_broker_timestamp =
+                    log.role != Role::Records || header.is_control() || may_be_fired(&header);
                 if is_new && has_broker_timestamp && header.max_timestamp > at {
                     self.first_late = Some(position);
                     return Ok(Some(header.max_timestamp));
