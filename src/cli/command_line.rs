@@ -12,6 +12,7 @@ use super::completion::{self, CompletionArguments, ManArguments};
 use super::dev::DevArguments;
 use super::quota::{self, QuotaCommand};
 use super::repair::{self, RepairArguments};
+use super::schedule::{self, ScheduleCommand};
 use super::token::{self, TokenCommand};
 use super::user::{self, UserCommand};
 use super::{Arguments, BrokerArguments, Command, CommandError};
@@ -53,6 +54,9 @@ enum AddedCommand {
     /// Create, list, renew and expire delegation tokens
     #[command(subcommand)]
     Token(TokenCommand),
+    /// List and cancel the records of schedule topics
+    #[command(subcommand)]
+    Schedule(ScheduleCommand),
     Repair(RepairArguments),
     /// Measure produce and consume throughput
     #[command(subcommand)]
@@ -113,6 +117,7 @@ impl AnyCommand {
                 AddedCommand::User(command) => user::run(&command, out),
                 AddedCommand::Quota(command) => quota::run(&command, out),
                 AddedCommand::Token(command) => token::run(&command, out),
+                AddedCommand::Schedule(command) => schedule::run(&command, out),
                 AddedCommand::Repair(arguments) => repair::run(&arguments, &disk, out),
                 AddedCommand::Bench(command) => bench::run(&command, out),
                 AddedCommand::Completion(arguments) => {

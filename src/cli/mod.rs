@@ -29,6 +29,7 @@ mod record;
 #[cfg(test)]
 mod reference;
 mod repair;
+mod schedule;
 mod serve;
 mod stopped_node;
 #[cfg(test)]

@@ -1,15 +1,16 @@
 //! Delay topics.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use highwater::testing::TestBroker;
 use kafka_protocol::messages::FetchRequest;
 
-use super::{Fixture, HOUR_MS, INVALID_CONFIG, MINUTE_MS, START_MS, TIMEOUT, values};
+use super::{
+    Fixture, HOUR_MS, INVALID_CONFIG, MINUTE_MS, NOTHING, START_MS, TIMEOUT, values, wait_until,
+};
 use crate::support::scheduling::{Message, decode, fetch_at};
 
 const DELAY: &str = "highwater.delivery.delay.ms";
-const NOTHING: [&str; 0] = [];
 
 fn with_delay(delay: &str) -> Fixture {
     let fixture = Fixture::start();
@@ -45,10 +46,7 @@ fn a_long_poll_wakes_when_a_record_comes_due() {
         // The wait is longer than the connection's timeout.
         let request = fetch_at("retry", 0, 0, 10 * TIMEOUT).with_session_epoch(session_epoch);
         consumer.send(12, &request).unwrap();
-        let started = Instant::now();
-        while fixture.metric("highwater_fetches_waiting") == 0.0 {
-            assert!(started.elapsed() < TIMEOUT);
-        }
+        wait_until(|| fixture.metric("highwater_fetches_waiting") > 0.0);
         fixture.advance(HOUR_MS);
         let response = consumer.receive::<FetchRequest>(12).unwrap();
         let records = response.responses[0].partitions[0].records.clone().unwrap();
@@ -122,10 +120,7 @@ fn steps_of_the_wall_clock_are_counted_and_change_nothing() {
         assert_eq!(fixture.values("retry"), ["before"]);
         fixture.advance(1_000);
         assert_eq!(fixture.values("retry"), ["before", "after"]);
-        let started = Instant::now();
-        while fixture.steps() != steps {
-            assert!(started.elapsed() < TIMEOUT, "{:?}", fixture.steps());
-        }
+        wait_until(|| fixture.steps() == steps);
     }
 }
 

@@ -1,13 +1,17 @@
 //! Delay topics and schedule topics.
 
+mod clock;
 mod delay;
+mod index;
+mod schedule;
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use highwater::app::StartArgs;
+use highwater::cli::CommandLine;
 use highwater::env::{Clock, Env, ManualClock};
 use highwater::log::builder::BatchTemplate;
 use highwater::testing::TestBroker;
@@ -34,6 +38,8 @@ const START_MS: i64 = 1_800_000_000_000;
 const MINUTE_MS: i64 = 60_000;
 const HOUR_MS: i64 = 60 * MINUTE_MS;
 const INVALID_CONFIG: i16 = 40;
+const SCHEDULE: (&str, &str) = ("highwater.delivery.mode", "schedule");
+const NOTHING: [&str; 0] = [];
 
 /// A test broker whose time stands still between advances.
 struct Fixture {
@@ -60,6 +66,23 @@ impl Fixture {
         let settings = settings(directory.path(), &flags);
         let broker = TestBroker::start_with(StartArgs { env, settings }).unwrap();
         Self { broker, clock, _directory: directory }
+    }
+
+    /// A broker with the schedule topic `timers`, whose default target is `orders`.
+    fn with_timers() -> Self {
+        let fixture = Self::start();
+        fixture.create_timers();
+        fixture
+    }
+
+    fn create_timers(&self) {
+        self.create("orders", &[]);
+        self.create("timers", &[SCHEDULE, ("highwater.delivery.target.topic", "orders")]);
+    }
+
+    /// Runs a command against the broker.
+    fn run(&self, words: &str) -> Result<String, String> {
+        run(&format!("{words} --broker {}", self.broker.bootstrap_servers()))
     }
 
     fn connect(&self) -> Connection {
@@ -147,6 +170,22 @@ impl Fixture {
                 "highwater_delivery_clock_steps_total{{direction=\"{direction}\"}}"
             ))
         })
+    }
+}
+
+/// Runs a command, and returns its output or its error.
+fn run(words: &str) -> Result<String, String> {
+    let words: Vec<_> = ["highwater"].into_iter().chain(words.split(' ')).collect();
+    let (command, mut out) = (CommandLine::try_parse_from(&words).unwrap().command, Vec::new());
+    command.unwrap().run(&mut out).map_err(|error| error.to_string())?;
+    Ok(String::from_utf8(out).unwrap())
+}
+
+/// Repeats a request until its condition holds.
+fn wait_until(mut holds: impl FnMut() -> bool) {
+    let started = Instant::now();
+    while !holds() {
+        assert!(started.elapsed() < TIMEOUT);
     }
 }
 

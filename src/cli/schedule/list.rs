@@ -1,0 +1,71 @@
+//! `highwater schedule list`.
+
+use std::io::Write;
+
+use clap::Args;
+use serde_json::{Value, json};
+
+use super::RecordArguments;
+use super::history::{Scheduled, Selection, State};
+use crate::cli::CommandError;
+use crate::cli::datetime::format_timestamp;
+use crate::cli::output::format::OutputArguments;
+use crate::cli::output::table::{Table, optional};
+
+#[derive(Debug, Args)]
+pub struct ListArguments {
+    #[command(flatten)]
+    records: RecordArguments,
+    /// Also show the records that are not pending
+    #[arg(long)]
+    all: bool,
+    /// Show only the first N records
+    #[arg(long, value_name = "N")]
+    limit: Option<usize>,
+    #[command(flatten)]
+    output: OutputArguments,
+}
+
+pub(super) async fn list(
+    arguments: &ListArguments,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let mut cluster = arguments.records.address.cluster().await?;
+    let selection = if arguments.all { Selection::All } else { Selection::Pending };
+    let mut records = arguments.records.find(&mut cluster, selection).await?;
+    records.truncate(arguments.limit.unwrap_or(usize::MAX));
+    let text = |out: &mut dyn Write| {
+        let mut table = Table::new(["due", "partition", "offset", "id", "target", "state"]);
+        for record in &records {
+            table.push([
+                format_timestamp(record.due),
+                record.partition.to_string(),
+                record.offset.to_string(),
+                optional(record.id.as_deref().map(String::from_utf8_lossy)),
+                optional(record.target.as_ref()),
+                record.state.to_string(),
+            ]);
+        }
+        table.write(out)
+    };
+    Ok(arguments.output.write(out, || records.iter().map(to_json).collect(), text)?)
+}
+
+fn to_json(record: &Scheduled) -> Value {
+    let mut json = json!({
+        "partition": record.partition.get(),
+        "offset": record.offset.get(),
+        "dueAt": record.due.get(),
+        "id": record.id.as_deref().map(String::from_utf8_lossy),
+        "target": record.target,
+        "state": record.state.name(),
+    });
+    match &record.state {
+        State::Replaced(by) | State::Cancelled(by) => json["byOffset"] = by.get().into(),
+        State::Fired(to, offset) => {
+            json["firedTo"] = json!({"topic": to.topic.as_str(), "partition": to.partition.get(), "offset": offset.get()});
+        }
+        State::Uncommitted | State::Aborted | State::Pending | State::Expired => {}
+    }
+    json
+}

@@ -1,0 +1,168 @@
+//! The stored index of a schedule topic: checkpoints, damage, rebuilds and backups.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use highwater::env::SeededRandom;
+
+use super::{Fixture, HOUR_MS, MINUTE_MS, run};
+use crate::support::scheduling::Message;
+use crate::support::simulated_disk::below;
+
+const CHECKPOINT: &str = "schedule-index.checkpoint";
+
+fn index_files(data: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(data.join("timers-0")).unwrap().map(|entry| entry.unwrap().path());
+    let mut paths: Vec<_> =
+        paths.filter(|it| it.to_str().unwrap().contains("schedule-index.")).collect();
+    paths.sort();
+    paths
+}
+
+/// Advances the clock far enough for a checkpoint to be written.
+fn checkpoint(fixture: &Fixture) {
+    fixture.advance(0);
+    fixture.advance(MINUTE_MS);
+}
+
+/// A broker on which `fired` has fired, `cancelled` is cancelled and `pending` is due in an hour.
+fn with_checkpoint() -> Fixture {
+    let fixture = Fixture::with_timers();
+    let named = |delay_ms, id| Message::after(delay_ms, id).with("x-schedule-id", id);
+    fixture.send(
+        "timers",
+        &[named(0, "fired"), named(HOUR_MS, "cancelled"), named(HOUR_MS, "pending")],
+    );
+    fixture.send("timers", &[named(HOUR_MS, "cancelled later"), Message::cancel("cancelled")]);
+    checkpoint(&fixture);
+    assert_eq!(index_files(fixture.broker.data_dir()).len(), 3, "a checkpoint and two runs");
+    fixture
+}
+
+fn assert_fires_the_rest(fixture: &Fixture) {
+    fixture.send("timers", &[Message::cancel("cancelled later")]);
+    fixture.advance(HOUR_MS);
+    assert_eq!(fixture.values("orders"), ["fired", "pending"]);
+}
+
+#[test]
+fn an_index_file_that_is_lost_or_damaged_is_rebuilt_from_the_log() {
+    let damages: [fn(&Path); 3] = [
+        |path| fs::remove_file(path).unwrap(),
+        |path| fs::write(path, []).unwrap(),
+        |path| {
+            let mut bytes = fs::read(path).unwrap();
+            bytes[5] ^= 1;
+            fs::write(path, bytes).unwrap();
+        },
+    ];
+    for (file, damage) in (0..3).flat_map(|file| damages.map(|damage| (file, damage))) {
+        let fixture = with_checkpoint();
+        fixture.broker.stop().unwrap();
+        damage(&index_files(fixture.broker.data_dir())[file]);
+        fixture.broker.restart().unwrap();
+        assert_fires_the_rest(&fixture);
+    }
+}
+
+#[test]
+fn a_backup_includes_the_index() {
+    let (fixture, scratch) = (with_checkpoint(), tempfile::tempdir().unwrap());
+    let (data, archive) =
+        (fixture.broker.data_dir().to_owned(), scratch.path().join("backup.tar.zst"));
+    let before = index_files(&data);
+    fixture.broker.stop().unwrap();
+    run(&format!("backup {} --data-dir {}", archive.display(), data.display())).unwrap();
+    fs::remove_dir_all(&data).unwrap();
+    run(&format!("restore {} --data-dir {}", archive.display(), data.display())).unwrap();
+    assert_eq!(index_files(&data), before);
+    fixture.broker.restart().unwrap();
+    assert_fires_the_rest(&fixture);
+}
+
+#[test]
+fn a_checkpoint_that_is_ahead_of_its_log_is_not_used() {
+    let fixture = with_checkpoint();
+    let directory = fixture.broker.data_dir().join("timers-0");
+    fixture.broker.stop().unwrap();
+    let saved: Vec<_> =
+        fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let saved: Vec<_> = saved.into_iter().map(|path| (fs::read(&path).unwrap(), path)).collect();
+    let checkpoints = ["recovery-point-offset-checkpoint", "replication-offset-checkpoint"];
+    let checkpoints = checkpoints.map(|name| fixture.broker.data_dir().join(name));
+    let checkpoints = checkpoints.map(|path| (fs::read(&path).unwrap(), path));
+    fixture.broker.restart().unwrap();
+    fixture.send("timers", &[Message::cancel("pending")]);
+    checkpoint(&fixture);
+    fixture.broker.stop().unwrap();
+
+    // The log goes back to before the cancellation, as in a point-in-time restore.
+    let is_index = |path: &Path| path.to_str().unwrap().contains("schedule-index.");
+    for path in fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path()) {
+        if !is_index(&path) {
+            fs::remove_file(path).unwrap();
+        }
+    }
+    for (bytes, path) in saved.iter().chain(&checkpoints).filter(|(_, path)| !is_index(path)) {
+        fs::write(path, bytes).unwrap();
+    }
+    assert!(directory.join(CHECKPOINT).exists());
+    fixture.broker.restart().unwrap();
+    assert_fires_the_rest(&fixture);
+}
+
+/// With the smallest memory budget, the index is written every 256 entries and merged often.
+#[test]
+fn an_index_that_is_mostly_on_disk_agrees_with_a_map() {
+    const SEED: u64 = 22;
+    let (random, fixture) =
+        (SeededRandom::new(SEED), Fixture::start_with(&[("highwater.memory.bytes", "1MiB")]));
+    fixture.create_timers();
+    // The due time and value of each pending id. Values increase with offsets.
+    let mut pending: BTreeMap<usize, (i64, usize)> = BTreeMap::new();
+    let (mut now_ms, mut expected) = (0, Vec::new());
+    for round in 0..40 {
+        let records = (round * 150..(round + 1) * 150).map(|value| {
+            let (id, delay_ms) = (below(&random, 3_000), 1 + below(&random, 20_000) as i64);
+            if below(&random, 5) == 0 {
+                pending.remove(&id);
+                return Message::cancel(id);
+            }
+            pending.insert(id, (now_ms + delay_ms, value));
+            Message::after(delay_ms, value).with("x-schedule-id", id)
+        });
+        fixture.send("timers", &records.collect::<Vec<_>>());
+        if round % 13 == 12 {
+            fixture.broker.crash().unwrap();
+            fixture.broker.restart().unwrap();
+        }
+        let step_ms = if round == 39 { 20_000 } else { 300 };
+        fixture.advance(step_ms);
+        now_ms += step_ms;
+        let mut due: Vec<_> =
+            pending.extract_if(.., |_, (due_ms, _)| *due_ms <= now_ms).map(|it| it.1).collect();
+        due.sort_unstable();
+        expected.extend(due.into_iter().map(|(_, value)| value.to_string()));
+        assert_eq!(fixture.metric("highwater_schedules_pending"), pending.len() as f64);
+        assert!(index_files(fixture.broker.data_dir()).len() < 12);
+    }
+    assert_eq!(fixture.values("orders"), expected);
+    checkpoint(&fixture);
+    assert_eq!(index_files(fixture.broker.data_dir()).len(), 1, "obsolete runs are removed");
+}
+
+#[test]
+fn a_backlog_larger_than_the_timer_wheel_fires_in_order() {
+    let fixture = Fixture::with_timers();
+    let due_ms = |value: i64| 1 + value * 7_919 % 500;
+    for batch in 0..4 {
+        let records: Vec<_> =
+            (batch * 5_000..(batch + 1) * 5_000).map(|it| Message::after(due_ms(it), it)).collect();
+        fixture.send("timers", &records);
+    }
+    fixture.advance(500);
+    let mut expected: Vec<i64> = (0..20_000).collect();
+    expected.sort_by_key(|value| due_ms(*value));
+    assert!(fixture.values("orders").into_iter().eq(expected.iter().map(i64::to_string)));
+}
