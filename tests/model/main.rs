@@ -40,6 +40,7 @@ mod oracles;
 mod records;
 mod runner;
 mod scenarios;
+mod scheduling;
 mod trace;
 mod world;
 
@@ -82,5 +83,5 @@ fn the_broker_keeps_everything_it_acknowledged() {
     };
     let seeds = seeds.take_while(|_| deadline.is_none_or(|end| Instant::now() < end));
     let scenarios = scenarios.iter().map(|(name, operations)| Case::scripted(name, operations));
-    runner::run_all(scenarios.chain(seeds.map(Case::generated)));
+    runner::run_all(scenarios.chain(seeds.flat_map(Case::of_seed)));
 }

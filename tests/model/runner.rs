@@ -4,7 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::operations::{self, Operation};
 use crate::world::World;
-use crate::{generator, oracles, trace};
+use crate::{generator, oracles, scheduling, trace};
 
 /// Operations generated for each seed.
 const OPERATIONS: usize = 150;
@@ -17,7 +17,18 @@ pub struct Case {
 }
 
 impl Case {
-    pub fn generated(seed: u64) -> Self {
+    /// Small seeds and every fourth other one get a second, shorter case with delayed and scheduled
+    /// records.
+    pub fn of_seed(seed: u64) -> impl Iterator<Item = Self> {
+        let with_deliveries = (seed < 100 || seed.is_multiple_of(4)).then(|| {
+            let operations =
+                scheduling::interleave(seed, generator::generate(seed, OPERATIONS / 2));
+            Self { name: format!("MODEL_SEED={seed} (with deliveries)"), seed, operations }
+        });
+        [Self::generated(seed)].into_iter().chain(with_deliveries)
+    }
+
+    fn generated(seed: u64) -> Self {
         let mut operations = generator::generate(seed, OPERATIONS);
         if !crate::REGRESSION_SEEDS.contains(&seed) {
             operations = crate::access::interleave(seed, operations);

@@ -33,6 +33,7 @@ pub struct Ledger {
     pub idempotent_producers: [Option<Producer>; 2],
     pub transactional_clients: [TransactionalClient; 2],
     pub access: AccessLedger,
+    pub deliveries: crate::scheduling::Deliveries,
     topic_ids: BTreeSet<Uuid>,
     producers: BTreeSet<Producer>,
 }

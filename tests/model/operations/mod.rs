@@ -67,6 +67,8 @@ pub enum Operation {
     Damage(Shutdown, Damage),
     Backup,
     Restore,
+    /// An operation on a delay topic or a schedule topic.
+    Delivery(crate::scheduling::Step),
 }
 
 /// A topic, and a partition index that is taken modulo its partition count.
@@ -153,6 +155,7 @@ fn try_apply(world: &mut World, operation: Operation) -> Option<()> {
         Operation::Inject(fault) => faults::inject(world, fault),
         Operation::Heal(shutdown) => faults::heal(world, shutdown),
         Operation::Damage(shutdown, kind) => damage::run(world, shutdown, kind),
+        Operation::Delivery(step) => crate::scheduling::apply(world, step)?,
         Operation::Backup => backup::back_up(world),
         Operation::Restore => backup::restore(world),
     }

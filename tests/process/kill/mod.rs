@@ -3,4 +3,5 @@
 mod consumer_groups;
 mod group_deletion;
 mod idempotent_producer;
+mod schedules;
 mod transactions;

@@ -1,0 +1,123 @@
+//! Scheduled records reach their target exactly once and in order, although the broker is killed,
+//! or backed up and restored, while it fires them.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use highwater::env::Random;
+use highwater::log::builder::BatchTemplate;
+
+use crate::harness::{TIMEOUT, seeded};
+use crate::support::data_directories::DataDirectories;
+use crate::support::process::{Process, run_command};
+use crate::support::raw::Connection;
+use crate::support::scheduling::{Message, encode, fetch_at};
+use crate::support::tier::short_or_long;
+
+const PARTITIONS: i32 = 3;
+/// The records of one round come due a millisecond apart, so that the broker is always firing.
+const RECORDS_PER_ROUND: u64 = 300;
+
+struct Broker {
+    connection: Connection,
+    process: Process,
+}
+
+impl Broker {
+    fn start(data: &Path) -> Self {
+        let process = Process::start(data, &[("RUST_LOG", "error")]);
+        Self {
+            connection: Connection::open(&process.address().to_string(), TIMEOUT).unwrap(),
+            process,
+        }
+    }
+
+    fn create_topics(&self) {
+        let address = self.process.address();
+        let timers = "timers --set highwater.delivery.mode=schedule --set highwater.delivery.target.topic=orders";
+        for topic in [&format!("orders --partitions {PARTITIONS}"), timers] {
+            let words = format!("topic create {topic} --broker {address}");
+            run_command(&words.split(' ').collect::<Vec<_>>(), "");
+        }
+    }
+
+    /// Schedules the values of a round, the highest first.
+    fn schedule(&mut self, round: u64, records: u64) {
+        let record = |it: u64| {
+            let value = round * records + it;
+            Message::after(it as i64, value).with("x-deliver-partition", it % PARTITIONS as u64)
+        };
+        let batch =
+            encode(&(0..records).rev().map(record).collect::<Vec<_>>(), BatchTemplate::default());
+        assert_eq!(self.connection.produce("timers", batch).unwrap().error_code, 0);
+    }
+
+    /// Waits until partition 0 has a record at `offset`.
+    fn wait_for(&mut self, offset: u64) {
+        let (started, mut next) = (Instant::now(), 0);
+        while next <= offset as i64 {
+            assert!(started.elapsed() < TIMEOUT, "firing has stopped at offset {next}");
+            let request = fetch_at("orders", 0, next, Duration::from_secs(1));
+            next = self.connection.fetch(&request).unwrap().1.unwrap_or(next);
+        }
+    }
+
+    fn assert_fires_exactly(&mut self, count: u64) {
+        let (started, address) = (Instant::now(), self.process.address().to_string());
+        self.wait_for(count / PARTITIONS as u64 - 1);
+        while run_command(&["schedule", "list", "timers", "--broker", &address], "")
+            .contains("pending")
+        {
+            assert!(started.elapsed() < TIMEOUT, "records stay pending");
+        }
+        let mut values = BTreeSet::new();
+        for partition in 0..PARTITIONS {
+            let fired = self.connection.read_all("orders", partition).unwrap();
+            let due =
+                |it: &Message| it.header("x-scheduled-due-at").unwrap().parse::<i64>().unwrap();
+            assert!(fired.is_sorted_by_key(due) && fired.iter().all(|it| it.timestamp >= due(it)));
+            for value in fired.into_iter().map(|it| it.value.unwrap().parse::<u64>().unwrap()) {
+                assert!(values.insert(value), "{value} was fired twice");
+            }
+        }
+        assert!(values.into_iter().eq(0..count), "records were lost");
+    }
+}
+
+#[test]
+fn every_record_fires_exactly_once_across_kills() {
+    let (data, random, rounds) = (DataDirectories::one(), seeded(), short_or_long(8, 60));
+    let mut broker = Broker::start(data.path());
+    broker.create_topics();
+    for round in 0..rounds {
+        broker.schedule(round, RECORDS_PER_ROUND);
+        let fired = round * RECORDS_PER_ROUND + random.next_u64() % RECORDS_PER_ROUND;
+        // A record becomes visible just before its outcome is journaled.
+        broker.wait_for(fired / PARTITIONS as u64);
+        drop(broker);
+        broker = Broker::start(data.path());
+    }
+    broker.assert_fires_exactly(rounds * RECORDS_PER_ROUND);
+}
+
+#[test]
+fn a_backup_taken_while_firing_neither_repeats_nor_loses_a_record() {
+    const RECORDS: u64 = 1_500;
+    let (data, scratch) = (DataDirectories::one(), tempfile::tempdir().unwrap());
+    let path = |name: String| scratch.path().join(name).to_str().unwrap().to_owned();
+    let mut broker = Broker::start(data.path());
+    broker.create_topics();
+    broker.schedule(0, RECORDS);
+    broker.wait_for(0);
+    let archives: Vec<_> =
+        (0..short_or_long(3, 8)).map(|it| path(format!("{it}.tar.zst"))).collect();
+    for archive in &archives {
+        run_command(&["backup", archive, "--data-dir", data.path().to_str().unwrap()], "");
+    }
+    for (number, archive) in archives.iter().enumerate() {
+        let restored = path(number.to_string());
+        run_command(&["restore", archive, "--data-dir", &restored], "");
+        Broker::start(Path::new(&restored)).assert_fires_exactly(RECORDS);
+    }
+}
