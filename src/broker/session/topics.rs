@@ -60,6 +60,11 @@ impl Session {
             |id| Some(metadata.topic_for_describe(TopicRef::Id(id))?.name.to_string());
         let (mut allowed, mut missing, mut denied) = (Vec::new(), Vec::new(), Vec::new());
         for TopicToDelete { name, id } in topics {
+            if name.is_some() != id.is_zero() {
+                // Both or neither: the broker rejects it without looking at the topic.
+                allowed.push(TopicToDelete { name, id });
+                continue;
+            }
             let topic = name.as_deref().map_or(TopicRef::Id(id), TopicRef::Name);
             let exists = metadata.topic(topic).is_some();
             let authorize = |operation| self.authorize_topic(operation, topic).is_ok();

@@ -40,6 +40,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         let results = editor.delete(body.filters.iter().map(filter).collect());
         codec::encode_list(version, FLEXIBLE_FROM, count, |number, _| match &results[number] {
             Ok(acls) => DeleteAclsFilterResult::default()
+                .with_error_message(None)
                 .with_matching_acls(acls.iter().map(matching).collect()),
             Err(error) => failed(error),
         })

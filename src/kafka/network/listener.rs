@@ -15,8 +15,13 @@ use crate::kafka::faults::Faults;
 pub enum BindError {
     #[error("listener {name}: the host '{host}' cannot be resolved: {source}")]
     Resolve { name: String, host: String, source: io::Error },
-    #[error("listener {name}: {address} cannot be bound: {source}")]
+    /// Also reports invalid TLS or SASL settings, with their error wrapped in `source`.
+    #[error("listener {name}: {address} {}: {source}", failure(.source))]
     Bind { name: String, address: SocketAddr, source: io::Error },
+}
+
+fn failure(source: &io::Error) -> &'static str {
+    if source.get_ref().is_some() { "has invalid security settings" } else { "cannot be bound" }
 }
 
 /// The bound listeners, which are not accepting yet. Connections wait in the backlog.
