@@ -50,6 +50,7 @@ pub use error::{AppendError, OpenError};
 pub(crate) use partitioner::partition_of;
 pub(crate) use producer_state::ProducerMemory;
 pub use producer_state::verification::StaleEpoch;
+pub(crate) use read::batches::{BatchQuery, BatchRead, BatchSpan};
 pub use read::entries::{LogEntry, LogEntryKind};
 pub(crate) use read::records::StoredRecord;
 pub use read::view::{

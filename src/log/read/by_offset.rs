@@ -71,19 +71,31 @@ impl LogView {
         if from >= end {
             return Ok(Slice::default());
         }
+        let Some((number, first)) = self.first_batch(from, access)? else {
+            return Ok(Slice::default());
+        };
+        let range = limit_range(&first, self.end_in_file(number, end, access)?, &limit);
+        Ok(self.read_segment(number, range, access)?)
+    }
+
+    /// Finds the batch with which a read from `from` begins, and the number of its segment.
+    pub(super) fn first_batch(
+        &self,
+        from: Offset,
+        access: Access,
+    ) -> io::Result<Option<(usize, LocatedBatch)>> {
         for (number, segment) in self.segments.iter_from(from) {
             if let Some(first) = self.locate(number, from, access)? {
-                let first = first.map_err(io::Error::from)?;
+                let first = first?;
                 self.close_previous_segment(number, access)?;
-                let range = limit_range(&first, self.end_in_file(number, end, access)?, &limit);
-                return Ok(self.read_segment(number, range, access)?);
+                return Ok(Some((number, first)));
             }
             // Compaction may have left nothing at or above `from` in this segment.
             if !self.may_have_gaps {
                 segment.report_gap_once(from);
             }
         }
-        Ok(Slice::default())
+        Ok(None)
     }
 
     /// Finds the first batch of segment `number` whose last offset is at or above `offset`. A
@@ -133,7 +145,7 @@ impl LogView {
         self.segments.get(number + 1).map_or(self.log_end, |next| next.base_offset)
     }
 
-    fn read_segment(
+    pub(super) fn read_segment(
         &self,
         number: usize,
         (start, end): (u64, u64),
@@ -208,7 +220,7 @@ impl LogView {
     }
 
     /// Finds the first batch whose last offset is at or above `offset`, if the tail cache has it.
-    fn find_in_tail(&self, offset: Offset) -> Option<LocatedBatch> {
+    pub(super) fn find_in_tail(&self, offset: Offset) -> Option<LocatedBatch> {
         if offset < self.segments.active.base_offset {
             return None;
         }

@@ -1,6 +1,7 @@
 //! The read path: queries on an immutable [`view::LogView`], from any thread.
 //!
 //! - `by_offset`: fetches, from the tail cache or the segment files.
+//! - `batches`: whole batches with their offsets, for share fetches.
 //! - `by_time`, `record_time`: timestamp to offset (ListOffsets), and offset to timestamp.
 //! - `entries`: a record-by-record scan, with which coordinators load their state.
 //! - `records`: the records in a range of offsets, for the broker to copy them.
@@ -9,6 +10,7 @@
 //! - `verify`: the full index verification of `highwater check`.
 
 pub(super) mod aborted_txns;
+pub(super) mod batches;
 pub(super) mod by_offset;
 pub(super) mod by_time;
 pub(super) mod entries;
