@@ -15,6 +15,7 @@
 //! - `registry`: looks up, opens and removes partitions.
 //! - `background`, `admin`, `coordinators`, `data`: the four components of a [`Broker`].
 //! - `quotas`: measures the usage of clients against their quotas.
+//! - `share`: record delivery to share groups.
 //! - `lifecycle`, `api`: startup and shutdown, and the methods that forward to the components.
 //! - `session`: the boundary through which every front end calls the broker.
 
@@ -38,6 +39,7 @@ mod registry;
 mod response_memory;
 mod scheduler;
 pub(crate) mod session;
+pub(crate) mod share;
 mod step;
 mod sync;
 
@@ -80,6 +82,7 @@ pub(crate) use self::quotas::{ConnectionVerdict, QuotaStats, Tenant, TenantStats
 pub use self::registry::{ClosedPartition, Lookup, OpenPartitionError, PartitionRegistry};
 pub(crate) use self::registry::{MissingLog, StoredLog};
 pub use self::response_memory::{ResponseMemory, ResponsePermit};
+use self::share::ShareDelivery;
 pub use self::step::{BoxFuture, Step, off_thread};
 use self::sync::SyncThreads;
 use crate::config::BrokerSettings;
@@ -142,6 +145,7 @@ pub struct Broker {
     data_plane: Arc<DataPlane>,
     coordinators: Arc<Coordinators>,
     dead_letters: Arc<DeadLetters>,
+    share_delivery: Arc<ShareDelivery>,
     background: Arc<Background>,
     sync_threads: Arc<SyncThreads>,
 }

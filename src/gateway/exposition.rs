@@ -4,7 +4,8 @@
 use super::clock::ClockSteps;
 use super::format::{counter, gauge};
 use super::{
-    dead_letters, groups, log_dirs, process, quotas, sasl, share_groups, tls, topics, transactions,
+    dead_letters, groups, log_dirs, process, quotas, sasl, share_delivery, share_groups, tls,
+    topics, transactions,
 };
 use crate::broker::session::{BrokerStats, MemoryStats, Session};
 use crate::broker::{GroupScrape, OpenTransactions};
@@ -62,6 +63,7 @@ pub(super) fn text(
     if let Some(scrape) = &coordinator_stats.groups {
         share_groups::expose(&mut out, &scrape.share_lags);
     }
+    share_delivery::expose(&mut out, session);
     dead_letters::expose(&mut out, session);
     transactions::expose(&mut out, coordinator_stats.transactions.as_ref(), now);
     transactions::expose_evictions(&mut out, stats.transactional_ids_evicted);

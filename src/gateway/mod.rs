@@ -19,6 +19,7 @@ mod quotas;
 mod routes;
 mod sasl;
 mod server;
+mod share_delivery;
 mod share_groups;
 mod tls;
 mod topics;

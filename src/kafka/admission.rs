@@ -170,6 +170,8 @@ fn weights(api: &Api) -> Weights {
     const DELETE_GROUPS: i16 = 42;
     const DESCRIBE_PRODUCERS: i16 = 61;
     const LIST_TRANSACTIONS: i16 = 66;
+    const SHARE_FETCH: i16 = 78;
+    const SHARE_ACKNOWLEDGE: i16 = 79;
     let default = Weights { element: 512, number: 512, text_byte: 8 };
     match api.key {
         // Partition indexes stay plain integers, and response memory is reserved per group.
@@ -179,6 +181,8 @@ fn weights(api: &Api) -> Weights {
         ELECT_LEADERS | ALTER_PARTITION_REASSIGNMENTS | DESCRIBE_PRODUCERS => {
             Weights { element: 1024, number: 1024, ..default }
         }
+        // A request may have one acknowledge type for each record.
+        SHARE_FETCH | SHARE_ACKNOWLEDGE => Weights { element: 1024, number: 128, ..default },
         // Each group becomes a command in a coordinator's queue.
         DELETE_GROUPS => Weights { element: 2048, ..default },
         // The transactional id pattern is compiled.

@@ -20,6 +20,7 @@ pub mod raw;
 pub mod requests;
 pub mod scheduling;
 pub mod serving;
+pub mod share;
 pub mod simulated_disk;
 pub mod sparse_logs;
 pub mod strict_check;

@@ -6,9 +6,13 @@ use highwater::kafka::Disconnect;
 use highwater::kafka::codec::newer_versions;
 use highwater::kafka::guard;
 use highwater::kafka::wire::{Malformed, Reader, Writer};
-use kafka_protocol::messages::{AddRaftVoterRequest, ApiVersionsRequest};
+use kafka_protocol::messages::{
+    AddRaftVoterRequest, ApiVersionsRequest, ShareAcknowledgeRequest, ShareFetchRequest,
+};
+use kafka_protocol::protocol::{Decodable, Message};
 
 use crate::messages::Decoded;
+use crate::share_delivery::{SHARE_ACKNOWLEDGE, SHARE_FETCH, without_lock_timeout};
 use crate::topic_ids::re_encode;
 
 pub(crate) const LIST_OFFSETS: i16 = 2;
@@ -25,19 +29,33 @@ pub(crate) fn request(key: i16, version: i16, body: &Bytes) -> Option<Result<Dec
         (API_VERSIONS, 5) => {
             Some(re_encode(body, ApiVersionsRequestV5::decode, ApiVersionsRequestV5::encode))
         }
-        (ADD_RAFT_VOTER, 1) => {
-            let layout = crate::synthetic::layout(crate::peer::api(key));
-            let known = newer_versions::body::<AddRaftVoterRequest>(body.clone(), version, layout);
-            let decoded = |it| Decoded { rest: 0, encoded: body.clone(), text: format!("{it:?}") };
-            Some(known.map(decoded).map_err(|error| error.to_string()))
+        (ADD_RAFT_VOTER, 1) => Some(without_new_fields::<AddRaftVoterRequest>(key, version, body)),
+        (SHARE_FETCH, 2) => Some(without_new_fields::<ShareFetchRequest>(key, version, body)),
+        (SHARE_ACKNOWLEDGE, 2) => {
+            Some(without_new_fields::<ShareAcknowledgeRequest>(key, version, body))
         }
         _ => None,
     }
 }
 
+fn without_new_fields<M: Decodable + Message + std::fmt::Debug>(
+    key: i16,
+    version: i16,
+    body: &Bytes,
+) -> Result<Decoded, String> {
+    let layout = crate::synthetic::layout(crate::peer::api(key));
+    let known = newer_versions::body::<M>(body.clone(), version, layout);
+    let decoded = |it| Decoded { rest: 0, encoded: body.clone(), text: format!("{it:?}") };
+    known.map(decoded).map_err(|error| error.to_string())
+}
+
 /// Decodes a response that has fields unknown to the generated codec; `None` for other responses.
 pub(crate) fn response(key: i16, version: i16, body: &Bytes) -> Option<Result<Decoded, String>> {
     match (key, version) {
+        (SHARE_ACKNOWLEDGE, 2) => {
+            let known = crate::messages::response(key, 1, without_lock_timeout(body, version).0);
+            Some(known.map(|known| Decoded { encoded: body.clone(), ..known }))
+        }
         (DELETE_GROUPS, 3) => {
             Some(re_encode(body, |body| DeletedGroups::decode(&body), DeletedGroups::encode))
         }

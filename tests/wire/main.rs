@@ -65,6 +65,7 @@ mod request_memory;
 mod response_memory;
 mod sasl;
 mod scheduling;
+mod share_delivery;
 mod share_groups;
 mod synthetic;
 mod testing;

@@ -6,7 +6,7 @@ use highwater::kafka::codec::fetch::GENERATED_VERSION_MAX;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable, Encodable};
 
-use crate::{lifted, topic_ids, txn_markers, txn_offsets};
+use crate::{lifted, share_delivery, topic_ids, txn_markers, txn_offsets};
 
 // The generated codec lacks UnregisterController, which has the layout of UnregisterBroker.
 type UnregisterControllerRequest = UnregisterBrokerRequest;
@@ -44,6 +44,7 @@ pub(crate) fn generated_version(key: i16, version: i16) -> i16 {
         lifted::DESCRIBE_LOG_DIRS => version.min(4),
         lifted::DELETE_GROUPS => version.min(2),
         lifted::ADD_RAFT_VOTER | lifted::DESCRIBE_SHARE_GROUP_OFFSETS => 0,
+        share_delivery::SHARE_FETCH | share_delivery::SHARE_ACKNOWLEDGE => 1,
         _ => version,
     }
 }
@@ -141,6 +142,8 @@ by_key! {
     75 => DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse;
     76 => ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse;
     77 => ShareGroupDescribeRequest, ShareGroupDescribeResponse;
+    78 => ShareFetchRequest, ShareFetchResponse;
+    79 => ShareAcknowledgeRequest, ShareAcknowledgeResponse;
     80 => AddRaftVoterRequest, AddRaftVoterResponse;
     81 => RemoveRaftVoterRequest, RemoveRaftVoterResponse;
     90 => DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse;

@@ -25,6 +25,7 @@ use crate::broker::quotas::Quotas;
 use crate::broker::registry::{NewRegistry, PartitionRegistry, Placement};
 use crate::broker::response_memory::ResponseMemory;
 use crate::broker::scheduler::Scheduler;
+use crate::broker::share::ShareDelivery;
 use crate::broker::sync::SyncThreads;
 use crate::broker::{ADMIN_REQUESTS_MAX, Broker};
 use crate::coordinator::runtime::StateMemory;
@@ -73,14 +74,18 @@ impl Broker {
             Coordinators::new(&context, &coordinator_memory, Box::new(Weak::clone(this)));
         let session_slots = context.settings.max_incremental_fetch_session_cache_slots;
         let fetch_sessions = FetchSessions::with_budget(session_slots, &context.budget);
+        let data_plane =
+            DataPlane::new(&context, Arc::clone(&coordinators), fetch_sessions.share());
+        let dead_letters = DeadLetters::new(this, &context);
         Self {
-            data_plane: DataPlane::new(&context, Arc::clone(&coordinators), fetch_sessions.share()),
+            share_delivery: ShareDelivery::new(&context, &coordinators, &data_plane, &dead_letters),
+            data_plane,
             answer_memory: ResponseMemory::with_clock(
                 Arc::clone(&context.budget),
                 context.settings.memory_limit_bytes,
                 Arc::clone(&context.env.clock),
             ),
-            dead_letters: DeadLetters::new(this, &context),
+            dead_letters,
             moves: Arc::clone(background.moves()),
             tls: Arc::new(TlsListeners::new(&context.settings, Arc::clone(&context.env.clock))),
             sasl: OnceLock::new(),

@@ -27,6 +27,7 @@ mod resources;
 mod rights;
 mod schedules;
 mod shards;
+mod share_fetch;
 mod share_groups;
 mod throttling;
 mod tokens;
@@ -60,6 +61,7 @@ pub(crate) use self::transactions::{
     TxnPartitions, TxnRequester,
 };
 pub(crate) use self::users::ScramUsers;
+use crate::broker::share::OwnedSessions;
 use crate::broker::{Broker, Step};
 use crate::env::Clock;
 use crate::security::Principal;
@@ -80,16 +82,15 @@ struct Inner {
     subject: Option<rights::Subject>,
     hints: bootstrap::ClientHints,
     throttling: throttling::Throttling,
+    share_sessions: OwnedSessions,
 }
 
 impl Session {
     pub(crate) fn new(broker: Arc<Broker>, caller: Caller) -> Self {
         let (subject, hints) = (rights::Subject::of(&broker, &caller), Default::default());
-        Self(
-            Arc::new(Inner { broker, caller, subject, hints, throttling: Default::default() }),
-            None,
-            None,
-        )
+        let (throttling, share_sessions) = Default::default();
+        let inner = Inner { broker, caller, subject, hints, throttling, share_sessions };
+        Self(Arc::new(inner), None, None)
     }
 
     pub(crate) fn caller(&self) -> &Caller {

@@ -29,11 +29,13 @@ pub(crate) enum Pool {
     Schedules,
     /// The usage counters of client quotas.
     Quotas,
+    /// Share sessions and loaded share-partitions.
+    ShareDelivery,
 }
 
 impl Pool {
     /// Every pool, in the order of the variants.
-    pub(crate) const ALL: [Self; 13] = [
+    pub(crate) const ALL: [Self; 14] = [
         Self::Requests,
         Self::DecodedRequests,
         Self::Responses,
@@ -47,6 +49,7 @@ impl Pool {
         Self::Logins,
         Self::Schedules,
         Self::Quotas,
+        Self::ShareDelivery,
     ];
 
     /// The value of the `pool` label in metrics.
@@ -65,6 +68,7 @@ impl Pool {
             Self::Logins => "logins",
             Self::Schedules => "schedules",
             Self::Quotas => "quotas",
+            Self::ShareDelivery => "share_delivery",
         }
     }
 
@@ -79,7 +83,7 @@ impl Pool {
                 budget_bytes / 4
             }
             Self::Schedules => budget_bytes / 4,
-            Self::FetchSessions => budget_bytes / 8,
+            Self::FetchSessions | Self::ShareDelivery => budget_bytes / 8,
             Self::Logins => budget_bytes / 16,
             Self::Quotas => budget_bytes / 32,
         }
@@ -91,7 +95,7 @@ impl Pool {
             Self::Requests | Self::Decompression | Self::Logins => Role::Transient,
             Self::DecodedRequests | Self::Responses => Role::Completion,
             Self::Cleaner | Self::Coordinators | Self::ProducerState | Self::Tls => Role::State,
-            Self::Schedules | Self::Quotas => Role::State,
+            Self::Schedules | Self::Quotas | Self::ShareDelivery => Role::State,
             Self::TailCache | Self::FetchSessions => Role::Cache,
         }
     }

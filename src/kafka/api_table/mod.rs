@@ -77,6 +77,7 @@ pub enum Body {
 pub const API_VERSIONS: i16 = 18;
 
 const FETCH: i16 = 1;
+const SHARE_FETCH: i16 = 78;
 
 /// An API together with its handler.
 #[derive(Clone, Copy, Debug)]
@@ -123,7 +124,7 @@ impl Api {
     /// SyncGroup do not count: at shutdown they get a response, so that members look for another
     /// coordinator.
     pub const fn is_long_poll(&self) -> bool {
-        self.key == FETCH
+        matches!(self.key, FETCH | SHARE_FETCH)
     }
 
     /// Whether clients send this API only to a partition leader or a coordinator, and so only to an

@@ -43,6 +43,8 @@ pub(super) const FETCH: Rights = needs(&[(Read, Topic), (ClusterAction, Cluster)
     "A consumer needs the first, on every request of a fetch session. A replica needs only \
      the second.",
 );
+pub(super) const SHARE_RECORDS: Rights =
+    needs(&[(Read, Group), (Read, Topic)]).note("On every request of a share session.");
 pub(super) const LIST_OFFSETS: Rights = needs(&[(Describe, Topic)]);
 pub(super) const METADATA: Rights = needs(&[(Describe, Topic), (Create, Topic)]).note(
     "A list of all topics is filtered. Create on the topic or the cluster is needed only for \

@@ -63,6 +63,8 @@ pub(super) mod remove_raft_voter;
 pub(super) mod renew_delegation_token;
 pub(super) mod sasl_authenticate;
 pub(super) mod sasl_handshake;
+pub(super) mod share_acknowledge;
+pub(super) mod share_fetch;
 pub(super) mod share_group_describe;
 pub(super) mod share_group_heartbeat;
 pub(super) mod shared;

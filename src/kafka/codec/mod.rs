@@ -8,6 +8,7 @@ pub mod newer_versions;
 pub mod offsets;
 pub mod produce;
 pub(crate) mod share_offsets;
+pub(super) mod share_requests;
 pub mod txn_markers;
 pub mod txn_offsets;
 

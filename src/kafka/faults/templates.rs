@@ -210,6 +210,9 @@ static TEMPLATES: &[(&str, Template)] = &[
     ("ShareGroupDescribe", &[
         THROTTLE, Each(&[Code, NULL, KEY, BLANK, Int(4, 0), Int(4, 0), BLANK, Empty, NO_OPERATIONS]),
     ]),
+    // error_message, acquisition_lock_timeout_ms, responses, node_endpoints
+    ("ShareFetch", &[THROTTLE, Code, NULL, Int(4, 0), Empty, Empty]),
+    ("ShareAcknowledge", &[THROTTLE, Code, NULL, since(2, &[Int(4, 0)]), Empty, Empty]),
     ("AddRaftVoter", &[THROTTLE, Code, NULL]),
     ("RemoveRaftVoter", &[THROTTLE, Code, NULL]),
     // topics, error_code, error_message

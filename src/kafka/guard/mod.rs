@@ -22,6 +22,8 @@ mod requests;
 mod sasl_requests;
 mod schema;
 #[rustfmt::skip] // One field per line, with its name.
+mod share_fetch_requests;
+#[rustfmt::skip] // One field per line, with its name.
 mod share_group_requests;
 mod walk;
 
@@ -32,6 +34,7 @@ pub(crate) use quota_requests::*;
 pub use requests::*;
 pub(crate) use sasl_requests::*;
 pub use schema::{Field, Kind};
+pub(crate) use share_fetch_requests::*;
 pub(crate) use share_group_requests::*;
 pub use walk::{ELEMENTS_MAX, Stripped, check, strip_new_fields};
 pub(super) use walk::{measure, with_valid_text};

@@ -95,6 +95,8 @@ const CASES: &[Case] = &[
     (75, ANY, "_ _ 100", &[(DESCRIBE, TOPIC)]),
     (76, ANY, "_ _ 7 ~", &[(READ, GROUP), (DESCRIBE, TOPIC)]),
     (77, ANY, "", &[(DESCRIBE, GROUP)]),
+    (78, ANY, "_ m 0 0 1 9999 1 1 0 0 _ _ _ 0 [] []", &[(READ, GROUP), (READ, TOPIC)]),
+    (79, ANY, "_ sessionless 1", &[(READ, GROUP)]),
     (80, ANY, "~ 30000 9", ALTER_CLUSTER),
     (81, ANY, "~ 9", ALTER_CLUSTER),
     (90, ANY, "", &[(DESCRIBE, GROUP), (DESCRIBE, TOPIC)]),

@@ -9,6 +9,7 @@ mod every_api;
 mod filtering;
 mod requests;
 mod schedules;
+mod share_sessions;
 mod vulnerabilities;
 
 use std::net::SocketAddr;

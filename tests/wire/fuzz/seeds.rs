@@ -233,7 +233,8 @@ pub fn properties_files() -> Vec<Seed> {
 /// Requests of real clients, including their headers.
 pub fn requests() -> Vec<Seed> {
     let quorum = recorded(include_bytes!("../../golden/quorum/steps.jsonl.gz"));
-    seeds(captured().into_iter().chain(quorum), no_repair)
+    let share = recorded(include_bytes!("../../golden/share_delivery/steps.jsonl.gz"));
+    seeds(captured().into_iter().chain(quorum).chain(share), no_repair)
 }
 
 /// The requests of a recording, each with a header.

@@ -10,5 +10,6 @@ pub(super) mod mutations;
 pub(in crate::kafka) mod read_errors;
 pub(super) mod requested_topics;
 pub(super) mod share_groups;
+pub(super) mod share_responses;
 pub(super) mod tokens;
 pub(super) mod transactions;

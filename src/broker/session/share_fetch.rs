@@ -1,0 +1,57 @@
+//! Acquiring and acknowledging records as a member of a share group.
+//!
+//! A share session belongs to the [`Session`] that opened it, and is closed when the last clone of
+//! that is dropped. A front end without connections must keep the `Session` between requests.
+
+use super::{Session, map_step};
+use crate::broker::Step;
+use crate::broker::share::{ShareGroupStats, ShareRequest, ShareRequestError, ShareResponse};
+use crate::config::Layers;
+use crate::security::acl::{Operation, Resource};
+
+impl Session {
+    /// Applies the acknowledgements of `request`, and then fetches if it asks for that. The result
+    /// is ready once the acknowledgements are durable.
+    pub(crate) fn share_request(
+        &self,
+        mut request: ShareRequest<'_>,
+    ) -> Step<Result<ShareResponse, ShareRequestError>> {
+        let broker = self.broker();
+        if broker.metadata.image().share_version() == 0 {
+            return Step::Now(Err(ShareRequestError::Disabled));
+        }
+        if self.authorize(Operation::Read, Resource::group(request.group)).is_err() {
+            return Step::Now(Err(ShareRequestError::Denied));
+        }
+        if let Some(limits) = request.fetch.as_mut().map(|fetch| &mut fetch.limits) {
+            let broker_max = usize::try_from(broker.settings.fetch_max_bytes).unwrap_or(0);
+            // A limit of 0 would mean that the request does not fetch.
+            let allowed = broker_max.min(self.fetch_bytes_max()).max(1);
+            limits.bytes_max = limits.bytes_max.min(allowed);
+            limits.bytes_min = limits.bytes_min.min(limits.bytes_max);
+        }
+        let may_read =
+            |topic: &str| self.authorize(Operation::Read, Resource::topic(topic)).is_ok();
+        let step = broker.share_delivery.serve(&request, &self.0.share_sessions, &may_read);
+        let session = self.clone();
+        map_step(step, move |result| {
+            result.inspect(|response| session.charge_fetch(response.record_bytes()))
+        })
+    }
+
+    /// The share groups in use on this broker, as many as `highwater.metrics.group.series.max`
+    /// allows if each has `series_per_group` series.
+    pub(crate) fn share_group_stats(&self, series_per_group: usize) -> Vec<ShareGroupStats> {
+        /// A series counts once more for every this many bytes of its group id.
+        const ID_BYTES_PER_SERIES: usize = 128;
+        let broker = self.broker();
+        let layers = Layers::from_statics(&broker.settings.statics);
+        let mut series_left = layers.size("highwater.metrics.group.series.max");
+        let mut groups = broker.share_delivery.stats();
+        groups.retain(|stats| {
+            let series = series_per_group * (1 + stats.group.len() / ID_BYTES_PER_SERIES);
+            series_left.checked_sub(series).inspect(|left| series_left = *left).is_some()
+        });
+        groups
+    }
+}

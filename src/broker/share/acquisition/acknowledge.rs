@@ -1,0 +1,178 @@
+//! Ends or renews locks: by acknowledgement, or because their holder has left.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use super::ranges::{State, Status};
+use super::{Acquisitions, Policy, Undeliverable, len};
+use crate::broker::dead_letters::DeadLetterCause;
+use crate::types::Offset;
+
+/// What a member says about a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AcknowledgeType {
+    /// The offset has no record for the application.
+    Gap,
+    Accept,
+    /// Processing failed and may succeed later.
+    Release,
+    /// Processing cannot succeed.
+    Reject,
+    /// Processing needs more time (KIP-1222).
+    Renew,
+}
+
+impl AcknowledgeType {
+    /// In the order of the variants, which is that of Kafka's ids.
+    pub(crate) const ALL: [Self; 5] =
+        [Self::Gap, Self::Accept, Self::Release, Self::Reject, Self::Renew];
+
+    pub(crate) fn name(self) -> &'static str {
+        ["gap", "accept", "release", "reject", "renew"][self as usize]
+    }
+}
+
+/// One verdict on consecutive records.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Acknowledgement {
+    pub(crate) offsets: Range<Offset>,
+    pub(crate) kind: AcknowledgeType,
+}
+
+/// Why none of a member's acknowledgements for a partition took effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum AcknowledgeError {
+    #[error("The acknowledged ranges must be non-empty, ascending and disjoint.")]
+    Unordered,
+    #[error("Offset {0} is past the acquired records.")]
+    NeverAcquired(Offset),
+    #[error("Offset {0} is not acquired: its lock has expired, or it was acknowledged before.")]
+    NotAcquired(Offset),
+    #[error("Offset {0} is acquired by another member.")]
+    OtherMember(Offset),
+    #[error("Renewing acquisition locks is not enabled for the group.")]
+    RenewDisabled,
+}
+
+impl Acquisitions {
+    /// Applies all acknowledgements or none. Offsets below the start offset are ignored.
+    pub(in crate::broker::share) fn acknowledge(
+        &mut self,
+        member: &str,
+        acknowledgements: &[Acknowledgement],
+        policy: &Policy,
+        now: Duration,
+    ) -> Result<(), AcknowledgeError> {
+        let mut previous_end = Offset::NONE;
+        for acknowledgement @ Acknowledgement { offsets, .. } in acknowledgements {
+            if offsets.is_empty() || offsets.start < previous_end {
+                return Err(AcknowledgeError::Unordered);
+            }
+            previous_end = offsets.end;
+            self.check(member, acknowledgement, policy)?;
+        }
+        for Acknowledgement { offsets, kind } in acknowledgements {
+            for (offsets, status) in self.select(offsets.clone(), |_| true) {
+                self.counts.acknowledged[*kind as usize] += len(&offsets);
+                self.apply(*kind, offsets, status, policy, now);
+            }
+        }
+        Ok(())
+    }
+
+    /// Releases every record that `member` holds.
+    pub(in crate::broker::share) fn release_member(
+        &mut self,
+        member: &str,
+        policy: &Policy,
+        now: Duration,
+    ) {
+        let held = self.ranges.deadlines().filter(|(.., status)| status.is_held_by(member));
+        let held: Vec<_> = held.map(|(_, offsets, status)| (offsets, status.clone())).collect();
+        for (offsets, status) in held {
+            self.release(offsets, &status, policy, now);
+        }
+    }
+
+    fn check(
+        &self,
+        member: &str,
+        Acknowledgement { offsets, kind }: &Acknowledgement,
+        policy: &Policy,
+    ) -> Result<(), AcknowledgeError> {
+        // With nothing in flight, Kafka reports a wrong state instead: a restart has the same look.
+        if offsets.end > self.ranges.end() && self.ranges.count() > 0 {
+            return Err(AcknowledgeError::NeverAcquired(offsets.start.max(self.ranges.end())));
+        }
+        self.ranges.within(offsets.clone()).try_for_each(|(part, status)| match status.state {
+            State::Acquired { .. } if !status.is_held_by(member) => {
+                Err(AcknowledgeError::OtherMember(part.start))
+            }
+            State::Acquired { .. } if *kind == AcknowledgeType::Renew && !policy.renew_enabled => {
+                Err(AcknowledgeError::RenewDisabled)
+            }
+            State::Acquired { .. } => Ok(()),
+            _ => Err(AcknowledgeError::NotAcquired(part.start)),
+        })
+    }
+
+    fn apply(
+        &mut self,
+        kind: AcknowledgeType,
+        offsets: Range<Offset>,
+        mut status: Status,
+        policy: &Policy,
+        now: Duration,
+    ) {
+        match kind {
+            AcknowledgeType::Gap => self.change(offsets, status.with(State::Archived)),
+            AcknowledgeType::Accept => self.change(offsets, status.with(State::Acknowledged)),
+            AcknowledgeType::Release => self.release(offsets, &status, policy, now),
+            AcknowledgeType::Reject => {
+                self.give_up(offsets, &status, DeadLetterCause::Rejected, policy);
+            }
+            AcknowledgeType::Renew => {
+                if let State::Acquired { until, .. } = &mut status.state {
+                    *until = now + policy.lock_duration;
+                }
+                self.ranges.set(offsets, status);
+            }
+        }
+    }
+
+    /// Ends a delivery that failed at `failed_at`.
+    pub(super) fn release(
+        &mut self,
+        offsets: Range<Offset>,
+        status: &Status,
+        policy: &Policy,
+        failed_at: Duration,
+    ) {
+        let first_kept = self.log_start_offset.clamp(offsets.start, offsets.end);
+        self.change(offsets.start..first_kept, status.with(State::Archived));
+        let offsets = first_kept..offsets.end;
+        if status.delivery_count >= policy.delivery_count_limit {
+            return self.give_up(offsets, status, DeadLetterCause::DeliveryLimit, policy);
+        }
+        let state = match policy.delay(status.delivery_count, &self.jitter) {
+            Some(delay) => State::Waiting { until: failed_at.saturating_add(delay) },
+            None => State::Available,
+        };
+        self.change(offsets, status.with(state));
+    }
+
+    fn give_up(
+        &mut self,
+        offsets: Range<Offset>,
+        status: &Status,
+        cause: DeadLetterCause,
+        policy: &Policy,
+    ) {
+        if !policy.has_dead_letters || offsets.is_empty() {
+            return self.change(offsets, status.with(State::Archived));
+        }
+        self.change(offsets.clone(), status.with(State::Archiving));
+        let delivery_count = status.delivery_count;
+        self.undeliverable.push(Undeliverable { offsets, delivery_count, cause });
+    }
+}

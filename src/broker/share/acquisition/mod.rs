@@ -1,0 +1,168 @@
+//! The delivery state of the records of one share-partition (KIP-932; Kafka's `SharePartition`),
+//! as a pure state machine: no I/O, no clock and no lock.
+//!
+//! ```text
+//!              acquire             accept
+//! Available ------------> Acquired -------> Acknowledged
+//!   ^   ^                  | | |
+//!   |   +-- release -------+ | +-- reject, delivery limit --> Archiving --> Archived
+//!   +------ Waiting <--------+     (Archiving only with a dead-letter topic)
+//! ```
+//!
+//! A change takes effect at once, and [`Acquisitions::take_update`] returns what must be written to
+//! make it durable. Locks and back-off deadlines are never written.
+//!
+//! - `ranges` stores the state of ranges of offsets.
+//! - `acquire` hands records out, and `acknowledge` ends their locks.
+//! - `durable` converts from and to the stored state.
+//! - `policy` has the group's settings.
+
+mod acknowledge;
+mod acquire;
+mod durable;
+mod policy;
+mod ranges;
+#[cfg(test)]
+mod simulation;
+#[cfg(test)]
+mod tests;
+
+use std::ops::{AddAssign, Range};
+use std::time::Duration;
+
+pub(crate) use self::acknowledge::{AcknowledgeError, AcknowledgeType, Acknowledgement};
+pub(crate) use self::acquire::{AcquireMode, AcquiredRange};
+pub(super) use self::acquire::{Acquired, Claim};
+pub(super) use self::durable::Undeliverable;
+pub(super) use self::policy::Policy;
+use self::ranges::{Ranges, State, Status};
+use crate::env::SeededRandom;
+use crate::types::Offset;
+
+/// The records of one share-partition from its start offset on.
+#[derive(Debug)]
+pub(super) struct Acquisitions {
+    ranges: Ranges,
+    /// The highest log start offset seen. Nothing below it is handed out again.
+    log_start_offset: Offset,
+    /// The offsets whose durable state has changed since the last update, in any order.
+    changed: Vec<Range<Offset>>,
+    /// The records that have become `Archiving` since the last update.
+    undeliverable: Vec<Undeliverable>,
+    counts: DeliveryCounts,
+    jitter: SeededRandom,
+}
+
+/// Numbers of records, for metrics.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct DeliveryCounts {
+    /// Indexed by [`AcknowledgeType`].
+    pub(crate) acknowledged: [i64; AcknowledgeType::ALL.len()],
+    pub(crate) redelivered: i64,
+    pub(crate) locks_expired: i64,
+}
+
+impl Acquisitions {
+    /// Returns when the next lock or back-off ends.
+    pub(super) fn next_deadline(&self) -> Option<Duration> {
+        self.ranges.deadlines().next().map(|(deadline, ..)| deadline)
+    }
+
+    /// Ends the locks and back-offs that are due. Call it before any other change.
+    pub(super) fn expire(&mut self, policy: &Policy, now: Duration) {
+        while let Some((deadline, offsets, status)) = self.first_due(now) {
+            if matches!(status.state, State::Waiting { .. }) {
+                self.ranges.set(offsets, status.with(State::Available));
+            } else {
+                self.counts.locks_expired += len(&offsets);
+                self.release(offsets, &status, policy, deadline);
+            }
+        }
+    }
+
+    fn first_due(&self, now: Duration) -> Option<(Duration, Range<Offset>, Status)> {
+        let (deadline, offsets, status) = self.ranges.deadlines().next()?;
+        (deadline <= now).then(|| (deadline, offsets, status.clone()))
+    }
+
+    /// Archives the records that the log has deleted. Acquired ones follow when their lock ends.
+    pub(super) fn advance_log_start(&mut self, log_start_offset: Offset) {
+        if log_start_offset > self.log_start_offset {
+            self.log_start_offset = log_start_offset;
+            self.archive_unlocked(self.ranges.start()..log_start_offset);
+        }
+    }
+
+    /// Archives records whose dead letters have been written.
+    pub(super) fn finish_archiving(&mut self, offsets: Range<Offset>) {
+        for (offsets, status) in self.select(offsets, |state| *state == State::Archiving) {
+            self.change(offsets, status.with(State::Archived));
+        }
+    }
+
+    /// Returns the number of records that members hold.
+    pub(super) fn acquired_records(&self) -> i64 {
+        self.ranges.totals().acquired
+    }
+
+    /// Returns the number of records in back-off.
+    pub(super) fn waiting_records(&self) -> i64 {
+        self.ranges.totals().waiting
+    }
+
+    /// Returns true if loading the durable state would lose no lock, back-off or dead letter.
+    pub(super) fn is_idle(&self) -> bool {
+        self.next_deadline().is_none() && self.ranges.totals().archiving == 0
+    }
+
+    /// Returns an estimate of the heap memory in use.
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.ranges.memory_bytes()
+    }
+
+    /// Returns what has happened since the last call.
+    pub(super) fn take_counts(&mut self) -> DeliveryCounts {
+        std::mem::take(&mut self.counts)
+    }
+
+    /// Archives the records in `offsets` that wait for delivery, without a dead letter.
+    fn archive_unlocked(&mut self, offsets: Range<Offset>) {
+        let is_unlocked = |state: &State| matches!(state, State::Available | State::Waiting { .. });
+        for (offsets, status) in self.select(offsets, is_unlocked) {
+            self.change(offsets, status.with(State::Archived));
+        }
+    }
+
+    /// Copies the parts of `offsets` whose state is `wanted`, so that they can be changed.
+    fn select(
+        &self,
+        offsets: Range<Offset>,
+        wanted: impl Fn(&State) -> bool,
+    ) -> Vec<(Range<Offset>, Status)> {
+        let parts = self.ranges.within(offsets).filter(|(_, status)| wanted(&status.state));
+        parts.map(|(offsets, status)| (offsets, status.clone())).collect()
+    }
+
+    /// Makes a change that must become durable.
+    fn change(&mut self, offsets: Range<Offset>, status: Status) {
+        if !offsets.is_empty() {
+            self.ranges.set(offsets.clone(), status);
+            self.changed.push(offsets);
+        }
+    }
+}
+
+impl AddAssign for DeliveryCounts {
+    fn add_assign(&mut self, other: Self) {
+        for (sum, count) in self.acknowledged.iter_mut().zip(other.acknowledged) {
+            *sum += count;
+        }
+        self.redelivered += other.redelivered;
+        self.locks_expired += other.locks_expired;
+    }
+}
+
+/// Returns the number of offsets in a range.
+pub(super) fn len(offsets: &Range<Offset>) -> i64 {
+    offsets.end.get().saturating_sub(offsets.start.get())
+}

@@ -1,0 +1,121 @@
+//! The task of a loaded share-partition. It loads the state, confirms the writes in order, has the
+//! dead letters written, and runs the one timer for all locks and back-offs. The share-partition is
+//! closed when the task ends, and the task ends when the share-partition is closed.
+
+use std::collections::VecDeque;
+use std::future::pending;
+use std::ops::Range;
+use std::sync::Arc;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+
+use super::SharePartitionError;
+use super::acquisition::Undeliverable;
+use super::load::load;
+use super::partition::{PendingWrite, SharePartition};
+use crate::broker::coordinators::ShareStateError;
+use crate::broker::dead_letters::DeadLetter;
+use crate::broker::step::BoxFuture;
+use crate::env;
+use crate::types::Offset;
+
+pub(super) fn spawn(partition: Arc<SharePartition>) {
+    let driver =
+        Driver { partition, writes: VecDeque::new(), dead_letters: FuturesUnordered::new() };
+    // Detached: closing the share-partition or shutting down ends it.
+    drop(env::spawn(driver.run()));
+}
+
+struct Driver {
+    partition: Arc<SharePartition>,
+    writes: VecDeque<PendingWrite>,
+    /// Each yields its offsets when their dead letters are durable. The window bounds them.
+    dead_letters: FuturesUnordered<BoxFuture<Range<Offset>>>,
+}
+
+impl Driver {
+    async fn run(mut self) {
+        let result = match load(&self.partition).await {
+            Ok(()) => self.serve().await,
+            Err(reason) => Err(reason),
+        };
+        if let Err(reason) = result {
+            self.partition.close(reason);
+        }
+    }
+
+    /// Returns `Ok` at shutdown, once the responses that wait for writes have their result.
+    async fn serve(&mut self) -> Result<(), SharePartitionError> {
+        let partition = Arc::clone(&self.partition);
+        let delivery = &partition.group.delivery;
+        let shutdown = delivery.shutdown.requested();
+        tokio::pin!(shutdown);
+        // This resumes the dead letters that the stored state has.
+        partition.on_timer()?;
+        let (mut timer_at, mut timer) = (None, None);
+        loop {
+            let wanted_at = partition.take_work(&mut self.writes)?;
+            if wanted_at != timer_at {
+                timer_at = wanted_at;
+                timer = timer_at.map(|at| delivery.env.clock.sleep_until(at));
+            }
+            let is_flushed = self.writes.is_empty();
+            let write = self.writes.front_mut().map(|write| &mut write.result);
+            tokio::select! {
+                biased;
+                () = or_pending(timer.as_mut()) => {
+                    (timer_at, timer) = (None, None);
+                    partition.on_timer()?;
+                }
+                result = or_pending(write) => self.on_written(result)?,
+                Some(offsets) = self.dead_letters.next() => {
+                    let policy = &partition.group.settings().policy;
+                    partition.change(policy, |records, _, _| records.finish_archiving(offsets))?;
+                }
+                () = partition.has_work.notified() => {}
+                () = &mut shutdown, if is_flushed => return Ok(()),
+            }
+        }
+    }
+
+    fn on_written(&mut self, result: Result<(), ShareStateError>) -> Result<(), ShareStateError> {
+        let key = self.partition.key();
+        if let Err(ShareStateError::Unavailable(error)) = &result
+            && !self.partition.group.delivery.shutdown.is_requested()
+        {
+            tracing::warn!(
+                group = ?key.group, topic_id = %key.topic_id, partition = %key.partition, %error,
+                "failed to write the state of a share-partition; its locks end and it is reloaded"
+            );
+        }
+        result?;
+        let write = self.writes.pop_front().expect("the first write has completed");
+        self.partition.confirm(write.number);
+        for Undeliverable { offsets, delivery_count, cause } in write.undeliverable {
+            let (first, last) = (offsets.start, offsets.end.plus(-1));
+            let letter = DeadLetter { key: key.clone(), first, last, delivery_count, cause };
+            let written = self.partition.group.delivery.dead_letters.write(letter);
+            self.dead_letters.push(Box::pin(async move {
+                written.await;
+                offsets
+            }));
+        }
+        Ok(())
+    }
+}
+
+/// This also runs after a panic, and when the runtime drops the task.
+impl Drop for Driver {
+    fn drop(&mut self) {
+        self.partition.close(SharePartitionError::StateUnavailable);
+        self.partition.group.remove(&self.partition);
+    }
+}
+
+async fn or_pending<F: Future>(future: Option<F>) -> F::Output {
+    match future {
+        Some(future) => future.await,
+        None => pending().await,
+    }
+}

@@ -1,0 +1,274 @@
+//! The fetch of a share request: passes over the partitions of the session, and the wait between
+//! them. `read` serves one partition.
+//!
+//! A pass runs on the async thread, and is repeated on the blocking pool if it needs the disk. A
+//! fetch without records waits in the purgatories of its logs, its share-partitions and its
+//! session. It registers there, makes another pass, and only then waits.
+
+mod read;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use self::read::{Allowance, Outcome, Reading, Source, Target};
+use super::group::GroupSettings;
+use super::reply::Reply;
+use super::resolver::Resolver;
+use super::sessions::ShareSession;
+use super::{AcquireMode, SharePartitionError, TopicIdPartition};
+use crate::broker::partition::DelayedFetch;
+use crate::broker::step::off_thread;
+use crate::log::Isolation;
+
+/// A fetch that has waited this long completes early if other requests are waiting for memory.
+const WAIT_UNDER_PRESSURE: Duration = Duration::from_secs(1);
+
+/// How much a fetch may return, and how long it waits.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ShareFetchLimits {
+    pub(crate) wait: Duration,
+    /// Until the wait is over, nothing is acquired while fewer bytes are available.
+    pub(crate) bytes_min: usize,
+    /// The first batch is returned even if it is larger.
+    pub(crate) bytes_max: usize,
+    pub(crate) records_max: i64,
+    /// The preferred number of records in an acquired range.
+    pub(crate) batch_size: i64,
+    pub(crate) mode: AcquireMode,
+}
+
+/// The result of a pass.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Progress {
+    Done,
+    NeedsFiles,
+    /// It got nothing but should be repeated: it skipped records, or others were faster.
+    Again,
+    /// It got nothing because a share-partition is being loaded.
+    Loading,
+    /// It needs this many more bytes.
+    Waiting(usize),
+}
+
+pub(super) struct Fetcher {
+    session: Arc<ShareSession>,
+    settings: Arc<GroupSettings>,
+    limits: ShareFetchLimits,
+    /// In the order in which they are read.
+    targets: Vec<Target>,
+    unresolved: Vec<(TopicIdPartition, SharePartitionError)>,
+}
+
+impl Fetcher {
+    /// Resolves the partitions of the session, and starts loading their share-partitions.
+    pub(super) fn new(
+        session: Arc<ShareSession>,
+        settings: Arc<GroupSettings>,
+        limits: ShareFetchLimits,
+        session_epoch: i32,
+        resolver: &Resolver<'_>,
+    ) -> Self {
+        let (mut targets, mut unresolved) = (Vec::new(), Vec::new());
+        for (&id, entry) in &mut session.lock().partitions {
+            let previous = entry.attachment.take();
+            let target = resolver.resolve(id).and_then(|(log, leader_epoch)| {
+                let attachment = match previous.filter(|it| it.is_current(leader_epoch)) {
+                    Some(current) => current,
+                    None => session.group.attach(id, leader_epoch)?,
+                };
+                Ok(Target::new(Arc::clone(entry.attachment.insert(attachment).partition()), log))
+            });
+            match target {
+                Ok(target) => targets.push(target),
+                Err(error) => unresolved.push((id, error)),
+            }
+        }
+        // Each partition is first in turn, so that a busy one cannot starve the others.
+        let first = (session_epoch.unsigned_abs() as usize).checked_rem(targets.len());
+        targets.rotate_left(first.unwrap_or(0));
+        Self { session, settings, limits, targets, unresolved }
+    }
+
+    pub(super) fn first_attempt(&mut self) -> Progress {
+        if self.limits.wait.is_zero() {
+            self.limits.bytes_min = 0;
+        }
+        self.pass(Source::Cached)
+    }
+
+    /// Continues until the fetch is done. The wait counts from this call.
+    pub(super) fn wait(mut self, mut progress: Progress) -> impl Future<Output = Self> + Send {
+        let deadline = self.deadline();
+        async move {
+            tokio::pin!(deadline);
+            let mut registration: Option<Registration> = None;
+            loop {
+                match (progress, registration.take()) {
+                    (Progress::Done, _) => return self,
+                    (Progress::NeedsFiles, kept) => {
+                        (self, progress) = self.pass_on_blocking_pool().await;
+                        registration = kept;
+                        continue;
+                    }
+                    (Progress::Again, _) => tokio::task::yield_now().await,
+                    (_, Some(registered)) if registered.progress == progress => tokio::select! {
+                        biased;
+                        // From here on, any pass that is not waiting for a load is the last.
+                        () = &mut deadline, if self.limits.bytes_min > 0 => {
+                            self.limits.bytes_min = 0;
+                        }
+                        () = registered.waiter.satisfied() => {}
+                    },
+                    _ => registration = Some(self.register(progress)),
+                }
+                progress = self.pass(Source::Cached);
+            }
+        }
+    }
+
+    /// Adds the results to `reply`.
+    pub(super) fn finish(self, reply: &mut Reply) {
+        let metrics = &self.session.group.delivery.metrics;
+        let mut state = self.session.lock();
+        let mut must_report = |id, has_error| {
+            let entry = state.partitions.get_mut(&id);
+            entry.is_some_and(|it| std::mem::replace(&mut it.must_report, has_error)) || has_error
+        };
+        for (id, error) in self.unresolved {
+            must_report(id, true);
+            reply.response.partitions.entry(id).or_default().fetch_error = Some(error);
+        }
+        for Target { share, error, records, acquired, start_write, .. } in self.targets {
+            if must_report(share.id, error.is_some()) || !acquired.is_empty() {
+                metrics.bytes_out.add(records.len as u64);
+                let response = reply.response.partitions.entry(share.id).or_default();
+                (response.fetch_error, response.records) = (error, records);
+                response.acquired = acquired;
+                reply.fetched.extend(start_write.map(|write| (share, write)));
+            }
+        }
+    }
+
+    fn pass(&mut self, source: Source) -> Progress {
+        if self.session.has_ended() {
+            return Progress::Done;
+        }
+        let Self { session, settings, limits, targets, .. } = self;
+        let reading = Reading { session, settings, limits: *limits, source };
+        if limits.bytes_min > 1
+            && let Some(progress) = check_bytes_min(reading, targets)
+        {
+            return progress;
+        }
+        let mut allowance = Allowance::new(*limits);
+        let (mut is_loading, mut has_more) = (false, false);
+        for target in targets.iter_mut() {
+            match target.acquire(reading, &mut allowance) {
+                Outcome::NeedsFiles if !allowance.has_delivered() => return Progress::NeedsFiles,
+                Outcome::Loading => is_loading = true,
+                Outcome::Unfinished => has_more = true,
+                Outcome::NeedsFiles | Outcome::Finished => {}
+            }
+        }
+        // An error alone ends no fetch that has other partitions, or the client would spin.
+        let all_failed = targets.iter().all(|target| target.error.is_some());
+        if allowance.has_delivered() || all_failed {
+            Progress::Done
+        } else if has_more {
+            Progress::Again
+        } else if is_loading {
+            Progress::Loading
+        } else if limits.bytes_min == 0 {
+            Progress::Done
+        } else {
+            Progress::Waiting(1)
+        }
+    }
+
+    async fn pass_on_blocking_pool(mut self) -> (Self, Progress) {
+        let logs: Vec<_> = self.targets.iter().map(|target| target.log.clone()).collect();
+        self.session.group.delivery.partitions.open_parallel(logs.iter()).await;
+        off_thread(move || {
+            let progress = self.pass(Source::Files);
+            (self, progress)
+        })
+        .await
+    }
+
+    fn deadline(&self) -> impl Future<Output = ()> + Send + use<> {
+        let delivery = Arc::clone(&self.session.group.delivery);
+        let (wait, deadline) = (self.limits.wait, delivery.env.clock.sleep(self.limits.wait));
+        async move {
+            let pressure = async {
+                delivery.env.clock.sleep(WAIT_UNDER_PRESSURE).await;
+                delivery.memory.wait_for_waiter().await;
+            };
+            tokio::select! {
+                biased;
+                () = deadline => {}
+                () = pressure, if wait > WAIT_UNDER_PRESSURE => {}
+            }
+        }
+    }
+
+    fn register(&self, progress: Progress) -> Registration {
+        let missing = if let Progress::Waiting(bytes) = progress { bytes } else { 1 };
+        let waiter = DelayedFetch::new(missing);
+        let isolation = self.settings.isolation();
+        self.session.waiters.register(&waiter, isolation, usize::MAX);
+        let mut targets = Vec::with_capacity(self.targets.len());
+        for target in self.targets.iter().filter(|target| target.error.is_none()) {
+            target.share.waiters.register(&waiter, isolation, usize::MAX);
+            // While the window is full, appends change nothing.
+            if let Some(purgatory) = target.purgatory()
+                && target.has_room(&self.settings)
+            {
+                purgatory.register(&waiter, isolation, usize::MAX);
+            }
+            targets.push(Target::new(Arc::clone(&target.share), target.log.clone()));
+        }
+        self.session.group.delivery.metrics.fetches_waiting.increment();
+        Registration { waiter, progress, session: Arc::clone(&self.session), targets }
+    }
+}
+
+impl GroupSettings {
+    fn isolation(&self) -> Isolation {
+        match self.configured.read_committed {
+            true => Isolation::ReadCommitted,
+            false => Isolation::ReadUncommitted,
+        }
+    }
+}
+
+/// Returns what a fetch must do first if fewer than `bytes_min` bytes could be acquired.
+fn check_bytes_min(reading: Reading<'_>, targets: &mut [Target]) -> Option<Progress> {
+    let mut missing = reading.limits.bytes_min;
+    for target in targets.iter_mut() {
+        let Some(available) = target.available_bytes(reading, missing) else {
+            return Some(Progress::NeedsFiles);
+        };
+        missing = missing.checked_sub(available).filter(|missing| *missing > 0)?;
+    }
+    targets.iter().any(|target| target.error.is_none()).then_some(Progress::Waiting(missing))
+}
+
+/// A waiting fetch's entries in the purgatories, removed on drop.
+struct Registration {
+    waiter: Arc<DelayedFetch>,
+    /// What the fetch waits for.
+    progress: Progress,
+    session: Arc<ShareSession>,
+    targets: Vec<Target>,
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        let shares = self.targets.iter().map(|target| &target.share.waiters);
+        let logs = self.targets.iter().filter_map(Target::purgatory);
+        for purgatory in shares.chain(logs).chain([&self.session.waiters]) {
+            purgatory.deregister(&self.waiter);
+        }
+        self.session.group.delivery.metrics.fetches_waiting.decrement();
+    }
+}

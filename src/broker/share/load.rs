@@ -1,0 +1,133 @@
+//! Loads a share-partition: reads its stored state, checks it against the log, and chooses a start
+//! offset if it has none.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::acquisition::{Acquisitions, len};
+use super::partition::{SharePartition, StartOffset};
+use super::{SharePartitionError, TopicIdPartition};
+use crate::broker::data::list_offsets::{ListOffsetsPartition, OffsetQuery};
+use crate::broker::partition::Partition;
+use crate::broker::registry::{Lookup, Readable};
+use crate::broker::step::off_thread;
+use crate::config::share_settings::ShareOffsetReset;
+use crate::coordinator::share_state::{DeliveryState, ShareState, StateBatch};
+use crate::log::Isolation;
+use crate::types::{Offset, Timestamp};
+
+pub(super) async fn load(partition: &SharePartition) -> Result<(), SharePartitionError> {
+    let delivery = &partition.group.delivery;
+    let stored =
+        delivery.coordinators.read_share_state(partition.key(), partition.leader_epoch).await?;
+    if let Some(log_end) = log_end_below(partition, &stored).await? {
+        truncate(partition, stored, log_end).await?;
+        // That was a reset, which closes this share-partition like any other.
+        return Err(SharePartitionError::Fenced);
+    }
+    let settings = partition.group.settings();
+    let (start_offset, start) = match (stored.start_offset, settings.configured.offset_reset) {
+        (Some(offset), _) => (offset, StartOffset::Repeatable),
+        (None, reset @ ShareOffsetReset::Earliest) => {
+            (reset_offset(partition, reset).await?, StartOffset::Repeatable)
+        }
+        (None, reset) => (reset_offset(partition, reset).await?, StartOffset::Volatile),
+    };
+    let seed = delivery.env.random.next_u64();
+    let records = Acquisitions::restore(start_offset, &stored.batches, &settings.policy, seed);
+    partition.activate(records, stored.state_epoch, start);
+    Ok(())
+}
+
+/// Returns the log end offset if the state goes beyond it. A power cut without `fsync` durability,
+/// a repair and a restore can shorten the log.
+async fn log_end_below(
+    partition: &SharePartition,
+    stored: &ShareState,
+) -> Result<Option<Offset>, SharePartitionError> {
+    let last_batch_end = stored.batches.last().map(|batch| batch.last.plus(1));
+    let Some(state_end) = last_batch_end.max(stored.start_offset) else { return Ok(None) };
+    let TopicIdPartition { topic_id, partition: index } = partition.id;
+    let end_of = |log: Arc<Partition>| log.offsets().view.log_end;
+    let log_end = match partition.group.delivery.partitions.find_by_id(topic_id, index) {
+        Lookup::Open(log) => end_of(log),
+        Lookup::Closed(closed) => match closed.readable() {
+            Readable::Open(log) => end_of(log),
+            Readable::NoLog(_) => Offset::ZERO,
+            Readable::OnDisk => {
+                let opened = off_thread(move || closed.open()).await;
+                end_of(opened.map_err(|_| SharePartitionError::Storage)?)
+            }
+            Readable::Removed => return Err(SharePartitionError::UnknownPartition),
+        },
+        Lookup::Unknown => return Err(SharePartitionError::UnknownPartition),
+    };
+    Ok((log_end < state_end).then_some(log_end))
+}
+
+/// Removes the stored state from `log_end` on, which would apply to the next records appended.
+async fn truncate(
+    partition: &SharePartition,
+    mut state: ShareState,
+    log_end: Offset,
+) -> Result<(), SharePartitionError> {
+    let (coordinators, key) = (&partition.group.delivery.coordinators, partition.key());
+    tracing::warn!(
+        group = ?key.group, topic_id = %key.topic_id, partition = %key.partition, %log_end,
+        "truncating the state of a share-partition to the log end offset"
+    );
+    state.batches.retain(|batch| batch.first < log_end);
+    state.batches.iter_mut().for_each(|batch| batch.last = batch.last.min(log_end.plus(-1)));
+    let is_finished = |batch: &&StateBatch| {
+        matches!(batch.state, DeliveryState::Acknowledged | DeliveryState::Archived)
+    };
+    let finished = state.batches.iter().filter(is_finished);
+    let finished: i64 = finished.map(|batch| len(&(batch.first..batch.last.plus(1)))).sum();
+    let state = ShareState {
+        leader_epoch: partition.leader_epoch,
+        start_offset: state.start_offset.map(|start| start.min(log_end)),
+        delivery_complete_count: Some(finished.try_into().unwrap_or(i32::MAX)),
+        ..state
+    };
+    // A write can neither lower the start offset nor remove a batch. Both calls are made before
+    // either is awaited, so that no load comes between them.
+    let reset =
+        coordinators.initialize_share_state(key.clone(), state.state_epoch, state.start_offset);
+    let written = coordinators.write_share_state(key, state);
+    reset.await?;
+    Ok(written.await?)
+}
+
+/// Applies `share.auto.offset.reset`.
+async fn reset_offset(
+    partition: &SharePartition,
+    reset: ShareOffsetReset,
+) -> Result<Offset, SharePartitionError> {
+    let delivery = &partition.group.delivery;
+    let queries = match reset {
+        ShareOffsetReset::Earliest => vec![OffsetQuery::Earliest],
+        ShareOffsetReset::Latest => vec![OffsetQuery::Latest],
+        // The end is looked up first, so that no record falls between the two lookups.
+        ShareOffsetReset::ByDuration(age) => {
+            vec![OffsetQuery::Latest, OffsetQuery::At(time_before(delivery.env.clock.wall(), age))]
+        }
+    };
+    let lookup = |query| ListOffsetsPartition {
+        partition: delivery.partitions.find_by_id(partition.id.topic_id, partition.id.partition),
+        current_leader_epoch: partition.leader_epoch,
+        query,
+    };
+    let lookups = queries.into_iter().map(lookup).collect();
+    let mut offset = Offset::ZERO;
+    for listed in
+        delivery.data_plane.list_offsets(lookups, Isolation::ReadUncommitted).finish().await
+    {
+        offset = Some(listed?.offset).filter(|found| *found != Offset::NONE).unwrap_or(offset);
+    }
+    Ok(offset)
+}
+
+fn time_before(now: Timestamp, age: Duration) -> Timestamp {
+    let age_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
+    Timestamp::new(now.get().saturating_sub(age_ms).max(0))
+}

@@ -1,0 +1,138 @@
+//! Record delivery to share groups (KIP-932; Kafka's `SharePartitionManager`).
+//!
+//! - `acquisition` is the state machine of one share-partition.
+//! - `partition` guards it with a lock and writes its changes. `driver` is the task of a loaded
+//!   share-partition: it loads the state (`load`), awaits the writes and runs the timers.
+//! - `group` holds the loaded share-partitions and the share sessions of each group.
+//! - `sessions` has the share sessions.
+//! - `request` serves ShareFetch and ShareAcknowledge, and `fetch` reads and waits for records.
+//!   `resolver` finds the partitions, and `reply` holds the response until it is durable.
+//!
+//! Nothing exists here for a group without sessions and loaded share-partitions.
+//!
+//! Lock order: a group's sessions, one session, the group's share-partitions, one share-partition.
+
+mod acquisition;
+mod driver;
+mod error;
+mod fetch;
+mod group;
+mod load;
+mod partition;
+mod reply;
+mod request;
+mod resolver;
+mod sessions;
+
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+
+pub(crate) use self::acquisition::{
+    AcknowledgeError, AcknowledgeType, Acknowledgement, AcquireMode, AcquiredRange,
+};
+pub(crate) use self::error::{SharePartitionError, ShareRequestError};
+pub(crate) use self::fetch::ShareFetchLimits;
+use self::group::Group;
+pub(crate) use self::group::ShareGroupStats;
+pub(crate) use self::reply::{SharePartitionResponse, ShareResponse};
+pub(crate) use self::request::{ShareFetch, SharePartitionRequest, ShareRequest};
+pub(super) use self::sessions::OwnedSessions;
+use self::sessions::SessionSlots;
+use super::context::Context;
+use super::coordinators::Coordinators;
+use super::data::DataPlane;
+use super::dead_letters::DeadLetters;
+use super::registry::PartitionRegistry;
+use crate::coordinator::share_state::SharePartitionKey;
+use crate::env::{ByteBudget, Env, Pool, Shutdown};
+use crate::metadata::MetadataStore;
+use crate::observe::Metrics;
+use crate::types::{PartitionIndex, TopicId};
+
+/// A partition as share requests identify it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct TopicIdPartition {
+    pub(crate) topic_id: TopicId,
+    pub(crate) partition: PartitionIndex,
+}
+
+/// Delivers the records of the partitions that this broker leads to share groups.
+#[derive(Debug)]
+pub(super) struct ShareDelivery {
+    env: Env,
+    metadata: Arc<MetadataStore>,
+    partitions: Arc<PartitionRegistry>,
+    coordinators: Arc<Coordinators>,
+    data_plane: Arc<DataPlane>,
+    dead_letters: Arc<DeadLetters>,
+    /// The pool for sessions and share-partitions.
+    memory: Arc<ByteBudget>,
+    metrics: Arc<Metrics>,
+    shutdown: Shutdown,
+    /// A group is owned by its sessions and share-partitions, and removes itself.
+    groups: Mutex<HashMap<Arc<str>, Weak<Group>>>,
+    session_slots: Arc<SessionSlots>,
+}
+
+impl ShareDelivery {
+    pub(super) fn new(
+        context: &Context,
+        coordinators: &Arc<Coordinators>,
+        data_plane: &Arc<DataPlane>,
+        dead_letters: &Arc<DeadLetters>,
+    ) -> Arc<Self> {
+        let Context { env, metadata, partitions, budget, metrics, shutdown, .. } = context.clone();
+        let this = Arc::new(Self {
+            env,
+            metadata,
+            partitions,
+            coordinators: Arc::clone(coordinators),
+            data_plane: Arc::clone(data_plane),
+            dead_letters: Arc::clone(dead_letters),
+            memory: budget.pool(Pool::ShareDelivery),
+            metrics,
+            shutdown,
+            groups: Mutex::default(),
+            session_slots: Arc::default(),
+        });
+        let weak = Arc::downgrade(&this);
+        coordinators.on_share_state_reset(Box::new(move |key| {
+            if let Some(this) = weak.upgrade() {
+                this.unload(key);
+            }
+        }));
+        this
+    }
+
+    /// Returns the groups that have a session or a loaded share-partition, ordered by name.
+    pub(super) fn stats(&self) -> Vec<ShareGroupStats> {
+        // Dropping a group takes the lock, so the lock is released first.
+        let groups: Vec<_> = self.groups.lock().values().filter_map(Weak::upgrade).collect();
+        let mut stats: Vec<_> = groups.iter().map(|group| group.stats()).collect();
+        stats.sort_unstable_by(|a, b| a.group.cmp(&b.group));
+        stats
+    }
+
+    fn find_group(&self, name: &str) -> Option<Arc<Group>> {
+        self.groups.lock().get(name).and_then(Weak::upgrade)
+    }
+
+    fn find_or_add_group(self: &Arc<Self>, name: &str) -> Arc<Group> {
+        let mut groups = self.groups.lock();
+        groups.get(name).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let group = Arc::new(Group::new(Arc::clone(self), name));
+            groups.insert(Arc::clone(&group.name), Arc::downgrade(&group));
+            group
+        })
+    }
+
+    /// Forgets a share-partition whose stored state has been replaced.
+    fn unload(&self, key: &SharePartitionKey) {
+        let id = TopicIdPartition { topic_id: key.topic_id, partition: key.partition };
+        if let Some(partition) = self.find_group(&key.group).and_then(|group| group.find(id)) {
+            partition.close(SharePartitionError::Fenced);
+        }
+    }
+}

@@ -1,0 +1,385 @@
+//! A loaded share-partition: the state machine under a lock, and the writes that make it durable.
+//!
+//! A change takes effect in memory at once and is sent to the share coordinator under the same
+//! lock, so writes are pipelined and arrive in order. The response to an acknowledgement waits
+//! until all writes up to its own are durable.
+//!
+//! A write that fails may still have been stored, and later changes build on it, so nothing is
+//! rolled back. The share-partition is closed instead: all waiting responses fail, all locks end,
+//! and the next fetch loads whatever was stored.
+
+use std::borrow::Cow;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
+
+use super::acquisition::{Acquisitions, DeliveryCounts, Policy, Undeliverable};
+use super::group::Group;
+use super::{SharePartitionError, TopicIdPartition};
+use crate::broker::coordinators::ShareStateError;
+use crate::broker::partition::FetchPurgatory;
+use crate::broker::step::BoxFuture;
+use crate::coordinator::share_state::{SharePartitionKey, ShareState};
+use crate::env::BytePermit;
+use crate::types::{LeaderEpoch, Offset};
+
+/// The memory of a share-partition without ranges, with its task.
+const BASE_BYTES: usize = 4 << 10;
+
+/// The granularity in which ranges are charged to the budget.
+const CHARGE_STEP_BYTES: usize = 4 << 10;
+
+/// A share-partition that no session uses is unloaded after this time.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Debug)]
+pub(super) struct SharePartition {
+    pub(super) group: Arc<Group>,
+    pub(super) id: TopicIdPartition,
+    pub(super) leader_epoch: LeaderEpoch,
+    /// The fetches that wait for the load, for released records or for room in the window.
+    pub(super) waiters: FetchPurgatory,
+    /// Tells the task that it has a new write or an earlier deadline, or must end.
+    pub(super) has_work: Notify,
+    durability: watch::Sender<Durability>,
+    guarded: Mutex<Guarded>,
+}
+
+/// Numbers the writes of one share-partition, from 1.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct WriteNumber(u64);
+
+#[derive(Debug, Default)]
+struct Durability {
+    durable: WriteNumber,
+    /// Why later writes will not be confirmed.
+    failure: Option<SharePartitionError>,
+}
+
+#[derive(Debug)]
+struct Guarded {
+    phase: Phase,
+    attachments: usize,
+    /// When to unload the share-partition; `None` while it has attachments.
+    idle_at: Option<Duration>,
+    /// When the task's timer fires.
+    timer_at: Option<Duration>,
+    memory: BytePermit,
+}
+
+#[derive(Debug)]
+enum Phase {
+    Loading,
+    Active(Box<Active>),
+    Closed(SharePartitionError),
+}
+
+#[derive(Debug)]
+struct Active {
+    records: Acquisitions,
+    state_epoch: i32,
+    last_write: WriteNumber,
+    /// The write after which a restart resumes at or below every delivered record. `None` while the
+    /// start offset exists only in memory.
+    start_write: Option<WriteNumber>,
+    /// The writes that the task has not taken yet.
+    writes: VecDeque<PendingWrite>,
+}
+
+/// A write that the share coordinator has not confirmed yet.
+pub(super) struct PendingWrite {
+    pub(super) number: WriteNumber,
+    pub(super) result: BoxFuture<Result<(), ShareStateError>>,
+    /// The dead letters that may be written once it is durable.
+    pub(super) undeliverable: Vec<Undeliverable>,
+}
+
+/// Why the records of a share-partition cannot be used.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Inactive {
+    Loading,
+    Closed(SharePartitionError),
+}
+
+/// Whether a restart would choose the same start offset, or a lower one, without a write.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum StartOffset {
+    Repeatable,
+    Volatile,
+}
+
+impl SharePartition {
+    /// Creates a share-partition that its task has yet to load.
+    pub(super) fn create(
+        group: &Arc<Group>,
+        id: TopicIdPartition,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<Attachment, SharePartitionError> {
+        let memory = group.delivery.memory.try_take(BASE_BYTES);
+        let memory = memory.ok_or(SharePartitionError::NoMemory)?;
+        let guarded = Guarded {
+            phase: Phase::Loading,
+            attachments: 1,
+            idle_at: None,
+            timer_at: None,
+            memory,
+        };
+        let this = Arc::new(Self {
+            group: Arc::clone(group),
+            id,
+            leader_epoch,
+            waiters: FetchPurgatory::default(),
+            has_work: Notify::new(),
+            durability: watch::Sender::default(),
+            guarded: Mutex::new(guarded),
+        });
+        Ok(Attachment(this))
+    }
+
+    /// Returns `None` if the share-partition is closed, or belongs to an earlier leader epoch.
+    pub(super) fn attach(self: &Arc<Self>, leader_epoch: LeaderEpoch) -> Option<Attachment> {
+        self.fence_before(leader_epoch);
+        let mut guarded = self.guarded.lock();
+        if matches!(guarded.phase, Phase::Closed(_)) {
+            return None;
+        }
+        (guarded.attachments, guarded.idle_at) = (guarded.attachments + 1, None);
+        Some(Attachment(Arc::clone(self)))
+    }
+
+    pub(super) fn key(&self) -> SharePartitionKey {
+        let TopicIdPartition { topic_id, partition } = self.id;
+        SharePartitionKey { group: Arc::clone(&self.group.name), topic_id, partition }
+    }
+
+    /// Closes the share-partition if it was loaded before `leader_epoch`: another leader may have
+    /// changed the stored state since.
+    pub(super) fn fence_before(&self, leader_epoch: LeaderEpoch) {
+        if self.leader_epoch < leader_epoch {
+            self.close(SharePartitionError::Fenced);
+        }
+    }
+
+    pub(super) fn acquired_and_waiting_records(&self) -> (i64, i64) {
+        let Phase::Active(active) = &self.guarded.lock().phase else { return (0, 0) };
+        (active.records.acquired_records(), active.records.waiting_records())
+    }
+
+    /// Ends the locks and back-offs that are due, runs `change`, starts writing what has changed,
+    /// and wakes the waiting fetches if they may now get records. Also returns the last write.
+    pub(super) fn change<T>(
+        &self,
+        policy: &Policy,
+        change: impl FnOnce(&mut Acquisitions, &Policy, Duration) -> T,
+    ) -> Result<(T, WriteNumber), Inactive> {
+        let policy = &*self.within_memory(policy);
+        let mut guarded = self.guarded.lock();
+        let (active, now) = (guarded.active()?, self.now());
+        let next_before = active.records.next_offset(Offset::ZERO, policy);
+        active.records.expire(policy, now);
+        let result = change(&mut active.records, policy, now);
+        let next = active.records.next_offset(Offset::ZERO, policy);
+        if active.records.has_update() {
+            self.write(active);
+        }
+        let (last_write, deadline) = (active.last_write, active.records.next_deadline());
+        let (counts, bytes) = (active.records.take_counts(), active.records.memory_bytes());
+        guarded.memory.resize(BASE_BYTES + bytes - bytes % CHARGE_STEP_BYTES);
+        self.set_timer(&mut guarded, deadline);
+        drop(guarded);
+        if next.is_some_and(|next| next_before.is_none_or(|before| next < before)) {
+            self.waiters.wake_all();
+        }
+        if counts != DeliveryCounts::default() {
+            *self.group.counts.lock() += counts;
+        }
+        Ok((result, last_write))
+    }
+
+    /// Returns the write that must be durable before records are delivered. Without it, a restart
+    /// would apply the reset rule again, and could skip records that were never acknowledged.
+    pub(super) fn store_start_offset(&self) -> Result<WriteNumber, Inactive> {
+        let mut guarded = self.guarded.lock();
+        let active = guarded.active()?;
+        Ok(active.start_write.unwrap_or_else(|| self.write(active)))
+    }
+
+    pub(super) fn is_durable(&self, write: WriteNumber) -> bool {
+        self.durability.borrow().durable >= write
+    }
+
+    /// Waits until `write` and all earlier writes are durable. Cancel safe.
+    pub(super) async fn wait_until_durable(
+        &self,
+        write: WriteNumber,
+    ) -> Result<(), SharePartitionError> {
+        let mut durability = self.durability.subscribe();
+        let known = durability.wait_for(|it| it.durable >= write || it.failure.is_some()).await;
+        let known = known.expect("the share-partition owns the sender");
+        known.failure.filter(|_| known.durable < write).map_or(Ok(()), Err)
+    }
+
+    /// Discards the state in memory. Only the first reason is kept.
+    pub(super) fn close(&self, reason: SharePartitionError) {
+        self.close_locked(&mut self.guarded.lock(), reason);
+    }
+
+    fn close_locked(&self, guarded: &mut Guarded, reason: SharePartitionError) {
+        if !matches!(guarded.phase, Phase::Closed(_)) {
+            guarded.phase = Phase::Closed(reason);
+            guarded.memory.resize(0);
+            self.durability.send_modify(|durability| durability.failure = Some(reason));
+            self.waiters.wake_all();
+            self.has_work.notify_one();
+        }
+    }
+
+    fn write(&self, active: &mut Active) -> WriteNumber {
+        let update = active.records.take_update();
+        let state = ShareState {
+            state_epoch: active.state_epoch,
+            leader_epoch: self.leader_epoch,
+            start_offset: Some(update.start_offset),
+            delivery_complete_count: Some(update.delivery_complete_count),
+            batches: update.batches,
+        };
+        let result = self.group.delivery.coordinators.write_share_state(self.key(), state);
+        let number = WriteNumber(active.last_write.0 + 1);
+        active.last_write = number;
+        active.start_write.get_or_insert(number);
+        active.writes.push_back(PendingWrite {
+            number,
+            result,
+            undeliverable: update.undeliverable,
+        });
+        self.has_work.notify_one();
+        number
+    }
+
+    /// While the pool is over its limit, new records are handed out only when all others are
+    /// finished.
+    fn within_memory<'a>(&self, policy: &'a Policy) -> Cow<'a, Policy> {
+        let pool = &self.group.delivery.memory;
+        if pool.used_bytes() <= pool.limit_bytes() {
+            return Cow::Borrowed(policy);
+        }
+        Cow::Owned(Policy { unfinished_ranges_max: 1, ..policy.clone() })
+    }
+
+    /// The timer is never postponed, so that an acknowledgement need not reset it.
+    fn set_timer(&self, guarded: &mut Guarded, deadline: Option<Duration>) {
+        if deadline.is_some_and(|deadline| guarded.timer_at.is_none_or(|at| deadline < at)) {
+            guarded.timer_at = deadline;
+            self.has_work.notify_one();
+        }
+    }
+
+    fn start_idle_timer(&self, guarded: &mut Guarded) {
+        let idle_at = Some(self.now() + IDLE_TIMEOUT);
+        guarded.idle_at = idle_at;
+        self.set_timer(guarded, idle_at);
+    }
+
+    fn now(&self) -> Duration {
+        self.group.delivery.env.clock.monotonic()
+    }
+}
+
+/// The methods for the share-partition's task.
+impl SharePartition {
+    pub(super) fn activate(&self, records: Acquisitions, state_epoch: i32, start: StartOffset) {
+        let last_write = WriteNumber::default();
+        let start_write = matches!(start, StartOffset::Repeatable).then_some(last_write);
+        let writes = VecDeque::new();
+        let mut guarded = self.guarded.lock();
+        if matches!(guarded.phase, Phase::Loading) {
+            let active = Active { records, state_epoch, last_write, start_write, writes };
+            guarded.phase = Phase::Active(Box::new(active));
+            self.waiters.wake_all();
+        }
+    }
+
+    /// Moves the new writes to `writes`, and returns when the timer must fire.
+    pub(super) fn take_work(
+        &self,
+        writes: &mut VecDeque<PendingWrite>,
+    ) -> Result<Option<Duration>, Inactive> {
+        let mut guarded = self.guarded.lock();
+        writes.append(&mut guarded.active()?.writes);
+        Ok(guarded.timer_at)
+    }
+
+    pub(super) fn confirm(&self, write: WriteNumber) {
+        self.durability.send_modify(|durability| durability.durable = write);
+    }
+
+    /// Handles what is due, and closes the share-partition if it has been idle for long enough.
+    pub(super) fn on_timer(&self) -> Result<(), Inactive> {
+        self.guarded.lock().timer_at = None;
+        self.change(&self.group.settings().policy, |_, _, _| ())?;
+        let mut guarded = self.guarded.lock();
+        let active = guarded.active()?;
+        let is_idle = active.records.is_idle() && self.is_durable(active.last_write);
+        match guarded.idle_at {
+            Some(at) if at > self.now() => self.set_timer(&mut guarded, Some(at)),
+            Some(_) if is_idle => self.close_locked(&mut guarded, SharePartitionError::NotLoaded),
+            Some(_) => self.start_idle_timer(&mut guarded),
+            None => {}
+        }
+        Ok(())
+    }
+}
+
+impl Guarded {
+    fn active(&mut self) -> Result<&mut Active, Inactive> {
+        match &mut self.phase {
+            Phase::Loading => Err(Inactive::Loading),
+            Phase::Active(active) => Ok(active),
+            Phase::Closed(reason) => Err(Inactive::Closed(*reason)),
+        }
+    }
+}
+
+/// Keeps a share-partition from being unloaded as idle.
+#[derive(Debug)]
+pub(super) struct Attachment(Arc<SharePartition>);
+
+impl Attachment {
+    pub(super) fn partition(&self) -> &Arc<SharePartition> {
+        &self.0
+    }
+
+    /// Returns false if the share-partition must be loaded again.
+    pub(super) fn is_current(&self, leader_epoch: LeaderEpoch) -> bool {
+        self.0.fence_before(leader_epoch);
+        !matches!(self.0.guarded.lock().phase, Phase::Closed(_))
+    }
+}
+
+impl Drop for Attachment {
+    fn drop(&mut self) {
+        let mut guarded = self.0.guarded.lock();
+        guarded.attachments -= 1;
+        if guarded.attachments == 0 {
+            self.0.start_idle_timer(&mut guarded);
+        }
+    }
+}
+
+impl From<Inactive> for SharePartitionError {
+    fn from(inactive: Inactive) -> Self {
+        match inactive {
+            Inactive::Loading => Self::NotLoaded,
+            Inactive::Closed(reason) => reason,
+        }
+    }
+}
+
+impl std::fmt::Debug for PendingWrite {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.number.fmt(f)
+    }
+}

@@ -1,0 +1,76 @@
+//! The response to a share request, and its wait for durability.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::group::GroupSettings;
+use super::partition::{SharePartition, WriteNumber};
+use super::{AcquiredRange, SharePartitionError, ShareRequestError, TopicIdPartition};
+use crate::broker::step::Step;
+use crate::log::Slice;
+
+#[derive(Debug)]
+pub(crate) struct ShareResponse {
+    pub(crate) lock_duration_ms: i32,
+    /// The partitions that have something to report.
+    pub(crate) partitions: BTreeMap<TopicIdPartition, SharePartitionResponse>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct SharePartitionResponse {
+    pub(crate) acknowledge_error: Option<SharePartitionError>,
+    pub(crate) fetch_error: Option<SharePartitionError>,
+    /// The stored batches that contain the acquired records. They may contain others too.
+    pub(crate) records: Slice,
+    /// In ascending order.
+    pub(crate) acquired: Vec<AcquiredRange>,
+}
+
+impl ShareResponse {
+    pub(crate) fn record_bytes(&self) -> usize {
+        self.partitions.values().map(|partition| partition.records.len).sum()
+    }
+}
+
+/// A response, and the writes that must be durable before it is sent.
+pub(super) struct Reply {
+    pub(super) response: ShareResponse,
+    /// What the acknowledgements depend on. One that changes nothing, or fails, also waits: its
+    /// result may follow from a change that is not durable yet.
+    pub(super) acknowledged: Vec<(Arc<SharePartition>, WriteNumber)>,
+    /// What the acquired records depend on.
+    pub(super) fetched: Vec<(Arc<SharePartition>, WriteNumber)>,
+}
+
+impl Reply {
+    pub(super) fn new(settings: &GroupSettings) -> Self {
+        let lock_duration_ms = settings.configured.lock_duration_ms;
+        let response = ShareResponse { lock_duration_ms, partitions: BTreeMap::new() };
+        Self { response, acknowledged: Vec::new(), fetched: Vec::new() }
+    }
+
+    pub(super) fn into_step(self) -> Step<Result<ShareResponse, ShareRequestError>> {
+        let mut writes = self.acknowledged.iter().chain(&self.fetched);
+        if writes.all(|(partition, write)| partition.is_durable(*write)) {
+            return Step::Now(Ok(self.response));
+        }
+        Step::later(async move { Ok(self.when_durable().await) })
+    }
+
+    pub(super) async fn when_durable(mut self) -> ShareResponse {
+        for (partition, write) in self.acknowledged {
+            if let Err(error) = partition.wait_until_durable(write).await {
+                self.response.partitions.entry(partition.id).or_default().acknowledge_error =
+                    Some(error);
+            }
+        }
+        for (partition, write) in self.fetched {
+            if let Err(error) = partition.wait_until_durable(write).await {
+                let failed = self.response.partitions.entry(partition.id).or_default();
+                (failed.records, failed.acquired) = Default::default();
+                failed.fetch_error = Some(error);
+            }
+        }
+        self.response
+    }
+}

@@ -1,0 +1,39 @@
+//! Finds the partitions that a share request names, and checks the caller's right to them.
+
+use std::sync::Arc;
+
+use super::{ShareDelivery, SharePartitionError, TopicIdPartition};
+use crate::broker::registry::Lookup;
+use crate::metadata::Image;
+use crate::types::LeaderEpoch;
+
+/// Resolves the partitions of one request.
+pub(super) struct Resolver<'a> {
+    delivery: &'a ShareDelivery,
+    image: Arc<Image>,
+    /// Whether the caller may read the topic with this name.
+    may_read: &'a dyn Fn(&str) -> bool,
+}
+
+impl<'a> Resolver<'a> {
+    pub(super) fn new(delivery: &'a ShareDelivery, may_read: &'a dyn Fn(&str) -> bool) -> Self {
+        Self { delivery, image: delivery.metadata.image(), may_read }
+    }
+
+    /// Returns the partition's log and leader epoch.
+    pub(super) fn resolve(
+        &self,
+        id: TopicIdPartition,
+    ) -> Result<(Lookup, LeaderEpoch), SharePartitionError> {
+        let topic = self.image.topic_by_id(id.topic_id);
+        let topic = topic.ok_or(SharePartitionError::UnknownTopicId)?;
+        if !(self.may_read)(topic.name.as_str()) {
+            return Err(SharePartitionError::Denied);
+        }
+        let state = topic.partition(id.partition).ok_or(SharePartitionError::UnknownPartition)?;
+        match self.delivery.partitions.find(topic, id.partition) {
+            log if log.lacks_leader() => Err(SharePartitionError::NotLeader),
+            log => Ok((log, state.leader_epoch)),
+        }
+    }
+}

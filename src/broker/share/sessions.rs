@@ -1,0 +1,210 @@
+//! Share sessions: the partitions that a member fetches from this broker, and the order of its
+//! requests.
+//!
+//! A session lasts until the member closes or replaces it, or until its owner is dropped, which for
+//! a Kafka client is the connection that opened it. Closing releases the member's records.
+//! Replacing does not, because locks belong to the member.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
+
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
+
+use super::group::Group;
+use super::partition::Attachment;
+use super::{ShareRequestError, TopicIdPartition};
+use crate::broker::partition::FetchPurgatory;
+use crate::env::BytePermit;
+
+/// Every fetch visits all partitions of its session on an async thread.
+const PARTITIONS_MAX: usize = 16_384;
+
+/// The memory of a session and of its group, without the group's name and the partitions.
+const SESSION_BYTES: usize = 2 << 10;
+
+/// The memory of one partition of a session, with that of a fetch that waits for it.
+const PARTITION_BYTES: usize = 384;
+
+#[derive(Debug)]
+pub(super) struct ShareSession {
+    pub(super) group: Arc<Group>,
+    pub(super) member: Arc<str>,
+    /// The fetches that must end with the session.
+    pub(super) waiters: FetchPurgatory,
+    has_ended: AtomicBool,
+    state: Mutex<SessionState>,
+}
+
+#[derive(Debug)]
+pub(super) struct SessionState {
+    next_epoch: i32,
+    pub(super) partitions: BTreeMap<TopicIdPartition, SessionPartition>,
+    memory: BytePermit,
+    /// `None` once the session has ended.
+    slot: Option<Slot>,
+}
+
+#[derive(Debug)]
+pub(super) struct SessionPartition {
+    pub(super) attachment: Option<Attachment>,
+    /// The next response lists the partition even without records: it is new, or had an error.
+    pub(super) must_report: bool,
+}
+
+impl ShareSession {
+    /// Opens a session, which replaces the member's previous one.
+    pub(super) fn open(
+        group: &Arc<Group>,
+        member: &str,
+        sessions_max: usize,
+    ) -> Result<Arc<Self>, ShareRequestError> {
+        let mut sessions = group.sessions.lock();
+        let inherited = sessions.remove(member).and_then(|previous| previous.end());
+        let slot = inherited.or_else(|| group.delivery.session_slots.take(sessions_max));
+        let slot = Some(slot.ok_or(ShareRequestError::TooManySessions)?);
+        let memory = group.delivery.memory.try_take(SESSION_BYTES + group.name.len());
+        let memory = memory.ok_or(ShareRequestError::NoMemory)?;
+        let state = SessionState { next_epoch: 1, partitions: BTreeMap::new(), memory, slot };
+        let session = Arc::new(Self {
+            group: Arc::clone(group),
+            member: member.into(),
+            waiters: FetchPurgatory::default(),
+            has_ended: AtomicBool::new(false),
+            state: Mutex::new(state),
+        });
+        sessions.insert(Arc::clone(&session.member), Arc::clone(&session));
+        Ok(session)
+    }
+
+    /// A fetch checks this under the lock of a share-partition, so that it acquires nothing after
+    /// the member's records have been released.
+    pub(super) fn has_ended(&self) -> bool {
+        self.has_ended.load(Ordering::Acquire)
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, SessionState> {
+        self.state.lock()
+    }
+
+    /// Accepts the request with this epoch if it is the next one.
+    pub(super) fn advance(&self, epoch: i32) -> Result<(), ShareRequestError> {
+        let mut state = self.lock();
+        if state.next_epoch != epoch {
+            return Err(ShareRequestError::WrongSessionEpoch);
+        }
+        state.next_epoch = epoch.checked_add(1).unwrap_or(1);
+        Ok(())
+    }
+
+    /// Adds and removes partitions. After an error, the session must be closed.
+    pub(super) fn update(
+        &self,
+        added: impl Iterator<Item = TopicIdPartition>,
+        forgotten: &[TopicIdPartition],
+    ) -> Result<(), ShareRequestError> {
+        let SessionState { partitions, memory, .. } = &mut *self.lock();
+        for id in added {
+            partitions
+                .entry(id)
+                .or_insert(SessionPartition { attachment: None, must_report: true });
+        }
+        for id in forgotten {
+            partitions.remove(id);
+        }
+        if partitions.len() > PARTITIONS_MAX {
+            return Err(ShareRequestError::Invalid(
+                "A share session can have at most 16384 partitions.",
+            ));
+        }
+        let bytes = SESSION_BYTES + self.group.name.len() + partitions.len() * PARTITION_BYTES;
+        if !memory.try_grow(bytes) {
+            return Err(ShareRequestError::NoMemory);
+        }
+        memory.resize(bytes);
+        Ok(())
+    }
+
+    /// Ends the session and releases the member's records, unless it has been replaced.
+    pub(super) fn close(&self) {
+        // The lock keeps a successor from acquiring records that would be released here.
+        let mut sessions = self.group.sessions.lock();
+        if self.end().is_none() {
+            return;
+        }
+        sessions.remove(&self.member);
+        // A shutdown is not the member's failure, so it must not use up a delivery attempt.
+        if !self.group.delivery.shutdown.is_requested() {
+            self.group.release_member(&self.member);
+        }
+    }
+
+    /// Returns the session's slot, or `None` if it has ended before.
+    fn end(&self) -> Option<Slot> {
+        self.has_ended.store(true, Ordering::Release);
+        self.waiters.wake_all();
+        let mut state = self.lock();
+        state.partitions.clear();
+        state.slot.take()
+    }
+}
+
+/// Counts the broker's sessions against `group.share.max.share.sessions`.
+#[derive(Debug, Default)]
+pub(super) struct SessionSlots {
+    used: AtomicUsize,
+    freed: Notify,
+}
+
+impl SessionSlots {
+    /// Completes when a slot is free, or has been since this was first polled.
+    pub(super) async fn wait_for_free(&self, max: usize) {
+        let freed = self.freed.notified();
+        if self.used.load(Ordering::Acquire) >= max {
+            freed.await;
+        }
+    }
+
+    fn take(self: &Arc<Self>, max: usize) -> Option<Slot> {
+        let add = |used: usize| (used < max).then_some(used + 1);
+        self.used.fetch_update(Ordering::AcqRel, Ordering::Acquire, add).ok()?;
+        Some(Slot(Arc::clone(self)))
+    }
+}
+
+#[derive(Debug)]
+struct Slot(Arc<SessionSlots>);
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        self.0.used.fetch_sub(1, Ordering::AcqRel);
+        self.0.freed.notify_waiters();
+    }
+}
+
+/// The share sessions that one caller has opened. Dropping it closes them.
+#[derive(Debug, Default)]
+pub(in crate::broker) struct OwnedSessions(Mutex<Vec<Weak<ShareSession>>>);
+
+impl OwnedSessions {
+    pub(super) fn add(&self, session: &Arc<ShareSession>) {
+        let mut sessions = self.0.lock();
+        sessions.retain(|session| session.strong_count() > 0);
+        sessions.push(Arc::downgrade(session));
+    }
+
+    /// Takes over the sessions of `earlier`, which the same connection had before a login.
+    pub(in crate::broker) fn adopt(&self, earlier: &Self) {
+        let adopted = std::mem::take(&mut *earlier.0.lock());
+        self.0.lock().extend(adopted);
+    }
+}
+
+impl Drop for OwnedSessions {
+    fn drop(&mut self) {
+        for session in self.0.get_mut().iter().filter_map(Weak::upgrade) {
+            session.close();
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! The delivery metrics of share groups. A group has series while it is in use on this broker.
+
+use super::format::escaped;
+use crate::broker::session::Session;
+use crate::broker::share::{AcknowledgeType, ShareGroupStats};
+use crate::observe::write_header;
+
+/// Name, type, help and value.
+type Family = (&'static str, &'static str, &'static str, fn(&ShareGroupStats) -> i64);
+
+const FAMILIES: [Family; 5] = [
+    ("highwater_share_sessions", "gauge", "Open share sessions.", |it| it.sessions as i64),
+    ("highwater_share_records_in_flight", "gauge", "Records that members have acquired.", |it| {
+        it.acquired_records
+    }),
+    ("highwater_share_records_waiting", "gauge", "Records in back-off.", |it| it.waiting_records),
+    (
+        "highwater_share_redeliveries_total",
+        "counter",
+        "Records delivered with a delivery count above 1.",
+        |it| it.counts.redelivered,
+    ),
+    (
+        "highwater_share_lock_expirations_total",
+        "counter",
+        "Records whose acquisition lock expired.",
+        |it| it.counts.locks_expired,
+    ),
+];
+
+pub(super) fn expose(out: &mut String, session: &Session) {
+    let groups = session.share_group_stats(FAMILIES.len() + AcknowledgeType::ALL.len());
+    if groups.is_empty() {
+        return;
+    }
+    for (name, kind, help, value) in FAMILIES {
+        write_header(out, name, kind, help);
+        for stats in &groups {
+            let (group, value) = (escaped(&stats.group), value(stats));
+            out.push_str(&format!("{name}{{consumergroup=\"{group}\"}} {value}\n"));
+        }
+    }
+    let name = "highwater_share_acknowledgements_total";
+    write_header(out, name, "counter", "Records acknowledged, by type.");
+    for stats in &groups {
+        for (kind, count) in AcknowledgeType::ALL.into_iter().zip(stats.counts.acknowledged) {
+            let (group, kind) = (escaped(&stats.group), kind.name());
+            out.push_str(&format!("{name}{{consumergroup=\"{group}\",type=\"{kind}\"}} {count}\n"));
+        }
+    }
+}
