@@ -316,6 +316,7 @@ fn settings(random: &SeededRandom) -> BrokerSettings {
         ("producer.id.expiration.ms", "2147483647"),
         ("offsets.retention.minutes", "1000000"),
         ("offsets.topic.num.partitions", "2"),
+        ("share.coordinator.state.topic.num.partitions", "2"),
         ("transaction.state.log.num.partitions", "2"),
         ("log.cleaner.min.cleanable.ratio", "0.01"),
         ("log.cleaner.delete.retention.ms", "10000"),

@@ -2,6 +2,7 @@
 //! state, so that a copy of the ledger belongs to a copy of the disk.
 
 mod partition;
+mod share;
 mod topic;
 mod transactions;
 

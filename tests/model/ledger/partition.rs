@@ -6,6 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::TransactionNumber;
+use super::share::ShareLedger;
 use crate::client::Producer;
 use crate::client::data::Acks;
 use crate::records::Record;
@@ -35,6 +36,7 @@ pub struct Partition {
     pub appended_bytes_max: i64,
     /// The offset commits of each group, in the order they were sent.
     pub commits: [Vec<Commit>; 2],
+    pub share: ShareLedger,
     pub next_sequences: BTreeMap<Producer, i32>,
     pub last_batches: BTreeMap<Producer, IdempotentBatch>,
 }

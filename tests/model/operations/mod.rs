@@ -8,6 +8,7 @@ mod offsets;
 mod produce;
 mod quotas;
 mod repair;
+mod share;
 mod topics;
 mod transactions;
 
@@ -48,6 +49,9 @@ pub enum Operation {
     /// A new instance fences the transactional producer.
     RestartProducer(Index),
     CommitOffset(Index, Target),
+    /// The index selects the member of the share group.
+    ShareConsume(Index, Target),
+    ShareAcknowledge(Index, Target),
     /// Deletes up to this percentage of the log end offset.
     DeleteRecords(Target, i64),
     Move(Target, Index),
@@ -98,6 +102,7 @@ pub fn finish(world: &mut World) {
         transactions::restart_producer(world, client);
     }
     oracles::audit(world);
+    share::drain(world);
 }
 
 fn write_everywhere(world: &mut World) {
@@ -142,6 +147,10 @@ fn try_apply(world: &mut World, operation: Operation) -> Option<()> {
         Operation::EndTransaction(client, outcome) => transactions::end(world, client, outcome)?,
         Operation::RestartProducer(client) => transactions::restart_producer(world, client)?,
         Operation::CommitOffset(group, at) => offsets::commit(world, group, at.resolve(world)?)?,
+        Operation::ShareConsume(member, at) => share::consume(world, member, at.resolve(world)?)?,
+        Operation::ShareAcknowledge(member, at) => {
+            share::acknowledge(world, member, at.resolve(world)?)?;
+        }
         Operation::DeleteRecords(at, percent) => {
             topics::delete_records(world, at.resolve(world)?, percent)?;
         }

@@ -7,6 +7,7 @@ mod offsets;
 mod quotas;
 mod topics;
 
+pub use self::consumer::scan;
 pub use self::topics::check_topics;
 use crate::client::data::{self, Isolation, LATEST};
 use crate::trace;

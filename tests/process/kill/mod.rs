@@ -4,4 +4,5 @@ mod consumer_groups;
 mod group_deletion;
 mod idempotent_producer;
 mod schedules;
+mod share_delivery;
 mod transactions;
