@@ -126,6 +126,17 @@ impl ClientProperties {
         })
     }
 
+    /// The TLS and SASL properties that `security.protocol` leaves without effect.
+    pub(crate) fn ineffective(&self) -> impl Iterator<Item = String> {
+        let protocol = self.protocol().unwrap_or(SecurityProtocol::SaslSsl);
+        let acts = move |name: &str| match name {
+            PROTOCOL => true,
+            _ if name.starts_with("ssl.") => protocol.uses_tls(),
+            _ => protocol.uses_sasl(),
+        };
+        self.entries.iter().filter(move |(name, _)| !acts(name)).map(|(_, it)| it.label.to_owned())
+    }
+
     /// True if `name` is set, even to an empty value.
     pub(super) fn has(&self, name: &str) -> bool {
         self.entries.contains_key(name)

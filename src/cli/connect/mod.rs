@@ -4,6 +4,7 @@ mod properties;
 mod security;
 
 use std::future::Future;
+use std::io::ErrorKind::{ConnectionReset, InvalidData, UnexpectedEof};
 use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
@@ -82,8 +83,9 @@ impl ConnectionArguments {
         let mut properties = self.properties.read(self.origins, &variables)?;
         resolve_client_placeholders(&mut properties, &variables)?;
         let mut security = ClientProperties::take(&mut properties, &variables);
-        let security =
-            self.security.apply(&mut security).and_then(|()| ClientSecurity::load(security));
+        self.security.apply(&mut security).map_err(|error| error.to_string())?;
+        properties.extend(security.ineffective().map(|key| (key, String::new())));
+        let security = ClientSecurity::load(security);
         let options = ClusterOptions {
             bootstrap: properties.remove("bootstrap.servers").unwrap_or(self.broker.clone()),
             client_id: properties.remove("client.id").unwrap_or(CLIENT_ID.to_owned()),
@@ -138,7 +140,12 @@ pub(super) fn command_error(error: &ClientError) -> CommandError {
 
 fn advice(error: &ClientError) -> Option<&'static str> {
     match error {
-        ClientError::Connect { .. } if error.is_tls_failure() => None,
+        // These come from the TLS handshake, and have their own advice.
+        ClientError::Connect { source, .. }
+            if matches!(source.kind(), InvalidData | UnexpectedEof | ConnectionReset) =>
+        {
+            None
+        }
         ClientError::Connect { .. } => Some(
             "Is a broker running there? Start one with `highwater`, or use --broker HOST:PORT.",
         ),

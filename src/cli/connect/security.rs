@@ -2,10 +2,9 @@
 
 use clap::Args;
 
+use super::HEADING;
 use crate::config::SecurityProtocol;
 use crate::security::{ClientProperties, InvalidSetting, Lookup};
-
-use super::HEADING;
 
 const MECHANISM: &str = "sasl.mechanism";
 
@@ -26,25 +25,25 @@ pub(super) struct SecurityFlags {
     #[arg(long, help_heading = HEADING)]
     tls: bool,
     /// Trust only these certificates (PEM, PKCS#12 or JKS)
-    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    #[arg(long, value_name = "FILE", value_parser = not_empty, help_heading = HEADING)]
     tls_ca: Option<String>,
     /// The client certificate with its key (PEM, PKCS#12 or JKS)
-    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    #[arg(long, value_name = "FILE", value_parser = not_empty, help_heading = HEADING)]
     tls_cert: Option<String>,
     /// The PEM key of --tls-cert, if it is in a separate file
-    #[arg(long, value_name = "FILE", requires = "tls_cert", help_heading = HEADING)]
+    #[arg(long, value_name = "FILE", value_parser = not_empty, requires = "tls_cert", help_heading = HEADING)]
     tls_key: Option<String>,
     /// Log in as this user, with the password in --sasl-password-file or HIGHWATER_SASL_PASSWORD
-    #[arg(long, value_name = "NAME", help_heading = HEADING)]
+    #[arg(long, value_name = "NAME", value_parser = not_empty, help_heading = HEADING)]
     sasl_user: Option<String>,
     /// A file or pipe with the password
-    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    #[arg(long, value_name = "FILE", value_parser = not_empty, help_heading = HEADING)]
     sasl_password_file: Option<String>,
     /// SCRAM-SHA-512 (the default), SCRAM-SHA-256, PLAIN or OAUTHBEARER
-    #[arg(long, value_name = "NAME", help_heading = HEADING)]
+    #[arg(long, value_name = "NAME", value_parser = not_empty, help_heading = HEADING)]
     sasl_mechanism: Option<String>,
     /// Log in with the OAUTHBEARER token in this file, which is read again at each login
-    #[arg(long, value_name = "FILE", conflicts_with = "sasl_user", help_heading = HEADING)]
+    #[arg(long, value_name = "FILE", value_parser = not_empty, conflicts_with = "sasl_user", help_heading = HEADING)]
     sasl_token_file: Option<String>,
     /// The user and password are the id and HMAC of a delegation token
     #[arg(long, help_heading = HEADING)]
@@ -57,6 +56,9 @@ impl SecurityFlags {
         let configured = properties.protocol()?;
         let uses_tls = self.apply_tls(properties) || configured.uses_tls();
         let uses_sasl = self.apply_sasl(properties) || configured.uses_sasl();
+        if uses_sasl && properties.text(MECHANISM).is_none() {
+            properties.set(MECHANISM, "SCRAM-SHA-512", MECHANISM);
+        }
         let protocol = SecurityProtocol::with(uses_tls, uses_sasl);
         properties.set("security.protocol", protocol.to_string(), "security.protocol");
         Ok(())
@@ -108,9 +110,11 @@ impl SecurityFlags {
                 is_asked = true;
             }
         }
-        if properties.text(MECHANISM).is_none() {
-            properties.set(MECHANISM, "SCRAM-SHA-512", MECHANISM);
-        }
         is_asked
     }
+}
+
+/// An empty value is usually an unset shell variable, and must not select a default.
+fn not_empty(text: &str) -> Result<String, &'static str> {
+    if text.is_empty() { Err("it is empty") } else { Ok(text.to_owned()) }
 }

@@ -12,7 +12,7 @@ use crate::cli::connect::{read_properties, unused_keys};
 use crate::cli::output::table::printable;
 use crate::config::resolve_client_placeholders;
 use crate::env::{self, Clock, SystemClock};
-use crate::kafka::client::{Backoff, Cluster, ClusterOptions, REQUEST_TIMEOUT};
+use crate::kafka::client::{Backoff, ClientError, Cluster, ClusterOptions, REQUEST_TIMEOUT};
 use crate::security::{ClientProperties, ClientSecurity};
 
 /// Kafka's default for `default.api.timeout.ms` and `max.block.ms`.
@@ -82,8 +82,9 @@ impl Properties {
         let invalid = |text: String| Failure::Message(printable(&text).into_owned());
         let variables = env::variables();
         resolve_client_placeholders(&mut self.0, &variables).map_err(invalid)?;
-        let security = ClientSecurity::load(ClientProperties::take(&mut self.0, &variables));
-        security.map_err(|error| invalid(error.to_string()))
+        let security = ClientProperties::take(&mut self.0, &variables);
+        self.0.extend(security.ineffective().map(|key| (key, String::new())));
+        ClientSecurity::load(security).map_err(|error| invalid(error.to_string()))
     }
 
     /// Fails for, or warns about, each property that nothing has read.
@@ -151,7 +152,13 @@ impl ClientConfig {
             loop {
                 match Cluster::connect(self.options.clone()).await {
                     Err(error) if error.is_transient() => {
-                        if cause.replace(error.to_string()).is_none() {
+                        let error = match error {
+                            ClientError::Closed { .. } => {
+                                format!("{error} (check security.protocol)")
+                            }
+                            _ => error.to_string(),
+                        };
+                        if cause.replace(error.clone()).is_none() {
                             warn(&format!("{error}; retrying for {} ms", self.wait.as_millis()));
                         }
                     }

@@ -63,6 +63,11 @@ impl UserStore {
                     .on(Route::Any, async |it| it.describe_users(name).await)
                     .await?);
             }
+            Self::Stopped(node)
+                if name.is_none() && node.directories()[0].cluster_id().is_none() =>
+            {
+                return Err(failed("the data directory does not exist or is not formatted"));
+            }
             Self::Stopped(node) => node.image(),
         };
         let names = image.scram_records().map(|(found, _)| found);

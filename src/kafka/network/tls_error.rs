@@ -10,7 +10,7 @@ use crate::security::tls::{RejectedCertificate, UnmappedCertificate};
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TlsError {
     #[error(
-        "received plaintext on a TLS listener; set the client's security.protocol to SSL, or connect it to a PLAINTEXT listener"
+        "received plaintext on a TLS listener; set the client's security.protocol to SSL (SASL_SSL with a login), or connect it to a PLAINTEXT listener"
     )]
     Plaintext,
     #[error(

@@ -44,6 +44,8 @@ pub(crate) struct Pending<'a>(State<'a>);
 #[derive(Debug)]
 enum State<'a> {
     Acceptance,
+    /// The failure of the login, after the broker has described it.
+    Rejection,
     ScramChallenge(ScramLogin, &'a Secret),
     ScramSignature(ServerSignature),
 }
@@ -152,20 +154,22 @@ impl Login {
 
 impl Pending<'_> {
     /// Takes the broker's message. Returns the next to send, or `None` if the login is complete.
-    pub(crate) fn step(&mut self, received: &[u8]) -> Result<Option<Secret>, String> {
+    pub(crate) fn step(&mut self, received: &[u8]) -> Result<Option<Secret>, &'static str> {
         match &self.0 {
             State::Acceptance if received.is_empty() => Ok(None),
-            // The broker describes why it rejects a token (RFC 7628, section 3.2.2).
+            // The broker describes why it rejects a token, and fails the login once the client has
+            // acknowledged that (RFC 7628, section 3.2.3).
             State::Acceptance => {
-                let status = String::from_utf8_lossy(&received[..received.len().min(200)]);
-                Err(format!("the broker rejected the credentials: {status}"))
+                self.0 = State::Rejection;
+                Ok(Some(vec![0x01].into()))
             }
+            State::Rejection => Err("the broker rejected the credentials"),
             State::ScramChallenge(login, password) => {
                 let (message, signature) = login.prove(password, received)?;
                 self.0 = State::ScramSignature(signature);
                 Ok(Some(message.into()))
             }
-            State::ScramSignature(signature) => Ok(signature.verify(received).map(|()| None)?),
+            State::ScramSignature(signature) => signature.verify(received).map(|()| None),
         }
     }
 }

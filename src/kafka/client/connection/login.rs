@@ -82,7 +82,7 @@ impl Connection {
             Some(code @ ErrorCode::IllegalSaslState) => {
                 let reason = "the listener does not expect SASL; remove the --sasl options or \
                               change security.protocol";
-                Err(self.login_error(code, reason.to_owned()))
+                Err(self.login_error(code, reason))
             }
             _ => ClientError::check(response.error_code, None, || self.login_subject()),
         }
@@ -98,8 +98,8 @@ impl Connection {
         self.exchange(R::KEY, version, request, Duration::ZERO).await
     }
 
-    fn login_error(&self, code: ErrorCode, reason: String) -> ClientError {
-        ClientError::Broker { what: self.login_subject(), code, message: Some(reason) }
+    fn login_error(&self, code: ErrorCode, reason: impl Into<String>) -> ClientError {
+        ClientError::Broker { what: self.login_subject(), code, message: Some(reason.into()) }
     }
 
     fn login_subject(&self) -> String {

@@ -27,6 +27,9 @@ fn a_flag_takes_precedence_over_a_variable() {
     shell.fail("highwater topic list --profile prod --broker $BROKER", "TLS handshake");
     shell.fail("highwater topic list --profile prod --command-config open", "cannot be combined");
     shell.fail("highwater topic list --profile test", "profiles/test.properties: no such file");
+    shell.fail("highwater topic list --profile prod --sasl-user=", "it is empty");
+    let printed = shell.succeed("highwater topic list -X ssl.ca.location=ca.pem");
+    assert!(printed.contains("no effect: ssl.ca.location"), "{printed}");
     // The profile's password is not sent for another user.
     shell.fail("highwater topic list --profile prod --sasl-user bob", "there is no password");
 }

@@ -72,6 +72,7 @@ fn users_of_a_new_or_stopped_node_are_changed_offline() {
 fn a_node_is_not_opened_without_all_of_its_directories() {
     let shell = Shell::offline();
     let create = "HIGHWATER_NEW_PASSWORD=a-secret highwater user create";
+    shell.fail("highwater user list --data-dir one", "is not formatted");
     shell.succeed(&format!("{create} alice --data-dir one,two"));
     shell.fail(
         &format!("{create} bob --data-dir one"),
