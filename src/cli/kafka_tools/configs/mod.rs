@@ -1,8 +1,9 @@
 //! `kafka-configs`: describes and changes the configs of topics, brokers, loggers and groups, and
-//! the quotas of users, clients and ips.
+//! the quotas of users, clients and ips, and SCRAM credentials.
 
 mod entity;
 mod quotas;
+mod scram;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
@@ -89,12 +90,20 @@ fn run_for_quotas(
     out: &mut dyn Write,
 ) -> Result<(), Failure> {
     let changes = flags.has("alter").then(|| changes(flags)).transpose()?;
+    let users = selection.users();
+    let credentials = changes.as_deref().filter(|_| users.is_some()).map(scram::parse);
+    let credentials = credentials.transpose()?.flatten();
     let config = ClientConfig::for_admin(flags)?;
     block_on(async {
         let mut cluster = config.connect().await?;
-        match changes {
-            Some(changes) => selection.alter(&mut cluster, &changes, out).await,
-            None => selection.describe(&mut cluster, out).await,
+        match (credentials, changes) {
+            (Some(changes), _) => scram::alter(&mut cluster, users.flatten(), &changes, out).await,
+            (None, Some(changes)) => selection.alter(&mut cluster, &changes, out).await,
+            (None, None) => {
+                selection.describe(&mut cluster, out).await?;
+                let Some(user) = users else { return Ok(()) };
+                scram::describe(&mut cluster, user, out).await
+            }
         }
     })
 }
@@ -261,6 +270,7 @@ fn line(config: &ConfigEntry) -> String {
 }
 
 fn report(exception: &Exception, arguments: &[String], _: &mut dyn Write) -> io::Result<ExitCode> {
+    let arguments: Vec<_> = arguments.iter().map(|it| scram::without_password(it)).collect();
     let arguments = arguments.join(" ");
     to_stderr(format_args!(
         "Error while executing config command with args '{}'",

@@ -68,6 +68,12 @@ impl Selection {
         Ok(Some(Self(types.into_iter().flatten().map(|it| (it, names.next())).collect())))
     }
 
+    /// If only users are selected, returns the one that is named, or `Some(None)` for all.
+    pub(super) fn users(&self) -> Option<Option<&Name>> {
+        let [(EntityType::User, name)] = &self.0[..] else { return None };
+        Some(name.as_ref())
+    }
+
     pub(super) async fn describe(
         &self,
         cluster: &mut Cluster,

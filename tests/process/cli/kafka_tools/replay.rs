@@ -107,11 +107,6 @@ fn the_steps_of_the_compatibility_suite_print_what_kafkas_tools_print() {
             continue;
         }
         let printed = tools.run_with_input(step.command, &step.input());
-        // These involve SCRAM credentials, which this tool does not manage.
-        if ["config-user-scram", "config-user-describe", "config-user-cleanup"].contains(&step.name)
-        {
-            continue;
-        }
         // Where the brokers differ, this is what Kafka's tool prints about Highwater.
         let read =
             |suffix| read_to_string(format!("{COMPAT}/expected/cli/{}{suffix}.txt", step.name));

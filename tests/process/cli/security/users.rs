@@ -80,3 +80,20 @@ fn a_node_is_not_opened_without_all_of_its_directories() {
     );
     shell.succeed(&format!("{create} bob --data-dir one,two"));
 }
+
+#[test]
+fn kafka_configs_sets_credentials_and_hides_the_password_in_its_errors() {
+    let broker = TestBroker::builder().user("admin", "admin-secret").start().unwrap();
+    let shell = Shell::to(&broker);
+    shell.write("admin", &broker.client_settings().to_properties());
+    let configs = "kafka-configs --bootstrap-server $BROKER --command-config admin --user bob";
+    let add = |value: &str| format!("{configs} --alter --add-config '{value}'");
+    shell.succeed(&add("SCRAM-SHA-256=[password=a,b-secret],SCRAM-SHA-512=[password=c-secret]"));
+    shell.succeed(&log_in("bob", "a,b-secret", "256"));
+    shell.succeed(&format!("{configs} --alter --delete-config SCRAM-SHA-256"));
+    let expected =
+        "SCRAM credential configs for user-principal 'bob' are SCRAM-SHA-512=iterations=4096\n";
+    assert_eq!(shell.succeed(&format!("{configs} --describe")), expected);
+    shell.fail(&add("SCRAM-SHA-256=[iterations=1,password=a-secret]"), "UnacceptableCredential");
+    shell.fail(&add("SCRAM-SHA-256=[pasword=a-secret]"), "Invalid credential property");
+}

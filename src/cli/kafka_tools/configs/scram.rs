@@ -1,0 +1,93 @@
+//! `kafka-configs` for the SCRAM credentials of users.
+
+use std::io::Write;
+
+use super::message;
+use crate::cli::kafka_tools::failure::Failure;
+use crate::cli::output::table::printable;
+use crate::env::SystemRandom;
+use crate::kafka::client::{Cluster, ConfigChange, CredentialChange, Route};
+use crate::security::quota::Name;
+use crate::security::sasl::scram::{SaltedPassword, ScramMechanism};
+
+/// Returns the changes of credentials, or `None` if `changes` has none.
+pub(super) fn parse(changes: &[ConfigChange]) -> Result<Option<Vec<CredentialChange>>, Failure> {
+    let find = |name: &str| ScramMechanism::ALL.into_iter().find(|it| it.name() == name);
+    let credentials = changes.iter().filter_map(|change| match change {
+        ConfigChange::Set(name, value) => {
+            Some(password(find(name)?, value).map(CredentialChange::Set))
+        }
+        ConfigChange::Delete(name) => Some(Ok(CredentialChange::Delete(find(name)?))),
+        ConfigChange::Append(..) | ConfigChange::Subtract(..) => None,
+    });
+    let credentials = credentials.collect::<Result<Vec<_>, _>>()?;
+    if !credentials.is_empty() && credentials.len() < changes.len() {
+        return Err(message(
+            "Cannot alter both quota and SCRAM credential configs simultaneously for 'users' using --bootstrap-server.",
+        ));
+    }
+    Ok(Some(credentials).filter(|credentials| !credentials.is_empty()))
+}
+
+/// Parses `[iterations=N,]password=PASSWORD`. Unlike Kafka's, the error does not quote it.
+fn password(mechanism: ScramMechanism, value: &str) -> Result<SaltedPassword, Failure> {
+    let invalid = || {
+        let name = mechanism.name();
+        message(&format!(
+            "Invalid credential property {name}: expected [iterations=N,password=PASSWORD]"
+        ))
+    };
+    let (iterations, rest) =
+        match value.strip_prefix("iterations=").and_then(|it| it.split_once(',')) {
+            None => (SaltedPassword::DEFAULT_ITERATIONS, value),
+            Some(("-1", rest)) => (SaltedPassword::DEFAULT_ITERATIONS, rest),
+            Some((count, rest)) => (count.parse().map_err(|_| invalid())?, rest),
+        };
+    let password =
+        rest.strip_prefix("password=").filter(|it| !it.is_empty()).ok_or_else(invalid)?;
+    Ok(SaltedPassword::new(mechanism, &password.to_owned().into(), iterations, &SystemRandom))
+}
+
+/// Kafka's tool sends one request, and so cannot change both mechanisms at once. This one can.
+pub(super) async fn alter(
+    cluster: &mut Cluster,
+    user: Option<&Name>,
+    changes: &[CredentialChange],
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    let user = user.and_then(Name::as_str).ok_or_else(|| {
+        message("SCRAM credentials belong to one user; name it with --entity-name or --user")
+    })?;
+    for change in changes {
+        cluster.on(Route::Controller, async |client| client.alter_user(user, change).await).await?;
+    }
+    Ok(writeln!(out, "Completed updating config for user {}.", printable(user))?)
+}
+
+/// Describes one user, or all.
+pub(super) async fn describe(
+    cluster: &mut Cluster,
+    user: Option<&Name>,
+    out: &mut dyn Write,
+) -> Result<(), Failure> {
+    if user == Some(&Name::Default) {
+        return Ok(());
+    }
+    let user = user.and_then(Name::as_str);
+    let users = cluster.on(Route::Any, async |client| client.describe_users(user).await).await?;
+    for (name, credentials) in users {
+        let credentials =
+            credentials.iter().map(|(it, count)| format!("{}=iterations={count}", it.name()));
+        let (name, credentials) = (printable(&name), credentials.collect::<Vec<_>>().join(", "));
+        writeln!(out, "SCRAM credential configs for user-principal '{name}' are {credentials}")?;
+    }
+    Ok(())
+}
+
+/// Cuts a command-line argument after its first `password=`, for an error report.
+pub(super) fn without_password(argument: &str) -> String {
+    match argument.split_once("password=") {
+        Some((before, _)) => format!("{before}password=[hidden]"),
+        None => argument.to_owned(),
+    }
+}
