@@ -8,6 +8,7 @@
 pub(crate) mod acl;
 mod audit;
 mod client;
+mod client_properties;
 mod der;
 mod principal;
 pub(crate) mod quota;
@@ -20,7 +21,8 @@ mod test_fixtures;
 pub(crate) mod tls;
 mod x509;
 
-pub(crate) use self::client::{ClientProperties, ClientSecurity, read_secret};
+pub(crate) use self::client::ClientSecurity;
+pub(crate) use self::client_properties::{ClientProperties, read_secret};
 pub(crate) use self::principal::Principal;
 pub(crate) use self::secret::Secret;
 pub(crate) use self::settings::{InvalidSetting, ListenerSettings, Lookup};

@@ -7,7 +7,7 @@ use super::Mechanism;
 use super::jaas::{self, Entry};
 use super::scram::{ScramLogin, ServerSignature};
 use crate::env::Random;
-use crate::security::client::{ClientProperties, read_secret};
+use crate::security::client_properties::{ClientProperties, read_secret};
 use crate::security::{InvalidSetting, Lookup, Secret};
 
 const MECHANISM: &str = "sasl.mechanism";

@@ -17,7 +17,7 @@ use webpki::{EndEntityCert, Error, KeyUsage};
 use super::context::ENGINE_FACTORY;
 use super::protocols::Protocols;
 use super::trust::{Presented, Trust, readable, timestamp};
-use crate::security::client::ClientProperties;
+use crate::security::client_properties::ClientProperties;
 use crate::security::stores::{Source, StoreSources, system_authorities};
 use crate::security::x509::Certificate;
 use crate::security::{InvalidSetting, Lookup};

@@ -8,8 +8,8 @@ use super::{AUTHORITY_FILE, CLIENT_FILE, Security, jaas_quoted};
 use crate::config::{BrokerSettings, Layers, SecurityProtocol};
 use crate::security::{ListenerSettings, Lookup};
 
-/// What a client needs to connect to the first listener of a [`TestBroker`](crate::testing::TestBroker)
-/// as its first user, in the notations of the common clients.
+/// What a client needs to connect to the first listener of a throwaway broker as its first user, in
+/// the notations of the common clients.
 #[derive(Clone, Default)]
 pub struct ClientSettings {
     java: BTreeMap<String, String>,

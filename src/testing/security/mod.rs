@@ -1,14 +1,12 @@
 //! TLS and SASL for a throwaway broker: its settings, and the files that they and its clients need.
 //!
-//! The files are in a temporary directory of their own, which only the owner can read.
+//! The files are in a temporary directory of their own, and only the owner can read them.
 
 mod certificates;
 mod client_settings;
 
 use std::collections::BTreeSet;
-use std::fs::Permissions;
 use std::io;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
@@ -19,7 +17,7 @@ use self::certificates::Certificates;
 pub use self::client_settings::ClientSettings;
 use crate::app::BrokerError;
 use crate::config::{BrokerSettings, SecurityProtocol};
-use crate::env::{Disk, FileSystem, OpenMode, SystemRandom};
+use crate::env::{Disk, FileSystem, OpenMode, SystemRandom, create_private};
 use crate::security::Secret;
 use crate::security::sasl::scram::{SaltedPassword, ScramMechanism};
 
@@ -118,10 +116,8 @@ impl Security {
 
 impl SecurityFiles {
     pub(super) fn new() -> Result<Self, BrokerError> {
-        let mut builder = tempfile::Builder::new();
-        let directory =
-            builder.prefix("highwater-security-").permissions(Permissions::from_mode(0o700));
-        directory.tempdir().map(Self).map_err(BrokerError::system("create a temporary directory"))
+        let directory = TempDir::with_prefix("highwater-security-");
+        directory.map(Self).map_err(BrokerError::system("create a temporary directory"))
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -167,7 +163,9 @@ impl SecurityFiles {
     }
 
     fn write(&self, name: &str, text: &str) -> Result<(), BrokerError> {
-        let file = Disk.open(&self.path().join(name), OpenMode::CreateOrTruncate);
+        let path = self.path().join(name);
+        let file =
+            create_private(&path).and_then(|()| Disk.open(&path, OpenMode::CreateOrTruncate));
         file.and_then(|file| file.write_all_at(text.as_bytes(), 0))
             .map_err(BrokerError::system("write the TLS and SASL files"))
     }
