@@ -42,6 +42,8 @@ pub(super) fn find_fired(
     if fired.len() < intent.offsets.len() && target.offsets().view.log_start > intent.search_from {
         tracing::warn!(partition = %source, target = %target.name(), "records were deleted from a target while a firing was in doubt; firing again what is not there");
     }
+    let (records, found) = (intent.offsets.len(), fired.len());
+    tracing::info!(partition = %source, target = %target.name(), records, found, "resolved an interrupted firing; the records that were not found stay pending");
     Ok(fired)
 }
 

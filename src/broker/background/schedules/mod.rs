@@ -4,7 +4,7 @@
 //! Each open schedule partition that this node leads has one task. Other partitions have nothing.
 //!
 //! - `task`: the loop that waits for time, appends and syncs.
-//! - `scheduler`: what the task does in between, on the blocking pool.
+//! - `scheduler`: what the task does in between, on the blocking pool. `term` is its index.
 //! - `round`: the records that are fired together. `in_doubt` completes an interrupted round.
 //! - `blocked`: the targets that cannot be written.
 //! - `clock`: the time by which records come due.
@@ -15,6 +15,7 @@ mod in_doubt;
 mod round;
 mod scheduler;
 mod task;
+mod term;
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;

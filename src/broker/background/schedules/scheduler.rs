@@ -14,29 +14,13 @@ use super::blocked::BlockedTargets;
 use super::clock::ScheduleClock;
 use super::in_doubt::find_fired;
 use super::round::{Planner, Round};
-use crate::broker::delivery_context::{ClockReading, STEP_MS_MIN};
+use super::term::{Goal, IndexSource, Term};
 use crate::broker::partition::{FiringHold, Partition, ScheduleProgress};
-use crate::config::ScheduleSettings;
 use crate::env::BytePermit;
 use crate::log::Origin;
-use crate::log::batch::BatchHeader;
 use crate::log::schedule::journal::{Event, Target};
-use crate::log::schedule::{
-    CheckpointWork, SavedClock, ScheduleIndex, TimerKey, WrittenRuns, is_index_damage,
-};
+use crate::log::schedule::{CheckpointWork, ScheduleIndex, TimerKey, WrittenRuns, is_index_damage};
 use crate::types::{LeaderEpoch, Offset};
-
-/// A checkpoint is taken after this much of the log, which bounds the replay after a restart.
-const CHECKPOINT_LOG_BYTES: usize = 32 << 20;
-/// And at the latest this long after a change.
-const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(30);
-/// The memory pool of all schedulers divided by this is the number of index entries at which they
-/// take checkpoints: 65,536 by default.
-const POOL_BYTES_PER_UNSAVED_ENTRY: usize = 1024;
-/// That number is divided among this many schedulers at most.
-const SHARES_MAX: usize = 16;
-/// With this many times its share, a scheduler stops reading until its checkpoint is written.
-const UNSAVED_FACTOR_MAX: usize = 3;
 
 /// What the task does after a step.
 #[derive(Debug)]
@@ -69,32 +53,11 @@ pub(super) struct Scheduler {
     blocked: BlockedTargets,
     /// Keeps fired records in their targets until their outcome is durable.
     holds: Vec<(Target, FiringHold)>,
-    must_rebuild: bool,
+    index_source: IndexSource,
     has_failed: bool,
     /// This partition's part of the pending gauge.
     counted: usize,
     memory: BytePermit,
-}
-
-/// The state that is valid for one leader epoch and one config.
-#[derive(Debug)]
-struct Term {
-    settings: ScheduleSettings,
-    index: ScheduleIndex,
-    /// The clock as of the last checkpoint.
-    saved: SavedClock,
-    /// The log end offset when the term began.
-    start: Offset,
-    /// The moment whose log is being replayed.
-    goal: Option<Goal>,
-    checkpoint_due: Option<Duration>,
-    is_checkpointing: bool,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Goal {
-    clocks: ClockReading,
-    log_end: Offset,
 }
 
 impl Scheduler {
@@ -109,7 +72,7 @@ impl Scheduler {
             written: None,
             clock: None,
             holds: Vec::new(),
-            must_rebuild: false,
+            index_source: IndexSource::Checkpoint,
             has_failed: false,
             counted: 0,
         }
@@ -120,18 +83,17 @@ impl Scheduler {
         let is_current = self.is_current();
         let mut term = match self.term.take() {
             Some(term) if is_current => term,
-            Some(term) if term.is_checkpointing && self.written.is_none() => {
+            Some(term) if term.is_checkpointing() && self.written.is_none() => {
                 self.term = Some(term);
                 return Ok(Next::AwaitCheckpoint);
             }
             _ => self.begin_term()?,
         };
         if let Some(written) = self.written.take() {
-            term.index.install(written);
-            (term.is_checkpointing, self.must_rebuild) = (false, false);
+            term.end_checkpoint(written);
+            self.index_source = IndexSource::Checkpoint;
         }
         let next = self.advance(&mut term)?;
-        self.publish(&term.index);
         self.term = Some(term);
         Ok(next)
     }
@@ -140,7 +102,7 @@ impl Scheduler {
     pub(super) fn deliver(&mut self, mut round: Round) -> io::Result<Round> {
         self.check_leader_epoch()?;
         if let Some(term) = &self.term {
-            self.holds.retain(|(target, _)| is_in_doubt(&term.index, target));
+            self.holds.retain(|(target, _)| term.is_in_doubt(target));
         }
         self.holds.extend(round.holds());
         round.append(self.schedules.env.clock.as_ref());
@@ -157,7 +119,7 @@ impl Scheduler {
                     self.journal_outcome(target, fired)?;
                 }
                 Err(reason) => {
-                    self.blocked.block(target.topic.as_str(), firing.first_key(), &reason)
+                    self.blocked.block(target.topic.as_str(), firing.first_key(), &reason);
                 }
             }
         }
@@ -176,7 +138,8 @@ impl Scheduler {
     pub(super) fn reset_after(&mut self, error: &io::Error) -> bool {
         (self.term, self.written) = (None, None);
         let name = self.partition.name();
-        if is_index_damage(error) && !std::mem::replace(&mut self.must_rebuild, true) {
+        if is_index_damage(error) && self.index_source == IndexSource::Checkpoint {
+            self.index_source = IndexSource::WholeLog;
             tracing::warn!(partition = %name, %error, "rebuilding the schedule index from the log");
             return true;
         }
@@ -202,55 +165,51 @@ impl Scheduler {
     fn begin_term(&mut self) -> io::Result<Term> {
         self.written = None;
         self.blocked.clear();
-        let (partition, topic) = (&self.partition, self.partition.topic());
-        self.leader_epoch = partition.leader_epoch();
-        let settings = topic.policy().delivery.schedule().cloned();
-        let settings = settings.ok_or_else(|| io::Error::other("not a schedule topic"))?;
-        let view = partition.offsets().view;
-        let (index, saved) = if self.must_rebuild {
-            (ScheduleIndex::empty(topic.id), SavedClock::default())
-        } else {
-            ScheduleIndex::load(
-                self.schedules.env.files.as_ref(),
-                &partition.path(),
-                topic.id,
-                &view,
-            )?
-        };
-        let start = view.log_end;
-        Ok(Term {
-            settings,
-            index,
-            saved,
-            start,
-            goal: None,
-            checkpoint_due: None,
-            is_checkpointing: false,
-        })
+        self.leader_epoch = self.partition.leader_epoch();
+        Term::begin(&self.schedules, &self.partition, self.index_source)
     }
 
+    /// Replays the log towards the goal, and fires once it is reached.
     fn advance(&mut self, term: &mut Term) -> io::Result<Next> {
         let is_fresh = term.goal.is_none();
         let goal = term.goal.unwrap_or_else(|| self.next_goal(term));
         term.goal = Some(goal);
-        if let Some(next) = self.checkpoint_if_due(term, goal.clocks) {
-            return Ok(next);
+        let (schedules, partition, now) = (&self.schedules, &self.partition, goal.clocks.monotonic);
+        if let Some(work) = term.begin_checkpoint_if_due(schedules, partition, self.clock, now) {
+            return Ok(Next::BeginCheckpoint(Box::new(work)));
+        }
+        if term.is_full(schedules) {
+            return Ok(Next::AwaitCheckpoint);
         }
         if !term.index.has_replayed(goal.log_end) {
-            self.replay(term, goal)?;
-            if !term.index.has_replayed(goal.log_end) {
-                return Ok(Next::Again);
-            }
+            term.replay(partition, goal, self.clock.map_or(0, ScheduleClock::lead_ms))?;
+        }
+        // Before anything is written, so that retention can make room on a full disk.
+        self.publish(&term.index);
+        if !term.index.has_replayed(goal.log_end) {
+            return Ok(Next::Again);
         }
         term.goal = None;
-        let clock = *self.clock.get_or_insert_with(|| {
-            ScheduleClock::resume(
-                &self.schedules.context,
-                goal.clocks,
-                term.saved,
-                term.index.last_append(),
-            )
-        });
+        match self.fire_due(term, goal)? {
+            // Records may have come due while the log was being replayed.
+            Next::Idle { .. } if !is_fresh => Ok(Next::Again),
+            next => Ok(next),
+        }
+    }
+
+    /// The clock is read first, so the log includes every append that was acknowledged by then.
+    fn next_goal(&mut self, term: &Term) -> Goal {
+        let clocks = self.schedules.context.read_clocks();
+        if let Some(clock) = &mut self.clock {
+            clock.tick(clocks, term.earliest_due_ms());
+        }
+        Goal { clocks, log_end: self.partition.offsets().view.log_end }
+    }
+
+    fn fire_due(&mut self, term: &mut Term, goal: Goal) -> io::Result<Next> {
+        let (context, last_append) = (&self.schedules.context, term.index.last_append());
+        let resume = || ScheduleClock::resume(context, goal.clocks, term.saved, last_append);
+        let clock = *self.clock.get_or_insert_with(resume);
         if let Some(first_skipped) = self.blocked.take_due(goal.clocks.monotonic) {
             term.index.rewind(first_skipped);
         }
@@ -261,56 +220,8 @@ impl Scheduler {
             Planner::new(&self.schedules, &self.partition, &term.settings, &mut self.blocked);
         match planner.plan(&mut term.index, clock)? {
             Some(round) => self.begin_round(round),
-            None if is_fresh => Ok(self.idle(term, clock)),
-            None => Ok(Next::Again),
+            None => Ok(self.idle(term, clock)),
         }
-    }
-
-    /// The clock is read first, so the log includes every append that was acknowledged by then.
-    fn next_goal(&mut self, term: &Term) -> Goal {
-        let clocks = self.schedules.context.read_clocks();
-        if let Some(clock) = &mut self.clock {
-            // A term that has just begun knows of no timer yet.
-            let is_loading = !term.index.has_replayed(term.start);
-            let has_pending = is_loading || term.index.pending_len() > 0;
-            let next_due_ms = if is_loading { Some(0) } else { term.index.next_due_ms() };
-            clock.tick(clocks, has_pending.then(|| next_due_ms.unwrap_or(i64::MAX)));
-        }
-        Goal { clocks, log_end: self.partition.offsets().view.log_end }
-    }
-
-    fn replay(&self, term: &mut Term, goal: Goal) -> io::Result<()> {
-        let (start, saved_lead_ms) = (term.start, term.saved.lead_ms);
-        let lead_ms = self.clock.map_or(0, ScheduleClock::lead_ms);
-        // After a backward step, new records are stamped by a clock that is behind the scheduler's.
-        let lead = |header: &BatchHeader| match header.base_offset < start {
-            true => saved_lead_ms.max(0),
-            false if header.max_timestamp.get() > goal.clocks.wall.get() + STEP_MS_MIN => 0,
-            false => lead_ms.max(0),
-        };
-        let replayed = term.index.replay(&self.partition.offsets().view, goal.log_end, &lead);
-        self.partition.files_were_read();
-        term.checkpoint_due.get_or_insert(goal.clocks.monotonic + CHECKPOINT_INTERVAL);
-        replayed
-    }
-
-    fn checkpoint_if_due(&self, term: &mut Term, clocks: ClockReading) -> Option<Next> {
-        let shares = self.schedules.tasks.lock().len().clamp(1, SHARES_MAX);
-        let share =
-            self.schedules.context.memory.limit_bytes() / POOL_BYTES_PER_UNSAVED_ENTRY / shares;
-        let unsaved = term.index.unsaved_entries();
-        if term.is_checkpointing {
-            return (unsaved > UNSAVED_FACTOR_MAX * share).then_some(Next::AwaitCheckpoint);
-        }
-        let clock = self.clock.map_or(term.saved, ScheduleClock::saved);
-        let is_due = unsaved > share
-            || term.index.unsaved_bytes() > CHECKPOINT_LOG_BYTES
-            || term.checkpoint_due.is_some_and(|due| due <= clocks.monotonic)
-            || self.clock.is_some_and(|clock| clock.has_stepped_since(term.saved));
-        is_due.then(|| {
-            (term.saved, term.checkpoint_due, term.is_checkpointing) = (clock, None, true);
-            Next::BeginCheckpoint(Box::new(term.index.begin_checkpoint(clock)))
-        })
     }
 
     /// Looks up the firings in doubt in their targets. Returns true if any was resolved.
@@ -346,15 +257,15 @@ impl Scheduler {
 
     fn idle(&mut self, term: &Term, clock: ScheduleClock) -> Next {
         let position = term.index.position();
-        if self.holds.iter().any(|(target, _)| !is_in_doubt(&term.index, target)) {
+        if self.holds.iter().any(|(target, _)| !term.is_in_doubt(target)) {
             if self.partition.synced_offset() < position {
                 return Next::Sync;
             }
-            self.holds.retain(|(target, _)| is_in_doubt(&term.index, target));
+            self.holds.retain(|(target, _)| term.is_in_doubt(target));
         }
         self.blocked.clear_reports();
         self.clear_failure();
-        let checkpoint_due = term.checkpoint_due.filter(|_| !term.is_checkpointing);
+        let checkpoint_due = term.next_checkpoint();
         let next_due = term.index.next_due_ms().map(|due_ms| clock.wake_time(due_ms));
         let until =
             [next_due, checkpoint_due, self.blocked.next_retry()].into_iter().flatten().min();
@@ -413,8 +324,4 @@ impl Scheduler {
     fn subject(&self) -> String {
         format!("the scheduler of {}", self.partition.name())
     }
-}
-
-fn is_in_doubt(index: &ScheduleIndex, target: &Target) -> bool {
-    index.intents().iter().any(|intent| intent.target == *target)
 }
