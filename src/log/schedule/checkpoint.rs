@@ -1,4 +1,4 @@
-//! The checkpoint of a schedule index (`schedule-index.checkpoint`): the state that replaying the
+//! The checkpoint of a schedule index (`schedule-index.state`): the state that replaying the
 //! log up to one position yields, and the runs that belong to it. It is replaced atomically.
 //!
 //! ```text
@@ -21,7 +21,7 @@ use super::run::{damage, verified};
 use crate::types::wire::{Reader, Writer};
 use crate::types::{Offset, ProducerId, TopicId};
 
-pub(crate) const CHECKPOINT_FILE: &str = "schedule-index.checkpoint";
+pub(crate) const CHECKPOINT_FILE: &str = "schedule-index.state";
 const VERSION: i16 = 0;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

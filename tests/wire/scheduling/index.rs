@@ -10,7 +10,7 @@ use super::{Fixture, HOUR_MS, MINUTE_MS, run};
 use crate::support::scheduling::Message;
 use crate::support::simulated_disk::below;
 
-const CHECKPOINT: &str = "schedule-index.checkpoint";
+const CHECKPOINT: &str = "schedule-index.state";
 
 fn index_files(data: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(data.join("timers-0")).unwrap().map(|entry| entry.unwrap().path());
