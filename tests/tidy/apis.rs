@@ -5,7 +5,7 @@
 
 use crate::source::Tree;
 
-const TABLE: &str = "src/kafka/api_table/rows.rs";
+const TABLE: [&str; 2] = ["src/kafka/api_table/first_rows.rs", "src/kafka/api_table/rows.rs"];
 const HANDLERS: &str = "src/kafka/apis/";
 const WIRE_MESSAGES: &str = "tests/wire/messages.rs";
 const HANDLE: &str = "pub(crate) fn handle(request: RequestContext";
@@ -22,7 +22,7 @@ struct Row {
 
 /// Reports APIs that lack a row, a handler or a wire test.
 pub(crate) fn check(tree: &Tree) -> Vec<String> {
-    let rows = rows(&tree.read(TABLE));
+    let rows = rows(&TABLE.map(|path| tree.read(path)).concat());
     assert!(rows.len() > 10, "cannot parse the API table");
     let paths = tree.files(&["rs"]).into_iter().filter(|path| path.starts_with(HANDLERS));
     let handlers: Vec<(String, String)> = paths

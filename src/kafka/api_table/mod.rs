@@ -1,6 +1,7 @@
 //! The table of supported APIs. Request dispatch, the ApiVersions response, `docs/apis.md` and
 //! `docs/rights.md` are all derived from it.
 
+mod first_rows;
 pub(super) mod page;
 mod rights;
 mod rows;
