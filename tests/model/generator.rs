@@ -37,7 +37,7 @@ const CHOICES: &[(usize, Draw)] = &[
     (3, |d| Operation::CommitOffsetTransactional(d.below(2), d.below(2), d.target())),
     (7, |d| Operation::EndTransaction(d.below(2), d.pick(&[Outcome::Commit, Outcome::Abort]))),
     (1, |d| Operation::RestartProducer(d.below(2))),
-    (4, |d| Operation::CommitOffset(d.below(2), d.target())),
+    (4, |d| Operation::CommitOffset(d.below(3), d.target())),
     (10, |d| Operation::ShareConsume(d.below(2), d.target())),
     (3, |d| Operation::ShareAcknowledge(d.below(2), d.target())),
     (4, |d| Operation::DeleteRecords(d.target(), d.pick(&[30, 70, 100]))),

@@ -83,9 +83,9 @@ impl GroupShard {
 
     /// The part that has a group with this id.
     ///
-    /// Both parts can have it: if a release without share groups has reused the id, which then stays
-    /// with its new group, or if a transactional commit was being verified when the share group was
-    /// created, whose offsets then stay unused.
+    /// Both parts can have it: if a release without share groups has reused the id, which then
+    /// stays with its new group, or if a transactional commit was being verified when the share
+    /// group was created, whose offsets then stay unused.
     fn owner(&self, hard: &ShardHard, id: &str) -> Option<PartKind> {
         if self.groups.machine.has_record(&hard.groups, id) {
             Some(PartKind::Groups)

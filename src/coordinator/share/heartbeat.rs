@@ -125,7 +125,7 @@ fn admit(
         _ if received == JOIN_EPOCH => Ok(()),
         None => Err(ShareGroupError::UnknownMember { group: id.clone(), member: member.into() }),
         Some((member, _)) => {
-            // The previous epoch is valid, because the response with the new one may have been lost.
+            // The previous epoch is valid: the response with the new one may have been lost.
             let current = group.current_of(member);
             if received == current.epoch || received == current.previous_epoch {
                 return Ok(());

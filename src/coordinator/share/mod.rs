@@ -18,6 +18,8 @@ mod group;
 mod heartbeat;
 mod operations;
 mod state_partitions;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;

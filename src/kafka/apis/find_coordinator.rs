@@ -1,7 +1,7 @@
 //! FindCoordinator (10), versions 0-6. KIP-98, KIP-482, KIP-699, KIP-890, KIP-932.
 //!
-//! One broker coordinates every group, transaction and share-partition. Deviation: the first request
-//! creates the coordinator's internal topic and then succeeds, whereas Kafka returns
+//! One broker coordinates every group, transaction and share-partition. Deviation: the first
+//! request creates the coordinator's internal topic and then succeeds, whereas Kafka returns
 //! COORDINATOR_NOT_AVAILABLE until the topic exists.
 
 use kafka_protocol::messages::find_coordinator_response::Coordinator;

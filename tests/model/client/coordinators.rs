@@ -10,12 +10,17 @@ use kafka_protocol::messages::{
     InitProducerIdRequest, OffsetFetchRequest, TxnOffsetCommitRequest,
 };
 
-use super::{Producer, Reply, TopicPartition, TransactionalId, check, text, topic_name};
+use super::{
+    Producer, Reply, TopicPartition, TransactionalId, check, share_offsets, text, topic_name,
+};
 use crate::ledger::Outcome;
 use crate::node::Node;
 use crate::support::group_requests::{commit_request, offset_of};
 
 pub const TRANSACTION_TIMEOUT_MS: i32 = 900_000;
+
+/// A share group. Its start offsets stand in for committed offsets.
+pub const SHARE_GROUP: &str = "share-resets";
 
 const GROUP_KEY: i8 = 0;
 const TRANSACTION_KEY: i8 = 1;
@@ -29,6 +34,9 @@ pub struct Session {
 
 pub fn commit_offset(node: &mut Node, group: &str, at: TopicPartition, offset: i64) -> Reply<()> {
     find_coordinator(node, GROUP_KEY, group)?;
+    if group == SHARE_GROUP {
+        return share_offsets::alter(node, group, at, offset);
+    }
     let request = commit_request(group, at.topic, vec![offset_of(at.index, offset)]);
     check(node.call(8, &request)?.topics[0].partitions[0].error_code)
 }
@@ -41,6 +49,9 @@ pub fn fetch_offsets(
     count: usize,
 ) -> Reply<Vec<Reply<i64>>> {
     find_coordinator(node, GROUP_KEY, group)?;
+    if group == SHARE_GROUP {
+        return share_offsets::describe(node, group, topic, count);
+    }
     let topic = OffsetFetchRequestTopic::default()
         .with_name(topic_name(topic))
         .with_partition_indexes((0..count as i32).collect());

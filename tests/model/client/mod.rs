@@ -5,6 +5,7 @@ pub mod admin;
 pub mod coordinators;
 pub mod data;
 pub mod quotas;
+mod share_offsets;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::TopicName;

@@ -14,10 +14,11 @@ pub use self::partition::{Commit, IdempotentBatch, Partition, Sent};
 pub use self::topic::{CleanupPolicy, Topic, TopicChange, TopicConfig};
 pub use self::transactions::{Outcome, TransactionNumber, TransactionalClient, Transactions};
 use crate::access::AccessLedger;
+use crate::client::coordinators::SHARE_GROUP;
 use crate::client::quotas::Quota;
 use crate::client::{Producer, TopicPartition};
 
-pub const GROUPS: [&str; 2] = ["g0", "g1"];
+pub const GROUPS: [&str; 3] = ["g0", "g1", SHARE_GROUP];
 
 #[derive(Clone, Debug, Default)]
 pub struct Ledger {

@@ -35,7 +35,7 @@ pub struct Partition {
     /// An upper bound on the bytes ever appended.
     pub appended_bytes_max: i64,
     /// The offset commits of each group, in the order they were sent.
-    pub commits: [Vec<Commit>; 2],
+    pub commits: [Vec<Commit>; 3],
     pub share: ShareLedger,
     pub next_sequences: BTreeMap<Producer, i32>,
     pub last_batches: BTreeMap<Producer, IdempotentBatch>,

@@ -48,6 +48,7 @@ pub enum Operation {
     EndTransaction(Index, Outcome),
     /// A new instance fences the transactional producer.
     RestartProducer(Index),
+    /// Index 2 resets the start offset of a share group.
     CommitOffset(Index, Target),
     /// The index selects the member of the share group.
     ShareConsume(Index, Target),

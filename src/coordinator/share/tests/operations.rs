@@ -1,0 +1,90 @@
+//! Changes of share state that overlap, fail or are interrupted.
+
+use super::*;
+
+/// A group without members that has acknowledged records in both partitions of `t`.
+fn used_group() -> (Fixture, TopicId) {
+    let mut fixture = Fixture::new();
+    let topic = fixture.topic("t", 2);
+    let mut members = [Member::new("a", &["t"])];
+    fixture.settle(&mut members);
+    fixture.leave(&mut members[0]);
+    fixture.states.values_mut().for_each(|offset| *offset = Some(Offset::new(7)));
+    (fixture, topic)
+}
+
+fn offsets(fixture: &Fixture) -> Vec<Option<i64>> {
+    fixture.states.values().map(|offset| offset.map(Offset::get)).collect()
+}
+
+#[test]
+fn an_interrupted_deletion_is_finished_after_a_restart() {
+    let (mut fixture, topic) = used_group();
+    fixture.administer(ShareAdministration::DeleteOffsets(vec![topic]));
+    let effect = fixture.take_effect().unwrap();
+    fixture.change_states(&effect, 1);
+    fixture.restart();
+    fixture.complete_effects();
+    assert_eq!((offsets(&fixture), fixture.initialized()), (vec![], vec![]));
+}
+
+#[test]
+fn an_interrupted_reset_discards_nothing_that_it_has_not_reached() {
+    let (mut fixture, topic) = used_group();
+    let to_zero = [0, 1].map(|index| (TopicIdPartition::new(topic, index), Some(Offset::ZERO)));
+    fixture.administer(ShareAdministration::ResetOffsets(to_zero.into()));
+    let effect = fixture.take_effect().unwrap();
+    fixture.change_states(&effect, 1);
+    fixture.restart();
+    fixture.complete_effects();
+    assert_eq!(offsets(&fixture), [Some(0), Some(7)]);
+}
+
+#[test]
+fn a_member_that_joins_during_a_deletion_keeps_the_group_and_gets_new_state() {
+    let (mut fixture, _) = used_group();
+    let deletion = fixture.administer(ShareAdministration::DeleteGroup);
+    let mut members = [Member::new("b", &["t"])];
+    fixture.heartbeat(&mut members[0]);
+    assert_eq!(members[0].assigned, []);
+    fixture.settle(&mut members);
+    let reply = fixture.shard.take(deletion);
+    assert!(matches!(reply, Some(ShareGroupReply::GroupDeleted(Err(ShareGroupError::NotEmpty)))));
+    assert_eq!((offsets(&fixture), members[0].assigned.len()), (vec![None, None], 2));
+}
+
+#[test]
+fn a_failed_initialization_is_repeated_after_a_backoff() {
+    let mut fixture = Fixture::new();
+    fixture.topic("t", 1);
+    let mut member = Member::new("a", &["t"]);
+    fixture.heartbeat(&mut member);
+    let effect = fixture.take_effect().unwrap();
+    fixture.report(effect, false);
+    fixture.heartbeat(&mut member);
+    assert!(fixture.take_effect().is_none() && member.assigned.is_empty());
+    fixture.shard.advance_ms(2_000);
+    fixture.complete_effects();
+    fixture.heartbeat(&mut member);
+    assert_eq!(member.assigned.len(), 1);
+}
+
+#[test]
+fn state_that_the_share_coordinator_has_lost_is_created_again() {
+    let (mut fixture, _) = used_group();
+    fixture.states.pop_first();
+    fixture.settle(&mut [Member::new("b", &["t"])]);
+    assert_eq!(offsets(&fixture), [None, Some(7)]);
+}
+
+#[test]
+fn the_queue_of_requests_is_bounded() {
+    let (mut fixture, topic) = used_group();
+    let request = || ShareAdministration::DeleteOffsets(vec![topic]);
+    let tokens: Vec<_> = (0..100).map(|_| fixture.administer(request())).collect();
+    fixture.complete_effects();
+    let replies = tokens.into_iter().map(|token| fixture.shard.take(token).expect("a response"));
+    let succeeded = replies.filter(|it| matches!(it, ShareGroupReply::OffsetsDeleted(Ok(_))));
+    // One was running, and the others were queued.
+    assert_eq!(succeeded.count(), 1 + 64);
+}
