@@ -86,10 +86,7 @@ impl Coordinators {
             }
         }
         let Selection { mut scrape, selected, share_partitions, .. } = selection;
-        let mut positions = Vec::new();
-        for (group, partitions) in share_partitions {
-            positions.extend(self.share_positions(group, partitions).await);
-        }
+        let positions = self.share_positions(share_partitions).await;
         let coordinators = Arc::clone(self);
         off_thread(move || {
             scrape.shown.groups = compute_lags(&coordinators, selected.into_values().collect());

@@ -1,6 +1,9 @@
 //! The lag of share groups, for metrics. Like the lag of consumer groups, it opens no log.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use futures_util::future::join_all;
 
 use super::Coordinators;
 use super::group_lag::known_high_watermark;
@@ -8,6 +11,9 @@ use super::share_groups::SharePosition;
 use crate::coordinator::GroupId;
 use crate::coordinator::share::TopicIdPartition;
 use crate::types::{Offset, TopicPartition};
+
+/// A read waits for the sync of its shard, so the reads of this many groups share that wait.
+const GROUPS_IN_FLIGHT_MAX: usize = 32;
 
 /// The partitions in which a share group has a start offset, ordered by topic and partition.
 #[derive(Debug)]
@@ -32,8 +38,25 @@ pub(super) struct SharePositions {
 }
 
 impl Coordinators {
-    /// Returns `None` if a shard of the share coordinator is unavailable.
+    /// Omits a group if a shard of the share coordinator that it needs is unavailable.
     pub(super) async fn share_positions(
+        self: &Arc<Self>,
+        mut groups: BTreeMap<GroupId, Vec<TopicIdPartition>>,
+    ) -> Vec<SharePositions> {
+        let mut all = Vec::new();
+        while !groups.is_empty() {
+            let mut reads = Vec::new();
+            while reads.len() < GROUPS_IN_FLIGHT_MAX
+                && let Some((group, partitions)) = groups.pop_first()
+            {
+                reads.push(self.positions_of(group, partitions));
+            }
+            all.extend(join_all(reads).await.into_iter().flatten());
+        }
+        all
+    }
+
+    async fn positions_of(
         self: &Arc<Self>,
         group: GroupId,
         partitions: Vec<TopicIdPartition>,
