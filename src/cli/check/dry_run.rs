@@ -13,6 +13,8 @@ use crate::broker::{Broker, Lookup};
 use crate::cli::CommandError;
 use crate::cli::stopped_node::{NodeArguments, find_damage};
 use crate::config::BrokerSettings;
+use crate::coordinator::group_shard::GroupShard;
+use crate::coordinator::runtime::ShardView;
 use crate::env::{Change, Env, FileSystem, Overlay};
 use crate::log::moving::PARTITION_METADATA;
 use crate::metadata::{Image, OpaqueKey, OpenMetadataError};
@@ -179,6 +181,7 @@ async fn add_coordinator_state(broker: &Arc<Broker>, report: &mut Report) {
             offsets: group.partitions.len(),
         })
         .collect();
+    add_share_groups(broker, report).await;
     let open = broker.open_transactions().await;
     report.transactions = open
         .transactions
@@ -195,6 +198,24 @@ async fn add_coordinator_state(broker: &Arc<Broker>, report: &mut Report) {
             .failures
             .push(format!("{shards} coordinator partitions for {what} cannot be loaded"));
     }
+}
+
+async fn add_share_groups(broker: &Arc<Broker>, report: &mut Report) {
+    let add_shard = |found: &mut (Vec<_>, bool), shard: &ShardView<'_, GroupShard>| {
+        let share = &shard.hard.share;
+        found.0.extend(share.summaries().map(|group| GroupSummary {
+            name: group.id.to_owned(),
+            group_type: group.group_type,
+            state: group.state,
+            members: group.members,
+            offsets: share.initialized_partitions(group.id).count(),
+        }));
+        found.1 |= share.has_records();
+    };
+    let ((groups, has_records), _) = broker.fold_shards(Default::default(), add_shard).await;
+    report.groups.extend(groups);
+    report.groups.sort_by(|a, b| a.name.cmp(&b.name));
+    report.has_share_records = has_records;
 }
 
 /// Adds the repairs that startup made on the overlay, ignoring its routine bookkeeping.

@@ -6,6 +6,7 @@
 //! startup and nothing is modified.
 
 mod dry_run;
+mod oldest_kafka;
 mod report;
 mod written_by;
 

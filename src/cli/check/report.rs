@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
+use super::oldest_kafka::OldestKafka;
 use super::written_by::release;
 use crate::cli::output::table::{Table, printable};
 use crate::metadata::METADATA_VERSION;
@@ -20,6 +21,8 @@ pub(super) struct Report {
     pub(super) directories: Vec<DirectorySummary>,
     pub(super) opened: PartitionTotals,
     pub(super) groups: Vec<GroupSummary>,
+    /// Whether `__consumer_offsets` has records of share groups, even of deleted ones.
+    pub(super) has_share_records: bool,
     /// The transactions that are not complete.
     pub(super) transactions: Vec<TransactionSummary>,
     /// The reasons why the broker would refuse to start.
@@ -113,7 +116,9 @@ impl Report {
 
     pub(super) fn write_json(&self, out: &mut dyn Write) -> io::Result<()> {
         let metadata = self.metadata.as_ref().map(|found| {
+            let oldest = OldestKafka::of(&found.features, self.has_share_records);
             json!({
+                "oldestKafka": { "release": oldest.release, "reasons": oldest.reasons },
                 "clusterId": found.cluster_id, "nodeId": found.node_id.get(), "writtenBy": found.written_by,
                 "features": found.features, "topics": found.topics, "shareGroups": found.share_groups, "acls": found.acls,
                 "scramCredentials": found.scram_credentials, "quotas": found.quotas,
@@ -184,6 +189,10 @@ impl Report {
             release(level),
             printable(&features.join(" "))
         )?;
+        let OldestKafka { release, reasons } =
+            OldestKafka::of(&found.features, self.has_share_records);
+        let because = if reasons.is_empty() { "" } else { ", because of " };
+        writeln!(out, "oldest Kafka that can take over: {release}{because}{}", reasons.join(", "))?;
         for directory in &self.directories {
             let stop = match directory.last_shutdown {
                 "clean" => "clean shutdown",
@@ -229,13 +238,6 @@ impl Report {
         if found.tokens > 0 {
             let condition = "valid with the delegation.token.secret.key that created them";
             writeln!(out, "{} delegation tokens: {condition}", found.tokens)?;
-        }
-        if found.share_groups {
-            writeln!(
-                out,
-                "share groups: their state is preserved for a rollback to Kafka, but they are \
-                 not supported"
-            )?;
         }
         if self.rebuilt_indexes > 0 {
             writeln!(

@@ -32,10 +32,11 @@ const FIRST_TARGET_EPOCH: TargetAssignmentValue =
     TargetAssignmentValue { assignment_epoch: 1, assignment_timestamp: Timestamp::new(0) };
 
 /// The share groups of one shard: the result of replaying its records.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub(crate) struct ShareGroupsHard {
     groups: HashMap<GroupId, Box<ShareGroup>>,
     bytes: usize,
+    has_records: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -62,6 +63,11 @@ static NOT_JOINED: CurrentAssignment =
     CurrentAssignment { epoch: 0, previous_epoch: -1, assigned: Vec::new() };
 
 impl ShareGroupsHard {
+    /// True if the log has a record of a share group, even of one that has been deleted since.
+    pub(crate) fn has_records(&self) -> bool {
+        self.has_records
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.groups.is_empty()
     }
@@ -120,6 +126,7 @@ impl ShareGroupsHard {
         if !is_tombstone && !self.groups.contains_key(id) {
             self.groups.insert(id.clone(), Box::new(ShareGroup::new()));
             self.bytes += GROUP_BYTES + id.as_str().len();
+            self.has_records = true;
         }
         let Some(group) = self.groups.get_mut(id) else { return };
         self.bytes -= group.bytes();

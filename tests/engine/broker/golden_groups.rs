@@ -77,18 +77,21 @@ async fn describe_group(run: &BrokerRun, group: &ListedGroup) -> Value {
     })
 }
 
-/// Filters Kafka's groups to the supported types, which excludes share groups.
-fn supported(groups: &Value) -> BTreeMap<String, Value> {
-    let supported = |group: &Value| group["type"] != "Share";
-    let groups = groups.as_object().expect("groups").iter();
-    groups.filter(|(_, g)| supported(g)).map(|(id, g)| (id.clone(), g.clone())).collect()
+/// Kafka's groups. Share groups have no committed offsets; the wire tests compare their own.
+fn with_committed_offsets(groups: &Value) -> BTreeMap<String, Value> {
+    let mut groups: BTreeMap<String, Value> =
+        serde_json::from_value(groups.clone()).expect("groups");
+    for group in groups.values_mut().filter(|group| group["type"] == "Share") {
+        group["offsets"] = json!({});
+    }
+    groups
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn groups_and_offsets_match_kafkas_description() {
     for fixture in ["clean-4.4", "clean-4.3", "clean-3.9", "killed-4.4"] {
         let (node, groups) = kafka_node(fixture);
-        let expected = supported(&groups);
+        let expected = with_committed_offsets(&groups);
         assert!(expected.len() > 5, "{fixture}");
         // The second run reads what the first one wrote.
         for run in 0..2 {

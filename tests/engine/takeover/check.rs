@@ -59,6 +59,7 @@ fn the_report_matches_kafkas_description_of_the_cluster() {
         let report = check_json(golden.root());
         let (metadata, kafka) = (&report["metadata"], &golden.expected);
         assert_eq!(metadata["writtenBy"], format!("Apache Kafka {release}"));
+        assert_eq!(metadata["oldestKafka"]["release"], release);
         assert_eq!(metadata["clusterId"], kafka["cluster"]["clusterId"]);
         assert_eq!(metadata["features"], kafka["cluster"]["finalizedFeatures"]);
         assert_eq!(metadata["acls"], kafka["acls"].as_array().unwrap().len());
@@ -80,11 +81,7 @@ fn the_report_matches_kafkas_description_of_the_cluster() {
         let mut names: Vec<String> =
             report["groups"].as_array().unwrap().iter().map(named).collect();
         names.sort();
-        let expected: Vec<&String> = groups
-            .iter()
-            .filter(|(_, group)| group["type"] != "Share")
-            .map(|(name, _)| name)
-            .collect();
+        let expected: Vec<&String> = groups.keys().collect();
         assert_eq!(names.iter().collect::<Vec<_>>(), expected, "{fixture}");
         let open = kafka["transactions"].as_object().unwrap().iter();
         let open: Vec<&String> =

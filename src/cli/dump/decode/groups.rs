@@ -3,8 +3,9 @@
 
 use super::schema::{Field, Kind, field};
 use super::{Decoded, RecordType, decode_and_check};
-use crate::coordinator::machine::InvalidRecord;
-use crate::coordinator::records;
+use crate::coordinator::group_shard::GroupShard;
+use crate::coordinator::machine::Machine;
+use crate::coordinator::share_state::ShareStates;
 
 const fn group_type(number: i16, key: &'static [Field], value: &'static [Field]) -> RecordType {
     RecordType { type_id: number, key, value, version_max: 0, first_flexible: 0 }
@@ -211,10 +212,11 @@ const STATE_BATCH: &[Field] = &[
 ];
 
 pub(super) fn decode(key: Option<&[u8]>, value: Option<&[u8]>) -> Decoded {
-    decode_and_check(TYPES, key, value, |key, value| records::decode(key, value).map(drop))
+    decode_and_check(TYPES, key, value, |key, value| GroupShard::decode(key, value).map(drop))
 }
 
-/// The broker does not read share group state, so it has no decoder to check these records with.
 pub(super) fn decode_share_state(key: Option<&[u8]>, value: Option<&[u8]>) -> Decoded {
-    decode_and_check(SHARE_STATE_TYPES, key, value, |_, _| Ok::<(), InvalidRecord>(()))
+    decode_and_check(SHARE_STATE_TYPES, key, value, |key, value| {
+        ShareStates::decode(key, value).map(drop)
+    })
 }

@@ -2,9 +2,9 @@
 //! Kafka's message definitions.
 //!
 //! The broker's decoders keep only what the broker needs. `dump` shows every field, even of records
-//! that the broker stores opaquely or skips (share groups, delegation tokens, quotas), so each
-//! record type has a table of its fields ([`schema`]). Each record is also passed to the broker's
-//! decoder, and a failure there is reported as a problem.
+//! that the broker stores opaquely or skips (delegation tokens, quotas), so each record type has a
+//! table of its fields ([`schema`]). Each record is also passed to the broker's decoder, and a
+//! failure there is reported as a problem.
 
 mod groups;
 mod metadata;
