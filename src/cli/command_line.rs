@@ -10,6 +10,7 @@ use super::acl::{self, AclCommand};
 use super::bench::{self, BenchCommand};
 use super::completion::{self, CompletionArguments, ManArguments};
 use super::dev::DevArguments;
+use super::queue::{self, QueueCommand};
 use super::quota::{self, QuotaCommand};
 use super::repair::{self, RepairArguments};
 use super::schedule::{self, ScheduleCommand};
@@ -42,6 +43,9 @@ enum Kind {
 #[derive(Debug, Subcommand)]
 enum AddedCommand {
     Dev(DevArguments),
+    /// List, describe, reset and delete share groups
+    #[command(subcommand)]
+    Queue(QueueCommand),
     /// List, create, delete and explain ACLs
     #[command(subcommand)]
     Acl(AclCommand),
@@ -113,6 +117,7 @@ impl AnyCommand {
                 AddedCommand::Dev(_) => {
                     Err(CommandError::Usage("dev can only run as a process".to_owned()))
                 }
+                AddedCommand::Queue(command) => queue::run(&command, out),
                 AddedCommand::Acl(command) => acl::run(&command, out),
                 AddedCommand::User(command) => user::run(&command, out),
                 AddedCommand::Quota(command) => quota::run(&command, out),

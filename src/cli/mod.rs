@@ -24,6 +24,7 @@ mod kafka_tools;
 mod line_reader;
 mod output;
 mod produce;
+mod queue;
 mod quota;
 mod record;
 #[cfg(test)]

@@ -3,8 +3,7 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-use clap::Parser;
-use highwater::cli::{self, Arguments, CommandError};
+use highwater::cli::{CommandError, CommandLine};
 
 use crate::broker::TestBroker;
 
@@ -12,11 +11,11 @@ use crate::broker::TestBroker;
 pub(crate) async fn run(broker: &TestBroker, words: &str) -> Result<String, CommandError> {
     let line = format!("highwater {words} --broker {}", broker.address);
     let run = move || {
-        let words = line.split_whitespace();
-        let arguments = Arguments::try_parse_from(words)
+        let words = line.split_whitespace().collect::<Vec<_>>();
+        let arguments = CommandLine::try_parse_from(&words)
             .map_err(|error| CommandError::Usage(error.to_string()))?;
         let mut out = Vec::new();
-        cli::run(arguments.command.unwrap(), &mut out)?;
+        arguments.command.unwrap().run(&mut out)?;
         Ok(String::from_utf8(out).unwrap())
     };
     tokio::task::spawn_blocking(run).await.unwrap()

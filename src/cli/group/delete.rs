@@ -49,7 +49,7 @@ pub(super) async fn delete_offsets(
 ) -> Result<(), CommandError> {
     let mut cluster = arguments.address.cluster().await?;
     let group = arguments.group.as_str();
-    cluster.describe_group(group).await?;
+    super::describe_unless_shared(&mut cluster, group, "delete --topic").await??;
     let partitions = partitions(&mut cluster, arguments).await?;
     let outcomes = cluster.delete_offsets(group, &partitions).await?;
     let mut table = Table::new(["topic", "partition", "offset"]);

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::json;
 use super::lag::{self, PartitionKey};
 use super::time_lag::time_lag;
+use super::{describe_unless_shared, json};
 use crate::cli::CommandError;
 use crate::cli::connect::ConnectionArguments;
 use crate::cli::output::format::{OutputArguments, write_json};
@@ -59,7 +59,7 @@ pub(super) async fn describe(
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
     let mut cluster = arguments.address.cluster().await?;
-    let group = cluster.describe_group(&arguments.group).await?;
+    let group = describe_unless_shared(&mut cluster, &arguments.group, "describe").await??;
     if arguments.output.is_json() {
         let coordinator = cluster.coordinator(Coordinated::Group(&group.group)).await?;
         let lags = partition_lags(&mut cluster, &group).await?;
@@ -138,7 +138,7 @@ fn members(group: &GroupDescription, out: &mut dyn Write) -> io::Result<()> {
 
 /// Formats partitions in the syntax of `--topic`, such as `orders:0,2`, with a space between
 /// topics.
-fn assignment(partitions: &[PartitionKey]) -> String {
+pub(in crate::cli) fn assignment(partitions: &[PartitionKey]) -> String {
     let topics = partitions.chunk_by(|a, b| a.0 == b.0).map(|run| {
         let indexes: Vec<String> = run.iter().map(|(_, index)| index.to_string()).collect();
         format!("{}:{}", run[0].0, indexes.join(","))
@@ -146,12 +146,16 @@ fn assignment(partitions: &[PartitionKey]) -> String {
     topics.collect::<Vec<_>>().join(" ")
 }
 
-fn headline(group: &GroupDescription, out: &mut dyn Write) -> io::Result<()> {
-    let members = match group.members.len() {
+pub(in crate::cli) fn member_count(count: usize) -> String {
+    match count {
         0 => "no members".to_owned(),
         1 => "1 member".to_owned(),
         count => format!("{count} members"),
-    };
+    }
+}
+
+fn headline(group: &GroupDescription, out: &mut dyn Write) -> io::Result<()> {
+    let members = member_count(group.members.len());
     let kind = type_name(group.group_type);
     writeln!(out, "{}  {kind}  {}  {members}", printable(&group.group), group.state)
 }

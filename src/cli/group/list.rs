@@ -12,11 +12,10 @@ use crate::cli::connect::ConnectionArguments;
 use crate::cli::output::format::OutputArguments;
 use crate::cli::output::table::{Table, optional};
 use crate::kafka::ErrorCode;
-use crate::kafka::client::{ClientError, Cluster, ListedGroup};
+use crate::kafka::client::{ClientError, Cluster, ListedGroup, ShareOffset};
 use crate::types::Offset;
 
-/// The group types whose committed offsets are listed. Share groups and streams groups track their
-/// progress elsewhere.
+/// The group types whose committed offsets are listed.
 const TYPES_WITH_OFFSETS: [&str; 3] = ["classic", "consumer", ""];
 
 #[derive(Debug, Args)]
@@ -25,7 +24,7 @@ pub struct ListArguments {
     /// completing-rebalance, assigning, reconciling
     #[arg(long, value_name = "STATE,...", value_delimiter = ',')]
     state: Vec<String>,
-    /// Show only groups of these types: classic, consumer
+    /// Show only groups of these types: classic, consumer, share
     #[arg(long = "type", value_name = "TYPE,...", value_delimiter = ',')]
     types: Vec<String>,
     #[command(flatten)]
@@ -39,6 +38,8 @@ struct Row {
     listed: ListedGroup,
     members: Option<usize>,
     committed: BTreeMap<PartitionKey, Offset>,
+    /// The lag of a share group, which the broker computes.
+    share_lag: Option<i64>,
 }
 
 pub(super) async fn list(
@@ -58,7 +59,7 @@ pub(super) async fn list(
     }
     let partitions = rows.iter().flat_map(|row| row.committed.keys());
     let log_offsets = lag::log_offsets(&mut cluster, partitions).await?;
-    let lag = |row: &Row| lag_sum(&row.committed, &log_offsets);
+    let lag = |row: &Row| lag_sum(&row.committed, &log_offsets).or(row.share_lag);
     let json = |row: &Row| {
         json!({
             "group": row.listed.group,
@@ -87,8 +88,21 @@ async fn describe_row(
     cluster: &mut Cluster,
     listed: ListedGroup,
 ) -> Result<Option<Row>, CommandError> {
+    if listed.group_type.eq_ignore_ascii_case("share") {
+        let members = match cluster.describe_share_group(&listed.group).await {
+            Err(error) if is_group_not_found(&error) => return Ok(None),
+            described => Some(described?.members.len()),
+        };
+        let share_lag = ShareOffset::total_lag(&cluster.share_offsets(&listed.group).await?);
+        return Ok(Some(Row { listed, members, committed: BTreeMap::new(), share_lag }));
+    }
     if !TYPES_WITH_OFFSETS.contains(&listed.group_type.to_lowercase().as_str()) {
-        return Ok(Some(Row { listed, members: None, committed: BTreeMap::new() }));
+        return Ok(Some(Row {
+            listed,
+            members: None,
+            committed: BTreeMap::new(),
+            share_lag: None,
+        }));
     }
     let described = match cluster.describe_group(&listed.group).await {
         Ok(described) => described,
@@ -97,7 +111,7 @@ async fn describe_row(
     };
     let committed = cluster.committed(&listed.group).await?;
     let committed = lag::by_partition(committed);
-    Ok(Some(Row { listed, members: Some(described.members.len()), committed }))
+    Ok(Some(Row { listed, members: Some(described.members.len()), committed, share_lag: None }))
 }
 
 fn is_group_not_found(error: &ClientError) -> bool {

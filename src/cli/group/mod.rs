@@ -2,7 +2,7 @@
 
 mod csv;
 mod delete;
-mod describe;
+pub(super) mod describe;
 mod json;
 pub(super) mod lag;
 mod list;
@@ -17,6 +17,9 @@ use clap::Subcommand;
 
 use super::CommandError;
 use super::connect;
+use super::output::table::printable;
+use crate::kafka::ErrorCode;
+use crate::kafka::client::{ClientError, Cluster, GroupDescription};
 
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
@@ -75,4 +78,22 @@ pub(super) fn run(command: GroupCommand, out: &mut dyn Write) -> Result<(), Comm
             GroupCommand::DeleteOffsets(arguments) => delete::delete_offsets(&arguments, out).await,
         }
     })
+}
+
+/// Describes a classic or consumer group. The outer error means that it is a share group, and names
+/// the subcommand of `highwater queue` to use `instead`.
+async fn describe_unless_shared(
+    cluster: &mut Cluster,
+    group: &str,
+    instead: &str,
+) -> Result<Result<GroupDescription, ClientError>, CommandError> {
+    let described = cluster.describe_group(group).await;
+    if described.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::GroupIdNotFound))
+        && cluster.describe_share_group(group).await.is_ok()
+    {
+        let group = printable(group);
+        let text = format!("{group} is a share group; use `highwater queue {instead}`");
+        return Err(CommandError::Failed(text));
+    }
+    Ok(described)
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use clap::Args;
 
 use super::csv::{self, Entry};
+use super::describe::member_count;
 use super::lag::{self, PartitionKey};
 use super::plan::{PartitionOffsets, PlannedReset, Target, plan};
 use super::scope::TopicScope;
@@ -27,7 +28,7 @@ const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 #[derive(Debug, Args)]
 pub struct ResetArguments {
     /// Group id; the group is created if it does not exist
-    group: String,
+    pub(in crate::cli) group: String,
     /// Topic, optionally with a list of partitions; may be repeated
     #[arg(
         long = "topic",
@@ -39,10 +40,10 @@ pub struct ResetArguments {
     #[arg(long, conflicts_with = "from_file")]
     all_topics: bool,
     #[command(flatten)]
-    goal: TargetArguments,
+    pub(in crate::cli) goal: TargetArguments,
     /// Commit the new offsets; without this flag the command is a dry run
     #[arg(long)]
-    execute: bool,
+    pub(in crate::cli) execute: bool,
     /// Only show the new offsets (default)
     #[arg(long, conflicts_with = "execute")]
     dry_run: bool,
@@ -50,7 +51,7 @@ pub struct ResetArguments {
     #[arg(long)]
     export: bool,
     #[command(flatten)]
-    address: ConnectionArguments,
+    pub(in crate::cli) address: ConnectionArguments,
 }
 
 #[derive(Debug, Args)]
@@ -82,6 +83,18 @@ pub(in crate::cli) struct TargetArguments {
     pub from_file: Option<PathBuf>,
 }
 
+impl ResetArguments {
+    /// The offsets in `--from-file`, if it is given.
+    pub(in crate::cli) fn file_entries(&self) -> Result<Option<Vec<Entry>>, CommandError> {
+        self.goal.from_file.as_ref().map(|path| read_file(path, &self.group)).transpose()
+    }
+
+    /// `None` for `--all-topics`.
+    pub(in crate::cli) fn topics(&self) -> Option<&[TopicScope]> {
+        (!self.all_topics).then_some(&self.topics)
+    }
+}
+
 impl TargetArguments {
     /// The target time, for `--to-datetime` and `--by-duration`.
     fn time(&self) -> Option<Timestamp> {
@@ -108,17 +121,16 @@ pub(super) async fn reset(
     arguments: &ResetArguments,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let entries = arguments.goal.from_file.as_ref();
-    let entries = entries.map(|path| read_file(path, &arguments.group)).transpose()?;
+    let entries = arguments.file_entries()?;
     let mut cluster = arguments.address.cluster().await?;
     check_inactive(&mut cluster, &arguments.group).await?;
-    let topics = (!arguments.all_topics).then_some(&arguments.topics[..]);
+    let topics = arguments.topics();
     let planned =
         plan_resets(&mut cluster, &arguments.group, topics, &arguments.goal, entries).await?;
     if arguments.execute {
         commit(&mut cluster, &arguments.group, &planned).await?;
     }
-    show(arguments, &planned, out)
+    show(arguments, "committed", &planned, out)
 }
 
 /// Plans the new offsets of the partitions in `entries`, or else of `topics`. Without either, it
@@ -130,15 +142,27 @@ pub(in crate::cli) async fn plan_resets(
     goal: &TargetArguments,
     entries: Option<Vec<Entry>>,
 ) -> Result<Vec<PlannedReset>, CommandError> {
-    let committed = cluster.committed(group).await?;
-    let committed = lag::by_partition(committed);
+    let committed = lag::by_partition(cluster.committed(group).await?);
+    let committed = committed.into_iter().map(|(key, offset)| (key, Some(offset))).collect();
+    plan_from(cluster, group, topics, goal, entries, &committed).await
+}
+
+/// Like [`plan_resets`], for a group that has the partitions in `committed`.
+pub(in crate::cli) async fn plan_from(
+    cluster: &mut Cluster,
+    group: &str,
+    topics: Option<&[TopicScope]>,
+    goal: &TargetArguments,
+    entries: Option<Vec<Entry>>,
+    committed: &BTreeMap<PartitionKey, Option<Offset>>,
+) -> Result<Vec<PlannedReset>, CommandError> {
     let partitions = match &entries {
         Some(entries) => {
             entries.iter().map(|entry| (entry.topic.clone(), entry.partition)).collect()
         }
-        None => scope(cluster, group, topics, &committed).await?,
+        None => scope(cluster, group, topics, committed).await?,
     };
-    let current_offsets = current_offsets(cluster, partitions, &committed).await?;
+    let current_offsets = current_offsets(cluster, partitions, committed).await?;
     let targets = targets(cluster, goal, entries, &current_offsets).await?;
     let planned: Result<Vec<PlannedReset>, _> = current_offsets
         .into_iter()
@@ -169,28 +193,32 @@ pub(in crate::cli) fn read_file(path: &Path, group: &str) -> Result<Vec<Entry>, 
 async fn check_inactive(cluster: &mut Cluster, group: &str) -> Result<(), CommandError> {
     // FindCoordinator creates `__consumer_offsets` if no group has been used yet.
     cluster.coordinator(Coordinated::Group(group)).await?;
-    match cluster.describe_group(group).await {
-        Ok(described) if described.members.is_empty() => Ok(()),
-        Ok(described) => {
-            let (state, count) = (described.state, described.members.len());
-            let members =
-                if count == 1 { "1 member".to_owned() } else { format!("{count} members") };
-            let group = printable(group);
-            Err(CommandError::Failed(format!(
-                "group {group} is {state} with {members}; stop all members before resetting its \
-                 offsets"
-            )))
-        }
+    match super::describe_unless_shared(cluster, group, "reset").await? {
+        Ok(described) => check_empty(group, &described.state, described.members.len()),
         Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(()),
         Err(error) => Err(error.into()),
     }
+}
+
+pub(in crate::cli) fn check_empty(
+    group: &str,
+    state: &str,
+    members: usize,
+) -> Result<(), CommandError> {
+    if members == 0 {
+        return Ok(());
+    }
+    let (group, members) = (printable(group), member_count(members));
+    Err(CommandError::Failed(format!(
+        "group {group} is {state} with {members}; stop all members before resetting its offsets"
+    )))
 }
 
 async fn scope(
     cluster: &mut Cluster,
     group: &str,
     topics: Option<&[TopicScope]>,
-    committed: &BTreeMap<PartitionKey, Offset>,
+    committed: &BTreeMap<PartitionKey, Option<Offset>>,
 ) -> Result<BTreeSet<PartitionKey>, CommandError> {
     let group = printable(group);
     let Some(topics) = topics else {
@@ -228,7 +256,7 @@ async fn all_partitions(
 async fn current_offsets(
     cluster: &mut Cluster,
     partitions: BTreeSet<PartitionKey>,
-    committed: &BTreeMap<PartitionKey, Offset>,
+    committed: &BTreeMap<PartitionKey, Option<Offset>>,
 ) -> Result<Vec<PartitionOffsets>, CommandError> {
     let log_offsets = lag::log_offsets(cluster, &partitions).await?;
     let current = |named: PartitionKey| {
@@ -236,7 +264,7 @@ async fn current_offsets(
             let (topic, partition) = (printable(&named.0), named.1);
             return Err(CommandError::Failed(format!("{topic}-{partition} does not exist")));
         };
-        let committed = committed.get(&named).copied();
+        let committed = committed.get(&named).copied().flatten();
         let (topic, partition) = named;
         Ok(PartitionOffsets {
             topic,
@@ -300,15 +328,17 @@ pub(in crate::cli) async fn commit(
     if refused.is_empty() { Ok(()) } else { Err(CommandError::Failed(refused.join("\n"))) }
 }
 
-fn show(
+/// `current` is the heading of the offsets before the reset.
+pub(in crate::cli) fn show(
     arguments: &ResetArguments,
+    current: &'static str,
     planned: &[PlannedReset],
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
     if arguments.export {
         return Ok(export(planned, out)?);
     }
-    let mut table = Table::new(["topic", "partition", "committed", "new offset", ""]);
+    let mut table = Table::new(["topic", "partition", current, "new offset", ""]);
     for PlannedReset { current, offset, warning } in planned {
         let committed = current.committed.map(|offset| offset.to_string());
         table.push([

@@ -5,7 +5,7 @@ use bytes::BytesMut;
 
 use super::newer_versions::Element;
 use crate::kafka::handler::Disconnect;
-use crate::types::wire::Writer;
+use crate::types::wire::{Malformed, Reader, Writer};
 use crate::types::{TopicId, error_code::ErrorCode};
 
 /// The first version with the lag.
@@ -85,5 +85,72 @@ impl Element for GroupOffsets {
         };
         let texts = self.group_id.len() + self.error_message.as_ref().map_or(0, String::len);
         GROUP_BYTES + texts + self.topics.iter().map(topic).sum::<usize>()
+    }
+}
+
+/// Decodes a response body.
+pub(crate) fn read_response(
+    reader: &mut Reader<'_>,
+    version: i16,
+) -> Result<Vec<GroupOffsets>, Malformed> {
+    let _throttle_time_ms = reader.int32()?;
+    let topic = |r: &mut Reader<'_>| {
+        let (name, id) = (r.text()?.to_owned(), r.uuid()?);
+        Ok(TopicOffsets { name, id, partitions: structs(r, |r| read_partition(r, version))? })
+    };
+    structs(reader, |r| {
+        Ok(GroupOffsets {
+            group_id: r.text()?.to_owned(),
+            topics: structs(r, topic)?,
+            error_code: r.int16()?,
+            error_message: r.nullable_text()?.map(str::to_owned),
+        })
+    })
+}
+
+fn read_partition(r: &mut Reader<'_>, version: i16) -> Result<PartitionOffset, Malformed> {
+    let partition = PartitionOffset {
+        index: r.int32()?,
+        start_offset: r.int64()?,
+        leader_epoch: r.int32()?,
+        lag: if version >= LAG_FROM { r.int64()? } else { -1 },
+        error: ErrorCode::from_number(r.int16()?).unwrap_or(ErrorCode::UnknownServerError),
+    };
+    let _error_message = r.nullable_text()?;
+    Ok(partition)
+}
+
+fn structs<T>(
+    reader: &mut Reader<'_>,
+    read: impl Fn(&mut Reader<'_>) -> Result<T, Malformed>,
+) -> Result<Vec<T>, Malformed> {
+    let count = reader.elements(1)?;
+    (0..count).map(|_| read(reader).and_then(|it| reader.skip_tags().map(|()| it))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn a_response_is_read_back_and_damage_never_panics(
+            version in 0..=1_i16,
+            at: prop::sample::Index,
+            byte: u8,
+        ) {
+            let (error, lag) = (ErrorCode::TopicAuthorizationFailed, if version == 1 { 4 } else { -1 });
+            let partition = PartitionOffset { index: 1, start_offset: 2, leader_epoch: 3, lag, error };
+            let topic = TopicOffsets { name: "t".into(), id: TopicId::ZERO, partitions: vec![partition] };
+            let group = GroupOffsets { group_id: "g".into(), topics: vec![topic], ..Default::default() };
+            let mut body = BytesMut::from(&[0, 0, 0, 0, 2][..]);
+            group.put(&mut body, version).unwrap();
+            prop_assert!(body.len() <= group.encoded_len(version));
+            prop_assert_eq!(read_response(&mut Reader::new(&body, true), version).unwrap(), [group]);
+            *at.get_mut(&mut body) = byte;
+            drop(read_response(&mut Reader::new(&body, true), version));
+        }
     }
 }

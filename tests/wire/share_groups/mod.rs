@@ -1,5 +1,6 @@
 //! Membership and administration of share groups.
 
+mod cli;
 mod kafka;
 pub(crate) mod offsets;
 
@@ -56,6 +57,11 @@ impl ShareMember {
             assert!(started.elapsed() < HANG_GUARD, "no partitions were assigned");
             assert_eq!(self.heartbeat(peer).await.error_code, 0);
         }
+    }
+
+    pub(crate) async fn leave(&mut self, peer: &mut Peer) {
+        self.request.member_epoch = -1;
+        assert_eq!(self.heartbeat(peer).await.error_code, 0);
     }
 }
 

@@ -11,6 +11,7 @@ mod groups;
 mod partitions;
 mod producer;
 mod routing;
+mod share_groups;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

@@ -1,6 +1,7 @@
 //! One connection to a broker: version negotiation, request framing and response matching.
 
 mod login;
+mod newer_versions;
 mod transport;
 
 use std::collections::HashMap;

@@ -1,0 +1,68 @@
+//! `highwater queue list`.
+
+use std::io::Write;
+
+use clap::Args;
+use serde_json::json;
+
+use crate::cli::CommandError;
+use crate::cli::connect::ConnectionArguments;
+use crate::cli::output::format::OutputArguments;
+use crate::cli::output::table::{Table, optional};
+use crate::kafka::ErrorCode;
+use crate::kafka::client::{ShareGroupDescription, ShareOffset};
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct ListArguments {
+    #[command(flatten)]
+    output: OutputArguments,
+    #[command(flatten)]
+    address: ConnectionArguments,
+}
+
+struct Row {
+    group: ShareGroupDescription,
+    topics: Vec<String>,
+    lag: Option<i64>,
+}
+
+pub(super) async fn list(
+    arguments: &ListArguments,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let mut cluster = arguments.address.cluster().await?;
+    let mut rows = Vec::new();
+    for listed in cluster.list_groups(&[], &["share".to_owned()]).await? {
+        let group = match cluster.describe_share_group(&listed.group).await {
+            // It was deleted after it was listed.
+            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => continue,
+            described => described?,
+        };
+        let offsets = cluster.share_offsets(&listed.group).await?;
+        let lag = ShareOffset::total_lag(&offsets);
+        let mut topics: Vec<_> = offsets.into_iter().map(|offset| offset.partition.0).collect();
+        topics.dedup();
+        rows.push(Row { group, topics, lag });
+    }
+    let json = |Row { group, topics, lag }: &Row| {
+        json!({
+            "group": group.group,
+            "state": group.state,
+            "memberCount": group.members.len(),
+            "lag": lag,
+            "topics": topics,
+        })
+    };
+    let mut table = Table::new(["group", "state", "members", "lag", "topics"]);
+    for Row { group, topics, lag } in &rows {
+        let (name, state) = (group.group.clone(), group.state.clone());
+        table.push([
+            name,
+            state,
+            group.members.len().to_string(),
+            optional(*lag),
+            topics.join(","),
+        ]);
+    }
+    Ok(arguments.output.write(out, || rows.iter().map(json).collect(), |out| table.write(out))?)
+}

@@ -1,0 +1,32 @@
+//! Requests in versions that are newer than the generated codec.
+
+use std::time::Duration;
+
+use kafka_protocol::protocol::{HeaderVersion, Request};
+
+use super::Connection;
+use crate::kafka::client::ClientError;
+use crate::types::wire::{Malformed, Reader};
+
+/// The position of the version in a frame: after the length and the API key.
+const VERSION_AT: usize = 6;
+
+impl Connection {
+    /// Like [`Connection::call`], for a flexible API whose newer versions differ only in the
+    /// response. `read` decodes the response in the negotiated version.
+    pub(in crate::kafka::client) async fn call_newer<R: Request, A>(
+        &mut self,
+        request: &R,
+        version_max: i16,
+        read: fn(&mut Reader<'_>, i16) -> Result<A, Malformed>,
+    ) -> Result<A, ClientError> {
+        let known = self.negotiate_version::<R>(version_max)?;
+        let version = self.versions.get(&R::KEY).map_or(known, |(_, last)| version_max.min(*last));
+        self.renew_session().await?;
+        let mut frame = self.frame(R::KEY, known, request)?;
+        frame[VERSION_AT..][..size_of::<i16>()].copy_from_slice(&version.to_be_bytes());
+        let header_version = R::Response::header_version(known);
+        let body = self.roundtrip(&frame, header_version, Duration::ZERO).await?;
+        read(&mut Reader::new(&body, true), version).map_err(|it| self.malformed(it.to_string()))
+    }
+}
