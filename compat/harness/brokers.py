@@ -10,8 +10,9 @@ import time
 import urllib.request
 from collections import Counter
 
+from .secured import format_options, java_options, listeners
 from .suite import NotAvailable
-from .tools import free_port, highwater_binary, kafka_libraries
+from .tools import free_port, highwater_binary, kafka_libraries, spare_port
 
 START_SECONDS = 180
 
@@ -20,19 +21,21 @@ class BrokerFailed(Exception):
     """The broker did not start, or not again."""
 
 
-def broker(name, work, settings=(), port=None):
-    """`name` is `highwater`, `kafka`, or the address of one that runs; `settings` are lines of a properties file."""
+def broker(name, work, settings=(), port=None, protocols=()):
+    """`name` is `highwater`, `kafka`, or the address of one that runs; `settings` are lines of a properties file. `protocols` are the
+    security protocols that get a listener beside PLAINTEXT."""
     if ":" in name:
         return Running(work, name)
-    return {"highwater": Highwater, "kafka": Kafka}[name](work, settings, port)
+    return {"highwater": Highwater, "kafka": Kafka}[name](work, settings, port, protocols)
 
 
 class Broker:
-    def __init__(self, work, settings, port):
+    def __init__(self, work, settings, port, protocols=()):
         self.work = work
         self.settings = self.wanted = list(settings)
         self.port = port or free_port()
         self.address = f"127.0.0.1:{self.port}"
+        self.addresses = {"PLAINTEXT": self.address, **{protocol: f"127.0.0.1:{spare_port(self.port)}" for protocol in protocols}}
         self.process = None
 
     def start(self):
@@ -98,20 +101,19 @@ class Highwater(Broker):
                    "transaction.state.log.replication.factor=1"]
     """What it takes of itself where it is given no file."""
 
-    def __init__(self, work, settings, port):
-        super().__init__(work, settings, port)
+    def __init__(self, work, settings, port, protocols=()):
+        super().__init__(work, settings, port, protocols)
         self.binary = highwater_binary()
-        self.http = f"127.0.0.1:{self.port + 600}"
+        self.http = f"127.0.0.1:{spare_port(self.port)}"
         self.read = Counter()
 
     def command(self):
         """Settings are in a file, as Kafka has them: what tests ask for is not always one, and that is no error there, here and in Kafka."""
-        given = [*self.STARTS_WITH, f"advertised.listeners=PLAINTEXT://{self.address}", *self.settings]
+        given = [*self.STARTS_WITH, *listeners(self.addresses), *self.settings]
         values = dict(setting.split("=", 1) for setting in given)
         properties = self.work / "highwater.properties"
         properties.write_text("".join(f"{key}={value}\n" for key, value in values.items()))
-        return [str(self.binary), "--config", str(properties), "--data-dir", str(self.work / "data"), "--listen", self.address,
-                "--http", self.http]
+        return [str(self.binary), "--config", str(properties), "--data-dir", str(self.work / "data"), "--http", self.http]
 
     def version(self):
         done = subprocess.run([str(self.binary), "--version"], capture_output=True, text=True, check=True, timeout=30)
@@ -149,11 +151,8 @@ class Kafka(Broker):
 
     SETTINGS = """process.roles=broker,controller
 node.id=0
-controller.quorum.bootstrap.servers=127.0.0.1:{controller}
-listeners=PLAINTEXT://{address},CONTROLLER://127.0.0.1:{controller}
-advertised.listeners=PLAINTEXT://{address}
+controller.quorum.bootstrap.servers={controller}
 controller.listener.names=CONTROLLER
-listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT
 log.dirs={work}/data
 offsets.topic.replication.factor=1
 transaction.state.log.replication.factor=1
@@ -168,26 +167,29 @@ super.users=User:ANONYMOUS
     FORMAT = ()
     """More options of the tool that formats its directory."""
 
-    def __init__(self, work, settings, port):
-        super().__init__(work, settings, port)
+    def __init__(self, work, settings, port, protocols=()):
+        super().__init__(work, settings, port, protocols)
+        self.controller = f"127.0.0.1:{spare_port(self.port)}"
         self.libraries = kafka_libraries()
         self.properties = work / "server.properties"
         self.format()
 
     def format(self):
-        text = self.SETTINGS.format(controller=self.port + 300, address=self.address, work=self.work)
-        self.properties.write_text(text + "".join(f"{setting}\n" for setting in self.settings))
+        text = self.SETTINGS.format(controller=self.controller, work=self.work)
+        settings = [*listeners(self.addresses, self.controller), *self.settings]
+        self.properties.write_text(text + "".join(f"{setting}\n" for setting in settings))
         # A directory once formatted is copied: that is faster, and the same.
         empty = self.work / "formatted"
         if empty.exists():
             shutil.copytree(empty, self.work / "data")
             return
         subprocess.run([*self.JAVA, "kafka.tools.StorageTool", "format", "--standalone", "-t", "aGlnaHdhdGVyLWNvbXBhdA", "-c",
-                        str(self.properties), *self.FORMAT], check=True, capture_output=True, env=self.environment(), timeout=120)
+                        str(self.properties), *self.FORMAT, *format_options(self.settings)], check=True, capture_output=True,
+                       env=self.environment(), timeout=120)
         shutil.copytree(self.work / "data", empty)
 
     def command(self):
-        return [*self.JAVA, "kafka.Kafka", str(self.properties)]
+        return [*self.JAVA, *java_options(self.settings), "kafka.Kafka", str(self.properties)]
 
     def environment(self):
         return {**os.environ, "CLASSPATH": f"{self.libraries}/*"}
@@ -198,6 +200,7 @@ class Running:
 
     def __init__(self, work, address):
         self.work, self.address = work, address
+        self.addresses = {"PLAINTEXT": address}
         self.port = int(address.rsplit(":", 1)[1])
 
     def start(self):

@@ -15,6 +15,8 @@ class Suite:
     """What it is, with the version, in a few words."""
     settings = ()
     """Lines of the broker's properties, of either broker."""
+    protocols = ()
+    """Security protocols that get a listener beside PLAINTEXT."""
     port = None
     """Where the suite insists on one."""
     quick = False
@@ -52,6 +54,11 @@ class Lab:
 
     def wants(self, test):
         return any(part in test for part in self.options.only.split(","))
+
+    def address(self, protocol):
+        if protocol not in self.server.addresses:
+            raise NotAvailable(f"a broker that is only known by its address has no {protocol} listener")
+        return self.server.addresses[protocol]
 
     def count_requests(self, client="", server=None):
         """Adds what the broker has read since it was asked last to what `client` has asked."""

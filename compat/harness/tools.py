@@ -27,7 +27,21 @@ def free_port():
     """A port below the range of outgoing connections, so that nothing takes it while the broker is down. Runs beside each other
     are kept apart by COMPAT_FIRST_PORT."""
     first = int(os.environ.get("COMPAT_FIRST_PORT", 21750))
-    for port in range(first, first + 240):
+    return next_free_port(first)
+
+
+SPARE_PORTS = set()
+
+
+def spare_port(beside):
+    """A free port for another listener of the broker at `beside`. None is returned twice, since its broker may be down."""
+    port = next_free_port(beside + 30, SPARE_PORTS)
+    SPARE_PORTS.add(port)
+    return port
+
+
+def next_free_port(first, taken=()):
+    for port in sorted(set(range(first, first + 240)) - set(taken)):
         with socket.socket() as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             try:

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from ..brokers import BrokerFailed, broker
 from ..results import Row
+from ..secured import authorizer, sasl
 from ..suite import Suite
 from ..tools import BUILT, maven_libraries, run
 from .profile import profile
@@ -21,6 +22,8 @@ from .profile import profile
 SOURCES = Path(__file__).resolve().parents[2] / "junit"
 # Some write records of 1970 and read them seconds later: nobody looks for what is too old meanwhile.
 SETTINGS = ["num.partitions=1", "group.streams.initial.rebalance.delay.ms=0", "log.retention.check.interval.ms=3600000"]
+PASSWORDS = {"plain-admin": "plain-admin-secret", "plain-user1": "plain-user1-secret"}
+"""The users of Kafka's test kit."""
 BROKERS = 2
 """That work on the classes side by side: the tests mostly wait."""
 TEST_SECONDS, CLASS_SECONDS = 90, 900
@@ -29,7 +32,8 @@ TEST_SECONDS, CLASS_SECONDS = 90, 900
 class Junit(Suite):
     name = "junit"
     about = "Apache Kafka 4.3.1's own integration tests: raw protocol, clients, tools"
-    settings = profile(*SETTINGS)
+    settings = profile(*SETTINGS, *authorizer("ANONYMOUS", "plain-admin", allow_without_acls=True), *sasl("SASL_PLAINTEXT", PASSWORDS))
+    protocols = ("SASL_PLAINTEXT",)
     classes = "classes.txt"
 
     def prepare(self, lab):
@@ -68,7 +72,7 @@ class Junit(Suite):
             return None
         folder = lab.work / f"beside-{number}"
         folder.mkdir()
-        server = broker(lab.options.broker, folder, self.settings)
+        server = broker(lab.options.broker, folder, self.settings, protocols=self.protocols)
         server.start()
         return server
 
@@ -91,6 +95,7 @@ class Junit(Suite):
         restart = "" if ":" in lab.options.broker else SOURCES / "broker"
         command = ["java", "-Xmx768m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:+EnableDynamicAgentLoading",
                    f"-Daccept.bootstrap={server.address}", f"-Daccept.restart={restart}", f"-Daccept.tsv={table}",
+                   f"-Daccept.sasl={server.addresses.get('SASL_PLAINTEXT', '')}",
                    "-Daccept.traces=true", f"-Dlog4j2.configurationFile={SOURCES / 'log4j2.properties'}", "-cp", self.path,
                    "org.junit.platform.console.ConsoleLauncher", "execute", "--disable-banner", "--details=none",
                    "--config", f"junit.jupiter.execution.timeout.testtemplate.method.default={TEST_SECONDS} s",
@@ -113,6 +118,8 @@ class Junit(Suite):
 class JunitStreams(Junit):
     name = "junit-streams"
     about = "Kafka Streams 4.3.1's own integration tests"
+    settings = profile(*SETTINGS)
+    protocols = ()
     classes = "classes-streams.txt"
 
 

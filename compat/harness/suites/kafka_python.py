@@ -6,6 +6,7 @@ import sys
 
 from .. import junit_xml
 from ..results import Row
+from ..secured import authorizer
 from ..suite import Suite
 from ..tools import BUILT, run
 from .profile import PROFILE
@@ -39,7 +40,7 @@ class SpawnedService:
 class KafkaPython(Suite):
     name = "kafka-python"
     about = f"kafka-python {VERSION}'s own integration tests"
-    settings = PROFILE
+    settings = [*PROFILE, *authorizer("ANONYMOUS", allow_without_acls=True)]
     quick = True
 
     def prepare(self, lab):

@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor, as_completed
 
 from ..kafka_path import kafka_path
 from ..results import Row
+from ..secured import AUTHORITY, authorizer, sasl, scram_users
 from ..suite import NotAvailable, Suite
 from ..tools import BUILT, apt_install, run
 from .profile import profile
@@ -24,6 +25,11 @@ PATIENT = ["0089", "0102", "0113", "0118"]
 """They count rebalances, and so want a group that waits for its members to come."""
 CONSUMER_PROTOCOL = """0012 0014 0015 0018 0019 0020 0022 0026 0029 0030 0031 0033 0034 0036 0040 0041 0045 0050 0051 0056 0059 0060
 0063 0064 0067 0069 0070 0073 0083 0084 0085 0089 0091 0093 0099 0102 0112 0113 0114 0118 0122 0123 0127 0130 0132 0139 0140""".split()
+ALONE = ["0081"]
+"""It creates and deletes ACLs that apply to the other tests."""
+NOT_OVER_SASL = ["0019", "0039", *(test for test in TESTS if test >= "0170")]
+"""Two that also connect to fixed ports, and those of share groups."""
+PASSWORDS = {"tester": "tester-secret"}
 AT_ONCE = 6
 """They mostly wait."""
 SECONDS = 1500
@@ -35,8 +41,10 @@ MULTIPLIER = 3
 class Librdkafka(Suite):
     name = "librdkafka"
     about = "librdkafka 2.15.1's own broker tests, in full mode"
-    settings = profile("group.consumer.heartbeat.interval.ms=500")
+    # 0109, 0115 and 0119 need a client that is no super user.
+    settings = profile("group.consumer.heartbeat.interval.ms=500", *authorizer("nobody", allow_without_acls=True))
     protocol = "classic"
+    left_out = ()
 
     def prepare(self, lab):
         self.tests = build()
@@ -44,16 +52,21 @@ class Librdkafka(Suite):
         (lab.work / "log").mkdir()
 
     def run(self, lab):
-        yield from self.at_once(lab, [test for test in TESTS if lab.wants(test)])
+        tests = [test for test in TESTS if lab.wants(test) and test not in self.left_out]
+        yield from self.at_once(lab, [test for test in tests if test not in ALONE])
+        yield from self.at_once(lab, [test for test in tests if test in ALONE])
         patient = [test for test in PATIENT if lab.wants(test)]
         if patient:
             lab.count_requests()
             lab.server.start_afresh(["group.initial.rebalance.delay.ms=3000"])
             yield from self.at_once(lab, patient)
 
+    def connection(self, lab):
+        return f"bootstrap.servers={lab.server.address}\n"
+
     def at_once(self, lab, tests):
         configuration = lab.work / "test.conf"
-        configuration.write_text(f"bootstrap.servers={lab.server.address}\nbroker.address.family=v4\n"
+        configuration.write_text(f"{self.connection(lab)}broker.address.family=v4\n"
                                  f"test.timeout.multiplier={MULTIPLIER}\n")
         environment = {**os.environ, "RDKAFKA_TEST_CONF": str(configuration), "TEST_KAFKA_VERSION": "4.4.0",
                        "KAFKA_PATH": str(self.kafka), "BROKERS": lab.server.address, "LD_LIBRARY_PATH": "../src:../src-cpp",
@@ -82,6 +95,20 @@ class LibrdkafkaConsumerProtocol(Librdkafka):
 
     def run(self, lab):
         yield from self.at_once(lab, [test for test in CONSUMER_PROTOCOL if lab.wants(test)])
+
+
+class LibrdkafkaSaslSsl(Librdkafka):
+    name = "librdkafka-sasl-ssl"
+    about = "librdkafka's broker tests over TLS with SCRAM-SHA-512 and an authorizer"
+    settings = profile("group.consumer.heartbeat.interval.ms=500", *authorizer("ANONYMOUS", allow_without_acls=True),
+                       *sasl("SASL_SSL", PASSWORDS), scram_users(PASSWORDS))
+    protocols = ("SASL_SSL",)
+    left_out = NOT_OVER_SASL
+
+    def connection(self, lab):
+        (user, password), = PASSWORDS.items()
+        return (f"bootstrap.servers={lab.address('SASL_SSL')}\nsecurity.protocol=SASL_SSL\nssl.ca.location={AUTHORITY}\n"
+                f"sasl.mechanism=SCRAM-SHA-512\nsasl.username={user}\nsasl.password={password}\n")
 
 
 def verdict(test, code, text):
