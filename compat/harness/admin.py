@@ -1,0 +1,99 @@
+"""Creates topics, ACLs, SCRAM users, delegation tokens and quotas over a `Session`."""
+
+import base64
+import secrets
+import time
+from collections.abc import Callable, Iterable
+from typing import TypeVar
+
+from differential.batches import Batch
+
+from .acls import acl_filter
+from .session import SCRAM_HASHES, Fields, Login, Session, salt_password
+
+UNKNOWN_TOPIC, TOPIC_DENIED, LOGIN_FAILED = 3, 29, 58
+SCRAM_CODES = {"SCRAM-SHA-256": 1, "SCRAM-SHA-512": 2}
+ITERATIONS = 4096
+SETTLE_SECONDS = 30
+
+Value = TypeVar("Value")
+
+
+def count_acls(admin: Session, **fields: object) -> int:
+    resources = admin.checked("DescribeAcls", 3, **acl_filter(**fields))["Resources"]
+    return sum(len(resource["Acls"]) for resource in resources)
+
+
+def create_acls(admin: Session, acls: list[Fields]) -> None:
+    """Returns when the last one, and so all of them, are in force."""
+    admin.checked("CreateAcls", 3, Creations=acls)
+    last = {"ResourceNameFilter": acls[-1]["ResourceName"], "Operation": acls[-1]["Operation"]}
+    settle(lambda: count_acls(admin, PrincipalFilter=acls[-1]["Principal"], **last) > 0, True)
+
+
+def delete_acls(admin: Session, **fields: object) -> int:
+    """Returns how many matched, when they are no longer in force."""
+    (result,) = admin.checked("DeleteAcls", 3, Filters=[acl_filter(**fields)])["FilterResults"]
+    settle(lambda: count_acls(admin, **fields), 0)
+    return len(result["MatchingAcls"])
+
+
+def create_topics(admin: Session, names: Iterable[str]) -> None:
+    """With one partition each. Returns when they have a leader."""
+    topics = [{"Name": name, "NumPartitions": 1, "ReplicationFactor": 1} for name in names]
+    admin.checked("CreateTopics", 7, Topics=topics, timeoutMs=30_000)
+    ends = [{"Name": topic["Name"], "Partitions": [{"Timestamp": -1}]} for topic in topics]
+
+    def errors() -> set[int]:
+        listed = admin.call("ListOffsets", 7, ReplicaId=-1, Topics=ends)["Topics"]
+        return {topic["Partitions"][0]["ErrorCode"] for topic in listed}
+
+    settle(errors, {0})
+
+
+def create_user(admin: Session, login: Login) -> None:
+    salt = secrets.token_bytes(16)
+    digest = SCRAM_HASHES[login.mechanism]
+    credential = {
+        "Name": login.user,
+        "Mechanism": SCRAM_CODES[login.mechanism],
+        "Iterations": ITERATIONS,
+        "Salt": salt,
+        "SaltedPassword": salt_password(digest, login.password, salt, ITERATIONS),
+    }
+    admin.checked("AlterUserScramCredentials", 0, Upsertions=[credential])
+
+
+def create_token(owner: Session) -> Login:
+    token = owner.checked("CreateDelegationToken", 2, MaxLifetimeMs=-1)
+    password = base64.b64encode(token["Hmac"]).decode()
+    return Login("SCRAM-SHA-256", token["TokenId"], password, is_token=True)
+
+
+def set_quota(admin: Session, entity: tuple[str, str], key: str, value: float | None) -> None:
+    """`entity` is a type and a name. None removes the quota."""
+    entry = {
+        "Entity": [{"EntityType": entity[0], "EntityName": entity[1]}],
+        "Ops": [{"Key": key, "Value": value or 0, "Remove": value is None}],
+    }
+    admin.checked("AlterClientQuotas", 1, Entries=[entry])
+
+
+def produce_fields(topic: str, size: int, count: int = 1) -> Fields:
+    """A Produce request up to version 12, with `count` records of `size` random bytes."""
+    records = tuple((0, None, secrets.token_bytes(size), ()) for _ in range(count))
+    partition = {"Index": 0, "Records": Batch(records, time.time_ns() // 1_000_000).of(None)}
+    return {
+        "Acks": 1,
+        "TimeoutMs": 30_000,
+        "TopicData": [{"Name": topic, "PartitionData": [partition]}],
+    }
+
+
+def settle(observe: Callable[[], Value], expected: Value) -> None:
+    """Waits for `expected`, because Kafka acknowledges a metadata change before it applies it."""
+    deadline = time.monotonic() + SETTLE_SECONDS
+    while (observed := observe()) != expected:
+        if time.monotonic() > deadline:
+            raise AssertionError(f"{observed} instead of {expected}")
+        time.sleep(0.05)
