@@ -2,6 +2,7 @@
 
     schema    Kafka's message schemas, out of its client jar: how any request is written and any answer is read
     values    what stands in a field: what makes sense in the world as it is, or something at the field's edge
+    security  the same for the security APIs, and the ACLs of a restricted user
     world     what the script has made so far: topics, groups, producers, sessions
     script    chapters of requests, the same for a seed
     wire      both brokers, in lock step: frames, connections, answers that are still to come

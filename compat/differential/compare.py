@@ -21,7 +21,8 @@ MADE_ID = re.compile(r".*-[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|[A-Za-z0-9_-
 """What a name looks like that a broker has made up."""
 IDENTITY = ("Name", "Topic", "TopicName", "TopicId", "PartitionIndex", "Partition", "Index", "PartitionId", "GroupId", "MemberId",
             "GroupInstanceId", "TransactionalId", "ProducerId", "Key", "ApiKey", "NodeId", "BrokerId", "ResourceType", "ResourceName",
-            "LogDir", "FirstOffset", "BaseOffset", "BatchIndex", "ErrorCode", "InstanceId")
+            "LogDir", "FirstOffset", "BaseOffset", "BatchIndex", "ErrorCode", "InstanceId", "PatternType", "Principal", "Host", "Operation",
+            "PermissionType", "User", "Mechanism", "Entity", "EntityType", "EntityName")
 """What tells elements of an array apart. The order of arrays is not compared: Kafka's is often that of a hash map."""
 ORDERED = {"ReplicaNodes", "IsrNodes", "Replicas"}
 
@@ -37,11 +38,11 @@ class Difference:
 
 
 class Comparison:
-    """`addresses` and `directories` are by side, `errors` are their names by code."""
+    """`addresses`, one for each listener, and `directories` are by side, `errors` are their names by code."""
 
     def __init__(self, twins, addresses, directories, errors, texts=False):
         self.twins, self.errors, self.texts = twins, errors, texts
-        self.ports = {side: int(address.rsplit(":", 1)[1]) for side, address in addresses.items()}
+        self.ports = set(zip(*([int(address.rsplit(":", 1)[1]) for address in addresses[side]] for side in SIDES)))
         self.directories = directories
         self.is_foreign, self.named, self.is_mangled = None, frozenset(), False
         """What to leave out of answers, and what was asked for by name."""
@@ -139,6 +140,8 @@ class Comparison:
             return self.twins.number(side, kind, value)
         if name in ("LogDir",):
             return "directory"
+        if name == "Entity":
+            return str(sorted(map(str, value)))
         return str(value)
 
     def element(self, element):
@@ -161,7 +164,7 @@ class Comparison:
         kind = self.given(name, kafka)
         if kind and kind == self.given(name, highwater):
             return self.twins.same(kind, kafka, highwater)
-        if name == "Port" and (kafka, highwater) == (self.ports[KAFKA], self.ports[HIGHWATER]):
+        if name == "Port" and (kafka, highwater) in self.ports:
             return True
         if name == "LogDir" and (kafka, highwater) == (self.directories[KAFKA], self.directories[HIGHWATER]):
             return True

@@ -16,7 +16,10 @@ ILLEGAL_TOPIC = "it subscribes to an illegal topic name"
 AUTO_CREATION = "it may create topics that neither broker has"
 TOPIC_DELETED = "a topic was deleted in this chapter"
 KAFKA_FAILED = "Kafka failed with UNKNOWN_SERVER_ERROR"
+BOTH_DENIED = "both brokers denied it"
+NO_PARTITIONS = "it has a topic without partitions"
 UNKNOWN_SERVER_ERROR = -1
+DENIALS = {29, 30, 31, 53}
 
 
 def before(chapter: Any, request: Any) -> list[str]:
@@ -26,7 +29,7 @@ def before(chapter: Any, request: Any) -> list[str]:
         return [ONLY_EMPTY_GROUPS] if only_empty_groups_are_missing(chapter) else []
     if name == "ConsumerGroupHeartbeat":
         return of_heartbeat(chapter, request.value)
-    if name == "ConsumerGroupDescribe":
+    if name in ("ConsumerGroupDescribe", "Fetch"):
         return [TOPIC_DELETED] if chapter.world.deleted else []
     if name == "Metadata":
         return [AUTO_CREATION] if may_create_topics(chapter, request) else []
@@ -36,7 +39,22 @@ def before(chapter: Any, request: Any) -> list[str]:
 def after(exchange: Any) -> list[str]:
     """The tags that follow from the responses."""
     failed = UNKNOWN_SERVER_ERROR in errors_in(exchange.answers[KAFKA])
-    return [KAFKA_FAILED] if failed else []
+    denied = all(DENIALS.intersection(errors_in(one)) for one in exchange.answers.values())
+    holds = {
+        KAFKA_FAILED: failed,
+        BOTH_DENIED: denied,
+        NO_PARTITIONS: lacks_partitions(exchange.request.value),
+    }
+    return [tag for tag, is_true in holds.items() if is_true]
+
+
+def lacks_partitions(value: Any) -> bool:
+    if isinstance(value, list):
+        return any(map(lacks_partitions, value))
+    if not isinstance(value, dict):
+        return False
+    is_empty = [] in (value.get("Partitions"), value.get("PartitionIndexes"), value.get("Topics"))
+    return is_empty or lacks_partitions(list(value.values()))
 
 
 def of_heartbeat(chapter: Any, value: dict[str, Any]) -> list[str]:

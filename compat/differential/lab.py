@@ -5,12 +5,14 @@ import subprocess
 import time
 
 from harness.brokers import Highwater, Kafka
+from harness.secured import authorizer, sasl
 from harness.served import served
 from harness.tools import KAFKA as RELEASE, kafka_libraries, run
 
 from . import schema
 from .compare import Comparison
 from .requests import Request
+from .security import PASSWORD, USER
 from .wire import Wire
 from .world import HIGHWATER, KAFKA, SIDES, Pair, Twins
 
@@ -18,10 +20,15 @@ NODE = 0
 SETTINGS = ["node.id=0", "num.partitions=2", "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=1",
             "transaction.state.log.num.partitions=1", "log.cleaner.enable=false", "log.retention.ms=-1",
             "log.initial.task.delay.ms=86400000", "log.retention.check.interval.ms=86400000",
-            "num.network.threads=1", "num.io.threads=4"]
+            "num.network.threads=1", "num.io.threads=4", "authorizer.class.name="]
+SASL = "SASL_PLAINTEXT"
+RESTRICTED = [*authorizer("ANONYMOUS", allow_without_acls=False), *sasl(SASL, {USER: PASSWORD})]
+"""More settings for a run in which the script is sent by a user with few rights."""
 OURS = ["highwater.durability=os"]
 """As Kafka does it: what is appended is seen at once."""
 START_SECONDS = 60
+NOT_GENERATED = re.compile("UpdateFeatures|RaftVoter|Unregister|Share")
+"""A change to the cluster itself would outlast its chapter, and there are no values for the fields of share groups."""
 
 
 class OlderKafka(Kafka):
@@ -34,11 +41,11 @@ class Lab:
     """Both brokers, by side, running."""
 
     @staticmethod
-    def start(work, other="highwater", texts=False):
+    def start(work, other="highwater", texts=False, restricted=False):
         """`other` is what is compared with Kafka: `highwater`, or `kafka` once more, to see what the comparison itself gets wrong."""
         (work / HIGHWATER).mkdir()
-        server = (OlderKafka(work / HIGHWATER, SETTINGS, None) if other == "kafka"
-                  else Highwater(work / HIGHWATER, SETTINGS + OURS, None))
+        settings, protocols = (SETTINGS + RESTRICTED, [SASL]) if restricted else (SETTINGS, [])
+        server = (OlderKafka if other == "kafka" else Highwater)(work / HIGHWATER, settings + OURS, None, protocols)
         server.start()
         return Lab.beside(server, work, texts)
 
@@ -47,7 +54,7 @@ class Lab:
         """Starts a Kafka for one that runs."""
         (work / KAFKA).mkdir()
         try:
-            kafka = OlderKafka(work / KAFKA, SETTINGS, None)
+            kafka = OlderKafka(work / KAFKA, server.settings, None, list(server.addresses)[1:])
             kafka.start()
         except BaseException:
             server.stop()
@@ -59,7 +66,12 @@ class Lab:
         addresses = {side: servers[side].address for side in SIDES}
         directories = {side: str(servers[side].work / "data") for side in SIDES}
         self.wire, self.broker, self.directory, self.trace = Wire(addresses), NODE, Pair(*directories.values()), None
-        self.comparison = Comparison(Twins(), addresses, directories, error_names(), texts)
+        self.is_restricted = SASL in servers[KAFKA].addresses
+        self.client = self.wire
+        """Sends the script. `wire` observes and cleans up, as a super user if there is an authorizer."""
+        if self.is_restricted:
+            self.client = Wire({side: servers[side].addresses[SASL] for side in SIDES}, f"\0{USER}\0{PASSWORD}".encode())
+        self.comparison = Comparison(Twins(), {side: servers[side].addresses.values() for side in SIDES}, directories, error_names(), texts)
         known = schema.apis(kafka_libraries() / f"kafka-clients-{RELEASE}.jar")
         self.versions = self.advertised(known)
         self.by_name = {api.name: api for api in known.values() if api.name in self.versions}
@@ -74,7 +86,9 @@ class Lab:
             first = max(known[key].request.versions.first, *(ranges[side][key][0] for side in SIDES))
             last = min(ranges[side][key][1] for side in SIDES)
             common[known[key].name] = list(range(first, last + 1))
-        return common
+        # A SASL request would end the restricted user's login.
+        return {name: versions for name, versions in common.items()
+                if not NOT_GENERATED.search(name) and not (self.is_restricted and name.startswith("Sasl"))}
 
     def wake(self):
         """Coordinators are there when they are first asked, a little later."""
@@ -98,6 +112,7 @@ class Lab:
 
     def stop_kafka(self):
         self.wire.close()
+        self.client.close()
         self.servers[KAFKA].stop()
 
 

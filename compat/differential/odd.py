@@ -29,6 +29,8 @@ def odd(api, field, value, focus, version):
         return odd_records(value, focus)
     if field.fields and not field.is_array:
         return None if version in field.nullable else value
+    if field.type == "float64":
+        return random.choice([-1.0, 0.0, 1e9 + 0.5, 1e30])
     if field.type in FIXED:
         return odd_number(api, field, value, random)
     if field.type == "uuid":

@@ -9,9 +9,10 @@ import re
 import time
 from dataclasses import dataclass
 
+from harness.acls import acl_filter
 from harness.script import progress
 
-from . import evidence
+from . import evidence, security
 from .learn import learn
 from .left_behind import left_behind
 from .requests import Maker
@@ -24,6 +25,8 @@ WEIGHTS = {"Produce": 5, "Fetch": 4, "JoinGroup": 4, "SyncGroup": 3, "Heartbeat"
            "ConsumerGroupHeartbeat": 4, "InitProducerId": 3, "AddPartitionsToTxn": 4, "EndTxn": 4, "TxnOffsetCommit": 3,
            "AddOffsetsToTxn": 2, "CreateTopics": 2, "ListOffsets": 2, "Metadata": 2}
 """How often an API is asked beside the others, which are 1."""
+NEW_RIGHTS_EVERY = 25
+"""Requests, in a run with a restricted user."""
 CONCURRENT_TRANSACTIONS = 51
 AGAIN_SECONDS = 2
 
@@ -70,7 +73,7 @@ class Chapter:
 
     def is_foreign(self, element, named):
         """Whether it is of another chapter, or of none, and not asked for by name."""
-        names = [element.get(name) for name in ("Name", "Topic", "TopicName", "GroupId", "TransactionalId", "ResourceName")]
+        names = [element.get(name) for name in ("Name", "Topic", "TopicName", "GroupId", "TransactionalId", "ResourceName", "User")]
         return any(is_of_a_chapter(name) and not name.startswith(self.world.prefix) and name not in named for name in names)
 
     def run(self, count=REQUESTS):
@@ -83,9 +86,11 @@ class Chapter:
                 break
         self.clear()
         self.lab.wire.close()
+        self.lab.client.close()
 
     def clear(self):
-        """What chapters share: the list of topics, and the configs of the broker."""
+        """What chapters share: the list of topics, the configs of the broker, and quotas."""
+        self.clear_quotas()
         asked = self.lab.wire.ask(self.settler.request("Metadata", 12, Topics=None, AllowAutoTopicCreation=False))
         names = {topic["Name"] for answer in asked.answers.values() if isinstance(answer, dict) for topic in answer["Topics"]
                  if not topic["IsInternal"]}
@@ -94,11 +99,33 @@ class Chapter:
         none = [{"ResourceType": BROKER, "ResourceName": name, "Configs": []} for name in ("", str(self.lab.broker))]
         self.lab.wire.ask(self.settler.request("AlterConfigs", 2, Resources=none, ValidateOnly=False))
 
+    def clear_quotas(self):
+        if "DescribeClientQuotas" not in self.lab.by_name:
+            return
+        for answer in self.lab.wire.ask(self.settler.request("DescribeClientQuotas", 1)).answers.values():
+            entries = [{"Entity": one["Entity"], "Ops": [{"Key": quota["Key"], "Remove": True} for quota in one["Values"]]}
+                       for one in answer["Entries"]]
+            self.lab.wire.ask(self.settler.request("AlterClientQuotas", 1, Entries=entries))
+
+    def grant(self, acls):
+        """Replaces all ACLs, in a run with a restricted user."""
+        if not self.lab.is_restricted:
+            return
+        if self.lab.trace:
+            self.lab.trace("ACLs:\n" + "".join(f"    {list(one.values())}\n" for one in acls))
+        self.lab.wire.ask(self.settler.request("DeleteAcls", 3, Filters=[acl_filter()]))
+        self.lab.wire.ask(self.settler.request("CreateAcls", 3, Creations=acls))
+        self.settler.acls()
+
     def requests(self, count):
+        self.grant(security.all_rights())
         yield from self.beginning()
+        first = self.asked
         names = list(self.lab.by_name)
         weights = [WEIGHTS.get(name, 1) for name in names]
         while self.asked < count:
+            if self.lab.is_restricted and (self.asked - first) % NEW_RIGHTS_EVERY == 0:
+                self.grant(security.some_rights(self.random, self.world))
             api = self.lab.by_name[self.random.choices(names, weights)[0]]
             yield self.maker.make(api, self.random.choice(self.lab.versions[api.name]))
 
@@ -117,11 +144,11 @@ class Chapter:
         request.oddities += left_behind(self.world, request) + evidence.before(self, request)
         if self.lab.trace:
             self.lab.trace(f"{self.number}:{self.asked} {request.name} {request.value} {request.oddities}")
-        exchange = self.lab.wire.ask(request)
+        exchange = self.lab.client.ask(request)
         if exchange:
             self.ask_again(exchange)
         yield request, self.compared(exchange) if exchange else []
-        later = [finding for done in self.lab.wire.arrived() for finding in self.compared(done)]
+        later = [finding for done in self.lab.client.arrived() for finding in self.compared(done)]
         if later:
             yield None, later
 
@@ -134,7 +161,7 @@ class Chapter:
             if not busy or any(isinstance(answer, dict) and answer.get("ErrorCode") not in (0, CONCURRENT_TRANSACTIONS)
                                for answer in exchange.answers.values()):
                 return
-            self.lab.wire.ask_again(exchange, busy)
+            self.lab.client.ask_again(exchange, busy)
 
     def compared(self, exchange):
         if self.lab.trace:

@@ -6,6 +6,8 @@ the same is the state itself; if they never do, that is a difference.
 
 import time
 
+from harness.acls import acl_filter
+
 from .learn import learn
 from .requests import Request
 from .values import BROKER, TOPIC
@@ -34,7 +36,14 @@ class Settler:
             found += self.topics(world)
         if name in ("AlterConfigs", "IncrementalAlterConfigs"):
             found += self.configs(value)
+        if name in ("CreateAcls", "DeleteAcls"):
+            found += self.acls()
+        if name in ("AlterUserScramCredentials", "AlterClientQuotas"):
+            found += self.until_same(self.request(name.replace("Alter", "Describe"), 0), None, lambda answer: True)
         return found
+
+    def acls(self):
+        return self.until_same(self.request("DescribeAcls", 3, **acl_filter()), None, lambda answer: True)
 
     def topics(self, world):
         metadata = self.request("Metadata", 12, Topics=None, AllowAutoTopicCreation=False)

@@ -15,8 +15,8 @@ def parent(path):
 
 
 class Tally:
-    def __init__(self, seed):
-        self.seed, self.reasons = seed, Reasons()
+    def __init__(self, seed, restricted=False):
+        self.seed, self.restricted, self.reasons = seed, restricted, Reasons()
         self.by_api = defaultdict(Counter)
         self.unreasoned = defaultdict(list)
         """Findings by kind."""
@@ -57,7 +57,7 @@ class Tally:
                 yield f"    {self.place(one)}  {one.request.name}; {'; '.join(one.request.oddities)[:300]}"
 
     def place(self, finding):
-        return f"--seed {self.seed} --chapter {finding.place}"
+        return f"{'--restricted ' * self.restricted}--seed {self.seed} --chapter {finding.place}"
 
     def first(self, api, version):
         """Of an API in a version, a difference in words."""

@@ -6,6 +6,7 @@ fit together. Fields are found by name, or, where APIs mean different things by 
 
 import uuid
 
+from . import security
 from .batches import TRANSACTIONAL, Batch
 from .world import Member, Producer, Topic
 
@@ -229,6 +230,7 @@ FIELDS = {
     "SubscribedTopicRegex": lambda f: None,
     "ServerAssignor": lambda f: f.one_of(None, "range", "uniform"),
     "RackId": lambda f: None, "Fetch.RackId": lambda f: "",
+    **security.FIELDS,
 }
 
 

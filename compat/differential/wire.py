@@ -10,6 +10,7 @@ from .world import SIDES
 
 SECONDS = 3
 """After which an answer that must come is told as missing."""
+LOGIN_SECONDS = 30
 PARKED_AFTER = 0.15
 """Seconds of silence of both after which an answer that may wait for others is waited for beside other requests."""
 PROBE = struct.pack(">ihhih", 10, 18, 0, -7, -1)
@@ -20,18 +21,29 @@ CLOSED, SILENT, NONE = "closed", "silent", "no answer"
 class Line:
     """A connection."""
 
-    def __init__(self, address):
-        self.address, self.socket, self.received = address, None, b""
+    def __init__(self, address, login=None):
+        self.address, self.login, self.socket, self.received = address, login, None, b""
 
     def send(self, frame):
         if self.socket is None:
             host, port = self.address.rsplit(":", 1)
             self.socket = socket.create_connection((host, int(port)), timeout=SECONDS)
             self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            if self.login:
+                self.log_in()
         try:
             self.socket.sendall(frame)
         except OSError:
             pass  # What was answered before the end is read all the same.
+
+    def log_in(self):
+        """`login` is the message of SASL PLAIN."""
+        handshake = struct.pack(">hhihh", 17, 1, 0, -1, 5) + b"PLAIN"
+        for frame in (handshake, struct.pack(">hhihi", 36, 0, 0, -1, len(self.login)) + self.login):
+            self.socket.sendall(struct.pack(">i", len(frame)) + frame)
+            response = self.poll(LOGIN_SECONDS)
+            if not isinstance(response, bytes) or response[4:6] != b"\0\0":
+                raise SystemExit(f"the login at {self.address} failed: {response}")
 
     def poll(self, seconds):
         """A frame, CLOSED, or None while there is neither."""
@@ -114,7 +126,8 @@ def decoded(request, frame, correlation):
 class Wire:
     """`addresses` by side."""
 
-    def __init__(self, addresses):
+    def __init__(self, addresses, login=None):
+        self.login = login
         self.addresses, self.idle, self.parked, self.correlation = addresses, [], [], 0
 
     def ask(self, request):
@@ -136,7 +149,7 @@ class Wire:
         self.correlation += 1
         exchange.correlation = self.correlation
         for side in sides:
-            line = Line(self.addresses[side])
+            line = Line(self.addresses[side], self.login)
             line.send(exchange.request.frame(side, self.correlation))
             frame = line.poll(SECONDS)
             exchange.answers[side] = SILENT if frame is None else frame if frame is CLOSED else exchange.read(frame)
@@ -144,7 +157,7 @@ class Wire:
 
     def sent(self, request):
         self.correlation = self.correlation % 1_000_000_000 + 1
-        lines = self.idle.pop() if self.idle else {side: Line(self.addresses[side]) for side in SIDES}
+        lines = self.idle.pop() if self.idle else {side: Line(self.addresses[side], self.login) for side in SIDES}
         return Exchange(request, lines, self.correlation)
 
     def finished(self, exchange):

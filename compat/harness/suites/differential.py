@@ -2,7 +2,7 @@
 
 import time
 
-from differential.lab import OURS, SETTINGS, Lab
+from differential.lab import OURS, RESTRICTED, SASL, SETTINGS, Lab
 from differential.script import play
 from differential.tally import Tally
 
@@ -18,6 +18,7 @@ class Differential(Suite):
     name = "differential"
     about = "20,000 generated requests, valid and invalid, for every API version, comparing responses with Kafka"
     settings = SETTINGS + OURS
+    requests = REQUESTS
 
     def prepare(self, lab):
         if ":" in lab.options.broker:
@@ -27,11 +28,19 @@ class Differential(Suite):
     def run(self, lab):
         seed = lab.options.seed if lab.options.seed is not None else time.time_ns() % 1_000_000
         progress(f"--seed {seed}")
-        both, tally, began = Lab.beside(lab.server, lab.work), Tally(seed), time.monotonic()
+        both, tally, began = Lab.beside(lab.server, lab.work), Tally(seed, bool(self.protocols)), time.monotonic()
         try:
-            play(both, tally, REQUESTS)
+            play(both, tally, self.requests)
         finally:
             both.stop_kafka()
         progress(tally.sum(time.monotonic() - began))
         for (api, version), counts in tally.by_api.items():
             yield Row(f"{api} v{version}", "fail" if counts["differ"] else "pass", 0, tally.first(api, version))
+
+
+class DifferentialAcls(Differential):
+    name = "differential-acls"
+    about = "10,000 such requests from a user with random, changing ACLs"
+    settings = SETTINGS + RESTRICTED + OURS
+    protocols = (SASL,)
+    requests = 10_000
