@@ -38,6 +38,9 @@ func main() {
 	case "group":
 		group(os.Args[2:])
 		return
+	case "login":
+		login(os.Args[2:])
+		return
 	case "transactions":
 		transactions(os.Args[2:])
 		return

@@ -4,12 +4,13 @@ from .cli import Cli
 from .clients import Clients
 from .clients_old import OldClients
 from .connect import Connect
-from .differential import Differential
+from .differential import Differential, DifferentialAcls
 from .groups import Groups
 from .junit import Junit, JunitStreams
 from .karapace import Karapace
 from .kafka_python import KafkaPython
-from .librdkafka import Librdkafka, LibrdkafkaConsumerProtocol
+from .librdkafka import Librdkafka, LibrdkafkaConsumerProtocol, LibrdkafkaSaslSsl
+from .logins import Logins
 from .mirrormaker import MirrorMaker
 from .node import ConfluentJavascript
 from .reports import Reports
@@ -18,5 +19,5 @@ from .transactions import Transactions
 from .verifiable import Verifiable
 
 SUITES = {suite.name: suite for suite in (
-    Clients, OldClients, Groups, Transactions, Cli, Reports, Verifiable, KafkaPython, RustRdkafka, Rskafka, ConfluentJavascript, Connect,
-    Differential, MirrorMaker, Karapace, Librdkafka, LibrdkafkaConsumerProtocol, Junit, JunitStreams)}
+    Clients, OldClients, Groups, Transactions, Logins, Cli, Reports, Verifiable, KafkaPython, RustRdkafka, Rskafka, ConfluentJavascript, Connect,
+    Differential, DifferentialAcls, MirrorMaker, Karapace, Librdkafka, LibrdkafkaConsumerProtocol, LibrdkafkaSaslSsl, Junit, JunitStreams)}
