@@ -7,6 +7,7 @@ import time
 from ..programs import Python
 from ..results import Row
 from ..suite import Suite
+from . import security_reports
 from .profile import PROFILE
 
 SECONDS = 900
@@ -17,7 +18,8 @@ LIVES = 10
 class Reports(Suite):
     name = "reports"
     about = "cases from public bug reports, with librdkafka 2.16 and raw requests"
-    settings = PROFILE
+    settings = [*PROFILE, *security_reports.LISTENERS]
+    protocols = security_reports.PROTOCOLS
     quick = True
 
     def prepare(self, lab):
@@ -31,6 +33,23 @@ class Reports(Suite):
             began = time.monotonic()
             wrong = self.lives_of_a_registry(lab)
             yield Row(REGISTRY, "fail" if wrong else "pass", time.monotonic() - began, wrong or "")
+        if ":" not in lab.options.broker:
+            yield from self.security_cases(lab)
+
+    def security_cases(self, lab):
+        started_with = None
+        for name, (case, settings) in security_reports.CASES.items():
+            if not lab.wants(name):
+                continue
+            if settings != started_with:
+                lab.server.start_afresh(started_with := settings)
+            began, broker, wrong = time.monotonic(), security_reports.Broker(lab.server), ""
+            try:
+                with broker.admin:
+                    case(broker)
+            except Exception as error:  # the other cases must run
+                wrong = f"{type(error).__name__}: {error}"
+            yield Row(name, "fail" if wrong else "pass", time.monotonic() - began, wrong)
 
     def cases(self, lab):
         command = [str(word) for word in [*self.program.command(), lab.server.address, lab.options.only]]
