@@ -1,7 +1,9 @@
 """What a broker keeps for others: ACLs, SCRAM users, quotas, dynamic configs. Made and described by Kafka's own tools, on Kafka
-itself; Highwater keeps and gives back what it does not act on."""
+itself; Highwater must give them back unchanged."""
 
 from concurrent.futures import ThreadPoolExecutor
+
+from .tenants import PREFIX
 
 ACL, CONFIG, FEATURE = (f"org.apache.kafka.tools.{name}Command" for name in ("Acl", "Config", "Feature"))
 
@@ -67,9 +69,10 @@ class Security:
 
 
 def told(text):
-    """Without the epoch of the metadata, which every change moves. In whatever order a line tells the credentials of a user."""
+    """Without the epoch of the metadata, which every change moves. In whatever order a line tells the credentials of a user.
+    Without the tenants that every turn adds."""
     lines = (line.split("Epoch:")[0].strip() for line in text.splitlines())
-    return sorted(in_order(line) for line in lines if line and "WARN" not in line)
+    return sorted(in_order(line) for line in lines if line and "WARN" not in line and PREFIX not in line)
 
 
 def in_order(line):

@@ -5,8 +5,10 @@ import subprocess
 from pathlib import Path
 
 from .brokers import Broker
+from .secured import TOKEN_KEY, listeners, sasl
 from .security import Security
-from .tools import CLIENTS, KAFKA, free_port, highwater_binary, kafka_libraries
+from .tenants import Tenants
+from .tools import CLIENTS, KAFKA, free_port, highwater_binary, kafka_libraries, spare_port
 
 NODE = 1
 
@@ -26,11 +28,8 @@ DUMPED_AT_ONCE = 500
 """Files; they are one argument, which may have 128 KiB."""
 SETTINGS = """process.roles=broker,controller
 node.id={node}
-listeners=PLAINTEXT://{address},CONTROLLER://127.0.0.1:{controller}
-advertised.listeners=PLAINTEXT://{address}
 controller.listener.names=CONTROLLER
-controller.quorum.bootstrap.servers=127.0.0.1:{controller}
-listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT
+controller.quorum.bootstrap.servers={controller}
 log.dirs={data}
 offsets.topic.replication.factor=1
 offsets.topic.num.partitions=4
@@ -45,7 +44,6 @@ log.retention.check.interval.ms=3000
 auto.create.topics.enable=false
 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 super.users=User:ANONYMOUS
-highwater.allow.unenforced.acls=true
 """
 """One file for both: it is Kafka's."""
 
@@ -58,8 +56,11 @@ class Turns:
         self.data = [work / f"data-{number}" for number in range(directories)]
         self.address = f"127.0.0.1:{self.port}"
         self.settings = work / "server.properties"
-        self.settings.write_text(SETTINGS.format(node=NODE, address=self.address, controller=self.port + 50,
-                                                 data=",".join(map(str, self.data))))
+        controller, logins = (f"127.0.0.1:{spare_port(self.port)}" for _ in range(2))
+        secured = [*listeners({"PLAINTEXT": self.address, "SASL_PLAINTEXT": logins}, controller),
+                   *sasl("SASL_PLAINTEXT", {"plain": "plain-secret"}), TOKEN_KEY, ""]
+        self.settings.write_text(SETTINGS.format(node=NODE, controller=controller, data=",".join(map(str, self.data))) + "\n".join(secured))
+        self.tenants = Tenants(self.address, logins)
         (work / "log4j2.properties").write_text(LOGGING)
         self.kafka, self.highwater = Kafka(self), Highwater(self)
         self.security = Security(self.java, self.address, has_group_configs=not version.startswith("3."))
