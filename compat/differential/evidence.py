@@ -17,6 +17,7 @@ AUTO_CREATION = "it may create topics that neither broker has"
 TOPIC_DELETED = "a topic was deleted in this chapter"
 KAFKA_FAILED = "Kafka failed with UNKNOWN_SERVER_ERROR"
 BOTH_DENIED = "both brokers denied it"
+KAFKA_DENIED = "Kafka denied it"
 NO_PARTITIONS = "it has a topic without partitions"
 UNKNOWN_SERVER_ERROR = -1
 DENIALS = {29, 30, 31, 53}
@@ -39,10 +40,11 @@ def before(chapter: Any, request: Any) -> list[str]:
 def after(exchange: Any) -> list[str]:
     """The tags that follow from the responses."""
     failed = UNKNOWN_SERVER_ERROR in errors_in(exchange.answers[KAFKA])
-    denied = all(DENIALS.intersection(errors_in(one)) for one in exchange.answers.values())
+    denying = {side for side, one in exchange.answers.items() if DENIALS & set(errors_in(one))}
     holds = {
         KAFKA_FAILED: failed,
-        BOTH_DENIED: denied,
+        KAFKA_DENIED: KAFKA in denying,
+        BOTH_DENIED: denying == {KAFKA, HIGHWATER},
         NO_PARTITIONS: lacks_partitions(exchange.request.value),
     }
     return [tag for tag, is_true in holds.items() if is_true]

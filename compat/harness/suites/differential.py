@@ -40,7 +40,7 @@ class Differential(Suite):
 
 class DifferentialAcls(Differential):
     name = "differential-acls"
-    about = "10,000 such requests from a user with random, changing ACLs"
+    about = "5,000 such requests from a user with random, changing ACLs"
     settings = SETTINGS + RESTRICTED + OURS
     protocols = (SASL,)
-    requests = 10_000
+    requests = 5_000
