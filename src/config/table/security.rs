@@ -5,7 +5,8 @@ use super::super::valid::*;
 
 const JSSE: &str = "Configures Java's TLS implementation, which is not used.";
 const OAUTH: &str = "Configures how a broker obtains an OAUTHBEARER token for other nodes. Highwater runs a single broker.";
-const KERBEROS: &str = "Configures SASL/GSSAPI (Kerberos), which is not supported.";
+const KERBEROS: &str =
+    "Configures how a broker renews its own Kerberos ticket. Highwater needs none.";
 const SASL: &str =
     "Configures how a broker logs in to other nodes. Highwater runs a single broker.";
 
@@ -29,17 +30,17 @@ pub(super) const ROWS: &[Setting] = settings! {
     "sasl.client.callback.handler.class": Class = null, ANY, Medium, read_only, ignored
         => SASL;
     "sasl.enabled.mechanisms": List = "GSSAPI", ANY, Medium, per_broker, supported
-        => "The mechanisms that SASL listeners offer: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER. Others are dropped with a warning, and startup fails if none remains.";
+        => "The mechanisms that SASL listeners offer: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER and, in a binary built with the feature gssapi, GSSAPI. Others are dropped with a warning, and startup fails if none remains.";
     "sasl.jaas.config": Password = null, ANY, Medium, per_broker, supported
         => "The JAAS entry of one mechanism, such as the users of PLAIN. It needs the prefix listener.name.LISTENER.MECHANISM. and takes precedence over highwater.jaas.file.";
     "sasl.kerberos.kinit.cmd": String = "/usr/bin/kinit", ANY, Medium, per_broker, ignored
         => KERBEROS;
     "sasl.kerberos.min.time.before.relogin": Long = "60000", ANY, Medium, per_broker, ignored
         => KERBEROS;
-    "sasl.kerberos.principal.to.local.rules": List = "DEFAULT", ANY, Medium, per_broker, ignored
-        => KERBEROS;
-    "sasl.kerberos.service.name": String = null, ANY, Medium, per_broker, ignored
-        => KERBEROS;
+    "sasl.kerberos.principal.to.local.rules": List = "DEFAULT", ANY, Medium, per_broker, supported
+        => "With GSSAPI, the rules that map a Kerberos principal to a user name. The first that matches applies, and a principal without one cannot log in.";
+    "sasl.kerberos.service.name": String = null, ANY, Medium, per_broker, supported
+        => "With GSSAPI and no principal in the JAAS entry, the broker accepts tickets for this service on any host in its keytab.";
     "sasl.kerberos.ticket.renew.jitter": Double = "0.05", ANY, Medium, per_broker, ignored
         => KERBEROS;
     "sasl.kerberos.ticket.renew.window.factor": Double = "0.8", ANY, Medium, per_broker, ignored

@@ -147,6 +147,7 @@ impl Login {
             Mechanism::Plain => {
                 [&b"\0"[..], self.user.as_bytes(), b"\0", self.secret.expose()].concat()
             }
+            Mechanism::Gssapi => unreachable!("`load` has rejected this mechanism"),
         };
         (message.into(), Pending(State::Acceptance))
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::gssapi::GssapiExchange;
 use super::mechanism::Mechanism;
 use super::oauth::OAuthExchange;
 use super::plain::PlainUsers;
@@ -9,19 +10,31 @@ use super::scram::{Credentials, ScramExchange};
 use super::step::{Context, Rejection, Step};
 
 /// It must be dropped after an error or [`Step::Authenticated`].
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) enum Exchange {
     Plain(Arc<PlainUsers>),
     Scram(ScramExchange),
     OAuthBearer(OAuthExchange),
+    Gssapi(GssapiExchange),
 }
 
 impl Exchange {
+    /// Returns a new exchange with the configuration of this one, which has not had a step.
+    pub(super) fn duplicate(&self) -> Self {
+        match self {
+            Self::Plain(users) => Self::Plain(Arc::clone(users)),
+            Self::Scram(exchange) => Self::Scram(exchange.clone()),
+            Self::OAuthBearer(exchange) => Self::OAuthBearer(exchange.clone()),
+            Self::Gssapi(exchange) => Self::Gssapi(exchange.restarted()),
+        }
+    }
+
     pub(crate) fn mechanism(&self) -> Mechanism {
         match self {
             Self::Plain(_) => Mechanism::Plain,
             Self::Scram(exchange) => Mechanism::Scram(exchange.mechanism()),
             Self::OAuthBearer(_) => Mechanism::OAuthBearer,
+            Self::Gssapi(_) => Mechanism::Gssapi,
         }
     }
 
@@ -35,6 +48,7 @@ impl Exchange {
         match self {
             Self::Plain(_) | Self::OAuthBearer(_) => false,
             Self::Scram(exchange) => exchange.may_block(token),
+            Self::Gssapi(exchange) => exchange.may_block(token),
         }
     }
 
@@ -49,6 +63,7 @@ impl Exchange {
             Self::Plain(users) => users.authenticate(token),
             Self::Scram(exchange) => exchange.step(token, context),
             Self::OAuthBearer(exchange) => exchange.step(token, context.now),
+            Self::Gssapi(exchange) => exchange.step(token),
         }
     }
 }

@@ -7,7 +7,8 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::exchange::Exchange;
-use super::login_modules::LoginModules;
+use super::gssapi;
+use super::login_modules::{LoginModules, OAUTH_MODULE};
 use super::mechanism::Mechanism;
 use super::oauth::{self, KeySource};
 use super::scram::ScramExchange;
@@ -92,7 +93,7 @@ impl SaslListeners {
     pub(crate) fn key_sources(&self) -> impl Iterator<Item = &Arc<KeySource>> {
         self.0.iter().flat_map(|it| &it.mechanisms).filter_map(|enabled| match &enabled.start {
             Exchange::OAuthBearer(exchange) => exchange.key_source(),
-            Exchange::Plain(_) | Exchange::Scram(_) => None,
+            Exchange::Plain(_) | Exchange::Scram(_) | Exchange::Gssapi(_) => None,
         })
     }
 
@@ -113,7 +114,7 @@ impl SaslListener {
 
     /// Begins an exchange, unless the mechanism is not enabled.
     pub(crate) fn begin(&self, mechanism: &str) -> Option<Exchange> {
-        Some(self.enabled(Mechanism::from_name(mechanism)?)?.start.clone())
+        Some(self.enabled(Mechanism::from_name(mechanism)?)?.start.duplicate())
     }
 
     /// How long a login is valid; `None` for as long as the connection is open.
@@ -194,9 +195,12 @@ impl Enabled {
         let start = match mechanism {
             Mechanism::Plain => Exchange::Plain(Arc::new(modules.plain_users(&settings)?)),
             Mechanism::Scram(mechanism) => Exchange::Scram(ScramExchange::new(mechanism)),
-            Mechanism::OAuthBearer => {
-                Exchange::OAuthBearer(oauth::load(&settings, &modules, warnings)?)
-            }
+            Mechanism::OAuthBearer => Exchange::OAuthBearer(oauth::load(
+                &settings,
+                &modules.options(OAUTH_MODULE),
+                warnings,
+            )?),
+            Mechanism::Gssapi => Exchange::Gssapi(gssapi::load(&settings, &modules, warnings)?),
         };
         let lifetime_ms = settings.unsigned("connections.max.reauth.ms").filter(|ms| *ms > 0);
         Ok(Self { start, session_lifetime: lifetime_ms.map(Duration::from_millis) })
@@ -209,20 +213,29 @@ fn select_mechanisms(
 ) -> Result<(Vec<Mechanism>, Vec<String>), InvalidSetting> {
     let (mut mechanisms, mut unsupported) = (Vec::new(), Vec::new());
     for name in settings.list(ENABLED) {
-        match Mechanism::from_name(&name) {
+        match Mechanism::from_name(&name).filter(|it| it.is_built_in()) {
             Some(mechanism) if mechanisms.contains(&mechanism) => {}
             Some(mechanism) => mechanisms.push(mechanism),
             None => unsupported.push(name.escape_debug().to_string()),
         }
     }
+    let remedy = |name: &str| match name == Mechanism::Gssapi.name() {
+        true => format!("; {}", gssapi::HOW_TO_BUILD),
+        false => String::new(),
+    };
     if mechanisms.is_empty() {
-        let supported = Mechanism::ALL.map(Mechanism::name).join(", ");
+        let supported = Mechanism::ALL.into_iter().filter(|it| it.is_built_in());
+        let supported = supported.map(Mechanism::name).collect::<Vec<_>>().join(", ");
+        let remedy: String = unsupported.iter().map(|name| remedy(name)).collect();
         let unsupported = unsupported.join(", ");
-        let reason =
-            format!("no mechanism of [{unsupported}] is supported; choose from {supported}");
+        let reason = format!(
+            "no mechanism of [{unsupported}] is supported; choose from {supported}{remedy}"
+        );
         return Err(settings.invalid(ENABLED, reason));
     }
     let key = settings.key(ENABLED);
-    let warning = |name| format!("{key}: {name} is not supported and is not offered to clients");
+    let warning = |name: &String| {
+        format!("{key}: {name} is not supported and is not offered to clients{}", remedy(name))
+    };
     Ok((mechanisms, unsupported.iter().map(warning).collect()))
 }

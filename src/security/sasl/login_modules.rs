@@ -17,12 +17,14 @@ const HANDLER: &str = "sasl.server.callback.handler.class";
 const SECTION: &str = "KafkaServer";
 
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
-const OAUTH_MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule";
+pub(super) const KERBEROS_MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule";
+pub(super) const OAUTH_MODULE: &str =
+    "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule";
 const MODULES: [&str; 4] = [
     PLAIN_MODULE,
     "org.apache.kafka.common.security.scram.ScramLoginModule",
     OAUTH_MODULE,
-    "com.sun.security.auth.module.Krb5LoginModule",
+    KERBEROS_MODULE,
 ];
 const HANDLERS: [&str; 5] = [
     "org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler",
@@ -68,6 +70,12 @@ impl LoginModules {
         Ok(Self { entries, source })
     }
 
+    /// The options of the first entry for `module`; none if there is no such entry.
+    pub(super) fn options(&self, module: &str) -> ModuleOptions<'_> {
+        let entry = self.entries.iter().find(|entry| entry.module == module);
+        ModuleOptions { entry, source: self.source }
+    }
+
     /// Returns the users of the options `user_NAME="PASSWORD"`.
     pub(super) fn plain_users(
         &self,
@@ -95,11 +103,15 @@ impl LoginModules {
     }
 }
 
-/// The options of the OAUTHBEARER entry, which has the TLS settings for its JWKS URL.
-impl Lookup for LoginModules {
+/// The options of one entry, such as a keytab or the TLS settings for a JWKS URL.
+pub(super) struct ModuleOptions<'a> {
+    entry: Option<&'a Entry>,
+    source: &'static str,
+}
+
+impl Lookup for ModuleOptions<'_> {
     fn text(&self, name: &str) -> Option<String> {
-        let entry = self.entries.iter().find(|entry| entry.module == OAUTH_MODULE)?;
-        let (_, value) = entry.options.iter().rfind(|(key, _)| key == name)?;
+        let (_, value) = self.entry?.options.iter().rfind(|(key, _)| key == name)?;
         Some(String::from_utf8_lossy(value.expose()).into_owned()).filter(|text| !text.is_empty())
     }
 

@@ -9,14 +9,16 @@ pub(crate) enum Mechanism {
     Plain,
     Scram(ScramMechanism),
     OAuthBearer,
+    Gssapi,
 }
 
 impl Mechanism {
-    pub(super) const ALL: [Self; 4] = [
+    pub(super) const ALL: [Self; 5] = [
         Self::Plain,
         Self::Scram(ScramMechanism::Sha256),
         Self::Scram(ScramMechanism::Sha512),
         Self::OAuthBearer,
+        Self::Gssapi,
     ];
 
     /// Names are case-sensitive, as in Kafka.
@@ -24,11 +26,17 @@ impl Mechanism {
         Self::ALL.into_iter().find(|mechanism| mechanism.name() == name)
     }
 
+    /// False for a mechanism whose Cargo feature is off.
+    pub(super) fn is_built_in(self) -> bool {
+        self != Self::Gssapi || super::gssapi::IS_BUILT_IN
+    }
+
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Plain => "PLAIN",
             Self::Scram(mechanism) => mechanism.name(),
             Self::OAuthBearer => "OAUTHBEARER",
+            Self::Gssapi => "GSSAPI",
         }
     }
 }

@@ -7,6 +7,7 @@
 mod client;
 mod delegation;
 mod exchange;
+mod gssapi;
 mod jaas;
 mod listeners;
 mod login_modules;

@@ -58,6 +58,8 @@ pub(crate) enum RejectionCause {
     Malformed(&'static str),
     #[error("invalid token: {0}")]
     InvalidToken(&'static str),
+    #[error("{0}")]
+    Kerberos(String),
     #[error("the client acknowledged its refusal")]
     Acknowledged,
     #[error("the delegation token is unknown, or delegation.token.secret.key is not set")]

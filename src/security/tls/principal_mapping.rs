@@ -8,7 +8,9 @@
 //!
 //! A backslash escapes the next character, and commas within a rule do not end it.
 
-use regex::{Captures, Regex};
+use regex::Regex;
+
+use crate::security::java_regex::{self, Case, Substitution};
 
 /// A list of rules, of which the first that matches applies.
 #[derive(Debug)]
@@ -20,23 +22,9 @@ enum Rule {
     Default,
     Replace {
         whole: Regex,
-        pattern: Regex,
-        replacement: Vec<Piece>,
+        substitution: Substitution,
         case: Case,
     },
-}
-
-#[derive(Debug)]
-enum Piece {
-    Literal(char),
-    Group(usize),
-}
-
-#[derive(Clone, Copy, Debug)]
-enum Case {
-    Unchanged,
-    Lower,
-    Upper,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -79,33 +67,20 @@ impl Rule {
         let (source, rest) = split_at_slash(rest).ok_or_else(syntax)?;
         let (replacement, rest) = split_at_slash(rest).ok_or_else(syntax)?;
         *text = rest;
-        let case = match take_until_comma(text) {
-            "" => Case::Unchanged,
-            "L" => Case::Lower,
-            "U" => Case::Upper,
-            _ => return Err(syntax()),
-        };
-        let compile = |source: &str| {
-            Regex::new(source).map_err(|error| {
-                let cause = error.to_string().lines().last().unwrap_or_default().to_owned();
-                InvalidRule::Pattern(number, cause.trim_start_matches("error: ").to_owned())
-            })
-        };
-        let (pattern, whole) = (compile(source)?, compile(&format!(r"\A(?:{source})\z"))?);
-        let replacement = pieces(replacement, &pattern).ok_or(InvalidRule::Replacement(number))?;
-        Ok(Self::Replace { whole, pattern, replacement, case })
+        let case = Case::parse(take_until_comma(text)).ok_or_else(syntax)?;
+        let invalid = |cause| InvalidRule::Pattern(number, cause);
+        let pattern = java_regex::compile(source).map_err(invalid)?;
+        let whole = java_regex::compile_whole(source).map_err(invalid)?;
+        let substitution =
+            Substitution::new(pattern, replacement).ok_or(InvalidRule::Replacement(number))?;
+        Ok(Self::Replace { whole, substitution, case })
     }
 
     fn apply(&self, subject: &str) -> Option<String> {
-        let Self::Replace { whole, pattern, replacement, case } = self else {
+        let Self::Replace { whole, substitution, case } = self else {
             return Some(subject.to_owned());
         };
-        let name = whole.is_match(subject).then(|| replace_all(pattern, subject, replacement))?;
-        Some(match case {
-            Case::Unchanged => name,
-            Case::Lower => name.to_lowercase(),
-            Case::Upper => name.to_uppercase(),
-        })
+        whole.is_match(subject).then(|| case.apply(substitution.replace(subject, usize::MAX)))
     }
 }
 
@@ -123,69 +98,6 @@ fn split_at_slash(text: &str) -> Option<(&str, &str)> {
         is_escaped = c == '\\' && !is_escaped;
         is_separator
     })
-}
-
-/// Parses a replacement as Java's `Matcher` does: `$1_x` is group 1 followed by `_x`. As in Kafka,
-/// the number of a group that the pattern lacks is literal text.
-fn pieces(mut text: &str, pattern: &Regex) -> Option<Vec<Piece>> {
-    let mut pieces = Vec::new();
-    while let Some(first) = take_char(&mut text) {
-        pieces.push(match first {
-            '\\' => Piece::Literal(take_char(&mut text)?),
-            '$' if text.starts_with('{') => {
-                let (name, rest) = text[1..].split_once('}')?;
-                text = rest;
-                Piece::Group(pattern.capture_names().position(|known| known == Some(name))?)
-            }
-            '$' => {
-                let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-                let group = |len| Some((text[..len].parse::<usize>().ok()?, len));
-                let mut longest_first = (1..=digits).rev().filter_map(group);
-                match longest_first.find(|(group, _)| *group < pattern.captures_len()) {
-                    Some((group, len)) => {
-                        text = &text[len..];
-                        Piece::Group(group)
-                    }
-                    None => (digits > 0).then_some(Piece::Literal('$'))?,
-                }
-            }
-            literal => Piece::Literal(literal),
-        });
-    }
-    Some(pieces)
-}
-
-fn take_char(text: &mut &str) -> Option<char> {
-    let mut chars = text.chars();
-    let first = chars.next();
-    *text = chars.as_str();
-    first
-}
-
-/// Java's `String.replaceAll`, which unlike the `regex` crate's also replaces an empty match that
-/// directly follows another match.
-fn replace_all(pattern: &Regex, subject: &str, replacement: &[Piece]) -> String {
-    let (mut result, mut copied, mut from) = (String::new(), 0, Some(0));
-    while let Some(captures) = from.and_then(|from| pattern.captures_at(subject, from)) {
-        let found = captures.get_match();
-        result.push_str(&subject[copied..found.start()]);
-        expand(&captures, replacement, &mut result);
-        copied = found.end();
-        from = match found.is_empty() {
-            true => subject[copied..].chars().next().map(|next| copied + next.len_utf8()),
-            false => Some(copied),
-        };
-    }
-    result + &subject[copied..]
-}
-
-fn expand(captures: &Captures<'_>, replacement: &[Piece], result: &mut String) {
-    for piece in replacement {
-        match piece {
-            Piece::Literal(c) => result.push(*c),
-            Piece::Group(group) => result.extend(captures.get(*group).map(|found| found.as_str())),
-        }
-    }
 }
 
 #[cfg(test)]

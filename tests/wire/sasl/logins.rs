@@ -182,13 +182,13 @@ async fn failures_are_logged_with_a_remedy_and_without_secrets() {
         return;
     }
     let mut log = Log::capture();
-    let mechanisms = ("sasl.enabled.mechanisms", "GSSAPI,PLAIN,SCRAM-SHA-512");
+    let mechanisms = ("sasl.enabled.mechanisms", "NTLM,PLAIN,SCRAM-SHA-512");
     let (broker, _clock) = start_on_manual_clock(&[mechanisms, WITH_ALICE]).await;
     let address = sasl_address(&broker);
     assert!(!Scram { password: "guessed-secret", ..ALICE }.logs_in(address).await);
     for _ in 0..30 {
         login(&mut Peer::connect(address).await, "PLAIN", "\0evil\nline\0guessed-secret").await;
-        let refused = handshake(&mut Peer::connect(address).await, 1, "GSSAPI").await;
+        let refused = handshake(&mut Peer::connect(address).await, 1, "NTLM").await;
         assert_eq!((refused.error_code, refused.mechanisms.len()), (33, 2));
         let mut peer = Peer::connect(address).await;
         peer.send(&auto_creation("topic")).await;
@@ -200,8 +200,8 @@ async fn failures_are_logged_with_a_remedy_and_without_secrets() {
     let first = r#"principal="User:alice" host=127.0.0.1 listener=SASL_PLAINTEXT mechanism=SCRAM-SHA-512 reason="wrong password""#;
     assert!(audited[0].contains(first) && audited[1].contains(r"evil\nline"), "{audited:?}");
     for line in [
-        "GSSAPI is not supported and is not offered",
-        "mechanism \"GSSAPI\"; set its sasl.mechanism to one of PLAIN, SCRAM-SHA-512",
+        "NTLM is not supported and is not offered",
+        "mechanism \"NTLM\"; set its sasl.mechanism to one of PLAIN, SCRAM-SHA-512",
         "sent Metadata without authenticating; set its security.protocol to SASL_PLAINTEXT",
     ] {
         assert_eq!(log.lines_with(line).len(), 1, "{line}");

@@ -57,12 +57,13 @@ async fn what_cannot_be_honoured_stops_the_start_and_is_named() {
     let valid = format!("KafkaServer {{ {} }};", entry("a"));
     let handler = "listener.name.sasl_plaintext.scram-sha-256.sasl.server.callback.handler.class";
     let none = ("num.partitions", "1");
+    let gssapi = if cfg!(feature = "gssapi") { "option keyTab" } else { "--features gssapi" };
     for (file, setting, named) in [
         (&*valid, (PLAIN_JAAS, "com.example.Ldap required key=hunter2;"), "com.example.Ldap"),
         (&valid.replace("};", "com.example.Otp required; };"), none, "com.example.Otp"),
         (&valid, (handler, "com.example.Handler"), "com.example.Handler"),
         (&valid, ("principal.builder.class", "com.example.Builder"), "com.example.Builder"),
-        (&valid, ("sasl.enabled.mechanisms", "GSSAPI"), "no mechanism of [GSSAPI] is supported"),
+        (&valid, ("sasl.enabled.mechanisms", "GSSAPI"), gssapi),
         (&valid, ("highwater.jaas.file", "/nonexistent/jaas.conf"), "/nonexistent/jaas.conf"),
         (&valid, (INITIAL_USERS, "SCRAM-SHA-256=[name=a,hunter2]"), INITIAL_USERS),
         (&valid.replace("\";", "\"\n"), none, "line 2"),

@@ -225,6 +225,10 @@ impl Gate {
                 Ok(messages::token(token, lifetime, framing))
             }
         });
+        // GSSAPI has no last token, and Kafka sends no empty frame for it.
+        if response.is_ok() && self.is_ready() && is_bare && mechanism == Mechanism::Gssapi {
+            return Ok(Reply { outcome: Outcome::NoReply, failure: None });
+        }
         Ok(response.map(respond).unwrap_or_else(|rejection| {
             if rejection.cause != RejectionCause::Acknowledged {
                 self.audit(session, mechanism, &rejection);

@@ -70,7 +70,7 @@ fn rejection_text(mechanism: Mechanism, cause: &RejectionCause) -> String {
         UnknownUser | WrongPassword if mechanism == Mechanism::Plain => {
             "Invalid username or password"
         }
-        UnknownUser | UnknownDelegationToken | WrongPassword | Malformed(_) => {
+        UnknownUser | UnknownDelegationToken | WrongPassword | Malformed(_) | Kerberos(_) => {
             return format!(
                 "Authentication failed during authentication due to invalid credentials with SASL \
                  mechanism {mechanism}"

@@ -1,0 +1,118 @@
+//! The server's steps (RFC 4752, section 3.2).
+//!
+//! ```text
+//! client: context token     server: context token, if any     (repeated until established)
+//! client: empty             server: wrapped offer of security layers
+//! client: wrapped choice
+//! ```
+//!
+//! As in Kafka, no security layer is offered, and the authorization id behind the choice is
+//! ignored: the principal is always the one in the ticket.
+
+use std::mem;
+use std::sync::Arc;
+
+use super::acceptor::{Accepted, Acceptor, SecurityContext};
+use super::names::NameRules;
+use crate::security::Principal;
+use crate::security::sasl::step::RejectionCause::{Kerberos, Malformed};
+use crate::security::sasl::step::{Rejection, Step};
+
+/// Active Directory's tickets have at most 64 KiB.
+const TOKEN_BYTES_MAX: usize = 64 * 1024;
+
+const NO_SECURITY_LAYER: u8 = 1;
+/// The supported layers, and a maximum message size that must then be 0.
+const OFFER: [u8; 4] = [NO_SECURITY_LAYER, 0, 0, 0];
+
+#[derive(Debug)]
+pub(crate) struct GssapiExchange {
+    service: Arc<Service>,
+    state: State,
+}
+
+/// The configuration of one listener.
+#[derive(Debug)]
+struct Service {
+    acceptor: Box<dyn Acceptor>,
+    rules: NameRules,
+}
+
+#[derive(Debug)]
+enum State {
+    New,
+    Establishing(Box<dyn SecurityContext>),
+    /// The last context token was sent.
+    Established(Established),
+    Offered(Established),
+    Finished,
+}
+
+#[derive(Debug)]
+struct Established {
+    context: Box<dyn SecurityContext>,
+    client: String,
+}
+
+impl GssapiExchange {
+    pub(super) fn new(acceptor: Box<dyn Acceptor>, rules: NameRules) -> Self {
+        Self { service: Arc::new(Service { acceptor, rules }), state: State::New }
+    }
+
+    /// Returns a new exchange with the same configuration.
+    pub(crate) fn restarted(&self) -> Self {
+        Self { service: Arc::clone(&self.service), state: State::New }
+    }
+
+    pub(crate) fn may_block(&self, token: &[u8]) -> bool {
+        matches!(self.state, State::New | State::Establishing(_)) && token.len() <= TOKEN_BYTES_MAX
+    }
+
+    pub(crate) fn step(&mut self, token: &[u8]) -> Result<Step, Rejection> {
+        match mem::replace(&mut self.state, State::Finished) {
+            _ if token.len() > TOKEN_BYTES_MAX => Err(Malformed("too long").into()),
+            State::New => self.accept(self.service.acceptor.new_context(), token),
+            State::Establishing(context) => self.accept(context, token),
+            State::Established(established) if token.is_empty() => self.offer(established),
+            State::Established(it) => Err(Malformed("expected an empty message").of(&it.client)),
+            State::Offered(established) => self.finish(established, token),
+            State::Finished => Err(Malformed("the exchange is over").into()),
+        }
+    }
+
+    fn accept(
+        &mut self,
+        mut context: Box<dyn SecurityContext>,
+        token: &[u8],
+    ) -> Result<Step, Rejection> {
+        let Accepted { token, client } = context.accept(token).map_err(Kerberos)?;
+        self.state = match client {
+            None => State::Establishing(context),
+            Some(client) if token.is_empty() => return self.offer(Established { context, client }),
+            Some(client) => State::Established(Established { context, client }),
+        };
+        Ok(Step::Challenge(token))
+    }
+
+    fn offer(&mut self, mut established: Established) -> Result<Step, Rejection> {
+        let offer = established.context.wrap(&OFFER);
+        let offer = offer.map_err(|error| Kerberos(error).of(&established.client))?;
+        self.state = State::Offered(established);
+        Ok(Step::Challenge(offer))
+    }
+
+    fn finish(&self, established: Established, token: &[u8]) -> Result<Step, Rejection> {
+        let Established { mut context, client } = established;
+        let choice = context.unwrap(token).map_err(|error| Kerberos(error).of(&client))?;
+        if !matches!(choice[..], [NO_SECURITY_LAYER, _, _, _, ..]) {
+            return Err(Malformed("expected the choice of no security layer").of(&client));
+        }
+        let name = self.service.rules.apply(&client);
+        let name = name.map_err(|unmapped| Kerberos(unmapped.to_string()).of(&client))?;
+        Ok(Step::Authenticated {
+            token: Vec::new(),
+            principal: Principal::user(name),
+            valid_for: None,
+        })
+    }
+}
