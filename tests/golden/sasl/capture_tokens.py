@@ -56,7 +56,9 @@ def create(
     return response[-69:-5] if version >= 2 else response[-68:-4]
 
 
-def change(name: str, user: str | None, key: int, hmac: bytes, hours: int, version: int = 2) -> None:
+def change(
+    name: str, user: str | None, key: int, hmac: bytes, hours: int, version: int = 2
+) -> None:
     length = bytes([len(hmac) + 1]) if version == 2 else pack("i", len(hmac))
     step(name, user, key, version, length + hmac + pack("q", hours * HOUR))
 
