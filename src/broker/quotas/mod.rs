@@ -28,6 +28,10 @@ use crate::security::quota::{Match, QuotaKey, QuotaTable};
 /// The longest that a new connection is held, as in Kafka.
 const CONNECTION_DELAY_MAX: Duration = Duration::from_secs(1);
 
+/// The default `max.partition.fetch.bytes`. A lower limit would cut more batches short, and the
+/// client pays for the partial batch that it discards.
+const FETCH_BYTES_MIN: f64 = 1024.0 * 1024.0;
+
 /// The quotas of a broker, and their usage.
 #[derive(Debug)]
 pub(super) struct Quotas {
@@ -157,11 +161,13 @@ impl Quotas {
         self.update(key, client, |it, now| it.bucket.time_until(0.0, now)).unwrap_or_default()
     }
 
-    /// The most that one fetch should return: the client's credit, or one window of its quota, so
-    /// that a client at its limit does not make many tiny fetches.
+    /// The most that one fetch should return: the client's credit, but enough that a client at its
+    /// limit does not make many small fetches. As in Kafka, it never exceeds the burst.
     pub(super) fn fetch_bytes_max(&self, client: &Client) -> usize {
         let allowance = |it: &mut Counter, _| {
-            it.bucket.tokens().max(it.bucket.limit().tokens_of(self.windows.window))
+            let limit = it.bucket.limit();
+            let floor = limit.tokens_of(self.windows.window).max(FETCH_BYTES_MIN);
+            it.bucket.tokens().max(floor).min(limit.tokens_of(limit.burst))
         };
         // The cast saturates.
         self.update(QuotaKey::Fetch, client, allowance).map_or(usize::MAX, |bytes| bytes as usize)
