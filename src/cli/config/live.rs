@@ -1,5 +1,5 @@
-//! `highwater config get`, `set` and `unset`: the settings of a running broker. The topic commands
-//! show and change a topic's settings through the same functions.
+//! `highwater config get`, `set` and `unset`: the settings of a running broker. The topic and queue
+//! commands show and change their settings through the same functions.
 
 use std::io::Write;
 
@@ -69,6 +69,37 @@ pub(in crate::cli) struct Selection {
     set_only: bool,
     #[command(flatten)]
     output: OutputArguments,
+}
+
+// The changes to the settings of a topic or group.
+#[derive(Debug, Args)]
+#[group(required = true, multiple = true)]
+pub(in crate::cli) struct Changes {
+    /// Set a setting; may be repeated
+    #[arg(long, short, value_name = "KEY=VALUE", value_parser = parse_key_value)]
+    set: Vec<(String, String)>,
+    /// Remove a setting, so that the broker's applies; may be repeated
+    #[arg(long, value_name = "KEY")]
+    unset: Vec<String>,
+    /// Add items to a list setting; may be repeated
+    #[arg(long, value_name = "KEY=ITEM,...", value_parser = parse_key_value)]
+    append: Vec<(String, String)>,
+    /// Remove items from a list setting; may be repeated
+    #[arg(long, value_name = "KEY=ITEM,...", value_parser = parse_key_value)]
+    subtract: Vec<(String, String)>,
+}
+
+impl Changes {
+    pub(in crate::cli) fn to_vec(&self) -> Vec<ConfigChange> {
+        let Changes { set, unset, append, subtract } = self;
+        let mut changes: Vec<_> = unset.iter().cloned().map(ConfigChange::Delete).collect();
+        changes.extend(set.iter().cloned().map(|(key, value)| ConfigChange::Set(key, value)));
+        changes.extend(append.iter().cloned().map(|(key, items)| ConfigChange::Append(key, items)));
+        changes.extend(
+            subtract.iter().cloned().map(|(key, items)| ConfigChange::Subtract(key, items)),
+        );
+        changes
+    }
 }
 
 pub(super) async fn get(arguments: &GetArguments, out: &mut dyn Write) -> Result<(), CommandError> {

@@ -75,7 +75,7 @@ impl LineFormat {
         Ok(())
     }
 
-    pub(super) fn write(
+    pub(in crate::cli) fn write(
         &self,
         out: &mut dyn Write,
         topic: &str,

@@ -17,7 +17,7 @@ use self::consumer::{
     ConsumerOptions, GroupOptions, OffsetRange, OnSignal, Source, StartPosition, decode,
     offset_ranges, select_partitions,
 };
-use self::format::LineFormat;
+pub(super) use self::format::LineFormat;
 use self::printer::Printer;
 use self::template::Template;
 use super::CommandError;

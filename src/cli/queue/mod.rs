@@ -1,8 +1,10 @@
-//! `highwater queue`: lists, describes, resets and deletes share groups.
+//! `highwater queue`: administers share groups, and receives records as a member of one.
 
+mod configs;
 mod delete;
 mod describe;
 mod list;
+mod receive;
 mod reset;
 
 use std::io::Write;
@@ -25,6 +27,23 @@ Examples:
   # members and their assignments
   highwater queue describe workers --members")]
     Describe(describe::DescribeArguments),
+    /// Print records as a member of a share group, and acknowledge them
+    #[command(after_help = "\
+Without --follow, the command ends when no record is available.
+
+Examples:
+  highwater queue receive workers --topic jobs --follow
+  # look at one record and hand it back
+  highwater queue receive workers --topic jobs --max 1 --ack release")]
+    Receive(receive::ReceiveArguments),
+    /// Show the settings of a group with their sources
+    #[command(after_help = "Example:\n  highwater queue configs workers --set-only")]
+    Configs(configs::ConfigsArguments),
+    /// Change the settings of a group; either all changes are applied or none
+    #[command(
+        after_help = "Example:\n  highwater queue alter workers --set share.delivery.count.limit=3"
+    )]
+    Alter(configs::AlterArguments),
     /// Set the start offsets of a share group without members; a dry run unless --execute is given
     #[command(after_help = "\
 Records from the new start offset on are delivered again, with a delivery count
@@ -47,6 +66,9 @@ pub(super) fn run(command: &QueueCommand, out: &mut dyn Write) -> Result<(), Com
         match command {
             QueueCommand::List(arguments) => list::list(arguments, out).await,
             QueueCommand::Describe(arguments) => describe::describe(arguments, out).await,
+            QueueCommand::Receive(arguments) => receive::receive(arguments, out).await,
+            QueueCommand::Configs(arguments) => configs::configs(arguments, out).await,
+            QueueCommand::Alter(arguments) => configs::alter(arguments, out).await,
             QueueCommand::Reset(arguments) => reset::reset(arguments, out).await,
             QueueCommand::Delete(arguments) => delete::delete(arguments, out).await,
         }

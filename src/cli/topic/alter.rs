@@ -5,11 +5,10 @@ use std::io::Write;
 use clap::Args;
 
 use crate::cli::CommandError;
-use crate::cli::broker_arguments::parse_key_value;
-use crate::cli::config::live::{self, Selection};
+use crate::cli::config::live::{self, Changes, Selection};
 use crate::cli::connect::ConnectionArguments;
 use crate::cli::output::human::format_count;
-use crate::kafka::client::{ConfigChange, ConfigResource, Topics};
+use crate::kafka::client::{ConfigResource, Topics};
 
 #[derive(Debug, Args)]
 pub struct ConfigsArguments {
@@ -29,23 +28,6 @@ pub struct AlterArguments {
     changes: Changes,
     #[command(flatten)]
     address: ConnectionArguments,
-}
-
-#[derive(Debug, Args)]
-#[group(required = true, multiple = true)]
-struct Changes {
-    /// Set a topic setting; may be repeated
-    #[arg(long, short, value_name = "KEY=VALUE", value_parser = parse_key_value)]
-    set: Vec<(String, String)>,
-    /// Remove a topic setting, so that the broker's applies; may be repeated
-    #[arg(long, value_name = "KEY")]
-    unset: Vec<String>,
-    /// Add items to a list setting; may be repeated
-    #[arg(long, value_name = "KEY=ITEM,...", value_parser = parse_key_value)]
-    append: Vec<(String, String)>,
-    /// Remove items from a list setting; may be repeated
-    #[arg(long, value_name = "KEY=ITEM,...", value_parser = parse_key_value)]
-    subtract: Vec<(String, String)>,
 }
 
 #[derive(Debug, Args)]
@@ -82,11 +64,7 @@ pub(super) async fn alter(
     arguments: &AlterArguments,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let Changes { set, unset, append, subtract } = &arguments.changes;
-    let mut changes: Vec<_> = unset.iter().cloned().map(ConfigChange::Delete).collect();
-    changes.extend(set.iter().cloned().map(|(key, value)| ConfigChange::Set(key, value)));
-    changes.extend(append.iter().cloned().map(|(key, items)| ConfigChange::Append(key, items)));
-    changes.extend(subtract.iter().cloned().map(|(key, items)| ConfigChange::Subtract(key, items)));
+    let changes = arguments.changes.to_vec();
     let mut cluster = arguments.address.cluster().await?;
     live::change(&mut cluster, ConfigResource::Topic(&arguments.name), &changes, out).await
 }

@@ -10,6 +10,7 @@ mod decode;
 mod group;
 mod position;
 mod range;
+mod range_reader;
 mod reader;
 
 use std::collections::BTreeMap;
@@ -21,6 +22,7 @@ use tokio::sync::{mpsc, oneshot};
 pub(in crate::cli) use self::decode::{DecodedFetch, decode};
 pub(in crate::cli) use self::position::StartPosition;
 pub(in crate::cli) use self::range::{OffsetRange, offset_ranges, select_partitions};
+pub(in crate::cli) use self::range_reader::RangeReader;
 use self::reader::Reader;
 use crate::cli::CommandError;
 use crate::cli::connect;

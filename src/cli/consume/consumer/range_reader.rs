@@ -1,0 +1,68 @@
+//! Reads a range of one partition without waiting for new records.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use super::decode::{DecodedFetch, decode};
+use crate::cli::CommandError;
+use crate::kafka::client::{Cluster, FetchFrom, FetchedPartition, OffsetAt};
+use crate::log::Isolation;
+use crate::types::{Offset, PartitionIndex};
+
+const FETCH_BYTES: i32 = 1 << 20;
+
+/// Returns records of open and aborted transactions too, as a share group gets them by default.
+#[derive(Debug)]
+pub(in crate::cli) struct RangeReader<'a> {
+    topic: &'a str,
+    partition: PartitionIndex,
+    /// The offsets that have not been read yet.
+    pub remaining: Range<Offset>,
+}
+
+impl<'a> RangeReader<'a> {
+    /// Covers the partition as it is now.
+    pub async fn open(
+        cluster: &mut Cluster,
+        topic: &'a str,
+        partition: PartitionIndex,
+    ) -> Result<Self, CommandError> {
+        let mut offset = async |at| {
+            let offsets =
+                cluster.offsets(topic, &[partition], at, Isolation::ReadUncommitted).await;
+            offsets.map(|offsets| offsets[&partition])
+        };
+        let remaining = offset(OffsetAt::Earliest).await?..offset(OffsetAt::Latest).await?;
+        Ok(Self { topic, partition, remaining })
+    }
+
+    pub fn skip_to(&mut self, offset: Offset) {
+        self.remaining.start = self.remaining.start.max(offset);
+    }
+
+    /// Returns `None` at the end of the range, or before records that a delay still hides.
+    pub async fn next(
+        &mut self,
+        cluster: &mut Cluster,
+    ) -> Result<Option<DecodedFetch>, CommandError> {
+        while !self.remaining.is_empty() {
+            let (offset, isolation) = (self.remaining.start, Isolation::ReadUncommitted);
+            let Self { topic, partition, .. } = *self;
+            let (wait, bytes_max) = (Duration::ZERO, FETCH_BYTES);
+            let from = FetchFrom { topic, partition, offset, wait, bytes_max, isolation };
+            let (fetched, aborted) = cluster.fetch(from).await?;
+            // The broker delays the next request of a client that it has throttled.
+            let is_throttled = fetched.high_watermark == Offset::NONE;
+            let decoded = decode(FetchedPartition { offset, fetched, aborted }, self.remaining.end);
+            let decoded = decoded.map_err(CommandError::Failed)?;
+            if decoded.next_offset > offset {
+                self.remaining.start = decoded.next_offset;
+                return Ok(Some(decoded));
+            }
+            if !is_throttled {
+                break;
+            }
+        }
+        Ok(None)
+    }
+}
