@@ -10,11 +10,13 @@ use super::acl::{self, AclCommand};
 use super::bench::{self, BenchCommand};
 use super::completion::{self, CompletionArguments, ManArguments};
 use super::dev::DevArguments;
+use super::dlq::{self, DlqCommand};
 use super::queue::{self, QueueCommand};
 use super::quota::{self, QuotaCommand};
 use super::repair::{self, RepairArguments};
 use super::schedule::{self, ScheduleCommand};
 use super::token::{self, TokenCommand};
+use super::trace::{self, TraceArguments};
 use super::user::{self, UserCommand};
 use super::{Arguments, BrokerArguments, Command, CommandError};
 use crate::env::{Disk, FileSystem};
@@ -61,6 +63,10 @@ enum AddedCommand {
     /// List and cancel the records of schedule topics
     #[command(subcommand)]
     Schedule(ScheduleCommand),
+    /// List, redrive and purge the dead letters of a share group
+    #[command(subcommand)]
+    Dlq(DlqCommand),
+    Trace(TraceArguments),
     Repair(RepairArguments),
     /// Measure produce and consume throughput
     #[command(subcommand)]
@@ -123,6 +129,8 @@ impl AnyCommand {
                 AddedCommand::Quota(command) => quota::run(&command, out),
                 AddedCommand::Token(command) => token::run(&command, out),
                 AddedCommand::Schedule(command) => schedule::run(&command, out),
+                AddedCommand::Dlq(command) => dlq::run(&command, out),
+                AddedCommand::Trace(arguments) => trace::run(&arguments, out),
                 AddedCommand::Repair(arguments) => repair::run(&arguments, &disk, out),
                 AddedCommand::Bench(command) => bench::run(&command, out),
                 AddedCommand::Completion(arguments) => {

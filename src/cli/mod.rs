@@ -17,6 +17,7 @@ mod consume;
 mod datetime;
 mod dev;
 mod dirs;
+mod dlq;
 mod dump;
 mod entry;
 mod group;
@@ -37,6 +38,7 @@ mod stopped_node;
 mod tests;
 mod token;
 mod topic;
+mod trace;
 mod txn;
 mod user;
 

@@ -23,13 +23,19 @@ pub(crate) async fn run(broker: &TestBroker, words: &str) -> Result<String, Comm
 
 /// Scrapes `/metrics`. The broker must have an HTTP listener.
 pub(crate) async fn metrics(broker: &TestBroker) -> String {
-    let address = broker.http_address().unwrap();
-    tokio::task::spawn_blocking(move || get(address)).await.unwrap()
+    page(broker, "/metrics").await
 }
 
-fn get(address: SocketAddr) -> String {
+/// The whole response to a GET request.
+pub(crate) async fn page(broker: &TestBroker, path: &'static str) -> String {
+    let address = broker.http_address().unwrap();
+    tokio::task::spawn_blocking(move || get(address, path)).await.unwrap()
+}
+
+fn get(address: SocketAddr, path: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
-    stream.write_all(b"GET /metrics HTTP/1.1\r\nhost: test\r\nconnection: close\r\n\r\n").unwrap();
+    let request = format!("GET {path} HTTP/1.1\r\nhost: test\r\nconnection: close\r\n\r\n");
+    stream.write_all(request.as_bytes()).unwrap();
     let mut response = String::new();
     stream.read_to_string(&mut response).unwrap();
     response

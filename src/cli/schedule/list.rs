@@ -51,7 +51,7 @@ pub(super) async fn list(
     Ok(arguments.output.write(out, || records.iter().map(to_json).collect(), text)?)
 }
 
-fn to_json(record: &Scheduled) -> Value {
+pub(in crate::cli) fn to_json(record: &Scheduled) -> Value {
     let mut json = json!({
         "partition": record.partition.get(),
         "offset": record.offset.get(),

@@ -9,6 +9,7 @@ use std::io::Write;
 use clap::{Args, Subcommand};
 
 use self::history::{Scheduled, Selection, scheduled_records};
+pub(super) use self::list::to_json;
 use super::CommandError;
 use super::connect::{self, ConnectionArguments};
 use super::consume::consumer::select_partitions;

@@ -5,4 +5,5 @@ mod group_deletion;
 mod idempotent_producer;
 mod schedules;
 mod share_delivery;
+mod share_state;
 mod transactions;

@@ -63,7 +63,7 @@ fn a_confirmed_acknowledgement_survives_a_kill() {
     broker.stop();
 }
 
-fn connect(address: &str) -> Connection {
+pub(super) fn connect(address: &str) -> Connection {
     let started = Instant::now();
     loop {
         match Connection::open(address, TIMEOUT) {

@@ -1,5 +1,7 @@
 //! ShareFetch and ShareAcknowledge, on a broker whose clock moves only when a test advances it.
 
+mod commands;
+mod dead_letters;
 mod locks;
 mod reads;
 mod recorded;

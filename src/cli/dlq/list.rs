@@ -1,0 +1,133 @@
+//! `highwater dlq list`.
+
+use std::io::Write;
+
+use clap::Args;
+use serde_json::{Value, json};
+
+use super::filter::Filter;
+use super::letter::Letter;
+use super::positions::Positions;
+use super::sources::Sources;
+use super::{GroupArguments, Queue};
+use crate::cli::CommandError;
+use crate::cli::consume::consumer::RangeReader;
+use crate::cli::datetime::format_timestamp;
+use crate::cli::output::format::OutputArguments;
+use crate::cli::output::progress::note;
+use crate::cli::output::table::{Table, optional};
+use crate::cli::record;
+use crate::kafka::client::Cluster;
+use crate::types::PartitionIndex;
+
+/// The most characters of a key or value in the table.
+const PREVIEW_CHARS_MAX: usize = 40;
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct ListArguments {
+    #[command(flatten)]
+    group: GroupArguments,
+    #[command(flatten)]
+    filter: Filter,
+    /// Show at most this many
+    #[arg(long, value_name = "N", default_value_t = 1000)]
+    limit: usize,
+    #[command(flatten)]
+    output: OutputArguments,
+}
+
+struct Listed {
+    partition: PartitionIndex,
+    letter: Letter,
+    /// `pending`, `redriven`, or `lost` for a pointer whose record is gone.
+    state: &'static str,
+}
+
+pub(super) async fn list(
+    arguments: &ListArguments,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let (mut cluster, queue) = arguments.group.open().await?;
+    let listed = find(&mut cluster, &queue, arguments).await?;
+    let text = |out: &mut dyn Write| {
+        let mut table = Table::new([
+            "time",
+            "topic",
+            "partition",
+            "offset",
+            "deliveries",
+            "cause",
+            "state",
+            "key",
+            "value",
+        ]);
+        for Listed { letter, state, .. } in &listed {
+            table.push([
+                format_timestamp(letter.record.timestamp),
+                letter.source.topic.clone(),
+                letter.source.partition.to_string(),
+                letter.source.offset.to_string(),
+                optional(letter.delivery_count),
+                letter.cause.name().to_owned(),
+                (*state).to_owned(),
+                preview(letter.record.key.as_deref()),
+                preview(letter.record.value.as_deref()),
+            ]);
+        }
+        table.write(out)
+    };
+    let json = || listed.iter().map(|listed| to_json(&queue, listed)).collect();
+    Ok(arguments.output.write(out, json, text)?)
+}
+
+async fn find(
+    cluster: &mut Cluster,
+    queue: &Queue<'_>,
+    ListArguments { filter, limit, .. }: &ListArguments,
+) -> Result<Vec<Listed>, CommandError> {
+    let positions = Positions::load(cluster, queue).await?;
+    let (mut sources, mut listed) = (Sources::default(), Vec::new());
+    for &partition in &queue.partitions {
+        let mut reader = RangeReader::open(cluster, &queue.topic, partition).await?;
+        while let Some(fetched) = reader.next(cluster).await? {
+            let letters = fetched.records.into_iter().filter_map(Letter::parse);
+            for mut letter in letters.filter(|letter| letter.group == queue.group) {
+                let exists = sources.resolve(cluster, &mut letter).await?;
+                if !filter.matches(&letter) {
+                    continue;
+                }
+                if listed.len() == *limit {
+                    note(&format!("showing the first {limit}; raise --limit to see more"));
+                    return Ok(listed);
+                }
+                let state = match (positions.is_redriven(partition, &letter), exists) {
+                    (true, _) => "redriven",
+                    (false, true) => "pending",
+                    (false, false) => "lost",
+                };
+                listed.push(Listed { partition, letter, state });
+            }
+        }
+    }
+    Ok(listed)
+}
+
+fn preview(bytes: Option<&[u8]>) -> String {
+    optional(bytes.map(|bytes| {
+        let text = String::from_utf8_lossy(bytes);
+        match text.char_indices().nth(PREVIEW_CHARS_MAX) {
+            Some((end, _)) => format!("{}...", &text[..end]),
+            None => text.into_owned(),
+        }
+    }))
+}
+
+fn to_json(queue: &Queue<'_>, Listed { partition, letter, state }: &Listed) -> Value {
+    json!({
+        "source": letter.source.to_json(),
+        "deliveryCount": letter.delivery_count,
+        "cause": letter.cause.name(),
+        "state": state,
+        "record": record::json::encode(&queue.topic, *partition, &letter.record),
+    })
+}

@@ -1,0 +1,109 @@
+//! `highwater dlq`: lists, redrives and purges the dead letters of a share group.
+
+mod filter;
+pub(super) mod letter;
+mod list;
+mod positions;
+mod purge;
+mod redrive;
+mod sources;
+
+use std::io::Write;
+
+use clap::{Args, Subcommand};
+
+use super::CommandError;
+use super::connect::{self, ConnectionArguments};
+use super::consume::consumer::select_partitions;
+use crate::kafka::client::{Cluster, ConfigResource, Topics};
+use crate::types::PartitionIndex;
+
+#[derive(Debug, Subcommand)]
+pub(super) enum DlqCommand {
+    /// List the dead letters of a share group
+    #[command(after_help = "\
+Examples:
+  highwater dlq list --group workers
+  highwater dlq list --group workers --cause delivery-limit --output json")]
+    List(list::ListArguments),
+    /// Produce the records of dead letters again, to their topic or another one
+    #[command(after_help = "\
+Every group that reads the source topic sees a redriven record again. To avoid
+that, use --to with a topic that only this group subscribes to.
+
+A run skips what earlier runs have redriven, and ends at the dead letters that
+existed when it started.
+
+Examples:
+  highwater dlq redrive --group workers --dry-run
+  highwater dlq redrive --group workers --header tenant=acme --rate 100
+  highwater dlq redrive --group workers --to jobs-retry")]
+    Redrive(redrive::RedriveArguments),
+    /// Delete the dead letters of a share group
+    #[command(after_help = "\
+Records can only be deleted from the start of a partition, so purging stops at
+the first record that must stay, such as a dead letter of another group.
+
+Examples:
+  highwater dlq purge --group workers --redriven
+  highwater dlq purge --group workers --dry-run")]
+    Purge(purge::PurgeArguments),
+}
+
+#[derive(Debug, Args)]
+struct GroupArguments {
+    /// Share group
+    #[arg(long, short, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    group: String,
+    /// Dead-letter topic (default: the group's errors.deadletterqueue.topic.name)
+    #[arg(long, value_name = "TOPIC")]
+    dlq: Option<String>,
+    #[command(flatten)]
+    address: ConnectionArguments,
+}
+
+/// The dead-letter topic of a group.
+#[derive(Debug)]
+struct Queue<'a> {
+    group: &'a str,
+    topic: String,
+    partitions: Vec<PartitionIndex>,
+}
+
+pub(super) fn run(command: &DlqCommand, out: &mut dyn Write) -> Result<(), CommandError> {
+    connect::run(async {
+        match command {
+            DlqCommand::List(arguments) => list::list(arguments, out).await,
+            DlqCommand::Redrive(arguments) => redrive::redrive(arguments, out).await,
+            DlqCommand::Purge(arguments) => purge::purge(arguments, out).await,
+        }
+    })
+}
+
+/// Returns the dead-letter topic of a group, if it has one.
+pub(super) async fn topic_of(
+    cluster: &mut Cluster,
+    group: &str,
+) -> Result<Option<String>, CommandError> {
+    let configs = cluster.describe_configs(ConfigResource::Group(group)).await?;
+    let entry = configs.into_iter().find(|entry| entry.name == "errors.deadletterqueue.topic.name");
+    Ok(entry.and_then(|entry| entry.value).filter(|topic| !topic.is_empty()))
+}
+
+impl GroupArguments {
+    async fn open(&self) -> Result<(Cluster, Queue<'_>), CommandError> {
+        let (mut cluster, group) = (self.address.cluster().await?, self.group.as_str());
+        let topic = match &self.dlq {
+            Some(topic) => topic.clone(),
+            None => topic_of(&mut cluster, group).await?.ok_or_else(|| {
+                CommandError::Failed(format!(
+                    "group {group:?} has no errors.deadletterqueue.topic.name; name the topic \
+                     with --dlq"
+                ))
+            })?,
+        };
+        let described = cluster.describe(Topics::Named(&[&topic])).await?;
+        let partitions = select_partitions(&described, &topic, &[])?;
+        Ok((cluster, Queue { group, topic, partitions }))
+    }
+}

@@ -1,0 +1,89 @@
+//! `highwater dlq purge`: deletes a group's dead letters from the start of each partition.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+
+use clap::Args;
+
+use super::letter::Letter;
+use super::positions::Positions;
+use super::sources::Sources;
+use super::{GroupArguments, Queue};
+use crate::cli::CommandError;
+use crate::cli::consume::consumer::RangeReader;
+use crate::cli::output::human::format_count;
+use crate::kafka::client::Cluster;
+use crate::types::{Offset, PartitionIndex};
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct PurgeArguments {
+    #[command(flatten)]
+    group: GroupArguments,
+    /// Keep the dead letters that have not been redriven
+    #[arg(long)]
+    redriven: bool,
+    /// Only count what would be deleted
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// The dead letters at the start of a partition that may be deleted.
+struct Prefix {
+    count: u64,
+    end: Offset,
+    /// Why the record at `end` must stay, if there is one.
+    obstacle: Option<&'static str>,
+}
+
+pub(super) async fn purge(
+    arguments: &PurgeArguments,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let (mut cluster, queue) = arguments.group.open().await?;
+    let positions = match arguments.redriven {
+        true => Some(Positions::load(&mut cluster, &queue).await?),
+        false => None,
+    };
+    let (mut ends, mut count) = (BTreeMap::new(), 0);
+    for &partition in &queue.partitions {
+        let prefix = find_prefix(&mut cluster, &queue, partition, positions.as_ref()).await?;
+        if let Some(obstacle) = prefix.obstacle {
+            let (topic, end) = (&queue.topic, prefix.end);
+            writeln!(out, "keeping {topic}-{partition} from offset {end}, which is {obstacle}")?;
+        }
+        count += prefix.count;
+        ends.extend((prefix.count > 0).then_some((partition, prefix.end)));
+    }
+    if !arguments.dry_run && !ends.is_empty() {
+        let deleted = cluster.delete_records(&queue.topic, &ends).await;
+        deleted.into_iter().try_for_each(|(_, result)| result.map(drop))?;
+    }
+    let verb = if arguments.dry_run { "would delete" } else { "deleted" };
+    Ok(writeln!(out, "{verb} {}", format_count(count, "dead letter"))?)
+}
+
+async fn find_prefix(
+    cluster: &mut Cluster,
+    queue: &Queue<'_>,
+    partition: PartitionIndex,
+    positions: Option<&Positions>,
+) -> Result<Prefix, CommandError> {
+    let mut reader = RangeReader::open(cluster, &queue.topic, partition).await?;
+    let (mut sources, mut count) = (Sources::default(), 0);
+    while let Some(fetched) = reader.next(cluster).await? {
+        for record in fetched.records {
+            let (end, letter) = (record.offset, Letter::parse(record));
+            let Some(mut letter) = letter.filter(|letter| letter.group == queue.group) else {
+                return Ok(Prefix { count, end, obstacle: Some("no dead letter of this group") });
+            };
+            if positions.is_some_and(Positions::read_content) {
+                sources.resolve(cluster, &mut letter).await?;
+            }
+            if positions.is_some_and(|it| !it.is_redriven(partition, &letter)) {
+                return Ok(Prefix { count, end, obstacle: Some("not redriven") });
+            }
+            count += 1;
+        }
+    }
+    Ok(Prefix { count, end: reader.remaining.start, obstacle: None })
+}

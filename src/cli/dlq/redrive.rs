@@ -1,0 +1,240 @@
+//! `highwater dlq redrive`: produces the records of dead letters again. The position is committed
+//! after each chunk has been acknowledged, so an interrupted run repeats at most one chunk.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use clap::Args;
+
+use super::filter::Filter;
+use super::letter::{Letter, header};
+use super::positions::Positions;
+use super::sources::Sources;
+use super::{GroupArguments, Queue};
+use crate::cli::CommandError;
+use crate::cli::consume::consumer::RangeReader;
+use crate::cli::output::human::format_count;
+use crate::cli::output::progress::note;
+use crate::cli::produce::parse::Line;
+use crate::cli::produce::sender::{Sender, SenderOptions};
+use crate::cli::produce::{AcksName, CodecName};
+use crate::cli::record::Record;
+use crate::env::{Clock, SystemClock};
+use crate::kafka::client::{Cluster, Topics};
+use crate::types::{Offset, PartitionIndex};
+
+const REDRIVE_COUNT: &str = "x-redrive-count";
+
+/// The limits of a chunk.
+const CHUNK_RECORDS_MAX: u32 = 500;
+const CHUNK_BYTES_MAX: usize = 8 << 20;
+
+/// With a rate, this many chunks are sent each second.
+const CHUNKS_PER_SECOND: u32 = 10;
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct RedriveArguments {
+    #[command(flatten)]
+    group: GroupArguments,
+    #[command(flatten)]
+    filter: Filter,
+    /// Produce to this topic, instead of the partition that each record came from
+    #[arg(long, value_name = "TOPIC")]
+    to: Option<String>,
+    /// Produce at most this many records per second
+    #[arg(long, value_name = "N")]
+    rate: Option<NonZeroU32>,
+    /// Compression codec
+    #[arg(long, value_enum, default_value_t = CodecName::None)]
+    codec: CodecName,
+    /// Pass over pointers whose record is no longer in its topic, instead of stopping
+    #[arg(long)]
+    skip_lost: bool,
+    /// Only count what would be redriven
+    #[arg(long)]
+    dry_run: bool,
+}
+
+struct Redrive<'a> {
+    arguments: &'a RedriveArguments,
+    cluster: Cluster,
+    queue: &'a Queue<'a>,
+    positions: Positions,
+    sources: Sources,
+    clock: SystemClock,
+    /// When the rate allows the next chunk.
+    next_chunk_at: Duration,
+    /// The number of records by target topic.
+    sent: BTreeMap<String, u64>,
+    lost: u64,
+}
+
+pub(super) async fn redrive(
+    arguments: &RedriveArguments,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let (mut cluster, queue) = arguments.group.open().await?;
+    if let Some(to) = &arguments.to {
+        cluster.describe(Topics::Named(&[to])).await?;
+    }
+    // The ends are fixed first: a redriven record can fail again while this runs.
+    let mut readers = Vec::new();
+    for &partition in &queue.partitions {
+        readers.push((partition, RangeReader::open(&mut cluster, &queue.topic, partition).await?));
+    }
+    let positions = Positions::load(&mut cluster, &queue).await?;
+    let (sources, clock, next_chunk_at, sent, lost) = Default::default();
+    let queue = &queue;
+    let mut redrive =
+        Redrive { arguments, cluster, queue, positions, sources, clock, next_chunk_at, sent, lost };
+    let result = redrive.run(readers).await;
+    redrive.report(out)?;
+    result
+}
+
+impl Redrive<'_> {
+    async fn run(
+        &mut self,
+        readers: Vec<(PartitionIndex, RangeReader<'_>)>,
+    ) -> Result<(), CommandError> {
+        for (partition, mut reader) in readers {
+            reader.skip_to(self.positions.resume_at(&self.arguments.filter, partition));
+            if !reader.remaining.is_empty() {
+                // Fails before anything is produced if the position cannot be saved.
+                self.send(Vec::new(), (partition, reader.remaining.start)).await?;
+            }
+            while let Some(fetched) = reader.next(&mut self.cluster).await? {
+                self.redrive_records(partition, fetched.records, fetched.next_offset).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn redrive_records(
+        &mut self,
+        partition: PartitionIndex,
+        records: Vec<Record>,
+        end: Offset,
+    ) -> Result<(), CommandError> {
+        let RedriveArguments { filter, rate, skip_lost, dry_run, .. } = self.arguments;
+        let per_chunk = rate.map_or(u32::MAX, |rate| rate.get() / CHUNKS_PER_SECOND);
+        let per_chunk = per_chunk.clamp(1, CHUNK_RECORDS_MAX) as usize;
+        let (group, mut chunk, mut bytes) = (self.queue.group, Vec::new(), 0);
+        for mut letter in
+            records.into_iter().filter_map(Letter::parse).filter(|it| it.group == group)
+        {
+            let exists = self.sources.resolve(&mut self.cluster, &mut letter).await?;
+            let offset = letter.record.offset;
+            if !filter.matches(&letter) || self.positions.is_redriven(partition, &letter) {
+                continue;
+            }
+            if !exists && !skip_lost && !dry_run {
+                self.send(chunk, (partition, offset)).await?;
+                return Err(CommandError::Failed(format!(
+                    "a dead letter points to {}, which has been deleted; pass --skip-lost to \
+                     continue without such records",
+                    letter.source
+                )));
+            }
+            self.lost += u64::from(!exists);
+            bytes += letter.record.memory_bytes();
+            chunk.extend(exists.then_some(letter));
+            if chunk.len() == per_chunk || bytes >= CHUNK_BYTES_MAX {
+                self.send(std::mem::take(&mut chunk), (partition, offset.plus(1))).await?;
+                bytes = 0;
+            }
+        }
+        self.send(chunk, (partition, end)).await
+    }
+
+    /// Produces a chunk, and then commits `position`.
+    async fn send(
+        &mut self,
+        chunk: Vec<Letter>,
+        position: (PartitionIndex, Offset),
+    ) -> Result<(), CommandError> {
+        let RedriveArguments { filter, to, dry_run, .. } = self.arguments;
+        let mut by_topic: BTreeMap<String, Vec<Letter>> = BTreeMap::new();
+        for mut letter in chunk {
+            count_redrive(&mut letter.record);
+            by_topic
+                .entry(to.as_ref().unwrap_or(&letter.source.topic).clone())
+                .or_default()
+                .push(letter);
+        }
+        for (topic, letters) in by_topic {
+            if !dry_run {
+                self.wait_for_rate(letters.len()).await;
+                self.produce(&topic, &letters).await?;
+            }
+            *self.sent.entry(topic).or_default() += letters.len() as u64;
+        }
+        if *dry_run {
+            return Ok(());
+        }
+        Positions::commit(&mut self.cluster, self.queue, filter, position).await
+    }
+
+    async fn wait_for_rate(&mut self, records: usize) {
+        let Some(rate) = self.arguments.rate else { return };
+        self.clock.sleep_until(self.next_chunk_at).await;
+        self.next_chunk_at =
+            self.clock.monotonic() + Duration::from_secs(records as u64) / rate.get();
+    }
+
+    async fn produce(&mut self, topic: &str, letters: &[Letter]) -> Result<(), CommandError> {
+        let described = self.cluster.describe(Topics::Named(&[topic])).await?;
+        let options = SenderOptions {
+            topic,
+            partition: None,
+            headers: &[],
+            codec: self.arguments.codec,
+            acks: AcksName::All,
+            batch_bytes_max: None,
+        };
+        let mut sender = Sender::new(self.cluster.fork(), &described, options).await?;
+        let exists = |partition: &PartitionIndex| {
+            usize::try_from(partition.get()).is_ok_and(|index| index < sender.partition_count())
+        };
+        let keeps_partition = self.arguments.to.is_none();
+        let lines = letters.iter().map(|Letter { record, source, .. }| Line {
+            number: record.offset.get().unsigned_abs(),
+            key: record.key.as_deref(),
+            value: record.value.as_deref(),
+            headers: &record.headers,
+            timestamp: None,
+            partition: Some(source.partition).filter(|it| keeps_partition && exists(it)),
+        });
+        let lines: Vec<_> = lines.collect();
+        sender.send(&lines).await
+    }
+
+    fn report(&self, out: &mut dyn Write) -> Result<(), CommandError> {
+        let verb = if self.arguments.dry_run { "would redrive" } else { "redrove" };
+        for (topic, count) in &self.sent {
+            writeln!(out, "{verb} {} to {}", format_count(*count, "record"), topic.escape_debug())?;
+        }
+        if self.sent.is_empty() {
+            writeln!(out, "{verb} 0 records")?;
+        } else if self.arguments.to.is_none() {
+            note("every group on the source topic sees a redriven record again; --to avoids that");
+        }
+        if self.lost > 0 {
+            writeln!(
+                out,
+                "lost: {} deleted from the source topic",
+                format_count(self.lost, "record")
+            )?;
+        }
+        Ok(())
+    }
+}
+
+/// Lets a worker recognize a record that keeps failing.
+fn count_redrive(record: &mut Record) {
+    let count = header::<u32>(record, "", REDRIVE_COUNT).unwrap_or(0).saturating_add(1);
+    record.headers.retain(|(name, _)| name != REDRIVE_COUNT);
+    record.headers.push((REDRIVE_COUNT.to_owned(), Some(count.to_string().into_bytes())));
+}

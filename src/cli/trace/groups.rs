@@ -1,0 +1,123 @@
+//! The state of one record in each group that reads its partition.
+
+use super::share_state;
+use crate::cli::CommandError;
+use crate::cli::consume::consumer::RangeReader;
+use crate::cli::dlq::letter::{Cause, Letter, Location};
+use crate::cli::dlq::topic_of;
+use crate::coordinator::share_state::{DeliveryState, StateBatch};
+use crate::kafka::ErrorCode;
+use crate::kafka::client::{Cluster, Topics};
+use crate::types::{Offset, PartitionIndex, TopicId};
+
+#[derive(Debug)]
+pub(super) struct InGroup {
+    pub group: String,
+    /// `share` or `consumer`.
+    pub kind: &'static str,
+    pub state: &'static str,
+    /// The deliveries that have ended, if known.
+    pub delivery_count: Option<i16>,
+    pub dead_letter: Option<Location>,
+}
+
+/// Returns the groups in order of their ids.
+pub(super) async fn find(
+    cluster: &mut Cluster,
+    at: &Location,
+    topic_id: TopicId,
+) -> Result<Vec<InGroup>, CommandError> {
+    let stored = share_state::read(cluster, at, topic_id).await?;
+    let mut found = Vec::new();
+    for listed in cluster.list_groups(&[], &[]).await? {
+        let group = listed.group;
+        found.extend(if listed.group_type.eq_ignore_ascii_case("share") {
+            let batch = stored.as_ref().map(|stored| stored.get(group.as_str()).copied());
+            in_share_group(cluster, group, at, batch).await?
+        } else {
+            in_consumer_group(cluster, group, at).await?
+        });
+    }
+    Ok(found)
+}
+
+async fn in_consumer_group(
+    cluster: &mut Cluster,
+    group: String,
+    at: &Location,
+) -> Result<Option<InGroup>, CommandError> {
+    let mut committed = cluster.committed(&group).await?.into_iter();
+    Ok(committed.find(|it| it.topic == at.topic && it.partition == at.partition).map(|it| {
+        let state = if at.offset < it.offset { "committed" } else { "not committed" };
+        InGroup { group, kind: "consumer", state, delivery_count: None, dead_letter: None }
+    }))
+}
+
+/// `stored` is `None` if the share state cannot be read, and `Some(None)` if it has never covered
+/// the record.
+async fn in_share_group(
+    cluster: &mut Cluster,
+    group: String,
+    at: &Location,
+    stored: Option<Option<StateBatch>>,
+) -> Result<Option<InGroup>, CommandError> {
+    let mut offsets = cluster.share_offsets(&group).await?.into_iter();
+    let Some(position) =
+        offsets.find(|it| it.partition.0 == at.topic && it.partition.1 == at.partition)
+    else {
+        return Ok(None);
+    };
+    let is_finished = at.offset < position.start_offset.unwrap_or(Offset::ZERO);
+    let batch = stored.flatten();
+    let (mut state, mut delivery_count) =
+        match (batch.map(|it| (it.state, it.delivery_count)), is_finished) {
+            (Some((DeliveryState::Acknowledged, count)), _) => ("acknowledged", Some(count)),
+            (Some((DeliveryState::Archived, count)), _) => ("archived", Some(count)),
+            // How a record ends is not stored if that moves the start offset past it.
+            (_, true) => ("finished", None),
+            (Some((DeliveryState::Archiving, count)), false) => {
+                ("awaiting its dead letter", Some(count))
+            }
+            (Some((DeliveryState::Available, count)), false) => ("unfinished", Some(count)),
+            (None, false) if stored.is_some() => ("unfinished", Some(0)),
+            (None, false) => ("unknown", None),
+        };
+    let mut dead_letter = None;
+    if matches!(state, "archived" | "finished" | "unknown")
+        && let Some((location, letter)) = find_dead_letter(cluster, &group, at).await?
+    {
+        state = match letter.cause {
+            Cause::Rejected => "rejected",
+            Cause::DeliveryLimit => "reached the delivery limit",
+        };
+        (delivery_count, dead_letter) = (letter.delivery_count, Some(location));
+    }
+    Ok(Some(InGroup { group, kind: "share", state, delivery_count, dead_letter }))
+}
+
+/// Returns the last dead letter for the record. Every partition is searched, because the topic may
+/// have had fewer when it was written.
+async fn find_dead_letter(
+    cluster: &mut Cluster,
+    group: &str,
+    at: &Location,
+) -> Result<Option<(Location, Letter)>, CommandError> {
+    let Some(topic) = topic_of(cluster, group).await? else { return Ok(None) };
+    let described = match cluster.describe(Topics::Named(&[&topic])).await {
+        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => return Ok(None),
+        described => described?,
+    };
+    let partitions = described.topics.iter().flat_map(|topic| &topic.partitions);
+    let mut found = None;
+    for partition in partitions.map(|it| PartitionIndex::new(it.index)) {
+        let mut reader = RangeReader::open(cluster, &topic, partition).await?;
+        while let Some(fetched) = reader.next(cluster).await? {
+            let mut letters = fetched.records.into_iter().filter_map(Letter::parse);
+            if let Some(letter) = letters.rfind(|it| it.group == group && it.source == *at) {
+                let offset = letter.record.offset;
+                found = Some((Location { topic: topic.clone(), partition, offset }, letter));
+            }
+        }
+    }
+    Ok(found)
+}

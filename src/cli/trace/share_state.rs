@@ -1,0 +1,65 @@
+//! Reads what `__share_group_state` says about one record. No client API returns that.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use crate::cli::CommandError;
+use crate::cli::consume::consumer::RangeReader;
+use crate::cli::dlq::letter::Location;
+use crate::cli::output::progress::note;
+use crate::coordinator::share_state::records::{ShareRecord, decode};
+use crate::coordinator::share_state::{StateBatch, StoredStates};
+use crate::kafka::ErrorCode;
+use crate::kafka::client::{Cluster, Topics};
+use crate::types::{PartitionIndex, TopicId};
+
+const TOPIC: &str = "__share_group_state";
+
+/// The last batch that covered the record, by group.
+type LastBatches = HashMap<Arc<str>, StateBatch>;
+
+/// Returns `None` if the caller may not describe the topic.
+pub(super) async fn read(
+    cluster: &mut Cluster,
+    at: &Location,
+    topic_id: TopicId,
+) -> Result<Option<LastBatches>, CommandError> {
+    let described = match cluster.describe(Topics::Named(&[TOPIC])).await {
+        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
+            return Ok(Some(LastBatches::new()));
+        }
+        Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
+            note(&format!("the state of unfinished records needs Read on {TOPIC}"));
+            return Ok(None);
+        }
+        described => described?,
+    };
+    let (mut states, mut last) = (StoredStates::default(), LastBatches::new());
+    for partition in described.topics.iter().flat_map(|topic| &topic.partitions) {
+        let mut reader =
+            RangeReader::open(cluster, TOPIC, PartitionIndex::new(partition.index)).await?;
+        while let Some(fetched) = reader.next(cluster).await? {
+            let records = fetched.records.iter();
+            let records =
+                records.filter_map(|it| decode(it.key.as_ref()?, it.value.as_deref()).ok()?);
+            records
+                .filter(|it| (it.key().topic_id, it.key().partition) == (topic_id, at.partition))
+                .for_each(|record| observe(&record, at, &mut states, &mut last));
+        }
+    }
+    Ok(Some(last))
+}
+
+fn observe(record: &ShareRecord, at: &Location, states: &mut StoredStates, last: &mut LastBatches) {
+    let key = record.key();
+    let epoch = |states: &StoredStates| states.get(key).map(|it| it.state.state_epoch);
+    let epoch_before = epoch(states);
+    states.apply(record);
+    if epoch(states) != epoch_before {
+        last.remove(&key.group);
+    }
+    let mut batches = states.get(key).into_iter().flat_map(|it| &it.state.batches);
+    if let Some(batch) = batches.find(|batch| (batch.first..=batch.last).contains(&at.offset)) {
+        last.insert(Arc::clone(&key.group), *batch);
+    }
+}

@@ -1,0 +1,100 @@
+//! The log of the share coordinator is pruned, and its state survives that: after a kill, in a
+//! backup, and at an earlier restore point.
+
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use kafka_protocol::messages::{MetadataRequest, ShareAcknowledgeRequest};
+use uuid::Uuid;
+
+use super::share_delivery::connect;
+use crate::harness::{BrokerProcess, TIMEOUT, create_topic, free_address};
+use crate::support::batches::batch;
+use crate::support::data_directories::DataDirectories;
+use crate::support::raw::Connection;
+use crate::support::scheduling::fetch_at;
+use crate::support::share::{ACCEPT, ShareMember, acquired, start_at};
+
+const BATCH_RECORDS: i64 = 500;
+/// With one acknowledgement each, enough for the coordinator to prune its log.
+const BATCHES: i64 = 42;
+const OFFSET_OUT_OF_RANGE: i16 = 1;
+
+const SETTINGS: [&str; 2] =
+    ["share.coordinator.state.topic.num.partitions=1", "highwater.durability=os"];
+
+#[test]
+fn the_state_survives_the_pruning_of_its_log() {
+    let (data, address) = (DataDirectories::one(), free_address());
+    let mut broker = BrokerProcess::start(data.path(), &address, &SETTINGS.map(String::from));
+    create_topic(&address, "jobs", 1);
+    let mut connection = connect(&address);
+    let metadata = connection.call(12, &MetadataRequest::default().with_topics(None)).unwrap();
+    let topic_id = metadata.topics[0].topic_id;
+    connection.call(0, &start_at("g", "jobs", 0, 0)).unwrap();
+    // The timestamps lie after the restore point, so only the share state keeps the records there.
+    let later = jiff::Timestamp::now().as_millisecond() + 1_800_000;
+    let records = batch(&[(&b"job"[..], later); BATCH_RECORDS as usize], None);
+    for _ in 0..=BATCHES {
+        assert_eq!(connection.produce("jobs", records.clone()).unwrap().error_code, 0);
+    }
+
+    let mut member = ShareMember::new("g", "a", topic_id, 0);
+    accept_one_by_one(&mut connection, &mut member, 1);
+    let point = between_milliseconds();
+    accept_one_by_one(&mut connection, &mut member, BATCHES - 1);
+    let (first, started) = (fetch_at("__share_group_state", 0, 0, Duration::ZERO), Instant::now());
+    while connection.call(12, &first).unwrap().responses[0].partitions[0].error_code
+        != OFFSET_OUT_OF_RANGE
+    {
+        assert!(started.elapsed() < TIMEOUT, "the log is not pruned");
+    }
+    broker.kill();
+    let broker = BrokerProcess::start(data.path(), &address, &SETTINGS.map(String::from));
+    assert_eq!(next_offset(&address, topic_id), BATCHES * BATCH_RECORDS);
+    broker.stop();
+
+    let files = tempfile::tempdir().unwrap();
+    let path = |name: &str| files.path().join(name).display().to_string();
+    highwater(&["backup", &path("all.tar.zst"), "--data-dir", data.path().to_str().unwrap()]);
+    highwater(&["restore", &path("all.tar.zst"), "--data-dir", &path("early"), "--at", &point]);
+    let broker =
+        BrokerProcess::start(path("early").as_ref(), &address, &SETTINGS.map(String::from));
+    assert_eq!(connect(&address).produce("jobs", records).unwrap().base_offset, BATCH_RECORDS);
+    assert_eq!(next_offset(&address, topic_id), BATCH_RECORDS);
+    broker.stop();
+}
+
+fn accept_one_by_one(connection: &mut Connection, member: &mut ShareMember, batches: i64) {
+    for _ in 0..batches {
+        let response = connection.call(1, &member.fetch(1, &[])).unwrap();
+        let (offsets, _) = acquired(&response.responses[0].partitions[0]).remove(0);
+        for offset in offsets.clone() {
+            connection.send(1, &member.acknowledge(&[(offset..=offset, ACCEPT)])).unwrap();
+        }
+        for _ in offsets {
+            let response = connection.receive::<ShareAcknowledgeRequest>(1).unwrap();
+            assert_eq!(response.responses[0].partitions[0].error_code, 0);
+        }
+    }
+}
+
+fn next_offset(address: &str, topic_id: Uuid) -> i64 {
+    let request = ShareMember::new("g", "b", topic_id, 0).fetch(1, &[]);
+    let response = connect(address).call(1, &request).unwrap();
+    *acquired(&response.responses[0].partitions[0])[0].0.start()
+}
+
+/// Returns a time at or after everything so far, and before everything that follows.
+fn between_milliseconds() -> String {
+    let now = jiff::Timestamp::now().as_millisecond();
+    while jiff::Timestamp::now().as_millisecond() == now {
+        std::thread::yield_now();
+    }
+    jiff::Timestamp::from_millisecond(now).unwrap().to_string()
+}
+
+fn highwater(arguments: &[&str]) {
+    let output = Command::new(env!("CARGO_BIN_EXE_highwater")).args(arguments).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}

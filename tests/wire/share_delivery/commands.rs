@@ -1,0 +1,111 @@
+//! `highwater queue receive`, `dlq` and `trace`.
+
+use serde_json::{Value, json};
+
+use super::dead_letters::{COPY, ENABLED, TARGET};
+use super::*;
+use crate::support::scheduling::{Message, encode};
+
+/// A broker on the system clock, because the commands wait in their fetches. The group has given up
+/// on the records `a`, `b` and `c`, and has not been given `d`.
+async fn failed_jobs(configs: &[(&str, &str)]) -> Queue {
+    let broker = TestBroker::start_with_flags(&[("highwater.http.listen", "127.0.0.1:0")]).await;
+    let mut admin = Session::with(broker).await;
+    let topic_id = Uuid::from_bytes(admin.create("t", 1, &[]).await);
+    admin.create("dlq.g", 1, &[ENABLED]).await;
+    let clock = Arc::new(ManualClock::with_timers(Default::default()));
+    let mut queue = Queue { admin, clock, topic_id };
+    queue.configure(configs).await;
+    queue.reset(0, 0).await;
+    let job =
+        |name: &str| Message { key: Some(name.into()), ..Message::new(name) }.with("id", name);
+    let batch = encode(&["a", "b", "c", "d"].map(job), Default::default());
+    assert_eq!(queue.admin.produce("t", 0, batch.into()).await.error_code, 0);
+    assert_eq!(queue.run("queue receive g --topic t --max 3 --ack reject").await, "a\nb\nc\n");
+    let written = "highwater_share_dead_letters_total{consumergroup=\"g\"}";
+    queue.wait_for_metric(written, Some(3.0)).await;
+    queue
+}
+
+impl Queue {
+    async fn run(&self, words: &str) -> String {
+        operator::run(&self.admin.broker, words).await.unwrap()
+    }
+
+    async fn json(&self, words: &str) -> Value {
+        serde_json::from_str(&self.run(&format!("{words} --output json")).await).unwrap()
+    }
+
+    async fn states(&self) -> Vec<Value> {
+        let listed = self.json("dlq list --group g").await;
+        listed.as_array().unwrap().iter().map(|letter| letter["state"].clone()).collect()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn redrives_with_different_filters_restore_each_record_once() {
+    for configs in [&[TARGET, COPY][..], &[TARGET]] {
+        let queue = failed_jobs(configs).await;
+        let dry_run = queue.run("dlq redrive --group g --dry-run").await;
+        assert_eq!(dry_run, "would redrive 3 records to t\n");
+        assert_eq!(queue.run("dlq redrive --group g --key b").await, "redrove 1 record to t\n");
+        assert_eq!(queue.states().await, ["pending", "redriven", "pending"]);
+        let purged = queue.run("dlq purge --group g --redriven").await;
+        assert!(purged.ends_with("not redriven\ndeleted 0 dead letters\n"), "{purged}");
+        assert_eq!(
+            queue.run("dlq redrive --group g --rate 1000").await,
+            "redrove 2 records to t\n"
+        );
+        assert_eq!(queue.run("dlq redrive --group g --key a").await, "redrove 0 records\n");
+
+        let received = queue.run("queue receive g --topic t --print key,headers").await;
+        let again = |name| format!("{name}\tid:{name},x-redrive-count:1\t{name}\n");
+        assert_eq!(received, format!("d\tid:d\td\n{}", ["b", "a", "c"].map(again).concat()));
+        assert_eq!(queue.run("dlq purge --group g --redriven").await, "deleted 3 dead letters\n");
+        assert!(queue.states().await.is_empty());
+        queue.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pointer_to_a_deleted_record_stops_a_redrive_until_it_is_skipped() {
+    let mut queue = failed_jobs(&[TARGET]).await;
+    queue.delete_records(1).await;
+    queue.admin.create("retry", 3, &[]).await;
+    assert_eq!(queue.states().await, ["lost", "pending", "pending"]);
+    let stopped = operator::run(&queue.admin.broker, "dlq redrive --group g --to retry").await;
+    assert!(stopped.unwrap_err().to_string().contains("t-0 offset 0, which has been deleted"));
+    let skipped = queue.run("dlq redrive --group g --to retry --skip-lost").await;
+    assert_eq!(
+        skipped,
+        "redrove 2 records to retry\nlost: 1 record deleted from the source topic\n"
+    );
+    queue.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn purging_keeps_the_records_of_others() {
+    let queue = failed_jobs(&[TARGET]).await;
+    let purged = queue.run("dlq purge --group other --dlq dlq.g").await;
+    assert!(purged.ends_with("deleted 0 dead letters\n"), "{purged}");
+    assert_eq!(queue.run("dlq purge --group g --dry-run").await, "would delete 3 dead letters\n");
+    assert_eq!(queue.states().await.len(), 3);
+    queue.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_trace_follows_a_record_to_its_dead_letter_and_back() {
+    let queue = failed_jobs(&[TARGET]).await;
+    assert_eq!(queue.run("queue receive g --topic t --ack release").await, "d\n");
+    let in_group = |state: &str, dead_letter: Value| json!([{"group": "g", "type": "share", "state": state, "deliveryCount": 1, "deadLetter": dead_letter}]);
+    let at = |topic: &str| json!({"topic": topic, "partition": 0, "offset": 1});
+    assert_eq!(queue.json("trace t 0 3").await["groups"], in_group("unfinished", Value::Null));
+    assert_eq!(queue.json("trace dlq.g 0 1").await["origin"], at("t"));
+    let started = Instant::now();
+    // The record is stored as archived just after its dead letter has been counted.
+    while queue.json("trace t 0 1").await["groups"] != in_group("rejected", at("dlq.g")) {
+        assert!(started.elapsed() < HANG_GUARD);
+    }
+    assert!(operator::run(&queue.admin.broker, "trace t 0 4").await.is_err());
+    queue.stop().await;
+}

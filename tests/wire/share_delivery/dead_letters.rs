@@ -1,0 +1,137 @@
+//! What a dead letter contains, and what happens while it cannot be written. The headers and their
+//! texts are those that Kafka 4.4.0 writes.
+
+use highwater::config::Codec;
+use highwater::log::builder::BatchTemplate;
+use highwater::log::compress::Compression;
+
+use super::*;
+use crate::support::requests::fetch_request;
+use crate::support::scheduling::{Message, decode, encode};
+
+const FETCH: i16 = 1;
+const DELETE_RECORDS: i16 = 21;
+
+pub(super) const TARGET: (&str, &str) = ("errors.deadletterqueue.topic.name", "dlq.g");
+pub(super) const COPY: (&str, &str) = ("errors.deadletterqueue.copy.record.enable", "true");
+pub(super) const ENABLED: (&str, &str) = ("errors.deadletterqueue.group.enable", "true");
+
+impl Queue {
+    /// Appends one batch, and has a member acquire it.
+    async fn acquire(&mut self, messages: &[Message], codec: Codec) -> Worker {
+        let compression = Compression::default_of(codec);
+        let batch = encode(messages, BatchTemplate { compression, ..BatchTemplate::default() });
+        assert_eq!(self.admin.produce("t", 0, batch.into()).await.error_code, 0);
+        let mut worker = self.worker("a").await;
+        assert_eq!(worker.fetch(5_000).await, [(0..=messages.len() as i64 - 1, 1)]);
+        worker
+    }
+
+    async fn dead_letters(&mut self, count: usize) -> Vec<Message> {
+        let series = "highwater_share_dead_letters_total{consumergroup=\"g\"}";
+        self.wait_for_metric(series, Some(count as f64)).await;
+        let mut request = fetch_request("dlq.g", 1).with_max_bytes(i32::MAX);
+        request.topics[0].partitions[0].partition_max_bytes = i32::MAX;
+        let response: FetchResponse = self.admin.call(FETCH, 12, &request).await;
+        let letters = decode(response.responses[0].partitions[0].records.as_ref().unwrap()).0;
+        assert_eq!(letters.len(), count);
+        letters
+    }
+
+    pub(super) async fn delete_records(&mut self, before: i64) {
+        let partition =
+            delete_records_request::DeleteRecordsPartition::default().with_offset(before);
+        let topic =
+            delete_records_request::DeleteRecordsTopic::default().with_name(text("t").into());
+        let topics = vec![topic.with_partitions(vec![partition])];
+        let request = DeleteRecordsRequest::default().with_topics(topics).with_timeout_ms(30_000);
+        let _: DeleteRecordsResponse = self.admin.call(DELETE_RECORDS, 2, &request).await;
+    }
+
+    async fn readiness(&self) -> String {
+        operator::page(&self.admin.broker, "/readyz").await
+    }
+}
+
+fn job(value: impl ToString) -> Message {
+    Message { key: Some(b"key".to_vec()), ..Message::new(value) }
+}
+
+/// Adds the headers for a rejected first delivery of `offset`.
+fn rejected(message: Message, offset: i64) -> Message {
+    message
+        .with("__dlq.errors.topic", "t")
+        .with("__dlq.errors.partition", 0)
+        .with("__dlq.errors.offset", offset)
+        .with("__dlq.errors.group", "g")
+        .with("__dlq.errors.delivery.count", 1)
+        .with("__dlq.errors.message", "Offset rejected by client.")
+}
+
+fn content(letter: &Message) -> Message {
+    Message { offset: 0, timestamp: 0, ..letter.clone() }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_letter_keeps_the_records_headers_in_front_of_kafkas() {
+    let headers = vec![("traceparent".to_owned(), Some(vec![0, 255])), ("null".to_owned(), None)];
+    let record = Message { headers: headers.clone(), ..job("b") };
+    let pointer = Message { headers, ..Message::default() };
+    for (configs, expected) in [(&[TARGET, COPY][..], record.clone()), (&[TARGET], pointer)] {
+        let mut queue = Queue::start(configs).await;
+        queue.admin.create("dlq.g", 1, &[ENABLED]).await;
+        let earlier_letter = record.clone().with("__dlq.errors.group", "other");
+        let mut worker = queue.acquire(&[job("a"), earlier_letter, job("c")], Codec::Lz4).await;
+        assert_eq!(worker.acknowledge(&[(0..=0, ACCEPT), (1..=1, REJECT)]).await, 0);
+        assert_eq!(content(&queue.dead_letters(1).await[0]), rejected(expected, 1));
+        queue.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_range_is_copied_in_order_and_an_oversized_record_becomes_a_pointer() {
+    let mut queue = Queue::start(&[TARGET, COPY]).await;
+    queue.admin.create("dlq.g", 1, &[ENABLED, ("max.message.bytes", "5000")]).await;
+    let value = |offset| if offset == 7 { "x".repeat(9_000) } else { format!("{offset:100}") };
+    let jobs = Vec::from_iter((0..300).map(value).map(job));
+    let mut worker = queue.acquire(&jobs, Codec::None).await;
+    assert_eq!(worker.acknowledge(&[(0..=299, REJECT)]).await, 0);
+    for (offset, letter) in (0..).zip(queue.dead_letters(300).await) {
+        let expected = if offset == 7 { Message::default() } else { job(value(offset)) };
+        assert_eq!(content(&letter), rejected(expected, offset));
+    }
+    queue.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unusable_topic_shows_in_health_and_loses_no_dead_letter() {
+    let mut queue = Queue::start(&[TARGET, COPY]).await;
+    queue.admin.create("dlq.g", 1, &[]).await;
+    let mut worker = queue.acquire(&[job("a"), job("b")], Codec::None).await;
+    assert_eq!(worker.acknowledge(&[(0..=1, REJECT)]).await, 0);
+    let failures = "highwater_share_dead_letter_failures_total{consumergroup=\"g\"}";
+    queue.wait_for_metric(failures, Some(1.0)).await;
+    assert_eq!(queue.group_metric("dead_letters_waiting").await, Some(2.0));
+    let readiness = queue.readiness().await;
+    assert!(readiness.starts_with("HTTP/1.1 200") && readiness.contains(ENABLED.0), "{readiness}");
+
+    queue.delete_records(1).await;
+    let enable = format!("topic alter dlq.g --set {}=true", ENABLED.0);
+    operator::run(&queue.admin.broker, &enable).await.unwrap();
+
+    let letters = Vec::from_iter(queue.dead_letters(2).await.iter().map(content));
+    assert_eq!(letters, [rejected(Message::default(), 0), rejected(job("b"), 1)]);
+    assert_eq!(queue.group_metric("dead_letters_waiting").await, Some(0.0));
+    assert!(!queue.readiness().await.contains("dead letters"));
+    queue.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_topic_is_created_if_the_broker_allows_it() {
+    let settings = [("errors.deadletterqueue.auto.create.topics.enable", "true")];
+    let mut queue = Queue::start_with(&settings, &[], &[TARGET]).await;
+    let mut worker = queue.acquire(&[job("a")], Codec::None).await;
+    assert_eq!(worker.acknowledge(&[(0..=0, REJECT)]).await, 0);
+    assert_eq!(content(&queue.dead_letters(1).await[0]), rejected(Message::default(), 0));
+    queue.stop().await;
+}
