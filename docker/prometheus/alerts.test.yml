@@ -410,3 +410,37 @@ tests:
           - exp_labels: {job: highwater, listener: SSL, severity: warning}
             exp_annotations:
               summary: "Listener SSL cannot load its changed stores."
+
+  # Both groups always have waiting dead letters, but only one fails to write them.
+  - interval: 1m
+    input_series:
+      - series: 'highwater_share_dead_letters_waiting{job="highwater",consumergroup="busy"}'
+        values: 3+0x10
+      - series: 'highwater_share_dead_letter_failures_total{job="highwater",consumergroup="busy"}'
+        values: 1+0x10
+      - series: 'highwater_share_dead_letters_waiting{job="highwater",consumergroup="stuck"}'
+        values: 3+0x10
+      - series: 'highwater_share_dead_letter_failures_total{job="highwater",consumergroup="stuck"}'
+        values: 1+2x10
+    alert_rule_test:
+      - {alertname: HighwaterDeadLettersStuck, eval_time: 3m, exp_alerts: []}
+      - alertname: HighwaterDeadLettersStuck
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: {job: highwater, consumergroup: stuck, severity: warning}
+            exp_annotations:
+              summary: "The dead letters of share group stuck cannot be written."
+
+  # A target is missing for a moment, and later for good.
+  - interval: 1m
+    input_series:
+      - series: 'highwater_schedule_blocked_targets{job="highwater"}'
+        values: 0 1 0+0x5 1+0x8
+    alert_rule_test:
+      - {alertname: HighwaterScheduleTargetBlocked, eval_time: 7m, exp_alerts: []}
+      - alertname: HighwaterScheduleTargetBlocked
+        eval_time: 14m
+        exp_alerts:
+          - exp_labels: {job: highwater, severity: warning}
+            exp_annotations:
+              summary: "Scheduled records cannot be written to their target."

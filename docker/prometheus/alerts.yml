@@ -178,3 +178,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Listener {{ $labels.listener }} cannot load its changed stores.
+
+      - alert: HighwaterDeadLettersStuck
+        expr: highwater_share_dead_letters_waiting{job="highwater"} > 0 and increase(highwater_share_dead_letter_failures_total{job="highwater"}[5m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The dead letters of share group {{ $labels.consumergroup }} cannot be written.
+
+      - alert: HighwaterScheduleTargetBlocked
+        expr: highwater_schedule_blocked_targets{job="highwater"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Scheduled records cannot be written to their target.
