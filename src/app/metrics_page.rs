@@ -2,8 +2,11 @@
 
 #![expect(clippy::disallowed_methods, reason = "the page and the sources are repository files")]
 
+mod share_group;
+
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::net::SocketAddr;
 use std::path::Path;
 
 use bytes::{BufMut, BytesMut};
@@ -40,6 +43,7 @@ format.
 - Partition offsets and sizes appear once the partition's log has been opened. A scrape opens no logs.
 - The `highwater_tls_` metrics appear if a listener uses TLS, and those of SASL logins if one uses SASL.
 - The `highwater_quota_tenant_` metrics appear once a client has been charged to a [quota](quotas.md#metrics).
+- The `highwater_share_` metrics appear while a [share group](queues.md#metrics) is in use.
 - `highwater.metrics.group.series.max` limits the series by `consumergroup`.
 - Group and transaction metrics are omitted if the coordinators do not respond within five seconds, for example while they
   load. `highwater_consumergroups_complete` and `highwater_transactions_complete` are then 0.
@@ -59,6 +63,8 @@ const SECTIONS: [(&str, &str, &str); 3] = [
 /// A family with one of these labels has no fixed set of label values.
 const UNBOUNDED_LABELS: [&str; 7] =
     ["address", "api", "consumergroup", "listener", "path", "topic", "version"];
+
+const SCRAPES_MAX: usize = 1_000;
 
 #[derive(Debug, Default)]
 struct Family {
@@ -103,17 +109,32 @@ async fn scrape_active_broker() -> String {
         ("highwater.http.listen", "127.0.0.1:0"),
         ("log.dirs", directory.path().to_str().unwrap()),
         ("offsets.topic.num.partitions", "1"),
+        ("share.coordinator.state.topic.num.partitions", "1"),
     ];
     let flags = flags.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
     let settings = load(Sources { flags, ..Sources::default() }).unwrap().settings;
     let running = start(StartArgs { env: Env::system(), settings }).await.unwrap();
-    produce_and_commit(&mut TcpStream::connect(running.addresses()[0]).await.unwrap()).await;
+    let mut stream = TcpStream::connect(running.addresses()[0]).await.unwrap();
+    produce_and_commit(&mut stream).await;
+    let topic_id = running.broker().metadata.image().topic("orders").unwrap().id;
+    share_group::reject_a_record(&mut stream, topic_id).await;
+    let mut page = String::new();
+    // The dead letter is counted just after the rejection has been confirmed.
+    for _ in 0..SCRAPES_MAX {
+        page = scrape(running.http_address().unwrap()).await;
+        if page.contains("highwater_share_dead_letters_total{") {
+            break;
+        }
+    }
+    running.stop().await.unwrap();
+    page
+}
 
-    let mut http = TcpStream::connect(running.http_address().unwrap()).await.unwrap();
+async fn scrape(address: SocketAddr) -> String {
+    let mut http = TcpStream::connect(address).await.unwrap();
     http.write_all(b"GET /metrics HTTP/1.1\r\nhost: t\r\nconnection: close\r\n\r\n").await.unwrap();
     let mut response = String::new();
     http.read_to_string(&mut response).await.unwrap();
-    running.stop().await.unwrap();
     response.split_once("\r\n\r\n").expect("an HTTP response").1.to_owned()
 }
 

@@ -37,7 +37,7 @@ const fn needs(checks: Checks) -> Rights {
 pub(super) const NONE: Rights = needs(&[]);
 pub(super) const PRODUCE: Rights = needs(&[(Write, TransactionalId), (Write, Topic)]).note(
     "The transactional id is checked if any batch is transactional. With `acks=0` a denial \
-     closes the connection.",
+     closes the connection. A record for a schedule topic also needs Write on its target.",
 );
 pub(super) const FETCH: Rights = needs(&[(Read, Topic), (ClusterAction, Cluster)]).note(
     "A consumer needs the first, on every request of a fetch session. A replica needs only \
@@ -90,8 +90,10 @@ pub(super) const DESCRIBE_CONFIGS: Rights =
      cluster.",
     );
 pub(super) const ALTER_CONFIGS: Rights =
-    needs(&[(AlterConfigs, Topic), (AlterConfigs, Group), (AlterConfigs, Cluster)])
-        .note("One of them for each resource, as for DescribeConfigs.");
+    needs(&[(AlterConfigs, Topic), (AlterConfigs, Group), (AlterConfigs, Cluster)]).note(
+        "One of them for each resource, as for DescribeConfigs. Setting the mode or target of a \
+     schedule topic also needs the last.",
+    );
 pub(super) const CREATE_PARTITIONS: Rights = needs(&[(Alter, Topic)]);
 pub(super) const CREATE_DELEGATION_TOKEN: Rights =
     needs(&[(Operation::CreateTokens, ResourceType::User)]).note("Only for another owner.");

@@ -50,7 +50,7 @@ fn the_state_survives_the_pruning_of_its_log() {
         assert!(started.elapsed() < TIMEOUT, "the log is not pruned");
     }
     broker.kill();
-    let broker = BrokerProcess::start(data.path(), &address, &SETTINGS.map(String::from));
+    let mut broker = BrokerProcess::start(data.path(), &address, &SETTINGS.map(String::from));
     assert_eq!(next_offset(&address, topic_id), BATCHES * BATCH_RECORDS);
     broker.stop();
 
