@@ -58,7 +58,7 @@ fn the_state_survives_the_pruning_of_its_log() {
     let path = |name: &str| files.path().join(name).display().to_string();
     highwater(&["backup", &path("all.tar.zst"), "--data-dir", data.path().to_str().unwrap()]);
     highwater(&["restore", &path("all.tar.zst"), "--data-dir", &path("early"), "--at", &point]);
-    let broker =
+    let mut broker =
         BrokerProcess::start(path("early").as_ref(), &address, &SETTINGS.map(String::from));
     assert_eq!(connect(&address).produce("jobs", records).unwrap().base_offset, BATCH_RECORDS);
     assert_eq!(next_offset(&address, topic_id), BATCH_RECORDS);
