@@ -10,20 +10,24 @@ from confluent_kafka.admin import (  # type: ignore[import-not-found]
     AlterConfigOpType,
     ConfigEntry,
     ConfigResource,
-    ResourceType,
 )
 
 TIMEOUT = 120
 
 
-def start_at_earliest(bootstrap: str, groups: list[str]) -> None:
+def set_configs(bootstrap: str, kind: str, name: str, configs: dict[str, str]) -> None:
     admin = AdminClient({"bootstrap.servers": bootstrap, "log_level": 0})
-    entry = ConfigEntry(
-        "share.auto.offset.reset", "earliest", incremental_operation=AlterConfigOpType.SET
-    )
+    entries = [
+        ConfigEntry(key, value, incremental_operation=AlterConfigOpType.SET)
+        for key, value in configs.items()
+    ]
+    resource = ConfigResource(kind, name, incremental_configs=entries)
+    admin.incremental_alter_configs([resource], request_timeout=TIMEOUT)[resource].result()
+
+
+def start_at_earliest(bootstrap: str, groups: list[str]) -> None:
     for group in groups:
-        resource = ConfigResource(ResourceType.GROUP, group, incremental_configs=[entry])
-        admin.incremental_alter_configs([resource], request_timeout=TIMEOUT)[resource].result()
+        set_configs(bootstrap, "group", group, {"share.auto.offset.reset": "earliest"})
 
 
 if __name__ == "__main__":
