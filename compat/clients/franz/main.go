@@ -41,6 +41,9 @@ func main() {
 	case "login":
 		login(os.Args[2:])
 		return
+	case "share":
+		share(os.Args[2:])
+		return
 	case "transactions":
 		transactions(os.Args[2:])
 		return

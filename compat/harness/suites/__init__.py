@@ -15,9 +15,11 @@ from .mirrormaker import MirrorMaker
 from .node import ConfluentJavascript
 from .reports import Reports
 from .rust import Rskafka, RustRdkafka
+from .share_groups import ShareGroups
 from .transactions import Transactions
 from .verifiable import Verifiable
 
 SUITES = {suite.name: suite for suite in (
-    Clients, OldClients, Groups, Transactions, Logins, Cli, Reports, Verifiable, KafkaPython, RustRdkafka, Rskafka, ConfluentJavascript, Connect,
-    Differential, DifferentialAcls, MirrorMaker, Karapace, Librdkafka, LibrdkafkaConsumerProtocol, LibrdkafkaSaslSsl, Junit, JunitStreams)}
+    Clients, OldClients, Groups, ShareGroups, Transactions, Logins, Cli, Reports, Verifiable, KafkaPython, RustRdkafka, Rskafka, ConfluentJavascript, Connect,
+    Differential, DifferentialAcls, MirrorMaker, Karapace,
+    Librdkafka, LibrdkafkaConsumerProtocol, LibrdkafkaSaslSsl, Junit, JunitStreams)}
