@@ -40,8 +40,28 @@ fn is_enforced(layers: Layers<'_>) -> bool {
     layers.text(CLASS).is_some() && !layers.flag(ALLOW_UNENFORCED_ACLS)
 }
 
-/// Rejects a class whose rules are unknown.
+/// Rejects Java classes that would decide who a client is, what it may do, or how much. Those that
+/// only a TLS or SASL listener uses are rejected when it starts.
 pub(super) fn check(layers: Layers<'_>) -> Result<(), Conflict> {
+    check_authorizer(layers)?;
+    if is_enforced(layers) {
+        require_default_class(layers, "principal.builder.class")?;
+    }
+    require_default_class(layers, "client.quota.callback.class")
+}
+
+fn require_default_class(layers: Layers<'_>, key: &'static str) -> Result<(), Conflict> {
+    let default = table::broker(key).and_then(|row| row.default);
+    match layers.text(key).filter(|class| Some(class.as_str()) != default) {
+        None => Ok(()),
+        Some(class) => {
+            let reason = format!("the Java class {class} cannot be loaded; remove this setting");
+            Err(Conflict { key, reason })
+        }
+    }
+}
+
+fn check_authorizer(layers: Layers<'_>) -> Result<(), Conflict> {
     let class = layers.text(CLASS).filter(|_| is_enforced(layers));
     let Some(class) =
         class.filter(|it| ![STANDARD_AUTHORIZER, ACL_AUTHORIZER].contains(&it.trim()))

@@ -26,7 +26,7 @@ pub(super) const ROWS: &[Setting] = settings! {
     "broker.session.timeout.ms": Int = "9000", ANY, Medium, read_only, ignored
         => QUORUM;
     "client.quota.callback.class": Class = null, ANY, Low, read_only, not_yet
-        => "A Java class that computes quotas. Java classes are not loaded; only the quotas in the metadata apply.";
+        => "A Java class that computes quotas. Java classes cannot be loaded, so setting it fails startup.";
     "config.providers": List = "", ANY, Low, cluster_wide, supported
         => "Names of the providers that replace ${provider:path:key} in values at startup. Kafka's FileConfigProvider, \
             DirectoryConfigProvider and EnvVarConfigProvider are built in. Dynamic configs are not resolved.";

@@ -38,6 +38,14 @@ fn an_unknown_authorizer_is_rejected_and_unenforced_acls_turn_any_off() {
 }
 
 #[test]
+fn a_class_for_principals_or_quotas_stops_the_start_without_a_secured_listener() {
+    for key in ["principal.builder.class", "client.quota.callback.class"] {
+        let refused = load_error(&format!("{AUTHORIZER}{key}=com.example.Own"));
+        assert!(refused.contains(&format!("{key}: the Java class com.example.Own")), "{refused}");
+    }
+}
+
+#[test]
 fn settings_of_the_authorizer_are_described_only_where_they_are_set() {
     let none = Overrides::new();
     let is_listed = |text| {
