@@ -145,7 +145,11 @@ async fn expire(arguments: &ExpireArguments, out: &mut dyn Write) -> Result<(), 
     let hmac = hmac_of(&mut cluster, id).await?;
     let expired =
         cluster.on(Route::Any, async |client| client.expire_token(&hmac, millis(*after)).await);
-    Ok(write_expiry(out, common.output, id, expired.await.map_err(with_advice)?)?)
+    let expiry = expired.await.map_err(with_advice)?;
+    if after.is_none() && !common.output.is_json() {
+        return Ok(writeln!(out, "removed token {}", printable(id))?);
+    }
+    Ok(write_expiry(out, common.output, id, expiry)?)
 }
 
 async fn describe(
@@ -174,6 +178,9 @@ fn with_advice(error: ClientError) -> CommandError {
         }
         Some(ErrorCode::DelegationTokenAuthorizationFailed) => {
             "A token for another owner needs CreateTokens on that User."
+        }
+        Some(ErrorCode::DelegationTokenOwnerMismatch) => {
+            "Log in as its owner or a renewer. A super user can remove it."
         }
         Some(ErrorCode::InvalidRequest) => "The names of the owner and the renewers are too long.",
         Some(ErrorCode::PolicyViolation) => {

@@ -177,16 +177,16 @@ impl TokenStore {
     }
 
     /// A negative `period_ms` removes the token. As in Kafka, only the token's lifetime limits any
-    /// other. Blocks.
+    /// other. `caller` is `None` if its right has been established otherwise. Blocks.
     pub(crate) fn expire(
         &self,
-        caller: &Principal,
+        caller: Option<&Principal>,
         hmac: &[u8],
         period_ms: i64,
     ) -> Result<DelegationToken, TokenError> {
         let mut index = self.index.lock();
         let (mut token, now) = (self.find(&index, hmac)?, self.env.clock.wall());
-        if !token.is_renewable_by(caller) {
+        if caller.is_some_and(|caller| !token.is_renewable_by(caller)) {
             return Err(TokenError::OwnerMismatch);
         }
         if period_ms < 0 {

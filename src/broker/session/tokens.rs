@@ -41,7 +41,10 @@ impl Session {
         hmac: &[u8],
         period_ms: i64,
     ) -> Result<Timestamp, TokenError> {
-        let token = self.token_store()?.expire(&self.caller().principal, hmac, period_ms)?;
+        // Unlike in Kafka, a super user may remove any token. Its owner may no longer exist.
+        let is_super_user = self.subject().is_some_and(|it| it.identity.is_super_user);
+        let caller = (period_ms >= 0 || !is_super_user).then(|| &self.caller().principal);
+        let token = self.token_store()?.expire(caller, hmac, period_ms)?;
         self.log_token_change("expired", &token);
         Ok(token.expires_at)
     }

@@ -19,7 +19,7 @@ pub(crate) struct Policy {
 pub(crate) struct Identity {
     pub(crate) principal: String,
     pub(crate) address: IpAddr,
-    is_super_user: bool,
+    pub(crate) is_super_user: bool,
 }
 
 /// The rule that decides a request.

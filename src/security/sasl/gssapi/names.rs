@@ -129,8 +129,10 @@ impl Format {
     }
 }
 
+type Parsed = Option<(Substitution, usize)>;
+
 /// Parses the `s/pattern/replacement/[g]` that `text` may begin with, and returns what follows.
-fn substitution(text: &str) -> Result<(Option<(Substitution, usize)>, &str), String> {
+fn substitution(text: &str) -> Result<(Parsed, &str), String> {
     let Some(rest) = text.strip_prefix("s/") else { return Ok((None, text)) };
     let [pattern, replacement, rest] = rest.splitn(3, '/').collect::<Vec<_>>()[..] else {
         return Err(SYNTAX.to_owned());

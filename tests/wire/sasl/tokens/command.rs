@@ -63,7 +63,10 @@ async fn tokens_are_created_listed_used_renewed_and_expired() {
         let changed = json(&format!("token {}", words.replace("ID", id))).await;
         assert_eq!(changed, json!({ "tokenId": id, "expiryTimestamp": now + hours * HOUR }));
     }
-    ok(&format!("token expire {id}")).await;
+    let shortened = run(address, admin, &format!("token expire {id} --after 1h")).await;
+    assert!(shortened.unwrap_err().contains("owner or a renewer"));
+    let removed = run(address, admin, &format!("token expire {id}")).await;
+    assert_eq!(removed.unwrap(), format!("removed token {id}\n"));
     assert!(run(address, job, "topic list").await.unwrap_err().contains("cannot log in"));
     for (words, error) in [
         (&*format!("token renew {id}"), "no delegation token has this id"),
