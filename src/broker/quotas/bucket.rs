@@ -70,10 +70,15 @@ impl Bucket {
         self.refilled_until = self.refilled_until.max(now);
     }
 
-    /// A debt remains, and is repaid at the new rate.
+    /// A debt remains. A higher rate repays it sooner, and a lower one takes no longer.
     pub(super) fn set_limit(&mut self, limit: Limit, now: Duration) {
         if limit != self.limit {
-            let tokens = if self.is_full() { limit.capacity() } else { self.tokens };
+            let scaled_debt = self.tokens.min(0.0) * (limit.rate / self.limit.rate).min(1.0);
+            let tokens = match self.tokens {
+                _ if self.is_full() => limit.capacity(),
+                tokens if tokens < 0.0 => scaled_debt,
+                tokens => tokens,
+            };
             *self = Self { tokens: tokens.min(limit.capacity()), ..Self::full(limit, now) };
         }
     }

@@ -47,6 +47,11 @@ impl EntityArguments {
             let text = "select whom the quota is for, with --user, --client-id, --ip or a --default- option";
             return Err(CommandError::Usage(text.to_owned()));
         }
+        if self.user.as_deref().is_some_and(|name| name.starts_with("User:") || name == "<default>")
+        {
+            let text = "--user takes a name without User:; for the default, use --default-user";
+            return Err(CommandError::Usage(text.to_owned()));
+        }
         Entity::parse(self.parts()).map_err(|error| CommandError::Usage(error.to_string()))
     }
 }

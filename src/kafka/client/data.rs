@@ -192,6 +192,7 @@ impl Client {
         }
         let response =
             self.connection.call_with_wait(&request, PRODUCE_VERSION, PRODUCE_TIMEOUT).await?;
+        self.connection.note_throttle_time(response.throttle_time_ms);
         let results = response.responses.iter().flat_map(|topic| &topic.partition_responses);
         let results: HashMap<i32, _> = results.map(|result| (result.index, result)).collect();
         let outcome = |(partition, _): &(PartitionIndex, Bytes)| {
@@ -260,6 +261,7 @@ impl Client {
             .with_session_epoch(-1)
             .with_topics(topics.collect());
         let response = self.connection.call_with_wait(&request, FETCH_VERSION, limits.wait).await?;
+        self.connection.note_throttle_time(response.throttle_time_ms);
         let results = response.responses.iter().flat_map(|topic| {
             let results = topic.partitions.iter();
             results.map(|result| ((topic.topic.as_str(), result.partition_index), result))

@@ -225,6 +225,7 @@ impl ShareMember {
         let group = self.group.as_str();
         let mut send = async |client: &mut Client| {
             let response = client.share_fetch(request, wait).await?;
+            client.connection.note_throttle_time(response.throttle_time_ms);
             let message = response.error_message.as_deref();
             ClientError::check(response.error_code, message, || group_label(group))?;
             Ok(response)

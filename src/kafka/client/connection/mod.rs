@@ -51,6 +51,8 @@ pub(super) struct Connection {
     session: Option<Box<Session>>,
     /// A renewal has failed, so the broker is about to close the connection.
     has_failed_login: bool,
+    /// How long the broker may leave the next request unread, because of a quota.
+    pause: Duration,
     next_correlation_id: i32,
     /// The supported version range of each API key.
     versions: HashMap<i16, (i16, i16)>,
@@ -110,6 +112,7 @@ impl Connection {
             transport,
             session: None,
             has_failed_login: false,
+            pause: Duration::ZERO,
             next_correlation_id: 0,
             versions: HashMap::new(),
         };
@@ -164,6 +167,11 @@ impl Connection {
         let (first, last) = self.versions.get(&R::KEY).copied().ok_or_else(unsupported)?;
         let version = last.min(version_max).min(R::VERSIONS.max);
         (version >= first.max(R::VERSIONS.min)).then_some(version).ok_or_else(unsupported)
+    }
+
+    /// Extends the timeout of the next request by the throttle time of a response.
+    pub(super) fn note_throttle_time(&mut self, throttle_time_ms: i32) {
+        self.pause = Duration::from_millis(throttle_time_ms.max(0).unsigned_abs().into());
     }
 
     pub(super) fn address(&self) -> &str {
@@ -256,7 +264,7 @@ impl Connection {
         broker_wait: Duration,
     ) -> Result<Bytes, ClientError> {
         self.write(frame).await?;
-        let after = self.timeout + broker_wait;
+        let after = self.timeout + broker_wait + std::mem::take(&mut self.pause);
         let response = match timeout(after, self.transport.read_frame()).await {
             Ok(response) => response.map_err(|source| self.io_error(source))?,
             Err(_) => {
