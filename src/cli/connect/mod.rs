@@ -77,6 +77,11 @@ impl ConnectionArguments {
         })
     }
 
+    /// True if a flag, rather than a variable or the default, names the cluster.
+    pub(super) fn is_on_command_line(&self) -> bool {
+        self.origins.has_flag()
+    }
+
     /// Reads the files that the options name. Blocks.
     fn options(&self) -> Result<ClusterOptions, String> {
         let variables = env::variables();

@@ -11,6 +11,27 @@ use crate::config::{FILE_BYTES_MAX, parse_properties};
 use crate::env::{Disk, FileSystem};
 use crate::security::Secret;
 
+const PASSWORD: &[&str] = &["sasl.password", "highwater.sasl.password.file"];
+const LOGIN: &[&str] =
+    &["sasl.jaas.config", "sasl.username", "sasl.password", "highwater.sasl.password.file"];
+const MECHANISM: &[&str] = &["sasl.mechanism", "sasl.mechanisms"];
+const TRUST: &[&str] =
+    &["ssl.ca.location", "ssl.truststore.location", "ssl.truststore.certificates"];
+const CERTIFICATE: &[&str] =
+    &["ssl.certificate.location", "ssl.keystore.certificate.chain", "ssl.keystore.location"];
+const KEY: &[&str] = &["ssl.key.location", "ssl.keystore.key", "ssl.keystore.location"];
+
+/// `-X` with a property on the left removes those on the right from the file, because they are
+/// other ways to say the same thing and could take precedence.
+const REPLACED: [(&[&str], &[&str]); 6] = [
+    (&["sasl.jaas.config", "sasl.username"], LOGIN),
+    (PASSWORD, PASSWORD),
+    (MECHANISM, MECHANISM),
+    (TRUST, TRUST),
+    (CERTIFICATE, CERTIFICATE),
+    (KEY, KEY),
+];
+
 #[derive(Clone, Debug, Args)]
 #[group(skip)]
 pub(super) struct PropertyFlags {
@@ -46,12 +67,19 @@ impl PropertyFlags {
         if origin <= origins.broker {
             properties.remove("bootstrap.servers");
         }
+        let mut overrides = BTreeMap::new();
         for pair in &self.command_property {
             let pair = String::from_utf8_lossy(pair.expose());
             // The argument is not quoted, since it may be a password.
             let (key, value) = pair.split_once('=').ok_or("-X: expected KEY=VALUE")?;
-            properties.insert(key.trim().to_owned(), value.to_owned());
+            overrides.insert(key.trim().to_owned(), value.to_owned());
         }
+        for (triggers, replaced) in REPLACED {
+            if triggers.iter().any(|key| overrides.contains_key(*key)) {
+                properties.retain(|key, _| !replaced.contains(&key.as_str()));
+            }
+        }
+        properties.append(&mut overrides);
         Ok(properties)
     }
 
@@ -101,6 +129,12 @@ fn profile_path(name: &str, variables: &[(String, String)]) -> Result<PathBuf, S
 
 fn hide(text: &str) -> Result<Secret, std::convert::Infallible> {
     Ok(text.to_owned().into())
+}
+
+impl Origins {
+    pub(super) fn has_flag(self) -> bool {
+        [self.broker, self.profile, self.command_config].contains(&Some(ValueSource::CommandLine))
+    }
 }
 
 impl FromArgMatches for Origins {

@@ -10,6 +10,8 @@ use serde_json::json;
 
 use self::store::{StoreArguments, UserStore};
 use super::output::format::OutputArguments;
+use super::output::human::format_count;
+use super::output::progress::note;
 use super::output::table::{Table, printable};
 use super::{CommandError, connect};
 use crate::env::{self, SystemRandom};
@@ -126,7 +128,13 @@ async fn delete(arguments: &DeleteArguments) -> Result<(), CommandError> {
     let mut store = arguments.store.open().await?;
     let current = credentials(&mut store, &arguments.name).await?.into_iter();
     let changes: Vec<_> = current.map(|(it, _)| CredentialChange::Delete(it)).collect();
-    store.alter(&arguments.name, &changes).await
+    let tokens = store.count_tokens(&arguments.name).await;
+    store.alter(&arguments.name, &changes).await?;
+    if tokens > 0 {
+        let tokens = format_count(tokens as u64, "delegation token");
+        note(&format!("the user still owns {tokens}; remove each with `highwater token expire`"));
+    }
+    Ok(())
 }
 
 /// The mechanisms and iteration counts of a user that must exist.

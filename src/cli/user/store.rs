@@ -13,6 +13,7 @@ use crate::config::ALLOW_UNENFORCED_ACLS;
 use crate::env::Env;
 use crate::kafka::client::{Cluster, CredentialChange, Route, ScramUsers};
 use crate::metadata::records::{scram, scram_supported};
+use crate::security::sasl::DelegationToken;
 use crate::security::sasl::scram::{Credentials, ScramMechanism};
 
 #[derive(Debug, Args)]
@@ -37,6 +38,11 @@ impl StoreArguments {
     pub(super) async fn open(&self) -> Result<UserStore, CommandError> {
         if self.data_dir.is_none() && self.config.is_none() {
             return Ok(UserStore::Running(Box::new(self.address.cluster().await?)));
+        }
+        if self.address.is_on_command_line() {
+            let reason = "--data-dir and --config work on a stopped node, so they cannot be \
+                          combined with --broker, --profile or --command-config";
+            return Err(CommandError::Usage(reason.to_owned()));
         }
         let node = BrokerArguments {
             data_dir: self.data_dir.clone(),
@@ -78,6 +84,18 @@ impl UserStore {
             (user.to_owned(), ScramMechanism::ALL.into_iter().filter_map(find).collect())
         };
         Ok(names.filter(|found| name.is_none_or(|name| name == *found)).map(describe).collect())
+    }
+
+    /// The delegation tokens that a user owns, as far as the caller may list them.
+    pub(super) async fn count_tokens(&mut self, name: &str) -> usize {
+        let is_owner = |token: &DelegationToken| token.owner.name() == name;
+        match self {
+            Self::Running(cluster) => {
+                let tokens = cluster.on(Route::Any, async |it| it.describe_tokens(&[]).await).await;
+                tokens.iter().flatten().filter(|(token, _)| is_owner(token)).count()
+            }
+            Self::Stopped(node) => node.image().tokens().filter(is_owner).count(),
+        }
     }
 
     /// A cluster takes the changes one by one.

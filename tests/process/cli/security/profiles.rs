@@ -30,6 +30,11 @@ fn a_flag_takes_precedence_over_a_variable() {
     shell.fail("highwater topic list --profile prod --sasl-user=", "it is empty");
     let printed = shell.succeed("highwater topic list -X ssl.ca.location=ca.pem");
     assert!(printed.contains("no effect: ssl.ca.location"), "{printed}");
+    let list = "highwater topic list --profile prod";
+    shell.fail(&format!("{list} -X ssl.ca.location=missing.pem"), "missing.pem");
+    shell.fail(&format!("{list} -X sasl.username=bob"), "there is no password");
+    shell.fail(&format!("{list} -X sasl.password=wrong"), "cannot log in");
+    shell.fail("highwater user list --data-dir data --profile prod", "cannot be combined");
     // The profile's password is not sent for another user.
     shell.fail("highwater topic list --profile prod --sasl-user bob", "there is no password");
 }
