@@ -5,8 +5,8 @@
 //! writes schedules only the periodic passes, minutes apart.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use super::Background;
@@ -87,40 +87,22 @@ impl Background {
                 self.scheduler.schedule(RECOVERY_WAIT_MS, job);
             }
             Job::StartFiring(partition) => self.schedules.start_partition(&partition),
-            Job::Sync(partition) => {
-                if let Some(partition) = partition.upgrade() {
-                    partition.queue_sync();
-                }
-            }
-            Job::Checkpoint(directory) => {
-                if let Some(directory) = directory.upgrade() {
-                    self.checkpoint(&directory);
-                }
-            }
+            Job::Sync(partition) => if_alive(&partition, |it| it.queue_sync()),
+            Job::Checkpoint(directory) => if_alive(&directory, |it| self.checkpoint(&it)),
             Job::ReleaseIdleLogs(directory) => {
-                if let Some(directory) = directory.upgrade() {
-                    self.release_idle_logs(&directory);
-                }
+                if_alive(&directory, |it| self.release_idle_logs(&it))
             }
             Job::RemoveDeletedFiles(partition) => {
-                if let Some(partition) = partition.upgrade() {
-                    self.remove_deleted_files(&partition);
-                }
+                if_alive(&partition, |it| self.remove_deleted_files(&it))
             }
             Job::StartCleanerBackoff(partition) => {
                 // Changes during the backoff are cleaned in the same round.
                 let backoff_ms = self.partitions.cleaner_settings().backoff_ms;
                 self.scheduler.schedule(backoff_ms, Job::Clean(partition));
             }
-            Job::Clean(partition) => {
-                if let Some(partition) = partition.upgrade() {
-                    self.cleaner.add(partition);
-                }
-            }
+            Job::Clean(partition) => if_alive(&partition, |it| self.cleaner.add(it)),
             Job::PurgeCheckpoints(directory) => {
-                if let Some(directory) = directory.upgrade() {
-                    self.purge_checkpoints(&directory);
-                }
+                if_alive(&directory, |it| self.purge_checkpoints(&it))
             }
             Job::CheckDirectories(names) => {
                 self.until_shutdown(names)
@@ -129,11 +111,7 @@ impl Background {
             Job::Reopen(topic, index) => self.reopen(topic, index),
             Job::CloseIdleLogs => self.close_idle_logs(),
             Job::RemoveDirectory(path) => self.remove_directory(path),
-            Job::RetentionOf(partition) => {
-                if let Some(partition) = partition.upgrade() {
-                    self.apply_retention_to(&partition);
-                }
-            }
+            Job::RetentionOf(partition) => if_alive(&partition, |it| self.apply_retention_to(&it)),
             Job::Retention => {
                 self.apply_retention();
                 self.scheduler
@@ -387,5 +365,12 @@ fn save_rebuilt_txn_indexes(partition: &Partition) {
     if !partition.is_offline() && !partition.is_retired() && appender.log.has_rebuilt_indexes() {
         partition.unprepare();
         appender.log.save_rebuilt_indexes();
+    }
+}
+
+/// A job does nothing once its partition or directory is gone.
+fn if_alive<T>(subject: &Weak<T>, job: impl FnOnce(Arc<T>)) {
+    if let Some(subject) = subject.upgrade() {
+        job(subject);
     }
 }
