@@ -26,8 +26,8 @@ pub(crate) struct BatchQuery {
 pub(crate) struct BatchSpan {
     pub(crate) offsets: Range<Offset>,
     pub(crate) bytes: usize,
-    /// It has records of an aborted transaction. Only set for `read_committed`.
-    pub(crate) is_aborted: bool,
+    /// It has nothing for an application: it is a control batch or, for `read_committed`, aborted.
+    pub(crate) is_skipped: bool,
 }
 
 /// The result of a [`BatchQuery`].
@@ -148,7 +148,7 @@ impl LogView {
             let batch = &mut collector.batches[index];
             let key = (producer_id, batch.offsets.start);
             let next = aborted.partition_point(|it| (it.producer_id, it.last_offset) < key);
-            batch.is_aborted = aborted.get(next).is_some_and(|entry| {
+            batch.is_skipped = aborted.get(next).is_some_and(|entry| {
                 entry.producer_id == producer_id && entry.first_offset < batch.offsets.end
             });
         }
@@ -192,7 +192,8 @@ impl Collector {
         }
         self.offsets += offsets.end.get() - self.end.get();
         (self.end, self.bytes) = (offsets.end, self.bytes + bytes);
-        self.batches.push(BatchSpan { offsets, bytes, is_aborted: false });
+        let is_skipped = batch.header.is_some_and(|header| header.is_control());
+        self.batches.push(BatchSpan { offsets, bytes, is_skipped });
         self.offsets < offsets_max && self.end < limit.end
     }
 }

@@ -117,8 +117,8 @@ async fn read_committed_waits_for_transactions_and_skips_aborted_records() {
     let mut queue = Queue::start(&[("share.isolation.level", "read_committed")]).await;
     let producer = Producer::init(&mut queue.admin, "id", 60_000).await;
     let mut worker = queue.worker("a").await;
-    // Markers are acquired like records, and clients acknowledge them as gaps.
-    for (sequence, is_commit, expected) in [(0, false, 2..=2), (2, true, 3..=5)] {
+    // No marker is acquired: librdkafka never acknowledges one that arrives alone.
+    for (sequence, is_commit) in [(0, false), (2, true)] {
         while {
             let added: AddPartitionsToTxnResponse =
                 queue.admin.call(ADD_PARTITIONS_TO_TXN, 3, &producer.add("t", 0)).await;
@@ -126,12 +126,14 @@ async fn read_committed_waits_for_transactions_and_skips_aborted_records() {
         } {}
         let produce = producer.produce(("t", 0), sequence, &[queue.clock.wall(); 2]);
         let _: ProduceResponse = queue.admin.call(PRODUCE, 9, &produce).await;
-        let poll = queue.idle(worker).await;
-        let _: EndTxnResponse = queue.admin.call(END_TXN, 3, &producer.end(is_commit)).await;
-        let acquired;
-        (worker, acquired) = poll.await.unwrap();
-        assert_eq!(acquired, [(expected, 1)]);
+        assert_eq!(worker.fetch(500).await, []);
+        if !is_commit {
+            let _: EndTxnResponse = queue.admin.call(END_TXN, 3, &producer.end(false)).await;
+        }
     }
+    let poll = queue.idle(worker).await;
+    let _: EndTxnResponse = queue.admin.call(END_TXN, 3, &producer.end(true)).await;
+    assert_eq!(poll.await.unwrap().1, [(3..=4, 1)]);
     queue.stop().await;
 }
 

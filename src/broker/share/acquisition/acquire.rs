@@ -73,14 +73,14 @@ impl Acquisitions {
     }
 
     /// Archives what a read has shown to be undeliverable: the offsets in `read` that none of its
-    /// `batches` contains, and aborted batches.
+    /// `batches` contains, and control and aborted batches.
     pub(in crate::broker::share) fn skip_missing(
         &mut self,
         read: Range<Offset>,
         batches: &[BatchSpan],
     ) {
         let mut next = read.start;
-        for batch in batches.iter().filter(|batch| !batch.is_aborted) {
+        for batch in batches.iter().filter(|batch| !batch.is_skipped) {
             if next < batch.offsets.start {
                 self.archive_unlocked(next..batch.offsets.start);
             }
@@ -114,7 +114,7 @@ impl Acquisitions {
 
     fn plan<'a>(&self, claim: Claim<'a>, batches: &[BatchSpan], policy: &'a Policy) -> Plan<'a> {
         let mut plan = Plan::new(claim, policy);
-        for batch in batches.iter().filter(|batch| !batch.is_aborted) {
+        for batch in batches.iter().filter(|batch| !batch.is_skipped) {
             if plan.records >= claim.records_max {
                 break;
             }

@@ -57,7 +57,7 @@ impl Queue {
         let firsts = from.get() - from.get() % self.batch_len..self.log_end;
         let batch = |first| offsets(first..first + self.batch_len);
         let batches = firsts.step_by(self.batch_len as usize).take(records_max as usize);
-        let span = |first| BatchSpan { offsets: batch(first), bytes: 1, is_aborted: false };
+        let span = |first| BatchSpan { offsets: batch(first), bytes: 1, is_skipped: false };
         let (member, mode, batch_size) = (&Arc::from("m"), self.mode, self.batch_size);
         let claim = Claim { member, mode, records_max, batch_size, has_records: false };
         let batches = Vec::from_iter(batches.map(span));

@@ -137,7 +137,7 @@ impl World {
         let (first, count) = (self.model.records.len(), 1 + self.below(9));
         self.model.records.resize(first + count, Status::new(State::Available, 0));
         let offsets = offsets(first as i64..(first + count) as i64);
-        self.log.push(BatchSpan { offsets, bytes: 1, is_aborted: self.below(8) == 0 });
+        self.log.push(BatchSpan { offsets, bytes: 1, is_skipped: self.below(8) == 0 });
     }
 
     fn delete_records(&mut self) {
@@ -161,7 +161,7 @@ impl World {
         let batches = Vec::from_iter(batches.take(1 + self.below(4)).cloned());
         let read = from..batches.last().map_or(Offset::new(end as i64), |it| it.offsets.end);
         self.machine.skip_missing(read.clone(), &batches);
-        let live = batches.iter().filter(|it| !it.is_aborted).flat_map(|it| indexes(&it.offsets));
+        let live = batches.iter().filter(|it| !it.is_skipped).flat_map(|it| indexes(&it.offsets));
         let live = BTreeSet::from_iter(live);
         for offset in indexes(&read).filter(|offset| !live.contains(offset)) {
             self.model.archive_unlocked(offset);
@@ -299,7 +299,7 @@ impl World {
             self.settle();
         }
         assert!(self.machine.is_idle() && self.machine.memory_bytes() == 0, "{:?}", self.machine);
-        let live = self.log.iter().filter(|it| !it.is_aborted).flat_map(|it| indexes(&it.offsets));
+        let live = self.log.iter().filter(|it| !it.is_skipped).flat_map(|it| indexes(&it.offsets));
         for offset in live.filter(|offset| *offset >= self.model.log_start) {
             assert!(self.delivered.contains(&offset), "{offset} was never delivered");
         }
