@@ -19,7 +19,7 @@ use crate::config::Layers;
 use crate::config::share_settings::ShareSettings;
 use crate::coordinator::runtime::{CallError, Coordinator};
 use crate::coordinator::share_state::{
-    PruneLog, Rejection, SharePartitionKey, ShareState, ShareStateCommand, ShareStates,
+    Rejection, SharePartitionKey, ShareState, ShareStateCommand, ShareStateEffect, ShareStates,
 };
 use crate::env;
 use crate::metadata::ConfigResource;
@@ -43,12 +43,13 @@ pub(crate) enum ShareStateError {
 }
 
 type StateFuture<T> = BoxFuture<Result<T, ShareStateError>>;
-type ResetListener = Box<dyn Fn(&SharePartitionKey) + Send + Sync>;
+type KeyListener = Box<dyn Fn(&SharePartitionKey) + Send + Sync>;
 
 /// The share coordinator, and those who cache its state.
 pub(super) struct ShareCoordinator {
     shards: Arc<Coordinator<ShareStates>>,
-    reset_listeners: RwLock<Vec<ResetListener>>,
+    reset_listeners: RwLock<Vec<KeyListener>>,
+    dead_letter_listeners: RwLock<Vec<KeyListener>>,
 }
 
 impl ShareCoordinator {
@@ -57,10 +58,7 @@ impl ShareCoordinator {
         let updates_per_snapshot = Layers::from_statics(&parts.context.settings.statics)
             .int("share.coordinator.snapshot.update.records.per.snapshot");
         let machine = move || ShareStates::new(updates_per_snapshot.unsigned_abs());
-        let shards = parts.start(CoordinatorOf::Groups, machine, |this, shard, PruneLog| {
-            // Detached: the task ends with the sync of the snapshots.
-            drop(env::spawn(async move { this.prune_share_state(shard).await }));
-        });
+        let shards = parts.start(CoordinatorOf::Groups, machine, Coordinators::run_share_effect);
         let weak = Arc::downgrade(&shards);
         metadata.subscribe(Box::new(move |before, after| {
             if !Arc::ptr_eq(&before.removed_topics, &after.removed_topics)
@@ -69,7 +67,11 @@ impl ShareCoordinator {
                 shards.image_changed();
             }
         }));
-        Self { shards, reset_listeners: RwLock::default() }
+        Self {
+            shards,
+            reset_listeners: RwLock::default(),
+            dead_letter_listeners: RwLock::default(),
+        }
     }
 }
 
@@ -142,8 +144,28 @@ impl Coordinators {
 
     /// Registers a function that is called when a state may have been initialized or deleted,
     /// before that operation resolves.
-    pub(in crate::broker) fn on_share_state_reset(&self, listener: ResetListener) {
+    pub(in crate::broker) fn on_share_state_reset(&self, listener: KeyListener) {
         self.share_state.reset_listeners.write().push(listener);
+    }
+
+    /// Registers a function that is called for each share-partition that is loaded with unwritten
+    /// dead letters.
+    pub(in crate::broker) fn on_unwritten_dead_letters(&self, listener: KeyListener) {
+        self.share_state.dead_letter_listeners.write().push(listener);
+    }
+
+    fn run_share_effect(self: Arc<Self>, shard: PartitionIndex, effect: ShareStateEffect) {
+        match effect {
+            // Detached: the task ends with the sync of the snapshots.
+            ShareStateEffect::PruneLog => {
+                drop(env::spawn(async move { self.prune_share_state(shard).await }));
+            }
+            ShareStateEffect::ResumeDeadLetters(keys) => {
+                for notify in self.share_state.dead_letter_listeners.read().iter() {
+                    keys.iter().for_each(notify);
+                }
+            }
+        }
     }
 
     pub(in crate::broker) fn stop_share_state(&self) {

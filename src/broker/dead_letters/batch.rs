@@ -8,7 +8,7 @@ use std::io;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use super::{DeadLetter, DeadLetterCause};
+use super::{DeadLetter, DeadLetterCause, Undeliverable};
 use crate::broker::partition::Partition;
 use crate::config::share_settings::DeadLetterSettings;
 use crate::config::{Codec, TargetCodec};
@@ -41,20 +41,24 @@ type Built = (Offset, Option<Vec<u8>>);
 impl Copy<'_> {
     /// Builds one batch for a non-empty prefix of the range. Blocks.
     pub(super) fn build(&self, budget: &Arc<ByteBudget>) -> io::Result<Built> {
-        let (first, view) = (self.letter.first, self.source.offsets().view);
+        let (first, view) = (self.letter.remaining.start, self.source.offsets().view);
         if first < view.log_start {
             return self.pointers(first, view.log_start);
         }
-        let (mut batch, mut next) = (None::<BatchBuilder>, self.letter.last.plus(1));
+        let (mut batch, mut next) = (None::<BatchBuilder>, self.letter.remaining.end);
         let mut copied_end = first;
         let read = view.read_records(first..next, budget, &mut |record| {
+            let wanted = self.letter.records_from(record.offset).next();
+            let Some(wanted) = wanted.filter(|(offset, _)| *offset == record.offset) else {
+                return ControlFlow::Continue(());
+            };
             let bytes = self.letter_bytes(&record);
             if batch.as_ref().is_some_and(|it| it.len() + bytes > self.batch_bytes_target()) {
                 next = record.offset;
                 return ControlFlow::Break(());
             }
             let batch = batch.get_or_insert_with(|| self.builder(record.codec));
-            self.append(batch, record.offset, Some(&record));
+            self.append(batch, wanted, Some(&record));
             copied_end = record.offset.plus(1);
             ControlFlow::Continue(())
         });
@@ -84,21 +88,27 @@ impl Copy<'_> {
         Ok((next, Some(bytes)))
     }
 
-    /// Builds dead letters without their records for a prefix of `from..end`.
+    /// Builds dead letters without their records for a prefix of `from..end`. The record at `from`
+    /// must need one.
     fn pointers(&self, from: Offset, end: Offset) -> io::Result<Built> {
-        let (mut batch, mut next) = (self.builder(Codec::None), from);
-        let end = end.min(self.letter.last.plus(1));
-        while batch.is_empty()
-            || next < end && batch.len() + self.added_bytes() <= self.batch_bytes_target()
-        {
-            self.append(&mut batch, next, None);
-            next = next.plus(1);
+        let (mut batch, mut next) = (self.builder(Codec::None), end);
+        for wanted in self.letter.records_from(from).take_while(|(offset, _)| *offset < end) {
+            if !batch.is_empty() && batch.len() + self.added_bytes() > self.batch_bytes_target() {
+                next = wanted.0;
+                break;
+            }
+            self.append(&mut batch, wanted, None);
         }
         Ok((next, Some(batch.build()?)))
     }
 
-    fn append(&self, batch: &mut BatchBuilder, offset: Offset, record: Option<&StoredRecord<'_>>) {
-        let DeadLetter { key, delivery_count, cause, .. } = self.letter;
+    fn append(
+        &self,
+        batch: &mut BatchBuilder,
+        (offset, range): (Offset, &Undeliverable),
+        record: Option<&StoredRecord<'_>>,
+    ) {
+        let (key, Undeliverable { delivery_count, cause, .. }) = (&self.letter.key, range);
         let message = match cause {
             DeadLetterCause::Rejected => "Offset rejected by client.",
             DeadLetterCause::DeliveryLimit => "Offset delivery count exceeded the threshold.",

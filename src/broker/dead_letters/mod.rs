@@ -11,6 +11,7 @@ mod batch;
 mod stats;
 mod target;
 
+use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -32,15 +33,58 @@ use crate::types::Offset;
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
 
+/// Ranges further apart than this are read separately.
+const GAP_OFFSETS_MAX: i64 = 1_000;
+
 /// Consecutive records that a share group has given up on.
-#[derive(Clone, Debug)]
-pub(crate) struct DeadLetter {
-    pub(crate) key: SharePartitionKey,
-    pub(crate) first: Offset,
-    /// Inclusive.
-    pub(crate) last: Offset,
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Undeliverable {
+    pub(crate) offsets: Range<Offset>,
     pub(crate) delivery_count: i16,
     pub(crate) cause: DeadLetterCause,
+}
+
+/// Nearby ranges of one share-partition, which are copied in one pass over the log.
+#[derive(Clone, Debug)]
+pub(crate) struct DeadLetter {
+    key: SharePartitionKey,
+    /// Sorted, disjoint and not empty.
+    ranges: Arc<[Undeliverable]>,
+    /// The offsets from the first unwritten record to the end of the last range.
+    remaining: Range<Offset>,
+}
+
+impl DeadLetter {
+    pub(crate) fn group(key: &SharePartitionKey, mut ranges: Vec<Undeliverable>) -> Vec<Self> {
+        ranges.sort_unstable_by_key(|range| range.offsets.start);
+        let runs = ranges.chunk_by(|a, b| b.offsets.start <= a.offsets.end.plus(GAP_OFFSETS_MAX));
+        let letter = |run: &[Undeliverable]| {
+            let remaining = run[0].offsets.start..run[run.len() - 1].offsets.end;
+            Self { key: key.clone(), ranges: run.into(), remaining }
+        };
+        runs.map(letter).collect()
+    }
+
+    /// The remaining records from `offset` on, each with its range.
+    fn records_from(&self, offset: Offset) -> impl Iterator<Item = (Offset, &Undeliverable)> {
+        let from = offset.max(self.remaining.start);
+        let first = self.ranges.partition_point(|range| range.offsets.end <= from);
+        self.ranges[first..].iter().flat_map(move |range| {
+            let offsets = range.offsets.start.max(from).get()..range.offsets.end.get();
+            offsets.map(move |offset| (Offset::new(offset), range))
+        })
+    }
+
+    fn remaining_records(&self) -> u64 {
+        let from = self.remaining.start;
+        let length = |it: &Undeliverable| it.offsets.end.get() - it.offsets.start.max(from).get();
+        self.ranges.iter().map(|range| length(range).max(0).unsigned_abs()).sum()
+    }
+
+    fn skip_to(&mut self, offset: Offset) {
+        let next = self.records_from(offset).next().map(|(offset, _)| offset);
+        self.remaining.start = next.unwrap_or(self.remaining.end);
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,18 +147,22 @@ impl DeadLetters {
         })
     }
 
-    /// Resolves when the dead letters are durable, or are no longer wanted because the group has no
-    /// dead-letter topic or the source topic is gone. Dropping the future ends the retries.
-    pub(in crate::broker) fn write(self: &Arc<Self>, mut letter: DeadLetter) -> BoxFuture<()> {
+    /// Returns the ranges when their dead letters are durable, or are no longer wanted because the
+    /// group has no dead-letter topic or the source topic is gone. Dropping the future
+    /// ends the retries.
+    pub(in crate::broker) fn write(
+        self: &Arc<Self>,
+        mut letter: DeadLetter,
+    ) -> BoxFuture<Arc<[Undeliverable]>> {
         let (this, mut waiting) = (Arc::clone(self), self.stats.begin(&letter));
         Box::pin(async move {
             let mut delay = RETRY_DELAY_MIN;
-            while letter.first <= letter.last {
+            while !letter.remaining.is_empty() {
                 let changed = this.metadata_changed.notified();
                 match this.write_batch(letter.clone()).await {
                     Ok((next, letters)) => {
-                        waiting.advance(next.get() - letter.first.get(), letters);
-                        letter.first = next;
+                        letter.skip_to(next);
+                        waiting.advance(letter.remaining_records(), letters);
                     }
                     // The range must stay archiving, so that the next start writes it.
                     Err(WriteError::Closed) => std::future::pending().await,
@@ -125,6 +173,7 @@ impl DeadLetters {
                     }
                 }
             }
+            letter.ranges
         })
     }
 
@@ -161,7 +210,7 @@ fn append_batch(
     broker: &Broker,
     letter: &DeadLetter,
 ) -> Result<(Offset, Option<Appended>), WriteError> {
-    let (key, end) = (&letter.key, letter.last.plus(1));
+    let (key, end) = (&letter.key, letter.remaining.end);
     let Some(settings) = broker.coordinators.share_settings(&key.group).dead_letters else {
         return Ok((end, None));
     };

@@ -44,8 +44,7 @@ impl Stats {
     }
 
     pub(super) fn begin(self: &Arc<Self>, letter: &DeadLetter) -> Waiting {
-        let (group, records) =
-            (&letter.key.group, letter.last.get().abs_diff(letter.first.get()) + 1);
+        let (group, records) = (&letter.key.group, letter.remaining_records());
         let mut groups = self.groups.lock();
         if groups.len() >= GROUPS_MAX && !groups.contains_key(group) {
             groups.retain(|_, counts| counts.waiting > 0);
@@ -60,10 +59,9 @@ impl Stats {
 }
 
 impl Waiting {
-    /// Records that `records` offsets are done, for which `letters` dead letters were written.
-    pub(super) fn advance(&mut self, records: i64, letters: u64) {
-        let records = records.unsigned_abs().min(self.records);
-        self.records -= records;
+    /// Records that `letters` dead letters were written, and `remaining` records still wait.
+    pub(super) fn advance(&mut self, remaining: u64, letters: u64) {
+        let records = std::mem::replace(&mut self.records, remaining) - remaining;
         let mut groups = self.stats.groups.lock();
         let Some(counts) = groups.get_mut(&self.group) else { return };
         counts.waiting -= records;
@@ -96,7 +94,7 @@ impl Waiting {
 impl Drop for Waiting {
     fn drop(&mut self) {
         if self.records > 0 {
-            self.advance(i64::MAX, 0);
+            self.advance(0, 0);
         }
     }
 }

@@ -4,21 +4,18 @@
 
 use std::collections::VecDeque;
 use std::future::pending;
-use std::ops::Range;
 use std::sync::Arc;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use super::SharePartitionError;
-use super::acquisition::Undeliverable;
 use super::load::load;
 use super::partition::{PendingWrite, SharePartition};
 use crate::broker::coordinators::ShareStateError;
-use crate::broker::dead_letters::DeadLetter;
+use crate::broker::dead_letters::{DeadLetter, Undeliverable};
 use crate::broker::step::BoxFuture;
 use crate::env;
-use crate::types::Offset;
 
 pub(super) fn spawn(partition: Arc<SharePartition>) {
     let driver =
@@ -31,7 +28,7 @@ struct Driver {
     partition: Arc<SharePartition>,
     writes: VecDeque<PendingWrite>,
     /// Each yields its offsets when their dead letters are durable. The window bounds them.
-    dead_letters: FuturesUnordered<BoxFuture<Range<Offset>>>,
+    dead_letters: FuturesUnordered<BoxFuture<Arc<[Undeliverable]>>>,
 }
 
 impl Driver {
@@ -69,9 +66,11 @@ impl Driver {
                     partition.on_timer()?;
                 }
                 result = or_pending(write) => self.on_written(result)?,
-                Some(offsets) = self.dead_letters.next() => {
+                Some(ranges) = self.dead_letters.next() => {
                     let policy = &partition.group.settings().policy;
-                    partition.change(policy, |records, _, _| records.finish_archiving(offsets))?;
+                    partition.change(policy, |records, _, _| {
+                        ranges.iter().for_each(|it| records.finish_archiving(it.offsets.clone()));
+                    })?;
                 }
                 () = partition.has_work.notified() => {}
                 () = &mut shutdown, if is_flushed => return Ok(()),
@@ -92,14 +91,8 @@ impl Driver {
         result?;
         let write = self.writes.pop_front().expect("the first write has completed");
         self.partition.confirm(write.number);
-        for Undeliverable { offsets, delivery_count, cause } in write.undeliverable {
-            let (first, last) = (offsets.start, offsets.end.plus(-1));
-            let letter = DeadLetter { key: key.clone(), first, last, delivery_count, cause };
-            let written = self.partition.group.delivery.dead_letters.write(letter);
-            self.dead_letters.push(Box::pin(async move {
-                written.await;
-                offsets
-            }));
+        for letter in DeadLetter::group(&key, write.undeliverable) {
+            self.dead_letters.push(self.partition.group.delivery.dead_letters.write(letter));
         }
         Ok(())
     }

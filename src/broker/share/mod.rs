@@ -103,6 +103,12 @@ impl ShareDelivery {
                 this.unload(key);
             }
         }));
+        let weak = Arc::downgrade(&this);
+        coordinators.on_unwritten_dead_letters(Box::new(move |key| {
+            if let Some(this) = weak.upgrade() {
+                this.resume_dead_letters(key);
+            }
+        }));
         this
     }
 
@@ -126,6 +132,16 @@ impl ShareDelivery {
             groups.insert(Arc::clone(&group.name), Arc::downgrade(&group));
             group
         })
+    }
+
+    /// Loads a share-partition without waiting for a fetch. It stays loaded until its dead letters
+    /// are written. If there is no memory for it, the next fetch loads it.
+    fn resume_dead_letters(self: &Arc<Self>, key: &SharePartitionKey) {
+        let image = self.metadata.image();
+        let state = image.topic_by_id(key.topic_id).and_then(|it| it.partition(key.partition));
+        let Some(state) = state else { return };
+        let id = TopicIdPartition { topic_id: key.topic_id, partition: key.partition };
+        drop(self.find_or_add_group(&key.group).attach(id, state.leader_epoch));
     }
 
     /// Forgets a share-partition whose stored state has been replaced.

@@ -16,10 +16,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
-use super::acquisition::{Acquisitions, DeliveryCounts, Policy, Undeliverable};
+use super::acquisition::{Acquisitions, DeliveryCounts, Policy};
 use super::group::Group;
 use super::{SharePartitionError, TopicIdPartition};
 use crate::broker::coordinators::ShareStateError;
+use crate::broker::dead_letters::Undeliverable;
 use crate::broker::partition::FetchPurgatory;
 use crate::broker::step::BoxFuture;
 use crate::coordinator::share_state::{SharePartitionKey, ShareState};

@@ -2,7 +2,7 @@
 //! `ShareCoordinatorShard`), as the state machine of one `__share_group_state` partition.
 //!
 //! It stores what the leader of a partition reports, and decides nothing about delivery. The topic
-//! is not compacted, so a shard that has accumulated enough records emits [`PruneLog`]; the broker
+//! is not compacted, so a shard that has accumulated enough records asks for pruning; the broker
 //! then has it write a snapshot of every share-partition, and deletes the records before those.
 
 mod batches;
@@ -62,9 +62,14 @@ pub(crate) enum Rejection {
     UnknownPartition,
 }
 
-/// Asks the broker to delete the redundant records of the shard's log.
+/// Work that a shard delegates to the broker.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct PruneLog;
+pub(crate) enum ShareStateEffect {
+    /// Delete the redundant records of the shard's log.
+    PruneLog,
+    /// These share-partitions have records whose dead letters may not have been written.
+    ResumeDeadLetters(Vec<SharePartitionKey>),
+}
 
 type Reply = Result<Option<ShareState>, Rejection>;
 type StateTurn<'a> = Turn<'a, ShareStates>;
@@ -75,7 +80,7 @@ impl Machine for ShareStates {
     type Record = ShareRecord;
     type Hard = StoredStates;
     type Timer = Infallible;
-    type Errand = PruneLog;
+    type Errand = ShareStateEffect;
 
     fn decide(&mut self, turn: &mut StateTurn<'_>, command: ShareStateCommand, token: Token) {
         use ShareStateCommand as Command;
@@ -110,6 +115,14 @@ impl Machine for ShareStates {
     fn loaded(&mut self, turn: &mut StateTurn<'_>) {
         self.image_changed(turn);
         self.prune_if_due(turn);
+        let is_archiving = |key: &&SharePartitionKey| {
+            let mut batches = turn.hard().get(key).into_iter().flat_map(|it| &it.state.batches);
+            batches.any(|batch| batch.state == DeliveryState::Archiving)
+        };
+        let keys: Vec<_> = turn.hard().keys().filter(is_archiving).cloned().collect();
+        if !keys.is_empty() {
+            turn.emit(ShareStateEffect::ResumeDeadLetters(keys));
+        }
     }
 
     fn image_changed(&mut self, turn: &mut StateTurn<'_>) {
@@ -180,7 +193,7 @@ impl ShareStates {
         let (records, keys) = (turn.hard().records(), turn.hard().keys().len() as u64);
         if records - self.records_at_prune >= PRUNE_RECORDS_MIN + PRUNE_RECORDS_PER_KEY * keys {
             self.records_at_prune = records;
-            turn.emit(PruneLog);
+            turn.emit(ShareStateEffect::PruneLog);
         }
     }
 }

@@ -27,7 +27,7 @@ const KAFKAS_VALUES: [(&str, &str); 3] = [
     ),
 ];
 
-type Shard = TestShard<ShareStates, Vec<KeyValue>, PruneLog>;
+type Shard = TestShard<ShareStates, Vec<KeyValue>, ShareStateEffect>;
 
 impl Log<ShareStates> for Vec<KeyValue> {
     fn append(&mut self, write: &Write<ShareRecord>) {
@@ -173,7 +173,7 @@ fn a_long_log_is_pruned_without_changing_the_state() {
     for start in 0..PRUNE_RECORDS_MIN as i64 {
         write(&mut shard, 1, start, &[batch(start + 1, start + 1, Acknowledged, 1)]).unwrap();
     }
-    assert_eq!(shard.effects_emitted, [PruneLog]);
+    assert_eq!(shard.effects_emitted, [ShareStateEffect::PruneLog]);
     let redundant = shard.log.len();
     write(&mut shard, 1, 30_000, &[batch(30_002, 30_002, Archived, 1)]).unwrap();
     shard.call(Command::SnapshotAll).unwrap();

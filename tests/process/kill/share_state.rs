@@ -65,6 +65,29 @@ fn the_state_survives_the_pruning_of_its_log() {
     broker.stop();
 }
 
+#[test]
+fn unwritten_dead_letters_are_resumed_after_a_kill_without_a_fetch() {
+    let (data, address) = (DataDirectories::one(), free_address());
+    let run = |words: &str| {
+        highwater(&Vec::from_iter(words.split(' ').chain(["--broker", &address])));
+    };
+    let mut broker = BrokerProcess::start(data.path(), &address, &[]);
+    create_topic(&address, "jobs", 1);
+    let records = batch(&[(&b"job"[..], 1_700_000_000_000)], None);
+    assert_eq!(connect(&address).produce("jobs", records).unwrap().error_code, 0);
+    run("queue alter g --set errors.deadletterqueue.topic.name=dlq.g");
+    run("queue reset g --topic jobs --to-earliest --execute");
+    run("queue receive g --topic jobs --max 1 --ack reject");
+    broker.kill();
+
+    let mut broker = BrokerProcess::start(data.path(), &address, &[]);
+    let mut connection = connect(&address);
+    run("topic create dlq.g --set errors.deadletterqueue.group.enable=true");
+    let (letters, _) = connection.fetch(&fetch_at("dlq.g", 0, 0, TIMEOUT / 2)).unwrap();
+    assert_eq!(letters[0].header("__dlq.errors.offset").as_deref(), Some("0"));
+    broker.stop();
+}
+
 fn accept_one_by_one(connection: &mut Connection, member: &mut ShareMember, batches: i64) {
     for _ in 0..batches {
         let response = connection.call(1, &member.fetch(1, &[])).unwrap();

@@ -104,6 +104,20 @@ async fn a_large_range_is_copied_in_order_and_an_oversized_record_becomes_a_poin
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn scattered_rejections_get_their_own_dead_letters_only() {
+    let mut queue = Queue::start(&[TARGET, COPY]).await;
+    queue.admin.create("dlq.g", 1, &[ENABLED, ("max.message.bytes", "5000")]).await;
+    let mut worker = queue.acquire(&Vec::from_iter((0..1_900).map(job)), Codec::Zstd).await;
+    let offsets = Vec::from_iter((3..300).step_by(7).chain([1_898, 1_899]));
+    let verdicts = Vec::from_iter(offsets.iter().map(|&offset| (offset..=offset, REJECT)));
+    assert_eq!(worker.acknowledge(&verdicts).await, 0);
+    let mut letters = Vec::from_iter(queue.dead_letters(offsets.len()).await.iter().map(content));
+    letters.sort_by_key(|letter| letter.value.as_ref().unwrap().parse::<i64>().unwrap());
+    assert_eq!(letters, Vec::from_iter(offsets.iter().map(|&it| rejected(job(it), it))));
+    queue.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_unusable_topic_shows_in_health_and_loses_no_dead_letter() {
     let mut queue = Queue::start(&[TARGET, COPY]).await;
     queue.admin.create("dlq.g", 1, &[]).await;

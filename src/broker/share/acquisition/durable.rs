@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::ranges::{Ranges, State, Status};
 use super::{Acquisitions, DeliveryCounts, Policy};
-use crate::broker::dead_letters::DeadLetterCause;
+use crate::broker::dead_letters::{DeadLetterCause, Undeliverable};
 use crate::coordinator::share_state::{DeliveryState, StateBatch};
 use crate::env::SeededRandom;
 use crate::types::Offset;
@@ -12,14 +12,6 @@ use crate::types::Offset;
 /// Finished ranges are merged once they outnumber the other ranges by this many. That takes more
 /// offsets than Kafka's default bounds allow a window.
 const SPARE_FINISHED_RANGES_MAX: usize = 4_096;
-
-/// Records that need a dead letter.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::broker::share) struct Undeliverable {
-    pub(in crate::broker::share) offsets: Range<Offset>,
-    pub(in crate::broker::share) delivery_count: i16,
-    pub(in crate::broker::share) cause: DeadLetterCause,
-}
 
 /// The changes since the previous update.
 #[derive(Debug)]

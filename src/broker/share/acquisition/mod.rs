@@ -33,9 +33,9 @@ use std::time::Duration;
 pub(crate) use self::acknowledge::{AcknowledgeError, AcknowledgeType, Acknowledgement};
 pub(crate) use self::acquire::{AcquireMode, AcquiredRange};
 pub(super) use self::acquire::{Acquired, Claim};
-pub(super) use self::durable::Undeliverable;
 pub(super) use self::policy::Policy;
 use self::ranges::{Ranges, State, Status};
+use crate::broker::dead_letters::Undeliverable;
 use crate::env::SeededRandom;
 use crate::types::Offset;
 
