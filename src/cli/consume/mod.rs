@@ -30,9 +30,6 @@ use crate::types::Offset;
 /// The maximum size of a fetch response.
 const FETCH_BYTES: i32 = 8 * 1024 * 1024;
 
-/// How long the broker may delay a fetch when there are no new records.
-const FETCH_WAIT: Duration = Duration::from_secs(5);
-
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -215,13 +212,21 @@ async fn catch_up(
             topic,
             partition,
             offset,
-            wait: FETCH_WAIT,
+            wait: Duration::ZERO,
             bytes_max: FETCH_BYTES,
             isolation,
         };
         let (fetched, aborted) = cluster.fetch(from).await?;
+        // A throttled response has no high watermark.
+        let is_complete = fetched.high_watermark >= range.end;
         let decoded = decode(FetchedPartition { offset, fetched, aborted }, range.end);
         let decoded = decoded.map_err(CommandError::Failed)?;
+        if decoded.next_offset == offset && is_complete {
+            if !arguments.follow {
+                note(&format!("{topic}-{partition}: the records from offset {offset} are not due"));
+            }
+            break;
+        }
         printer.print(topic, partition, &decoded.records, decoded.bytes)?;
         offset = decoded.next_offset;
     }

@@ -139,6 +139,9 @@ impl Redrive<'_> {
                 )));
             }
             self.lost += u64::from(!exists);
+            if chunk.first().is_some_and(|it: &Letter| self.target(it) != self.target(&letter)) {
+                self.send(std::mem::take(&mut chunk), (partition, offset)).await?;
+            }
             bytes += letter.record.memory_bytes();
             chunk.extend(exists.then_some(letter));
             if chunk.len() == per_chunk || bytes >= CHUNK_BYTES_MAX {
@@ -149,32 +152,39 @@ impl Redrive<'_> {
         self.send(chunk, (partition, end)).await
     }
 
-    /// Produces a chunk, and then commits `position`.
+    fn target<'l>(&'l self, letter: &'l Letter) -> &'l str {
+        self.arguments.to.as_ref().unwrap_or(&letter.source.topic)
+    }
+
+    /// Produces a chunk with one target, and then commits `position`. After a failure it commits
+    /// the offset of the first dead letter that was not acknowledged.
     async fn send(
         &mut self,
-        chunk: Vec<Letter>,
-        position: (PartitionIndex, Offset),
+        mut chunk: Vec<Letter>,
+        (partition, mut end): (PartitionIndex, Offset),
     ) -> Result<(), CommandError> {
-        let RedriveArguments { filter, to, dry_run, .. } = self.arguments;
-        let mut by_topic: BTreeMap<String, Vec<Letter>> = BTreeMap::new();
-        for mut letter in chunk {
-            count_redrive(&mut letter.record);
-            by_topic
-                .entry(to.as_ref().unwrap_or(&letter.source.topic).clone())
-                .or_default()
-                .push(letter);
-        }
-        for (topic, letters) in by_topic {
+        let RedriveArguments { filter, dry_run, .. } = self.arguments;
+        let mut result = Ok(());
+        if let Some(topic) = chunk.first().map(|letter| self.target(letter).to_owned()) {
+            let mut count = chunk.len();
             if !dry_run {
-                self.wait_for_rate(letters.len()).await;
-                self.produce(&topic, &letters).await?;
+                chunk.iter_mut().for_each(|letter| count_redrive(&mut letter.record));
+                self.wait_for_rate(count).await;
+                if let Some((index, error)) = self.produce(&topic, &chunk).await? {
+                    (count, end) = (index, chunk[index].record.offset);
+                    result = Err(CommandError::Failed(format!(
+                        "cannot redrive {}: {error}\nIf it is too large, use --codec, or --to \
+                         with a topic that allows its size.",
+                        chunk[index].source
+                    )));
+                }
             }
-            *self.sent.entry(topic).or_default() += letters.len() as u64;
+            *self.sent.entry(topic).or_default() += count as u64;
         }
-        if *dry_run {
-            return Ok(());
+        if !dry_run {
+            Positions::commit(&mut self.cluster, self.queue, filter, (partition, end)).await?;
         }
-        Positions::commit(&mut self.cluster, self.queue, filter, position).await
+        result
     }
 
     async fn wait_for_rate(&mut self, records: usize) {
@@ -184,7 +194,12 @@ impl Redrive<'_> {
             self.clock.monotonic() + Duration::from_secs(records as u64) / rate.get();
     }
 
-    async fn produce(&mut self, topic: &str, letters: &[Letter]) -> Result<(), CommandError> {
+    /// Returns the index of the first letter that was not written, with the reason.
+    async fn produce(
+        &mut self,
+        topic: &str,
+        letters: &[Letter],
+    ) -> Result<Option<(usize, CommandError)>, CommandError> {
         let described = self.cluster.describe(Topics::Named(&[topic])).await?;
         let options = SenderOptions {
             topic,
@@ -199,8 +214,8 @@ impl Redrive<'_> {
             usize::try_from(partition.get()).is_ok_and(|index| index < sender.partition_count())
         };
         let keeps_partition = self.arguments.to.is_none();
-        let lines = letters.iter().map(|Letter { record, source, .. }| Line {
-            number: record.offset.get().unsigned_abs(),
+        let lines = (0..).zip(letters).map(|(number, Letter { record, source, .. })| Line {
+            number,
             key: record.key.as_deref(),
             value: record.value.as_deref(),
             headers: &record.headers,
@@ -208,7 +223,8 @@ impl Redrive<'_> {
             partition: Some(source.partition).filter(|it| keeps_partition && exists(it)),
         });
         let lines: Vec<_> = lines.collect();
-        sender.send(&lines).await
+        let failure = sender.send(&lines).await.err();
+        Ok(failure.map(|error| (sender.first_unwritten.unwrap_or(0) as usize, error)))
     }
 
     fn report(&self, out: &mut dyn Write) -> Result<(), CommandError> {

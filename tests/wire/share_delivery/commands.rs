@@ -84,6 +84,35 @@ async fn a_pointer_to_a_deleted_record_stops_a_redrive_until_it_is_skipped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_record_that_cannot_be_redriven_is_named_and_earlier_ones_are_not_repeated() {
+    let mut queue = failed_jobs(&[TARGET]).await;
+    let large = encode(&[Message::new("x".repeat(5_000))], Default::default());
+    queue.admin.produce("t", 0, large.into()).await;
+    queue.run("queue receive g --topic t --max 2 --ack reject").await;
+    queue
+        .wait_for_metric("highwater_share_dead_letters_total{consumergroup=\"g\"}", Some(5.0))
+        .await;
+    queue.admin.create("retry", 1, &[("max.message.bytes", "1000")]).await;
+    for _ in 0..2 {
+        let failed = operator::run(&queue.admin.broker, "dlq redrive --group g --to retry").await;
+        assert!(failed.unwrap_err().to_string().starts_with("cannot redrive t-0 offset 4"));
+        assert_eq!(queue.run("consume retry").await, "a\nb\nc\nd\n");
+    }
+    let compressed = queue.run("dlq redrive --group g --to retry --codec zstd").await;
+    assert_eq!(compressed, "redrove 1 record to retry\n");
+    queue.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn consume_stops_before_the_records_that_a_delay_hides() {
+    let mut queue = failed_jobs(&[TARGET]).await;
+    queue.admin.create("later", 1, &[("highwater.delivery.delay.ms", "1h")]).await;
+    queue.admin.produce("later", 0, batch(&[b"hidden"])).await;
+    assert_eq!(queue.run("consume later").await, "");
+    queue.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn purging_keeps_the_records_of_others() {
     let queue = failed_jobs(&[TARGET]).await;
     let purged = queue.run("dlq purge --group other --dlq dlq.g").await;
