@@ -10,7 +10,7 @@ from .schema import TAGS
 from .world import HIGHWATER, KAFKA, SIDES
 
 TODAY_MS = 3_600_000
-TOLD = {"ErrorMessage", "BatchIndexErrorMessage", "Documentation"}
+TOLD = {"ErrorMessage", "AcknowledgeErrorMessage", "BatchIndexErrorMessage", "Documentation"}
 """Texts for people: that there is one must be the same, its words need not be."""
 GIVEN = {"TopicId": "topic", "ProducerId": "producer", "OngoingTxnProducerId": "producer", "SessionId": "session", "MemberId": "member",
          "Leader": "member", "ClusterId": "cluster"}

@@ -18,7 +18,8 @@ from .world import HIGHWATER, KAFKA, SIDES, Pair, Twins
 
 NODE = 0
 SETTINGS = ["node.id=0", "num.partitions=2", "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=1",
-            "transaction.state.log.num.partitions=1", "log.cleaner.enable=false", "log.retention.ms=-1",
+            "transaction.state.log.num.partitions=1", "share.coordinator.state.topic.num.partitions=1",
+            "log.cleaner.enable=false", "log.retention.ms=-1",
             "log.initial.task.delay.ms=86400000", "log.retention.check.interval.ms=86400000",
             "num.network.threads=1", "num.io.threads=4", "authorizer.class.name="]
 SASL = "SASL_PLAINTEXT"
@@ -28,7 +29,7 @@ OURS = ["highwater.durability=os"]
 """As Kafka does it: what is appended is seen at once."""
 START_SECONDS = 60
 NOT_GENERATED = re.compile("UpdateFeatures|RaftVoter|Unregister|Share")
-"""A change to the cluster itself would outlast its chapter, and there are no values for the fields of share groups."""
+"""A change to the cluster itself would outlast its chapter, and share groups have chapters of their own."""
 
 
 class OlderKafka(Kafka):

@@ -31,18 +31,18 @@ CONCURRENT_TRANSACTIONS = 51
 AGAIN_SECONDS = 2
 
 
-def play(lab, tally, requests):
+def play(lab, tally, requests, kind=None):
     """Chapter after chapter, until there were so many requests."""
     for number in itertools.count():
         if tally.requests >= requests:
             return
         if number % 20 == 0:
             progress(f"chapter {number}: {tally.requests} requests, {len(tally.unreasoned)} kinds of differences")
-        play_chapter(lab, tally, number)
+        play_chapter(lab, tally, number, kind=kind)
 
 
-def play_chapter(lab, tally, number, count=REQUESTS):
-    chapter = Chapter(tally.seed, number, lab)
+def play_chapter(lab, tally, number, count=REQUESTS, kind=None):
+    chapter = (kind or Chapter)(tally.seed, number, lab)
     for request, findings in chapter.run(count):
         chapter.is_over = tally.add(request, findings)
 

@@ -4,7 +4,7 @@ from .cli import Cli
 from .clients import Clients
 from .clients_old import OldClients
 from .connect import Connect
-from .differential import Differential, DifferentialAcls
+from .differential import Differential, DifferentialAcls, DifferentialShare
 from .groups import Groups
 from .junit import Junit, JunitStreams
 from .karapace import Karapace
@@ -21,5 +21,5 @@ from .verifiable import Verifiable
 
 SUITES = {suite.name: suite for suite in (
     Clients, OldClients, Groups, ShareGroups, Transactions, Logins, Cli, Reports, Verifiable, KafkaPython, RustRdkafka, Rskafka, ConfluentJavascript, Connect,
-    Differential, DifferentialAcls, MirrorMaker, Karapace,
+    Differential, DifferentialAcls, DifferentialShare, MirrorMaker, Karapace,
     Librdkafka, LibrdkafkaConsumerProtocol, LibrdkafkaSaslSsl, Junit, JunitStreams)}

@@ -2,6 +2,7 @@
 
 import time
 
+from differential import share
 from differential.lab import OURS, RESTRICTED, SASL, SETTINGS, Lab
 from differential.script import play
 from differential.tally import Tally
@@ -19,6 +20,7 @@ class Differential(Suite):
     about = "20,000 generated requests, valid and invalid, for every API version, comparing responses with Kafka"
     settings = SETTINGS + OURS
     requests = REQUESTS
+    is_share = False
 
     def prepare(self, lab):
         if ":" in lab.options.broker:
@@ -28,9 +30,11 @@ class Differential(Suite):
     def run(self, lab):
         seed = lab.options.seed if lab.options.seed is not None else time.time_ns() % 1_000_000
         progress(f"--seed {seed}")
-        both, tally, began = Lab.beside(lab.server, lab.work), Tally(seed, bool(self.protocols)), time.monotonic()
+        both, tally, began = Lab.beside(lab.server, lab.work), Tally(seed, bool(self.protocols), self.is_share), time.monotonic()
         try:
-            play(both, tally, self.requests)
+            if self.is_share:
+                share.enable(both)
+            play(both, tally, self.requests, share.ShareChapter if self.is_share else None)
         finally:
             both.stop_kafka()
         progress(tally.sum(time.monotonic() - began))
@@ -44,3 +48,10 @@ class DifferentialAcls(Differential):
     settings = SETTINGS + RESTRICTED + OURS
     protocols = (SASL,)
     requests = 5_000
+
+
+class DifferentialShare(Differential):
+    name = "differential-share"
+    about = "1,000 such requests to share groups"
+    requests = 1_000
+    is_share = True
