@@ -22,6 +22,7 @@ const LICENCES: &[&str] = &[
     "CC0-1.0",
     "ISC",
     "MIT",
+    "MIT-0",
     "Unicode-3.0",
     "Unlicense",
     "Zlib",
@@ -34,6 +35,16 @@ const DUPLICATES: &[(&str, &str)] = &[
     ("hashbrown", "dashmap 6 uses 0.14, and kafka-protocol a newer one"),
     ("syn", "some derive macros still take 2; nothing of it is in the binary"),
 ];
+
+/// The same for the feature `gateway`. Its crates are checked only in a build with the feature,
+/// because another build does not download them.
+const GATEWAY_DUPLICATES: &[(&str, &str)] = &[
+    ("base64", "boon and tonic use 0.22"),
+    ("heck", "ouroboros, a macro of apache-avro, uses 0.4; nothing of it is in the binary"),
+    ("prettyplease", "macros and code generators use two; nothing of it is in the binary"),
+];
+
+const HAS_GATEWAY: bool = cfg!(feature = "gateway");
 
 #[test]
 fn every_dependency_has_a_permissive_licence() {
@@ -58,11 +69,12 @@ fn no_dependency_is_there_twice_without_a_reason() {
         .filter(|(_, v)| v.len() > 1)
         .map(|(name, v)| format!("{name} {v:?}"))
         .collect();
+    let accepted = [DUPLICATES, if HAS_GATEWAY { GATEWAY_DUPLICATES } else { &[] }].concat();
     let known =
-        |line: &&String| DUPLICATES.iter().any(|(name, _)| line.starts_with(&format!("{name} ")));
+        |line: &&String| accepted.iter().any(|(name, _)| line.starts_with(&format!("{name} ")));
     let unknown: Vec<&String> = twice.iter().filter(|line| !known(line)).collect();
     assert!(unknown.is_empty(), "two versions of one crate: {unknown:?}");
-    for (name, _) in DUPLICATES {
+    for (name, _) in accepted {
         assert!(
             twice.iter().any(|line| line.starts_with(&format!("{name} "))),
             "{name} has only one version now: remove it from DUPLICATES"
@@ -87,6 +99,7 @@ fn packages() -> Vec<Package> {
             "--filter-platform",
             &host(),
         ])
+        .args(HAS_GATEWAY.then_some("--features=gateway"))
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .output()
         .expect("cargo runs");
