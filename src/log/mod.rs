@@ -46,6 +46,16 @@ pub use codec::record;
 pub use codec::scan;
 #[cfg(test)]
 pub(crate) use codec::test_bytes;
+#[cfg(any(feature = "cli", feature = "gateway"))]
+pub(crate) use codec::{
+    aborted::AbortedFilter,
+    owned::{OwnedHeader, OwnedRecord},
+};
+#[cfg(feature = "gateway")]
+pub(crate) use codec::{
+    builder::{BatchBuilder, BatchTemplate},
+    scan::{StoredBatch, scan as scan_batches},
+};
 pub use error::{AppendError, OpenError};
 pub(crate) use partitioner::partition_of;
 pub(crate) use producer_state::ProducerMemory;
@@ -53,6 +63,8 @@ pub use producer_state::verification::StaleEpoch;
 pub(crate) use read::batches::{BatchQuery, BatchRead, BatchSpan};
 pub use read::entries::{LogEntry, LogEntryKind};
 pub(crate) use read::records::StoredRecord;
+#[cfg(feature = "gateway")]
+pub(crate) use read::records::visit_batch;
 pub use read::view::{
     AbortedTransaction, Isolation, LogView, OffsetAtTime, ReadError, ReadLimit, TimeQuery,
 };

@@ -7,33 +7,12 @@ use std::io::{self, Write};
 use crate::log::batch::HEADER_LEN;
 use crate::log::reader::RecordReader;
 use crate::log::scan::StoredBatch;
-use crate::types::{Offset, Timestamp};
+pub(super) use crate::log::{OwnedHeader as Header, OwnedRecord as Record};
 
 /// The limit on the decompressed size of a batch.
 const DECOMPRESSED_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// A record header: a name and a nullable value.
-pub(super) type Header = (String, Option<Vec<u8>>);
-
-/// A decoded record.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Record {
-    pub(super) offset: Offset,
-    pub(super) timestamp: Timestamp,
-    pub(super) key: Option<Vec<u8>>,
-    pub(super) value: Option<Vec<u8>>,
-    pub(super) headers: Vec<Header>,
-}
-
 impl Record {
-    /// The approximate memory that the record occupies.
-    pub(super) fn memory_bytes(&self) -> usize {
-        let len = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
-        let headers = self.headers.iter();
-        let headers = headers.map(|(name, value)| size_of::<Header>() + name.len() + len(value));
-        size_of::<Self>() + len(&self.key) + len(&self.value) + headers.sum::<usize>()
-    }
-
     /// Writes the headers, comma-separated, with `separator` between each name and value.
     pub(super) fn write_headers(
         &self,
@@ -87,6 +66,7 @@ pub(super) fn read(batch: &StoredBatch<'_>) -> Result<Vec<Record>, String> {
 mod tests {
     use super::*;
     use crate::log::builder::{BatchBuilder, BatchTemplate};
+    use crate::types::{Offset, Timestamp};
 
     #[test]
     fn null_and_empty_are_distinct() {

@@ -6,14 +6,19 @@
 //! - [`reader`], `stored_records`: record iteration with streaming decompression.
 //! - [`builder`], `marker`: building data batches and transaction markers.
 //! - [`compress`]: gzip, snappy, lz4 and zstd.
+//! - `aborted`, `owned`: what a consumer does with records.
 //! - `cursor`: the bounds-checked byte reader.
 
+#[cfg(any(feature = "cli", feature = "gateway"))]
+pub(super) mod aborted;
 pub mod batch;
 pub mod builder;
 pub mod compress;
 pub(super) mod cursor;
 pub mod legacy;
 pub(super) mod marker;
+#[cfg(any(feature = "cli", feature = "gateway"))]
+pub(super) mod owned;
 pub mod reader;
 pub mod record;
 pub mod scan;

@@ -15,7 +15,7 @@ use crate::log::codec::scan::StoredBatch;
 use crate::log::segment::FileKind;
 use crate::log::segment::access::Access;
 use crate::log::segment::batch_reader::BatchReader;
-use crate::types::Offset;
+use crate::types::{Offset, Timestamp};
 
 /// Small, because most ranges lie within one batch.
 const READ_BYTES: usize = 16 << 10;
@@ -24,6 +24,8 @@ const READ_BYTES: usize = 16 << 10;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StoredRecord<'a> {
     pub(crate) offset: Offset,
+    #[cfg_attr(not(feature = "gateway"), allow(dead_code, reason = "the gateway reads it"))]
+    pub(crate) timestamp: Timestamp,
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) value: Option<&'a [u8]>,
     /// `None` before magic 2.
@@ -78,7 +80,8 @@ impl LogView {
     }
 }
 
-fn visit_batch(
+/// [`LogView::read_records`] for one batch. An exhausted budget is an error of kind `OutOfMemory`.
+pub(crate) fn visit_batch(
     batch: &StoredBatch<'_>,
     range: &Range<Offset>,
     budget: &Arc<ByteBudget>,
@@ -88,8 +91,8 @@ fn visit_batch(
     let Some(header) = batch.header() else {
         let messages = LegacyMessages::read(batch, STORED_BYTES_MAX).map_err(invalid_data)?;
         return Ok(messages.iter().filter(|it| range.contains(&it.offset)).try_for_each(|it| {
-            let (offset, key, value) = (it.offset, it.key, it.value);
-            visit(StoredRecord { offset, key, value, headers: None, codec: Codec::None })
+            let (offset, timestamp, key, value) = (it.offset, it.timestamp, it.key, it.value);
+            visit(StoredRecord { offset, timestamp, key, value, headers: None, codec: Codec::None })
         }));
     };
     if header.is_control() {
@@ -101,7 +104,8 @@ fn visit_batch(
     while let Some(record) = reader.next() {
         let record = record.map_err(read_error)?;
         let (offset, key, value) = (record.offset(&header), record.key, record.value);
-        let stored = StoredRecord { offset, key, value, headers: Some(record.headers), codec };
+        let (timestamp, headers) = (record.timestamp(&header), Some(record.headers));
+        let stored = StoredRecord { offset, timestamp, key, value, headers, codec };
         if offset >= range.end || offset >= range.start && visit(stored).is_break() {
             return Ok(ControlFlow::Break(()));
         }

@@ -1,8 +1,8 @@
 //! Decodes the records of a fetch response.
 
-use super::aborted::AbortedFilter;
 use crate::cli::record::{self, Record};
 use crate::kafka::client::FetchedPartition;
+use crate::log::AbortedFilter;
 use crate::log::scan::scan;
 use crate::types::Offset;
 

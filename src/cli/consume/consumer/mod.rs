@@ -5,7 +5,6 @@
 //! confirms it once it has flushed the records. Only confirmed offsets are committed: after a
 //! crash, records can be delivered again, but none is skipped.
 
-mod aborted;
 mod decode;
 mod group;
 mod position;

@@ -2,12 +2,12 @@
 
 use std::collections::HashSet;
 
-use crate::log::batch::BatchHeader;
+use super::batch::BatchHeader;
 use crate::types::{Offset, ProducerId};
 
 /// The aborted transactions of one fetch response.
 #[derive(Debug)]
-pub(super) struct AbortedFilter {
+pub(crate) struct AbortedFilter {
     /// The producer id and first offset of each aborted transaction not reached yet, lowest offset
     /// last.
     pending: Vec<(ProducerId, Offset)>,

@@ -1,0 +1,27 @@
+//! A record that has been copied out of its batch, for consumers.
+
+use crate::types::{Offset, Timestamp};
+
+/// A record header: a name and a nullable value.
+pub(crate) type OwnedHeader = (String, Option<Vec<u8>>);
+
+/// A decoded record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct OwnedRecord {
+    pub(crate) offset: Offset,
+    pub(crate) timestamp: Timestamp,
+    pub(crate) key: Option<Vec<u8>>,
+    pub(crate) value: Option<Vec<u8>>,
+    pub(crate) headers: Vec<OwnedHeader>,
+}
+
+impl OwnedRecord {
+    /// The approximate memory that the record occupies.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let len = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
+        let headers = self.headers.iter();
+        let headers =
+            headers.map(|(name, value)| size_of::<OwnedHeader>() + name.len() + len(value));
+        size_of::<Self>() + len(&self.key) + len(&self.value) + headers.sum::<usize>()
+    }
+}
