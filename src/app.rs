@@ -28,6 +28,7 @@
 mod blueprint;
 mod directories;
 mod embedded;
+mod gateway;
 mod hosted;
 #[cfg(test)]
 mod metrics_page;
@@ -98,7 +99,7 @@ pub enum StartError {
     /// A Kafka listener cannot be bound, or its TLS or SASL settings are invalid.
     #[error(transparent)]
     Listener(#[from] BindError),
-    /// The HTTP listener cannot be bound.
+    /// The HTTP listener or the gateway cannot be bound.
     #[error("the HTTP port {address} cannot be bound: {source}")]
     Http {
         /// The configured address.
@@ -119,7 +120,8 @@ pub enum StartError {
 pub struct Running {
     broker: Arc<Broker>,
     server: Server,
-    gateway: Option<Gateway>,
+    http: Option<Gateway>,
+    gateway: gateway::Serving,
     addresses: Vec<SocketAddr>,
     health: Arc<Health>,
     shutdown: Shutdown,
@@ -144,7 +146,8 @@ async fn start_with_faults(
     let health = Arc::new(Health::default());
     let shutdown = Shutdown::default();
     let bound = network::bind(&settings).await?.with_faults(faults);
-    let http = bind_gateway(&settings).await?;
+    let http = bind_http(settings.http_listen.clone()).await?;
+    let gateway = bind_http(settings.gateway_listen()).await?;
     let addresses = bound.addresses().to_vec();
     let settings = settings.with_bound_ports(&addresses);
     let broker = blocking({
@@ -162,12 +165,22 @@ async fn start_with_faults(
         }
     })
     .await?;
-    let gateway = http.map(|bound| bound.serve(Arc::clone(&broker)));
+    let http = http.map(|bound| bound.serve(Arc::clone(&broker)));
     let key_refresh = sasl::KeyRefresh::start(&broker).await;
     let server = network::serve(bound, Arc::clone(&broker));
+    let gateway = gateway::Serving::start(gateway, &broker);
     health.enter(Phase::Ready);
     write_auxiliary_metadata(&broker);
-    Ok(Running { broker, server, gateway, addresses, health, shutdown, _key_refresh: key_refresh })
+    Ok(Running {
+        broker,
+        server,
+        http,
+        gateway,
+        addresses,
+        health,
+        shutdown,
+        _key_refresh: key_refresh,
+    })
 }
 
 /// Writes the metadata files that only Kafka needs, in the background so as not to delay startup.
@@ -198,7 +211,12 @@ impl Running {
 
     /// Returns the bound address of the HTTP listener, if it is enabled.
     pub fn http_address(&self) -> Option<SocketAddr> {
-        self.gateway.as_ref().map(Gateway::address)
+        self.http.as_ref().map(Gateway::address)
+    }
+
+    /// Returns the bound address of the gateway, if `highwater.gateway.listen` is set.
+    pub fn gateway_address(&self) -> Option<SocketAddr> {
+        self.gateway.address()
     }
 
     /// Returns the broker's internals, which are not part of the documented API.
@@ -228,11 +246,11 @@ impl Running {
         // Group members waiting for a rebalance would delay the shutdown.
         self.broker.stop_groups();
         self.broker.stop_transactions();
-        self.server.stop(DRAIN_TIMEOUT).await;
+        tokio::join!(self.server.stop(DRAIN_TIMEOUT), self.gateway.stop(DRAIN_TIMEOUT));
         let broker = self.broker;
         let closed = env::spawn_blocking(move || broker.close()).await;
-        if let Some(gateway) = self.gateway {
-            gateway.stop().await;
+        if let Some(http) = self.http {
+            http.stop().await;
         }
         closed.unwrap_or(Err(CloseError::Panicked))
     }
@@ -277,8 +295,8 @@ fn open_broker(
     })?)
 }
 
-async fn bind_gateway(settings: &BrokerSettings) -> Result<Option<BoundGateway>, StartError> {
-    let Some(address) = settings.http_listen.clone() else { return Ok(None) };
+async fn bind_http(address: Option<String>) -> Result<Option<BoundGateway>, StartError> {
+    let Some(address) = address else { return Ok(None) };
     match BoundGateway::bind(&address).await {
         Ok(bound) => Ok(Some(bound)),
         Err(source) => Err(StartError::Http { address, source }),

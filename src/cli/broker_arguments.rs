@@ -3,10 +3,10 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use clap::Args;
+use clap::{Arg, ArgMatches, Args};
 
 use crate::config::{
-    FILE_BYTES_MAX, LoadError, Loaded, PropertiesFile, Sources, load_with_host_name,
+    FILE_BYTES_MAX, LoadError, Loaded, PropertiesFile, Sources, gateway, load_with_host_name,
 };
 use crate::env::{self, FileSystem};
 
@@ -50,6 +50,21 @@ impl BrokerArguments {
     /// Loads the settings from these options, the environment and the properties file.
     pub fn load(&self, files: &dyn FileSystem) -> Result<Loaded, SourcesError> {
         Self::load_sources(&self.sources(files)?)
+    }
+
+    /// The option `--gateway`, for which this released type has no field.
+    pub(super) fn gateway_option() -> Arg {
+        let option = Arg::new("gateway").long("gateway").value_name("ADDRESS");
+        let help = "Address of the gateway (REST, metrics and health); disabled by default";
+        option.help(help).hide(!cfg!(feature = "gateway"))
+    }
+
+    /// Adds the value of [`Self::gateway_option`], which `--set` overrides.
+    pub(super) fn with_gateway(mut self, matches: &ArgMatches) -> Self {
+        if let Some(address) = matches.get_one::<String>("gateway") {
+            self.set.insert(0, (gateway::LISTEN.to_owned(), address.clone()));
+        }
+        self
     }
 
     /// Reads the properties file, which may be a pipe, and the environment.

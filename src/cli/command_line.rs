@@ -94,7 +94,7 @@ impl CommandLine {
         }
         let Arguments { command, broker } = Arguments::from_arg_matches(matches)?;
         let command = command.map(|command| AnyCommand(Kind::Released(Box::new(command))));
-        Ok(Self { command, broker })
+        Ok(Self { command, broker: broker.with_gateway(matches) })
     }
 }
 
@@ -144,5 +144,5 @@ impl AnyCommand {
 
 /// The definition of all commands and flags.
 pub(super) fn parser() -> clap::Command {
-    AddedCommand::augment_subcommands(Arguments::command())
+    AddedCommand::augment_subcommands(Arguments::command()).arg(BrokerArguments::gateway_option())
 }

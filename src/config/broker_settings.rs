@@ -13,7 +13,7 @@ use super::group_overrides::check_group_bounds;
 use super::layers::{Layers, Overrides, StaticValues};
 use super::listeners::{self, Listener, SecurityProtocol};
 use super::topic_settings::TopicSettings;
-use super::{connection_limits, paths, unsupported};
+use super::{connection_limits, gateway, paths, unsupported};
 use crate::types::BrokerId;
 
 /// How record batches from producers are validated (`highwater.validation`).
@@ -98,8 +98,10 @@ impl BrokerSettings {
         host_name: &dyn Fn() -> String,
     ) -> Result<Self, Conflict> {
         check_consistency(layers)?;
+        let listeners = listeners::resolve(layers, host_name)?;
+        gateway::check(layers, &listeners)?;
         Ok(Self {
-            listeners: listeners::resolve(layers, host_name)?,
+            listeners,
             max_connections_per_ip_overrides: connection_limits::parse_strict(layers)?,
             node_id: node_id(layers)?,
             node_id_given: is_node_id_given(layers),
@@ -146,7 +148,7 @@ impl BrokerSettings {
             memory_limit_bytes: None,
             validation: validation(layers),
             log_level: layers.text("highwater.log.level").unwrap_or_default(),
-            http_listen: http_listen(layers)?,
+            http_listen: http_address(layers, "highwater.http.listen")?,
             topic_defaults: topic_defaults(layers)?,
             statics: Arc::new(layers.statics.clone()),
         })
@@ -287,14 +289,16 @@ fn metadata_log_dir(layers: Layers<'_>) -> PathBuf {
 }
 
 /// Accepts `host:port`, or `:port` for all addresses.
-fn http_listen(layers: Layers<'_>) -> Result<Option<String>, Conflict> {
-    const KEY: &str = "highwater.http.listen";
-    let Some(address) = layers.text(KEY) else { return Ok(None) };
+pub(super) fn http_address(
+    layers: Layers<'_>,
+    key: &'static str,
+) -> Result<Option<String>, Conflict> {
+    let Some(address) = layers.text(key) else { return Ok(None) };
     let port = address.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
     match port {
         Some(_) => Ok(Some(address)),
         None => Err(conflict(
-            KEY,
+            key,
             &format!(
                 "`{address}` is not an address; expected host:port, such as 127.0.0.1:9644, or :port"
             ),

@@ -20,6 +20,7 @@ mod describe;
 mod encoding;
 mod environment;
 mod findings;
+pub(crate) mod gateway;
 mod group_overrides;
 mod layers;
 mod listener_keys;

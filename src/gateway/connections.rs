@@ -3,7 +3,8 @@
 //! A new connection never waits, so probes get a response whatever other clients do. When the table
 //! is full, the connection with the oldest last request is closed. Connections with a scrape in
 //! progress are exempt, but at most half of the connections may scrape at a time, and only a few
-//! may hold a response.
+//! may hold a response. On the gateway, connections with an authenticated request in progress are
+//! exempt too; if all have one, the new connection is closed.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -42,12 +43,14 @@ struct Table {
 struct Entry {
     activity: Activity,
     since_tick: u64,
+    /// The requests that exempt an idle connection from eviction.
+    requests: usize,
     close: Shutdown,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Activity {
-    /// No scrape is in progress. Other requests complete immediately.
+    /// No scrape is in progress.
     Idle,
     /// A scrape is waiting for a permit, or its response is being built.
     Scraping,
@@ -85,24 +88,33 @@ impl Connections {
         Arc::new(Self { connections_max, table: Mutex::default(), responses, clock })
     }
 
-    /// Registers a new connection, evicting another one if the table is full.
+    /// Registers a new connection, evicting one if the table is full: the new one, if none is idle.
     pub(super) fn admit(self: &Arc<Self>, address: SocketAddr) -> Peer {
         let mut table = self.table.lock();
         if table.by_id.len() >= self.connections_max {
-            table.evict_oldest(Activity::Idle);
+            table.evict_oldest(Entry::is_idle);
         }
         table.ticks += 1;
         let (id, close) = (table.ticks, Shutdown::default());
-        table
-            .by_id
-            .insert(id, Entry { activity: Activity::Idle, since_tick: id, close: close.clone() });
+        if table.by_id.len() < self.connections_max {
+            let (activity, close) = (Activity::Idle, close.clone());
+            table.by_id.insert(id, Entry { activity, since_tick: id, requests: 0, close });
+        } else {
+            close.request();
+        }
         Peer { connections: Arc::clone(self), id, address, close }
     }
 }
 
+impl Entry {
+    fn is_idle(&self) -> bool {
+        self.activity == Activity::Idle && self.requests == 0
+    }
+}
+
 impl Table {
-    fn evict_oldest(&mut self, activity: Activity) {
-        let candidates = self.by_id.iter().filter(|(_, entry)| entry.activity == activity);
+    fn evict_oldest(&mut self, is_candidate: impl Fn(&Entry) -> bool) {
+        let candidates = self.by_id.iter().filter(|(_, entry)| is_candidate(entry));
         let oldest = candidates.min_by_key(|(_, entry)| entry.since_tick).map(|(id, _)| *id);
         if let Some(entry) = oldest.and_then(|id| self.by_id.remove(&id)) {
             entry.close.request();
@@ -148,9 +160,48 @@ impl Peer {
                 Ok(permit) => {
                     return Some(ScrapePermit { peer: self.clone(), _permit: permit.ok()? });
                 }
-                Err(_) => table.lock().evict_oldest(Activity::Sending),
+                Err(_) => table.lock().evict_oldest(|it| it.activity == Activity::Sending),
             }
         }
+    }
+}
+
+/// A request in progress, which keeps its connection open.
+#[cfg(feature = "gateway")]
+#[derive(Debug)]
+pub(super) struct InProgress(Peer);
+
+#[cfg(feature = "gateway")]
+impl Peer {
+    pub(super) fn begin_request(&self) -> InProgress {
+        if let Some(entry) = self.connections.table.lock().by_id.get_mut(&self.id) {
+            entry.requests += 1;
+        }
+        InProgress(self.clone())
+    }
+
+    /// Completes once no request has begun, run or ended for between one and two `period`s.
+    pub(super) async fn idle_for(&self, period: Duration) {
+        let Connections { table, clock, .. } = &*self.connections;
+        let idle_since =
+            || table.lock().by_id.get(&self.id).filter(|it| it.is_idle()).map(|it| it.since_tick);
+        loop {
+            let before = idle_since();
+            clock.sleep(period).await;
+            if before.is_some() && idle_since() == before {
+                return;
+            }
+        }
+    }
+}
+
+#[cfg(feature = "gateway")]
+impl Drop for InProgress {
+    fn drop(&mut self) {
+        if let Some(entry) = self.0.connections.table.lock().by_id.get_mut(&self.0.id) {
+            entry.requests -= 1;
+        }
+        self.0.touch();
     }
 }
 

@@ -1,8 +1,15 @@
-//! The HTTP front end: metrics and health checks, on a port that is disabled by default.
+//! The HTTP front end, which reaches the broker through a session and does not depend on the Kafka
+//! front end. It has two ports, both disabled by default.
 //!
-//! Its resource use is bounded: few connections, a limited connection lifetime, a timeout for
-//! request headers and no request bodies. It reaches the broker through a session and does not
-//! depend on the Kafka front end.
+//! `server` is the port of `--http`: metrics and health checks (`routes`), with few connections and
+//! no request bodies.
+//!
+//! `port` is the port of `--gateway` (Cargo feature `gateway`), in these layers:
+//!
+//! - `service`: errors, producing and reading, independent of the protocol.
+//! - `http`: authentication, the checks against browsers, extractors and responses.
+//! - `rest`: the APIs.
+//! - `router`: the list of all routes.
 
 mod clock;
 mod compat;
@@ -13,12 +20,22 @@ mod dead_letters;
 mod exposition;
 mod format;
 mod groups;
+#[cfg(feature = "gateway")]
+mod http;
 mod log_dirs;
+#[cfg(feature = "gateway")]
+mod port;
 mod process;
 mod quotas;
+#[cfg(feature = "gateway")]
+mod rest;
+#[cfg(feature = "gateway")]
+mod router;
 mod routes;
 mod sasl;
 mod server;
+#[cfg(feature = "gateway")]
+mod service;
 mod share_delivery;
 mod share_groups;
 mod tls;
@@ -27,4 +44,6 @@ mod transactions;
 
 #[cfg(feature = "cli")]
 pub(crate) use control::{ControlError, ControlRequest};
+#[cfg(feature = "gateway")]
+pub(crate) use port::GatewayPort;
 pub use server::{BoundGateway, Gateway};

@@ -1,13 +1,14 @@
-//! The HTTP routes.
+//! The routes for metrics and health.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::FromRequestParts;
+use axum::extract::{FromRequestParts, Request};
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
+use axum::middleware::map_request;
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{MethodRouter, get};
 use axum::{Extension, Router};
 use bytes::Bytes;
 
@@ -15,35 +16,51 @@ use super::connections::Peer;
 use super::exposition::{self, CoordinatorStats, ScrapeState};
 use crate::broker::off_thread;
 use crate::broker::session::{Caller, ListenerId, Session, SessionFactory};
+use crate::env::Clock;
 
 /// How long a scrape waits for coordinator shards to load. After that, it omits their metrics.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The routes of `--http`, where nobody authenticates.
+pub(super) fn router(sessions: SessionFactory) -> Router {
+    let routes = probes().route("/metrics", metrics_route(&**sessions.clock()));
+    anonymously(routes, sessions)
+}
+
 /// The probes have the Kubernetes paths and those used by other Kafka-compatible brokers and
 /// bridges.
-pub(super) fn router(sessions: SessionFactory) -> Router {
-    let scrape_state = Arc::new(ScrapeState::new(&**sessions.clock()));
+pub(super) fn probes() -> Router {
     Router::new()
-        .route("/metrics", get(metrics).layer(Extension(scrape_state)))
         .route("/healthz", get(healthy))
         .route("/healthy", get(healthy))
         .route("/readyz", get(ready))
         .route("/ready", get(ready))
         .route("/status/ready", get(ready))
         .route("/v1/status/ready", get(ready))
-        .with_state(sessions)
 }
 
-/// Opens a session for each request, because HTTP authenticates requests, not connections.
-impl FromRequestParts<SessionFactory> for Session {
+pub(super) fn metrics_route(clock: &dyn Clock) -> MethodRouter {
+    get(metrics).layer(Extension(Arc::new(ScrapeState::new(clock))))
+}
+
+/// Gives each request for `routes` an anonymous session.
+pub(super) fn anonymously(routes: Router, sessions: SessionFactory) -> Router {
+    routes.route_layer(map_request(
+        move |Extension(peer): Extension<Peer>, mut request: Request| {
+            let session = sessions.open(Caller::anonymous(peer.address, ListenerId::Http));
+            request.extensions_mut().insert(session);
+            std::future::ready(request)
+        },
+    ))
+}
+
+/// A middleware opens a session for each request, because HTTP authenticates requests, not
+/// connections. A route without one fails.
+impl<S: Sync> FromRequestParts<S> for Session {
     type Rejection = StatusCode;
 
-    async fn from_request_parts(
-        parts: &mut Parts,
-        sessions: &SessionFactory,
-    ) -> Result<Self, StatusCode> {
-        let peer = parts.extensions.get::<Peer>().ok_or(StatusCode::INTERNAL_SERVER_ERROR)?;
-        Ok(sessions.open(Caller::anonymous(peer.address, ListenerId::Http)))
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, StatusCode> {
+        parts.extensions.get().cloned().ok_or(StatusCode::INTERNAL_SERVER_ERROR)
     }
 }
 

@@ -65,8 +65,8 @@ pub struct Gateway {
 /// An HTTP port that is bound but not yet accepting. Connections wait in the backlog.
 #[derive(Debug)]
 pub struct BoundGateway {
-    address: SocketAddr,
-    listener: TcpListener,
+    pub(super) address: SocketAddr,
+    pub(super) listener: TcpListener,
 }
 
 impl BoundGateway {
@@ -149,27 +149,32 @@ async fn accept_all(listener: TcpListener, shared: Shared) {
     let Shared { limits, clock, stop, .. } = &shared;
     let connections = Connections::new(limits.connections, Arc::clone(clock));
     loop {
-        let accepted = tokio::select! {
+        let (stream, address) = tokio::select! {
             () = stop.requested() => return,
-            accepted = listener.accept() => accepted,
+            accepted = accept(&listener, &**clock) => accepted,
         };
-        match accepted {
-            Ok((stream, address)) => {
-                let peer = connections.admit(address);
-                let serving = serve(stream, shared.clone(), peer.clone());
-                // The task is detached. It ends when the client disconnects, on a timeout, at
-                // shutdown or on eviction.
-                drop(spawn(async move {
-                    tokio::select! {
-                        () = serving => {}
-                        () = peer.close.requested() => {}
-                    }
-                    peer.deregister();
-                }));
-                // Let the new task read a request that has already arrived, before later
-                // connections can evict it.
-                tokio::task::yield_now().await;
+        let peer = connections.admit(address);
+        let serving = serve(stream, shared.clone(), peer.clone());
+        // The task is detached. It ends when the client disconnects, on a timeout, at shutdown or
+        // on eviction.
+        drop(spawn(async move {
+            tokio::select! {
+                () = serving => {}
+                () = peer.close.requested() => {}
             }
+            peer.deregister();
+        }));
+        // Let the new task read a request that has already arrived, before later connections can
+        // evict it.
+        tokio::task::yield_now().await;
+    }
+}
+
+/// Waits for the next connection. Cancel safe.
+pub(super) async fn accept(listener: &TcpListener, clock: &dyn Clock) -> (TcpStream, SocketAddr) {
+    loop {
+        match listener.accept().await {
+            Ok(accepted) => return accepted,
             Err(error) => {
                 tracing::warn!(%error, "failed to accept an HTTP connection; retrying");
                 clock.sleep(ACCEPT_BACKOFF).await;

@@ -34,6 +34,7 @@ pub struct TestBroker {
     bootstrap_servers: String,
     addresses: Vec<SocketAddr>,
     http_address: Option<SocketAddr>,
+    gateway_address: Option<SocketAddr>,
     /// `None` if the caller owns the data directory.
     directory: Option<TempDir>,
     client_settings: ClientSettings,
@@ -104,6 +105,7 @@ impl TestBroker {
         let running = run.running();
         let mut settings = settings.with_bound_ports(running.addresses());
         settings.http_listen = running.http_address().map(|address| address.to_string());
+        settings.set_gateway_address(running.gateway_address());
         Ok(Self {
             env,
             clock,
@@ -112,6 +114,7 @@ impl TestBroker {
             bootstrap_servers: running.bootstrap_servers(),
             addresses: running.addresses().to_vec(),
             http_address: running.http_address(),
+            gateway_address: running.gateway_address(),
             directory: None,
             client_settings: ClientSettings::plaintext(&running.bootstrap_servers()),
             security_files: None,
@@ -143,6 +146,11 @@ impl TestBroker {
     /// Returns the address of the HTTP listener, if `highwater.http.listen` is set.
     pub fn http_address(&self) -> Option<SocketAddr> {
         self.http_address
+    }
+
+    /// Returns the address of the gateway, if `highwater.gateway.listen` is set.
+    pub fn gateway_address(&self) -> Option<SocketAddr> {
+        self.gateway_address
     }
 
     /// Returns the directory that holds the data.
@@ -260,7 +268,8 @@ impl TestBroker {
     ) -> Result<(), BrokerError> {
         let Some(run) = state.run.take() else { return Ok(()) };
         let ended = self.faults.without_delays(|| end(run));
-        state.reserved = Some(ReservedPorts::bind(self.addresses.iter().chain(&self.http_address)));
+        let http = self.http_address.iter().chain(&self.gateway_address);
+        state.reserved = Some(ReservedPorts::bind(self.addresses.iter().chain(http)));
         ended
     }
 }

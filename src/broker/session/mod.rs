@@ -20,6 +20,8 @@ mod metadata;
 mod monitoring;
 mod mutations;
 mod offsets;
+#[cfg(feature = "gateway")]
+mod passwords;
 mod produce;
 mod quorum;
 mod quotas;
@@ -151,7 +153,8 @@ impl fmt::Display for Caller {
 /// The listener that accepted a caller's connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ListenerId {
-    /// An index into the `listeners` setting.
+    /// An index into the `listeners` setting. A caller of the gateway has the listener whose
+    /// security the gateway shares.
     Kafka(usize),
     Http,
 }

@@ -20,6 +20,8 @@ pub(in crate::cli) fn announce(env: &Env, running: &Running, durability: Durabil
         listed(settings.log_dirs.iter().map(|path| path.display().to_string()).collect());
     let http =
         running.http_address().map(|address| format!(", http on {address}")).unwrap_or_default();
+    let gateway = running.gateway_address().map(|address| format!(", gateway on {address}"));
+    let http = http + &gateway.unwrap_or_default();
     let durability = match durability {
         Durability::Fsync => "fsync",
         Durability::Os => "os",

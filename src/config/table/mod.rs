@@ -5,6 +5,7 @@
 //! the validation of AlterConfigs, `docs/configs.md` and `highwater config`.
 
 mod cluster;
+mod gateway;
 mod group;
 mod groups;
 mod highwater;
@@ -24,6 +25,7 @@ use super::setting::Setting;
 /// Broker settings, grouped into the sections of the docs.
 pub const BROKER_GROUPS: &[(&str, &[Setting])] = &[
     ("Highwater-specific settings", highwater::ROWS),
+    ("Gateway", gateway::ROWS),
     ("Identity, metadata, replication, quotas", cluster::ROWS),
     ("Network", network::ROWS),
     ("Storage", storage::ROWS),

@@ -72,8 +72,9 @@ fn entrypoint(env: &Env, parser: clap::Command) -> Result<ExitCode, CommandError
             Err(replace_process(Command::new(first).args(rest)))
         }
         _ => {
-            let arguments = BrokerArguments::from_arg_matches(&parser.get_matches());
-            start::run(env, arguments.unwrap_or_else(|error| error.exit()))
+            let matches = parser.get_matches();
+            let arguments = BrokerArguments::from_arg_matches(&matches);
+            start::run(env, arguments.unwrap_or_else(|error| error.exit()).with_gateway(&matches))
         }
     }
 }

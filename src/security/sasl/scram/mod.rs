@@ -5,6 +5,8 @@
 mod client;
 mod credential;
 mod messages;
+#[cfg(feature = "gateway")]
+pub(crate) mod password;
 mod server;
 mod user_spec;
 

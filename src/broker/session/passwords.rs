@@ -1,0 +1,18 @@
+//! Logging in as a SCRAM user with the password itself, as HTTP clients do.
+
+use super::Session;
+use crate::security::Secret;
+use crate::security::sasl::Mechanism;
+use crate::security::sasl::scram::password::PasswordCheck;
+
+impl Session {
+    /// Looks up the current credentials of `user`; `None` if the caller's listener has no SCRAM.
+    pub(crate) fn password_check(&self, user: &str, password: Secret) -> Option<PasswordCheck> {
+        let scram = self.sasl_listener()?.mechanisms().filter_map(|mechanism| match mechanism {
+            Mechanism::Scram(mechanism) => Some(mechanism),
+            _ => None,
+        });
+        let image = self.broker().metadata.image();
+        PasswordCheck::new(&*image, &scram.collect::<Vec<_>>(), user, password)
+    }
+}

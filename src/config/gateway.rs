@@ -1,0 +1,59 @@
+//! The settings of the gateway.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use super::broker_settings::{BrokerSettings, http_address};
+use super::findings::Conflict;
+use super::layers::Layers;
+use super::listeners::Listener;
+use super::value::Value;
+
+pub(crate) const LISTEN: &str = "highwater.gateway.listen";
+pub(crate) const ALLOWED_HOSTS: &str = "highwater.gateway.allowed.hosts";
+pub(crate) const ALLOWED_ORIGINS: &str = "highwater.gateway.allowed.origins";
+pub(crate) const SECURITY_LISTENER: &str = "highwater.gateway.security.listener";
+
+impl BrokerSettings {
+    /// The address of the gateway; `None` if it is disabled.
+    pub(crate) fn gateway_listen(&self) -> Option<String> {
+        Layers::from_statics(&self.statics).text(LISTEN)
+    }
+
+    /// Replaces the configured address with the bound one, so that a restart keeps the port.
+    pub(crate) fn set_gateway_address(&mut self, bound: Option<SocketAddr>) {
+        if let (Some(bound), Some(given)) = (bound, self.statics.get(LISTEN)) {
+            let (address, origin) = (Value::Text(bound.to_string()), given.origin.clone());
+            Arc::make_mut(&mut self.statics).insert(LISTEN, address, origin);
+        }
+    }
+}
+
+pub(super) fn check(layers: Layers<'_>, listeners: &[Listener]) -> Result<(), Conflict> {
+    let refuse = |key, reason| Err(Conflict { key, reason });
+    if http_address(layers, LISTEN)?.is_none() {
+        return Ok(());
+    }
+    if !cfg!(feature = "gateway") {
+        return refuse(LISTEN, "this build has no gateway; build with --features gateway".into());
+    }
+    let is_listener = |name: &str| listeners.iter().any(|it| it.name.eq_ignore_ascii_case(name));
+    if let Some(name) = layers.text(SECURITY_LISTENER).filter(|name| !is_listener(name)) {
+        return refuse(SECURITY_LISTENER, format!("`{name}` is not a listener for clients"));
+    }
+    if let Some(entry) = layers.list(ALLOWED_ORIGINS).iter().find(|entry| !is_origin(entry)) {
+        let reason = format!("`{entry}` is not an origin; expected http[s]://host[:port]");
+        return refuse(ALLOWED_ORIGINS, reason);
+    }
+    match layers.list(ALLOWED_HOSTS).iter().find(|entry| entry.contains([':', '/', '*'])) {
+        Some(entry) => {
+            refuse(ALLOWED_HOSTS, format!("`{entry}` is not a host name without a port"))
+        }
+        None => Ok(()),
+    }
+}
+
+fn is_origin(text: &str) -> bool {
+    let authority = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"));
+    authority.is_some_and(|authority| !authority.is_empty() && !authority.contains(['/', '*']))
+}

@@ -1,0 +1,19 @@
+//! The settings of the gateway.
+
+use super::super::setting::{Setting, settings};
+use super::super::valid::*;
+
+pub(super) const ROWS: &[Setting] = settings! {
+    "highwater.gateway.allowed.hosts": List = "", ANY, Medium, read_only, supported
+        => "Host names, without a port, under which the gateway may be addressed, besides localhost, IP addresses and the hosts of advertised.listeners. If empty, other names are refused only on connections to a loopback address.";
+    "highwater.gateway.allowed.origins": List = "", ANY, Medium, read_only, supported
+        => "Origins whose web pages may use the gateway (CORS), such as https://app.example.com.";
+    "highwater.gateway.connections.max": Int = "1024", at_least(2), Low, read_only, supported
+        => "The maximum number of connections to the gateway; at most one per 256 KiB of highwater.memory.bytes. A further one closes the connection that has been idle longest, or is closed if none is idle.";
+    "highwater.gateway.listen": String = "", ANY, High, read_only, supported
+        => "The address of the gateway, such as 127.0.0.1:8082. Disabled by default.";
+    "highwater.gateway.request.max.bytes": Bytes = "8MiB", at_least(1024), Medium, read_only, supported
+        => "The maximum size of a request body on the gateway.";
+    "highwater.gateway.security.listener": String = "", ANY, High, read_only, supported
+        => "The name of the Kafka listener whose TLS settings, SASL mechanisms and users the gateway shares. Defaults to the most secure one: listeners that require authentication come first, then those with TLS.";
+};

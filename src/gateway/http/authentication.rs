@@ -1,0 +1,155 @@
+//! Finds out who sent a request, by the rules of the Kafka listener whose security the gateway
+//! shares.
+//!
+//! On a SASL listener every request needs `Authorization`: Basic for PLAIN and SCRAM users, Bearer
+//! for OAUTHBEARER. On any other listener the header is ignored, and the principal is that of the
+//! connection.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::{Request, State};
+use axum::http::{HeaderValue, header};
+use axum::middleware::Next;
+use axum::response::Response;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT;
+
+use super::{Connection, Context, reply};
+use crate::broker::session::Session;
+use crate::env::SystemRandom;
+use crate::gateway::service::error::ApiError;
+use crate::gateway::service::open_session;
+use crate::security::sasl::scram::password::PasswordCache;
+use crate::security::sasl::{Mechanism, Rejection, RejectionCause, SaslListener, Step};
+use crate::security::{Principal, Secret};
+
+#[derive(Debug)]
+pub(in crate::gateway) struct Authenticator {
+    context: Arc<Context>,
+    passwords: Arc<PasswordCache>,
+}
+
+enum Failure {
+    /// The request has no credentials of a kind that the listener accepts.
+    Missing,
+    Rejected(Mechanism, Rejection),
+}
+
+/// Puts the caller's [`Session`] into the extensions of the request, or refuses it.
+pub(in crate::gateway) async fn authenticate(
+    State(authenticator): State<Arc<Authenticator>>,
+    Extension(Connection { session, .. }): Extension<Connection>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let principal = match session.sasl_listener() {
+        None => session.caller().principal.clone(),
+        Some(listener) => {
+            let credentials = request.headers_mut().remove(header::AUTHORIZATION);
+            match authenticator.identify(&session, credentials).await {
+                Ok(principal) => principal,
+                Err(failure) => return refuse(request, &session, listener, failure).await,
+            }
+        }
+    };
+    request.extensions_mut().insert(open_session(&session, principal));
+    next.run(request).await
+}
+
+impl Authenticator {
+    pub(in crate::gateway) fn new(context: &Arc<Context>) -> Arc<Self> {
+        let passwords = Arc::new(PasswordCache::new(&SystemRandom));
+        Arc::new(Self { context: Arc::clone(context), passwords })
+    }
+
+    async fn identify(
+        &self,
+        session: &Session,
+        header: Option<HeaderValue>,
+    ) -> Result<Principal, Failure> {
+        let text = header.as_ref().and_then(|header| header.to_str().ok());
+        match text.and_then(|text| text.split_once(' ')) {
+            Some((scheme, encoded)) if scheme.eq_ignore_ascii_case("Basic") => {
+                let decoded = STANDARD_PAD_INDIFFERENT.decode(encoded.trim());
+                let decoded = Secret::from(decoded.map_err(|_| Failure::Missing)?);
+                let pair = str::from_utf8(decoded.expose()).ok().and_then(|it| it.split_once(':'));
+                let (user, password) = pair.ok_or(Failure::Missing)?;
+                self.check_password(session, user, password).await
+            }
+            Some((scheme, token)) if scheme.eq_ignore_ascii_case("Bearer") => {
+                let message = format!("n,,\x01auth=Bearer {token}\x01\x01");
+                exchange(session, Mechanism::OAuthBearer, message.into())
+            }
+            _ => Err(Failure::Missing),
+        }
+    }
+
+    async fn check_password(
+        &self,
+        session: &Session,
+        user: &str,
+        password: &str,
+    ) -> Result<Principal, Failure> {
+        let plain = exchange(session, Mechanism::Plain, format!("\0{user}\0{password}").into());
+        let Err(plain_failure) = plain else { return plain };
+        let Some(check) = session.password_check(user, password.to_owned().into()) else {
+            return Err(plain_failure);
+        };
+        if !check.is_cached(&self.passwords) {
+            let (mechanism, cache) = (check.mechanism(), Arc::clone(&self.passwords));
+            let verified = self.context.before_login(move || check.verify(&cache)).await;
+            verified.map_err(|cause| match (cause, plain_failure) {
+                (RejectionCause::UnknownUser, plain @ Failure::Rejected(..)) => plain,
+                (cause, _) => Failure::Rejected(Mechanism::Scram(mechanism), cause.of(user)),
+            })?;
+        }
+        Ok(Principal::user(user.to_owned()))
+    }
+}
+
+/// Runs a mechanism in which the client sends one message.
+fn exchange(
+    session: &Session,
+    mechanism: Mechanism,
+    message: Secret,
+) -> Result<Principal, Failure> {
+    let exchange = session.sasl_listener().and_then(|listener| listener.begin(mechanism.name()));
+    match session.sasl_step(&mut exchange.ok_or(Failure::Missing)?, message.expose()) {
+        Ok(Step::Authenticated { principal, .. }) => Ok(principal),
+        Ok(Step::Challenge(_)) => Err(Failure::Missing),
+        Ok(Step::Refused { rejection, .. }) | Err(rejection) => {
+            Err(Failure::Rejected(mechanism, rejection))
+        }
+    }
+}
+
+async fn refuse(
+    request: Request,
+    session: &Session,
+    listener: &SaslListener,
+    failure: Failure,
+) -> Response {
+    let clock = session.clock();
+    let message = match failure {
+        Failure::Missing => "authentication is required; WWW-Authenticate lists the schemes",
+        Failure::Rejected(mechanism, rejection) => {
+            listener.counters.failed.increment();
+            listener.audit(session.caller().address.ip(), mechanism, &rejection, clock.monotonic());
+            clock.sleep(listener.failure_delay).await;
+            "authentication failed: invalid credentials"
+        }
+    };
+    let mut response = reply::refuse(request, ApiError::new(40101, message), clock);
+    let has_tokens = listener.mechanisms().any(|it| it == Mechanism::OAuthBearer);
+    let has_passwords =
+        listener.mechanisms().any(|it| matches!(it, Mechanism::Plain | Mechanism::Scram(_)));
+    let challenges = [
+        has_passwords.then_some(r#"Basic realm="highwater", charset="UTF-8""#),
+        has_tokens.then_some(r#"Bearer realm="highwater""#),
+    ];
+    for challenge in challenges.into_iter().flatten().map(HeaderValue::from_static) {
+        response.headers_mut().append(header::WWW_AUTHENTICATE, challenge);
+    }
+    response
+}

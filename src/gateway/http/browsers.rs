@@ -1,0 +1,136 @@
+//! Keeps the web pages of other sites from using the gateway through their visitor's browser.
+//!
+//! `Host` exposes DNS rebinding, `Origin` exposes cross-site writes, and `Sec-Fetch-Site` exposes
+//! cross-site GETs. Browsers send the last only to HTTPS and localhost, so `Referer` stands in for
+//! it. Other clients send none but `Host`.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::{Request, State};
+use axum::http::uri::Authority;
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+
+use super::{Connection, Context, reply};
+use crate::config::gateway::{ALLOWED_HOSTS, ALLOWED_ORIGINS};
+use crate::gateway::service::error::ApiError;
+
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
+    img-src 'self' data:; font-src 'self'; connect-src 'self'; base-uri 'none'; \
+    form-action 'none'; frame-ancestors 'none'";
+
+/// The headers of every response, unless its handler has set them.
+const PROTECTIONS: [(HeaderName, &str); 5] = [
+    (header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY),
+    (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+    (header::REFERRER_POLICY, "same-origin"),
+    (header::CACHE_CONTROL, "no-store"),
+    (HeaderName::from_static("cross-origin-resource-policy"), "same-origin"),
+];
+
+/// The headers of a response to an allowed origin.
+const CORS: [(HeaderName, &str); 5] = [
+    (header::ACCESS_CONTROL_ALLOW_CREDENTIALS, "true"),
+    (header::ACCESS_CONTROL_ALLOW_METHODS, "GET, POST, PUT, PATCH, DELETE"),
+    (header::ACCESS_CONTROL_ALLOW_HEADERS, "accept, authorization, content-type, last-event-id"),
+    (header::ACCESS_CONTROL_EXPOSE_HEADERS, "highwater-next-offset, highwater-end-offset"),
+    (header::VARY, "origin"),
+];
+
+#[derive(Debug)]
+pub(in crate::gateway) struct Policy {
+    origins: Vec<String>,
+    hosts: Vec<String>,
+    /// Whether `hosts` applies beyond loopback.
+    always_checks_host: bool,
+}
+
+/// Refuses requests of foreign pages, responds to CORS preflights, and adds the protective headers.
+pub(in crate::gateway) async fn guard(
+    State(policy): State<Arc<Policy>>,
+    Extension(connection): Extension<Connection>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let origin = request.headers().get(header::ORIGIN);
+    let allowed_origin = origin.filter(|origin| policy.allows_origin(origin)).cloned();
+    let mut response = match policy.check(&request, &connection) {
+        Err(message) => {
+            reply::refuse(request, ApiError::new(403, message), connection.session.clock())
+        }
+        Ok(()) if allowed_origin.is_some() && request.method() == Method::OPTIONS => {
+            (StatusCode::NO_CONTENT, [(header::ACCESS_CONTROL_MAX_AGE, "600")]).into_response()
+        }
+        Ok(()) => next.run(request).await,
+    };
+    add_missing(response.headers_mut(), PROTECTIONS);
+    if let Some(origin) = allowed_origin {
+        response.headers_mut().insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+        add_missing(response.headers_mut(), CORS);
+    }
+    response
+}
+
+impl Policy {
+    pub(in crate::gateway) fn new(context: &Context) -> Arc<Self> {
+        let mut hosts = context.layers().list(ALLOWED_HOSTS);
+        let always_checks_host = !hosts.is_empty();
+        hosts.push("localhost".to_owned());
+        hosts.extend(context.settings.listeners.iter().map(|it| it.advertised_host.clone()));
+        let origins = context.layers().list(ALLOWED_ORIGINS);
+        Arc::new(Self { origins, hosts, always_checks_host })
+    }
+
+    fn check(&self, request: &Request, connection: &Connection) -> Result<(), String> {
+        let headers = request.headers();
+        let authority = request.uri().authority().map(|it| it.as_str().as_bytes());
+        let authority = authority.or(headers.get(header::HOST).map(HeaderValue::as_bytes));
+        let checks_host = self.always_checks_host || connection.local_address.is_loopback();
+        if checks_host && authority.is_some_and(|authority| !self.allows_host(authority)) {
+            return Err(format!(
+                "the gateway is not served under this host name; see {ALLOWED_HOSTS}"
+            ));
+        }
+        let is_own = |url: &HeaderValue| {
+            // A proxy in front of a plaintext gateway may add TLS.
+            let plain = url.as_bytes().strip_prefix(b"http://").filter(|_| !connection.has_tls);
+            let rest = plain.or(url.as_bytes().strip_prefix(b"https://"));
+            let site = rest.and_then(|rest| rest.split(|byte| *byte == b'/').next());
+            site.zip(authority).is_some_and(|(site, own)| site.eq_ignore_ascii_case(own))
+        };
+        let is_allowed = match (headers.get(header::ORIGIN), headers.get("sec-fetch-site")) {
+            (Some(origin), _) if self.allows_origin(origin) => true,
+            (Some(origin), _) if !is_own(origin) => false,
+            (_, Some(site)) => site == "same-origin" || site == "none",
+            (_, None) => headers.get(header::REFERER).is_none_or(is_own),
+        };
+        let refusal =
+            || format!("requests from other web sites are refused; see {ALLOWED_ORIGINS}");
+        is_allowed.then_some(()).ok_or_else(refusal)
+    }
+
+    /// An IP address is safe, because only a name can be rebound.
+    fn allows_host(&self, authority: &[u8]) -> bool {
+        Authority::try_from(authority).is_ok_and(|authority| {
+            let host = authority.host().trim_matches(['[', ']']);
+            host.parse::<IpAddr>().is_ok()
+                || self.hosts.iter().any(|it| it.eq_ignore_ascii_case(host))
+        })
+    }
+
+    fn allows_origin(&self, origin: &HeaderValue) -> bool {
+        self.origins.iter().any(|it| it.as_bytes().eq_ignore_ascii_case(origin.as_bytes()))
+    }
+}
+
+fn add_missing(
+    headers: &mut HeaderMap,
+    added: impl IntoIterator<Item = (HeaderName, &'static str)>,
+) {
+    for (name, value) in added {
+        headers.entry(name).or_insert_with(|| HeaderValue::from_static(value));
+    }
+}

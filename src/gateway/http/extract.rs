@@ -1,0 +1,167 @@
+//! Extractors that fail with an [`ApiError`] and charge the memory budget. They replace axum's.
+
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody as _};
+use axum::extract::{FromRequest, FromRequestParts, Request};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, header};
+use http_body_util::BodyExt as _;
+use serde::de::DeserializeOwned;
+
+use super::reply;
+use super::scope::Scope;
+use crate::broker::session::Session;
+use crate::env::{BytePermit, Pool};
+use crate::gateway::service::error::ApiError;
+use crate::gateway::service::{compute, reserve};
+
+/// The time allowed for a body to arrive.
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The parameters in the path.
+#[derive(Debug)]
+pub(crate) struct Path<T>(pub(crate) T);
+
+/// The parameters in the query string.
+#[derive(Debug)]
+pub(crate) struct Query<T>(pub(crate) T);
+
+/// A body of type `application/json` or `*+json`, nested at most 128 deep. The memory for what a
+/// handler makes of it is charged until the handler returns.
+#[derive(Debug)]
+pub(crate) struct Json<T>(pub(crate) T);
+
+impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for Path<T> {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
+        let path = axum::extract::Path::<T>::from_request_parts(parts, state).await;
+        path.map(|path| Self(path.0)).map_err(|error| ApiError::new(404, error.body_text()))
+    }
+}
+
+impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Query<T> {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+        let query = axum::extract::Query::<T>::try_from_uri(&parts.uri);
+        query.map(|query| Self(query.0)).map_err(|error| ApiError::new(400, error.body_text()))
+    }
+}
+
+impl<T: DeserializeOwned + Send + 'static, S: Sync> FromRequest<S> for Json<T> {
+    type Rejection = ApiError;
+
+    async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
+        let extensions = request.extensions();
+        let found = extensions.get::<Session>().cloned().zip(extensions.get::<Scope>().cloned());
+        let (session, scope) =
+            found.ok_or_else(|| ApiError::new(500, "the route has no session"))?;
+        let (text, _text_memory) = receive(request, &session, scope.body_bytes_max).await?;
+        let (estimate, text) = compute(text.len(), move || (parsed_bytes(&text), text)).await;
+        scope.hold(reserve(&session, Pool::DecodedRequests, estimate).await?);
+        let parsed = compute(text.len(), move || serde_json::from_slice(&text)).await;
+        parsed.map(Self).map_err(|error| {
+            let code = if error.is_data() { 422 } else { 400 };
+            ApiError::new(code, format_args!("invalid request body: {error}"))
+        })
+    }
+}
+
+/// The `Content-Type` in lower case and without parameters; empty if there is none.
+pub(crate) fn media_type(headers: &HeaderMap) -> String {
+    let value = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    value.and_then(|it| it.split(';').next()).unwrap_or_default().trim().to_ascii_lowercase()
+}
+
+/// Returns the offer that comes first in `Accept`, or the first offer for a wildcard or without the
+/// header. Fails with 406 if there is none. Weights are ignored.
+pub(crate) fn negotiate(
+    headers: &HeaderMap,
+    offers: &[&'static str],
+) -> Result<&'static str, ApiError> {
+    let values = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
+    let ranges = values.flat_map(|value| value.split(',')).filter_map(|it| it.split(';').next());
+    let ranges: Vec<&str> = ranges.map(str::trim).filter(|range| !range.is_empty()).collect();
+    let named =
+        ranges.iter().find_map(|it| offers.iter().find(|offer| offer.eq_ignore_ascii_case(it)));
+    let covers = |range: &&str, offer: &str| {
+        *range == "*/*" || range.strip_suffix('*').is_some_and(|kind| offer.starts_with(kind))
+    };
+    let is_covered = |offer: &&&str| ranges.is_empty() || ranges.iter().any(|it| covers(it, offer));
+    let chosen = named.or_else(|| offers.iter().find(is_covered)).copied();
+    chosen.ok_or_else(|| ApiError::new(406, format!("Accept must allow {}", offers.join(" or "))))
+}
+
+/// Reads a whole JSON body. Memory is taken as the bytes arrive, not for the declared length.
+async fn receive(
+    request: Request,
+    session: &Session,
+    bytes_max: usize,
+) -> Result<(Vec<u8>, BytePermit), ApiError> {
+    let media_type = media_type(request.headers());
+    let refusal = if request.body().size_hint().lower() > bytes_max as u64 {
+        Some(too_large(bytes_max))
+    } else if media_type != "application/json" && !media_type.ends_with("+json") {
+        Some(ApiError::new(415, "Content-Type must be application/json or a type ending in +json"))
+    } else {
+        None
+    };
+    if let Some(error) = refusal {
+        reply::discard(request, session.clock());
+        return Err(error);
+    }
+    let (mut body, mut memory) =
+        (request.into_body(), session.memory_pool(Pool::Requests).empty_permit());
+    let text = session.clock().timeout(BODY_TIMEOUT, collect(&mut body, &mut memory, bytes_max));
+    let text =
+        text.await.map_err(|_| ApiError::new(408, "the request body did not arrive in time"))?;
+    let text = text.inspect_err(|_| reply::discard(Request::new(body), session.clock()))?;
+    Ok((text, memory))
+}
+
+async fn collect(
+    body: &mut Body,
+    memory: &mut BytePermit,
+    bytes_max: usize,
+) -> Result<Vec<u8>, ApiError> {
+    let declared = body.size_hint().exact().map_or(bytes_max, |bytes| bytes as usize);
+    let mut text = Vec::new();
+    while let Some(frame) = body.frame().await {
+        let incomplete = |error| ApiError::new(400, format!("the body is incomplete: {error}"));
+        let Ok(chunk) = frame.map_err(incomplete)?.into_data() else { continue };
+        let len = text.len() + chunk.len();
+        if len > bytes_max {
+            return Err(too_large(bytes_max));
+        }
+        if len > text.capacity() {
+            let capacity = (2 * text.len()).min(declared).max(len);
+            if !memory.try_grow(capacity) {
+                return Err(ApiError::no_memory());
+            }
+            text.reserve_exact(capacity - text.len());
+        }
+        text.extend_from_slice(&chunk);
+    }
+    Ok(text)
+}
+
+fn too_large(bytes_max: usize) -> ApiError {
+    let message =
+        format!("the request body exceeds {bytes_max} bytes (highwater.gateway.request.max.bytes)");
+    ApiError::new(413, message)
+}
+
+/// Estimates the memory for the parsed text and one more copy, such as record batches. A value can
+/// take far more memory than text, so values are counted too.
+fn parsed_bytes(text: &[u8]) -> usize {
+    const OBJECT_BYTES: usize = 256;
+    const VALUE_BYTES: usize = 64;
+    let overhead = |byte: &u8| match byte {
+        b'{' => OBJECT_BYTES,
+        b'[' | b',' => VALUE_BYTES,
+        _ => 0,
+    };
+    2 * text.len() + text.iter().map(overhead).sum::<usize>()
+}

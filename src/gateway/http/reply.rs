@@ -1,0 +1,96 @@
+//! Builds responses.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::HttpBody as _;
+use axum::extract::Request;
+use axum::http::{HeaderMap, HeaderValue, header};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use http_body_util::BodyExt as _;
+use serde::Serialize;
+
+use crate::broker::ResponsePermit;
+use crate::broker::session::Session;
+use crate::env::{self, Clock};
+use crate::gateway::service::compute;
+use crate::gateway::service::error::ApiError;
+
+pub(crate) const JSON: &str = "application/json";
+
+/// How long the body of a refused request is read and dropped.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A response up to this size is not charged to the memory budget.
+const UNCOUNTED_BYTES_MAX: usize = 16 * 1024;
+
+/// A small JSON response.
+pub(crate) fn json(media_type: &'static str, value: &impl Serialize) -> Response {
+    match serde_json::to_vec(value) {
+        Ok(text) => with_type(media_type, text.into()),
+        Err(error) => ApiError::new(500, error).into_response(),
+    }
+}
+
+/// A JSON response that grows with the request or the broker's state, to about `bytes`. It is built
+/// off the async threads, and charged to the memory budget until it has been sent.
+pub(crate) async fn large_json<T: Serialize>(
+    session: &Session,
+    media_type: &'static str,
+    bytes: usize,
+    build: impl FnOnce() -> T + Send + 'static,
+) -> Result<Response, ApiError> {
+    if bytes <= UNCOUNTED_BYTES_MAX {
+        return Ok(json(media_type, &build()));
+    }
+    let mut memory = session.response_memory().take(bytes).await.ok_or_else(ApiError::no_memory)?;
+    let text = compute(bytes, move || {
+        let mut text = serde_json::to_vec(&build())?;
+        text.shrink_to_fit();
+        memory.resize(text.len());
+        Ok::<_, serde_json::Error>(Charged { text, _memory: memory })
+    });
+    let text = text.await.map_err(|error| ApiError::new(500, error))?;
+    Ok(with_type(media_type, Bytes::from_owner(text)))
+}
+
+/// Responds with `error` in the protocol of `request`, whose body has not been read.
+pub(crate) fn refuse(request: Request, error: ApiError, clock: &Arc<dyn Clock>) -> Response {
+    let is_grpc = is_grpc(request.headers());
+    discard(request, clock);
+    if is_grpc { tonic::Status::from(error).into_http() } else { error.into_response() }
+}
+
+pub(super) fn is_grpc(headers: &HeaderMap) -> bool {
+    headers
+        .get(header::CONTENT_TYPE)
+        .is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"))
+}
+
+/// Reads the rest of a refused request for a while. Otherwise a client that is still sending would
+/// see a reset connection instead of the response.
+pub(super) fn discard(request: Request, clock: &Arc<dyn Clock>) {
+    if request.body().is_end_stream() || request.headers().contains_key(header::EXPECT) {
+        return;
+    }
+    let mut body = request.into_body();
+    let reading = async move { while let Some(Ok(_)) = body.frame().await {} };
+    // The task is detached. It ends with the connection at the latest.
+    drop(env::spawn(clock.timeout(DISCARD_TIMEOUT, reading)));
+}
+
+fn with_type(media_type: &'static str, body: Bytes) -> Response {
+    ([(header::CONTENT_TYPE, HeaderValue::from_static(media_type))], body).into_response()
+}
+
+struct Charged {
+    text: Vec<u8>,
+    _memory: ResponsePermit,
+}
+
+impl AsRef<[u8]> for Charged {
+    fn as_ref(&self) -> &[u8] {
+        &self.text
+    }
+}

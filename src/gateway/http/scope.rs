@@ -1,0 +1,88 @@
+//! What an authenticated request holds: its time, its memory and its connection. Its response is
+//! also delayed here if the caller is over a quota.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{self, Poll};
+use std::time::Duration;
+
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use hyper::body::{Frame, SizeHint};
+use parking_lot::Mutex;
+
+use super::{Connection, Context, reply};
+use crate::broker::session::Session;
+use crate::env::BytePermit;
+use crate::gateway::connections::InProgress;
+use crate::gateway::service::error::ApiError;
+use crate::gateway::service::quotas;
+
+/// The time until the headers of a response. A gRPC call has no limit, since it may be a stream.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The state of a request, in its extensions.
+#[derive(Clone, Debug)]
+pub(super) struct Scope {
+    pub(super) body_bytes_max: usize,
+    memory: Arc<Mutex<Vec<BytePermit>>>,
+}
+
+impl Scope {
+    /// Keeps `permit` until the handler has returned.
+    pub(super) fn hold(&self, permit: BytePermit) {
+        self.memory.lock().push(permit);
+    }
+}
+
+pub(in crate::gateway) async fn enter(
+    State(context): State<Arc<Context>>,
+    Extension(connection): Extension<Connection>,
+    session: Session,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let in_progress = connection.peer.begin_request();
+    let scope = Scope { body_bytes_max: context.request_bytes_max, memory: Arc::default() };
+    request.extensions_mut().insert(scope.clone());
+    let response = if reply::is_grpc(request.headers()) {
+        next.run(request).await
+    } else {
+        let response = context.sessions.clock().timeout(REQUEST_TIMEOUT, next.run(request)).await;
+        response.unwrap_or_else(|_| ApiError::new(504, "the request timed out").into_response())
+    };
+    // A throttled caller must not hold memory.
+    drop(scope);
+    quotas::pause(&session, &context.stopping).await;
+    response.map(|body| Body::new(Tracked { body, _in_progress: in_progress }))
+}
+
+/// A response body whose request is in progress until the body has ended.
+struct Tracked {
+    body: Body,
+    _in_progress: InProgress,
+}
+
+impl hyper::body::Body for Tracked {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut task::Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        Pin::new(&mut self.body).poll_frame(cx)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

@@ -1,0 +1,132 @@
+//! Reads a partition without a consumer instance, on the path that Redpanda uses.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::http::{HeaderMap, HeaderValue};
+use axum::response::Response;
+use serde::Deserialize;
+use utoipa::{IntoParams, ToSchema};
+
+use crate::broker::OffsetQuery;
+use crate::broker::session::Session;
+use crate::gateway::http::extract::{Path, Query, negotiate};
+use crate::gateway::http::{Context, reply};
+use crate::gateway::rest::records::{BINARY_V2, ConsumedRecord};
+use crate::gateway::service::error::ApiError;
+use crate::gateway::service::read::{
+    PartitionRecords, Position, Read, ReadOptions, find_offset, read,
+};
+use crate::log::Isolation;
+use crate::types::{Offset, PartitionIndex, Timestamp};
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct ReadQuery {
+    /// The first offset, `earliest` (the default) or `latest`.
+    #[param(pattern = "^([0-9]+|earliest|latest)$")]
+    offset: Option<String>,
+    /// Instead of `offset`: start at the first record at or after this time, in milliseconds.
+    timestamp: Option<u64>,
+    /// How long to wait for a first record, in milliseconds: 1000 by default, at most 60000.
+    timeout: Option<u64>,
+    /// 500 by default, at most 50000.
+    max_records: Option<usize>,
+    /// The limit on keys, values and headers: 1 MiB by default, at most 16 MiB. A larger first
+    /// record is returned alone.
+    max_bytes: Option<usize>,
+    /// `read_committed` by default.
+    #[param(inline)]
+    isolation: Option<IsolationLevel>,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum IsolationLevel {
+    ReadCommitted,
+    ReadUncommitted,
+}
+
+/// Read records from a partition
+#[utoipa::path(
+    get,
+    path = "/topics/{topic}/partitions/{partition}/records",
+    tag = "extensions",
+    params(("topic" = String, Path), ("partition" = i32, Path), ReadQuery),
+    responses(
+        (status = 200, description = "The records, possibly none", body = Vec<ConsumedRecord>,
+            content_type = "application/vnd.kafka.binary.v2+json",
+            headers(
+                ("Highwater-Next-Offset" = i64, description = "The offset for the next request"),
+                ("Highwater-End-Offset" = i64, description = "The offset after the last readable one"),
+            )),
+        (status = "default", description = "The partition cannot be read", body = ApiError),
+    ),
+)]
+pub(super) async fn read_partition(
+    session: Session,
+    State(context): State<Arc<Context>>,
+    Path((topic, partition)): Path<(String, i32)>,
+    Query(query): Query<ReadQuery>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let media_type = negotiate(&headers, &[BINARY_V2, reply::JSON])?;
+    let (topic, partition) = (Arc::<str>::from(topic), PartitionIndex::new(partition));
+    let options = query.options();
+    let offset = match query.start()? {
+        Start::At(offset) => offset,
+        Start::Find(query) => {
+            find_offset(&session, &topic, partition, query, options.isolation).await?
+        }
+    };
+    let position = [Position { topic: Arc::clone(&topic), partition, offset }];
+    let Read { mut partitions, memory } =
+        read(&session, &position, options, &context.stopping).await?;
+    let PartitionRecords { records, next_offset, end_offset } = partitions.remove(0)?;
+    let bytes = records.iter().map(|record| ConsumedRecord::json_bytes(&topic, record)).sum();
+    let build = move || -> Vec<_> {
+        records.into_iter().map(|record| ConsumedRecord::new(&topic, partition, record)).collect()
+    };
+    let mut response = reply::large_json(&session, media_type, bytes, build).await?;
+    drop(memory);
+    response.headers_mut().insert("highwater-next-offset", HeaderValue::from(next_offset.get()));
+    response.headers_mut().insert("highwater-end-offset", HeaderValue::from(end_offset.get()));
+    Ok(response)
+}
+
+enum Start {
+    At(Offset),
+    Find(OffsetQuery),
+}
+
+impl ReadQuery {
+    fn start(&self) -> Result<Start, ApiError> {
+        match (self.offset.as_deref(), self.timestamp) {
+            (Some(_), Some(_)) => Err(ApiError::new(400, "give either offset or timestamp")),
+            (None, Some(millis)) => {
+                let time = Timestamp::new(i64::try_from(millis).unwrap_or(i64::MAX));
+                Ok(Start::Find(OffsetQuery::At(time)))
+            }
+            (None | Some("earliest"), None) => Ok(Start::Find(OffsetQuery::Earliest)),
+            (Some("latest"), None) => Ok(Start::Find(OffsetQuery::Latest)),
+            (Some(text), None) => match text.parse() {
+                Ok(offset @ 0..) => Ok(Start::At(Offset::new(offset))),
+                _ => Err(ApiError::new(400, "offset must be an offset, earliest or latest")),
+            },
+        }
+    }
+
+    fn options(&self) -> ReadOptions {
+        ReadOptions {
+            records_max: self.max_records.unwrap_or(500),
+            bytes_max: self.max_bytes.unwrap_or(1 << 20),
+            wait: Duration::from_millis(self.timeout.unwrap_or(1000)),
+            isolation: match self.isolation {
+                None | Some(IsolationLevel::ReadCommitted) => Isolation::ReadCommitted,
+                Some(IsolationLevel::ReadUncommitted) => Isolation::ReadUncommitted,
+            },
+            filter: None,
+        }
+    }
+}

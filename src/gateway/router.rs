@@ -1,0 +1,71 @@
+//! The routes of the gateway, and the middleware in front of them.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::http::header;
+use axum::middleware::{Next, from_fn, from_fn_with_state};
+use axum::response::Response;
+use axum::routing::get;
+use bytes::Bytes;
+use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
+use utoipa::openapi::{Info, OpenApi};
+
+use super::http::authentication::{Authenticator, authenticate};
+use super::http::browsers::{self, Policy};
+use super::http::{Context, Routes, reply, scope};
+use super::service::error::ApiError;
+use super::{rest, routes};
+use crate::broker::session::Session;
+use crate::security::acl::{Operation, Resource};
+
+/// The APIs. Every request for them is authenticated.
+fn apis(context: &Arc<Context>) -> Routes {
+    let apis = [
+        rest::v2::routes(),
+        rest::extensions::routes(context),
+        Routes::new().route("/", get(root)),
+    ];
+    apis.into_iter().fold(Routes::new(), Routes::merge)
+}
+
+/// A request passes the layers from the last to the first.
+pub(super) fn router(context: &Arc<Context>) -> Router {
+    let (apis, description) = apis(context).split_for_parts();
+    let description = ([(header::CONTENT_TYPE, reply::JSON)], describe(description));
+    let metrics = routes::metrics_route(&**context.sessions.clock());
+    let authenticated = apis
+        .route("/openapi.json", get(move || std::future::ready(description.clone())))
+        .route("/metrics", metrics.layer(from_fn(may_monitor)))
+        .fallback(async || ApiError::new(404, "HTTP 404 Not Found"))
+        .method_not_allowed_fallback(async || ApiError::new(405, "HTTP 405 Method Not Allowed"))
+        .layer(from_fn_with_state(Arc::clone(context), scope::enter))
+        .layer(from_fn_with_state(Authenticator::new(context), authenticate));
+    let public = routes::anonymously(routes::probes(), context.sessions.clone());
+    authenticated.merge(public).layer(from_fn_with_state(Policy::new(context), browsers::guard))
+}
+
+/// Clients of Confluent's REST proxy and schema registry probe this.
+async fn root() -> Response {
+    reply::json(reply::JSON, &serde_json::Map::new())
+}
+
+/// Metrics name every topic and group.
+async fn may_monitor(session: Session, request: Request, next: Next) -> Result<Response, ApiError> {
+    session.authorize(Operation::Describe, Resource::CLUSTER)?;
+    Ok(next.run(request).await)
+}
+
+fn describe(mut api: OpenApi) -> Bytes {
+    api.info = Info::new("Highwater", env!("CARGO_PKG_VERSION"));
+    // Whether a login is needed depends on the configuration.
+    let mut alternatives = vec![SecurityRequirement::default()];
+    for (name, scheme) in [("basic", HttpAuthScheme::Basic), ("bearer", HttpAuthScheme::Bearer)] {
+        let scheme = SecurityScheme::Http(Http::new(scheme));
+        api.components.get_or_insert_default().add_security_scheme(name, scheme);
+        alternatives.push(SecurityRequirement::new(name, Vec::<String>::new()));
+    }
+    api.security = Some(alternatives);
+    api.to_json().expect("the description has only string keys").into()
+}

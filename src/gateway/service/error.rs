@@ -1,0 +1,165 @@
+//! The error of every API of the gateway, and its forms in HTTP and gRPC.
+
+use std::fmt::Display;
+
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use serde::Serialize;
+use tonic::{Code, Status};
+use utoipa::ToSchema;
+
+use crate::broker::session::{Denied, ProduceRequestError};
+use crate::broker::{PartitionAppendError, ProduceError};
+use crate::coordinator::transactions::TransactionError;
+use crate::log::{AppendError, BatchRejection};
+use crate::types::{Offset, PartitionIndex};
+
+/// A message can quote the request, so it is truncated.
+const MESSAGE_BYTES_MAX: usize = 4096;
+
+/// An error in Confluent's format.
+#[derive(Clone, Debug, Serialize, ToSchema, thiserror::Error)]
+#[error("{message}")]
+#[schema(as = Error)]
+pub(crate) struct ApiError {
+    /// The HTTP status, which two more digits may follow.
+    pub(crate) error_code: u32,
+    pub(crate) message: String,
+    /// If a record cannot be read, the offset at which reading can continue.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) next_offset: Option<i64>,
+}
+
+impl ApiError {
+    pub(crate) fn new(error_code: u32, message: impl Display) -> Self {
+        let mut message = message.to_string();
+        message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
+        Self { error_code, message, next_offset: None }
+    }
+
+    pub(crate) fn unknown_topic(topic: &str) -> Self {
+        Self::new(40401, format_args!("Topic {topic} not found."))
+    }
+
+    pub(crate) fn unknown_partition(topic: &str, partition: PartitionIndex) -> Self {
+        Self::new(40402, format_args!("Partition {partition} of topic {topic} not found."))
+    }
+
+    pub(crate) fn no_memory() -> Self {
+        Self::new(503, "the memory budget is exhausted (highwater.memory.bytes); try again")
+    }
+
+    /// Tells a reader how to get past what it cannot read.
+    pub(crate) fn continuing_at(self, offset: Offset) -> Self {
+        Self { next_offset: Some(offset.get()), ..self }
+    }
+
+    pub(crate) fn status(&self) -> StatusCode {
+        let status = if self.error_code < 1000 { self.error_code } else { self.error_code / 100 };
+        let status = u16::try_from(status).ok().and_then(|it| StatusCode::from_u16(it).ok());
+        status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
+    }
+
+    /// Whether the same request may succeed later.
+    pub(crate) fn is_retriable(&self) -> bool {
+        matches!(self.status().as_u16(), 408 | 429 | 503 | 504)
+    }
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        let body = serde_json::to_string(&self).expect("numbers and a string are valid JSON");
+        let content_type = [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];
+        let retry = self.is_retriable().then_some([(header::RETRY_AFTER, "1")]);
+        (self.status(), content_type, retry, body).into_response()
+    }
+}
+
+impl From<ApiError> for Status {
+    fn from(error: ApiError) -> Self {
+        let code = match error.status().as_u16() {
+            401 => Code::Unauthenticated,
+            403 => Code::PermissionDenied,
+            404 => Code::NotFound,
+            405 | 501 => Code::Unimplemented,
+            408 | 504 => Code::DeadlineExceeded,
+            409 => Code::FailedPrecondition,
+            413 | 429 => Code::ResourceExhausted,
+            416 => Code::OutOfRange,
+            400..=499 => Code::InvalidArgument,
+            503 => Code::Unavailable,
+            _ => Code::Internal,
+        };
+        Self::new(code, error.message)
+    }
+}
+
+impl From<Denied> for ApiError {
+    fn from(denied: Denied) -> Self {
+        Self::new(40301, denied)
+    }
+}
+
+impl From<TransactionError> for ApiError {
+    fn from(error: TransactionError) -> Self {
+        use TransactionError::*;
+        let code = match error {
+            InvalidRequest | InvalidTimeout => 422,
+            NotFound => 404,
+            InvalidProducerIdMapping | ProducerFenced | InvalidState | Abortable => 409,
+            ConcurrentTransactions | NotAvailable => 503,
+        };
+        Self::new(code, error)
+    }
+}
+
+impl From<ProduceRequestError> for ApiError {
+    fn from(error: ProduceRequestError) -> Self {
+        match error {
+            ProduceRequestError::Denied(denied) => denied.into(),
+            ProduceRequestError::Corrupt(rejection) => Self::new(500, rejection),
+            ProduceRequestError::MissingTransactionalId => Self::new(500, "no transactional id"),
+        }
+    }
+}
+
+impl From<ProduceError> for ApiError {
+    fn from(error: ProduceError) -> Self {
+        let code = match &error {
+            ProduceError::Transaction(cause) => return (*cause).into(),
+            ProduceError::UnknownPartition => 40402,
+            ProduceError::InternalTopic => 40301,
+            ProduceError::Rejected(rejection) => code_of_rejection(rejection),
+            ProduceError::Append(cause) => code_of_append(cause),
+            ProduceError::Open(_) | ProduceError::SyncFailed => 503,
+            ProduceError::TimedOut => 504,
+            ProduceError::SeveralProducers | ProduceError::UndefinedAcks => 500,
+        };
+        Self::new(code, error)
+    }
+}
+
+fn code_of_rejection(rejection: &BatchRejection) -> u32 {
+    use BatchRejection::*;
+    match rejection {
+        TooLarge(_) | LargerThanSegment(_) => 413,
+        InvalidRecord { .. } | InvalidTimestamp { .. } => 422,
+        NoMemory => 503,
+        // The gateway built the batch.
+        Corrupt(_) | NotOneBatch(_) | UnsupportedCompression(_) | UnknownCodec(_) => 500,
+    }
+}
+
+fn code_of_append(error: &PartitionAppendError) -> u32 {
+    use AppendError::*;
+    match error {
+        PartitionAppendError::Retired => 40402,
+        PartitionAppendError::Offline | PartitionAppendError::Log(NoRoom(_) | Io(_)) => 503,
+        PartitionAppendError::Log(
+            OutOfOrderSequence(_)
+            | InvalidProducerEpoch(_)
+            | InvalidTransactionState(_)
+            | CoordinatorFenced(_),
+        ) => 409,
+    }
+}

@@ -1,0 +1,23 @@
+//! Applies client quotas. An HTTP client does not throttle itself, so its response is delayed.
+
+use std::sync::{Arc, LazyLock};
+
+use super::CLIENT_ID;
+use crate::broker::session::Session;
+use crate::env::Shutdown;
+
+static SHARED_CLIENT_ID: LazyLock<Arc<str>> = LazyLock::new(|| CLIENT_ID.into());
+
+/// Returns the handle for one operation, which produces `bytes`.
+pub(crate) fn metered(session: &Session, bytes: usize) -> Session {
+    session.metered(&SHARED_CLIENT_ID, bytes).unwrap_or_else(|| session.clone())
+}
+
+/// Waits for as long as the operations since the last call have throttled the caller.
+pub(crate) async fn pause(session: &Session, stopping: &Shutdown) {
+    let Some(pause) = session.take_pause() else { return };
+    tokio::select! {
+        () = pause => {}
+        () = stopping.requested() => {}
+    }
+}

@@ -1,0 +1,221 @@
+//! Reads records from partitions, doing the work of a Kafka consumer without its group.
+
+mod decode;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use self::decode::Decoder;
+use super::error::ApiError;
+use super::{open_session, quotas, reserve};
+use crate::broker::fetch_sessions::{
+    PartitionFetchParams, SessionPartition, SessionRequest, SessionTopic,
+};
+use crate::broker::session::{Denied, FetchOptions, Session, TopicRef};
+use crate::broker::{FetchError, Fetched, OffsetQuery, Reader, off_thread};
+use crate::env::{BytePermit, Pool, Shutdown};
+use crate::log::{Isolation, OwnedRecord, StoredRecord};
+use crate::security::acl::{Operation, ResourceType};
+use crate::types::{LeaderEpoch, Offset, PartitionIndex};
+
+/// The error code for an offset outside the log.
+pub(crate) const OFFSET_OUT_OF_RANGE: u32 = 41601;
+
+/// The error code for a caller who is over the fetch quota for the whole wait.
+pub(crate) const OVER_QUOTA: u32 = 42901;
+
+/// Larger values of [`ReadOptions`] are lowered to these.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+const BYTES_MAX: usize = 16 << 20;
+const RECORDS_MAX: usize = 50_000;
+
+/// One read asks for at most this fraction (1/n) of its memory pool.
+const POOL_SHARE: usize = 8;
+
+/// Where to read one partition.
+#[derive(Clone, Debug)]
+pub(crate) struct Position {
+    pub(crate) topic: Arc<str>,
+    pub(crate) partition: PartitionIndex,
+    pub(crate) offset: Offset,
+}
+
+/// Selects records before they are copied. It runs on the blocking pool.
+pub(crate) type Filter = Arc<dyn Fn(&StoredRecord<'_>) -> bool + Send + Sync>;
+
+/// The limits apply to all partitions together.
+#[derive(Clone)]
+pub(crate) struct ReadOptions {
+    pub(crate) records_max: usize,
+    /// The limit on keys, values and headers. A larger first record is returned alone.
+    pub(crate) bytes_max: usize,
+    /// How long to wait for a first record.
+    pub(crate) wait: Duration,
+    pub(crate) isolation: Isolation,
+    pub(crate) filter: Option<Filter>,
+}
+
+/// The result of [`read`].
+#[derive(Debug)]
+pub(crate) struct Read {
+    /// In the order of the positions. A batch that cannot be decoded gives an error with a
+    /// `next_offset`, once the records before it have been returned.
+    pub(crate) partitions: Vec<Result<PartitionRecords, ApiError>>,
+    /// The memory of the records. Keep it for as long as them.
+    pub(crate) memory: BytePermit,
+}
+
+#[derive(Debug)]
+pub(crate) struct PartitionRecords {
+    pub(crate) records: Vec<OwnedRecord>,
+    /// Where to continue. It moves past markers and aborted or filtered records.
+    pub(crate) next_offset: Offset,
+    /// The high watermark or the last stable offset, depending on the isolation level.
+    pub(crate) end_offset: Offset,
+}
+
+/// Reads from distinct partitions, waiting for a first record until the time is up or `stopping` is
+/// requested. Earlier positions are served first, so rotate them between calls. Cancel safe.
+pub(crate) async fn read(
+    session: &Session,
+    positions: &[Position],
+    mut options: ReadOptions,
+    stopping: &Shutdown,
+) -> Result<Read, ApiError> {
+    let pool_bytes = session.memory_pool(Pool::DecodedRequests).limit_bytes();
+    options.bytes_max = options.bytes_max.clamp(1, BYTES_MAX).min(pool_bytes / POOL_SHARE);
+    options.records_max = options.records_max.clamp(1, RECORDS_MAX);
+    let deadline = session.clock().monotonic() + options.wait.min(WAIT_MAX);
+    let time_left = || deadline.saturating_sub(session.clock().monotonic());
+    let mut positions = positions.to_vec();
+    // A session is served once after each refusal, so it must not outlive an unfinished pause.
+    let session = &open_session(session, session.caller().principal.clone());
+    loop {
+        let fetched = tokio::select! {
+            biased;
+            fetched = fetch(session, &positions, &options, time_left()) => fetched,
+            () = stopping.requested() => fetch(session, &positions, &options, Duration::ZERO).await,
+        };
+        let Some(fetched) = fetched? else {
+            let paused = session.clock().timeout(time_left(), quotas::pause(session, stopping));
+            paused
+                .await
+                .map_err(|_| ApiError::new(OVER_QUOTA, "consumer_byte_rate is exceeded"))?;
+            continue;
+        };
+        let read = decode(session, &positions, fetched, &options).await?;
+        let mut has_advanced = false;
+        for (position, result) in positions.iter_mut().zip(&read.partitions) {
+            let Some(empty) = result.as_ref().ok().filter(|it| it.records.is_empty()) else {
+                return Ok(read);
+            };
+            has_advanced |= position.offset != empty.next_offset;
+            position.offset = empty.next_offset;
+        }
+        if !has_advanced || time_left().is_zero() || stopping.is_requested() {
+            return Ok(read);
+        }
+    }
+}
+
+/// Looks up an offset. A time after the last record gives the end of the partition.
+pub(crate) async fn find_offset(
+    session: &Session,
+    topic: &str,
+    partition: PartitionIndex,
+    query: OffsetQuery,
+    isolation: Isolation,
+) -> Result<Offset, ApiError> {
+    let described = session.topic_for_offsets(topic)?;
+    // The end is looked up first, so that it is not past a record that arrives in between.
+    let queries = [OffsetQuery::Latest, query];
+    let lookups = queries.map(|query| described.offset_lookup(partition, LeaderEpoch::NONE, query));
+    let mut offset = Offset::NONE;
+    for listed in session.list_offsets(lookups.into(), isolation).finish().await {
+        let listed = listed.map_err(|error| failure(session, topic, partition, error))?;
+        if listed.offset != Offset::NONE {
+            offset = listed.offset;
+        }
+    }
+    Ok(offset)
+}
+
+/// Returns `None` if the caller is throttled.
+async fn fetch(
+    session: &Session,
+    positions: &[Position],
+    options: &ReadOptions,
+    max_wait: Duration,
+) -> Result<Option<Vec<Result<Fetched, ApiError>>>, ApiError> {
+    let session = &quotas::metered(session, 0);
+    let (reader, isolation, max_bytes) = (Reader::Consumer, options.isolation, options.bytes_max);
+    let asked = positions.iter().map(|Position { topic, partition, offset }| {
+        let topic = SessionTopic::Name(Arc::clone(topic));
+        let params = PartitionFetchParams {
+            offset: *offset,
+            current_leader_epoch: LeaderEpoch::NONE,
+            last_fetched_epoch: LeaderEpoch::NONE,
+            bytes_max: i32::try_from(max_bytes).unwrap_or(i32::MAX),
+        };
+        (SessionPartition { topic, partition: *partition }, params)
+    });
+    let (asked, forgotten) = (asked.collect(), Vec::new());
+    let sessionless =
+        SessionRequest { session_id: 0, epoch: -1, uses_topic_ids: false, asked, forgotten };
+    let unexpected = |error| ApiError::new(500, error);
+    let begun = session.begin_fetch(sessionless, reader, Some(isolation)).map_err(unexpected)?;
+    let options = FetchOptions { max_wait, min_bytes: 1, max_bytes, reader, isolation };
+    let fetched = session.fetch(begun, options).finish().await.map_err(unexpected)?;
+    if fetched.partitions.len() < positions.len() {
+        return Ok(None);
+    }
+    let results = fetched.partitions.into_iter().zip(positions).map(|((_, result), at)| {
+        result.map_err(|error| {
+            match session.allows_topic(Operation::Read, TopicRef::Name(&at.topic)) {
+                true => failure(session, &at.topic, at.partition, error),
+                false => Denied(ResourceType::Topic).into(),
+            }
+        })
+    });
+    Ok(Some(results.collect()))
+}
+
+async fn decode(
+    session: &Session,
+    positions: &[Position],
+    fetched: Vec<Result<Fetched, ApiError>>,
+    options: &ReadOptions,
+) -> Result<Read, ApiError> {
+    let bytes: usize = fetched.iter().flatten().map(|fetched| fetched.records.len).sum();
+    let pool = session.memory_pool(Pool::DecodedRequests);
+    let memory = match bytes {
+        0 => pool.empty_permit(),
+        // The batches and the copies of their records.
+        _ => reserve(session, Pool::DecodedRequests, pool.limit_bytes().min(2 * bytes)).await?,
+    };
+    let (decoder, positions) = (Decoder::new(options.clone(), pool, memory), positions.to_vec());
+    let work = move || decoder.decode(&positions, fetched);
+    Ok(if bytes == 0 { work() } else { off_thread(work).await })
+}
+
+fn failure(
+    session: &Session,
+    topic: &str,
+    partition: PartitionIndex,
+    error: FetchError,
+) -> ApiError {
+    let code = match error {
+        FetchError::UnknownPartition => {
+            return match session.metadata().topic_for_describe(TopicRef::Name(topic)) {
+                Some(_) => ApiError::unknown_partition(topic, partition),
+                None => ApiError::unknown_topic(topic),
+            };
+        }
+        FetchError::OutOfRange => OFFSET_OUT_OF_RANGE,
+        FetchError::FencedLeaderEpoch
+        | FetchError::UnknownLeaderEpoch
+        | FetchError::UnknownReplica
+        | FetchError::Storage => 503,
+    };
+    ApiError::new(code, format_args!("cannot read partition {partition} of {topic}: {error}"))
+}

@@ -1,0 +1,55 @@
+//! Requests that a web page can make a browser send.
+
+use axum::body::Body;
+use serde_json::json;
+
+use crate::start;
+
+const APP: &str = "https://app.example.com";
+
+#[test]
+fn foreign_pages_are_refused_and_the_own_page_is_not() {
+    let (_broker, client) = start(&[]);
+    let own = format!("http://{}", client.address);
+    for (name, value, status) in [
+        ("host", "rebound.example.com", 403),
+        ("host", "localhost.example.com:80", 403),
+        ("host", "localhost:1", 200),
+        ("host", "[::1]:1", 200),
+        ("origin", APP, 403),
+        ("origin", "null", 403),
+        ("origin", "http://127.0.0.1:1", 403),
+        ("origin", &own, 200),
+        ("sec-fetch-site", "cross-site", 403),
+        ("sec-fetch-site", "same-site", 403),
+        ("sec-fetch-site", "same-origin", 200),
+        ("sec-fetch-site", "none", 200),
+        ("referer", &format!("{APP}/page"), 403),
+        ("referer", &format!("{own}/page"), 200),
+    ] {
+        for path in ["/", "/healthz"] {
+            let reply = client.with(name, value).get(path);
+            assert_eq!(reply.status, status, "{name}: {value}");
+            assert_eq!(reply.header("access-control-allow-origin"), "");
+            assert_eq!(reply.header("x-content-type-options"), "nosniff");
+            assert!(reply.header("content-security-policy").starts_with("default-src 'none'"));
+        }
+    }
+    assert_eq!(client.with("origin", APP).produce("t", json!([{}])).error(), (403, 403));
+    assert_eq!(client.read("t", "timeout=0").ok(), json!([]));
+}
+
+#[test]
+fn configured_origins_and_hosts_are_allowed() {
+    let (_broker, client) = start(&[
+        ("highwater.gateway.allowed.origins", APP),
+        ("highwater.gateway.allowed.hosts", "kafka.example.com"),
+    ]);
+    client.with("host", "Kafka.example.com:443").get("/").ok();
+    let page = client.with("origin", APP).with("sec-fetch-site", "cross-site");
+    let preflight = page.send("OPTIONS", "/topics/t", Body::empty()).unwrap();
+    assert_eq!((preflight.status, preflight.header("access-control-allow-origin")), (204, APP));
+    let produced = page.produce("t", json!([{}]));
+    assert_eq!((produced.status, produced.header("access-control-allow-origin")), (200, APP));
+    assert_eq!(client.with("origin", &format!("{APP}.example.org")).get("/").status, 403);
+}

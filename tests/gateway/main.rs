@@ -1,0 +1,33 @@
+//! The gateway, through HTTP clients. It needs `--features gateway`.
+
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
+
+mod browsers;
+mod client;
+mod limits;
+mod logins;
+mod port;
+#[allow(dead_code, reason = "shared with other test binaries")]
+#[path = "../support/process.rs"]
+mod process;
+mod quotas;
+#[allow(dead_code, reason = "shared with other test binaries")]
+#[path = "../support/raw.rs"]
+mod raw;
+mod records;
+
+use highwater::testing::{TestBroker, TestBrokerBuilder};
+
+use self::client::Client;
+
+/// A broker with a gateway and the topic `t`, which has one partition.
+fn builder(settings: &[(&str, &str)]) -> TestBrokerBuilder {
+    let builder = TestBroker::builder().set("highwater.gateway.listen", "127.0.0.1:0");
+    settings.iter().fold(builder.topic("t", 1), |builder, (key, value)| builder.set(key, value))
+}
+
+fn start(settings: &[(&str, &str)]) -> (TestBroker, Client) {
+    let broker = builder(settings).start().unwrap();
+    let client = Client::of(&broker);
+    (broker, client)
+}
