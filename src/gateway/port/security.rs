@@ -40,8 +40,10 @@ pub(super) fn select_listener(context: &Context, address: SocketAddr) -> usize {
     let (index, listener) = listeners
         .min_by_key(|(_, listener)| Reverse(rank(listener)))
         .expect("a broker has at least one listener");
-    let protocol = settings.security_protocol(listener);
-    tracing::info!(%address, listener = listener.name, %protocol, "the gateway shares the security of a listener");
+    if settings.listeners.len() > 1 {
+        let protocol = settings.security_protocol(listener);
+        tracing::info!(%address, listener = listener.name, %protocol, "the gateway shares the security of a listener");
+    }
     index
 }
 
