@@ -13,10 +13,11 @@
 //! | `<!-- test setup: COMMAND -->` | Runs a command that the reader does not see |
 //! | `<!-- test: ACTION -->` | Runs one of the actions of [`page::Step`] |
 //!
-//! A command must exit with 0 unless `$ echo $?` follows it. In expected output, `...` matches any
-//! text within a line, or any number of lines if it stands alone. `highwater` without a subcommand
-//! replaces the page's broker. Brokers listen on free ports, which are substituted for the ports in
-//! the examples.
+//! A backslash continues a command on the next line. A command must exit with 0 unless `$ echo $?`
+//! follows it. In expected output, `...` matches any text within a line, or any number of lines if
+//! it stands alone. `highwater` without a subcommand replaces the page's broker. Brokers listen on
+//! free ports, which are substituted for the ports in the examples. `DOCS_PAGE=rest.md` runs one
+//! page.
 
 mod page;
 mod pattern;
@@ -41,9 +42,13 @@ fn examples_run_and_print_the_documented_output() {
         println!("skipping docs/security.md: openssl is not installed");
         paths.retain(|path| !path.ends_with("security.md"));
     }
-    let pages: Vec<Page> = paths.iter().map(|path| Page::read(path)).collect();
+    let mut pages: Vec<Page> = paths.iter().map(|path| Page::read(path)).collect();
     let steps: usize = pages.iter().map(|page| page.steps.len()).sum();
     assert!(steps > 50, "only {steps} examples were found");
+    if let Some(name) = std::env::var_os("DOCS_PAGE") {
+        pages.retain(|page| page.path.ends_with(&name));
+        assert!(!pages.is_empty(), "DOCS_PAGE names no page");
+    }
 
     thread::scope(|scope| {
         for page in &pages {

@@ -81,17 +81,26 @@ fn parse_block(
     language: &str,
     block: &[Line<'_>],
 ) -> Result<Vec<(usize, Step)>, String> {
+    let joined = join_continued_lines(block);
+    let commands: Vec<Line<'_>> = joined.iter().map(|(number, line)| (*number, &**line)).collect();
     match language {
         // The library includes the pages that have Rust examples as doc tests.
         "text" | "rust" => Ok(Vec::new()),
         "properties" => Ok(vec![(number, Step::Properties(join(block)))]),
-        "sh" => Ok(block
+        "sh" => Ok(commands
             .iter()
             .map(|&(number, line)| (number, Step::Command(Example::ignoring_output(line))))
             .collect()),
-        "console" => parse_console(block),
+        "console" => parse_console(&commands),
         _ => Err(format!("{number}: cannot run a `{language}` block; mark it as not tested")),
     }
+}
+
+/// Joins each line that ends in a backslash with the next one.
+fn join_continued_lines(block: &[Line<'_>]) -> Vec<(usize, String)> {
+    let commands = block.chunk_by(|(_, line), _| line.ends_with('\\'));
+    let text = |lines: &[Line<'_>]| lines.iter().map(|line| line.1).collect::<Vec<_>>().join("\n");
+    commands.map(|lines| (lines[0].0, text(lines))).collect()
 }
 
 fn parse_console(block: &[Line<'_>]) -> Result<Vec<(usize, Step)>, String> {

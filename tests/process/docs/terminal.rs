@@ -18,11 +18,12 @@ use crate::support::process::{BINARY, command_of};
 /// The addresses that examples use. No test binds or connects to them.
 const DOCUMENTED_ADDRESS: &str = "127.0.0.1:9092";
 const DOCUMENTED_HTTP_ADDRESS: &str = "127.0.0.1:9644";
+const DOCUMENTED_GATEWAY_ADDRESS: &str = "127.0.0.1:8082";
 /// Selects a free port when it is bound, and fails when it is connected to.
 const FREE_PORT: &str = "127.0.0.1:0";
 
 /// `cargo test` does not require these, so their examples are skipped if they are not installed.
-const OPTIONAL_TOOLS: [&str; 2] = ["kcat", "curl"];
+const OPTIONAL_TOOLS: [&str; 3] = ["kcat", "curl", "grpcurl"];
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct Terminal {
@@ -37,6 +38,7 @@ struct Broker {
     stdout: BufReader<ChildStdout>,
     address: String,
     http_address: Option<String>,
+    gateway_address: Option<String>,
 }
 
 impl Terminal {
@@ -78,9 +80,8 @@ impl Terminal {
         } else {
             self.run_command(command, *exit_code)?
         };
-        let output = output
-            .replace(self.address(), DOCUMENTED_ADDRESS)
-            .replace(self.http_address(), DOCUMENTED_HTTP_ADDRESS);
+        let addresses = self.addresses().into_iter();
+        let output = addresses.fold(output, |text, (shown, actual)| text.replace(actual, shown));
         match expected {
             Some(expected) if !pattern::matches(expected, &output) => {
                 Err(format!("`{command}` printed\n{output}\ninstead of\n{expected}"))
@@ -115,7 +116,8 @@ impl Terminal {
         let mut process =
             self.command("bash").args(["-c", &script]).stdout(Stdio::piped()).spawn().unwrap();
         let stdout = BufReader::new(process.stdout.take().unwrap());
-        let mut broker = Broker { process, stdout, address: String::new(), http_address: None };
+        let (address, http_address, gateway_address) = Default::default();
+        let mut broker = Broker { process, stdout, address, http_address, gateway_address };
 
         let mut lines = (&mut broker.stdout).lines().map(Result::unwrap);
         let ready = lines.find(|line| line.starts_with("highwater "));
@@ -123,6 +125,7 @@ impl Terminal {
         let field = |name| Some(ready.split_once(name)?.1.split(',').next()?.to_owned());
         broker.address = field("listening on ").ok_or(format!("no address in `{ready}`"))?;
         broker.http_address = field("http on ");
+        broker.gateway_address = field("gateway on ");
         self.broker = Some(broker);
         Ok(ready)
     }
@@ -162,10 +165,10 @@ impl Terminal {
     }
 
     fn substitute_addresses(&self, command: &str) -> Result<String, String> {
-        let command = command
-            .replace(DOCUMENTED_ADDRESS, self.address())
-            .replace(DOCUMENTED_HTTP_ADDRESS, self.http_address());
-        if command.contains(":9092") || command.contains(":9644") {
+        let addresses = self.addresses().into_iter();
+        let command =
+            addresses.fold(command.to_owned(), |text, (shown, actual)| text.replace(shown, actual));
+        if [":9092", ":9644", ":8082"].iter().any(|port| command.contains(port)) {
             return Err(format!("`{command}` would use a default port; write it with 127.0.0.1"));
         }
         Ok(command)
@@ -175,8 +178,16 @@ impl Terminal {
         self.broker.as_ref().map_or(FREE_PORT, |broker| &broker.address)
     }
 
-    fn http_address(&self) -> &str {
-        self.broker.as_ref().and_then(|broker| broker.http_address.as_deref()).unwrap_or(FREE_PORT)
+    /// Each address of the examples, with the one that stands in for it.
+    fn addresses(&self) -> [(&'static str, &str); 3] {
+        let broker = self.broker.as_ref();
+        let http = broker.and_then(|broker| broker.http_address.as_deref());
+        let gateway = broker.and_then(|broker| broker.gateway_address.as_deref());
+        [
+            (DOCUMENTED_ADDRESS, self.address()),
+            (DOCUMENTED_HTTP_ADDRESS, http.unwrap_or(FREE_PORT)),
+            (DOCUMENTED_GATEWAY_ADDRESS, gateway.unwrap_or(FREE_PORT)),
+        ]
     }
 }
 
