@@ -219,6 +219,11 @@ impl Running {
         self.gateway.address()
     }
 
+    /// Returns the URL under which this machine reaches the gateway, if it is enabled.
+    pub fn gateway_url(&self) -> Option<String> {
+        self.gateway.url()
+    }
+
     /// Returns the broker's internals, which are not part of the documented API.
     #[doc(hidden)]
     pub fn broker(&self) -> &Arc<Broker> {

@@ -50,6 +50,8 @@ class TestBroker:
         self.pid: int = ready["pid"]
         self.http_url: str | None = ready.get("http")
         """The URL of the metrics and health checks, if `highwater.http.listen` is set."""
+        self.gateway_url: str | None = ready.get("gateway")
+        """The URL of the REST API, gRPC, the schema registry and the console."""
         plaintext = {"bootstrap.servers": self.bootstrap_servers}
         client = ready.get("client", {})
         self.client_settings: dict[str, str] = dict(client.get("librdkafka", plaintext))

@@ -24,6 +24,10 @@ impl Serving {
         self.0.as_ref().map(|port| port.address())
     }
 
+    pub(super) fn url(&self) -> Option<String> {
+        self.0.as_ref().map(|port| port.url())
+    }
+
     pub(super) async fn stop(self, drain_timeout: Duration) {
         if let Some(port) = self.0 {
             port.stop(drain_timeout).await;
@@ -39,6 +43,10 @@ impl Serving {
     }
 
     pub(super) fn address(&self) -> Option<SocketAddr> {
+        None
+    }
+
+    pub(super) fn url(&self) -> Option<String> {
         None
     }
 

@@ -35,6 +35,7 @@ pub struct TestBroker {
     addresses: Vec<SocketAddr>,
     http_address: Option<SocketAddr>,
     gateway_address: Option<SocketAddr>,
+    gateway_url: Option<String>,
     /// `None` if the caller owns the data directory.
     directory: Option<TempDir>,
     client_settings: ClientSettings,
@@ -115,6 +116,7 @@ impl TestBroker {
             addresses: running.addresses().to_vec(),
             http_address: running.http_address(),
             gateway_address: running.gateway_address(),
+            gateway_url: running.gateway_url(),
             directory: None,
             client_settings: ClientSettings::plaintext(&running.bootstrap_servers()),
             security_files: None,
@@ -151,6 +153,11 @@ impl TestBroker {
     /// Returns the address of the gateway, if `highwater.gateway.listen` is set.
     pub fn gateway_address(&self) -> Option<SocketAddr> {
         self.gateway_address
+    }
+
+    /// Returns the URL of the gateway, such as `http://127.0.0.1:40123`, if it is enabled.
+    pub fn gateway_url(&self) -> Option<String> {
+        self.gateway_url.clone()
     }
 
     /// Returns the directory that holds the data.

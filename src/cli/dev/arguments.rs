@@ -45,6 +45,10 @@ pub(in crate::cli) struct DevArguments {
     /// HTTP address for /metrics, /healthz and /readyz; disabled by default
     #[arg(long, value_name = "ADDRESS")]
     http: Option<String>,
+    /// Address of the gateway: REST, gRPC, the schema registry and the console
+    #[cfg(feature = "gateway")]
+    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:0")]
+    gateway: String,
     /// HTTP address of the controls: restart, crash, clock and faults. There is no authentication
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:0")]
     pub(super) control: String,
@@ -75,6 +79,10 @@ impl DevArguments {
         builder = builder.set("listeners", prefix + &self.listen);
         if let Some(address) = &self.http {
             builder = builder.set("highwater.http.listen", address);
+        }
+        #[cfg(feature = "gateway")]
+        {
+            builder = builder.set(crate::config::gateway::LISTEN, &self.gateway);
         }
         builder = self.set.iter().fold(builder, |builder, (key, value)| builder.set(key, value));
         self.topics.iter().cloned().fold(builder, TestBrokerBuilder::topic_with)

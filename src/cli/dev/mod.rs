@@ -56,9 +56,11 @@ async fn serve(arguments: &DevArguments) -> Result<ExitCode, CommandError> {
     if let [program, rest @ ..] = arguments.command.as_slice() {
         let command_config = broker.command_config().unwrap_or_default();
         let command_config = command_config.to_string_lossy();
+        let gateway_url = broker.gateway_url().unwrap_or_default();
         let variables = [
             ("KAFKA_BOOTSTRAP_SERVERS", broker.bootstrap_servers()),
             ("HIGHWATER_CONTROL_URL", control_url.as_str()),
+            ("HIGHWATER_GATEWAY_URL", gateway_url.as_str()),
             // The default address of the other `highwater` commands.
             ("HIGHWATER_BROKER", broker.bootstrap_servers()),
             // Their credentials. The caller's are for another cluster, and empty means none.
@@ -109,6 +111,9 @@ fn describe(broker: &TestBroker, control_url: &str) -> String {
     if let Some(address) = broker.http_address() {
         ready["http"] = url(address).into();
     }
+    if let Some(url) = broker.gateway_url() {
+        ready["gateway"] = url.into();
+    }
     if let Some(path) = broker.command_config() {
         let client = broker.client_settings();
         ready["client"] = json!({ "java": client.java(), "librdkafka": client.librdkafka() });
@@ -129,6 +134,9 @@ fn announce(arguments: &DevArguments, broker: &TestBroker, control_url: &str) {
         );
         if let Some(path) = broker.command_config() {
             line += &format!(", client settings in {}", path.display());
+        }
+        if let Some(url) = broker.gateway_url() {
+            line += &format!("\nconsole, REST, gRPC and schema registry on {url}");
         }
         write_line(io::stdout, line);
     }

@@ -3,7 +3,7 @@
 mod connection;
 mod security;
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +26,7 @@ const BUDGET_BYTES_PER_CONNECTION: usize = 256 * 1024;
 #[derive(Debug)]
 pub(crate) struct GatewayPort {
     address: SocketAddr,
+    has_tls: bool,
     context: Arc<Context>,
     abort: Shutdown,
     /// Closed once every task has ended.
@@ -41,15 +42,26 @@ impl GatewayPort {
         let BoundGateway { address, listener } = bound;
         let context = Arc::new(Context::new(sessions, settings));
         let security_listener = security::select_listener(&context, address);
+        let settings = &context.settings;
+        let has_tls = settings.security_protocol(&settings.listeners[security_listener]).uses_tls();
         let server =
             Server { router: router(&context), context: Arc::clone(&context), security_listener };
         let (abort, (alive, tasks)) = (Shutdown::default(), mpsc::channel(1));
         drop(spawn(accept_all(listener, Arc::new(server), abort.clone(), alive)));
-        Self { address, context, abort, tasks }
+        Self { address, has_tls, context, abort, tasks }
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// A gateway on all interfaces is reached through loopback.
+    pub(crate) fn url(&self) -> String {
+        let mut address = self.address;
+        if address.ip().is_unspecified() {
+            address.set_ip(Ipv4Addr::LOCALHOST.into());
+        }
+        format!("{}://{address}", if self.has_tls { "https" } else { "http" })
     }
 
     /// Stops accepting, gives the requests in progress `drain_timeout`, and cancels the rest.
