@@ -48,7 +48,7 @@ fn main() {
     for topic in ["probe", "steady", "burst", "other"] {
         broker.create(topic);
     }
-    broker.create("timers --config highwater.delivery.mode=schedule");
+    broker.create("timers --set highwater.delivery.mode=schedule");
     fill(&broker, 10_000_000 / divisor);
     let broker = restart(broker, directory.path());
     lateness(

@@ -109,7 +109,7 @@ impl LineFormat {
             Column::Partition => write!(out, "{partition}"),
             Column::Offset => write!(out, "{}", record.offset),
             Column::Key => out.write_all(self.or_null(record.key.as_deref())),
-            Column::Headers => record.write_headers(out, ":", self.or_null(None)),
+            Column::Headers => record::write_headers(record, out, ":", self.or_null(None)),
         }
     }
 

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 use std::str::FromStr;
 
-use crate::cli::record::Record;
+use crate::cli::record::{self, Record};
 use crate::types::PartitionIndex;
 
 /// The letters that may follow `%`.
@@ -81,7 +81,7 @@ impl Template {
             Part::Field(b'p') => write!(out, "{partition}"),
             Part::Field(b'o') => write!(out, "{}", record.offset),
             Part::Field(b'T') => write!(out, "{}", record.timestamp),
-            Part::Field(_) => record.write_headers(out, "=", b"NULL"),
+            Part::Field(_) => record::write_headers(record, out, "=", b"NULL"),
         })
     }
 }

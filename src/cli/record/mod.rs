@@ -12,21 +12,19 @@ pub(super) use crate::log::{OwnedHeader as Header, OwnedRecord as Record};
 /// The limit on the decompressed size of a batch.
 const DECOMPRESSED_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-impl Record {
-    /// Writes the headers, comma-separated, with `separator` between each name and value.
-    pub(super) fn write_headers(
-        &self,
-        out: &mut dyn Write,
-        separator: &str,
-        null: &[u8],
-    ) -> io::Result<()> {
-        for (index, (name, value)) in self.headers.iter().enumerate() {
-            let comma = if index == 0 { "" } else { "," };
-            write!(out, "{comma}{name}{separator}")?;
-            out.write_all(value.as_deref().unwrap_or(null))?;
-        }
-        Ok(())
+/// Writes the headers, comma-separated, with `separator` between each name and value.
+pub(super) fn write_headers(
+    record: &Record,
+    out: &mut dyn Write,
+    separator: &str,
+    null: &[u8],
+) -> io::Result<()> {
+    for (index, (name, value)) in record.headers.iter().enumerate() {
+        let comma = if index == 0 { "" } else { "," };
+        write!(out, "{comma}{name}{separator}")?;
+        out.write_all(value.as_deref().unwrap_or(null))?;
     }
+    Ok(())
 }
 
 /// Decodes the records of a batch; a control batch yields none. The error is a message for the
