@@ -31,6 +31,8 @@ pub mod groups;
 mod ids;
 pub mod machine;
 mod migration;
+#[cfg(any(feature = "cli", feature = "gateway"))]
+pub(crate) mod offset_reset;
 mod offsets;
 mod packed;
 pub mod pattern;

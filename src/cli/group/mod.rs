@@ -6,7 +6,6 @@ pub(super) mod describe;
 mod json;
 pub(super) mod lag;
 mod list;
-pub(super) mod plan;
 pub(super) mod reset;
 pub(super) mod scope;
 mod time_lag;

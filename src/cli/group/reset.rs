@@ -1,5 +1,5 @@
 //! `highwater group reset-offsets`: selects the partitions, resolves the target and commits the new
-//! offsets. `plan` computes the offset of each partition.
+//! offsets. `offset_reset` computes the offset of each partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
@@ -11,12 +11,12 @@ use clap::Args;
 use super::csv::{self, Entry};
 use super::describe::member_count;
 use super::lag::{self, PartitionKey};
-use super::plan::{PartitionOffsets, PlannedReset, Target, plan};
 use super::scope::TopicScope;
 use crate::cli::CommandError;
 use crate::cli::connect::ConnectionArguments;
 use crate::cli::datetime::{ago, parse_duration, parse_timestamp};
 use crate::cli::output::table::{Table, printable};
+use crate::coordinator::offset_reset::{PartitionOffsets, PlannedReset, Target, plan};
 use crate::env::{Disk, FileSystem};
 use crate::kafka::ErrorCode;
 use crate::kafka::client::{Cluster, CommittedOffset, Coordinated, OffsetAt, Topics};

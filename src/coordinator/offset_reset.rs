@@ -6,7 +6,7 @@ use crate::types::{Offset, PartitionIndex};
 
 /// The target of a reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::cli) enum Target {
+pub(crate) enum Target {
     /// The log start offset.
     Earliest,
     /// The end offset.
@@ -23,28 +23,28 @@ pub(in crate::cli) enum Target {
 
 /// The current offsets of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::cli) struct PartitionOffsets {
-    pub(in crate::cli) topic: String,
-    pub(in crate::cli) partition: PartitionIndex,
-    pub(in crate::cli) log_start_offset: Offset,
+pub(crate) struct PartitionOffsets {
+    pub(crate) topic: String,
+    pub(crate) partition: PartitionIndex,
+    pub(crate) log_start_offset: Offset,
     /// The high watermark.
-    pub(in crate::cli) end_offset: Offset,
+    pub(crate) end_offset: Offset,
     /// The group's committed offset.
-    pub(in crate::cli) committed: Option<Offset>,
+    pub(crate) committed: Option<Offset>,
 }
 
 /// The planned reset of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::cli) struct PlannedReset {
-    pub(in crate::cli) current: PartitionOffsets,
+pub(crate) struct PlannedReset {
+    pub(crate) current: PartitionOffsets,
     /// The new offset, within the log.
-    pub(in crate::cli) offset: Offset,
-    pub(in crate::cli) warning: Option<Warning>,
+    pub(crate) offset: Offset,
+    pub(crate) warning: Option<Warning>,
 }
 
 /// Why the new offset differs from the requested one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::cli) enum Warning {
+pub(crate) enum Warning {
     /// The requested offset is below the log start offset, which is used instead.
     BelowLogStart(i64),
     /// The requested offset is beyond the end offset, which is used instead.
@@ -71,13 +71,13 @@ impl fmt::Display for Warning {
 /// A shift was requested for a partition without a committed offset.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{topic}-{partition} cannot be shifted: the group has no committed offset for it")]
-pub(in crate::cli) struct NothingToShift {
+pub(crate) struct NothingToShift {
     topic: String,
     partition: PartitionIndex,
 }
 
 /// Resolves `target` to an offset within the log.
-pub(in crate::cli) fn plan(
+pub(crate) fn plan(
     current: PartitionOffsets,
     target: Target,
 ) -> Result<PlannedReset, NothingToShift> {
