@@ -82,6 +82,20 @@ impl DurationHistogram {
     }
 }
 
+#[cfg(feature = "gateway")]
+impl DurationHistogram {
+    pub(crate) const BOUNDS_MICROS: &[u64] = &BOUNDS_MICROS;
+
+    /// The number of durations in each bucket; the last one is above all bounds.
+    pub(crate) fn bucket_counts(&self) -> Vec<u64> {
+        self.buckets.iter().map(|bucket| bucket.load(Relaxed)).collect()
+    }
+
+    pub(crate) fn sum_micros(&self) -> u64 {
+        self.sum_micros.load(Relaxed)
+    }
+}
+
 /// One metric per Kafka API, indexed by API key.
 #[derive(Debug)]
 pub struct PerApi<T>([T; API_SLOTS]);

@@ -1,13 +1,13 @@
 //! DescribeLogDirs: the disk usage of log directories and their partitions.
 
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::Admin;
 use crate::broker::Lookup;
 use crate::broker::log_dir::LogDir;
-use crate::env::{DiskSpace, FileSystem};
+use crate::broker::registry::size_on_disk;
+use crate::env::DiskSpace;
 use crate::types::{DirectoryId, TopicPartition};
 
 /// One log directory and its partitions.
@@ -94,15 +94,4 @@ impl Admin<'_> {
 
 fn current_log_usage((name, bytes): (TopicPartition, u64)) -> PartitionUsage {
     PartitionUsage { name, bytes, copy_lag: Some(0), is_future: false }
-}
-
-/// Returns the total segment size of a log that is not open.
-fn size_on_disk(files: &dyn FileSystem, directory: &Path) -> io::Result<u64> {
-    let mut bytes = 0;
-    for entry in files.list(directory)? {
-        if entry.name.ends_with(".log") {
-            bytes += files.stat(&directory.join(&entry.name))?.map_or(0, |stat| stat.len_bytes);
-        }
-    }
-    Ok(bytes)
 }

@@ -15,6 +15,7 @@
 mod checkpoints;
 mod closed_cleaning;
 mod closed_retention;
+mod closed_size;
 mod missing;
 mod no_log;
 mod open;
@@ -31,6 +32,7 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
+pub(super) use self::closed_size::size_on_disk;
 pub(crate) use self::missing::MissingLog;
 pub use self::no_log::Readable;
 pub use self::open::OpenPartitionError;

@@ -15,6 +15,8 @@ mod cluster;
 mod configs;
 mod fetch;
 mod groups;
+#[cfg(feature = "gateway")]
+mod inventory;
 mod log_dirs;
 mod metadata;
 mod monitoring;

@@ -5,6 +5,8 @@
 //! and re-exports the types of `group_state` that callers need.
 
 mod admin;
+#[cfg(feature = "gateway")]
+pub(crate) mod admin_requests;
 mod consumer_heartbeat;
 mod growth;
 mod other_type;

@@ -1,0 +1,195 @@
+//! The administrative requests for a group in plain types, for front ends that do not speak the
+//! Kafka protocol.
+
+use kafka_protocol::messages::consumer_group_describe_response::Member;
+use kafka_protocol::messages::describe_groups_response::DescribedGroupMember;
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use kafka_protocol::messages::offset_delete_request::{
+    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+};
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use kafka_protocol::messages::{OffsetCommitRequest, OffsetDeleteRequest};
+use kafka_protocol::protocol::StrBytes;
+
+use super::{Call, Client, GroupCommand, GroupReply};
+use crate::coordinator::migration::consumer_protocol::read_assignment;
+use crate::types::error_code::ErrorCode;
+use crate::types::{Offset, PartitionIndex};
+
+/// The first version that reports an unknown group as an error.
+const DESCRIBE_GROUPS_VERSION: i16 = 6;
+/// The last version of OffsetFetch and OffsetCommit that identifies topics by name.
+const OFFSETS_VERSION: i16 = 9;
+
+const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
+const CLASSIC_MEMBER_TYPE: i8 = 0;
+
+/// A command, and the function that interprets its reply.
+pub(crate) struct AdminRequest<T> {
+    pub(crate) command: GroupCommand,
+    pub(crate) interpret: fn(GroupReply) -> Result<T, ErrorCode>,
+}
+
+/// A classic or consumer group.
+#[derive(Debug)]
+pub(crate) struct DescribedGroup {
+    pub(crate) protocol_type: String,
+    pub(crate) state: String,
+    pub(crate) assignor: String,
+    pub(crate) members: Vec<DescribedMember>,
+}
+
+#[derive(Debug)]
+pub(crate) struct DescribedMember {
+    pub(crate) member_id: String,
+    pub(crate) instance_id: Option<String>,
+    pub(crate) client_id: String,
+    pub(crate) client_host: String,
+    pub(crate) uses_classic_protocol: bool,
+    /// The partitions by topic; empty if the member is not a consumer.
+    pub(crate) assignment: Vec<(String, Vec<i32>)>,
+}
+
+/// Offsets of one topic.
+pub(crate) type TopicOffsets = (String, Vec<(PartitionIndex, Offset)>);
+
+/// Fails with `GroupIdNotFound` for a group of another type.
+pub(crate) fn describe_classic(group: &str) -> AdminRequest<DescribedGroup> {
+    let interpret = |reply| {
+        let GroupReply::DescribeClassic(group) = reply else { return Err(OTHER_REPLY) };
+        check([group.error_code])?;
+        let has_consumers = &*group.protocol_type == CONSUMER_PROTOCOL_TYPE;
+        let member = |member: &DescribedGroupMember| {
+            let assignment = has_consumers.then(|| read_assignment(&member.member_assignment));
+            DescribedMember {
+                member_id: member.member_id.to_string(),
+                instance_id: member.group_instance_id.as_deref().map(str::to_owned),
+                client_id: member.client_id.to_string(),
+                client_host: member.client_host.to_string(),
+                uses_classic_protocol: true,
+                assignment: assignment.and_then(Result::ok).map_or(Vec::new(), |it| it.partitions),
+            }
+        };
+        Ok(DescribedGroup {
+            protocol_type: group.protocol_type.to_string(),
+            state: group.group_state.to_string(),
+            assignor: group.protocol_data.to_string(),
+            members: group.members.iter().map(member).collect(),
+        })
+    };
+    let (version, group) = (DESCRIBE_GROUPS_VERSION, group.into());
+    AdminRequest { command: GroupCommand::DescribeClassic { version, group }, interpret }
+}
+
+/// Fails with `GroupIdNotFound` for a group of another type.
+pub(crate) fn describe_consumer(group: &str) -> AdminRequest<DescribedGroup> {
+    let interpret = |reply| {
+        let GroupReply::DescribeConsumer(group) = reply else { return Err(OTHER_REPLY) };
+        check([group.error_code])?;
+        Ok(DescribedGroup {
+            protocol_type: CONSUMER_PROTOCOL_TYPE.to_owned(),
+            state: group.group_state.to_string(),
+            assignor: group.assignor_name.to_string(),
+            members: group.members.into_iter().map(consumer_member).collect(),
+        })
+    };
+    AdminRequest { command: GroupCommand::DescribeConsumer(group.into()), interpret }
+}
+
+fn consumer_member(member: Member) -> DescribedMember {
+    let topics = member.assignment.topic_partitions.into_iter();
+    DescribedMember {
+        member_id: member.member_id.to_string(),
+        instance_id: member.instance_id.as_deref().map(str::to_owned),
+        client_id: member.client_id.to_string(),
+        client_host: member.client_host.to_string(),
+        uses_classic_protocol: member.member_type == CLASSIC_MEMBER_TYPE,
+        assignment: topics.map(|topic| (topic.topic_name.to_string(), topic.partitions)).collect(),
+    }
+}
+
+/// Fetches all committed offsets of a group.
+pub(crate) fn fetch_offsets(group: &str) -> AdminRequest<Vec<TopicOffsets>> {
+    let interpret = |reply| {
+        let GroupReply::FetchOffsets(group) = reply else { return Err(OTHER_REPLY) };
+        check([group.error_code])?;
+        let topics = group.topics.iter().map(|topic| {
+            let committed = topic.partitions.iter().filter(|it| it.committed_offset >= 0);
+            let offsets = committed.map(|it| {
+                (PartitionIndex::new(it.partition_index), Offset::new(it.committed_offset))
+            });
+            (topic.name.to_string(), offsets.collect())
+        });
+        Ok(topics.collect())
+    };
+    let group = OffsetFetchRequestGroup::default().with_group_id(text(group)).with_topics(None);
+    let command =
+        GroupCommand::FetchOffsets { version: OFFSETS_VERSION, group, require_stable: false };
+    AdminRequest { command, interpret }
+}
+
+/// Commits without being a member. Fails with `UnknownMemberId` if the group has members.
+pub(crate) fn commit_offsets(
+    group: &str,
+    client: Client,
+    topics: &[TopicOffsets],
+) -> AdminRequest<()> {
+    let interpret = |reply| {
+        let GroupReply::CommitOffsets(response) = reply else { return Err(OTHER_REPLY) };
+        check(response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code))
+    };
+    let partition = |(partition, offset): &(PartitionIndex, Offset)| {
+        OffsetCommitRequestPartition::default()
+            .with_partition_index(partition.get())
+            .with_committed_offset(offset.get())
+    };
+    let topics = topics.iter().map(|(topic, offsets)| {
+        let partitions = offsets.iter().map(partition).collect();
+        OffsetCommitRequestTopic::default().with_name(text(topic)).with_partitions(partitions)
+    });
+    let request =
+        OffsetCommitRequest::default().with_group_id(text(group)).with_topics(topics.collect());
+    let call = Call { version: OFFSETS_VERSION, client, request };
+    AdminRequest { command: GroupCommand::CommitOffsets(call), interpret }
+}
+
+/// Deletes the offsets in a topic that has this many partitions.
+pub(crate) fn delete_offsets(group: &str, topic: &str, partitions: usize) -> AdminRequest<()> {
+    let interpret = |reply| {
+        let GroupReply::DeleteOffsets(response) = reply else { return Err(OTHER_REPLY) };
+        check([response.error_code])?;
+        check(response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code))
+    };
+    let partition = |index| OffsetDeleteRequestPartition::default().with_partition_index(index);
+    let topic = OffsetDeleteRequestTopic::default()
+        .with_name(text(topic))
+        .with_partitions((0..).take(partitions).map(partition).collect());
+    let request =
+        OffsetDeleteRequest::default().with_group_id(text(group)).with_topics(vec![topic]);
+    AdminRequest { command: GroupCommand::DeleteOffsets(request), interpret }
+}
+
+pub(crate) fn delete_group(group: &str) -> AdminRequest<()> {
+    let interpret = |reply| {
+        let GroupReply::DeleteGroup(result) = reply else { return Err(OTHER_REPLY) };
+        check([result.error_code])
+    };
+    AdminRequest { command: GroupCommand::DeleteGroup(group.into()), interpret }
+}
+
+/// The reply belongs to another command.
+const OTHER_REPLY: ErrorCode = ErrorCode::UnknownServerError;
+
+/// Returns the first error among `codes`.
+fn check(codes: impl IntoIterator<Item = i16>) -> Result<(), ErrorCode> {
+    match codes.into_iter().find(|code| *code != 0) {
+        Some(code) => Err(ErrorCode::from_number(code).unwrap_or(ErrorCode::UnknownServerError)),
+        None => Ok(()),
+    }
+}
+
+fn text<T: From<StrBytes>>(text: &str) -> T {
+    StrBytes::from_string(text.to_owned()).into()
+}
