@@ -1,6 +1,7 @@
 //! What every API of the gateway does on top of a session, whatever its protocol: failing,
 //! producing and reading.
 
+pub(super) mod admin;
 pub(super) mod error;
 pub(super) mod produce;
 pub(super) mod quotas;

@@ -1,0 +1,104 @@
+//! The configs of topics, brokers and groups. A sensitive value is never returned.
+
+use super::{INVALID, blocking, check_length, topic_denied};
+use crate::broker::configs::{
+    AlterConfigError, AlterConfigs, ConfigOperation, DescribeConfigError, KeyChange,
+    ResourceChange, ResourceName, ResourceToDescribe, ResourceType,
+};
+use crate::broker::session::{Denied, Session};
+use crate::broker::topics::Mode;
+use crate::config::{DescribedConfig, Source};
+use crate::gateway::service::error::ApiError;
+use crate::security::acl;
+
+/// What a set of configs belongs to.
+#[derive(Clone, Debug)]
+pub(crate) enum ConfigOwner {
+    Topic(String),
+    Broker(i32),
+    /// The dynamic defaults of all brokers.
+    Cluster,
+    Group(String),
+}
+
+/// All configs of `owner`, sorted by name.
+pub(crate) fn describe(
+    session: &Session,
+    owner: &ConfigOwner,
+) -> Result<Vec<DescribedConfig>, ApiError> {
+    use DescribeConfigError::*;
+    let resource = ResourceToDescribe { resource: owner.resource(), keys: None };
+    let described = session.describe_configs(&session.metadata(), &resource);
+    let described = described.map_err(|denied| owner.denied(session, denied))?;
+    let mut configs = described.map_err(|error| match error {
+        InvalidTopicName(_) | UnknownTopic => ApiError::unknown_topic(&resource.resource.name),
+        AnotherBroker { received, .. } => unknown_broker(received),
+        _ => ApiError::new(INVALID, error),
+    })?;
+    configs.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(configs)
+}
+
+/// Sets the configs that have a value, and removes the overrides of the others, atomically.
+pub(crate) async fn alter(
+    session: &Session,
+    owner: &ConfigOwner,
+    changes: Vec<(String, Option<String>)>,
+    mode: Mode,
+) -> Result<(), ApiError> {
+    use AlterConfigError::*;
+    let resource = owner.resource();
+    let name = resource.name.clone();
+    check_length("the name", &name)?;
+    changes.iter().try_for_each(|(key, _)| check_length("a config name", key))?;
+    let operation = |(key, value): (String, Option<String>)| match value {
+        Some(_) => (key, ConfigOperation::Set(value)),
+        None => (key, ConfigOperation::Delete),
+    };
+    let change = KeyChange::Incremental(changes.into_iter().map(operation).collect());
+    let request = AlterConfigs { resources: vec![ResourceChange { resource, change }], mode };
+    let outcome = blocking(session, |session| session.alter_configs(request)).await.remove(0);
+    outcome.map_err(|denied| owner.denied(session, denied))?.result.map_err(|error| match error {
+        InvalidTopicName(_) | UnknownTopic(_) => ApiError::unknown_topic(&name),
+        AnotherBroker { received, .. } => unknown_broker(received),
+        Storage(_) => ApiError::new(503, error),
+        _ => ApiError::new(INVALID, error),
+    })
+}
+
+/// The name in Kafka's `ConfigEntry.ConfigSource`.
+pub(crate) fn source_name(source: Source) -> &'static str {
+    match source {
+        Source::Topic => "DYNAMIC_TOPIC_CONFIG",
+        Source::DynamicBroker => "DYNAMIC_BROKER_CONFIG",
+        Source::DynamicDefault => "DYNAMIC_DEFAULT_BROKER_CONFIG",
+        Source::StaticBroker => "STATIC_BROKER_CONFIG",
+        Source::Default => "DEFAULT_CONFIG",
+        Source::Group => "DYNAMIC_GROUP_CONFIG",
+    }
+}
+
+pub(crate) fn unknown_broker(id: impl std::fmt::Display) -> ApiError {
+    ApiError::new(404, format_args!("Broker {id} cannot be found."))
+}
+
+impl ConfigOwner {
+    fn resource(&self) -> ResourceName {
+        let (kind, name) = match self {
+            Self::Topic(name) => (ResourceType::Topic, name.clone()),
+            Self::Broker(id) => (ResourceType::Broker, id.to_string()),
+            Self::Cluster => (ResourceType::Broker, String::new()),
+            Self::Group(name) => (ResourceType::Group, name.clone()),
+        };
+        ResourceName { kind, name }
+    }
+
+    fn denied(&self, session: &Session, denied: Denied) -> ApiError {
+        match self {
+            Self::Topic(name) if denied == Denied(acl::ResourceType::Topic) => {
+                topic_denied(session, name)
+            }
+            _ => denied.into(),
+        }
+    }
+}

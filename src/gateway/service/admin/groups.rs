@@ -1,0 +1,236 @@
+//! Listing, describing and deleting groups of the classic and the consumer protocol.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::{INVALID, blocking, check_length, lag, topics};
+use crate::broker::session::{Denied, GroupRequestError, MetadataView, Session, TopicRef};
+use crate::coordinator::group_shard::GroupShard;
+use crate::coordinator::groups::admin_requests::{
+    self, AdminRequest, DescribedGroup, DescribedMember,
+};
+use crate::coordinator::groups::{GroupOverview, GroupSummary};
+use crate::coordinator::runtime::ShardView;
+use crate::gateway::service::error::ApiError;
+use crate::security::acl::{Operation, Resource};
+use crate::types::error_code::ErrorCode;
+
+pub(crate) const UNKNOWN_GROUP: u32 = 40405;
+
+/// A group in a list.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub(crate) struct GroupListing {
+    pub(crate) id: String,
+    /// `classic` or `consumer`.
+    #[serde(rename = "type")]
+    pub(crate) group_type: &'static str,
+    /// Empty if no member has ever joined.
+    pub(crate) protocol_type: String,
+    pub(crate) state: &'static str,
+    pub(crate) members: usize,
+    /// The topics in which it has committed offsets.
+    pub(crate) topics: Vec<String>,
+    /// Null if it has no committed offset, or the end of a partition is unknown.
+    pub(crate) lag: Option<i64>,
+}
+
+/// A group and its members.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub(crate) struct GroupDescription {
+    pub(crate) id: String,
+    /// `classic` or `consumer`.
+    #[serde(rename = "type")]
+    pub(crate) group_type: &'static str,
+    /// Empty if no member has ever joined.
+    pub(crate) protocol_type: String,
+    pub(crate) state: String,
+    /// Empty while a classic group is not stable.
+    pub(crate) assignor: String,
+    /// Sorted by id.
+    pub(crate) members: Vec<GroupMember>,
+}
+
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub(crate) struct GroupMember {
+    pub(crate) member_id: String,
+    pub(crate) instance_id: Option<String>,
+    pub(crate) client_id: String,
+    pub(crate) client_host: String,
+    /// A group of type `consumer` has such members during an upgrade.
+    pub(crate) uses_classic_protocol: bool,
+    /// Sorted, and without the topics that the caller may not describe.
+    pub(crate) assignment: Vec<AssignedPartition>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
+pub(crate) struct AssignedPartition {
+    pub(crate) topic: String,
+    pub(crate) partition: i32,
+}
+
+/// The groups that the caller may describe, sorted by id. Opens no log.
+pub(crate) async fn list(session: &Session) -> Result<Vec<GroupListing>, ApiError> {
+    list_in(session, None).await
+}
+
+/// Like [`list`]. With a topic, only the offsets in it count, and groups without any are left out.
+pub(crate) async fn list_in(
+    session: &Session,
+    topic: Option<String>,
+) -> Result<Vec<GroupListing>, ApiError> {
+    let (viewer, metadata) = (session.clone(), session.metadata());
+    let visit = move |listed: &mut Vec<GroupListing>, shard: &ShardView<'_, GroupShard>| {
+        let is_listed = |group: &GroupSummary<'_>| {
+            group.group_type != "share" && may_describe(&viewer, group.id)
+        };
+        for group in shard.machine.summaries(shard.hard).filter(is_listed) {
+            let mut overview = group.to_overview(&shard.hard.groups);
+            if let Some(topic) = &topic {
+                overview.offsets.retain(|(partition, _)| partition.topic.as_str() == topic);
+            }
+            let listing = listing(&viewer, &metadata, group, overview);
+            listed.extend(Some(listing).filter(|it| topic.is_none() || !it.topics.is_empty()));
+        }
+    };
+    let (mut listed, shards) = session.fold_shards(Vec::new(), visit).await;
+    for shard in shards {
+        let durable = async { shard?.durable().await };
+        durable.await.map_err(|error| ApiError::new(503, error))?;
+    }
+    let sort = move |_: &Session| {
+        listed.sort_unstable_by(|a, b| a.id.cmp(&b.id));
+        listed
+    };
+    Ok(blocking(session, sort).await)
+}
+
+fn listing(
+    session: &Session,
+    metadata: &MetadataView,
+    group: GroupSummary<'_>,
+    GroupOverview { mut offsets, .. }: GroupOverview,
+) -> GroupListing {
+    offsets.retain(|(_, committed)| committed.get() >= 0);
+    offsets.sort_unstable();
+    let (mut topics, mut lags) = (Vec::new(), Vec::new());
+    for offsets in offsets.chunk_by(|a, b| a.0.topic == b.0.topic) {
+        let Ok(topic) = topics::find(metadata, offsets[0].0.topic.as_str()) else { continue };
+        topics.push(topic.name.to_string());
+        lags.extend(offsets.iter().map(|(at, committed)| {
+            let (_, end) = session.log_for_describe(topic, at.partition).offsets()?;
+            Some(lag::between(committed.get(), end.get()))
+        }));
+    }
+    GroupListing {
+        id: group.id.to_owned(),
+        group_type: group.group_type,
+        protocol_type: group.protocol_type.to_owned(),
+        state: group.state,
+        members: group.members,
+        topics,
+        lag: lag::sum(lags),
+    }
+}
+
+pub(crate) async fn describe(session: &Session, id: &str) -> Result<GroupDescription, ApiError> {
+    let (group_type, group) = match send(session, id, admin_requests::describe_classic(id)).await {
+        Err(error) if error.error_code == UNKNOWN_GROUP && may_describe(session, id) => {
+            ("consumer", send(session, id, admin_requests::describe_consumer(id)).await?)
+        }
+        result => ("classic", result?),
+    };
+    let DescribedGroup { protocol_type, state, assignor, members } = group;
+    let members = blocking(session, |session| {
+        let metadata = session.metadata();
+        let mut members: Vec<_> = members.into_iter().map(|it| member(&metadata, it)).collect();
+        members.sort_unstable_by(|a, b| a.member_id.cmp(&b.member_id));
+        members
+    });
+    let (id, members) = (id.to_owned(), members.await);
+    Ok(GroupDescription { id, group_type, protocol_type, state, assignor, members })
+}
+
+/// The leader of a classic group can assign anything, so only partitions that exist are kept.
+fn member(metadata: &MetadataView, member: DescribedMember) -> GroupMember {
+    let mut partitions = BTreeSet::new();
+    for (name, assigned) in &member.assignment {
+        let count = topics::find(metadata, name).map_or(0, |topic| topic.partitions.len());
+        let exists = |index: &&i32| usize::try_from(**index).is_ok_and(|index| index < count);
+        partitions.extend(assigned.iter().filter(exists).map(|index| (name, *index)));
+    }
+    let assigned =
+        |(topic, partition): (&String, i32)| AssignedPartition { topic: topic.clone(), partition };
+    GroupMember {
+        assignment: partitions.into_iter().map(assigned).collect(),
+        member_id: member.member_id,
+        instance_id: member.instance_id,
+        client_id: member.client_id,
+        client_host: member.client_host,
+        uses_classic_protocol: member.uses_classic_protocol,
+    }
+}
+
+/// Deletes a group that has no members, and its offsets.
+pub(crate) async fn delete(session: &Session, id: &str) -> Result<(), ApiError> {
+    // DeleteGroups would also delete a share group.
+    describe(session, id).await?;
+    send(session, id, admin_requests::delete_group(id)).await
+}
+
+/// Deletes the offsets of a group in a topic to which no member subscribes.
+pub(crate) async fn delete_offsets(
+    session: &Session,
+    id: &str,
+    topic: &str,
+) -> Result<(), ApiError> {
+    let partitions = topics::summarize(session, topic)?.partitions;
+    session.authorize_topic(Operation::Read, TopicRef::Name(topic))?;
+    send(session, id, admin_requests::delete_offsets(id, topic, partitions)).await
+}
+
+pub(super) async fn send<T>(
+    session: &Session,
+    id: &str,
+    request: AdminRequest<T>,
+) -> Result<T, ApiError> {
+    check_length("the group id", id)?;
+    let pending = session.group_request(id, request.command).map_err(|error| match error {
+        GroupRequestError::Denied(cause) => denied(session, id, cause),
+        GroupRequestError::EmptyGroupId | GroupRequestError::ConsumerProtocolDisabled => {
+            unknown(id)
+        }
+    })?;
+    let reply = pending.await.map_err(|error| ApiError::new(503, error))?;
+    (request.interpret)(reply).map_err(|code| match code {
+        ErrorCode::GroupIdNotFound => unknown(id),
+        ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId | ErrorCode::RebalanceInProgress => {
+            has_members(id)
+        }
+        ErrorCode::GroupSubscribedToTopic | ErrorCode::UnknownTopicOrPartition => {
+            ApiError::new(409, code.text())
+        }
+        ErrorCode::InvalidGroupId | ErrorCode::InvalidCommitOffsetSize => {
+            ApiError::new(INVALID, code.text())
+        }
+        _ => ApiError::new(503, code.text()),
+    })
+}
+
+/// The error for an operation on a group that was denied.
+pub(super) fn denied(session: &Session, id: &str, cause: Denied) -> ApiError {
+    if may_describe(session, id) { cause.into() } else { unknown(id) }
+}
+
+pub(super) fn has_members(id: &str) -> ApiError {
+    ApiError::new(409, format_args!("Consumer group {id} has members; stop them first."))
+}
+
+fn unknown(id: &str) -> ApiError {
+    ApiError::new(UNKNOWN_GROUP, format_args!("Consumer group {id} not found."))
+}
+
+fn may_describe(session: &Session, id: &str) -> bool {
+    session.allows(Operation::Describe, Resource::group(id))
+}

@@ -1,0 +1,53 @@
+//! Administration with the caller's rights, for REST and gRPC.
+//!
+//! A topic or group that the caller may not describe is reported as missing. What the broker
+//! rejects as invalid has the code [`INVALID`], as in Confluent's REST proxy.
+
+pub(crate) mod acls;
+pub(crate) mod cluster;
+pub(crate) mod configs;
+pub(crate) mod groups;
+pub(crate) mod lag;
+pub(crate) mod offsets;
+pub(crate) mod quotas;
+pub(crate) mod reset;
+pub(crate) mod topics;
+pub(crate) mod users;
+
+use super::error::ApiError;
+use crate::broker::off_thread;
+use crate::broker::session::{Denied, Session, TopicRef};
+use crate::security::acl::ResourceType;
+
+pub(crate) const INVALID: u32 = 40002;
+
+/// The longest string of the Kafka protocol, whose clients must be able to read what is stored.
+const STRING_BYTES_MAX: usize = i16::MAX as usize;
+
+/// Runs `work` on the blocking pool, as one of the broker's few concurrent admin requests.
+pub(crate) async fn blocking<T: Send + 'static>(
+    session: &Session,
+    work: impl FnOnce(&Session) -> T + Send + 'static,
+) -> T {
+    let (permit, session) = (session.admin_permit().await, session.clone());
+    off_thread(move || {
+        let _permit = permit;
+        work(&session)
+    })
+    .await
+}
+
+/// The error for an operation on `topic` that was denied.
+fn topic_denied(session: &Session, topic: &str) -> ApiError {
+    match session.metadata().topic_for_describe(TopicRef::Name(topic)) {
+        Some(_) => Denied(ResourceType::Topic).into(),
+        None => ApiError::unknown_topic(topic),
+    }
+}
+
+fn check_length(what: &str, text: &str) -> Result<(), ApiError> {
+    if text.len() > STRING_BYTES_MAX {
+        return Err(ApiError::new(INVALID, format!("{what} exceeds {STRING_BYTES_MAX} bytes")));
+    }
+    Ok(())
+}

@@ -1,0 +1,136 @@
+//! The offsets and sizes of partitions, and the deletion of records.
+
+use std::time::Duration;
+
+use super::{INVALID, blocking, topic_denied, topics};
+use crate::broker::session::{LeaderError, RecordDeletion, Session};
+use crate::broker::{DeleteRecordsError, FetchError, OffsetQuery};
+use crate::gateway::service::error::ApiError;
+use crate::log::Isolation;
+use crate::security::acl::{Operation, Resource};
+use crate::types::{LeaderEpoch, Offset, PartitionIndex};
+
+/// The longest wait for a new log start offset to be durable.
+const DELETE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A value is `None` if the partition is offline.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PartitionOffsets {
+    pub(crate) partition: i32,
+    pub(crate) start_offset: Option<i64>,
+    pub(crate) last_stable_offset: Option<i64>,
+    /// The high watermark.
+    pub(crate) end_offset: Option<i64>,
+    pub(crate) size_bytes: Option<u64>,
+}
+
+/// One entry for each partition, in order. Opens the logs.
+pub(crate) async fn of_topic(
+    session: &Session,
+    name: &str,
+) -> Result<Vec<PartitionOffsets>, ApiError> {
+    let metadata = session.metadata();
+    let count = topics::find(&metadata, name)?.partitions.len();
+    let partitions: Vec<_> = (0..).take(count).map(|partition| (name, partition)).collect();
+    // Offsets only grow, so this order keeps them sorted.
+    let starts = find(session, &partitions, OffsetQuery::Earliest).await;
+    let stable = list(session, &partitions, OffsetQuery::Latest, Isolation::ReadCommitted).await;
+    let ends = find(session, &partitions, OffsetQuery::Latest).await;
+    let name = name.to_owned();
+    blocking(session, move |session| {
+        let topic = topics::find(&metadata, &name)?;
+        let known = |result: &Found| result.as_ref().ok().copied().flatten();
+        let describe = |(index, partition): (usize, i32)| PartitionOffsets {
+            partition,
+            start_offset: known(&starts[index]),
+            last_stable_offset: known(&stable[index]),
+            end_offset: known(&ends[index]),
+            size_bytes: session
+                .log_for_describe(topic, PartitionIndex::new(partition))
+                .size_bytes(),
+        };
+        Ok((0..count).zip(0..).map(describe).collect())
+    })
+    .await
+}
+
+/// `None` if no record matches the query.
+pub(crate) type Found = Result<Option<i64>, ApiError>;
+
+/// Looks up an offset in each partition, including records of open transactions.
+pub(crate) async fn find(
+    session: &Session,
+    partitions: &[(&str, i32)],
+    query: OffsetQuery,
+) -> Vec<Found> {
+    list(session, partitions, query, Isolation::ReadUncommitted).await
+}
+
+async fn list(
+    session: &Session,
+    partitions: &[(&str, i32)],
+    query: OffsetQuery,
+    isolation: Isolation,
+) -> Vec<Found> {
+    let lookup = |(topic, partition): &(&str, i32)| {
+        let topic = session.topic_for_offsets(topic).ok()?;
+        Some(topic.offset_lookup(PartitionIndex::new(*partition), LeaderEpoch::NONE, query))
+    };
+    let lookups: Vec<_> = partitions.iter().map(lookup).collect();
+    let allowed: Vec<bool> = lookups.iter().map(Option::is_some).collect();
+    let listed = session.list_offsets(lookups.into_iter().flatten().collect(), isolation);
+    let mut listed = listed.finish().await.into_iter();
+    let result = |(&(topic, partition), is_allowed): (&(&str, i32), bool)| match is_allowed
+        .then(|| listed.next())
+        .flatten()
+    {
+        Some(Ok(found)) => Ok((found.offset != Offset::NONE).then(|| found.offset.get())),
+        Some(Err(FetchError::UnknownPartition)) | None => Err(unknown(session, topic, partition)),
+        Some(Err(error)) => {
+            Err(ApiError::new(503, format_args!("{topic}-{partition} is offline: {error}")))
+        }
+    };
+    partitions.iter().zip(allowed).map(result).collect()
+}
+
+/// Deletes the records of each partition below its offset, or all for -1. Returns the new log start
+/// offsets.
+pub(crate) async fn delete_records(
+    session: &Session,
+    topic: &str,
+    partitions: &[(i32, i64)],
+) -> Result<Vec<Result<i64, ApiError>>, ApiError> {
+    let count = topics::summarize(session, topic)?.partitions;
+    let authorized = session.authorize(Operation::Delete, Resource::topic(topic));
+    authorized.map_err(|_| topic_denied(session, topic))?;
+    if partitions.len() > count {
+        return Err(ApiError::new(INVALID, format!("{topic} has only {count} partition(s)")));
+    }
+    let deletions = partitions.iter().map(|&(partition, before)| RecordDeletion {
+        topic,
+        partition: PartitionIndex::new(partition),
+        before: Offset::new(before),
+    });
+    let results = session.delete_records(deletions, DELETE_TIMEOUT).finish().await;
+    let failure = |error, partition| {
+        use DeleteRecordsError::*;
+        match error {
+            LeaderError::Denied(denied) => denied.into(),
+            LeaderError::NotLeader => ApiError::new(503, "the partition has no leader"),
+            LeaderError::Failed(UnknownPartition) => unknown(session, topic, partition),
+            LeaderError::Failed(it @ (InternalTopic | Policy | OutOfRange)) => {
+                ApiError::new(INVALID, it)
+            }
+            LeaderError::Failed(it @ (Storage | TimedOut)) => ApiError::new(503, it),
+        }
+    };
+    let results = results.into_iter().zip(partitions);
+    Ok(results.map(|(it, at)| it.map(Offset::get).map_err(|error| failure(error, at.0))).collect())
+}
+
+fn unknown(session: &Session, topic: &str, partition: i32) -> ApiError {
+    match topics::find(&session.metadata(), topic) {
+        Ok(_) => ApiError::unknown_partition(topic, PartitionIndex::new(partition)),
+        Err(error) => error,
+    }
+}

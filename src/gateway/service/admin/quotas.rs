@@ -1,0 +1,61 @@
+//! Client quotas.
+
+use std::collections::BTreeMap;
+use std::iter::once;
+
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::{INVALID, blocking, check_length};
+use crate::broker::session::Session;
+use crate::broker::topics::Mode;
+use crate::gateway::service::error::ApiError;
+use crate::metadata::quotas::{QuotaChange, QuotaChangeError};
+use crate::security::quota::Quota;
+
+/// The quotas of one entity.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub(crate) struct EntityQuotas {
+    /// The name for `user`, `client-id` or both, or for `ip`. Null is the default entity.
+    pub(crate) entity: BTreeMap<String, Option<String>>,
+    pub(crate) values: BTreeMap<String, f64>,
+}
+
+pub(crate) async fn list(session: &Session) -> Result<Vec<EntityQuotas>, ApiError> {
+    blocking(session, |session| {
+        let quotas: Vec<Quota> = session.describe_quotas()?.iter().collect();
+        let entities = quotas.chunk_by(|a, b| a.entity == b.entity).map(|quotas| {
+            let parts = quotas[0].entity.parts();
+            EntityQuotas {
+                entity: parts.map(|(kind, name)| (kind.into(), name.map(Into::into))).collect(),
+                values: quotas.iter().map(|quota| (quota.key.clone(), quota.value)).collect(),
+            }
+        });
+        Ok(entities.collect())
+    })
+    .await
+}
+
+/// Sets the quotas that have a value, and removes the others, atomically.
+pub(crate) async fn alter(
+    session: &Session,
+    entity: BTreeMap<String, Option<String>>,
+    values: BTreeMap<String, Option<f64>>,
+) -> Result<(), ApiError> {
+    use QuotaChangeError::*;
+    entity.values().flatten().try_for_each(|name| check_length("the name of an entity", name))?;
+    blocking(session, move |session| {
+        let change = QuotaChange {
+            entity: entity.iter().map(|(kind, name)| (kind.as_str(), name.as_deref())).collect(),
+            values: values.iter().map(|(key, value)| (key.as_str(), *value)).collect(),
+        };
+        let results = session.alter_quotas(once(change), Mode::Apply)?;
+        results.into_values().collect::<Result<(), _>>().map_err(|error| match error {
+            Entity(_) | Value(_) | RepeatedEntity(_) | RepeatedKey(_) | TooMany => {
+                ApiError::new(INVALID, error)
+            }
+            Storage(_) => ApiError::new(503, error),
+        })
+    })
+    .await
+}

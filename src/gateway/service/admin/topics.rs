@@ -1,0 +1,174 @@
+//! Listing, describing, creating, growing and deleting topics.
+
+use super::{INVALID, blocking, check_length, topic_denied};
+use crate::broker::cluster::LeaderState;
+use crate::broker::session::{Denied, MetadataView, OverQuota, Session, TopicRef};
+use crate::broker::topics::{
+    self, Assignment, CreatePartitions, CreatePartitionsError, CreateTopicError, CreateTopics,
+    DeleteTopicError, Mode, NewPartitions, TopicToDelete, is_internal,
+};
+use crate::gateway::service::error::ApiError;
+use crate::metadata::{PartitionState, Topic};
+use crate::security::acl::ResourceType;
+use crate::types::{BrokerId, PartitionIndex, TopicId};
+
+/// The code for creating a topic that exists.
+pub(crate) const ALREADY_EXISTS: u32 = 40904;
+
+#[derive(Clone, Debug)]
+pub(crate) struct TopicSummary {
+    pub(crate) name: String,
+    pub(crate) id: String,
+    pub(crate) is_internal: bool,
+    pub(crate) partitions: usize,
+    pub(crate) replication_factor: usize,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct TopicDescription {
+    pub(crate) name: String,
+    pub(crate) id: String,
+    pub(crate) is_internal: bool,
+    /// Indexed by partition.
+    pub(crate) partitions: Vec<PartitionDescription>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct PartitionDescription {
+    pub(crate) partition: i32,
+    pub(crate) leader: Option<i32>,
+    pub(crate) replicas: Vec<i32>,
+    pub(crate) isr: Vec<i32>,
+}
+
+/// A topic to create. What is not given has the broker's default.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TopicSpec {
+    pub(crate) name: String,
+    pub(crate) partitions: Option<i32>,
+    pub(crate) replication_factor: Option<i16>,
+    /// The replicas of each partition, instead of the two numbers.
+    pub(crate) assignments: Vec<(i32, Vec<i32>)>,
+    pub(crate) configs: Vec<(String, Option<String>)>,
+}
+
+/// The names of all topics, sorted.
+pub(crate) async fn names(session: &Session) -> Vec<String> {
+    map_sorted(session, |topic| topic.name.to_string()).await
+}
+
+/// All topics, sorted by name.
+pub(crate) async fn list(session: &Session) -> Vec<TopicSummary> {
+    map_sorted(session, TopicSummary::of).await
+}
+
+async fn map_sorted<T: Send + 'static>(session: &Session, map: fn(&Topic) -> T) -> Vec<T> {
+    blocking(session, move |it| it.metadata().sorted_topics().into_iter().map(map).collect()).await
+}
+
+pub(crate) fn summarize(session: &Session, name: &str) -> Result<TopicSummary, ApiError> {
+    find(&session.metadata(), name).map(TopicSummary::of)
+}
+
+pub(crate) fn describe(session: &Session, name: &str) -> Result<TopicDescription, ApiError> {
+    let metadata = session.metadata();
+    let topic = find(&metadata, name)?;
+    let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.get()).collect();
+    let partition = |(state, partition): (&PartitionState, i32)| {
+        let leadership = session.leadership(state);
+        let leader = (leadership.state == LeaderState::Led).then(|| leadership.leader.get());
+        let (replicas, isr) = (ids(&state.replicas), ids(&state.isr));
+        PartitionDescription { partition, leader, replicas, isr }
+    };
+    let TopicSummary { name, id, is_internal, .. } = TopicSummary::of(topic);
+    let partitions = topic.partitions.iter().zip(0..).map(partition).collect();
+    Ok(TopicDescription { name, id, is_internal, partitions })
+}
+
+pub(super) fn find<'a>(metadata: &'a MetadataView, name: &str) -> Result<&'a Topic, ApiError> {
+    metadata.topic_for_describe(TopicRef::Name(name)).ok_or_else(|| ApiError::unknown_topic(name))
+}
+
+pub(crate) async fn create(
+    session: &Session,
+    spec: TopicSpec,
+    mode: Mode,
+) -> Result<TopicSummary, ApiError> {
+    let mut values = spec.configs.iter().filter_map(|(_, value)| value.as_ref());
+    values.try_for_each(|value| check_length("a config value", value))?;
+    let mut changes = blocking(session, move |session| {
+        session.create_topics(CreateTopics { topics: vec![spec.into()], mode }, OverQuota::Throttle)
+    })
+    .await;
+    let outcome = changes.outcomes.pop().ok_or(Denied(ResourceType::Topic))?;
+    let created = outcome.result.map_err(|error| match error {
+        CreateTopicError::Exists(_) => ApiError::new(ALREADY_EXISTS, error),
+        CreateTopicError::Storage(_) => ApiError::new(503, error),
+        _ => ApiError::new(INVALID, error),
+    })?;
+    Ok(TopicSummary {
+        is_internal: is_internal(&outcome.name),
+        name: outcome.name,
+        id: created.id.to_string(),
+        partitions: created.partitions.unsigned_abs() as usize,
+        replication_factor: created.replication_factor.unsigned_abs().into(),
+    })
+}
+
+/// Increases the number of partitions to `total`.
+pub(crate) async fn add_partitions(
+    session: &Session,
+    name: &str,
+    total: i32,
+) -> Result<(), ApiError> {
+    let topics = vec![NewPartitions { name: name.to_owned(), count: total, assignments: None }];
+    let request = CreatePartitions { topics, mode: Mode::Apply };
+    let mut changes =
+        blocking(session, |session| session.create_partitions(request, OverQuota::Throttle)).await;
+    let outcome = changes.outcomes.pop().ok_or_else(|| topic_denied(session, name))?;
+    outcome.result.map_err(|error| match error {
+        CreatePartitionsError::UnknownTopic => ApiError::unknown_topic(name),
+        CreatePartitionsError::Storage(_) => ApiError::new(503, error),
+        _ => ApiError::new(INVALID, error),
+    })
+}
+
+pub(crate) async fn delete(session: &Session, name: &str) -> Result<(), ApiError> {
+    let topics = vec![TopicToDelete { name: Some(name.to_owned()), id: TopicId::ZERO }];
+    let mut changes =
+        blocking(session, |session| session.delete_topics(topics, OverQuota::Throttle)).await;
+    let outcome = changes.outcomes.pop().ok_or_else(|| topic_denied(session, name))?;
+    outcome.result.map_err(|error| match error {
+        DeleteTopicError::UnknownName => ApiError::unknown_topic(name),
+        DeleteTopicError::Storage(_) => ApiError::new(503, error),
+        _ => ApiError::new(INVALID, error),
+    })
+}
+
+impl TopicSummary {
+    pub(crate) fn of(topic: &Topic) -> Self {
+        Self {
+            name: topic.name.to_string(),
+            id: topic.id.to_string(),
+            is_internal: is_internal(topic.name.as_str()),
+            partitions: topic.partitions.len(),
+            replication_factor: topic.partitions.first().map_or(0, |it| it.replicas.len()),
+        }
+    }
+}
+
+impl From<TopicSpec> for topics::TopicSpec {
+    fn from(spec: TopicSpec) -> Self {
+        let assignment = |(partition, replicas): (i32, Vec<i32>)| Assignment {
+            partition: PartitionIndex::new(partition),
+            replicas: replicas.into_iter().map(BrokerId::new).collect(),
+        };
+        Self {
+            name: spec.name,
+            partitions: spec.partitions.unwrap_or(-1),
+            replication_factor: spec.replication_factor.unwrap_or(-1),
+            assignments: spec.assignments.into_iter().map(assignment).collect(),
+            configs: spec.configs,
+        }
+    }
+}
