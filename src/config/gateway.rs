@@ -10,6 +10,7 @@ use super::listeners::Listener;
 use super::value::Value;
 
 pub(crate) const LISTEN: &str = "highwater.gateway.listen";
+pub(crate) const ADVERTISED_URL: &str = "highwater.gateway.advertised.url";
 pub(crate) const ALLOWED_HOSTS: &str = "highwater.gateway.allowed.hosts";
 pub(crate) const ALLOWED_ORIGINS: &str = "highwater.gateway.allowed.origins";
 pub(crate) const SECURITY_LISTENER: &str = "highwater.gateway.security.listener";
@@ -41,6 +42,10 @@ pub(super) fn check(layers: Layers<'_>, listeners: &[Listener]) -> Result<(), Co
     if let Some(name) = layers.text(SECURITY_LISTENER).filter(|name| !is_listener(name)) {
         return refuse(SECURITY_LISTENER, format!("`{name}` is not a listener for clients"));
     }
+    if let Some(url) = layers.text(ADVERTISED_URL).filter(|url| !is_base_url(url)) {
+        let reason = format!("`{url}` is not a URL of the form http[s]://host[:port][/path]");
+        return refuse(ADVERTISED_URL, reason);
+    }
     if let Some(entry) = layers.list(ALLOWED_ORIGINS).iter().find(|entry| !is_origin(entry)) {
         let reason = format!("`{entry}` is not an origin; expected http[s]://host[:port]");
         return refuse(ALLOWED_ORIGINS, reason);
@@ -51,6 +56,11 @@ pub(super) fn check(layers: Layers<'_>, listeners: &[Listener]) -> Result<(), Co
         }
         None => Ok(()),
     }
+}
+
+fn is_base_url(text: &str) -> bool {
+    let path = text.match_indices('/').nth(2).map_or(text.len(), |(at, _)| at);
+    is_origin(&text[..path]) && !text.contains(['?', '#', ' '])
 }
 
 fn is_origin(text: &str) -> bool {

@@ -4,12 +4,18 @@ use super::super::setting::{Setting, settings};
 use super::super::valid::*;
 
 pub(super) const ROWS: &[Setting] = settings! {
+    "highwater.gateway.advertised.url": String = "", ANY, Low, read_only, supported
+        => "The URL under which clients reach the gateway through a proxy, such as https://example.com/kafka. The base_uri of a consumer instance starts with it. By default it is taken from the request.";
     "highwater.gateway.allowed.hosts": List = "", ANY, Medium, read_only, supported
         => "Host names, without a port, under which the gateway may be addressed, besides localhost, IP addresses and the hosts of advertised.listeners. If empty, other names are refused only on connections to a loopback address.";
     "highwater.gateway.allowed.origins": List = "", ANY, Medium, read_only, supported
         => "Origins whose web pages may use the gateway (CORS), such as https://app.example.com.";
     "highwater.gateway.connections.max": Int = "1024", at_least(2), Low, read_only, supported
         => "The maximum number of connections to the gateway; at most one per 256 KiB of highwater.memory.bytes. A further one closes the connection that has been idle longest, or is closed if none is idle.";
+    "highwater.gateway.consumer.instance.timeout.ms": Int = "300000", at_least(1), Low, read_only, supported
+        => "The time without a request after which a consumer instance of the REST API is deleted.";
+    "highwater.gateway.consumers.max": Int = "1000", at_least(1), Low, read_only, supported
+        => "The maximum number of REST consumer instances and gRPC consumers on the gateway.";
     "highwater.gateway.listen": String = "", ANY, High, read_only, supported
         => "The address of the gateway, such as 127.0.0.1:8082. Disabled by default.";
     "highwater.gateway.request.max.bytes": Bytes = "8MiB", at_least(1024), Medium, read_only, supported

@@ -11,6 +11,8 @@ mod consumer_heartbeat;
 mod growth;
 mod other_type;
 mod oversized;
+#[cfg(feature = "gateway")]
+pub(crate) mod plain_member;
 #[cfg(test)]
 mod tests;
 

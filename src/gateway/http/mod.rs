@@ -18,6 +18,7 @@ use crate::broker::session::{Session, SessionFactory};
 use crate::config::{BrokerSettings, Layers};
 use crate::env::Shutdown;
 use crate::gateway::connections::Peer;
+use crate::gateway::service::tasks::BackgroundTasks;
 
 /// Routes with their OpenAPI description.
 pub(super) type Routes = utoipa_axum::router::OpenApiRouter;
@@ -30,6 +31,7 @@ pub(super) struct Context {
     pub(super) settings: Arc<BrokerSettings>,
     /// Requested when the broker stops. Long polls, streams and tasks must then end.
     pub(super) stopping: Shutdown,
+    pub(super) tasks: BackgroundTasks,
     pub(super) request_bytes_max: usize,
     /// One permit for each handshake or password check that may compute at the same time.
     processors: Arc<Semaphore>,
@@ -52,7 +54,8 @@ impl Context {
         let processors = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
         let processors = (processors.min(settings.request_threads_max()) / 2).max(1);
         let (processors, stopping) = (Arc::new(Semaphore::new(processors)), Shutdown::default());
-        Self { sessions, settings, stopping, request_bytes_max, processors }
+        let tasks = BackgroundTasks::default();
+        Self { sessions, settings, stopping, tasks, request_bytes_max, processors }
     }
 
     /// The values of the settings, by name.

@@ -64,10 +64,15 @@ impl GatewayPort {
         format!("{}://{address}", if self.has_tls { "https" } else { "http" })
     }
 
-    /// Stops accepting, gives the requests in progress `drain_timeout`, and cancels the rest.
+    /// Stops accepting, gives the requests in progress and the background tasks `drain_timeout`,
+    /// and cancels the remaining requests.
     pub(crate) async fn stop(mut self, drain_timeout: Duration) {
         self.context.stopping.request();
-        let _ = self.context.sessions.clock().timeout(drain_timeout, self.tasks.recv()).await;
+        let drained = async {
+            self.tasks.recv().await;
+            self.context.tasks.ended().await;
+        };
+        let _ = self.context.sessions.clock().timeout(drain_timeout, drained).await;
         self.abort.request();
         self.tasks.recv().await;
     }

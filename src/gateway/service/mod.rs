@@ -2,10 +2,12 @@
 //! producing and reading.
 
 pub(super) mod admin;
+pub(super) mod consumer;
 pub(super) mod error;
 pub(super) mod produce;
 pub(super) mod quotas;
 pub(super) mod read;
+pub(super) mod tasks;
 
 use std::sync::LazyLock;
 use std::time::Duration;

@@ -25,9 +25,9 @@ pub(crate) const OFFSET_OUT_OF_RANGE: u32 = 41601;
 pub(crate) const OVER_QUOTA: u32 = 42901;
 
 /// Larger values of [`ReadOptions`] are lowered to these.
-const WAIT_MAX: Duration = Duration::from_secs(60);
+pub(super) const WAIT_MAX: Duration = Duration::from_secs(60);
 const BYTES_MAX: usize = 16 << 20;
-const RECORDS_MAX: usize = 50_000;
+pub(super) const RECORDS_MAX: usize = 50_000;
 
 /// One read asks for at most this fraction (1/n) of its memory pool.
 const POOL_SHARE: usize = 8;
@@ -82,8 +82,7 @@ pub(crate) async fn read(
     mut options: ReadOptions,
     stopping: &Shutdown,
 ) -> Result<Read, ApiError> {
-    let pool_bytes = session.memory_pool(Pool::DecodedRequests).limit_bytes();
-    options.bytes_max = options.bytes_max.clamp(1, BYTES_MAX).min(pool_bytes / POOL_SHARE);
+    options.bytes_max = options.bytes_max.clamp(1, bytes_max(session));
     options.records_max = options.records_max.clamp(1, RECORDS_MAX);
     let deadline = session.clock().monotonic() + options.wait.min(WAIT_MAX);
     let time_left = || deadline.saturating_sub(session.clock().monotonic());
@@ -116,6 +115,11 @@ pub(crate) async fn read(
             return Ok(read);
         }
     }
+}
+
+/// The largest effective [`ReadOptions::bytes_max`].
+pub(super) fn bytes_max(session: &Session) -> usize {
+    (session.memory_pool(Pool::DecodedRequests).limit_bytes() / POOL_SHARE).clamp(1, BYTES_MAX)
 }
 
 /// Looks up an offset. A time after the last record gives the end of the partition.

@@ -1,0 +1,218 @@
+//! The commands of a consumer group member (KIP-848) and their responses in plain types, for a
+//! front end that does not speak the Kafka protocol.
+
+use std::collections::BTreeSet;
+
+use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use kafka_protocol::messages::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopics,
+};
+use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, OffsetCommitRequest};
+use kafka_protocol::protocol::StrBytes;
+
+use super::{Call, Client, GroupCommand, GroupReply};
+use crate::types::error_code::ErrorCode;
+use crate::types::{Offset, PartitionIndex, TopicId};
+
+const HEARTBEAT_VERSION: i16 = 1;
+const COMMIT_VERSION: i16 = 9;
+const FETCH_VERSION: i16 = 9;
+
+/// The Java consumer's `max.poll.interval.ms`.
+const REBALANCE_TIMEOUT_MS: i32 = 300_000;
+
+/// The partitions of a member.
+pub(crate) type Assignment = BTreeSet<(TopicId, PartitionIndex)>;
+
+/// The sender of a command.
+#[derive(Clone, Debug)]
+pub(crate) struct Sender<'a> {
+    pub(crate) group: &'a str,
+    pub(crate) member_id: &'a str,
+    pub(crate) member_epoch: i32,
+    pub(crate) client: Client,
+}
+
+/// What a member reports when it joins, and again whenever it changes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Report<'a> {
+    pub(crate) topics: &'a [String],
+    /// Empty if there is none.
+    pub(crate) pattern: &'a str,
+    pub(crate) owned: &'a Assignment,
+}
+
+/// The response to an accepted heartbeat.
+#[derive(Debug)]
+pub(crate) struct Heartbeat {
+    pub(crate) member_epoch: i32,
+    pub(crate) interval_ms: i32,
+    /// `None` if it has not changed.
+    pub(crate) assignment: Option<Assignment>,
+}
+
+/// A partition of an existing topic.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct KnownPartition<'a> {
+    pub(crate) topic: &'a str,
+    pub(crate) topic_id: TopicId,
+    pub(crate) index: PartitionIndex,
+}
+
+/// The result of an offset fetch for one partition.
+#[derive(Debug)]
+pub(crate) enum FetchedOffset {
+    Absent,
+    Committed {
+        offset: Offset,
+        metadata: String,
+    },
+    /// An open transaction has committed an offset.
+    Unstable,
+}
+
+/// An error response of the coordinator.
+#[derive(Debug)]
+pub(crate) struct Refusal {
+    pub(crate) code: ErrorCode,
+    pub(crate) message: String,
+}
+
+impl Sender<'_> {
+    /// The epoch with which a member joins.
+    pub(crate) const JOIN_EPOCH: i32 = 0;
+    /// The epoch with which a member leaves, and a consumer that is no member commits.
+    pub(crate) const NO_EPOCH: i32 = -1;
+
+    pub(crate) fn heartbeat(self, report: Option<Report<'_>>) -> GroupCommand {
+        let mut request = ConsumerGroupHeartbeatRequest::default()
+            .with_group_id(text(self.group).into())
+            .with_member_id(text(self.member_id))
+            .with_member_epoch(self.member_epoch);
+        if let Some(Report { topics, pattern, owned }) = report {
+            let owned: Vec<_> = owned.iter().collect();
+            let owned = owned.chunk_by(|a, b| a.0 == b.0).map(|of_topic| {
+                TopicPartitions::default()
+                    .with_topic_id(wire_id(of_topic[0].0))
+                    .with_partitions(of_topic.iter().map(|(_, index)| index.get()).collect())
+            });
+            let topics = topics.iter().map(|name| text(name).into());
+            request = request
+                .with_rebalance_timeout_ms(REBALANCE_TIMEOUT_MS)
+                .with_subscribed_topic_names(Some(topics.collect()))
+                .with_subscribed_topic_regex(Some(text(pattern)))
+                .with_topic_partitions(Some(owned.collect()));
+        }
+        let client = self.client;
+        GroupCommand::ConsumerHeartbeat(Call { version: HEARTBEAT_VERSION, client, request })
+    }
+
+    /// `offsets` are the next ones to read, each with its metadata.
+    pub(crate) fn commit(self, offsets: &[(KnownPartition<'_>, Offset, &str)]) -> GroupCommand {
+        let topics = offsets.chunk_by(|a, b| a.0.topic_id == b.0.topic_id).map(|of_topic| {
+            let partitions = of_topic.iter().map(|(partition, offset, metadata)| {
+                OffsetCommitRequestPartition::default()
+                    .with_partition_index(partition.index.get())
+                    .with_committed_offset(offset.get())
+                    .with_committed_metadata(Some(text(metadata)))
+            });
+            OffsetCommitRequestTopic::default()
+                .with_name(text(of_topic[0].0.topic).into())
+                .with_topic_id(wire_id(of_topic[0].0.topic_id))
+                .with_partitions(partitions.collect())
+        });
+        let request = OffsetCommitRequest::default()
+            .with_group_id(text(self.group).into())
+            .with_member_id(text(self.member_id))
+            .with_generation_id_or_member_epoch(self.member_epoch)
+            .with_topics(topics.collect());
+        GroupCommand::CommitOffsets(Call { version: COMMIT_VERSION, client: self.client, request })
+    }
+}
+
+/// The command that fetches committed offsets. See [`GroupCommand::FetchOffsets`] for the flag.
+pub(crate) fn fetch_offsets(
+    group: &str,
+    partitions: &[KnownPartition<'_>],
+    require_stable: bool,
+) -> GroupCommand {
+    let topics = partitions.chunk_by(|a, b| a.topic_id == b.topic_id).map(|of_topic| {
+        OffsetFetchRequestTopics::default()
+            .with_name(text(of_topic[0].topic).into())
+            .with_topic_id(wire_id(of_topic[0].topic_id))
+            .with_partition_indexes(of_topic.iter().map(|it| it.index.get()).collect())
+    });
+    let group = OffsetFetchRequestGroup::default()
+        .with_group_id(text(group).into())
+        .with_topics(Some(topics.collect()));
+    GroupCommand::FetchOffsets { version: FETCH_VERSION, group, require_stable }
+}
+
+/// Reads the response to [`Sender::heartbeat`].
+pub(crate) fn heartbeat_result(reply: GroupReply) -> Result<Heartbeat, Refusal> {
+    let GroupReply::ConsumerHeartbeat(response) = reply else { mismatch(&reply) };
+    check(response.error_code, response.error_message.as_deref())?;
+    let assignment = response.assignment.map(|assignment| {
+        let partitions = assignment.topic_partitions.into_iter().flat_map(|topic| {
+            let id = TopicId::from_bytes(topic.topic_id.into_bytes());
+            topic.partitions.into_iter().map(move |index| (id, PartitionIndex::new(index)))
+        });
+        partitions.collect()
+    });
+    let (member_epoch, interval_ms) = (response.member_epoch, response.heartbeat_interval_ms);
+    Ok(Heartbeat { member_epoch, interval_ms, assignment })
+}
+
+/// Reads the response to [`Sender::commit`]. Partitions other than the failed one may be committed.
+pub(crate) fn commit_result(reply: GroupReply) -> Result<(), Refusal> {
+    let GroupReply::CommitOffsets(response) = reply else { mismatch(&reply) };
+    let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+    partitions.try_for_each(|partition| check(partition.error_code, None))
+}
+
+/// Reads the response to [`fetch_offsets`], which is in the order of its partitions.
+pub(crate) fn fetched_offsets(reply: GroupReply) -> Result<Vec<FetchedOffset>, Refusal> {
+    let GroupReply::FetchOffsets(response) = reply else { mismatch(&reply) };
+    check(response.error_code, None)?;
+    let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+    let offsets = partitions.map(|partition| {
+        if partition.error_code == ErrorCode::UnstableOffsetCommit.number() {
+            return Ok(FetchedOffset::Unstable);
+        }
+        check(partition.error_code, None)?;
+        let metadata = partition.metadata.as_deref().unwrap_or_default().to_owned();
+        Ok(match partition.committed_offset {
+            ..0 => FetchedOffset::Absent,
+            offset => FetchedOffset::Committed { offset: Offset::new(offset), metadata },
+        })
+    });
+    offsets.collect()
+}
+
+/// Reads the response to [`GroupCommand::DescribeConsumer`]. Any other kind of group has none.
+pub(crate) fn member_ids(reply: GroupReply) -> Vec<String> {
+    let GroupReply::DescribeConsumer(group) = reply else { mismatch(&reply) };
+    group.members.iter().map(|member| member.member_id.to_string()).collect()
+}
+
+fn check(code: i16, message: Option<&str>) -> Result<(), Refusal> {
+    match ErrorCode::from_number(code).unwrap_or(ErrorCode::UnknownServerError) {
+        ErrorCode::None => Ok(()),
+        code => Err(Refusal { code, message: message.unwrap_or(code.text()).to_owned() }),
+    }
+}
+
+fn mismatch(reply: &GroupReply) -> ! {
+    unreachable!("{reply:?} responds to another command")
+}
+
+fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}
+
+fn wire_id(id: TopicId) -> uuid::Uuid {
+    uuid::Uuid::from_bytes(id.to_bytes())
+}

@@ -1,0 +1,30 @@
+//! The background tasks of the gateway, for which its shutdown waits.
+
+use tokio::sync::watch;
+
+use crate::env;
+
+/// Spawns tasks that end by themselves once the gateway is stopping. Clones share the tasks.
+#[derive(Clone, Debug)]
+pub(crate) struct BackgroundTasks(watch::Sender<()>);
+
+impl Default for BackgroundTasks {
+    fn default() -> Self {
+        Self(watch::Sender::new(()))
+    }
+}
+
+impl BackgroundTasks {
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let alive = self.0.subscribe();
+        drop(env::spawn(async move {
+            task.await;
+            drop(alive);
+        }));
+    }
+
+    /// Completes when no task is running.
+    pub(crate) async fn ended(&self) {
+        self.0.closed().await;
+    }
+}
