@@ -24,6 +24,8 @@ use crate::security::acl::{Operation, Resource};
 fn apis(context: &Arc<Context>) -> Routes {
     let apis = [
         rest::v2::routes(),
+        rest::v3::routes(),
+        rest::admin::routes(context),
         rest::extensions::routes(context),
         Routes::new().route("/", get(root)),
     ];

@@ -1,5 +1,9 @@
 //! The REST APIs: Confluent's, and our extensions.
 
+pub(super) mod admin;
+mod conventions;
 pub(super) mod extensions;
+mod measured;
 mod records;
 pub(super) mod v2;
+pub(super) mod v3;

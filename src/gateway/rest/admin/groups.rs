@@ -1,0 +1,183 @@
+//! Consumer groups with their lag, and changes to their offsets.
+
+use axum::http::StatusCode;
+use axum::response::Response;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use super::page::Page;
+use crate::broker::off_thread;
+use crate::broker::session::Session;
+use crate::broker::topics::Mode;
+use crate::gateway::http::extract::{Json, Path, Query};
+use crate::gateway::rest::measured;
+use crate::gateway::service::admin::groups::{self, GroupDescription, GroupListing};
+use crate::gateway::service::admin::lag::{self, PartitionLag};
+use crate::gateway::service::admin::reset::{OffsetReset, ResetTarget, TopicScope, reset_offsets};
+use crate::gateway::service::error::ApiError;
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct GroupsQuery {
+    /// Only the groups that have committed in this topic, with their lag in it.
+    topic: Option<String>,
+    /// `name` by default.
+    #[param(inline)]
+    sort: Option<GroupOrder>,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum GroupOrder {
+    Name,
+    Lag,
+    Members,
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct GroupId {
+    /// Replaces the id in the path, where clients do not preserve `.`, `..` or an empty id.
+    id: Option<String>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct GroupPage {
+    /// The number of matching groups on all pages.
+    total: usize,
+    groups: Vec<GroupListing>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct GroupDetails {
+    #[serde(flatten)]
+    group: GroupDescription,
+    /// Null if it has no committed offset, or a partition is offline.
+    lag: Option<i64>,
+    partitions: Vec<PartitionLag>,
+}
+
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct GroupResetRequest {
+    #[schema(inline)]
+    to: ResetKind,
+    /// The offset, the shift, or the time in milliseconds.
+    value: Option<i64>,
+    /// By default every partition in which the group has committed.
+    #[schema(min_items = 1)]
+    topics: Option<Vec<TopicScope>>,
+    /// Only compute the new offsets.
+    dry_run: bool,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum ResetKind {
+    Earliest,
+    Latest,
+    Offset,
+    Shift,
+    Timestamp,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct GroupResetResponse {
+    dry_run: bool,
+    partitions: Vec<OffsetReset>,
+}
+
+/// List consumer groups with their total lag
+#[utoipa::path(get, path = "/api/v1/groups", params(GroupsQuery, Page),
+    responses((status = 200, description = "One page of groups", body = GroupPage)))]
+pub(super) async fn list_group_lags(
+    session: Session,
+    Query(query): Query<GroupsQuery>,
+    Query(page): Query<Page>,
+) -> Result<Response, ApiError> {
+    let mut groups = groups::list_in(&session, query.topic).await?;
+    let listed = off_thread(move || {
+        let matches = page.matcher();
+        groups.retain(|group| matches(&group.id));
+        let total = groups.len();
+        let groups = match query.sort.unwrap_or(GroupOrder::Name) {
+            GroupOrder::Name => page.by_name(groups),
+            GroupOrder::Lag => page.by_key(groups, |group| group.lag),
+            GroupOrder::Members => page.by_key(groups, |group| Some(group.members)),
+        };
+        GroupPage { total, groups }
+    });
+    measured::json(&session, listed.await).await
+}
+
+/// Get a consumer group with its members and the lag in each partition
+#[utoipa::path(get, path = "/api/v1/groups/{group}", params(GroupId),
+    responses((status = 200, description = "The group", body = GroupDetails)))]
+pub(super) async fn get_group_details(
+    session: Session,
+    Path(id): Path<String>,
+    Query(exact): Query<GroupId>,
+) -> Result<Response, ApiError> {
+    let group = groups::describe(&session, &exact.id.unwrap_or(id)).await?;
+    let partitions = lag::of_group(&session, &group).await?;
+    measured::json(&session, GroupDetails { group, lag: lag::total(&partitions), partitions }).await
+}
+
+/// Delete a consumer group that has no members
+#[utoipa::path(delete, path = "/api/v1/groups/{group}", params(GroupId),
+    responses((status = 204, description = "The group and its offsets were deleted")))]
+pub(super) async fn delete_group(
+    session: Session,
+    Path(id): Path<String>,
+    Query(exact): Query<GroupId>,
+) -> Result<StatusCode, ApiError> {
+    groups::delete(&session, &exact.id.unwrap_or(id)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Delete the offsets of a consumer group in a topic
+#[utoipa::path(delete, path = "/api/v1/groups/{group}/offsets/{topic}", params(GroupId),
+    responses((status = 204, description = "The offsets were deleted")))]
+pub(super) async fn delete_group_offsets(
+    session: Session,
+    Path(names): Path<(String, String)>,
+    Query(exact): Query<GroupId>,
+) -> Result<StatusCode, ApiError> {
+    let (id, topic) = names;
+    groups::delete_offsets(&session, &exact.id.unwrap_or(id), &topic).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Reset the offsets of a consumer group that has no members
+#[utoipa::path(post, path = "/api/v1/groups/{group}/reset-offsets", params(GroupId),
+    request_body = GroupResetRequest,
+    responses((status = 200, description = "The new offsets", body = GroupResetResponse)))]
+pub(super) async fn reset_group_offsets(
+    session: Session,
+    Path(id): Path<String>,
+    Query(exact): Query<GroupId>,
+    Json(request): Json<GroupResetRequest>,
+) -> Result<Response, ApiError> {
+    let (target, GroupResetRequest { topics, dry_run, .. }) = (request.target()?, request);
+    if topics.as_ref().is_some_and(Vec::is_empty) {
+        return Err(ApiError::new(422, "topics must not be empty; omit it to reset all"));
+    }
+    let (id, scopes) = (exact.id.unwrap_or(id), topics.unwrap_or_default());
+    let mode = if dry_run { Mode::ValidateOnly } else { Mode::Apply };
+    let partitions = reset_offsets(&session, &id, scopes, target, mode).await?;
+    measured::json(&session, GroupResetResponse { dry_run, partitions }).await
+}
+
+impl GroupResetRequest {
+    fn target(&self) -> Result<ResetTarget, ApiError> {
+        match (self.to, self.value) {
+            (ResetKind::Earliest, None) => Ok(ResetTarget::Earliest),
+            (ResetKind::Latest, None) => Ok(ResetTarget::Latest),
+            (ResetKind::Offset, Some(offset)) => Ok(ResetTarget::Offset(offset)),
+            (ResetKind::Shift, Some(by)) => Ok(ResetTarget::Shift(by)),
+            (ResetKind::Timestamp, Some(millis)) => Ok(ResetTarget::Timestamp(millis)),
+            (_, Some(_)) => Err(ApiError::new(422, "earliest and latest take no value")),
+            (_, None) => Err(ApiError::new(422, "offset, shift and timestamp need a value")),
+        }
+    }
+}

@@ -1,0 +1,31 @@
+//! The administrative routes under `/api/v1`, which cover what Confluent's API lacks.
+
+mod groups;
+mod overview;
+mod page;
+mod quotas;
+mod topics;
+mod users;
+
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::conventions::{complete_description, limit_reads};
+use crate::gateway::http::{Context, Routes};
+
+pub(in crate::gateway) fn routes(context: &Context) -> Routes {
+    let resources = Routes::new()
+        .routes(routes!(topics::list_topic_usage))
+        .routes(routes!(topics::get_topic_usage))
+        .routes(routes!(topics::delete_topic_records))
+        .routes(routes!(groups::list_group_lags))
+        .routes(routes!(groups::get_group_details, groups::delete_group))
+        .routes(routes!(groups::reset_group_offsets))
+        .routes(routes!(groups::delete_group_offsets))
+        .routes(routes!(users::list_users))
+        .routes(routes!(users::set_user_password, users::delete_user))
+        .routes(routes!(quotas::list_quotas, quotas::alter_quotas));
+    let started = overview::Started(context.sessions.clock().monotonic());
+    let overview = OpenApiRouter::new().routes(routes!(overview::get_overview)).with_state(started);
+    complete_description(limit_reads(resources).merge(overview), "admin")
+}

@@ -1,0 +1,48 @@
+//! Client quotas.
+
+use std::collections::BTreeMap;
+
+use axum::http::StatusCode;
+use axum::response::Response;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::broker::session::Session;
+use crate::gateway::http::extract::Json;
+use crate::gateway::rest::measured;
+use crate::gateway::service::admin::quotas::{self, EntityQuotas};
+use crate::gateway::service::error::ApiError;
+
+#[derive(Debug, Serialize, ToSchema)]
+struct QuotaList {
+    quotas: Vec<EntityQuotas>,
+}
+
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct QuotaChanges {
+    /// The name for `user`, `client-id` or both, or for `ip`. Null is the default entity.
+    #[schema(example = json!({"user": "alice"}))]
+    entity: BTreeMap<String, Option<String>>,
+    /// Null removes a quota.
+    #[schema(example = json!({"producer_byte_rate": 1048576}))]
+    values: BTreeMap<String, Option<f64>>,
+}
+
+/// List the client quotas
+#[utoipa::path(get, path = "/api/v1/quotas",
+    responses((status = 200, description = "The quotas by entity", body = QuotaList)))]
+pub(super) async fn list_quotas(session: Session) -> Result<Response, ApiError> {
+    measured::json(&session, QuotaList { quotas: quotas::list(&session).await? }).await
+}
+
+/// Set or remove quotas of one entity
+#[utoipa::path(patch, path = "/api/v1/quotas", request_body = QuotaChanges,
+    responses((status = 204, description = "The changes are in force")))]
+pub(super) async fn alter_quotas(
+    session: Session,
+    Json(request): Json<QuotaChanges>,
+) -> Result<StatusCode, ApiError> {
+    quotas::alter(&session, request.entity, request.values).await?;
+    Ok(StatusCode::NO_CONTENT)
+}

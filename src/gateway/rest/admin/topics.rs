@@ -1,0 +1,246 @@
+//! Topics with their offsets and sizes, and the deletion of records.
+
+use axum::response::Response;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use super::page::Page;
+use crate::broker::session::{MetadataView, Session};
+use crate::broker::topics::is_internal;
+use crate::config::{Delivery, DescribedConfig, Overrides};
+use crate::gateway::http::extract::{Json, Path, Query};
+use crate::gateway::rest::measured;
+use crate::gateway::service::admin::topics::{PartitionDescription, TopicSummary};
+use crate::gateway::service::admin::{blocking, offsets, topics};
+use crate::gateway::service::error::ApiError;
+use crate::metadata::Topic;
+use crate::types::PartitionIndex;
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct TopicsQuery {
+    /// Whether to list internal topics too; false by default.
+    internal: Option<bool>,
+    /// `name` by default.
+    #[param(inline)]
+    sort: Option<TopicOrder>,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum TopicOrder {
+    Name,
+    Partitions,
+    Records,
+    Size,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct TopicPage {
+    /// The number of matching topics on all pages.
+    total: usize,
+    topics: Vec<TopicUsage>,
+}
+
+/// A null is unknown. The last three fields need `DescribeConfigs`.
+#[derive(Debug, Serialize, ToSchema)]
+struct TopicUsage {
+    name: String,
+    id: String,
+    is_internal: bool,
+    partitions: usize,
+    replication_factor: usize,
+    /// The end offsets minus the start offsets, which includes markers and compacted records.
+    records: Option<i64>,
+    size_bytes: Option<u64>,
+    cleanup_policy: Option<String>,
+    retention_ms: Option<i64>,
+    /// `regular`, `delay`, `schedule` or `dead_letter`.
+    kind: Option<&'static str>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct TopicDetails {
+    name: String,
+    id: String,
+    is_internal: bool,
+    records: Option<i64>,
+    size_bytes: Option<u64>,
+    partitions: Vec<PartitionDetails>,
+}
+
+/// The offsets are null while the partition is offline.
+#[derive(Debug, Serialize, ToSchema)]
+struct PartitionDetails {
+    partition: i32,
+    leader: Option<i32>,
+    replicas: Vec<i32>,
+    isr: Vec<i32>,
+    start_offset: Option<i64>,
+    last_stable_offset: Option<i64>,
+    /// The high watermark.
+    end_offset: Option<i64>,
+    size_bytes: Option<u64>,
+}
+
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RecordDeletions {
+    partitions: Vec<RecordDeletion>,
+}
+
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct RecordDeletion {
+    partition: i32,
+    /// The first offset to keep, or -1 to delete all records.
+    before_offset: i64,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct RecordDeletionResults {
+    partitions: Vec<RecordDeletionResult>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct RecordDeletionResult {
+    partition: i32,
+    start_offset: Option<i64>,
+    error: Option<ApiError>,
+}
+
+/// List topics with their record counts and sizes
+#[utoipa::path(get, path = "/api/v1/topics", params(TopicsQuery, Page),
+    responses((status = 200, description = "One page of topics", body = TopicPage)))]
+pub(super) async fn list_topic_usage(
+    session: Session,
+    Query(query): Query<TopicsQuery>,
+    Query(page): Query<Page>,
+) -> Result<Response, ApiError> {
+    let listed = blocking(&session, move |session| list(session, &query, &page)).await;
+    measured::json(&session, listed).await
+}
+
+/// Opens no log. Only sorting by size reads the directories of topics outside the page.
+fn list(session: &Session, query: &TopicsQuery, page: &Page) -> TopicPage {
+    let (metadata, matches) = (session.metadata(), page.matcher());
+    let mut topics = metadata.sorted_topics();
+    topics.retain(|topic| {
+        (query.internal == Some(true) || !is_internal(topic.name.as_str()))
+            && matches(topic.name.as_str())
+    });
+    let total = topics.len();
+    let topics = match query.sort.unwrap_or(TopicOrder::Name) {
+        TopicOrder::Name => page.by_name(topics),
+        TopicOrder::Partitions => page.by_key(topics, |topic| Some(topic.partitions.len())),
+        TopicOrder::Records => page.by_key(topics, |topic| records(session, topic)),
+        TopicOrder::Size => page.by_key(topics, |topic| size_bytes(session, topic)),
+    };
+    let defaults = session.topic_defaults(&metadata);
+    let topics = topics.into_iter().map(|topic| usage(session, &metadata, &defaults, topic));
+    TopicPage { total, topics: topics.collect() }
+}
+
+fn usage(
+    session: &Session,
+    metadata: &MetadataView,
+    defaults: &[DescribedConfig],
+    topic: &Topic,
+) -> TopicUsage {
+    let TopicSummary { name, id, is_internal, partitions, replication_factor } =
+        TopicSummary::of(topic);
+    let overrides = session.topic_overrides(metadata, topic);
+    let config = |name: &str| {
+        let default = || defaults.iter().find(|config| config.name == name)?.value.as_ref();
+        overrides.as_ref()?.get(name).or_else(default).map(|value| value.trim())
+    };
+    TopicUsage {
+        name,
+        id,
+        is_internal,
+        partitions,
+        replication_factor,
+        records: records(session, topic),
+        size_bytes: size_bytes(session, topic),
+        cleanup_policy: config("cleanup.policy").map(str::to_owned),
+        retention_ms: config("retention.ms").and_then(|value| value.parse().ok()),
+        kind: overrides.as_deref().map(kind),
+    }
+}
+
+fn kind(overrides: &Overrides) -> &'static str {
+    let dead_letters = overrides.get("errors.deadletterqueue.group.enable");
+    match Delivery::of(overrides) {
+        _ if dead_letters.is_some_and(|it| it.trim().eq_ignore_ascii_case("true")) => "dead_letter",
+        Delivery::Immediate => "regular",
+        Delivery::Delayed { .. } => "delay",
+        Delivery::Scheduled(_) => "schedule",
+    }
+}
+
+fn records(session: &Session, topic: &Topic) -> Option<i64> {
+    let offsets = indexes(topic).map(|index| session.log_for_describe(topic, index).offsets());
+    offsets.map(|offsets| offsets.map(|(start, end)| end.get() - start.get())).sum()
+}
+
+fn size_bytes(session: &Session, topic: &Topic) -> Option<u64> {
+    indexes(topic).map(|index| session.log_for_describe(topic, index).size_bytes()).sum()
+}
+
+fn indexes(topic: &Topic) -> impl Iterator<Item = PartitionIndex> {
+    (0..).take(topic.partitions.len()).map(PartitionIndex::new)
+}
+
+/// Get a topic with the offsets and size of each partition
+#[utoipa::path(get, path = "/api/v1/topics/{topic}",
+    responses((status = 200, description = "The topic", body = TopicDetails)))]
+pub(super) async fn get_topic_usage(
+    session: Session,
+    Path(name): Path<String>,
+) -> Result<Response, ApiError> {
+    let topic = topics::describe(&session, &name)?;
+    let offsets = offsets::of_topic(&session, &name).await?;
+    let partitions = topic.partitions.into_iter().zip(offsets).map(|(state, offsets)| {
+        let PartitionDescription { leader, replicas, isr, .. } = state;
+        PartitionDetails {
+            partition: offsets.partition,
+            leader,
+            replicas,
+            isr,
+            start_offset: offsets.start_offset,
+            last_stable_offset: offsets.last_stable_offset,
+            end_offset: offsets.end_offset,
+            size_bytes: offsets.size_bytes,
+        }
+    });
+    let partitions: Vec<_> = partitions.collect();
+    let details = TopicDetails {
+        name: topic.name,
+        id: topic.id,
+        is_internal: topic.is_internal,
+        records: partitions.iter().map(|it| Some(it.end_offset? - it.start_offset?)).sum(),
+        size_bytes: partitions.iter().map(|it| it.size_bytes).sum(),
+        partitions,
+    };
+    measured::json(&session, details).await
+}
+
+/// Delete the records of partitions below an offset
+#[utoipa::path(post, path = "/api/v1/topics/{topic}/delete-records", request_body = RecordDeletions,
+    responses((status = 200, description = "The result for each partition", body = RecordDeletionResults)))]
+pub(super) async fn delete_topic_records(
+    session: Session,
+    Path(name): Path<String>,
+    Json(request): Json<RecordDeletions>,
+) -> Result<Response, ApiError> {
+    let requested = request.partitions.iter().map(|it| (it.partition, it.before_offset));
+    let requested: Vec<_> = requested.collect();
+    let results = offsets::delete_records(&session, &name, &requested).await?;
+    let partitions =
+        requested.into_iter().zip(results).map(|((partition, _), result)| RecordDeletionResult {
+            partition,
+            start_offset: result.as_ref().ok().copied(),
+            error: result.err(),
+        });
+    measured::json(&session, RecordDeletionResults { partitions: partitions.collect() }).await
+}

@@ -1,0 +1,81 @@
+//! SCRAM users.
+
+use axum::http::StatusCode;
+use axum::response::Response;
+use serde::{Deserialize, Deserializer, Serialize, de};
+use serde_json::Value;
+use utoipa::{IntoParams, ToSchema};
+
+use crate::broker::session::Session;
+use crate::gateway::http::extract::{Json, Path, Query};
+use crate::gateway::rest::measured;
+use crate::gateway::service::admin::users::{self, User};
+use crate::gateway::service::error::ApiError;
+use crate::security::Secret;
+
+#[derive(Debug, Serialize, ToSchema)]
+struct UserList {
+    users: Vec<User>,
+}
+
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NewPassword {
+    #[serde(deserialize_with = "secret")]
+    #[schema(value_type = String, format = Password, min_length = 1)]
+    password: Secret,
+    /// SCRAM-SHA-256 or SCRAM-SHA-512; by default both.
+    mechanism: Option<String>,
+    /// 4096 by default.
+    #[schema(minimum = 4096, maximum = 16384)]
+    iterations: Option<i32>,
+}
+
+// A misspelled parameter must not delete both credentials.
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct MechanismQuery {
+    /// SCRAM-SHA-256 or SCRAM-SHA-512; by default both.
+    mechanism: Option<String>,
+}
+
+/// List the SCRAM users
+#[utoipa::path(get, path = "/api/v1/users",
+    responses((status = 200, description = "The users", body = UserList)))]
+pub(super) async fn list_users(session: Session) -> Result<Response, ApiError> {
+    measured::json(&session, UserList { users: users::list(&session).await? }).await
+}
+
+/// Create a SCRAM user, or change its password
+#[utoipa::path(put, path = "/api/v1/users/{user}", request_body = NewPassword,
+    responses((status = 204, description = "The password is in force")))]
+pub(super) async fn set_user_password(
+    session: Session,
+    Path(name): Path<String>,
+    Json(request): Json<NewPassword>,
+) -> Result<StatusCode, ApiError> {
+    let NewPassword { password, mechanism, iterations } = request;
+    users::set_password(&session, &name, mechanism.as_deref(), password, iterations).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Delete a SCRAM user, or one of its credentials
+#[utoipa::path(delete, path = "/api/v1/users/{user}", params(MechanismQuery),
+    responses((status = 204, description = "The credentials were deleted")))]
+pub(super) async fn delete_user(
+    session: Session,
+    Path(name): Path<String>,
+    Query(query): Query<MechanismQuery>,
+) -> Result<StatusCode, ApiError> {
+    users::delete(&session, &name, query.mechanism.as_deref()).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Serde's own error would quote a password that is a number.
+fn secret<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Secret, D::Error> {
+    match Value::deserialize(deserializer)? {
+        Value::String(text) => Ok(text.into()),
+        _ => Err(de::Error::custom("password must be a string")),
+    }
+}

@@ -1,0 +1,77 @@
+//! The parts of a request that several routes share, and the error codes of this API.
+
+use axum::extract::{FromRequest, Request};
+use axum::response::{IntoResponse, Response};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+use crate::broker::topics::Mode;
+use crate::gateway::http::extract::Json;
+use crate::gateway::service::admin::{INVALID, topics};
+use crate::gateway::service::error::ApiError;
+
+pub(super) type Reply = Result<Response, Failure>;
+
+/// An error with the code that this API has for it.
+#[derive(Clone, Debug)]
+pub(super) struct Failure(pub(super) ApiError);
+
+/// Like [`Json`], but a body of the wrong shape is a bad request.
+#[derive(Debug)]
+pub(super) struct Body<T>(pub(super) T);
+
+#[derive(Debug, Deserialize)]
+pub(super) struct BrokerPath {
+    pub(super) broker_id: i32,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct TopicPath {
+    pub(super) topic: String,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct PartitionPath {
+    pub(super) topic: String,
+    pub(super) partition: i32,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct GroupPath {
+    pub(super) group: String,
+}
+
+pub(super) fn mode(validate_only: Option<bool>) -> Mode {
+    if validate_only == Some(true) { Mode::ValidateOnly } else { Mode::Apply }
+}
+
+pub(super) fn not_found(what: impl std::fmt::Display) -> Failure {
+    Failure(ApiError::new(404, format_args!("{what} cannot be found.")))
+}
+
+impl From<ApiError> for Failure {
+    fn from(error: ApiError) -> Self {
+        const UNKNOWN_TOPIC_OR_PARTITION: u32 = 40403;
+        let error_code = match error.error_code {
+            40401 => UNKNOWN_TOPIC_OR_PARTITION,
+            topics::ALREADY_EXISTS => INVALID,
+            422 => 400,
+            code => code,
+        };
+        Self(ApiError { error_code, ..error })
+    }
+}
+
+impl IntoResponse for Failure {
+    fn into_response(self) -> Response {
+        self.0.into_response()
+    }
+}
+
+impl<T: DeserializeOwned + Send + 'static, S: Send + Sync> FromRequest<S> for Body<T> {
+    type Rejection = Failure;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, Failure> {
+        Ok(Self(Json::from_request(request, state).await?.0))
+    }
+}

@@ -1,0 +1,206 @@
+//! The envelope of resources and collections, and the links between them.
+
+use std::fmt::{self, Display, Write as _};
+use std::sync::Arc;
+
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use axum::http::{HeaderValue, header};
+use axum::response::Response;
+use serde::{Deserialize, Serialize, Serializer};
+use utoipa::ToSchema;
+
+use super::request::{Failure, Reply, not_found};
+use crate::broker::session::Session;
+use crate::gateway::http::extract::Path;
+use crate::gateway::http::{Connection, reply};
+use crate::gateway::rest::measured;
+use crate::gateway::service::error::ApiError;
+
+/// A DNS name and a port. With a longer or missing host, links are relative.
+const HOST_BYTES_MAX: usize = 260;
+
+/// The cluster in the path of a request, which must be this one, as the caller sees it.
+#[derive(Clone, Debug)]
+pub(super) struct Cluster {
+    pub(super) session: Session,
+    id: Arc<str>,
+    /// The URL of the list of clusters.
+    base: Arc<str>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = v3::Resource)]
+pub(super) struct Resource {
+    kind: &'static str,
+    metadata: ResourceMetadata,
+    cluster_id: String,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = v3::ResourceMetadata)]
+struct ResourceMetadata {
+    #[serde(rename = "self")]
+    url: String,
+    /// A Confluent resource name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    resource_name: Option<String>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = v3::Relationship)]
+pub(super) struct Relationship {
+    related: String,
+}
+
+#[derive(Serialize, ToSchema)]
+#[schema(as = v3::List)]
+pub(super) struct ResourceList<T> {
+    kind: &'static str,
+    metadata: ListMetadata,
+    #[schema(value_type = Vec<T>)]
+    data: Rows<T>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = v3::ListMetadata)]
+struct ListMetadata {
+    #[serde(rename = "self")]
+    url: String,
+    /// Always null: a list has one page.
+    next: Option<String>,
+}
+
+/// Entries that are built while they are serialized, since links make them large.
+struct Rows<T> {
+    count: usize,
+    build: Box<dyn Fn(usize) -> Vec<T> + Send>,
+}
+
+/// Text that is percent-encoded for a URL.
+pub(super) struct Encoded<'a>(pub(super) &'a str);
+
+impl<S: Send + Sync> FromRequestParts<S> for Cluster {
+    type Rejection = Failure;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Failure> {
+        #[derive(Deserialize)]
+        struct ClusterPath {
+            cluster_id: Option<String>,
+        }
+        let session = parts.extensions.get::<Session>().cloned();
+        let session = session.ok_or_else(|| ApiError::new(500, "the route has no session"))?;
+        let Path(ClusterPath { cluster_id }) = Path::from_request_parts(parts, state).await?;
+        let id: Arc<str> = session.metadata().cluster_id().into();
+        if let Some(other) = cluster_id.filter(|requested| **requested != *id) {
+            return Err(not_found(format_args!("Cluster {other}")));
+        }
+        Ok(Self { session, id, base: format!("{}/v3/clusters", origin(parts)).into() })
+    }
+}
+
+fn origin(parts: &Parts) -> String {
+    let has_tls = parts.extensions.get::<Connection>().is_some_and(|it| it.has_tls);
+    let in_header = || parts.headers.get(header::HOST)?.to_str().ok();
+    match parts.uri.authority().map(|it| it.as_str()).or_else(in_header) {
+        Some(host) if host.len() <= HOST_BYTES_MAX => {
+            format!("{}://{host}", if has_tls { "https" } else { "http" })
+        }
+        _ => String::new(),
+    }
+}
+
+impl Cluster {
+    pub(super) fn id(&self) -> &str {
+        &self.id
+    }
+
+    /// A link to `path`, which is relative to the cluster like all paths here.
+    pub(super) fn link(&self, path: impl Display) -> Relationship {
+        Relationship { related: self.url(path) }
+    }
+
+    /// `name` is the part of the resource name after that of the cluster.
+    pub(super) fn resource(
+        &self,
+        kind: &'static str,
+        path: impl Display,
+        name: impl Display,
+    ) -> Resource {
+        let mut resource = self.unnamed_resource(kind, path);
+        resource.metadata.resource_name = Some(format!("crn:///kafka={}{name}", Encoded(&self.id)));
+        resource
+    }
+
+    pub(super) fn unnamed_resource(&self, kind: &'static str, path: impl Display) -> Resource {
+        let metadata = ResourceMetadata { url: self.url(path), resource_name: None };
+        Resource { kind, metadata, cluster_id: self.id.to_string() }
+    }
+
+    /// Responds with one entry for each item.
+    pub(super) async fn list<I: Send + 'static, T: Serialize + 'static>(
+        &self,
+        kind: &'static str,
+        path: &str,
+        items: Vec<I>,
+        entry: impl Fn(&Self, &I) -> T + Send + 'static,
+    ) -> Reply {
+        self.flat_list(kind, path, items, move |cluster, item| vec![entry(cluster, item)]).await
+    }
+
+    /// Responds with any number of entries for each item.
+    pub(super) async fn flat_list<I: Send + 'static, T: Serialize + 'static>(
+        &self,
+        kind: &'static str,
+        path: &str,
+        items: Vec<I>,
+        entries: impl Fn(&Self, &I) -> Vec<T> + Send + 'static,
+    ) -> Reply {
+        let (cluster, count) = (self.clone(), items.len());
+        let data = Rows { count, build: Box::new(move |index| entries(&cluster, &items[index])) };
+        let metadata = ListMetadata { url: self.url(path), next: None };
+        Ok(measured::json(&self.session, ResourceList { kind, metadata, data }).await?)
+    }
+
+    /// Responds with the list of all clusters, which is this one.
+    pub(super) fn list_self<T: Serialize + 'static>(&self, entry: fn(&Self) -> T) -> Response {
+        let cluster = self.clone();
+        let data = Rows { count: 1, build: Box::new(move |_| vec![entry(&cluster)]) };
+        let metadata = ListMetadata { url: self.base.to_string(), next: None };
+        reply::json(reply::JSON, &ResourceList { kind: "KafkaClusterList", metadata, data })
+    }
+
+    fn url(&self, path: impl Display) -> String {
+        format!("{}/{}{path}", self.base, Encoded(&self.id))
+    }
+}
+
+impl Resource {
+    /// The `Location` header of a response that created this resource.
+    pub(super) fn location(&self) -> Option<[(header::HeaderName, HeaderValue); 1]> {
+        Some([(header::LOCATION, HeaderValue::from_str(&self.metadata.url).ok()?)])
+    }
+}
+
+/// Responds with one resource.
+pub(super) fn one(data: &impl Serialize) -> Response {
+    reply::json(reply::JSON, data)
+}
+
+impl<T: Serialize> Serialize for Rows<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq((0..self.count).flat_map(&self.build))
+    }
+}
+
+impl Display for Encoded<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.bytes().try_for_each(|byte| {
+            if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+                f.write_char(byte.into())
+            } else {
+                write!(f, "%{byte:02X}")
+            }
+        })
+    }
+}
