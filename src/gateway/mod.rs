@@ -33,6 +33,8 @@ mod rest;
 mod router;
 mod routes;
 mod sasl;
+#[cfg(feature = "gateway")]
+mod schema;
 mod server;
 #[cfg(feature = "gateway")]
 mod service;

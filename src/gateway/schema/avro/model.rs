@@ -1,0 +1,156 @@
+//! The types of a schema as a graph, with only what encoding and schema resolution depend on.
+//! Logical types affect neither, so they appear as their underlying types.
+
+use std::collections::HashMap;
+
+use super::super::error::InvalidSchema;
+
+pub(super) type TypeId = usize;
+
+/// These are the first types of every model, in this order.
+pub(super) const PRIMITIVES: [Type; 8] = [
+    Type::Null,
+    Type::Boolean,
+    Type::Int,
+    Type::Long,
+    Type::Float,
+    Type::Double,
+    Type::Bytes,
+    Type::String,
+];
+
+pub(in crate::gateway::schema) struct Model {
+    pub(super) types: Vec<Type>,
+    pub(super) root: TypeId,
+    /// The result of the checks that only a new schema must pass.
+    pub(in crate::gateway::schema) strict: Result<(), InvalidSchema>,
+}
+
+pub(super) enum Type {
+    Null,
+    Boolean,
+    Int,
+    Long,
+    Float,
+    Double,
+    Bytes,
+    String,
+    Array(TypeId),
+    Map(TypeId),
+    /// The branches by their `Type::label`.
+    Union(Table<TypeId>),
+    Record(Name, Table<Field>),
+    Enum {
+        name: Name,
+        symbols: Table<()>,
+        has_default: bool,
+    },
+    Fixed(Name, usize),
+}
+
+#[derive(Clone)]
+pub(super) struct Name {
+    pub(super) full: String,
+    /// Full names.
+    pub(super) aliases: Vec<String>,
+}
+
+pub(super) struct Field {
+    pub(super) type_id: TypeId,
+    pub(super) aliases: Vec<String>,
+    pub(super) has_default: bool,
+}
+
+impl Model {
+    pub(in crate::gateway::schema) fn record_name(&self) -> Option<&str> {
+        self.types[self.root].name().map(|name| name.full.as_str())
+    }
+
+    pub(in crate::gateway::schema) fn memory_bytes(&self) -> usize {
+        let entries = self.types.iter().map(|of| match of {
+            Type::Union(branches) => branches.memory_bytes(),
+            Type::Record(_, fields) => fields.memory_bytes(),
+            Type::Enum { symbols, .. } => symbols.memory_bytes(),
+            _ => 0,
+        });
+        let names = self.types.iter().filter_map(Type::name).map(|name| name.full.len());
+        self.types.capacity() * size_of::<Type>() + entries.chain(names).sum::<usize>()
+    }
+}
+
+impl Type {
+    pub(super) fn name(&self) -> Option<&Name> {
+        match self {
+            Type::Record(name, _) | Type::Enum { name, .. } | Type::Fixed(name, _) => Some(name),
+            _ => None,
+        }
+    }
+
+    /// What identifies the type in a union.
+    pub(super) fn label(&self) -> &str {
+        match self {
+            Type::Null => "null",
+            Type::Boolean => "boolean",
+            Type::Int => "int",
+            Type::Long => "long",
+            Type::Float => "float",
+            Type::Double => "double",
+            Type::Bytes => "bytes",
+            Type::String => "string",
+            Type::Array(_) => "array",
+            Type::Map(_) => "map",
+            Type::Union(_) => "union",
+            Type::Record(name, _) | Type::Enum { name, .. } | Type::Fixed(name, _) => &name.full,
+        }
+    }
+}
+
+pub(super) fn primitive(name: &str) -> Option<TypeId> {
+    PRIMITIVES.iter().position(|of| of.label() == name)
+}
+
+/// Java accepts all Unicode letters and digits, where the specification has only ASCII.
+pub(super) fn is_identifier(name: &str) -> bool {
+    name.starts_with(|c: char| c.is_alphabetic() || c == '_')
+        && name.chars().all(|c| c.is_alphanumeric() || c == '_')
+}
+
+/// The full name of `name` when it appears in `namespace`.
+pub(super) fn qualify(name: &str, namespace: &str) -> String {
+    if name.contains('.') || namespace.is_empty() {
+        return name.strip_prefix('.').unwrap_or(name).to_owned();
+    }
+    format!("{namespace}.{name}")
+}
+
+/// The namespace and the simple name.
+pub(super) fn split(full_name: &str) -> (&str, &str) {
+    full_name.rsplit_once('.').unwrap_or(("", full_name))
+}
+
+/// Entries with unique names, found by position or by name.
+pub(super) struct Table<T> {
+    pub(super) entries: Vec<(String, T)>,
+    positions: HashMap<String, usize>,
+}
+
+impl<T> Table<T> {
+    pub(super) fn new() -> Self {
+        Table { entries: Vec::new(), positions: HashMap::new() }
+    }
+
+    /// Returns whether the name is new.
+    pub(super) fn insert(&mut self, name: &str, value: T) -> bool {
+        self.entries.push((name.to_owned(), value));
+        self.positions.insert(name.to_owned(), self.entries.len() - 1).is_none()
+    }
+
+    pub(super) fn find(&self, name: &str) -> Option<(usize, &T)> {
+        self.positions.get(name).map(|&position| (position, &self.entries[position].1))
+    }
+
+    fn memory_bytes(&self) -> usize {
+        let names: usize = self.entries.iter().map(|(name, _)| 2 * name.len().max(32)).sum();
+        names + self.entries.capacity() * (size_of::<(String, T)>() + 64)
+    }
+}

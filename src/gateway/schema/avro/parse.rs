@@ -1,0 +1,236 @@
+//! Builds the model from a schema's JSON. Namespaces and default values are left to `strict`.
+
+use std::collections::HashMap;
+
+use super::super::document::Json;
+use super::super::error::InvalidSchema;
+use super::super::limits::{TreeSize, check_name};
+use super::super::source::{Reference, Texts};
+use super::model::{
+    Field, Model, Name, PRIMITIVES, Table, Type, TypeId, is_identifier, primitive, qualify, split,
+};
+use super::print::{Form, print};
+use super::strict::{self, FieldDefault};
+
+/// Uses of a type's name, and aliases. Each keeps a copy of its namespace.
+const NAMES_MAX: usize = 100_000;
+
+pub(in crate::gateway::schema) fn parse(
+    text: &str,
+    references: &[Reference],
+) -> Result<(Model, Texts), InvalidSchema> {
+    let mut size = TreeSize::default();
+    let mut documents = Vec::new();
+    for Reference { name, text } in references {
+        let document = Json::parse(text, &mut size).map_err(InvalidSchema::from);
+        documents.push(document.map_err(|error| error.within("reference", name))?);
+    }
+    let document = Json::parse(text, &mut size)?;
+
+    let mut parser = Parser { types: PRIMITIVES.into(), ..Parser::default() };
+    for (Reference { name, .. }, document) in references.iter().zip(&documents) {
+        parser.schema(document, "").map_err(|error| error.within("reference", name))?;
+        parser.referenced_types = parser.types.len();
+        parser.defaults.clear();
+    }
+    let referenced: Vec<String> = parser.named.keys().cloned().collect();
+    let root = parser.schema(&document, "")?;
+    let canonical = print(&document, &referenced, Form::Canonical);
+    let normalized = print(&document, &referenced, Form::Normalized);
+    let strict = strict::check(&parser.types, parser.referenced_types, &parser.defaults);
+    Ok((Model { types: parser.types, root, strict }, Texts { canonical, normalized }))
+}
+
+#[derive(Default)]
+struct Parser<'a> {
+    types: Vec<Type>,
+    /// The named types by full name, with their definitions.
+    named: HashMap<String, (TypeId, &'a Json<'a>)>,
+    /// How many of `types` come from earlier documents.
+    referenced_types: usize,
+    names: usize,
+    defaults: Vec<FieldDefault<'a>>,
+}
+
+impl<'a> Parser<'a> {
+    fn schema(&mut self, json: &'a Json<'a>, namespace: &str) -> Result<TypeId, InvalidSchema> {
+        let parsed = match json {
+            Json::String(name) => return self.lookup(name, namespace),
+            Json::Array(branches) => self.union(branches, namespace)?,
+            Json::Object(_) => match text(json, "type")? {
+                "array" => Type::Array(self.schema(attribute(json, "items")?, namespace)?),
+                "map" => Type::Map(self.schema(attribute(json, "values")?, namespace)?),
+                "record" | "error" | "enum" | "fixed" => return self.define(json, namespace),
+                name => return self.lookup(name, namespace),
+            },
+            other => return invalid(format_args!("expected a type, found {}", other.kind())),
+        };
+        self.types.push(parsed);
+        Ok(self.types.len() - 1)
+    }
+
+    fn lookup(&mut self, name: &str, namespace: &str) -> Result<TypeId, InvalidSchema> {
+        if let Some(id) = primitive(name) {
+            return Ok(id);
+        }
+        // Java falls back to the null namespace, which has no other notation.
+        let full = self.qualify(name, namespace)?;
+        match self.named.get(&full).or_else(|| self.named.get(name)) {
+            Some(&(id, _)) => Ok(id),
+            None => invalid(format_args!("undefined type '{full}'")),
+        }
+    }
+
+    fn union(&mut self, json: &'a [Json<'a>], namespace: &str) -> Result<Type, InvalidSchema> {
+        let mut branches = Table::new();
+        for branch in json {
+            let id = self.schema(branch, namespace)?;
+            if matches!(self.types[id], Type::Union(_)) {
+                return invalid("a union cannot contain a union");
+            }
+            let label = self.types[id].label();
+            if !branches.insert(label, id) {
+                return invalid(format_args!("a union contains '{label}' twice"));
+            }
+        }
+        Ok(Type::Union(branches))
+    }
+
+    fn define(&mut self, json: &'a Json<'a>, namespace: &str) -> Result<TypeId, InvalidSchema> {
+        let name = self.name(json, namespace)?;
+        match self.named.get(&name.full) {
+            Some(&(id, earlier)) if id < self.referenced_types && earlier == json => return Ok(id),
+            Some(_) => return invalid(format_args!("the type '{}' is defined twice", name.full)),
+            None => {}
+        }
+        // A record's fields can refer to it, so it is registered before they are read.
+        let (id, full) = (self.types.len(), name.full.clone());
+        self.types.push(Type::Record(name.clone(), Table::new()));
+        self.named.insert(full.clone(), (id, json));
+        let parsed = match text(json, "type")? {
+            "enum" => enumeration(name, json),
+            "fixed" => fixed(name, json),
+            _ => self.record(name, json),
+        };
+        self.types[id] = parsed.map_err(|error| error.within("type", &full))?;
+        Ok(id)
+    }
+
+    fn name(&mut self, json: &Json<'_>, enclosing: &str) -> Result<Name, InvalidSchema> {
+        let namespace = json.get("namespace").and_then(Json::as_str).unwrap_or(enclosing);
+        let full = self.qualify(text(json, "name")?, namespace)?;
+        let (namespace, simple) = split(&full);
+        check_identifier(simple)?;
+        if primitive(&full).is_some() || full.starts_with('.') {
+            return invalid(format_args!("a type cannot be named '{full}'"));
+        }
+        let aliases = aliases(json)?.into_iter().map(|alias| self.qualify(alias, namespace));
+        Ok(Name { aliases: aliases.collect::<Result<_, _>>()?, full })
+    }
+
+    fn qualify(&mut self, name: &str, namespace: &str) -> Result<String, InvalidSchema> {
+        self.names += 1;
+        if self.names > NAMES_MAX {
+            return invalid(format_args!("the number of names exceeds the limit of {NAMES_MAX}"));
+        }
+        let full = qualify(name, namespace);
+        check_name(&full)?;
+        Ok(full)
+    }
+
+    fn record(&mut self, name: Name, json: &'a Json<'a>) -> Result<Type, InvalidSchema> {
+        let mut fields = Table::new();
+        for json in array(json, "fields")? {
+            let field_name = text(json, "name")?;
+            check_identifier(field_name)?;
+            let field = self.field(json, split(&name.full).0);
+            if !fields.insert(field_name, field.map_err(|e| e.within("field", field_name))?) {
+                return invalid(format_args!("the field '{field_name}' is defined twice"));
+            }
+        }
+        Ok(Type::Record(name, fields))
+    }
+
+    fn field(&mut self, json: &'a Json<'a>, namespace: &str) -> Result<Field, InvalidSchema> {
+        if json.get("order").is_some() {
+            let order = text(json, "order")?.to_ascii_lowercase();
+            if !["ascending", "descending", "ignore"].contains(&order.as_str()) {
+                return invalid(format_args!("unknown order '{order}'"));
+            }
+        }
+        let (name, type_id) =
+            (text(json, "name")?, self.schema(attribute(json, "type")?, namespace)?);
+        self.defaults.extend(json.get("default").map(|value| FieldDefault {
+            name,
+            type_id,
+            value,
+        }));
+        Ok(Field {
+            type_id,
+            aliases: aliases(json)?.into_iter().map(str::to_owned).collect(),
+            has_default: json.get("default").is_some(),
+        })
+    }
+}
+
+fn enumeration(name: Name, json: &Json<'_>) -> Result<Type, InvalidSchema> {
+    let mut symbols = Table::new();
+    for symbol in strings(json, "symbols")? {
+        check_identifier(symbol)?;
+        if !symbols.insert(symbol, ()) {
+            return invalid(format_args!("the symbol '{symbol}' is defined twice"));
+        }
+    }
+    match json.get("default").and_then(Json::as_str) {
+        Some(default) if symbols.find(default).is_none() => {
+            invalid(format_args!("the default '{default}' is not one of the symbols"))
+        }
+        default => Ok(Type::Enum { name, symbols, has_default: default.is_some() }),
+    }
+}
+
+fn fixed(name: Name, json: &Json<'_>) -> Result<Type, InvalidSchema> {
+    if let Json::Number(digits) = attribute(json, "size")?
+        && let Ok(Ok(size)) = digits.parse::<i32>().map(usize::try_from)
+    {
+        return Ok(Type::Fixed(name, size));
+    }
+    invalid("'size' must be a non-negative 32-bit integer")
+}
+
+fn check_identifier(name: &str) -> Result<(), InvalidSchema> {
+    check_name(name)?;
+    if is_identifier(name) {
+        return Ok(());
+    }
+    invalid(format_args!("'{name}' is not a valid name"))
+}
+
+fn aliases<'j>(json: &'j Json<'j>) -> Result<Vec<&'j str>, InvalidSchema> {
+    let aliases = if json.get("aliases").is_some() { strings(json, "aliases")? } else { vec![] };
+    aliases.iter().try_for_each(|alias| check_name(alias))?;
+    Ok(aliases)
+}
+
+fn attribute<'j>(json: &'j Json<'j>, key: &str) -> Result<&'j Json<'j>, InvalidSchema> {
+    json.get(key).map_or_else(|| invalid(format_args!("'{key}' is missing")), Ok)
+}
+
+fn text<'j>(json: &'j Json<'j>, key: &str) -> Result<&'j str, InvalidSchema> {
+    let text = attribute(json, key)?.as_str();
+    text.map_or_else(|| invalid(format_args!("'{key}' must be a string")), Ok)
+}
+
+fn array<'j>(json: &'j Json<'j>, key: &str) -> Result<&'j [Json<'j>], InvalidSchema> {
+    let items = attribute(json, key)?.as_array();
+    items.map_or_else(|| invalid(format_args!("'{key}' must be an array")), Ok)
+}
+
+fn strings<'j>(json: &'j Json<'j>, key: &str) -> Result<Vec<&'j str>, InvalidSchema> {
+    let strings: Option<_> = array(json, key)?.iter().map(Json::as_str).collect();
+    strings.map_or_else(|| invalid(format_args!("'{key}' must contain only strings")), Ok)
+}
+
+fn invalid<T>(cause: impl std::fmt::Display) -> Result<T, InvalidSchema> {
+    Err(InvalidSchema::new(cause))
+}

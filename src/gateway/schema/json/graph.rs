@@ -1,0 +1,144 @@
+//! A schema as a graph of subschemas, in the terms of draft 2020-12.
+
+use std::collections::BTreeMap;
+use std::ops::Index;
+
+use serde_json::{Map, Value};
+
+use super::pattern::Pattern;
+
+pub(super) type NodeId = usize;
+
+/// The schemas `true` and `false` are the first nodes of every graph.
+pub(super) const ANY: NodeId = 0;
+pub(super) const NEVER: NodeId = 1;
+
+pub(super) struct Graph {
+    pub(super) nodes: Vec<Node>,
+    pub(super) root: NodeId,
+    /// The memory of the compiled patterns.
+    pub(super) pattern_bytes: usize,
+}
+
+#[derive(Default)]
+pub(super) struct Node {
+    /// Where the subschema is in its document, for messages.
+    pub(super) location: String,
+    /// Empty if the schema does not restrict the type.
+    pub(super) types: Vec<Type>,
+    /// The other keywords that have no subschemas.
+    pub(super) assertions: Map<String, Value>,
+    /// The keywords that have subschemas, including `$ref`.
+    pub(super) applicators: Vec<(&'static str, Subschemas)>,
+    pub(super) pattern: Option<Pattern>,
+    pub(super) pattern_properties: Vec<(Pattern, NodeId)>,
+    pub(super) has_default: bool,
+    /// Kafka Connect's `"connect.type": "bytes"`.
+    pub(super) is_connect_bytes: bool,
+    /// The size of the node's own keywords, in units of about 16 bytes.
+    pub(super) weight: usize,
+}
+
+pub(super) enum Subschemas {
+    One(NodeId),
+    List(Vec<NodeId>),
+    Named(BTreeMap<String, NodeId>),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Type {
+    Null,
+    Boolean,
+    Integer,
+    Number,
+    String,
+    Array,
+    Object,
+}
+
+impl Type {
+    pub(super) const ALL: [Type; 7] = {
+        use Type::*;
+        [Null, Boolean, Integer, Number, String, Array, Object]
+    };
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Type::Null => "null",
+            Type::Boolean => "boolean",
+            Type::Integer => "integer",
+            Type::Number => "number",
+            Type::String => "string",
+            Type::Array => "array",
+            Type::Object => "object",
+        }
+    }
+
+    /// An integer is a number.
+    pub(super) fn family(self) -> Type {
+        if self == Type::Integer { Type::Number } else { self }
+    }
+
+    /// The type that a keyword constrains. It has no effect on values of other types.
+    pub(super) fn of_keyword(keyword: &str) -> Option<Type> {
+        Some(match keyword {
+            "minLength" | "maxLength" | "pattern" => Type::String,
+            "minimum" | "maximum" | "exclusiveMinimum" | "exclusiveMaximum" | "multipleOf" => {
+                Type::Number
+            }
+            "items" | "prefixItems" | "additionalItems" | "unevaluatedItems" | "contains"
+            | "minItems" | "maxItems" | "uniqueItems" | "minContains" | "maxContains" => {
+                Type::Array
+            }
+            "properties"
+            | "patternProperties"
+            | "additionalProperties"
+            | "unevaluatedProperties"
+            | "propertyNames"
+            | "required"
+            | "dependencies"
+            | "dependentRequired"
+            | "dependentSchemas"
+            | "minProperties"
+            | "maxProperties" => Type::Object,
+            _ => return None,
+        })
+    }
+}
+
+impl Index<NodeId> for Graph {
+    type Output = Node;
+
+    fn index(&self, id: NodeId) -> &Node {
+        &self.nodes[id]
+    }
+}
+
+impl Node {
+    fn applicator(&self, keyword: &str) -> Option<&Subschemas> {
+        self.applicators.iter().find(|(of, _)| *of == keyword).map(|(_, subschemas)| subschemas)
+    }
+
+    pub(super) fn one(&self, keyword: &str) -> Option<NodeId> {
+        if let Some(Subschemas::One(id)) = self.applicator(keyword) { Some(*id) } else { None }
+    }
+
+    pub(super) fn list(&self, keyword: &str) -> &[NodeId] {
+        if let Some(Subschemas::List(ids)) = self.applicator(keyword) { ids } else { &[] }
+    }
+
+    pub(super) fn named(&self, keyword: &str) -> &BTreeMap<String, NodeId> {
+        static NONE: BTreeMap<String, NodeId> = BTreeMap::new();
+        if let Some(Subschemas::Named(ids)) = self.applicator(keyword) { ids } else { &NONE }
+    }
+}
+
+/// The size of a value, in units of about 16 bytes.
+pub(super) fn weight(value: &Value) -> usize {
+    1 + match value {
+        Value::String(text) => text.len() / 16,
+        Value::Array(items) => items.iter().map(weight).sum(),
+        Value::Object(members) => members.iter().map(|(key, of)| key.len() / 16 + weight(of)).sum(),
+        _ => 0,
+    }
+}

@@ -1,0 +1,111 @@
+//! Compares the keywords that have no subschemas. A reader may relax them, but not tighten them.
+
+use std::collections::HashSet;
+
+use serde_json::Value;
+
+use super::super::compatibility::{Condition, Conditions};
+use super::graph::{Node, Type};
+
+/// A keyword, and the kinds to report when the reader adds it and when it tightens it.
+type Bound = (&'static str, &'static str, &'static str);
+
+const UPPER_BOUNDS: [Bound; 6] = [
+    ("maxLength", "MAX_LENGTH_ADDED", "MAX_LENGTH_DECREASED"),
+    ("maximum", "MAXIMUM_ADDED", "MAXIMUM_DECREASED"),
+    ("exclusiveMaximum", "EXCLUSIVE_MAXIMUM_ADDED", "EXCLUSIVE_MAXIMUM_DECREASED"),
+    ("maxItems", "MAX_ITEMS_ADDED", "MAX_ITEMS_DECREASED"),
+    ("maxContains", "MAX_CONTAINS_ADDED", "MAX_CONTAINS_DECREASED"),
+    ("maxProperties", "MAX_PROPERTIES_ADDED", "MAX_PROPERTIES_DECREASED"),
+];
+const LOWER_BOUNDS: [Bound; 6] = [
+    ("minLength", "MIN_LENGTH_ADDED", "MIN_LENGTH_INCREASED"),
+    ("minimum", "MINIMUM_ADDED", "MINIMUM_INCREASED"),
+    ("exclusiveMinimum", "EXCLUSIVE_MINIMUM_ADDED", "EXCLUSIVE_MINIMUM_INCREASED"),
+    ("minItems", "MIN_ITEMS_ADDED", "MIN_ITEMS_INCREASED"),
+    ("minContains", "MIN_CONTAINS_ADDED", "MIN_CONTAINS_INCREASED"),
+    ("minProperties", "MIN_PROPERTIES_ADDED", "MIN_PROPERTIES_INCREASED"),
+];
+
+/// Compares the keywords of one type.
+pub(super) fn compare<P>(of: Type, reader: &Node, writer: &Node, out: &mut Conditions<P>) {
+    let applies = |(keyword, _): &(&String, _)| Type::of_keyword(keyword) == Some(of.family());
+    for (keyword, read) in reader.assertions.iter().filter(applies) {
+        let written = writer.assertions.get(keyword);
+        if keyword == "dependentRequired" {
+            dependencies(read, written.unwrap_or(&Value::Null), out);
+        } else if let Some(kind) = tightening(keyword, read, written) {
+            let written = written.map_or("none".to_owned(), Value::to_string);
+            let problem = format!("has {keyword} {read} in the reader and {written} in the writer");
+            out.add(Condition::violated(kind, problem).at(keyword));
+        }
+    }
+}
+
+fn tightening(keyword: &str, read: &Value, written: Option<&Value>) -> Option<&'static str> {
+    let (number, written_number) = (read.as_f64(), written.and_then(Value::as_f64));
+    let find = |bounds: &'static [Bound]| bounds.iter().find(|(of, _, _)| *of == keyword);
+    match (find(&UPPER_BOUNDS), find(&LOWER_BOUNDS), written) {
+        (Some(&(_, added, _)), _, None) | (_, Some(&(_, added, _)), None) => Some(added),
+        (Some(&(_, _, decreased)), _, _) => (number < written_number).then_some(decreased),
+        (_, Some(&(_, _, increased)), _) => (number > written_number).then_some(increased),
+        _ if written == Some(read) => None,
+        _ => match (keyword, number.zip(written_number)) {
+            ("pattern", _) if written.is_none() => Some("PATTERN_ADDED"),
+            ("pattern", _) => Some("PATTERN_CHANGED"),
+            ("uniqueItems", _) if read == true => Some("UNIQUE_ITEMS_ADDED"),
+            ("multipleOf", None) => Some("MULTIPLE_OF_ADDED"),
+            ("multipleOf", Some((read, written))) if divides(read, written) => None,
+            ("multipleOf", Some((read, written))) if divides(written, read) => {
+                Some("MULTIPLE_OF_EXPANDED")
+            }
+            ("multipleOf", _) => Some("MULTIPLE_OF_CHANGED"),
+            _ => None,
+        },
+    }
+}
+
+/// Allows for the rounding of decimal fractions: 0.3 / 0.1 is not 3 in binary.
+fn divides(divisor: f64, multiple: f64) -> bool {
+    let quotient = multiple / divisor;
+    (quotient - quotient.round()).abs() <= quotient * 4.0 * f64::EPSILON
+}
+
+fn dependencies<P>(read: &Value, written: &Value, out: &mut Conditions<P>) {
+    for (property, needs) in read.as_object().into_iter().flatten() {
+        let (needs, needed) = (names(Some(needs)), names(written.get(property)));
+        let kind = match written.get(property) {
+            _ if needs.is_subset(&needed) => continue,
+            None => "DEPENDENCY_ARRAY_ADDED",
+            Some(_) if needs.is_superset(&needed) => "DEPENDENCY_ARRAY_EXTENDED",
+            Some(_) => "DEPENDENCY_ARRAY_CHANGED",
+        };
+        let problem = "requires more properties beside it in the reader than in the writer";
+        let condition = Condition::violated(kind, problem).of_field(property);
+        out.add(condition.at(format_args!("dependencies/{property}")));
+    }
+}
+
+pub(super) fn names(list: Option<&Value>) -> HashSet<&str> {
+    list.and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str).collect()
+}
+
+/// Compares `enum` and `const`.
+pub(super) fn compare_values<P>(reader: &Node, writer: &Node, out: &mut Conditions<P>) {
+    let ((keyword, read), (_, written)) = (values(reader), values(writer));
+    let (read_set, written_set): (HashSet<_>, HashSet<_>) =
+        (read.iter().collect(), written.iter().collect());
+    if let Some(missing) = written.iter().find(|value| !read_set.contains(value)) {
+        let is_narrowed = read_set.is_subset(&written_set);
+        let kind = if is_narrowed { "ENUM_ARRAY_NARROWED" } else { "ENUM_ARRAY_CHANGED" };
+        let problem = format!("does not allow the writer's value {missing} in the reader");
+        out.add(Condition::violated(kind, problem).at(keyword));
+    }
+}
+
+fn values(node: &Node) -> (&'static str, &[Value]) {
+    match (node.assertions.get("const"), node.assertions.get("enum")) {
+        (Some(value), _) => ("const", std::slice::from_ref(value)),
+        (_, values) => ("enum", values.and_then(Value::as_array).map_or(&[], Vec::as_slice)),
+    }
+}

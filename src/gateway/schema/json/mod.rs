@@ -1,0 +1,74 @@
+//! JSON Schema, drafts 4 to 2020-12. Without `$schema`, a schema is draft 7, as in Confluent.
+//!
+//! `parse` resolves every `$ref` among the schema and its references, and builds one graph in the
+//! terms of draft 2020-12. Compatibility is decided on that graph. boon validates records against
+//! a document generated from it, so it never resolves a URI of the user's, and the graph tells
+//! exactly how much work a record can cause.
+
+mod compatibility;
+mod content;
+mod cost;
+mod graph;
+mod keywords;
+mod parse;
+mod pattern;
+mod resolve;
+mod shape;
+mod validator;
+
+use super::document::{self, Json};
+use super::error::{InvalidRecord, InvalidSchema};
+use super::limits::TreeSize;
+use super::source::{Reference, Texts};
+pub(super) use compatibility::compare;
+use graph::Graph;
+use validator::Validator;
+
+pub(super) struct Model {
+    graph: Graph,
+    validator: Validator,
+    pub(super) title: Option<String>,
+}
+
+pub(super) fn parse(text: &str, references: &[Reference]) -> Result<(Model, Texts), InvalidSchema> {
+    let mut size = TreeSize::default();
+    let mut json = Json::parse(text, &mut size)?;
+    let canonical = json.to_string();
+    json.sort_members();
+    let texts = Texts { canonical, normalized: json.to_string() };
+
+    let root = serde_json::from_str(text).map_err(document::InvalidJson::from)?;
+    let mut documents = Vec::new();
+    for Reference { name, text } in references {
+        let value = document::check(text, &mut size).and_then(|()| Ok(serde_json::from_str(text)?));
+        let value = value.map_err(|error| InvalidSchema::from(error).within("reference", name))?;
+        documents.push((name.as_str(), value));
+    }
+    let graph = parse::graph(&root, &documents)?;
+    let validator = Validator::compile(&graph)?;
+    let title = json.get("title").and_then(Json::as_str).map(str::to_owned);
+    Ok((Model { graph, validator, title }, texts))
+}
+
+impl Model {
+    /// The payload is the text itself, so no number is rounded and no member is moved.
+    pub(super) fn encode(&self, json: &str) -> Result<Vec<u8>, InvalidRecord> {
+        document::check(json, &mut TreeSize::default())?;
+        let record = serde_json::from_str(json).map_err(document::InvalidJson::from)?;
+        cost::check(&self.graph, &record)?;
+        self.validator.validate(&record)?;
+        Ok(json.trim().into())
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        let nodes = self.graph.nodes.iter().map(|node| 3072 + 256 * node.weight);
+        nodes.sum::<usize>() + 2 * self.graph.pattern_bytes
+    }
+}
+
+/// A stored record is not validated, as in Confluent's deserializer.
+pub(super) fn decode(payload: &[u8]) -> Result<String, InvalidRecord> {
+    let json = str::from_utf8(payload).map_err(InvalidRecord::new)?;
+    document::check(json, &mut TreeSize::default())?;
+    Ok(json.trim().to_owned())
+}

@@ -1,0 +1,274 @@
+//! Builds the graph of the subschemas that the root can reach, and translates older drafts.
+
+use std::collections::HashMap;
+
+use serde_json::{Map, Value};
+
+use super::super::error::{InvalidSchema, abbreviate};
+use super::super::limits::{DEPTH_MAX, Exceeded};
+use super::graph::{ANY, Graph, NEVER, Node, NodeId, Subschemas, Type, weight};
+use super::pattern::Patterns;
+use super::resolve::{Resolver, Scope};
+
+/// boon's compiler takes quadratic time in this number.
+const SUBSCHEMAS_MAX: usize = 10_000;
+
+/// The formats that Confluent validates, except `regex`, which takes quadratic time in boon.
+const FORMATS: [&str; 12] = [
+    "date-time",
+    "date",
+    "time",
+    "email",
+    "hostname",
+    "ipv4",
+    "ipv6",
+    "uri",
+    "uri-reference",
+    "uri-template",
+    "json-pointer",
+    "relative-json-pointer",
+];
+
+pub(super) fn graph(root: &Value, references: &[(&str, Value)]) -> Result<Graph, InvalidSchema> {
+    let mut resolver = Resolver::default();
+    resolver.add("", root)?;
+    for (name, document) in references {
+        resolver.add(name, document).map_err(|error| error.within("reference", name))?;
+    }
+    let nodes = vec![Node::default(), Node::default()];
+    let (ids, pending, patterns) = Default::default();
+    let mut parser = Parser { resolver: &resolver, nodes, ids, pending, patterns };
+    let root = parser.subschema(root, "#")?;
+    while let Some((id, keywords, scope)) = parser.pending.pop() {
+        let mut node = std::mem::take(&mut parser.nodes[id]);
+        let result = parser.node(&mut node, keywords, scope);
+        result.map_err(|error| error.within("subschema", &node.location))?;
+        parser.nodes[id] = node;
+    }
+    let graph = Graph { nodes: parser.nodes, root, pattern_bytes: parser.patterns.bytes };
+    check_reference_chains(&graph)?;
+    Ok(graph)
+}
+
+type Keywords = Map<String, Value>;
+
+struct Parser<'a> {
+    resolver: &'a Resolver<'a>,
+    nodes: Vec<Node>,
+    ids: HashMap<*const Value, NodeId>,
+    /// Subschemas that have an id, but whose node is still empty.
+    pending: Vec<(NodeId, &'a Keywords, &'a Scope)>,
+    patterns: Patterns,
+}
+
+impl<'a> Parser<'a> {
+    fn subschema(&mut self, value: &'a Value, location: &str) -> Result<NodeId, InvalidSchema> {
+        let (keywords, scope) = match (value, self.resolver.scope(value)) {
+            (Value::Bool(allows), _) => return Ok(if *allows { ANY } else { NEVER }),
+            (Value::Object(keywords), Some(scope)) => (keywords, scope),
+            _ => return Err(InvalidSchema::new(format_args!("'{location}' is not a schema"))),
+        };
+        let id = *self.ids.entry(value).or_insert(self.nodes.len());
+        if self.ids.len() > SUBSCHEMAS_MAX {
+            let cause =
+                format_args!("the number of subschemas exceeds the limit of {SUBSCHEMAS_MAX}");
+            return Err(InvalidSchema::new(cause));
+        }
+        if id == self.nodes.len() {
+            self.nodes.push(Node { location: abbreviate(location), ..Node::default() });
+            self.pending.push((id, keywords, scope));
+        }
+        Ok(id)
+    }
+
+    fn node(
+        &mut self,
+        node: &mut Node,
+        keywords: &'a Keywords,
+        scope: &Scope,
+    ) -> Result<(), InvalidSchema> {
+        node.has_default = keywords.contains_key("default");
+        node.is_connect_bytes = keywords.get("connect.type").is_some_and(|of| of == "bytes");
+        // A dynamic reference is resolved like a static one.
+        let reference =
+            ["$ref", "$dynamicRef", "$recursiveRef"].iter().find_map(|of| keywords.get(*of));
+        if let Some(reference) = reference {
+            let reference = reference.as_str().ok_or_else(|| must_be("$ref", "a string"))?;
+            let target = self.subschema(self.resolver.resolve(reference, scope)?, reference)?;
+            node.applicators.push(("$ref", Subschemas::One(target)));
+            if !scope.is_modern() {
+                return Ok(());
+            }
+        }
+        node.types = types(keywords.get("type"))?;
+        for (keyword, value) in keywords {
+            // Such keywords are often malformed, like draft 3's `"required": true` on a string.
+            let applies =
+                |to| node.types.is_empty() || node.types.iter().any(|of| of.family() == to);
+            if Type::of_keyword(keyword).is_none_or(applies) {
+                self.applicator(node, keywords, keyword, scope)?;
+                assertion(node, keywords, (keyword, value), scope);
+            }
+        }
+        if let Some(Value::String(pattern)) = node.assertions.get("pattern") {
+            node.pattern = Some(self.patterns.compile(pattern)?);
+        }
+        node.weight += node.assertions.values().map(weight).sum::<usize>();
+        Ok(())
+    }
+
+    fn applicator(
+        &mut self,
+        node: &mut Node,
+        keywords: &'a Keywords,
+        keyword: &str,
+        scope: &Scope,
+    ) -> Result<(), InvalidSchema> {
+        let Some((name, form)) = applicator_form(keywords, keyword, scope) else { return Ok(()) };
+        let location = format!("{}/{keyword}", node.location);
+        let subschemas = match (form, &keywords[keyword]) {
+            (Form::One, value) => Subschemas::One(self.subschema(value, &location)?),
+            (Form::List, Value::Array(items)) => {
+                node.weight += items.len();
+                let item = |(index, of)| self.subschema(of, &format!("{location}/{index}"));
+                Subschemas::List(items.iter().enumerate().map(item).collect::<Result<_, _>>()?)
+            }
+            (Form::Named, Value::Object(members)) => {
+                node.weight += members.keys().map(|key| 1 + key.len() / 16).sum::<usize>();
+                let schemas =
+                    members.iter().filter(|(_, of)| keyword != "dependencies" || !of.is_array());
+                let member = |(key, of): (&String, _)| {
+                    Ok((key.clone(), self.subschema(of, &format!("{location}/{key}"))?))
+                };
+                Subschemas::Named(schemas.map(member).collect::<Result<_, InvalidSchema>>()?)
+            }
+            (Form::List, _) => return Err(must_be(keyword, "an array")),
+            (Form::Named, _) => return Err(must_be(keyword, "an object")),
+        };
+        match subschemas {
+            Subschemas::Named(schemas) if name == "patternProperties" => {
+                for (pattern, id) in schemas {
+                    node.pattern_properties.push((self.patterns.compile(&pattern)?, id));
+                }
+            }
+            Subschemas::List(ids) if ids.is_empty() && matches!(name, "prefixItems" | "allOf") => {}
+            _ if node.applicators.iter().any(|(of, _)| *of == name) => {}
+            _ => node.applicators.push((name, subschemas)),
+        }
+        Ok(())
+    }
+}
+
+enum Form {
+    One,
+    List,
+    Named,
+}
+
+/// The name in draft 2020-12 of a keyword that has subschemas.
+fn applicator_form(
+    keywords: &Keywords,
+    keyword: &str,
+    scope: &Scope,
+) -> Option<(&'static str, Form)> {
+    let is_tuple = keywords.get("items").is_some_and(Value::is_array);
+    let same = |names: &[&'static str]| names.iter().copied().find(|of| *of == keyword);
+    Some(match keyword {
+        "items" if is_tuple => ("prefixItems", Form::List),
+        "additionalItems" if is_tuple => ("items", Form::One),
+        "dependencies" => ("dependentSchemas", Form::Named),
+        "prefixItems" | "dependentSchemas" | "unevaluatedItems" | "unevaluatedProperties"
+            if !scope.is_modern() =>
+        {
+            return None;
+        }
+        _ => {
+            let conditions = same(&["not", "if", "then", "else", "contains", "propertyNames"]);
+            let rest = same(&["items", "additionalProperties"]);
+            let unevaluated = same(&["unevaluatedItems", "unevaluatedProperties"]);
+            let one = conditions.or(rest).or(unevaluated).map(|name| (name, Form::One));
+            let list = same(&["allOf", "anyOf", "oneOf", "prefixItems"]).map(|of| (of, Form::List));
+            let named = same(&["properties", "patternProperties", "dependentSchemas"]);
+            one.or(list).or(named.map(|name| (name, Form::Named)))?
+        }
+    })
+}
+
+/// Copies a keyword without subschemas. boon checks its value.
+fn assertion(
+    node: &mut Node,
+    keywords: &Keywords,
+    (keyword, value): (&str, &Value),
+    scope: &Scope,
+) {
+    let is_set = |flag| keywords.get(flag) == Some(&Value::Bool(true));
+    let (name, value) = match (keyword, value) {
+        // Draft 4 makes a bound exclusive with a flag.
+        ("minimum", _) if is_set("exclusiveMinimum") => ("exclusiveMinimum", value.clone()),
+        ("maximum", _) if is_set("exclusiveMaximum") => ("exclusiveMaximum", value.clone()),
+        ("exclusiveMinimum" | "exclusiveMaximum", Value::Bool(_)) => return,
+        ("dependentRequired" | "minContains" | "maxContains", _) if !scope.is_modern() => return,
+        ("dependencies" | "dependentRequired", Value::Object(members)) => {
+            let lists = members.iter().filter(|(_, of)| of.is_array());
+            ("dependentRequired", lists.map(|(key, of)| (key.clone(), distinct(of))).collect())
+        }
+        ("required", _) => (keyword, distinct(value)),
+        ("format", Value::String(name))
+            if !scope.is_modern() && FORMATS.contains(&name.as_str()) =>
+        {
+            (keyword, value.clone())
+        }
+        ("enum" | "const" | "pattern" | "multipleOf" | "uniqueItems", _) => {
+            (keyword, value.clone())
+        }
+        _ if Type::of_keyword(keyword).is_some()
+            && ["min", "max", "exclusive"].iter().any(|bound| keyword.starts_with(bound)) =>
+        {
+            (keyword, value.clone())
+        }
+        _ => return,
+    };
+    node.assertions.insert(name.to_owned(), value);
+}
+
+/// Confluent accepts a name that is listed twice, and boon does not.
+fn distinct(names: &Value) -> Value {
+    let mut names = names.clone();
+    if let Value::Array(names) = &mut names {
+        names.sort_by(|a, b| a.as_str().cmp(&b.as_str()));
+        names.dedup();
+    }
+    names
+}
+
+fn types(value: Option<&Value>) -> Result<Vec<Type>, InvalidSchema> {
+    let names = match value {
+        None => return Ok(Vec::new()),
+        Some(Value::Array(names)) if !names.is_empty() => names.as_slice(),
+        Some(name) => std::slice::from_ref(name),
+    };
+    match names.iter().find(|name| Type::ALL.iter().all(|of| *name != of.name())) {
+        Some(unknown) => Err(InvalidSchema::new(format_args!("unknown type {unknown}"))),
+        None => Ok(Type::ALL
+            .into_iter()
+            .filter(|of| names.iter().any(|name| name == of.name()))
+            .collect()),
+    }
+}
+
+/// A chain of `$ref` must end, and soon: comparisons follow it in a loop.
+fn check_reference_chains(graph: &Graph) -> Result<(), InvalidSchema> {
+    let target = |node: &&Node| node.one("$ref").map(|id| &graph[id]);
+    let is_endless = |node| std::iter::successors(Some(node), target).nth(DEPTH_MAX).is_some();
+    match graph.nodes.iter().find(|&node| is_endless(node)) {
+        Some(node) => {
+            let cause = format_args!("$ref forms a cycle, or its {}", Exceeded::Depth);
+            Err(InvalidSchema::new(cause).within("subschema", &node.location))
+        }
+        None => Ok(()),
+    }
+}
+
+fn must_be(keyword: &str, expected: &str) -> InvalidSchema {
+    InvalidSchema::new(format_args!("'{keyword}' must be {expected}"))
+}

@@ -1,0 +1,222 @@
+//! Avro, Protobuf and JSON Schema as a schema registry needs them: parsing, canonical and
+//! normalized text, compatibility, and conversion between JSON and record payloads.
+//!
+//! The module does no I/O and imports nothing else of the crate. Schemas and records are untrusted:
+//! `limits` bounds the stack, time and memory of every operation. docs/schema-formats.md has the
+//! rules.
+
+mod avro;
+mod compatibility;
+mod document;
+mod error;
+mod json;
+mod limits;
+mod protobuf;
+mod source;
+mod varint;
+
+use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+pub(crate) use compatibility::Incompatibility;
+pub(crate) use error::{InvalidRecord, InvalidSchema};
+pub(crate) use limits::{REFERENCES_MAX, SCHEMA_BYTES_MAX, TOTAL_BYTES_MAX};
+pub(crate) use source::Reference;
+use source::Texts;
+
+/// The first byte of a record in Confluent's wire format.
+const MAGIC: u8 = 0;
+
+/// A schema language: Confluent's `schemaType`.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize,
+)]
+#[serde(rename_all = "UPPERCASE")]
+pub(crate) enum Format {
+    #[default]
+    Avro,
+    Protobuf,
+    Json,
+}
+
+impl Format {
+    pub(crate) const ALL: [Format; 3] = [Format::Avro, Format::Protobuf, Format::Json];
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Format::Avro => "AVRO",
+            Format::Protobuf => "PROTOBUF",
+            Format::Json => "JSON",
+        }
+    }
+
+    pub(crate) fn from_name(name: &str) -> Option<Format> {
+        Format::ALL.into_iter().find(|format| format.name() == name)
+    }
+}
+
+impl fmt::Display for Format {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+/// A valid schema, with everything that it references.
+pub(crate) struct Schema {
+    texts: Texts,
+    model: Model,
+    source_bytes: usize,
+}
+
+enum Model {
+    Avro(avro::Model),
+    Protobuf(protobuf::Model),
+    Json(json::Model),
+}
+
+impl Schema {
+    /// `references` is the transitive closure, with each schema after those that it references.
+    /// A Protobuf schema is .proto text or a base64 `FileDescriptorProto`.
+    ///
+    /// The largest schemas take seconds: do not call this on an async thread.
+    pub(crate) fn parse(
+        format: Format,
+        text: &str,
+        references: &[Reference],
+    ) -> Result<Schema, InvalidSchema> {
+        let source_bytes = source::check_sizes(text, references)?;
+        let (model, texts) = contain_panic(InvalidSchema::new, || match format {
+            Format::Avro => avro::parse(text, references).map(|(m, t)| (Model::Avro(m), t)),
+            Format::Json => json::parse(text, references).map(|(m, t)| (Model::Json(m), t)),
+            Format::Protobuf => {
+                protobuf::parse(text, references).map(|(m, t)| (Model::Protobuf(m), t))
+            }
+        })?;
+        // Either text may be stored, and must then parse again.
+        source::check_sizes(&texts.canonical, references)?;
+        source::check_sizes(&texts.normalized, references)?;
+        Ok(Schema { texts, model, source_bytes })
+    }
+
+    /// The checks that only a newly registered schema must pass: Avro's rules for names and default
+    /// values. Older registries did not apply them, so `parse` does not either.
+    pub(crate) fn check_new(&self) -> Result<(), InvalidSchema> {
+        match &self.model {
+            Model::Avro(model) => model.strict.clone(),
+            Model::Protobuf(_) | Model::Json(_) => Ok(()),
+        }
+    }
+
+    pub(crate) fn format(&self) -> Format {
+        match self.model {
+            Model::Avro(_) => Format::Avro,
+            Model::Protobuf(_) => Format::Protobuf,
+            Model::Json(_) => Format::Json,
+        }
+    }
+
+    /// What `RecordNameStrategy` makes a subject from: the full name of Avro's top-level type or of
+    /// Protobuf's first message, or the `title` of a JSON Schema.
+    pub(crate) fn record_name(&self) -> Option<String> {
+        match &self.model {
+            Model::Avro(model) => model.record_name().map(str::to_owned),
+            Model::Protobuf(model) => model.record_name(),
+            Model::Json(model) => model.title.clone(),
+        }
+    }
+
+    /// The text that a registry stores, returns and compares.
+    pub(crate) fn canonical(&self) -> &str {
+        &self.texts.canonical
+    }
+
+    /// What replaces the canonical text under `normalize=true`.
+    pub(crate) fn normalized(&self) -> &str {
+        &self.texts.normalized
+    }
+
+    /// The base64 `FileDescriptorProto` of a Protobuf schema.
+    pub(crate) fn serialized(&self) -> Option<String> {
+        match &self.model {
+            Model::Protobuf(model) => Some(model.serialized()),
+            Model::Avro(_) | Model::Json(_) => None,
+        }
+    }
+
+    /// Why this schema, the reader, cannot read all that `writer` can write. Empty if it can.
+    ///
+    /// The largest schemas take seconds: do not call this on an async thread.
+    pub(crate) fn incompatibilities(&self, writer: &Schema) -> Vec<Incompatibility> {
+        match (&self.model, &writer.model) {
+            (Model::Avro(reader), Model::Avro(writer)) => avro::compare(reader, writer),
+            (Model::Protobuf(reader), Model::Protobuf(writer)) => protobuf::compare(reader, writer),
+            (Model::Json(reader), Model::Json(writer)) => json::compare(reader, writer),
+            _ => {
+                let (reader, writer) = (self.format(), writer.format());
+                let problem = format!("is {reader} in the reader and {writer} in the writer");
+                vec![Incompatibility::new("SCHEMA_TYPE_CHANGED", "/", "", &problem)]
+            }
+        }
+    }
+
+    /// Converts JSON to the payload that follows the schema id. `message` is the full name of a
+    /// Protobuf message, by default the first of the schema; the other formats ignore it.
+    pub(crate) fn encode(
+        &self,
+        json: &str,
+        message: Option<&str>,
+    ) -> Result<Vec<u8>, InvalidRecord> {
+        contain_panic(InvalidRecord::new, || match &self.model {
+            Model::Avro(model) => avro::encode(model, json),
+            Model::Protobuf(model) => protobuf::encode(model, json, message),
+            Model::Json(model) => model.encode(json),
+        })
+    }
+
+    /// Converts the payload that follows the schema id to JSON.
+    pub(crate) fn decode(&self, payload: &[u8]) -> Result<String, InvalidRecord> {
+        contain_panic(InvalidRecord::new, || match &self.model {
+            Model::Avro(model) => avro::decode(model, payload),
+            Model::Protobuf(model) => protobuf::decode(model, payload),
+            Model::Json(_) => json::decode(payload),
+        })
+    }
+
+    /// An estimate of the heap memory that this value holds.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let structure = match &self.model {
+            Model::Avro(model) => model.memory_bytes(),
+            Model::Protobuf(model) => model.memory_bytes(),
+            Model::Json(model) => model.memory_bytes(),
+        };
+        structure + 2 * self.source_bytes + self.canonical().len() + self.normalized().len()
+    }
+}
+
+impl fmt::Debug for Schema {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Schema").field(&self.format()).field(&self.canonical()).finish()
+    }
+}
+
+/// Confluent's wire format: a zero byte, the schema id in big-endian order, the payload.
+pub(crate) fn frame(id: i32, payload: &[u8]) -> Vec<u8> {
+    [&[MAGIC][..], &id.to_be_bytes(), payload].concat()
+}
+
+/// The schema id and the payload of a key or value in Confluent's wire format.
+pub(crate) fn unframe(record: &[u8]) -> Option<(i32, &[u8])> {
+    let (id, payload) = record.strip_prefix(&[MAGIC])?.split_first_chunk()?;
+    Some((i32::from_be_bytes(*id), payload))
+}
+
+const PANICKED: &str = "the input caused an internal error, which is in the broker's log";
+
+/// The libraries assert some properties of their input. A stored schema or record that violates one
+/// must not stop the task that loads or reads it. `work` changes no shared state.
+fn contain_panic<T, E>(
+    error: fn(&'static str) -> E,
+    work: impl FnOnce() -> Result<T, E>,
+) -> Result<T, E> {
+    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| Err(error(PANICKED)))
+}

@@ -1,0 +1,126 @@
+//! Resolves the names of parsed files, one after the other.
+
+use std::collections::{BTreeSet, HashMap};
+
+use prost::Message;
+use prost_reflect::prost_types::FileDescriptorProto;
+use prost_reflect::{DescriptorPool, DynamicMessage, FileDescriptor, ReflectMessage, Value};
+
+use super::super::error::InvalidSchema;
+use super::{known, options, syntax, walk};
+
+#[derive(Default)]
+pub(super) struct Linker {
+    pool: DescriptorPool,
+    /// For each file, what it imports publicly, directly or not. prost-reflect follows only one
+    /// level of these, and can take exponential time, so it is given plain imports instead.
+    exports: HashMap<String, BTreeSet<String>>,
+    /// Of the references so far.
+    pub(super) tokens: usize,
+}
+
+impl Linker {
+    pub(super) fn add(
+        &mut self,
+        source: &FileDescriptorProto,
+    ) -> Result<FileDescriptor, InvalidSchema> {
+        let (file, exports) = self.prepare(source)?;
+        link(&mut self.pool, file)?;
+        self.exports.insert(source.name().to_owned(), exports);
+        Ok(self.pool.get_file_by_name(source.name()).expect("the file was just added"))
+    }
+
+    /// A separate pool that also has `source`.
+    pub(super) fn pool_with(
+        &mut self,
+        source: &FileDescriptorProto,
+    ) -> Result<DescriptorPool, InvalidSchema> {
+        let (file, _) = self.prepare(source)?;
+        let mut pool = self.pool.clone();
+        link(&mut pool, file)?;
+        Ok(pool)
+    }
+
+    /// Returns the file to link, and its exports.
+    fn prepare(
+        &mut self,
+        source: &FileDescriptorProto,
+    ) -> Result<(FileDescriptorProto, BTreeSet<String>), InvalidSchema> {
+        let direct: BTreeSet<&String> = source.dependency.iter().collect();
+        direct.iter().try_for_each(|name| self.import(name, source.name()))?;
+        if self.exports.contains_key(source.name()) {
+            return Err(InvalidSchema::new(format_args!(
+                "two files are named '{}'",
+                source.name()
+            )));
+        }
+        let with_exports = |names: BTreeSet<&String>| -> BTreeSet<String> {
+            let visible = |name| self.exports[name].iter().chain([name]);
+            names.into_iter().flat_map(visible).cloned().collect()
+        };
+        let at = |&index: &i32| source.dependency.get(usize::try_from(index).ok()?);
+        let exports = with_exports(source.public_dependency.iter().filter_map(at).collect());
+        let mut file = FileDescriptorProto {
+            dependency: with_exports(direct).into_iter().collect(),
+            public_dependency: Vec::new(),
+            weak_dependency: Vec::new(),
+            ..source.clone()
+        };
+        interpret_wire_options(&mut file);
+        Ok((file, exports))
+    }
+
+    /// Recurses only over the built-in files.
+    fn import(&mut self, name: &str, importer: &str) -> Result<(), InvalidSchema> {
+        if self.exports.contains_key(name) {
+            return Ok(());
+        }
+        let source = match (known::standard(name), known::text(name)) {
+            (Some(file), _) => file,
+            (_, Some(text)) if name != importer => syntax::parse(name, &text, &mut 0)?,
+            _ => return Err(InvalidSchema::new(format_args!("no reference is named '{name}'"))),
+        };
+        self.add(&source).map(drop)
+    }
+}
+
+/// Confluent does not resolve options, so stored schemas use some that they do not import. Such a
+/// file is linked without its options.
+fn link(pool: &mut DescriptorPool, mut file: FileDescriptorProto) -> Result<(), InvalidSchema> {
+    // A failure leaves stale extensions in a pool, so the first attempt needs a copy to return to.
+    let before = pool.clone();
+    if pool.add_file_descriptor_proto(file.clone()).is_ok() {
+        return Ok(());
+    }
+    *pool = before;
+    walk::options(&mut file, &mut |written| {
+        written.retain(|option| options::flag([option], "allow_alias").is_some());
+    });
+    pool.add_file_descriptor_proto(file).map_err(InvalidSchema::new)
+}
+
+/// Sets the options that affect records. prost-reflect reads them before it interprets options.
+fn interpret_wire_options(file: &mut FileDescriptorProto) {
+    walk::messages(&mut file.message_type, &mut |message| {
+        if let Some(of) = &mut message.options {
+            of.map_entry =
+                options::take_flag(&mut of.uninterpreted_option, "map_entry").or(of.map_entry);
+        }
+        for of in message.field.iter_mut().filter_map(|field| field.options.as_mut()) {
+            of.packed = options::take_flag(&mut of.uninterpreted_option, "packed").or(of.packed);
+        }
+    });
+}
+
+/// The descriptor of `linked`, with the imports that `source` has.
+pub(super) fn encode(linked: &FileDescriptor, source: &FileDescriptorProto) -> Vec<u8> {
+    // Unlike the generated type, a dynamic message keeps custom options.
+    let mut file = DynamicMessage::decode(source.descriptor(), linked.encode_to_vec().as_slice())
+        .expect("prost-reflect decodes what it encoded");
+    let names = source.dependency.iter().cloned().map(Value::String);
+    file.set_field_by_name("dependency", Value::List(names.collect()));
+    let indexes = |list: &[i32]| Value::List(list.iter().copied().map(Value::I32).collect());
+    file.set_field_by_name("public_dependency", indexes(&source.public_dependency));
+    file.set_field_by_name("weak_dependency", indexes(&source.weak_dependency));
+    file.encode_to_vec()
+}
