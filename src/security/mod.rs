@@ -10,6 +10,7 @@ mod audit;
 mod client;
 mod client_properties;
 mod der;
+pub(crate) mod http_client;
 mod java_regex;
 mod principal;
 pub(crate) mod quota;

@@ -21,7 +21,7 @@ use Inside::{NotIn, Only};
 
 const ENV: Inside = Only(&["env/"]);
 /// The server, and the client that fetches the keys of OAUTHBEARER.
-const HTTP: Inside = Only(&["gateway/", "security/sasl/oauth/"]);
+const HTTP: Inside = Only(&["gateway/", "security/http_client.rs", "security/sasl/oauth/"]);
 
 const FENCES: &[Fence] = &[
     fence(&["kafka_protocol"], Only(&["kafka/", "coordinator/"]), "generated messages"),

@@ -10,10 +10,10 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use tokio::sync::Notify;
 
-use super::http::Endpoint;
 use super::jwks::{KeySet, Unverified};
 use super::jwt::Reason;
 use crate::env::{self, Clock};
+use crate::security::http_client::Endpoint;
 
 const KEY_SET_BYTES_MAX: usize = 1 << 20;
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);

@@ -4,7 +4,6 @@
 //! unless a handler class is named, need a setting that says so.
 
 mod exchange;
-mod http;
 mod jwks;
 mod jwt;
 mod key_source;

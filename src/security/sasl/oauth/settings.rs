@@ -8,9 +8,9 @@ use hyper::Uri;
 use rustls::pki_types::CertificateDer;
 
 use super::exchange::OAuthExchange;
-use super::http::Endpoint;
 use super::jwt::Validator;
 use super::key_source::{KeySource, Location, Schedule};
+use crate::security::http_client::Endpoint;
 use crate::security::stores::{StoreSources, system_authorities};
 use crate::security::{InvalidSetting, Lookup};
 

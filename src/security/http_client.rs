@@ -1,4 +1,4 @@
-//! Fetches one URL over HTTP or HTTPS. Redirects are not followed, and no proxy is used.
+//! Sends a request to one URL over HTTP or HTTPS. Redirects are not followed, and no proxy is used.
 
 use std::error::Error;
 use std::fmt;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use axum::body::{Body, to_bytes};
 use bytes::Bytes;
-use hyper::{Request, StatusCode, Uri, header};
+use hyper::{Method, Request, StatusCode, Uri, header};
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
@@ -17,18 +17,18 @@ use tokio_rustls::TlsConnector;
 type Fetched = Result<Bytes, Box<dyn Error + Send + Sync>>;
 
 #[derive(Debug)]
-pub(super) struct Endpoint {
+pub(crate) struct Endpoint {
     url: Uri,
     /// `None` for plain HTTP.
     tls: Option<Arc<ClientConfig>>,
 }
 
 impl Endpoint {
-    pub(super) fn http(url: Uri) -> Self {
+    pub(crate) fn http(url: Uri) -> Self {
         Self { url, tls: None }
     }
 
-    pub(super) fn https(url: Uri, trusted: Vec<CertificateDer<'static>>) -> Self {
+    pub(crate) fn https(url: Uri, trusted: Vec<CertificateDer<'static>>) -> Self {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(trusted);
         #[expect(deprecated, reason = "ring has no post-quantum key exchange; see docs/tls.md")]
@@ -41,27 +41,56 @@ impl Endpoint {
         Self { url, tls: Some(Arc::new(config)) }
     }
 
-    /// Returns the body of a successful response. The caller limits the time.
-    pub(super) async fn get(&self, bytes_max: usize) -> Fetched {
-        let host = self.url.host().unwrap_or_default().trim_matches(['[', ']']);
-        let port = self.url.port_u16().unwrap_or(if self.tls.is_some() { 443 } else { 80 });
-        let socket = TcpStream::connect((host, port)).await?;
-        let Some(config) = &self.tls else { return self.request(socket, bytes_max).await };
-        let name = ServerName::try_from(host.to_owned())?;
-        self.request(TlsConnector::from(Arc::clone(config)).connect(name, socket).await?, bytes_max)
-            .await
+    /// Trusts the system's CA certificates; `None` if it has none. Blocks.
+    #[cfg(feature = "gateway")]
+    pub(crate) fn https_with_system_trust(url: Uri) -> Option<Self> {
+        Some(Self::https(url, super::stores::system_authorities()?))
     }
 
-    async fn request(
-        &self,
-        stream: impl AsyncRead + AsyncWrite + Unpin,
-        bytes_max: usize,
-    ) -> Fetched {
-        let request = Request::get(self.url.path_and_query().map_or("/", |path| path.as_str()))
+    /// Another URL with the same scheme and trust.
+    #[cfg(feature = "gateway")]
+    pub(crate) fn with_url(&self, url: Uri) -> Self {
+        Self { url, tls: self.tls.clone() }
+    }
+
+    /// Returns the body of a successful response. The caller limits the time.
+    pub(crate) async fn get(&self, bytes_max: usize) -> Fetched {
+        self.send(self.request(Method::GET).body(Body::empty())?, bytes_max).await
+    }
+
+    /// Like [`Self::get`], but posts a JSON document.
+    #[cfg(feature = "gateway")]
+    pub(crate) async fn post(&self, json: String, bytes_max: usize) -> Fetched {
+        let request = self.request(Method::POST).header(header::CONTENT_TYPE, "application/json");
+        self.send(request.body(json.into())?, bytes_max).await
+    }
+
+    fn request(&self, method: Method) -> hyper::http::request::Builder {
+        Request::builder()
+            .method(method)
+            .uri(self.url.path_and_query().map_or("/", |path| path.as_str()))
             .header(header::HOST, self.url.authority().map_or("", |authority| authority.as_str()))
             .header(header::ACCEPT, "application/json")
             .header(header::USER_AGENT, "highwater")
-            .body(Body::empty())?;
+    }
+
+    async fn send(&self, request: Request<Body>, bytes_max: usize) -> Fetched {
+        let host = self.url.host().unwrap_or_default().trim_matches(['[', ']']);
+        let port = self.url.port_u16().unwrap_or(if self.tls.is_some() { 443 } else { 80 });
+        let socket = TcpStream::connect((host, port)).await?;
+        let Some(config) = &self.tls else {
+            return Self::exchange(socket, request, bytes_max).await;
+        };
+        let name = ServerName::try_from(host.to_owned())?;
+        let stream = TlsConnector::from(Arc::clone(config)).connect(name, socket).await?;
+        Self::exchange(stream, request, bytes_max).await
+    }
+
+    async fn exchange(
+        stream: impl AsyncRead + AsyncWrite + Unpin,
+        request: Request<Body>,
+        bytes_max: usize,
+    ) -> Fetched {
         let (mut sender, connection) =
             hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
         let exchange = async move {
