@@ -9,10 +9,14 @@ pub const TRANSACTION_STATE: &str = "__transaction_state";
 /// The topic that stores the state of share groups.
 pub(super) const SHARE_GROUP_STATE: &str = "__share_group_state";
 
+/// The topic that stores the open transactions of the gateway.
+pub(crate) const GATEWAY_TRANSACTIONS: &str = "__gateway_transactions";
+
 /// The metadata log. Clients never see it as a topic, and cannot create a topic of this name.
 pub(super) const CLUSTER_METADATA: &str = "__cluster_metadata";
 
-/// Returns true for the topics of the group, transaction and share coordinators.
+/// Returns true for the topics of the group, transaction and share coordinators, and of the
+/// gateway's transactions.
 pub fn is_internal(name: &str) -> bool {
-    matches!(name, CONSUMER_OFFSETS | TRANSACTION_STATE | SHARE_GROUP_STATE)
+    matches!(name, CONSUMER_OFFSETS | TRANSACTION_STATE | SHARE_GROUP_STATE | GATEWAY_TRANSACTIONS)
 }

@@ -74,6 +74,8 @@ pub use self::data::produce::{
 pub(crate) use self::dead_letters::DeadLetterCounts;
 use self::dead_letters::DeadLetters;
 pub use self::dynamic_config::DynamicConfig;
+#[cfg(feature = "gateway")]
+pub(crate) use self::internal_topics::GATEWAY_TRANSACTIONS;
 pub use self::internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 pub use self::lifecycle::{CloseError, OpenBroker};
 pub use self::log_dir::FailedDirectory;

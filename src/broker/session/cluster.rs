@@ -24,7 +24,7 @@ impl Session {
     pub(crate) fn node(&self) -> Node<'_> {
         let endpoint = self.broker().endpoint(match self.caller().listener {
             ListenerId::Kafka(index) => index,
-            ListenerId::Http => 0,
+            ListenerId::Http | ListenerId::Internal => 0,
         });
         let rack = self.broker().settings.broker_rack.as_deref();
         Node { id: self.node_id(), host: endpoint.host, port: endpoint.port, rack }

@@ -101,6 +101,10 @@ impl Session {
         &self.0.caller
     }
 
+    fn is_internal(&self) -> bool {
+        self.caller().listener == ListenerId::Internal
+    }
+
     /// Private to this module: front ends must not be able to bypass the session.
     fn broker(&self) -> &Arc<Broker> {
         &self.0.broker
@@ -120,6 +124,13 @@ impl SessionFactory {
 
     pub(crate) fn open(&self, caller: Caller) -> Session {
         Session::new(Arc::clone(&self.broker), caller)
+    }
+
+    /// Opens a session for the broker's own state in topics. No ACLs or quotas apply to it, and it
+    /// may write to internal topics.
+    #[cfg(feature = "gateway")]
+    pub(crate) fn open_internal(&self) -> Session {
+        self.open(Caller::anonymous(([127, 0, 0, 1], 0).into(), ListenerId::Internal))
     }
 
     /// The broker's clock, for timeouts that run before a session exists.
@@ -159,6 +170,9 @@ pub(crate) enum ListenerId {
     /// security the gateway shares.
     Kafka(usize),
     Http,
+    /// The caller is the broker itself.
+    #[cfg_attr(not(feature = "gateway"), allow(dead_code, reason = "the gateway constructs it"))]
+    Internal,
 }
 
 /// The failure of an operation that only the leader of a partition can perform.

@@ -92,7 +92,7 @@ impl Session {
         }
     }
 
-    /// Only the coordinators write to internal topics. Like Kafka, this exempts the admin tools,
+    /// Only the broker writes to internal topics. Like Kafka, this exempts the admin tools,
     /// which are recognized by their client id.
     fn is_writable(&self, topic: TopicRef<'_>, client_id: &str) -> bool {
         let internal = match topic {
@@ -102,7 +102,7 @@ impl Session {
                 .topic(topic)
                 .is_some_and(|topic| is_internal(topic.name.as_str())),
         };
-        !internal || client_id == ADMIN_CLIENT_ID
+        !internal || client_id == ADMIN_CLIENT_ID || self.is_internal()
     }
 }
 

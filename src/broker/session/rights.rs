@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::{Caller, Session};
+use super::{Caller, ListenerId, Session};
 use crate::broker::Broker;
 use crate::broker::cluster::{CLUSTER_OPERATIONS, GROUP_OPERATIONS, TOPIC_OPERATIONS};
 use crate::security::acl::{Authorizer, Denial, Identity, Operation, Resource, ResourceType};
@@ -39,6 +39,9 @@ pub(super) struct Subject {
 
 impl Subject {
     pub(super) fn of(broker: &Broker, caller: &Caller) -> Option<Self> {
+        if caller.listener == ListenerId::Internal {
+            return None;
+        }
         let authorizer = Arc::clone(broker.metadata.authorizer()?);
         let identity =
             authorizer.policy.identify(caller.principal.to_string(), caller.address.ip());

@@ -70,7 +70,7 @@ impl Session {
     /// Returns a handle that charges one request of `request_bytes` to the caller's quotas, or
     /// `None` if it has none.
     pub(crate) fn metered(&self, client_id: &Arc<str>, request_bytes: usize) -> Option<Self> {
-        if !self.quotas().has_client_quotas() {
+        if !self.quotas().has_client_quotas() || self.is_internal() {
             return None;
         }
         let user = self.0.throttling.user.get_or_init(|| self.caller().principal.name().into());
