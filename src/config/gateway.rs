@@ -13,6 +13,7 @@ pub(crate) const LISTEN: &str = "highwater.gateway.listen";
 pub(crate) const ADVERTISED_URL: &str = "highwater.gateway.advertised.url";
 pub(crate) const ALLOWED_HOSTS: &str = "highwater.gateway.allowed.hosts";
 pub(crate) const ALLOWED_ORIGINS: &str = "highwater.gateway.allowed.origins";
+pub(crate) const CHECK_URLS: &str = "highwater.gateway.transactions.check.allowed.urls";
 pub(crate) const SECURITY_LISTENER: &str = "highwater.gateway.security.listener";
 
 impl BrokerSettings {
@@ -50,6 +51,9 @@ pub(super) fn check(layers: Layers<'_>, listeners: &[Listener]) -> Result<(), Co
         let reason = format!("`{entry}` is not an origin; expected http[s]://host[:port]");
         return refuse(ALLOWED_ORIGINS, reason);
     }
+    if let Some(entry) = layers.list(CHECK_URLS).iter().find(|entry| !is_plain_url(entry)) {
+        return refuse(CHECK_URLS, format!("`{entry}` is not http[s]://host[:port][/path]"));
+    }
     match layers.list(ALLOWED_HOSTS).iter().find(|entry| entry.contains([':', '/', '*'])) {
         Some(entry) => {
             refuse(ALLOWED_HOSTS, format!("`{entry}` is not a host name without a port"))
@@ -66,4 +70,11 @@ fn is_base_url(text: &str) -> bool {
 fn is_origin(text: &str) -> bool {
     let authority = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"));
     authority.is_some_and(|authority| !authority.is_empty() && !authority.contains(['/', '*']))
+}
+
+/// Whether `text` is a URL without a user, a query, a fragment or a wildcard.
+fn is_plain_url(text: &str) -> bool {
+    let rest = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"));
+    let is_plain = |rest: &str| !rest.contains(['@', '?', '#', '*', ' ']);
+    rest.is_some_and(|rest| is_plain(rest) && !rest.is_empty() && !rest.starts_with(['/', ':']))
 }

@@ -20,7 +20,7 @@ enum Inside {
 use Inside::{NotIn, Only};
 
 const ENV: Inside = Only(&["env/"]);
-/// The server, and the client that fetches the keys of OAUTHBEARER.
+/// The server, and the client for the keys of OAUTHBEARER and for check-backs.
 const HTTP: Inside = Only(&["gateway/", "security/http_client.rs", "security/sasl/oauth/"]);
 
 const FENCES: &[Fence] = &[

@@ -20,6 +20,14 @@ pub(super) const ROWS: &[Setting] = settings! {
         => "The address of the gateway, such as 127.0.0.1:8082. Disabled by default.";
     "highwater.gateway.request.max.bytes": Bytes = "8MiB", at_least(1024), Medium, read_only, supported
         => "The maximum size of a request body on the gateway.";
+    "highwater.gateway.searches.max": Int = "8", at_least(1), Low, read_only, supported
+        => "The maximum number of searches that the gateway runs at a time. Each can keep one processor busy.";
     "highwater.gateway.security.listener": String = "", ANY, High, read_only, supported
         => "The name of the Kafka listener whose TLS settings, SASL mechanisms and users the gateway shares. Defaults to the most secure one: listeners that require authentication come first, then those with TLS.";
+    "highwater.gateway.streams.max": Int = "256", at_least(1), Low, read_only, supported
+        => "The maximum number of live tails and gRPC streams on the gateway.";
+    "highwater.gateway.transactions.check.allowed.urls": List = "", ANY, Medium, read_only, supported
+        => "The URLs that the gateway may call to learn the outcome of a transaction whose producer went silent. A transaction's URL must have the scheme, host, port and path of an entry. If empty, check-backs are refused.";
+    "highwater.gateway.transactions.max": Int = "1000", at_least(1), Low, read_only, supported
+        => "The maximum number of open transactions of REST and gRPC clients.";
 };

@@ -18,6 +18,7 @@ use crate::broker::session::{Session, SessionFactory};
 use crate::config::{BrokerSettings, Layers};
 use crate::env::Shutdown;
 use crate::gateway::connections::Peer;
+use crate::gateway::service::streams::StreamLimit;
 use crate::gateway::service::tasks::BackgroundTasks;
 
 /// Routes with their OpenAPI description.
@@ -33,6 +34,8 @@ pub(super) struct Context {
     pub(super) stopping: Shutdown,
     pub(super) tasks: BackgroundTasks,
     pub(super) request_bytes_max: usize,
+    /// Live tails and gRPC streams.
+    pub(super) streams: StreamLimit,
     /// One permit for each handshake or password check that may compute at the same time.
     processors: Arc<Semaphore>,
 }
@@ -55,7 +58,8 @@ impl Context {
         let processors = (processors.min(settings.request_threads_max()) / 2).max(1);
         let (processors, stopping) = (Arc::new(Semaphore::new(processors)), Shutdown::default());
         let tasks = BackgroundTasks::default();
-        Self { sessions, settings, stopping, tasks, request_bytes_max, processors }
+        let streams = StreamLimit::new(layers, "highwater.gateway.streams.max");
+        Self { sessions, settings, stopping, tasks, request_bytes_max, streams, processors }
     }
 
     /// The values of the settings, by name.

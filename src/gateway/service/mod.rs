@@ -7,6 +7,7 @@ pub(super) mod error;
 pub(super) mod produce;
 pub(super) mod quotas;
 pub(super) mod read;
+pub(super) mod streams;
 pub(super) mod tasks;
 
 use std::sync::LazyLock;
