@@ -9,11 +9,14 @@
 //! - `service`: errors, producing and reading, independent of the protocol.
 //! - `http`: authentication, the checks against browsers, extractors and responses.
 //! - `rest`: the APIs.
+//! - `console`: the files of the web console.
 //! - `router`: the list of all routes.
 
 mod clock;
 mod compat;
 mod connections;
+#[cfg(feature = "gateway")]
+mod console;
 #[cfg(feature = "cli")]
 mod control;
 mod dead_letters;

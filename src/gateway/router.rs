@@ -16,7 +16,7 @@ use super::http::authentication::{Authenticator, authenticate};
 use super::http::browsers::{self, Policy};
 use super::http::{Context, Routes, reply, scope};
 use super::service::error::ApiError;
-use super::{rest, routes};
+use super::{console, rest, routes};
 use crate::broker::session::Session;
 use crate::security::acl::{Operation, Resource};
 
@@ -27,7 +27,7 @@ fn apis(context: &Arc<Context>) -> Routes {
         rest::v3::routes(),
         rest::admin::routes(context),
         rest::extensions::routes(context),
-        Routes::new().route("/", get(root)),
+        console::routes(),
     ];
     apis.into_iter().fold(Routes::new(), Routes::merge)
 }
@@ -46,11 +46,6 @@ pub(super) fn router(context: &Arc<Context>) -> Router {
         .layer(from_fn_with_state(Authenticator::new(context), authenticate));
     let public = routes::anonymously(routes::probes(), context.sessions.clone());
     authenticated.merge(public).layer(from_fn_with_state(Policy::new(context), browsers::guard))
-}
-
-/// Clients of Confluent's REST proxy and schema registry probe this.
-async fn root() -> Response {
-    reply::json(reply::JSON, &serde_json::Map::new())
 }
 
 /// Metrics name every topic and group.

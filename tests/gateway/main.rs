@@ -5,6 +5,7 @@
 mod admin;
 mod browsers;
 mod client;
+mod console;
 mod limits;
 mod logins;
 mod port;

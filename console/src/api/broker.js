@@ -1,0 +1,99 @@
+// The broker's state, and configs.
+
+import { path, request } from "./http.js";
+
+/**
+ * @typedef {object} Overview
+ * @property {string} version
+ * @property {string} cluster_id
+ * @property {number} node_id
+ * @property {string} address
+ * @property {number} uptime_ms
+ * @property {string} principal
+ * @property {boolean} acls_enabled
+ * @property {number} topics
+ * @property {number} partitions
+ * @property {{ status: string, problems: string[], notes: string[] }} health
+ * @property {Stats | null} stats needs Describe on the cluster
+ */
+
+/**
+ * The counters are totals since startup.
+ * @typedef {object} Stats
+ * @property {string[]} listeners
+ * @property {number} connections
+ * @property {number} offline_partitions
+ * @property {Int64} records_in
+ * @property {Int64} bytes_in
+ * @property {Int64} bytes_out
+ * @property {number} cpu_seconds
+ * @property {Disk[]} disks
+ * @property {{ limit_bytes: number, used_bytes: number, resident_bytes: number | null }} memory
+ * @property {{ bounds_us: number[], produce: Histogram, fsync: Histogram }} latency
+ */
+
+/** @typedef {{ path: string, total_bytes: number, available_bytes: number }} Disk */
+/** @typedef {{ counts: number[] }} Histogram by bucket, with one more than there are bounds */
+
+/**
+ * @typedef {object} Config
+ * @property {string} name
+ * @property {string | null} value
+ * @property {boolean} is_default
+ * @property {boolean} [is_read_only]
+ * @property {boolean} [is_sensitive]
+ * @property {string} [source]
+ * @property {string | null} [documentation]
+ */
+
+/**
+ * The configs of one topic, queue or broker. Setting `null` restores the inherited value.
+ * @typedef {object} Configs
+ * @property {(signal: AbortSignal) => Promise<Config[]>} list
+ * @property {(name: string, value: string | null) => Promise<void>} set
+ * @property {(config: Config) => boolean} isOverride whether there is a value to remove
+ */
+
+/** @type {string | undefined} */
+let clusterId;
+
+/** @param {AbortSignal} [signal] */
+export async function getOverview(signal) {
+  /** @type {Overview} */
+  const overview = await request("GET", "/api/v1/overview", { signal });
+  clusterId = overview.cluster_id;
+  return overview;
+}
+
+/**
+ * Returns the address of a route of Confluent's v3 API.
+ * @param {string} route
+ */
+export async function v3(route) {
+  return path`/v3/clusters/${clusterId ?? (await getOverview()).cluster_id}` + route;
+}
+
+/** @param {number} id */
+export function brokerConfigs(id) {
+  return v3Configs(path`/brokers/${id}`, "DYNAMIC_BROKER_CONFIG");
+}
+
+/**
+ * @param {string} owner
+ * @param {string} ownSource
+ * @returns {Configs}
+ */
+export function v3Configs(owner, ownSource) {
+  return {
+    async list(signal) {
+      /** @type {{ data: Config[] }} */
+      const { data } = await request("GET", await v3(`${owner}/configs`), { signal });
+      return data;
+    },
+    async set(name, value) {
+      const change = value === null ? { name, operation: "DELETE" } : { name, value };
+      await request("POST", await v3(`${owner}/configs:alter`), { body: { data: [change] } });
+    },
+    isOverride: (config) => config.source === ownSource,
+  };
+}

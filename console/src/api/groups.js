@@ -1,0 +1,101 @@
+// Consumer groups. The id is in the query, because a path cannot hold every string.
+
+import { path, request } from "./http.js";
+
+/**
+ * @typedef {object} GroupSummary
+ * @property {string} id
+ * @property {string} type
+ * @property {string} state
+ * @property {number} members
+ * @property {string[]} topics
+ * @property {Int64 | null} lag
+ */
+
+/**
+ * @typedef {object} Group
+ * @property {string} type
+ * @property {string} state
+ * @property {string} assignor
+ * @property {Int64 | null} lag
+ * @property {Member[]} members
+ * @property {PartitionLag[]} partitions
+ */
+
+/** @typedef {{ topic: string, partition: number }} TopicPartition */
+
+/**
+ * @typedef {object} Member
+ * @property {string} member_id
+ * @property {string | null} [instance_id]
+ * @property {string} client_id
+ * @property {string} client_host
+ * @property {TopicPartition[]} assignment
+ */
+
+/**
+ * @typedef {TopicPartition & { committed_offset: Int64 | null, end_offset: Int64 | null,
+ *   lag: Int64 | null, member_id: string | null }} PartitionLag
+ */
+
+/**
+ * @typedef {object} Reset
+ * @property {string} to `earliest`, `latest`, `offset`, `shift` or `timestamp`
+ * @property {Int64} [value]
+ * @property {{ topic: string, partitions?: number[] }[]} [topics]
+ * @property {boolean} dry_run
+ */
+
+/**
+ * @typedef {TopicPartition & { committed_offset: Int64 | null, new_offset: Int64,
+ *   end_offset: Int64, warning: string | null }} PartitionReset
+ */
+
+/** @typedef {(reset: Reset) => Promise<{ partitions: PartitionReset[] }>} ResetOffsets */
+
+/**
+ * @param {{ search?: string, topic?: string, limit?: number }} query
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<{ total: number, groups: GroupSummary[] }>}
+ */
+export function listGroups(query, signal) {
+  return request("GET", "/api/v1/groups", { query: { limit: 100_000, ...query }, signal });
+}
+
+/**
+ * @param {string} id
+ * @param {AbortSignal} signal
+ * @returns {Promise<Group>}
+ */
+export function getGroup(id, signal) {
+  return request("GET", `/api/v1/groups/-${idQuery(id)}`, { signal });
+}
+
+/** @param {string} id */
+export async function deleteGroup(id) {
+  await request("DELETE", `/api/v1/groups/-${idQuery(id)}`);
+}
+
+/**
+ * @param {string} id
+ * @param {string} topic
+ */
+export async function deleteOffsets(id, topic) {
+  await request("DELETE", path`/api/v1/groups/-/offsets/${topic}` + idQuery(id));
+}
+
+/**
+ * @param {string} id
+ * @returns {ResetOffsets}
+ */
+export function groupReset(id) {
+  return (body) => request("POST", `/api/v1/groups/-/reset-offsets${idQuery(id)}`, { body });
+}
+
+/**
+ * Unlike other parameters, the id is also sent if it is empty.
+ * @param {string} id
+ */
+function idQuery(id) {
+  return `?${new URLSearchParams({ id })}`;
+}

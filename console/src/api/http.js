@@ -1,0 +1,109 @@
+// Requests to the gateway that served the page. The browser adds the credentials.
+
+/** @import { Parameters } from "../lib/location.js" */
+import { parse, stringify } from "../lib/json.js";
+import { queryString } from "../lib/location.js";
+
+/** A proxy may serve the gateway below a path. `fetch` refuses a base that has a password. */
+const BASE = new URL(".", location.origin + location.pathname).href;
+
+export class ApiError extends Error {
+  /**
+   * @param {number} code its first three digits are the HTTP status; 0 if there was no response
+   * @param {string} message
+   */
+  constructor(code, message) {
+    super(message);
+    this.code = code;
+    this.status = Number(String(code).slice(0, 3));
+  }
+}
+
+/** @param {unknown} error */
+export function messageOf(error) {
+  return error instanceof Error ? error.message : String(error);
+}
+
+/**
+ * A template tag that encodes each value as one segment of a path.
+ * @param {TemplateStringsArray} literals
+ * @param {(string | Int64)[]} values
+ */
+export function path(literals, ...values) {
+  const segments = values.map((value) => {
+    // The browser would resolve these, encoded or not, and address another resource.
+    if (/^\.{0,2}$/.test(`${value}`))
+      throw new Error(`a browser cannot request the name "${value}"`);
+    return encodeURIComponent(`${value}`);
+  });
+  return String.raw(literals, ...segments);
+}
+
+/**
+ * @typedef {object} Options
+ * @property {Parameters} [query]
+ * @property {unknown} [body]
+ * @property {AbortSignal} [signal]
+ * @property {string} [accept]
+ * @property {(text: string) => unknown} [parser]
+ */
+
+/**
+ * Returns the JSON of the response, which is trusted to have the type that the caller names.
+ * @template T
+ * @param {"GET" | "POST" | "PUT" | "PATCH" | "DELETE"} method
+ * @param {string} route
+ * @param {Options} [options]
+ * @returns {Promise<T>}
+ */
+export async function request(method, route, options = {}) {
+  const text = await (await send(method, route, options)).text();
+  return /** @type {T} */ (text === "" ? undefined : (options.parser ?? parse)(text));
+}
+
+/**
+ * Yields server-sent events, as many at a time as have arrived. `EventSource` would hide the reason
+ * of a refusal.
+ * @param {string} route
+ * @param {Options} options
+ */
+export async function* events(route, options) {
+  const response = await send("GET", route, { ...options, accept: "text/event-stream" });
+  const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
+  let unfinished = "";
+  for (let read = await reader?.read(); read?.value; read = await reader?.read()) {
+    const blocks = (unfinished + read.value).split("\n\n");
+    unfinished = blocks.pop() ?? "";
+    yield blocks.map((block) => ({ name: fieldOf(block, "event"), data: fieldOf(block, "data") }));
+  }
+}
+
+/**
+ * @param {string} block
+ * @param {string} name
+ */
+function fieldOf(block, name) {
+  const lines = block.split("\n").filter((line) => line.startsWith(`${name}:`));
+  return lines.map((line) => line.slice(name.length + 1).replace(/^ /, "")).join("\n");
+}
+
+/**
+ * @param {string} method
+ * @param {string} route
+ * @param {Options} options
+ */
+async function send(method, route, { query = {}, body, signal, accept = "application/json" }) {
+  const headers = new Headers({ accept });
+  if (body !== undefined) headers.set("content-type", "application/json");
+  const init = { method, headers, signal, body: stringify(body) };
+  const response = await fetch(BASE + route.slice(1) + queryString(query), init).catch((error) => {
+    throw signal?.aborted ? error : new ApiError(0, "the broker cannot be reached");
+  });
+  if (response.ok) return response;
+  // A proxy's error is not JSON.
+  const error = await response.json().catch(() => ({}));
+  throw new ApiError(
+    error.error_code ?? response.status,
+    error.message ?? `HTTP ${response.status}`,
+  );
+}

@@ -1,0 +1,123 @@
+// The schema registry, through Confluent's API.
+
+import { path, request } from "./http.js";
+
+/** @typedef {{ name: string, subject: string, version: number }} Reference */
+
+/**
+ * @typedef {object} Schema
+ * @property {string} schema
+ * @property {string} [schemaType] absent for Avro
+ * @property {Reference[]} [references]
+ */
+
+/** @typedef {Schema & { subject: string, version: number, id: number }} Version */
+
+/**
+ * Returns the latest version of each subject.
+ * @param {{ subjectPrefix?: string }} query
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<Version[]>}
+ */
+export function listLatest(query, signal) {
+  return request("GET", "/schemas", { query: { ...query, latestOnly: true }, signal });
+}
+
+/**
+ * Returns the subjects of which every version is soft-deleted.
+ * @param {AbortSignal} signal
+ * @returns {Promise<string[]>}
+ */
+export function listDeletedSubjects(signal) {
+  return request("GET", "/subjects", { query: { deletedOnly: true }, signal });
+}
+
+/**
+ * @param {string} subject
+ * @param {AbortSignal} signal
+ * @returns {Promise<number[]>}
+ */
+export async function listVersions(subject, signal) {
+  return request("GET", path`/subjects/${subject}/versions`, { signal });
+}
+
+/**
+ * @param {string} subject
+ * @param {number | string} version
+ * @param {AbortSignal} signal
+ * @returns {Promise<Version>}
+ */
+export function getVersion(subject, version, signal) {
+  return request("GET", path`/subjects/${subject}/versions/${version}`, { signal });
+}
+
+/**
+ * @param {string} id
+ * @param {AbortSignal} signal
+ * @returns {Promise<{ subject: string, version: number }[]>}
+ */
+export function versionsWithId(id, signal) {
+  return request("GET", path`/schemas/ids/${id}/versions`, { signal });
+}
+
+/**
+ * @param {string} subject
+ * @param {Schema} body
+ * @returns {Promise<{ id: number }>}
+ */
+export function register(subject, body) {
+  return request("POST", path`/subjects/${subject}/versions`, { body });
+}
+
+/**
+ * @param {string} subject
+ * @param {Schema} body
+ * @returns {Promise<{ is_compatible: boolean, messages?: string[] }>}
+ */
+export function checkCompatibility(subject, body) {
+  const options = { body, query: { verbose: true } };
+  return request("POST", path`/compatibility/subjects/${subject}/versions`, options);
+}
+
+/**
+ * @param {string} subject
+ * @param {{ permanent?: boolean }} [query] a permanent deletion must follow a soft one
+ */
+export async function deleteSubject(subject, query) {
+  await request("DELETE", path`/subjects/${subject}`, { query });
+}
+
+/** @param {Version} version */
+export async function deleteVersion({ subject, version }) {
+  await request("DELETE", path`/subjects/${subject}/versions/${version}`);
+}
+
+/**
+ * Returns the settings that apply to a subject, or the global ones.
+ * @param {string | undefined} subject
+ * @param {AbortSignal} signal
+ */
+export async function getSettings(subject, signal) {
+  const options = { query: { defaultToGlobal: true }, signal };
+  /** @type {[{ compatibilityLevel: string }, { mode: string }]} */
+  const [{ compatibilityLevel }, { mode }] = await Promise.all([
+    request("GET", `/config${scope(subject)}`, options),
+    request("GET", `/mode${scope(subject)}`, options),
+  ]);
+  return { compatibility: compatibilityLevel, mode };
+}
+
+/**
+ * @param {string | undefined} subject
+ * @param {"compatibility" | "mode"} name
+ * @param {string} value empty to follow the global setting
+ */
+export async function setSetting(subject, name, value) {
+  const route = (name === "mode" ? "/mode" : "/config") + scope(subject);
+  await (value ? request("PUT", route, { body: { [name]: value } }) : request("DELETE", route));
+}
+
+/** @param {string | undefined} subject */
+function scope(subject) {
+  return subject === undefined ? "" : path`/${subject}`;
+}

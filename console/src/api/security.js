@@ -1,0 +1,87 @@
+// Users, ACLs and quotas.
+
+import { v3 } from "./broker.js";
+import { path, request } from "./http.js";
+
+/** @typedef {{ name: string, credentials: { mechanism: string, iterations: number }[] }} User */
+
+/**
+ * @typedef {object} Acl
+ * @property {string} principal
+ * @property {string} permission
+ * @property {string} operation
+ * @property {string} resource_type
+ * @property {string} pattern_type
+ * @property {string} resource_name
+ * @property {string} host
+ */
+
+/**
+ * @typedef {object} Quota
+ * @property {Record<string, string | null>} entity names by type; null is the default entity
+ * @property {Record<string, Int64 | null>} values null removes one
+ */
+
+/**
+ * @param {AbortSignal} signal
+ * @returns {Promise<{ users: User[] }>}
+ */
+export function listUsers(signal) {
+  return request("GET", "/api/v1/users", { signal });
+}
+
+/**
+ * @param {string} name
+ * @param {{ password: string, mechanism?: string }} body
+ */
+export async function setPassword(name, body) {
+  await request("PUT", path`/api/v1/users/${name}`, { body });
+}
+
+/** @param {string} name */
+export async function deleteUser(name) {
+  await request("DELETE", path`/api/v1/users/${name}`);
+}
+
+/**
+ * @param {AbortSignal} signal
+ * @returns {Promise<{ data: Acl[] }>}
+ */
+export async function listAcls(signal) {
+  return request("GET", await v3("/acls"), { signal });
+}
+
+/** @param {Acl} body */
+export async function createAcl(body) {
+  await request("POST", await v3("/acls"), { body });
+}
+
+/** @param {Acl} acl */
+export async function deleteAcl(acl) {
+  const { principal, permission, operation, resource_type, pattern_type, resource_name, host } =
+    acl;
+  const fields = {
+    principal,
+    permission,
+    operation,
+    resource_type,
+    pattern_type,
+    resource_name,
+    host,
+  };
+  // Empty values are sent too: a filter without a field would match other ACLs.
+  await request("DELETE", await v3(`/acls?${new URLSearchParams(fields)}`));
+}
+
+/**
+ * @param {AbortSignal} signal
+ * @returns {Promise<{ quotas: Quota[] }>}
+ */
+export function listQuotas(signal) {
+  return request("GET", "/api/v1/quotas", { signal });
+}
+
+/** @param {Quota} body */
+export async function alterQuota(body) {
+  await request("PATCH", "/api/v1/quotas", { body });
+}

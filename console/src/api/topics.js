@@ -1,0 +1,99 @@
+import { v3, v3Configs } from "./broker.js";
+import { path, request } from "./http.js";
+
+/**
+ * The values of configs are null without DescribeConfigs.
+ * @typedef {object} TopicSummary
+ * @property {string} name
+ * @property {boolean} is_internal
+ * @property {number} partitions
+ * @property {Int64 | null} records
+ * @property {Int64 | null} size_bytes
+ * @property {string | null} cleanup_policy
+ * @property {Int64 | null} retention_ms
+ * @property {"regular" | "delay" | "schedule" | "dead_letter" | null} kind
+ */
+
+/**
+ * @typedef {object} Topic
+ * @property {string} name
+ * @property {boolean} is_internal
+ * @property {Int64 | null} records
+ * @property {Int64 | null} size_bytes
+ * @property {Partition[]} partitions
+ */
+
+/**
+ * @typedef {object} Partition
+ * @property {number} partition
+ * @property {number | null} leader
+ * @property {Int64 | null} start_offset
+ * @property {Int64 | null} end_offset
+ * @property {Int64 | null} last_stable_offset
+ * @property {Int64 | null} size_bytes
+ */
+
+/**
+ * @param {{ search?: string, limit?: number }} query
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<{ total: number, topics: TopicSummary[] }>}
+ */
+export function listTopics({ search, limit = 100_000 }, signal) {
+  return request("GET", "/api/v1/topics", { query: { search, limit, internal: true }, signal });
+}
+
+/**
+ * @param {string} name
+ * @param {AbortSignal} signal
+ * @returns {Promise<Topic>}
+ */
+export async function getTopic(name, signal) {
+  return request("GET", path`/api/v1/topics/${name}`, { signal });
+}
+
+/**
+ * @param {string} name
+ * @param {number | undefined} partitions
+ * @param {[string, string][]} configs
+ */
+export async function createTopic(name, partitions, configs) {
+  const body = {
+    topic_name: name,
+    partitions_count: partitions,
+    configs: configs.map(([name, value]) => ({ name, value })),
+  };
+  await request("POST", await v3("/topics"), { body });
+}
+
+/** @param {string} name */
+export async function deleteTopic(name) {
+  await request("DELETE", await v3(path`/topics/${name}`));
+}
+
+/**
+ * @param {string} name
+ * @param {number} total
+ */
+export async function setPartitionCount(name, total) {
+  await request("PATCH", await v3(path`/topics/${name}`), { body: { partitions_count: total } });
+}
+
+/**
+ * @param {string} name
+ * @param {number[]} partitions
+ * @param {Int64} beforeOffset -1 for all records
+ */
+export async function deleteRecords(name, partitions, beforeOffset) {
+  const body = {
+    partitions: partitions.map((partition) => ({ partition, before_offset: beforeOffset })),
+  };
+  /** @type {{ partitions: { partition: number, error: { message: string } | null }[] }} */
+  const result = await request("POST", path`/api/v1/topics/${name}/delete-records`, { body });
+  const failed = result.partitions.find((it) => it.error);
+  if (failed) throw new Error(`partition ${failed.partition}: ${failed.error?.message}`);
+}
+
+/** @param {string} name */
+export function topicConfigs(name) {
+  return v3Configs(path`/topics/${name}`, "DYNAMIC_TOPIC_CONFIG");
+}

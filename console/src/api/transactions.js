@@ -1,0 +1,36 @@
+/** @import { TopicPartition } from "./groups.js" */
+import { path, request } from "./http.js";
+
+/**
+ * @typedef {object} Transaction
+ * @property {string} id
+ * @property {string} state
+ * @property {Int64} producer_id
+ * @property {number} producer_epoch
+ * @property {number} timeout_ms
+ * @property {number | null} start_timestamp
+ * @property {TopicPartition[]} partitions
+ * @property {string} [owner] the principal of an open half message
+ */
+
+/**
+ * The unfinished ones come first.
+ * @param {AbortSignal} signal
+ * @returns {Promise<{ transactions: Transaction[], total: number }>}
+ */
+export function listTransactions(signal) {
+  return request("GET", "/api/v1/transactions", { query: { limit: 1000 }, signal });
+}
+
+/** @param {string} id */
+export async function abortTransaction(id) {
+  await request("POST", path`/api/v1/transactions/${id}/abort`);
+}
+
+/**
+ * @param {string} id
+ * @param {"commit" | "rollback"} outcome
+ */
+export async function endHalfMessage(id, outcome) {
+  await request("POST", path`/api/v1/half-messages/${id}/${outcome}`);
+}

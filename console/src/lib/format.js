@@ -1,0 +1,102 @@
+// Numbers, sizes and times as text. A value that is not known is a dash, never 0.
+
+export const UNKNOWN = "–";
+
+const INTEGER = new Intl.NumberFormat("en-US");
+const SHORT = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 3 });
+const COMPACT = new Intl.NumberFormat("en-US", {
+  notation: "compact",
+  maximumSignificantDigits: 3,
+});
+
+const BYTE_UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
+
+/** @type {[string, number][]} */
+const TIME_UNITS = [
+  ["d", 86_400_000],
+  ["h", 3_600_000],
+  ["min", 60_000],
+  ["s", 1000],
+  ["ms", 1],
+  ["µs", 0.001],
+];
+
+/** @param {Int64 | null | undefined} value */
+export function integer(value) {
+  return value === null || value === undefined ? UNKNOWN : INTEGER.format(value);
+}
+
+/** @param {number} value */
+export function compact(value) {
+  return COMPACT.format(value);
+}
+
+/**
+ * @param {Int64} value
+ * @param {string} noun in the singular
+ */
+export function count(value, noun) {
+  return `${integer(value)} ${noun}${Number(value) === 1 ? "" : "s"}`;
+}
+
+/** @param {Int64 | null | undefined} value */
+export function bytes(value) {
+  if (value === null || value === undefined) return UNKNOWN;
+  let scaled = Number(value);
+  let unit = 0;
+  for (; scaled >= 1000 && unit < BYTE_UNITS.length - 1; unit++) scaled /= 1024;
+  return `${SHORT.format(scaled)} ${BYTE_UNITS[unit]}`;
+}
+
+/** @param {Int64 | null | undefined} milliseconds */
+export function duration(milliseconds) {
+  if (milliseconds === null || milliseconds === undefined) return UNKNOWN;
+  const value = Number(milliseconds);
+  const [unit, size] = TIME_UNITS.find(([, size]) => value >= size) ?? ["ms", 1];
+  return `${SHORT.format(value / size)} ${unit}`;
+}
+
+/**
+ * Formats as `2027-01-15 09:00:00.000`, in the browser's time zone.
+ * @param {Int64 | null | undefined} timestamp milliseconds since the Unix epoch
+ */
+export function dateTime(timestamp) {
+  if (timestamp === null || timestamp === undefined || timestamp < 0) return UNKNOWN;
+  const offset = new Date(Number(timestamp)).getTimezoneOffset() * 60_000;
+  const local = new Date(Number(timestamp) - offset);
+  // A producer can set any timestamp, also one beyond the range of `Date`.
+  if (Number.isNaN(local.getTime())) return `${timestamp}`;
+  return local.toISOString().replace("T", " ").slice(0, -1);
+}
+
+/** @param {number} timestamp */
+export function timeOfDay(timestamp) {
+  return dateTime(timestamp).slice(11, 19);
+}
+
+/** @param {Int64} timestamp */
+export function relative(timestamp) {
+  const ahead = Math.round((Number(timestamp) - Date.now()) / 1000) * 1000;
+  if (ahead === 0) return "now";
+  return ahead > 0 ? `in ${duration(ahead)}` : `${duration(-ahead)} ago`;
+}
+
+/**
+ * Turns `PREPARING_REBALANCE`, `PreparingRebalance` or `preparing-rebalance` into
+ * `Preparing rebalance`.
+ * @param {string} name
+ */
+export function words(name) {
+  const spaced = name.replace(/([a-z])([A-Z])/g, "$1 $2").replace(/[_-]/g, " ");
+  return spaced.charAt(0).toUpperCase() + spaced.slice(1).toLowerCase();
+}
+
+/**
+ * Adds the values that are known. The sum is unknown if there are values and none is known.
+ * @param {(Int64 | null | undefined)[]} values
+ */
+export function sum(values) {
+  const known = values.filter((value) => value !== null && value !== undefined);
+  if (known.length === 0 && values.length > 0) return null;
+  return known.reduce((/** @type {bigint} */ total, value) => total + BigInt(value), 0n);
+}

@@ -1,0 +1,119 @@
+/** @import { Group, PartitionLag } from "../../api/groups.js" */
+/** @import { Visit } from "../../lib/location.js" */
+/** @import { Column } from "../../ui/table.js" */
+import { deleteGroup, deleteOffsets, getGroup, groupReset } from "../../api/groups.js";
+import { h } from "../../lib/dom.js";
+import { integer, UNKNOWN } from "../../lib/format.js";
+import { href, navigate } from "../../lib/location.js";
+import { confirm } from "../../ui/dialog.js";
+import { field, select } from "../../ui/form.js";
+import { Live } from "../../ui/live.js";
+import { button, code, empty, header, stack, stats, tabs } from "../../ui/parts.js";
+import { recordLink } from "../../ui/record.js";
+import { numberColumn, Table } from "../../ui/table.js";
+import { lagChart, memberTable, partitionKey, stateBadge, TOPIC_AND_PARTITION } from "./parts.js";
+import { openReset } from "./reset.js";
+
+/**
+ * @param {string} id
+ * @param {Visit} visit
+ */
+export function groupPage(id, { path, signal }) {
+  const live = new Live(signal, (signal) => getGroup(id, signal), 2000);
+  const topics = () => [...new Set(live.value?.partitions.map((it) => it.topic))];
+  const actions = live.render(() => [
+    button("Delete", () => remove(id), { kind: "danger" }),
+    button("Reset offsets", () => openReset(groupReset(id), topics(), live.refresh)),
+  ]);
+  const forget = button("Delete a topic's offsets", () =>
+    removeOffsets(id, topics(), live.refresh),
+  );
+  const content = () => [
+    live.render(summary),
+    lagChart(id, live, { Lag: (group) => group.lag }),
+    tabs(["groups", id], path[2], {
+      offsets: ["Offsets", () => offsetTable(live, forget)],
+      members: ["Members", () => memberTable(live)],
+    }),
+  ];
+  return [header(id, { parent: "groups", actions }), live.whenLoaded(content)];
+}
+
+/** @param {Group} group */
+function summary({ state, lag, members, type, assignor }) {
+  return stats({
+    State: stateBadge(state),
+    Lag: integer(lag),
+    Members: integer(members.length),
+    Protocol: type,
+    Assignor: assignor || UNKNOWN,
+  });
+}
+
+/**
+ * @param {Live<Group>} live
+ * @param {HTMLElement} tools
+ */
+function offsetTable(live, tools) {
+  /** @type {Map<string | null, string>} */
+  let clients = new Map();
+  /** @param {PartitionLag} it */
+  const committed = ({ committed_offset: offset, ...partition }) =>
+    offset === null ? UNKNOWN : recordLink({ ...partition, offset }, integer(offset));
+  /** @type {Column<PartitionLag>[]} */
+  const columns = [
+    ...TOPIC_AND_PARTITION,
+    { title: "Client", cell: (it) => clients.get(it.member_id) ?? UNKNOWN, class: "optional" },
+    { title: "Committed offset", cell: committed, class: "number" },
+    numberColumn("End offset", (it) => it.end_offset, { optional: true }),
+    numberColumn("Lag", (it) => it.lag),
+  ];
+  const table = new Table({
+    label: "Offsets",
+    columns,
+    key: partitionKey,
+    sortBy: "Topic",
+    search: partitionKey,
+    tools,
+    empty: empty("No offsets", "The group has not committed any."),
+  });
+  live.subscribe(({ members, partitions }) => {
+    clients = new Map(members.map((it) => [it.member_id, it.client_id]));
+    tools.hidden = partitions.length === 0;
+    table.setRows(partitions);
+  });
+  return table.element;
+}
+
+/** @param {string} id */
+function remove(id) {
+  confirm({
+    title: "Delete group",
+    content: ["This deletes ", code(id), " and its committed offsets. Stop its consumers first."],
+    submit: "Delete",
+    action: () => deleteGroup(id).then(() => `Deleted ${id}`),
+    done: () => navigate(href(["groups"])),
+  });
+}
+
+/**
+ * @param {string} id
+ * @param {string[]} topics
+ * @param {() => unknown} done
+ */
+function removeOffsets(id, topics, done) {
+  const topic = select(topics.map((name) => [name, name]));
+  const effect = [
+    "If the group reads the topic again, it starts at its ",
+    code("auto.offset.reset"),
+    ".",
+  ];
+  confirm({
+    title: "Delete offsets",
+    content: stack(field("Topic", topic), h("p", {}, effect)),
+    submit: "Delete",
+    action: () =>
+      deleteOffsets(id, topic.value).then(() => `Deleted the offsets in ${topic.value}`),
+    done,
+  });
+}

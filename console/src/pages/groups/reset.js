@@ -1,0 +1,91 @@
+// The dialog that resets the offsets of a group or queue. Only what was previewed can be applied.
+
+/** @import { PartitionReset, ResetOffsets } from "../../api/groups.js" */
+/** @import { Column } from "../../ui/table.js" */
+import { h } from "../../lib/dom.js";
+import { count, integer } from "../../lib/format.js";
+import { openForm } from "../../ui/dialog.js";
+import { field, input, integerInput, row, select, shownFor, timeInput } from "../../ui/form.js";
+import { muted } from "../../ui/parts.js";
+import { preview } from "../../ui/preview.js";
+import { numberColumn, Table } from "../../ui/table.js";
+import { partitionKey } from "./parts.js";
+
+const TARGETS = {
+  earliest: "Earliest",
+  latest: "Latest",
+  timestamp: "A time",
+  offset: "An offset",
+  shift: "Shift by",
+};
+
+/** @type {Column<PartitionReset>[]} */
+const COLUMNS = [
+  {
+    title: "Partition",
+    cell: (it) => [partitionKey(it), it.warning && h("small", {}, it.warning)],
+  },
+  numberColumn("Now", (it) => it.committed_offset),
+  numberColumn("New offset", (it) => it.new_offset),
+  { title: "Effect", cell: effectOf },
+];
+
+/**
+ * @param {ResetOffsets} reset
+ * @param {string[]} topics
+ * @param {() => unknown} done
+ */
+export function openReset(reset, topics, done) {
+  const to = select(TARGETS);
+  const time = timeInput({ required: true });
+  const offset = integerInput({ required: true });
+  const shift = input({ required: true, pattern: "-?[0-9]+", placeholder: "-100" });
+  const topic = select([
+    ["", "All"],
+    ...topics.map((it) => /** @type {[string, string]} */ ([it, it])),
+  ]);
+  const partitions = input({ pattern: "[0-9]+(, ?[0-9]+)*", placeholder: "All, or 0, 2" });
+
+  const value = () => {
+    if (to.value === "timestamp") return new Date(time.value).getTime();
+    if (to.value === "offset") return BigInt(offset.value);
+    return to.value === "shift" ? BigInt(shift.value) : undefined;
+  };
+  /** @param {boolean} isDryRun */
+  const send = (isDryRun) => {
+    const chosen = partitions.value ? partitions.value.split(",").map(Number) : undefined;
+    const scope = topic.value ? [{ topic: topic.value, partitions: chosen }] : undefined;
+    return reset({ to: to.value, value: value(), topics: scope, dry_run: isDryRun });
+  };
+
+  const dialog = openForm({
+    title: "Reset offsets",
+    content: [
+      row(
+        field("Reset to", to),
+        shownFor(to, ["timestamp"], field("Time", time)),
+        shownFor(to, ["offset"], field("Offset", offset)),
+        shownFor(to, ["shift"], field("Records", shift)),
+      ),
+      row(field("Topic", topic), shownFor(topic, topics, field("Partitions", partitions))),
+    ],
+    submit: "Reset",
+    danger: true,
+    wide: true,
+    action: () => send(false).then((it) => `Reset ${count(it.partitions.length, "partition")}`),
+    done,
+  });
+  preview(dialog, async () => {
+    const options = { label: "Preview", columns: COLUMNS, key: partitionKey, pageRows: 8 };
+    const table = new Table({ ...options, empty: h("p", { class: "empty" }, "Nothing to reset.") });
+    return table.setRows((await send(true)).partitions).element;
+  });
+}
+
+/** @param {PartitionReset} reset */
+function effectOf({ committed_offset, new_offset }) {
+  if (committed_offset === null) return muted("First offset");
+  const change = BigInt(new_offset) - BigInt(committed_offset);
+  if (change === 0n) return muted("None");
+  return change > 0n ? `Skips ${integer(change)}` : `Repeats ${integer(-change)}`;
+}

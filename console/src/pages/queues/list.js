@@ -1,0 +1,73 @@
+/** @import { QueueSummary } from "../../api/queues.js" */
+/** @import { Visit } from "../../lib/location.js" */
+/** @import { Column } from "../../ui/table.js" */
+import { listQueues, queueReset } from "../../api/queues.js";
+import { h } from "../../lib/dom.js";
+import { href, navigate } from "../../lib/location.js";
+import { openForm } from "../../ui/dialog.js";
+import { field, input, select } from "../../ui/form.js";
+import { Live } from "../../ui/live.js";
+import { button, empty, header, link, links, muted } from "../../ui/parts.js";
+import { numberColumn, Table, textColumn } from "../../ui/table.js";
+import { topicField } from "../../ui/topic-input.js";
+import { stateBadge } from "../groups/parts.js";
+
+/** @type {Column<QueueSummary>[]} */
+const COLUMNS = [
+  textColumn("Queue", (queue) => queue.group, { format: (group) => link("queues", group) }),
+  textColumn("State", (queue) => queue.state, { format: stateBadge, optional: true }),
+  { title: "Topics", cell: (queue) => links("topics", queue.topics), class: "optional" },
+  { title: "Dead letters", cell: deadLetterLink, class: "optional" },
+  numberColumn("Members", (queue) => queue.member_count, { optional: true }),
+  numberColumn("In flight", (queue) => queue.in_flight),
+  numberColumn("Lag", (queue) => queue.lag),
+];
+
+/** @param {Visit} visit */
+export function queuesPage({ signal }) {
+  const live = new Live(signal, listQueues, 3000);
+  const table = new Table({
+    label: "Queues",
+    columns: COLUMNS,
+    key: (queue) => queue.group,
+    sortBy: "Lag",
+    search: (queue) => `${queue.group} ${queue.topics.join(" ")}`,
+    empty: empty(
+      "No queues",
+      "Create one, or start a worker with any share consumer.",
+      "highwater queue receive workers --topic jobs",
+    ),
+  });
+  live.subscribe(({ queues }) => table.setRows(queues));
+  const about = "Share groups: workers take records one by one and acknowledge each.";
+  const exists = (/** @type {string} */ name) => live.value?.queues.some((it) => it.group === name);
+  const actions = live.render(() =>
+    button("Create queue", () => create(exists), { kind: "primary", icon: "plus" }),
+  );
+  return [header("Queues", { about, actions }), live.whenLoaded(() => table.element)];
+}
+
+/** @param {QueueSummary} queue */
+function deadLetterLink({ group, dead_letter_topic: topic }) {
+  return topic ? h("a", { href: href(["queues", group, "dead-letters"]) }, topic) : muted("Off");
+}
+
+/** @param {(name: string) => boolean | undefined} exists */
+function create(exists) {
+  const name = input({ required: true });
+  const topic = topicField("Topic", { required: true });
+  const start = select({ earliest: "The earliest record", latest: "New records" });
+  openForm({
+    title: "Create queue",
+    content: [field("Name", name), topic.element, field("Start with", start)],
+    submit: "Create",
+    async action() {
+      // The request would reset the offsets of an existing queue.
+      if (exists(name.value)) throw new Error(`The queue ${name.value} exists already.`);
+      const topics = [{ topic: topic.control.value }];
+      await queueReset(name.value)({ to: start.value, topics, dry_run: false });
+      return `Created ${name.value}`;
+    },
+    done: () => navigate(href(["queues", name.value])),
+  });
+}

@@ -1,0 +1,111 @@
+/** @import { Queue, QueuePartition } from "../../api/queues.js" */
+/** @import { Visit } from "../../lib/location.js" */
+/** @import { Column } from "../../ui/table.js" */
+import { deleteQueue, getQueue, queueConfigs, queueReset } from "../../api/queues.js";
+import { count, integer } from "../../lib/format.js";
+import { href, navigate } from "../../lib/location.js";
+import { configTable } from "../../ui/configs.js";
+import { confirm } from "../../ui/dialog.js";
+import { Live } from "../../ui/live.js";
+import { button, code, empty, header, notice, stats, tabs } from "../../ui/parts.js";
+import { numberColumn, Table } from "../../ui/table.js";
+import {
+  lagChart,
+  memberTable,
+  partitionKey,
+  stateBadge,
+  TOPIC_AND_PARTITION,
+} from "../groups/parts.js";
+import { openReset } from "../groups/reset.js";
+import { deadLetters } from "./dead-letters.js";
+
+/** @type {Column<QueuePartition>[]} */
+const COLUMNS = [
+  ...TOPIC_AND_PARTITION,
+  numberColumn("Start offset", (it) => it.start_offset, { optional: true }),
+  numberColumn("End offset", (it) => it.end_offset, { optional: true }),
+  numberColumn("In back-off", (it) => it.in_backoff, { optional: true }),
+  numberColumn("Archived", (it) => it.archived, { optional: true }),
+  numberColumn("In flight", (it) => it.in_flight),
+  numberColumn("Lag", (it) => it.lag),
+];
+
+/**
+ * @param {string} group
+ * @param {Visit} visit
+ */
+export function queuePage(group, { path, signal }) {
+  const live = new Live(signal, (signal) => getQueue(group, signal), 2000);
+  const reset = () => openReset(queueReset(group), live.value?.topics ?? [], live.refresh);
+  const actions = live.render(() => [
+    button("Delete", () => remove(group), { kind: "danger" }),
+    button("Reset offsets", reset),
+  ]);
+  /** @param {Queue} queue */
+  const content = (queue) => {
+    const chart = lagChart(group, live, { Lag: (it) => it.lag, "In flight": (it) => it.in_flight });
+    return [
+      live.render(summary),
+      tabs(["queues", group], path[2], {
+        partitions: ["Partitions", () => [chart, partitionTable(live)]],
+        "dead-letters": ["Dead letters", () => deadLetters(queue, signal)],
+        members: ["Members", () => memberTable(live)],
+        configuration: ["Configuration", () => configTable(queueConfigs(group), signal)],
+      }),
+    ];
+  };
+  return [header(group, { parent: "queues", actions }), live.whenLoaded(content)];
+}
+
+/** @param {Queue} queue */
+function summary({
+  state,
+  lag,
+  in_flight,
+  in_backoff,
+  member_count,
+  awaiting_dead_letter: waiting,
+}) {
+  return [
+    stats({
+      State: stateBadge(state),
+      Lag: integer(lag),
+      "In flight": integer(in_flight),
+      "In back-off": integer(in_backoff),
+      Members: integer(member_count),
+    }),
+    waiting > 0 &&
+      notice(
+        "warning",
+        `${count(waiting, "dead letter")} not written yet. If that persists, the overview names the cause.`,
+      ),
+  ];
+}
+
+/** @param {Live<Queue>} live */
+function partitionTable(live) {
+  const table = new Table({
+    label: "Partitions",
+    columns: COLUMNS,
+    key: partitionKey,
+    sortBy: "Topic",
+    empty: empty("No partitions", "They appear when a worker subscribes to a topic."),
+  });
+  live.subscribe((queue) => table.setRows(queue.partitions));
+  return table.element;
+}
+
+/** @param {string} group */
+function remove(group) {
+  confirm({
+    title: "Delete queue",
+    content: [
+      "This deletes what ",
+      code(group),
+      " has acknowledged. The topics and dead letters stay. Stop its workers first.",
+    ],
+    submit: "Delete",
+    action: () => deleteQueue(group).then(() => `Deleted ${group}`),
+    done: () => navigate(href(["queues"])),
+  });
+}

@@ -1,0 +1,164 @@
+// The records of one schedule topic.
+
+/** @import { Schedule } from "../../api/schedules.js" */
+/** @import { Visit } from "../../lib/location.js" */
+/** @import { Tone } from "../../ui/parts.js" */
+/** @import { Column } from "../../ui/table.js" */
+import { PREVIEW_BYTES } from "../../api/records.js";
+import { cancelSchedule, createSchedule, listSchedules } from "../../api/schedules.js";
+import { h } from "../../lib/dom.js";
+import { dateTime, relative, UNKNOWN, words } from "../../lib/format.js";
+import { confirm, openForm } from "../../ui/dialog.js";
+import {
+  field,
+  input,
+  integerInput,
+  pairs,
+  row,
+  select,
+  shownFor,
+  textarea,
+  timeInput,
+} from "../../ui/form.js";
+import { badge, button, empty, header, link, tabs } from "../../ui/parts.js";
+import { KEY_AND_VALUE, recordDetails, recordKey, recordLink } from "../../ui/record.js";
+import { Scan } from "../../ui/scan.js";
+import { actionColumn } from "../../ui/table.js";
+import { topicField } from "../../ui/topic-input.js";
+
+/** @type {Record<string, Tone>} */
+const TONES = { pending: "info", fired: "good", expired: "warning" };
+
+/** @type {Record<string, number>} */
+const UNIT_MS = { seconds: 1000, minutes: 60_000, hours: 3_600_000, days: 86_400_000 };
+
+/** @type {Column<Schedule>[]} */
+const COLUMNS = [
+  {
+    title: "Due",
+    cell: (it) => [dateTime(it.due_at).slice(0, 19), h("small", {}, relative(it.due_at))],
+    class: "time",
+  },
+  { title: "State", cell: (it) => badge(words(it.state), TONES[it.state]), class: "optional" },
+  { title: "Id", cell: (it) => h("div", {}, it.id ?? UNKNOWN), class: "payload key" },
+  { title: "Target", cell: targetOf, class: "time optional" },
+  ...KEY_AND_VALUE,
+];
+
+/**
+ * @param {string} topic
+ * @param {Visit} visit
+ */
+export function scheduleTopicPage(topic, { path, signal }) {
+  const state = path[2] === "all" ? "all" : "pending";
+  /** @type {Column<Schedule>} */
+  const cancelling = actionColumn(
+    (it) => it.state === "pending" && button("Cancel", () => cancel(topic, it, scan.restart)),
+  );
+  /** @type {Scan<Schedule>} */
+  const scan = new Scan(
+    {
+      label: "Schedules",
+      noun: "record",
+      columns: [...COLUMNS, cancelling],
+      key: recordKey,
+      details: (schedule) => recordDetails(topic, schedule, signal),
+      empty: empty(
+        "Nothing is scheduled",
+        "Schedule a record here, or produce one with the header x-deliver-at.",
+      ),
+      async step(position, signal) {
+        const query = { state, ...position, truncate: PREVIEW_BYTES };
+        const page = await listSchedules(topic, query, signal);
+        return { rows: page.schedules, cursor: page.cursor };
+      },
+    },
+    signal,
+  );
+  const actions = [
+    button("Refresh", scan.restart),
+    button("Schedule a record", () => create(topic, scan.restart), {
+      kind: "primary",
+      icon: "plus",
+    }),
+  ];
+  const about = ["In order of due time. The topic itself is ", link("topics", topic), "."];
+  return [
+    header(topic, { parent: "schedules", about, actions }),
+    tabs(["schedules", topic], state, {
+      pending: ["Pending", () => scan.element],
+      all: ["All", () => scan.element],
+    }),
+  ];
+}
+
+/** @param {Schedule} schedule */
+function targetOf({ fired_to, target }) {
+  if (fired_to) return recordLink(fired_to);
+  return target ? link("topics", target) : UNKNOWN;
+}
+
+/**
+ * @param {string} topic
+ * @param {Schedule} schedule
+ * @param {() => unknown} done
+ */
+function cancel(topic, schedule, done) {
+  confirm({
+    title: "Cancel scheduled record",
+    content: `The record that is due at ${dateTime(schedule.due_at)} will not be delivered.`,
+    submit: "Cancel the record",
+    action: () => cancelSchedule(topic, schedule).then(() => "Cancelled the record"),
+    done,
+  });
+}
+
+/**
+ * @param {string} topic
+ * @param {() => unknown} done
+ */
+function create(topic, done) {
+  const units = Object.keys(UNIT_MS);
+  const when = select(
+    { ...Object.fromEntries(units.map((it) => [it, `After ${it}`])), at: "At a time" },
+    "minutes",
+  );
+  const amount = integerInput({ required: true, value: 15 });
+  const time = timeInput({ required: true });
+  const target = topicField("Target", { placeholder: "The default target" });
+  const id = input({ placeholder: "None" });
+  const key = input({ placeholder: "None" });
+  const value = textarea("");
+  const headers = pairs("Header");
+  openForm({
+    title: "Schedule a record",
+    content: [
+      row(
+        field("Deliver", when),
+        shownFor(when, units, field("How many", amount)),
+        shownFor(when, ["at"], field("Time", time)),
+      ),
+      row(target.element, field("Id", id, "Replaces the pending record with this id.")),
+      field("Key", key),
+      field("Value", value),
+      headers.element,
+    ],
+    submit: "Schedule",
+    wide: true,
+    async action() {
+      const unitMs = UNIT_MS[when.value];
+      const due = await createSchedule(topic, {
+        ...(unitMs
+          ? { after: Number(amount.value) * unitMs }
+          : { at: new Date(time.value).getTime() }),
+        id: id.value || undefined,
+        target: target.control.value || undefined,
+        key: key.value || undefined,
+        value: value.value,
+        headers: headers.values().map(([key, value]) => ({ key, value })),
+      });
+      return `Scheduled for ${dateTime(due)}`;
+    },
+    done,
+  });
+}

@@ -1,0 +1,130 @@
+/** @import { Version } from "../../api/schemas.js" */
+/** @import { Visit } from "../../lib/location.js" */
+import {
+  deleteSubject,
+  deleteVersion,
+  getSettings,
+  getVersion,
+  listVersions,
+} from "../../api/schemas.js";
+import { h } from "../../lib/dom.js";
+import { UNKNOWN } from "../../lib/format.js";
+import { isJson } from "../../lib/json.js";
+import { href, navigate } from "../../lib/location.js";
+import { copyButton, diffBlock, jsonBlock, textBlock } from "../../ui/code.js";
+import { confirm } from "../../ui/dialog.js";
+import { select } from "../../ui/form.js";
+import { Live } from "../../ui/live.js";
+import { button, code, header, section, stats } from "../../ui/parts.js";
+import { formatOf, openRegister, openSettings, readable } from "./dialogs.js";
+
+const SOFT_DELETION = " Its schemas stay readable by id, so existing records can still be decoded.";
+
+/** @typedef {{ versions: number[], shown: Version, compared: Version | undefined }} Subject */
+
+/**
+ * @param {string} name
+ * @param {Visit} visit
+ */
+export function subjectPage(name, { query, signal }) {
+  const live = new Live(signal, (signal) => load(name, query, signal));
+  const settings = new Live(signal, (signal) => getSettings(name, signal));
+  const configure = () => settings.value && openSettings(name, settings.value, settings.refresh);
+  const actions = live.render(({ shown }) => [
+    button("Delete", () => remove(name), { kind: "danger" }),
+    button("Settings", configure),
+    button("New version", () => openRegister(shown), { kind: "primary", icon: "plus" }),
+  ]);
+  /** @param {Subject} subject */
+  const content = (subject) => [
+    stats({
+      Format: formatOf(subject.shown),
+      Versions: subject.versions.length,
+      "Schema id": subject.shown.id,
+      Compatibility: settings.render((it) => it.compatibility ?? UNKNOWN),
+      Mode: settings.render((it) => it.mode),
+    }),
+    schemaSection(subject),
+    references(subject.shown),
+  ];
+  return [header(name, { parent: "schemas", actions }), live.whenLoaded(content)];
+}
+
+/**
+ * @param {string} name
+ * @param {URLSearchParams} query
+ * @param {AbortSignal} signal
+ * @returns {Promise<Subject>}
+ */
+async function load(name, query, signal) {
+  const other = query.get("compare");
+  const [versions, shown, compared] = await Promise.all([
+    listVersions(name, signal),
+    getVersion(name, query.get("version") ?? "latest", signal),
+    other ? getVersion(name, other, signal) : undefined,
+  ]);
+  return { versions, shown, compared };
+}
+
+/** @param {Subject} subject */
+function schemaSection({ versions, shown, compared }) {
+  /** @type {(prefix: string) => [string, string][]} */
+  const choices = (prefix) => versions.toReversed().map((it) => [`${it}`, `${prefix} ${it}`]);
+  const version = select(choices("Version"), `${shown.version}`);
+  const compare = select(
+    [["", "No comparison"], ...choices("Changes since")],
+    `${compared?.version}`,
+  );
+  version.ariaLabel = "Version";
+  compare.ariaLabel = "Compare with";
+  const open = () =>
+    navigate(href(["schemas", shown.subject], { version: version.value, compare: compare.value }));
+  version.addEventListener("change", open);
+  compare.addEventListener("change", open);
+
+  const plain = isJson(shown.schema) ? jsonBlock : textBlock;
+  const block = compared ? diffBlock(readable(compared), readable(shown)) : plain(shown.schema);
+  block.classList.add("whole");
+  const hasOthers = versions.length > 1;
+  return section("Schema", block, [
+    version,
+    hasOthers && compare,
+    copyButton(readable(shown)),
+    hasOthers && button("Delete version", () => removeVersion(shown), { kind: "danger" }),
+  ]);
+}
+
+/** @param {Version} version */
+function references({ references = [] }) {
+  const lines = references.map(({ name, subject, version }) => {
+    const target = h(
+      "a",
+      { href: href(["schemas", subject], { version }) },
+      `${subject}, version ${version}`,
+    );
+    return h("div", {}, h("dt", {}, name), h("dd", {}, target));
+  });
+  return lines.length > 0 && section("References", h("dl", { class: "facts" }, lines));
+}
+
+/** @param {string} name */
+function remove(name) {
+  confirm({
+    title: "Delete subject",
+    content: ["This deletes every version of ", code(name), ".", SOFT_DELETION],
+    submit: "Delete",
+    action: () => deleteSubject(name).then(() => `Deleted ${name}`),
+    done: () => navigate(href(["schemas"])),
+  });
+}
+
+/** @param {Version} version */
+function removeVersion(version) {
+  confirm({
+    title: `Delete version ${version.version}`,
+    content: "Its schema stays readable by id, so existing records can still be decoded.",
+    submit: "Delete",
+    action: () => deleteVersion(version).then(() => `Deleted version ${version.version}`),
+    done: () => navigate(href(["schemas", version.subject])),
+  });
+}

@@ -1,0 +1,168 @@
+/** @import { Acl } from "../../api/security.js" */
+/** @import { Column } from "../../ui/table.js" */
+import { createAcl, deleteAcl, listAcls } from "../../api/security.js";
+import { fill, h } from "../../lib/dom.js";
+import { count, words } from "../../lib/format.js";
+import { confirm, openForm } from "../../ui/dialog.js";
+import { checkbox, field, input, row, select, shownFor } from "../../ui/form.js";
+import { Live } from "../../ui/live.js";
+import { badge, button, code, empty, muted } from "../../ui/parts.js";
+import { actionColumn, Table, textColumn } from "../../ui/table.js";
+import { broker } from "../overview/status.js";
+
+const CONFIGS = ["DESCRIBE_CONFIGS", "ALTER_CONFIGS"];
+
+/**
+ * The operations that apply to each type of resource.
+ * @type {Record<string, string[]>}
+ */
+const OPERATIONS = {
+  TOPIC: ["READ", "WRITE", "DESCRIBE", "CREATE", "DELETE", "ALTER", ...CONFIGS],
+  GROUP: ["READ", "DESCRIBE", "DELETE", ...CONFIGS],
+  TRANSACTIONAL_ID: ["WRITE", "DESCRIBE"],
+  CLUSTER: ["DESCRIBE", "CREATE", "ALTER", "CLUSTER_ACTION", "IDEMPOTENT_WRITE", ...CONFIGS],
+};
+
+/** @type {Column<Acl>[]} */
+const COLUMNS = [
+  textColumn("Principal", (acl) => acl.principal),
+  textColumn("Permission", (acl) => acl.permission, {
+    format: (it) => badge(words(it), it === "ALLOW" ? "good" : "danger"),
+  }),
+  textColumn("Operation", (acl) => words(acl.operation)),
+  {
+    title: "Resource",
+    cell: resourceOf,
+    order: (acl) => `${acl.resource_type} ${acl.resource_name}`,
+  },
+  textColumn("Host", (acl) => acl.host, { optional: true }),
+];
+
+/** @param {AbortSignal} signal */
+export function acls(signal) {
+  const disabled = empty(
+    "ACLs are off",
+    "The broker has no authorizer, so every client may do everything. To enforce ACLs, restart it with:",
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:admin",
+  );
+  return broker.whenLoaded(
+    (it) => (it.acls_enabled ? aclTable(signal) : h("div", { class: "card" }, disabled)),
+    signal,
+  );
+}
+
+/** @param {AbortSignal} signal */
+function aclTable(signal) {
+  const live = new Live(signal, listAcls);
+  /** @param {Acl} acl */
+  const text = (acl) => [
+    acl.principal,
+    acl.permission,
+    acl.operation,
+    acl.resource_type,
+    acl.pattern_type,
+    acl.resource_name,
+    acl.host,
+  ];
+  const table = new Table({
+    label: "ACLs",
+    columns: [
+      ...COLUMNS,
+      actionColumn((/** @type {Acl} */ acl) => button("Delete", () => remove(acl, live.refresh))),
+    ],
+    key: (acl) => JSON.stringify(text(acl)),
+    sortBy: "Principal",
+    search: (acl) => text(acl).join(" "),
+    tools: button("Create ACLs", () => create(live.refresh), { kind: "primary", icon: "plus" }),
+    empty: empty(
+      "No ACLs",
+      "Only super users have access, unless allow.everyone.if.no.acl.found is set.",
+    ),
+  });
+  live.subscribe(({ data }) => table.setRows(data));
+  return live.whenLoaded(() => table.element);
+}
+
+/** @param {Acl} acl */
+function resourceOf({ resource_type, pattern_type, resource_name }) {
+  const prefix = pattern_type === "PREFIXED" ? " starting with " : " ";
+  return [muted(words(resource_type) + prefix), code(resource_name)];
+}
+
+/** @param {() => unknown} done */
+function create(done) {
+  const principal = input({ required: true, placeholder: "User:alice", pattern: ".+:.+" });
+  const permission = select({ ALLOW: "Allow", DENY: "Deny" });
+  const host = input({ required: true, value: "*" });
+  const type = select(Object.keys(OPERATIONS).map((it) => [it, words(it)]));
+  const pattern = select({ LITERAL: "Is", PREFIXED: "Starts with" });
+  const name = input({ required: true, placeholder: "* for all" });
+  const operations = operationChoice(type);
+  const named = Object.keys(OPERATIONS).filter((it) => it !== "CLUSTER");
+  openForm({
+    title: "Create ACLs",
+    content: [
+      row(field("Principal", principal), field("Permission", permission), field("Host", host)),
+      row(
+        field("Resource", type),
+        shownFor(type, named, [field("Match", pattern), field("Name", name)]),
+      ),
+      operations.element,
+    ],
+    submit: "Create",
+    wide: true,
+    async action() {
+      const chosen = operations.values();
+      if (chosen.length === 0) throw new Error("Choose at least one operation.");
+      const resource =
+        type.value === "CLUSTER"
+          ? { pattern_type: "LITERAL", resource_name: "kafka-cluster" }
+          : { pattern_type: pattern.value, resource_name: name.value };
+      const common = { principal: principal.value, permission: permission.value, host: host.value };
+      for (const operation of chosen) {
+        await createAcl({ ...common, ...resource, resource_type: type.value, operation });
+      }
+      return `Created ${count(chosen.length, "ACL")}`;
+    },
+    done,
+  });
+}
+
+/** @param {HTMLSelectElement} type */
+function operationChoice(type) {
+  const element = h("fieldset", { class: "choices" });
+  const draw = () => {
+    const boxes = [...(OPERATIONS[type.value] ?? []), "ALL"].map((operation) => {
+      const box = checkbox(words(operation));
+      box.control.value = operation;
+      return box.element;
+    });
+    fill(element, h("legend", {}, "Operations"), boxes);
+  };
+  type.addEventListener("change", draw);
+  draw();
+  const values = () =>
+    [...element.querySelectorAll("input")].filter((it) => it.checked).map((it) => it.value);
+  return { element, values };
+}
+
+/**
+ * @param {Acl} acl
+ * @param {() => unknown} done
+ */
+function remove(acl, done) {
+  const verb = acl.permission === "ALLOW" ? "allows" : "denies";
+  confirm({
+    title: "Delete ACL",
+    content: [
+      `This ACL ${verb} `,
+      code(acl.principal),
+      ` ${words(acl.operation)} on `,
+      ...resourceOf(acl),
+      ".",
+    ],
+    submit: "Delete",
+    action: () => deleteAcl(acl).then(() => "Deleted the ACL"),
+    done,
+  });
+}

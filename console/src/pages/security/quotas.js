@@ -1,0 +1,171 @@
+/** @import { Quota } from "../../api/security.js" */
+/** @import { Column } from "../../ui/table.js" */
+import { alterQuota, listQuotas } from "../../api/security.js";
+import { h } from "../../lib/dom.js";
+import { bytes, integer, UNKNOWN } from "../../lib/format.js";
+import { confirm, openForm } from "../../ui/dialog.js";
+import { field, input, row, select, shownFor } from "../../ui/form.js";
+import { Live } from "../../ui/live.js";
+import { button, empty } from "../../ui/parts.js";
+import { actionColumn, numberColumn, Table, textColumn } from "../../ui/table.js";
+
+/** @type {Record<string, string>} */
+const ENTITIES = { user: "User", "client-id": "Client id", ip: "IP address" };
+
+/** The combinations of entity types that can have quotas. */
+const CLIENT_KINDS = ["user", "client-id", "user client-id"];
+const KINDS = { ...ENTITIES, "user client-id": "User and client id" };
+
+/** @type {{ key: string, title: string, unit: string, format: (value: Int64) => string }[]} */
+const LIMITS = [
+  {
+    key: "producer_byte_rate",
+    title: "Produce",
+    unit: "Bytes a second",
+    format: (it) => `${bytes(it)}/s`,
+  },
+  {
+    key: "consumer_byte_rate",
+    title: "Fetch",
+    unit: "Bytes a second",
+    format: (it) => `${bytes(it)}/s`,
+  },
+  {
+    key: "request_percentage",
+    title: "Request time",
+    unit: "Percent of one thread",
+    format: (it) => `${it}%`,
+  },
+  {
+    key: "controller_mutation_rate",
+    title: "Mutations",
+    unit: "Partitions a second",
+    format: (it) => `${integer(it)}/s`,
+  },
+  {
+    key: "connection_creation_rate",
+    title: "Connections",
+    unit: "New ones a second",
+    format: (it) => `${integer(it)}/s`,
+  },
+];
+
+/** @param {AbortSignal} signal */
+export function quotas(signal) {
+  const live = new Live(signal, listQuotas);
+  /** @param {Quota} quota */
+  const current = (quota) => live.value?.quotas.find((it) => keyOf(it) === keyOf(quota));
+  /** @type {Column<Quota>[]} */
+  const columns = [
+    textColumn("Applies to", entityOf),
+    ...LIMITS.map(({ key, title, format }, index) =>
+      numberColumn(title, (/** @type {Quota} */ quota) => quota.values[key], {
+        format: (value) => (value === undefined || value === null ? UNKNOWN : format(value)),
+        optional: index >= 2,
+      }),
+    ),
+    actionColumn((quota) => [
+      button("Edit", () => edit(current(quota), live.refresh)),
+      button("Delete", () => remove(current(quota) ?? quota, live.refresh)),
+    ]),
+  ];
+  const table = new Table({
+    label: "Quotas",
+    columns,
+    key: keyOf,
+    sortBy: "Applies to",
+    search: entityOf,
+    tools: button("Set quota", () => edit(undefined, live.refresh), {
+      kind: "primary",
+      icon: "plus",
+    }),
+    empty: empty(
+      "No quotas",
+      "A quota slows down a user, client id or address that exceeds a rate.",
+    ),
+  });
+  live.subscribe((it) => table.setRows(it.quotas));
+  return live.whenLoaded(() => table.element);
+}
+
+/** @param {Quota} quota */
+function keyOf({ entity }) {
+  return JSON.stringify(entity);
+}
+
+/** @param {Quota} quota */
+function entityOf({ entity }) {
+  const types = Object.keys(ENTITIES).filter((type) => type in entity);
+  return types.map((type) => `${ENTITIES[type]} ${entity[type] ?? "(default)"}`).join(", ");
+}
+
+/**
+ * @param {Quota | undefined} quota
+ * @param {() => unknown} done
+ */
+function edit(quota, done) {
+  const kind = select(KINDS, Object.keys(quota?.entity ?? {}).includes("ip") ? "ip" : "user");
+  const names = Object.entries(ENTITIES).map(([type, label]) => {
+    const control = input({ placeholder: "Empty for the default" });
+    const kinds = Object.keys(KINDS).filter((it) => it.split(" ").includes(type));
+    return { type, control, element: shownFor(kind, kinds, field(label, control)) };
+  });
+  const limits = LIMITS.map(({ key, title, unit }) => {
+    const control = input({
+      pattern: "[0-9]+([.][0-9]+)?",
+      placeholder: "No limit",
+      value: `${quota?.values[key] ?? ""}`,
+    });
+    const kinds = key === "connection_creation_rate" ? ["ip"] : CLIENT_KINDS;
+    return { key, control, element: shownFor(kind, kinds, field(title, control, unit)) };
+  });
+  openForm({
+    title: quota ? entityOf(quota) : "Set quota",
+    content: [
+      !quota &&
+        row(
+          field("Applies to", kind),
+          names.map((it) => it.element),
+        ),
+      h(
+        "div",
+        { class: "fields pairwise" },
+        limits.map((it) => it.element),
+      ),
+    ],
+    submit: "Save",
+    async action() {
+      const entity = names
+        .filter((it) => !it.element.disabled)
+        .map((it) => [it.type, it.control.value || null]);
+      // A new quota leaves the other limits of its entity alone.
+      const changed = limits.filter((it) => !it.element.disabled && (quota || it.control.value));
+      if (changed.length === 0) throw new Error("Enter at least one limit.");
+      const values = changed.map(({ key, control }) => [
+        key,
+        control.value ? Number(control.value) : null,
+      ]);
+      await alterQuota({
+        entity: quota?.entity ?? Object.fromEntries(entity),
+        values: Object.fromEntries(values),
+      });
+      return "Saved the quota";
+    },
+    done,
+  });
+}
+
+/**
+ * @param {Quota} quota
+ * @param {() => unknown} done
+ */
+function remove(quota, done) {
+  const values = Object.fromEntries(Object.keys(quota.values).map((key) => [key, null]));
+  confirm({
+    title: "Delete quota",
+    content: `This removes every limit of: ${entityOf(quota)}.`,
+    submit: "Delete",
+    action: () => alterQuota({ entity: quota.entity, values }).then(() => "Deleted the quota"),
+    done,
+  });
+}

@@ -1,0 +1,173 @@
+// A topic's messages: a search from a position, or a live tail.
+
+/** @import { Skipped, StoredRecord } from "../../api/records.js" */
+/** @import { Topic } from "../../api/topics.js" */
+/** @import { Parameters, Visit } from "../../lib/location.js" */
+/** @import { Column } from "../../ui/table.js" */
+import { messageOf } from "../../api/http.js";
+import { search, tail } from "../../api/records.js";
+import { fill, h } from "../../lib/dom.js";
+import { count, dateTime } from "../../lib/format.js";
+import { icon } from "../../ui/icons.js";
+import { button, empty, notice } from "../../ui/parts.js";
+import { KEY_AND_VALUE, recordDetails, recordKey } from "../../ui/record.js";
+import { Scan } from "../../ui/scan.js";
+import { Table } from "../../ui/table.js";
+import { messageQuery } from "./message-query.js";
+
+const TAIL_ROWS = 100;
+const TAIL_DRAW_MS = 200;
+
+/** One step of a search takes at most this long, so that its progress shows. */
+const SEARCH_STEP_MS = 1000;
+
+/** @type {Column<StoredRecord>[]} */
+const COLUMNS = [
+  { title: "Time", cell: (it) => dateTime(it.timestamp), class: "time optional" },
+  { title: "Partition", cell: (it) => it.partition, class: "number optional" },
+  { title: "Offset", cell: (it) => it.offset, class: "number" },
+  ...KEY_AND_VALUE,
+];
+
+/**
+ * @param {Topic} topic
+ * @param {Visit} visit
+ * @param {EventTarget} appends has the event `append` when the user has produced a record
+ */
+export function messages(topic, visit, appends) {
+  const query = messageQuery(topic, visit.query);
+  const results = h("div", { class: "stack" });
+  const toggle = button("", () => (isTailing ? stop() : run("tail")));
+  let running = new AbortController();
+  let isTailing = false;
+
+  /** @param {boolean} value */
+  const setTailing = (value) => {
+    isTailing = value;
+    fill(toggle, icon(value ? "pause" : "play"), value ? "Stop tail" : "Live tail");
+  };
+  const stop = () => {
+    running.abort();
+    setTailing(false);
+  };
+  /** @param {"search" | "tail"} mode */
+  const run = (mode) => {
+    stop();
+    running = new AbortController();
+    const signal = AbortSignal.any([visit.signal, running.signal]);
+    const { start, filter, isFiltered } = query.submit();
+    const view = new MessageView(topic.name, filter, visit.signal);
+    setTailing(mode === "tail");
+    fill(results, isTailing ? view.tail(signal, stop) : view.search(start, isFiltered, signal));
+  };
+
+  /** @param {Event} event */
+  const onsubmit = (event) => {
+    event.preventDefault();
+    run(isTailing ? "tail" : "search");
+  };
+  /** @param {Event} event */
+  const onchange = ({ target }) => {
+    if (target instanceof HTMLSelectElement && form.checkValidity()) form.requestSubmit();
+  };
+  const buttons = h("div", { class: "actions" }, h("button", {}, icon("search"), "Search"), toggle);
+  const form = h("form", { class: "toolbar", onsubmit, onchange }, query.fields, buttons);
+  appends.addEventListener("append", () => isTailing || run("search"));
+  run("search");
+  return [form, results];
+}
+
+/** The results of one search or tail. */
+class MessageView {
+  #problems = h("div", { class: "contents" });
+  #skipped = 0;
+  #topic;
+  #filter;
+  #tableOptions;
+
+  /**
+   * @param {string} topic
+   * @param {Parameters} filter
+   * @param {AbortSignal} pageSignal
+   */
+  constructor(topic, filter, pageSignal) {
+    this.#topic = topic;
+    this.#filter = filter;
+    /** @param {StoredRecord} record */
+    const details = (record) => recordDetails(topic, record, pageSignal, `${filter.format}`);
+    this.#tableOptions = { label: "Messages", columns: COLUMNS, key: recordKey, details };
+  }
+
+  /**
+   * @param {Parameters} start
+   * @param {boolean} isFiltered
+   * @param {AbortSignal} signal
+   */
+  search(start, isFiltered, signal) {
+    const nothing = isFiltered
+      ? empty("No match", "No message in this range matches the search.")
+      : empty("No messages here", "Produce one, or start a live tail to wait for some.");
+    /** @type {import("../../ui/scan.js").Step<StoredRecord>} */
+    const step = async (position, signal) => {
+      const query = { ...start, ...this.#filter, ...position, timeout: SEARCH_STEP_MS };
+      const page = await search(this.#topic, query, signal);
+      this.#report(page.skipped);
+      return {
+        rows: page.records,
+        cursor: page.cursor,
+        scanned: isFiltered ? page.scanned_records : 0,
+      };
+    };
+    const scan = new Scan({ ...this.#tableOptions, noun: "message", empty: nothing, step }, signal);
+    return [this.#problems, scan.element];
+  }
+
+  /**
+   * @param {AbortSignal} signal
+   * @param {() => void} stop
+   */
+  tail(signal, stop) {
+    const nothing = empty("No new messages", "Messages appear here as they are produced.");
+    const table = new Table({ ...this.#tableOptions, empty: nothing, pageRows: TAIL_ROWS });
+    const status = h("p", { class: "muted" }, "Connecting…");
+    /** @type {StoredRecord[]} */
+    let rows = [];
+    let received = 0;
+    let isDrawPending = false;
+    const draw = () => {
+      isDrawPending = false;
+      table.setRows(rows.toReversed());
+      status.className = signal.aborted ? "muted" : "muted live";
+      const kept = received > TAIL_ROWS ? `, the last ${TAIL_ROWS} shown` : "";
+      fill(status, `${signal.aborted ? "Stopped" : "Live"}: ${count(received, "message")}${kept}`);
+    };
+    const follow = async () => {
+      for await (const { records, skipped } of tail(this.#topic, this.#filter, signal)) {
+        rows = [...rows, ...records].slice(-TAIL_ROWS);
+        received += records.length;
+        this.#report(skipped);
+        if (!isDrawPending) setTimeout(draw, TAIL_DRAW_MS);
+        isDrawPending = true;
+      }
+      throw new Error("the broker closed the stream");
+    };
+    follow().catch((error) => {
+      if (!signal.aborted) {
+        fill(this.#problems, notice("danger", `The tail has ended: ${messageOf(error)}`));
+        stop();
+      }
+      draw();
+    });
+    return [this.#problems, status, table.setRows([]).element];
+  }
+
+  /** @param {Skipped[]} skipped */
+  #report(skipped) {
+    const last = skipped.at(-1);
+    if (!last) return;
+    this.#skipped += skipped.length;
+    const where = `offset ${last.offset} of partition ${last.partition}`;
+    const text = `Unreadable batches skipped: ${this.#skipped}. The last is at ${where}: ${last.message}`;
+    fill(this.#problems, notice("warning", text));
+  }
+}

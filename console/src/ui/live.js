@@ -1,0 +1,155 @@
+// Data that a page loads and keeps current.
+
+/** @import { Content } from "../lib/dom.js" */
+import { ApiError, messageOf } from "../api/http.js";
+import { h, patch } from "../lib/dom.js";
+import { button, code, empty, notice } from "./parts.js";
+
+/** The pause between loads is at least this many times the duration of the last load. */
+const PAUSE_FACTOR = 10;
+
+/**
+ * Loads a value, and again at an interval. That pauses while the browser's tab is hidden.
+ * @template T
+ */
+export class Live {
+  /** @type {{ value: T } | undefined} */
+  #loaded;
+  /** @type {unknown} */
+  #error;
+  #loads = new EventTarget();
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  #timer;
+  /** Counts loads, so that a slow response cannot replace a newer one. */
+  #generation = 0;
+  #feedsChart = false;
+  #signal;
+  #load;
+  #intervalMs;
+
+  /**
+   * @param {AbortSignal} signal ends the loading
+   * @param {(signal: AbortSignal) => Promise<T>} load
+   * @param {number} [intervalMs] without it, only {@link refresh} loads again
+   */
+  constructor(signal, load, intervalMs) {
+    this.#signal = signal;
+    this.#load = load;
+    this.#intervalMs = intervalMs;
+    if (intervalMs) document.addEventListener("visibilitychange", this.#poll, { signal });
+    void this.refresh();
+  }
+
+  get value() {
+    return this.#loaded?.value;
+  }
+
+  /** The failure of the last load. */
+  get error() {
+    return this.#error;
+  }
+
+  refresh = async () => {
+    clearTimeout(this.#timer);
+    const generation = ++this.#generation;
+    const started = performance.now();
+    const [result] = await Promise.allSettled([this.#load(this.#signal)]);
+    if (this.#signal.aborted || generation !== this.#generation) return;
+    this.#error = result.status === "rejected" ? result.reason : undefined;
+    if (result.status === "fulfilled") this.#loaded = { value: result.value };
+    if (this.#intervalMs) {
+      const pause = Math.max(this.#intervalMs, (performance.now() - started) * PAUSE_FACTOR);
+      this.#timer = setTimeout(this.#poll, Math.min(pause, 60_000));
+    }
+    this.#loads.dispatchEvent(new Event("load"));
+  };
+
+  #poll = () => {
+    if (!this.#signal.aborted && (this.#feedsChart || !document.hidden)) void this.refresh();
+  };
+
+  /**
+   * Like {@link subscribe}, but the loading also goes on in a hidden tab.
+   * @param {(value: T) => void} listener
+   */
+  record(listener) {
+    this.#feedsChart = true;
+    this.subscribe(listener);
+  }
+
+  /**
+   * Calls `listener` now, and after each load or failure.
+   * @param {() => void} listener
+   * @param {AbortSignal} [signal] for a listener that must end before the loading does
+   */
+  watch(listener, signal) {
+    this.#loads.addEventListener("load", listener, { signal });
+    listener();
+  }
+
+  /**
+   * Calls `listener` with each value.
+   * @param {(value: T) => void} listener
+   */
+  subscribe(listener) {
+    this.watch(() => this.#loaded && !this.#error && listener(this.#loaded.value));
+  }
+
+  /**
+   * Returns an element that shows each value.
+   * @param {(value: T) => Content} view
+   * @param {AbortSignal} [signal]
+   */
+  render(view, signal) {
+    const element = h("div", { class: "contents" });
+    this.watch(() => this.#loaded && patch(element, view(this.#loaded.value)), signal);
+    return element;
+  }
+
+  /**
+   * Returns an element that shows the progress or failure of the first load, and then the content,
+   * which is built once.
+   * @param {(first: T) => Content} build
+   * @param {AbortSignal} [signal]
+   */
+  whenLoaded(build, signal) {
+    const status = h("div", { class: "contents" });
+    const element = h("div", { class: "stack" }, status);
+    this.watch(() => {
+      patch(status, this.#status());
+      if (this.#loaded && element.childElementCount === 1) {
+        element.append(h("div", { class: "contents" }, build(this.#loaded.value)));
+      }
+    }, signal);
+    return element;
+  }
+
+  #status() {
+    if (!this.#error) return !this.#loaded && loading();
+    if (!this.#loaded) return failure(this.#error, this.refresh);
+    return notice("warning", `This may be out of date: ${messageOf(this.#error)}`);
+  }
+}
+
+export function loading() {
+  return h("div", { class: "loading", role: "status" }, "Loading…");
+}
+
+/**
+ * Explains why there is nothing to show.
+ * @param {unknown} error
+ * @param {() => unknown} retry
+ */
+export function failure(error, retry) {
+  const status = error instanceof ApiError ? error.status : 0;
+  /** @type {Record<number, [string, string]>} */
+  const explanations = {
+    401: ["Not logged in", "Reload the page to log in."],
+    403: ["Not allowed", "An administrator can grant the right with an ACL."],
+    404: ["Not found", "It does not exist, or you have no right to see it."],
+  };
+  const [title, advice] = explanations[status] ?? ["Could not load this", ""];
+  const view = empty(title, [code(messageOf(error)), h("br"), advice]);
+  view.append(button("Try again", retry));
+  return h("div", { class: "card", role: "alert" }, view);
+}

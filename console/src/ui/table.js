@@ -1,0 +1,243 @@
+// A table that sorts, filters and pages its rows. Only one page is in the document, so the number
+// of rows hardly matters.
+
+/** @import { Content } from "../lib/dom.js" */
+import { arrange, fill, h, patch } from "../lib/dom.js";
+import { integer } from "../lib/format.js";
+import { currentLocation, remember } from "../lib/location.js";
+import { icon } from "./icons.js";
+import { button, empty } from "./parts.js";
+
+const PAGE_ROWS = 50;
+const COLLATOR = new Intl.Collator("en", { numeric: true });
+
+/**
+ * @template Row
+ * @typedef {object} Column
+ * @property {string} title empty for a column of buttons
+ * @property {(row: Row) => Content} cell
+ * @property {(row: Row) => string | Int64 | null | undefined} [order] makes the column sortable
+ * @property {string} [class] `number` aligns right and sorts descending first, `optional` hides on
+ *   a narrow screen, `wide` takes the remaining width
+ */
+
+/**
+ * @template Row
+ * @typedef {object} Options
+ * @property {string} label
+ * @property {Column<Row>[]} columns
+ * @property {(row: Row) => string} key identifies a row across updates
+ * @property {Content} empty shown without rows
+ * @property {string} [sortBy] the title of a column
+ * @property {(row: Row) => string} [search] adds a filter box, which looks in this text
+ * @property {Content} [tools] shown beside the filter box
+ * @property {number} [pageRows]
+ * @property {(row: Row) => Content} [details] makes rows expandable
+ */
+
+/** @template Row */
+export class Table {
+  /** @type {Row[]} */
+  #rows = [];
+  /** @type {Map<string, HTMLTableRowElement>} */
+  #shown = new Map();
+  /** @type {Map<string, HTMLTableRowElement>} */
+  #expanded = new Map();
+  #page = 0;
+  #descending = false;
+  #head = h("tr");
+  #body = h("tbody");
+  #footer = h("div", { class: "contents" });
+  #filter = h("input", { type: "search", placeholder: "Filter", "data-filter": true });
+  #range = h("span", { class: "muted" });
+  #previous = button("Previous", () => this.#turnTo(this.#page - 1));
+  #next = button("Next", () => this.#turnTo(this.#page + 1));
+  #pager = h("footer", {}, this.#range, this.#previous, this.#next);
+  #options;
+  #pageRows;
+  #sorted;
+
+  /** @param {Options<Row>} options */
+  constructor(options) {
+    this.#options = options;
+    this.#pageRows = options.pageRows ?? PAGE_ROWS;
+    this.#sorted = options.columns.find((column) => column.title === options.sortBy);
+    this.#descending = isNumeric(this.#sorted);
+    const table = h(
+      "table",
+      { "aria-label": options.label },
+      h("thead", {}, this.#head),
+      this.#body,
+    );
+    const scroller = h("div", { class: "scroller" }, table);
+    const card = h("div", { class: "card table" }, scroller, this.#footer);
+    this.element = h("div", { class: "stack" }, options.search && this.#toolbar(), card);
+    fill(this.#head, options.details && h("td"), options.columns.map(this.#heading));
+  }
+
+  /** @param {Row[]} rows */
+  setRows = (rows) => {
+    this.#rows = rows;
+    this.#sort();
+    this.#draw();
+    return this;
+  };
+
+  #toolbar() {
+    this.#filter.ariaLabel = `Filter ${this.#options.label.toLowerCase()}`;
+    this.#filter.value = currentLocation().query.get("filter") ?? "";
+    this.#filter.addEventListener("input", () => {
+      remember({ filter: this.#filter.value });
+      this.#turnTo(0);
+    });
+    return h("div", { class: "toolbar" }, this.#filter, this.#options.tools);
+  }
+
+  /** @param {Column<Row>} column */
+  #heading = (column) => {
+    const sort = () => {
+      this.#descending = this.#sorted === column ? !this.#descending : isNumeric(column);
+      this.#sorted = column;
+      this.#sort();
+      this.#turnTo(0);
+    };
+    const label = column.order ? button(column.title, sort) : column.title;
+    return h(column.title ? "th" : "td", { class: column.class }, label);
+  };
+
+  #sort() {
+    const { columns, details } = this.#options;
+    const direction = this.#descending ? "descending" : "ascending";
+    [...this.#head.cells].slice(details ? 1 : 0).forEach((cell, index) => {
+      cell.ariaSort = columns[index] === this.#sorted ? direction : null;
+    });
+    const order = this.#sorted?.order;
+    const sign = this.#descending ? -1 : 1;
+    if (order) this.#rows = this.#rows.toSorted((a, b) => sign * compare(order(a), order(b)));
+  }
+
+  /** @param {number} page */
+  #turnTo(page) {
+    this.#page = page;
+    this.#draw();
+  }
+
+  #draw() {
+    const rows = this.#matching();
+    this.#page = Math.max(0, Math.min(this.#page, Math.ceil(rows.length / this.#pageRows) - 1));
+    const page = rows.slice(this.#page * this.#pageRows, (this.#page + 1) * this.#pageRows);
+    this.#shown = new Map(page.map((row) => [this.#options.key(row), this.#row(row)]));
+    for (const key of this.#expanded.keys()) {
+      if (!this.#shown.has(key)) this.#expanded.delete(key);
+    }
+    const lines = [...this.#shown].flatMap(([key, line]) => [line, this.#expanded.get(key) ?? []]);
+    arrange(this.#body, lines.flat());
+    this.#head.hidden = rows.length === 0;
+    this.#drawFooter(rows.length);
+  }
+
+  #matching() {
+    const { search } = this.#options;
+    const terms = this.#filter.value.toLowerCase().split(" ").filter(Boolean);
+    if (!search || terms.length === 0) return this.#rows;
+    return this.#rows.filter((row) => {
+      const text = search(row).toLowerCase();
+      return terms.every((term) => text.includes(term));
+    });
+  }
+
+  /** @param {Row} row */
+  #row(row) {
+    const { key, columns, details } = this.#options;
+    const line = this.#shown.get(key(row)) ?? this.#newRow(row);
+    const cells = columns.map((column) => h("td", { class: column.class }, column.cell(row)));
+    patch(line, details && line.firstChild, cells);
+    return line;
+  }
+
+  /** @param {Row} row */
+  #newRow(row) {
+    const { key, columns, details } = this.#options;
+    if (!details) return h("tr");
+    const attributes = { class: "quiet", "aria-label": "Details", "aria-expanded": "false" };
+    const toggle = h("button", { type: "button", ...attributes }, icon("expand"));
+    /** @param {MouseEvent} event */
+    const onclick = ({ target }) => {
+      const control = target instanceof Element && target.closest("a, button");
+      if (control ? control !== toggle : getSelection()?.type === "Range") return;
+      if (!this.#expanded.delete(key(row))) {
+        const cell = h("td", { colspan: columns.length + 1 }, details(row));
+        this.#expanded.set(key(row), h("tr", { class: "details" }, cell));
+      }
+      toggle.ariaExpanded = String(this.#expanded.has(key(row)));
+      this.#draw();
+    };
+    return h("tr", { class: "expandable", onclick }, h("td", { class: "toggle" }, toggle));
+  }
+
+  /** @param {number} total */
+  #drawFooter(total) {
+    if (total === 0) {
+      const noMatch = empty("No match", "Nothing contains every word of the filter.");
+      patch(this.#footer, this.#rows.length > 0 ? noMatch : this.#options.empty);
+      return;
+    }
+    const first = this.#page * this.#pageRows;
+    const last = Math.min(first + this.#pageRows, total);
+    this.#range.textContent = `${integer(first + 1)}–${integer(last)} of ${integer(total)}`;
+    this.#previous.disabled = first === 0;
+    this.#next.disabled = last === total;
+    arrange(this.#footer, total > this.#pageRows ? [this.#pager] : []);
+  }
+}
+
+/**
+ * A sortable column of numbers.
+ * @template Row
+ * @param {string} title
+ * @param {(row: Row) => Int64 | null | undefined} value
+ * @param {{ format?: (value: Int64 | null | undefined) => Content, optional?: boolean }} [options]
+ * @returns {Column<Row>}
+ */
+export function numberColumn(title, value, { format = integer, optional = false } = {}) {
+  const className = optional ? "number optional" : "number";
+  return { title, cell: (row) => format(value(row)), order: value, class: className };
+}
+
+/**
+ * A sortable column of text.
+ * @template Row
+ * @param {string} title
+ * @param {(row: Row) => string} value
+ * @param {{ format?: (value: string) => Content, optional?: boolean }} [options]
+ * @returns {Column<Row>}
+ */
+export function textColumn(title, value, { format = String, optional = false } = {}) {
+  const className = optional ? "optional" : undefined;
+  return { title, cell: (row) => format(value(row)), order: value, class: className };
+}
+
+/**
+ * @template Row
+ * @param {(row: Row) => Content} buttons
+ * @returns {Column<Row>}
+ */
+export function actionColumn(buttons) {
+  return { title: "", cell: buttons, class: "row-actions" };
+}
+
+/** @param {{ class?: string } | undefined} column */
+function isNumeric(column) {
+  return column?.class?.includes("number") ?? false;
+}
+
+/**
+ * An unknown value is less than any other.
+ * @param {string | Int64 | null | undefined} a
+ * @param {string | Int64 | null | undefined} b
+ */
+function compare(a, b) {
+  if (typeof a === "string" && typeof b === "string") return COLLATOR.compare(a, b);
+  const [left, right] = [a ?? -Infinity, b ?? -Infinity];
+  return left < right ? -1 : Number(left > right);
+}
