@@ -1,7 +1,10 @@
 //! Reads records from partitions, doing the work of a Kafka consumer without its group.
 
 mod decode;
+pub(super) mod scan;
+pub(super) mod walk;
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,6 +43,13 @@ pub(crate) struct Position {
     pub(crate) offset: Offset,
 }
 
+/// Where a caller wants to start reading.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Start {
+    At(Offset),
+    Find(OffsetQuery),
+}
+
 /// Selects records before they are copied. It runs on the blocking pool.
 pub(crate) type Filter = Arc<dyn Fn(&StoredRecord<'_>) -> bool + Send + Sync>;
 
@@ -74,6 +84,26 @@ pub(crate) struct PartitionRecords {
     pub(crate) end_offset: Offset,
 }
 
+/// Offsets that a reader passed over, because their records are unreadable or deleted.
+#[derive(Clone, Debug)]
+pub(crate) struct Skipped {
+    pub(crate) partition: PartitionIndex,
+    pub(crate) offsets: Range<Offset>,
+    pub(crate) cause: String,
+}
+
+impl Skipped {
+    /// Returns `error` itself if a reader at `offset` cannot get past it.
+    pub(super) fn of(
+        partition: PartitionIndex,
+        offset: Offset,
+        error: ApiError,
+    ) -> Result<Self, ApiError> {
+        let Some(next_offset) = error.next_offset else { return Err(error) };
+        Ok(Self { partition, offsets: offset..Offset::new(next_offset), cause: error.message })
+    }
+}
+
 /// Reads from distinct partitions, waiting for a first record until the time is up or `stopping` is
 /// requested. Earlier positions are served first, so rotate them between calls. Cancel safe.
 pub(crate) async fn read(
@@ -96,10 +126,7 @@ pub(crate) async fn read(
             () = stopping.requested() => fetch(session, &positions, &options, Duration::ZERO).await,
         };
         let Some(fetched) = fetched? else {
-            let paused = session.clock().timeout(time_left(), quotas::pause(session, stopping));
-            paused
-                .await
-                .map_err(|_| ApiError::new(OVER_QUOTA, "consumer_byte_rate is exceeded"))?;
+            await_quota(session, time_left(), stopping).await?;
             continue;
         };
         let read = decode(session, &positions, fetched, &options).await?;
@@ -130,18 +157,42 @@ pub(crate) async fn find_offset(
     query: OffsetQuery,
     isolation: Isolation,
 ) -> Result<Offset, ApiError> {
+    Ok(find_offsets(session, topic, &[partition], query, isolation).await?[0])
+}
+
+/// [`find_offset`] for several partitions, in their order.
+pub(crate) async fn find_offsets(
+    session: &Session,
+    topic: &str,
+    partitions: &[PartitionIndex],
+    query: OffsetQuery,
+    isolation: Isolation,
+) -> Result<Vec<Offset>, ApiError> {
     let described = session.topic_for_offsets(topic)?;
     // The end is looked up first, so that it is not past a record that arrives in between.
-    let queries = [OffsetQuery::Latest, query];
-    let lookups = queries.map(|query| described.offset_lookup(partition, LeaderEpoch::NONE, query));
-    let mut offset = Offset::NONE;
-    for listed in session.list_offsets(lookups.into(), isolation).finish().await {
-        let listed = listed.map_err(|error| failure(session, topic, partition, error))?;
+    let lookups = partitions.iter().flat_map(|partition| {
+        let queries = [OffsetQuery::Latest, query];
+        queries.map(|query| described.offset_lookup(*partition, LeaderEpoch::NONE, query))
+    });
+    let listed = session.list_offsets(lookups.collect(), isolation).finish().await;
+    let mut offsets = vec![Offset::NONE; partitions.len()];
+    for (index, listed) in listed.into_iter().enumerate() {
+        let listed = listed.map_err(|it| failure(session, topic, partitions[index / 2], it))?;
         if listed.offset != Offset::NONE {
-            offset = listed.offset;
+            offsets[index / 2] = listed.offset;
         }
     }
-    Ok(offset)
+    Ok(offsets)
+}
+
+/// Waits until a throttled caller may fetch again, for at most `wait`.
+async fn await_quota(
+    session: &Session,
+    wait: Duration,
+    stopping: &Shutdown,
+) -> Result<(), ApiError> {
+    let paused = session.clock().timeout(wait, quotas::pause(session, stopping)).await;
+    paused.map_err(|_| ApiError::new(OVER_QUOTA, "consumer_byte_rate is exceeded"))
 }
 
 /// Returns `None` if the caller is throttled.

@@ -1,0 +1,82 @@
+//! Shows the records of a partition to a visitor, one fetch at a time and without copying them.
+
+use std::slice;
+use std::time::Duration;
+
+use super::walk::{Visitor, Walked, readable_end, walk};
+use super::{POOL_SHARE, Position, ReadOptions, await_quota, fetch};
+use crate::broker::off_thread;
+use crate::broker::session::Session;
+use crate::env::{Pool, Shutdown};
+use crate::gateway::service::error::ApiError;
+use crate::gateway::service::{open_session, reserve};
+use crate::log::Isolation;
+use crate::types::Offset;
+
+/// Scans on behalf of one request.
+pub(crate) struct Scanner {
+    session: Session,
+    isolation: Isolation,
+    /// When waiting for the caller's quota ends, on the monotonic clock.
+    deadline: Duration,
+    stopping: Shutdown,
+}
+
+impl Scanner {
+    pub(crate) fn new(
+        session: &Session,
+        isolation: Isolation,
+        timeout: Duration,
+        stopping: &Shutdown,
+    ) -> Self {
+        let session = open_session(session, session.caller().principal.clone());
+        let deadline = session.clock().monotonic() + timeout;
+        Self { session, isolation, deadline, stopping: stopping.clone() }
+    }
+
+    pub(crate) fn is_out_of_time(&self) -> bool {
+        self.time_left().is_zero() || self.stopping.is_requested()
+    }
+
+    /// Visits the records from `at` up to `end` in about `bytes_max` of batches, on the blocking
+    /// pool. If no readable record is left, the walk gets to `end`.
+    pub(crate) async fn scan<V: Visitor + Send + 'static>(
+        &self,
+        at: Position,
+        end: Offset,
+        bytes_max: usize,
+        mut visitor: V,
+    ) -> Result<(V, Walked), ApiError> {
+        let Self { session, isolation, stopping, .. } = self;
+        let pool = session.memory_pool(Pool::DecodedRequests);
+        let options = ReadOptions {
+            records_max: usize::MAX,
+            bytes_max: bytes_max.min(pool.limit_bytes() / POOL_SHARE),
+            wait: Duration::ZERO,
+            isolation: *isolation,
+            filter: None,
+        };
+        let fetched = loop {
+            match fetch(session, slice::from_ref(&at), &options, Duration::ZERO).await? {
+                Some(mut fetched) => break fetched.remove(0)?,
+                None => await_quota(session, self.time_left(), stopping).await?,
+            }
+        };
+        let bytes = fetched.records.len.min(pool.limit_bytes());
+        if bytes == 0 {
+            return Ok((visitor, Walked { next_offset: end, bytes, error: None }));
+        }
+        let memory = reserve(session, Pool::DecodedRequests, bytes).await?;
+        let end = end.min(readable_end(&fetched, *isolation));
+        let work = move || {
+            let walked = walk(&at, end, &fetched, &pool, &mut visitor);
+            drop(memory);
+            (visitor, walked)
+        };
+        Ok(off_thread(work).await)
+    }
+
+    fn time_left(&self) -> Duration {
+        self.deadline.saturating_sub(self.session.clock().monotonic())
+    }
+}

@@ -1,0 +1,169 @@
+//! Visits the records of fetched batches in place. Blocks on files.
+
+use std::fmt::Display;
+use std::io;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use super::Position;
+use crate::broker::Fetched;
+use crate::env::ByteBudget;
+use crate::gateway::service::error::ApiError;
+use crate::log::scan::ScanEnd;
+use crate::log::{
+    AbortedFilter, Isolation, OwnedHeader, OwnedRecord, Part, Slice, StoredBatch, StoredRecord,
+    scan_batches, visit_batch,
+};
+use crate::types::Offset;
+
+pub(crate) trait Visitor {
+    /// `Break` leaves `record` for the next read. An error of kind `OutOfMemory` is temporary; any
+    /// other makes the reader skip the record.
+    fn visit(&mut self, record: &StoredRecord<'_>) -> io::Result<ControlFlow<()>>;
+}
+
+/// How far a walk got.
+#[derive(Debug)]
+pub(crate) struct Walked {
+    pub(crate) next_offset: Offset,
+    /// The stored size of the batches that it entered.
+    pub(crate) bytes: usize,
+    /// What stopped it at `next_offset`.
+    pub(crate) error: Option<ApiError>,
+}
+
+/// The offset after the last one that a reader may see.
+pub(super) fn readable_end(fetched: &Fetched, isolation: Isolation) -> Offset {
+    match isolation {
+        Isolation::ReadUncommitted => fetched.high_watermark,
+        Isolation::ReadCommitted => fetched.last_stable_offset,
+    }
+}
+
+/// Visits the records from `at` up to `end`, except aborted ones. Decompression is charged to
+/// `pool`.
+pub(super) fn walk(
+    at: &Position,
+    end: Offset,
+    fetched: &Fetched,
+    pool: &Arc<ByteBudget>,
+    visitor: &mut impl Visitor,
+) -> Walked {
+    let mut walk = Walk { at, end, pool, next_offset: at.offset, bytes: 0 };
+    let error = walk.batches(fetched, visitor).err();
+    Walked { next_offset: walk.next_offset, bytes: walk.bytes, error }
+}
+
+struct Walk<'a> {
+    at: &'a Position,
+    end: Offset,
+    pool: &'a Arc<ByteBudget>,
+    next_offset: Offset,
+    bytes: usize,
+}
+
+impl Walk<'_> {
+    fn batches(&mut self, fetched: &Fetched, visitor: &mut impl Visitor) -> Result<(), ApiError> {
+        let bytes = load(&fetched.records).map_err(|error| self.error(503, error))?;
+        let aborted = fetched.aborted.iter().flatten().map(|it| (it.producer_id, it.first_offset));
+        let mut aborted = AbortedFilter::new(aborted.collect());
+        let mut batches = scan_batches(&bytes);
+        for (_, batch) in &mut batches {
+            self.bytes += batch.bytes().len();
+            // The last offset of a corrupt batch can be anything.
+            let last = batch.last_offset().min(self.end.plus(-1));
+            let batch_end = last.max(self.next_offset).plus(1);
+            let is_aborted = batch.header().is_some_and(|header| aborted.is_aborted(&header));
+            if !is_aborted && self.records(&batch, batch_end, visitor)?.is_break() {
+                return Ok(());
+            }
+            self.next_offset = batch_end;
+            if batch_end >= self.end {
+                return Ok(());
+            }
+        }
+        match batches.ending() {
+            Some(ScanEnd::Corrupt(error)) => {
+                Err(self.error(422, error).continuing_at(self.next_offset.plus(1)))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn records(
+        &mut self,
+        batch: &StoredBatch<'_>,
+        batch_end: Offset,
+        visitor: &mut impl Visitor,
+    ) -> Result<ControlFlow<()>, ApiError> {
+        let mut last = Ok(ControlFlow::Continue(()));
+        let visited = visit_batch(batch, &(self.next_offset..self.end), self.pool, &mut |record| {
+            last = visitor.visit(&record);
+            let is_consumed = matches!(last, Ok(ControlFlow::Continue(())));
+            self.next_offset = record.offset.plus(is_consumed.into());
+            if is_consumed { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        });
+        let _ = visited.map_err(|error| self.unreadable(error, batch_end))?;
+        last.map_err(|error| self.unreadable(error, self.next_offset.plus(1)))
+    }
+
+    fn unreadable(&self, error: io::Error, next_offset: Offset) -> ApiError {
+        match error.kind() {
+            io::ErrorKind::OutOfMemory => ApiError::no_memory(),
+            _ => self.error(422, error).continuing_at(next_offset),
+        }
+    }
+
+    fn error(&self, code: u32, cause: impl Display) -> ApiError {
+        let (Position { topic, partition, .. }, offset) = (self.at, self.next_offset);
+        let message =
+            format!("cannot read partition {partition} of {topic} at offset {offset}: {cause}");
+        ApiError::new(code, message)
+    }
+}
+
+/// The size of the key, value and headers of `record`, and what a copy needs on top of that.
+pub(crate) fn content_and_overhead(record: &StoredRecord<'_>) -> (usize, usize) {
+    let len = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+    let (mut content, mut overhead) =
+        (len(record.key) + len(record.value), size_of::<OwnedRecord>());
+    for (name, value) in record.headers() {
+        content += name.len() + len(value);
+        overhead += size_of::<OwnedHeader>();
+    }
+    (content, overhead)
+}
+
+pub(crate) fn too_large() -> io::Error {
+    io::Error::other("the record is too large for highwater.memory.bytes")
+}
+
+pub(crate) fn copy(record: &StoredRecord<'_>) -> OwnedRecord {
+    let headers = record.headers().map(|(name, value)| {
+        (String::from_utf8_lossy(name).into_owned(), value.map(<[u8]>::to_vec))
+    });
+    OwnedRecord {
+        offset: record.offset,
+        timestamp: record.timestamp,
+        key: record.key.map(<[u8]>::to_vec),
+        value: record.value.map(<[u8]>::to_vec),
+        headers: headers.collect(),
+    }
+}
+
+fn load(slice: &Slice) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::with_capacity(slice.len);
+    for part in &slice.parts {
+        match part {
+            Part::Shared(shared) => bytes.extend_from_slice(shared),
+            Part::File { file, position, len } => {
+                let start = bytes.len();
+                bytes.resize(start + len, 0);
+                if file.read_at(&mut bytes[start..], *position)? < *len {
+                    return Err(io::ErrorKind::UnexpectedEof.into());
+                }
+            }
+        }
+    }
+    Ok(bytes)
+}
