@@ -16,18 +16,22 @@ use super::http::authentication::{Authenticator, authenticate};
 use super::http::browsers::{self, Policy};
 use super::http::{Context, Routes, reply, scope};
 use super::service::error::ApiError;
+use super::service::transactions::Transactions;
 use super::{console, rest, routes};
 use crate::broker::session::Session;
 use crate::security::acl::{Operation, Resource};
 
 /// The APIs. Every request for them is authenticated.
 fn apis(context: &Arc<Context>) -> Routes {
+    let Context { sessions, stopping, tasks, .. } = &**context;
+    let transactions = Transactions::start(sessions, context.layers(), stopping, tasks);
     let apis = [
         rest::v2::routes(),
         rest::v3::routes(),
         rest::admin::routes(context),
         rest::extensions::routes(context),
         console::routes(),
+        rest::transactions::routes(&transactions),
     ];
     apis.into_iter().fold(Routes::new(), Routes::merge)
 }

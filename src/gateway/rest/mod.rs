@@ -5,5 +5,6 @@ mod conventions;
 pub(super) mod extensions;
 mod measured;
 mod records;
+pub(super) mod transactions;
 pub(super) mod v2;
 pub(super) mod v3;

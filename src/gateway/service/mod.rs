@@ -9,6 +9,7 @@ pub(super) mod quotas;
 pub(super) mod read;
 pub(super) mod streams;
 pub(super) mod tasks;
+pub(super) mod transactions;
 
 use std::sync::LazyLock;
 use std::time::Duration;

@@ -1,0 +1,210 @@
+//! The requests and responses of half messages.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use utoipa::ToSchema;
+
+use crate::gateway::rest::records::Base64;
+use crate::gateway::service::compute;
+use crate::gateway::service::error::ApiError;
+use crate::gateway::service::produce::NewRecord;
+use crate::gateway::service::transactions::{Begin, CheckBack, Sent, State, Status, TopicRecord};
+use crate::types::{PartitionIndex, Timestamp};
+
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct BeginHalfMessage {
+    /// The transactional id, which must be new. By default a random one.
+    #[schema(pattern = "^[A-Za-z0-9._:-]{1,255}$")]
+    id: Option<String>,
+    /// It is rolled back after this time. By default 60000, or the time for all check-backs; at
+    /// most `transaction.max.timeout.ms`.
+    #[schema(minimum = 1)]
+    timeout_ms: Option<u64>,
+    /// Where to ask for the outcome if the producer goes silent. It must be on the allow-list.
+    check_url: Option<String>,
+    /// The silence before each check-back; 30000 by default.
+    #[schema(minimum = 100)]
+    check_interval_ms: Option<u64>,
+    /// It is rolled back after this many check-backs without a decision; 15 by default.
+    #[schema(minimum = 1, maximum = 1000)]
+    max_checks: Option<u32>,
+    #[serde(default)]
+    format: HalfMessageFormat,
+    #[serde(default)]
+    records: Vec<HalfMessageRecord>,
+}
+
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct SendHalfMessage {
+    #[serde(default)]
+    format: HalfMessageFormat,
+    /// A send without records only postpones the check-backs.
+    records: Vec<HalfMessageRecord>,
+}
+
+/// The form of keys and values: any JSON, a string, or a string in base64. Header values are
+/// strings, in base64 for that format.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum HalfMessageFormat {
+    #[default]
+    Json,
+    Text,
+    Base64,
+}
+
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct HalfMessageRecord {
+    topic: String,
+    #[schema(value_type = Value, required = false)]
+    key: Option<Box<RawValue>>,
+    /// Null for a tombstone.
+    #[schema(value_type = Value, required = false)]
+    value: Option<Box<RawValue>>,
+    /// By default the key decides, as in the Java client.
+    partition: Option<i32>,
+    /// Milliseconds since the Unix epoch; by default the current time.
+    #[schema(minimum = 0)]
+    timestamp: Option<i64>,
+    #[serde(default)]
+    headers: Vec<HalfMessageHeader>,
+}
+
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct HalfMessageHeader {
+    key: String,
+    #[schema(value_type = Option<String>)]
+    value: Option<Box<RawValue>>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct HalfMessageStatus {
+    id: String,
+    #[schema(inline)]
+    state: HalfMessageState,
+    /// While it is open: the number of records that have been sent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    records: Option<u64>,
+    /// While it is open: the check-backs since the last send.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    checks: Option<u32>,
+    /// While it is open: when it times out, in milliseconds since the Unix epoch.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deadline: Option<i64>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum HalfMessageState {
+    Open,
+    Committed,
+    RolledBack,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct HalfMessageSent {
+    #[serde(flatten)]
+    status: HalfMessageStatus,
+    /// One for each record of the request, in order.
+    offsets: Vec<HalfMessageOffset>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct HalfMessageOffset {
+    partition: i32,
+    offset: i64,
+    timestamp: i64,
+}
+
+impl BeginHalfMessage {
+    pub(super) async fn into_parts(self) -> Result<(Begin, Vec<TopicRecord>), ApiError> {
+        let (interval, checks_max) =
+            (self.check_interval_ms.map(Duration::from_millis), self.max_checks);
+        if self.check_url.is_none() && (interval.is_some() || checks_max.is_some()) {
+            return Err(ApiError::new(422, "check_interval_ms and max_checks need check_url"));
+        }
+        let check = self.check_url.map(|url| CheckBack { url, interval, checks_max });
+        let begin =
+            Begin { id: self.id, timeout: self.timeout_ms.map(Duration::from_millis), check };
+        let send = SendHalfMessage { format: self.format, records: self.records };
+        Ok((begin, send.into_records().await?))
+    }
+}
+
+impl SendHalfMessage {
+    pub(super) async fn into_records(self) -> Result<Vec<TopicRecord>, ApiError> {
+        let Self { format, records } = self;
+        let bytes = records.iter().map(HalfMessageRecord::bytes).sum();
+        let convert = move |(index, record): (usize, HalfMessageRecord)| {
+            let converted = record.convert(format);
+            converted.map_err(|error| ApiError::new(422, format!("record {index}: {error}")))
+        };
+        compute(bytes, move || records.into_iter().enumerate().map(convert).collect()).await
+    }
+}
+
+impl HalfMessageRecord {
+    fn bytes(&self) -> usize {
+        let len = |json: &Option<Box<RawValue>>| json.as_ref().map_or(0, |json| json.get().len());
+        let headers = self.headers.iter().map(|it| size_of_val(it) + len(&it.value));
+        size_of::<Self>() + len(&self.key) + len(&self.value) + headers.sum::<usize>()
+    }
+
+    fn convert(self, format: HalfMessageFormat) -> serde_json::Result<TopicRecord> {
+        let of_headers =
+            if format == HalfMessageFormat::Base64 { format } else { HalfMessageFormat::Text };
+        let headers = self.headers.into_iter().map(|it| Ok((it.key, of_headers.bytes(it.value)?)));
+        let record = NewRecord {
+            partition: self.partition.map(PartitionIndex::new),
+            timestamp: self.timestamp.map(Timestamp::new),
+            key: format.bytes(self.key)?,
+            value: format.bytes(self.value)?,
+            headers: headers.collect::<serde_json::Result<_>>()?,
+        };
+        Ok(TopicRecord { topic: self.topic.into(), record })
+    }
+}
+
+impl HalfMessageFormat {
+    fn bytes(self, json: Option<Box<RawValue>>) -> serde_json::Result<Option<Vec<u8>>> {
+        let Some(json) = json else { return Ok(None) };
+        Ok(Some(match self {
+            Self::Json => json.get().into(),
+            Self::Text => serde_json::from_str::<String>(json.get())?.into(),
+            Self::Base64 => serde_json::from_str::<Base64>(json.get())?.0,
+        }))
+    }
+}
+
+impl From<Status> for HalfMessageStatus {
+    fn from(Status { id, state, progress }: Status) -> Self {
+        Self {
+            id,
+            state: match state {
+                State::Open => HalfMessageState::Open,
+                State::Committed => HalfMessageState::Committed,
+                State::RolledBack => HalfMessageState::RolledBack,
+            },
+            records: progress.map(|it| it.records),
+            checks: progress.map(|it| it.checks),
+            deadline: progress.map(|it| it.deadline.get()),
+        }
+    }
+}
+
+impl From<Sent> for HalfMessageSent {
+    fn from(Sent { status, written }: Sent) -> Self {
+        let offsets = written.into_iter().map(|it| HalfMessageOffset {
+            partition: it.partition.get(),
+            offset: it.offset.get(),
+            timestamp: it.timestamp.get(),
+        });
+        Self { status: status.into(), offsets: offsets.collect() }
+    }
+}

@@ -1,0 +1,157 @@
+//! Lists, describes and aborts the transactions of all producers, for operators.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::outcome::{describe, end_and_wait};
+use super::{State, Transactions, not_found};
+use crate::broker::GATEWAY_TRANSACTIONS;
+use crate::broker::session::Session;
+use crate::coordinator::runtime::ShardView;
+use crate::coordinator::transactions::{
+    self as coordinator, ListFilter, Transaction, TransactionDescription, TransactionState,
+    for_each_listed,
+};
+use crate::gateway::service::compute;
+use crate::gateway::service::error::ApiError;
+use crate::security::acl::{Operation, Resource};
+use crate::types::{TopicPartition, TransactionResult};
+
+const LISTED_MAX: usize = 10_000;
+
+#[derive(Clone, Debug)]
+pub(crate) struct ListQuery {
+    /// Empty matches all states.
+    pub(crate) states: Vec<TransactionState>,
+    pub(crate) prefix: String,
+    pub(crate) limit: usize,
+}
+
+#[derive(Debug)]
+pub(crate) struct Listing {
+    /// Unfinished ones first, then by id.
+    pub(crate) transactions: Vec<Described>,
+    /// The number of matches, including those beyond the limit.
+    pub(crate) total: usize,
+}
+
+#[derive(Debug)]
+pub(crate) struct Described {
+    pub(crate) id: String,
+    /// Without the topics that the caller may not describe.
+    pub(crate) description: TransactionDescription,
+    /// The principal, if this is an open transaction of the gateway.
+    pub(crate) owner: Option<String>,
+}
+
+/// The first matches by whether they are finished and by id, and the number of all.
+type Matches = (BTreeMap<(bool, String), Transaction>, usize);
+
+impl Transactions {
+    /// Lists the transactional ids that the caller may describe.
+    pub(crate) async fn list(
+        self: &Arc<Self>,
+        session: &Session,
+        query: ListQuery,
+    ) -> Result<Listing, ApiError> {
+        self.load().await?;
+        let viewer = session.clone();
+        let add = move |matches: &mut Matches, shard: &ShardView<'_, _>| {
+            query.add_matches(&viewer, shard, matches);
+        };
+        let ((first, total), shards) = session.fold_shards(Matches::default(), add).await;
+        for shard in shards {
+            let unavailable = |error| ApiError::new(503, error);
+            shard.map_err(unavailable)?.durable().await.map_err(unavailable)?;
+        }
+        let partitions: usize = first.values().map(|it| 1 + it.partitions.len()).sum();
+        let (this, session) = (Arc::clone(self), session.clone());
+        let described = first.into_iter().map(move |((_, id), transaction)| {
+            let Transaction { state, timeout_ms, start, producer, partitions, .. } = transaction;
+            let partitions = partitions.to_vec();
+            let description =
+                TransactionDescription { state, timeout_ms, start, producer, partitions };
+            this.described(&session, id, description)
+        });
+        let bytes = partitions * size_of::<TopicPartition>();
+        Ok(Listing { transactions: compute(bytes, || described.collect()).await, total })
+    }
+
+    pub(crate) async fn describe(
+        self: &Arc<Self>,
+        session: &Session,
+        id: &str,
+    ) -> Result<Described, ApiError> {
+        let description = describe(session, id).await?.ok_or_else(|| not_found(id))?;
+        self.load().await?;
+        Ok(self.described(session, id.to_owned(), description))
+    }
+
+    /// Aborts the open transaction of `id`, and fences its producer. Like Kafka's forced
+    /// termination it takes the right to write with the id. For a transaction that another
+    /// principal began through the gateway, it also takes the right to alter the cluster.
+    pub(crate) async fn abort(
+        self: &Arc<Self>,
+        session: &Session,
+        id: &str,
+    ) -> Result<Described, ApiError> {
+        session.authorize_producer(Some(id))?;
+        let none_open = || ApiError::new(409, format!("{id} has no open transaction"));
+        if let Some(entry) = self.find(id).await? {
+            if entry.owner != session.caller().principal {
+                session.authorize(Operation::Alter, Resource::CLUSTER)?;
+            }
+            let mut locked = entry.lock().await.ok_or_else(none_open)?;
+            let status = self.end(session, &mut locked, TransactionResult::Abort).await?;
+            status.require(State::RolledBack)?;
+        } else {
+            let description = describe(session, id).await?.ok_or_else(|| not_found(id))?;
+            if description.state != TransactionState::Ongoing {
+                return Err(none_open());
+            }
+            end_and_wait(session, id, description.producer, TransactionResult::Abort).await?;
+        }
+        self.describe(session, id).await
+    }
+
+    fn described(
+        &self,
+        session: &Session,
+        id: String,
+        mut description: TransactionDescription,
+    ) -> Described {
+        description.partitions.retain(|it| {
+            let topic = it.topic.as_str();
+            topic != GATEWAY_TRANSACTIONS
+                && session.allows(Operation::Describe, Resource::topic(topic))
+        });
+        let owner = self.entries.lock().get(&id).map(|entry| entry.owner.to_string());
+        Described { id, description, owner }
+    }
+}
+
+impl ListQuery {
+    fn add_matches(
+        &self,
+        viewer: &Session,
+        shard: &ShardView<'_, coordinator::Transactions>,
+        (first, total): &mut Matches,
+    ) {
+        let filter = ListFilter { states: self.states.clone(), ..ListFilter::default() };
+        let add = |id: &str, transaction: &Transaction| {
+            if !id.starts_with(&self.prefix)
+                || !viewer.allows(Operation::Describe, Resource::transactional_id(id))
+            {
+                return;
+            }
+            let is_open =
+                transaction.state == TransactionState::Ongoing || transaction.state.is_ending();
+            first.insert((!is_open, id.to_owned()), transaction.clone());
+            if first.len() > self.limit.min(LISTED_MAX) {
+                first.pop_last();
+            }
+            *total += 1;
+        };
+        for_each_listed(shard.hard, &filter, shard.now.wall, add).expect("only a pattern can fail");
+    }
+}

@@ -1,0 +1,277 @@
+//! Stores the open transactions in partition 0 of the compacted topic `__gateway_transactions`.
+//!
+//! The key is the transactional id, and the value a [`Stored`] as JSON. A tombstone follows when
+//! the transaction has ended. The outcome is not stored, so the topic cannot contradict the
+//! coordinator.
+
+use std::collections::{BTreeMap, HashMap};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::outcome::FIRST_EPOCH;
+use super::{Locked, Transactions};
+use crate::broker::session::{Caller, ListenerId, OverQuota, Session, TopicRef};
+use crate::broker::topics::{CreateTopics, Mode, TopicSpec};
+use crate::broker::{Acks, GATEWAY_TRANSACTIONS as TOPIC, OffsetQuery, off_thread};
+use crate::env::Shutdown;
+use crate::gateway::service::error::ApiError;
+use crate::gateway::service::produce::{NewRecord, produce};
+use crate::gateway::service::read::{Position, ReadOptions, Skipped, find_offset, read};
+use crate::log::{Isolation, OwnedRecord};
+use crate::security::Principal;
+use crate::types::{PartitionIndex, ProducerId, ProducerIdAndEpoch, Timestamp};
+
+pub(super) const PARTITION: PartitionIndex = PartitionIndex::new(0);
+
+const VERSION: u32 = 1;
+
+/// Small segments and short-lived tombstones keep the log quick to load.
+const CONFIGS: [(&str, &str); 5] = [
+    ("cleanup.policy", "compact"),
+    ("delete.retention.ms", "60000"),
+    ("max.message.bytes", "1048588"),
+    ("min.compaction.lag.ms", "0"),
+    ("segment.bytes", "16777216"),
+];
+
+/// The memory of an entry and its task, apart from what grows with its stored form.
+const ENTRY_BYTES: usize = 8 * 1024;
+
+type Sequences = HashMap<(String, PartitionIndex), i32>;
+
+/// An open transaction after its last successful send. Times are in milliseconds since the epoch.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub(super) struct Stored {
+    version: u32,
+    owner_type: String,
+    owner_name: String,
+    /// Where the owner began it, for ACLs that name a host.
+    address: SocketAddr,
+    producer_id: i64,
+    pub(super) deadline: i64,
+    pub(super) records: u64,
+    /// The next sequence number by topic and partition.
+    pub(super) sequences: BTreeMap<String, BTreeMap<i32, i32>>,
+    pub(super) check: Option<StoredCheck>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub(super) struct StoredCheck {
+    pub(super) url: String,
+    pub(super) interval_ms: u32,
+    pub(super) count_max: u32,
+    /// The check-backs since the last send.
+    pub(super) count: u32,
+    /// The time of the next one.
+    pub(super) due: i64,
+}
+
+impl Stored {
+    pub(super) fn new(
+        owner: &Caller,
+        producer_id: ProducerId,
+        deadline: i64,
+        check: Option<StoredCheck>,
+    ) -> Self {
+        Self {
+            version: VERSION,
+            owner_type: owner.principal.principal_type().to_owned(),
+            owner_name: owner.principal.name().to_owned(),
+            address: owner.address,
+            producer_id: producer_id.get(),
+            deadline,
+            records: 0,
+            sequences: BTreeMap::new(),
+            check,
+        }
+    }
+
+    pub(super) fn owner(&self) -> Caller {
+        let principal = Principal::new(&self.owner_type, &self.owner_name);
+        Caller { principal, ..Caller::anonymous(self.address, ListenerId::Http) }
+    }
+
+    pub(super) fn producer(&self) -> ProducerIdAndEpoch {
+        ProducerIdAndEpoch { id: ProducerId::new(self.producer_id), epoch: FIRST_EPOCH }
+    }
+
+    pub(super) fn next_sequences(&self) -> Sequences {
+        let of_topics = self.sequences.iter().flat_map(|(topic, partitions)| {
+            partitions
+                .iter()
+                .map(|(index, next)| ((topic.clone(), PartitionIndex::new(*index)), *next))
+        });
+        of_topics.collect()
+    }
+
+    pub(super) fn record_send(&mut self, records: usize, sequences: Sequences, now: Timestamp) {
+        self.records += records as u64;
+        for ((topic, partition), next) in sequences {
+            self.sequences.entry(topic).or_default().insert(partition.get(), next);
+        }
+        if let Some(check) = &mut self.check {
+            (check.count, check.due) = (0, now.get() + i64::from(check.interval_ms));
+        }
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        let topics = self.sequences.iter().map(|(name, it)| 256 + name.len() + 16 * it.len());
+        let url = self.check.as_ref().map_or(0, |check| check.url.len());
+        ENTRY_BYTES + 2 * self.owner_name.len() + url + topics.sum::<usize>()
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("its keys are strings and numbers")
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, String> {
+        #[derive(Deserialize)]
+        struct Versioned {
+            version: u32,
+        }
+        match serde_json::from_slice(bytes).map_err(|error| error.to_string())? {
+            Versioned { version: VERSION } => {
+                serde_json::from_slice(bytes).map_err(|it| it.to_string())
+            }
+            Versioned { version } => Err(format!("version {version} is not supported")),
+        }
+    }
+}
+
+impl Transactions {
+    /// Charges an entry to the memory budget, and stores it durably.
+    pub(super) async fn store(&self, locked: &mut Locked) -> Result<(), ApiError> {
+        let open = locked.open();
+        if !open.memory.try_grow(open.stored.memory_bytes()) {
+            return Err(ApiError::no_memory());
+        }
+        let value = open.stored.encode();
+        append(&self.internal, &locked.entry.id, Some(value), Acks::All).await
+    }
+}
+
+pub(super) async fn delete(session: &Session, id: &str) -> Result<(), ApiError> {
+    append(session, id, None, Acks::Leader).await
+}
+
+pub(super) fn exists(session: &Session) -> bool {
+    session.metadata().topic_for_describe(TopicRef::Name(TOPIC)).is_some()
+}
+
+/// Reads the transactions that were open. What is unreadable is left to time out.
+pub(super) async fn load(
+    session: &Session,
+    stopping: &Shutdown,
+) -> Result<HashMap<String, Stored>, ApiError> {
+    let mut open = HashMap::new();
+    if !exists(session) {
+        return Ok(open);
+    }
+    let isolation = Isolation::ReadUncommitted;
+    let find = |query| find_offset(session, TOPIC, PARTITION, query, isolation);
+    let (mut offset, end) = (find(OffsetQuery::Earliest).await?, find(OffsetQuery::Latest).await?);
+    let (wait, filter) = (Duration::ZERO, None);
+    let options = ReadOptions { records_max: 1000, bytes_max: 256 * 1024, wait, isolation, filter };
+    while offset < end {
+        let at = [Position { topic: TOPIC.into(), partition: PARTITION, offset }];
+        let mut read = read(session, &at, options.clone(), stopping).await?;
+        offset = match read.partitions.remove(0) {
+            Ok(read) if read.next_offset == offset => break,
+            Ok(read) => {
+                read.records.into_iter().for_each(|record| apply(&mut open, record));
+                read.next_offset
+            }
+            Err(error) => {
+                let Skipped { offsets, cause, .. } = Skipped::of(PARTITION, offset, error)?;
+                tracing::warn!(cause, "skipping unreadable state; its transactions will time out");
+                offsets.end
+            }
+        };
+    }
+    Ok(open)
+}
+
+fn apply(open: &mut HashMap<String, Stored>, record: OwnedRecord) {
+    let id = String::from_utf8_lossy(&record.key.unwrap_or_default()).into_owned();
+    open.remove(&id);
+    match record.value.as_deref().map(Stored::decode) {
+        Some(Ok(stored)) => drop(open.insert(id, stored)),
+        Some(Err(cause)) => {
+            tracing::warn!(transactional_id = ?id, ?cause, "skipping invalid state; the transaction will time out");
+        }
+        None => {}
+    }
+}
+
+async fn append(
+    session: &Session,
+    id: &str,
+    value: Option<Vec<u8>>,
+    acks: Acks,
+) -> Result<(), ApiError> {
+    let failed = |error: &ApiError| ApiError::new(503, format!("cannot write to {TOPIC}: {error}"));
+    if !exists(session) {
+        create(session).await.map_err(|error| failed(&error))?;
+    }
+    let record = NewRecord {
+        partition: Some(PARTITION),
+        key: Some(id.into()),
+        value,
+        ..NewRecord::default()
+    };
+    let results = produce(session, TOPIC, vec![record], acks, None).await;
+    let written = results.and_then(|mut it| it.remove(0).map_err(Arc::unwrap_or_clone));
+    written.map(drop).map_err(|error| failed(&error))
+}
+
+async fn create(session: &Session) -> Result<(), ApiError> {
+    let configs = CONFIGS.map(|(name, value)| (name.to_owned(), Some(value.to_owned()))).into();
+    let topic = TopicSpec {
+        partitions: 1,
+        replication_factor: 1,
+        configs,
+        ..TopicSpec::with_defaults(TOPIC)
+    };
+    let (permit, session) = (session.admin_permit().await, session.clone());
+    off_thread(move || {
+        let request = CreateTopics { topics: vec![topic], mode: Mode::Apply };
+        let created = session.create_topics(request, OverQuota::Throttle);
+        drop(permit);
+        match created.outcomes.into_iter().find_map(|outcome| outcome.result.err()) {
+            Some(error) if !exists(&session) => Err(ApiError::new(503, error)),
+            _ => Ok(()),
+        }
+    })
+    .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FIXTURE: &str = include_str!(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/tests/golden/gateway-transaction-v1.json"
+    ));
+
+    #[test]
+    fn version_1_is_read_and_written() {
+        let stored = Stored::decode(FIXTURE.as_bytes()).unwrap();
+        assert_eq!(stored.owner().to_string(), "User:pat@127.0.0.1:50000");
+        assert_eq!((stored.producer().id.get(), stored.records), (1000, 3));
+        assert_eq!(stored.next_sequences()[&("orders".into(), PartitionIndex::new(2))], 1);
+        assert_eq!(stored.check.as_ref().unwrap().count, 2);
+        assert_eq!(stored.encode(), FIXTURE.trim_end().as_bytes());
+    }
+
+    #[test]
+    fn a_later_version_or_a_truncated_value_is_refused() {
+        assert_eq!(Stored::decode(br#"{"version":2}"#).unwrap_err(), "version 2 is not supported");
+        for len in 0..FIXTURE.trim_end().len() {
+            assert!(Stored::decode(&FIXTURE.as_bytes()[..len]).is_err());
+        }
+    }
+}
