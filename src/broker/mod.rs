@@ -16,6 +16,7 @@
 //! - `background`, `admin`, `coordinators`, `data`: the four components of a [`Broker`].
 //! - `quotas`: measures the usage of clients against their quotas.
 //! - `share`: record delivery to share groups.
+//! - `redrive`: the rules for reading and redriving dead letters.
 //! - `lifecycle`, `api`: startup and shutdown, and the methods that forward to the components.
 //! - `session`: the boundary through which every front end calls the broker.
 
@@ -35,6 +36,8 @@ mod listeners;
 mod log_dir;
 mod partition;
 mod quotas;
+#[cfg(any(feature = "cli", feature = "gateway"))]
+pub(crate) mod redrive;
 mod registry;
 mod response_memory;
 mod scheduler;

@@ -74,6 +74,19 @@ pub(crate) use recovery::partition_directory::{
     create_empty_segment, remove_log_files, segment_bases, topic_id_in,
 };
 pub use recovery::progress::RecoveryProgress;
+#[cfg(any(feature = "cli", feature = "gateway"))]
+pub(crate) use schedule::history::{
+    History as ScheduleHistory, Scheduled, Selection as ScheduleSelection, State as ScheduleState,
+};
+#[cfg(feature = "gateway")]
+pub(crate) use schedule::{
+    headers::{
+        DELIVER_AFTER, DELIVER_AT, DELIVER_PARTITION, DELIVER_TOPIC, EXPIRES_AT,
+        Instruction as ScheduleInstruction, SCHEDULE_ID, SCHEDULE_OFFSET,
+        is_copied as is_copied_when_fired,
+    },
+    history::{DueOrder, Window as ScheduleWindow},
+};
 pub(crate) use segment::checked_scan::is_corrupt_batch;
 pub use slice::{Part, Slice};
 pub use tail::pool::TailPool;

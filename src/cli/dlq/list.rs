@@ -5,11 +5,10 @@ use std::io::Write;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::filter::Filter;
-use super::letter::Letter;
-use super::positions::Positions;
+use super::filter::FilterArguments;
 use super::sources::Sources;
-use super::{GroupArguments, Queue};
+use super::{GroupArguments, Queue, positions};
+use crate::broker::redrive::{Letter, LetterState};
 use crate::cli::CommandError;
 use crate::cli::consume::consumer::RangeReader;
 use crate::cli::datetime::format_timestamp;
@@ -28,7 +27,7 @@ pub(in crate::cli) struct ListArguments {
     #[command(flatten)]
     group: GroupArguments,
     #[command(flatten)]
-    filter: Filter,
+    filter: FilterArguments,
     /// Show at most this many
     #[arg(long, value_name = "N", default_value_t = 1000)]
     limit: usize,
@@ -39,8 +38,7 @@ pub(in crate::cli) struct ListArguments {
 struct Listed {
     partition: PartitionIndex,
     letter: Letter,
-    /// `pending`, `redriven`, or `lost` for a pointer whose record is gone.
-    state: &'static str,
+    state: LetterState,
 }
 
 pub(super) async fn list(
@@ -69,7 +67,7 @@ pub(super) async fn list(
                 letter.source.offset.to_string(),
                 optional(letter.delivery_count),
                 letter.cause.name().to_owned(),
-                (*state).to_owned(),
+                state.name().to_owned(),
                 preview(letter.record.key.as_deref()),
                 preview(letter.record.value.as_deref()),
             ]);
@@ -85,26 +83,22 @@ async fn find(
     queue: &Queue<'_>,
     ListArguments { filter, limit, .. }: &ListArguments,
 ) -> Result<Vec<Listed>, CommandError> {
-    let positions = Positions::load(cluster, queue).await?;
+    let (filter, positions) = (filter.to_filter(), positions::load(cluster, queue).await?);
     let (mut sources, mut listed) = (Sources::default(), Vec::new());
     for &partition in &queue.partitions {
         let mut reader = RangeReader::open(cluster, &queue.topic, partition).await?;
         while let Some(fetched) = reader.next(cluster).await? {
             let letters = fetched.records.into_iter().filter_map(Letter::parse);
             for mut letter in letters.filter(|letter| letter.group == queue.group) {
-                let exists = sources.resolve(cluster, &mut letter).await?;
-                if !filter.matches(&letter) {
+                let content = sources.resolve(cluster, &mut letter).await?;
+                if !filter.matches(partition, &letter) {
                     continue;
                 }
                 if listed.len() == *limit {
                     note(&format!("showing the first {limit}; raise --limit to see more"));
                     return Ok(listed);
                 }
-                let state = match (positions.is_redriven(partition, &letter), exists) {
-                    (true, _) => "redriven",
-                    (false, true) => "pending",
-                    (false, false) => "lost",
-                };
+                let state = positions.state(partition, &letter, content);
                 listed.push(Listed { partition, letter, state });
             }
         }
@@ -127,7 +121,7 @@ fn to_json(queue: &Queue<'_>, Listed { partition, letter, state }: &Listed) -> V
         "source": letter.source.to_json(),
         "deliveryCount": letter.delivery_count,
         "cause": letter.cause.name(),
-        "state": state,
+        "state": state.name(),
         "record": record::json::encode(&queue.topic, *partition, &letter.record),
     })
 }

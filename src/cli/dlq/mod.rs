@@ -1,7 +1,6 @@
 //! `highwater dlq`: lists, redrives and purges the dead letters of a share group.
 
 mod filter;
-pub(super) mod letter;
 mod list;
 mod positions;
 mod purge;

@@ -5,10 +5,9 @@ use std::io::Write;
 
 use clap::Args;
 
-use super::letter::Letter;
-use super::positions::Positions;
 use super::sources::Sources;
-use super::{GroupArguments, Queue};
+use super::{GroupArguments, Queue, positions};
+use crate::broker::redrive::{Letter, Positions};
 use crate::cli::CommandError;
 use crate::cli::consume::consumer::RangeReader;
 use crate::cli::output::human::format_count;
@@ -41,7 +40,7 @@ pub(super) async fn purge(
 ) -> Result<(), CommandError> {
     let (mut cluster, queue) = arguments.group.open().await?;
     let positions = match arguments.redriven {
-        true => Some(Positions::load(&mut cluster, &queue).await?),
+        true => Some(positions::load(&mut cluster, &queue).await?),
         false => None,
     };
     let (mut ends, mut count) = (BTreeMap::new(), 0);

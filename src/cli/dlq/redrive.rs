@@ -8,11 +8,10 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::filter::Filter;
-use super::letter::{Letter, header};
-use super::positions::Positions;
+use super::filter::FilterArguments;
 use super::sources::Sources;
-use super::{GroupArguments, Queue};
+use super::{GroupArguments, Queue, positions};
+use crate::broker::redrive::{CHUNK_RECORDS_MAX, Content, Filter, Letter, Positions};
 use crate::cli::CommandError;
 use crate::cli::consume::consumer::RangeReader;
 use crate::cli::output::human::format_count;
@@ -25,10 +24,6 @@ use crate::env::{Clock, SystemClock};
 use crate::kafka::client::{Cluster, Topics};
 use crate::types::{Offset, PartitionIndex};
 
-const REDRIVE_COUNT: &str = "x-redrive-count";
-
-/// The limits of a chunk.
-const CHUNK_RECORDS_MAX: u32 = 500;
 const CHUNK_BYTES_MAX: usize = 8 << 20;
 
 /// With a rate, this many chunks are sent each second.
@@ -39,7 +34,7 @@ pub(in crate::cli) struct RedriveArguments {
     #[command(flatten)]
     group: GroupArguments,
     #[command(flatten)]
-    filter: Filter,
+    filter: FilterArguments,
     /// Produce to this topic, instead of the partition that each record came from
     #[arg(long, value_name = "TOPIC")]
     to: Option<String>,
@@ -59,6 +54,7 @@ pub(in crate::cli) struct RedriveArguments {
 
 struct Redrive<'a> {
     arguments: &'a RedriveArguments,
+    filter: Filter,
     cluster: Cluster,
     queue: &'a Queue<'a>,
     positions: Positions,
@@ -84,11 +80,21 @@ pub(super) async fn redrive(
     for &partition in &queue.partitions {
         readers.push((partition, RangeReader::open(&mut cluster, &queue.topic, partition).await?));
     }
-    let positions = Positions::load(&mut cluster, &queue).await?;
+    let positions = positions::load(&mut cluster, &queue).await?;
     let (sources, clock, next_chunk_at, sent, lost) = Default::default();
-    let queue = &queue;
-    let mut redrive =
-        Redrive { arguments, cluster, queue, positions, sources, clock, next_chunk_at, sent, lost };
+    let (queue, filter) = (&queue, arguments.filter.to_filter());
+    let mut redrive = Redrive {
+        arguments,
+        filter,
+        cluster,
+        queue,
+        positions,
+        sources,
+        clock,
+        next_chunk_at,
+        sent,
+        lost,
+    };
     let result = redrive.run(readers).await;
     redrive.report(out)?;
     result
@@ -100,7 +106,7 @@ impl Redrive<'_> {
         readers: Vec<(PartitionIndex, RangeReader<'_>)>,
     ) -> Result<(), CommandError> {
         for (partition, mut reader) in readers {
-            reader.skip_to(self.positions.resume_at(&self.arguments.filter, partition));
+            reader.skip_to(self.positions.resume_at(&self.filter, partition));
             if !reader.remaining.is_empty() {
                 // Fails before anything is produced if the position cannot be saved.
                 self.send(Vec::new(), (partition, reader.remaining.start)).await?;
@@ -118,26 +124,30 @@ impl Redrive<'_> {
         records: Vec<Record>,
         end: Offset,
     ) -> Result<(), CommandError> {
-        let RedriveArguments { filter, rate, skip_lost, dry_run, .. } = self.arguments;
+        let RedriveArguments { rate, skip_lost, dry_run, .. } = self.arguments;
         let per_chunk = rate.map_or(u32::MAX, |rate| rate.get() / CHUNKS_PER_SECOND);
         let per_chunk = per_chunk.clamp(1, CHUNK_RECORDS_MAX) as usize;
         let (group, mut chunk, mut bytes) = (self.queue.group, Vec::new(), 0);
         for mut letter in
             records.into_iter().filter_map(Letter::parse).filter(|it| it.group == group)
         {
-            let exists = self.sources.resolve(&mut self.cluster, &mut letter).await?;
+            let content = self.sources.resolve(&mut self.cluster, &mut letter).await?;
             let offset = letter.record.offset;
-            if !filter.matches(&letter) || self.positions.is_redriven(partition, &letter) {
+            if !self.positions.is_due(&self.filter, partition, &letter, content) {
                 continue;
             }
-            if !exists && !skip_lost && !dry_run {
+            if let Some(reason) = content.obstacle(*skip_lost || *dry_run) {
                 self.send(chunk, (partition, offset)).await?;
+                let hint = match content {
+                    Content::Lost => "pass --skip-lost to continue without such records",
+                    Content::Present | Content::Uncommitted => "try again later",
+                };
+                let source = letter.source;
                 return Err(CommandError::Failed(format!(
-                    "a dead letter points to {}, which has been deleted; pass --skip-lost to \
-                     continue without such records",
-                    letter.source
+                    "a dead letter points to {source}, which {reason}; {hint}"
                 )));
             }
+            let exists = content == Content::Present;
             self.lost += u64::from(!exists);
             if chunk.first().is_some_and(|it: &Letter| self.target(it) != self.target(&letter)) {
                 self.send(std::mem::take(&mut chunk), (partition, offset)).await?;
@@ -163,12 +173,12 @@ impl Redrive<'_> {
         mut chunk: Vec<Letter>,
         (partition, mut end): (PartitionIndex, Offset),
     ) -> Result<(), CommandError> {
-        let RedriveArguments { filter, dry_run, .. } = self.arguments;
+        let RedriveArguments { dry_run, .. } = self.arguments;
         let mut result = Ok(());
         if let Some(topic) = chunk.first().map(|letter| self.target(letter).to_owned()) {
             let mut count = chunk.len();
             if !dry_run {
-                chunk.iter_mut().for_each(|letter| count_redrive(&mut letter.record));
+                chunk.iter_mut().for_each(Letter::count_redrive);
                 self.wait_for_rate(count).await;
                 if let Some((index, error)) = self.produce(&topic, &chunk).await? {
                     (count, end) = (index, chunk[index].record.offset);
@@ -182,7 +192,8 @@ impl Redrive<'_> {
             *self.sent.entry(topic).or_default() += count as u64;
         }
         if !dry_run {
-            Positions::commit(&mut self.cluster, self.queue, filter, (partition, end)).await?;
+            positions::commit(&mut self.cluster, self.queue, &self.filter, (partition, end))
+                .await?;
         }
         result
     }
@@ -246,11 +257,4 @@ impl Redrive<'_> {
         }
         Ok(())
     }
-}
-
-/// Lets a worker recognize a record that keeps failing.
-fn count_redrive(record: &mut Record) {
-    let count = header::<u32>(record, "", REDRIVE_COUNT).unwrap_or(0).saturating_add(1);
-    record.headers.retain(|(name, _)| name != REDRIVE_COUNT);
-    record.headers.push((REDRIVE_COUNT.to_owned(), Some(count.to_string().into_bytes())));
 }

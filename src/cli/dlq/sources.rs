@@ -1,59 +1,46 @@
 //! Reads the records that pointer dead letters refer to.
 
-use super::letter::{Letter, Location};
+use crate::broker::redrive::{Content, Letter, Location, SourceRange};
 use crate::cli::CommandError;
 use crate::cli::consume::consumer::RangeReader;
-use crate::cli::record::Record;
 use crate::kafka::ErrorCode;
 use crate::kafka::client::{Cluster, Topics};
-use crate::types::PartitionIndex;
+use crate::log::Isolation;
 
-/// Keeps the last fetch, because consecutive dead letters tend to point to nearby records.
 #[derive(Debug, Default)]
-pub(super) struct Sources {
-    partition: Option<(String, PartitionIndex)>,
-    records: Vec<Record>,
-}
+pub(super) struct Sources(Option<SourceRange>);
 
 impl Sources {
-    /// Gives a pointer the key, value and headers of its record. Returns false if that is gone.
+    /// Gives a pointer the key, value and headers of its record.
     pub(super) async fn resolve(
         &mut self,
         cluster: &mut Cluster,
         letter: &mut Letter,
-    ) -> Result<bool, CommandError> {
+    ) -> Result<Content, CommandError> {
         if !letter.is_pointer() {
-            return Ok(true);
+            return Ok(Content::Present);
         }
-        if self.find(&letter.source).is_none() {
-            self.fetch(cluster, &letter.source).await?;
-        }
-        let Some(Record { key, value, headers, .. }) = self.find(&letter.source).cloned() else {
-            return Ok(false);
+        let range = match self.0.take().filter(|range| range.covers(&letter.source)) {
+            Some(range) => range,
+            None => read(cluster, &letter.source).await?,
         };
-        letter.record = Record { key, value, headers, ..letter.record };
-        Ok(true)
+        Ok(self.0.insert(range).resolve(letter))
     }
+}
 
-    fn find(&self, at: &Location) -> Option<&Record> {
-        self.partition.as_ref().filter(|it| it.0 == at.topic && it.1 == at.partition)?;
-        let index = self.records.binary_search_by_key(&at.offset, |record| record.offset).ok()?;
-        self.records.get(index)
-    }
-
-    async fn fetch(&mut self, cluster: &mut Cluster, at: &Location) -> Result<(), CommandError> {
-        *self = Self { partition: Some((at.topic.clone(), at.partition)), records: Vec::new() };
-        match cluster.describe(Topics::Named(&[&at.topic])).await {
-            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
-                return Ok(());
-            }
-            described => drop(described?),
+async fn read(cluster: &mut Cluster, at: &Location) -> Result<SourceRange, CommandError> {
+    match cluster.describe(Topics::Named(&[&at.topic])).await {
+        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
+            return Ok(SourceRange::outside_log(at));
         }
-        let mut reader = RangeReader::open(cluster, &at.topic, at.partition).await?;
-        if reader.remaining.contains(&at.offset) {
-            reader.skip_to(at.offset);
-            self.records = reader.next(cluster).await?.map_or_else(Vec::new, |it| it.records);
-        }
-        Ok(())
+        described => drop(described?),
     }
+    let mut reader = RangeReader::open(cluster, &at.topic, at.partition).await?;
+    if !reader.remaining.contains(&at.offset) {
+        return Ok(SourceRange::outside_log(at));
+    }
+    reader.skip_to(at.offset);
+    reader.isolation = Isolation::ReadCommitted;
+    let records = reader.next(cluster).await?.map_or_else(Vec::new, |fetched| fetched.records);
+    Ok(SourceRange::read(at, reader.remaining.start, records))
 }

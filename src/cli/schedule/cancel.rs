@@ -6,13 +6,13 @@ use std::io::Write;
 use clap::{ArgGroup, Args};
 
 use super::RecordArguments;
-use super::history::{Scheduled, Selection, State};
 use crate::cli::CommandError;
 use crate::cli::datetime::format_timestamp;
 use crate::env::{Clock, SystemClock};
 use crate::kafka::client::{Acks, Producer};
 use crate::log::builder::{BatchBuilder, BatchTemplate};
 use crate::log::schedule::headers::SCHEDULE_OFFSET;
+use crate::log::{ScheduleSelection, ScheduleState, Scheduled};
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("record").args(["id", "offset"]).required(true)))]
@@ -27,9 +27,9 @@ pub(super) async fn cancel(
 ) -> Result<(), CommandError> {
     let (arguments, topic) = (&arguments.records, &arguments.records.topic);
     let mut cluster = arguments.address.cluster().await?;
-    let found = arguments.find(&mut cluster, Selection::Pending).await?;
+    let found = arguments.find(&mut cluster, ScheduleSelection::Pending).await?;
     let (pending, others): (Vec<_>, Vec<_>) =
-        found.into_iter().partition(|it| it.state == State::Pending);
+        found.into_iter().partition(|it| it.state == ScheduleState::Pending);
     if pending.is_empty() {
         let detail =
             others.first().map_or_else(String::new, |it| format!(" (its state: {})", it.state));

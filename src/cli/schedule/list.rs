@@ -6,11 +6,11 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::RecordArguments;
-use super::history::{Scheduled, Selection, State};
 use crate::cli::CommandError;
 use crate::cli::datetime::format_timestamp;
 use crate::cli::output::format::OutputArguments;
 use crate::cli::output::table::{Table, optional};
+use crate::log::{ScheduleSelection, ScheduleState, Scheduled};
 
 #[derive(Debug, Args)]
 pub struct ListArguments {
@@ -31,7 +31,7 @@ pub(super) async fn list(
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
     let mut cluster = arguments.records.address.cluster().await?;
-    let selection = if arguments.all { Selection::All } else { Selection::Pending };
+    let selection = if arguments.all { ScheduleSelection::All } else { ScheduleSelection::Pending };
     let mut records = arguments.records.find(&mut cluster, selection).await?;
     records.truncate(arguments.limit.unwrap_or(usize::MAX));
     let text = |out: &mut dyn Write| {
@@ -61,11 +61,16 @@ pub(in crate::cli) fn to_json(record: &Scheduled) -> Value {
         "state": record.state.name(),
     });
     match &record.state {
-        State::Replaced(by) | State::Cancelled(by) => json["byOffset"] = by.get().into(),
-        State::Fired(to, offset) => {
+        ScheduleState::Replaced(by) | ScheduleState::Cancelled(by) => {
+            json["byOffset"] = by.get().into()
+        }
+        ScheduleState::Fired(to, offset) => {
             json["firedTo"] = json!({"topic": to.topic.as_str(), "partition": to.partition.get(), "offset": offset.get()});
         }
-        State::Uncommitted | State::Aborted | State::Pending | State::Expired => {}
+        ScheduleState::Uncommitted
+        | ScheduleState::Aborted
+        | ScheduleState::Pending
+        | ScheduleState::Expired => {}
     }
     json
 }

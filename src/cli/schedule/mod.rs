@@ -8,7 +8,7 @@ use std::io::Write;
 
 use clap::{Args, Subcommand};
 
-use self::history::{Scheduled, Selection, scheduled_records};
+use self::history::scheduled_records;
 pub(super) use self::list::to_json;
 use super::CommandError;
 use super::connect::{self, ConnectionArguments};
@@ -16,6 +16,7 @@ use super::consume::consumer::select_partitions;
 use super::output::table::printable;
 use crate::config::{Delivery, ScheduleSettings};
 use crate::kafka::client::{Cluster, ConfigResource, Topics};
+use crate::log::{ScheduleSelection, Scheduled};
 use crate::types::Offset;
 
 #[derive(Debug, Subcommand)]
@@ -83,7 +84,7 @@ impl RecordArguments {
     async fn find(
         &self,
         cluster: &mut Cluster,
-        selection: Selection,
+        selection: ScheduleSelection,
     ) -> Result<Vec<Scheduled>, CommandError> {
         let topic = self.topic.as_str();
         let described = cluster.describe(Topics::Named(&[topic])).await?;
@@ -93,7 +94,8 @@ impl RecordArguments {
                 "{topic} is not a schedule topic: it lacks highwater.delivery.mode=schedule"
             )));
         };
-        let selection = self.offset.map_or(selection, |offset| Selection::At(Offset::new(offset)));
+        let selection =
+            self.offset.map_or(selection, |offset| ScheduleSelection::At(Offset::new(offset)));
         let has_id = |it: &Scheduled| {
             self.id.as_ref().is_none_or(|id| it.id.as_deref() == Some(id.as_bytes()))
         };

@@ -1,9 +1,9 @@
 //! The state of one record in each group that reads its partition.
 
 use super::share_state;
+use crate::broker::redrive::{Cause, Letter, Location};
 use crate::cli::CommandError;
 use crate::cli::consume::consumer::RangeReader;
-use crate::cli::dlq::letter::{Cause, Letter, Location};
 use crate::cli::dlq::topic_of;
 use crate::coordinator::share_state::{DeliveryState, StateBatch};
 use crate::kafka::ErrorCode;

@@ -13,13 +13,14 @@ use super::CommandError;
 use super::connect::{self, ConnectionArguments};
 use super::consume::consumer::{RangeReader, select_partitions};
 use super::datetime::format_timestamp;
-use super::dlq::letter::{Letter, Location};
 use super::output::format::OutputArguments;
 use super::output::table::{Table, optional};
 use super::record::{self, Record};
-use super::schedule::history::{Scheduled, Selection, scheduled_records};
+use super::schedule::history::scheduled_records;
 use super::schedule::{schedule_settings, to_json as schedule_json};
+use crate::broker::redrive::{Letter, Location};
 use crate::kafka::client::{Cluster, Topics};
+use crate::log::{ScheduleSelection, Scheduled};
 use crate::types::{Offset, PartitionIndex};
 
 /// Say what became of a record: its state in each group, and its dead letter or firing
@@ -63,9 +64,9 @@ async fn trace(arguments: &TraceArguments) -> Result<Trace, CommandError> {
     let at = Location { topic: topic.to_owned(), partition, offset };
     let record = read(&mut cluster, &at).await?;
     let schedule = match schedule_settings(&mut cluster, topic).await? {
-        Some(_) => {
-            scheduled_records(&mut cluster, topic, partition, Selection::At(offset)).await?.pop()
-        }
+        Some(_) => scheduled_records(&mut cluster, topic, partition, ScheduleSelection::At(offset))
+            .await?
+            .pop(),
         None => None,
     };
     let topic_id = described.topics.first().map(|topic| topic.id).unwrap_or_default();

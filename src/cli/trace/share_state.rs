@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use crate::broker::redrive::Location;
 use crate::cli::CommandError;
 use crate::cli::consume::consumer::RangeReader;
-use crate::cli::dlq::letter::Location;
 use crate::cli::output::progress::note;
 use crate::coordinator::share_state::records::{ShareRecord, decode};
 use crate::coordinator::share_state::{StateBatch, StoredStates};

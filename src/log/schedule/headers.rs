@@ -80,15 +80,24 @@ pub(crate) enum InvalidHeaders {
 impl<'a> Instruction<'a> {
     /// Parses a record that was appended at `appended`. Of repeated headers the last one counts.
     pub(crate) fn of(record: &Record<'a>, appended: Timestamp) -> Result<Self, InvalidHeaders> {
+        Self::parse(record.headers.iter(), record.value, appended)
+    }
+
+    /// The same for a record that is not in a batch.
+    pub(crate) fn parse(
+        given: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
+        value: Option<&[u8]>,
+        appended: Timestamp,
+    ) -> Result<Self, InvalidHeaders> {
         let mut headers = INSTRUCTIONS.map(|name| Header { name, value: None });
-        for (key, value) in record.headers.iter() {
+        for (key, value) in given {
             if let Some(header) = headers.iter_mut().find(|it| it.name.as_bytes() == key) {
                 header.value = Some(value);
             }
         }
         let [at, after, topic, partition, expires, id, offset] = headers;
         let id = id.bytes("an id of at least one byte", |id| (!id.is_empty()).then_some(id))?;
-        match (offset.text("an offset", natural)?, id, record.value) {
+        match (offset.text("an offset", natural)?, id, value) {
             (Some(_), _, Some(_)) => return Err(InvalidHeaders::CancelWithValue),
             (Some(offset), _, None) => return Ok(Self::CancelOffset(Offset::new(offset))),
             (None, Some(id), None) => return Ok(Self::CancelId(id)),

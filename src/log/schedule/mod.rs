@@ -9,9 +9,12 @@
 //! - `index`: the pending offsets (`offset_set`), sorted by due time and by id (`table`, `run`),
 //!   with the near future in a timer wheel (`wheel`).
 //! - `checkpoint`: the stored index.
+//! - `history`: what has become of each record, for a consumer of the log.
 
 mod checkpoint;
 pub(crate) mod headers;
+#[cfg(any(feature = "cli", feature = "gateway"))]
+pub(super) mod history;
 mod index;
 pub(crate) mod journal;
 mod offset_set;

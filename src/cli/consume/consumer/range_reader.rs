@@ -11,13 +11,14 @@ use crate::types::{Offset, PartitionIndex};
 
 const FETCH_BYTES: i32 = 1 << 20;
 
-/// Returns records of open and aborted transactions too, as a share group gets them by default.
+/// By default it returns records of open and aborted transactions too, as a share group does.
 #[derive(Debug)]
 pub(in crate::cli) struct RangeReader<'a> {
     topic: &'a str,
     partition: PartitionIndex,
     /// The offsets that have not been read yet.
     pub remaining: Range<Offset>,
+    pub isolation: Isolation,
 }
 
 impl<'a> RangeReader<'a> {
@@ -33,7 +34,7 @@ impl<'a> RangeReader<'a> {
             offsets.map(|offsets| offsets[&partition])
         };
         let remaining = offset(OffsetAt::Earliest).await?..offset(OffsetAt::Latest).await?;
-        Ok(Self { topic, partition, remaining })
+        Ok(Self { topic, partition, remaining, isolation: Isolation::ReadUncommitted })
     }
 
     pub fn skip_to(&mut self, offset: Offset) {
@@ -46,7 +47,7 @@ impl<'a> RangeReader<'a> {
         cluster: &mut Cluster,
     ) -> Result<Option<DecodedFetch>, CommandError> {
         while !self.remaining.is_empty() {
-            let (offset, isolation) = (self.remaining.start, Isolation::ReadUncommitted);
+            let (offset, isolation) = (self.remaining.start, self.isolation);
             let Self { topic, partition, .. } = *self;
             let (wait, bytes_max) = (Duration::ZERO, FETCH_BYTES);
             let from = FetchFrom { topic, partition, offset, wait, bytes_max, isolation };

@@ -2,43 +2,42 @@
 
 use std::str::FromStr;
 
-use clap::ValueEnum;
-
-use crate::cli::record::Record;
+use crate::log::OwnedRecord;
 use crate::types::{Offset, PartitionIndex};
 
 const HEADER_PREFIX: &str = "__dlq.errors.";
+const REDRIVE_COUNT: &str = "x-redrive-count";
 
 /// Why a group gave up on a record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(in crate::cli) enum Cause {
-    /// A member rejected it
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// A member rejected it.
     Rejected,
-    /// It reached share.delivery.count.limit
+    /// It reached `share.delivery.count.limit`.
     DeliveryLimit,
 }
 
 /// Where a record is in a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::cli) struct Location {
-    pub topic: String,
-    pub partition: PartitionIndex,
-    pub offset: Offset,
+pub(crate) struct Location {
+    pub(crate) topic: String,
+    pub(crate) partition: PartitionIndex,
+    pub(crate) offset: Offset,
 }
 
 #[derive(Clone, Debug)]
-pub(in crate::cli) struct Letter {
-    pub group: String,
-    pub source: Location,
-    pub delivery_count: Option<i16>,
-    pub cause: Cause,
+pub(crate) struct Letter {
+    pub(crate) group: String,
+    pub(crate) source: Location,
+    pub(crate) delivery_count: Option<i16>,
+    pub(crate) cause: Cause,
     /// The record in the dead-letter topic, without KIP-1191's headers.
-    pub record: Record,
+    pub(crate) record: OwnedRecord,
 }
 
 impl Letter {
     /// Returns `None` for a record that is no dead letter.
-    pub fn parse(mut record: Record) -> Option<Self> {
+    pub(crate) fn parse(mut record: OwnedRecord) -> Option<Self> {
         let source = Location::from_headers(&record, HEADER_PREFIX)?;
         let group = header(&record, HEADER_PREFIX, "group")?;
         let delivery_count = header(&record, HEADER_PREFIX, "delivery.count");
@@ -50,14 +49,22 @@ impl Letter {
     }
 
     /// True if the key and value must be read from the source topic.
-    pub(super) fn is_pointer(&self) -> bool {
+    pub(crate) fn is_pointer(&self) -> bool {
         self.record.key.is_none() && self.record.value.is_none()
+    }
+
+    /// Raises the header by which a worker can recognize a record that keeps failing.
+    pub(crate) fn count_redrive(&mut self) {
+        let count = header::<u32>(&self.record, "", REDRIVE_COUNT).unwrap_or(0).saturating_add(1);
+        let headers = &mut self.record.headers;
+        headers.retain(|(name, _)| name != REDRIVE_COUNT);
+        headers.push((REDRIVE_COUNT.to_owned(), Some(count.to_string().into_bytes())));
     }
 }
 
 impl Location {
     /// Reads the headers `topic`, `partition` and `offset` with this prefix.
-    pub fn from_headers(record: &Record, prefix: &str) -> Option<Self> {
+    pub(crate) fn from_headers(record: &OwnedRecord, prefix: &str) -> Option<Self> {
         Some(Self {
             topic: header(record, prefix, "topic")?,
             partition: PartitionIndex::new(header(record, prefix, "partition")?),
@@ -65,7 +72,8 @@ impl Location {
         })
     }
 
-    pub fn to_json(&self) -> serde_json::Value {
+    #[cfg(feature = "cli")]
+    pub(crate) fn to_json(&self) -> serde_json::Value {
         let (partition, offset) = (self.partition.get(), self.offset.get());
         serde_json::json!({"topic": self.topic, "partition": partition, "offset": offset})
     }
@@ -78,7 +86,11 @@ impl std::fmt::Display for Location {
 }
 
 impl Cause {
-    pub fn name(self) -> &'static str {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
+        [Self::Rejected, Self::DeliveryLimit].into_iter().find(|cause| cause.name() == name)
+    }
+
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Rejected => "rejected",
             Self::DeliveryLimit => "delivery-limit",
@@ -87,7 +99,7 @@ impl Cause {
 }
 
 /// Parses the last header with this name.
-pub(super) fn header<T: FromStr>(record: &Record, prefix: &str, name: &str) -> Option<T> {
+fn header<T: FromStr>(record: &OwnedRecord, prefix: &str, name: &str) -> Option<T> {
     let (_, value) =
         record.headers.iter().rfind(|(key, _)| key.strip_prefix(prefix) == Some(name))?;
     str::from_utf8(value.as_ref()?).ok()?.parse().ok()

@@ -1,0 +1,114 @@
+//! Selects dead letters.
+
+use serde_json::{Value, json};
+
+use super::{Cause, Letter};
+use crate::types::{Offset, PartitionIndex};
+
+/// A dead letter must meet all conditions.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Filter {
+    /// The source topic.
+    pub(crate) topic: Option<String>,
+    pub(crate) cause: Option<Cause>,
+    pub(crate) key: Option<String>,
+    /// A part of the value.
+    pub(crate) contains: Option<String>,
+    /// `NAME` or `NAME=VALUE`.
+    pub(crate) header: Option<String>,
+    /// One place in the dead-letter topic.
+    pub(crate) at: Option<(PartitionIndex, Offset)>,
+}
+
+impl Filter {
+    /// True if a pointer must be resolved before [`Filter::matches`] can decide on it.
+    pub(super) fn reads_content(&self) -> bool {
+        self.key.is_some() || self.contains.is_some() || self.header.is_some()
+    }
+
+    /// Checks the conditions that do not depend on the record's content.
+    pub(crate) fn may_match(&self, partition: PartitionIndex, letter: &Letter) -> bool {
+        self.topic.as_ref().is_none_or(|topic| *topic == letter.source.topic)
+            && self.cause.is_none_or(|cause| cause == letter.cause)
+            && self.at.is_none_or(|at| at == (partition, letter.record.offset))
+    }
+
+    /// `partition` is that of the dead-letter topic.
+    pub(crate) fn matches(&self, partition: PartitionIndex, letter: &Letter) -> bool {
+        let record = &letter.record;
+        let contains = |text: &String| {
+            let value = record.value.as_deref().unwrap_or_default();
+            text.is_empty() || value.windows(text.len()).any(|part| part == text.as_bytes())
+        };
+        let has_header = |wanted: &String| {
+            record.headers.iter().any(|(name, value)| match wanted.split_once('=') {
+                Some((key, text)) => name == key && value.as_deref() == Some(text.as_bytes()),
+                None => name == wanted,
+            })
+        };
+        self.may_match(partition, letter)
+            && self.key.as_ref().is_none_or(|key| record.key.as_deref() == Some(key.as_bytes()))
+            && self.contains.as_ref().is_none_or(contains)
+            && self.header.as_ref().is_none_or(has_header)
+    }
+
+    /// The stored form, in the id of a redrive's consumer group. Empty without conditions.
+    pub(super) fn encode(&self) -> String {
+        let Self { topic, cause, key, contains, header, at } = self;
+        let at = at.map(|(partition, offset)| format!("{partition}:{offset}"));
+        let cause = cause.map(Cause::name);
+        let mut all = json!({"at": at, "cause": cause, "contains": contains, "header": header, "key": key, "topic": topic});
+        let conditions = all.as_object_mut().expect("an object");
+        conditions.retain(|_, value| !value.is_null());
+        if conditions.is_empty() { String::new() } else { all.to_string() }
+    }
+
+    /// Returns `None` for a text that [`Filter::encode`] does not produce.
+    pub(super) fn decode(text: &str) -> Option<Self> {
+        let all = serde_json::from_str(text).unwrap_or(Value::Null);
+        let get = |name: &str| all[name].as_str().map(str::to_owned);
+        let filter = Self {
+            topic: get("topic"),
+            cause: get("cause").and_then(|name| Cause::from_name(&name)),
+            key: get("key"),
+            contains: get("contains"),
+            header: get("header"),
+            at: get("at").and_then(|text| {
+                let (partition, offset) = text.split_once(':')?;
+                let partition = PartitionIndex::new(partition.parse().ok()?);
+                Some((partition, Offset::new(offset.parse().ok()?)))
+            }),
+        };
+        (filter.encode() == text).then_some(filter)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::option;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn the_stored_form_stays_as_released() {
+        let filter = Filter { cause: Some(Cause::DeliveryLimit), ..Filter::default() };
+        let filter = Filter { header: Some("tenant=acme".to_owned()), ..filter };
+        let stored = r#"{"cause":"delivery-limit","header":"tenant=acme"}"#;
+        assert_eq!(Filter::decode(stored), Some(filter));
+        let at = Some((PartitionIndex::new(2), Offset::new(17)));
+        assert_eq!(Filter::decode(r#"{"at":"2:17"}"#), Some(Filter { at, ..Filter::default() }));
+        assert_eq!(Filter::decode(""), Some(Filter::default()));
+        for other in ["-eu", "{}", "[1]", r#"{"newer":"condition"}"#] {
+            assert_eq!(Filter::decode(other), None, "{other}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn any_filter_is_read_back(key in option::of(".*"), header in option::of(".*")) {
+            let filter = Filter { key, header, ..Filter::default() };
+            prop_assert_eq!(Filter::decode(&filter.encode()), Some(filter));
+        }
+    }
+}

@@ -1,0 +1,15 @@
+//! The rules for reading and redriving dead letters, which `highwater dlq` and the gateway share.
+//! Nothing here does I/O: each of them reads, produces and commits with its caller's rights.
+
+mod filter;
+mod letter;
+mod positions;
+mod source;
+
+pub(crate) use self::filter::Filter;
+pub(crate) use self::letter::{Cause, Letter, Location};
+pub(crate) use self::positions::{LetterState, Positions};
+pub(crate) use self::source::{Content, SourceRange};
+
+/// The most records that a redrive produces before it commits its position.
+pub(crate) const CHUNK_RECORDS_MAX: u32 = 500;

@@ -1,0 +1,72 @@
+//! Resolves pointers: dead letters whose key and value are only in the source topic.
+
+use std::ops::Range;
+
+use super::{Letter, Location};
+use crate::log::OwnedRecord;
+use crate::types::{Offset, PartitionIndex};
+
+/// Whether the key and value of a dead letter are available.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Content {
+    Present,
+    /// The record has been deleted, or its transaction was aborted.
+    Lost,
+    /// The record is not visible to `read_committed` consumers yet.
+    Uncommitted,
+}
+
+impl Content {
+    /// Why a redrive must stop at such a dead letter, as a statement about its record.
+    pub(crate) fn obstacle(self, skips_lost: bool) -> Option<&'static str> {
+        match self {
+            Self::Present => None,
+            Self::Lost => (!skips_lost).then_some("has been deleted or aborted"),
+            Self::Uncommitted => Some("is held back by an open transaction"),
+        }
+    }
+}
+
+/// The last read from a source partition. Consecutive dead letters tend to point to nearby records.
+#[derive(Debug)]
+pub(crate) struct SourceRange {
+    topic: String,
+    partition: PartitionIndex,
+    offsets: Range<Offset>,
+    records: Vec<OwnedRecord>,
+    /// What an offset without a record means.
+    absent: Content,
+}
+
+impl SourceRange {
+    /// The result of a read from `at` to `next_offset`. It must have been `read_committed`, or a
+    /// redrive would publish aborted records.
+    pub(crate) fn read(at: &Location, next_offset: Offset, records: Vec<OwnedRecord>) -> Self {
+        if next_offset <= at.offset {
+            return Self { absent: Content::Uncommitted, ..Self::outside_log(at) };
+        }
+        Self { offsets: at.offset..next_offset, records, ..Self::outside_log(at) }
+    }
+
+    /// The topic, the partition or the offset does not exist.
+    pub(crate) fn outside_log(at: &Location) -> Self {
+        let offsets = at.offset..Offset::new(at.offset.get().saturating_add(1));
+        let (topic, records) = (at.topic.clone(), Vec::new());
+        Self { topic, partition: at.partition, offsets, records, absent: Content::Lost }
+    }
+
+    pub(crate) fn covers(&self, at: &Location) -> bool {
+        self.topic == at.topic
+            && self.partition == at.partition
+            && self.offsets.contains(&at.offset)
+    }
+
+    /// Gives a pointer into this range the key, value and headers of its record.
+    pub(crate) fn resolve(&self, letter: &mut Letter) -> Content {
+        let found = self.records.binary_search_by_key(&letter.source.offset, |it| it.offset);
+        let Ok(index) = found else { return self.absent };
+        let OwnedRecord { key, value, headers, .. } = self.records[index].clone();
+        letter.record = OwnedRecord { key, value, headers, ..letter.record };
+        Content::Present
+    }
+}
