@@ -22,6 +22,8 @@ pub(in crate::broker) struct ScheduleProgress {
     pub(in crate::broker) replayed: Offset,
     /// The first offset that is pending or may become so.
     pub(in crate::broker) first_needed: Offset,
+    /// The number of pending records.
+    pub(in crate::broker) pending: usize,
 }
 
 /// Keeps retention, compaction and DeleteRecords below an offset until it is dropped.
@@ -45,8 +47,12 @@ impl Partition {
     /// has read the log, every offset may be.
     pub(in crate::broker) fn first_pending(&self) -> Option<Offset> {
         self.topic.policy().delivery.schedule()?;
-        let progress = self.holds.get().and_then(|holds| holds.borrow().schedule);
-        Some(progress.map_or(Offset::ZERO, |progress| progress.first_needed))
+        Some(self.schedule_progress().map_or(Offset::ZERO, |progress| progress.first_needed))
+    }
+
+    /// Returns `None` while the partition has no scheduler that has read its log.
+    pub(in crate::broker) fn schedule_progress(&self) -> Option<ScheduleProgress> {
+        self.holds.get()?.borrow().schedule
     }
 
     /// Waits until only pending records hold offsets below `end`. Cancel safe.

@@ -29,6 +29,8 @@ mod quorum;
 mod quotas;
 mod resources;
 mod rights;
+#[cfg(feature = "gateway")]
+mod schedule_topics;
 mod schedules;
 mod shards;
 mod share_fetch;

@@ -302,8 +302,11 @@ impl Scheduler {
     }
 
     fn publish(&mut self, index: &ScheduleIndex) {
-        let progress =
-            ScheduleProgress { replayed: index.position(), first_needed: index.first_needed() };
+        let progress = ScheduleProgress {
+            replayed: index.position(),
+            first_needed: index.first_needed(),
+            pending: index.pending_len(),
+        };
         self.partition.set_schedule_progress(Some(progress));
         self.count_pending(index.pending_len());
         self.memory.resize(index.memory_bytes());
