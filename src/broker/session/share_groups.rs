@@ -226,6 +226,22 @@ impl DescribableShareGroup {
         Ok(topics)
     }
 
+    /// Returns the states of the records of each partition of each topic, in order. `None` means
+    /// that the partition is not in use.
+    #[cfg(feature = "gateway")]
+    pub(crate) fn record_states(
+        &self,
+        topics: &[DescribablePartitions],
+    ) -> Vec<Option<crate::broker::share::RecordStates>> {
+        let delivery = &self.session.broker().share_delivery;
+        let states = topics.iter().flat_map(DescribablePartitions::ids).map(|at| {
+            let (topic_id, partition) = (at.topic, at.partition);
+            let id = crate::broker::share::TopicIdPartition { topic_id, partition };
+            delivery.record_states(self.id.as_str(), id)
+        });
+        states.collect()
+    }
+
     /// Returns a result for each partition of each topic, in order.
     pub(crate) async fn offsets(
         &self,

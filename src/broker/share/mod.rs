@@ -29,6 +29,8 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
+#[cfg(feature = "gateway")]
+pub(crate) use self::acquisition::RecordStates;
 pub(crate) use self::acquisition::{
     AcknowledgeError, AcknowledgeType, Acknowledgement, AcquireMode, AcquiredRange,
 };
@@ -119,6 +121,12 @@ impl ShareDelivery {
         let mut stats: Vec<_> = groups.iter().map(|group| group.stats()).collect();
         stats.sort_unstable_by(|a, b| a.group.cmp(&b.group));
         stats
+    }
+
+    /// Returns `None` if the share-partition is not loaded. It then has no lock or back-off.
+    #[cfg(feature = "gateway")]
+    pub(super) fn record_states(&self, group: &str, id: TopicIdPartition) -> Option<RecordStates> {
+        self.find_group(group)?.find(id)?.record_states()
     }
 
     fn find_group(&self, name: &str) -> Option<Arc<Group>> {

@@ -169,6 +169,12 @@ impl SharePartition {
         (active.records.acquired_records(), active.records.waiting_records())
     }
 
+    #[cfg(feature = "gateway")]
+    pub(super) fn record_states(&self) -> Option<super::RecordStates> {
+        let Phase::Active(active) = &self.guarded.lock().phase else { return None };
+        Some(active.records.record_states())
+    }
+
     /// Ends the locks and back-offs that are due, runs `change`, starts writing what has changed,
     /// and wakes the waiting fetches if they may now get records. Also returns the last write.
     pub(super) fn change<T>(

@@ -155,6 +155,24 @@ impl ShareGroupError {
 }
 
 impl ShareGroupCommand {
+    /// A heartbeat of a member inside the broker. One that joins must name its topics.
+    #[cfg(feature = "gateway")]
+    pub(crate) fn heartbeat(
+        client: crate::coordinator::group_state::Client,
+        (group, member): (&str, &str),
+        epoch: i32,
+        topics: Option<&[String]>,
+    ) -> Self {
+        let text = |text: &str| StrBytes::from_string(text.to_owned());
+        let topics = topics.map(|names| names.iter().map(|name| text(name).into()).collect());
+        let request = ShareGroupHeartbeatRequest::default()
+            .with_group_id(text(group).into())
+            .with_member_id(text(member))
+            .with_member_epoch(epoch)
+            .with_subscribed_topic_names(topics);
+        Self::Heartbeat(Call { version: 1, client, request })
+    }
+
     pub(crate) fn group_id(&self) -> &str {
         match self {
             Self::Heartbeat(call) => &call.request.group_id,

@@ -132,7 +132,7 @@ fn add_batch(
             return Err("Renewing a lock needs version 2 and isRenewAck.");
         }
         let end = start.plus(run.len() as i64 * offsets_per_type);
-        list.push(Acknowledgement { offsets: start..end, kind });
+        list.push(Acknowledgement { offsets: start..end, kind, delivery_count: None });
         start = end;
     }
     Ok(())
@@ -183,7 +183,7 @@ mod tests {
             let mut list = Vec::new();
             if add_batch(&mut list, (first, last), &types, true).is_ok() {
                 let mut next = first;
-                for Acknowledgement { offsets, kind } in list {
+                for Acknowledgement { offsets, kind, .. } in list {
                     prop_assert_eq!(offsets.start.get(), next);
                     prop_assert_eq!(kind as u8, types[(next - first) as usize]);
                     next = offsets.end.get();

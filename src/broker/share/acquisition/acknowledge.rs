@@ -37,6 +37,9 @@ impl AcknowledgeType {
 pub(crate) struct Acknowledgement {
     pub(crate) offsets: Range<Offset>,
     pub(crate) kind: AcknowledgeType,
+    /// Restricts it to this delivery of the records, which must still be locked. It tells apart
+    /// workers that share a member.
+    pub(crate) delivery_count: Option<i16>,
 }
 
 /// Why none of a member's acknowledgements for a partition took effect.
@@ -71,7 +74,7 @@ impl Acquisitions {
             previous_end = offsets.end;
             self.check(member, acknowledgement, policy)?;
         }
-        for Acknowledgement { offsets, kind } in acknowledgements {
+        for Acknowledgement { offsets, kind, .. } in acknowledgements {
             for (offsets, status) in self.select(offsets.clone(), |_| true) {
                 self.counts.acknowledged[*kind as usize] += len(&offsets);
                 self.apply(*kind, offsets, status, policy, now);
@@ -97,9 +100,12 @@ impl Acquisitions {
     fn check(
         &self,
         member: &str,
-        Acknowledgement { offsets, kind }: &Acknowledgement,
+        Acknowledgement { offsets, kind, delivery_count }: &Acknowledgement,
         policy: &Policy,
     ) -> Result<(), AcknowledgeError> {
+        if delivery_count.is_some() && offsets.start < self.ranges.start() {
+            return Err(AcknowledgeError::NotAcquired(offsets.start));
+        }
         // With nothing in flight, Kafka reports a wrong state instead: a restart has the same look.
         if offsets.end > self.ranges.end() && self.ranges.count() > 0 {
             return Err(AcknowledgeError::NeverAcquired(offsets.start.max(self.ranges.end())));
@@ -107,6 +113,9 @@ impl Acquisitions {
         self.ranges.within(offsets.clone()).try_for_each(|(part, status)| match status.state {
             State::Acquired { .. } if !status.is_held_by(member) => {
                 Err(AcknowledgeError::OtherMember(part.start))
+            }
+            _ if delivery_count.is_some_and(|count| count != status.delivery_count) => {
+                Err(AcknowledgeError::NotAcquired(part.start))
             }
             State::Acquired { .. } if *kind == AcknowledgeType::Renew && !policy.renew_enabled => {
                 Err(AcknowledgeError::RenewDisabled)

@@ -62,6 +62,18 @@ pub(crate) struct DeliveryCounts {
     pub(crate) locks_expired: i64,
 }
 
+/// The numbers of records from the start offset on, by state.
+#[cfg(feature = "gateway")]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct RecordStates {
+    pub(crate) acquired: i64,
+    /// In back-off.
+    pub(crate) waiting: i64,
+    /// Their dead letters are not written yet.
+    pub(crate) archiving: i64,
+    pub(crate) archived: i64,
+}
+
 impl Acquisitions {
     /// Returns when the next lock or back-off ends.
     pub(super) fn next_deadline(&self) -> Option<Duration> {
@@ -108,6 +120,12 @@ impl Acquisitions {
     /// Returns the number of records in back-off.
     pub(super) fn waiting_records(&self) -> i64 {
         self.ranges.totals().waiting
+    }
+
+    #[cfg(feature = "gateway")]
+    pub(super) fn record_states(&self) -> RecordStates {
+        let &ranges::Totals { acquired, waiting, archiving, archived, .. } = self.ranges.totals();
+        RecordStates { acquired, waiting, archiving, archived }
     }
 
     /// Returns true if loading the durable state would lose no lock, back-off or dead letter.

@@ -82,6 +82,8 @@ pub(super) struct Totals {
     pub(super) acquired: i64,
     pub(super) waiting: i64,
     pub(super) archiving: i64,
+    /// Also counted as finished.
+    pub(super) archived: i64,
     pub(super) finished: i64,
     pub(super) finished_ranges: i64,
     /// Ranges that have been delivered and are not finished.
@@ -91,6 +93,9 @@ pub(super) struct Totals {
 impl Totals {
     /// Adds a range if `sign` is 1, and subtracts it if it is -1.
     fn count(&mut self, offsets: &Range<Offset>, status: &Status, sign: i64) {
+        if status.state == State::Archived {
+            self.archived += sign * len(offsets);
+        }
         let (records, ranges) = match status.state {
             State::Available if status.is_new() => return,
             State::Available => (&mut self.released, &mut self.unfinished_ranges),

@@ -68,7 +68,8 @@ impl Queue {
     }
 
     fn acknowledge(&mut self, range: Range<i64>, kind: AcknowledgeType) {
-        let acknowledgements = [Acknowledgement { offsets: offsets(range), kind }];
+        let acknowledgements =
+            [Acknowledgement { offsets: offsets(range), kind, delivery_count: None }];
         self.records.acknowledge("m", &acknowledgements, &self.policy, self.now).unwrap();
     }
 

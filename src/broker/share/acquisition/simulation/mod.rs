@@ -216,7 +216,7 @@ impl World {
                 Some(last) if last.offsets.end == offsets.start && self.below(4) > 0 => {
                     last.offsets.end = offsets.end;
                 }
-                _ => acknowledgements.push(Acknowledgement { offsets, kind }),
+                _ => acknowledgements.push(Acknowledgement { offsets, kind, delivery_count: None }),
             }
         }
         self.acknowledge(member, &acknowledgements);
@@ -290,7 +290,11 @@ impl World {
                 offsets(0..i64::MAX),
                 |it| matches!(it, State::Acquired { member, .. } if &**member == "a"),
             );
-            let accept = |(offsets, _)| Acknowledgement { offsets, kind: AcknowledgeType::Accept };
+            let accept = |(offsets, _)| Acknowledgement {
+                offsets,
+                kind: AcknowledgeType::Accept,
+                delivery_count: None,
+            };
             self.acknowledge("a", &Vec::from_iter(held.into_iter().map(accept)));
             self.now += Duration::from_secs(10);
             self.settle();
