@@ -18,6 +18,8 @@ use crate::broker::session::{Session, SessionFactory};
 use crate::config::{BrokerSettings, Layers};
 use crate::env::Shutdown;
 use crate::gateway::connections::Peer;
+use crate::gateway::service::dead_letters::Redrives;
+use crate::gateway::service::queue::Receivers;
 use crate::gateway::service::streams::StreamLimit;
 use crate::gateway::service::tasks::BackgroundTasks;
 
@@ -36,6 +38,8 @@ pub(super) struct Context {
     pub(super) request_bytes_max: usize,
     /// Live tails and gRPC streams.
     pub(super) streams: StreamLimit,
+    pub(super) receivers: Arc<Receivers>,
+    pub(super) redrives: Redrives,
     /// One permit for each handshake or password check that may compute at the same time.
     processors: Arc<Semaphore>,
 }
@@ -59,7 +63,19 @@ impl Context {
         let (processors, stopping) = (Arc::new(Semaphore::new(processors)), Shutdown::default());
         let tasks = BackgroundTasks::default();
         let streams = StreamLimit::new(layers, "highwater.gateway.streams.max");
-        Self { sessions, settings, stopping, tasks, request_bytes_max, streams, processors }
+        let receivers = Receivers::new(layers, Arc::clone(sessions.clock()), stopping.clone());
+        let redrives = Redrives::default();
+        Self {
+            sessions,
+            settings,
+            stopping,
+            tasks,
+            request_bytes_max,
+            streams,
+            receivers,
+            redrives,
+            processors,
+        }
     }
 
     /// The values of the settings, by name.

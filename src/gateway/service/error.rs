@@ -143,6 +143,7 @@ fn code_of_rejection(rejection: &BatchRejection) -> u32 {
     use BatchRejection::*;
     match rejection {
         TooLarge(_) | LargerThanSegment(_) => 413,
+        _ if rejection.is_target_denied() => 40301,
         InvalidRecord { .. } | InvalidTimestamp { .. } => 422,
         NoMemory => 503,
         // The gateway built the batch.

@@ -3,10 +3,13 @@
 
 pub(super) mod admin;
 pub(super) mod consumer;
+pub(super) mod dead_letters;
 pub(super) mod error;
 pub(super) mod produce;
+pub(super) mod queue;
 pub(super) mod quotas;
 pub(super) mod read;
+pub(super) mod schedules;
 pub(super) mod streams;
 pub(super) mod tasks;
 pub(super) mod transactions;

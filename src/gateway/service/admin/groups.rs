@@ -190,7 +190,7 @@ pub(crate) async fn delete_offsets(
     send(session, id, admin_requests::delete_offsets(id, topic, partitions)).await
 }
 
-pub(super) async fn send<T>(
+pub(crate) async fn send<T>(
     session: &Session,
     id: &str,
     request: AdminRequest<T>,

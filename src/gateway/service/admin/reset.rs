@@ -69,7 +69,21 @@ pub(crate) async fn reset_offsets(
         Err(error) => return Err(error),
     }
     let committed = lag::committed(session, id).await?;
-    let partitions = match scopes.as_slice() {
+    let planned = plan_resets(session, &scopes, &committed, target).await?;
+    if mode == Mode::Apply {
+        commit(session, id, &planned).await?;
+    }
+    Ok(planned.into_iter().map(OffsetReset::of).collect())
+}
+
+/// Plans the reset of the partitions in `scopes`, or else of those in `committed`.
+pub(crate) async fn plan_resets(
+    session: &Session,
+    scopes: &[TopicScope],
+    committed: &BTreeMap<(String, i32), i64>,
+    target: ResetTarget,
+) -> Result<Vec<PlannedReset>, ApiError> {
+    let partitions = match scopes {
         [] => committed.keys().map(|(topic, partition)| (topic.as_str(), *partition)).collect(),
         scopes => select(session, scopes)?,
     };
@@ -80,11 +94,7 @@ pub(crate) async fn reset_offsets(
     for topic in partitions.chunk_by(|a, b| a.0 == b.0) {
         session.authorize_topic(Operation::Read, TopicRef::Name(topic[0].0))?;
     }
-    let planned = plan_all(session, &partitions, &committed, target).await?;
-    if mode == Mode::Apply {
-        commit(session, id, &planned).await?;
-    }
-    Ok(planned.into_iter().map(OffsetReset::of).collect())
+    plan_all(session, &partitions, committed, target).await
 }
 
 /// The partitions in `scopes`, sorted and without duplicates.
@@ -172,7 +182,7 @@ async fn commit(session: &Session, id: &str, planned: &[PlannedReset]) -> Result
 }
 
 impl OffsetReset {
-    fn of(PlannedReset { current, offset, warning }: PlannedReset) -> Self {
+    pub(crate) fn of(PlannedReset { current, offset, warning }: PlannedReset) -> Self {
         Self {
             topic: current.topic,
             partition: current.partition.get(),

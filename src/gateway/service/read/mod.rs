@@ -1,5 +1,6 @@
 //! Reads records from partitions, doing the work of a Kafka consumer without its group.
 
+pub(super) mod batches;
 mod decode;
 pub(super) mod scan;
 pub(super) mod walk;

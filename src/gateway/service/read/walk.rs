@@ -151,7 +151,7 @@ pub(crate) fn copy(record: &StoredRecord<'_>) -> OwnedRecord {
     }
 }
 
-fn load(slice: &Slice) -> io::Result<Vec<u8>> {
+pub(crate) fn load(slice: &Slice) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::with_capacity(slice.len);
     for part in &slice.parts {
         match part {

@@ -1,0 +1,42 @@
+//! Loads and commits the positions of redrives.
+
+use super::DeadLetterTopic;
+use crate::broker::redrive::{Filter, Positions};
+use crate::broker::session::Session;
+use crate::coordinator::groups::{Client, admin_requests};
+use crate::gateway::service::CLIENT_ID;
+use crate::gateway::service::admin::groups;
+use crate::gateway::service::error::ApiError;
+use crate::gateway::service::queue::describe::visible_groups;
+use crate::types::{Offset, PartitionIndex};
+
+/// Loads the positions in the groups that the caller may describe.
+pub(super) async fn load(session: &Session, of: &DeadLetterTopic) -> Result<Positions, ApiError> {
+    let (group, mut positions) = (of.group.clone(), Positions::default());
+    let is_redrive = move |id: &str, _: &str| Positions::filter_of(&group, id).is_some();
+    for id in visible_groups(session, is_redrive).await? {
+        let topics = groups::send(session, &id, admin_requests::fetch_offsets(&id)).await?;
+        let offsets = topics.into_iter().find(|(topic, _)| **topic == *of.topic);
+        if let Some((filter, (_, offsets))) = Positions::filter_of(&of.group, &id).zip(offsets) {
+            positions.add(filter, offsets.into_iter().collect());
+        }
+    }
+    Ok(positions)
+}
+
+/// Records that everything below `offset` that matches `filter` has been redriven.
+pub(super) async fn commit(
+    session: &Session,
+    of: &DeadLetterTopic,
+    filter: &Filter,
+    (partition, offset): (PartitionIndex, Offset),
+) -> Result<(), ApiError> {
+    let id = Positions::group_id(&of.group, filter);
+    let host = format!("/{}", session.caller().address.ip());
+    let client = Client { id: CLIENT_ID.into(), host: host.into() };
+    let offsets = [(of.topic.to_string(), vec![(partition, offset)])];
+    let request = admin_requests::commit_offsets(&id, client, &offsets);
+    groups::send(session, &id, request).await.map_err(|error| {
+        ApiError::new(error.error_code, format!("cannot save the position in {id}: {error}"))
+    })
+}

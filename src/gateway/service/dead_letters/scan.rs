@@ -1,0 +1,191 @@
+//! Reads a dead-letter topic, and the records that its pointers refer to.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::remaining::Remaining;
+use crate::broker::OffsetQuery;
+use crate::broker::redrive::{Content, Letter, Location, SourceRange};
+use crate::broker::session::{Session, TopicRef};
+use crate::env::{BytePermit, Shutdown};
+use crate::gateway::service::admin::offsets;
+use crate::gateway::service::compute;
+use crate::gateway::service::error::ApiError;
+use crate::gateway::service::queue::{check_group_id, describe};
+use crate::gateway::service::read::{
+    OFFSET_OUT_OF_RANGE, PartitionRecords, Position, ReadOptions, find_offset, read,
+};
+use crate::log::{Isolation, OwnedRecord};
+use crate::security::acl::Operation;
+use crate::types::{Offset, PartitionIndex};
+
+const NO_DEAD_LETTER_TOPIC: u32 = 40411;
+
+/// After this time, a request ends with a cursor.
+const SCAN_TIME: Duration = Duration::from_secs(5);
+
+/// The limits of one read.
+const READ_RECORDS_MAX: usize = 1000;
+const READ_BYTES_MAX: usize = 256 << 10;
+
+/// The dead-letter topic of a group, which the caller may read.
+#[derive(Clone, Debug)]
+pub(crate) struct DeadLetterTopic {
+    pub(crate) group: String,
+    pub(crate) topic: Arc<str>,
+    partitions: usize,
+}
+
+/// The reading of one request.
+pub(super) struct Scan<'a> {
+    pub(super) session: &'a Session,
+    pub(super) of: &'a DeadLetterTopic,
+    stopping: &'a Shutdown,
+    deadline: Duration,
+    source: Option<(SourceRange, Option<BytePermit>)>,
+}
+
+/// Consecutive records of the dead-letter topic.
+pub(super) struct Records {
+    pub(super) records: Vec<OwnedRecord>,
+    pub(super) next_offset: Offset,
+    pub(super) _memory: Option<BytePermit>,
+}
+
+impl DeadLetterTopic {
+    /// `topic` overrides the group's `errors.deadletterqueue.topic.name`.
+    pub(crate) fn find(
+        session: &Session,
+        group: &str,
+        topic: Option<String>,
+    ) -> Result<Self, ApiError> {
+        check_group_id(group)?;
+        let topic = match topic {
+            Some(topic) => topic,
+            None => describe::dead_letter_topic(session, group)?.ok_or_else(|| {
+                let cause = format!("group {group} has no errors.deadletterqueue.topic.name");
+                ApiError::new(NO_DEAD_LETTER_TOPIC, format!("{cause}; name the topic with dlq"))
+            })?,
+        };
+        let metadata = session.metadata();
+        let found = metadata.topic_for(Operation::Read, TopicRef::Name(&topic))?;
+        let partitions = found.ok_or_else(|| ApiError::unknown_topic(&topic))?.partitions.len();
+        Ok(Self { group: group.to_owned(), topic: topic.into(), partitions })
+    }
+}
+
+impl<'a> Scan<'a> {
+    pub(super) fn new(session: &'a Session, of: &'a DeadLetterTopic, stop: &'a Shutdown) -> Self {
+        let deadline = session.clock().monotonic() + SCAN_TIME;
+        Self { session, of, stopping: stop, deadline, source: None }
+    }
+
+    pub(super) fn is_out_of_time(&self) -> bool {
+        self.stopping.is_requested() || self.deadline <= self.session.clock().monotonic()
+    }
+
+    /// The offsets that the topic has now.
+    pub(super) async fn offsets(&self) -> Result<Remaining, ApiError> {
+        let topic = &*self.of.topic;
+        let all: Vec<_> = (0..).take(self.of.partitions).map(|index| (topic, index)).collect();
+        let starts = offsets::find(self.session, &all, OffsetQuery::Earliest).await;
+        let ends = offsets::find(self.session, &all, OffsetQuery::Latest).await;
+        let mut remaining = Remaining::default();
+        for (index, (start, end)) in (0..).zip(starts.into_iter().zip(ends)) {
+            let range = Offset::new(start?.unwrap_or(0))..Offset::new(end?.unwrap_or(0));
+            remaining.0.insert(PartitionIndex::new(index), range);
+        }
+        Ok(remaining)
+    }
+
+    /// Reads a prefix of `range` that is not empty. It may have no records.
+    pub(super) async fn records(
+        &self,
+        partition: PartitionIndex,
+        range: Range<Offset>,
+    ) -> Result<Records, ApiError> {
+        let (topic, isolation) = (&self.of.topic, Isolation::ReadUncommitted);
+        let at = Position { topic: Arc::clone(topic), partition, offset: range.start };
+        let (mut records, next_offset, _memory) = match self.read(at, isolation).await {
+            Ok((read, memory)) => (read.records, read.next_offset, Some(memory)),
+            // The records were deleted meanwhile.
+            Err(error) if error.error_code == OFFSET_OUT_OF_RANGE => {
+                let query = OffsetQuery::Earliest;
+                let start = find_offset(self.session, topic, partition, query, isolation).await?;
+                (Vec::new(), start, None)
+            }
+            Err(error) => return Err(error),
+        };
+        if next_offset <= range.start {
+            let place = format!("partition {partition} of {topic} at offset {}", range.start);
+            return Err(ApiError::new(409, format!("{place} is hidden by the topic's delay")));
+        }
+        records.retain(|record| record.offset < range.end);
+        Ok(Records { records, next_offset: next_offset.min(range.end), _memory })
+    }
+
+    /// Returns `None` for a record that is no dead letter of the group.
+    pub(super) fn letter(&self, record: OwnedRecord) -> Option<Letter> {
+        Letter::parse(record).filter(|letter| letter.group == self.of.group)
+    }
+
+    /// Gives a pointer the key, value and headers of its record.
+    pub(super) async fn resolve(&mut self, letter: &mut Letter) -> Result<Content, ApiError> {
+        if !letter.is_pointer() {
+            return Ok(Content::Present);
+        }
+        let source = match self.source.take().filter(|(range, _)| range.covers(&letter.source)) {
+            Some(source) => source,
+            None => self.read_source(&letter.source).await?,
+        };
+        Ok(self.source.insert(source).0.resolve(letter))
+    }
+
+    async fn read_source(
+        &self,
+        at: &Location,
+    ) -> Result<(SourceRange, Option<BytePermit>), ApiError> {
+        let Location { topic, partition, offset } = at;
+        let position = Position { topic: (**topic).into(), partition: *partition, offset: *offset };
+        let (read, memory) = match self.read(position, Isolation::ReadCommitted).await {
+            Ok(read) => read,
+            // The record is not there, or is corrupt.
+            Err(error) if matches!(error.status().as_u16(), 404 | 416 | 422) => {
+                return Ok((SourceRange::outside_log(at), None));
+            }
+            Err(error) => {
+                let message = format!("a dead letter points to {at}: {error}");
+                return Err(ApiError::new(error.error_code, message));
+            }
+        };
+        if read.next_offset == *offset {
+            let (query, isolation) = (OffsetQuery::Latest, Isolation::ReadUncommitted);
+            if find_offset(self.session, topic, *partition, query, isolation).await? <= *offset {
+                return Ok((SourceRange::outside_log(at), None));
+            }
+        }
+        Ok((SourceRange::read(at, read.next_offset, read.records), Some(memory)))
+    }
+
+    async fn read(
+        &self,
+        position: Position,
+        isolation: Isolation,
+    ) -> Result<(PartitionRecords, BytePermit), ApiError> {
+        let (records_max, bytes_max, wait) = (READ_RECORDS_MAX, READ_BYTES_MAX, Duration::ZERO);
+        let options = ReadOptions { records_max, bytes_max, wait, isolation, filter: None };
+        let mut read = read(self.session, &[position], options, self.stopping).await?;
+        Ok((read.partitions.remove(0)?, read.memory))
+    }
+}
+
+/// Applies filters to `letter`, off the async thread if it is large.
+pub(super) async fn examine<R: Send + Sync + 'static, T: Send + 'static>(
+    rules: &Arc<R>,
+    letter: Letter,
+    check: impl FnOnce(&R, &Letter) -> T + Send + 'static,
+) -> (T, Letter) {
+    let rules = Arc::clone(rules);
+    compute(letter.record.memory_bytes(), move || (check(&rules, &letter), letter)).await
+}

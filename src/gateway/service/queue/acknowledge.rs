@@ -1,0 +1,127 @@
+//! Acknowledges deliveries by their receipts.
+//!
+//! The broker applies the acknowledgements for one partition together or not at all. Each receipt
+//! has a result of its own here, so those of a partition that fails are sent again one by one.
+
+use futures_util::future::join_all;
+
+use super::receive::RECORDS_MAX;
+use super::receiver::{Partitions, Receiver};
+use super::{Receipt, Receivers, lock_not_held};
+use crate::broker::session::Session;
+use crate::broker::share::{AcknowledgeType, SharePartitionError, ShareRequestError};
+use crate::gateway::service::error::ApiError;
+use crate::security::acl::{Operation, Resource};
+use crate::types::Timestamp;
+
+/// What a worker says about a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// It is finished.
+    Accept,
+    /// It is delivered again, up to the delivery limit.
+    Release,
+    /// The group gives up on it.
+    Reject,
+    /// Its lock starts again.
+    Renew,
+}
+
+/// After a renewal, when the lock expires.
+type Outcome = Result<Option<Timestamp>, ApiError>;
+
+/// One acknowledgement, with its place in the request.
+#[derive(Clone, Copy)]
+struct Item {
+    index: usize,
+    receipt: Receipt,
+    verdict: Verdict,
+}
+
+impl Receivers {
+    /// Returns a result for each acknowledgement, in order, once they are durable. After a
+    /// retriable error, it may or may not have taken effect.
+    pub(crate) async fn acknowledge(
+        &self,
+        session: &Session,
+        group: &str,
+        acknowledgements: &[(Receipt, Verdict)],
+    ) -> Result<Vec<Outcome>, ApiError> {
+        session.authorize(Operation::Read, Resource::group(group))?;
+        if acknowledgements.len() > RECORDS_MAX {
+            let message = format!("one request acknowledges at most {RECORDS_MAX} records");
+            return Err(ApiError::new(422, message));
+        }
+        let item = |(index, &(receipt, verdict))| Item { index, receipt, verdict };
+        let mut items: Vec<_> = acknowledgements.iter().enumerate().map(item).collect();
+        items.sort_by_key(|item| item.receipt);
+        let is_same_partition = |a: &Item, b: &Item| {
+            (a.receipt.member, a.receipt.partition) == (b.receipt.member, b.receipt.partition)
+        };
+        let mut partitions = Vec::new();
+        for items in items.chunk_by(is_same_partition) {
+            partitions.push(self.acknowledge_partition(session, group, items));
+        }
+        let mut outcomes: Vec<Outcome> = vec![Ok(None); items.len()];
+        for (item, outcome) in items.iter().zip(join_all(partitions).await.into_iter().flatten()) {
+            outcomes[item.index] = outcome;
+        }
+        Ok(outcomes)
+    }
+
+    /// Returns an outcome for each item, in order.
+    async fn acknowledge_partition(
+        &self,
+        session: &Session,
+        group: &str,
+        items: &[Item],
+    ) -> Vec<Outcome> {
+        let Some(receiver) = self.find(session, group, items[0].receipt.member) else {
+            return vec![Err(lock_not_held()); items.len()];
+        };
+        let now = session.clock().wall();
+        let results = match send(session, &receiver, items).await {
+            Ok(Err(SharePartitionError::Acknowledge(_))) if items.len() > 1 => {
+                let mut singles = Vec::new();
+                for item in items.chunks(1) {
+                    singles.push(send(session, &receiver, item));
+                }
+                join_all(singles).await
+            }
+            result => vec![result; items.len()],
+        };
+        let outcome = |(item, result): (&Item, Sent)| {
+            let lock_ms = result.map_err(|error| match error {
+                ShareRequestError::SessionNotFound => lock_not_held(),
+                other => other.into(),
+            })??;
+            if item.verdict != Verdict::Renew {
+                receiver.activity.lock().remove_lock();
+                return Ok(None);
+            }
+            receiver.add_locks(0, lock_ms);
+            Ok(Some(Timestamp::new(now.get() + i64::from(lock_ms))))
+        };
+        items.iter().zip(results).map(outcome).collect()
+    }
+}
+
+/// The lock duration in milliseconds.
+type Sent = Result<Result<i32, SharePartitionError>, ShareRequestError>;
+
+/// `items` belong to one partition.
+async fn send(session: &Session, receiver: &Receiver, items: &[Item]) -> Sent {
+    let acknowledgements = items.iter().map(|item| {
+        item.receipt.acknowledgement(match item.verdict {
+            Verdict::Accept => AcknowledgeType::Accept,
+            Verdict::Release => AcknowledgeType::Release,
+            Verdict::Reject => AcknowledgeType::Reject,
+            Verdict::Renew => AcknowledgeType::Renew,
+        })
+    });
+    let id = items[0].receipt.partition;
+    let partitions = Partitions::from([(id, Ok(acknowledgements.collect()))]);
+    let response = receiver.request(session, partitions, None).finish().await?;
+    let error = response.partitions.get(&id).and_then(|it| it.acknowledge_error);
+    Ok(error.map_or(Ok(response.lock_duration_ms), Err))
+}

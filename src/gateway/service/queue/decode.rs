@@ -1,0 +1,189 @@
+//! Copies the acquired records out of their batches, within the memory budget. Blocks on files.
+
+use std::collections::HashMap;
+use std::io;
+use std::ops::{ControlFlow, Range};
+use std::sync::Arc;
+
+use super::receiver::Partitions;
+use super::{Delivery, Receipt, Received};
+use crate::broker::share::{
+    AcknowledgeType, SharePartitionResponse, ShareResponse, TopicIdPartition,
+};
+use crate::env::{ByteBudget, BytePermit};
+use crate::gateway::service::error::ApiError;
+use crate::gateway::service::read::walk::{content_and_overhead, copy, load, too_large};
+use crate::log::{OwnedRecord, Slice, StoredBatch, scan_batches, visit_batch};
+use crate::types::{Offset, Timestamp, TopicId, Uuid};
+
+pub(super) struct Decoder {
+    pub(super) member: Uuid,
+    pub(super) topics: HashMap<TopicId, Arc<str>>,
+    pub(super) lock_expires_at: Timestamp,
+    /// The limit on the memory of the records. A larger first record is returned alone.
+    pub(super) bytes_max: usize,
+    pub(super) pool: Arc<ByteBudget>,
+}
+
+pub(super) struct Decoded {
+    pub(super) received: Received,
+    /// The acknowledgements for the acquired offsets that are not in `received`. A record that
+    /// cannot be read is released, so the delivery limit ends its attempts.
+    pub(super) undelivered: Partitions,
+    /// The first failure.
+    pub(super) error: Option<ApiError>,
+}
+
+/// The memory of the copies so far.
+struct Usage {
+    permit: BytePermit,
+    /// The size of the batches that are being decoded.
+    batch_bytes: usize,
+    record_bytes: usize,
+}
+
+/// What was read from one partition.
+#[derive(Default)]
+struct Copies {
+    /// In ascending order.
+    records: Vec<OwnedRecord>,
+    /// The offsets that were read in full. Those without a copy have no record.
+    complete: Vec<Range<Offset>>,
+    failure: Option<io::Error>,
+}
+
+impl Decoder {
+    pub(super) fn decode(
+        self,
+        response: ShareResponse,
+        memory: Result<BytePermit, ApiError>,
+    ) -> Decoded {
+        let mut error = memory.as_ref().err().cloned();
+        let has_memory = memory.is_ok();
+        let permit = memory.unwrap_or_else(|_| self.pool.empty_permit());
+        let mut usage = Usage { permit, batch_bytes: 0, record_bytes: 0 };
+        let (mut deliveries, mut undelivered) = (Vec::new(), Partitions::new());
+        for (id, fetched) in response.partitions {
+            // The session can still have a topic that was deleted and created again.
+            let Some(topic) = self.topics.get(&id.topic_id) else { continue };
+            let receipts = self.receipts(id, &fetched);
+            let Copies { records, complete, failure } = match has_memory {
+                true => self.copy_all(&fetched.records, &receipts, &mut usage),
+                false => Copies::default(),
+            };
+            let failure = failure.map(|cause| unreadable(topic, &receipts, &complete, &cause));
+            error = error.or(fetched.fetch_error.map(ApiError::from)).or(failure);
+            let (mut records, mut missing) = (records.into_iter().peekable(), Vec::new());
+            for receipt in receipts {
+                match records.next_if(|record| record.offset == receipt.offset) {
+                    Some(record) => deliveries.push(self.delivery(topic, receipt, record)),
+                    None if covers(&complete, receipt.offset) => {
+                        missing.push(receipt.acknowledgement(AcknowledgeType::Gap));
+                    }
+                    None => missing.push(receipt.acknowledgement(AcknowledgeType::Release)),
+                }
+            }
+            undelivered.extend((!missing.is_empty()).then_some((id, Ok(missing))));
+        }
+        usage.permit.resize(usage.record_bytes);
+        Decoded { received: Received { deliveries, memory: usage.permit }, undelivered, error }
+    }
+
+    /// One for each acquired offset, in ascending order.
+    fn receipts(&self, id: TopicIdPartition, fetched: &SharePartitionResponse) -> Vec<Receipt> {
+        let receipts = fetched.acquired.iter().flat_map(|range| {
+            let offsets = (range.offsets.start.get()..range.offsets.end.get()).map(Offset::new);
+            let (member, delivery_count) = (self.member, range.delivery_count);
+            offsets.map(move |offset| Receipt { member, partition: id, offset, delivery_count })
+        });
+        receipts.collect()
+    }
+
+    fn copy_all(&self, batches: &Slice, receipts: &[Receipt], usage: &mut Usage) -> Copies {
+        let mut copies = Copies::default();
+        let (Some(first), Some(last)) = (receipts.first(), receipts.last()) else { return copies };
+        let bytes = match load(batches) {
+            Ok(bytes) => bytes,
+            Err(error) => return Copies { failure: Some(error), ..copies },
+        };
+        usage.batch_bytes = bytes.len();
+        let mut remaining = first.offset..last.offset.plus(1);
+        for (_, batch) in scan_batches(&bytes) {
+            let end = batch.last_offset().plus(1).clamp(remaining.start, remaining.end);
+            let offsets = remaining.start..end;
+            match self.copy_batch(&batch, &offsets, receipts, usage, &mut copies.records) {
+                Ok(()) => copies.complete.push(offsets),
+                Err(error) => copies.failure = copies.failure.or(Some(error)),
+            }
+            remaining.start = end;
+        }
+        copies
+    }
+
+    fn copy_batch(
+        &self,
+        batch: &StoredBatch<'_>,
+        offsets: &Range<Offset>,
+        receipts: &[Receipt],
+        usage: &mut Usage,
+        records: &mut Vec<OwnedRecord>,
+    ) -> io::Result<()> {
+        let mut result = Ok(());
+        let _ = visit_batch(batch, offsets, &self.pool, &mut |record| {
+            if receipts.binary_search_by_key(&record.offset, |it| it.offset).is_err() {
+                return ControlFlow::Continue(());
+            }
+            let (content, overhead) = content_and_overhead(&record);
+            result = self.admit(size_of::<Delivery>() + content + overhead, usage);
+            if result.is_err() {
+                return ControlFlow::Break(());
+            }
+            records.push(copy(&record));
+            ControlFlow::Continue(())
+        })?;
+        result
+    }
+
+    fn admit(&self, bytes: usize, usage: &mut Usage) -> io::Result<()> {
+        let total = usage.record_bytes + bytes;
+        if usage.batch_bytes + bytes > self.pool.limit_bytes() {
+            return Err(too_large());
+        }
+        let is_full = usage.record_bytes > 0 && total > self.bytes_max;
+        if is_full || !usage.permit.try_grow(usage.batch_bytes + total) {
+            return Err(io::ErrorKind::OutOfMemory.into());
+        }
+        usage.record_bytes = total;
+        Ok(())
+    }
+
+    fn delivery(&self, topic: &Arc<str>, receipt: Receipt, record: OwnedRecord) -> Delivery {
+        Delivery {
+            receipt,
+            topic: Arc::clone(topic),
+            partition: receipt.partition.partition,
+            record,
+            delivery_count: receipt.delivery_count,
+            lock_expires_at: self.lock_expires_at,
+        }
+    }
+}
+
+fn covers(ranges: &[Range<Offset>], offset: Offset) -> bool {
+    ranges.iter().any(|range| range.contains(&offset))
+}
+
+fn unreadable(
+    topic: &str,
+    receipts: &[Receipt],
+    complete: &[Range<Offset>],
+    cause: &io::Error,
+) -> ApiError {
+    match receipts.iter().find(|receipt| !covers(complete, receipt.offset)) {
+        Some(Receipt { partition, offset, .. }) if cause.kind() != io::ErrorKind::OutOfMemory => {
+            let place = format!("partition {} of {topic} at offset {offset}", partition.partition);
+            ApiError::new(422, format!("cannot read {place}, so it was released: {cause}"))
+        }
+        _ => ApiError::no_memory(),
+    }
+}

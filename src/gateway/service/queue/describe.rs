@@ -1,0 +1,188 @@
+//! Lists and describes share groups.
+
+use futures_util::StreamExt as _;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::unknown_queue;
+use crate::broker::OffsetQuery;
+use crate::broker::session::{Session, TopicRef};
+use crate::coordinator::group_shard::GroupShard;
+use crate::coordinator::runtime::ShardView;
+use crate::coordinator::share::{ShareGroupCommand, ShareGroupReply};
+use crate::gateway::service::admin::configs::{self, ConfigOwner};
+use crate::gateway::service::admin::groups::{AssignedPartition, GroupMember, UNKNOWN_GROUP};
+use crate::gateway::service::admin::offsets;
+use crate::gateway::service::error::ApiError;
+use crate::security::acl::{Operation, Resource};
+use crate::types::Offset;
+use crate::types::error_code::ErrorCode;
+
+const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+
+/// How many groups of a list are described at the same time.
+const GROUPS_IN_FLIGHT_MAX: usize = 16;
+
+/// A share group, without the topics that the caller may not describe.
+#[derive(Clone, Debug)]
+pub(crate) struct Queue {
+    pub(crate) group: String,
+    pub(crate) state: String,
+    /// Also `None` if the caller may not describe the group's configs.
+    pub(crate) dead_letter_topic: Option<String>,
+    /// Sorted by id.
+    pub(crate) members: Vec<GroupMember>,
+    /// Sorted by topic and partition.
+    pub(crate) partitions: Vec<QueuePartition>,
+}
+
+/// The progress of a share group in one partition.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub(crate) struct QueuePartition {
+    pub(crate) topic: String,
+    pub(crate) partition: i32,
+    /// Every record below it is finished. Null until the first fetch or a reset.
+    pub(crate) start_offset: Option<i64>,
+    /// Null if the partition is offline.
+    pub(crate) end_offset: Option<i64>,
+    /// The records that are not finished, including those in flight.
+    pub(crate) lag: Option<i64>,
+    /// The records that workers have locked.
+    pub(crate) in_flight: i64,
+    pub(crate) in_backoff: i64,
+    /// The records that the group has given up on, and whose dead letter is not written yet.
+    pub(crate) awaiting_dead_letter: i64,
+    /// The records from the start offset on that were given up on or skipped. Null while no worker
+    /// uses the partition.
+    pub(crate) archived: Option<i64>,
+}
+
+/// The share groups that the caller may describe, sorted by id.
+pub(crate) async fn list(session: &Session) -> Result<Vec<Queue>, ApiError> {
+    let ids = visible_groups(session, |_, group_type| group_type == "share").await?;
+    let described = futures_util::stream::iter(ids).map(|id| {
+        let session = session.clone();
+        async move { describe(&session, &id).await }
+    });
+    let (mut described, mut queues) = (described.buffered(GROUPS_IN_FLIGHT_MAX), Vec::new());
+    while let Some(queue) = described.next().await {
+        match queue {
+            // It was deleted after it was listed.
+            Err(error) if error.error_code == UNKNOWN_GROUP => {}
+            queue => queues.push(queue?),
+        }
+    }
+    Ok(queues)
+}
+
+pub(crate) async fn describe(session: &Session, group: &str) -> Result<Queue, ApiError> {
+    let (state, members) = members(session, group).await?;
+    let partitions = partitions(session, group).await?;
+    let may_see_configs = session.allows(Operation::DescribeConfigs, Resource::group(group));
+    let dead_letter_topic = if may_see_configs { dead_letter_topic(session, group)? } else { None };
+    Ok(Queue { group: group.to_owned(), state, dead_letter_topic, members, partitions })
+}
+
+/// The group need not exist.
+pub(in crate::gateway::service) fn dead_letter_topic(
+    session: &Session,
+    group: &str,
+) -> Result<Option<String>, ApiError> {
+    let configs = configs::describe(session, &ConfigOwner::Group(group.to_owned()))?;
+    let entry = configs.into_iter().find(|entry| entry.name == DEAD_LETTER_TOPIC);
+    Ok(entry.and_then(|entry| entry.value).filter(|topic| !topic.is_empty()))
+}
+
+/// The sorted ids of the groups that the caller may describe, selected by their id and type.
+pub(in crate::gateway::service) async fn visible_groups(
+    session: &Session,
+    is_wanted: impl Fn(&str, &str) -> bool + Send + Sync + 'static,
+) -> Result<Vec<String>, ApiError> {
+    let viewer = session.clone();
+    let visit = move |ids: &mut Vec<String>, shard: &ShardView<'_, GroupShard>| {
+        let groups = shard.machine.summaries(shard.hard).filter(|group| {
+            is_wanted(group.id, group.group_type)
+                && viewer.allows(Operation::Describe, Resource::group(group.id))
+        });
+        ids.extend(groups.map(|group| group.id.to_owned()));
+    };
+    let (mut ids, shards) = session.fold_shards(Vec::new(), visit).await;
+    for shard in shards {
+        let durable = async { shard?.durable().await };
+        durable.await.map_err(|error| ApiError::new(503, error))?;
+    }
+    ids.sort_unstable();
+    Ok(ids)
+}
+
+/// Also returns the state of the group.
+pub(super) async fn members(
+    session: &Session,
+    group: &str,
+) -> Result<(String, Vec<GroupMember>), ApiError> {
+    if session.authorize(Operation::Describe, Resource::group(group)).is_err() {
+        return Err(unknown_queue(group));
+    }
+    let reply = session.share_group_request(ShareGroupCommand::Describe(group.into()))?.await?;
+    let ShareGroupReply::Describe(described) = reply else {
+        unreachable!("the group coordinator's reply matches the command")
+    };
+    match ErrorCode::from_number(described.error_code).filter(|code| code.is_error()) {
+        None => {}
+        Some(ErrorCode::GroupIdNotFound) => return Err(unknown_queue(group)),
+        Some(code) => return Err(ApiError::new(503, code.text())),
+    }
+    let (metadata, mut members) = (session.metadata(), Vec::new());
+    for member in &described.members {
+        let topics = member.assignment.topic_partitions.iter();
+        let topics = topics
+            .filter(|it| metadata.topic_for_describe(TopicRef::Name(&it.topic_name)).is_some());
+        let assigned = topics.flat_map(|it| {
+            let partitions = it.partitions.iter();
+            partitions
+                .map(|&partition| AssignedPartition { topic: it.topic_name.to_string(), partition })
+        });
+        let mut assignment: Vec<_> = assigned.collect();
+        assignment.sort_unstable();
+        members.push(GroupMember {
+            member_id: member.member_id.to_string(),
+            instance_id: None,
+            client_id: member.client_id.to_string(),
+            client_host: member.client_host.to_string(),
+            uses_classic_protocol: false,
+            assignment,
+        });
+    }
+    members.sort_unstable_by(|a, b| a.member_id.cmp(&b.member_id));
+    Ok((described.group_state.to_string(), members))
+}
+
+pub(super) async fn partitions(
+    session: &Session,
+    group: &str,
+) -> Result<Vec<QueuePartition>, ApiError> {
+    let group = session.share_group_for_describe(group)?;
+    let topics = group.select_all().await?;
+    let mut names = Vec::new();
+    for topic in &topics {
+        names.extend(topic.partitions().iter().map(|it| (topic.topic().0.as_str(), it.get())));
+    }
+    let (positions, states) = (group.offsets(&topics).await?, group.record_states(&topics));
+    let ends = offsets::find(session, &names, OffsetQuery::Latest).await;
+    let rows = names.into_iter().zip(positions).zip(states).zip(ends);
+    let rows = rows.map(|((((topic, partition), position), states), end)| {
+        let (position, counts) = (position.ok(), states.unwrap_or_default());
+        QueuePartition {
+            topic: topic.to_owned(),
+            partition,
+            start_offset: position.and_then(|it| it.start_offset).map(Offset::get),
+            end_offset: end.ok().flatten(),
+            lag: position.and_then(|it| it.lag),
+            in_flight: counts.acquired,
+            in_backoff: counts.waiting,
+            awaiting_dead_letter: counts.archiving,
+            archived: states.map(|it| it.archived),
+        }
+    });
+    Ok(rows.collect())
+}

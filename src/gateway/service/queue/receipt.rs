@@ -1,0 +1,81 @@
+//! Names one delivery of one record to one receiver.
+//!
+//! Its text is URL-safe base64 of: member id (16 bytes), topic id (16), partition (4), offset (8),
+//! delivery count (2). It is no secret, because it counts only from the receiver's principal, and
+//! it has no version, because no receiver outlives the process.
+
+use std::fmt;
+use std::str::FromStr;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bytes::Buf as _;
+
+use crate::broker::share::{AcknowledgeType, Acknowledgement, TopicIdPartition};
+use crate::gateway::service::error::ApiError;
+use crate::types::{Offset, PartitionIndex, Uuid};
+
+const BYTES: usize = 46;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Receipt {
+    pub(super) member: Uuid,
+    pub(super) partition: TopicIdPartition,
+    pub(super) offset: Offset,
+    pub(super) delivery_count: i16,
+}
+
+impl Receipt {
+    pub(super) fn acknowledgement(self, kind: AcknowledgeType) -> Acknowledgement {
+        let offsets = self.offset..self.offset.plus(1);
+        Acknowledgement { offsets, kind, delivery_count: Some(self.delivery_count) }
+    }
+}
+
+impl fmt::Display for Receipt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let fields: [&[u8]; 5] = [
+            &self.member.to_bytes(),
+            &self.partition.topic_id.to_bytes(),
+            &self.partition.partition.get().to_be_bytes(),
+            &self.offset.get().to_be_bytes(),
+            &self.delivery_count.to_be_bytes(),
+        ];
+        f.write_str(&URL_SAFE_NO_PAD.encode(fields.concat()))
+    }
+}
+
+impl FromStr for Receipt {
+    type Err = ApiError;
+
+    fn from_str(text: &str) -> Result<Self, ApiError> {
+        let mut bytes = [0; BYTES];
+        if URL_SAFE_NO_PAD.decode_slice(text, &mut bytes) != Ok(BYTES) {
+            return Err(ApiError::new(422, "this is not a receipt that a receive has returned"));
+        }
+        let mut fields = &bytes[..];
+        let member = Uuid::from_bytes(fields.get_u128().to_be_bytes());
+        let topic_id = Uuid::from_bytes(fields.get_u128().to_be_bytes());
+        let partition = PartitionIndex::new(fields.get_i32());
+        let (offset, delivery_count) = (Offset::new(fields.get_i64()), fields.get_i16());
+        let partition = TopicIdPartition { topic_id, partition };
+        Ok(Self { member, partition, offset, delivery_count })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn a_text_is_refused_or_read_back_unchanged(text in "[A-Za-z0-9_-]{60,63}[AQgw]|.{0,70}") {
+            match text.parse::<Receipt>() {
+                Ok(receipt) => prop_assert_eq!(receipt.to_string(), text),
+                Err(error) => prop_assert_eq!(error.error_code, 422),
+            }
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! Acquires records, with a long poll.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::decode::{Decoded, Decoder};
+use super::membership::Layout;
+use super::receiver::{NO_RECORDS, Partitions, PrepareError, Receiver, ReceiverKey};
+use super::{Receipt, Receivers, check_group_id};
+use crate::broker::off_thread;
+use crate::broker::session::{Session, TopicRef};
+use crate::broker::share::{ShareFetch, ShareFetchLimits, ShareRequestError, ShareResponse};
+use crate::env::{BytePermit, Pool};
+use crate::gateway::service::error::ApiError;
+use crate::gateway::service::{quotas, reserve};
+use crate::log::OwnedRecord;
+use crate::security::acl::{Operation, Resource};
+use crate::types::{PartitionIndex, Timestamp};
+
+/// Larger values of [`Receive`] are lowered to these.
+pub(super) const RECORDS_MAX: usize = 1000;
+const BYTES_MAX: usize = 16 << 20;
+const WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// One receive returns at most this fraction (1/n) of its memory pool, or else a single record.
+const POOL_SHARE: usize = 8;
+
+const TOPICS_MAX: usize = 100;
+const NAME_BYTES_MAX: usize = 255;
+
+/// A request for records.
+#[derive(Clone, Debug)]
+pub(crate) struct Receive {
+    pub(crate) group: String,
+    pub(crate) topics: Vec<String>,
+    /// Gives the caller a member of its own, which it can close without affecting other workers.
+    pub(crate) receiver: Option<String>,
+    pub(crate) records_max: usize,
+    /// The limit on the stored batches that contain the records. A larger first one is used alone.
+    pub(crate) bytes_max: usize,
+    /// How long to wait for a first record.
+    pub(crate) wait: Duration,
+}
+
+#[derive(Debug)]
+pub(crate) struct Received {
+    pub(crate) deliveries: Vec<Delivery>,
+    /// The memory of the records. Keep it for as long as them.
+    pub(crate) memory: BytePermit,
+}
+
+/// A record that is locked for the caller.
+#[derive(Debug)]
+pub(crate) struct Delivery {
+    pub(crate) receipt: Receipt,
+    pub(crate) topic: Arc<str>,
+    pub(crate) partition: PartitionIndex,
+    pub(crate) record: OwnedRecord,
+    /// 1 for the first delivery.
+    pub(crate) delivery_count: i16,
+    pub(crate) lock_expires_at: Timestamp,
+}
+
+impl Receivers {
+    /// Locks and returns available records. The wait also ends at shutdown, or if the receiver is
+    /// closed. If this is cancelled, the locks that it has taken expire.
+    pub(crate) async fn receive(
+        self: &Arc<Self>,
+        session: &Session,
+        request: Receive,
+    ) -> Result<Received, ApiError> {
+        let pool = session.memory_pool(Pool::DecodedRequests);
+        let limits = request.limits(pool.limit_bytes() / POOL_SHARE);
+        let key = request.into_key(session)?;
+        let layout = authorize(session, &key)?;
+        let receiver = self.open(session, key)?;
+        let fetched = tokio::select! {
+            biased;
+            () = self.stopping.requested() => None,
+            fetched = self.fetch(session, &receiver, &layout, limits) => fetched?,
+        };
+        match fetched {
+            Some(response) => deliver(session, &receiver, &layout, response).await,
+            None => Ok(Received { deliveries: Vec::new(), memory: pool.empty_permit() }),
+        }
+    }
+
+    /// Returns `None` if another request has closed the receiver.
+    async fn fetch(
+        &self,
+        session: &Session,
+        receiver: &Receiver,
+        layout: &Layout,
+        limits: ShareFetchLimits,
+    ) -> Result<Option<ShareResponse>, ApiError> {
+        let (session, fetch) =
+            (quotas::metered(session, 0), ShareFetch { limits, forgotten: Vec::new() });
+        let fetched = match receiver.prepare(layout).await {
+            Ok(()) => receiver.request(&session, Partitions::new(), Some(fetch)).finish().await,
+            Err(PrepareError::Group(error)) => return Err(error),
+            Err(PrepareError::Session(error)) => Err(error),
+        };
+        match fetched {
+            Ok(response) => Ok(Some(response)),
+            Err(_) if receiver.closed.is_requested() => Ok(None),
+            Err(error) => {
+                if error != ShareRequestError::Denied {
+                    self.discard(receiver);
+                }
+                Err(error.into())
+            }
+        }
+    }
+}
+
+impl Receive {
+    fn limits(&self, memory_bytes: usize) -> ShareFetchLimits {
+        ShareFetchLimits {
+            wait: self.wait.min(WAIT_MAX),
+            bytes_max: self.bytes_max.min(BYTES_MAX).min(memory_bytes).max(1),
+            records_max: self.records_max.clamp(1, RECORDS_MAX) as i64,
+            ..NO_RECORDS
+        }
+    }
+
+    fn into_key(self, session: &Session) -> Result<ReceiverKey, ApiError> {
+        let Self { group, mut topics, receiver: name, .. } = self;
+        check_group_id(&group)?;
+        if !(1..=TOPICS_MAX).contains(&topics.len()) {
+            return Err(ApiError::new(422, format!("name 1 to {TOPICS_MAX} topics")));
+        }
+        if name.as_ref().is_some_and(|name| name.len() > NAME_BYTES_MAX) {
+            let message = format!("the name of a receiver has at most {NAME_BYTES_MAX} bytes");
+            return Err(ApiError::new(422, message));
+        }
+        topics.sort_unstable();
+        topics.dedup();
+        Ok(ReceiverKey { principal: session.caller().principal.clone(), group, topics, name })
+    }
+}
+
+/// Checks the rights on the group and the topics, and looks the topics up.
+fn authorize(session: &Session, key: &ReceiverKey) -> Result<Layout, ApiError> {
+    session.authorize(Operation::Read, Resource::group(&key.group))?;
+    let metadata = session.metadata();
+    let find = |name: &String| {
+        let topic = metadata.topic_for(Operation::Read, TopicRef::Name(name))?;
+        let topic = topic.ok_or_else(|| ApiError::unknown_topic(name))?;
+        Ok((topic.id, topic.partitions.len()))
+    };
+    key.topics.iter().map(find).collect()
+}
+
+/// Copies the acquired records, and hands back those that cannot be returned. An error is reported
+/// only if there is no record to return.
+async fn deliver(
+    session: &Session,
+    receiver: &Receiver,
+    layout: &Layout,
+    response: ShareResponse,
+) -> Result<Received, ApiError> {
+    let (clock, pool) = (session.clock(), session.memory_pool(Pool::DecodedRequests));
+    let (bytes, lock_ms) = (response.record_bytes(), response.lock_duration_ms);
+    let lock_expires_at = Timestamp::new(clock.wall().get() + i64::from(lock_ms));
+    let names = receiver.key.topics.iter().map(|name| Arc::from(name.as_str()));
+    let memory = match bytes {
+        0 => Ok(pool.empty_permit()),
+        // The batches and the copies of their records.
+        _ => reserve(session, Pool::DecodedRequests, pool.limit_bytes().min(2 * bytes)).await,
+    };
+    let decoder = Decoder {
+        member: receiver.id,
+        topics: layout.iter().map(|(id, _)| *id).zip(names).collect(),
+        lock_expires_at,
+        bytes_max: pool.limit_bytes() / POOL_SHARE,
+        pool,
+    };
+    let work = move || decoder.decode(response, memory);
+    let Decoded { received, undelivered, error } =
+        if bytes == 0 { work() } else { off_thread(work).await };
+    if !undelivered.is_empty() {
+        // If this fails, their locks expire.
+        drop(receiver.request(session, undelivered, None));
+    }
+    if received.deliveries.is_empty() {
+        return error.map_or(Ok(received), Err);
+    }
+    receiver.add_locks(received.deliveries.len(), lock_ms);
+    Ok(received)
+}

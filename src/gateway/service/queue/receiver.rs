@@ -1,0 +1,200 @@
+//! One share group member, and its share session.
+//!
+//! Any number of requests use a receiver at the same time. Each takes its session epoch and reaches
+//! the broker under one short lock, and then waits by itself, so a long poll delays nothing else.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use super::membership::{Layout, Membership};
+use crate::broker::Step;
+use crate::broker::session::Session;
+use crate::broker::share::{
+    AcquireMode, ShareFetch, ShareFetchLimits, SharePartitionRequest, ShareRequest,
+    ShareRequestError, ShareResponse, TopicIdPartition,
+};
+use crate::env::{BytePermit, Random, Shutdown, SystemRandom};
+use crate::gateway::service::error::ApiError;
+use crate::gateway::service::open_session;
+use crate::security::Principal;
+use crate::types::{PartitionIndex, Uuid};
+
+/// The session epochs that open and close a share session.
+const INITIAL_EPOCH: i32 = 0;
+const FINAL_EPOCH: i32 = -1;
+
+/// The limits of a fetch that only changes the partitions of the session.
+pub(super) const NO_RECORDS: ShareFetchLimits = ShareFetchLimits {
+    wait: Duration::ZERO,
+    bytes_min: 1,
+    bytes_max: 0,
+    records_max: 0,
+    batch_size: i64::MAX,
+    mode: AcquireMode::RecordLimit,
+};
+
+/// The requests that agree in all of this share a receiver.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct ReceiverKey {
+    pub(super) principal: Principal,
+    pub(super) group: String,
+    /// Sorted and distinct.
+    pub(super) topics: Vec<String>,
+    pub(super) name: Option<String>,
+}
+
+#[derive(Debug)]
+pub(super) struct Receiver {
+    pub(super) id: Uuid,
+    pub(super) key: ReceiverKey,
+    /// Requested when the receiver is closed, and when it has then left its group.
+    pub(super) closed: Shutdown,
+    pub(super) left: Shutdown,
+    pub(super) activity: Mutex<Activity>,
+    /// The id as text.
+    member: String,
+    /// Owns the share session, and sends the heartbeats. Records are fetched and acknowledged with
+    /// the session of each request, so its rights and quotas apply.
+    owner: Session,
+    membership: tokio::sync::Mutex<Membership>,
+    session_epoch: Mutex<i32>,
+    _memory: BytePermit,
+}
+
+/// What keeps a receiver from expiring. Times are monotonic.
+#[derive(Debug, Default)]
+pub(super) struct Activity {
+    pub(super) requests: usize,
+    pub(super) last_request: Duration,
+    /// The deliveries that have not been acknowledged. It may include expired ones.
+    locks: usize,
+    /// When the last of their locks expires.
+    locks_end: Duration,
+}
+
+pub(super) enum PrepareError {
+    Group(ApiError),
+    Session(ShareRequestError),
+}
+
+pub(super) type Partitions = BTreeMap<TopicIdPartition, SharePartitionRequest>;
+pub(super) type ShareStep = Step<Result<ShareResponse, ShareRequestError>>;
+
+impl Receiver {
+    pub(super) fn new(session: &Session, key: ReceiverKey, memory: BytePermit) -> Self {
+        let id = SystemRandom.uuid();
+        let membership = Membership::new(key.group.clone(), id.to_string(), key.topics.clone());
+        Self {
+            id,
+            closed: Shutdown::default(),
+            left: Shutdown::default(),
+            activity: Mutex::default(),
+            member: id.to_string(),
+            owner: open_session(session, key.principal.clone()),
+            membership: membership.into(),
+            session_epoch: Mutex::new(INITIAL_EPOCH),
+            key,
+            _memory: memory,
+        }
+    }
+
+    /// Joins the group if necessary, and gives the share session the partitions of `layout`.
+    /// Cancel safe.
+    pub(super) async fn prepare(&self, layout: &Layout) -> Result<(), PrepareError> {
+        let mut membership = self.membership.lock().await;
+        if membership.ready == *layout || self.closed.is_requested() {
+            return Ok(());
+        }
+        membership.join(&self.owner, layout).await.map_err(PrepareError::Group)?;
+        let mut deleted = membership.ready.clone();
+        deleted.retain(|(id, _)| layout.iter().all(|(current, _)| id != current));
+        let fetch = ShareFetch { limits: NO_RECORDS, forgotten: partitions_of(&deleted).collect() };
+        let added = partitions_of(layout).map(|id| (id, Ok(Vec::new()))).collect();
+        let updated = self.request(&self.owner, added, Some(fetch)).finish().await;
+        updated.map_err(PrepareError::Session)?;
+        membership.ready.clone_from(layout);
+        Ok(())
+    }
+
+    /// Sends the next request of the share session. Its acknowledgements take effect at once.
+    pub(super) fn request(
+        &self,
+        session: &Session,
+        partitions: Partitions,
+        fetch: Option<ShareFetch>,
+    ) -> ShareStep {
+        let mut epoch = self.session_epoch.lock();
+        if *epoch == FINAL_EPOCH {
+            return Step::Now(Err(ShareRequestError::SessionNotFound));
+        }
+        let (group, member, session_epoch) = (&*self.key.group, &*self.member, *epoch);
+        let request = ShareRequest { group, member, session_epoch, partitions, fetch };
+        match session.share_request(request) {
+            // It was refused before it reached the session.
+            refused @ Step::Now(Err(ShareRequestError::Denied | ShareRequestError::Disabled)) => {
+                refused
+            }
+            step => {
+                *epoch = session_epoch.checked_add(1).unwrap_or(1);
+                step
+            }
+        }
+    }
+
+    /// Counts `count` new locks, and keeps the receiver until new or renewed ones have expired.
+    pub(super) fn add_locks(&self, count: usize, duration_ms: i32) {
+        let (mut activity, now) = (self.activity.lock(), self.owner.clock().monotonic());
+        let end = now + Duration::from_millis(duration_ms.unsigned_abs().into());
+        // A renewal proves that a lock is held, whatever the estimate says.
+        let has_expired = count > 0 && activity.locks_end <= now;
+        activity.locks = count + if has_expired { 0 } else { activity.locks };
+        activity.locks_end = activity.locks_end.max(end);
+    }
+
+    /// Sends a heartbeat if the receiver has joined, and returns the time until the next one.
+    pub(super) async fn heartbeat(&self) -> Option<Duration> {
+        let mut membership = self.membership.lock().await;
+        membership.interval?;
+        // The next heartbeat tries again, and a receive reports a lasting cause.
+        drop(membership.heartbeat(&self.owner).await);
+        membership.interval
+    }
+
+    /// Ends the share session, which releases its records and completes its long polls.
+    pub(super) fn close(&self) {
+        let mut epoch = self.session_epoch.lock();
+        *epoch = FINAL_EPOCH;
+        drop(self.owner.share_request(ShareRequest {
+            group: &self.key.group,
+            member: &self.member,
+            session_epoch: FINAL_EPOCH,
+            partitions: Partitions::new(),
+            fetch: None,
+        }));
+        self.closed.request();
+    }
+
+    pub(super) async fn leave(&self) {
+        self.membership.lock().await.leave(&self.owner).await;
+    }
+}
+
+impl Activity {
+    /// True if closing the receiver would end no request and no lock.
+    pub(super) fn is_idle(&self, now: Duration) -> bool {
+        self.requests == 0 && (self.locks == 0 || self.locks_end <= now)
+    }
+
+    pub(super) fn remove_lock(&mut self) {
+        self.locks = self.locks.saturating_sub(1);
+    }
+}
+
+fn partitions_of(layout: &Layout) -> impl Iterator<Item = TopicIdPartition> {
+    layout.iter().flat_map(|&(topic_id, count)| {
+        let partitions = (0..).take(count).map(PartitionIndex::new);
+        partitions.map(move |partition| TopicIdPartition { topic_id, partition })
+    })
+}

@@ -1,0 +1,48 @@
+//! Reads the stored batches of a partition, for a caller that also needs its control batches.
+
+use std::slice;
+use std::time::Duration;
+
+use super::walk::load;
+use super::{OVER_QUOTA, POOL_SHARE, Position, ReadOptions, fetch};
+use crate::broker::off_thread;
+use crate::broker::session::Session;
+use crate::env::{BytePermit, Pool, Shutdown};
+use crate::gateway::service::error::ApiError;
+use crate::gateway::service::{open_session, quotas, reserve};
+use crate::log::Isolation;
+
+/// The size of one read, unless its first batch is larger.
+const READ_BYTES: usize = 1 << 20;
+
+/// Returns the batches at `position` with their memory; the last may be partial. It waits for the
+/// caller's quota for up to `wait`, but not for records.
+pub(crate) async fn read_batches(
+    session: &Session,
+    position: &Position,
+    wait: Duration,
+    stopping: &Shutdown,
+) -> Result<(Vec<u8>, BytePermit), ApiError> {
+    let pool_bytes = session.memory_pool(Pool::DecodedRequests).limit_bytes();
+    let options = ReadOptions {
+        records_max: usize::MAX,
+        bytes_max: READ_BYTES.min(pool_bytes / POOL_SHARE),
+        wait,
+        isolation: Isolation::ReadUncommitted,
+        filter: None,
+    };
+    let session = &open_session(session, session.caller().principal.clone());
+    let fetched = loop {
+        match fetch(session, slice::from_ref(position), &options, Duration::ZERO).await? {
+            Some(mut fetched) => break fetched.remove(0)?,
+            None => {
+                let paused = session.clock().timeout(wait, quotas::pause(session, stopping)).await;
+                paused.map_err(|_| ApiError::new(OVER_QUOTA, "consumer_byte_rate is exceeded"))?;
+            }
+        }
+    };
+    let memory = reserve(session, Pool::DecodedRequests, fetched.records.len).await?;
+    let batches = off_thread(move || load(&fetched.records)).await;
+    let failure = |error| ApiError::new(503, format!("cannot read {}: {error}", position.topic));
+    Ok((batches.map_err(failure)?, memory))
+}

@@ -1,0 +1,169 @@
+//! Reads schedule partitions, within limits on time and memory.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Schedule;
+use crate::broker::session::Session;
+use crate::broker::{OffsetQuery, off_thread};
+use crate::env::{BytePermit, Pool, Shutdown};
+use crate::gateway::service::error::ApiError;
+use crate::gateway::service::read::batches::read_batches;
+use crate::gateway::service::read::{
+    OFFSET_OUT_OF_RANGE, Position, ReadOptions, find_offset, read,
+};
+use crate::gateway::service::reserve;
+use crate::log::{
+    Isolation, ScheduleHistory, ScheduleSelection, ScheduleWindow, Scheduled, is_copied_when_fired,
+};
+use crate::security::acl::Operation;
+use crate::types::{Offset, PartitionIndex};
+
+/// The time that one request may spend on reading.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The memory for the states of records, and the fraction (1/n) of its pool that limits it.
+const HISTORY_BYTES_MAX: usize = 16 << 20;
+const POOL_SHARE: usize = 16;
+
+/// A schedule topic that the caller may read.
+pub(super) struct Reader<'a> {
+    session: &'a Session,
+    stopping: &'a Shutdown,
+    topic: Arc<str>,
+    pub(super) partitions: usize,
+    default_target: Option<String>,
+    deadline: Duration,
+    /// For one history at a time, and the entries that the caller keeps of earlier ones.
+    pub(super) memory: BytePermit,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) async fn open(
+        session: &'a Session,
+        topic: &str,
+        stopping: &'a Shutdown,
+    ) -> Result<Self, ApiError> {
+        let (partitions, default_target) = super::open(session, topic, Operation::Read)?;
+        let pool_bytes = session.memory_pool(Pool::DecodedRequests).limit_bytes();
+        let bytes = HISTORY_BYTES_MAX.min(pool_bytes / POOL_SHARE);
+        let memory = reserve(session, Pool::DecodedRequests, bytes).await?;
+        let (topic, deadline) = (topic.into(), session.clock().monotonic() + READ_TIMEOUT);
+        Ok(Self { session, stopping, topic, partitions, default_target, deadline, memory })
+    }
+
+    /// Returns the selected records of a partition in offset order. Lowers `window.until` if they
+    /// do not all fit in memory.
+    pub(super) async fn entries(
+        &self,
+        partition: PartitionIndex,
+        selection: ScheduleSelection,
+        window: &mut ScheduleWindow,
+    ) -> Result<Vec<Scheduled>, ApiError> {
+        window.bytes_max = Some(self.memory.bytes());
+        let end = self.offset(partition, OffsetQuery::Latest).await?;
+        let mut history = self.history(partition, selection, window).await?;
+        while history.next_offset() < end {
+            let (batches, _memory) = match self.fetch(partition, history.next_offset()).await {
+                // Retention has overtaken the reader.
+                Err(error) if error.error_code == OFFSET_OUT_OF_RANGE => {
+                    history = self.history(partition, selection, window).await?;
+                    continue;
+                }
+                fetched => fetched?,
+            };
+            if batches.is_empty() {
+                break;
+            }
+            let read = off_thread(move || history.read(&batches).map(|()| history)).await;
+            history = read.map_err(|error| self.unreadable(partition, &error))?;
+        }
+        window.until = history.window().until;
+        Ok(off_thread(move || history.into_records()).await)
+    }
+
+    /// Adds the content of the record. Also returns its memory.
+    pub(super) async fn schedule(
+        &self,
+        mut entry: Scheduled,
+    ) -> Result<(Schedule, BytePermit), ApiError> {
+        let options = ReadOptions {
+            records_max: 1,
+            bytes_max: 1,
+            wait: self.time_left()?,
+            isolation: Isolation::ReadUncommitted,
+            filter: None,
+        };
+        let position = [self.position(entry.partition, entry.offset)];
+        let mut read = read(self.session, &position, options, self.stopping).await?;
+        let record = match read.partitions.remove(0) {
+            Ok(mut read) => read.records.pop().filter(|record| record.offset == entry.offset),
+            Err(error) if error.is_retriable() => return Err(error),
+            Err(_) => None,
+        };
+        let record = record.map(|mut record| {
+            record.headers.retain(|(name, _)| is_copied_when_fired(name.as_bytes()));
+            record
+        });
+        entry.target = entry.target.or_else(|| self.default_target.clone());
+        Ok((Schedule { entry, record }, read.memory))
+    }
+
+    /// An empty history at the first offset that `selection` needs.
+    async fn history(
+        &self,
+        partition: PartitionIndex,
+        selection: ScheduleSelection,
+        window: &ScheduleWindow,
+    ) -> Result<ScheduleHistory, ApiError> {
+        let mut start = self.offset(partition, OffsetQuery::Earliest).await?;
+        if selection == ScheduleSelection::Pending
+            && let Some(pending) = self.session.pending_schedules(&self.topic, partition)
+        {
+            start = start.max(pending.first_offset);
+        }
+        Ok(ScheduleHistory::new(partition, start, selection).within(window.clone()))
+    }
+
+    async fn fetch(
+        &self,
+        partition: PartitionIndex,
+        offset: Offset,
+    ) -> Result<(Vec<u8>, BytePermit), ApiError> {
+        let (position, wait) = (self.position(partition, offset), self.time_left()?);
+        read_batches(self.session, &position, wait, self.stopping).await
+    }
+
+    async fn offset(
+        &self,
+        partition: PartitionIndex,
+        query: OffsetQuery,
+    ) -> Result<Offset, ApiError> {
+        find_offset(self.session, &self.topic, partition, query, Isolation::ReadUncommitted).await
+    }
+
+    fn position(&self, partition: PartitionIndex, offset: Offset) -> Position {
+        Position { topic: Arc::clone(&self.topic), partition, offset }
+    }
+
+    fn time_left(&self) -> Result<Duration, ApiError> {
+        if self.stopping.is_requested() {
+            return Err(ApiError::new(503, "the broker is stopping"));
+        }
+        self.deadline.checked_sub(self.session.clock().monotonic()).ok_or_else(|| {
+            let cause = format!("{} cannot be read within {READ_TIMEOUT:?}", self.topic);
+            ApiError::new(504, format!("{cause}; use `highwater schedule`, which has no limit"))
+        })
+    }
+
+    fn unreadable(&self, partition: PartitionIndex, error: &io::Error) -> ApiError {
+        let place = format!("partition {partition} of {}", self.topic);
+        match error.kind() {
+            io::ErrorKind::OutOfMemory => {
+                ApiError::new(413, format!("{place} has a transaction that is too large to follow"))
+            }
+            _ => ApiError::new(422, format!("cannot read {place}: {error}")),
+        }
+    }
+}

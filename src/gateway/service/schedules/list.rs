@@ -1,0 +1,118 @@
+//! Lists the records of a schedule topic in order of due time, a page at a time.
+
+use super::history::Reader;
+use super::{Schedule, indexes};
+use crate::broker::off_thread;
+use crate::broker::session::Session;
+use crate::env::{BytePermit, Shutdown};
+use crate::gateway::service::error::ApiError;
+use crate::log::{DueOrder, OwnedRecord, ScheduleSelection, ScheduleWindow, Scheduled};
+use crate::types::{Offset, PartitionIndex, Timestamp};
+
+/// A larger limit is lowered to this.
+const LIMIT_MAX: usize = 1000;
+
+#[derive(Clone, Debug)]
+pub(crate) struct ListOptions {
+    pub(crate) only_pending: bool,
+    pub(crate) limit: usize,
+    /// From the previous page.
+    pub(crate) cursor: Option<String>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Page {
+    pub(crate) schedules: Vec<Schedule>,
+    /// `None` on the last page. An earlier one can be short, or even empty.
+    pub(crate) cursor: Option<String>,
+    /// The memory of the records. Keep it for as long as them.
+    pub(crate) memory: Vec<BytePermit>,
+}
+
+pub(crate) async fn list(
+    session: &Session,
+    topic: &str,
+    options: ListOptions,
+    stopping: &Shutdown,
+) -> Result<Page, ApiError> {
+    let after = options.cursor.as_deref().map(parse_cursor).transpose()?;
+    let reader = Reader::open(session, topic, stopping).await?;
+    let selection =
+        if options.only_pending { ScheduleSelection::Pending } else { ScheduleSelection::All };
+    let (limit, bytes_max) = (options.limit.clamp(1, LIMIT_MAX), reader.memory.bytes() / 4);
+    let (mut window, mut entries) = (ScheduleWindow { after, ..Default::default() }, Vec::new());
+    for partition in indexes(reader.partitions) {
+        entries.extend(reader.entries(partition, selection, &mut window).await?);
+        let until = window.until;
+        (entries, window.until) =
+            off_thread(move || first_page(entries, until, limit, bytes_max)).await;
+    }
+    let (mut schedules, mut memory, mut bytes) = (Vec::<Schedule>::new(), Vec::new(), 0);
+    for entry in entries {
+        if bytes > bytes_max {
+            window.until = schedules.last().map(|last| last.entry.due_order());
+            break;
+        }
+        let (schedule, permit) = reader.schedule(entry).await?;
+        bytes += schedule.record.as_ref().map_or(0, OwnedRecord::memory_bytes);
+        schedules.push(schedule);
+        memory.push(permit);
+    }
+    Ok(Page { schedules, cursor: window.until.map(format_cursor), memory })
+}
+
+/// Sorts the entries up to `until` and keeps the first. Also returns where the page then ends.
+fn first_page(
+    mut entries: Vec<Scheduled>,
+    until: Option<DueOrder>,
+    limit: usize,
+    bytes_max: usize,
+) -> (Vec<Scheduled>, Option<DueOrder>) {
+    entries.retain(|entry| until.is_none_or(|until| entry.due_order() <= until));
+    entries.sort_unstable_by_key(Scheduled::due_order);
+    let mut bytes = 0;
+    let fits = |entry: &&Scheduled| {
+        let is_within = bytes <= bytes_max;
+        bytes += entry.id.as_ref().map_or(0, Vec::len);
+        is_within
+    };
+    let count = entries.iter().take(limit).take_while(fits).count();
+    if count == entries.len() {
+        return (entries, until);
+    }
+    entries.truncate(count);
+    entries.shrink_to_fit();
+    let until = entries.last().map(Scheduled::due_order);
+    (entries, until)
+}
+
+fn format_cursor((due, partition, offset): DueOrder) -> String {
+    format!("{}_{partition}_{offset}", due.get())
+}
+
+fn parse_cursor(text: &str) -> Result<DueOrder, ApiError> {
+    let parse = || {
+        let (due, rest) = text.split_once('_')?;
+        let (partition, offset) = rest.split_once('_')?;
+        let partition = PartitionIndex::new(partition.parse().ok()?);
+        Some((Timestamp::new(due.parse().ok()?), partition, Offset::new(offset.parse().ok()?)))
+    };
+    parse().ok_or_else(|| ApiError::new(400, "the cursor is not from a list of schedules"))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn a_cursor_is_refused_or_read_back(text in "-?[0-9]{0,20}(_-?[0-9]{0,12}){2}|.{0,30}") {
+            match parse_cursor(&text) {
+                Ok(order) => prop_assert_eq!(parse_cursor(&format_cursor(order)).ok(), Some(order)),
+                Err(error) => prop_assert_eq!(error.error_code, 400),
+            }
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! Creates, finds and cancels the records of schedule topics.
+//!
+//! The log is the only source: a record is created or cancelled by producing to it, and its state
+//! is found by reading it (`history`).
+
+mod create;
+mod history;
+mod list;
+mod single;
+
+use serde::Serialize;
+use utoipa::ToSchema;
+
+pub(crate) use self::create::{Created, Due, NewSchedule, create};
+pub(crate) use self::list::{ListOptions, Page, list};
+pub(crate) use self::single::{Found, Selector, cancel, get};
+use super::admin::blocking;
+use super::error::ApiError;
+use crate::broker::session::{Session, TopicRef};
+use crate::log::{OwnedRecord, Scheduled};
+use crate::metadata::Topic;
+use crate::security::acl::Operation;
+use crate::types::PartitionIndex;
+
+/// A record of a schedule topic.
+#[derive(Clone, Debug)]
+pub(crate) struct Schedule {
+    /// Its target is the topic's default if the record names none and the caller may see that.
+    pub(crate) entry: Scheduled,
+    /// With the headers that its copy gets. `None` if it has just been deleted, or cannot be read.
+    pub(crate) record: Option<OwnedRecord>,
+}
+
+/// A topic with `highwater.delivery.mode=schedule`.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub(crate) struct ScheduleTopic {
+    pub(crate) topic: String,
+    /// The default target. Also null without DescribeConfigs on the topic.
+    pub(crate) target: Option<String>,
+    pub(crate) partitions: usize,
+    /// The number of pending records, which can lag by a moment. Null while it is being computed.
+    pub(crate) pending: Option<u64>,
+}
+
+/// The schedule topics that the caller may describe, sorted by name.
+pub(crate) async fn topics(session: &Session) -> Vec<ScheduleTopic> {
+    let describe_all = |session: &Session| {
+        let metadata = session.metadata();
+        let describe = |topic: &Topic| {
+            let target = session.schedule_settings(&metadata, topic)?.target;
+            let (name, partitions) = (topic.name.as_str(), topic.partitions.len());
+            let count = |index| Some(session.pending_schedules(name, index)?.count as u64);
+            Some(ScheduleTopic {
+                topic: name.to_owned(),
+                target: target.map(|target| target.to_string()),
+                partitions,
+                pending: indexes(partitions).map(count).sum(),
+            })
+        };
+        metadata.sorted_topics().into_iter().filter_map(describe).collect()
+    };
+    blocking(session, describe_all).await
+}
+
+/// Checks the right to `operation`. Returns the partition count and the default target.
+fn open(
+    session: &Session,
+    name: &str,
+    operation: Operation,
+) -> Result<(usize, Option<String>), ApiError> {
+    let metadata = session.metadata();
+    let topic = metadata.topic_for(operation, TopicRef::Name(name))?;
+    let topic = topic.ok_or_else(|| ApiError::unknown_topic(name))?;
+    let settings = session.schedule_settings(&metadata, topic).ok_or_else(|| {
+        let cause = "it lacks highwater.delivery.mode=schedule";
+        ApiError::new(409, format_args!("{name} is not a schedule topic: {cause}"))
+    })?;
+    Ok((topic.partitions.len(), settings.target.map(|target| target.to_string())))
+}
+
+fn indexes(count: usize) -> impl Iterator<Item = PartitionIndex> {
+    (0..).take(count).map(PartitionIndex::new)
+}

@@ -1,0 +1,111 @@
+//! Finds and cancels one record of a schedule topic.
+
+use super::history::Reader;
+use super::{Schedule, indexes};
+use crate::broker::Acks;
+use crate::broker::session::Session;
+use crate::env::{BytePermit, Shutdown};
+use crate::gateway::service::error::ApiError;
+use crate::gateway::service::produce::{NewRecord, produce};
+use crate::log::{SCHEDULE_OFFSET, ScheduleSelection, ScheduleState, ScheduleWindow, Scheduled};
+use crate::security::acl::Operation;
+use crate::types::{Offset, PartitionIndex};
+
+const UNKNOWN_SCHEDULE: u32 = 40420;
+const NOT_PENDING: u32 = 40920;
+
+#[derive(Clone, Debug)]
+pub(crate) enum Selector {
+    /// The pending record with this id, or else the last one that had it.
+    Id(String),
+    At(PartitionIndex, Offset),
+}
+
+#[derive(Debug)]
+pub(crate) struct Found {
+    pub(crate) schedule: Schedule,
+    /// Its cancellation was written after its due time, so it may have been too late.
+    pub(crate) may_have_fired: bool,
+    /// The memory of the record. Keep it for as long as that.
+    pub(crate) memory: BytePermit,
+}
+
+pub(crate) async fn get(
+    session: &Session,
+    topic: &str,
+    selector: &Selector,
+    stopping: &Shutdown,
+) -> Result<Found, ApiError> {
+    let reader = Reader::open(session, topic, stopping).await?;
+    let (entry, _) = find(&reader, selector).await?;
+    let (schedule, memory) = reader.schedule(entry).await?;
+    Ok(Found { schedule, may_have_fired: false, memory })
+}
+
+/// Cancels a pending record. An id that is pending in several partitions is cancelled in all.
+pub(crate) async fn cancel(
+    session: &Session,
+    topic: &str,
+    selector: &Selector,
+    stopping: &Shutdown,
+) -> Result<Found, ApiError> {
+    super::open(session, topic, Operation::Write)?;
+    let reader = Reader::open(session, topic, stopping).await?;
+    let (entry, others) = find(&reader, selector).await?;
+    if entry.state != ScheduleState::Pending {
+        let message = format!("the schedule is not pending: it is {}", entry.state);
+        return Err(ApiError::new(NOT_PENDING, message));
+    }
+    let records = [&entry].into_iter().chain(&others).map(cancellation).collect();
+    let first_due = others.iter().map(|other| other.due).fold(entry.due, Ord::min);
+    let (mut schedule, memory) = reader.schedule(entry).await?;
+    let results = produce(session, topic, records, Acks::All, None).await?;
+    let written = results.into_iter().collect::<Result<Vec<_>, _>>();
+    let written = written.map_err(|error| ApiError::clone(&error))?;
+    schedule.entry.state = ScheduleState::Cancelled(written[0].offset);
+    Ok(Found { schedule, may_have_fired: first_due <= session.clock().wall(), memory })
+}
+
+/// Also returns the other pending records with the same id.
+async fn find(
+    reader: &Reader<'_>,
+    selector: &Selector,
+) -> Result<(Scheduled, Vec<Scheduled>), ApiError> {
+    let mut found = match selector {
+        Selector::At(partition, offset) => {
+            let selection = ScheduleSelection::At(*offset);
+            reader.entries(*partition, selection, &mut ScheduleWindow::default()).await?
+        }
+        Selector::Id(id) => match with_id(reader, id, ScheduleSelection::Pending).await? {
+            pending if !pending.is_empty() => pending,
+            _ => with_id(reader, id, ScheduleSelection::Latest).await?,
+        },
+    };
+    let is_pending = |entry: &Scheduled| entry.state == ScheduleState::Pending;
+    found.sort_by_key(|entry| (is_pending(entry), entry.offset));
+    let entry =
+        found.pop().ok_or_else(|| ApiError::new(UNKNOWN_SCHEDULE, "Schedule not found."))?;
+    found.retain(is_pending);
+    Ok((entry, found))
+}
+
+/// Searches all partitions, because a Kafka producer may have chosen any.
+async fn with_id(
+    reader: &Reader<'_>,
+    id: &str,
+    selection: ScheduleSelection,
+) -> Result<Vec<Scheduled>, ApiError> {
+    let mut found = Vec::new();
+    for partition in indexes(reader.partitions) {
+        let mut window = ScheduleWindow { id: Some(id.into()), ..Default::default() };
+        let entries = reader.entries(partition, selection, &mut window).await?;
+        found.extend(entries.into_iter().max_by_key(|entry| entry.offset));
+    }
+    Ok(found)
+}
+
+/// Cancels by offset, so that a record that has replaced this one meanwhile stays.
+fn cancellation(entry: &Scheduled) -> NewRecord {
+    let header = (SCHEDULE_OFFSET.to_owned(), Some(entry.offset.to_string().into_bytes()));
+    NewRecord { partition: Some(entry.partition), headers: vec![header], ..NewRecord::default() }
+}
