@@ -127,6 +127,16 @@ impl Lookup {
     pub(crate) fn lacks_leader(&self) -> bool {
         matches!(self, Self::Closed(closed) if closed.lacks_leader())
     }
+
+    /// The topic of the partition, without opening its log.
+    #[cfg(feature = "gateway")]
+    pub(in crate::broker) fn topic(&self) -> Option<&Arc<TopicPartitions>> {
+        match self {
+            Self::Open(partition) => Some(partition.topic()),
+            Self::Closed(closed) => Some(&closed.topic),
+            Self::Unknown => None,
+        }
+    }
 }
 
 impl PartitionRegistry {

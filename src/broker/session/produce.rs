@@ -84,6 +84,14 @@ impl Session {
         }
     }
 
+    /// The size of the largest batch that a topic accepts, or `None` if the caller cannot write to
+    /// the topic.
+    #[cfg(feature = "gateway")]
+    pub(crate) fn batch_bytes_max(&self, topic: TopicRef<'_>) -> Option<usize> {
+        let policy = self.find_for_write(topic, PartitionIndex::new(0)).topic()?.policy();
+        usize::try_from(policy.rules.max_message_bytes.min(policy.rules.segment_bytes)).ok()
+    }
+
     fn find_for_write(&self, topic: TopicRef<'_>, partition: PartitionIndex) -> Lookup {
         if self.allows_topic(Operation::Write, topic) {
             self.find(topic, partition)

@@ -73,6 +73,12 @@ impl BatchBuilder {
         }
     }
 
+    /// Allocates space for `bytes` of further records.
+    #[cfg(feature = "gateway")]
+    pub(crate) fn reserve(&mut self, bytes: usize) {
+        self.bytes.reserve_exact(bytes);
+    }
+
     /// Adds a record without headers.
     pub fn append(&mut self, timestamp: Timestamp, key: Option<&[u8]>, value: Option<&[u8]>) {
         self.append_with_headers(timestamp, key, value, []);
