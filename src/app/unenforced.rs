@@ -2,8 +2,8 @@
 //! startup unless the operator allows them to go unenforced; everything else is logged.
 
 use crate::config::{
-    ALLOW_UNENFORCED_ACLS, BrokerSettings, Overrides, STANDARD_AUTHORIZER, ineffective_overrides,
-    reject_restart_only, table,
+    ALLOW_UNENFORCED_ACLS, BrokerSettings, Overrides, STANDARD_AUTHORIZER, SchemaValidation,
+    ineffective_overrides, reject_restart_only, table,
 };
 use crate::metadata::{ConfigResource, Image, OpenMetadataError};
 use crate::security::quota::{Quota, QuotaKey};
@@ -62,6 +62,19 @@ pub(super) fn warn(settings: &BrokerSettings, image: &Image) {
         }
     }
     warn_about_resources(image);
+    if settings.gateway_listen().is_none() {
+        warn_about_schema_validation(image);
+    }
+}
+
+fn warn_about_schema_validation(image: &Image) {
+    let validating = image.configs.iter().filter(|(_, it)| SchemaValidation::of(it).is_some());
+    for (resource, _) in validating.take(RESOURCE_WARNINGS_MAX) {
+        tracing::warn!(
+            ?resource,
+            "the topic validates schemas, but the gateway is disabled; its records are rejected"
+        );
+    }
 }
 
 /// Kafka accepts some quotas that are rejected here, such as those for a host name.

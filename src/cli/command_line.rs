@@ -15,6 +15,8 @@ use super::queue::{self, QueueCommand};
 use super::quota::{self, QuotaCommand};
 use super::repair::{self, RepairArguments};
 use super::schedule::{self, ScheduleCommand};
+#[cfg(feature = "gateway")]
+use super::schema::{self, SchemaCommand};
 use super::token::{self, TokenCommand};
 use super::trace::{self, TraceArguments};
 use super::user::{self, UserCommand};
@@ -66,6 +68,10 @@ enum AddedCommand {
     /// List, redrive and purge the dead letters of a share group
     #[command(subcommand)]
     Dlq(DlqCommand),
+    /// List, register, check and delete the schemas of the schema registry
+    #[cfg(feature = "gateway")]
+    #[command(subcommand)]
+    Schema(SchemaCommand),
     Trace(TraceArguments),
     Repair(RepairArguments),
     /// Measure produce and consume throughput
@@ -130,6 +136,8 @@ impl AnyCommand {
                 AddedCommand::Token(command) => token::run(&command, out),
                 AddedCommand::Schedule(command) => schedule::run(&command, out),
                 AddedCommand::Dlq(command) => dlq::run(&command, out),
+                #[cfg(feature = "gateway")]
+                AddedCommand::Schema(command) => schema::run(&command, out),
                 AddedCommand::Trace(arguments) => trace::run(&arguments, out),
                 AddedCommand::Repair(arguments) => repair::run(&arguments, &disk, out),
                 AddedCommand::Bench(command) => bench::run(&command, out),

@@ -32,6 +32,8 @@ mod record;
 mod reference;
 mod repair;
 mod schedule;
+#[cfg(feature = "gateway")]
+mod schema;
 mod serve;
 mod stopped_node;
 #[cfg(test)]

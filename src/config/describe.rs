@@ -8,6 +8,7 @@ use super::delivery_settings::{DELIVERY_PREFIX, Delivery};
 use super::layers::{Layers, Overrides, Source};
 use super::listener_keys::ListenerKey;
 use super::load::shown;
+use super::schema_validation::SCHEMA_VALIDATION_PREFIX;
 use super::setting::{Kind, Scope, Setting, Status, Update};
 use super::table;
 use super::value::Value;
@@ -46,9 +47,13 @@ pub struct Synonym {
 
 /// Describes all settings of a topic with these overrides.
 pub fn describe_topic(layers: Layers<'_>, overrides: &Overrides) -> Vec<DescribedConfig> {
-    // Kafka shows its internal test setting only where it is set. So are the delivery settings.
-    let is_optional =
-        |name: &str| name == "internal.segment.bytes" || name.starts_with(DELIVERY_PREFIX);
+    // Kafka shows its internal test setting only where it is set. So are the settings of delivery
+    // and schema validation.
+    let is_optional = |name: &str| {
+        name == "internal.segment.bytes"
+            || name.starts_with(DELIVERY_PREFIX)
+            || name.starts_with(SCHEMA_VALIDATION_PREFIX)
+    };
     let listed = |row: &&Setting| !is_optional(row.name) || overrides.contains_key(row.name);
     let implies_append_time = Delivery::of(overrides) != Delivery::Immediate;
     let describe = |row: &'static Setting| {

@@ -32,6 +32,7 @@ mod paths;
 mod properties;
 mod providers;
 mod quota_windows;
+mod schema_validation;
 mod setting;
 pub(crate) mod share_settings;
 mod sources;
@@ -60,6 +61,7 @@ pub(crate) use listeners::SecurityProtocol;
 pub(crate) use load::load_with_host_name;
 pub use load::{LoadError, Loaded, load};
 pub(crate) use quota_windows::QuotaWindows;
+pub(crate) use schema_validation::{SchemaRequirement, SchemaValidation};
 pub(crate) use sources::FILE_BYTES_MAX;
 pub use sources::{PropertiesFile, Sources};
 pub use topic_settings::{

@@ -3,6 +3,7 @@
 
 use super::delivery_settings::validate_delivery;
 use super::layers::{Layers, Overrides};
+use super::schema_validation::require_registry;
 use super::table;
 use super::topic_settings::TopicSettings;
 use super::value::InvalidValue;
@@ -46,6 +47,7 @@ pub fn validate_topic_overrides(
         setting.parse(text)?;
     }
     validate_delivery(overrides)?;
+    require_registry(layers, overrides)?;
     if overrides
         .get("remote.storage.enable")
         .is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))

@@ -8,6 +8,7 @@
 //!
 //! - `service`: errors, producing and reading, independent of the protocol.
 //! - `http`: authentication, the checks against browsers, extractors and responses.
+//! - `registry`: the schema registry.
 //! - `rest`: the APIs.
 //! - `console`: the files of the web console.
 //! - `router`: the list of all routes.
@@ -31,13 +32,15 @@ mod port;
 mod process;
 mod quotas;
 #[cfg(feature = "gateway")]
+mod registry;
+#[cfg(feature = "gateway")]
 mod rest;
 #[cfg(feature = "gateway")]
 mod router;
 mod routes;
 mod sasl;
 #[cfg(feature = "gateway")]
-mod schema;
+pub(crate) mod schema;
 mod server;
 #[cfg(feature = "gateway")]
 mod service;

@@ -15,6 +15,7 @@ use utoipa::openapi::{Info, OpenApi};
 use super::http::authentication::{Authenticator, authenticate};
 use super::http::browsers::{self, Policy};
 use super::http::{Context, Routes, reply, scope};
+use super::registry::{self, Registry};
 use super::service::error::ApiError;
 use super::service::transactions::Transactions;
 use super::{console, rest, routes};
@@ -25,6 +26,7 @@ use crate::security::acl::{Operation, Resource};
 fn apis(context: &Arc<Context>) -> Routes {
     let Context { sessions, stopping, tasks, .. } = &**context;
     let transactions = Transactions::start(sessions, context.layers(), stopping, tasks);
+    let registry = Registry::start(context);
     let apis = [
         rest::v2::routes(),
         rest::v3::routes(),
@@ -32,6 +34,7 @@ fn apis(context: &Arc<Context>) -> Routes {
         rest::extensions::routes(context),
         console::routes(),
         rest::transactions::routes(&transactions),
+        registry::routes(&registry),
     ];
     apis.into_iter().fold(Routes::new(), Routes::merge)
 }

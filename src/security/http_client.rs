@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-type Fetched = Result<Bytes, Box<dyn Error + Send + Sync>>;
+type Fetched<T = Bytes> = Result<T, Box<dyn Error + Send + Sync>>;
 
 #[derive(Debug)]
 pub(crate) struct Endpoint {
@@ -75,6 +75,13 @@ impl Endpoint {
     }
 
     async fn send(&self, request: Request<Body>, bytes_max: usize) -> Fetched {
+        match self.call(request, bytes_max).await? {
+            (StatusCode::OK, body) => Ok(body),
+            (status, _) => Err(format!("the response has the status {status}").into()),
+        }
+    }
+
+    async fn call(&self, request: Request<Body>, bytes_max: usize) -> Fetched<(StatusCode, Bytes)> {
         let host = self.url.host().unwrap_or_default().trim_matches(['[', ']']);
         let port = self.url.port_u16().unwrap_or(if self.tls.is_some() { 443 } else { 80 });
         let socket = TcpStream::connect((host, port)).await?;
@@ -90,15 +97,16 @@ impl Endpoint {
         stream: impl AsyncRead + AsyncWrite + Unpin,
         request: Request<Body>,
         bytes_max: usize,
-    ) -> Fetched {
+    ) -> Fetched<(StatusCode, Bytes)> {
         let (mut sender, connection) =
             hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
         let exchange = async move {
             let response = sender.send_request(request).await?;
-            if response.status() != StatusCode::OK {
-                return Err(format!("the response has the status {}", response.status()).into());
+            let status = response.status();
+            match to_bytes(Body::new(response.into_body()), bytes_max).await {
+                Err(error) if status == StatusCode::OK => Err(error.into()),
+                body => Ok((status, body.unwrap_or_default())),
             }
-            Ok(to_bytes(Body::new(response.into_body()), bytes_max).await?)
         };
         // The exchange sees any failure of the connection, which may end before the body is read.
         let drive = async {
@@ -109,6 +117,50 @@ impl Endpoint {
             fetched = exchange => fetched,
             never = drive => never,
         }
+    }
+}
+
+/// A client of an API whose paths are below the URL.
+#[cfg(all(feature = "cli", feature = "gateway"))]
+impl Endpoint {
+    /// An `https` URL uses `tls`, or else the system's CA certificates. Blocks.
+    pub(crate) fn parse(url: &str, tls: Option<Arc<ClientConfig>>) -> Result<Self, &'static str> {
+        const EXPECTED: &str = "expected http[s]://host[:port][/path]";
+        let is_plain = !url.contains(['@', '?', '#']);
+        let url = url.parse::<Uri>().ok().filter(|_| is_plain).ok_or(EXPECTED)?;
+        match (url.scheme_str(), tls) {
+            (Some("http"), _) => Ok(Self::http(url)),
+            (Some("https"), tls @ Some(_)) => Ok(Self { url, tls }),
+            (Some("https"), None) => {
+                Self::https_with_system_trust(url).ok_or("the system has no CA certificates")
+            }
+            _ => Err(EXPECTED),
+        }
+    }
+
+    pub(crate) fn authority(&self) -> &str {
+        self.url.authority().map_or("", |authority| authority.as_str())
+    }
+
+    /// Returns the status and the body of any response. The caller limits the time.
+    pub(crate) async fn call_api(
+        &self,
+        (method, path): (&str, &str),
+        authorization: Option<&super::Secret>,
+        json: Option<String>,
+        bytes_max: usize,
+    ) -> Fetched<(u16, Bytes)> {
+        let path = format!("{}{path}", self.url.path().trim_end_matches('/'));
+        let mut request = self.request(method.parse()?).uri(path);
+        if let Some(authorization) = authorization {
+            request = request.header(header::AUTHORIZATION, authorization.expose());
+        }
+        if json.is_some() {
+            request = request.header(header::CONTENT_TYPE, "application/json");
+        }
+        let request = request.body(json.map_or_else(Body::empty, Body::from))?;
+        let (status, body) = self.call(request, bytes_max).await?;
+        Ok((status.as_u16(), body))
     }
 }
 

@@ -17,6 +17,7 @@ mod quotas;
 #[path = "../support/raw.rs"]
 mod raw;
 mod records;
+mod registry;
 mod streams;
 
 use highwater::testing::{TestBroker, TestBrokerBuilder};

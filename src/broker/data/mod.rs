@@ -14,10 +14,11 @@ pub(super) mod list_offsets;
 mod metrics;
 pub(super) mod produce;
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 
 use self::fetch::sessions::FetchSessions;
+use self::produce::SchemaIds;
 use super::context::Context;
 use super::coordinators::Coordinators;
 use super::dynamic_config::DynamicConfig;
@@ -45,6 +46,8 @@ pub(super) struct DataPlane {
     fetch_sessions: FetchSessions,
     stalls: StallDetector,
     is_evicting_caches: AtomicBool,
+    /// Set when the gateway starts.
+    pub(super) schema_ids: OnceLock<Arc<dyn SchemaIds>>,
 }
 
 impl DataPlane {
@@ -77,6 +80,7 @@ impl DataPlane {
             fetch_sessions,
             stalls: StallDetector::default(),
             is_evicting_caches: AtomicBool::new(false),
+            schema_ids: OnceLock::new(),
         })
     }
 }

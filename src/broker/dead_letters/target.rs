@@ -5,6 +5,7 @@ use crate::broker::admin::Admin;
 use crate::broker::admin::configs::BrokerConfigs;
 use crate::broker::admin::topics::CreateTopicError;
 use crate::broker::registry::Lookup;
+use crate::config::SchemaValidation;
 use crate::config::share_settings::{check_dead_letter_name, creates_dead_letter_topics};
 use crate::metadata::ConfigResource;
 use crate::types::PartitionIndex;
@@ -28,6 +29,8 @@ pub(super) enum TargetError {
     NotEnabled(String),
     #[error("topic {0} is a schedule topic, which cannot take dead letters")]
     Schedule(String),
+    #[error("topic {0} validates schemas, so it cannot take dead letters")]
+    ValidatesSchemas(String),
 }
 
 /// Returns the partition of `name` for dead letters from partition `source`. Blocks.
@@ -55,6 +58,10 @@ pub(super) fn find(
     // The copied headers would choose a target without the check of the producer's rights.
     if is_set("highwater.delivery.mode", "schedule") {
         return Err(TargetError::Schedule(name.to_owned()));
+    }
+    // A dead letter may be the very record that has no valid schema.
+    if SchemaValidation::of(&overrides).is_some() {
+        return Err(TargetError::ValidatesSchemas(name.to_owned()));
     }
     let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX).max(1);
     Ok(broker.partitions.find(topic, PartitionIndex::new(source.get() % count)))

@@ -16,7 +16,7 @@ use super::events::PartitionListener;
 use super::purgatory::FetchPurgatory;
 use crate::broker::delivery_context::DeliveryContext;
 use crate::broker::log_dir::LogDir;
-use crate::config::{Delivery, TopicSettings, Validation};
+use crate::config::{Delivery, SchemaValidation, TopicSettings, Validation};
 use crate::env::ByteBudget;
 use crate::log::BatchRules;
 use crate::types::{PartitionIndex, TopicId, TopicName};
@@ -41,22 +41,24 @@ pub struct TopicPolicy {
     /// The rules that produced batches must satisfy.
     pub rules: BatchRules,
     pub(in crate::broker) delivery: Delivery,
+    pub(in crate::broker) schemas: Option<SchemaValidation>,
 }
 
 impl TopicPolicy {
     pub(in crate::broker) fn new(
         mut settings: TopicSettings,
         delivery: Delivery,
+        schemas: Option<SchemaValidation>,
         validation: Validation,
         memory: &Arc<ByteBudget>,
     ) -> Self {
         delivery.adjust(&mut settings);
-        // The headers of every record are read anyway.
-        let validation =
-            if delivery.schedule().is_some() { Validation::Strict } else { validation };
+        // Every record is read anyway.
+        let reads_records = delivery.schedule().is_some() || schemas.is_some();
+        let validation = if reads_records { Validation::Strict } else { validation };
         let memory = Some(Arc::clone(memory));
         let rules = BatchRules { validation, memory, ..BatchRules::of(&settings) };
-        Self { rules, settings: Arc::new(settings), delivery }
+        Self { rules, settings: Arc::new(settings), delivery, schemas }
     }
 }
 

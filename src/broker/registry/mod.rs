@@ -48,7 +48,7 @@ use super::log_dir::LogDir;
 use super::partition::{Partition, Slot, TopicPartitions, TopicPolicy};
 use super::scheduler::Scheduler;
 use crate::broker::partition::PartitionListener;
-use crate::config::{BrokerSettings, CleanerSettings, Delivery, TopicSettings};
+use crate::config::{BrokerSettings, CleanerSettings, Delivery, SchemaValidation, TopicSettings};
 use crate::env::ByteBudget;
 use crate::log::TailPool;
 use crate::metadata::{ConfigResource, Image, MetadataStore, Topic};
@@ -358,7 +358,8 @@ impl PartitionRegistry {
         // A coordinator's log is always delivered as it is.
         let is_ordinary = !is_internal(topic.name.as_str());
         let delivery = if is_ordinary { Delivery::of(&overrides) } else { Delivery::Immediate };
-        TopicPolicy::new(settings, delivery, self.settings.validation, &self.budget)
+        let schemas = SchemaValidation::of(&overrides).filter(|_| is_ordinary);
+        TopicPolicy::new(settings, delivery, schemas, self.settings.validation, &self.budget)
     }
 
     /// Returns the config of a topic that scheduled records are to be fired into, or why they
@@ -408,7 +409,10 @@ impl PartitionRegistry {
             }
         }
         let (policy, current) = (self.policy_of(image, topic), partitions.policy());
-        if policy.settings != current.settings || policy.delivery != current.delivery {
+        if policy.settings != current.settings
+            || policy.delivery != current.delivery
+            || policy.schemas != current.schemas
+        {
             partitions.set_policy(policy);
         }
     }

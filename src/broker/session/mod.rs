@@ -32,6 +32,8 @@ mod rights;
 #[cfg(feature = "gateway")]
 mod schedule_topics;
 mod schedules;
+#[cfg(feature = "gateway")]
+mod schemas;
 mod shards;
 mod share_fetch;
 mod share_groups;
@@ -67,6 +69,8 @@ pub(crate) use self::transactions::{
     TxnPartitions, TxnRequester,
 };
 pub(crate) use self::users::ScramUsers;
+#[cfg(feature = "gateway")]
+pub(crate) use crate::broker::data::produce::SchemaIds;
 use crate::broker::share::OwnedSessions;
 use crate::broker::{Broker, Step};
 use crate::env::Clock;

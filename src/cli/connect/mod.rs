@@ -60,13 +60,18 @@ pub struct ConnectionArguments {
     security: SecurityFlags,
 }
 
-impl ConnectionArguments {
-    /// Connects to the cluster.
-    pub(super) async fn cluster(&self) -> Result<Cluster, CommandError> {
-        let options =
-            self.options().map_err(|text| CommandError::Usage(printable(&text).into()))?;
-        let security = Arc::clone(&options.security);
-        Cluster::connect(options).await.map_err(|error| match error {
+/// The connection options, with the contents of the files that they name.
+pub(super) struct Connection {
+    pub(super) options: ClusterOptions,
+    /// The property `schema.registry.url`.
+    #[cfg(feature = "gateway")]
+    pub(super) registry_url: Option<String>,
+}
+
+impl Connection {
+    pub(super) async fn cluster(self) -> Result<Cluster, CommandError> {
+        let security = Arc::clone(&self.options.security);
+        Cluster::connect(self.options).await.map_err(|error| match error {
             // A listener closes the connection of a client that lacks what it requires.
             ClientError::Closed { .. } if security.login.is_none() => {
                 let tls = if security.tls.is_none() { "TLS (--tls) or " } else { "" };
@@ -76,14 +81,25 @@ impl ConnectionArguments {
             error => error.into(),
         })
     }
+}
+
+impl ConnectionArguments {
+    /// Connects to the cluster.
+    pub(super) async fn cluster(&self) -> Result<Cluster, CommandError> {
+        self.resolve()?.cluster().await
+    }
+
+    /// Reads the files that the options name, which may be pipes. Blocks.
+    pub(super) fn resolve(&self) -> Result<Connection, CommandError> {
+        self.read().map_err(|text| CommandError::Usage(printable(&text).into()))
+    }
 
     /// True if a flag, rather than a variable or the default, names the cluster.
     pub(super) fn is_on_command_line(&self) -> bool {
         self.origins.has_flag()
     }
 
-    /// Reads the files that the options name. Blocks.
-    fn options(&self) -> Result<ClusterOptions, String> {
+    fn read(&self) -> Result<Connection, String> {
         let variables = env::variables();
         let mut properties = self.properties.read(self.origins, &variables)?;
         resolve_client_placeholders(&mut properties, &variables)?;
@@ -97,12 +113,17 @@ impl ConnectionArguments {
             timeout: Duration::from_secs(self.timeout),
             security: Arc::new(security.map_err(|error| error.to_string())?),
         };
+        let connection = Connection {
+            options,
+            #[cfg(feature = "gateway")]
+            registry_url: properties.remove("schema.registry.url"),
+        };
         if !properties.is_empty() {
             let keys = unused_keys(properties.into_keys());
             // If writing to standard error fails, there is nowhere left to report it.
             let _ = writeln!(io::stderr(), "highwater: these properties have no effect: {keys}");
         }
-        Ok(options)
+        Ok(connection)
     }
 }
 

@@ -44,6 +44,8 @@ Examples:
   highwater consume orders --partition 0 --from 4711 --max 1 \\
     --print key,offset,headers
   highwater consume orders --json | jq .value
+  # Avro, Protobuf and JSON Schema records as JSON
+  highwater consume orders --decode
   highwater consume orders -f '%p@%o %k=%s\\n'
   # what the group has not read yet, sharing partitions with its members
   highwater consume orders --group shipping --follow")]
@@ -93,6 +95,9 @@ pub struct ConsumeArguments {
     follow: bool,
     #[command(flatten)]
     format: LineFormat,
+    #[cfg(feature = "gateway")]
+    #[command(flatten)]
+    decode: super::schema::DecodeArguments,
     #[command(flatten)]
     address: ConnectionArguments,
 }
@@ -144,9 +149,12 @@ pub(super) fn run(arguments: &ConsumeArguments, out: &mut dyn Write) -> Result<(
 
 /// Writes the requested records to `out`.
 async fn consume(arguments: &ConsumeArguments, out: &mut dyn Write) -> Result<(), CommandError> {
-    let mut cluster = arguments.address.cluster().await?;
-    let described = cluster.describe(Topics::Named(&[&arguments.topic])).await?;
+    let connection = arguments.address.resolve()?;
     let mut printer = Printer::new(&arguments.format, arguments.max, out);
+    #[cfg(feature = "gateway")]
+    printer.decode_with(arguments.decode.decoder(&connection)?);
+    let mut cluster = connection.cluster().await?;
+    let described = cluster.describe(Topics::Named(&[&arguments.topic])).await?;
     let (source, on_signal) = match &arguments.group {
         Some(id) => (Source::Group(group_options(arguments, id)), OnSignal::Stop),
         None => {
@@ -227,7 +235,7 @@ async fn catch_up(
             }
             break;
         }
-        printer.print(topic, partition, &decoded.records, decoded.bytes)?;
+        printer.print(topic, partition, &decoded.records, decoded.bytes).await?;
         offset = decoded.next_offset;
     }
     if range.end < range.high_watermark && !arguments.follow && printer.wants_more() {

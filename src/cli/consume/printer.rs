@@ -1,12 +1,14 @@
 //! Writes records to the output and enforces `--max`.
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use super::consumer::{Consumer, ConsumerOptions};
 use super::format::LineFormat;
 use crate::cli::CommandError;
 use crate::cli::output::progress::Progress;
 use crate::cli::record::Record;
+#[cfg(feature = "gateway")]
+use crate::cli::schema::RecordDecoder;
 use crate::types::PartitionIndex;
 
 pub(super) struct Printer<'a> {
@@ -14,11 +16,25 @@ pub(super) struct Printer<'a> {
     remaining: Option<u64>,
     out: &'a mut dyn Write,
     progress: Progress,
+    #[cfg(feature = "gateway")]
+    decoder: Option<RecordDecoder>,
 }
 
 impl<'a> Printer<'a> {
     pub fn new(format: &'a LineFormat, max: Option<u64>, out: &'a mut dyn Write) -> Self {
-        Self { format, remaining: max, out, progress: Progress::for_output() }
+        Self {
+            format,
+            remaining: max,
+            out,
+            progress: Progress::for_output(),
+            #[cfg(feature = "gateway")]
+            decoder: None,
+        }
+    }
+
+    #[cfg(feature = "gateway")]
+    pub fn decode_with(&mut self, decoder: Option<RecordDecoder>) {
+        self.decoder = decoder;
     }
 
     pub fn wants_more(&self) -> bool {
@@ -26,15 +42,20 @@ impl<'a> Printer<'a> {
     }
 
     /// Prints and flushes records that were fetched as `bytes`, and returns how many it printed.
-    pub fn print(
+    pub async fn print(
         &mut self,
         topic: &str,
         partition: PartitionIndex,
         records: &[Record],
         bytes: u64,
-    ) -> io::Result<usize> {
+    ) -> Result<usize, CommandError> {
         let count = self.remaining.unwrap_or(u64::MAX).min(records.len() as u64);
         for record in &records[..count as usize] {
+            #[cfg(feature = "gateway")]
+            if let Some(decoder) = &mut self.decoder {
+                self.format.write(self.out, topic, partition, &decoder.decode(record).await?)?;
+                continue;
+            }
             self.format.write(self.out, topic, partition, record)?;
         }
         self.out.flush()?;
@@ -47,14 +68,14 @@ impl<'a> Printer<'a> {
     pub async fn print_all(&mut self, options: ConsumerOptions) -> Result<(), CommandError> {
         let mut consumer = Consumer::start(options)?;
         let printed = self.print_deliveries(&mut consumer).await;
-        consumer.close().and(printed.map_err(CommandError::Output))
+        consumer.close().and(printed)
     }
 
-    async fn print_deliveries(&mut self, consumer: &mut Consumer) -> io::Result<()> {
+    async fn print_deliveries(&mut self, consumer: &mut Consumer) -> Result<(), CommandError> {
         while self.wants_more() {
             let Some(delivery) = consumer.next().await else { break };
             let (topic, partition) = &delivery.partition;
-            let count = self.print(topic, *partition, &delivery.records, delivery.bytes)?;
+            let count = self.print(topic, *partition, &delivery.records, delivery.bytes).await?;
             delivery.confirm(count);
         }
         Ok(())

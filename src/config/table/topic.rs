@@ -44,6 +44,10 @@ pub(super) const ROWS: &[Setting] = topic_settings! {
         => "With highwater.durability=interval: the maximum unsynced bytes per partition.";
     "highwater.durability.interval.ms": Millis = "200ms", at_least(1), Medium, ["highwater.durability.interval.ms"], supported
         => "With highwater.durability=interval: the maximum time that data stays unsynced.";
+    "highwater.schema.validation.key": String = "none", one_of(&["none", "id", "subject"]), Medium, [], supported
+        => "Rejects a key with INVALID_RECORD unless it is null or starts with the id of a schema in the registry ('id') or in its subject TOPIC-key ('subject'). Needs the gateway.";
+    "highwater.schema.validation.value": String = "none", one_of(&["none", "id", "subject"]), Medium, [], supported
+        => "Rejects a value with INVALID_RECORD unless it is null or starts with the id of a schema in the registry ('id') or in its subject TOPIC-value ('subject'). Needs the gateway.";
     "index.interval.bytes": Int = "4096", at_least(0), Medium, ["log.index.interval.bytes"], supported
         => "The number of log bytes between two offset index entries.";
     "internal.segment.bytes": Int = null, ANY, Medium, [], supported

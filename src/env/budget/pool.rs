@@ -31,11 +31,13 @@ pub(crate) enum Pool {
     Quotas,
     /// Share sessions and loaded share-partitions.
     ShareDelivery,
+    /// The state of the schema registry, and its cache of parsed schemas.
+    Schemas,
 }
 
 impl Pool {
     /// Every pool, in the order of the variants.
-    pub(crate) const ALL: [Self; 14] = [
+    pub(crate) const ALL: [Self; 15] = [
         Self::Requests,
         Self::DecodedRequests,
         Self::Responses,
@@ -50,6 +52,7 @@ impl Pool {
         Self::Schedules,
         Self::Quotas,
         Self::ShareDelivery,
+        Self::Schemas,
     ];
 
     /// The value of the `pool` label in metrics.
@@ -69,6 +72,7 @@ impl Pool {
             Self::Schedules => "schedules",
             Self::Quotas => "quotas",
             Self::ShareDelivery => "share_delivery",
+            Self::Schemas => "schemas",
         }
     }
 
@@ -82,7 +86,7 @@ impl Pool {
             Self::Responses | Self::TailCache | Self::Cleaner | Self::ProducerState => {
                 budget_bytes / 4
             }
-            Self::Schedules => budget_bytes / 4,
+            Self::Schedules | Self::Schemas => budget_bytes / 4,
             Self::FetchSessions | Self::ShareDelivery => budget_bytes / 8,
             Self::Logins => budget_bytes / 16,
             Self::Quotas => budget_bytes / 32,
@@ -95,7 +99,7 @@ impl Pool {
             Self::Requests | Self::Decompression | Self::Logins => Role::Transient,
             Self::DecodedRequests | Self::Responses => Role::Completion,
             Self::Cleaner | Self::Coordinators | Self::ProducerState | Self::Tls => Role::State,
-            Self::Schedules | Self::Quotas | Self::ShareDelivery => Role::State,
+            Self::Schedules | Self::Quotas | Self::ShareDelivery | Self::Schemas => Role::State,
             Self::TailCache | Self::FetchSessions => Role::Cache,
         }
     }

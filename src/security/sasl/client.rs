@@ -129,6 +129,23 @@ impl Login {
         Ok(Self { mechanism, user: String::new(), secret, token_file, extensions })
     }
 
+    /// The value of HTTP's `Authorization` header.
+    #[cfg(all(feature = "cli", feature = "gateway"))]
+    pub(crate) fn authorization(&self) -> Secret {
+        use base64::Engine as _;
+        if self.mechanism == Mechanism::OAuthBearer {
+            return [b"Bearer ", self.token().expose()].concat().into();
+        }
+        let credentials = [self.user.as_bytes(), b":", self.secret.expose()].concat();
+        format!("Basic {}", base64::engine::general_purpose::STANDARD.encode(credentials)).into()
+    }
+
+    fn token(&self) -> Secret {
+        // While the file is being replaced, the first token may still be valid.
+        let fresh = self.token_file.as_deref().and_then(|path| read_secret(path).ok());
+        fresh.as_ref().unwrap_or(&self.secret).expose().trim_ascii().to_vec().into()
+    }
+
     /// Begins an exchange, and returns its first message.
     pub(crate) fn start(&self, random: &dyn Random) -> (Secret, Pending<'_>) {
         let message = match self.mechanism {
@@ -138,11 +155,8 @@ impl Login {
                 return (message, Pending(State::ScramChallenge(login, &self.secret)));
             }
             Mechanism::OAuthBearer => {
-                // While the file is being replaced, the first token may still be valid.
-                let fresh = self.token_file.as_deref().and_then(|path| read_secret(path).ok());
-                let token = fresh.as_ref().unwrap_or(&self.secret).expose().trim_ascii();
-                let extensions = self.extensions.as_bytes();
-                [&b"n,,\x01auth=Bearer "[..], token, b"\x01", extensions, b"\x01"].concat()
+                let (token, extensions) = (self.token(), self.extensions.as_bytes());
+                [&b"n,,\x01auth=Bearer "[..], token.expose(), b"\x01", extensions, b"\x01"].concat()
             }
             Mechanism::Plain => {
                 [&b"\0"[..], self.user.as_bytes(), b"\0", self.secret.expose()].concat()

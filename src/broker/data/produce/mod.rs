@@ -10,6 +10,7 @@
 //! topic, batch contents, producer state.
 
 mod schedule;
+mod schemas;
 mod verification;
 
 use std::borrow::Cow;
@@ -20,6 +21,7 @@ use bytes::Bytes;
 
 use self::schedule::ScheduleCheck;
 pub(in crate::broker) use self::schedule::WriteRights;
+pub(crate) use self::schemas::SchemaIds;
 use super::metrics::GaugeGuard;
 use super::{DataPlane, metrics};
 use crate::broker::partition::{
@@ -378,9 +380,13 @@ fn append(
     now: Timestamp,
 ) -> AppendResult {
     let checked = ValidatedBatch { origin: Origin::Client(batch.admission?), ..checked? };
+    let topic = &partition.topic().name;
     if let Some(settings) = policy.delivery.schedule() {
-        let (topic, rights) = (&partition.topic().name, batch.rights.as_deref());
+        let rights = batch.rights.as_deref();
         ScheduleCheck { data_plane, topic, settings, rights, now }.run(&checked)?;
+    }
+    if let Some(rules) = policy.schemas {
+        schemas::check_batch(data_plane, topic.as_str(), rules, &checked)?;
     }
     let (appended, need) = partition.append(&checked, now)?;
     Ok(Append { partition: Arc::clone(partition), appended, need })

@@ -5,6 +5,8 @@ use std::collections::HashMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use super::ProduceError;
+use super::schemas::SchemaCheck;
 use crate::broker::data::DataPlane;
 use crate::broker::partition::TopicPolicy;
 use crate::config::ScheduleSettings;
@@ -46,8 +48,9 @@ enum Refusal {
 type Targets = HashMap<String, Result<(Arc<TopicPolicy>, usize), Refusal>>;
 
 impl ScheduleCheck<'_> {
-    pub(super) fn run(&self, batch: &ValidatedBatch<'_>) -> Result<(), BatchRejection> {
-        let mut reader = RecordReader::new(&batch.header, &batch.bytes[HEADER_LEN..], usize::MAX)?
+    pub(super) fn run(&self, batch: &ValidatedBatch<'_>) -> Result<(), ProduceError> {
+        let mut reader = RecordReader::new(&batch.header, &batch.bytes[HEADER_LEN..], usize::MAX)
+            .map_err(BatchRejection::from)?
             .with_budget(Some(&self.data_plane.budget));
         let (mut targets, mut first, mut records) = (Targets::new(), None, Vec::new());
         let memory = &self.data_plane.partitions.delivery_context.memory;
@@ -55,10 +58,17 @@ impl ScheduleCheck<'_> {
         while records.len() < LISTED_MAX
             && let Some(record) = reader.next()
         {
-            let record = record?;
+            let record = record.map_err(BatchRejection::from)?;
             let checked = match Instruction::of(&record, self.now) {
-                Ok(Instruction::Deliver(_)) if is_full => return Err(BatchRejection::NoMemory),
-                Ok(Instruction::Deliver(deliver)) => self.check(&record, &deliver, &mut targets),
+                Ok(Instruction::Deliver(_)) if is_full => {
+                    return Err(BatchRejection::NoMemory.into());
+                }
+                Ok(Instruction::Deliver(deliver)) => {
+                    match self.check(&record, &deliver, &mut targets) {
+                        Ok(()) => self.check_schemas(&record, &deliver, &targets)?,
+                        refused => refused,
+                    }
+                }
                 Ok(Instruction::CancelId(_) | Instruction::CancelOffset(_)) => Ok(()),
                 Err(invalid) => Err(Refusal::Invalid(invalid.to_string())),
             };
@@ -71,10 +81,10 @@ impl ScheduleCheck<'_> {
         match first {
             None => Ok(()),
             Some(Refusal::Invalid(reason)) => {
-                Err(BatchRejection::InvalidRecord { reason, records })
+                Err(BatchRejection::InvalidRecord { reason, records }.into())
             }
             Some(Refusal::TooLate(reason)) => {
-                Err(BatchRejection::InvalidTimestamp { reason, records })
+                Err(BatchRejection::InvalidTimestamp { reason, records }.into())
             }
         }
     }
@@ -93,8 +103,7 @@ impl ScheduleCheck<'_> {
                 "The record is due in {delay_ms} ms, which exceeds highwater.delivery.max.delay.ms ({delay_ms_max})"
             )));
         }
-        let Some(name) = deliver.topic.or(self.settings.target.as_ref().map(TopicName::as_str))
-        else {
+        let Some(name) = self.target_of(deliver) else {
             return invalid("The record has no header x-deliver-topic, and the topic has no highwater.delivery.target.topic".to_owned());
         };
         if !targets.contains_key(name) {
@@ -119,6 +128,25 @@ impl ScheduleCheck<'_> {
             ));
         }
         Ok(())
+    }
+
+    /// Applies the schema validation of the target, which [`Self::check`] has found.
+    fn check_schemas(
+        &self,
+        record: &Record<'_>,
+        deliver: &Deliver<'_>,
+        targets: &Targets,
+    ) -> Result<Result<(), Refusal>, ProduceError> {
+        let name = self.target_of(deliver).unwrap_or_default();
+        let rules = targets.get(name).and_then(|target| target.as_ref().ok()?.0.schemas);
+        let Some(rules) = rules else { return Ok(Ok(())) };
+        let violation = SchemaCheck::new(self.data_plane, name, rules).violation(record)?;
+        let refusal = |reason| Refusal::Invalid(format!("Cannot deliver to {name}: {reason}"));
+        Ok(violation.map(refusal).map_or(Ok(()), Err))
+    }
+
+    fn target_of<'a>(&'a self, deliver: &Deliver<'a>) -> Option<&'a str> {
+        deliver.topic.or(self.settings.target.as_ref().map(TopicName::as_str))
     }
 
     /// Rights come first, so that a producer cannot learn which topics exist.

@@ -1,0 +1,123 @@
+//! The checks of records for a topic that requires schema ids. A key or value must start with
+//! Confluent's framing: a zero byte and the id as a big-endian `i32`. The rest is not examined.
+
+use std::fmt::Debug;
+use std::io;
+
+use super::ProduceError;
+use crate::broker::data::DataPlane;
+use crate::broker::partition::PartitionAppendError;
+use crate::config::{SchemaRequirement, SchemaValidation};
+use crate::log::batch::HEADER_LEN;
+use crate::log::reader::RecordReader;
+use crate::log::record::Record;
+use crate::log::{AppendError, BatchRejection, ValidatedBatch};
+
+/// The most records that a rejection lists.
+const LISTED_MAX: usize = 100;
+
+/// The schema registry, as the produce path sees it.
+pub(crate) trait SchemaIds: Debug + Send + Sync {
+    /// Whether `id` is registered, under `subject` if one is given. Returns `None` if that is not
+    /// known yet. Must not block.
+    fn is_registered(&self, id: i32, subject: Option<&str>) -> Option<bool>;
+}
+
+/// Checks the records of one batch that are meant for one topic.
+pub(super) struct SchemaCheck<'a> {
+    key: Option<FieldCheck<'a>>,
+    value: Option<FieldCheck<'a>>,
+}
+
+struct FieldCheck<'a> {
+    data_plane: &'a DataPlane,
+    field: &'static str,
+    subject: Option<String>,
+    /// The records of a batch usually have the same id.
+    accepted: Option<i32>,
+}
+
+pub(super) fn check_batch(
+    data_plane: &DataPlane,
+    topic: &str,
+    rules: SchemaValidation,
+    batch: &ValidatedBatch<'_>,
+) -> Result<(), ProduceError> {
+    let reader = RecordReader::new(&batch.header, &batch.bytes[HEADER_LEN..], usize::MAX);
+    let mut reader = reader.map_err(BatchRejection::from)?.with_budget(Some(&data_plane.budget));
+    let (mut check, mut records) = (SchemaCheck::new(data_plane, topic, rules), Vec::new());
+    while records.len() < LISTED_MAX
+        && let Some(record) = reader.next()
+    {
+        let record = record.map_err(BatchRejection::from)?;
+        records.extend(check.violation(&record)?.map(|reason| (record.offset_delta, reason)));
+    }
+    match records.first().map(|(_, reason)| reason.clone()) {
+        None => Ok(()),
+        Some(reason) => Err(BatchRejection::InvalidRecord { reason, records }.into()),
+    }
+}
+
+impl<'a> SchemaCheck<'a> {
+    pub(super) fn new(data_plane: &'a DataPlane, topic: &str, rules: SchemaValidation) -> Self {
+        let check_of = |field, requirement| {
+            let is_of_topic = requirement == SchemaRequirement::Subject;
+            let subject = is_of_topic.then(|| format!("{topic}-{field}"));
+            FieldCheck { data_plane, field, subject, accepted: None }
+        };
+        Self {
+            key: rules.key.map(|requirement| check_of("key", requirement)),
+            value: rules.value.map(|requirement| check_of("value", requirement)),
+        }
+    }
+
+    /// Returns why `record` is rejected, if it is.
+    pub(super) fn violation(
+        &mut self,
+        record: &Record<'_>,
+    ) -> Result<Option<String>, ProduceError> {
+        for (check, bytes) in [(&mut self.key, record.key), (&mut self.value, record.value)] {
+            if let (Some(check), Some(bytes)) = (check, bytes)
+                && let Some(reason) = check.violation(bytes)?
+            {
+                return Ok(Some(reason));
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl FieldCheck<'_> {
+    fn violation(&mut self, bytes: &[u8]) -> Result<Option<String>, ProduceError> {
+        let field = self.field;
+        let config = || format!("highwater.schema.validation.{field}");
+        let Some(&[0, id @ ..]) = bytes.first_chunk::<5>() else {
+            return Ok(Some(format!("The {field} has no schema id, which {} requires", config())));
+        };
+        let id = i32::from_be_bytes(id);
+        if self.accepted == Some(id) {
+            return Ok(None);
+        }
+        let is_registered = match self.data_plane.schema_ids.get() {
+            Some(registry) => registry.is_registered(id, self.subject.as_deref()),
+            None if self.data_plane.settings.gateway_listen().is_some() => None,
+            None => {
+                let cause = "the gateway and its schema registry are disabled";
+                return Ok(Some(format!("{} cannot be checked, because {cause}", config())));
+            }
+        };
+        if is_registered.ok_or_else(not_loaded)? {
+            self.accepted = Some(id);
+            return Ok(None);
+        }
+        let place = self.subject.as_ref().map(|subject| format!(" under the subject {subject}"));
+        let place = place.unwrap_or_default();
+        Ok(Some(format!("The schema id {id} of the {field} is not registered{place}")))
+    }
+}
+
+/// KAFKA_STORAGE_ERROR, which producers retry.
+fn not_loaded() -> ProduceError {
+    let cause = io::Error::other("the schema registry has not read all of _schemas");
+    PartitionAppendError::Log(AppendError::Io(cause)).into()
+}

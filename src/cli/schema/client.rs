@@ -1,0 +1,136 @@
+//! Calls a schema registry, with the TLS settings and the login of the Kafka connection.
+
+use std::fmt::Write as _;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+use serde_json::Value;
+
+use crate::cli::CommandError;
+use crate::cli::connect::Connection;
+use crate::cli::output::table::printable;
+use crate::env::{self, Clock, SystemClock};
+use crate::security::ClientSecurity;
+use crate::security::http_client::Endpoint;
+
+/// The variable in which `highwater dev` passes the address of its gateway.
+const URL_VARIABLE: &str = "HIGHWATER_GATEWAY_URL";
+const DEFAULT_PORT: u16 = 8082;
+const RESPONSE_BYTES_MAX: usize = 1 << 30;
+
+#[derive(Clone, Debug, Args)]
+#[group(skip)]
+pub(in crate::cli) struct RegistryArguments {
+    /// URL of the schema registry (default: the property schema.registry.url, or else
+    /// HIGHWATER_GATEWAY_URL, or else port 8082 on the host of --broker)
+    #[arg(long, value_name = "URL")]
+    pub(in crate::cli) registry: Option<String>,
+}
+
+#[derive(Debug)]
+pub(in crate::cli) struct RegistryClient {
+    endpoint: Endpoint,
+    security: Arc<ClientSecurity>,
+    timeout: Duration,
+}
+
+/// A response with an error status.
+#[derive(Debug)]
+pub(super) struct Refusal {
+    status: u16,
+    /// Confluent's `error_code`; 0 if the body has none.
+    pub(super) code: u64,
+    pub(super) message: String,
+}
+
+impl RegistryArguments {
+    pub(in crate::cli) fn client(&self, to: &Connection) -> Result<RegistryClient, CommandError> {
+        let (security, timeout) = (Arc::clone(&to.options.security), to.options.timeout);
+        let variable = env::variables().into_iter().find(|(name, _)| name == URL_VARIABLE);
+        let url = (self.registry.clone().or(to.registry_url.clone()))
+            .or(variable.map(|(_, url)| url).filter(|url| !url.is_empty()))
+            .unwrap_or_else(|| default_url(&to.options.bootstrap, &security));
+        let usage = |cause: &str| CommandError::Usage(format!("invalid registry URL: {cause}"));
+        let tls = security.tls.as_ref().map(|tls| Arc::clone(&tls.config));
+        let endpoint = Endpoint::parse(&url, tls).map_err(usage)?;
+        if security.tls.is_some() && security.login.is_some() && !url.starts_with("https:") {
+            return Err(usage("it is not https, so the login would be sent without TLS"));
+        }
+        Ok(RegistryClient { endpoint, security, timeout })
+    }
+}
+
+impl RegistryClient {
+    /// Returns the body of a successful response.
+    pub(super) async fn call(
+        &self,
+        method: &str,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Value, CommandError> {
+        Ok(self.try_call(method, path, body).await??)
+    }
+
+    pub(super) async fn try_call(
+        &self,
+        method: &str,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Result<Value, Refusal>, CommandError> {
+        let failed = |cause: &str| {
+            let (place, cause) = (self.endpoint.authority(), printable(cause));
+            let advice =
+                "Start the broker with --gateway, or give its address with --registry URL.";
+            CommandError::Failed(format!(
+                "cannot use the schema registry at {place}: {cause}\n{advice}"
+            ))
+        };
+        let authorization = self.security.login.as_ref().map(|login| login.authorization());
+        let (body, login) = (body.map(Value::to_string), authorization.as_ref());
+        let call = self.endpoint.call_api((method, path), login, body, RESPONSE_BYTES_MAX);
+        let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
+        let called = clock.timeout(self.timeout, call).await.map_err(|_| failed("timed out"))?;
+        let (status, body) = called.map_err(|error| failed(&error.to_string()))?;
+        let body: Value = serde_json::from_slice(&body)
+            .map_err(|_| failed(&format!("the response with status {status} is not JSON")))?;
+        if status == 200 {
+            return Ok(Ok(body));
+        }
+        let message = body["message"].as_str().unwrap_or("the request failed").to_owned();
+        Ok(Err(Refusal { status, code: body["error_code"].as_u64().unwrap_or(0), message }))
+    }
+}
+
+impl From<Refusal> for CommandError {
+    fn from(Refusal { status, code, message }: Refusal) -> Self {
+        let advice = match (status, code) {
+            (401, _) => "\nLog in with --sasl-user or --sasl-token-file.",
+            (403, _) => "\nAn administrator can find the missing ACL with `highwater acl explain`.",
+            (_, 40401) => "\nList the subjects with `highwater schema list`.",
+            (_, 404) => "\nCheck that --registry is the address of a gateway.",
+            _ => "",
+        };
+        Self::Failed(format!("{}{advice}", printable(&message)))
+    }
+}
+
+/// Percent-encodes a segment of a path, or the value of a parameter.
+pub(super) fn escape(text: &str) -> String {
+    text.bytes().fold(String::new(), |mut escaped, byte| {
+        if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
+            escaped.push(byte.into());
+        } else {
+            let _ = write!(escaped, "%{byte:02X}");
+        }
+        escaped
+    })
+}
+
+fn default_url(bootstrap: &str, security: &ClientSecurity) -> String {
+    let first = bootstrap.split(',').next().unwrap_or_default().trim();
+    let address = first.split_once("://").map_or(first, |(_, address)| address);
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    let scheme = if security.tls.is_some() { "https" } else { "http" };
+    format!("{scheme}://{host}:{DEFAULT_PORT}")
+}

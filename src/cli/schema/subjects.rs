@@ -1,0 +1,139 @@
+//! `highwater schema list`, `get` and `delete`.
+
+use std::io::Write;
+
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use serde_json::{Value, json};
+
+use super::client::escape;
+use super::{SharedArguments, version};
+use crate::cli::CommandError;
+use crate::cli::output::table::{Table, printable};
+
+#[derive(Debug, Args)]
+pub struct ListArguments {
+    /// List all versions of this subject
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    subject: Option<String>,
+    /// Include deleted versions
+    #[arg(long)]
+    deleted: bool,
+    #[command(flatten)]
+    shared: SharedArguments,
+}
+
+#[derive(Debug, Args)]
+pub struct GetArguments {
+    /// Subject, such as orders-value
+    #[arg(required_unless_present = "id", value_parser = NonEmptyStringValueParser::new())]
+    subject: Option<String>,
+    /// Version of the subject
+    #[arg(long, value_name = "N", default_value = "latest", value_parser = version)]
+    version: String,
+    /// The schema with this id
+    #[arg(long, value_name = "N", conflicts_with_all = ["subject", "version"])]
+    id: Option<u32>,
+    #[command(flatten)]
+    shared: SharedArguments,
+}
+
+#[derive(Debug, Args)]
+pub struct DeleteArguments {
+    /// Subject, such as orders-value
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    subject: String,
+    /// Delete only this version
+    #[arg(long, value_name = "N", value_parser = version)]
+    version: Option<String>,
+    /// Remove what has been deleted before, so that records with its ids cannot be decoded
+    #[arg(long)]
+    permanent: bool,
+    #[command(flatten)]
+    shared: SharedArguments,
+}
+
+pub(super) async fn list(
+    arguments: &ListArguments,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let (client, deleted) = (arguments.shared.client()?, arguments.deleted);
+    let mut query = "latestOnly=true".to_owned();
+    if let Some(subject) = arguments.subject.as_deref().map(escape) {
+        // The list of schemas would be empty instead of reporting an unknown subject.
+        client
+            .call("GET", &format!("/subjects/{subject}/versions?deleted={deleted}"), None)
+            .await?;
+        query = format!("subjectPrefix={subject}");
+    }
+    let found = client.call("GET", &format!("/schemas?{query}&deleted={deleted}"), None).await?;
+    let is_listed =
+        |it: &&Value| arguments.subject.as_ref().is_none_or(|name| it["subject"] == **name);
+    let found = || found.as_array().into_iter().flatten().filter(is_listed);
+    let json = |it: &Value| json!({ "subject": it["subject"], "version": it["version"], "id": it["id"], "type": type_of(it) });
+    let text = |out: &mut dyn Write| {
+        let mut table = Table::new(["subject", "version", "id", "type"]);
+        for it in found() {
+            let subject = it["subject"].as_str().unwrap_or_default().to_owned();
+            table.push([
+                subject,
+                it["version"].to_string(),
+                it["id"].to_string(),
+                type_of(it).into(),
+            ]);
+        }
+        table.write(out)
+    };
+    Ok(arguments.shared.output.write(out, || found().map(json).collect(), text)?)
+}
+
+pub(super) async fn get(arguments: &GetArguments, out: &mut dyn Write) -> Result<(), CommandError> {
+    let subject = escape(arguments.subject.as_deref().unwrap_or_default());
+    let path = match arguments.id {
+        Some(id) => format!("/schemas/ids/{id}"),
+        None => format!("/subjects/{subject}/versions/{}", arguments.version),
+    };
+    let found = arguments.shared.client()?.call("GET", &path, None).await?;
+    let json = || {
+        json!({
+            "subject": found["subject"],
+            "version": found["version"],
+            "id": arguments.id.map_or(found["id"].clone(), Value::from),
+            "type": type_of(&found),
+            "references": found.get("references").unwrap_or(&json!([])),
+            "schema": found["schema"],
+        })
+    };
+    let text = |out: &mut dyn Write| {
+        let mut lines = found["schema"].as_str().unwrap_or_default().lines();
+        lines.try_for_each(|line| {
+            writeln!(out, "{}", line.split('\t').map(printable).collect::<Vec<_>>().join("\t"))
+        })
+    };
+    Ok(arguments.shared.output.write(out, json, text)?)
+}
+
+pub(super) async fn delete(
+    arguments: &DeleteArguments,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let DeleteArguments { subject, version, permanent, shared } = arguments;
+    let version = version.as_ref().map(|it| format!("/versions/{it}")).unwrap_or_default();
+    let path = format!("/subjects/{}{version}?permanent={permanent}", escape(subject));
+    let versions = match shared.client()?.call("DELETE", &path, None).await? {
+        Value::Array(versions) => versions,
+        version => vec![version],
+    };
+    let text = |out: &mut dyn Write| {
+        let verb = if *permanent { "permanently deleted" } else { "deleted" };
+        let noun = if versions.len() == 1 { "version" } else { "versions" };
+        let numbers: Vec<_> = versions.iter().map(Value::to_string).collect();
+        writeln!(out, "{verb} {noun} {} of {}", numbers.join(", "), printable(subject))
+    };
+    Ok(shared.output.write(out, || json!({ "subject": subject, "versions": versions }), text)?)
+}
+
+/// The registry omits the type of an Avro schema.
+pub(super) fn type_of(schema: &Value) -> &str {
+    schema["schemaType"].as_str().unwrap_or("AVRO")
+}

@@ -1,0 +1,142 @@
+//! `/compatibility`: checks a schema without registering it.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::response::Response;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use super::shapes::{Flag, NormalizeQuery, SchemaRequest, V1, is_set, parse_version};
+use crate::broker::session::Session;
+use crate::gateway::http::extract::{Json, Path, Query};
+use crate::gateway::http::reply;
+use crate::gateway::registry::queries::subject_name;
+use crate::gateway::registry::register::Submission;
+use crate::gateway::registry::store::Registry;
+use crate::gateway::registry::store::model::SchemaVersion;
+use crate::gateway::registry::{errors, rights};
+use crate::gateway::service::error::ApiError;
+use crate::security::acl::Operation;
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct VerboseQuery {
+    /// Give the reasons. An invalid schema is then a reason instead of an error.
+    verbose: Option<Flag>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct CompatibilityVerdict {
+    is_compatible: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    messages: Option<Vec<String>>,
+}
+
+/// Check a schema as registering it would
+#[utoipa::path(
+    post,
+    path = "/compatibility/subjects/{subject}/versions",
+    tag = "registry",
+    params(("subject" = String, Path), NormalizeQuery, VerboseQuery),
+    request_body(content = SchemaRequest, content_type = V1),
+    responses(
+        (status = 200, description = "The verdict",
+            body = CompatibilityVerdict, content_type = V1),
+        (status = "default", description = "An error", body = ApiError, content_type = V1),
+    ),
+)]
+pub(super) async fn check_against_subject(
+    session: Session,
+    State(registry): State<Arc<Registry>>,
+    Path(subject): Path<String>,
+    Query(normalize): Query<NormalizeQuery>,
+    Query(verbose): Query<VerboseQuery>,
+    Json(request): Json<SchemaRequest>,
+) -> Result<Response, ApiError> {
+    let (subject, (submission, _)) = (readable(&session, &subject)?, request.split(&normalize)?);
+    let earlier =
+        registry.query(&session, |view| Ok(view.state.live_versions(&subject).cloned().collect()));
+    let earlier = earlier.await?;
+    verbose.reply(&session, check(&registry, &session, subject, submission, earlier).await).await
+}
+
+/// Check a schema against one version of a subject
+#[utoipa::path(
+    post,
+    path = "/compatibility/subjects/{subject}/versions/{version}",
+    tag = "registry",
+    params(
+        ("subject" = String, Path),
+        ("version" = String, Path, description = "A number, or `latest` or -1"),
+        NormalizeQuery,
+        VerboseQuery,
+    ),
+    request_body(content = SchemaRequest, content_type = V1),
+    responses(
+        (status = 200, description = "The verdict",
+            body = CompatibilityVerdict, content_type = V1),
+        (status = "default", description = "An error", body = ApiError, content_type = V1),
+    ),
+)]
+pub(super) async fn check_against_version(
+    session: Session,
+    State(registry): State<Arc<Registry>>,
+    Path((subject, version)): Path<(String, String)>,
+    Query(normalize): Query<NormalizeQuery>,
+    Query(verbose): Query<VerboseQuery>,
+    Json(request): Json<SchemaRequest>,
+) -> Result<Response, ApiError> {
+    let (subject, (submission, _)) = (readable(&session, &subject)?, request.split(&normalize)?);
+    let version = parse_version(&version)?;
+    let earlier = registry.query(&session, |view| match version {
+        None => Ok(view.state.live_versions(&subject).next_back().cloned()),
+        Some(version) => {
+            let found = view.state.version(&subject, version).filter(|it| !it.is_deleted);
+            Ok(Some(found.ok_or_else(|| errors::version_not_found(version))?.clone()))
+        }
+    });
+    let earlier = earlier.await?.into_iter().collect();
+    verbose.reply(&session, check(&registry, &session, subject, submission, earlier).await).await
+}
+
+/// Anything is compatible with a missing subject, so a hidden one must not look like one. The error
+/// is the same whether or not it exists.
+fn readable(session: &Session, subject: &str) -> Result<String, ApiError> {
+    let subject = subject_name(subject)?;
+    rights::authorize(session, Operation::Describe, &subject)?;
+    Ok(subject)
+}
+
+async fn check(
+    registry: &Arc<Registry>,
+    session: &Session,
+    subject: String,
+    submission: Submission,
+    earlier: Vec<SchemaVersion>,
+) -> Result<Vec<String>, ApiError> {
+    let candidate = registry.candidate(session, subject, submission).await?;
+    registry.check_compatibility(candidate, earlier).await
+}
+
+impl VerboseQuery {
+    async fn reply(
+        &self,
+        session: &Session,
+        checked: Result<Vec<String>, ApiError>,
+    ) -> Result<Response, ApiError> {
+        let is_verbose = is_set(self.verbose);
+        let messages = match checked {
+            Err(error) if is_verbose && error.error_code == errors::INVALID_SCHEMA => {
+                vec![error.message]
+            }
+            checked => checked?,
+        };
+        let bytes = messages.iter().map(String::len).sum();
+        reply::large_json(session, V1, bytes, move || CompatibilityVerdict {
+            is_compatible: messages.is_empty(),
+            messages: is_verbose.then_some(messages),
+        })
+        .await
+    }
+}

@@ -1,0 +1,210 @@
+//! `/mode`: whether the registry and its subjects accept new schemas, imports or nothing.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::response::Response;
+use axum::routing::get;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::shapes::{DefaultQuery, Flag, V1, is_set, parse_name};
+use crate::broker::session::Session;
+use crate::gateway::http::extract::{Json, Path, Query};
+use crate::gateway::http::reply;
+use crate::gateway::registry::changes::{self, Existing};
+use crate::gateway::registry::queries::{new_subject_name, subject_name};
+use crate::gateway::registry::store::Registry;
+use crate::gateway::registry::store::model::{GLOBAL, Mode};
+use crate::gateway::registry::{errors, rights};
+use crate::gateway::service::error::ApiError;
+use crate::security::acl::Operation;
+
+#[derive(Debug, Deserialize, ToSchema)]
+struct ModeUpdate {
+    #[schema(value_type = Mode)]
+    mode: Option<String>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct ModeResponse {
+    mode: Mode,
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct ForceQuery {
+    /// Enter the mode `IMPORT` although there are schemas.
+    force: Option<Flag>,
+}
+
+pub(super) fn routes() -> OpenApiRouter<Arc<Registry>> {
+    OpenApiRouter::new()
+        .routes(routes!(get_global_mode, set_global_mode, delete_global_mode))
+        .routes(routes!(get_subject_mode, set_subject_mode, delete_subject_mode))
+        .route("/mode/", get(get_global_mode).put(set_global_mode))
+}
+
+/// Get the global mode
+#[utoipa::path(
+    get,
+    path = "/mode",
+    tag = "registry",
+    responses(
+        (status = 200, description = "The mode", body = ModeResponse, content_type = V1),
+        (status = "default", description = "An error", body = ApiError, content_type = V1),
+    ),
+)]
+async fn get_global_mode(
+    session: Session,
+    State(registry): State<Arc<Registry>>,
+) -> Result<Response, ApiError> {
+    get_mode(&registry, &session, GLOBAL.into(), DefaultQuery::GLOBAL).await
+}
+
+/// Get the mode of a subject
+#[utoipa::path(
+    get,
+    path = "/mode/{subject}",
+    tag = "registry",
+    params(("subject" = String, Path), DefaultQuery),
+    responses(
+        (status = 200, description = "The mode", body = ModeResponse, content_type = V1),
+        (status = "default", description = "An error", body = ApiError, content_type = V1),
+    ),
+)]
+async fn get_subject_mode(
+    session: Session,
+    State(registry): State<Arc<Registry>>,
+    Path(subject): Path<String>,
+    Query(query): Query<DefaultQuery>,
+) -> Result<Response, ApiError> {
+    get_mode(&registry, &session, subject_name(&subject)?, query).await
+}
+
+/// Set the global mode
+#[utoipa::path(
+    put,
+    path = "/mode",
+    tag = "registry",
+    params(ForceQuery),
+    request_body(content = ModeUpdate, content_type = V1),
+    responses(
+        (status = 200, description = "The new mode", body = ModeResponse, content_type = V1),
+        (status = "default", description = "An error", body = ApiError, content_type = V1),
+    ),
+)]
+async fn set_global_mode(
+    session: Session,
+    State(registry): State<Arc<Registry>>,
+    Query(query): Query<ForceQuery>,
+    Json(request): Json<ModeUpdate>,
+) -> Result<Response, ApiError> {
+    set_mode(&registry, &session, GLOBAL.into(), query, request).await
+}
+
+/// Set the mode of a subject
+#[utoipa::path(
+    put,
+    path = "/mode/{subject}",
+    tag = "registry",
+    params(("subject" = String, Path), ForceQuery),
+    request_body(content = ModeUpdate, content_type = V1),
+    responses(
+        (status = 200, description = "The new mode", body = ModeResponse, content_type = V1),
+        (status = "default", description = "An error", body = ApiError, content_type = V1),
+    ),
+)]
+async fn set_subject_mode(
+    session: Session,
+    State(registry): State<Arc<Registry>>,
+    Path(subject): Path<String>,
+    Query(query): Query<ForceQuery>,
+    Json(request): Json<ModeUpdate>,
+) -> Result<Response, ApiError> {
+    set_mode(&registry, &session, new_subject_name(&subject)?, query, request).await
+}
+
+/// Delete the global mode
+#[utoipa::path(
+    delete,
+    path = "/mode",
+    tag = "registry",
+    responses(
+        (status = 200, description = "The previous mode", body = ModeResponse, content_type = V1),
+        (status = "default", description = "An error", body = ApiError, content_type = V1),
+    ),
+)]
+async fn delete_global_mode(
+    session: Session,
+    State(registry): State<Arc<Registry>>,
+) -> Result<Response, ApiError> {
+    delete_mode(&registry, &session, GLOBAL.into()).await
+}
+
+/// Delete the mode of a subject
+#[utoipa::path(
+    delete,
+    path = "/mode/{subject}",
+    tag = "registry",
+    params(("subject" = String, Path)),
+    responses(
+        (status = 200, description = "The previous mode", body = ModeResponse, content_type = V1),
+        (status = "default", description = "An error", body = ApiError, content_type = V1),
+    ),
+)]
+async fn delete_subject_mode(
+    session: Session,
+    State(registry): State<Arc<Registry>>,
+    Path(subject): Path<String>,
+) -> Result<Response, ApiError> {
+    delete_mode(&registry, &session, subject_name(&subject)?).await
+}
+
+async fn get_mode(
+    registry: &Arc<Registry>,
+    session: &Session,
+    subject: String,
+    query: DefaultQuery,
+) -> Result<Response, ApiError> {
+    rights::authorize(session, Operation::Describe, &subject)?;
+    let mode = registry.query(session, |view| match query.falls_back() {
+        true => Ok(view.state.effective_mode(&subject)),
+        false => view.state.mode(&subject).ok_or_else(|| errors::no_mode(&subject)),
+    });
+    Ok(reply::json(V1, &ModeResponse { mode: mode.await? }))
+}
+
+async fn set_mode(
+    registry: &Arc<Registry>,
+    session: &Session,
+    subject: String,
+    query: ForceQuery,
+    request: ModeUpdate,
+) -> Result<Response, ApiError> {
+    rights::authorize(session, Operation::AlterConfigs, &subject)?;
+    let mode = request.mode.as_deref().and_then(parse_name).ok_or_else(errors::invalid_mode)?;
+    if mode == Mode::Import {
+        rights::authorize_import(session)?;
+    }
+    let existing = if is_set(query.force) { Existing::Keep } else { Existing::Refuse };
+    let written = registry.write(move |registry| {
+        if subject != GLOBAL && registry.state().mode(&subject).is_none() {
+            registry.check_capacity(subject.len())?;
+        }
+        changes::set_mode(&registry.state(), subject, mode, existing)
+    });
+    written.await.map(|()| reply::json(V1, &ModeResponse { mode }))
+}
+
+async fn delete_mode(
+    registry: &Arc<Registry>,
+    session: &Session,
+    subject: String,
+) -> Result<Response, ApiError> {
+    rights::authorize(session, Operation::AlterConfigs, &subject)?;
+    let mode = registry.write(|it| changes::delete_mode(&it.state(), subject)).await?;
+    Ok(reply::json(V1, &ModeResponse { mode }))
+}

@@ -1,0 +1,165 @@
+//! Deletes versions and subjects, and changes configs and modes. Each function plans the records
+//! for one request from the state, and returns them with the response. Pure.
+
+use std::collections::BTreeSet;
+
+use super::errors;
+use super::store::model::{Config, GLOBAL, Mode, SchemaVersion};
+use super::store::record::Record;
+use super::store::state::State;
+use crate::gateway::service::error::ApiError;
+
+type Plan<T> = Result<(Vec<Record>, T), ApiError>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Deletion {
+    /// The id still resolves.
+    Soft,
+    /// Only after a soft deletion.
+    Permanent,
+}
+
+/// What the change to [`Mode::Import`] does if there are schemas.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Existing {
+    /// It fails for live ones, and removes soft-deleted ones.
+    Refuse,
+    Keep,
+}
+
+pub(super) fn delete_version(state: &State, old: &SchemaVersion, deletion: Deletion) -> Plan<i32> {
+    let SchemaVersion { subject, version, .. } = old;
+    if deletion == Deletion::Soft && old.is_deleted {
+        return Err(errors::soft_deleted(subject, Some(*version)));
+    }
+    check_writable(state, subject)?;
+    check_unreferenced(state, &[old], deletion)?;
+    if deletion == Deletion::Permanent && !old.is_deleted {
+        return Err(errors::not_soft_deleted(subject, Some(*version)));
+    }
+    if deletion == Deletion::Permanent {
+        return Ok((removals(state, &[old]), *version));
+    }
+    let mut records = vec![Record::Schema(SchemaVersion { is_deleted: true, ..old.clone() })];
+    if state.live_versions(subject).nth(1).is_none() {
+        records.extend(forget_settings(state, subject));
+    }
+    Ok((records, *version))
+}
+
+pub(super) fn delete_subject(state: &State, subject: &str, deletion: Deletion) -> Plan<Vec<i32>> {
+    let last = state.versions(subject).next_back();
+    let last = last.ok_or_else(|| errors::subject_not_found(subject))?.version;
+    let is_live = state.live_versions(subject).next().is_some();
+    if deletion == Deletion::Soft && !is_live {
+        return Err(errors::soft_deleted(subject, None));
+    }
+    check_writable(state, subject)?;
+    let is_affected = |it: &&SchemaVersion| deletion == Deletion::Permanent || !it.is_deleted;
+    let versions: Vec<_> = state.versions(subject).filter(is_affected).collect();
+    check_unreferenced(state, &versions, deletion)?;
+    let marker = |version| Record::DeleteSubject { subject: subject.to_owned(), version };
+    let records = match deletion {
+        // The marker replaces an earlier one, so it also covers the versions that that one deleted.
+        Deletion::Soft => [vec![marker(Some(last))], forget_settings(state, subject)].concat(),
+        Deletion::Permanent if is_live => return Err(errors::not_soft_deleted(subject, None)),
+        Deletion::Permanent => [removals(state, &versions), vec![marker(None)]].concat(),
+    };
+    Ok((records, versions.iter().map(|version| version.version).collect()))
+}
+
+/// Keeps the settings that `change` does not have.
+pub(super) fn update_config(state: &State, subject: String, change: &Config) -> Plan<()> {
+    check_writable(state, &subject)?;
+    let old = state.config(&subject).cloned().unwrap_or_default();
+    let (level, normalize) = (change.level.or(old.level), change.normalize.or(old.normalize));
+    Ok((vec![Record::Config { subject, config: Some(Config { level, normalize, ..old }) }], ()))
+}
+
+/// Returns the config that was in effect.
+pub(super) fn delete_config(state: &State, subject: String) -> Plan<Config> {
+    let exists = state.config(&subject).is_some();
+    if !exists && subject != GLOBAL {
+        return Err(errors::subject_not_found(&subject));
+    }
+    check_writable(state, &subject)?;
+    let old = state.effective_config(&subject);
+    Ok((exists.then_some(Record::Config { subject, config: None }).into_iter().collect(), old))
+}
+
+pub(super) fn set_mode(state: &State, subject: String, mode: Mode, existing: Existing) -> Plan<()> {
+    let mut records = Vec::new();
+    let begins_import = mode == Mode::Import && state.effective_mode(&subject) != Mode::Import;
+    if begins_import && existing == Existing::Refuse {
+        let versions: Vec<_> = state.versions_in(&subject).collect();
+        if versions.iter().any(|version| !version.is_deleted) {
+            return Err(errors::not_permitted("Cannot import since found existing subjects"));
+        }
+        check_unreferenced(state, &versions, Deletion::Permanent)?;
+        records = removals(state, &versions);
+    }
+    records.push(Record::Mode { subject, mode: Some(mode) });
+    Ok((records, ()))
+}
+
+/// Returns the mode that was set.
+pub(super) fn delete_mode(state: &State, subject: String) -> Plan<Mode> {
+    match state.mode(&subject) {
+        Some(old) => Ok((vec![Record::Mode { subject, mode: None }], old)),
+        None if subject == GLOBAL => Ok((Vec::new(), Mode::default())),
+        None => Err(errors::subject_not_found(&subject)),
+    }
+}
+
+fn check_writable(state: &State, subject: &str) -> Result<(), ApiError> {
+    match state.effective_mode(subject) {
+        Mode::ReadOnly | Mode::ReadOnlyOverride => Err(errors::read_only(subject)),
+        Mode::ReadWrite | Mode::Import => Ok(()),
+    }
+}
+
+/// Checks that nothing outside of `versions` refers to them. Unlike in Confluent's registry, a
+/// soft-deleted schema prevents the removal of what it refers to: its id still resolves, and would
+/// change its meaning if the version were assigned again.
+fn check_unreferenced(
+    state: &State,
+    versions: &[&SchemaVersion],
+    deletion: Deletion,
+) -> Result<(), ApiError> {
+    let deleted: BTreeSet<_> = versions.iter().map(|it| (&it.subject, it.version)).collect();
+    let remains = |it: &SchemaVersion| {
+        !deleted.contains(&(&it.subject, it.version))
+            && (deletion == Deletion::Permanent || !it.is_deleted)
+    };
+    let is_referenced = |target: &&&SchemaVersion| {
+        state.referrers(target).any(|id| state.versions_with_id(id).any(remains))
+    };
+    let remedy = match deletion {
+        Deletion::Soft => "Delete the schemas that refer to it first.",
+        Deletion::Permanent => "Permanently delete the schemas that refer to it first.",
+    };
+    match versions.iter().find(is_referenced) {
+        Some(target) => Err(errors::referenced(&target.subject, target.version, remedy)),
+        None => Ok(()),
+    }
+}
+
+/// The reservations come first, so that a crash in between cannot free an id.
+fn removals(state: &State, versions: &[&SchemaVersion]) -> Vec<Record> {
+    let unreserved =
+        versions.iter().filter(|it| state.reservation(it.id) != Some(it.definition.digest));
+    let reservations =
+        unreserved.map(|it| Record::ReserveId { id: it.id, digest: Some(it.definition.digest) });
+    let tombstones = versions
+        .iter()
+        .map(|it| Record::RemoveSchema { subject: it.subject.to_string(), version: it.version });
+    reservations.chain(tombstones).collect()
+}
+
+/// A subject loses its settings with its last live version.
+fn forget_settings(state: &State, subject: &str) -> Vec<Record> {
+    let mode = state.mode(subject).map(|_| Record::Mode { subject: subject.into(), mode: None });
+    let config =
+        state.config(subject).map(|_| Record::Config { subject: subject.into(), config: None });
+    mode.into_iter().chain(config).collect()
+}

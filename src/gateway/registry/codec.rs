@@ -1,0 +1,166 @@
+//! Converts between JSON and keys or values in Confluent's wire format, for the other APIs.
+
+use std::sync::Arc;
+
+use super::errors;
+use super::queries::{Deleted, View, new_subject_name, subject_name};
+use super::register::{Submission, Wanted};
+use super::store::Registry;
+use super::store::model::{SchemaVersion, Spelling};
+use crate::broker::session::Session;
+use crate::gateway::schema::{Format, Schema, frame, unframe};
+use crate::gateway::service::error::ApiError;
+
+/// How a producer names its schema.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum SchemaSelector {
+    Id(i32),
+    /// An id that must be a version of the subject.
+    IdIn {
+        subject: String,
+        id: i32,
+    },
+    /// Without a version, the latest.
+    Version {
+        subject: String,
+        version: Option<i32>,
+    },
+    /// It is registered unless the subject has it.
+    Text {
+        subject: String,
+        format: Format,
+        text: String,
+    },
+}
+
+/// Encodes with one registered schema.
+#[derive(Clone, Debug)]
+pub(crate) struct Encoder {
+    pub(crate) id: i32,
+    pub(crate) format: Format,
+    /// For [`SchemaSelector::Id`], the first subject with that id that the caller may read.
+    pub(crate) subject: String,
+    pub(crate) version: i32,
+    schema: Arc<Schema>,
+}
+
+/// Decodes with the schemas that one caller may read, including those that are registered later.
+#[derive(Clone, Debug)]
+pub(crate) struct Decoder {
+    registry: Arc<Registry>,
+    session: Session,
+}
+
+#[derive(Debug)]
+pub(crate) struct Decoded {
+    pub(crate) schema_id: i32,
+    pub(crate) format: Format,
+    pub(crate) json: String,
+}
+
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum DecodeError {
+    #[error("the data does not start with a schema id")]
+    NotWireFormat,
+    /// Or the caller may not read it.
+    #[error("schema {0} is not registered")]
+    UnknownSchema(i32),
+    #[error("cannot decode the data with schema {schema_id}: {cause}")]
+    Invalid { schema_id: i32, cause: String },
+}
+
+impl Registry {
+    /// Fails with the error codes of the registry's API.
+    pub(crate) async fn encoder(
+        self: &Arc<Self>,
+        session: &Session,
+        selector: SchemaSelector,
+    ) -> Result<Encoder, ApiError> {
+        let SchemaVersion { subject, version, id, definition, .. } =
+            self.select(session, selector).await?;
+        let (subject, format) = (subject.to_string(), definition.format);
+        let schema = self.work(move |this| this.parse(&definition)).await;
+        Ok(Encoder {
+            id,
+            format,
+            subject,
+            version,
+            schema: schema.map_err(errors::invalid_schema)?,
+        })
+    }
+
+    /// Waits until the registry is loaded.
+    pub(crate) async fn decoder(self: &Arc<Self>, session: &Session) -> Result<Decoder, ApiError> {
+        self.catch_up().await?;
+        Ok(Decoder { registry: Arc::clone(self), session: session.clone() })
+    }
+
+    async fn select(
+        self: &Arc<Self>,
+        session: &Session,
+        selector: SchemaSelector,
+    ) -> Result<SchemaVersion, ApiError> {
+        match selector {
+            SchemaSelector::Id(id) => self.query(session, |view| view.by_id(id).cloned()).await,
+            SchemaSelector::IdIn { subject, id } => {
+                let subject = subject_name(&subject)?;
+                let found = self.query(session, |view| {
+                    let mut versions = view.versions(&subject, Deleted::Included)?;
+                    versions
+                        .rfind(|it| it.id == id)
+                        .cloned()
+                        .ok_or_else(|| errors::id_not_found(id))
+                });
+                found.await
+            }
+            SchemaSelector::Version { subject, version } => {
+                let (subject, version) = (subject_name(&subject)?, version.filter(|it| *it != -1));
+                self.query(session, |it| it.version(&subject, version, Deleted::Hidden).cloned())
+                    .await
+            }
+            SchemaSelector::Text { subject, format, text } => {
+                let (references, spelling) = (Vec::new(), Spelling::Canonical);
+                let submission = Submission { format, text, references, spelling };
+                let candidate = self.candidate(session, new_subject_name(&subject)?, submission);
+                self.register(session, candidate.await?, Wanted::default()).await
+            }
+        }
+    }
+}
+
+impl Encoder {
+    /// The name by which the record name strategies choose a subject.
+    pub(crate) fn record_name(&self) -> Option<String> {
+        self.schema.record_name()
+    }
+
+    /// Protobuf's first message is used. The time is proportional to the size of `json`.
+    pub(crate) fn encode(&self, json: &str) -> Result<Vec<u8>, ApiError> {
+        let payload = self.schema.encode(json, None).map_err(|cause| {
+            ApiError::new(
+                42203,
+                format_args!("the data does not match schema {}: {cause}", self.id),
+            )
+        })?;
+        Ok(frame(self.id, &payload))
+    }
+}
+
+impl Decoder {
+    /// It may have to parse the schema, so it must not run on an async thread.
+    pub(crate) fn decode(&self, bytes: &[u8]) -> Result<Decoded, DecodeError> {
+        let (schema_id, payload) = unframe(bytes).ok_or(DecodeError::NotWireFormat)?;
+        let definition = {
+            let view = View { state: &self.registry.state(), session: &self.session };
+            view.versions_with_id(schema_id).next().map(|it| Arc::clone(&it.definition))
+        };
+        let Some(definition) = definition else {
+            self.registry.request_catch_up();
+            return Err(DecodeError::UnknownSchema(schema_id));
+        };
+        let invalid = |cause: String| DecodeError::Invalid { schema_id, cause };
+        let schema = self.registry.parse(&definition).map_err(|it| invalid(it.to_string()))?;
+        let json = schema.decode(payload).map_err(|it| invalid(it.to_string()))?;
+        Ok(Decoded { schema_id, format: definition.format, json })
+    }
+}

@@ -1,0 +1,20 @@
+//! The schema registry, with the API and the stored format of Confluent's.
+//!
+//! - `store`: the topic `_schemas`, and the state that its records produce.
+//! - `rights`, `errors`: who may do what, and Confluent's error codes.
+//! - `queries`, `register`, `changes`: the operations, each with the session of its caller.
+//! - `codec`: converts records from and to JSON for the other APIs.
+//! - `api`: the routes.
+
+mod api;
+mod changes;
+mod codec;
+mod errors;
+mod queries;
+mod register;
+mod rights;
+mod store;
+
+pub(super) use self::api::routes;
+pub(crate) use self::codec::{DecodeError, Decoded, Decoder, Encoder, SchemaSelector};
+pub(crate) use self::store::Registry;

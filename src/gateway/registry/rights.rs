@@ -1,0 +1,38 @@
+//! The rights on subjects, which are those on topics: `T-key` and `T-value` follow the topic `T`.
+//! Other subjects and the global settings follow `_schemas`.
+
+use super::store::TOPIC;
+use crate::broker::session::{Denied, Session};
+use crate::security::acl::{Operation, Resource};
+
+pub(super) fn may_read(session: &Session, subject: &str) -> bool {
+    session.allows(Operation::Describe, Resource::topic(topic_of(subject)))
+}
+
+pub(super) fn authorize(
+    session: &Session,
+    operation: Operation,
+    subject: &str,
+) -> Result<(), Denied> {
+    session.authorize(operation, Resource::topic(topic_of(subject)))
+}
+
+/// Whoever may write to `_schemas` can change any subject with a producer. So `Create` on it is
+/// also accepted, as the right to register and no more.
+pub(super) fn authorize_registration(session: &Session, subject: &str) -> Result<(), Denied> {
+    let topic = topic_of(subject);
+    if topic == TOPIC && session.allows(Operation::Create, Resource::topic(TOPIC)) {
+        return Ok(());
+    }
+    session.authorize(Operation::Write, Resource::topic(topic))
+}
+
+/// All subjects share the ids, so choosing one is not up to the owner of a subject.
+pub(super) fn authorize_import(session: &Session) -> Result<(), Denied> {
+    session.authorize(Operation::Write, Resource::topic(TOPIC))
+}
+
+fn topic_of(subject: &str) -> &str {
+    let topic = subject.strip_suffix("-key").or_else(|| subject.strip_suffix("-value"));
+    topic.filter(|topic| !topic.is_empty()).unwrap_or(TOPIC)
+}

@@ -1,0 +1,143 @@
+//! The registry's state, as a replica of the topic `_schemas`.
+//!
+//! The state changes only by applying records that were read from the topic, whoever wrote them.
+//! Nothing polls: each request compares the end of the log with what has been applied, and reads
+//! the rest first. Writes run one at a time.
+//!
+//! - `model`, `record`: the stored values, and their encoding.
+//! - `state`: the indexes.
+//! - `reader`, `writer`: the two directions.
+//! - `parser`: resolves references and caches parsed schemas.
+
+pub(super) mod model;
+mod parser;
+mod reader;
+pub(super) mod record;
+pub(super) mod state;
+#[cfg(test)]
+mod tests;
+mod writer;
+
+use std::sync::{Arc, Weak};
+
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use tokio::sync::{Mutex as AsyncMutex, Notify, Semaphore};
+
+use self::parser::Cache;
+use self::reader::{Progress, Reader};
+use self::state::State;
+use crate::broker::off_thread;
+use crate::broker::session::{SchemaIds, Session};
+use crate::env::{self, Pool, Shutdown};
+use crate::gateway::http::Context;
+
+pub(super) const TOPIC: &str = "_schemas";
+
+/// The most requests that parse or compare schemas at the same time.
+const WORKERS_MAX: usize = 2;
+
+#[derive(Debug)]
+pub(crate) struct Registry {
+    /// For [`TOPIC`] only. No ACLs apply to it.
+    session: Session,
+    stopping: Shutdown,
+    state: RwLock<State>,
+    progress: Mutex<Progress>,
+    reader: Arc<AsyncMutex<Reader>>,
+    writer: Arc<AsyncMutex<()>>,
+    /// Makes the background task catch up, for callers that cannot wait.
+    is_behind: Notify,
+    cache: Mutex<Cache>,
+    workers: Arc<Semaphore>,
+    /// The size of the memory pool. The cache gets a quarter and the state the rest, but our own
+    /// writes stop at half, so that whatever they have written can be loaded again.
+    pool_bytes: usize,
+}
+
+impl Registry {
+    /// Loads the topic in the background.
+    pub(in crate::gateway) fn start(context: &Context) -> Arc<Self> {
+        let session = context.sessions.open_internal();
+        let pool = session.memory_pool(Pool::Schemas);
+        let registry = Arc::new(Self {
+            session,
+            stopping: context.stopping.clone(),
+            state: RwLock::default(),
+            progress: Mutex::new(Progress::at_start_of(None)),
+            reader: Arc::new(AsyncMutex::new(Reader::new(pool.empty_permit()))),
+            writer: Arc::default(),
+            is_behind: Notify::new(),
+            cache: Mutex::new(Cache::new(pool.empty_permit(), pool.limit_bytes() / 4)),
+            workers: Arc::new(Semaphore::new(WORKERS_MAX)),
+            pool_bytes: pool.limit_bytes(),
+        });
+        context.sessions.validate_schemas_with(Arc::new(Ids(Arc::downgrade(&registry))));
+        let task = Arc::clone(&registry);
+        // The task is detached. It ends when the gateway stops.
+        drop(env::spawn(async move {
+            tokio::select! {
+                () = task.stopping.requested() => {}
+                () = task.follow() => {}
+            }
+        }));
+        registry
+    }
+
+    /// The state as of the last [`Self::catch_up`]. Hold it briefly, and not while parsing.
+    pub(super) fn state(&self) -> RwLockReadGuard<'_, State> {
+        self.state.read()
+    }
+
+    /// Runs work that parses or compares schemas on the blocking pool.
+    pub(super) async fn work<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Self) -> T + Send + 'static,
+    ) -> T {
+        let (permit, this) = (Arc::clone(&self.workers).acquire_owned().await, Arc::clone(self));
+        off_thread(move || {
+            let _permit = permit;
+            work(&this)
+        })
+        .await
+    }
+
+    /// Returns whether the state is up to date, and if not, has it updated soon.
+    pub(super) fn request_catch_up(&self) -> bool {
+        let is_current = self.is_current();
+        if !is_current {
+            self.is_behind.notify_one();
+        }
+        is_current
+    }
+
+    async fn follow(self: &Arc<Self>) {
+        let mut has_failed = false;
+        loop {
+            let result = self.catch_up().await;
+            if let (Err(error), false) = (&result, has_failed) {
+                tracing::warn!(%error, "cannot read {TOPIC}; the schema registry is unavailable");
+            }
+            has_failed = result.is_err();
+            self.is_behind.notified().await;
+        }
+    }
+}
+
+/// The registry for the produce path. It is weak because the registry's session owns the broker.
+#[derive(Debug)]
+struct Ids(Weak<Registry>);
+
+impl SchemaIds for Ids {
+    fn is_registered(&self, id: i32, subject: Option<&str>) -> Option<bool> {
+        let registry = self.0.upgrade()?;
+        // Read before the state, so that they cannot be newer than it.
+        let (is_current, is_loaded) = (registry.request_catch_up(), registry.is_loaded());
+        let state = registry.state();
+        let is_registered = match subject {
+            Some(subject) => state.version_with_id(subject, id).is_some(),
+            None => state.definition(id).is_some(),
+        };
+        // A write in progress must not hold up the producers of known schemas.
+        (is_current || is_loaded && is_registered).then_some(is_registered)
+    }
+}

@@ -1,0 +1,151 @@
+//! Parses definitions with their references, and caches the results. Everything here may take
+//! seconds, and must not run on an async thread.
+
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::iter::once;
+use std::sync::Arc;
+
+use super::Registry;
+use super::model::{Definition, Digest, SchemaReference, Spelling, Spellings, digest_of};
+use super::state::State;
+use crate::env::BytePermit;
+use crate::gateway::schema::{InvalidSchema, REFERENCES_MAX, Reference, Schema};
+
+/// The memory of an entry besides its schema, which covers an error message.
+const ENTRY_BYTES: usize = 2048;
+
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum ParseError {
+    #[error("No schema reference found for subject \"{}\" and version {}", .0.subject, .0.version)]
+    MissingReference(SchemaReference),
+    #[error("the schema has more than {REFERENCES_MAX} direct and indirect references")]
+    TooManyReferences,
+    #[error(transparent)]
+    Invalid(#[from] InvalidSchema),
+}
+
+/// Evicts in the order of insertion. A key covers the referenced texts, so it is never stale.
+/// Failures are cached too, since every record of a topic may name the same schema.
+#[derive(Debug)]
+pub(super) struct Cache {
+    entries: HashMap<Digest, Result<Arc<Schema>, InvalidSchema>>,
+    sizes: VecDeque<(Digest, usize)>,
+    memory: BytePermit,
+    bytes_max: usize,
+}
+
+/// The direct and indirect references of a definition, dependencies first.
+#[derive(Default)]
+struct Closure {
+    seen: HashSet<String>,
+    found: Vec<(String, Arc<Definition>)>,
+}
+
+impl Registry {
+    pub(in crate::gateway::registry) fn parse(
+        &self,
+        definition: &Definition,
+    ) -> Result<Arc<Schema>, ParseError> {
+        let mut closure = Closure::default();
+        closure.visit(&self.state(), definition)?;
+        let key = closure.key(definition);
+        if let Some(cached) = self.cache.lock().entries.get(&key) {
+            return Ok(cached.clone()?);
+        }
+        let reference =
+            |(name, it): (String, Arc<Definition>)| Reference { name, text: Arc::clone(&it.text) };
+        let references: Vec<_> = closure.found.into_iter().map(reference).collect();
+        let parsed = Schema::parse(definition.format, &definition.text, &references).map(Arc::new);
+        self.cache.lock().insert(key, parsed.clone());
+        Ok(parsed?)
+    }
+
+    /// Whether two definitions differ only in spelling and in their contracts.
+    pub(in crate::gateway::registry) fn are_same(
+        &self,
+        a: &Definition,
+        b: &Definition,
+        spelling: Spelling,
+    ) -> bool {
+        let digest = |definition| {
+            self.spellings(definition).map(|spellings| match spelling {
+                Spelling::Canonical => spellings.canonical,
+                Spelling::Normalized => spellings.normalized,
+            })
+        };
+        a.digest == b.digest || digest(a).is_some_and(|it| Some(it) == digest(b))
+    }
+
+    fn spellings(&self, definition: &Definition) -> Option<Spellings> {
+        if let Some(spellings) = definition.spellings.get() {
+            return Some(*spellings);
+        }
+        let parsed = self.parse(definition).ok()?;
+        let [canonical, normalized] = [Spelling::Canonical, Spelling::Normalized]
+            .map(|spelling| definition.respelled(&parsed, spelling).digest);
+        Some(*definition.spellings.get_or_init(|| Spellings { canonical, normalized }))
+    }
+}
+
+impl Definition {
+    /// This definition in the form in which it is stored. `parsed` is its text.
+    pub(crate) fn respelled(&self, parsed: &Schema, spelling: Spelling) -> Self {
+        let mut references = self.references.clone();
+        if spelling == Spelling::Canonical {
+            return Self::new(self.format, parsed.canonical(), references);
+        }
+        references.sort();
+        references.dedup();
+        Self::new(self.format, parsed.normalized(), references)
+    }
+}
+
+impl Closure {
+    /// Recurses at most [`REFERENCES_MAX`] deep, also if the references form a cycle.
+    fn visit(&mut self, state: &State, definition: &Definition) -> Result<(), ParseError> {
+        for reference in &definition.references {
+            if !self.seen.insert(reference.name.clone()) {
+                continue;
+            }
+            if self.seen.len() > REFERENCES_MAX {
+                return Err(ParseError::TooManyReferences);
+            }
+            let target = state.version(&reference.subject, reference.version);
+            let target = target.ok_or_else(|| ParseError::MissingReference(reference.clone()))?;
+            self.visit(state, &target.definition)?;
+            self.found.push((reference.name.clone(), Arc::clone(&target.definition)));
+        }
+        Ok(())
+    }
+
+    fn key(&self, definition: &Definition) -> Digest {
+        if self.found.is_empty() {
+            return definition.digest;
+        }
+        let digests = once(definition).chain(self.found.iter().map(|(_, it)| &**it));
+        digest_of(digests.map(|definition| definition.digest.as_slice()))
+    }
+}
+
+impl Cache {
+    pub(super) fn new(memory: BytePermit, bytes_max: usize) -> Self {
+        Self { entries: HashMap::new(), sizes: VecDeque::new(), memory, bytes_max }
+    }
+
+    /// Keeps the new entry even if it is larger than the cache.
+    fn insert(&mut self, key: Digest, parsed: Result<Arc<Schema>, InvalidSchema>) {
+        let size = ENTRY_BYTES + parsed.as_ref().map_or(0, |schema| schema.memory_bytes());
+        if self.entries.insert(key, parsed).is_some() {
+            return;
+        }
+        let mut bytes = self.memory.bytes() + size;
+        while bytes > self.bytes_max
+            && let Some((oldest, size)) = self.sizes.pop_front()
+        {
+            self.entries.remove(&oldest);
+            bytes -= size;
+        }
+        self.sizes.push_back((key, size));
+        self.memory.resize(bytes);
+    }
+}

@@ -1,0 +1,235 @@
+//! Reads `_schemas` and applies its records. Like Confluent's registry, it reads only partition 0.
+
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::OwnedMutexGuard;
+
+use super::model::{SchemaVersion, Spelling};
+use super::record::{Record, UnreadableRecord, salvage_id};
+use super::{Registry, TOPIC};
+use crate::broker::{OffsetQuery, off_thread};
+use crate::env::BytePermit;
+use crate::gateway::service::error::ApiError;
+use crate::gateway::service::read::{
+    OFFSET_OUT_OF_RANGE, PartitionRecords, Position, ReadOptions, find_offset, read,
+};
+use crate::log::{Isolation, OwnedRecord};
+use crate::types::{Offset, PartitionIndex, TopicId};
+
+const PARTITION: PartitionIndex = PartitionIndex::new(0);
+const READ_BYTES_MAX: usize = 1 << 20;
+
+/// After this many warnings, they are logged only when their count has doubled.
+const WARNINGS_MAX: u64 = 128;
+
+/// How much of the topic has been applied.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Progress {
+    topic_id: Option<TopicId>,
+    pub(super) next_offset: Offset,
+    /// The end of this topic has been reached at least once.
+    is_loaded: bool,
+}
+
+/// Whoever holds it may change the state.
+#[derive(Debug)]
+pub(super) struct Reader {
+    memory: BytePermit,
+    warnings: u64,
+}
+
+impl Progress {
+    pub(super) fn at_start_of(topic_id: Option<TopicId>) -> Self {
+        Self { topic_id, next_offset: Offset::ZERO, is_loaded: false }
+    }
+}
+
+impl Reader {
+    pub(super) fn new(memory: BytePermit) -> Self {
+        Self { memory, warnings: 0 }
+    }
+
+    fn warn(&mut self, offset: Offset, cause: &dyn Display, consequence: &str) {
+        self.warnings += 1;
+        if self.warnings <= WARNINGS_MAX || self.warnings.is_power_of_two() {
+            let (cause, count) = (ApiError::new(422, cause).message, self.warnings);
+            tracing::warn!(topic = TOPIC, %offset, ?cause, count, "{consequence}");
+        }
+    }
+}
+
+impl Registry {
+    /// Applies every record that was committed before the call. Cancel safe.
+    pub(in crate::gateway::registry) async fn catch_up(self: &Arc<Self>) -> Result<(), ApiError> {
+        if self.is_current() {
+            return Ok(());
+        }
+        let reader = Arc::clone(&self.reader).lock_owned().await;
+        if self.is_current() { Ok(()) } else { Box::pin(self.read_to_end(reader)).await }
+    }
+
+    /// A log that is not open has not been written to.
+    pub(super) fn is_current(&self) -> bool {
+        let (end, progress) = (self.session.log_end(TOPIC), *self.progress.lock());
+        let Some(end) = end else { return progress.topic_id.is_none() };
+        progress.topic_id == Some(end.topic_id)
+            && progress.is_loaded
+            && end.offsets.is_none_or(|(last_stable, _)| last_stable <= progress.next_offset)
+    }
+
+    pub(super) fn is_loaded(&self) -> bool {
+        self.progress.lock().is_loaded
+    }
+
+    pub(super) async fn read_to_end(
+        self: &Arc<Self>,
+        mut reader: OwnedMutexGuard<Reader>,
+    ) -> Result<(), ApiError> {
+        let topic_id = self.session.log_end(TOPIC).map(|end| end.topic_id);
+        if topic_id != self.progress.lock().topic_id {
+            self.reset(&mut reader, topic_id);
+        }
+        // Fixed by the first read, so that a busy topic cannot keep the caller here.
+        let mut target = None;
+        while topic_id.is_some() {
+            let offset = self.progress.lock().next_offset;
+            let (read, memory) = match self.read_from(offset, Duration::ZERO).await {
+                Ok(read) => read,
+                Err(error) => {
+                    self.recover(&mut reader, offset, error).await?;
+                    continue;
+                }
+            };
+            let (next_offset, target) = (read.next_offset, *target.get_or_insert(read.end_offset));
+            let this = Arc::clone(self);
+            // The closure owns the lock, because it runs on if the caller is cancelled.
+            reader = off_thread(move || {
+                let _memory = memory;
+                this.apply_all(&mut reader, read).map(|()| reader)
+            })
+            .await?;
+            if next_offset >= target {
+                self.progress.lock().is_loaded = true;
+                break;
+            }
+            if next_offset == offset {
+                return Err(unavailable(format_args!("offset {offset} cannot be read yet")));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn read_from(
+        &self,
+        offset: Offset,
+        wait: Duration,
+    ) -> Result<(PartitionRecords, BytePermit), ApiError> {
+        let position = [Position { topic: TOPIC.into(), partition: PARTITION, offset }];
+        let options = ReadOptions {
+            records_max: usize::MAX,
+            bytes_max: READ_BYTES_MAX,
+            wait,
+            isolation: Isolation::ReadCommitted,
+            filter: None,
+        };
+        let mut read = read(&self.session, &position, options, &self.stopping).await?;
+        Ok((read.partitions.pop().expect("there is one position")?, read.memory))
+    }
+
+    /// Moves past records that are gone or unreadable, and fails for anything else.
+    async fn recover(
+        &self,
+        reader: &mut Reader,
+        offset: Offset,
+        error: ApiError,
+    ) -> Result<(), ApiError> {
+        let next_offset = if let Some(next_offset) = error.next_offset {
+            reader.warn(offset, &error, "skipping an unreadable batch");
+            Offset::new(next_offset)
+        } else if error.error_code == OFFSET_OUT_OF_RANGE {
+            let (query, isolation) = (OffsetQuery::Earliest, Isolation::ReadCommitted);
+            let start = find_offset(&self.session, TOPIC, PARTITION, query, isolation).await;
+            start.map_err(unavailable)?
+        } else {
+            offset
+        };
+        if next_offset <= offset {
+            return Err(unavailable(error));
+        }
+        self.progress.lock().next_offset = next_offset;
+        Ok(())
+    }
+
+    fn reset(&self, reader: &mut Reader, topic_id: Option<TopicId>) {
+        // The state goes first, so that it never counts as that of another topic.
+        let old_state = std::mem::take(&mut *self.state.write());
+        let old = std::mem::replace(&mut *self.progress.lock(), Progress::at_start_of(topic_id));
+        if old.topic_id.is_some() {
+            tracing::warn!("{TOPIC} was deleted; the schema registry has lost its schemas and ids");
+        }
+        drop(old_state);
+        reader.memory.resize(0);
+    }
+
+    fn apply_all(&self, reader: &mut Reader, read: PartitionRecords) -> Result<(), ApiError> {
+        for record in read.records {
+            if reader.memory.bytes() > self.pool_bytes / 4 * 3 {
+                return Err(unavailable("its schemas do not fit; raise highwater.memory.bytes"));
+            }
+            let offset = record.offset;
+            if let Err(cause) = self.apply(reader, record) {
+                reader.warn(
+                    offset,
+                    &cause,
+                    "skipping a record that the schema registry cannot use",
+                );
+            }
+            reader.memory.resize(self.state().bytes());
+            self.progress.lock().next_offset = offset.plus(1);
+        }
+        self.progress.lock().next_offset = read.next_offset;
+        Ok(())
+    }
+
+    fn apply(&self, reader: &mut Reader, stored: OwnedRecord) -> Result<(), UnreadableRecord> {
+        let (key, value) = (stored.key.unwrap_or_default(), stored.value.as_deref());
+        let record = Record::decode(&key, value).inspect_err(|error| {
+            // A context has ids of its own.
+            let id = value.filter(|_| !matches!(error, UnreadableRecord::Context));
+            id.and_then(salvage_id).into_iter().for_each(|id| self.state.write().note_id(id));
+        })?;
+        match &record {
+            Record::Schema(version) => self.check_id(version)?,
+            Record::Config { config: Some(config), .. } => {
+                if let Some(name) = config.unsupported.keys().next() {
+                    let cause = format_args!("{name} is not supported");
+                    reader.warn(stored.offset, &cause, "a registry config has no effect");
+                }
+            }
+            _ => {}
+        }
+        let (ours, mut state) = (record.key(), self.state.write());
+        if ours != key && !matches!(record, Record::Noop) {
+            state.note_spelling(ours, key, value);
+        }
+        state.apply(record);
+        Ok(())
+    }
+
+    /// The first schema keeps an id. Releases of Confluent's registry spell one schema differently.
+    fn check_id(&self, new: &SchemaVersion) -> Result<(), UnreadableRecord> {
+        let old = self.state().definition(new.id).cloned();
+        match old {
+            Some(old) if !self.are_same(&old, &new.definition, Spelling::Canonical) => {
+                Err(UnreadableRecord::IdInUse(new.id))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+fn unavailable(cause: impl Display) -> ApiError {
+    ApiError::new(503, format_args!("the schema registry cannot load {TOPIC}: {cause}"))
+}

@@ -1,0 +1,287 @@
+//! The records of `_schemas`, as Confluent's `SchemaRegistrySerializer` writes them: JSON keys with
+//! a `keytype`, and JSON values. Compaction compares the bytes of keys, so their fields are in
+//! Confluent's order.
+//!
+//! One kind of record is ours. It keeps a deleted schema's id from being reused once compaction has
+//! removed the schema, and Confluent's registry skips it like any other NOOP:
+//!
+//! ```text
+//! {"keytype":"NOOP","reservedId":7,"magic":0}    {"version":1,"sha256":"<Definition::digest>"}
+//! ```
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use serde_json::{from_slice, from_str, json};
+
+use super::model::{Config, Contract, Definition, Digest, Mode, SchemaReference, SchemaVersion};
+use crate::gateway::schema::Format;
+
+const RESERVATION_VERSION: u32 = 1;
+
+/// A `None` is a tombstone. A subject may be [`GLOBAL`](super::model::GLOBAL).
+#[derive(Clone, Debug)]
+pub(crate) enum Record {
+    Schema(SchemaVersion),
+    RemoveSchema {
+        subject: String,
+        version: i32,
+    },
+    Config {
+        subject: String,
+        config: Option<Config>,
+    },
+    Mode {
+        subject: String,
+        mode: Option<Mode>,
+    },
+    /// Soft-deletes the versions up to and including `version`.
+    DeleteSubject {
+        subject: String,
+        version: Option<i32>,
+    },
+    /// Removes the soft-deleted versions.
+    ClearSubject {
+        subject: String,
+    },
+    ReserveId {
+        id: i32,
+        digest: Option<Digest>,
+    },
+    Noop,
+}
+
+/// Why a record is skipped.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum UnreadableRecord {
+    #[error("invalid key: {0}")]
+    Key(serde_json::Error),
+    #[error("invalid value: {0}")]
+    Value(#[from] serde_json::Error),
+    #[error("{0}")]
+    Field(&'static str),
+    #[error("contexts are not supported")]
+    Context,
+    #[error("the id {0} belongs to another schema")]
+    IdInUse(i32),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Key {
+    keytype: KeyType,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    subject: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    version: Option<i32>,
+    #[serde(default, rename = "reservedId", skip_serializing_if = "Option::is_none")]
+    reserved_id: Option<i32>,
+    #[serde(default)]
+    magic: u8,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+enum KeyType {
+    Schema,
+    Config,
+    Mode,
+    DeleteSubject,
+    ClearSubject,
+    Noop,
+    Context,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct SchemaValue {
+    #[serde(skip_deserializing)]
+    subject: String,
+    #[serde(skip_deserializing)]
+    version: i32,
+    id: i32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schema_type: Option<Format>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    references: Option<Vec<SchemaReference>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    metadata: Option<Box<RawValue>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rule_set: Option<Box<RawValue>>,
+    schema: String,
+    #[serde(default)]
+    deleted: bool,
+}
+
+/// A value that repeats the subject of its key.
+#[derive(Debug, Serialize)]
+struct SubjectValue<T> {
+    #[serde(skip_serializing_if = "String::is_empty")]
+    subject: String,
+    #[serde(flatten)]
+    fields: T,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct ModeValue {
+    mode: Mode,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct DeleteSubjectValue {
+    version: i32,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Reservation {
+    version: u32,
+    sha256: String,
+}
+
+/// Whether a subject's name starts with a context, as in `:.staging:orders-value`.
+pub(crate) fn has_context(subject: &str) -> bool {
+    subject.starts_with(":.")
+}
+
+/// The id in a value that cannot be used otherwise. It must not be assigned again.
+pub(super) fn salvage_id(value: &[u8]) -> Option<i32> {
+    #[derive(Deserialize)]
+    struct Id {
+        id: i32,
+    }
+    from_slice::<Id>(value).ok().map(|value| value.id)
+}
+
+impl Record {
+    pub(super) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self, UnreadableRecord> {
+        let key: Key = from_slice(key).map_err(UnreadableRecord::Key)?;
+        let subject = key.subject.unwrap_or_default();
+        if key.magic > 1 {
+            return Err(UnreadableRecord::Field("the magic number of the key is unknown"));
+        }
+        Ok(match key.keytype {
+            KeyType::Context => return Err(UnreadableRecord::Context),
+            _ if has_context(&subject) => return Err(UnreadableRecord::Context),
+            KeyType::Schema => decode_schema(subject, key.version, value)?,
+            KeyType::Config => Self::Config { subject, config: value.map(config).transpose()? },
+            KeyType::Mode => {
+                let value = value.map(from_slice::<ModeValue>).transpose()?;
+                Self::Mode { subject, mode: value.map(|value| value.mode) }
+            }
+            KeyType::DeleteSubject => {
+                let value = value.map(from_slice::<DeleteSubjectValue>).transpose()?;
+                Self::DeleteSubject { subject, version: value.map(|value| value.version) }
+            }
+            KeyType::ClearSubject if value.is_some() => Self::ClearSubject { subject },
+            KeyType::Noop if let Some(id) = key.reserved_id => {
+                Self::ReserveId { id, digest: value.map(reserved_digest).transpose()? }
+            }
+            KeyType::ClearSubject | KeyType::Noop => Self::Noop,
+        })
+    }
+
+    pub(super) fn key(&self) -> Vec<u8> {
+        let of = |keytype, subject: &str| {
+            let subject = (!subject.is_empty()).then(|| subject.to_owned());
+            Key { keytype, subject, version: None, reserved_id: None, magic: 0 }
+        };
+        let of_schema = |subject, version| Key {
+            version: Some(version),
+            magic: 1,
+            ..of(KeyType::Schema, subject)
+        };
+        to_json(&match self {
+            Self::Schema(it) => of_schema(&it.subject, it.version),
+            Self::RemoveSchema { subject, version } => of_schema(subject, *version),
+            Self::Config { subject, .. } => of(KeyType::Config, subject),
+            Self::Mode { subject, .. } => of(KeyType::Mode, subject),
+            Self::DeleteSubject { subject, .. } => of(KeyType::DeleteSubject, subject),
+            Self::ClearSubject { subject } => of(KeyType::ClearSubject, subject),
+            Self::ReserveId { id, .. } => Key { reserved_id: Some(*id), ..of(KeyType::Noop, "") },
+            Self::Noop => of(KeyType::Noop, ""),
+        })
+    }
+
+    pub(super) fn value(&self) -> Option<Vec<u8>> {
+        fn of(subject: &str, fields: impl Serialize) -> Vec<u8> {
+            to_json(&SubjectValue { subject: subject.to_owned(), fields })
+        }
+        Some(match self {
+            Self::Schema(version) => to_json(&SchemaValue::of(version)),
+            Self::Config { subject, config } => of(subject, config.as_ref()?),
+            Self::Mode { subject, mode } => of(subject, ModeValue { mode: (*mode)? }),
+            Self::DeleteSubject { subject, version } => {
+                of(subject, DeleteSubjectValue { version: (*version)? })
+            }
+            Self::ClearSubject { subject } => of(subject, json!({})),
+            Self::ReserveId { digest, .. } => {
+                let sha256 = STANDARD.encode((*digest)?);
+                to_json(&Reservation { version: RESERVATION_VERSION, sha256 })
+            }
+            Self::RemoveSchema { .. } | Self::Noop => return None,
+        })
+    }
+}
+
+impl SchemaValue {
+    fn of(version: &SchemaVersion) -> Self {
+        let Definition { format, text, references, contract, .. } = &*version.definition;
+        Self {
+            subject: version.subject.to_string(),
+            version: version.version,
+            id: version.id,
+            schema_type: Some(*format).filter(|format| *format != Format::Avro),
+            references: Some(references.clone()).filter(|references| !references.is_empty()),
+            metadata: contract.metadata.clone(),
+            rule_set: contract.rule_set.clone(),
+            schema: text.to_string(),
+            deleted: version.is_deleted,
+        }
+    }
+}
+
+fn decode_schema(
+    subject: String,
+    version: Option<i32>,
+    value: Option<&[u8]>,
+) -> Result<Record, UnreadableRecord> {
+    let version = version.filter(|version| *version > 0 && !subject.is_empty());
+    let version = version.ok_or(UnreadableRecord::Field("the key lacks a subject or version"))?;
+    let Some(value) = value else { return Ok(Record::RemoveSchema { subject, version }) };
+    let SchemaValue { id, schema_type, references, metadata, rule_set, schema, deleted, .. } =
+        from_slice(value)?;
+    if id < 0 {
+        return Err(UnreadableRecord::Field("the id is negative"));
+    }
+    let (format, references) = (schema_type.unwrap_or_default(), references.unwrap_or_default());
+    let contract = Contract { metadata, rule_set };
+    let definition = Arc::new(Definition::with_contract(format, &schema, references, contract));
+    let subject = subject.into();
+    Ok(Record::Schema(SchemaVersion { subject, version, id, definition, is_deleted: deleted }))
+}
+
+fn config(value: &[u8]) -> Result<Config, serde_json::Error> {
+    let mut fields: BTreeMap<String, Box<RawValue>> = from_slice(value)?;
+    let mut take = |name| fields.remove(name).map_or("null".into(), Box::<str>::from);
+    let (level, normalize) =
+        (from_str(&take("compatibilityLevel"))?, from_str(&take("normalize"))?);
+    fields.retain(|name, value| {
+        !["subject", "offset", "ts", "createTs"].contains(&name.as_str())
+            && !["null", "false"].contains(&value.get())
+    });
+    Ok(Config { level, normalize, unsupported: fields })
+}
+
+fn reserved_digest(value: &[u8]) -> Result<Digest, UnreadableRecord> {
+    let Reservation { version, sha256 } = from_slice(value)?;
+    let digest = STANDARD.decode(sha256).ok().and_then(|digest| digest.try_into().ok());
+    let digest = digest.filter(|_| version == RESERVATION_VERSION);
+    digest.ok_or(UnreadableRecord::Field("the reservation has an unknown version or no digest"))
+}
+
+fn to_json(value: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(value).expect("all keys of objects are strings")
+}

@@ -1,0 +1,81 @@
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+
+use super::model::GLOBAL;
+use super::record::{Record, salvage_id};
+use super::state::State;
+
+fn fixture(file: &str) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
+    let text = match file {
+        "confluent" => include_str!("../../../../tests/golden/schema-registry/confluent.tsv"),
+        _ => include_str!("../../../../tests/golden/schema-registry/reserved-id-v1.tsv"),
+    };
+    let fields = text.lines().map(|line| line.split_once('\t').unwrap());
+    fields.map(|(key, value)| (key.into(), (value != "null").then(|| value.into()))).collect()
+}
+
+fn records() -> Vec<Record> {
+    let decode = |(key, value): (Vec<u8>, Option<Vec<u8>>)| Record::decode(&key, value.as_deref());
+    fixture("confluent").into_iter().map(decode).collect::<Result<_, _>>().unwrap()
+}
+
+#[test]
+fn records_are_written_byte_for_byte_as_confluent_writes_them() {
+    let written: Vec<_> = records().iter().map(|it| (it.key(), it.value())).collect();
+    let text = |(key, value): &(Vec<u8>, Option<Vec<u8>>)| {
+        (String::from_utf8(key.clone()), value.clone().map(String::from_utf8))
+    };
+    for (written, expected) in written.iter().zip(&fixture("confluent")) {
+        assert_eq!(text(written), text(expected));
+    }
+}
+
+#[test]
+fn a_removed_schema_is_reserved_in_version_1_of_the_record() {
+    let mut state = State::default();
+    records().into_iter().for_each(|record| state.apply(record));
+    let highest = state.missing_reservations().next().unwrap();
+    assert_eq!([(highest.key(), highest.value())], *fixture("reserved"));
+
+    let (mut compacted, (key, value)) = (State::default(), fixture("reserved").remove(0));
+    compacted.apply(Record::decode(&key, value.as_deref()).unwrap());
+    assert_eq!((compacted.max_id(), compacted.reservation(41)), (41, state.reservation(41)));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(23), ..Default::default() })]
+
+    /// Each record of the fixture may be repeated, out of order, or have some bytes changed.
+    #[test]
+    fn any_log_leaves_consistent_indexes_and_can_be_deleted(
+        steps in prop::collection::vec(
+            (0..16_usize, prop::collection::vec((any::<usize>(), "[0-9\",:{}a-z-]"), 0..2)),
+            0..60,
+        ),
+    ) {
+        let (fixture, mut state, mut applied) = (fixture("confluent"), State::default(), Vec::new());
+        for (index, changes) in steps {
+            let (mut key, mut value) = fixture[index].clone();
+            for (at, byte) in changes {
+                let bytes = value.as_mut().filter(|_| at % 3 > 0).unwrap_or(&mut key);
+                let at = at % bytes.len();
+                bytes[at] = byte.as_bytes()[0];
+            }
+            let _ = value.as_deref().map(salvage_id);
+            if let Ok(record) = Record::decode(&key, value.as_deref()) {
+                state.apply(record);
+                applied.push(key);
+            }
+        }
+        for version in state.versions_in(GLOBAL) {
+            prop_assert!(state.version_with_id(&version.subject, version.id).is_some());
+            prop_assert!(state.ids_of(version.definition.digest).any(|id| id == version.id));
+            prop_assert!(version.id <= state.max_id());
+        }
+        applied.iter().for_each(|key| state.apply(Record::decode(key, None).unwrap()));
+        for record in state.missing_reservations().collect::<Vec<_>>() {
+            state.apply(Record::decode(&record.key(), None).unwrap());
+        }
+        prop_assert_eq!(state.bytes(), 0);
+    }
+}

@@ -1,0 +1,159 @@
+//! Appends to `_schemas`, which the first write creates.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::record::Record;
+use super::{Registry, TOPIC};
+use crate::broker::session::{OverQuota, TopicRef};
+use crate::broker::topics::{CreateTopicError, CreateTopics, Mode, TopicSpec};
+use crate::broker::{Acks, off_thread};
+use crate::env;
+use crate::gateway::service::error::ApiError;
+use crate::gateway::service::produce::{NewRecord, produce};
+use crate::types::PartitionIndex;
+
+/// `flush.messages` makes writes durable whatever `highwater.durability` is. JSON's escapes can
+/// make a record several times as large as its schema.
+const CONFIGS: [(&str, &str); 3] =
+    [("cleanup.policy", "compact"), ("flush.messages", "1"), ("max.message.bytes", "8388608")];
+
+/// How long a write waits for earlier records to be synced or committed.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The most missing reservations that one write adds.
+const RESERVATIONS_MAX: usize = 10_000;
+
+impl Registry {
+    /// Appends the records that `plan` derives from the whole topic, and returns its result once
+    /// they are durable and applied. `plan` runs on the blocking pool.
+    pub(in crate::gateway::registry) async fn write<T: Send + 'static>(
+        self: &Arc<Self>,
+        plan: impl FnOnce(&Self) -> Result<(Vec<Record>, T), ApiError> + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let turn = Arc::clone(&self.writer).lock_owned().await;
+        self.settle().await?;
+        let planned = self.work(|this| plan(this).map(|(it, result)| (this.encode(it), result)));
+        let (records, result) = planned.await?;
+        if records.is_empty() {
+            return Ok(result);
+        }
+        // If a cancelled request released the turn during its append, the next one could assign the
+        // same id. So a task appends, which ends with the timeout of the produce at the latest.
+        let this = Arc::clone(self);
+        let appended = env::spawn(async move {
+            let _turn = turn;
+            this.append(records).await?;
+            this.settle().await
+        });
+        appended.await.map_err(|error| ApiError::new(503, error))??;
+        Ok(result)
+    }
+
+    /// Refuses a write that adds about `bytes` to a full registry.
+    pub(in crate::gateway::registry) fn check_capacity(
+        &self,
+        bytes: usize,
+    ) -> Result<(), ApiError> {
+        if self.state().bytes() + bytes <= self.pool_bytes / 2 {
+            return Ok(());
+        }
+        let remedy = "delete schemas permanently or raise highwater.memory.bytes";
+        Err(ApiError::new(42205, format_args!("The schema registry is full; {remedy}")))
+    }
+
+    /// Applies everything up to the log end offset. That includes the records of a write that timed
+    /// out, which may still become durable.
+    async fn settle(self: &Arc<Self>) -> Result<(), ApiError> {
+        let clock = self.session.clock();
+        let deadline = clock.monotonic() + SETTLE_TIMEOUT;
+        loop {
+            self.read_to_end(Arc::clone(&self.reader).lock_owned().await).await?;
+            let offsets = self.session.log_end(TOPIC).and_then(|end| end.offsets);
+            let next_offset = self.progress.lock().next_offset;
+            if offsets.is_none_or(|(_, log_end)| log_end <= next_offset) {
+                return Ok(());
+            }
+            let wait = deadline.saturating_sub(clock.monotonic());
+            if wait.is_zero() || self.stopping.is_requested() {
+                let cause = "is not synced or is in an open transaction";
+                return Err(ApiError::new(503, format!("offset {next_offset} of {TOPIC} {cause}")));
+            }
+            // Only the waiting matters. The next round reads again, and handles any error.
+            let _ = self.read_from(next_offset, wait).await;
+        }
+    }
+
+    fn encode(&self, records: Vec<Record>) -> Vec<NewRecord> {
+        if records.is_empty() {
+            return Vec::new();
+        }
+        let state = self.state();
+        let new = |key: &[u8], value| NewRecord {
+            partition: Some(PartitionIndex::new(0)),
+            key: Some(key.to_vec()),
+            value,
+            ..NewRecord::default()
+        };
+        let mut encoded = Vec::new();
+        for record in state.missing_reservations().take(RESERVATIONS_MAX).chain(records) {
+            let (key, value) = (record.key(), record.value());
+            if value.is_none() {
+                encoded.extend(state.other_spellings(&key).map(|other| new(other, None)));
+            }
+            encoded.push(new(&key, value));
+        }
+        encoded
+    }
+
+    async fn append(&self, records: Vec<NewRecord>) -> Result<(), ApiError> {
+        self.create_topic().await?;
+        self.check_topic()?;
+        let results = produce(&self.session, TOPIC, records, Acks::All, None).await;
+        let failed = match results {
+            Ok(results) => results.into_iter().find_map(Result::err).map(Arc::unwrap_or_clone),
+            Err(error) => Some(error),
+        };
+        failed.map_or(Ok(()), |error| {
+            let code = if error.error_code == 413 { 42209 } else { 503 };
+            Err(ApiError::new(code, format_args!("cannot write to {TOPIC}: {error}")))
+        })
+    }
+
+    async fn create_topic(&self) -> Result<(), ApiError> {
+        if self.session.log_end(TOPIC).is_some() {
+            return Ok(());
+        }
+        let configs = CONFIGS.map(|(name, value)| (name.into(), Some(value.into()))).into();
+        let topic = TopicSpec {
+            partitions: 1,
+            replication_factor: 1,
+            configs,
+            ..TopicSpec::with_defaults(TOPIC)
+        };
+        let request = CreateTopics { topics: vec![topic], mode: Mode::Apply };
+        let (permit, session) = (self.session.admin_permit().await, self.session.clone());
+        let created = off_thread(move || {
+            let _permit = permit;
+            session.create_topics(request, OverQuota::Throttle)
+        });
+        match created.await.outcomes.into_iter().find_map(|outcome| outcome.result.err()) {
+            None | Some(CreateTopicError::Exists(_)) => Ok(()),
+            Some(error) => Err(ApiError::new(503, format_args!("cannot create {TOPIC}: {error}"))),
+        }
+    }
+
+    /// Retention would delete schemas, and other registries refuse several partitions.
+    fn check_topic(&self) -> Result<(), ApiError> {
+        let metadata = self.session.metadata();
+        let topic = metadata.topic_for_describe(TopicRef::Name(TOPIC));
+        let problem = if topic.is_some_and(|topic| topic.partitions.len() > 1) {
+            "has more than one partition; create it again with one"
+        } else if self.session.cleanup_policy(TOPIC).is_some_and(|policy| policy.delete) {
+            "would lose schemas to retention; set its cleanup.policy to compact"
+        } else {
+            return Ok(());
+        };
+        Err(ApiError::new(42205, format_args!("The topic {TOPIC} {problem}")))
+    }
+}

@@ -1,0 +1,217 @@
+//! The topic `_schemas`.
+
+use std::time::{Duration, Instant};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use highwater::testing::{TestBroker, Topic};
+use kafka_protocol::messages::{DeleteTopicsRequest, TopicName};
+use serde_json::{Value, json};
+
+use super::{avro, connect, fixed, id_of, post, purge, put, register, remove, set_config};
+use crate::client::{Client, base64};
+use crate::{builder, start};
+
+const CONFLUENT: &str = include_str!("../../golden/schema-registry/confluent.tsv");
+const RESERVED_ID: &str = include_str!("../../golden/schema-registry/reserved-id-v1.tsv");
+
+/// Every append rolls the segment, and the cleaner removes tombstones at once.
+const EAGER_CLEANER: [(&str, &str); 4] = [
+    ("log.roll.ms", "1"),
+    ("log.cleaner.backoff.ms", "10"),
+    ("log.cleaner.min.cleanable.ratio", "0"),
+    ("log.cleaner.delete.retention.ms", "0"),
+];
+
+fn start_with_topic(settings: &[(&str, &str)]) -> (TestBroker, Client) {
+    let topic = Topic::new("_schemas", 1).set("cleanup.policy", "compact");
+    let broker = builder(settings).topic_with(topic).start().unwrap();
+    let client = Client::of(&broker);
+    (broker, client)
+}
+
+/// Appends lines with a key, a tab, and a value or `null`.
+fn append(client: &Client, lines: &str) {
+    let records = lines.lines().map(|line| line.split_once('\t').unwrap()).map(|(key, value)| {
+        json!({ "key": base64(key), "value": (value != "null").then(|| base64(value)) })
+    });
+    let offsets = client.produce("_schemas", records.collect()).ok()["offsets"].take();
+    assert!(offsets.as_array().unwrap().iter().all(|it| it["error"].is_null()), "{offsets}");
+}
+
+/// The records in the format of [`append`].
+fn dump(client: &Client) -> String {
+    let text = |field: &Value| match field.as_str() {
+        Some(encoded) => String::from_utf8(STANDARD.decode(encoded).unwrap()).unwrap(),
+        None => "null".to_owned(),
+    };
+    let records = client.read("_schemas", "max_records=50000").ok();
+    let line = |record: &Value| format!("{}\t{}\n", text(&record["key"]), text(&record["value"]));
+    records.as_array().unwrap().iter().map(line).collect()
+}
+
+/// Keeps the log rolling until no record contains `text`.
+fn compact_away(client: &Client, text: &str) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while dump(client).contains(text) {
+        assert!(Instant::now() < deadline, "not compacted: {}", dump(client));
+        append(client, "{\"keytype\":\"NOOP\",\"magic\":0}\tnull");
+    }
+}
+
+#[test]
+fn the_topic_of_confluents_registry_is_taken_over() {
+    let (broker, client) = start_with_topic(&[]);
+    assert_eq!(client.get("/subjects").ok(), json!([]));
+    append(&client, CONFLUENT);
+    for _ in 0..2 {
+        for (path, expected) in [
+            ("/subjects", json!(["cards-value", "money.proto", "orders-value", "users-value"])),
+            ("/subjects?deletedOnly=true", json!(["old-value"])),
+            ("/subjects/users-value/versions", json!([2])),
+            ("/subjects/money.proto/versions/1/referencedby", json!([4])),
+            ("/schemas/ids/5", json!({ "schemaType": "JSON", "schema": r#"{"type":"string"}"# })),
+            ("/config", json!({ "compatibilityLevel": "FULL" })),
+            ("/config/users-value", json!({ "compatibilityLevel": "FORWARD", "normalize": true })),
+            ("/mode/orders-value", json!({ "mode": "READONLY" })),
+        ] {
+            assert_eq!(client.get(path).ok(), expected, "{path}");
+        }
+        assert_eq!(client.get("/schemas/ids/6").error(), (404, 40403));
+        broker.restart().unwrap();
+    }
+    let order = client.get("/schemas/ids/4?format=serialized").ok();
+    assert_eq!(post(&client, "/subjects/orders-value?normalize=true", &order).ok()["id"], 4);
+    assert_eq!(id_of(&client, "copy", &client.get("/schemas/ids/2").ok()), 2);
+    assert_eq!(id_of(&client, "new", &avro(json!("int"))), 42);
+    // Rules are served, and never dropped by a new version.
+    assert_eq!(client.get("/schemas/ids/7").ok()["ruleSet"]["domainRules"][0]["type"], "ENCRYPT");
+    assert_eq!(id_of(&client, "cards-value", &avro(json!("bytes"))), 7);
+    assert_eq!(register(&client, "cards-value", &avro(json!("string"))).error(), (422, 42205));
+    assert!(dump(&client).contains(RESERVED_ID));
+}
+
+#[test]
+fn the_first_write_creates_the_topic_and_writes_confluents_records() {
+    let (broker, client) = start(&[("num.partitions", "3"), ("highwater.durability", "os")]);
+    assert_eq!(register(&client, "s", &avro(json!(1))).status, 422);
+    assert_eq!(client.read("_schemas", "").error(), (404, 40401));
+    put(&client, "/config", json!({ "compatibility": "FULL" })).ok();
+    let expected: Vec<_> = CONFLUENT.lines().collect();
+    for line in &expected[2..4] {
+        let stored: Value = serde_json::from_str(line.split_once('\t').unwrap().1).unwrap();
+        id_of(&client, "users-value", &json!({ "schema": stored["schema"] }));
+    }
+    remove(&client, "/subjects/users-value/versions/1").ok();
+    broker.crash().unwrap();
+    broker.restart().unwrap();
+    assert_eq!(dump(&client).lines().collect::<Vec<_>>(), [1, 2, 3, 8].map(|at| expected[at]));
+    assert_eq!(client.get("/topics/_schemas/partitions/1/records").error(), (404, 40402));
+}
+
+/// Case C130 of the bug reports.
+#[test]
+fn the_state_and_the_used_ids_survive_compaction_and_restarts() {
+    let (broker, client) = start(&EAGER_CLEANER);
+    let snapshot =
+        || ["/schemas?deleted=true", "/schemas", "/config"].map(|it| client.get(it).ok());
+    for round in 0..3 {
+        let subject = format!("s{round}");
+        put(&client, &format!("/config/{subject}"), json!({ "compatibility": "NONE" })).ok();
+        let first = id_of(&client, &subject, &fixed(3 * round + 1));
+        assert_eq!(first, 3 * round as i64 + 1);
+        id_of(&client, &subject, &fixed(3 * round + 2));
+        remove(&client, &format!("/subjects/{subject}{}", ["", "/versions/1"][round % 2])).ok();
+        id_of(&client, "doomed", &fixed(3 * round + 3));
+        purge(&client, "/subjects/doomed");
+        let before = snapshot();
+        compact_away(&client, "doomed");
+        broker.restart().unwrap();
+        assert_eq!(snapshot(), before);
+    }
+    put(&client, "/mode/imported", json!({ "mode": "IMPORT" })).ok();
+    let reuse = json!({ "schema": "\"int\"", "id": 9 });
+    assert_eq!(register(&client, "imported", &reuse).error(), (422, 42205));
+}
+
+#[test]
+fn what_was_stored_under_another_spelling_of_its_key_stays_deleted() {
+    let (broker, client) = start_with_topic(&EAGER_CLEANER);
+    let config = r#"{"keytype":"CONFIG","subject":null,"magic":0}	{"compatibilityLevel":"NONE"}"#;
+    let key = r#"{"subject":"ancient","version":1,"magic":0,"keytype":"SCHEMA"}"#;
+    append(
+        &client,
+        &format!("{config}\n{key}\t{}", json!({ "id": 1, "schema": "{\"type\": \"int\"}" })),
+    );
+    assert_eq!(post(&client, "/subjects/ancient", &avro(json!("int"))).ok()["id"], 1);
+    assert_eq!(remove(&client, "/config").ok()["compatibilityLevel"], "NONE");
+    purge(&client, "/subjects/ancient");
+    compact_away(&client, "ancient");
+    compact_away(&client, "CONFIG");
+    broker.restart().unwrap();
+    assert_eq!(client.get("/subjects?deleted=true").ok(), json!([]));
+}
+
+#[test]
+fn unusable_records_are_skipped_and_their_ids_are_not_assigned() {
+    let (_broker, client) = start_with_topic(&[]);
+    id_of(&client, "first", &fixed(1));
+    let schema = |subject: &str, value: Value| {
+        format!("{}\t{value}\n", json!({ "keytype": "SCHEMA", "subject": subject, "version": 1 }))
+    };
+    let cycle = json!([{ "name": "n", "subject": "cycle", "version": 1 }]);
+    let lines = [
+        "not json\t{}\n{\"keytype\":\"FUTURE\"}\t{}\n".to_owned(),
+        schema("truncated", json!("{")),
+        schema("thief", json!({ "id": 1, "schema": "\"int\"" })),
+        schema("xml", json!({ "id": 30, "schemaType": "XML", "schema": "<a/>" })),
+        schema(":.staging:s", json!({ "id": 99, "schema": "\"int\"" })),
+        schema("cycle", json!({ "id": 2, "schema": "\"n\"", "references": cycle })),
+    ];
+    append(&client, &lines.concat());
+    assert_eq!(client.get("/subjects").ok(), json!(["cycle", "first"]));
+    assert_eq!(register(&client, "cycle", &fixed(2)).error(), (422, 42201));
+    assert_eq!(id_of(&client, "next", &fixed(2)), 31);
+}
+
+#[test]
+fn a_topic_that_would_lose_schemas_is_not_written_to() {
+    let broker = builder(&[]).topic("_schemas", 1).start().unwrap();
+    let client = Client::of(&broker);
+    let refused = register(&client, "s", &fixed(1));
+    assert!(refused.error() == (422, 42205) && refused.text().contains("cleanup.policy"));
+    assert_eq!(set_config(&broker, "_schemas", "cleanup.policy", "compact"), 0);
+    assert_eq!(id_of(&client, "s", &fixed(1)), 1);
+
+    let request =
+        DeleteTopicsRequest::default().with_topic_names(vec![TopicName("_schemas".into())]);
+    let deleted = connect(&broker).call(5, &request.with_timeout_ms(60_000)).unwrap();
+    assert_eq!(deleted.responses[0].error_code, 0);
+    assert_eq!(client.get("/subjects").ok(), json!([]));
+    id_of(&client, "s", &fixed(2));
+}
+
+#[test]
+fn the_state_is_bounded_by_the_memory_budget() {
+    let (broker, client) = start(&[("highwater.memory.bytes", "16MiB")]);
+    let large = |n: usize| {
+        avro(json!({ "type": "fixed", "name": "f", "size": n, "doc": "d".repeat(200_000) }))
+    };
+    // An eighth of the budget.
+    let statuses = (1..=11).map(|n| register(&client, &format!("s{n}"), &large(n)).status);
+    assert_eq!(statuses.collect::<Vec<_>>(), [vec![200; 10], vec![422]].concat());
+    let metrics = client.get("/metrics");
+    let gauge = "highwater_memory_pool_used_bytes{pool=\"schemas\"} ";
+    let used = metrics.text().lines().find_map(|line| line.strip_prefix(gauge)).unwrap();
+    assert!((2_000_000..4 << 20).contains(&used.parse::<usize>().unwrap()), "{used}");
+    broker.restart().unwrap();
+    purge(&client, "/subjects/s1");
+    id_of(&client, "s11", &large(11));
+
+    for id in 100..110 {
+        let key = json!({ "keytype": "SCHEMA", "subject": "flood", "version": id });
+        append(&client, &format!("{key}\t{}", json!({ "id": id, "schema": large(id)["schema"] })));
+    }
+    let unavailable = client.get("/subjects");
+    assert!(unavailable.status == 503 && unavailable.text().contains("highwater.memory.bytes"));
+}
