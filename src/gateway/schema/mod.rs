@@ -13,6 +13,8 @@ mod json;
 mod limits;
 mod protobuf;
 mod source;
+#[cfg(test)]
+mod tests;
 mod varint;
 
 use std::fmt;

@@ -1,8 +1,7 @@
 //! Avro: <https://avro.apache.org/docs/1.12.0/specification/>.
 //!
-//! The apache-avro crate only serves as a second implementation in the tests. Its parser drops
-//! attributes that the canonical text needs and copies a type once per alias and nesting level, and
-//! its compatibility checker disagrees with Avro's Java implementation, which Confluent runs.
+//! The behaviour is that of Avro's Java implementation, which Confluent runs. The apache-avro crate
+//! serves only as a second implementation in the tests; docs/decisions has the reasons.
 
 mod compatibility;
 mod decode;

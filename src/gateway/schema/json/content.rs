@@ -21,6 +21,8 @@ const ITEMS: Model = [
     ("items", "ADDITIONAL_ITEMS_REMOVED", "ADDITIONAL_ITEMS_NARROWED"),
     ("unevaluatedItems", "UNEVALUATED_ITEMS_REMOVED", "UNEVALUATED_ITEMS_NARROWED"),
 ];
+/// For an array that is not a tuple.
+const LIST_ITEMS: Model = [("items", "TYPE_CHANGED", "SCHEMA_ADDED"), ITEMS[1]];
 
 const ADDED_TO_OPEN: &str = "is new in the reader, and the writer's open content model allows any \
                              value for it";
@@ -130,7 +132,8 @@ pub(super) fn arrays(of: &Comparison<'_>, out: &mut Conditions<Pair>) {
         };
         out.add(condition.at(format_args!("items/{index}")));
     }
-    content_models(of, &ITEMS, out);
+    let is_list = read.is_empty() && written.is_empty();
+    content_models(of, if is_list { &LIST_ITEMS } else { &ITEMS }, out);
 }
 
 /// A member that only the writer lists. `reader` comes from the content model.

@@ -9,14 +9,14 @@ use super::super::error::InvalidRecord;
 use super::graph::{Graph, Node, NodeId, Subschemas, Type, weight};
 use super::pattern::Pattern;
 
-/// Subschemas that are being applied at the same time. Each is a recursion in boon.
+/// The depth of boon's recursion. A level takes 11 KiB of stack without optimization.
 const NESTING_MAX: usize = 128;
 const APPLICATIONS_MAX: usize = 250_000;
 /// An application can leave an error behind, and costs more than comparing 16 bytes, the unit.
 const WORK_PER_APPLICATION: usize = 64;
 
 pub(super) fn check(graph: &Graph, record: &Value) -> Result<(), InvalidRecord> {
-    Walk { graph, work: 0, nesting: 0 }.apply(graph.root, record)
+    Walk { graph, work: 0, nesting: 0 }.enter(graph.root, record, 1)
 }
 
 struct Walk<'a> {
@@ -26,19 +26,24 @@ struct Walk<'a> {
 }
 
 impl Walk<'_> {
+    /// boon reaches a subschema that is not a leaf through an additional `$ref`.
     fn apply(&mut self, id: NodeId, value: &Value) -> Result<(), InvalidRecord> {
+        self.enter(id, value, if self.graph[id].is_leaf() { 1 } else { 2 })
+    }
+
+    fn enter(&mut self, id: NodeId, value: &Value, levels: usize) -> Result<(), InvalidRecord> {
         let node = &self.graph[id];
         // An error has a copy of the value's path.
-        self.charge(WORK_PER_APPLICATION + 2 * self.nesting)?;
+        self.charge(levels * (WORK_PER_APPLICATION + self.nesting))?;
         if !node.types.is_empty() && !node.types.iter().any(|of| of.family() == type_of(value)) {
             return Ok(());
         }
-        if self.nesting == NESTING_MAX {
+        if self.nesting + levels > NESTING_MAX {
             let cause =
                 format_args!("validation exceeds the limit of {NESTING_MAX} nested subschemas");
             return Err(InvalidRecord::new(cause));
         }
-        self.nesting += 1;
+        self.nesting += levels;
         self.charge(node.weight)?;
         match value {
             Value::String(text) => self.string(node, text)?,
@@ -48,16 +53,15 @@ impl Walk<'_> {
         }
         for (keyword, subschemas) in &node.applicators {
             match (*keyword, subschemas) {
-                ("$ref" | "not" | "if" | "then" | "else", Subschemas::One(id)) => {
-                    self.apply(*id, value)?
-                }
+                ("$ref", Subschemas::One(id)) => self.enter(*id, value, 1)?,
+                ("not" | "if" | "then" | "else", Subschemas::One(id)) => self.apply(*id, value)?,
                 ("allOf" | "anyOf" | "oneOf", Subschemas::List(ids)) => {
                     ids.iter().try_for_each(|id| self.apply(*id, value))?;
                 }
                 _ => {}
             }
         }
-        self.nesting -= 1;
+        self.nesting -= levels;
         Ok(())
     }
 

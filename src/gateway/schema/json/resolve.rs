@@ -98,7 +98,12 @@ impl<'a> Resolver<'a> {
 
     fn identify(&mut self, schema: &'a Value, scope: &mut Scope) -> Result<(), InvalidSchema> {
         let text = |keyword| schema.get(keyword).and_then(Value::as_str);
-        let id = text(if scope.draft == Draft::V4 { "id" } else { "$id" }).unwrap_or_default();
+        // Older drafts ignore all keywords beside `$ref`, but a document is known by its id anyway.
+        let is_document =
+            || self.targets.get(&*scope.base).is_some_and(|of| std::ptr::eq(*of, schema));
+        let is_ignored = !scope.is_modern() && text("$ref").is_some() && !is_document();
+        let id = text(if scope.draft == Draft::V4 { "id" } else { "$id" });
+        let id = id.filter(|_| !is_ignored).unwrap_or_default();
         let (uri, fragment) = id.split_once('#').unwrap_or((id, ""));
         if !uri.is_empty() {
             scope.base = join(&scope.base, uri).into();

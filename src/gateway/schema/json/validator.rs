@@ -1,5 +1,6 @@
 //! Validates records with boon, against a flat draft 2020-12 document generated from the graph.
 
+use std::collections::BTreeSet;
 use std::error::Error;
 
 use boon::{
@@ -72,31 +73,23 @@ fn invalid_keyword(graph: &Graph, error: &CompileError) -> InvalidSchema {
     InvalidSchema::new(&cause.kind).within("keyword", &original.unwrap_or(location))
 }
 
-/// Each subschema is a definition named by its id, or is inlined if it has no subschemas itself.
+/// Each subschema is a definition named by its id, or is inlined if it is a leaf.
 struct Document<'a> {
     graph: &'a Graph,
-    is_defined: Vec<bool>,
 }
 
 impl Document<'_> {
     fn generate(graph: &Graph) -> Value {
-        let has_subschemas =
-            |node: &Node| !node.applicators.is_empty() || !node.pattern_properties.is_empty();
-        let mut is_defined: Vec<bool> = graph.nodes.iter().map(has_subschemas).collect();
+        let inner = (0..graph.nodes.len()).filter(|&id| !graph[id].is_leaf());
         let targets = graph.nodes.iter().filter_map(|node| node.one("$ref"));
-        targets.chain([graph.root]).for_each(|id| is_defined[id] = true);
-        let document = Document { graph, is_defined };
-        let defined = (0..graph.nodes.len()).filter(|&id| document.is_defined[id]);
-        let definitions: Value = defined.map(|id| (id.to_string(), document.body(id))).collect();
+        let defined: BTreeSet<NodeId> = inner.chain(targets).chain([graph.root]).collect();
+        let definition = |id: NodeId| (id.to_string(), Document { graph }.body(id));
+        let definitions: Value = defined.into_iter().map(definition).collect();
         json!({ "$ref": pointer(graph.root), "$defs": definitions })
     }
 
     fn subschema(&self, id: NodeId) -> Value {
-        if id > NEVER && self.is_defined[id] {
-            json!({ "$ref": pointer(id) })
-        } else {
-            self.body(id)
-        }
+        if self.graph[id].is_leaf() { self.body(id) } else { json!({ "$ref": pointer(id) }) }
     }
 
     fn body(&self, id: NodeId) -> Value {

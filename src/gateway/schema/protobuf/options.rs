@@ -19,6 +19,33 @@ pub(super) enum Form {
     Normalized,
 }
 
+/// The field that stands for an option whose value is a list.
+const LIST: &str = "__list";
+
+/// Confluent accepts `name = [a, b]`, and protox does not. This puts each such list into a message.
+pub(super) fn wrap_lists(text: &str) -> String {
+    let (mut wrapped, mut copied) = (String::new(), 0);
+    let (mut tokens, mut previous, mut open) = (Tokens(text), "", 0);
+    while let Some(token) = tokens.next() {
+        let end = text.len() - tokens.0.len();
+        match (token, open) {
+            ("[", 0) if previous == "=" => {
+                wrapped.extend([&text[copied..end - 1], "{", LIST, ":["]);
+                (copied, open) = (end, 1);
+            }
+            ("]", 1) => {
+                wrapped.extend([&text[copied..end], "}"]);
+                (copied, open) = (end, 0);
+            }
+            ("[", 1..) => open += 1,
+            ("]", 2..) => open -= 1,
+            _ => {}
+        }
+        previous = token;
+    }
+    wrapped + &text[copied..]
+}
+
 pub(super) fn check(option: &UninterpretedOption) -> Result<(), InvalidSchema> {
     if option.name.len() <= NESTING_MAX && value(option).is_some() {
         return Ok(());
@@ -57,7 +84,13 @@ pub(super) fn print(options: &[UninterpretedOption], form: Form) -> Vec<String> 
     });
     let entries =
         if form == Form::Normalized { merge(options, entries) } else { entries.collect() };
-    entries.iter().map(|(name, value)| format!("{name} = {}", value.print())).collect()
+    let print = |(name, value): &(String, Value)| match value {
+        Value::List(items) => {
+            format!("{name} = {}", bracket(&items.iter().map(Value::print).collect::<Vec<_>>()))
+        }
+        _ => format!("{name} = {}", value.print()),
+    };
+    entries.iter().map(print).collect()
 }
 
 /// `[a]`, or one item on each line.
@@ -168,7 +201,12 @@ fn insert(fields: &mut Fields, more: Fields, path_len: usize) {
 fn value(option: &UninterpretedOption) -> Option<Value> {
     if let Some(aggregate) = &option.aggregate_value {
         let depth = option.name.len();
-        return Aggregate(Tokens(aggregate).peekable()).message(None, depth);
+        return match Aggregate(Tokens(aggregate).peekable()).message(None, depth)? {
+            Value::Message(mut fields) if fields.len() == 1 && fields[0].0 == LIST => {
+                fields.pop().map(|(_, list)| list)
+            }
+            message => Some(message),
+        };
     }
     let scalar = (option.identifier_value.clone())
         .or(option.string_value.as_ref().map(quote))
@@ -224,7 +262,12 @@ impl Aggregate<'_> {
         match self.0.next()? {
             "{" => self.message(Some("}"), depth + 1),
             "<" => self.message(Some(">"), depth + 1),
-            word => word.starts_with(is_word).then(|| Value::Scalar(format!("{sign}{word}"))),
+            word => match word.parse::<f64>() {
+                Ok(double) if word.contains('.') => {
+                    Some(Value::Scalar(format!("{sign}{double:?}")))
+                }
+                _ => word.starts_with(is_word).then(|| Value::Scalar(format!("{sign}{word}"))),
+            },
         }
     }
 }

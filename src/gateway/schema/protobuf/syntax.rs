@@ -21,12 +21,13 @@ pub(super) fn parse(
     token_count: &mut usize,
 ) -> Result<FileDescriptorProto, InvalidSchema> {
     tokens::check(text, token_count)?;
-    let parsed = protox::file::File::from_source(name, text).map_err(|error| {
-        // Only the debug format has the line and the column.
-        let located = format!("{error:?}");
-        let cause = located.strip_prefix(name).and_then(|rest| rest.strip_prefix(':'));
-        InvalidSchema::new(cause.unwrap_or(&located).trim_start())
-    })?;
+    let parsed =
+        protox::file::File::from_source(name, &options::wrap_lists(text)).map_err(|error| {
+            // Only the debug format has the line and the column.
+            let located = format!("{error:?}");
+            let cause = located.strip_prefix(name).and_then(|rest| rest.strip_prefix(':'));
+            InvalidSchema::new(cause.unwrap_or(&located).trim_start())
+        })?;
     let mut file = FileDescriptorProto { source_code_info: None, ..parsed.into() };
     if file.syntax.is_none() && Tokens(text).next() == Some("syntax") {
         file.syntax = Some("proto2".into());

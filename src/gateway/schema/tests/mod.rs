@@ -1,0 +1,73 @@
+//! Tests through the module's interface. Each table names the source of its expected values.
+
+mod avro;
+mod avro_compatibility;
+mod fuzz;
+mod json;
+mod json_compatibility;
+mod limits;
+mod protobuf;
+mod protobuf_compatibility;
+
+use super::{Format, Reference, Schema, frame, unframe};
+
+fn references(named: &[(&str, &str)]) -> Vec<Reference> {
+    named.iter().map(|&(name, text)| Reference { name: name.into(), text: text.into() }).collect()
+}
+
+#[track_caller]
+fn parse_with(format: Format, text: &str, named: &[(&str, &str)]) -> Schema {
+    match Schema::parse(format, text, &references(named)) {
+        Ok(schema) => schema,
+        Err(error) => panic!("{error}: {text:.2000}"),
+    }
+}
+
+#[track_caller]
+fn parse(format: Format, text: &str) -> Schema {
+    parse_with(format, text, &[])
+}
+
+#[track_caller]
+fn assert_fails<T, E: std::fmt::Display>(result: Result<T, E>, expected: &str) {
+    let Err(error) = result else { panic!("no error, expected: {expected}") };
+    assert!(error.to_string().contains(expected), "{error}\nexpected: {expected}");
+}
+
+#[track_caller]
+fn assert_invalid(format: Format, text: &str, expected: &str) {
+    assert_fails(Schema::parse(format, text, &[]), expected);
+}
+
+/// The kind and path of each incompatibility.
+fn findings(reader: &Schema, writer: &Schema) -> String {
+    let found = reader.incompatibilities(writer);
+    found.iter().map(|of| format!("{} {}", of.kind, of.path)).collect::<Vec<_>>().join(", ")
+}
+
+#[test]
+fn a_record_is_framed_with_a_zero_byte_and_its_schema_id() {
+    assert_eq!(frame(258, b"ab"), b"\0\0\0\x01\x02ab");
+    assert_eq!(unframe(b"\0\0\0\x01\x02ab"), Some((258, &b"ab"[..])));
+    assert_eq!(unframe(b"\0\0\0\0\x07"), Some((7, &b""[..])));
+    assert_eq!(unframe(b"\0\0\0\0"), None);
+    assert_eq!(unframe(b"\x01\0\0\0\x07"), None);
+}
+
+#[test]
+fn schemas_of_different_formats_are_incompatible() {
+    let (avro, json) = (parse(Format::Avro, r#""string""#), parse(Format::Json, "{}"));
+    assert_eq!(findings(&json, &avro), "SCHEMA_TYPE_CHANGED /");
+}
+
+#[test]
+fn each_format_has_a_record_name() {
+    for (format, text, name) in [
+        (Format::Avro, r#"{"type":"fixed","name":"F","namespace":"n","size":1}"#, Some("n.F")),
+        (Format::Avro, r#""int""#, None),
+        (Format::Protobuf, "package p; message A {} message B {}", Some("p.A")),
+        (Format::Json, r#"{"title":"Order"}"#, Some("Order")),
+    ] {
+        assert_eq!(parse(format, text).record_name().as_deref(), name);
+    }
+}
