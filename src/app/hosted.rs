@@ -17,9 +17,9 @@ use crate::config::{BrokerSettings, LoadError, Problem};
 use crate::env;
 use crate::kafka::faults::Faults;
 
-/// The stack size of each thread. The deepest call needs a few KiB, and only touched pages use
-/// memory.
-const STACK_BYTES: usize = 1024 * 1024;
+/// The stack size of each thread. Validating a deeply nested record against a JSON Schema needs
+/// 1.5 MiB in an unoptimized build. Only touched pages use memory.
+const STACK_BYTES: usize = 2 * 1024 * 1024;
 
 /// Blocking threads exit after this idle time, so that an idle broker has none.
 const BLOCKING_IDLE: Duration = Duration::from_secs(2);

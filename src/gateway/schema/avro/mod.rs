@@ -1,7 +1,7 @@
 //! Avro: <https://avro.apache.org/docs/1.12.0/specification/>.
 //!
 //! The behaviour is that of Avro's Java implementation, which Confluent runs. The apache-avro crate
-//! serves only as a second implementation in the tests; docs/decisions has the reasons.
+//! serves only as a second implementation in the tests (docs/decisions/23-schema-libraries.md).
 
 mod compatibility;
 mod decode;
