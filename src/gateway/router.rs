@@ -16,6 +16,7 @@ use super::http::authentication::{Authenticator, authenticate};
 use super::http::browsers::{self, Policy};
 use super::http::{Context, Routes, reply, scope};
 use super::registry::{self, Registry};
+use super::service::consumer::Consumers;
 use super::service::error::ApiError;
 use super::service::transactions::Transactions;
 use super::{console, rest, routes};
@@ -27,8 +28,9 @@ fn apis(context: &Arc<Context>) -> Routes {
     let Context { sessions, stopping, tasks, .. } = &**context;
     let transactions = Transactions::start(sessions, context.layers(), stopping, tasks);
     let registry = Registry::start(context);
+    let consumers = Consumers::new(context.layers(), &context.tasks, &context.stopping);
     let apis = [
-        rest::v2::routes(),
+        rest::v2::routes(context, &consumers, &registry),
         rest::v3::routes(),
         rest::admin::routes(context),
         rest::extensions::routes(context),

@@ -19,6 +19,7 @@ mod raw;
 mod records;
 mod registry;
 mod streams;
+mod v2;
 
 use highwater::testing::{TestBroker, TestBrokerBuilder};
 

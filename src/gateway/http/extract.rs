@@ -19,6 +19,9 @@ use crate::gateway::service::{compute, reserve};
 /// The time allowed for a body to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Estimating the memory of a body is at least this many times faster than parsing it.
+const ESTIMATE_SPEEDUP: usize = 8;
+
 /// The parameters in the path.
 #[derive(Debug)]
 pub(crate) struct Path<T>(pub(crate) T);
@@ -54,19 +57,45 @@ impl<T: DeserializeOwned + Send + 'static, S: Sync> FromRequest<S> for Json<T> {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
-        let extensions = request.extensions();
-        let found = extensions.get::<Session>().cloned().zip(extensions.get::<Scope>().cloned());
-        let (session, scope) =
-            found.ok_or_else(|| ApiError::new(500, "the route has no session"))?;
-        let (text, _text_memory) = receive(request, &session, scope.body_bytes_max).await?;
-        let (estimate, text) = compute(text.len(), move || (parsed_bytes(&text), text)).await;
-        scope.hold(reserve(&session, Pool::DecodedRequests, estimate).await?);
-        let parsed = compute(text.len(), move || serde_json::from_slice(&text)).await;
-        parsed.map(Self).map_err(|error| {
-            let code = if error.is_data() { 422 } else { 400 };
-            ApiError::new(code, format_args!("invalid request body: {error}"))
-        })
+        parse_body(request, |text| serde_json::from_slice(text).map_err(invalid_body))
+            .await
+            .map(Self)
     }
+}
+
+/// A body that may be empty, whatever its `Content-Type`.
+impl<T: DeserializeOwned + Send + 'static, S: Send + Sync> axum::extract::OptionalFromRequest<S>
+    for Json<T>
+{
+    type Rejection = ApiError;
+
+    async fn from_request(request: Request, state: &S) -> Result<Option<Self>, ApiError> {
+        if request.body().size_hint().exact() == Some(0) || request.body().is_end_stream() {
+            return Ok(None);
+        }
+        <Self as FromRequest<S>>::from_request(request, state).await.map(Some)
+    }
+}
+
+/// Like [`Json`], for a parser that borrows from the text. Long work leaves the async thread.
+pub(crate) async fn parse_body<T: Send + 'static>(
+    request: Request,
+    parse: impl FnOnce(&[u8]) -> Result<T, ApiError> + Send + 'static,
+) -> Result<T, ApiError> {
+    let extensions = request.extensions();
+    let found = extensions.get::<Session>().cloned().zip(extensions.get::<Scope>().cloned());
+    let (session, scope) = found.ok_or_else(|| ApiError::new(500, "the route has no session"))?;
+    let (text, _text_memory) = receive(request, &session, scope.body_bytes_max).await?;
+    let work_bytes = text.len() / ESTIMATE_SPEEDUP;
+    let (estimate, text) = compute(work_bytes, move || (parsed_bytes(&text), text)).await;
+    scope.hold(reserve(&session, Pool::DecodedRequests, estimate).await?);
+    compute(text.len(), move || parse(&text)).await
+}
+
+/// 400 for a syntax error, and 422 for valid JSON of another shape.
+pub(crate) fn invalid_body(error: serde_json::Error) -> ApiError {
+    let code = if error.is_data() { 422 } else { 400 };
+    ApiError::new(code, format_args!("invalid request body: {error}"))
 }
 
 /// The `Content-Type` in lower case and without parameters; empty if there is none.
@@ -158,10 +187,12 @@ fn too_large(bytes_max: usize) -> ApiError {
 fn parsed_bytes(text: &[u8]) -> usize {
     const OBJECT_BYTES: usize = 256;
     const VALUE_BYTES: usize = 64;
-    let overhead = |byte: &u8| match byte {
-        b'{' => OBJECT_BYTES,
-        b'[' | b',' => VALUE_BYTES,
-        _ => 0,
+    let overhead = |chunk: &[u8]| {
+        let (objects, values) = chunk.iter().fold((0_u8, 0_u8), |(objects, values), &byte| {
+            (objects + u8::from(byte == b'{'), values + u8::from(matches!(byte, b'[' | b',')))
+        });
+        usize::from(objects) * OBJECT_BYTES + usize::from(values) * VALUE_BYTES
     };
-    2 * text.len() + text.iter().map(overhead).sum::<usize>()
+    // The counts of a chunk fit a byte, which lets the compiler use vector instructions.
+    2 * text.len() + text.chunks(128).map(overhead).sum::<usize>()
 }

@@ -23,7 +23,7 @@ pub(crate) const JSON: &str = "application/json";
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A response up to this size is not charged to the memory budget.
-const UNCOUNTED_BYTES_MAX: usize = 16 * 1024;
+pub(crate) const UNCOUNTED_BYTES_MAX: usize = 16 * 1024;
 
 /// A small JSON response.
 pub(crate) fn json(media_type: &'static str, value: &impl Serialize) -> Response {
@@ -41,18 +41,37 @@ pub(crate) async fn large_json<T: Serialize>(
     bytes: usize,
     build: impl FnOnce() -> T + Send + 'static,
 ) -> Result<Response, ApiError> {
-    if bytes <= UNCOUNTED_BYTES_MAX {
-        return Ok(json(media_type, &build()));
-    }
-    let mut memory = session.response_memory().take(bytes).await.ok_or_else(ApiError::no_memory)?;
+    large_text(session, media_type, bytes, |text| serde_json::to_writer(text, &build())).await
+}
+
+/// Like [`large_json`], for a response that writes its own text.
+pub(crate) async fn large_text(
+    session: &Session,
+    media_type: &'static str,
+    bytes: usize,
+    write: impl FnOnce(&mut Vec<u8>) -> serde_json::Result<()> + Send + 'static,
+) -> Result<Response, ApiError> {
+    let memory = match bytes {
+        ..=UNCOUNTED_BYTES_MAX => None,
+        _ => Some(session.response_memory().take(bytes).await.ok_or_else(ApiError::no_memory)?),
+    };
+    let capacity = bytes.min(session.response_memory().limit_bytes());
     let text = compute(bytes, move || {
-        let mut text = serde_json::to_vec(&build())?;
-        text.shrink_to_fit();
-        memory.resize(text.len());
-        Ok::<_, serde_json::Error>(Charged { text, _memory: memory })
+        let mut text = Vec::with_capacity(capacity);
+        write(&mut text).map_err(|error| ApiError::new(500, error))?;
+        Ok::<_, ApiError>(match memory {
+            Some(memory) => charged(text, memory),
+            None => text.into(),
+        })
     });
-    let text = text.await.map_err(|error| ApiError::new(500, error))?;
-    Ok(with_type(media_type, Bytes::from_owner(text)))
+    Ok(with_type(media_type, text.await?))
+}
+
+/// Keeps `memory`, adjusted to the size of `text`, until the text has been sent.
+pub(crate) fn charged(mut text: Vec<u8>, mut memory: ResponsePermit) -> Bytes {
+    text.shrink_to_fit();
+    memory.resize(text.len());
+    Bytes::from_owner(Charged { text, _memory: memory })
 }
 
 /// Responds with `error` in the protocol of `request`, whose body has not been read.

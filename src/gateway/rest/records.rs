@@ -46,7 +46,6 @@ pub(super) struct ConsumedRecord {
 
 impl ConsumedRecord {
     pub(super) fn new(topic: &Arc<str>, partition: PartitionIndex, record: OwnedRecord) -> Self {
-        let header = |(key, value): OwnedHeader| RecordHeader { key, value: value.map(Base64) };
         Self {
             topic: Arc::clone(topic),
             key: record.key.map(Base64),
@@ -54,13 +53,19 @@ impl ConsumedRecord {
             partition: partition.get(),
             offset: record.offset.get(),
             timestamp: record.timestamp.get(),
-            headers: record.headers.into_iter().map(header).collect(),
+            headers: record.headers.into_iter().map(Into::into).collect(),
         }
     }
 
     /// The approximate size of `record` as JSON.
     pub(super) fn json_bytes(topic: &str, record: &OwnedRecord) -> usize {
         topic.len() + record.memory_bytes() / 3 * 4
+    }
+}
+
+impl From<OwnedHeader> for RecordHeader {
+    fn from((key, value): OwnedHeader) -> Self {
+        Self { key, value: value.map(Base64) }
     }
 }
 

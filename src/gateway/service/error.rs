@@ -60,6 +60,10 @@ impl ApiError {
         status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
     }
 
+    pub(crate) fn to_json(&self) -> String {
+        serde_json::to_string(self).expect("numbers and a string are valid JSON")
+    }
+
     /// Whether the same request may succeed later.
     pub(crate) fn is_retriable(&self) -> bool {
         matches!(self.status().as_u16(), 408 | 429 | 503 | 504)
@@ -68,7 +72,7 @@ impl ApiError {
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        let body = serde_json::to_string(&self).expect("numbers and a string are valid JSON");
+        let body = self.to_json();
         let content_type = [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];
         let retry = self.is_retriable().then_some([(header::RETRY_AFTER, "1")]);
         (self.status(), content_type, retry, body).into_response()

@@ -1,11 +1,32 @@
-//! Version 2 of the API of Confluent's REST proxy.
+//! Version 2 of the API of Confluent's REST proxy, with the record headers, timestamps and text
+//! format of Strimzi's bridge.
 
+mod consumers;
+mod format;
+mod metadata;
 mod produce;
 
+use std::sync::Arc;
+
+use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::gateway::http::Routes;
+use crate::gateway::http::{Context, Routes};
+use crate::gateway::registry::Registry;
+use crate::gateway::service::consumer::Consumers;
 
-pub(in crate::gateway) fn routes() -> Routes {
-    Routes::new().routes(routes!(produce::produce_to_topic))
+pub(in crate::gateway) fn routes(
+    context: &Arc<Context>,
+    consumers: &Arc<Consumers>,
+    registry: &Arc<Registry>,
+) -> Routes {
+    OpenApiRouter::new()
+        .routes(routes!(metadata::list_broker_ids))
+        .routes(routes!(metadata::list_topic_names))
+        .routes(routes!(metadata::get_topic_metadata, produce::produce_to_topic))
+        .routes(routes!(metadata::list_partition_metadata))
+        .routes(routes!(metadata::get_partition_metadata, produce::produce_to_partition))
+        .routes(routes!(metadata::get_partition_offsets))
+        .with_state(Arc::clone(registry))
+        .merge(consumers::routes(context, consumers, registry))
 }

@@ -1,0 +1,165 @@
+//! The table of consumer instances, and their expiry.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use parking_lot::Mutex;
+
+use super::{InstancePath, Proxy};
+use crate::broker::session::Session;
+use crate::env::Clock;
+use crate::gateway::http::Context;
+use crate::gateway::http::extract::Path;
+use crate::gateway::rest::v2::format::EmbeddedFormat;
+use crate::gateway::service::consumer::Consumer;
+use crate::gateway::service::error::ApiError;
+
+const IDLE_TIMEOUT: &str = "highwater.gateway.consumer.instance.timeout.ms";
+
+/// Confluent's codes.
+const NOT_FOUND: u32 = 40403;
+const ALREADY_EXISTS: u32 = 40902;
+
+/// Its size is bounded by the limit on consumers.
+#[derive(Debug)]
+pub(super) struct Instances {
+    table: Mutex<HashMap<Key, Slot>>,
+    clock: Arc<dyn Clock>,
+    idle_timeout: Duration,
+}
+
+/// Each principal has its own names, so it cannot tell which instances others have.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Key {
+    owner: String,
+    group: String,
+    name: String,
+}
+
+#[derive(Debug)]
+struct Slot {
+    instance: Arc<Instance>,
+    requests_in_progress: usize,
+    /// On the monotonic clock.
+    last_used: Duration,
+}
+
+#[derive(Debug)]
+pub(super) struct Instance {
+    pub(super) consumer: Consumer,
+    pub(super) format: EmbeddedFormat,
+    /// `fetch.min.bytes`.
+    pub(super) poll_bytes_min: usize,
+    /// `consumer.request.timeout.ms`.
+    pub(super) poll_timeout: Duration,
+}
+
+/// The caller's instance that the path names. It does not expire while this exists.
+#[derive(Debug)]
+pub(super) struct InUse {
+    instances: Arc<Instances>,
+    key: Key,
+    instance: Arc<Instance>,
+}
+
+impl Key {
+    pub(super) fn new(session: &Session, group: String, name: String) -> Self {
+        Self { owner: session.caller().principal.to_string(), group, name }
+    }
+}
+
+impl Instances {
+    /// Also starts the task that removes idle instances.
+    pub(super) fn start(context: &Context) -> Arc<Self> {
+        let idle_timeout = Duration::from_millis(context.layers().size(IDLE_TIMEOUT) as u64);
+        let clock = Arc::clone(context.sessions.clock());
+        let instances = Arc::new(Self { table: Mutex::default(), clock, idle_timeout });
+        let (this, stopping) = (Arc::clone(&instances), context.stopping.clone());
+        context.tasks.spawn(async move {
+            while !stopping.is_requested() {
+                let next_expiry = this.remove_idle();
+                tokio::select! {
+                    () = this.clock.sleep_until(next_expiry) => {}
+                    () = stopping.requested() => {}
+                }
+            }
+        });
+        instances
+    }
+
+    pub(super) fn insert(&self, key: Key, instance: Instance) -> Result<(), ApiError> {
+        let (instance, last_used) = (Arc::new(instance), self.clock.monotonic());
+        match self.table.lock().entry(key) {
+            Entry::Vacant(entry) => {
+                entry.insert(Slot { instance, requests_in_progress: 0, last_used });
+                Ok(())
+            }
+            Entry::Occupied(entry) => {
+                let Key { group, name, .. } = entry.key();
+                let message = format!("Consumer instance {name} already exists in group {group}.");
+                Err(ApiError::new(ALREADY_EXISTS, message))
+            }
+        }
+    }
+
+    pub(super) fn remove(&self, key: &Key) -> Result<Arc<Instance>, ApiError> {
+        self.table.lock().remove(key).map(|slot| slot.instance).ok_or_else(not_found)
+    }
+
+    fn acquire(self: &Arc<Self>, key: Key) -> Result<InUse, ApiError> {
+        let mut table = self.table.lock();
+        let slot = table.get_mut(&key).ok_or_else(not_found)?;
+        slot.requests_in_progress += 1;
+        Ok(InUse { instances: Arc::clone(self), key, instance: Arc::clone(&slot.instance) })
+    }
+
+    /// Returns the earliest time at which another instance can expire.
+    fn remove_idle(&self) -> Duration {
+        let (now, mut table) = (self.clock.monotonic(), self.table.lock());
+        let expiry = |slot: &Slot| match slot.requests_in_progress {
+            0 => slot.last_used + self.idle_timeout,
+            _ => now + self.idle_timeout,
+        };
+        table.retain(|_, slot| expiry(slot) > now);
+        table.values().map(expiry).min().unwrap_or(now + self.idle_timeout)
+    }
+}
+
+impl FromRequestParts<Arc<Proxy>> for InUse {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, proxy: &Arc<Proxy>) -> Result<Self, ApiError> {
+        let session = parts.extensions.get::<Session>().cloned();
+        let session = session.ok_or_else(|| ApiError::new(500, "the route has no session"))?;
+        let Path(InstancePath { group, instance }) = Path::from_request_parts(parts, proxy).await?;
+        proxy.instances.acquire(Key::new(&session, group, instance))
+    }
+}
+
+impl Deref for InUse {
+    type Target = Instance;
+
+    fn deref(&self) -> &Instance {
+        &self.instance
+    }
+}
+
+impl Drop for InUse {
+    fn drop(&mut self) {
+        let (now, mut table) = (self.instances.clock.monotonic(), self.instances.table.lock());
+        // The instance may have been deleted, and its name used again.
+        let slot = table.get_mut(&self.key).filter(|it| Arc::ptr_eq(&it.instance, &self.instance));
+        if let Some(slot) = slot {
+            (slot.requests_in_progress, slot.last_used) = (slot.requests_in_progress - 1, now);
+        }
+    }
+}
+
+fn not_found() -> ApiError {
+    ApiError::new(NOT_FOUND, "Consumer instance not found.")
+}

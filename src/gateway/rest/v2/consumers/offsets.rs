@@ -1,0 +1,230 @@
+//! The committed offsets and the positions of a consumer instance.
+//!
+//! Confluent's convention is asymmetric: a commit gives the offset of the last record that was
+//! consumed, while committed offsets and positions are those of the next record.
+
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::Response;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::instances::InUse;
+use super::{ConsumerPartitions, InstancePath, PARTITION_BYTES, partition};
+use crate::broker::OffsetQuery;
+use crate::broker::session::Session;
+use crate::gateway::http::extract::Json;
+use crate::gateway::http::reply;
+use crate::gateway::rest::v2::format::response_type;
+use crate::gateway::service::consumer::{Commit, SeekTarget};
+use crate::gateway::service::error::ApiError;
+use crate::types::{Offset, Timestamp};
+
+// A misspelled `offsets` must not commit everything.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ConsumerCommitRequest {
+    /// The last record that was consumed from each partition. By default, all returned records.
+    offsets: Option<Vec<ConsumerOffset>>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct ConsumerCommittedOffsets {
+    /// The next record to consume from each partition.
+    offsets: Vec<ConsumerOffset>,
+}
+
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ConsumerSeekRequest {
+    /// The next record to return from each partition.
+    offsets: Option<Vec<ConsumerOffset>>,
+    timestamps: Option<Vec<ConsumerTimestamp>>,
+}
+
+#[derive(Debug, Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct ConsumerOffset {
+    topic: String,
+    partition: i32,
+    offset: i64,
+    /// Text that is stored with a committed offset.
+    metadata: Option<String>,
+}
+
+/// The first record at or after a time, or else the end of the partition.
+#[derive(Debug, Deserialize, ToSchema)]
+struct ConsumerTimestamp {
+    topic: String,
+    partition: i32,
+    #[schema(format = DateTime)]
+    timestamp: String,
+}
+
+/// Commit offsets
+#[utoipa::path(
+    post,
+    path = "/consumers/{group}/instances/{instance}/offsets",
+    tag = "v2",
+    params(InstancePath),
+    request_body(content = Option<ConsumerCommitRequest>,
+        content_type = "application/vnd.kafka.v2+json"),
+    responses(
+        (status = 200, description = "The offsets are durable. The array is empty.",
+            body = Vec<ConsumerOffset>, content_type = "application/vnd.kafka.v2+json"),
+        (status = "default", description = "40903 if the group refuses it", body = ApiError),
+    ),
+)]
+pub(super) async fn commit_consumer_offsets(
+    session: Session,
+    instance: InUse,
+    headers: HeaderMap,
+    request: Option<Json<ConsumerCommitRequest>>,
+) -> Result<Response, ApiError> {
+    let media_type = response_type(&headers)?;
+    match request.and_then(|Json(request)| request.offsets) {
+        None => instance.consumer.commit_positions(&session).await?,
+        Some(offsets) => {
+            let commits = offsets.into_iter().map(|consumed| Commit {
+                partition: partition(consumed.topic, consumed.partition),
+                offset: Offset::new(consumed.offset.saturating_add(1)),
+                metadata: consumed.metadata.unwrap_or_default(),
+            });
+            instance.consumer.commit(&session, commits.collect()).await?;
+        }
+    }
+    Ok(reply::json(media_type, &Vec::<ConsumerOffset>::new()))
+}
+
+/// Get the committed offsets of the group
+///
+/// Without a body, for the assigned partitions.
+#[utoipa::path(
+    get,
+    path = "/consumers/{group}/instances/{instance}/offsets",
+    tag = "v2",
+    params(InstancePath),
+    request_body(content = Option<ConsumerPartitions>,
+        content_type = "application/vnd.kafka.v2+json"),
+    responses(
+        (status = 200, description = "The offsets of those partitions that have one",
+            body = ConsumerCommittedOffsets, content_type = "application/vnd.kafka.v2+json"),
+        (status = "default", description = "40403 for an unknown instance", body = ApiError),
+    ),
+)]
+pub(super) async fn get_consumer_offsets(
+    session: Session,
+    instance: InUse,
+    headers: HeaderMap,
+    request: Option<Json<ConsumerPartitions>>,
+) -> Result<Response, ApiError> {
+    let media_type = response_type(&headers)?;
+    let requested = request.map(|Json(request)| request.into_partitions());
+    let partitions = requested.unwrap_or_else(|| instance.consumer.assignment());
+    let commits = instance.consumer.committed(&session, partitions).await?;
+    let size = |it: &Commit| 2 * PARTITION_BYTES + it.partition.topic.len() + it.metadata.len();
+    reply::large_json(&session, media_type, commits.iter().map(size).sum(), || {
+        let offsets = commits.into_iter().map(|commit| ConsumerOffset {
+            topic: commit.partition.topic.to_string(),
+            partition: commit.partition.index.get(),
+            offset: commit.offset.get(),
+            metadata: Some(commit.metadata),
+        });
+        ConsumerCommittedOffsets { offsets: offsets.collect() }
+    })
+    .await
+}
+
+/// Seek to offsets or times
+#[utoipa::path(
+    post,
+    path = "/consumers/{group}/instances/{instance}/positions",
+    tag = "v2",
+    params(InstancePath),
+    request_body(content = ConsumerSeekRequest, content_type = "application/vnd.kafka.v2+json"),
+    responses(
+        (status = 204, description = "The next poll starts there"),
+        (status = "default", description = "40903 for an unassigned partition", body = ApiError),
+    ),
+)]
+pub(super) async fn seek_consumer(
+    session: Session,
+    instance: InUse,
+    Json(request): Json<ConsumerSeekRequest>,
+) -> Result<StatusCode, ApiError> {
+    let by_offset = request.offsets.into_iter().flatten().map(|at| {
+        Ok((partition(at.topic, at.partition), SeekTarget::Offset(Offset::new(at.offset))))
+    });
+    let by_time = request.timestamps.into_iter().flatten().map(|at| {
+        let query = OffsetQuery::At(parse_time(&at.timestamp)?);
+        Ok((partition(at.topic, at.partition), SeekTarget::Query(query)))
+    });
+    let targets = by_offset.chain(by_time).collect::<Result<_, ApiError>>()?;
+    instance.consumer.seek(&session, targets).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Seek to the beginning
+///
+/// An empty list stands for all assigned partitions.
+#[utoipa::path(
+    post,
+    path = "/consumers/{group}/instances/{instance}/positions/beginning",
+    tag = "v2",
+    params(InstancePath),
+    request_body(content = ConsumerPartitions, content_type = "application/vnd.kafka.v2+json"),
+    responses(
+        (status = 204, description = "The next poll starts there"),
+        (status = "default", description = "40903 for an unassigned partition", body = ApiError),
+    ),
+)]
+pub(super) async fn seek_consumer_to_beginning(
+    session: Session,
+    instance: InUse,
+    Json(request): Json<ConsumerPartitions>,
+) -> Result<StatusCode, ApiError> {
+    seek_all(&session, &instance, request, OffsetQuery::Earliest).await
+}
+
+/// Seek to the end
+///
+/// An empty list stands for all assigned partitions.
+#[utoipa::path(
+    post,
+    path = "/consumers/{group}/instances/{instance}/positions/end",
+    tag = "v2",
+    params(InstancePath),
+    request_body(content = ConsumerPartitions, content_type = "application/vnd.kafka.v2+json"),
+    responses(
+        (status = 204, description = "The next poll starts there"),
+        (status = "default", description = "40903 for an unassigned partition", body = ApiError),
+    ),
+)]
+pub(super) async fn seek_consumer_to_end(
+    session: Session,
+    instance: InUse,
+    Json(request): Json<ConsumerPartitions>,
+) -> Result<StatusCode, ApiError> {
+    seek_all(&session, &instance, request, OffsetQuery::Latest).await
+}
+
+async fn seek_all(
+    session: &Session,
+    instance: &InUse,
+    request: ConsumerPartitions,
+    query: OffsetQuery,
+) -> Result<StatusCode, ApiError> {
+    let mut partitions = request.into_partitions();
+    if partitions.is_empty() {
+        partitions = instance.consumer.assignment();
+    }
+    let targets = partitions.into_iter().map(|partition| (partition, SeekTarget::Query(query)));
+    instance.consumer.seek(session, targets.collect()).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+fn parse_time(text: &str) -> Result<Timestamp, ApiError> {
+    let time = text.parse::<jiff::Timestamp>().map_err(|error| {
+        ApiError::new(422, format_args!("a timestamp is like 2025-01-31T12:00:00Z: {error}"))
+    })?;
+    Ok(Timestamp::new(time.as_millisecond().max(0)))
+}

@@ -1,0 +1,224 @@
+//! Describes brokers, topics and partitions.
+
+use std::collections::BTreeMap;
+
+use axum::http::HeaderMap;
+use axum::response::Response;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::format::response_type;
+use crate::broker::OffsetQuery;
+use crate::broker::session::Session;
+use crate::broker::topics::is_internal;
+use crate::gateway::http::extract::Path;
+use crate::gateway::http::reply;
+use crate::gateway::service::admin::cluster;
+use crate::gateway::service::admin::configs::{self, ConfigOwner};
+use crate::gateway::service::admin::topics::{self, PartitionDescription};
+use crate::gateway::service::error::ApiError;
+use crate::gateway::service::read::find_offset;
+use crate::log::Isolation;
+use crate::types::PartitionIndex;
+
+/// The approximate size of a [`PartitionMetadata`] as JSON.
+const PARTITION_BYTES: usize = 96;
+
+#[derive(Debug, Serialize, ToSchema)]
+struct BrokerIds {
+    brokers: Vec<i32>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct TopicMetadata {
+    name: String,
+    /// All configs, with their defaults.
+    configs: BTreeMap<String, Option<String>>,
+    partitions: Vec<PartitionMetadata>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct PartitionMetadata {
+    partition: i32,
+    /// -1 if the partition is offline.
+    leader: i32,
+    replicas: Vec<ReplicaMetadata>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct ReplicaMetadata {
+    broker: i32,
+    leader: bool,
+    in_sync: bool,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct PartitionOffsetRange {
+    beginning_offset: i64,
+    /// The high watermark.
+    end_offset: i64,
+}
+
+/// List the brokers
+#[utoipa::path(
+    get,
+    path = "/brokers",
+    tag = "v2",
+    responses(
+        (status = 200, description = "The broker ids", body = BrokerIds,
+            content_type = "application/vnd.kafka.v2+json"),
+        (status = "default", description = "An error", body = ApiError),
+    ),
+)]
+pub(super) async fn list_broker_ids(
+    session: Session,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let brokers = cluster::describe(&session).brokers.iter().map(|broker| broker.id).collect();
+    Ok(reply::json(response_type(&headers)?, &BrokerIds { brokers }))
+}
+
+/// List the topics
+#[utoipa::path(
+    get,
+    path = "/topics",
+    tag = "v2",
+    responses(
+        (status = 200, description = "The sorted names, without internal topics",
+            body = Vec<String>, content_type = "application/vnd.kafka.v2+json"),
+        (status = "default", description = "An error", body = ApiError),
+    ),
+)]
+pub(super) async fn list_topic_names(
+    session: Session,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let media_type = response_type(&headers)?;
+    let mut names = topics::names(&session).await;
+    names.retain(|name| !is_internal(name));
+    let bytes = names.iter().map(|name| name.len() + r#""","#.len()).sum();
+    reply::large_json(&session, media_type, bytes, || names).await
+}
+
+/// Describe a topic
+#[utoipa::path(
+    get,
+    path = "/topics/{topic}",
+    tag = "v2",
+    params(("topic" = String, Path)),
+    responses(
+        (status = 200, description = "Its configs and partitions", body = TopicMetadata,
+            content_type = "application/vnd.kafka.v2+json"),
+        (status = "default", description = "40401 for an unknown topic", body = ApiError),
+    ),
+)]
+pub(super) async fn get_topic_metadata(
+    session: Session,
+    Path(name): Path<String>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let media_type = response_type(&headers)?;
+    let partitions = topics::describe(&session, &name)?.partitions;
+    let configs = configs::describe(&session, &ConfigOwner::Topic(name.clone()))?;
+    reply::large_json(&session, media_type, partitions.len() * PARTITION_BYTES, move || {
+        TopicMetadata {
+            name,
+            configs: configs.into_iter().map(|it| (it.name.to_string(), it.value)).collect(),
+            partitions: partitions.iter().map(PartitionMetadata::of).collect(),
+        }
+    })
+    .await
+}
+
+/// Describe the partitions of a topic
+#[utoipa::path(
+    get,
+    path = "/topics/{topic}/partitions",
+    tag = "v2",
+    params(("topic" = String, Path)),
+    responses(
+        (status = 200, description = "The partitions", body = Vec<PartitionMetadata>,
+            content_type = "application/vnd.kafka.v2+json"),
+        (status = "default", description = "40401 for an unknown topic", body = ApiError),
+    ),
+)]
+pub(super) async fn list_partition_metadata(
+    session: Session,
+    Path(topic): Path<String>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let media_type = response_type(&headers)?;
+    let partitions = topics::describe(&session, &topic)?.partitions;
+    let bytes = partitions.len() * PARTITION_BYTES;
+    let build = move || partitions.iter().map(PartitionMetadata::of).collect::<Vec<_>>();
+    reply::large_json(&session, media_type, bytes, build).await
+}
+
+/// Describe a partition
+#[utoipa::path(
+    get,
+    path = "/topics/{topic}/partitions/{partition}",
+    tag = "v2",
+    params(("topic" = String, Path), ("partition" = i32, Path)),
+    responses(
+        (status = 200, description = "Its leader and replicas", body = PartitionMetadata,
+            content_type = "application/vnd.kafka.v2+json"),
+        (status = "default", description = "40402 for an unknown partition", body = ApiError),
+    ),
+)]
+pub(super) async fn get_partition_metadata(
+    session: Session,
+    Path((topic, partition)): Path<(String, i32)>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    Ok(reply::json(response_type(&headers)?, &describe_partition(&session, &topic, partition)?))
+}
+
+/// Get the first and the end offset of a partition
+#[utoipa::path(
+    get,
+    path = "/topics/{topic}/partitions/{partition}/offsets",
+    tag = "v2",
+    params(("topic" = String, Path), ("partition" = i32, Path)),
+    responses(
+        (status = 200, description = "The offsets", body = PartitionOffsetRange,
+            content_type = "application/vnd.kafka.v2+json"),
+        (status = "default", description = "40402 for an unknown partition", body = ApiError),
+    ),
+)]
+pub(super) async fn get_partition_offsets(
+    session: Session,
+    Path((topic, partition)): Path<(String, i32)>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let media_type = response_type(&headers)?;
+    // This makes a hidden topic look like a missing one.
+    describe_partition(&session, &topic, partition)?;
+    let partition = PartitionIndex::new(partition);
+    let find = |query| find_offset(&session, &topic, partition, query, Isolation::ReadUncommitted);
+    let beginning_offset = find(OffsetQuery::Earliest).await?.get();
+    let end_offset = find(OffsetQuery::Latest).await?.get();
+    Ok(reply::json(media_type, &PartitionOffsetRange { beginning_offset, end_offset }))
+}
+
+fn describe_partition(
+    session: &Session,
+    topic: &str,
+    partition: i32,
+) -> Result<PartitionMetadata, ApiError> {
+    let partitions = topics::describe(session, topic)?.partitions;
+    let found = partitions.iter().find(|it| it.partition == partition).map(PartitionMetadata::of);
+    found.ok_or_else(|| ApiError::unknown_partition(topic, PartitionIndex::new(partition)))
+}
+
+impl PartitionMetadata {
+    fn of(partition: &PartitionDescription) -> Self {
+        let replicas = partition.replicas.iter().map(|&broker| ReplicaMetadata {
+            broker,
+            leader: partition.leader == Some(broker),
+            in_sync: partition.isr.contains(&broker),
+        });
+        let leader = partition.leader.unwrap_or(-1);
+        Self { partition: partition.partition, leader, replicas: replicas.collect() }
+    }
+}

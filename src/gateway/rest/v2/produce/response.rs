@@ -1,0 +1,105 @@
+//! The response to a produce request.
+//!
+//! It has an object for each record, and writing those through serde would cost about as much as
+//! parsing the records. So the types only describe it, and [`write`] copies constant text.
+
+use axum::response::Response;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::broker::session::Session;
+use crate::gateway::http::reply;
+use crate::gateway::service::error::ApiError;
+use crate::gateway::service::produce::{RecordResult, Written};
+
+/// Confluent's codes for a record that failed.
+const NOT_AUTHORIZED: u32 = 40301;
+const NOT_RETRIABLE: u32 = 50002;
+const RETRIABLE: u32 = 50003;
+
+/// The approximate size of a [`RecordOffset`] as JSON, without an error message.
+const OFFSET_BYTES: usize = 96;
+
+#[derive(Debug, ToSchema)]
+#[expect(dead_code, reason = "it only describes the response")]
+pub(super) struct ProduceResponse {
+    /// One for each record, in order.
+    offsets: Vec<RecordOffset>,
+    key_schema_id: Option<i32>,
+    value_schema_id: Option<i32>,
+}
+
+/// Where a record was written, or why it was not.
+#[derive(Debug, Default, Serialize, ToSchema)]
+struct RecordOffset {
+    partition: Option<i32>,
+    offset: Option<i64>,
+    /// 50003 if a retry may succeed, 40301 if a right is missing, otherwise 50002.
+    error_code: Option<u32>,
+    error: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    timestamp: Option<i64>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct SchemaIds {
+    pub(super) key: Option<i32>,
+    pub(super) value: Option<i32>,
+}
+
+pub(super) async fn respond(
+    session: &Session,
+    media_type: &'static str,
+    results: Vec<RecordResult>,
+    schema_ids: SchemaIds,
+) -> Result<Response, ApiError> {
+    let errors = || results.iter().filter_map(|result| result.as_ref().err());
+    let denied = errors().find(|error| error.error_code == NOT_AUTHORIZED);
+    if let Some(denied) = denied.filter(|_| errors().count() == results.len()) {
+        return Err(ApiError::clone(denied));
+    }
+    let bytes = results.len() * OFFSET_BYTES + errors().map(|it| it.message.len()).sum::<usize>();
+    reply::large_text(session, media_type, bytes, move |text| write(text, &results, schema_ids))
+        .await
+}
+
+fn write(text: &mut Vec<u8>, results: &[RecordResult], ids: SchemaIds) -> serde_json::Result<()> {
+    text.extend_from_slice(br#"{"offsets":["#);
+    for (index, result) in results.iter().enumerate() {
+        if index > 0 {
+            text.push(b',');
+        }
+        match result {
+            Ok(written) => write_success(text, written)?,
+            Err(error) => serde_json::to_writer(&mut *text, &RecordOffset::failed(error))?,
+        }
+    }
+    append(text, br#"],"key_schema_id":"#, ids.key)?;
+    append(text, br#","value_schema_id":"#, ids.value)?;
+    text.push(b'}');
+    Ok(())
+}
+
+fn write_success(text: &mut Vec<u8>, written: &Written) -> serde_json::Result<()> {
+    append(text, br#"{"partition":"#, written.partition.get())?;
+    append(text, br#","offset":"#, written.offset.get())?;
+    append(text, br#","error_code":null,"error":null,"timestamp":"#, written.timestamp.get())?;
+    text.push(b'}');
+    Ok(())
+}
+
+fn append(text: &mut Vec<u8>, prefix: &[u8], value: impl Serialize) -> serde_json::Result<()> {
+    text.extend_from_slice(prefix);
+    serde_json::to_writer(text, &value)
+}
+
+impl RecordOffset {
+    fn failed(error: &ApiError) -> Self {
+        let code = match error.error_code {
+            NOT_AUTHORIZED => NOT_AUTHORIZED,
+            _ if error.is_retriable() => RETRIABLE,
+            _ => NOT_RETRIABLE,
+        };
+        Self { error_code: Some(code), error: Some(error.message.clone()), ..Self::default() }
+    }
+}

@@ -1,0 +1,131 @@
+//! Encodes the keys and values of a request with schemas from the registry.
+
+use std::ops::Range;
+
+use super::Target;
+use super::record_list::{Entry, RecordList};
+use super::request::{GivenSchema, Parsed, in_record};
+use super::response::SchemaIds;
+use crate::broker::off_thread;
+use crate::broker::session::TopicRef;
+use crate::env::{BytePermit, Pool};
+use crate::gateway::registry::{Encoder, SchemaSelector};
+use crate::gateway::schema::Format;
+use crate::gateway::service::error::ApiError;
+use crate::security::acl::Operation;
+
+/// Confluent's codes.
+const KEY_SCHEMA_MISSING: u32 = 42201;
+const VALUE_SCHEMA_MISSING: u32 = 42202;
+const INVALID_SCHEMA: u32 = 42205;
+
+/// Records in the wire format of the registry.
+#[derive(Debug)]
+pub(super) struct Encoded {
+    pub(super) records: RecordList,
+    pub(super) schema_ids: SchemaIds,
+    /// What the records need beyond their JSON, since default values can make them larger.
+    pub(super) memory: BytePermit,
+    memory_bytes_max: usize,
+}
+
+impl Target<'_> {
+    pub(super) async fn encode(self, format: Format, parsed: Parsed) -> Result<Encoded, ApiError> {
+        let Parsed { records, key_schema, value_schema } = parsed;
+        // A request that cannot be written must not register its schemas.
+        self.session.authorize_topic(Operation::Write, TopicRef::Name(self.topic))?;
+        if key_schema.is_none() && records.entries.iter().any(|entry| entry.key.is_some()) {
+            return Err(missing(KEY_SCHEMA_MISSING, "key"));
+        }
+        if value_schema.is_none() && records.entries.iter().any(|entry| entry.value.is_some()) {
+            return Err(missing(VALUE_SCHEMA_MISSING, "value"));
+        }
+        let key = self.encoder(format, "key", key_schema).await?;
+        let value = self.encoder(format, "value", value_schema).await?;
+        let id = |encoder: &Option<Encoder>| encoder.as_ref().map(|encoder| encoder.id);
+        let pool = self.session.memory_pool(Pool::DecodedRequests);
+        let mut encoded = Encoded {
+            records: RecordList::with_capacity(records.entries.len(), records.buffer.len()),
+            schema_ids: SchemaIds { key: id(&key), value: id(&value) },
+            memory: pool.empty_permit(),
+            memory_bytes_max: pool.limit_bytes() / 2,
+        };
+        off_thread(move || encoded.extend(records, key.as_ref(), value.as_ref()).map(|()| encoded))
+            .await
+    }
+
+    async fn encoder(
+        self,
+        format: Format,
+        part: &str,
+        schema: Option<GivenSchema>,
+    ) -> Result<Option<Encoder>, ApiError> {
+        let selector = match schema {
+            None => return Ok(None),
+            Some(GivenSchema::Id(id)) => SchemaSelector::Id(id),
+            Some(GivenSchema::Text(text)) => {
+                SchemaSelector::Text { subject: format!("{}-{part}", self.topic), format, text }
+            }
+        };
+        let encoder = self.registry.encoder(self.session, selector).await.map_err(|error| {
+            // The registry's codes for these have other meanings in this API.
+            match error.status().as_u16() {
+                404 | 422 => ApiError::new(INVALID_SCHEMA, error),
+                _ => error,
+            }
+        })?;
+        if encoder.format != format {
+            let (id, actual) = (encoder.id, encoder.format);
+            let message =
+                format!("schema {id} has the type {actual}, but Content-Type says {format}");
+            return Err(ApiError::new(INVALID_SCHEMA, message));
+        }
+        Ok(Some(encoder))
+    }
+}
+
+impl Encoded {
+    /// There is an encoder for each part that a record has.
+    fn extend(
+        &mut self,
+        json: RecordList,
+        key: Option<&Encoder>,
+        value: Option<&Encoder>,
+    ) -> Result<(), ApiError> {
+        for (index, entry) in json.entries.into_iter().enumerate() {
+            let mut encode = |range: Option<Range<usize>>, encoder: Option<&Encoder>| {
+                let stored = range.map(|range| {
+                    let encoder = encoder.expect("a missing schema has been refused");
+                    self.store(encoder, &json.buffer[range])
+                });
+                stored.transpose().map_err(|error| in_record(index, &error))
+            };
+            let (key, value) = (encode(entry.key, key)?, encode(entry.value, value)?);
+            self.records.entries.push(Entry { key, value, ..entry });
+        }
+        Ok(())
+    }
+
+    fn store(&mut self, encoder: &Encoder, json: &[u8]) -> Result<Range<usize>, ApiError> {
+        let bytes = encoder.encode(str::from_utf8(json).expect("the body is UTF-8"))?;
+        // Once in the buffer, and once in a batch.
+        let needed = self.memory.bytes() + 2 * bytes.len().saturating_sub(json.len());
+        if needed > self.memory_bytes_max {
+            let message = "the encoded records are too large for highwater.memory.bytes";
+            return Err(ApiError::new(413, message));
+        }
+        if !self.memory.try_grow(needed) {
+            return Err(ApiError::no_memory());
+        }
+        self.records.store(|buffer| {
+            buffer.extend_from_slice(&bytes);
+            Ok(())
+        })
+    }
+}
+
+fn missing(code: u32, part: &str) -> ApiError {
+    let message =
+        format!("the request has {part}s, but neither {part}_schema nor {part}_schema_id");
+    ApiError::new(code, message)
+}

@@ -1,0 +1,91 @@
+//! Producing in the formats without schemas.
+
+use rdkafka::Message;
+use rdkafka::consumer::Consumer;
+use rdkafka::message::Headers;
+use serde_json::json;
+
+use super::{V2, media_type, native_consumer, native_read};
+use crate::client::{Client, Reply, base64, column};
+use crate::{builder, start};
+
+fn post_text(client: &Client, path: &str, format: &str, body: &str) -> Reply {
+    let client = client.with("content-type", &media_type(format));
+    client.send("POST", path, body.to_owned().into()).unwrap()
+}
+
+#[test]
+fn a_native_client_reads_json_and_text_as_plain_bytes() {
+    let (broker, client) = start(&[]);
+    let body = r#"{"records": [
+        {"key": "k", "value": {"b": [1.50, 12345678901234567890123], "a": "\u00e9 x"},
+         "headers": [{"key": "h", "value": "dg=="}], "timestamp": 5},
+        {"key": 1, "value": null, "timestamp": 6}]}"#;
+    let written = |n| json!({ "partition": 0, "offset": n, "error_code": null, "error": null, "timestamp": n + 5 });
+    let expected = json!({ "offsets": [written(0), written(1)], "key_schema_id": null, "value_schema_id": null });
+    assert_eq!(post_text(&client, "/topics/t", "json", body).ok(), expected);
+    post_text(&client, "/topics/t", "text", r#"{"records": [{"key": "k", "value": "é\n"}]}"#).ok();
+    client.post("/topics/t", V2, &json!({ "records": [{ "value": base64("raw") }] })).ok();
+
+    let consumer = native_consumer(&broker, &[]);
+    consumer.subscribe(&["t"]).unwrap();
+    let records: Vec<_> = (0..4).map(|_| native_read(&consumer).detach()).collect();
+    let read: Vec<_> =
+        records.iter().map(|it| (it.key_view::<str>(), it.payload_view::<str>())).collect();
+    let expected = [
+        (Some(r#""k""#), Some(r#"{"b":[1.50,12345678901234567890123],"a":"é x"}"#)),
+        (Some("1"), None),
+        (Some("k"), Some("é\n")),
+        (None, Some("raw")),
+    ];
+    assert_eq!(read, expected.map(|(key, value)| (key.map(Ok), value.map(Ok))));
+    assert_eq!(records[0].timestamp().to_millis(), Some(5));
+    assert_eq!(records[0].headers().unwrap().get(0).value, Some(&b"v"[..]));
+}
+
+/// The hash of "21" is that of Kafka's `UtilsTest.testMurmur2`.
+#[test]
+fn the_path_or_else_the_serialized_key_selects_the_partition() {
+    let broker = builder(&[]).topic("wide", 50).start().unwrap();
+    let client = Client::of(&broker);
+    let partitions = |path, format, body| {
+        column(&post_text(&client, path, format, body).ok()["offsets"], "partition")
+    };
+    let of_key = json!([(-973_932_308 & i32::MAX) % 50]);
+    assert_eq!(partitions("/topics/wide", "json", r#"{"records": [{"key": 21 }]}"#), of_key);
+    assert_eq!(partitions("/topics/wide", "text", r#"{"records": [{"key": "21"}]}"#), of_key);
+    let body = r#"{"records": [{"key": 21}, {"partition": 7}]}"#;
+    assert_eq!(partitions("/topics/wide/partitions/7", "json", body), json!([7, 7]));
+    assert_eq!(post_text(&client, "/topics/wide/partitions/8", "json", body).error(), (422, 422));
+}
+
+#[test]
+fn an_invalid_request_writes_nothing() {
+    let (_broker, client) = start(&[]);
+    let deep = format!(
+        r#"{{"records": [{{}}, {{"value": {}{}}}]}}"#,
+        "[".repeat(50_000),
+        "]".repeat(50_000)
+    );
+    for (path, format, body, expected) in [
+        ("/topics/t", "json", deep.as_str(), (400, 400)),
+        ("/topics/t", "json", r#"{"records": [{"value": nul}]}"#, (400, 400)),
+        ("/topics/t", "text", r#"{"records": [{"value": 1}]}"#, (422, 422)),
+        ("/topics/t", "json", r#"{"records": [{}], "value_schema_id": 1}"#, (422, 422)),
+        ("/topics/t", "json", "{}", (422, 422)),
+        ("/topics/t", "yaml", r#"{"records": [{}]}"#, (415, 415)),
+        ("/topics/t/partitions/1", "json", r#"{"records": [{}]}"#, (404, 40402)),
+    ] {
+        assert_eq!(post_text(&client, path, format, body).error(), expected, "{format} {path}");
+    }
+    let refused = client.with("accept", "text/csv").produce("t", json!([{}]));
+    assert_eq!(refused.error(), (406, 406));
+    assert_eq!(client.read("t", "timeout=0").ok(), json!([]));
+}
+
+#[test]
+fn an_internal_topic_cannot_be_written() {
+    let (_broker, client) = start(&[]);
+    super::Instance::subscribed(&client, "t", json!({}));
+    assert_eq!(client.produce("__consumer_offsets", json!([{}])).error(), (403, 40301));
+}
