@@ -248,6 +248,7 @@ impl Running {
     /// then runs recovery.
     pub async fn stop(self) -> Result<(), CloseError> {
         self.health.enter(Phase::Stopping);
+        self.gateway.end_tasks().await;
         // Group members waiting for a rebalance would delay the shutdown.
         self.broker.stop_groups();
         self.broker.stop_transactions();

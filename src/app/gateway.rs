@@ -28,6 +28,12 @@ impl Serving {
         self.0.as_ref().map(|port| port.url())
     }
 
+    pub(super) async fn end_tasks(&self) {
+        if let Some(port) = &self.0 {
+            port.end_tasks().await;
+        }
+    }
+
     pub(super) async fn stop(self, drain_timeout: Duration) {
         if let Some(port) = self.0 {
             port.stop(drain_timeout).await;
@@ -49,6 +55,8 @@ impl Serving {
     pub(super) fn url(&self) -> Option<String> {
         None
     }
+
+    pub(super) async fn end_tasks(&self) {}
 
     pub(super) async fn stop(self, _: Duration) {}
 }

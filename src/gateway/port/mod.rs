@@ -22,6 +22,9 @@ use crate::env::{Shutdown, spawn};
 /// At most one connection is allowed per this many bytes of the memory budget.
 const BUDGET_BYTES_PER_CONNECTION: usize = 256 * 1024;
 
+/// The longest time by which background tasks delay the stop of the coordinators.
+const END_TASKS_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// A running gateway.
 #[derive(Debug)]
 pub(crate) struct GatewayPort {
@@ -62,6 +65,14 @@ impl GatewayPort {
             address.set_ip(Ipv4Addr::LOCALHOST.into());
         }
         format!("{}://{address}", if self.has_tls { "https" } else { "http" })
+    }
+
+    /// Begins the stop, and waits briefly for the background tasks. Consumers commit and leave their
+    /// groups then, so this must precede the stop of the coordinators.
+    pub(crate) async fn end_tasks(&self) {
+        self.context.stopping.request();
+        let ended = self.context.tasks.ended();
+        let _ = self.context.sessions.clock().timeout(END_TASKS_TIMEOUT, ended).await;
     }
 
     /// Stops accepting, gives the requests in progress and the background tasks `drain_timeout`,
