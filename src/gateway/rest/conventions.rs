@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 use utoipa::ToSchema as _;
 use utoipa::openapi::path::{Operation, ParameterBuilder, ParameterIn, PathItem};
 use utoipa::openapi::{Content, KnownFormat, ObjectBuilder, Ref, Required, ResponseBuilder};
-use utoipa::openapi::{SchemaFormat, Type};
+use utoipa::openapi::{RefOr, SchemaFormat, Type};
 
 use crate::gateway::http::{Routes, reply};
 use crate::gateway::service::error::ApiError;
@@ -42,7 +42,11 @@ pub(super) fn complete_description(mut routes: Routes, tag: &str) -> Routes {
         let in_path: Vec<_> = names.map(|name| path_parameter(name).build().into()).collect();
         for operation in operations(item) {
             operation.tags = Some(vec![tag.to_owned()]);
-            operation.parameters.get_or_insert_default().splice(..0, in_path.clone());
+            let parameters = operation.parameters.get_or_insert_default();
+            // utoipa has inferred them for some handlers.
+            parameters
+                .retain(|it| !matches!(it, RefOr::T(it) if it.parameter_in == ParameterIn::Path));
+            parameters.splice(..0, in_path.clone());
             operation.responses.responses.insert("default".to_owned(), error.clone().into());
         }
     }
