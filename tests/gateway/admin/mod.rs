@@ -5,6 +5,7 @@ mod access;
 mod configs;
 mod groups;
 mod overview;
+mod produce;
 mod rights;
 mod topics;
 

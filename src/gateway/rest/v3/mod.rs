@@ -6,16 +6,20 @@ mod configs;
 mod consumers;
 mod groups;
 mod partitions;
+mod produce;
 mod request;
 mod resource;
 mod topics;
 
+use std::sync::Arc;
+
 use utoipa_axum::routes;
 
 use super::conventions::{complete_description, limit_reads};
-use crate::gateway::http::Routes;
+use crate::gateway::http::{Context, Routes};
+use crate::gateway::registry::Registry;
 
-pub(in crate::gateway) fn routes() -> Routes {
+pub(in crate::gateway) fn routes(context: &Arc<Context>, registry: &Arc<Registry>) -> Routes {
     let of_cluster = Routes::new()
         .routes(routes!(clusters::v3_list_brokers))
         .routes(routes!(clusters::v3_get_broker))
@@ -26,7 +30,8 @@ pub(in crate::gateway) fn routes() -> Routes {
         .merge(configs::routes())
         .merge(partitions::routes())
         .merge(groups::routes())
-        .merge(consumers::routes());
+        .merge(consumers::routes())
+        .merge(produce::routes(context, registry));
     let routes = Routes::new()
         .routes(routes!(clusters::v3_list_clusters))
         .routes(routes!(clusters::v3_get_cluster))
