@@ -11,7 +11,7 @@ use crate::client::base64;
 use crate::raw::Connection;
 use crate::start;
 
-fn set_quota(broker: &TestBroker, key: &'static str, value: Option<f64>) {
+pub(crate) fn set_quota(broker: &TestBroker, key: &'static str, value: Option<f64>) {
     let user = EntityData::default().with_entity_type("user".into());
     let user = user.with_entity_name(Some("ANONYMOUS".into()));
     let change = OpData::default().with_key(key.into()).with_remove(value.is_none());

@@ -3,14 +3,18 @@
 
 pub(super) mod admin;
 pub(super) mod consumer;
+pub(super) mod cursor;
 pub(super) mod dead_letters;
 pub(super) mod error;
+pub(super) mod filter;
 pub(super) mod produce;
 pub(super) mod queue;
 pub(super) mod quotas;
 pub(super) mod read;
 pub(super) mod schedules;
+pub(super) mod search;
 pub(super) mod streams;
+pub(super) mod tail;
 pub(super) mod tasks;
 pub(super) mod transactions;
 

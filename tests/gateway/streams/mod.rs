@@ -1,6 +1,9 @@
 //! Search, the live tail and transactions.
 
 mod check_backs;
+mod search;
+mod shown;
+mod tail;
 mod transactions;
 
 use std::time::Duration;

@@ -1,14 +1,31 @@
-//! The routes that Confluent's REST proxy does not have.
+//! The routes that read without a consumer instance, which Confluent's REST proxy does not have.
 
+mod browse;
 mod read;
+mod search;
+mod shown;
+mod stub;
+mod tail;
 
 use std::sync::Arc;
 
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use self::browse::Browser;
 use crate::gateway::http::{Context, Routes};
+use crate::gateway::rest::extensions::stub::Registry;
+use crate::gateway::service::streams::StreamLimit;
 
 pub(in crate::gateway) fn routes(context: &Arc<Context>) -> Routes {
-    OpenApiRouter::new().routes(routes!(read::read_partition)).with_state(Arc::clone(context))
+    let searches = StreamLimit::new(context.layers(), "highwater.gateway.searches.max");
+    let browser = Browser { context: Arc::clone(context), registry: Arc::new(Registry), searches };
+    let browsing = OpenApiRouter::new()
+        .routes(routes!(search::search_topic))
+        .routes(routes!(tail::tail_topic))
+        .with_state(Arc::new(browser));
+    OpenApiRouter::new()
+        .routes(routes!(read::read_partition))
+        .with_state(Arc::clone(context))
+        .merge(browsing)
 }

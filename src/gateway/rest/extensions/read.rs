@@ -16,7 +16,7 @@ use crate::gateway::http::{Context, reply};
 use crate::gateway::rest::records::{BINARY_V2, ConsumedRecord};
 use crate::gateway::service::error::ApiError;
 use crate::gateway::service::read::{
-    PartitionRecords, Position, Read, ReadOptions, find_offset, read,
+    PartitionRecords, Position, Read, ReadOptions, Start, find_offset, read,
 };
 use crate::log::Isolation;
 use crate::types::{Offset, PartitionIndex, Timestamp};
@@ -41,9 +41,10 @@ pub(super) struct ReadQuery {
     isolation: Option<IsolationLevel>,
 }
 
-#[derive(Clone, Copy, Debug, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
-enum IsolationLevel {
+pub(super) enum IsolationLevel {
+    #[default]
     ReadCommitted,
     ReadUncommitted,
 }
@@ -52,7 +53,7 @@ enum IsolationLevel {
 #[utoipa::path(
     get,
     path = "/topics/{topic}/partitions/{partition}/records",
-    tag = "extensions",
+    tag = "reading",
     params(("topic" = String, Path), ("partition" = i32, Path), ReadQuery),
     responses(
         (status = 200, description = "The records, possibly none", body = Vec<ConsumedRecord>,
@@ -74,7 +75,8 @@ pub(super) async fn read_partition(
     let media_type = negotiate(&headers, &[BINARY_V2, reply::JSON])?;
     let (topic, partition) = (Arc::<str>::from(topic), PartitionIndex::new(partition));
     let options = query.options();
-    let offset = match query.start()? {
+    let start = parse_start(query.offset.as_deref(), query.timestamp)?;
+    let offset = match start.unwrap_or(Start::Find(OffsetQuery::Earliest)) {
         Start::At(offset) => offset,
         Start::Find(query) => {
             find_offset(&session, &topic, partition, query, options.isolation).await?
@@ -95,37 +97,45 @@ pub(super) async fn read_partition(
     Ok(response)
 }
 
-enum Start {
-    At(Offset),
-    Find(OffsetQuery),
+/// Reads the parameters `offset` and `timestamp`; `None` if there is neither.
+pub(super) fn parse_start(
+    offset: Option<&str>,
+    millis: Option<u64>,
+) -> Result<Option<Start>, ApiError> {
+    Ok(Some(match (offset, millis) {
+        (None, None) => return Ok(None),
+        (Some(_), Some(_)) => return Err(ApiError::new(400, "give either offset or timestamp")),
+        (None, Some(millis)) => Start::Find(OffsetQuery::At(timestamp(millis))),
+        (Some("earliest"), None) => Start::Find(OffsetQuery::Earliest),
+        (Some("latest"), None) => Start::Find(OffsetQuery::Latest),
+        (Some(text), None) => match text.parse() {
+            Ok(offset @ 0..) => Start::At(Offset::new(offset)),
+            _ => return Err(ApiError::new(400, "offset must be an offset, earliest or latest")),
+        },
+    }))
+}
+
+/// A time in a query, in milliseconds since the Unix epoch.
+pub(super) fn timestamp(millis: u64) -> Timestamp {
+    Timestamp::new(i64::try_from(millis).unwrap_or(i64::MAX))
+}
+
+impl From<IsolationLevel> for Isolation {
+    fn from(level: IsolationLevel) -> Self {
+        match level {
+            IsolationLevel::ReadCommitted => Self::ReadCommitted,
+            IsolationLevel::ReadUncommitted => Self::ReadUncommitted,
+        }
+    }
 }
 
 impl ReadQuery {
-    fn start(&self) -> Result<Start, ApiError> {
-        match (self.offset.as_deref(), self.timestamp) {
-            (Some(_), Some(_)) => Err(ApiError::new(400, "give either offset or timestamp")),
-            (None, Some(millis)) => {
-                let time = Timestamp::new(i64::try_from(millis).unwrap_or(i64::MAX));
-                Ok(Start::Find(OffsetQuery::At(time)))
-            }
-            (None | Some("earliest"), None) => Ok(Start::Find(OffsetQuery::Earliest)),
-            (Some("latest"), None) => Ok(Start::Find(OffsetQuery::Latest)),
-            (Some(text), None) => match text.parse() {
-                Ok(offset @ 0..) => Ok(Start::At(Offset::new(offset))),
-                _ => Err(ApiError::new(400, "offset must be an offset, earliest or latest")),
-            },
-        }
-    }
-
     fn options(&self) -> ReadOptions {
         ReadOptions {
             records_max: self.max_records.unwrap_or(500),
             bytes_max: self.max_bytes.unwrap_or(1 << 20),
             wait: Duration::from_millis(self.timeout.unwrap_or(1000)),
-            isolation: match self.isolation {
-                None | Some(IsolationLevel::ReadCommitted) => Isolation::ReadCommitted,
-                Some(IsolationLevel::ReadUncommitted) => Isolation::ReadUncommitted,
-            },
+            isolation: self.isolation.unwrap_or_default().into(),
             filter: None,
         }
     }

@@ -225,14 +225,9 @@ async fn fetch(
     if fetched.partitions.len() < positions.len() {
         return Ok(None);
     }
-    let results = fetched.partitions.into_iter().zip(positions).map(|((_, result), at)| {
-        result.map_err(|error| {
-            match session.allows_topic(Operation::Read, TopicRef::Name(&at.topic)) {
-                true => failure(session, &at.topic, at.partition, error),
-                false => Denied(ResourceType::Topic).into(),
-            }
-        })
-    });
+    let results = fetched.partitions.into_iter().zip(positions);
+    let results =
+        results.map(|((_, result), at)| result.map_err(|it| fetch_failure(session, at, it)));
     Ok(Some(results.collect()))
 }
 
@@ -252,6 +247,20 @@ async fn decode(
     let (decoder, positions) = (Decoder::new(options.clone(), pool, memory), positions.to_vec());
     let work = move || decoder.decode(&positions, fetched);
     Ok(if bytes == 0 { work() } else { off_thread(work).await })
+}
+
+fn fetch_failure(session: &Session, at: &Position, error: FetchError) -> ApiError {
+    let Position { ref topic, partition, offset } = *at;
+    if !session.allows_topic(Operation::Read, TopicRef::Name(topic)) {
+        return Denied(ResourceType::Topic).into();
+    }
+    let fetched = SessionPartition { topic: SessionTopic::Name(Arc::clone(topic)), partition };
+    if matches!(error, FetchError::Storage) && session.read_failed_on_corruption(&fetched) {
+        let message = format!("partition {partition} of {topic} is corrupt at offset {offset}");
+        // Where a batch with a corrupt header ends is unknown.
+        return ApiError::new(422, message).continuing_at(offset.plus(1));
+    }
+    failure(session, topic, partition, error)
 }
 
 fn failure(

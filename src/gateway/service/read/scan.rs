@@ -58,8 +58,17 @@ impl Scanner {
         };
         let fetched = loop {
             match fetch(session, slice::from_ref(&at), &options, Duration::ZERO).await? {
-                Some(mut fetched) => break fetched.remove(0)?,
+                Some(mut fetched) => break fetched.remove(0),
                 None => await_quota(session, self.time_left(), stopping).await?,
+            }
+        };
+        let fetched = match fetched {
+            Ok(fetched) => fetched,
+            Err(error) => {
+                return Ok((
+                    visitor,
+                    Walked { next_offset: at.offset, bytes: 0, error: Some(error) },
+                ));
             }
         };
         let bytes = fetched.records.len.min(pool.limit_bytes());

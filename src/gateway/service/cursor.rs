@@ -1,0 +1,136 @@
+//! The partitions that a tail or a search covers, and the text with which a client resumes it.
+//!
+//! A cursor is `TOPIC_ID.PARTITION-OFFSET.PARTITION-OFFSET...`, with two offsets per partition for
+//! a search. It needs no escaping in a URL, and grants nothing: rights are checked on every read.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use super::error::ApiError;
+use crate::broker::session::{Session, TopicRef};
+use crate::security::acl::Operation;
+use crate::types::{Offset, PartitionIndex, TopicId};
+
+/// Keeps a cursor below the size limit of request headers.
+const PARTITIONS_MAX: usize = 2000;
+
+/// The error code for a cursor into a topic that has been deleted.
+const STALE_CURSOR: u32 = 41001;
+
+/// Partitions of a topic that the caller may read.
+#[derive(Clone, Debug)]
+pub(crate) struct Selection {
+    pub(crate) topic: Arc<str>,
+    pub(crate) topic_id: TopicId,
+    /// Sorted and distinct.
+    pub(crate) partitions: Vec<PartitionIndex>,
+    /// No partitions were named.
+    pub(crate) is_whole_topic: bool,
+}
+
+impl Selection {
+    /// Selects the `named` partitions, or all.
+    pub(crate) fn new(
+        session: &Session,
+        topic: &str,
+        named: Option<Vec<PartitionIndex>>,
+    ) -> Result<Self, ApiError> {
+        let metadata = session.metadata();
+        let found = metadata.topic_for(Operation::Read, TopicRef::Name(topic))?;
+        let found = found.ok_or_else(|| ApiError::unknown_topic(topic))?;
+        let is_whole_topic = named.is_none();
+        let all = || (0..).map(PartitionIndex::new).take(found.partitions.len()).collect();
+        let mut partitions = named.unwrap_or_else(all);
+        partitions.sort_unstable();
+        partitions.dedup();
+        if let Some(missing) = partitions.iter().find(|it| found.partition(**it).is_none()) {
+            return Err(ApiError::unknown_partition(topic, *missing));
+        }
+        if partitions.len() > PARTITIONS_MAX {
+            return Err(ApiError::new(400, format!("select at most {PARTITIONS_MAX} partitions")));
+        }
+        Ok(Self { topic: topic.into(), topic_id: found.id, partitions, is_whole_topic })
+    }
+
+    /// Checks the caller's rights again, and adds the partitions that a whole topic has gained.
+    pub(crate) fn refresh(&mut self, session: &Session) -> Result<(), ApiError> {
+        let named = (!self.is_whole_topic).then(|| self.partitions.clone());
+        let current = Self::new(session, &self.topic, named)?;
+        current.check_id(self.topic_id)?;
+        *self = current;
+        Ok(())
+    }
+
+    /// Reads a cursor into this topic.
+    pub(crate) fn parse_cursor<const N: usize>(&self, text: &str) -> Result<Cursor<N>, ApiError> {
+        let cursor = Cursor::parse(text)
+            .ok_or_else(|| ApiError::new(400, "the cursor is not one that this route returned"))?;
+        self.check_id(cursor.topic_id)?;
+        Ok(cursor)
+    }
+
+    fn check_id(&self, id: TopicId) -> Result<(), ApiError> {
+        if id == self.topic_id {
+            return Ok(());
+        }
+        let message = format!("the position is in another topic, or {} was recreated", self.topic);
+        Err(ApiError::new(STALE_CURSOR, message))
+    }
+}
+
+/// `N` offsets for each partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Cursor<const N: usize> {
+    pub(crate) topic_id: TopicId,
+    pub(crate) offsets: BTreeMap<PartitionIndex, [Offset; N]>,
+}
+
+impl<const N: usize> Cursor<N> {
+    fn parse(text: &str) -> Option<Self> {
+        let mut entries = text.split('.');
+        let topic_id = entries.next()?.parse().ok()?;
+        let offsets = entries.map(|entry| {
+            let mut numbers = entry.split('-');
+            let partition = PartitionIndex::new(numbers.next()?.parse().ok()?);
+            let offsets = numbers.map(|number| number.parse().ok().map(Offset::new));
+            Some((partition, offsets.collect::<Option<Vec<_>>>()?.try_into().ok()?))
+        });
+        Some(Self { topic_id, offsets: offsets.collect::<Option<_>>()? })
+    }
+}
+
+impl<const N: usize> fmt::Display for Cursor<N> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.topic_id)?;
+        for (partition, offsets) in &self.offsets {
+            write!(f, ".{partition}")?;
+            offsets.iter().try_for_each(|offset| write!(f, "-{offset}"))?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::env::{Random, SeededRandom};
+
+    #[test]
+    fn a_damaged_cursor_is_refused_or_has_no_negative_offset() {
+        let (valid, random) =
+            ("ABCDEFGHIJKLMNOPQRSTUw.0-5-9.17-0-9223372036854775807", SeededRandom::new(1));
+        assert_eq!(Cursor::<2>::parse(valid).unwrap().to_string(), valid);
+        assert_eq!(Cursor::<1>::parse(valid), None);
+        let pick = |count: usize| random.next_u64() as usize % count;
+        for _ in 0..5000 {
+            let mut text: Vec<char> = valid.chars().collect();
+            for _ in 0..=pick(3) {
+                text[pick(valid.len())] = ['-', '.', '9', '+', 'é', ' '][pick(6)];
+            }
+            let Some(cursor) = Cursor::<2>::parse(&String::from_iter(text)) else { continue };
+            assert!(cursor.offsets.values().flatten().all(|offset| *offset >= Offset::ZERO));
+            assert_eq!(Cursor::parse(&cursor.to_string()), Some(cursor));
+        }
+    }
+}

@@ -1,0 +1,274 @@
+//! A subset of JSONPath (RFC 9535): names, indexes and wildcards. A document is matched while it is
+//! parsed, so it takes no memory, and recursion is no deeper than the path.
+
+use std::fmt;
+
+use serde::de::{Deserialize, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess};
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use crate::gateway::service::error::ApiError;
+
+const STEPS_MAX: usize = 32;
+
+/// Longer JSON text equals nothing, so that it is never parsed into a tree.
+const COMPARED_BYTES_MAX: usize = 64 * 1024;
+
+/// A path selects something, which equals a value if one is given.
+#[derive(Clone, Debug)]
+pub(crate) struct JsonCondition {
+    steps: Vec<Step>,
+    /// Any of these.
+    equals: Option<Vec<Value>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Step {
+    Name(String),
+    Index(usize),
+    Wildcard,
+}
+
+impl JsonCondition {
+    /// `equals` stands for the string with that content, and for the JSON value that it spells.
+    pub(crate) fn new(path: &str, equals: Option<&str>) -> Result<Self, ApiError> {
+        let steps = parse(path).map_err(|it| ApiError::new(400, format!("invalid path: {it}")))?;
+        let meanings = |text: &str| {
+            serde_json::from_str(text).into_iter().chain([Value::from(text)]).collect()
+        };
+        Ok(Self { steps, equals: equals.map(meanings) })
+    }
+
+    /// False if `document` is not JSON.
+    pub(super) fn holds(&self, document: &[u8]) -> bool {
+        let mut parser = serde_json::Deserializer::from_slice(document);
+        let found = Seek { condition: self, depth: 0 }.deserialize(&mut parser);
+        matches!(found, Ok(true)) && parser.end().is_ok()
+    }
+
+    fn accepts(&self, selected: &str) -> bool {
+        let Some(equals) = &self.equals else { return true };
+        selected.len() <= COMPARED_BYTES_MAX
+            && serde_json::from_str(selected)
+                .is_ok_and(|selected| equals.iter().any(|it| is_equal(it, &selected)))
+    }
+}
+
+/// Unlike `==`, takes 1 and 1.0 for the same number.
+fn is_equal(a: &Value, b: &Value) -> bool {
+    match (a, b) {
+        (Value::Number(a), Value::Number(b)) if a.is_f64() || b.is_f64() => {
+            a.as_f64() == b.as_f64()
+        }
+        _ => a == b,
+    }
+}
+
+fn parse(path: &str) -> Result<Vec<Step>, String> {
+    let mut rest = path.strip_prefix('$').ok_or("it must start with $")?;
+    let mut steps = Vec::new();
+    while !rest.is_empty() {
+        if steps.len() == STEPS_MAX {
+            return Err(format!("it has more than {STEPS_MAX} steps"));
+        }
+        let (step, after) = parse_step(rest)
+            .ok_or_else(|| format!("expected .name, ['name'], [0] or [*] at `{rest}`"))?;
+        steps.push(step);
+        rest = after;
+    }
+    Ok(steps)
+}
+
+fn parse_step(text: &str) -> Option<(Step, &str)> {
+    if let Some(rest) = text.strip_prefix(".*").or_else(|| text.strip_prefix("[*]")) {
+        return Some((Step::Wildcard, rest));
+    }
+    if let Some(text) = text.strip_prefix('.') {
+        let is_in_name = |it: char| it.is_alphanumeric() || matches!(it, '_' | '-' | '@' | '$');
+        let (name, rest) = text.split_at(text.find(|it| !is_in_name(it)).unwrap_or(text.len()));
+        return (!name.is_empty()).then(|| (Step::Name(name.into()), rest));
+    }
+    for (open, close) in [("['", "']"), ("[\"", "\"]")] {
+        if let Some((name, rest)) = text.strip_prefix(open).and_then(|it| it.split_once(close)) {
+            return (!name.contains('\\')).then(|| (Step::Name(name.into()), rest));
+        }
+    }
+    let (index, rest) = text.strip_prefix('[')?.split_once(']')?;
+    Some((Step::Index(index.parse().ok()?), rest))
+}
+
+/// Whether the condition holds for the value that the first `depth` steps have selected.
+#[derive(Clone, Copy)]
+struct Seek<'a> {
+    condition: &'a JsonCondition,
+    depth: usize,
+}
+
+impl<'a> Seek<'a> {
+    fn step(self) -> (&'a Step, Self) {
+        (&self.condition.steps[self.depth], Self { depth: self.depth + 1, ..self })
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for Seek<'_> {
+    type Value = bool;
+
+    fn deserialize<D: Deserializer<'de>>(self, parser: D) -> Result<bool, D::Error> {
+        if self.depth < self.condition.steps.len() {
+            return parser.deserialize_any(self);
+        }
+        Ok(self.condition.accepts(<&RawValue>::deserialize(parser)?.get()))
+    }
+}
+
+/// A step selects nothing in a scalar.
+macro_rules! scalars {
+    ($($visit:ident($($value:ty)?)),*) => {
+        $(fn $visit<E>(self $(, _: $value)?) -> Result<bool, E> {
+            Ok(false)
+        })*
+    };
+}
+
+impl<'de> serde::de::Visitor<'de> for Seek<'_> {
+    type Value = bool;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("JSON")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<bool, A::Error> {
+        let ((step, inner), mut is_found) = (self.step(), false);
+        while let Some(is_selected) = members.next_key_seed(step)? {
+            if is_selected && !is_found {
+                is_found = members.next_value_seed(inner)?;
+            } else {
+                members.next_value::<IgnoredAny>()?;
+            }
+        }
+        Ok(is_found)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<bool, A::Error> {
+        let ((step, inner), mut is_found) = (self.step(), false);
+        for index in 0.. {
+            let element = if *step == Step::Wildcard || *step == Step::Index(index) {
+                elements.next_element_seed(inner)?
+            } else {
+                elements.next_element::<IgnoredAny>()?.map(|_| false)
+            };
+            let Some(holds) = element else { break };
+            is_found |= holds;
+        }
+        Ok(is_found)
+    }
+
+    scalars!(visit_unit(), visit_bool(bool), visit_i64(i64), visit_u64(u64));
+    scalars!(visit_f64(f64), visit_str(&str));
+}
+
+/// Reads the name of a member, and tells whether the step selects it.
+impl<'de> DeserializeSeed<'de> for &Step {
+    type Value = bool;
+
+    fn deserialize<D: Deserializer<'de>>(self, parser: D) -> Result<bool, D::Error> {
+        parser.deserialize_str(self)
+    }
+}
+
+impl serde::de::Visitor<'_> for &Step {
+    type Value = bool;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a name")
+    }
+
+    fn visit_str<E>(self, name: &str) -> Result<bool, E> {
+        Ok(match self {
+            Step::Name(wanted) => wanted == name,
+            Step::Index(_) => false,
+            Step::Wildcard => true,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::env::{Random, SeededRandom};
+
+    const DOCUMENT: &str =
+        r#"{"a": {"b": [1, {"c": "x"}, null]}, "n": 9007199254740993, "s": "42", "d.e": true}"#;
+
+    fn holds(path: &str, equals: Option<&str>, document: &str) -> bool {
+        JsonCondition::new(path, equals).unwrap().holds(document.as_bytes())
+    }
+
+    #[test]
+    fn paths_select_members_and_elements() {
+        for path in ["$", "$.a.b[2]", "$['a'][\"b\"]", "$.a.b[*].c", "$.*.b", "$['d.e']"] {
+            assert!(holds(path, None, DOCUMENT), "{path}");
+        }
+        for path in ["$.b", "$.a.b[3]", "$.a[0]", "$.a.b.c", "$.s.x", "$.d.e"] {
+            assert!(!holds(path, None, DOCUMENT), "{path}");
+        }
+        assert!(holds("$.é", None, r#"{"\u00e9": 0}"#));
+    }
+
+    #[test]
+    fn values_are_compared_as_json_or_as_text() {
+        for (path, equals, expected) in [
+            ("$.a.b[0]", "1.0", true),
+            ("$.a.b[0]", "\"1\"", false),
+            ("$.a.b[*].c", "x", true),
+            ("$.a.b[*]", "null", true),
+            ("$.a.b[1]", r#"{ "c":"x" }"#, true),
+            ("$.s", "42", true),
+            ("$.n", "9007199254740993", true),
+            ("$.n", "9007199254740992", false),
+        ] {
+            assert_eq!(holds(path, Some(equals), DOCUMENT), expected, "{path} = {equals}");
+        }
+    }
+
+    #[test]
+    fn only_a_whole_document_matches_however_deep() {
+        assert!(!holds("$.a", None, r#"{"a": 1} x"#) && !holds("$.a", None, r#"{"a": 1,"#));
+        let deep = format!(r#"{{"x": {}{}, "a": 1}}"#, "[".repeat(100_000), "]".repeat(100_000));
+        assert!(holds("$.a", Some("1"), &deep) && holds("$.x[0]", None, &deep));
+    }
+
+    #[test]
+    fn unsupported_syntax_is_refused() {
+        let long = format!("${}", ".a".repeat(33));
+        for path in ["", "a", "$.", "$..a", "$[-1]", "$[0:2]", "$[?(@.a)]", "$.a == 1", &long] {
+            assert!(parse(path).is_err(), "{path}");
+        }
+    }
+
+    #[test]
+    fn random_paths_agree_with_a_walk_of_the_tree() {
+        fn exists(value: &Value, steps: &[Step]) -> bool {
+            let Some((step, rest)) = steps.split_first() else { return true };
+            match (step, value) {
+                (Step::Name(name), _) => value.get(name).is_some_and(|it| exists(it, rest)),
+                (Step::Index(index), _) => value.get(index).is_some_and(|it| exists(it, rest)),
+                (Step::Wildcard, Value::Array(all)) => all.iter().any(|it| exists(it, rest)),
+                (Step::Wildcard, Value::Object(all)) => all.values().any(|it| exists(it, rest)),
+                (Step::Wildcard, _) => false,
+            }
+        }
+        let parts = [".a", ".b", ".c", ".*", "[*]", "[1]", "[", "]", "'", "['a']", ".", "é"];
+        let random = SeededRandom::new(1);
+        let pick = |count: usize| random.next_u64() as usize % count;
+        for _ in 0..20_000 {
+            let path: String = (0..pick(5)).map(|_| parts[pick(parts.len())]).collect();
+            let Ok(condition) = JsonCondition::new(&format!("${path}"), None) else { continue };
+            let mut document = DOCUMENT.as_bytes().to_vec();
+            document[pick(DOCUMENT.len())] = b" x1[{\""[pick(6)];
+            let tree = serde_json::from_slice(&document);
+            let expected = tree.is_ok_and(|tree| exists(&tree, &condition.steps));
+            assert_eq!(condition.holds(&document), expected, "${path} in {document:?}");
+        }
+    }
+}

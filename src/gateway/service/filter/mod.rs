@@ -1,0 +1,115 @@
+//! The conditions by which a search or a tail selects records, evaluated on the stored bytes.
+
+mod json_path;
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use regex::bytes::{Regex, RegexBuilder};
+
+pub(crate) use self::json_path::JsonCondition;
+use super::error::ApiError;
+use crate::log::StoredRecord;
+use crate::types::Timestamp;
+
+/// Bounds the time to compile a search for text.
+const TEXT_BYTES_MAX: usize = 1024;
+
+/// Turns a key or value into JSON by its schema; `None` if it cannot.
+pub(crate) type Decode = Arc<dyn Fn(&[u8]) -> Option<String> + Send + Sync>;
+
+/// A record matches if every condition that is set holds.
+#[derive(Clone, Default)]
+pub(crate) struct RecordFilter {
+    /// The earliest and the latest timestamp, both inclusive.
+    pub(crate) from: Option<Timestamp>,
+    pub(crate) to: Option<Timestamp>,
+    pub(crate) key: Option<String>,
+    pub(crate) header: Option<HeaderCondition>,
+    pub(crate) text: Option<Text>,
+    /// Applies to the value.
+    pub(crate) json: Option<JsonCondition>,
+    /// If set, the conditions see the decoded form of the keys and values that have one.
+    pub(crate) decode: Option<Decode>,
+}
+
+/// A header has this name, and this value if one is given.
+#[derive(Clone, Debug)]
+pub(crate) struct HeaderCondition {
+    pub(crate) name: String,
+    pub(crate) value: Option<String>,
+}
+
+/// A substring of the key, the value, or the name or value of a header.
+#[derive(Clone, Debug)]
+pub(crate) struct Text(Regex);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Case {
+    Sensitive,
+    Insensitive,
+}
+
+impl Text {
+    pub(crate) fn new(text: &str, case: Case) -> Result<Self, ApiError> {
+        if text.len() > TEXT_BYTES_MAX {
+            return Err(ApiError::new(400, format!("text exceeds {TEXT_BYTES_MAX} bytes")));
+        }
+        let mut literal = RegexBuilder::new(&regex::escape(text));
+        let built = literal.case_insensitive(case == Case::Insensitive).build();
+        built.map(Self).map_err(|error| ApiError::new(400, format!("invalid text: {error}")))
+    }
+
+    fn is_in(&self, bytes: Option<&[u8]>) -> bool {
+        bytes.is_some_and(|bytes| self.0.is_match(bytes))
+    }
+}
+
+impl RecordFilter {
+    /// The cheap conditions come first.
+    pub(crate) fn matches(&self, record: &StoredRecord<'_>) -> bool {
+        self.from.is_none_or(|from| record.timestamp >= from)
+            && self.to.is_none_or(|to| record.timestamp <= to)
+            && self.header.as_ref().is_none_or(|header| header.matches(record))
+            && self.key.as_ref().is_none_or(|key| self.has_key(record, key))
+            && (self.text.is_none() && self.json.is_none() || self.has_content(record))
+    }
+
+    fn has_key(&self, record: &StoredRecord<'_>, wanted: &str) -> bool {
+        match self.decoded(record.key) {
+            None => false,
+            Some(key) if *key == *wanted.as_bytes() => true,
+            Some(Cow::Borrowed(_)) => false,
+            // A decoded string is in quotes.
+            Some(Cow::Owned(json)) => {
+                serde_json::from_slice::<String>(&json).is_ok_and(|key| key == wanted)
+            }
+        }
+    }
+
+    fn has_content(&self, record: &StoredRecord<'_>) -> bool {
+        let value = self.decoded(record.value);
+        let has_text = |text: &Text| {
+            text.is_in(value.as_deref())
+                || text.is_in(self.decoded(record.key).as_deref())
+                || record.headers().any(|(name, value)| text.is_in(Some(name)) || text.is_in(value))
+        };
+        self.text.as_ref().is_none_or(has_text)
+            && self.json.as_ref().is_none_or(|it| value.as_ref().is_some_and(|json| it.holds(json)))
+    }
+
+    fn decoded<'a>(&self, bytes: Option<&'a [u8]>) -> Option<Cow<'a, [u8]>> {
+        let bytes = bytes?;
+        let json = self.decode.as_ref().and_then(|decode| decode(bytes));
+        Some(json.map_or(Cow::Borrowed(bytes), |json| Cow::Owned(json.into_bytes())))
+    }
+}
+
+impl HeaderCondition {
+    fn matches(&self, record: &StoredRecord<'_>) -> bool {
+        record.headers().any(|(name, value)| {
+            name == self.name.as_bytes()
+                && self.value.as_ref().is_none_or(|wanted| value == Some(wanted.as_bytes()))
+        })
+    }
+}

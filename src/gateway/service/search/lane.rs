@@ -1,0 +1,202 @@
+//! Scans one partition in either direction.
+//!
+//! A log can only be read forwards, so a lane goes backwards in windows of offsets. It sizes each
+//! window by the records of the last one, and gives up on a window that turns out far too large.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::collector::{Collector, WORK_BYTES_MAX};
+use super::{Effort, Order, Search};
+use crate::env::{ByteBudget, BytePermit};
+use crate::gateway::service::error::ApiError;
+use crate::gateway::service::read::scan::Scanner;
+use crate::gateway::service::read::{Position, Skipped};
+use crate::log::OwnedRecord;
+use crate::types::{Offset, PartitionIndex, Timestamp};
+
+/// Fetches start small, for a page that fills quickly, and grow to a size that stays in the cache
+/// of a processor.
+const FETCH_BYTES_MIN: usize = 64 * 1024;
+const FETCH_BYTES_MAX: usize = 1 << 20;
+
+/// The size that windows aim for. The last fetch of each is partly wasted.
+const WINDOW_BYTES: usize = WORK_BYTES_MAX / 2;
+
+/// A window has at most this many times the offsets of the last one.
+const WINDOW_GROWTH_MAX: i64 = 8;
+
+/// What the lanes of a search share.
+pub(super) struct Scan<'a> {
+    pub(super) search: &'a Search,
+    pub(super) scanner: Scanner,
+    pub(super) pool: Arc<ByteBudget>,
+    /// The memory for the records of a page.
+    pub(super) bytes_max: usize,
+    pub(super) effort: Effort,
+}
+
+#[derive(Debug)]
+pub(super) struct Lane {
+    pub(super) partition: PartitionIndex,
+    pub(super) remaining: Range<Offset>,
+    order: Order,
+    /// How far it has come in time. It never falls, even if timestamps are out of order.
+    progress: i64,
+    /// The number of matches so far.
+    matches: u64,
+    fetch_bytes: usize,
+    window_offsets: i64,
+}
+
+/// The place of a match on the page; the lowest is first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Rank(i64, PartitionIndex, u64);
+
+/// The result of one step of a lane.
+pub(super) struct Stretch {
+    pub(super) matches: Vec<(Rank, OwnedRecord)>,
+    pub(super) skipped: Vec<Skipped>,
+    pub(super) _memory: BytePermit,
+}
+
+/// A forward pass over some offsets.
+struct Pass {
+    collector: Collector,
+    offsets: Range<Offset>,
+    skipped: Vec<Skipped>,
+    batch_bytes: usize,
+}
+
+impl Lane {
+    pub(super) fn new(
+        partition: PartitionIndex,
+        remaining: Range<Offset>,
+        search: &Search,
+    ) -> Self {
+        Self {
+            partition,
+            remaining,
+            order: search.order,
+            progress: i64::MIN,
+            matches: 0,
+            fetch_bytes: FETCH_BYTES_MIN,
+            window_offsets: search.records_max as i64,
+        }
+    }
+
+    /// The lowest rank that its next match can have.
+    pub(super) fn next_rank(&self) -> Rank {
+        Rank(self.progress, self.partition, self.matches)
+    }
+
+    /// Returns `offset` and all after it, in the lane's direction, to what remains.
+    pub(super) fn rewind(&mut self, offset: Offset) {
+        match self.order {
+            Order::OldestFirst => self.remaining.start = self.remaining.start.min(offset),
+            Order::NewestFirst => self.remaining.end = self.remaining.end.max(offset.plus(1)),
+        }
+    }
+
+    /// Leaves out the offsets that are not in the log. Returns false if there are none.
+    pub(super) fn confine(&mut self, log: Range<Offset>) -> bool {
+        let confined = self.remaining.start.max(log.start)..self.remaining.end.min(log.end);
+        std::mem::replace(&mut self.remaining, confined) != self.remaining
+    }
+
+    /// Scans a bounded part of what remains. Returns `None` if it must try a smaller part.
+    pub(super) async fn advance(
+        &mut self,
+        scan: &mut Scan<'_>,
+    ) -> Result<Option<Stretch>, ApiError> {
+        let Range { start, end } = self.remaining;
+        if self.order == Order::OldestFirst {
+            let pass = self.fetch(scan, Pass::new(scan, start)).await?;
+            self.remaining.start = pass.offsets.end;
+            return Ok(Some(self.rank(pass)));
+        }
+        let mut pass = Pass::new(scan, start.max(end.plus(-self.window_offsets)));
+        while pass.offsets.end < end && pass.work_bytes() < WORK_BYTES_MAX {
+            pass = self.fetch(scan, pass).await?;
+        }
+        self.window_offsets = pass.next_window_offsets();
+        if pass.offsets.end < end {
+            return Ok(None);
+        }
+        self.remaining.end = pass.collector.dropped.map_or(pass.offsets.start, |it| it.plus(1));
+        Ok(Some(self.rank(pass)))
+    }
+
+    /// Extends `pass` by one fetch.
+    async fn fetch(&mut self, scan: &mut Scan<'_>, mut pass: Pass) -> Result<Pass, ApiError> {
+        let (partition, offset, visited) =
+            (self.partition, pass.offsets.end, pass.collector.visited);
+        let at = Position { topic: Arc::clone(&scan.search.selection.topic), partition, offset };
+        let walked;
+        (pass.collector, walked) =
+            scan.scanner.scan(at, self.remaining.end, self.fetch_bytes, pass.collector).await?;
+        self.fetch_bytes = FETCH_BYTES_MAX.min(2 * self.fetch_bytes);
+        scan.effort.records += pass.collector.visited - visited;
+        scan.effort.bytes += walked.bytes as u64;
+        pass.batch_bytes += walked.bytes;
+        pass.offsets.end = walked.next_offset;
+        if let Some(error) = walked.error {
+            let skipped = Skipped::of(partition, walked.next_offset, error)?;
+            pass.offsets.end = skipped.offsets.end;
+            pass.skipped.push(skipped);
+        }
+        if pass.offsets.end <= offset {
+            let message = format!("partition {partition} has no whole batch at offset {offset}");
+            return Err(ApiError::new(503, message));
+        }
+        Ok(pass)
+    }
+
+    fn rank(&mut self, Pass { collector, skipped, .. }: Pass) -> Stretch {
+        let mut records = Vec::from(collector.matches);
+        let reached = match self.order {
+            Order::OldestFirst => collector.last_timestamp,
+            Order::NewestFirst => {
+                records.reverse();
+                collector.first_timestamp.filter(|_| collector.dropped.is_none())
+            }
+        };
+        let ranked = records.into_iter().map(|record| {
+            self.reach(record.timestamp);
+            let rank = self.next_rank();
+            self.matches += 1;
+            (rank, record)
+        });
+        let matches = ranked.collect();
+        if let Some(timestamp) = reached {
+            self.reach(timestamp);
+        }
+        Stretch { matches, skipped, _memory: collector.memory }
+    }
+
+    fn reach(&mut self, timestamp: Timestamp) {
+        self.progress = self.progress.max(match self.order {
+            Order::OldestFirst => timestamp.get(),
+            Order::NewestFirst => timestamp.get().saturating_neg(),
+        });
+    }
+}
+
+impl Pass {
+    fn new(scan: &Scan<'_>, start: Offset) -> Self {
+        let (collector, skipped) = (Collector::new(scan), Vec::new());
+        Self { collector, offsets: start..start, skipped, batch_bytes: 0 }
+    }
+
+    /// An unreadable batch costs a fetch, however small it is.
+    fn work_bytes(&self) -> usize {
+        self.batch_bytes.max(self.collector.work_bytes) + self.skipped.len() * FETCH_BYTES_MIN
+    }
+
+    /// After a pass that gave up, this is at most half of the offsets that it covered.
+    fn next_window_offsets(&self) -> i64 {
+        let covered = self.offsets.end.get() - self.offsets.start.get();
+        let fitting = covered as f64 * WINDOW_BYTES as f64 / self.work_bytes().max(1) as f64;
+        (fitting as i64).min(covered.saturating_mul(WINDOW_GROWTH_MAX)).max(1)
+    }
+}

@@ -1,0 +1,172 @@
+//! Searches a topic, one page per call.
+//!
+//! Each partition is a [`Lane`] with a range of offsets that remain to be searched; the ranges are
+//! the cursor. The lane that is furthest behind in time scans next, and its matches compete for a
+//! place on the [`Page`]. A match that loses its place returns to the range of its lane. So every
+//! match is on exactly one page, and memory does not grow with the number of partitions.
+
+mod collector;
+mod lane;
+mod page;
+
+use std::ops::Range;
+use std::time::Duration;
+
+use self::lane::{Lane, Scan};
+use self::page::Page;
+use super::cursor::{Cursor, Selection};
+use super::error::ApiError;
+use super::filter::RecordFilter;
+use super::read::scan::Scanner;
+use super::read::{OFFSET_OUT_OF_RANGE, OVER_QUOTA, Skipped, find_offset, find_offsets};
+use crate::broker::OffsetQuery;
+use crate::broker::session::Session;
+use crate::env::{BytePermit, Pool, Shutdown};
+use crate::log::{Isolation, OwnedRecord};
+use crate::types::{Offset, PartitionIndex, Timestamp};
+
+/// Larger values of a [`Search`] are lowered to these.
+const RECORDS_MAX: usize = 10_000;
+const TIMEOUT_MAX: Duration = Duration::from_secs(30);
+
+/// The memory of the records of a page, and the fraction (1/n) of its pool that it may be at most.
+const PAGE_BYTES_MAX: usize = 8 << 20;
+const POOL_SHARE: usize = 16;
+
+/// A page ends once it has passed this many unreadable batches.
+const SKIPPED_MAX: usize = 100;
+
+pub(crate) struct Search {
+    pub(crate) selection: Selection,
+    pub(crate) filter: RecordFilter,
+    pub(crate) isolation: Isolation,
+    pub(crate) order: Order,
+    /// The first offset in the direction of `order`.
+    pub(crate) offset: Option<Offset>,
+    /// A partition is searched up to its first record that is this much later than `filter.to`.
+    pub(crate) lateness_ms: i64,
+    /// From the previous page. It replaces `offset`.
+    pub(crate) cursor: Option<Cursor<2>>,
+    pub(crate) records_max: usize,
+    /// The limits on scanning. They apply once the page has made progress.
+    pub(crate) timeout: Duration,
+    pub(crate) scanned_bytes_max: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Order {
+    OldestFirst,
+    NewestFirst,
+}
+
+/// One page.
+#[derive(Debug)]
+pub(crate) struct Found {
+    pub(crate) records: Vec<(PartitionIndex, OwnedRecord)>,
+    /// Keep it for as long as the records.
+    pub(crate) memory: BytePermit,
+    pub(crate) skipped: Vec<Skipped>,
+    /// The start and the end of what remains of each partition; empty after the last page.
+    pub(crate) cursor: Cursor<2>,
+    pub(crate) stop: Stop,
+    pub(crate) scanned: Effort,
+}
+
+/// Why a page ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stop {
+    End,
+    Records,
+    PageSize,
+    Timeout,
+    ScannedBytes,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Effort {
+    pub(crate) records: u64,
+    /// As stored, so possibly compressed.
+    pub(crate) bytes: u64,
+}
+
+/// Cancel safe.
+pub(crate) async fn search(
+    session: &Session,
+    mut search: Search,
+    stopping: &Shutdown,
+) -> Result<Found, ApiError> {
+    search.records_max = search.records_max.clamp(1, RECORDS_MAX);
+    let timeout = search.timeout.min(TIMEOUT_MAX);
+    let scanner = Scanner::new(session, search.isolation, timeout, stopping);
+    let ranges = search.ranges(session).await?.into_iter();
+    let lanes = ranges.map(|(partition, range)| Lane::new(partition, range, &search)).collect();
+    let pool = session.memory_pool(Pool::DecodedRequests);
+    let bytes_max = PAGE_BYTES_MAX.min(pool.limit_bytes() / POOL_SHARE);
+    let mut page = Page::new(lanes, search.records_max, bytes_max, pool.empty_permit());
+    let mut scan = Scan { search: &search, scanner, pool, bytes_max, effort: Effort::default() };
+    let stop = fill(session, &mut page, &mut scan).await?;
+    // The topic may have been recreated between two fetches.
+    search.selection.clone().refresh(session)?;
+    Ok(page.finish(search.selection.topic_id, stop, scan.effort))
+}
+
+async fn fill(session: &Session, page: &mut Page, scan: &mut Scan<'_>) -> Result<Stop, ApiError> {
+    let Search { selection, isolation, scanned_bytes_max, .. } = scan.search;
+    let mut has_progress = false;
+    loop {
+        let index = match page.next_lane() {
+            Err(stop) => return Ok(stop),
+            Ok(index) if !has_progress => index,
+            Ok(_) if scan.scanner.is_out_of_time() => return Ok(Stop::Timeout),
+            Ok(_) if scan.effort.bytes >= *scanned_bytes_max => return Ok(Stop::ScannedBytes),
+            Ok(_) if page.skipped.len() >= SKIPPED_MAX => return Ok(Stop::PageSize),
+            Ok(index) => index,
+        };
+        let lane = &mut page.lanes[index];
+        match lane.advance(scan).await {
+            Ok(Some(stretch)) => {
+                page.add(index, stretch);
+                has_progress = true;
+            }
+            Ok(None) => {}
+            Err(error) if error.error_code == OVER_QUOTA && has_progress => {
+                return Ok(Stop::Timeout);
+            }
+            Err(error) if error.error_code == OFFSET_OUT_OF_RANGE => {
+                let find =
+                    |it| find_offset(session, &selection.topic, lane.partition, it, *isolation);
+                let log = find(OffsetQuery::Earliest).await?..find(OffsetQuery::Latest).await?;
+                if !lane.confine(log) {
+                    return Err(error);
+                }
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+impl Search {
+    /// The offsets to search in each partition. Records that arrive later are left out.
+    async fn ranges(
+        &self,
+        session: &Session,
+    ) -> Result<Vec<(PartitionIndex, Range<Offset>)>, ApiError> {
+        let Selection { topic, partitions, .. } = &self.selection;
+        if let Some(Cursor { offsets, .. }) = &self.cursor {
+            let remaining = |it| offsets.get(it).map(|[start, end]| (*it, *start..*end));
+            return Ok(partitions.iter().filter_map(remaining).collect());
+        }
+        let find = |query| find_offsets(session, topic, partitions, query, self.isolation);
+        let after = |to: Timestamp| to.get().saturating_add(self.lateness_ms).saturating_add(1);
+        let end = self.filter.to.map(|to| OffsetQuery::At(Timestamp::new(after(to))));
+        let ends = find(end.unwrap_or(OffsetQuery::Latest)).await?;
+        let starts = find(self.filter.from.map_or(OffsetQuery::Earliest, OffsetQuery::At)).await?;
+        let ranges =
+            starts.into_iter().zip(ends).map(|(start, end)| match (self.offset, self.order) {
+                (None, _) => start..end,
+                (Some(first), Order::OldestFirst) => start.max(first)..end,
+                (Some(first), Order::NewestFirst) => start..end.min(first.min(end).plus(1)),
+            });
+        Ok(partitions.iter().copied().zip(ranges).collect())
+    }
+}

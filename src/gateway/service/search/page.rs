@@ -1,0 +1,97 @@
+//! Merges the matches of all lanes, and keeps the first ones.
+
+use std::collections::BTreeMap;
+
+use super::lane::{Lane, Rank, Stretch};
+use super::{Effort, Found, Stop};
+use crate::env::BytePermit;
+use crate::gateway::service::cursor::Cursor;
+use crate::gateway::service::read::Skipped;
+use crate::log::OwnedRecord;
+use crate::types::TopicId;
+
+pub(super) struct Page {
+    pub(super) lanes: Vec<Lane>,
+    /// With the index of their lane, like `records`.
+    pub(super) skipped: Vec<(usize, Skipped)>,
+    records: BTreeMap<Rank, (usize, OwnedRecord)>,
+    records_max: usize,
+    bytes: usize,
+    /// A larger first record is alone on its page.
+    bytes_max: usize,
+    memory: BytePermit,
+    /// No higher rank gets a place. It only falls.
+    cutoff: Option<Rank>,
+}
+
+impl Page {
+    pub(super) fn new(
+        lanes: Vec<Lane>,
+        records_max: usize,
+        bytes_max: usize,
+        memory: BytePermit,
+    ) -> Self {
+        let (skipped, records, bytes, cutoff) = Default::default();
+        Self { lanes, skipped, records, records_max, bytes, bytes_max, memory, cutoff }
+    }
+
+    /// The index of the lane that is furthest behind, unless no lane can change the page.
+    pub(super) fn next_lane(&self) -> Result<usize, Stop> {
+        let open = self.lanes.iter().enumerate().filter(|(_, lane)| !lane.remaining.is_empty());
+        match open.map(|(index, lane)| (lane.next_rank(), index)).min() {
+            None => Err(Stop::End),
+            Some((rank, index)) if self.cutoff.is_none_or(|cutoff| rank <= cutoff) => Ok(index),
+            Some(_) if self.records.len() == self.records_max => Err(Stop::Records),
+            Some(_) => Err(Stop::PageSize),
+        }
+    }
+
+    pub(super) fn add(&mut self, lane: usize, stretch: Stretch) {
+        self.skipped.extend(stretch.skipped.into_iter().map(|skipped| (lane, skipped)));
+        for (rank, record) in stretch.matches {
+            self.bytes += record.memory_bytes();
+            self.records.insert(rank, (lane, record));
+        }
+        while self.overflows()
+            && let Some((rank, (lane, record))) = self.records.pop_last()
+        {
+            self.bytes -= record.memory_bytes();
+            self.lanes[lane].rewind(record.offset);
+            self.cutoff = Some(self.cutoff.map_or(rank, |cutoff| cutoff.min(rank)));
+        }
+        if self.records.len() == self.records_max {
+            self.cutoff = self.last_rank();
+        }
+        self.memory.resize(self.bytes);
+    }
+
+    pub(super) fn finish(self, topic_id: TopicId, stop: Stop, scanned: Effort) -> Found {
+        let Self { lanes, skipped, records, memory, .. } = self;
+        let open = lanes.iter().filter(|lane| !lane.remaining.is_empty());
+        let offsets = open.map(|it| (it.partition, [it.remaining.start, it.remaining.end]));
+        // A later page reports what a lane was rewound over.
+        let passed = skipped.into_iter().filter_map(|(lane, skipped)| {
+            (!lanes[lane].remaining.contains(&skipped.offsets.start)).then_some(skipped)
+        });
+        let records = records.into_values().map(|(lane, record)| (lanes[lane].partition, record));
+        let cursor = Cursor { topic_id, offsets: offsets.collect() };
+        Found {
+            records: records.collect(),
+            memory,
+            skipped: passed.collect(),
+            cursor,
+            stop,
+            scanned,
+        }
+    }
+
+    fn overflows(&self) -> bool {
+        self.records.len() > self.records_max
+            || self.records.len() > 1 && self.bytes > self.bytes_max
+            || self.cutoff.is_some_and(|cutoff| self.last_rank() > Some(cutoff))
+    }
+
+    fn last_rank(&self) -> Option<Rank> {
+        self.records.last_key_value().map(|(rank, _)| *rank)
+    }
+}
