@@ -72,6 +72,7 @@ fn authorize(session: &Session, operation: Operation, group: &str) -> Result<(),
 /// Fails unless `group` is a share group that has no members but idle receivers.
 async fn vacate(session: &Session, receivers: &Receivers, group: &str) -> Result<(), ApiError> {
     receivers.close_idle(group).await;
+    receivers.remove_orphans(session, group).await;
     match describe::members(session, group).await?.1.len() {
         0 => Ok(()),
         count => Err(ApiError::new(

@@ -3,7 +3,6 @@
 //! The assignment is ignored. A caller expects any available record of its topics, and a
 //! share-partition locks records for whichever member asks.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use super::TOO_MANY_RECEIVERS;
@@ -72,7 +71,8 @@ impl Membership {
         loop {
             let is_joining = self.epoch == JOIN_EPOCH;
             let topics = is_joining.then_some(self.topics.as_slice());
-            let command = self.command(session, self.epoch, topics);
+            let ids = (self.group.as_str(), self.member.as_str());
+            let command = ShareGroupCommand::heartbeat(client(session), ids, self.epoch, topics);
             let ShareGroupReply::Heartbeat(response) =
                 session.share_group_request(command)?.await?
             else {
@@ -103,21 +103,16 @@ impl Membership {
         }
     }
 
-    /// If this fails, the group removes the member after its session timeout.
-    pub(super) async fn leave(&self, session: &Session) {
-        if let Ok(reply) = session.share_group_request(self.command(session, LEAVE_EPOCH, None)) {
-            drop(reply.await);
-        }
-    }
+}
 
-    fn command(
-        &self,
-        session: &Session,
-        epoch: i32,
-        topics: Option<&[String]>,
-    ) -> ShareGroupCommand {
-        let host = Arc::from(format!("/{}", session.caller().address.ip()));
-        let client = Client { id: CLIENT_ID.into(), host };
-        ShareGroupCommand::heartbeat(client, (&self.group, &self.member), epoch, topics)
+/// If this fails, the group removes the member after its session timeout.
+pub(super) async fn leave(session: &Session, group: &str, member: &str) {
+    let command = ShareGroupCommand::heartbeat(client(session), (group, member), LEAVE_EPOCH, None);
+    if let Ok(reply) = session.share_group_request(command) {
+        drop(reply.await);
     }
+}
+
+fn client(session: &Session) -> Client {
+    Client { id: CLIENT_ID.into(), host: format!("/{}", session.caller().address.ip()).into() }
 }

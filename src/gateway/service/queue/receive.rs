@@ -93,6 +93,9 @@ impl Receivers {
         layout: &Layout,
         limits: ShareFetchLimits,
     ) -> Result<Option<ShareResponse>, ApiError> {
+        if !receiver.has_joined().await {
+            self.remove_orphans(session, &receiver.key.group).await;
+        }
         let (session, fetch) =
             (quotas::metered(session, 0), ShareFetch { limits, forgotten: Vec::new() });
         let fetched = match receiver.prepare(layout).await {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::membership::{Layout, Membership};
+use super::membership::{self, Layout, Membership};
 use crate::broker::Step;
 use crate::broker::session::Session;
 use crate::broker::share::{
@@ -100,6 +100,10 @@ impl Receiver {
         }
     }
 
+    pub(super) async fn has_joined(&self) -> bool {
+        self.membership.lock().await.interval.is_some()
+    }
+
     /// Joins the group if necessary, and gives the share session the partitions of `layout`.
     /// Cancel safe.
     pub(super) async fn prepare(&self, layout: &Layout) -> Result<(), PrepareError> {
@@ -177,7 +181,9 @@ impl Receiver {
     }
 
     pub(super) async fn leave(&self) {
-        self.membership.lock().await.leave(&self.owner).await;
+        // A join in progress must not overtake this.
+        let _membership = self.membership.lock().await;
+        membership::leave(&self.owner, &self.key.group, &self.member).await;
     }
 }
 

@@ -9,12 +9,13 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::TOO_MANY_RECEIVERS;
+use super::{TOO_MANY_RECEIVERS, describe, membership};
 use super::receiver::{Receiver, ReceiverKey};
 use crate::broker::BoxFuture;
 use crate::broker::session::Session;
 use crate::config::Layers;
 use crate::env::{self, Clock, Pool, Shutdown};
+use crate::gateway::service::CLIENT_ID;
 use crate::gateway::service::error::ApiError;
 use crate::types::Uuid;
 
@@ -78,6 +79,18 @@ impl Receivers {
     pub(super) async fn close_idle(&self, group: &str) {
         let now = self.clock.monotonic();
         self.close_where(|it| it.key.group == group && it.activity.lock().is_idle(now)).await;
+    }
+
+    /// Removes the members of `group` that were receivers before a restart. Until their session
+    /// timeout they would keep their partitions from other members, and prevent a reset.
+    pub(super) async fn remove_orphans(&self, session: &Session, group: &str) {
+        let Ok((_, members)) = describe::members(session, group).await else { return };
+        for member in members.iter().filter(|member| member.client_id == CLIENT_ID) {
+            let is_gone = |id| !self.registry.lock().by_id.contains_key(&id);
+            if member.member_id.parse().is_ok_and(is_gone) {
+                membership::leave(session, group, &member.member_id).await;
+            }
+        }
     }
 
     /// Finds or creates a receiver. At the limit, it replaces the one that has been idle longest.

@@ -1,5 +1,6 @@
 //! Reads schedule partitions, within limits on time and memory.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use crate::gateway::service::read::{
 };
 use crate::gateway::service::reserve;
 use crate::log::{
-    Isolation, ScheduleHistory, ScheduleSelection, ScheduleWindow, Scheduled, is_copied_when_fired,
+    Isolation, OwnedRecord, ScheduleHistory, ScheduleSelection, ScheduleWindow, Scheduled, is_copied_when_fired,
 };
 use crate::security::acl::Operation;
 use crate::types::{Offset, PartitionIndex};
@@ -26,6 +27,9 @@ const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// The memory for the states of records, and the fraction (1/n) of its pool that limits it.
 const HISTORY_BYTES_MAX: usize = 16 << 20;
 const POOL_SHARE: usize = 16;
+
+/// The size of one read of several records.
+const NEARBY_BYTES_MAX: usize = 64 << 10;
 
 /// A schedule topic that the caller may read.
 pub(super) struct Reader<'a> {
@@ -86,28 +90,42 @@ impl<'a> Reader<'a> {
     /// Adds the content of the record. Also returns its memory.
     pub(super) async fn schedule(
         &self,
-        mut entry: Scheduled,
+        entry: Scheduled,
     ) -> Result<(Schedule, BytePermit), ApiError> {
+        let (mut records, memory) = self.records(&entry, BTreeSet::new()).await?;
+        Ok((self.with_record(entry, records.pop()), memory))
+    }
+
+    /// Reads the record of `entry`, and those at the later offsets `nearby` that the same read
+    /// finds. Records that cannot be read are left out.
+    pub(super) async fn records(
+        &self,
+        entry: &Scheduled,
+        mut nearby: BTreeSet<Offset>,
+    ) -> Result<(Vec<OwnedRecord>, BytePermit), ApiError> {
+        nearby.insert(entry.offset);
         let options = ReadOptions {
-            records_max: 1,
-            bytes_max: 1,
+            records_max: nearby.len(),
+            bytes_max: if nearby.len() == 1 { 1 } else { NEARBY_BYTES_MAX },
             wait: self.time_left()?,
             isolation: Isolation::ReadUncommitted,
-            filter: None,
+            filter: Some(Arc::new(move |record| nearby.contains(&record.offset))),
         };
         let position = [self.position(entry.partition, entry.offset)];
         let mut read = read(self.session, &position, options, self.stopping).await?;
-        let record = match read.partitions.remove(0) {
-            Ok(mut read) => read.records.pop().filter(|record| record.offset == entry.offset),
-            Err(error) if error.is_retriable() => return Err(error),
-            Err(_) => None,
-        };
-        let record = record.map(|mut record| {
+        match read.partitions.remove(0) {
+            Ok(partition) => Ok((partition.records, read.memory)),
+            Err(error) if error.is_retriable() => Err(error),
+            Err(_) => Ok((Vec::new(), read.memory)),
+        }
+    }
+
+    pub(super) fn with_record(&self, mut entry: Scheduled, mut record: Option<OwnedRecord>) -> Schedule {
+        if let Some(record) = &mut record {
             record.headers.retain(|(name, _)| is_copied_when_fired(name.as_bytes()));
-            record
-        });
+        }
         entry.target = entry.target.or_else(|| self.default_target.clone());
-        Ok((Schedule { entry, record }, read.memory))
+        Schedule { entry, record }
     }
 
     /// An empty history at the first offset that `selection` needs.

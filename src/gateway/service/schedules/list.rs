@@ -1,12 +1,14 @@
 //! Lists the records of a schedule topic in order of due time, a page at a time.
 
+use std::collections::{BTreeSet, HashMap};
+
 use super::history::Reader;
 use super::{Schedule, indexes};
 use crate::broker::off_thread;
 use crate::broker::session::Session;
 use crate::env::{BytePermit, Shutdown};
 use crate::gateway::service::error::ApiError;
-use crate::log::{DueOrder, OwnedRecord, ScheduleSelection, ScheduleWindow, Scheduled};
+use crate::log::{DueOrder, ScheduleSelection, ScheduleWindow, Scheduled};
 use crate::types::{Offset, PartitionIndex, Timestamp};
 
 /// A larger limit is lowered to this.
@@ -47,18 +49,38 @@ pub(crate) async fn list(
         (entries, window.until) =
             off_thread(move || first_page(entries, until, limit, bytes_max)).await;
     }
-    let (mut schedules, mut memory, mut bytes) = (Vec::<Schedule>::new(), Vec::new(), 0);
+    read_page(&reader, entries, window.until, bytes_max).await
+}
+
+/// Adds the records to `entries`, which end at `until`. The page ends early after `bytes_max`.
+async fn read_page(
+    reader: &Reader<'_>,
+    entries: Vec<Scheduled>,
+    mut until: Option<DueOrder>,
+    bytes_max: usize,
+) -> Result<Page, ApiError> {
+    let mut unread: BTreeSet<_> = entries.iter().map(|it| (it.partition, it.offset)).collect();
+    let (mut records, mut schedules) = (HashMap::new(), Vec::<Schedule>::new());
+    let (mut memory, mut bytes) = (Vec::new(), 0);
     for entry in entries {
-        if bytes > bytes_max {
-            window.until = schedules.last().map(|last| last.entry.due_order());
-            break;
+        let (partition, place) = (entry.partition, (entry.partition, entry.offset));
+        if unread.contains(&place) {
+            if bytes > bytes_max {
+                until = schedules.last().map(|last| last.entry.due_order());
+                break;
+            }
+            let later = unread.range(place..).take_while(|it| it.0 == partition).map(|it| it.1);
+            let (found, permit) = reader.records(&entry, later.collect()).await?;
+            for record in found {
+                bytes += record.memory_bytes();
+                unread.remove(&(partition, record.offset));
+                records.insert((partition, record.offset), record);
+            }
+            memory.push(permit);
         }
-        let (schedule, permit) = reader.schedule(entry).await?;
-        bytes += schedule.record.as_ref().map_or(0, OwnedRecord::memory_bytes);
-        schedules.push(schedule);
-        memory.push(permit);
+        schedules.push(reader.with_record(entry, records.remove(&place)));
     }
-    Ok(Page { schedules, cursor: window.until.map(format_cursor), memory })
+    Ok(Page { schedules, cursor: until.map(format_cursor), memory })
 }
 
 /// Sorts the entries up to `until` and keeps the first. Also returns where the page then ends.
