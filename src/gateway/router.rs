@@ -35,6 +35,7 @@ fn apis(context: &Arc<Context>) -> Routes {
         rest::admin::routes(context),
         rest::extensions::routes(context),
         console::routes(),
+        rest::queues::routes(context, &Arc::new(rest::stub::Registry)),
         rest::transactions::routes(&transactions),
         registry::routes(&registry),
     ];

@@ -12,6 +12,7 @@ mod port;
 #[allow(dead_code, reason = "shared with other test binaries")]
 #[path = "../support/process.rs"]
 mod process;
+mod queues;
 mod quotas;
 #[allow(dead_code, reason = "shared with other test binaries")]
 #[path = "../support/raw.rs"]

@@ -19,7 +19,11 @@ use crate::gateway::service::error::ApiError;
 const READS_MAX: usize = 4;
 
 /// The path parameters that are numbers.
-const NUMBERS: [&str; 2] = ["partition", "broker_id"];
+const NUMBERS: [(&str, KnownFormat); 3] = [
+    ("partition", KnownFormat::Int32),
+    ("broker_id", KnownFormat::Int32),
+    ("offset", KnownFormat::Int64),
+];
 
 /// Makes GET requests for `routes` wait while [`READS_MAX`] of them are in progress.
 pub(super) fn limit_reads(routes: Routes) -> Routes {
@@ -59,8 +63,8 @@ pub(super) fn operations(item: &mut PathItem) -> impl Iterator<Item = &mut Opera
 }
 
 fn path_parameter(name: &str) -> ParameterBuilder {
-    let schema = if NUMBERS.contains(&name) {
-        let format = SchemaFormat::KnownFormat(KnownFormat::Int32);
+    let schema = if let Some((_, format)) = NUMBERS.iter().find(|(it, _)| *it == name) {
+        let format = SchemaFormat::KnownFormat(format.clone());
         ObjectBuilder::new().schema_type(Type::Integer).format(Some(format))
     } else {
         ObjectBuilder::new().schema_type(Type::String)

@@ -59,7 +59,7 @@ struct GroupDetails {
 
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct GroupResetRequest {
+pub(in crate::gateway::rest) struct GroupResetRequest {
     #[schema(inline)]
     to: ResetKind,
     /// The offset, the shift, or the time in milliseconds.
@@ -82,9 +82,9 @@ enum ResetKind {
 }
 
 #[derive(Debug, Serialize, ToSchema)]
-struct GroupResetResponse {
-    dry_run: bool,
-    partitions: Vec<OffsetReset>,
+pub(in crate::gateway::rest) struct GroupResetResponse {
+    pub(in crate::gateway::rest) dry_run: bool,
+    pub(in crate::gateway::rest) partitions: Vec<OffsetReset>,
 }
 
 /// List consumer groups with their total lag
@@ -158,17 +158,24 @@ pub(super) async fn reset_group_offsets(
     Query(exact): Query<GroupId>,
     Json(request): Json<GroupResetRequest>,
 ) -> Result<Response, ApiError> {
-    let (target, GroupResetRequest { topics, dry_run, .. }) = (request.target()?, request);
-    if topics.as_ref().is_some_and(Vec::is_empty) {
-        return Err(ApiError::new(422, "topics must not be empty; omit it to reset all"));
-    }
-    let (id, scopes) = (exact.id.unwrap_or(id), topics.unwrap_or_default());
-    let mode = if dry_run { Mode::ValidateOnly } else { Mode::Apply };
+    let (id, dry_run) = (exact.id.unwrap_or(id), request.dry_run);
+    let (scopes, target, mode) = request.into_parts()?;
     let partitions = reset_offsets(&session, &id, scopes, target, mode).await?;
     measured::json(&session, GroupResetResponse { dry_run, partitions }).await
 }
 
 impl GroupResetRequest {
+    pub(in crate::gateway::rest) fn into_parts(
+        self,
+    ) -> Result<(Vec<TopicScope>, ResetTarget, Mode), ApiError> {
+        let target = self.target()?;
+        if self.topics.as_ref().is_some_and(Vec::is_empty) {
+            return Err(ApiError::new(422, "topics must not be empty; omit it to reset all"));
+        }
+        let mode = if self.dry_run { Mode::ValidateOnly } else { Mode::Apply };
+        Ok((self.topics.unwrap_or_default(), target, mode))
+    }
+
     fn target(&self) -> Result<ResetTarget, ApiError> {
         match (self.to, self.value) {
             (ResetKind::Earliest, None) => Ok(ResetTarget::Earliest),

@@ -1,6 +1,6 @@
 //! The administrative routes under `/api/v1`, which cover what Confluent's API lacks.
 
-mod groups;
+pub(super) mod groups;
 mod overview;
 mod page;
 mod quotas;

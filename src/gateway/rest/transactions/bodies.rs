@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use crate::gateway::rest::records::Base64;
+use crate::gateway::rest::submitted::{SubmittedFormat, SubmittedHeader, submitted_bytes};
 use crate::gateway::service::compute;
 use crate::gateway::service::error::ApiError;
 use crate::gateway::service::produce::NewRecord;
@@ -32,7 +32,7 @@ pub(super) struct BeginHalfMessage {
     #[schema(minimum = 1, maximum = 1000)]
     max_checks: Option<u32>,
     #[serde(default)]
-    format: HalfMessageFormat,
+    format: SubmittedFormat,
     #[serde(default)]
     records: Vec<HalfMessageRecord>,
 }
@@ -41,20 +41,9 @@ pub(super) struct BeginHalfMessage {
 #[serde(deny_unknown_fields)]
 pub(super) struct SendHalfMessage {
     #[serde(default)]
-    format: HalfMessageFormat,
+    format: SubmittedFormat,
     /// A send without records only postpones the check-backs.
     records: Vec<HalfMessageRecord>,
-}
-
-/// The form of keys and values: any JSON, a string, or a string in base64. Header values are
-/// strings, in base64 for that format.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-enum HalfMessageFormat {
-    #[default]
-    Json,
-    Text,
-    Base64,
 }
 
 #[derive(Debug, Deserialize, ToSchema)]
@@ -72,15 +61,7 @@ struct HalfMessageRecord {
     #[schema(minimum = 0)]
     timestamp: Option<i64>,
     #[serde(default)]
-    headers: Vec<HalfMessageHeader>,
-}
-
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-struct HalfMessageHeader {
-    key: String,
-    #[schema(value_type = Option<String>)]
-    value: Option<Box<RawValue>>,
+    headers: Vec<SubmittedHeader>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -151,34 +132,18 @@ impl SendHalfMessage {
 
 impl HalfMessageRecord {
     fn bytes(&self) -> usize {
-        let len = |json: &Option<Box<RawValue>>| json.as_ref().map_or(0, |json| json.get().len());
-        let headers = self.headers.iter().map(|it| size_of_val(it) + len(&it.value));
-        size_of::<Self>() + len(&self.key) + len(&self.value) + headers.sum::<usize>()
+        submitted_bytes(self.key.as_deref(), self.value.as_deref(), &self.headers)
     }
 
-    fn convert(self, format: HalfMessageFormat) -> serde_json::Result<TopicRecord> {
-        let of_headers =
-            if format == HalfMessageFormat::Base64 { format } else { HalfMessageFormat::Text };
-        let headers = self.headers.into_iter().map(|it| Ok((it.key, of_headers.bytes(it.value)?)));
+    fn convert(self, format: SubmittedFormat) -> serde_json::Result<TopicRecord> {
         let record = NewRecord {
             partition: self.partition.map(PartitionIndex::new),
             timestamp: self.timestamp.map(Timestamp::new),
             key: format.bytes(self.key)?,
             value: format.bytes(self.value)?,
-            headers: headers.collect::<serde_json::Result<_>>()?,
+            headers: format.headers(self.headers)?,
         };
         Ok(TopicRecord { topic: self.topic.into(), record })
-    }
-}
-
-impl HalfMessageFormat {
-    fn bytes(self, json: Option<Box<RawValue>>) -> serde_json::Result<Option<Vec<u8>>> {
-        let Some(json) = json else { return Ok(None) };
-        Ok(Some(match self {
-            Self::Json => json.get().into(),
-            Self::Text => serde_json::from_str::<String>(json.get())?.into(),
-            Self::Base64 => serde_json::from_str::<Base64>(json.get())?.0,
-        }))
     }
 }
 

@@ -102,7 +102,6 @@ impl Membership {
             return Err(ApiError::new(code, format_args!("cannot join the share group: {cause}")));
         }
     }
-
 }
 
 /// If this fails, the group removes the member after its session timeout.

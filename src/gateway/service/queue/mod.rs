@@ -39,7 +39,7 @@ pub(crate) const TOO_MANY_RECEIVERS: u32 = 42910;
 /// Leaves room for the prefix and the filter in the id of a redrive's consumer group.
 const GROUP_BYTES_MAX: usize = 4096;
 
-pub(super) fn check_group_id(group: &str) -> Result<(), ApiError> {
+pub(crate) fn check_group_id(group: &str) -> Result<(), ApiError> {
     if group.trim().is_empty() || group.len() > GROUP_BYTES_MAX {
         let message = format!("a group id must not be blank or exceed {GROUP_BYTES_MAX} bytes");
         return Err(ApiError::new(422, message));

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::{TOO_MANY_RECEIVERS, describe, membership};
 use super::receiver::{Receiver, ReceiverKey};
+use super::{TOO_MANY_RECEIVERS, describe, membership};
 use crate::broker::BoxFuture;
 use crate::broker::session::Session;
 use crate::config::Layers;

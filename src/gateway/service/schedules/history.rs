@@ -16,7 +16,8 @@ use crate::gateway::service::read::{
 };
 use crate::gateway::service::reserve;
 use crate::log::{
-    Isolation, OwnedRecord, ScheduleHistory, ScheduleSelection, ScheduleWindow, Scheduled, is_copied_when_fired,
+    Isolation, OwnedRecord, ScheduleHistory, ScheduleSelection, ScheduleWindow, Scheduled,
+    is_copied_when_fired,
 };
 use crate::security::acl::Operation;
 use crate::types::{Offset, PartitionIndex};
@@ -120,7 +121,11 @@ impl<'a> Reader<'a> {
         }
     }
 
-    pub(super) fn with_record(&self, mut entry: Scheduled, mut record: Option<OwnedRecord>) -> Schedule {
+    pub(super) fn with_record(
+        &self,
+        mut entry: Scheduled,
+        mut record: Option<OwnedRecord>,
+    ) -> Schedule {
         if let Some(record) = &mut record {
             record.headers.retain(|(name, _)| is_copied_when_fired(name.as_bytes()));
         }

@@ -1,0 +1,201 @@
+//! Lists, describes, configures, resets and deletes queues.
+
+use std::collections::BTreeMap;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::Response;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use super::Services;
+use crate::broker::off_thread;
+use crate::broker::session::Session;
+use crate::broker::topics::Mode;
+use crate::config::{DescribedConfig, Source};
+use crate::gateway::http::extract::{Json, Path, Query};
+use crate::gateway::rest::admin::groups::{GroupResetRequest, GroupResetResponse};
+use crate::gateway::rest::measured;
+use crate::gateway::service::admin::configs::{self, ConfigOwner};
+use crate::gateway::service::admin::groups::GroupMember;
+use crate::gateway::service::error::ApiError;
+use crate::gateway::service::queue::describe::{self, Queue, QueuePartition};
+use crate::gateway::service::queue::{change, check_group_id};
+
+/// The group configs that apply to share groups start with one of these.
+const CONFIG_PREFIXES: [&str; 3] = ["share.", "errors.deadletterqueue.", "highwater.share."];
+
+#[derive(Debug, Serialize, ToSchema)]
+struct QueueList {
+    queues: Vec<QueueSummary>,
+}
+
+/// The counts are sums over the partitions.
+#[derive(Debug, Serialize, ToSchema)]
+struct QueueSummary {
+    group: String,
+    /// `Empty` or `Stable`.
+    state: String,
+    member_count: usize,
+    topics: Vec<String>,
+    /// Null if no partition has a known lag.
+    lag: Option<i64>,
+    in_flight: i64,
+    in_backoff: i64,
+    awaiting_dead_letter: i64,
+    archived: Option<i64>,
+    /// Also null without DescribeConfigs on the group.
+    dead_letter_topic: Option<String>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct QueueDetails {
+    #[serde(flatten)]
+    summary: QueueSummary,
+    members: Vec<GroupMember>,
+    partitions: Vec<QueuePartition>,
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct DeleteQuery {
+    /// Keeps the group, and deletes only its state for this topic.
+    topic: Option<String>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct QueueConfigs {
+    configs: Vec<QueueConfig>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct QueueConfig {
+    name: String,
+    value: Option<String>,
+    /// False if it is set on the group.
+    is_default: bool,
+    documentation: Option<&'static str>,
+}
+
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct QueueConfigChanges {
+    /// Null restores the default.
+    configs: BTreeMap<String, Option<String>>,
+}
+
+/// List queues (share groups)
+#[utoipa::path(get, path = "/api/v1/queues",
+    responses((status = 200, description = "The queues, sorted by group id", body = QueueList)))]
+pub(super) async fn list_queues(session: Session) -> Result<Response, ApiError> {
+    let queues = describe::list(&session).await?;
+    let queues = off_thread(move || queues.iter().map(QueueSummary::of).collect()).await;
+    measured::json(&session, QueueList { queues }).await
+}
+
+/// Describe a queue, its members and its partitions
+#[utoipa::path(get, path = "/api/v1/queues/{group}",
+    responses((status = 200, description = "The queue", body = QueueDetails)))]
+pub(super) async fn get_queue(
+    session: Session,
+    Path(group): Path<String>,
+) -> Result<Response, ApiError> {
+    let queue = describe::describe(&session, &group).await?;
+    let (summary, Queue { members, partitions, .. }) = (QueueSummary::of(&queue), queue);
+    measured::json(&session, QueueDetails { summary, members, partitions }).await
+}
+
+/// Delete a queue that has no members
+#[utoipa::path(delete, path = "/api/v1/queues/{group}", params(DeleteQuery),
+    responses((status = 204, description = "It is deleted")))]
+pub(super) async fn delete_queue(
+    session: Session,
+    State(services): State<Services>,
+    Path(group): Path<String>,
+    Query(query): Query<DeleteQuery>,
+) -> Result<StatusCode, ApiError> {
+    change::delete(&session, &services.context.receivers, &group, query.topic.as_deref()).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Show the configs of a queue, which need not exist
+#[utoipa::path(get, path = "/api/v1/queues/{group}/configs",
+    responses((status = 200, description = "The configs, sorted by name", body = QueueConfigs)))]
+pub(super) async fn get_queue_configs(
+    session: Session,
+    Path(group): Path<String>,
+) -> Result<Response, ApiError> {
+    check_group_id(&group)?;
+    let all = configs::describe(&session, &ConfigOwner::Group(group))?.into_iter();
+    let configs = all.filter(|config| applies_to_queues(&config.name)).map(QueueConfig::of);
+    measured::json(&session, QueueConfigs { configs: configs.collect() }).await
+}
+
+/// Change configs of a queue, which need not exist
+#[utoipa::path(patch, path = "/api/v1/queues/{group}/configs", request_body = QueueConfigChanges,
+    responses((status = 204, description = "All changes are applied")))]
+pub(super) async fn alter_queue_configs(
+    session: Session,
+    Path(group): Path<String>,
+    Json(changes): Json<QueueConfigChanges>,
+) -> Result<StatusCode, ApiError> {
+    check_group_id(&group)?;
+    if let Some(name) = changes.configs.keys().find(|name| !applies_to_queues(name)) {
+        return Err(ApiError::new(422, format_args!("{name} is not a config of share groups")));
+    }
+    let changes = changes.configs.into_iter().collect();
+    configs::alter(&session, &ConfigOwner::Group(group), changes, Mode::Apply).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Set the start offsets of a queue that has no members, or create a queue
+#[utoipa::path(post, path = "/api/v1/queues/{group}/reset-offsets",
+    request_body = GroupResetRequest,
+    responses((status = 200, description = "The new offsets", body = GroupResetResponse)))]
+pub(super) async fn reset_queue_offsets(
+    session: Session,
+    State(services): State<Services>,
+    Path(group): Path<String>,
+    Json(request): Json<GroupResetRequest>,
+) -> Result<Response, ApiError> {
+    let (scopes, target, mode) = request.into_parts()?;
+    let receivers = &services.context.receivers;
+    let partitions = change::reset(&session, receivers, &group, scopes, target, mode).await?;
+    measured::json(&session, GroupResetResponse { dry_run: mode != Mode::Apply, partitions }).await
+}
+
+fn applies_to_queues(config: &str) -> bool {
+    CONFIG_PREFIXES.iter().any(|prefix| config.starts_with(prefix))
+}
+
+impl QueueSummary {
+    fn of(queue: &Queue) -> Self {
+        let sum = |field: fn(&QueuePartition) -> Option<i64>| {
+            queue.partitions.iter().filter_map(field).reduce(i64::saturating_add)
+        };
+        let topics = queue.partitions.chunk_by(|a, b| a.topic == b.topic);
+        Self {
+            group: queue.group.clone(),
+            state: queue.state.clone(),
+            member_count: queue.members.len(),
+            topics: topics.map(|partitions| partitions[0].topic.clone()).collect(),
+            lag: sum(|it| it.lag),
+            in_flight: sum(|it| Some(it.in_flight)).unwrap_or(0),
+            in_backoff: sum(|it| Some(it.in_backoff)).unwrap_or(0),
+            awaiting_dead_letter: sum(|it| Some(it.awaiting_dead_letter)).unwrap_or(0),
+            archived: sum(|it| it.archived),
+            dead_letter_topic: queue.dead_letter_topic.clone(),
+        }
+    }
+}
+
+impl QueueConfig {
+    fn of(config: DescribedConfig) -> Self {
+        Self {
+            name: config.name.into_owned(),
+            value: config.value,
+            is_default: config.source != Source::Group,
+            documentation: config.doc,
+        }
+    }
+}

@@ -1,0 +1,288 @@
+//! Lists, redrives and purges the dead letters of a queue.
+
+use std::collections::BTreeMap;
+
+use axum::extract::State;
+use axum::response::Response;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use super::{Services, ViewQuery};
+use crate::broker::redrive::{Cause, Filter, Letter, LetterState};
+use crate::broker::session::Session;
+use crate::broker::topics::Mode;
+use crate::gateway::http::extract::{Json, Path, Query};
+use crate::gateway::rest::measured;
+use crate::gateway::rest::shown::{Presenter, ShownRecord};
+use crate::gateway::service::dead_letters::{
+    self, DeadLetter, DeadLetterTopic, Kept, ListOptions, PurgeOptions, RedriveOptions,
+};
+use crate::gateway::service::error::ApiError;
+use crate::types::{Offset, PartitionIndex};
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct DeadLettersQuery {
+    /// The dead-letter topic. By default the group's `errors.deadletterqueue.topic.name`.
+    dlq: Option<String>,
+    /// The source topic.
+    topic: Option<String>,
+    #[param(inline)]
+    cause: Option<DeadLetterCause>,
+    /// The key is exactly this text.
+    key: Option<String>,
+    /// The value contains this text.
+    contains: Option<String>,
+    /// `NAME` or `NAME=VALUE`.
+    header: Option<String>,
+    #[param(inline)]
+    state: Option<DeadLetterState>,
+    /// 100 by default, at most 1000.
+    limit: Option<usize>,
+    /// From the previous page.
+    cursor: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+enum DeadLetterCause {
+    Rejected,
+    DeliveryLimit,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum DeadLetterState {
+    Pending,
+    Redriven,
+    Lost,
+    Uncommitted,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct DeadLetterPage {
+    /// The dead-letter topic.
+    topic: String,
+    dead_letters: Vec<ShownDeadLetter>,
+    /// An error for each batch of the dead-letter topic that cannot be read.
+    skipped: Vec<ApiError>,
+    /// Null on the last page. An earlier one can be short, or even empty.
+    cursor: Option<String>,
+}
+
+/// Its partition, offset and timestamp are those in the dead-letter topic.
+#[derive(Debug, Serialize, ToSchema)]
+struct ShownDeadLetter {
+    source: DeadLetterSource,
+    delivery_count: Option<i16>,
+    #[schema(inline, value_type = DeadLetterCause)]
+    cause: &'static str,
+    #[schema(inline, value_type = DeadLetterState)]
+    state: &'static str,
+    #[serde(flatten)]
+    record: ShownRecord,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct DeadLetterSource {
+    topic: String,
+    partition: i32,
+    offset: i64,
+}
+
+#[derive(Debug, Default, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct RedriveRequest {
+    /// The dead-letter topic. By default the group's `errors.deadletterqueue.topic.name`.
+    dlq: Option<String>,
+    filter: Option<DeadLetterFilter>,
+    /// The target topic. By default each record goes to the partition that it came from.
+    to: Option<String>,
+    /// Passes over pointers whose record is gone, instead of stopping.
+    skip_lost: bool,
+    /// Only counts.
+    dry_run: bool,
+    /// The most records to redrive: 1000 by default, at most 100000.
+    limit: Option<u64>,
+    /// From the previous request of the same run.
+    cursor: Option<String>,
+}
+
+/// A dead letter must meet all conditions.
+#[derive(Debug, Default, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct DeadLetterFilter {
+    /// The source topic.
+    topic: Option<String>,
+    #[schema(inline)]
+    cause: Option<DeadLetterCause>,
+    /// The key is exactly this text.
+    key: Option<String>,
+    /// The value contains this text.
+    contains: Option<String>,
+    /// `NAME` or `NAME=VALUE`.
+    header: Option<String>,
+    dead_letter: Option<DeadLetterPlace>,
+}
+
+/// One dead letter, by its place in the dead-letter topic.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct DeadLetterPlace {
+    partition: i32,
+    offset: i64,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct RedriveResponse {
+    dry_run: bool,
+    redriven: u64,
+    by_topic: BTreeMap<String, u64>,
+    /// The pointers that were passed over because their record is gone.
+    lost: u64,
+    /// Null if the run is complete.
+    cursor: Option<String>,
+    /// What has stopped the request after it had made progress.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<ApiError>,
+}
+
+#[derive(Debug, Default, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct PurgeRequest {
+    /// The dead-letter topic. By default the group's `errors.deadletterqueue.topic.name`.
+    dlq: Option<String>,
+    /// Stops at the first dead letter that has not been redriven.
+    only_redriven: bool,
+    /// Only counts.
+    dry_run: bool,
+    /// From the previous request of the same run.
+    cursor: Option<String>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct PurgeResponse {
+    dry_run: bool,
+    deleted: u64,
+    kept: Vec<Kept>,
+    /// Null if the run is complete.
+    cursor: Option<String>,
+}
+
+/// List the dead letters of a queue
+#[utoipa::path(get, path = "/api/v1/queues/{group}/dead-letters",
+    params(DeadLettersQuery, ViewQuery),
+    responses((status = 200, description = "One page", body = DeadLetterPage)))]
+pub(super) async fn list_dead_letters(
+    session: Session,
+    State(services): State<Services>,
+    Path(group): Path<String>,
+    Query(query): Query<DeadLettersQuery>,
+    Query(view): Query<ViewQuery>,
+) -> Result<Response, ApiError> {
+    let DeadLettersQuery { dlq, topic, cause, key, contains, header, state, limit, cursor } = query;
+    let of = DeadLetterTopic::find(&session, &group, dlq)?;
+    let filter = DeadLetterFilter { topic, cause, key, contains, header, dead_letter: None }.into();
+    let (state, limit) = (state.map(LetterState::from), limit.unwrap_or(100));
+    let options = ListOptions { filter, state, limit, cursor };
+    let page = dead_letters::list(&session, &of, options, &services.context.stopping).await?;
+    let (listed, skipped, cursor) = (page.dead_letters, page.skipped, page.cursor);
+    let build = move |presenter: &mut Presenter| {
+        let shown = listed.into_iter().map(|it| ShownDeadLetter::new(it, presenter));
+        DeadLetterPage {
+            topic: of.topic.to_string(),
+            dead_letters: shown.collect(),
+            skipped,
+            cursor,
+        }
+    };
+    services.show(&session, view, build).await
+}
+
+/// Produce the records of dead letters again
+#[utoipa::path(post, path = "/api/v1/queues/{group}/dead-letters/redrive",
+    request_body = RedriveRequest,
+    responses((status = 200, description = "What this request has done", body = RedriveResponse)))]
+pub(super) async fn redrive_dead_letters(
+    session: Session,
+    State(Services { context, .. }): State<Services>,
+    Path(group): Path<String>,
+    Json(request): Json<RedriveRequest>,
+) -> Result<Response, ApiError> {
+    let RedriveRequest { dlq, filter, to, skip_lost, dry_run, limit, cursor } = request;
+    let of = DeadLetterTopic::find(&session, &group, dlq)?;
+    let (filter, limit) = (filter.unwrap_or_default().into(), limit.unwrap_or(1000));
+    let options = RedriveOptions { filter, to, skip_lost, mode: mode(dry_run), limit, cursor };
+    let done = context.redrives.redrive(&session, &of, options, &context.stopping).await?;
+    let response = RedriveResponse {
+        dry_run,
+        redriven: done.by_topic.values().sum(),
+        by_topic: done.by_topic,
+        lost: done.lost,
+        cursor: done.cursor,
+        error: done.error,
+    };
+    measured::json(&session, response).await
+}
+
+/// Delete dead letters from the start of each partition
+#[utoipa::path(post, path = "/api/v1/queues/{group}/dead-letters/purge",
+    request_body = PurgeRequest,
+    responses((status = 200, description = "What this request has done", body = PurgeResponse)))]
+pub(super) async fn purge_dead_letters(
+    session: Session,
+    State(services): State<Services>,
+    Path(group): Path<String>,
+    Json(request): Json<PurgeRequest>,
+) -> Result<Response, ApiError> {
+    let PurgeRequest { dlq, only_redriven, dry_run, cursor } = request;
+    let of = DeadLetterTopic::find(&session, &group, dlq)?;
+    let options = PurgeOptions { only_redriven, mode: mode(dry_run), cursor };
+    let done = dead_letters::purge(&session, &of, options, &services.context.stopping).await?;
+    let (deleted, kept, cursor) = (done.deleted, done.kept, done.cursor);
+    measured::json(&session, PurgeResponse { dry_run, deleted, kept, cursor }).await
+}
+
+fn mode(dry_run: bool) -> Mode {
+    if dry_run { Mode::ValidateOnly } else { Mode::Apply }
+}
+
+impl ShownDeadLetter {
+    fn new(DeadLetter { partition, letter, state }: DeadLetter, presenter: &mut Presenter) -> Self {
+        let Letter { source, delivery_count, cause, record, .. } = letter;
+        Self {
+            source: DeadLetterSource {
+                topic: source.topic,
+                partition: source.partition.get(),
+                offset: source.offset.get(),
+            },
+            delivery_count,
+            cause: cause.name(),
+            state: state.name(),
+            record: presenter.show(partition, record),
+        }
+    }
+}
+
+impl From<DeadLetterFilter> for Filter {
+    fn from(filter: DeadLetterFilter) -> Self {
+        let DeadLetterFilter { topic, cause, key, contains, header, dead_letter } = filter;
+        let cause = cause.map(|cause| match cause {
+            DeadLetterCause::Rejected => Cause::Rejected,
+            DeadLetterCause::DeliveryLimit => Cause::DeliveryLimit,
+        });
+        let at = dead_letter.map(|it| (PartitionIndex::new(it.partition), Offset::new(it.offset)));
+        Self { topic, cause, key, contains, header, at }
+    }
+}
+
+impl From<DeadLetterState> for LetterState {
+    fn from(state: DeadLetterState) -> Self {
+        match state {
+            DeadLetterState::Pending => Self::Pending,
+            DeadLetterState::Redriven => Self::Redriven,
+            DeadLetterState::Lost => Self::Lost,
+            DeadLetterState::Uncommitted => Self::Uncommitted,
+        }
+    }
+}

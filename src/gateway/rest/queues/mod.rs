@@ -1,0 +1,86 @@
+//! The routes for queues, dead letters and schedules.
+
+mod admin;
+mod dead_letters;
+mod receive;
+mod schedule_bodies;
+mod schedules;
+
+use std::sync::Arc;
+
+use axum::response::Response;
+use serde::{Deserialize, Serialize};
+use utoipa::IntoParams;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::conventions::{complete_description, limit_reads};
+use super::measured;
+use super::shown::{PayloadFormat, Presenter, View};
+use super::stub::Registry;
+use crate::broker::off_thread;
+use crate::broker::session::Session;
+use crate::gateway::http::{Context, Routes};
+use crate::gateway::service::error::ApiError;
+
+/// The state of all routes.
+#[derive(Clone)]
+struct Services {
+    context: Arc<Context>,
+    registry: Arc<Registry>,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct ViewQuery {
+    /// How keys, values and headers are shown; `auto` by default.
+    #[param(inline)]
+    format: Option<PayloadFormat>,
+    /// Shows at most this many bytes of each key, value and header.
+    truncate: Option<usize>,
+}
+
+pub(in crate::gateway) fn routes(context: &Arc<Context>, registry: &Arc<Registry>) -> Routes {
+    let services = Services { context: Arc::clone(context), registry: Arc::clone(registry) };
+    let administration = OpenApiRouter::new()
+        .routes(routes!(admin::list_queues))
+        .routes(routes!(admin::get_queue, admin::delete_queue))
+        .routes(routes!(admin::get_queue_configs, admin::alter_queue_configs))
+        .routes(routes!(admin::reset_queue_offsets))
+        .with_state(services.clone());
+    let records = OpenApiRouter::new()
+        .routes(routes!(receive::receive_from_queue))
+        .routes(routes!(receive::acknowledge_in_queue))
+        .routes(routes!(receive::close_queue_receiver))
+        .routes(routes!(dead_letters::list_dead_letters))
+        .routes(routes!(dead_letters::redrive_dead_letters))
+        .routes(routes!(dead_letters::purge_dead_letters))
+        .with_state(services.clone());
+    let schedules = OpenApiRouter::new()
+        .routes(routes!(schedules::list_schedule_topics))
+        .routes(routes!(schedules::list_schedules, schedules::create_schedules))
+        .routes(routes!(schedules::get_schedule_by_id, schedules::cancel_schedule_by_id))
+        .routes(routes!(schedules::get_schedule_at, schedules::cancel_schedule_at))
+        .with_state(services);
+    complete_description(limit_reads(administration).merge(records), "queues")
+        .merge(complete_description(schedules, "schedules"))
+}
+
+impl Services {
+    /// Responds with what `build` makes of some records. It runs off the async threads.
+    async fn show<T: Serialize + Send + 'static>(
+        &self,
+        session: &Session,
+        query: ViewQuery,
+        build: impl FnOnce(&mut Presenter) -> T + Send + 'static,
+    ) -> Result<Response, ApiError> {
+        let format = query.format.unwrap_or_default();
+        // Records can be shown without the registry.
+        let decoder = match format {
+            PayloadFormat::Auto => self.registry.decoder(session).await.ok(),
+            _ => None,
+        };
+        let view = View { format, bytes_max: query.truncate.unwrap_or(usize::MAX), decoder };
+        measured::json(session, off_thread(move || build(&mut Presenter::new(view))).await).await
+    }
+}

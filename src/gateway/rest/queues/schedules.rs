@@ -1,0 +1,163 @@
+//! Creates, lists, shows and cancels the records of schedule topics.
+
+use axum::extract::State;
+use axum::response::Response;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use super::schedule_bodies::{CreateSchedules, CreatedSchedules, ShownSchedule};
+use super::{Services, ViewQuery};
+use crate::broker::session::Session;
+use crate::gateway::http::extract::{Json, Path, Query};
+use crate::gateway::rest::measured;
+use crate::gateway::rest::shown::Presenter;
+use crate::gateway::service::error::ApiError;
+use crate::gateway::service::schedules::{self, Found, ListOptions, Page, ScheduleTopic, Selector};
+use crate::types::{Offset, PartitionIndex};
+
+#[derive(Debug, Serialize, ToSchema)]
+struct ScheduleTopics {
+    topics: Vec<ScheduleTopic>,
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct SchedulesQuery {
+    /// `pending` by default.
+    #[param(inline)]
+    state: Option<ListedStates>,
+    /// 100 by default, at most 1000.
+    limit: Option<usize>,
+    /// From the previous page.
+    cursor: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum ListedStates {
+    Pending,
+    All,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+struct SchedulePage {
+    schedules: Vec<ShownSchedule>,
+    /// Null on the last page. An earlier one can be short, or even empty.
+    cursor: Option<String>,
+}
+
+/// List schedule topics
+#[utoipa::path(get, path = "/api/v1/schedules",
+    responses((status = 200, description = "The topics, sorted by name", body = ScheduleTopics)))]
+pub(super) async fn list_schedule_topics(session: Session) -> Result<Response, ApiError> {
+    measured::json(&session, ScheduleTopics { topics: schedules::topics(&session).await }).await
+}
+
+/// List the records of a schedule topic in order of due time
+#[utoipa::path(get, path = "/api/v1/schedules/{topic}", params(SchedulesQuery, ViewQuery),
+    responses((status = 200, description = "One page", body = SchedulePage)))]
+pub(super) async fn list_schedules(
+    session: Session,
+    State(services): State<Services>,
+    Path(topic): Path<String>,
+    Query(SchedulesQuery { state, limit, cursor }): Query<SchedulesQuery>,
+    Query(view): Query<ViewQuery>,
+) -> Result<Response, ApiError> {
+    let only_pending = state != Some(ListedStates::All);
+    let options = ListOptions { only_pending, limit: limit.unwrap_or(100), cursor };
+    let Page { schedules, cursor, memory: _memory } =
+        schedules::list(&session, &topic, options, &services.context.stopping).await?;
+    let build = |presenter: &mut Presenter| {
+        let shown = schedules.into_iter().map(|it| ShownSchedule::new(it, presenter));
+        SchedulePage { schedules: shown.collect(), cursor }
+    };
+    services.show(&session, view, build).await
+}
+
+/// Schedule records
+#[utoipa::path(post, path = "/api/v1/schedules/{topic}", request_body = CreateSchedules,
+    responses((status = 200, description = "A result for each record; at least one was written",
+        body = CreatedSchedules)))]
+pub(super) async fn create_schedules(
+    session: Session,
+    Path(topic): Path<String>,
+    Json(request): Json<CreateSchedules>,
+) -> Result<Response, ApiError> {
+    let results = schedules::create(&session, &topic, request.into_schedules().await?).await?;
+    measured::json(&session, CreatedSchedules::new(results)?).await
+}
+
+/// Show the pending record with an id, or else the last one that had it
+#[utoipa::path(get, path = "/api/v1/schedules/{topic}/ids/{id}", params(ViewQuery),
+    responses((status = 200, description = "The record", body = ShownSchedule)))]
+pub(super) async fn get_schedule_by_id(
+    session: Session,
+    State(services): State<Services>,
+    Path((topic, id)): Path<(String, String)>,
+    Query(view): Query<ViewQuery>,
+) -> Result<Response, ApiError> {
+    let (selector, stopping) = (Selector::Id(id), &services.context.stopping);
+    let found = schedules::get(&session, &topic, &selector, stopping).await?;
+    show(&services, &session, view, found).await
+}
+
+/// Cancel the pending record with an id
+#[utoipa::path(delete, path = "/api/v1/schedules/{topic}/ids/{id}", params(ViewQuery),
+    responses((status = 200, description = "The cancelled record", body = ShownSchedule)))]
+pub(super) async fn cancel_schedule_by_id(
+    session: Session,
+    State(services): State<Services>,
+    Path((topic, id)): Path<(String, String)>,
+    Query(view): Query<ViewQuery>,
+) -> Result<Response, ApiError> {
+    let (selector, stopping) = (Selector::Id(id), &services.context.stopping);
+    let found = schedules::cancel(&session, &topic, &selector, stopping).await?;
+    show(&services, &session, view, found).await
+}
+
+/// Show the record at an offset of a schedule topic
+#[utoipa::path(get, path = "/api/v1/schedules/{topic}/partitions/{partition}/offsets/{offset}",
+    params(ViewQuery), responses((status = 200, description = "The record", body = ShownSchedule)))]
+pub(super) async fn get_schedule_at(
+    session: Session,
+    State(services): State<Services>,
+    Path(place): Path<(String, i32, i64)>,
+    Query(view): Query<ViewQuery>,
+) -> Result<Response, ApiError> {
+    let found = schedules::get(&session, &place.0, &at(&place), &services.context.stopping).await?;
+    show(&services, &session, view, found).await
+}
+
+/// Cancel the pending record at an offset
+#[utoipa::path(delete, path = "/api/v1/schedules/{topic}/partitions/{partition}/offsets/{offset}",
+    params(ViewQuery),
+    responses((status = 200, description = "The cancelled record", body = ShownSchedule)))]
+pub(super) async fn cancel_schedule_at(
+    session: Session,
+    State(services): State<Services>,
+    Path(place): Path<(String, i32, i64)>,
+    Query(view): Query<ViewQuery>,
+) -> Result<Response, ApiError> {
+    let stopping = &services.context.stopping;
+    let found = schedules::cancel(&session, &place.0, &at(&place), stopping).await?;
+    show(&services, &session, view, found).await
+}
+
+fn at((_, partition, offset): &(String, i32, i64)) -> Selector {
+    Selector::At(PartitionIndex::new(*partition), Offset::new(*offset))
+}
+
+async fn show(
+    services: &Services,
+    session: &Session,
+    view: ViewQuery,
+    found: Found,
+) -> Result<Response, ApiError> {
+    let Found { schedule, may_have_fired, memory: _memory } = found;
+    let build = move |presenter: &mut Presenter| {
+        let mut shown = ShownSchedule::new(schedule, presenter);
+        shown.may_have_fired = may_have_fired;
+        shown
+    };
+    services.show(session, view, build).await
+}

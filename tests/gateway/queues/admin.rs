@@ -1,0 +1,100 @@
+//! Listing, describing, configuring, resetting and deleting queues.
+
+use serde_json::json;
+
+use super::{cli, start, start_queue, values};
+use crate::client::column;
+
+#[test]
+fn a_queue_shows_the_state_of_its_records() {
+    let (_broker, api) = start_queue(&["a", "b", "c", "d", "e", "f"]);
+    api.configure(json!({ "highwater.share.redelivery.backoff.ms": "600000" }));
+    let records = api.receive(json!({ "max_records": 5 }));
+    api.acknowledge("accept", &json!([records[0]])).ok();
+    api.acknowledge("release", &json!([records[2]])).ok();
+    api.acknowledge("reject", &json!([records[3]])).ok();
+    // The topic does not exist, so the dead letter waits.
+    api.configure(json!({ "errors.deadletterqueue.topic.name": "dlq.t" }));
+    api.acknowledge("reject", &json!([records[4]])).ok();
+
+    let queue = api.get("~").ok();
+    let partition = json!({
+        "topic": "t", "partition": 0, "start_offset": 1, "end_offset": 6, "lag": 4,
+        "in_flight": 1, "in_backoff": 1, "awaiting_dead_letter": 1, "archived": 1,
+    });
+    assert_eq!(queue["partitions"], json!([partition]));
+    assert_eq!(column(&queue["members"], "client_id"), json!(["highwater-gateway"]));
+    let summary = json!({
+        "group": "g", "state": "Stable", "member_count": 1, "topics": ["t"], "lag": 4,
+        "in_flight": 1, "in_backoff": 1, "awaiting_dead_letter": 1, "archived": 1,
+        "dead_letter_topic": "dlq.t",
+    });
+    assert_eq!(api.get("queues").ok(), json!({ "queues": [summary] }));
+}
+
+#[test]
+fn configs_change_together_or_not_at_all() {
+    let (_broker, api) = start(crate::builder(&[]));
+    let limit = || {
+        let configs = api.get("~/configs").ok()["configs"].take();
+        let mut configs = configs.as_array().unwrap().iter();
+        let limit = configs.find(|it| it["name"] == "share.delivery.count.limit").unwrap();
+        json!([limit["value"], limit["is_default"]])
+    };
+    api.configure(json!({ "share.delivery.count.limit": "3" }));
+    for (name, status) in [("share.isolation.level", 400), ("consumer.session.timeout.ms", 422)] {
+        let configs = json!({ "configs": { "share.delivery.count.limit": "4", name: "x" } });
+        let reply = api.send("PATCH", "~/configs", &configs);
+        assert!(reply.status == status && reply.text().contains(name), "{reply:?}");
+    }
+    assert_eq!(limit(), json!(["3", false]));
+    api.configure(json!({ "share.delivery.count.limit": null }));
+    assert_eq!(limit(), json!(["5", true]));
+}
+
+#[test]
+fn a_reset_creates_a_queue_and_later_delivers_its_records_again() {
+    let (_broker, api) = start(crate::builder(&[]));
+    api.produce("t", &["a", "b"]);
+    let reset = |dry_run| {
+        let body = json!({ "to": "earliest", "topics": [{ "topic": "t" }], "dry_run": dry_run });
+        api.post("~/reset-offsets", body)
+    };
+    assert_eq!(reset(true).ok()["partitions"][0]["new_offset"], 0);
+    assert_eq!(api.get("~").error(), (404, 40405));
+    reset(false).ok();
+    let records = api.receive(json!({}));
+    assert_eq!(values(&records), json!(["a", "b"]));
+    assert_eq!([reset(true).status, reset(false).status, api.delete("~").status], [409; 3]);
+
+    api.acknowledge("accept", &records).ok();
+    let back = json!({ "to": "shift", "value": -1, "dry_run": false });
+    assert_eq!(api.post("~/reset-offsets", back).ok()["partitions"][0]["committed_offset"], 2);
+    assert_eq!(values(&api.receive(json!({}))), json!(["b"]));
+}
+
+#[test]
+fn a_queue_is_deleted_whole_or_by_topic_also_right_after_a_restart() {
+    let (broker, api) = start_queue(&["a"]);
+    api.acknowledge("accept", &api.receive(json!({}))).ok();
+    broker.restart().unwrap();
+    assert_eq!(api.delete("~?topic=t").status, 204);
+    assert_eq!(api.get("~").ok()["partitions"], json!([]));
+    assert_eq!(api.delete("~?topic=t").status, 404);
+    let again = api.receive(json!({}));
+    assert_eq!(values(&again), json!(["a"]));
+    api.acknowledge("accept", &again).ok();
+    assert_eq!(api.delete("~").status, 204);
+    assert_eq!(api.get("queues").ok(), json!({ "queues": [] }));
+}
+
+#[test]
+fn a_consumer_group_is_not_a_queue() {
+    let (broker, api) = start(crate::builder(&[]));
+    cli(&broker, "group reset-offsets g --topic t --to-earliest --execute").unwrap();
+    assert_eq!([api.get("~").error(), api.delete("~").error()], [(404, 40405); 2]);
+    let reset = json!({ "to": "latest", "topics": [{ "topic": "t" }], "dry_run": true });
+    assert_eq!(api.post("~/reset-offsets", reset).status, 409);
+    assert_eq!(api.get("queues").ok(), json!({ "queues": [] }));
+    api.get("groups/g").ok();
+}

@@ -1,0 +1,227 @@
+//! Listing, redriving and purging dead letters.
+
+use highwater::testing::{TestBroker, Topic};
+use serde_json::{Value, json};
+
+use super::{Api, cli, start, values};
+use crate::client::{base64, column};
+
+/// The two kinds of dead letter.
+const COPIES: bool = true;
+const POINTERS: bool = false;
+
+/// The queue `g` on `t`, with the dead-letter topic `dlq.t`. The topic `retry` takes small records.
+fn start_with_dead_letters(copies: bool) -> (TestBroker, Api) {
+    let dlq = Topic::new("dlq.t", 2).set("errors.deadletterqueue.group.enable", true);
+    let retry = Topic::new("retry", 1).set("max.message.bytes", 1000);
+    let (broker, api) = start(crate::builder(&[]).topic("u", 2).topic_with(dlq).topic_with(retry));
+    api.configure(json!({
+        "share.auto.offset.reset": "earliest",
+        "share.delivery.count.limit": "2",
+        "errors.deadletterqueue.topic.name": "dlq.t",
+        "errors.deadletterqueue.copy.record.enable": copies.to_string(),
+    }));
+    (broker, api)
+}
+
+impl Api {
+    /// Rejects what is available, and waits until there are `total` dead letters.
+    fn reject_all(&self, total: usize) {
+        let records = self.receive(json!({ "topics": ["t", "u"] }));
+        assert_eq!(self.acknowledge("reject", &records).ok()["failed"], 0);
+        self.wait_for("~/dead-letters", |it| it["dead_letters"].as_array().unwrap().len() == total);
+    }
+
+    fn dead_letters(&self, query: &str) -> Value {
+        self.get(&format!("~/dead-letters?{query}")).ok()["dead_letters"].take()
+    }
+
+    fn states(&self) -> Value {
+        column(&self.dead_letters(""), "state")
+    }
+
+    fn redrive(&self, options: Value) -> Value {
+        self.post("~/dead-letters/redrive", options).ok()
+    }
+
+    fn values_of(&self, topic: &str) -> Value {
+        column(&self.0.read(topic, "timeout=0").ok(), "value")
+    }
+}
+
+fn encoded(values: &[&str]) -> Value {
+    values.iter().map(base64).collect()
+}
+
+#[test]
+fn dead_letters_are_listed_in_pages_and_by_filter() {
+    for copies in [COPIES, POINTERS] {
+        let (_broker, api) = start_with_dead_letters(copies);
+        api.produce("t", &["limit"]);
+        for _ in 0..2 {
+            api.acknowledge("release", &api.receive(json!({}))).ok();
+        }
+        api.produce("t", &["apple", "pear"]);
+        let header = json!({ "key": "tenant", "value": base64("acme") });
+        let plum = json!({ "partition": 1, "value": base64("plum"), "headers": [header] });
+        api.0.produce("u", json!([plum])).ok();
+        api.reject_all(4);
+
+        let (mut pages, mut query) = (Vec::new(), String::new());
+        loop {
+            let page = api.get(&format!("~/dead-letters?limit=2{query}")).ok();
+            pages.push(values(&page["dead_letters"]));
+            let Some(cursor) = page["cursor"].as_str() else { break };
+            query = format!("&cursor={cursor}");
+        }
+        assert_eq!(pages, [json!(["limit", "apple"]), json!(["pear", "plum"])]);
+        for (query, value) in [
+            ("cause=delivery-limit", "limit"),
+            ("key=pear", "pear"),
+            ("contains=ppl&cause=rejected&state=pending", "apple"),
+            ("header=tenant%3Dacme", "plum"),
+            ("topic=u", "plum"),
+        ] {
+            assert_eq!(values(&api.dead_letters(query)), json!([value]), "{query}");
+        }
+        let plum = &api.dead_letters("topic=u")[0];
+        assert_eq!(plum["source"], json!({ "topic": "u", "partition": 1, "offset": 0 }));
+        assert_eq!(column(&plum["headers"], "key"), json!(["tenant"]));
+        assert_eq!(api.dead_letters("key=limit")[0]["delivery_count"], 2);
+        assert_eq!(api.get("queues/other/dead-letters?dlq=dlq.t").ok()["dead_letters"], json!([]));
+    }
+}
+
+#[test]
+fn redrives_share_their_progress_with_the_cli_and_across_a_crash() {
+    for copies in [COPIES, POINTERS] {
+        let (broker, api) = start_with_dead_letters(copies);
+        api.produce("t", &["a", "b", "c", "d", "e"]);
+        api.reject_all(5);
+        assert_eq!(api.redrive(json!({ "dry_run": true }))["by_topic"], json!({ "t": 5 }));
+        assert_eq!(api.redrive(json!({ "filter": { "key": "b" } }))["redriven"], 1);
+        let single = json!({ "filter": { "dead_letter": { "partition": 0, "offset": 3 } } });
+        assert_eq!(api.redrive(single.clone())["redriven"], 1);
+        assert_eq!(api.redrive(single)["redriven"], 0);
+        assert_eq!(cli(&broker, "dlq redrive -g g --key a").unwrap(), "redrove 1 record to t\n");
+        broker.crash().unwrap();
+        broker.restart().unwrap();
+        assert_eq!(api.states(), json!(["redriven", "redriven", "pending", "redriven", "pending"]));
+        assert_eq!(api.redrive(json!({ "limit": 1 }))["redriven"], 1);
+        assert_eq!(cli(&broker, "dlq redrive -g g").unwrap(), "redrove 1 record to t\n");
+        assert_eq!(api.redrive(json!({}))["redriven"], 0);
+
+        let records = api.receive(json!({}));
+        assert_eq!(values(&records), json!(["b", "d", "a", "c", "e"]));
+        assert_eq!(column(&records[0]["headers"], "key"), json!(["x-redrive-count"]));
+        assert_eq!(values(&records[0]["headers"]), json!(["1"]));
+    }
+}
+
+#[test]
+fn a_run_ends_at_the_dead_letters_of_its_first_request() {
+    let (_broker, api) = start_with_dead_letters(COPIES);
+    api.produce("t", &["a", "b", "c"]);
+    api.reject_all(3);
+    let dry = api.redrive(json!({ "limit": 2, "dry_run": true }));
+    let rest = api.redrive(json!({ "cursor": dry["cursor"], "dry_run": true }));
+    assert_eq!([&dry["redriven"], &rest["redriven"]], [2, 1]);
+
+    let first = api.redrive(json!({ "limit": 1 }));
+    api.reject_all(4);
+    assert!(first["cursor"].is_string());
+    // This cursor is further along, but a real run cannot skip anything.
+    let second = api.redrive(json!({ "cursor": dry["cursor"] }));
+    assert_eq!((&second["redriven"], &second["cursor"]), (&json!(2), &Value::Null));
+    assert_eq!(api.states(), json!(["redriven", "redriven", "redriven", "pending"]));
+}
+
+#[test]
+fn a_record_that_its_target_rejects_is_named_and_earlier_ones_are_not_repeated() {
+    let (_broker, api) = start_with_dead_letters(COPIES);
+    api.produce("t", &["a", "b", &"x".repeat(2000), "c"]);
+    api.reject_all(4);
+    let stopped = api.redrive(json!({ "to": "retry" }));
+    assert_eq!((&stopped["redriven"], &stopped["error"]["error_code"]), (&json!(2), &json!(413)));
+    let written = api.values_of("retry");
+    let again = api.post("~/dead-letters/redrive", json!({ "to": "retry" }));
+    assert!(again.status == 413 && again.text().contains("t-0 offset 2"), "{again:?}");
+    assert_eq!(api.values_of("retry"), written);
+    assert_eq!(api.states(), json!(["redriven", "redriven", "pending", "pending"]));
+}
+
+#[test]
+fn a_lost_pointer_stops_a_redrive_and_is_never_shown_as_redriven() {
+    let (broker, api) = start_with_dead_letters(POINTERS);
+    api.produce("t", &["a", "b"]);
+    api.reject_all(2);
+    let first = json!({ "partitions": [{ "partition": 0, "before_offset": 1 }] });
+    api.post("topics/t/delete-records", first).ok();
+    assert_eq!(api.post("~/dead-letters/redrive", json!({})).error(), (409, 40912));
+    let skipped = api.redrive(json!({ "skip_lost": true, "to": "retry" }));
+    assert_eq!([&skipped["redriven"], &skipped["lost"]], [1, 1]);
+    assert_eq!(api.states(), json!(["lost", "redriven"]));
+    let listed = cli(&broker, "dlq list -g g --output json").unwrap();
+    assert_eq!(column(&serde_json::from_str(&listed).unwrap(), "state"), api.states());
+}
+
+#[test]
+fn a_pointer_is_redriven_only_once_its_record_is_committed() {
+    let (broker, api) = start_with_dead_letters(POINTERS);
+    for id in ["aborted", "committed"] {
+        let records = json!([{ "topic": "t", "key": id, "value": id }]);
+        let begun =
+            api.post("half-messages", json!({ "id": id, "format": "text", "records": records }));
+        assert!(begun.status < 300, "{begun:?}");
+    }
+    api.reject_all(2);
+    assert_eq!(api.states(), json!(["uncommitted", "uncommitted"]));
+    let options = json!({ "to": "retry", "skip_lost": true, "filter": { "key": "committed" } });
+    assert_eq!(api.post("~/dead-letters/redrive", options).error(), (409, 40912));
+    let refused = cli(&broker, "dlq redrive -g g --to retry --skip-lost").unwrap_err();
+    assert!(refused.contains("open transaction"), "{refused}");
+
+    for path in ["half-messages/aborted/rollback", "half-messages/committed/commit"] {
+        api.post(path, json!({})).ok();
+    }
+    api.wait_for("~/dead-letters", |it| it["dead_letters"][1]["state"] == "pending");
+    assert_eq!(api.states(), json!(["lost", "pending"]));
+    assert_eq!(api.post("~/dead-letters/redrive", json!({})).error(), (409, 40912));
+    cli(&broker, "dlq redrive -g g --to retry --skip-lost").unwrap();
+    assert_eq!(api.values_of("retry"), encoded(&["committed"]));
+}
+
+#[test]
+fn a_purge_stops_at_the_first_record_that_must_stay() {
+    let (_broker, api) = start_with_dead_letters(COPIES);
+    api.produce("t", &["a", "b", "c"]);
+    api.reject_all(3);
+    api.0.produce("dlq.t", json!([{ "partition": 0, "value": base64("foreign") }])).ok();
+    api.redrive(json!({ "limit": 1, "to": "retry" }));
+    let purge = |options| api.post("~/dead-letters/purge", options).ok();
+    assert_eq!(purge(json!({ "dry_run": true }))["deleted"], 3);
+    let kept = json!([{ "partition": 0, "offset": 1, "reason": "not redriven" }]);
+    let expected = json!({ "dry_run": false, "deleted": 1, "kept": kept, "cursor": null });
+    assert_eq!(purge(json!({ "only_redriven": true, "cursor": "0:2-9" })), expected);
+    assert_eq!(values(&api.dead_letters("")), json!(["b", "c"]));
+    assert_eq!(purge(json!({}))["deleted"], 2);
+    assert_eq!(api.values_of("dlq.t"), encoded(&["foreign"]));
+}
+
+#[test]
+fn bad_requests_name_their_cause() {
+    let (_broker, api) = start_with_dead_letters(COPIES);
+    assert_eq!(api.get("queues/other/dead-letters").error(), (404, 40411));
+    assert_eq!(api.get("~/dead-letters?dlq=missing").error(), (404, 40401));
+    for query in ["cursor=x", "cause=x", "limit=-1"] {
+        assert_eq!(api.get(&format!("~/dead-letters?{query}")).status, 400, "{query}");
+    }
+    for (options, status) in [
+        (json!({ "to": "missing" }), 404),
+        (json!({ "cursor": "0:1" }), 400),
+        (json!({ "filter": { "contains": "x".repeat(1025) } }), 422),
+        (json!({ "filter": { "keys": "a" } }), 422),
+    ] {
+        assert_eq!(api.post("~/dead-letters/redrive", options.clone()).status, status, "{options}");
+    }
+}

@@ -1,0 +1,227 @@
+//! Receiving and acknowledging.
+
+use std::collections::BTreeSet;
+use std::thread;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use serde_json::{Value, json};
+
+use super::{Api, LOCK, LOCK_NOT_HELD, cli, start, start_queue, values};
+use crate::client::{base64, column};
+
+fn now_ms() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as i64
+}
+
+#[test]
+fn each_verdict_has_its_effect() {
+    let (broker, api) = start_queue(&["a", "b", "c", "d"]);
+    let before = now_ms();
+    let records = api.receive(json!({}));
+    assert_eq!(values(&records), json!(["a", "b", "c", "d"]));
+    assert_eq!(column(&records, "delivery_count"), json!([1, 1, 1, 1]));
+    let expiry = records[0]["lock_expires_at"].as_i64().unwrap();
+    assert!((before + 29_990..=now_ms() + 30_010).contains(&expiry));
+    assert_eq!(api.receive(json!({})), json!([]));
+
+    broker.advance_clock(LOCK / 2);
+    let [a, b, c, d] = [0, 1, 2, 3].map(|index| [&records[index]["receipt"]]);
+    let all = json!({ "accept": a, "release": b, "reject": c, "renew": d });
+    let acknowledged = api.post("~/acknowledge", all).ok();
+    assert_eq!(acknowledged["failed"], 0);
+    assert!(acknowledged["results"][3]["lock_expires_at"].as_i64().unwrap() >= expiry + 14_990);
+    let again = api.receive(json!({}));
+    assert_eq!((values(&again), &again[0]["delivery_count"]), (json!(["b"]), &json!(2)));
+
+    broker.advance_clock(LOCK * 2 / 3);
+    assert_eq!(api.receive(json!({})), json!([]));
+    api.post("~/acknowledge", json!({ "accept": [d[0], again[0]["receipt"]] })).ok();
+    assert_eq!(api.get("~").ok()["lag"], 0);
+}
+
+#[test]
+fn a_receipt_counts_once_and_only_for_its_own_delivery() {
+    let (broker, api) = start_queue(&["a", "b"]);
+    let first = api.receive(json!({ "max_records": 1 }));
+    broker.advance_clock(LOCK / 2);
+    // This lock keeps the member, so the next delivery of `a` goes to the same one.
+    let other = api.receive(json!({}));
+    broker.advance_clock(LOCK * 2 / 3);
+    let second = api.receive(json!({}));
+    assert_eq!((values(&second), &second[0]["delivery_count"]), (json!(["a"]), &json!(2)));
+    for verdict in ["accept", "release", "reject", "renew"] {
+        assert_eq!(api.acknowledge(verdict, &first).error(), LOCK_NOT_HELD, "{verdict}");
+    }
+    let elsewhere = json!({ "accept": [second[0]["receipt"]] });
+    assert_eq!(api.post("queues/other/acknowledge", elsewhere).error(), LOCK_NOT_HELD);
+
+    let mixed = api.acknowledge("accept", &json!([first[0], second[0], other[0], other[0]])).ok();
+    let codes = column(&column(&mixed["results"], "error"), "error_code");
+    assert_eq!((codes, &mixed["failed"]), (json!([40910, null, null, 40910]), &json!(2)));
+    assert_eq!(api.acknowledge("reject", &second).error(), LOCK_NOT_HELD);
+    assert_eq!(api.get("~").ok()["lag"], 0);
+}
+
+#[test]
+fn a_long_poll_ends_with_a_record_and_delays_no_acknowledgement() {
+    let (broker, api) = start_queue(&["a"]);
+    let held = api.receive(json!({}));
+    thread::scope(|scope| {
+        let poll = || scope.spawn(|| api.receive(json!({ "timeout": 60_000 })));
+        let waiting = poll();
+        api.0.wait_for_long_polls(1);
+        api.acknowledge("accept", &held).ok();
+        api.produce("t", &["b"]);
+        assert_eq!(values(&waiting.join().unwrap()), json!(["b"]));
+        let waiting = poll();
+        api.0.wait_for_long_polls(1);
+        broker.stop().unwrap();
+        assert_eq!(waiting.join().unwrap(), json!([]));
+    });
+}
+
+#[test]
+fn concurrent_workers_get_each_record_once() {
+    let (_broker, api) = start(crate::builder(&[]).topic("wide", 5));
+    api.configure(json!({ "share.auto.offset.reset": "earliest" }));
+    let names: Vec<_> = (0..300).map(|number| format!("job-{number}")).collect();
+    api.produce("wide", &names.iter().map(String::as_str).collect::<Vec<_>>());
+    let work = |receiver: Option<&str>| {
+        let mut done = Vec::new();
+        loop {
+            let options = json!({ "topics": ["wide"], "max_records": 7, "receiver": receiver });
+            let records = api.receive(options);
+            if records == json!([]) {
+                return done;
+            }
+            assert_eq!(api.acknowledge("accept", &records).ok()["failed"], 0);
+            done.extend(serde_json::from_value::<Vec<String>>(values(&records)).unwrap());
+        }
+    };
+    let done: Vec<_> = thread::scope(|scope| {
+        let workers = [None, None, None, Some("x")].map(|name| scope.spawn(move || work(name)));
+        workers.into_iter().flat_map(|worker| worker.join().unwrap()).collect()
+    });
+    assert_eq!(done.len(), names.len());
+    assert_eq!(BTreeSet::from_iter(done), BTreeSet::from_iter(names));
+}
+
+#[test]
+fn a_native_share_consumer_shares_the_queue() {
+    let (broker, api) = start_queue(&["a", "b", "c"]);
+    let held = api.receive(json!({ "max_records": 1 }));
+    assert_eq!(cli(&broker, "queue receive g --topic t --max 1").unwrap(), "b\n");
+    assert!(cli(&broker, "queue describe g --members").unwrap().contains("highwater-gateway"));
+    api.acknowledge("release", &held).ok();
+    assert_eq!(cli(&broker, "queue receive g --topic t --max 1").unwrap(), "a\n");
+    assert_eq!(values(&api.receive(json!({}))), json!(["c"]));
+}
+
+#[test]
+fn an_acknowledged_record_is_never_delivered_again_after_a_restart() {
+    for crashes in [false, true] {
+        let (broker, api) = start_queue(&["a", "b", "c", "d"]);
+        let records = api.receive(json!({}));
+        api.acknowledge("accept", &json!([records[0], records[3]])).ok();
+        api.acknowledge("reject", &json!([records[2]])).ok();
+        let old_member = api.get("~").ok()["members"][0]["member_id"].take();
+        if crashes {
+            broker.crash().unwrap();
+        }
+        broker.restart().unwrap();
+        assert_eq!(api.acknowledge("accept", &json!([records[1]])).error(), LOCK_NOT_HELD);
+        let again = api.receive(json!({}));
+        assert_eq!((values(&again), &again[0]["delivery_count"]), (json!(["b"]), &json!(1)));
+        let members = api.get("~").ok()["members"].take();
+        assert!(members.as_array().unwrap().len() == 1 && members[0]["member_id"] != old_member);
+    }
+}
+
+#[test]
+fn a_receiver_stays_while_it_holds_a_lock_and_then_expires() {
+    let (broker, api) = start_queue(&["a"]);
+    let held = api.receive(json!({}));
+    for _ in 0..3 {
+        broker.advance_clock(Duration::from_secs(20));
+        api.acknowledge("renew", &held).ok();
+    }
+    api.wait_for("~", |queue| queue["member_count"] == 1);
+    api.acknowledge("accept", &held).ok();
+    broker.advance_clock(Duration::from_secs(16));
+    api.wait_for("~", |queue| queue["member_count"] == 0 && queue["state"] == "Empty");
+}
+
+#[test]
+fn at_the_limit_only_an_idle_receiver_is_replaced() {
+    let (_broker, api) = start(crate::builder(&[("highwater.gateway.queue.receivers.max", "2")]));
+    api.configure(json!({ "share.auto.offset.reset": "earliest" }));
+    api.produce("t", &["a", "b", "c"]);
+    let one = |name: &str| json!({ "topics": ["t"], "receiver": name, "max_records": 1 });
+    let [first, second] = ["x", "y"].map(|name| api.receive(one(name)));
+    assert_eq!(api.post("~/receive", one("z")).error(), (429, 42910));
+    api.acknowledge("accept", &first).ok();
+    let third = api.receive(one("z"));
+    assert_eq!(values(&third), json!(["c"]));
+
+    assert_eq!(api.delete("~/receivers?receiver=y").status, 204);
+    assert_eq!(api.acknowledge("accept", &second).error(), LOCK_NOT_HELD);
+    assert_eq!(values(&api.receive(json!({}))), json!(["b"]));
+    api.acknowledge("accept", &third).ok();
+}
+
+#[test]
+fn a_receiver_follows_new_partitions_and_a_topic_that_is_created_again() {
+    let (broker, api) = start_queue(&["a"]);
+    api.receive(json!({}));
+    let cluster = api.0.get("/v3/clusters").ok()["data"][0]["cluster_id"].take();
+    let topic = format!("/v3/clusters/{}/topics/t", cluster.as_str().unwrap());
+    let grow = json!({ "partitions_count": 2 }).to_string();
+    api.0.with("content-type", "application/json").send("PATCH", &topic, grow.into()).unwrap().ok();
+    api.0.produce("t", json!([{ "partition": 1, "value": base64("b") }])).ok();
+    assert_eq!(values(&api.receive(json!({}))), json!(["b"]));
+
+    assert_eq!(api.0.send("DELETE", &topic, "".into()).unwrap().status, 204);
+    assert_eq!(api.post("~/receive", json!({ "topics": ["t"] })).error(), (404, 40401));
+    cli(&broker, "topic create t").unwrap();
+    api.produce("t", &["c"]);
+    assert_eq!(values(&api.receive(json!({}))), json!(["c"]));
+    assert_eq!(api.receive(json!({})), json!([]));
+}
+
+#[test]
+fn awkward_records_are_delivered() {
+    let (_broker, api) = start_queue(&[]);
+    let header = json!({ "key": "h", "value": null });
+    let large = base64(vec![b'x'; 300_000]);
+    let records =
+        json!([{ "headers": [header] }, { "value": base64([0xff, 0]) }, { "value": large }]);
+    api.0.produce("t", records).ok();
+    let records = api.receive(json!({ "max_bytes": 1 }));
+    assert_eq!((&records[0]["value"], &records[0]["headers"]), (&Value::Null, &json!([header])));
+    assert_eq!(records[1]["value"], json!({ "encoding": "base64", "data": "/wA=", "size": 2 }));
+    assert_eq!(records[2]["value"]["size"], 300_000);
+}
+
+#[test]
+fn bad_requests_name_their_cause() {
+    let (broker, api) = start_queue(&["a"]);
+    cli(&broker, "group reset-offsets consumers --topic t --to-earliest --execute").unwrap();
+    let check = |api: &Api, path: &str, body: Value, status: u16, cause: &str| {
+        let reply = api.post(path, body);
+        assert!(reply.status == status && reply.text().contains(cause), "{path}: {reply:?}");
+    };
+    let topics = json!({ "topics": ["t"] });
+    check(&api, "~/receive", json!({ "topics": [] }), 422, "1 to 100 topics");
+    check(&api, "~/receive", json!({ "topics": ["t", "missing"] }), 404, "missing");
+    check(&api, "~/receive", json!({ "topics": ["t"], "receiver": "x".repeat(256) }), 422, "255");
+    check(&api, "queues/%20/receive", topics.clone(), 422, "blank");
+    check(&api, &format!("queues/{}/receive", "x".repeat(40_000)), topics.clone(), 422, "4096");
+    check(&api, "queues/consumers/receive", topics, 409, "not a share group");
+    check(&api, "~/acknowledge", json!({ "accept": ["nonsense"] }), 422, "not a receipt");
+    check(&api, "~/acknowledge", json!({ "delete": [] }), 422, "delete");
+
+    api.configure(json!({ "share.renew.acknowledge.enable": "false" }));
+    let receipt = api.receive(json!({}))[0]["receipt"].take();
+    check(&api, "~/acknowledge", json!({ "accept": vec![&receipt; 1001] }), 422, "at most 1000");
+    check(&api, "~/acknowledge", json!({ "renew": [receipt] }), 422, "not enabled");
+}
