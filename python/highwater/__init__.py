@@ -6,9 +6,14 @@
 With pytest, use the fixtures of `highwater.pytest_plugin`, which is loaded automatically.
 """
 
+from pkgutil import extend_path
+
 from ._binary import find_binary
 from ._broker import TestBroker
 from ._controls import Fault
 from ._errors import BrokerError
 
 __all__ = ["BrokerError", "Fault", "TestBroker", "find_binary"]
+
+# Lets a project import the `highwater.v1` that it has generated from the gRPC API's .proto files.
+__path__ = extend_path(__path__, __name__)

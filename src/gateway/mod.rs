@@ -10,6 +10,7 @@
 //! - `http`: authentication, the checks against browsers, extractors and responses.
 //! - `registry`: the schema registry.
 //! - `rest`: the APIs.
+//! - `rest`, `grpc`: the APIs.
 //! - `console`: the files of the web console.
 //! - `router`: the list of all routes.
 
@@ -24,6 +25,8 @@ mod dead_letters;
 mod exposition;
 mod format;
 mod groups;
+#[cfg(feature = "gateway")]
+mod grpc;
 #[cfg(feature = "gateway")]
 mod http;
 mod log_dirs;

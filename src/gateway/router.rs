@@ -19,7 +19,7 @@ use super::registry::{self, Registry};
 use super::service::consumer::Consumers;
 use super::service::error::ApiError;
 use super::service::transactions::Transactions;
-use super::{console, rest, routes};
+use super::{console, grpc, rest, routes};
 use crate::broker::session::Session;
 use crate::security::acl::{Operation, Resource};
 
@@ -38,6 +38,7 @@ fn apis(context: &Arc<Context>) -> Routes {
         rest::queues::routes(context, &Arc::new(rest::stub::Registry)),
         rest::transactions::routes(&transactions),
         registry::routes(&registry),
+        grpc::routes(context, &consumers, &transactions),
     ];
     apis.into_iter().fold(Routes::new(), Routes::merge)
 }
@@ -54,7 +55,8 @@ pub(super) fn router(context: &Arc<Context>) -> Router {
         .method_not_allowed_fallback(async || ApiError::new(405, "HTTP 405 Method Not Allowed"))
         .layer(from_fn_with_state(Arc::clone(context), scope::enter))
         .layer(from_fn_with_state(Authenticator::new(context), authenticate));
-    let public = routes::anonymously(routes::probes(), context.sessions.clone());
+    let probes = routes::probes().merge(grpc::health_routes(context));
+    let public = routes::anonymously(probes, context.sessions.clone());
     authenticated.merge(public).layer(from_fn_with_state(Policy::new(context), browsers::guard))
 }
 

@@ -35,7 +35,7 @@ const SECURED: [(&str, &str); 8] = [
 const READ: i8 = 3;
 const WRITE: i8 = 4;
 
-fn start(overrides: &[(&str, &str)]) -> (TestBroker, Client) {
+pub(crate) fn start(overrides: &[(&str, &str)]) -> (TestBroker, Client) {
     crate::start(&[&SECURED[..], overrides].concat())
 }
 

@@ -6,6 +6,7 @@ mod admin;
 mod browsers;
 mod client;
 mod console;
+mod grpc;
 mod limits;
 mod logins;
 mod port;

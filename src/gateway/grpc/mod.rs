@@ -1,0 +1,107 @@
+//! The gRPC API: the package `highwater.v1`, reflection and health. `docs/grpc.md` describes it.
+//!
+//! - `proto`: the generated messages and servers.
+//! - `transport`: the limits on messages and streams, decoding and encoding.
+//! - `services`: the handlers.
+
+mod health;
+mod proto;
+mod services;
+mod transport;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::middleware::{from_fn, from_fn_with_state};
+use axum::response::IntoResponse;
+use tonic::codegen::Service;
+use tonic::server::NamedService;
+use tonic_reflection::server::Builder;
+
+use self::proto::{
+    admin_server, consumer_server, dead_letters_server, groups_server, producer_server,
+    queues_server, schedules_server, transactions_server,
+};
+use self::services::{
+    AdminService, ConsumerService, DeadLettersService, GroupsService, ProducerService,
+    QueuesService, SchedulesService, TransactionsService,
+};
+use super::http::{Context, Routes};
+use super::service::consumer::Consumers;
+use super::service::transactions::Transactions;
+
+const SERVICE_NAMES: &[&str] = &[
+    admin_server::SERVICE_NAME,
+    consumer_server::SERVICE_NAME,
+    dead_letters_server::SERVICE_NAME,
+    groups_server::SERVICE_NAME,
+    producer_server::SERVICE_NAME,
+    queues_server::SERVICE_NAME,
+    schedules_server::SERVICE_NAME,
+    transactions_server::SERVICE_NAME,
+];
+
+/// A request for reflection has only a name.
+const REFLECTION_BYTES_MAX: usize = 4096;
+
+/// The services that need a login.
+pub(super) fn routes(
+    context: &Arc<Context>,
+    consumers: &Arc<Consumers>,
+    transactions: &Arc<Transactions>,
+) -> Routes {
+    // `transport` enforces the limit, with an error that names the setting.
+    macro_rules! serve {
+        ($server:expr) => {
+            mount($server.max_decoding_message_size(usize::MAX))
+        };
+    }
+    let consumer = ConsumerService(Arc::clone(consumers));
+    let transactions = TransactionsService(Arc::clone(transactions));
+    let services = [
+        serve!(admin_server::AdminServer::new(AdminService)),
+        serve!(consumer_server::ConsumerServer::new(consumer)),
+        serve!(dead_letters_server::DeadLettersServer::new(DeadLettersService)),
+        serve!(groups_server::GroupsServer::new(GroupsService)),
+        serve!(producer_server::ProducerServer::new(ProducerService)),
+        serve!(queues_server::QueuesServer::new(QueuesService)),
+        serve!(schedules_server::SchedulesServer::new(SchedulesService)),
+        serve!(transactions_server::TransactionsServer::new(transactions)),
+        reflection(),
+    ];
+    let router = services.into_iter().fold(Router::new(), Router::merge);
+    router.route_layer(from_fn_with_state(Arc::clone(context), transport::enter)).into()
+}
+
+/// The health service, which needs a session but no login.
+pub(super) fn health_routes(context: &Context) -> Router {
+    mount(health::server(context, SERVICE_NAMES))
+}
+
+fn reflection() -> Router {
+    let builder = || {
+        Builder::configure()
+            .include_reflection_service(false)
+            .register_encoded_file_descriptor_set(proto::DESCRIPTORS)
+            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+            .register_encoded_file_descriptor_set(tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET)
+            .register_encoded_file_descriptor_set(
+                tonic_reflection::pb::v1alpha::FILE_DESCRIPTOR_SET,
+            )
+    };
+    let v1 = builder().build_v1().expect("the descriptors are valid");
+    let v1alpha = builder().build_v1alpha().expect("the descriptors are valid");
+    mount(v1.max_decoding_message_size(REFLECTION_BYTES_MAX))
+        .merge(mount(v1alpha.max_decoding_message_size(REFLECTION_BYTES_MAX)))
+        .route_layer(from_fn(transport::count_stream))
+}
+
+fn mount<S>(server: S) -> Router
+where
+    S: Service<Request, Error = Infallible, Response: IntoResponse, Future: Send>,
+    S: NamedService + Clone + Send + Sync + 'static,
+{
+    Router::new().route_service(&format!("/{}/{{method}}", S::NAME), server)
+}

@@ -1,0 +1,196 @@
+//! `highwater.v1.Admin`.
+
+use std::collections::BTreeSet;
+
+use tonic::{Request, Status};
+
+use super::convert::{self, count, invalid, mode};
+use crate::broker::OffsetQuery;
+use crate::gateway::grpc::proto::admin_server::Admin;
+use crate::gateway::grpc::proto::config_resource::Resource;
+use crate::gateway::grpc::proto::list_offsets_request::Query;
+use crate::gateway::grpc::proto::*;
+use crate::gateway::grpc::transport::{Call, Encoded, Reply};
+use crate::gateway::service::admin::configs::{self, ConfigOwner};
+use crate::gateway::service::admin::topics::{self, TopicSpec, TopicSummary};
+use crate::gateway::service::admin::{cluster, offsets};
+use crate::gateway::service::error::ApiError;
+use crate::types::PartitionIndex;
+
+pub(in crate::gateway::grpc) struct AdminService;
+
+#[tonic::async_trait]
+impl Admin for AdminService {
+    async fn describe_cluster(
+        &self,
+        request: Request<Encoded<DescribeClusterRequest>>,
+    ) -> Reply<DescribeClusterResponse> {
+        let (call, _) = Call::unary(request).await?;
+        let cluster = cluster::describe(&call.session);
+        let brokers = cluster.brokers.into_iter();
+        let brokers = brokers.map(|it| Broker {
+            id: it.id,
+            host: it.host,
+            port: it.port.into(),
+            rack: it.rack,
+        });
+        let (cluster_id, controller_id) = (cluster.id, cluster.controller);
+        call.reply(DescribeClusterResponse {
+            cluster_id,
+            controller_id,
+            brokers: brokers.collect(),
+        })
+        .await
+    }
+
+    async fn list_topics(
+        &self,
+        request: Request<Encoded<ListTopicsRequest>>,
+    ) -> Reply<ListTopicsResponse> {
+        let (call, request) = Call::unary(request).await?;
+        let topics = topics::list(&call.session).await.into_iter();
+        let topics = topics.filter(|it| request.include_internal || !it.is_internal);
+        call.reply(ListTopicsResponse { topics: topics.map(Into::into).collect() }).await
+    }
+
+    async fn describe_topic(
+        &self,
+        request: Request<Encoded<DescribeTopicRequest>>,
+    ) -> Reply<DescribeTopicResponse> {
+        let (call, DescribeTopicRequest { topic }) = Call::unary(request).await?;
+        let summary = topics::summarize(&call.session, &topic)?;
+        let described = topics::describe(&call.session, &topic)?.partitions.into_iter();
+        let offsets = offsets::of_topic(&call.session, &topic).await?;
+        let partitions = described.zip(offsets).map(|(it, offsets)| Partition {
+            partition: it.partition,
+            leader: it.leader,
+            replicas: it.replicas,
+            in_sync_replicas: it.isr,
+            start_offset: offsets.start_offset,
+            end_offset: offsets.end_offset,
+            size_bytes: offsets.size_bytes,
+        });
+        let (topic, partitions) = (Some(summary.into()), partitions.collect());
+        call.reply(DescribeTopicResponse { topic, partitions }).await
+    }
+
+    async fn create_topic(
+        &self,
+        request: Request<Encoded<CreateTopicRequest>>,
+    ) -> Reply<CreateTopicResponse> {
+        let (call, request) = Call::unary(request).await?;
+        let replication_factor = request.replication_factor.map(i16::try_from).transpose();
+        let spec = TopicSpec {
+            name: request.topic,
+            partitions: request.partition_count,
+            replication_factor: replication_factor
+                .map_err(|_| invalid("replication_factor is out of range"))?,
+            assignments: Vec::new(),
+            configs: request.configs.into_iter().map(|(name, value)| (name, Some(value))).collect(),
+        };
+        match topics::create(&call.session, spec, mode(request.dry_run)).await {
+            Ok(topic) => call.reply(CreateTopicResponse { topic: Some(topic.into()) }).await,
+            Err(error) if error.error_code == topics::ALREADY_EXISTS => {
+                Err(Status::already_exists(error.message))
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    async fn delete_topic(
+        &self,
+        request: Request<Encoded<DeleteTopicRequest>>,
+    ) -> Reply<DeleteTopicResponse> {
+        let (call, request) = Call::unary(request).await?;
+        topics::delete(&call.session, &request.topic).await?;
+        call.reply(DeleteTopicResponse {}).await
+    }
+
+    async fn create_partitions(
+        &self,
+        request: Request<Encoded<CreatePartitionsRequest>>,
+    ) -> Reply<CreatePartitionsResponse> {
+        let (call, request) = Call::unary(request).await?;
+        topics::add_partitions(&call.session, &request.topic, request.partition_count).await?;
+        call.reply(CreatePartitionsResponse {}).await
+    }
+
+    async fn list_offsets(
+        &self,
+        request: Request<Encoded<ListOffsetsRequest>>,
+    ) -> Reply<ListOffsetsResponse> {
+        let (call, ListOffsetsRequest { topic, partitions, query }) = Call::unary(request).await?;
+        let query = match query.ok_or_else(|| invalid("give either boundary or timestamp"))? {
+            Query::Boundary(boundary) => convert::boundary(boundary)?,
+            Query::Timestamp(time) => OffsetQuery::At(convert::timestamp(time)?),
+        };
+        let selected = select(&topics::summarize(&call.session, &topic)?, partitions)?;
+        let asked: Vec<_> = selected.iter().map(|partition| (topic.as_str(), *partition)).collect();
+        let found = offsets::find(&call.session, &asked, query).await;
+        let offsets = selected.into_iter().zip(found).map(|(partition, found)| match found {
+            Ok(offset) => ListedOffset { partition, offset, error: None },
+            Err(error) => ListedOffset { partition, offset: None, error: Some((&error).into()) },
+        });
+        call.reply(ListOffsetsResponse { offsets: offsets.collect() }).await
+    }
+
+    async fn describe_configs(
+        &self,
+        request: Request<Encoded<DescribeConfigsRequest>>,
+    ) -> Reply<DescribeConfigsResponse> {
+        let (call, request) = Call::unary(request).await?;
+        let described = configs::describe(&call.session, &owner(request.resource)?)?;
+        let configs = described.into_iter().map(|it| Config {
+            name: it.name.into_owned(),
+            value: it.value,
+            source: configs::source_name(it.source).to_owned(),
+            read_only: it.read_only,
+            sensitive: it.sensitive,
+        });
+        call.reply(DescribeConfigsResponse { configs: configs.collect() }).await
+    }
+
+    async fn alter_configs(
+        &self,
+        request: Request<Encoded<AlterConfigsRequest>>,
+    ) -> Reply<AlterConfigsResponse> {
+        let (call, AlterConfigsRequest { resource, set, unset, dry_run }) =
+            Call::unary(request).await?;
+        let set = set.into_iter().map(|(name, value)| (name, Some(value)));
+        let changes = set.chain(unset.into_iter().map(|name| (name, None))).collect();
+        configs::alter(&call.session, &owner(resource)?, changes, mode(dry_run)).await?;
+        call.reply(AlterConfigsResponse {}).await
+    }
+}
+
+/// The given partitions, or all if none is given.
+fn select(topic: &TopicSummary, given: Vec<i32>) -> Result<BTreeSet<i32>, ApiError> {
+    let all = 0..count(topic.partitions);
+    if let Some(unknown) = given.iter().find(|partition| !all.contains(partition)) {
+        return Err(ApiError::unknown_partition(&topic.name, PartitionIndex::new(*unknown)));
+    }
+    Ok(if given.is_empty() { all.collect() } else { given.into_iter().collect() })
+}
+
+fn owner(resource: Option<ConfigResource>) -> Result<ConfigOwner, ApiError> {
+    Ok(
+        match resource.and_then(|it| it.resource).ok_or_else(|| invalid("resource is required"))? {
+            Resource::Topic(name) => ConfigOwner::Topic(name),
+            Resource::Group(name) => ConfigOwner::Group(name),
+            Resource::Broker(id) => ConfigOwner::Broker(id),
+            Resource::AllBrokers(_) => ConfigOwner::Cluster,
+        },
+    )
+}
+
+impl From<TopicSummary> for Topic {
+    fn from(topic: TopicSummary) -> Self {
+        Self {
+            name: topic.name,
+            id: topic.id,
+            internal: topic.is_internal,
+            partition_count: count(topic.partitions),
+            replication_factor: count(topic.replication_factor),
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! `highwater.v1.Consumer`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tonic::codegen::BoxStream;
+use tonic::{Request, Streaming};
+
+use super::convert::{self, invalid, limit_or};
+use super::membership;
+use crate::broker::OffsetQuery;
+use crate::broker::session::Session;
+use crate::gateway::grpc::proto::consumer_server::Consumer;
+use crate::gateway::grpc::proto::fetch_request::Start;
+use crate::gateway::grpc::proto::{ConsumeRequest, ConsumeResponse, FetchRequest, FetchResponse};
+use crate::gateway::grpc::transport::{Call, Encoded, Reply, StreamReply};
+use crate::gateway::service::consumer::Consumers;
+use crate::gateway::service::error::ApiError;
+use crate::gateway::service::read::{Position, Read, ReadOptions, find_offset, read};
+use crate::log::Isolation;
+use crate::types::{Offset, PartitionIndex};
+
+const FETCH_RECORDS_DEFAULT: usize = 500;
+const FETCH_BYTES_DEFAULT: usize = 1024 * 1024;
+
+pub(in crate::gateway::grpc) struct ConsumerService(pub(in crate::gateway::grpc) Arc<Consumers>);
+
+#[tonic::async_trait]
+impl Consumer for ConsumerService {
+    type ConsumeStream = BoxStream<Encoded<ConsumeResponse>>;
+
+    async fn fetch(&self, request: Request<Encoded<FetchRequest>>) -> Reply<FetchResponse> {
+        let (call, request) = Call::unary(request).await?;
+        let options = ReadOptions {
+            records_max: limit_or(FETCH_RECORDS_DEFAULT, request.max_records),
+            bytes_max: limit_or(FETCH_BYTES_DEFAULT, request.max_bytes),
+            wait: Duration::from_millis(request.max_wait_ms.into()),
+            isolation: convert::isolation(request.isolation)?,
+            filter: None,
+        };
+        let position = start(&call.session, &request, options.isolation).await?;
+        let partition = position.partition;
+        let Read { mut partitions, memory: _memory } =
+            read(&call.session, &[position], options, &call.context.stopping).await?;
+        let response = match partitions.remove(0) {
+            Ok(read) => FetchResponse {
+                records: convert::records(partition, read.records),
+                next_offset: read.next_offset.get(),
+                end_offset: Some(read.end_offset.get()),
+                error: None,
+            },
+            Err(error @ ApiError { next_offset: Some(next_offset), .. }) => {
+                FetchResponse { next_offset, error: Some((&error).into()), ..Default::default() }
+            }
+            Err(error) => return Err(error.into()),
+        };
+        call.reply(response).await
+    }
+
+    async fn consume(
+        &self,
+        request: Request<Streaming<Encoded<ConsumeRequest>>>,
+    ) -> StreamReply<ConsumeResponse> {
+        let consumers = Arc::clone(&self.0);
+        Call::stream(request, |call, inbox, outbox| membership::run(consumers, call, inbox, outbox))
+    }
+}
+
+async fn start(
+    session: &Session,
+    request: &FetchRequest,
+    isolation: Isolation,
+) -> Result<Position, ApiError> {
+    let (topic, partition) = (request.topic.as_str(), PartitionIndex::new(request.partition));
+    let find = |query| find_offset(session, topic, partition, query, isolation);
+    let offset = match request.start {
+        Some(Start::Offset(offset @ 0..)) => Offset::new(offset),
+        Some(Start::Offset(_)) => return Err(invalid("offset must not be negative")),
+        Some(Start::Timestamp(time)) => find(OffsetQuery::At(convert::timestamp(time)?)).await?,
+        Some(Start::Boundary(boundary)) => find(convert::boundary(boundary)?).await?,
+        None => find(OffsetQuery::Earliest).await?,
+    };
+    Ok(Position { topic: topic.into(), partition, offset })
+}

@@ -1,0 +1,126 @@
+//! Conversions between the messages of `common.proto` and the types of the services.
+
+use std::sync::Arc;
+
+use prost::Message;
+use tonic::Status;
+
+use crate::broker::OffsetQuery;
+use crate::broker::topics::Mode;
+use crate::gateway::grpc::proto;
+use crate::gateway::service::error::ApiError;
+use crate::gateway::service::produce::{RecordResult, Written};
+use crate::log::{Isolation, OwnedRecord};
+use crate::types::{Offset, PartitionIndex, Timestamp};
+
+/// The field number of `results`, in every response that has `RecordResult`s.
+const RESULTS: u32 = 1;
+
+/// The most that a `RecordResult` has, apart from an error message.
+const RESULT_BYTES_MAX: usize = 48;
+
+pub(super) const PAGE_SIZE_DEFAULT: usize = 100;
+
+impl From<&ApiError> for proto::Error {
+    fn from(error: &ApiError) -> Self {
+        let status = Status::from(error.clone());
+        let (code, message) = (status.code().into(), status.message().to_owned());
+        Self { code, message, retriable: error.is_retriable() }
+    }
+}
+
+pub(super) fn invalid(message: impl std::fmt::Display) -> ApiError {
+    ApiError::new(400, message)
+}
+
+/// Refuses a value of an enum that a later release may define.
+pub(super) fn known<T: TryFrom<i32>>(field: &str, value: i32) -> Result<T, ApiError> {
+    T::try_from(value).map_err(|_| invalid(format_args!("{field} has the unknown value {value}")))
+}
+
+/// A limit for which zero means the default.
+pub(super) fn limit_or(default: usize, limit: u32) -> usize {
+    if limit == 0 { default } else { limit as usize }
+}
+
+pub(super) fn page_token(token: String) -> Option<String> {
+    Some(token).filter(|token| !token.is_empty())
+}
+
+pub(super) fn position(at: proto::Position) -> Result<(PartitionIndex, Offset), ApiError> {
+    if at.partition < 0 || !(0..i64::MAX).contains(&at.offset) {
+        return Err(invalid("the partition or the offset of the position is out of range"));
+    }
+    Ok((PartitionIndex::new(at.partition), Offset::new(at.offset)))
+}
+
+pub(super) fn count(count: usize) -> i32 {
+    i32::try_from(count).unwrap_or(i32::MAX)
+}
+
+pub(super) fn mode(dry_run: bool) -> Mode {
+    if dry_run { Mode::ValidateOnly } else { Mode::Apply }
+}
+
+pub(super) fn isolation(value: i32) -> Result<Isolation, ApiError> {
+    Ok(match known("isolation", value)? {
+        proto::Isolation::Unspecified | proto::Isolation::ReadCommitted => Isolation::ReadCommitted,
+        proto::Isolation::ReadUncommitted => Isolation::ReadUncommitted,
+    })
+}
+
+pub(super) fn boundary(value: i32) -> Result<OffsetQuery, ApiError> {
+    match known("boundary", value)? {
+        proto::Boundary::Unspecified => Err(invalid("boundary must be earliest or latest")),
+        proto::Boundary::Earliest => Ok(OffsetQuery::Earliest),
+        proto::Boundary::Latest => Ok(OffsetQuery::Latest),
+    }
+}
+
+pub(super) fn timestamp(millis: i64) -> Result<Timestamp, ApiError> {
+    let timestamp = (millis >= 0).then(|| Timestamp::new(millis));
+    timestamp.ok_or_else(|| invalid("timestamp must not be negative"))
+}
+
+pub(super) fn record(partition: PartitionIndex, record: OwnedRecord) -> proto::Record {
+    let OwnedRecord { offset, timestamp, key, value, headers } = record;
+    let headers = headers.into_iter().map(|(key, value)| proto::Header { key, value }).collect();
+    let (partition, timestamp, offset) = (partition.get(), timestamp.get(), offset.get());
+    proto::Record { key, value, headers, partition, timestamp, offset }
+}
+
+pub(super) fn records(partition: PartitionIndex, records: Vec<OwnedRecord>) -> Vec<proto::Record> {
+    records.into_iter().map(|it| record(partition, it)).collect()
+}
+
+/// Returns a bound on the size of `response` with `results`, and a function that encodes it. The
+/// results are encoded one by one, so that they never exist as a list of messages.
+pub(super) fn with_results(
+    response: impl Message + 'static,
+    results: Vec<RecordResult>,
+) -> (usize, impl FnOnce() -> Vec<u8> + Send + 'static) {
+    let errors = results.iter().filter_map(|result| result.as_ref().err());
+    let bytes = response.encoded_len()
+        + results.len() * RESULT_BYTES_MAX
+        + errors.map(|error| error.message.len()).sum::<usize>();
+    let encode = move || {
+        let mut encoded = Vec::with_capacity(bytes);
+        for result in results {
+            let result = result.map_or_else(failed, written);
+            prost::encoding::message::encode(RESULTS, &result, &mut encoded);
+        }
+        encoded.extend(response.encode_to_vec());
+        encoded
+    };
+    (bytes, encode)
+}
+
+fn written(Written { partition, offset, timestamp }: Written) -> proto::RecordResult {
+    let (partition, offset, timestamp) = (partition.get(), offset.get(), timestamp.get());
+    proto::RecordResult { partition, offset, timestamp, error: None }
+}
+
+fn failed(error: Arc<ApiError>) -> proto::RecordResult {
+    let error = Some(Box::new(error.as_ref().into()));
+    proto::RecordResult { partition: -1, offset: -1, timestamp: -1, error }
+}

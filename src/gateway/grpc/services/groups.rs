@@ -1,0 +1,150 @@
+//! `highwater.v1.Groups`.
+
+use tonic::Request;
+
+use super::convert::{self, count, invalid, mode};
+use crate::broker::OffsetQuery;
+use crate::gateway::grpc::proto::groups_server::Groups;
+use crate::gateway::grpc::proto::reset_offsets_request::Target;
+use crate::gateway::grpc::proto::{
+    DeleteGroupRequest, DeleteGroupResponse, DescribeGroupRequest, DescribeGroupResponse, Group,
+    GroupPartition, ListGroupsRequest, ListGroupsResponse, Member, OffsetChange,
+    ResetOffsetsRequest, ResetOffsetsResponse, TopicPartition, TopicSelection,
+};
+use crate::gateway::grpc::transport::{Call, Encoded, Reply};
+use crate::gateway::service::admin::groups::{self, GroupListing, GroupMember};
+use crate::gateway::service::admin::lag::{self, PartitionLag};
+use crate::gateway::service::admin::reset::{OffsetReset, ResetTarget, TopicScope, reset_offsets};
+use crate::gateway::service::error::ApiError;
+
+/// The limit on each filter of a listing. There are fewer states and types.
+const FILTER_VALUES_MAX: usize = 16;
+
+pub(in crate::gateway::grpc) struct GroupsService;
+
+#[tonic::async_trait]
+impl Groups for GroupsService {
+    async fn list_groups(
+        &self,
+        request: Request<Encoded<ListGroupsRequest>>,
+    ) -> Reply<ListGroupsResponse> {
+        let (call, ListGroupsRequest { states, types }) = Call::unary(request).await?;
+        if states.len().max(types.len()) > FILTER_VALUES_MAX {
+            return Err(
+                invalid(format!("give at most {FILTER_VALUES_MAX} states and types")).into()
+            );
+        }
+        let admits = |filter: &[String], value: &str| {
+            filter.is_empty() || filter.iter().any(|it| it.eq_ignore_ascii_case(value))
+        };
+        let groups = groups::list(&call.session).await?.into_iter();
+        let groups = groups.filter(|it| admits(&states, it.state) && admits(&types, it.group_type));
+        call.reply(ListGroupsResponse { groups: groups.map(Into::into).collect() }).await
+    }
+
+    async fn describe_group(
+        &self,
+        request: Request<Encoded<DescribeGroupRequest>>,
+    ) -> Reply<DescribeGroupResponse> {
+        let (call, request) = Call::unary(request).await?;
+        let described = groups::describe(&call.session, &request.group).await?;
+        let partitions = lag::of_group(&call.session, &described).await?;
+        let group = Group {
+            name: described.id,
+            r#type: described.group_type.to_owned(),
+            protocol_type: described.protocol_type,
+            state: described.state,
+            member_count: count(described.members.len()),
+            lag: lag::total(&partitions),
+        };
+        let response = DescribeGroupResponse {
+            group: Some(group),
+            assignor: described.assignor,
+            members: described.members.into_iter().map(Into::into).collect(),
+            partitions: partitions.into_iter().map(Into::into).collect(),
+        };
+        call.reply(response).await
+    }
+
+    async fn reset_offsets(
+        &self,
+        request: Request<Encoded<ResetOffsetsRequest>>,
+    ) -> Reply<ResetOffsetsResponse> {
+        let (call, ResetOffsetsRequest { group, topics, target, dry_run }) =
+            Call::unary(request).await?;
+        let (scopes, target) = (scopes(topics), reset_target(target)?);
+        let changes = reset_offsets(&call.session, &group, scopes, target, mode(dry_run)).await?;
+        call.reply(changes.into()).await
+    }
+
+    async fn delete_group(
+        &self,
+        request: Request<Encoded<DeleteGroupRequest>>,
+    ) -> Reply<DeleteGroupResponse> {
+        let (call, request) = Call::unary(request).await?;
+        groups::delete(&call.session, &request.group).await?;
+        call.reply(DeleteGroupResponse {}).await
+    }
+}
+
+pub(super) fn scopes(topics: Vec<TopicSelection>) -> Vec<TopicScope> {
+    let scope = |TopicSelection { topic, partitions }| TopicScope {
+        topic,
+        partitions: Some(partitions).filter(|partitions| !partitions.is_empty()),
+    };
+    topics.into_iter().map(scope).collect()
+}
+
+pub(super) fn reset_target(target: Option<Target>) -> Result<ResetTarget, ApiError> {
+    Ok(
+        match target.ok_or_else(|| invalid("give one of boundary, offset, shift and timestamp"))? {
+            Target::Boundary(boundary) => match convert::boundary(boundary)? {
+                OffsetQuery::Earliest => ResetTarget::Earliest,
+                _ => ResetTarget::Latest,
+            },
+            Target::Offset(offset) => ResetTarget::Offset(offset),
+            Target::Shift(shift) => ResetTarget::Shift(shift),
+            Target::Timestamp(time) => ResetTarget::Timestamp(convert::timestamp(time)?.get()),
+        },
+    )
+}
+
+impl From<GroupListing> for Group {
+    fn from(group: GroupListing) -> Self {
+        Self {
+            name: group.id,
+            r#type: group.group_type.to_owned(),
+            protocol_type: group.protocol_type,
+            state: group.state.to_owned(),
+            member_count: count(group.members),
+            lag: group.lag,
+        }
+    }
+}
+
+impl From<GroupMember> for Member {
+    fn from(member: GroupMember) -> Self {
+        let GroupMember { member_id, instance_id, client_id, client_host, assignment, .. } = member;
+        let assignment = assignment.into_iter();
+        let assignment =
+            assignment.map(|it| TopicPartition { topic: it.topic, partition: it.partition });
+        Self { member_id, instance_id, client_id, client_host, assignment: assignment.collect() }
+    }
+}
+
+impl From<PartitionLag> for GroupPartition {
+    fn from(it: PartitionLag) -> Self {
+        let PartitionLag { topic, partition, committed_offset, end_offset, lag, member_id } = it;
+        Self { topic, partition, committed_offset, end_offset, lag, member_id }
+    }
+}
+
+impl From<Vec<OffsetReset>> for ResetOffsetsResponse {
+    fn from(resets: Vec<OffsetReset>) -> Self {
+        let change =
+            |OffsetReset { topic, partition, committed_offset, new_offset, warning, .. }| {
+                OffsetChange { topic, partition, old_offset: committed_offset, new_offset, warning }
+            };
+        Self { partitions: resets.into_iter().map(change).collect() }
+    }
+}

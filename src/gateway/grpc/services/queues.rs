@@ -1,0 +1,118 @@
+//! `highwater.v1.Queues`.
+
+use std::time::Duration;
+
+use tonic::codegen::BoxStream;
+use tonic::{Request, Streaming};
+
+use super::convert::{limit_or, mode};
+use super::groups::{reset_target, scopes};
+use super::receiving;
+use crate::gateway::grpc::proto::queues_server::Queues;
+use crate::gateway::grpc::proto::{
+    self, AcknowledgeRequest, AcknowledgeResponse, DeleteQueueRequest, DeleteQueueResponse,
+    DescribeQueueRequest, DescribeQueueResponse, ListQueuesRequest, ListQueuesResponse,
+    ReceiveRequest, ReceiveResponse, ReceiveStreamRequest, ReceiveStreamResponse,
+    ResetOffsetsRequest, ResetOffsetsResponse,
+};
+use crate::gateway::grpc::transport::{Call, Encoded, Reply, StreamReply};
+use crate::gateway::service::queue::describe::{self, Queue};
+use crate::gateway::service::queue::{Receive, Received, change};
+
+/// Well below the 4 MiB that gRPC clients accept by default.
+const RECEIVE_BYTES_MAX: usize = 1024 * 1024;
+
+pub(in crate::gateway::grpc) struct QueuesService;
+
+#[tonic::async_trait]
+impl Queues for QueuesService {
+    type ReceiveStreamStream = BoxStream<Encoded<ReceiveStreamResponse>>;
+
+    async fn receive(&self, request: Request<Encoded<ReceiveRequest>>) -> Reply<ReceiveResponse> {
+        let (call, request) = Call::unary(request).await?;
+        let receive = Receive {
+            group: request.group,
+            topics: request.topics,
+            receiver: None,
+            records_max: limit_or(1, request.max_records),
+            bytes_max: RECEIVE_BYTES_MAX,
+            wait: Duration::from_millis(request.max_wait_ms.into()),
+        };
+        let Received { deliveries, memory: _memory } =
+            call.context.receivers.receive(&call.session, receive).await?;
+        call.reply(deliveries.into()).await
+    }
+
+    async fn acknowledge(
+        &self,
+        request: Request<Encoded<AcknowledgeRequest>>,
+    ) -> Reply<AcknowledgeResponse> {
+        let (call, AcknowledgeRequest { group, acknowledgements }) = Call::unary(request).await?;
+        let response = receiving::acknowledge(&call, &group, acknowledgements).await?;
+        call.reply(response).await
+    }
+
+    async fn receive_stream(
+        &self,
+        request: Request<Streaming<Encoded<ReceiveStreamRequest>>>,
+    ) -> StreamReply<ReceiveStreamResponse> {
+        Call::stream(request, receiving::run)
+    }
+
+    async fn list_queues(
+        &self,
+        request: Request<Encoded<ListQueuesRequest>>,
+    ) -> Reply<ListQueuesResponse> {
+        let (call, _) = Call::unary(request).await?;
+        let queues = describe::list(&call.session).await?.into_iter().map(Into::into).collect();
+        call.reply(ListQueuesResponse { queues }).await
+    }
+
+    async fn describe_queue(
+        &self,
+        request: Request<Encoded<DescribeQueueRequest>>,
+    ) -> Reply<DescribeQueueResponse> {
+        let (call, request) = Call::unary(request).await?;
+        let queue = describe::describe(&call.session, &request.group).await?;
+        call.reply(DescribeQueueResponse { queue: Some(queue.into()) }).await
+    }
+
+    async fn reset_queue(
+        &self,
+        request: Request<Encoded<ResetOffsetsRequest>>,
+    ) -> Reply<ResetOffsetsResponse> {
+        let (call, ResetOffsetsRequest { group, topics, target, dry_run }) =
+            Call::unary(request).await?;
+        let (session, receivers) = (&call.session, &call.context.receivers);
+        let (scopes, target) = (scopes(topics), reset_target(target)?);
+        let changes =
+            change::reset(session, receivers, &group, scopes, target, mode(dry_run)).await?;
+        call.reply(changes.into()).await
+    }
+
+    async fn delete_queue(
+        &self,
+        request: Request<Encoded<DeleteQueueRequest>>,
+    ) -> Reply<DeleteQueueResponse> {
+        let (call, DeleteQueueRequest { group, topic }) = Call::unary(request).await?;
+        change::delete(&call.session, &call.context.receivers, &group, topic.as_deref()).await?;
+        call.reply(DeleteQueueResponse {}).await
+    }
+}
+
+impl From<Queue> for proto::Queue {
+    fn from(Queue { group, state, dead_letter_topic, members, partitions }: Queue) -> Self {
+        let partitions = partitions.into_iter().map(|it| proto::QueuePartition {
+            topic: it.topic,
+            partition: it.partition,
+            start_offset: it.start_offset,
+            end_offset: it.end_offset,
+            lag: it.lag,
+            in_flight: it.in_flight,
+            in_backoff: it.in_backoff,
+            awaiting_dead_letter: it.awaiting_dead_letter,
+        });
+        let members = members.into_iter().map(Into::into).collect();
+        Self { group, state, dead_letter_topic, members, partitions: partitions.collect() }
+    }
+}

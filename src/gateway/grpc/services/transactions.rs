@@ -1,0 +1,101 @@
+//! `highwater.v1.Transactions`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tonic::Request;
+
+use super::convert::{invalid, with_results};
+use crate::gateway::grpc::proto::{
+    self, BeginRequest, BeginResponse, CommitRequest, CommitResponse, GetTransactionRequest,
+    GetTransactionResponse, RollbackRequest, RollbackResponse, SendRequest, SendResponse,
+    TransactionState, transactions_server,
+};
+use crate::gateway::grpc::transport::{Call, Encoded, Reply};
+use crate::gateway::service::produce::NewRecord;
+use crate::gateway::service::transactions::{
+    Begin, CheckBack, Sent, State, Status, TopicRecord, Transactions,
+};
+
+pub(in crate::gateway::grpc) struct TransactionsService(
+    pub(in crate::gateway::grpc) Arc<Transactions>,
+);
+
+#[tonic::async_trait]
+impl transactions_server::Transactions for TransactionsService {
+    async fn begin(&self, request: Request<Encoded<BeginRequest>>) -> Reply<BeginResponse> {
+        let (call, request) = Call::unary_with_records(request).await?;
+        let (request, records, _memory) = request.into_owned(&call.session).await?;
+        let millis = |millis: u32| Duration::from_millis(millis.into());
+        let check = request.check_back.map(|it| CheckBack {
+            url: it.url,
+            interval: it.interval_ms.map(millis),
+            checks_max: it.max_checks,
+        });
+        let begin = Begin { id: request.id, timeout: request.timeout_ms.map(millis), check };
+        let Sent { status, written } =
+            self.0.begin(&call.session, begin, of_topic(request.topic, records)).await?;
+        let response = BeginResponse { results: Vec::new(), transaction: Some(status.into()) };
+        let (bytes, encode) = with_results(response, written.into_iter().map(Ok).collect());
+        call.reply_with(bytes, encode).await
+    }
+
+    async fn send(&self, request: Request<Encoded<SendRequest>>) -> Reply<SendResponse> {
+        let (call, request) = Call::unary_with_records(request).await?;
+        let (request, records, _memory) = request.into_owned(&call.session).await?;
+        if records.is_empty() {
+            return Err(invalid("records must not be empty").into());
+        }
+        let Sent { status, written } =
+            self.0.send(&call.session, &request.id, of_topic(request.topic, records)).await?;
+        let response = SendResponse { results: Vec::new(), transaction: Some(status.into()) };
+        let (bytes, encode) = with_results(response, written.into_iter().map(Ok).collect());
+        call.reply_with(bytes, encode).await
+    }
+
+    async fn commit(&self, request: Request<Encoded<CommitRequest>>) -> Reply<CommitResponse> {
+        let (call, request) = Call::unary(request).await?;
+        let status = self.0.commit(&call.session, &request.id).await?;
+        call.reply(CommitResponse { transaction: Some(status.into()) }).await
+    }
+
+    async fn rollback(
+        &self,
+        request: Request<Encoded<RollbackRequest>>,
+    ) -> Reply<RollbackResponse> {
+        let (call, request) = Call::unary(request).await?;
+        let status = self.0.roll_back(&call.session, &request.id).await?;
+        call.reply(RollbackResponse { transaction: Some(status.into()) }).await
+    }
+
+    async fn get_transaction(
+        &self,
+        request: Request<Encoded<GetTransactionRequest>>,
+    ) -> Reply<GetTransactionResponse> {
+        let (call, request) = Call::unary(request).await?;
+        let status = self.0.status(&call.session, &request.id).await?;
+        call.reply(GetTransactionResponse { transaction: Some(status.into()) }).await
+    }
+}
+
+fn of_topic(topic: String, records: Vec<NewRecord>) -> Vec<TopicRecord> {
+    let topic: Arc<str> = topic.into();
+    records.into_iter().map(|record| TopicRecord { topic: Arc::clone(&topic), record }).collect()
+}
+
+impl From<Status> for proto::Transaction {
+    fn from(status: Status) -> Self {
+        let state = match status.state {
+            State::Open => TransactionState::Open,
+            State::Committed => TransactionState::Committed,
+            State::RolledBack => TransactionState::RolledBack,
+        };
+        Self {
+            id: status.id,
+            state: state.into(),
+            record_count: status.progress.map(|it| it.records),
+            check_count: status.progress.map(|it| it.checks),
+            expires_at: status.progress.map(|it| it.deadline.get()),
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! Watches the body of a request on its way to tonic, which would buffer it without a time limit
+//! and outside the memory budget.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use bytes::Bytes;
+use futures_util::stream::try_unfold;
+use http_body_util::BodyExt as _;
+use tonic::Status;
+
+use super::{Call, reserve_growth};
+use crate::env::{BytePermit, Pool};
+
+/// The time allowed for the request of a unary call, and for a started message of a stream.
+const MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A stream whose buffers exceed this size is ended if it has sent nothing for [`IDLE_TIME`] and
+/// others are waiting for memory.
+const IDLE_BUFFER_BYTES_MAX: usize = 512 * 1024;
+const IDLE_TIME: Duration = Duration::from_secs(1);
+
+/// The compression flag and the length in front of each message.
+const PREFIX_BYTES: usize = 5;
+
+pub(super) struct Inbound {
+    body: Body,
+    call: Call,
+    /// Received and not yet passed on.
+    rest: Bytes,
+    framing: Framing,
+    /// For tonic's receive buffer.
+    memory: BytePermit,
+    /// The time spent waiting for the client, as opposed to the handler, in this message.
+    waited: Duration,
+}
+
+/// The position in the current message.
+#[derive(Debug, Default)]
+pub(super) struct Framing {
+    prefix: [u8; PREFIX_BYTES],
+    /// Including the prefix. Zero between messages.
+    received: usize,
+}
+
+impl Inbound {
+    pub(super) fn wrap(body: Body, call: Call) -> Body {
+        let memory = call.session.memory_pool(Pool::Requests).empty_permit();
+        let (rest, framing, waited) = (Bytes::new(), Framing::default(), Duration::ZERO);
+        let inbound = Self { body, call, rest, framing, memory, waited };
+        Body::from_stream(try_unfold(inbound, async |mut inbound| {
+            Ok::<_, Status>(inbound.next().await?.map(|chunk| (chunk, inbound)))
+        }))
+    }
+
+    /// Returns the next bytes, all of one message, so that tonic never buffers more than one.
+    async fn next(&mut self) -> Result<Option<Bytes>, Status> {
+        while self.rest.is_empty() {
+            let Some(chunk) = self.receive().await? else { return Ok(None) };
+            self.rest = chunk;
+        }
+        let buffered = self.framing.received;
+        let used = self.framing.advance(&self.rest, self.call.context.request_bytes_max)?;
+        let growth = reserve_growth(&self.call.session, self.memory.bytes(), buffered + used);
+        if let Some(_growth) = growth.await? {
+            self.memory.resize(buffered + used);
+        }
+        Ok(Some(self.rest.split_to(used)))
+    }
+
+    async fn receive(&mut self) -> Result<Option<Bytes>, Status> {
+        let (call, clock) = (&self.call, self.call.session.clock());
+        let frame = if call.held.stream.get().is_some() && self.framing.received == 0 {
+            self.waited = Duration::ZERO;
+            tokio::select! {
+                biased;
+                () = call.context.stopping.requested() => return Err(super::call::stopping()),
+                frame = self.body.frame() => frame,
+                status = evicted(call, self.memory.bytes()) => return Err(status),
+            }
+        } else {
+            let (start, left) = (clock.monotonic(), MESSAGE_TIMEOUT.saturating_sub(self.waited));
+            let frame = clock.timeout(left, self.body.frame()).await;
+            self.waited += clock.monotonic().saturating_sub(start);
+            frame.map_err(|_| Status::deadline_exceeded("the message did not arrive in time"))?
+        };
+        // tonic would take the code CANCELLED for the end of the requests.
+        let broken = |error| Status::aborted(format!("the request is incomplete: {error}"));
+        Ok(frame.transpose().map_err(broken)?.and_then(|frame| frame.into_data().ok()))
+    }
+}
+
+/// Completes when a stream that waits for a request must free its buffers.
+async fn evicted(call: &Call, receive_buffer_bytes: usize) -> Status {
+    let pool = call.session.memory_pool(Pool::Requests);
+    loop {
+        call.session.clock().sleep(IDLE_TIME).await;
+        pool.wait_for_waiter().await;
+        if receive_buffer_bytes + call.held.send_buffer.lock().bytes() > IDLE_BUFFER_BYTES_MAX {
+            return Status::unavailable(
+                "the stream is idle and its memory is needed (highwater.memory.bytes); open a new one",
+            );
+        }
+    }
+}
+
+impl Framing {
+    /// Returns how many of `bytes` belong to the current message, and moves past them.
+    pub(super) fn advance(&mut self, bytes: &[u8], bytes_max: usize) -> Result<usize, Status> {
+        let start = self.received;
+        if let Some(missing) = self.prefix.get_mut(start..) {
+            let count = missing.len().min(bytes.len());
+            missing[..count].copy_from_slice(&bytes[..count]);
+        }
+        if start + bytes.len() < PREFIX_BYTES {
+            self.received += bytes.len();
+            return Ok(bytes.len());
+        }
+        let [_, length @ ..] = self.prefix;
+        let length = u32::from_be_bytes(length) as usize;
+        if length > bytes_max {
+            return Err(Status::resource_exhausted(format!(
+                "the message has {length} bytes, and highwater.gateway.request.max.bytes allows \
+                 {bytes_max}"
+            )));
+        }
+        let missing = PREFIX_BYTES + length - start;
+        self.received = if bytes.len() < missing { start + bytes.len() } else { 0 };
+        Ok(missing.min(bytes.len()))
+    }
+}

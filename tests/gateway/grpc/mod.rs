@@ -1,0 +1,16 @@
+//! The limits and the access control of the gRPC API. `compat/gateway-grpc` tests its methods with
+//! real clients.
+
+mod call;
+mod limits;
+mod rights;
+mod streams;
+
+use serde_json::{Value, json};
+
+use crate::client::base64;
+
+/// A request to produce one record of this size to the topic `t`.
+fn one_record(bytes: usize) -> Value {
+    json!({ "topic": "t", "records": [{ "value": base64(vec![0; bytes]) }] })
+}
