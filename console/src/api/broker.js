@@ -8,6 +8,7 @@ import { path, request } from "./http.js";
  * @property {string} cluster_id
  * @property {number} node_id
  * @property {string} address
+ * @property {number} now_ms
  * @property {number} uptime_ms
  * @property {string} principal
  * @property {boolean} acls_enabled
@@ -26,6 +27,8 @@ import { path, request } from "./http.js";
  * @property {Int64} records_in
  * @property {Int64} bytes_in
  * @property {Int64} bytes_out
+ * @property {Int64} produce_requests
+ * @property {Int64} fetch_requests
  * @property {number} cpu_seconds
  * @property {Disk[]} disks
  * @property {{ limit_bytes: number, used_bytes: number, resident_bytes: number | null }} memory

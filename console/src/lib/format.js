@@ -32,7 +32,7 @@ export function compact(value) {
 }
 
 /**
- * @param {Int64} value
+ * @param {Int64 | null} value
  * @param {string} noun in the singular
  */
 export function count(value, noun) {

@@ -57,7 +57,9 @@ export class Live {
     if (this.#signal.aborted || generation !== this.#generation) return;
     this.#error = result.status === "rejected" ? result.reason : undefined;
     if (result.status === "fulfilled") this.#loaded = { value: result.value };
-    if (this.#intervalMs) {
+    // Repeating a refused request would fill the audit log, or keep asking for a password.
+    const isRefused = this.#error instanceof ApiError && [401, 403].includes(this.#error.status);
+    if (this.#intervalMs && !isRefused) {
       const pause = Math.max(this.#intervalMs, (performance.now() - started) * PAUSE_FACTOR);
       this.#timer = setTimeout(this.#poll, Math.min(pause, 60_000));
     }

@@ -17,14 +17,20 @@ export function charts(signal) {
       In: rate((it) => it.bytes_in),
       Out: rate((it) => it.bytes_out),
     }),
-    chart("Records", (it) => `${compact(it)}/s`, 1000, { In: rate((it) => it.records_in) }),
+    chart("Records", perSecond, 1000, { In: rate((it) => it.records_in) }),
+    chart("Requests", perSecond, 1000, {
+      Produce: rate((it) => it.produce_requests),
+      Fetch: rate((it) => it.fetch_requests),
+    }),
     chart("Produce latency", microseconds, 1000, percentiles("produce")),
     chart("Fsync latency", microseconds, 1000, percentiles("fsync")),
+    chart("Connections", compact, 1000, { Open: ({ stats }) => stats.connections }),
+    chart("CPU", percent, 1000, { "Of one core": rate((it) => it.cpu_seconds * 100) }),
     chart("Memory", bytes, 1024, {
       Resident: ({ stats }) => stats.memory.resident_bytes,
       Budget: ({ stats }) => stats.memory.used_bytes,
     }),
-    chart("Fullest disk", (it) => `${compact(it)}%`, 1000, {
+    chart("Fullest disk", percent, 1000, {
       Used: ({ stats }) => diskPercent(stats),
     }),
   ];
@@ -61,7 +67,7 @@ function points(measures) {
 function rate(counter) {
   return (now, before) => {
     if (!before) return null;
-    const growth = Number(BigInt(counter(now.stats)) - BigInt(counter(before.stats)));
+    const growth = Number(counter(now.stats)) - Number(counter(before.stats));
     return growth < 0 ? null : (growth * 1000) / (now.uptimeMs - before.uptimeMs);
   };
 }
@@ -82,6 +88,16 @@ function percentiles(name) {
 function diskPercent({ disks }) {
   const used = disks.map((disk) => 100 - (100 * disk.available_bytes) / (disk.total_bytes || 1));
   return used.length > 0 ? Math.max(...used) : null;
+}
+
+/** @param {number} value */
+function perSecond(value) {
+  return `${compact(value)}/s`;
+}
+
+/** @param {number} value */
+function percent(value) {
+  return `${compact(value)}%`;
 }
 
 /** @param {number} value */

@@ -2,7 +2,7 @@
 /** @import { Visit } from "../../lib/location.js" */
 import { brokerConfigs } from "../../api/broker.js";
 import { h } from "../../lib/dom.js";
-import { bytes, duration, integer } from "../../lib/format.js";
+import { bytes, dateTime, duration, integer } from "../../lib/format.js";
 import { href } from "../../lib/location.js";
 import { configTable } from "../../ui/configs.js";
 import { code, facts, header, meter, notice, section, stats, tabs } from "../../ui/parts.js";
@@ -38,7 +38,6 @@ function summary({ health, uptime_ms, topics, partitions, stats: counters, addre
       "Topics, with internal": integer(topics),
       Partitions: integer(partitions),
       "Offline partitions": integer(counters?.offline_partitions),
-      Connections: integer(counters?.connections),
     }),
     health.problems.map((text) => notice("danger", text)),
     health.notes.map((text) => notice("warning", text)),
@@ -61,12 +60,13 @@ function metrics(first, signal) {
 }
 
 /** @param {Overview} overview */
-function identity({ cluster_id, node_id, address, stats, acls_enabled }) {
+function identity({ cluster_id, node_id, address, stats, acls_enabled, now_ms }) {
   const values = facts({
     "Bootstrap server": code(address),
     ...(stats && { Listeners: code(stats.listeners.join(", ")) }),
     "Cluster id": code(cluster_id),
     "Node id": node_id,
+    Clock: dateTime(now_ms).slice(0, 19),
     ACLs: acls_enabled ? "Enforced" : "Off",
   });
   return h("div", { class: "card padded" }, section("Broker", values));

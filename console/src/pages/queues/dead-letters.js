@@ -1,10 +1,9 @@
 /** @import { DeadLetter, Queue, Redrive } from "../../api/queues.js" */
 /** @import { Tone } from "../../ui/parts.js" */
 /** @import { Column } from "../../ui/table.js" */
-import { ApiError } from "../../api/http.js";
 import { alterQueue, listDeadLetters, purge, redrive } from "../../api/queues.js";
 import { PREVIEW_BYTES } from "../../api/records.js";
-import { createTopic } from "../../api/topics.js";
+import { createTopic, listTopics } from "../../api/topics.js";
 import { h } from "../../lib/dom.js";
 import { count, dateTime, words } from "../../lib/format.js";
 import { navigate } from "../../lib/location.js";
@@ -163,9 +162,10 @@ function openEnable(group) {
     submit: "Turn on",
     async action() {
       const name = topic.control.value;
-      await createTopic(name, undefined, [["errors.deadletterqueue.group.enable", "true"]]).catch(
-        unlessExists,
-      );
+      const { topics } = await listTopics({ search: name });
+      if (!topics.some((it) => it.name === name)) {
+        await createTopic(name, undefined, [["errors.deadletterqueue.group.enable", "true"]]);
+      }
       await alterQueue(group, {
         "errors.deadletterqueue.topic.name": name,
         "errors.deadletterqueue.copy.record.enable": "true",
@@ -174,9 +174,4 @@ function openEnable(group) {
     },
     done: () => navigate(location.hash),
   });
-}
-
-/** @param {unknown} error */
-function unlessExists(error) {
-  if (!(error instanceof ApiError && /already exists/.test(error.message))) throw error;
 }

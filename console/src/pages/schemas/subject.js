@@ -8,7 +8,7 @@ import {
   listVersions,
 } from "../../api/schemas.js";
 import { h } from "../../lib/dom.js";
-import { UNKNOWN } from "../../lib/format.js";
+
 import { isJson } from "../../lib/json.js";
 import { href, navigate } from "../../lib/location.js";
 import { copyButton, diffBlock, jsonBlock, textBlock } from "../../ui/code.js";
@@ -41,7 +41,7 @@ export function subjectPage(name, { query, signal }) {
       Format: formatOf(subject.shown),
       Versions: subject.versions.length,
       "Schema id": subject.shown.id,
-      Compatibility: settings.render((it) => it.compatibility ?? UNKNOWN),
+      Compatibility: settings.render((it) => it.compatibility),
       Mode: settings.render((it) => it.mode),
     }),
     schemaSection(subject),

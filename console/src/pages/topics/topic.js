@@ -1,7 +1,7 @@
 /** @import { Topic } from "../../api/topics.js" */
 /** @import { Visit } from "../../lib/location.js" */
 import { deleteTopic, getTopic, topicConfigs } from "../../api/topics.js";
-import { bytes, count, integer } from "../../lib/format.js";
+import { bytes, count } from "../../lib/format.js";
 import { href, navigate } from "../../lib/location.js";
 import { configTable } from "../../ui/configs.js";
 import { confirm } from "../../ui/dialog.js";
@@ -30,8 +30,7 @@ export function topicPage(name, visit) {
       button("Produce", () => openProduce(name, produced), { kind: "primary", icon: "plus" }),
   ]);
   const about = live.render(({ partitions, records, size_bytes }) => {
-    const recordCount = records === null ? `${integer(records)} records` : count(records, "record");
-    return `${count(partitions.length, "partition")} · ${recordCount} · ${bytes(size_bytes)}`;
+    return `${count(partitions.length, "partition")} · ${count(records, "record")} · ${bytes(size_bytes)}`;
   });
   /** @param {Topic} topic */
   const content = (topic) =>

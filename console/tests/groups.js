@@ -1,0 +1,73 @@
+import assert from "node:assert/strict";
+import { MARKUP, suite } from "./support/suite.js";
+
+/** A browser would resolve `..` in a path, and the rest needs escaping. */
+const AWKWARD = ["..", `a/b?c#d% ${MARKUP}`];
+
+/** @param {import("./support/broker.js").Broker} broker */
+async function prepare(broker) {
+  await broker.produce(
+    "orders",
+    Array.from({ length: 10 }, (_, it) => ({ value: `${it}` })),
+  );
+  const ids = ["billing", ...AWKWARD];
+  await Promise.all(ids.map((id) => broker.cli("consume", "orders", "--group", id, "--max", "4")));
+}
+
+suite("groups", { options: ["--topic", "orders"], prepare }, (test) => {
+  test("show their lag, and are reset after a preview", async (ui, broker) => {
+    await ui.visit("groups/billing");
+    await ui.column("Lag", ["6"]);
+    await ui.sees("Lag 6", ui.main.getByRole("figure"));
+    await ui.press("Reset offsets");
+    await ui.column("Effect", ["Repeats 4"], ui.dialog);
+    await ui.enter({ "Reset to": "Shift by", Records: "5" });
+    await ui.column("Effect", ["Skips 5"], ui.dialog);
+    assert.equal((await broker.request("GET", "/api/v1/groups/billing")).lag, 6);
+    await ui.submit("Reset");
+    await ui.column("Lag", ["1"]);
+    assert.equal(await broker.cli("consume", "orders", "--group", "billing", "--max", "1"), "9\n");
+  });
+
+  test("can have any id", async (ui, broker) => {
+    ui.expectRefusals(404);
+    for (const id of AWKWARD) {
+      await ui.visit("groups");
+      await ui.main.getByRole("link", { name: id, exact: true }).click();
+      await ui.column("Committed offset", ["4"]);
+      assert.equal(await ui.main.getByRole("heading", { level: 1 }).textContent(), id);
+      await ui.press("Delete");
+      await ui.submit("Delete");
+    }
+    await ui.column("Group", ["billing"]);
+    assert.doesNotMatch(await broker.cli("group", "list"), /\.\.|img/);
+  });
+
+  test("do not round 64-bit offsets", async (ui) => {
+    await ui.visit("groups/billing");
+    await ui.press("Reset offsets");
+    const sent = ui.page.waitForRequest(
+      (it) => it.postData()?.includes('"value":9007199254740993,') ?? false,
+    );
+    await ui.enter({ "Reset to": "An offset", Offset: "9007199254740993" });
+    await sent;
+
+    // No log is that long, so the response is edited.
+    await ui.page.route("**/api/v1/groups/-?*", async (route) => {
+      const text = await (await route.fetch()).text();
+      await route.fulfill({
+        body: text.replace('"end_offset":10', '"end_offset":9223372036854775807'),
+      });
+    });
+    await ui.visit("groups/billing");
+    await ui.column("End offset", ["9,223,372,036,854,775,807"]);
+    await ui.page.unrouteAll({ behavior: "wait" });
+  });
+
+  test("forget a topic", async (ui) => {
+    await ui.visit("groups/billing");
+    await ui.press("Delete a topic's offsets");
+    await ui.submit("Delete");
+    await ui.sees("No offsets");
+  });
+});

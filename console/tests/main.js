@@ -1,0 +1,11 @@
+// All tests run in one process, so that they share a browser. `compat/console` runs this file.
+
+import "./lib.js";
+import "./pages.js";
+import "./topics.js";
+import "./messages.js";
+import "./groups.js";
+import "./delivery.js";
+import "./schemas.js";
+import "./security.js";
+import "./large.js";

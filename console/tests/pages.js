@@ -1,0 +1,100 @@
+// What holds for all pages.
+
+import assert from "node:assert/strict";
+import { OPTIONS, PAGES, populate } from "./support/example.js";
+import { suite } from "./support/suite.js";
+
+suite("every page", { options: OPTIONS, prepare: populate }, (test) => {
+  test("shows its data, fits a narrow screen and names its controls", async (ui) => {
+    await ui.page.setViewportSize({ width: 360, height: 720 });
+    for (const [path, text] of Object.entries(PAGES)) {
+      await ui.visit(path);
+      await ui.sees(text);
+      const faults = await ui.page.evaluate(() => {
+        const controls = [...document.querySelectorAll("button, input, select, a")];
+        const unnamed = controls.filter((it) => {
+          const label = "labels" in it && it.labels instanceof NodeList && it.labels.length > 0;
+          return !(label || it.ariaLabel || it.textContent);
+        });
+        const overflow = document.documentElement.scrollWidth - innerWidth;
+        const leaks = /undefined|NaN|\[object/.exec(document.body.textContent);
+        return { unnamed: unnamed.map((it) => it.outerHTML), overflow, leaks };
+      });
+      assert.deepEqual(faults, { unnamed: [], overflow: 0, leaks: null }, path);
+    }
+    await ui.page.setViewportSize({ width: 1280, height: 720 });
+  });
+
+  test("can be reached by keyboard", async (ui) => {
+    const { keyboard } = ui.page;
+    await keyboard.press("Control+k");
+    await keyboard.type("bill");
+    await keyboard.press("Enter");
+    await ui.main.getByRole("heading", { name: "billing" }).waitFor();
+
+    await ui.visit("topics");
+    await keyboard.press("/");
+    await keyboard.type("paym");
+    await ui.column("Name", ["payments"]);
+    const create = ui.main.getByRole("button", { name: "Create topic" });
+    await keyboard.press("Shift+Tab");
+    await keyboard.press("Enter");
+    await ui.dialog.locator("input:focus").waitFor();
+    await keyboard.press("Escape");
+    await create.and(ui.page.locator(":focus")).waitFor();
+  });
+
+  test("follows the system's theme until the user chooses one", async (ui) => {
+    const isDark = async () => {
+      const color = await ui.page.evaluate(
+        () => getComputedStyle(document.documentElement).backgroundColor,
+      );
+      return Number(/\d+/.exec(color)) < 128;
+    };
+    assert.equal(await isDark(), false);
+    await ui.page.emulateMedia({ colorScheme: "dark" });
+    assert.equal(await isDark(), true);
+    await ui.press("Switch between light and dark", ui.page.locator("aside"));
+    await ui.page.reload();
+    assert.equal(await isDark(), false);
+  });
+
+  test("cannot parse a string as markup", async (ui) => {
+    const parse = () => new DOMParser().parseFromString("<p>", "text/html");
+    await assert.rejects(ui.page.evaluate(parse), /TrustedHTML/);
+    ui.forgetProblems();
+  });
+});
+
+suite("a new broker", {}, (test) => {
+  test("says on each page how to begin", async (ui) => {
+    await ui.sees("The broker has no topics yet");
+    const advice = {
+      topics: "highwater topic create",
+      groups: "highwater consume",
+      queues: "highwater queue receive",
+      schedules: "x-deliver-after",
+      transactions: "No transactions",
+      schemas: "schema.registry.url=http://127.0.0.1",
+      "security/users": "No SCRAM users",
+      "security/acls": "authorizer.class.name",
+      "security/quotas": "No quotas",
+      nowhere: "There is no such page",
+    };
+    for (const [path, text] of Object.entries(advice)) {
+      await ui.visit(path);
+      await ui.sees(text);
+    }
+  });
+
+  test("charts throughput, and notices when the broker is gone", async (ui, broker) => {
+    await ui.visit("overview");
+    await broker.produce("events", [{ value: "x".repeat(100_000) }]);
+    await ui.poll();
+    await ui.sees(/[KM]iB\/s/, ui.main.getByRole("figure").filter({ hasText: "Throughput" }));
+    await broker.stop();
+    await ui.poll();
+    await ui.sees("Unreachable");
+    await ui.sees("This may be out of date: the broker cannot be reached");
+  });
+});

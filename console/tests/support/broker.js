@@ -1,0 +1,174 @@
+// A throwaway broker, which the tests prepare and inspect without the console.
+
+import assert from "node:assert/strict";
+import { execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { createInterface } from "node:readline";
+import { promisify } from "node:util";
+
+const BINARY = process.env.HIGHWATER_BIN ?? "highwater";
+
+/** @typedef {{ username: string, password: string }} Login */
+/** @typedef {string | Uint8Array | null} Bytes */
+/** @typedef {{ key?: Bytes, value: Bytes, headers?: Record<string, Bytes>, partition?: number, timestamp?: number }} NewRecord */
+
+export class Broker {
+  #process;
+  #bootstrap;
+  #login;
+
+  /**
+   * @param {string[]} options of `highwater dev`
+   * @param {Login} [login] for the requests of this object
+   */
+  static async start(options, login) {
+    const fixture = ["dev", "--ready-file", "-", "--exit-on-stdin-close"];
+    const child = spawn(BINARY, [...fixture, ...options]);
+    let log = "";
+    child.stderr.on("data", (text) => {
+      log += text;
+    });
+    for await (const line of createInterface(child.stdout)) {
+      return new Broker(child, JSON.parse(line), login);
+    }
+    throw new Error(`the broker did not start: ${log}`);
+  }
+
+  /**
+   * @param {import("node:child_process").ChildProcessWithoutNullStreams} child
+   * @param {{ gateway: string, bootstrap: string }} addresses
+   * @param {Login} [login]
+   */
+  constructor(child, addresses, login) {
+    this.#process = child;
+    this.#bootstrap = addresses.bootstrap;
+    this.#login = login;
+    this.url = addresses.gateway;
+  }
+
+  /** @param {Login} login */
+  as(login) {
+    return new Broker(this.#process, { gateway: this.url, bootstrap: this.#bootstrap }, login);
+  }
+
+  async stop() {
+    if (this.#process.exitCode !== null) return;
+    this.#process.stdin.end();
+    await once(this.#process, "exit");
+  }
+
+  /**
+   * Runs a client command, which uses the Kafka protocol, and returns its output.
+   * @param {string[]} words
+   */
+  async cli(...words) {
+    const env = { ...process.env, HIGHWATER_BROKER: this.#bootstrap, HIGHWATER_PROFILE: "" };
+    return (await promisify(execFile)(BINARY, words, { env })).stdout;
+  }
+
+  /**
+   * Sends a request that must succeed, and returns its JSON.
+   * @param {string} method
+   * @param {string} path
+   * @param {unknown} [body]
+   * @param {string} [type]
+   */
+  async request(method, path, body, type = "application/json") {
+    const headers = new Headers({ "content-type": type });
+    if (this.#login) {
+      const { username, password } = this.#login;
+      headers.set("authorization", `Basic ${btoa(`${username}:${password}`)}`);
+    }
+    const response = await fetch(this.url + path, { method, headers, body: JSON.stringify(body) });
+    const text = await response.text();
+    assert.ok(response.ok, `${method} ${path}: ${text}`);
+    return text === "" ? undefined : JSON.parse(text);
+  }
+
+  /** The prefix of Confluent's v3 routes. */
+  async v3() {
+    return `/v3/clusters/${(await this.request("GET", "/v3/clusters")).data[0].cluster_id}`;
+  }
+
+  /**
+   * @param {string} name
+   * @param {number} [partitions]
+   * @param {Record<string, string>} [settings]
+   */
+  async createTopic(name, partitions = 1, settings = {}) {
+    const configs = Object.entries(settings).map(([name, value]) => ({ name, value }));
+    const topic = { topic_name: name, partitions_count: partitions, configs };
+    await this.request("POST", `${await this.v3()}/topics`, topic);
+  }
+
+  /** @param {string[]} names */
+  async createTopics(names) {
+    const route = `${await this.v3()}/topics`;
+    for (const name of names) await this.request("POST", route, { topic_name: name });
+  }
+
+  /**
+   * @param {string} topic
+   * @param {NewRecord[]} records
+   */
+  async produce(topic, records) {
+    const encoded = records.map(({ key, value, headers = {}, ...rest }) => ({
+      ...rest,
+      key: base64(key),
+      value: base64(value),
+      headers: Object.entries(headers).map(([key, value]) => ({ key, value: base64(value) })),
+    }));
+    const type = "application/vnd.kafka.binary.v2+json";
+    const { offsets } = await this.request("POST", `/topics/${topic}`, { records: encoded }, type);
+    for (const { error } of offsets) assert.equal(error, null);
+  }
+
+  /**
+   * Returns the id of the schema.
+   * @param {string} subject
+   * @param {object | string} schema
+   * @param {string} [schemaType]
+   * @returns {Promise<number>}
+   */
+  async register(subject, schema, schemaType) {
+    const body = {
+      schema: typeof schema === "string" ? schema : JSON.stringify(schema),
+      schemaType,
+    };
+    return (await this.request("POST", `/subjects/${encodeURIComponent(subject)}/versions`, body))
+      .id;
+  }
+
+  /**
+   * Creates a queue with the dead-letter topic `dlq.TOPIC`, and rejects its first records.
+   * @param {string} queue
+   * @param {string} topic
+   * @param {number} count
+   */
+  async reject(queue, topic, count) {
+    await this.createTopic(`dlq.${topic}`, 1, { "errors.deadletterqueue.group.enable": "true" });
+    const configs = {
+      "errors.deadletterqueue.topic.name": `dlq.${topic}`,
+      "errors.deadletterqueue.copy.record.enable": "true",
+      "share.auto.offset.reset": "earliest",
+    };
+    await this.request("PATCH", `/api/v1/queues/${encodeURIComponent(queue)}/configs`, { configs });
+    await this.cli(
+      "queue",
+      "receive",
+      queue,
+      "--topic",
+      topic,
+      "--max",
+      `${count}`,
+      "--ack",
+      "reject",
+    );
+    await this.cli("consume", `dlq.${topic}`, "--follow", "--max", `${count}`);
+  }
+}
+
+/** @param {Bytes | undefined} bytes */
+function base64(bytes) {
+  return bytes === null || bytes === undefined ? null : Buffer.from(bytes).toString("base64");
+}
