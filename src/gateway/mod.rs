@@ -9,7 +9,6 @@
 //! - `service`: errors, producing and reading, independent of the protocol.
 //! - `http`: authentication, the checks against browsers, extractors and responses.
 //! - `registry`: the schema registry.
-//! - `rest`: the APIs.
 //! - `rest`, `grpc`: the APIs.
 //! - `console`: the files of the web console.
 //! - `router`: the list of all routes.

@@ -28,14 +28,14 @@ fn apis(context: &Arc<Context>) -> Routes {
     let Context { sessions, stopping, tasks, .. } = &**context;
     let transactions = Transactions::start(sessions, context.layers(), stopping, tasks);
     let registry = Registry::start(context);
-    let consumers = Consumers::new(context.layers(), &context.tasks, &context.stopping);
+    let consumers = Consumers::new(context.layers(), tasks, stopping);
     let apis = [
         rest::v2::routes(context, &consumers, &registry),
-        rest::v3::routes(),
+        rest::v3::routes(context, &registry),
         rest::admin::routes(context),
-        rest::extensions::routes(context),
+        rest::extensions::routes(context, &registry),
         console::routes(),
-        rest::queues::routes(context, &Arc::new(rest::stub::Registry)),
+        rest::queues::routes(context, &registry),
         rest::transactions::routes(&transactions),
         registry::routes(&registry),
         grpc::routes(context, &consumers, &transactions),

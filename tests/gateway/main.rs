@@ -1,4 +1,4 @@
-//! The gateway, through HTTP clients. It needs `--features gateway`.
+//! The gateway, through HTTP clients.
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 

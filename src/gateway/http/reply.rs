@@ -72,23 +72,16 @@ pub(crate) fn charged(mut text: Vec<u8>, mut memory: ResponsePermit) -> Bytes {
     text.shrink_to_fit();
     memory.resize(text.len());
     Bytes::from_owner(Charged { text, _memory: memory })
-    if bytes <= UNCOUNTED_BYTES_MAX {
-        return Ok(json(media_type, &build()));
-    }
-    let memory = session.response_memory().take(bytes).await.ok_or_else(ApiError::no_memory)?;
-    let text =
-        compute(bytes, move || serde_json::to_vec(&build()).map(|it| Charged::wrap(it, memory)));
-    Ok(with_type(media_type, text.await.map_err(|error| ApiError::new(500, error))?))
 }
 
 /// Like [`large_json`] for any body or part of one, whose work `bytes` does not bound.
-pub(crate) async fn charged(
+pub(crate) async fn build_charged(
     session: &Session,
     bytes: usize,
     build: impl FnOnce() -> Vec<u8> + Send + 'static,
 ) -> Result<Bytes, ApiError> {
     let memory = session.response_memory().take(bytes).await.ok_or_else(ApiError::no_memory)?;
-    Ok(off_thread(move || Charged::wrap(build(), memory)).await)
+    Ok(off_thread(move || charged(build(), memory)).await)
 }
 
 /// Responds with `error` in the protocol of `request`, whose body has not been read.
@@ -123,14 +116,6 @@ pub(crate) fn with_type(media_type: &'static str, body: Bytes) -> Response {
 struct Charged {
     text: Vec<u8>,
     _memory: ResponsePermit,
-}
-
-impl Charged {
-    fn wrap(mut text: Vec<u8>, mut memory: ResponsePermit) -> Bytes {
-        text.shrink_to_fit();
-        memory.resize(text.len());
-        Bytes::from_owner(Self { text, _memory: memory })
-    }
 }
 
 impl AsRef<[u8]> for Charged {

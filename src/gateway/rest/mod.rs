@@ -7,7 +7,6 @@ mod measured;
 pub(super) mod queues;
 mod records;
 mod shown;
-pub(super) mod stub;
 mod submitted;
 pub(super) mod transactions;
 pub(super) mod v2;

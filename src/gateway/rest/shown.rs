@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use crate::gateway::rest::stub::{DecodeError, Decoder};
+use crate::gateway::registry::{DecodeError, Decoder};
 use crate::gateway::service::read::Skipped;
 use crate::log::OwnedRecord;
 use crate::types::PartitionIndex;

@@ -35,8 +35,10 @@ impl OpenStream {
     fn new(api: &Api) -> Self {
         let mut socket = TcpStream::connect(api.client.address).unwrap();
         socket.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
-        let headers = "host: localhost\r\ncontent-type: application/json\r\ntransfer-encoding: chunked";
-        write!(socket, "POST {} HTTP/1.1\r\n{headers}\r\n\r\n", api.path("~/topics/t/records")).unwrap();
+        let headers =
+            "host: localhost\r\ncontent-type: application/json\r\ntransfer-encoding: chunked";
+        write!(socket, "POST {} HTTP/1.1\r\n{headers}\r\n\r\n", api.path("~/topics/t/records"))
+            .unwrap();
         Self(BufReader::new(socket))
     }
 
@@ -140,14 +142,19 @@ fn reports_arrive_while_the_request_is_open() {
 fn a_batch_reports_successes_and_failures_by_id() {
     let (_broker, api) = start(&[("auto.create.topics.enable", "false")]);
     let entry = |id: &str, data| json!({ "id": id, "value": { "type": "STRING", "data": data } });
-    let batch = |topic, entries| api.post(&format!("~/topics/{topic}/records:batch"), json!({ "entries": entries }));
-    let reply = batch("t", vec![entry("a", json!("1")), entry("b", json!(2)), entry("c", json!("3"))]);
+    let batch = |topic, entries| {
+        api.post(&format!("~/topics/{topic}/records:batch"), json!({ "entries": entries }))
+    };
+    let reply =
+        batch("t", vec![entry("a", json!("1")), entry("b", json!(2)), entry("c", json!("3"))]);
     assert_eq!(reply.status, 207);
     assert_eq!(column(&reply.json()["successes"], "id"), json!(["a", "c"]));
     assert_eq!(column(&reply.json()["failures"], "error_code"), json!([400]));
     let valid = |id: &str| entry(id, json!(""));
     assert_eq!(batch("x", vec![valid("a")]).json()["failures"][0]["error_code"], 40403);
-    for entries in [vec![], vec![valid("a"), valid("a")], vec![valid("")], vec![valid(&"i".repeat(81))]] {
+    for entries in
+        [vec![], vec![valid("a"), valid("a")], vec![valid("")], vec![valid(&"i".repeat(81))]]
+    {
         assert_eq!(batch("t", entries).error(), (422, 42208));
     }
     assert_eq!(stored(&api, "value"), json!([base64("1"), base64("3")]));
@@ -171,14 +178,18 @@ fn a_schema_is_registered_and_then_found_by_id_version_or_subject() {
         json!({ "value": value })
     });
     let values = column(&produce(&api, "t", concatenated(&records)), "value");
-    let expected = |subject| {
-        json!({ "type": "AVRO", "size": 6, "subject": subject, "schema_id": 1, "schema_version": 1 })
-    };
-    assert_eq!(values, json!([vec![expected("t-value"); 4], vec![expected("t-shop.Order"); 3]].concat()));
+    let expected = |subject| json!({ "type": "AVRO", "size": 6, "subject": subject, "schema_id": 1, "schema_version": 1 });
+    assert_eq!(
+        values,
+        json!([vec![expected("t-value"); 4], vec![expected("t-shop.Order"); 3]].concat())
+    );
     // The magic byte, the id, and 2 in zigzag encoding.
     assert_eq!(stored(&api, "value"), json!(vec![base64([0, 0, 0, 0, 1, 4]); 7]));
     let invalid = [json!({ "value": { "data": { "n": "two" } } }), json!({ "key": { "data": 1 } })];
-    assert_eq!(column(&produce(&api, "t", concatenated(&invalid)), "error_code"), json!([400, 40401]));
+    assert_eq!(
+        column(&produce(&api, "t", concatenated(&invalid)), "error_code"),
+        json!([400, 40401])
+    );
 }
 
 #[test]
@@ -190,7 +201,10 @@ fn protobuf_and_json_schema_have_confluents_wire_format() {
         "value": { "type": "PROTOBUF", "schema": proto, "data": { "n": 150 } },
     });
     let report = produce(&api, "t", record)[0].take();
-    assert_eq!((&report["key"]["type"], &report["value"]["type"]), (&json!("JSONSCHEMA"), &json!("PROTOBUF")));
+    assert_eq!(
+        (&report["key"]["type"], &report["value"]["type"]),
+        (&json!("JSONSCHEMA"), &json!("PROTOBUF"))
+    );
     assert_eq!(stored(&api, "key"), json!([base64([0, 0, 0, 0, 1, b'7'])]));
     assert_eq!(stored(&api, "value"), json!([base64([0, 0, 0, 0, 2, 0, 0x08, 0x96, 0x01])]));
 }

@@ -6,10 +6,10 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::read::IsolationLevel;
-use super::shown::{PayloadFormat, View};
 use crate::broker::session::Session;
 use crate::gateway::http::Context;
-use crate::gateway::rest::extensions::stub::{Decoder, Registry};
+use crate::gateway::registry::{Decoder, Registry};
+use crate::gateway::rest::shown::{PayloadFormat, View};
 use crate::gateway::service::compute;
 use crate::gateway::service::cursor::Selection;
 use crate::gateway::service::error::ApiError;

@@ -3,8 +3,6 @@
 mod browse;
 mod read;
 mod search;
-mod shown;
-mod stub;
 mod tail;
 
 use std::sync::Arc;
@@ -14,12 +12,13 @@ use utoipa_axum::routes;
 
 use self::browse::Browser;
 use crate::gateway::http::{Context, Routes};
-use crate::gateway::rest::extensions::stub::Registry;
+use crate::gateway::registry::Registry;
 use crate::gateway::service::streams::StreamLimit;
 
-pub(in crate::gateway) fn routes(context: &Arc<Context>) -> Routes {
+pub(in crate::gateway) fn routes(context: &Arc<Context>, registry: &Arc<Registry>) -> Routes {
     let searches = StreamLimit::new(context.layers(), "highwater.gateway.searches.max");
-    let browser = Browser { context: Arc::clone(context), registry: Arc::new(Registry), searches };
+    let browser =
+        Browser { context: Arc::clone(context), registry: Arc::clone(registry), searches };
     let browsing = OpenApiRouter::new()
         .routes(routes!(search::search_topic))
         .routes(routes!(tail::tail_topic))

@@ -10,10 +10,10 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::browse::{Browse, BrowseQuery, Browser};
 use super::read::timestamp;
-use super::shown::{Presenter, ShownRecord, SkippedOffsets, View};
 use crate::broker::session::Session;
 use crate::gateway::http::extract::{Path, Query};
 use crate::gateway::http::reply;
+use crate::gateway::rest::shown::{Presenter, ShownRecord, SkippedOffsets, View};
 use crate::gateway::service::error::ApiError;
 use crate::gateway::service::filter::RecordFilter;
 use crate::gateway::service::search::{Found, Order, Search, Stop, search};
@@ -97,7 +97,7 @@ pub(super) async fn search_topic(
     let (_permit, view) = (browser.searches.open()?, browse.view.clone());
     let found = search(&session, query.into_search(browse)?, &browser.context.stopping).await?;
     let bytes = found.records.iter().map(|(_, record)| Presenter::estimate(record)).sum();
-    let text = reply::charged(&session, bytes, move || {
+    let text = reply::build_charged(&session, bytes, move || {
         serde_json::to_vec(&SearchPage::new(found, view)).expect("it has only string keys")
     });
     Ok(reply::with_type(reply::JSON, text.await?))

@@ -16,12 +16,12 @@ use utoipa::IntoParams;
 
 use super::browse::{Browse, BrowseQuery, Browser};
 use super::read::parse_start;
-use super::shown::{Presenter, SkippedOffsets, View};
 use crate::broker::OffsetQuery;
 use crate::broker::session::Session;
 use crate::env::Shutdown;
 use crate::gateway::http::extract::{Path, Query};
 use crate::gateway::http::reply;
+use crate::gateway::rest::shown::{Presenter, SkippedOffsets, View};
 use crate::gateway::service::cursor::Cursor;
 use crate::gateway::service::error::ApiError;
 use crate::gateway::service::read::Start;
@@ -167,7 +167,7 @@ impl Source {
             let _memory = memory;
             encode(events, presenter, before, &after)
         };
-        reply::charged(&self.session, bytes, build).await
+        reply::build_charged(&self.session, bytes, build).await
     }
 }
 

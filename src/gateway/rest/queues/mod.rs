@@ -17,10 +17,10 @@ use utoipa_axum::routes;
 use super::conventions::{complete_description, limit_reads};
 use super::measured;
 use super::shown::{PayloadFormat, Presenter, View};
-use super::stub::Registry;
 use crate::broker::off_thread;
 use crate::broker::session::Session;
 use crate::gateway::http::{Context, Routes};
+use crate::gateway::registry::Registry;
 use crate::gateway::service::error::ApiError;
 
 /// The state of all routes.

@@ -22,7 +22,7 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use self::producer::{Producer, ProduceReport};
+use self::producer::{ProduceReport, Producer};
 use self::record::{ProduceRequestData, ProduceRequestHeader, RecordToProduce};
 use super::request::{Body, Reply, TopicPath};
 use super::resource::Cluster;
@@ -116,7 +116,9 @@ async fn v3_produce_records(
         return reply::refuse(request, error, &clock);
     }
     match Producer::new(cluster, Arc::clone(&shared.registry), path.topic) {
-        Ok(producer) => stream::respond(producer, &shared, request.into_body()).await.into_response(),
+        Ok(producer) => {
+            stream::respond(producer, &shared, request.into_body()).await.into_response()
+        }
         Err(error) => reply::refuse(request, error, &clock),
     }
 }

@@ -82,7 +82,8 @@ impl RecordReader {
     }
 
     async fn fill(&mut self, round: &mut Round) -> Result<(), ApiError> {
-        while round.texts.is_empty() || round.texts.len() < RECORDS_MAX && round.bytes < ROUND_BYTES {
+        while round.texts.is_empty() || round.texts.len() < RECORDS_MAX && round.bytes < ROUND_BYTES
+        {
             if !self.unread.is_empty() {
                 self.take_record(round)?;
                 continue;

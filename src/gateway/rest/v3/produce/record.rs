@@ -135,7 +135,8 @@ fn encode(
 ) -> Result<(Option<Vec<u8>>, Option<ProduceResponseData>), ApiError> {
     let Some((part, encoding)) = part else { return Ok((None, None)) };
     let bytes = part.data.map(|data| encoding.encode(data.get())).transpose();
-    let bytes = bytes.map_err(|cause| ApiError::new(400, format_args!("invalid {name}: {cause}")))?;
+    let bytes =
+        bytes.map_err(|cause| ApiError::new(400, format_args!("invalid {name}: {cause}")))?;
     let description = encoding.describe(bytes.as_ref().map_or(0, Vec::len));
     Ok((bytes, Some(description)))
 }

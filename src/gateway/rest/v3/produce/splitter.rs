@@ -40,7 +40,9 @@ impl Splitter {
 /// precision.
 pub(super) fn compact(json: &str) -> Vec<u8> {
     let mut splitter = Splitter::default();
-    json.bytes().filter(|byte| !(splitter.is_structural(*byte) && byte.is_ascii_whitespace())).collect()
+    json.bytes()
+        .filter(|byte| !(splitter.is_structural(*byte) && byte.is_ascii_whitespace()))
+        .collect()
 }
 
 #[cfg(test)]

@@ -112,7 +112,9 @@ fn parse(texts: &[Vec<u8>]) -> (Vec<Result<RecordToProduce, ApiError>>, Option<A
     let mut records = Vec::with_capacity(texts.len());
     for text in texts {
         let record = serde_json::from_slice(text).map_err(invalid);
-        if record.is_err() && let Err(error) = serde_json::from_slice::<IgnoredAny>(text) {
+        if record.is_err()
+            && let Err(error) = serde_json::from_slice::<IgnoredAny>(text)
+        {
             return (records, Some(invalid(error)));
         }
         records.push(record);
@@ -131,7 +133,8 @@ fn serialize(producer: &Producer, results: Vec<Result<Delivery, ApiError>>) -> B
     }
     let mut text = Vec::new();
     for result in results {
-        serde_json::to_writer(&mut text, &ProduceReport::of(result)).expect("it has only string keys");
+        serde_json::to_writer(&mut text, &ProduceReport::of(result))
+            .expect("it has only string keys");
         text.extend_from_slice(b"\r\n");
     }
     let mut memory = producer.session().memory_pool(Pool::Responses).empty_permit();
