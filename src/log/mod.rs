@@ -53,8 +53,8 @@ pub(crate) use codec::{
 };
 #[cfg(feature = "gateway")]
 pub(crate) use codec::{
-    builder::{BatchBuilder, BatchTemplate},
-    scan::{StoredBatch, scan as scan_batches},
+    builder::{BatchBuilder, BatchTemplate, HeaderField},
+    scan::{ScanEnd, StoredBatch, scan as scan_batches},
 };
 pub use error::{AppendError, OpenError};
 pub(crate) use partitioner::partition_of;

@@ -184,7 +184,7 @@ fn too_large(bytes_max: usize) -> ApiError {
 
 /// Estimates the memory for the parsed text and one more copy, such as record batches. A value can
 /// take far more memory than text, so values are counted too.
-fn parsed_bytes(text: &[u8]) -> usize {
+pub(crate) fn parsed_bytes(text: &[u8]) -> usize {
     const OBJECT_BYTES: usize = 256;
     const VALUE_BYTES: usize = 64;
     let overhead = |chunk: &[u8]| {

@@ -99,7 +99,7 @@ pub(super) fn is_grpc(headers: &HeaderMap) -> bool {
 
 /// Reads the rest of a refused request for a while. Otherwise a client that is still sending would
 /// see a reset connection instead of the response.
-pub(super) fn discard(request: Request, clock: &Arc<dyn Clock>) {
+pub(crate) fn discard(request: Request, clock: &Arc<dyn Clock>) {
     if request.body().is_end_stream() || request.headers().contains_key(header::EXPECT) {
         return;
     }

@@ -67,8 +67,8 @@ impl GatewayPort {
         format!("{}://{address}", if self.has_tls { "https" } else { "http" })
     }
 
-    /// Begins the stop, and waits briefly for the background tasks. Consumers commit and leave their
-    /// groups then, so this must precede the stop of the coordinators.
+    /// Begins the stop, and waits briefly for the background tasks. Consumers commit and leave
+    /// their groups then, so this must precede the stop of the coordinators.
     pub(crate) async fn end_tasks(&self) {
         self.context.stopping.request();
         let ended = self.context.tasks.ended();

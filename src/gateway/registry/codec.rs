@@ -54,7 +54,6 @@ pub(crate) struct Decoder {
 #[derive(Debug)]
 pub(crate) struct Decoded {
     pub(crate) schema_id: i32,
-    pub(crate) format: Format,
     pub(crate) json: String,
 }
 
@@ -161,6 +160,6 @@ impl Decoder {
         let invalid = |cause: String| DecodeError::Invalid { schema_id, cause };
         let schema = self.registry.parse(&definition).map_err(|it| invalid(it.to_string()))?;
         let json = schema.decode(payload).map_err(|it| invalid(it.to_string()))?;
-        Ok(Decoded { schema_id, format: definition.format, json })
+        Ok(Decoded { schema_id, json })
     }
 }

@@ -16,5 +16,5 @@ mod rights;
 mod store;
 
 pub(super) use self::api::routes;
-pub(crate) use self::codec::{DecodeError, Decoded, Decoder, Encoder, SchemaSelector};
+pub(crate) use self::codec::{DecodeError, Decoder, Encoder, SchemaSelector};
 pub(crate) use self::store::Registry;

@@ -8,7 +8,7 @@ use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_f
 use prost::{DecodeError, Message};
 
 use crate::gateway::service::produce::{NewRecord, OVERHEAD_BYTES_MAX, RecordRef, Records};
-use crate::log::builder::HeaderField;
+use crate::log::HeaderField;
 use crate::types::{PartitionIndex, Timestamp};
 
 /// The field numbers in a request, and in `NewRecord`. `Header` also has `KEY` and `VALUE`.

@@ -90,8 +90,8 @@ struct DeadLetterSource {
     offset: i64,
 }
 
-#[derive(Debug, Default, Deserialize, ToSchema)]
-#[serde(default, deny_unknown_fields)]
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
 pub(super) struct RedriveRequest {
     /// The dead-letter topic. By default the group's `errors.deadletterqueue.topic.name`.
     dlq: Option<String>,
@@ -99,8 +99,10 @@ pub(super) struct RedriveRequest {
     /// The target topic. By default each record goes to the partition that it came from.
     to: Option<String>,
     /// Passes over pointers whose record is gone, instead of stopping.
+    #[serde(default)]
     skip_lost: bool,
     /// Only counts.
+    #[serde(default)]
     dry_run: bool,
     /// The most records to redrive: 1000 by default, at most 100000.
     limit: Option<u64>,

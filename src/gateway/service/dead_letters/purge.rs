@@ -73,7 +73,7 @@ pub(crate) async fn purge(
     let mut remaining = scan.offsets().await?;
     if let Some(cursor) = cursor.as_deref().map(Remaining::parse).transpose()? {
         remaining.end_with(&cursor);
-        // A real run starts at the log start offset, so no cursor makes it delete unchecked records.
+        // A real run starts at the log start offset, so that it never deletes unchecked records.
         if mode != Mode::Apply {
             remaining.start_with(&cursor);
         }

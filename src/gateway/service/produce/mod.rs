@@ -16,7 +16,7 @@ use super::{CLIENT_ID, compute, quotas};
 use crate::broker::session::{Denied, ProduceOptions, Session, TopicRef};
 use crate::broker::{Acks, ProduceTransaction, Produced, Step, off_thread};
 use crate::coordinator::TransactionalId;
-use crate::log::builder::HeaderField;
+use crate::log::HeaderField;
 use crate::log::{Appended, BatchTemplate, OwnedHeader};
 use crate::security::acl::{Operation, ResourceType};
 use crate::types::{Offset, PartitionIndex, ProducerIdAndEpoch, Timestamp, TransactionVersion};

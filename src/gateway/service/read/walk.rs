@@ -9,7 +9,7 @@ use super::Position;
 use crate::broker::Fetched;
 use crate::env::ByteBudget;
 use crate::gateway::service::error::ApiError;
-use crate::log::scan::ScanEnd;
+use crate::log::ScanEnd;
 use crate::log::{
     AbortedFilter, Isolation, OwnedHeader, OwnedRecord, Part, Slice, StoredBatch, StoredRecord,
     scan_batches, visit_batch,

@@ -87,7 +87,7 @@ pub(super) async fn produce_to_partition(
 #[derive(Clone, Copy)]
 struct Target<'a> {
     session: &'a Session,
-    registry: &'a Registry,
+    registry: &'a Arc<Registry>,
     topic: &'a str,
 }
 

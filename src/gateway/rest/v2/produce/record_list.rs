@@ -5,8 +5,8 @@ use std::ops::Range;
 
 use crate::gateway::service::error::ApiError;
 use crate::gateway::service::produce::{OVERHEAD_BYTES_MAX, RecordRef, Records};
+use crate::log::HeaderField;
 use crate::log::OwnedHeader;
-use crate::log::builder::HeaderField;
 use crate::types::{PartitionIndex, Timestamp};
 
 #[derive(Debug)]

@@ -49,7 +49,6 @@ struct ProduceRecord<P> {
 /// Any JSON value.
 #[derive(Debug, ToSchema)]
 #[schema(value_type = Value)]
-#[expect(dead_code, reason = "it only describes the request")]
 pub(super) struct AnyJson(());
 
 /// A parsed request. In a schema format, its keys and values are still JSON.

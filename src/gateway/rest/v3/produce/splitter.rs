@@ -9,8 +9,8 @@ pub(super) struct Splitter {
 }
 
 impl Splitter {
-    /// Consumes `piece` up to the end of the current object, and returns that length. Returns `None`
-    /// if the object continues in the next piece.
+    /// Consumes `piece` up to the end of the current object, and returns that length. Returns
+    /// `None` if the object continues in the next piece.
     pub(super) fn find_end(&mut self, piece: &[u8]) -> Option<usize> {
         let is_end = |byte: &u8| {
             match (self.is_structural(*byte), byte) {
@@ -36,8 +36,8 @@ impl Splitter {
     }
 }
 
-/// Removes the whitespace between the tokens of valid JSON. Keys keep their order, and numbers their
-/// precision.
+/// Removes the whitespace between the tokens of valid JSON. Keys keep their order, and numbers
+/// their precision.
 pub(super) fn compact(json: &str) -> Vec<u8> {
     let mut splitter = Splitter::default();
     json.bytes()
