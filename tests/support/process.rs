@@ -15,7 +15,7 @@ pub(crate) struct Process {
 pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_highwater");
 
 /// Returns a command for the binary that does not inherit settings from the environment.
-pub fn command() -> Command {
+pub(crate) fn command() -> Command {
     command_of(BINARY)
 }
 
