@@ -55,7 +55,8 @@ impl BrokerArguments {
     /// The option `--gateway`, for which this released type has no field.
     pub(super) fn gateway_option() -> Arg {
         let option = Arg::new("gateway").long("gateway").value_name("ADDRESS");
-        let help = "Address of the gateway (REST, metrics and health); disabled by default";
+        let help =
+            "Address of the gateway (REST, gRPC, schema registry, console); disabled by default";
         option.help(help).hide(!cfg!(feature = "gateway"))
     }
 
