@@ -12,6 +12,7 @@
 //! | none | runs the `scenarios` and the fixed seeds |
 //! | `MODEL_SEED=7` | runs one seed, or a comma-separated list |
 //! | `MODEL_SECONDS=3600` | runs new seeds for that long and lists those that failed; with `MODEL_SEED`, repeats those |
+//! | `MODEL_ONLY=gateway` | skips the cases whose name does not contain this text |
 //!
 //! A seed fixes the operations, the faults and the broker's random numbers, but not the
 //! interleaving of its threads, so a failure may need several runs to recur.
@@ -32,6 +33,7 @@ mod support;
 mod access;
 mod client;
 mod disk_image;
+mod gateway;
 mod generator;
 mod ledger;
 mod node;

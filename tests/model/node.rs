@@ -12,9 +12,10 @@ use highwater::config::{BrokerSettings, Sources, load};
 use highwater::env::{Clock, Env, ManualClock, Random, SeededRandom};
 use highwater::types::Timestamp;
 use kafka_protocol::protocol::Request;
+use serde_json::Value;
 use tokio::runtime::Runtime;
 
-use crate::client::{Failure, Reply};
+use crate::client::{Failure, Reply, http};
 use crate::support::raw::Connection;
 use crate::support::simulated_disk::{self, DiskOp, SimulatedDisk, below};
 use crate::{access, trace};
@@ -81,14 +82,14 @@ pub struct Node {
 }
 
 impl Node {
-    pub fn new(seed: u64) -> Self {
+    pub fn new(seed: u64, has_gateway: bool) -> Self {
         let random = SeededRandom::new(seed);
         Self {
             disk: SimulatedDisk::new(),
             injected: Injected::default(),
             has_been_full: false,
             clock: Arc::new(ManualClock::new(Timestamp::new(1_700_000_000_000))),
-            settings: settings(&random),
+            settings: settings(&random, has_gateway),
             random,
             process: None,
         }
@@ -228,19 +229,37 @@ impl Node {
         version: i16,
         request: &R,
     ) -> Reply<R::Response> {
+        self.exchange(&format!("API {}", R::KEY), |process, wait| {
+            process.connection(listener, wait)?.call(version, request)
+        })
+    }
+
+    /// Sends `request`, such as `GET /subjects`, to the gateway.
+    pub fn http(&mut self, request: &str, body: Option<&Value>) -> Reply<Value> {
+        self.exchange(request, |process, wait| {
+            let address = process.broker.as_ref().unwrap().1.gateway_address().unwrap();
+            http::exchange(address, request, body, wait)
+        })?
+    }
+
+    fn exchange<T>(
+        &mut self,
+        what: &str,
+        send: impl FnOnce(&mut Process, Duration) -> io::Result<T>,
+    ) -> Reply<T> {
         if self.has_crashed() {
             return Err(Failure::NoResponse);
         }
         let wait = if self.is_impaired() { WAIT_UNDER_FAULT } else { HANG_TIMEOUT };
         let process = self.process.as_mut().unwrap();
-        match process.connection(listener, wait).and_then(|it| it.call(version, request)) {
+        match send(process, wait) {
             Ok(response) if self.disk.has_power() => Ok(response),
             Ok(_) => Err(Failure::NoResponse),
             Err(error) => {
-                trace::detail(format_args!("no response to API {}: {error}", R::KEY));
+                trace::detail(format_args!("no response to {what}: {error}"));
                 process.connection = None;
                 if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) {
-                    assert!(self.is_impaired(), "API {} hangs without a fault", R::KEY);
+                    assert!(self.is_impaired(), "{what} hangs without a fault");
                     trace::cover("requests that waited under a fault");
                     self.injected.request_in_flight = true;
                 }
@@ -305,11 +324,13 @@ fn finishes(runtime: &Runtime, work: impl FnOnce() + Send + 'static) -> bool {
     runtime.block_on(async { tokio::time::timeout(HANG_TIMEOUT, work).await.is_ok() })
 }
 
-fn settings(random: &SeededRandom) -> BrokerSettings {
+fn settings(random: &SeededRandom, has_gateway: bool) -> BrokerSettings {
     let pick = |choices: &[&'static str]| choices[below(random, choices.len())];
     let log_dirs = LOG_DIRS.join(",");
     let flags = [
         ("listeners", "PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0"),
+        ("highwater.gateway.listen", if has_gateway { "127.0.0.1:0" } else { "" }),
+        ("highwater.gateway.security.listener", if has_gateway { "PLAINTEXT" } else { "" }),
         ("log.dirs", &log_dirs),
         ("auto.create.topics.enable", "false"),
         // The ledger does not model the expiry of producers and offsets.

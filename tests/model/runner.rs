@@ -4,7 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::operations::{self, Operation};
 use crate::world::World;
-use crate::{generator, oracles, scheduling, trace};
+use crate::{gateway, generator, oracles, scheduling, trace};
 
 /// Operations generated for each seed.
 const OPERATIONS: usize = 150;
@@ -17,15 +17,18 @@ pub struct Case {
 }
 
 impl Case {
-    /// Small seeds and every fourth other one get a second, shorter case with delayed and scheduled
-    /// records.
+    /// Small seeds get two more, shorter cases: one with delayed and scheduled records, and one
+    /// with the gateway. Every fourth other seed gets each of them.
     pub fn of_seed(seed: u64) -> impl Iterator<Item = Self> {
-        let with_deliveries = (seed < 100 || seed.is_multiple_of(4)).then(|| {
-            let operations =
-                scheduling::interleave(seed, generator::generate(seed, OPERATIONS / 2));
-            Self { name: format!("MODEL_SEED={seed} (with deliveries)"), seed, operations }
-        });
-        [Self::generated(seed)].into_iter().chain(with_deliveries)
+        let with = |what, remainder, interleave: fn(u64, Vec<Operation>) -> Vec<Operation>| {
+            (seed < 100 || seed % 4 == remainder).then(|| {
+                let operations = interleave(seed, generator::generate(seed, OPERATIONS / 2));
+                Self { name: format!("MODEL_SEED={seed} (with {what})"), seed, operations }
+            })
+        };
+        let deliveries = with("deliveries", 0, scheduling::interleave);
+        let gateway = with("the gateway", 1, gateway::interleave);
+        [Self::generated(seed)].into_iter().chain(deliveries).chain(gateway)
     }
 
     fn generated(seed: u64) -> Self {
@@ -41,7 +44,8 @@ impl Case {
     }
 
     fn run(&self) {
-        let mut world = World::new(self.seed);
+        let has_gateway = self.operations.iter().any(|it| matches!(it, Operation::Gateway(_)));
+        let mut world = World::new(self.seed, has_gateway);
         for (index, &operation) in self.operations.iter().enumerate() {
             trace::line(format!("{index}: {operation:?}"));
             operations::apply(&mut world, operation);
@@ -58,7 +62,8 @@ impl Case {
 pub fn run_all(cases: impl Iterator<Item = Case>) {
     trace::install();
     let (mut count, mut failures) = (0, Vec::new());
-    for case in cases {
+    let only = std::env::var("MODEL_ONLY").unwrap_or_default();
+    for case in cases.filter(|case| case.name.contains(&only)) {
         count += 1;
         trace::clear();
         let _ = catch_unwind(AssertUnwindSafe(|| case.run()));

@@ -33,8 +33,8 @@ pub struct World {
 }
 
 impl World {
-    pub fn new(seed: u64) -> Self {
-        let mut node = Node::new(seed);
+    pub fn new(seed: u64, has_gateway: bool) -> Self {
+        let mut node = Node::new(seed, has_gateway);
         node.start().expect("startup on an empty disk");
         let (ledger, random) = (Ledger::default(), SeededRandom::new(!seed));
         Self {

@@ -4,6 +4,7 @@
 pub mod admin;
 pub mod coordinators;
 pub mod data;
+pub mod http;
 pub mod quotas;
 mod share_offsets;
 
@@ -21,6 +22,8 @@ pub enum Failure {
     Error(ResponseError),
     /// A consumer cannot decode the batch at this offset.
     CorruptBatch(i64),
+    /// The `error_code` of an HTTP response.
+    Gateway(i64),
 }
 
 impl Failure {
@@ -31,7 +34,11 @@ impl Failure {
     }
 
     pub fn is_retriable(self) -> bool {
-        self.is_transient() || matches!(self, Self::Error(error) if error.is_retriable())
+        match self {
+            Self::Error(error) => self.is_transient() || error.is_retriable(),
+            Self::Gateway(code) => code == 503 || code / 100 == 503,
+            Self::NoResponse | Self::CorruptBatch(_) => false,
+        }
     }
 }
 

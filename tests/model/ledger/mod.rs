@@ -36,6 +36,7 @@ pub struct Ledger {
     pub transactional_clients: [TransactionalClient; 2],
     pub access: AccessLedger,
     pub deliveries: crate::scheduling::Deliveries,
+    pub gateway: crate::gateway::GatewayLedger,
     topic_ids: BTreeSet<Uuid>,
     producers: BTreeSet<Producer>,
 }

@@ -74,6 +74,8 @@ pub enum Operation {
     Restore,
     /// An operation on a delay topic or a schedule topic.
     Delivery(crate::scheduling::Step),
+    /// An operation on the schema registry or on half messages.
+    Gateway(crate::gateway::Step),
 }
 
 /// A topic, and a partition index that is taken modulo its partition count.
@@ -166,6 +168,7 @@ fn try_apply(world: &mut World, operation: Operation) -> Option<()> {
         Operation::Heal(shutdown) => faults::heal(world, shutdown),
         Operation::Damage(shutdown, kind) => damage::run(world, shutdown, kind),
         Operation::Delivery(step) => crate::scheduling::apply(world, step)?,
+        Operation::Gateway(step) => crate::gateway::apply(world, step)?,
         Operation::Backup => backup::back_up(world),
         Operation::Restore => backup::restore(world),
     }

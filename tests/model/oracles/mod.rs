@@ -24,6 +24,7 @@ pub fn audit(world: &mut World) {
     offsets::check_offsets(world);
     crate::access::check_access(world);
     crate::scheduling::audit(world);
+    crate::gateway::audit(world);
 }
 
 /// Called when every transactional producer has been fenced.

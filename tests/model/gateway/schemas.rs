@@ -1,0 +1,82 @@
+//! The registry has exactly the acknowledged schemas, and never gives an id to a second schema.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use crate::trace;
+use crate::world::World;
+
+/// Each schema has a unique number, which is the default value of its field.
+#[derive(Clone, Debug, Default)]
+pub struct Schemas {
+    by_number: BTreeMap<i64, Schema>,
+    /// Also has the ids of deleted schemas.
+    numbers_by_id: BTreeMap<i64, i64>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Schema {
+    subject: usize,
+    /// `None` while a registration or a deletion has an unknown outcome.
+    exists: Option<bool>,
+}
+
+pub fn register(world: &mut World, subject: usize) -> Option<()> {
+    let number = world.next_id();
+    world.ledger.gateway.schemas.by_number.insert(number, Schema { subject, exists: None });
+    let request = format!("POST /subjects/s{subject}/versions");
+    let registered = world.request(&request, |it| it.node.http(&request, Some(&body(number))))?;
+    trace::cover("schemas registered");
+    let ledger = &mut world.ledger.gateway.schemas;
+    ledger.by_number.insert(number, Schema { subject, exists: Some(true) });
+    ledger.note_id(registered["id"].as_i64().unwrap(), number);
+    Some(())
+}
+
+pub fn delete(world: &mut World, subject: usize) -> Option<()> {
+    let mut all = world.ledger.gateway.schemas.by_number.iter();
+    let (&number, _) = all.rfind(|(_, it)| it.subject == subject && it.exists == Some(true))?;
+    let look_up = format!("POST /subjects/s{subject}");
+    let found = world.request(&look_up, |it| it.node.http(&look_up, Some(&body(number))))?;
+    world.ledger.gateway.schemas.by_number.insert(number, Schema { subject, exists: None });
+    for query in ["", "?permanent=true"] {
+        let request = format!("DELETE /subjects/s{subject}/versions/{}{query}", found["version"]);
+        world.request(&request, |it| it.node.http(&request, None))?;
+    }
+    trace::cover("schemas deleted");
+    world.ledger.gateway.schemas.by_number.insert(number, Schema { subject, exists: Some(false) });
+    Some(())
+}
+
+pub fn audit(world: &mut World) -> Option<()> {
+    let listed = world.request("GET /schemas", |it| it.node.http("GET /schemas", None))?;
+    let ledger = &mut world.ledger.gateway.schemas;
+    let mut served = BTreeMap::new();
+    for version in listed.as_array().unwrap() {
+        let schema: Value = serde_json::from_str(version["schema"].as_str().unwrap()).unwrap();
+        let number = schema["fields"][0]["default"].as_i64().unwrap();
+        ledger.note_id(version["id"].as_i64().unwrap(), number);
+        assert_eq!(version["subject"], format!("s{}", ledger.by_number[&number].subject));
+        assert_eq!(served.insert(number, version), None, "schema {number} has two versions");
+    }
+    for (number, schema) in &ledger.by_number {
+        let is_served = served.contains_key(number);
+        assert!(schema.exists.is_none_or(|it| it == is_served), "{number}: {schema:?} in {listed}");
+    }
+    Some(())
+}
+
+impl Schemas {
+    fn note_id(&mut self, id: i64, number: i64) {
+        let first = *self.numbers_by_id.entry(id).or_insert(number);
+        assert_eq!(first, number, "two schemas have had the id {id}");
+        let count = self.numbers_by_id.values().filter(|it| **it == number).count();
+        assert_eq!(count, 1, "the id of schema {number} has changed to {id}");
+    }
+}
+
+fn body(number: i64) -> Value {
+    let field = json!({"name": "number", "type": "long", "default": number});
+    json!({"schema": json!({"type": "record", "name": "R", "fields": [field]}).to_string()})
+}
