@@ -23,6 +23,7 @@ use crate::security::acl::Operation;
 #[into_params(parameter_in = Query)]
 pub(super) struct VerboseQuery {
     /// Give the reasons. An invalid schema is then a reason instead of an error.
+    #[param(value_type = Option<bool>)]
     verbose: Option<Flag>,
 }
 

@@ -37,6 +37,7 @@ struct ModeResponse {
 #[into_params(parameter_in = Query)]
 struct ForceQuery {
     /// Enter the mode `IMPORT` although there are schemas.
+    #[param(value_type = Option<bool>)]
     force: Option<Flag>,
 }
 

@@ -26,6 +26,7 @@ use crate::gateway::service::error::ApiError;
 #[serde(rename_all = "camelCase")]
 pub(super) struct ListQuery {
     /// Only the latest version of each subject.
+    #[param(value_type = Option<bool>)]
     latest_only: Option<Flag>,
     #[param(ignore)]
     rule_type: Option<String>,
@@ -38,6 +39,7 @@ pub(super) struct IdQuery {
     /// The subject that the client expects. It only selects the context, which must be the default.
     subject: Option<String>,
     /// Also return the highest id.
+    #[param(value_type = Option<bool>)]
     fetch_max_id: Option<Flag>,
 }
 

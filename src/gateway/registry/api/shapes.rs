@@ -80,8 +80,7 @@ pub(super) struct RegisteredSchema {
 }
 
 /// A boolean parameter. Clients spell it in any case, and Python's with a capital.
-#[derive(Clone, Copy, Debug, Default, ToSchema)]
-#[schema(as = QueryFlag)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Flag(pub(super) bool);
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -89,8 +88,10 @@ pub(super) struct Flag(pub(super) bool);
 #[serde(rename_all = "camelCase")]
 pub(super) struct DeletedQuery {
     /// Include what is soft-deleted.
+    #[param(value_type = Option<bool>)]
     deleted: Option<Flag>,
     /// Only what is soft-deleted.
+    #[param(value_type = Option<bool>)]
     deleted_only: Option<Flag>,
 }
 
@@ -122,6 +123,7 @@ pub(super) struct FormatQuery {
 #[into_params(parameter_in = Query)]
 pub(super) struct NormalizeQuery {
     /// Ignore differences of order and qualification, and store the normalized text.
+    #[param(value_type = Option<bool>)]
     normalize: Option<Flag>,
 }
 
@@ -130,6 +132,7 @@ pub(super) struct NormalizeQuery {
 #[serde(rename_all = "camelCase")]
 pub(super) struct DefaultQuery {
     /// Return the global setting if the subject has none.
+    #[param(value_type = Option<bool>)]
     default_to_global: Option<Flag>,
 }
 

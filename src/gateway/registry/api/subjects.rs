@@ -27,6 +27,7 @@ use crate::security::acl::Operation;
 #[into_params(parameter_in = Query)]
 pub(super) struct DeleteQuery {
     /// Remove what has been soft-deleted, so that its ids no longer resolve.
+    #[param(value_type = Option<bool>)]
     permanent: Option<Flag>,
 }
 
