@@ -21,6 +21,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
+use crate::process::Process;
+
 pub(crate) const BINARY: &str = "application/vnd.kafka.binary.v2+json";
 
 #[derive(Clone, Debug)]
@@ -53,6 +55,12 @@ impl Client {
 
     pub(crate) fn of(broker: &TestBroker) -> Self {
         Self::new(broker.gateway_address().unwrap())
+    }
+
+    /// Takes the address from the startup line.
+    pub(crate) fn of_process(process: &Process) -> Self {
+        let (_, rest) = process.first_line().split_once("gateway on ").unwrap();
+        Self::new(rest.split(',').next().unwrap().parse().unwrap())
     }
 
     /// A copy that also sends this header.

@@ -6,6 +6,7 @@ mod admin;
 mod browsers;
 mod client;
 mod console;
+mod dev;
 mod grpc;
 mod limits;
 mod logins;

@@ -58,8 +58,7 @@ fn the_startup_line_has_the_address_only_if_the_gateway_is_on() {
     assert!(!Process::start(directory.path(), &[]).first_line().contains("gateway"));
     let on = [("HIGHWATER_GATEWAY_LISTEN", "127.0.0.1:0"), ("RUST_LOG", "error")];
     let process = Process::start(directory.path(), &on);
-    let (_, rest) = process.first_line().split_once("gateway on ").unwrap();
-    Client::new(rest.split(',').next().unwrap().parse().unwrap()).get("/").ok();
+    Client::of_process(&process).get("/").ok();
 }
 
 #[test]

@@ -78,6 +78,46 @@ fn the_error_of_one_partition_keeps_the_records_of_the_others() {
     assert_eq!(values, [1, 2, 3]);
 }
 
+/// After strimzi/strimzi-kafka-bridge#1158 and confluentinc/kafka-rest#608.
+#[test]
+fn every_format_responds_to_null_headers_invalid_utf8_and_an_oversized_record() {
+    let (broker, client) = start(&[("message.max.bytes", "6000000")]);
+    let producer: BaseProducer =
+        native(&broker).set("message.max.bytes", "6000000").create().unwrap();
+    let large = vec![b'1'; 5_000_000];
+    for (header, value) in
+        [(None, None), (Some(""), None), (None, Some(&b"\xff"[..])), (None, Some(&large[..]))]
+    {
+        let headers = OwnedHeaders::new().insert(Header { key: "h", value: header });
+        let record = BaseRecord::<(), [u8]>::to("t").headers(headers);
+        producer.send(BaseRecord { payload: value, ..record }).unwrap();
+    }
+    producer.flush(TIMEOUT).unwrap();
+    for (format, statuses) in [
+        ("binary", &[200, 200][..]),
+        ("text", &[200, 422, 200]),
+        ("json", &[200, 422, 200]),
+        ("avro", &[200, 422, 422]),
+        ("jsonschema", &[200, 422, 422]),
+        ("protobuf", &[200, 422, 422]),
+    ] {
+        let instance = assigned(&client, format);
+        let replies: Vec<_> =
+            statuses.iter().map(|_| instance.get("/records?max_bytes=1000")).collect();
+        assert_eq!(replies.iter().map(|it| it.status).collect::<Vec<_>>(), statuses, "{format}");
+        let first = replies[0].ok();
+        assert_eq!(first[0]["headers"], json!([{ "key": "h", "value": null }]));
+        assert_eq!(first[1]["headers"], json!([{ "key": "h", "value": "" }]));
+        match format {
+            "binary" => assert_eq!(first[2]["value"], "/w=="),
+            _ => assert!(replies[1].text().contains("offset 2 in partition 0 of t")),
+        }
+        let last = replies.last().unwrap();
+        assert!(last.status == 422 || last.body.len() > large.len());
+        assert_eq!(instance.offsets(""), json!([]), "{format}");
+    }
+}
+
 #[test]
 fn a_record_above_max_bytes_is_returned_alone() {
     let (_broker, client) = start(&[("message.max.bytes", "6000000")]);

@@ -3,6 +3,7 @@
 mod awkward_records;
 mod groups;
 mod instances;
+mod killed;
 mod metadata;
 mod polls;
 mod produce;
