@@ -133,6 +133,10 @@ impl Call {
         Ok(serde_json::to_value(message).unwrap())
     }
 
+    pub(super) fn is_disconnected(&self) -> bool {
+        self.connection.is_finished()
+    }
+
     /// Asserts that the call ends now, with this code and with `text` in the message.
     #[track_caller]
     pub(super) fn ends_with(&mut self, code: Code, text: &str) {

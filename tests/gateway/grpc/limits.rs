@@ -43,7 +43,8 @@ fn small_messages_that_would_take_too_much_memory_are_refused() {
 
 #[test]
 fn a_stream_passes_many_times_the_memory_budget() {
-    let (broker, _) = start(&[("highwater.memory.bytes", "4MiB")]);
+    let (broker, _) =
+        start(&[("highwater.memory.bytes", "4MiB"), ("highwater.gateway.streams.max", "2")]);
     let channel = Channel::of(&broker);
     let (mut producer, request) = (channel.open("Producer/ProduceStream"), one_record(100_000));
     for _ in 0..100 {
@@ -79,6 +80,30 @@ fn an_idle_stream_is_charged_for_its_buffer_and_gives_it_up_under_pressure() {
         assert!(waiter.join().unwrap().is_some());
     });
     small.send(&one_record(1)).next().unwrap();
+}
+
+#[test]
+fn a_client_that_does_not_read_is_disconnected_when_its_memory_is_needed() {
+    let (broker, _) = start(&[("highwater.memory.bytes", "8MiB")]);
+    let channel = Channel::of(&broker);
+    for _ in 0..5 {
+        channel.call("Producer/Produce", &one_record(1_000_000)).unwrap();
+    }
+    let open = |group, credits| {
+        let open =
+            json!({ "group": group, "topics": ["t"], "offset_reset": 1, "credits": credits });
+        let mut call = channel.open("Consumer/Consume");
+        assert!(call.send(&json!({ "open": open })).next().unwrap()["assigned"].is_object());
+        call
+    };
+    let mut idle = open("idle", 1);
+    assert!(idle.next().unwrap()["batch"].is_object());
+    let stalled = open("stalled", 5);
+    // Each response needs nearly the whole pool, so it fails if the stalled stream keeps its part.
+    let fetch = || channel.call("Consumer/Fetch", &json!({ "topic": "t" })).unwrap();
+    assert!((0..1000).any(|_| fetch()["nextOffset"] == "1" && stalled.is_disconnected()));
+    let batch = idle.send(&json!({ "credit": { "records": 1 } })).next().unwrap();
+    assert_eq!(batch["batch"]["records"][0]["offset"], "1");
 }
 
 #[test]

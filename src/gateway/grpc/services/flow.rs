@@ -9,7 +9,7 @@ use super::convert::invalid;
 use crate::gateway::grpc::transport::Call;
 use crate::gateway::service::error::ApiError;
 
-/// The limits of one delivery. They are low, because a stream keeps a buffer of that size.
+/// The limits of one delivery. They are low, because a few wait in memory for each slow client.
 pub(super) const BYTES_MAX: usize = 256 * 1024;
 const RECORDS_MAX: usize = 4096;
 

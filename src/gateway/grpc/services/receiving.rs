@@ -33,12 +33,15 @@ pub(super) async fn run(
     mut inbox: Inbox<ReceiveStreamRequest>,
     outbox: Outbox<ReceiveStreamResponse>,
 ) -> Result<(), Status> {
-    let Some((ReceiveStreamRequest { request: Some(Request::Open(open)) }, _memory)) =
+    let Some((ReceiveStreamRequest { request: Some(Request::Open(open)) }, mut memory)) =
         inbox.next().await?
     else {
         return Err(flow::misplaced_open());
     };
     let Open { group, topics, credits } = open;
+    // The stream keeps the names, and each receive has a copy.
+    let names = topics.iter().chain([&group]).map(|name| size_of::<String>() + name.len());
+    memory.resize(2 * names.sum::<usize>());
     let receiver = Some(format!("grpc-{:016x}", SystemRandom.next_u64()));
     let (bytes_max, wait) = (flow::BYTES_MAX, flow::WAIT);
     let receive = Receive { group, topics, receiver, records_max: 1, bytes_max, wait };

@@ -1,5 +1,6 @@
 //! What a handler uses to receive requests and send responses.
 
+use std::marker::PhantomData;
 use std::sync::Arc;
 
 use axum::http::Extensions;
@@ -11,10 +12,12 @@ use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::decode::{WithRecords, decode, decode_with_records};
-use super::{Encoded, Held, Owned, UNCOUNTED_BYTES_MAX, reserve_growth};
+use super::outbound::Messages;
+use super::{Encoded, Held, Owned, PREFIX_BYTES, UNCOUNTED_BYTES_MAX};
 use crate::broker::ResponsePermit;
 use crate::broker::session::Session;
 use crate::env::{self, BytePermit};
+use crate::gateway::connections::Peer;
 use crate::gateway::http::Context;
 use crate::gateway::service::compute;
 use crate::gateway::service::error::ApiError;
@@ -27,6 +30,7 @@ pub(crate) type StreamReply<T> = Result<Response<BoxStream<Encoded<T>>>, Status>
 pub(crate) struct Call {
     pub(crate) session: Session,
     pub(in crate::gateway) context: Arc<Context>,
+    peer: Peer,
     pub(super) held: Arc<Held>,
     /// For the decoded request of a unary call.
     _request_memory: Option<Arc<BytePermit>>,
@@ -41,12 +45,18 @@ pub(crate) struct Inbox<T> {
 /// The responses of a stream. At most one waits for the client.
 pub(crate) struct Outbox<T> {
     call: Call,
-    responses: mpsc::Sender<Encoded<T>>,
+    responses: mpsc::Sender<Bytes>,
+    message: PhantomData<fn(T)>,
 }
 
 impl Call {
-    pub(super) fn new(session: Session, context: Arc<Context>, held: Arc<Held>) -> Self {
-        Self { session, context, held, _request_memory: None }
+    pub(super) fn new(
+        session: Session,
+        context: Arc<Context>,
+        peer: Peer,
+        held: Arc<Held>,
+    ) -> Self {
+        Self { session, context, peer, held, _request_memory: None }
     }
 
     pub(super) fn of(extensions: &Extensions) -> Result<Self, Status> {
@@ -83,9 +93,10 @@ impl Call {
     {
         let call = Self::of(request.extensions())?;
         call.count_stream()?;
-        let (sender, mut receiver) = mpsc::channel(1);
+        call.watch_reader();
+        let (sender, receiver) = mpsc::channel(1);
         let inbox = Inbox { session: call.session.clone(), requests: request.into_inner() };
-        let outbox = Outbox { call: call.clone(), responses: sender.clone() };
+        let outbox = Outbox { call: call.clone(), responses: sender.clone(), message: PhantomData };
         let running = run(call, inbox, outbox);
         let task = env::spawn(async move {
             tokio::select! {
@@ -96,8 +107,14 @@ impl Call {
         let failure = stream::once(task).filter_map(async |ended| {
             ended.unwrap_or_else(|_| Err(Status::internal("the stream failed"))).err().map(Err)
         });
-        let responses = stream::poll_fn(move |context| receiver.poll_recv(context));
-        Ok(Response::new(Box::pin(responses.map(Ok).chain(failure))))
+        let mut response: Response<BoxStream<_>> = Response::new(Box::pin(failure));
+        response.extensions_mut().insert(Messages::new(receiver));
+        Ok(response)
+    }
+
+    fn watch_reader(&self) {
+        let Self { session, peer, held, .. } = self;
+        held.watch.get_or_init(|| Arc::clone(&held.progress).watch(session.clone(), peer.clone()));
     }
 
     pub(super) fn count_stream(&self) -> Result<(), Status> {
@@ -121,12 +138,16 @@ impl Call {
         bytes: usize,
         encode: impl FnOnce() -> Vec<u8> + Send + 'static,
     ) -> Reply<T> {
-        if bytes > UNCOUNTED_BYTES_MAX {
-            // tonic copies the message.
-            let memory = self.response_memory(2 * bytes).await?;
-            self.held.response.get_or_init(|| memory);
+        if bytes <= UNCOUNTED_BYTES_MAX {
+            return Ok(Response::new(Encoded::new(encode())));
         }
-        Ok(Response::new(Encoded::new(compute(bytes, encode).await)))
+        // tonic copies the message.
+        let memory = self.response_memory(2 * bytes).await?;
+        self.held.response.get_or_init(|| memory);
+        let encoded = compute(bytes, encode).await;
+        self.held.progress.add_queued(PREFIX_BYTES + encoded.len());
+        self.watch_reader();
+        Ok(Response::new(Encoded::new(encoded)))
     }
 
     async fn response_memory(&self, bytes: usize) -> Result<ResponsePermit, ApiError> {
@@ -163,20 +184,24 @@ impl<T: Message + 'static> Outbox<T> {
         encode: impl FnOnce() -> Vec<u8> + Send + 'static,
     ) -> Result<(), Status> {
         let slot = self.responses.reserve().await.map_err(|_| client_gone())?;
-        if bytes <= UNCOUNTED_BYTES_MAX {
-            slot.send(Encoded::new(encode()));
-            return Ok(());
-        }
-        let Call { session, held, .. } = &self.call;
-        let charged = held.send_buffer.lock().bytes();
-        if let Some(_growth) = reserve_growth(session, charged, bytes).await? {
-            held.send_buffer.lock().resize(bytes);
-        }
-        let memory = self.call.response_memory(bytes).await?;
-        let encoded = compute(bytes, encode).await;
-        slot.send(Encoded::new(Bytes::from_owner(Owned(encoded.into(), memory))));
+        let message = if bytes <= UNCOUNTED_BYTES_MAX {
+            with_prefix(&encode())
+        } else {
+            let mut memory = self.call.response_memory(2 * bytes).await?;
+            let message = compute(bytes, || with_prefix(&encode())).await;
+            memory.resize(message.len());
+            Bytes::from_owner(Owned(message, memory))
+        };
+        self.call.held.progress.add_queued(message.len());
+        slot.send(message);
         Ok(())
     }
+}
+
+fn with_prefix(message: &[u8]) -> Bytes {
+    const UNCOMPRESSED: &[u8] = &[0];
+    let length = u32::try_from(message.len()).expect("a response is far below 4 GiB");
+    [UNCOMPRESSED, &length.to_be_bytes(), message].concat().into()
 }
 
 pub(super) fn stopping() -> Status {

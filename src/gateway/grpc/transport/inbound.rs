@@ -1,6 +1,8 @@
 //! Watches the body of a request on its way to tonic, which would buffer it without a time limit
 //! and outside the memory budget.
 
+use std::future::{pending, poll_fn};
+use std::task::Poll;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -9,19 +11,18 @@ use futures_util::stream::try_unfold;
 use http_body_util::BodyExt as _;
 use tonic::Status;
 
-use super::{Call, reserve_growth};
+use super::{Call, PREFIX_BYTES, UNCOUNTED_BYTES_MAX};
+use crate::broker::session::Session;
 use crate::env::{BytePermit, Pool};
+use crate::gateway::service::reserve;
 
 /// The time allowed for the request of a unary call, and for a started message of a stream.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A stream whose buffers exceed this size is ended if it has sent nothing for [`IDLE_TIME`] and
-/// others are waiting for memory.
-const IDLE_BUFFER_BYTES_MAX: usize = 512 * 1024;
+/// While others wait for memory, streams that have sent nothing for [`IDLE_TIME`] may keep this
+/// fraction (1/n) of the budget in their buffers, in equal parts.
+const IDLE_BUDGET_SHARE: usize = 2;
 const IDLE_TIME: Duration = Duration::from_secs(1);
-
-/// The compression flag and the length in front of each message.
-const PREFIX_BYTES: usize = 5;
 
 pub(super) struct Inbound {
     body: Body,
@@ -33,6 +34,8 @@ pub(super) struct Inbound {
     memory: BytePermit,
     /// The time spent waiting for the client, as opposed to the handler, in this message.
     waited: Duration,
+    /// When a stream must end, so that the client logs in again. On the monotonic clock.
+    login_expires_at: Option<Duration>,
 }
 
 /// The position in the current message.
@@ -47,7 +50,8 @@ impl Inbound {
     pub(super) fn wrap(body: Body, call: Call) -> Body {
         let memory = call.session.memory_pool(Pool::Requests).empty_permit();
         let (rest, framing, waited) = (Bytes::new(), Framing::default(), Duration::ZERO);
-        let inbound = Self { body, call, rest, framing, memory, waited };
+        let login_expires_at = login_expiry(&call.session);
+        let inbound = Self { body, call, rest, framing, memory, waited, login_expires_at };
         Body::from_stream(try_unfold(inbound, async |mut inbound| {
             Ok::<_, Status>(inbound.next().await?.map(|chunk| (chunk, inbound)))
         }))
@@ -61,9 +65,10 @@ impl Inbound {
         }
         let buffered = self.framing.received;
         let used = self.framing.advance(&self.rest, self.call.context.request_bytes_max)?;
-        let growth = reserve_growth(&self.call.session, self.memory.bytes(), buffered + used);
-        if let Some(_growth) = growth.await? {
-            self.memory.resize(buffered + used);
+        let (charged, needed) = (self.memory.bytes(), buffered + used);
+        if needed > charged.max(UNCOUNTED_BYTES_MAX) {
+            let _growth = reserve(&self.call.session, Pool::Requests, needed - charged).await?;
+            self.memory.resize(needed);
         }
         Ok(Some(self.rest.split_to(used)))
     }
@@ -75,6 +80,7 @@ impl Inbound {
             tokio::select! {
                 biased;
                 () = call.context.stopping.requested() => return Err(super::call::stopping()),
+                status = login_expired(call, self.login_expires_at) => return Err(status),
                 frame = self.body.frame() => frame,
                 status = evicted(call, self.memory.bytes()) => return Err(status),
             }
@@ -90,18 +96,37 @@ impl Inbound {
     }
 }
 
-/// Completes when a stream that waits for a request must free its buffers.
-async fn evicted(call: &Call, receive_buffer_bytes: usize) -> Status {
-    let pool = call.session.memory_pool(Pool::Requests);
-    loop {
-        call.session.clock().sleep(IDLE_TIME).await;
-        pool.wait_for_waiter().await;
-        if receive_buffer_bytes + call.held.send_buffer.lock().bytes() > IDLE_BUFFER_BYTES_MAX {
-            return Status::unavailable(
-                "the stream is idle and its memory is needed (highwater.memory.bytes); open a new one",
-            );
-        }
+/// Completes when a stream that waits for a request must free its buffer.
+async fn evicted(Call { session, context, .. }: &Call, buffer_bytes: usize) -> Status {
+    session.clock().sleep(IDLE_TIME).await;
+    let streams_max = context.layers().size("highwater.gateway.streams.max").max(1);
+    if buffer_bytes <= context.settings.memory_bytes / IDLE_BUDGET_SHARE / streams_max {
+        return pending().await;
     }
+    session.memory_pool(Pool::Requests).wait_for_waiter().await;
+    Status::unavailable(
+        "the stream is idle and its memory is needed (highwater.memory.bytes); open a new one",
+    )
+}
+
+/// Applies the shortest `connections.max.reauth.ms` of the listener's mechanisms.
+fn login_expiry(session: &Session) -> Option<Duration> {
+    let listener = session.sasl_listener()?;
+    let lifetime = listener.mechanisms().filter_map(|it| listener.session_lifetime(it)).min()?;
+    session.clock().monotonic().checked_add(lifetime)
+}
+
+async fn login_expired(call: &Call, expires_at: Option<Duration>) -> Status {
+    let Some(expires_at) = expires_at else { return pending().await };
+    let clock = call.session.clock();
+    let mut timer = clock.sleep_until(expires_at);
+    // A timer fires late, so a client that always has a request would outrun it.
+    poll_fn(|cx| match clock.monotonic() >= expires_at {
+        true => Poll::Ready(()),
+        false => timer.as_mut().poll(cx),
+    })
+    .await;
+    Status::unavailable("the login has expired (connections.max.reauth.ms); open a new stream")
 }
 
 impl Framing {

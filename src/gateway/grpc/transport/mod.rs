@@ -1,57 +1,62 @@
 //! Keeps gRPC calls within the gateway's limits on size, time, memory and streams.
 //!
-//! tonic has one buffer for each direction of a call. It grows to the largest message and is freed
-//! only when the call ends, so it is charged for that long. Decoded requests and encoded responses
-//! are charged while they exist.
+//! tonic's receive buffer grows to the largest message of a call and is freed only when the call
+//! ends, so it is charged for that long. Decoded requests and encoded responses are charged while
+//! they exist.
 
 mod call;
 mod codec;
 mod decode;
 mod inbound;
+mod outbound;
 mod records;
 #[cfg(test)]
 mod tests;
 
 use std::sync::{Arc, OnceLock};
 
-use axum::body::Body;
+use axum::Extension;
 use axum::extract::{Request, State};
 use axum::http::{Method, header};
 use axum::middleware::Next;
 use axum::response::Response;
 use bytes::Bytes;
-use http_body_util::BodyExt as _;
-use parking_lot::Mutex;
+use tokio::sync::oneshot;
 
 pub(super) use self::call::{Call, Inbox, Outbox, Reply, StreamReply};
 pub(super) use self::codec::{Encoded, PassThrough};
 pub(super) use self::decode::{WithRecords, decode_with_records};
 use self::inbound::Inbound;
+use self::outbound::{Outbound, Progress};
 use crate::broker::ResponsePermit;
 use crate::broker::session::Session;
-use crate::env::{BytePermit, Pool};
+use crate::gateway::connections::Peer;
 use crate::gateway::http::{Context, reply};
 use crate::gateway::service::error::ApiError;
-use crate::gateway::service::reserve;
 use crate::gateway::service::streams::StreamPermit;
 
 /// A buffer or response up to this size is not charged to the memory budget.
 const UNCOUNTED_BYTES_MAX: usize = 16 * 1024;
 
+/// The compression flag and the length in front of each message.
+const PREFIX_BYTES: usize = 5;
+
 /// What a call holds until its response has been sent.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Held {
     /// Set if the call is a stream.
     stream: OnceLock<StreamPermit>,
-    /// For the send buffer of a stream.
-    send_buffer: Mutex<BytePermit>,
     /// For the response of a unary call.
     response: OnceLock<ResponsePermit>,
+    progress: Arc<Progress>,
+    /// Set if the call can hold memory while it waits for the client to read.
+    watch: OnceLock<oneshot::Sender<()>>,
 }
 
 /// The middleware of every authenticated gRPC service. It gives the request a [`Call`].
 pub(super) async fn enter(
     State(context): State<Arc<Context>>,
+    Extension(peer): Extension<Peer>,
     session: Session,
     request: Request,
     next: Next,
@@ -62,14 +67,11 @@ pub(super) async fn enter(
         let error = ApiError::new(415, "a gRPC method needs POST with application/grpc");
         return reply::refuse(request, error, session.clock());
     }
-    let send_buffer = Mutex::new(session.memory_pool(Pool::Requests).empty_permit());
-    let held = Arc::new(Held { stream: OnceLock::new(), send_buffer, response: OnceLock::new() });
-    let call = Call::new(session, context, Arc::clone(&held));
+    let held = Arc::new(Held::default());
+    let call = Call::new(session, context, peer, Arc::clone(&held));
     let mut request = request.map(|body| Inbound::wrap(body, call.clone()));
     request.extensions_mut().insert(call);
-    let hold = move |bytes| Bytes::from_owner(Owned(bytes, Arc::clone(&held)));
-    let response = next.run(request).await;
-    response.map(|body| Body::new(body.map_frame(move |frame| frame.map_data(&hold))))
+    Outbound::wrap(next.run(request).await, held)
 }
 
 /// A middleware, behind [`enter`], for a service of another crate that has only streams.
@@ -87,17 +89,4 @@ impl<P> AsRef<[u8]> for Owned<P> {
     fn as_ref(&self) -> &[u8] {
         &self.0
     }
-}
-
-/// Takes the memory for a buffer of `charged` bytes to grow to `bytes`, if it needs any. The caller
-/// then resizes the buffer's permit and drops this one.
-async fn reserve_growth(
-    session: &Session,
-    charged: usize,
-    bytes: usize,
-) -> Result<Option<BytePermit>, ApiError> {
-    if bytes <= charged.max(UNCOUNTED_BYTES_MAX) {
-        return Ok(None);
-    }
-    reserve(session, Pool::Requests, bytes - charged).await.map(Some)
 }
