@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::Router;
 use hyper::body::Incoming;
 use hyper::service::{Service as _, service_fn};
-use hyper_util::rt::TokioIo;
+use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use socket2::{SockRef, TcpKeepalive};
@@ -140,7 +140,14 @@ impl Server {
         });
         let mut http = auto::Builder::new(tasks);
         http.http1().header_read_timeout(None).max_buf_size(HEADER_BYTES_MAX as usize);
+        // The broker sends the heartbeats of a gRPC stream's group member, so it must notice a dead
+        // client within the session timeout. TCP takes minutes, and overlooks a frozen process.
+        let session_ms = self.context.layers().number("group.consumer.session.timeout.ms");
+        let ping_period = Duration::from_millis(session_ms.unsigned_abs()) / 2;
         http.http2()
+            .timer(TokioTimer::new())
+            .keep_alive_interval(ping_period)
+            .keep_alive_timeout(ping_period)
             .max_header_list_size(HEADER_BYTES_MAX)
             .max_concurrent_streams(STREAMS_MAX)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)

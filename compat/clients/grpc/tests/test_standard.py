@@ -2,6 +2,7 @@
 
 import base64
 import json
+import signal
 import subprocess
 from collections.abc import Callable
 
@@ -11,7 +12,8 @@ from grpc_health.v1.health_pb2_grpc import HealthStub
 from grpc_reflection.v1alpha.proto_reflection_descriptor_database import (
     ProtoReflectionDescriptorDatabase,
 )
-from support import ROOT, TIMEOUT, Broker, fails
+from highwater.v1.groups_pb2 import ListGroupsRequest
+from support import ROOT, TIMEOUT, Broker, eventually, fails
 
 TLS = ROOT / "tests/golden/tls"
 
@@ -48,6 +50,46 @@ def test_a_watch_reports_the_shutdown_and_ends(start: Callable[..., Broker]) -> 
     broker.process.terminate()
     assert [it.status for it in watch] == [HealthCheckResponse.NOT_SERVING]
     assert broker.process.wait(TIMEOUT) == 0
+
+
+def test_a_frozen_client_leaves_its_group(start: Callable[..., Broker]) -> None:
+    broker = start(
+        "--set=group.consumer.min.heartbeat.interval.ms=100",
+        "--set=group.consumer.heartbeat.interval.ms=100",
+        "--set=group.consumer.min.session.timeout.ms=6000",
+        "--set=group.consumer.session.timeout.ms=6000",
+    )
+
+    def members() -> int:
+        return sum(it.member_count for it in broker.groups.ListGroups(ListGroupsRequest()).groups)
+
+    request = json.dumps({"open": {"group": "g", "topics": [broker.create("t")]}})
+    command = ["grpcurl", "-plaintext", "-d", "@", broker.address, "highwater.v1.Consumer/Consume"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, text=True) as client:
+        try:
+            print(request, file=client.stdin, flush=True)
+            eventually(lambda: members() == 1)
+            client.send_signal(signal.SIGSTOP)
+            eventually(lambda: members() == 0)
+        finally:
+            client.kill()
+
+
+def test_a_client_certificate_is_the_principal(start: Callable[..., Broker]) -> None:
+    broker = start(
+        "--listen=SSL://127.0.0.1:0",
+        f"--set=ssl.keystore.location={TLS}/openssl-plain.p12",
+        f"--set=ssl.truststore.location={TLS}/trust.jks",
+        "--set=ssl.client.auth=requested",
+        r"--set=ssl.principal.mapping.rules=RULE:^.*CN=(\w+),.*$/$1/L",
+        "--set=authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "--set=super.users=User:carol",
+    )
+    call = [f"-cacert={TLS}/ca.pem", "-d", '{"topic": "t"}', broker.address]
+    call.append("highwater.v1.Admin/CreateTopic")
+    assert "PermissionDenied" in grpcurl(*call).stderr
+    created = grpcurl(f"-cert={TLS}/client.pem", f"-key={TLS}/client.key", *call)
+    assert json.loads(created.stdout)["topic"]["name"] == "t"
 
 
 def test_grpcurl_logs_in_over_tls(start: Callable[..., Broker]) -> None:
