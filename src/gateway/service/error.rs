@@ -17,6 +17,9 @@ use crate::types::{Offset, PartitionIndex};
 /// A message can quote the request, so it is truncated.
 const MESSAGE_BYTES_MAX: usize = 4096;
 
+/// A gRPC status is a header, in which a byte can take three. Clients accept 8 KiB of headers.
+const STATUS_MESSAGE_BYTES_MAX: usize = 2048;
+
 /// An error in Confluent's format.
 #[derive(Clone, Debug, Serialize, ToSchema, thiserror::Error)]
 #[error("{message}")]
@@ -60,6 +63,22 @@ impl ApiError {
         status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
     }
 
+    pub(crate) fn grpc_code(&self) -> Code {
+        match self.status().as_u16() {
+            401 => Code::Unauthenticated,
+            403 => Code::PermissionDenied,
+            404 => Code::NotFound,
+            405 | 501 => Code::Unimplemented,
+            408 | 504 => Code::DeadlineExceeded,
+            409 => Code::FailedPrecondition,
+            413 | 429 => Code::ResourceExhausted,
+            416 => Code::OutOfRange,
+            400..=499 => Code::InvalidArgument,
+            503 => Code::Unavailable,
+            _ => Code::Internal,
+        }
+    }
+
     pub(crate) fn to_json(&self) -> String {
         serde_json::to_string(self).expect("numbers and a string are valid JSON")
     }
@@ -81,20 +100,8 @@ impl IntoResponse for ApiError {
 
 impl From<ApiError> for Status {
     fn from(error: ApiError) -> Self {
-        let code = match error.status().as_u16() {
-            401 => Code::Unauthenticated,
-            403 => Code::PermissionDenied,
-            404 => Code::NotFound,
-            405 | 501 => Code::Unimplemented,
-            408 | 504 => Code::DeadlineExceeded,
-            409 => Code::FailedPrecondition,
-            413 | 429 => Code::ResourceExhausted,
-            416 => Code::OutOfRange,
-            400..=499 => Code::InvalidArgument,
-            503 => Code::Unavailable,
-            _ => Code::Internal,
-        };
-        Self::new(code, error.message)
+        let length = error.message.floor_char_boundary(STATUS_MESSAGE_BYTES_MAX);
+        Self::new(error.grpc_code(), &error.message[..length])
     }
 }
 

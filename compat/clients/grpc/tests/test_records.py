@@ -4,9 +4,11 @@ import json
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+import grpc
 from highwater.v1.common_pb2 import ERROR_CODE_NOT_FOUND, ERROR_CODE_RESOURCE_EXHAUSTED, NewRecord
 from highwater.v1.producer_pb2 import ProduceRequest
-from support import Broker, Stream, fails, records
+from highwater.v1.producer_pb2_grpc import ProducerStub
+from support import TIMEOUT, Broker, Stream, fails, records
 
 
 def test_kcat_reads_nulls_headers_and_timestamps(broker: Broker, name: str) -> None:
@@ -72,6 +74,27 @@ def test_invalid_requests_write_nothing(broker: Broker, name: str) -> None:
     ]:
         with fails(code, text):
             broker.producer.Produce(ProduceRequest(topic=name, **fields))
+    assert broker.fetch(name).end_offset == 0
+
+
+def test_errors_fit_the_default_limits_of_a_client(broker: Broker, name: str) -> None:
+    broker.create(name, 2, configs={"cleanup.policy": "compact"})
+    sent = [*records(*[b"no key"] * 99_999), NewRecord(key=b"k", partition=1)]
+    first, *_, last, written = broker.producer.Produce(
+        ProduceRequest(topic=name, records=sent)
+    ).results
+    assert "key" in first.error.message
+    assert last.error.code == first.error.code
+    assert (written.partition, written.offset) == (1, 0)
+    with fails("NOT_FOUND", "é" * 100):
+        broker.produce("é" * 20_000, b"v")
+
+
+def test_a_compressed_request_is_refused(broker: Broker, name: str) -> None:
+    request = ProduceRequest(topic=broker.create(name), records=records(bytes(5000)))
+    produce = ProducerStub(broker.channel).Produce
+    with fails("UNIMPLEMENTED", "gzip"):
+        produce(request, compression=grpc.Compression.Gzip, timeout=TIMEOUT)
     assert broker.fetch(name).end_offset == 0
 
 

@@ -1,9 +1,6 @@
 //! Conversions between the messages of `common.proto` and the types of the services.
 
-use std::sync::Arc;
-
 use prost::Message;
-use tonic::Status;
 
 use crate::broker::OffsetQuery;
 use crate::broker::topics::Mode;
@@ -16,17 +13,24 @@ use crate::types::{Offset, PartitionIndex, Timestamp};
 /// The field number of `results`, in every response that has `RecordResult`s.
 const RESULTS: u32 = 1;
 
-/// The most that a `RecordResult` has, apart from an error message.
-const RESULT_BYTES_MAX: usize = 48;
+/// The largest `RecordResult` without an error message, and what a message takes besides its text.
+const RESULT_BYTES_MAX: usize = 41;
+const MESSAGE_OVERHEAD_BYTES: usize = 5;
+
+/// What gRPC clients accept by default.
+const CLIENT_BYTES_MAX: usize = 4 << 20;
 
 pub(super) const PAGE_SIZE_DEFAULT: usize = 100;
 
 impl From<&ApiError> for proto::Error {
     fn from(error: &ApiError) -> Self {
-        let status = Status::from(error.clone());
-        let (code, message) = (status.code().into(), status.message().to_owned());
-        Self { code, message, retriable: error.is_retriable() }
+        Self { message: error.message.clone(), ..without_message(error) }
     }
+}
+
+fn without_message(error: &ApiError) -> proto::Error {
+    let (code, retriable) = (error.grpc_code().into(), error.is_retriable());
+    proto::Error { code, message: String::new(), retriable }
 }
 
 pub(super) fn invalid(message: impl std::fmt::Display) -> ApiError {
@@ -94,19 +98,21 @@ pub(super) fn records(partition: PartitionIndex, records: Vec<OwnedRecord>) -> V
 }
 
 /// Returns a bound on the size of `response` with `results`, and a function that encodes it. The
-/// results are encoded one by one, so that they never exist as a list of messages.
+/// results are encoded one by one, so that they never exist as a list of messages. Error messages
+/// are omitted once they would make a client drop the response, and with it the offsets.
 pub(super) fn with_results(
     response: impl Message + 'static,
     results: Vec<RecordResult>,
 ) -> (usize, impl FnOnce() -> Vec<u8> + Send + 'static) {
     let errors = results.iter().filter_map(|result| result.as_ref().err());
-    let bytes = response.encoded_len()
-        + results.len() * RESULT_BYTES_MAX
-        + errors.map(|error| error.message.len()).sum::<usize>();
+    let fixed_bytes = response.encoded_len() + results.len() * RESULT_BYTES_MAX;
+    let mut text_bytes = errors.map(|error| message_bytes(error)).sum::<usize>();
+    text_bytes = text_bytes.min(CLIENT_BYTES_MAX.saturating_sub(fixed_bytes));
+    let bytes = fixed_bytes + text_bytes;
     let encode = move || {
         let mut encoded = Vec::with_capacity(bytes);
         for result in results {
-            let result = result.map_or_else(failed, written);
+            let result = result.map_or_else(|error| failed(&error, &mut text_bytes), written);
             prost::encoding::message::encode(RESULTS, &result, &mut encoded);
         }
         encoded.extend(response.encode_to_vec());
@@ -120,7 +126,18 @@ fn written(Written { partition, offset, timestamp }: Written) -> proto::RecordRe
     proto::RecordResult { partition, offset, timestamp, error: None }
 }
 
-fn failed(error: Arc<ApiError>) -> proto::RecordResult {
-    let error = Some(Box::new(error.as_ref().into()));
-    proto::RecordResult { partition: -1, offset: -1, timestamp: -1, error }
+fn failed(error: &ApiError, text_bytes_left: &mut usize) -> proto::RecordResult {
+    let message = match text_bytes_left.checked_sub(message_bytes(error)) {
+        Some(left) => {
+            *text_bytes_left = left;
+            error.message.clone()
+        }
+        None => String::new(),
+    };
+    let error = proto::Error { message, ..without_message(error) };
+    proto::RecordResult { partition: -1, offset: -1, timestamp: -1, error: Some(Box::new(error)) }
+}
+
+fn message_bytes(error: &ApiError) -> usize {
+    MESSAGE_OVERHEAD_BYTES + error.message.len()
 }
