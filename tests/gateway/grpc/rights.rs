@@ -1,6 +1,7 @@
 //! Every method without a login, and for a user without rights.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use tonic::Code::{self, NotFound, Ok, PermissionDenied, Unauthenticated};
@@ -21,7 +22,20 @@ fn only_health_needs_no_login() {
     }
 }
 
-/// Creates the group `g`, the queue `q`, the schedule topic `s` and the transaction `x`.
+#[test]
+fn streams_end_when_the_login_must_be_renewed() {
+    let (broker, _) = start(&[("connections.max.reauth.ms", "3600000")]);
+    let channel = Channel::of(&broker).basic("admin:root");
+    let mut stream = channel.open("Producer/ProduceStream");
+    stream.send(&one_record(1)).next().unwrap();
+    broker.advance_clock(Duration::from_secs(3600));
+    stream.send(&one_record(1)).ends_with(Code::Unavailable, "connections.max.reauth.ms");
+    let renewed = channel.call("Producer/ProduceStream", &one_record(1)).unwrap();
+    assert_eq!(renewed["results"][0]["offset"], "1");
+}
+
+/// Creates the topic `t`, the group `g`, the queue `q`, the schedule topic `s` and the transaction
+/// `x`.
 fn populate(admin: &Channel) {
     let reset = |group| json!({ "group": group, "topics": [{ "topic": "t" }], "offset": 0 });
     let schedule = json!({ "topic": "s", "id": "i", "target_topic": "t", "delay_ms": 900_000,
@@ -35,13 +49,14 @@ fn populate(admin: &Channel) {
             json!({ "topic": "s", "configs": { "highwater.delivery.mode": "schedule" } }),
         ),
         ("Schedules/CreateSchedule", schedule),
-        ("Transactions/Begin", json!({ "id": "x" })),
+        ("Transactions/BeginTransaction", json!({ "id": "x" })),
     ] {
         admin.call(method, &request).unwrap();
     }
 }
 
 /// The requests, and their results for a user without rights. `Ok` stands for an empty response.
+/// Administration treats a hidden resource as missing; reads and writes are denied, as in Kafka.
 #[rustfmt::skip]
 fn denied_calls() -> Vec<(&'static str, Value, Code)> {
     let (topic, resource) = (json!({ "topic": "t" }), json!({ "topic": "t" }));
@@ -64,14 +79,14 @@ fn denied_calls() -> Vec<(&'static str, Value, Code)> {
         ("Consumer/Consume", open("g"), PermissionDenied),
         ("Groups/ListGroups", json!({}), Ok),
         ("Groups/DescribeGroup", json!({ "group": "g" }), NotFound),
-        ("Groups/ResetOffsets", reset("g"), PermissionDenied),
+        ("Groups/ResetOffsets", reset("g"), NotFound),
         ("Groups/DeleteGroup", json!({ "group": "g" }), NotFound),
         ("Queues/Receive", json!({ "group": "q", "topics": ["t"] }), PermissionDenied),
         ("Queues/Acknowledge", json!({ "group": "q" }), PermissionDenied),
         ("Queues/ReceiveStream", open("q"), PermissionDenied),
         ("Queues/ListQueues", json!({}), Ok),
         ("Queues/DescribeQueue", json!({ "group": "q" }), NotFound),
-        ("Queues/ResetQueue", reset("q"), PermissionDenied),
+        ("Queues/ResetQueue", reset("q"), NotFound),
         ("Queues/DeleteQueue", json!({ "group": "q" }), NotFound),
         ("DeadLetters/ListDeadLetters", letters.clone(), PermissionDenied),
         ("DeadLetters/RedriveDeadLetters", letters.clone(), PermissionDenied),
@@ -80,22 +95,24 @@ fn denied_calls() -> Vec<(&'static str, Value, Code)> {
         ("Schedules/GetSchedule", schedule.clone(), PermissionDenied),
         ("Schedules/CancelSchedule", schedule, PermissionDenied),
         ("Schedules/ListSchedules", json!({ "topic": "s" }), PermissionDenied),
-        ("Transactions/Begin", json!({ "id": "x" }), PermissionDenied),
-        ("Transactions/Send", json!({ "id": "x", "topic": "t", "records": [{}] }), PermissionDenied),
-        ("Transactions/Commit", json!({ "id": "x" }), PermissionDenied),
-        ("Transactions/Rollback", json!({ "id": "x" }), PermissionDenied),
+        ("Transactions/BeginTransaction", json!({ "id": "x" }), PermissionDenied),
+        ("Transactions/SendInTransaction", json!({ "id": "x", "topic": "t", "records": [{}] }), PermissionDenied),
+        ("Transactions/CommitTransaction", json!({ "id": "x" }), PermissionDenied),
+        ("Transactions/RollbackTransaction", json!({ "id": "x" }), PermissionDenied),
         ("Transactions/GetTransaction", json!({ "id": "x" }), PermissionDenied),
     ]
 }
 
-/// The code of a call, or that of the error in the response of a stream.
-fn outcome(channel: &Channel, method: &str, request: &Value) -> Code {
+/// The code and message of a call, or those of the error in the response of a stream.
+fn outcome(channel: &Channel, method: &str, request: &Value) -> (Code, String) {
     match channel.call(method, request) {
-        Err(status) => status.code(),
-        Result::Ok(it) if it["error"]["code"] == "ERROR_CODE_PERMISSION_DENIED" => PermissionDenied,
+        Err(status) => (status.code(), status.message().to_owned()),
+        Result::Ok(it) if it["error"]["code"] == "ERROR_CODE_PERMISSION_DENIED" => {
+            (PermissionDenied, it.to_string())
+        }
         Result::Ok(response) => {
             assert_eq!(response, json!({}), "{method}");
-            Ok
+            (Ok, String::new())
         }
     }
 }
@@ -104,17 +121,14 @@ fn outcome(channel: &Channel, method: &str, request: &Value) -> Code {
 fn a_user_without_rights_can_do_nothing_and_cannot_tell_what_exists() {
     let (broker, _) = start(&[]);
     let [admin, user] = ["admin:root", "pat:a:b"].map(|login| Channel::of(&broker).basic(login));
-    let outcomes = || -> Vec<_> {
-        let outcome = |(method, request, _)| (method, outcome(&user, method, &request));
-        denied_calls().into_iter().map(outcome).collect()
-    };
-    let expected: Vec<_> = denied_calls().into_iter().map(|it| (it.0, it.2)).collect();
-    populate(&admin);
-    assert_eq!(outcomes(), expected);
+    let expected = denied_calls();
     admin.call("Admin/DeleteTopic", &json!({ "topic": "t" })).unwrap();
-    admin.call("Admin/DeleteTopic", &json!({ "topic": "s" })).unwrap();
-    admin.call("Queues/DeleteQueue", &json!({ "group": "q" })).unwrap();
-    assert_eq!(outcomes(), expected);
+    let if_missing: Vec<_> = expected.iter().map(|it| outcome(&user, it.0, &it.1)).collect();
+    populate(&admin);
+    for ((method, request, code), if_missing) in expected.iter().zip(if_missing) {
+        assert_eq!(if_missing.0, *code, "{method}");
+        assert_eq!(outcome(&user, method, request), if_missing, "{method}");
+    }
 
     // As in Kafka, anyone may describe the cluster.
     let tested = expected.iter().map(|it| it.0).chain(["Admin/DescribeCluster"]).map(str::to_owned);

@@ -45,9 +45,11 @@ def test_commits_acknowledgements_schedules_and_outcomes_are_kept(
     schedule = {"record": {"value": b"v"}, "id": "s", "target_topic": "group", "delay_ms": 900_000}
     broker.schedules.CreateSchedule(schedules.CreateScheduleRequest(topic="timers", **schedule))
     for id in "committed", "open":
-        request = transactions.BeginRequest(id=id, topic="t", records=records(id.encode()))
-        broker.transactions.Begin(request)
-    broker.transactions.Commit(transactions.CommitRequest(id="committed"))
+        request = transactions.BeginTransactionRequest(
+            id=id, topic="t", records=records(id.encode())
+        )
+        broker.transactions.BeginTransaction(request)
+    broker.transactions.CommitTransaction(transactions.CommitTransactionRequest(id="committed"))
 
     broker.kill()
     broker.start()
@@ -56,5 +58,5 @@ def test_commits_acknowledgements_schedules_and_outcomes_are_kept(
     listed = broker.schedules.ListSchedules(schedules.ListSchedulesRequest(topic="timers"))
     assert [it.id for it in listed.schedules] == ["s"]
     assert broker.values("t", max_wait_ms=20_000) == [b"committed"]
-    broker.transactions.Commit(transactions.CommitRequest(id="open"))
+    broker.transactions.CommitTransaction(transactions.CommitTransactionRequest(id="open"))
     assert broker.values("t", offset=1, max_wait_ms=20_000) == [b"open"]

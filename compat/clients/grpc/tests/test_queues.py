@@ -5,19 +5,23 @@ from typing import Any
 from highwater.v1 import dead_letters_pb2 as letters
 from highwater.v1 import queues_pb2 as queues
 from highwater.v1.common_pb2 import ERROR_CODE_FAILED_PRECONDITION
-from highwater.v1.groups_pb2 import ResetOffsetsRequest
+from highwater.v1.queues_pb2_grpc import QueuesStub
 from support import Broker, Stream, eventually, fails
 
 
 def create_queue(broker: Broker, name: str, *values: bytes) -> None:
     """Creates the queue `name` for the topic `name`."""
-    broker.produce(broker.create(name), *values)
-    request = ResetOffsetsRequest(group=name, topics=[{"topic": name}], offset=0)
+    broker.create(name)
+    if values:
+        broker.produce(name, *values)
+    request = queues.ResetQueueRequest(group=name, topics=[{"topic": name}], offset=0)
     assert [it.new_offset for it in broker.queues.ResetQueue(request).partitions] == [0]
 
 
 def receive(broker: Broker, name: str, count: int) -> Any:
-    request = queues.ReceiveRequest(group=name, topics=[name], max_records=count, max_wait_ms=20_000)
+    request = queues.ReceiveRequest(
+        group=name, topics=[name], max_records=count, max_wait_ms=20_000
+    )
     return broker.queues.Receive(request).deliveries
 
 
@@ -54,6 +58,15 @@ def test_only_a_released_record_is_delivered_again(broker: Broker, name: str) ->
     assert summary(receive(broker, name, 4)) == [(b"b", 2)]
     (stale,) = acknowledge(broker, name, deliveries[1:2], "ACCEPT")
     assert stale.error.code == ERROR_CODE_FAILED_PRECONDITION
+
+
+def test_a_receive_that_passes_its_deadline_locks_nothing(broker: Broker, name: str) -> None:
+    create_queue(broker, name)
+    request = queues.ReceiveRequest(group=name, topics=[name], max_wait_ms=60_000)
+    with fails("DEADLINE_EXCEEDED"):
+        QueuesStub(broker.channel).Receive(request, timeout=0.5)
+    broker.produce(name, b"a")
+    assert summary(receive(broker, name, 1)) == [(b"a", 1)]
 
 
 def test_a_stream_obeys_credits_and_releases_at_its_end(broker: Broker, name: str) -> None:
@@ -106,10 +119,12 @@ def test_dead_letters_are_listed_redriven_and_purged(broker: Broker, name: str) 
     assert (letter.cause, letter.delivery_count) == (letters.DEAD_LETTER_CAUSE_REJECTED, 1)
 
     assert redrive(dry_run=True) == {name: 2}
-    assert redrive(filter={"contains": "a"}) == {name: 1}
-    assert redrive(filter={"contains": "a"}) == {}
+    assert redrive(filter={"value_contains": "a"}) == {name: 1}
+    assert redrive(filter={"value_contains": "a"}) == {}
     assert broker.kcat("-C", "-t", name, "-e") == b"a\nb\na\n"
-    assert [it.record.value for it in listed(state="DEAD_LETTER_STATE_PENDING").dead_letters] == [b"b"]
+    assert [it.record.value for it in listed(state="DEAD_LETTER_STATE_PENDING").dead_letters] == [
+        b"b"
+    ]
 
     request = letters.PurgeDeadLettersRequest(group=name, only_redriven=True)
     purged = broker.dead_letters.PurgeDeadLetters(request)

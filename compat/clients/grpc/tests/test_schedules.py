@@ -41,7 +41,9 @@ def test_schedules_fire_unless_they_are_cancelled(broker: Broker, name: str) -> 
 
     page = listed(page_size=1)
     assert [it.id for it in page.schedules] == ["later"]
-    assert [it.record.value for it in listed(page_token=page.next_page_token).schedules] == [b"last"]
+    assert [it.record.value for it in listed(page_token=page.next_page_token).schedules] == [
+        b"last"
+    ]
     assert cancel("later").state == schedules.SCHEDULE_STATE_CANCELLED
     with fails("FAILED_PRECONDITION"):
         cancel("later")

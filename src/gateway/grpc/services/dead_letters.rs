@@ -94,7 +94,7 @@ impl DeadLetters for DeadLettersService {
 }
 
 fn filter(filter: Option<DeadLetterFilter>) -> Result<Filter, ApiError> {
-    let DeadLetterFilter { source_topic, cause, key, contains, header, position } =
+    let DeadLetterFilter { source_topic, cause, key, value_contains: contains, header, position } =
         filter.unwrap_or_default();
     let cause = match known("cause", cause)? {
         DeadLetterCause::Unspecified => None,

@@ -74,7 +74,8 @@ impl Groups for GroupsService {
             Call::unary(request).await?;
         let (scopes, target) = (scopes(topics), reset_target(target)?);
         let changes = reset_offsets(&call.session, &group, scopes, target, mode(dry_run)).await?;
-        call.reply(changes.into()).await
+        let partitions = changes.into_iter().map(Into::into).collect();
+        call.reply(ResetOffsetsResponse { partitions }).await
     }
 
     async fn delete_group(
@@ -139,12 +140,9 @@ impl From<PartitionLag> for GroupPartition {
     }
 }
 
-impl From<Vec<OffsetReset>> for ResetOffsetsResponse {
-    fn from(resets: Vec<OffsetReset>) -> Self {
-        let change =
-            |OffsetReset { topic, partition, committed_offset, new_offset, warning, .. }| {
-                OffsetChange { topic, partition, old_offset: committed_offset, new_offset, warning }
-            };
-        Self { partitions: resets.into_iter().map(change).collect() }
+impl From<OffsetReset> for OffsetChange {
+    fn from(reset: OffsetReset) -> Self {
+        let OffsetReset { topic, partition, committed_offset, new_offset, warning, .. } = reset;
+        Self { topic, partition, old_offset: committed_offset, new_offset, warning }
     }
 }

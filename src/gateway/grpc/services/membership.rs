@@ -8,7 +8,9 @@ use tonic::Status;
 use super::convert::{self, invalid, known};
 use super::flow::{self, Credits};
 use crate::gateway::grpc::proto::consume_request::{self, Open, Request};
-use crate::gateway::grpc::proto::consume_response::{Batch, Committed, Partitions, Response};
+use crate::gateway::grpc::proto::consume_response::{
+    Batch, Committed, Partitions, Response, Skipped,
+};
 use crate::gateway::grpc::proto::{self, ConsumeRequest, ConsumeResponse, TopicPartition};
 use crate::gateway::grpc::transport::{Call, Inbox, Outbox};
 use crate::gateway::service::consumer::{
@@ -120,7 +122,7 @@ impl Membership {
                 // The next poll returns these records again, after their partitions are announced.
                 Ok(_) => {}
                 Err(error) if error.next_offset.is_some() => {
-                    self.send(Response::Skipped((&error).into())).await?;
+                    self.send(Response::Skipped(Skipped { error: Some((&error).into()) })).await?;
                 }
                 Err(error) => flow::back_off(&self.call, error).await?,
             }

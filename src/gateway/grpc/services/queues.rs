@@ -13,7 +13,7 @@ use crate::gateway::grpc::proto::{
     self, AcknowledgeRequest, AcknowledgeResponse, DeleteQueueRequest, DeleteQueueResponse,
     DescribeQueueRequest, DescribeQueueResponse, ListQueuesRequest, ListQueuesResponse,
     ReceiveRequest, ReceiveResponse, ReceiveStreamRequest, ReceiveStreamResponse,
-    ResetOffsetsRequest, ResetOffsetsResponse,
+    ResetQueueRequest, ResetQueueResponse, reset_offsets_request, reset_queue_request,
 };
 use crate::gateway::grpc::transport::{Call, Encoded, Reply, StreamReply};
 use crate::gateway::service::queue::describe::{self, Queue};
@@ -79,15 +79,16 @@ impl Queues for QueuesService {
 
     async fn reset_queue(
         &self,
-        request: Request<Encoded<ResetOffsetsRequest>>,
-    ) -> Reply<ResetOffsetsResponse> {
-        let (call, ResetOffsetsRequest { group, topics, target, dry_run }) =
+        request: Request<Encoded<ResetQueueRequest>>,
+    ) -> Reply<ResetQueueResponse> {
+        let (call, ResetQueueRequest { group, topics, target, dry_run }) =
             Call::unary(request).await?;
         let (session, receivers) = (&call.session, &call.context.receivers);
-        let (scopes, target) = (scopes(topics), reset_target(target)?);
+        let (scopes, target) = (scopes(topics), reset_target(target.map(Into::into))?);
         let changes =
             change::reset(session, receivers, &group, scopes, target, mode(dry_run)).await?;
-        call.reply(changes.into()).await
+        let partitions = changes.into_iter().map(Into::into).collect();
+        call.reply(ResetQueueResponse { partitions }).await
     }
 
     async fn delete_queue(
@@ -97,6 +98,18 @@ impl Queues for QueuesService {
         let (call, DeleteQueueRequest { group, topic }) = Call::unary(request).await?;
         change::delete(&call.session, &call.context.receivers, &group, topic.as_deref()).await?;
         call.reply(DeleteQueueResponse {}).await
+    }
+}
+
+impl From<reset_queue_request::Target> for reset_offsets_request::Target {
+    fn from(target: reset_queue_request::Target) -> Self {
+        use reset_queue_request::Target;
+        match target {
+            Target::Boundary(boundary) => Self::Boundary(boundary),
+            Target::Offset(offset) => Self::Offset(offset),
+            Target::Shift(shift) => Self::Shift(shift),
+            Target::Timestamp(time) => Self::Timestamp(time),
+        }
     }
 }
 

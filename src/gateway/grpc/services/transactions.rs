@@ -7,14 +7,15 @@ use tonic::Request;
 
 use super::convert::{invalid, with_results};
 use crate::gateway::grpc::proto::{
-    self, BeginRequest, BeginResponse, CommitRequest, CommitResponse, GetTransactionRequest,
-    GetTransactionResponse, RollbackRequest, RollbackResponse, SendRequest, SendResponse,
-    TransactionState, transactions_server,
+    self, BeginTransactionRequest, BeginTransactionResponse, CommitTransactionRequest,
+    CommitTransactionResponse, GetTransactionRequest, GetTransactionResponse,
+    RollbackTransactionRequest, RollbackTransactionResponse, SendInTransactionRequest,
+    SendInTransactionResponse, TransactionState, transactions_server,
 };
 use crate::gateway::grpc::transport::{Call, Encoded, Reply};
 use crate::gateway::service::produce::NewRecord;
 use crate::gateway::service::transactions::{
-    Begin, CheckBack, Sent, State, Status, TopicRecord, Transactions,
+    Begin, CheckBack, ID_IN_USE, Sent, State, Status, TopicRecord, Transactions,
 };
 
 pub(in crate::gateway::grpc) struct TransactionsService(
@@ -23,7 +24,10 @@ pub(in crate::gateway::grpc) struct TransactionsService(
 
 #[tonic::async_trait]
 impl transactions_server::Transactions for TransactionsService {
-    async fn begin(&self, request: Request<Encoded<BeginRequest>>) -> Reply<BeginResponse> {
+    async fn begin_transaction(
+        &self,
+        request: Request<Encoded<BeginTransactionRequest>>,
+    ) -> Reply<BeginTransactionResponse> {
         let (call, request) = Call::unary_with_records(request).await?;
         let (request, records, _memory) = request.into_owned(&call.session).await?;
         let millis = |millis: u32| Duration::from_millis(millis.into());
@@ -33,14 +37,21 @@ impl transactions_server::Transactions for TransactionsService {
             checks_max: it.max_checks,
         });
         let begin = Begin { id: request.id, timeout: request.timeout_ms.map(millis), check };
-        let Sent { status, written } =
-            self.0.begin(&call.session, begin, of_topic(request.topic, records)).await?;
-        let response = BeginResponse { results: Vec::new(), transaction: Some(status.into()) };
+        let begun = self.0.begin(&call.session, begin, of_topic(request.topic, records)).await;
+        let Sent { status, written } = begun.map_err(|error| match error.error_code {
+            ID_IN_USE => tonic::Status::already_exists(error.message),
+            _ => error.into(),
+        })?;
+        let response =
+            BeginTransactionResponse { results: Vec::new(), transaction: Some(status.into()) };
         let (bytes, encode) = with_results(response, written.into_iter().map(Ok).collect());
         call.reply_with(bytes, encode).await
     }
 
-    async fn send(&self, request: Request<Encoded<SendRequest>>) -> Reply<SendResponse> {
+    async fn send_in_transaction(
+        &self,
+        request: Request<Encoded<SendInTransactionRequest>>,
+    ) -> Reply<SendInTransactionResponse> {
         let (call, request) = Call::unary_with_records(request).await?;
         let (request, records, _memory) = request.into_owned(&call.session).await?;
         if records.is_empty() {
@@ -48,24 +59,28 @@ impl transactions_server::Transactions for TransactionsService {
         }
         let Sent { status, written } =
             self.0.send(&call.session, &request.id, of_topic(request.topic, records)).await?;
-        let response = SendResponse { results: Vec::new(), transaction: Some(status.into()) };
+        let response =
+            SendInTransactionResponse { results: Vec::new(), transaction: Some(status.into()) };
         let (bytes, encode) = with_results(response, written.into_iter().map(Ok).collect());
         call.reply_with(bytes, encode).await
     }
 
-    async fn commit(&self, request: Request<Encoded<CommitRequest>>) -> Reply<CommitResponse> {
+    async fn commit_transaction(
+        &self,
+        request: Request<Encoded<CommitTransactionRequest>>,
+    ) -> Reply<CommitTransactionResponse> {
         let (call, request) = Call::unary(request).await?;
         let status = self.0.commit(&call.session, &request.id).await?;
-        call.reply(CommitResponse { transaction: Some(status.into()) }).await
+        call.reply(CommitTransactionResponse { transaction: Some(status.into()) }).await
     }
 
-    async fn rollback(
+    async fn rollback_transaction(
         &self,
-        request: Request<Encoded<RollbackRequest>>,
-    ) -> Reply<RollbackResponse> {
+        request: Request<Encoded<RollbackTransactionRequest>>,
+    ) -> Reply<RollbackTransactionResponse> {
         let (call, request) = Call::unary(request).await?;
         let status = self.0.roll_back(&call.session, &request.id).await?;
-        call.reply(RollbackResponse { transaction: Some(status.into()) }).await
+        call.reply(RollbackTransactionResponse { transaction: Some(status.into()) }).await
     }
 
     async fn get_transaction(

@@ -36,7 +36,7 @@ use crate::types::{Timestamp, TransactionResult};
 
 /// The error codes.
 const NOT_FOUND: u32 = 40410;
-const ID_IN_USE: u32 = 40901;
+pub(crate) const ID_IN_USE: u32 = 40901;
 const ROLLED_BACK: u32 = 40902;
 const COMMITTED: u32 = 40903;
 const OUTCOME_UNKNOWN: u32 = 40904;
