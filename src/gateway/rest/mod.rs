@@ -1,6 +1,7 @@
 //! The REST APIs: Confluent's, and our extensions.
 
 pub(super) mod admin;
+mod compact;
 mod conventions;
 pub(super) mod extensions;
 mod measured;

@@ -1,9 +1,11 @@
 //! Keys, values and headers as clients submit them to the routes under `/api/v1`.
 
 use serde::Deserialize;
+use serde::de::Error as _;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
+use super::compact::compacted;
 use super::records::Base64;
 use crate::log::OwnedHeader;
 
@@ -30,7 +32,7 @@ impl SubmittedFormat {
     pub(super) fn bytes(self, json: Option<Box<RawValue>>) -> serde_json::Result<Option<Vec<u8>>> {
         let Some(json) = json else { return Ok(None) };
         Ok(Some(match self {
-            Self::Json => json.get().into(),
+            Self::Json => compacted(json.get()).map_err(serde_json::Error::custom)?,
             Self::Text => serde_json::from_str::<String>(json.get())?.into(),
             Self::Base64 => serde_json::from_str::<Base64>(json.get())?.0,
         }))

@@ -208,3 +208,20 @@ fn protobuf_and_json_schema_have_confluents_wire_format() {
     assert_eq!(stored(&api, "key"), json!([base64([0, 0, 0, 0, 1, b'7'])]));
     assert_eq!(stored(&api, "value"), json!([base64([0, 0, 0, 0, 2, 0, 0x08, 0x96, 0x01])]));
 }
+
+#[test]
+fn every_api_stores_the_same_bytes_for_json_and_limits_its_nesting() {
+    let (_broker, api) = start(&[]);
+    let write = |key: &str| {
+        let v2 = api.client.with("content-type", "application/vnd.kafka.json.v2+json");
+        let body = format!(r#"{{"records": [{{"key": {key}}}]}}"#);
+        v2.send("POST", "/topics/t", body.into()).unwrap();
+        produce(&api, "t", format!(r#"{{"key": {{"type": "JSON", "data": {key}}}}}"#));
+        let body = format!(r#"{{"records": [{{"topic": "t", "key": {key}}}]}}"#);
+        api.send("POST", "/api/v1/half-messages", body);
+    };
+    write(&["[".repeat(129), "]".repeat(129)].concat());
+    write(r#"{ "id": "\u00e9\/" }"#);
+    let written = api.client.read("t", "offset=0&isolation=read_uncommitted").ok();
+    assert_eq!(column(&written, "key"), json!(vec![base64(r#"{"id":"é/"}"#); 3]));
+}

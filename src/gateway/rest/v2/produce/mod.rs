@@ -1,6 +1,5 @@
 //! Produces records in any embedded format, with `acks=all`.
 
-mod compact;
 mod record_list;
 mod request;
 mod response;

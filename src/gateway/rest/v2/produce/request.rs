@@ -9,9 +9,9 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use super::compact::{DEPTH_MAX, compact};
 use super::record_list::{Entry, RecordList};
 use crate::gateway::http::extract::invalid_body;
+use crate::gateway::rest::compact::append_compacted;
 use crate::gateway::rest::records::RecordHeader;
 use crate::gateway::rest::v2::format::EmbeddedFormat;
 use crate::gateway::service::error::ApiError;
@@ -157,11 +157,6 @@ impl<'a> Payload<'a> for PlainText<'a> {
 
 impl<'a> Payload<'a> for &'a RawValue {
     fn append_to(self, buffer: &mut Vec<u8>) -> Result<(), ApiError> {
-        let start = buffer.len();
-        buffer.extend_from_slice(self.get().as_bytes());
-        let too_deep = || ApiError::new(400, format_args!("JSON is nested over {DEPTH_MAX} deep"));
-        let len = compact(&mut buffer[start..]).ok_or_else(too_deep)?;
-        buffer.truncate(start + len);
-        Ok(())
+        append_compacted(self.get(), buffer).map_err(|error| ApiError::new(400, error))
     }
 }

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use super::splitter::compact;
 use crate::gateway::registry::Encoder;
+use crate::gateway::rest::compact::compacted;
 use crate::gateway::rest::records::Base64;
 use crate::gateway::schema::Format;
 use crate::gateway::service::error::ApiError;
@@ -147,7 +147,7 @@ impl Encoding {
             Self::Binary => serde_json::from_str(json)
                 .map(|Base64(bytes)| bytes)
                 .map_err(|_| "data is not a base64 string".to_owned()),
-            Self::Json => Ok(compact(json)),
+            Self::Json => compacted(json).map_err(|error| error.to_string()),
             Self::String => serde_json::from_str(json)
                 .map(String::into_bytes)
                 .map_err(|_| "data is not a string".to_owned()),

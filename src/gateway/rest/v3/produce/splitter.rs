@@ -36,15 +36,6 @@ impl Splitter {
     }
 }
 
-/// Removes the whitespace between the tokens of valid JSON. Keys keep their order, and numbers
-/// their precision.
-pub(super) fn compact(json: &str) -> Vec<u8> {
-    let mut splitter = Splitter::default();
-    json.bytes()
-        .filter(|byte| !(splitter.is_structural(*byte) && byte.is_ascii_whitespace()))
-        .collect()
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::Value;
@@ -87,14 +78,6 @@ mod tests {
                 }
             }
             assert_eq!(found, objects, "seed {seed}");
-        }
-    }
-
-    #[test]
-    fn compacting_pretty_text_gives_the_compact_form() {
-        for seed in 0..500 {
-            let value = object(&SeededRandom::new(seed), 3);
-            assert_eq!(compact(&format!("{value:#}")), value.to_string().as_bytes(), "seed {seed}");
         }
     }
 

@@ -1,11 +1,30 @@
 //! Removes the formatting from JSON text, so that a key has the same bytes, and so the same
 //! partition, however a client writes it. Numbers and the order of fields are kept as they are.
 
-pub(super) const DEPTH_MAX: usize = 128;
+const DEPTH_MAX: usize = 128;
+
+#[derive(Debug, thiserror::Error)]
+#[error("JSON is nested over {DEPTH_MAX} deep")]
+pub(super) struct TooDeep;
+
+/// The compact form of valid JSON.
+pub(super) fn compacted(json: &str) -> Result<Vec<u8>, TooDeep> {
+    let mut buffer = Vec::new();
+    append_compacted(json, &mut buffer).map(|()| buffer)
+}
+
+/// Like [`compacted`], at the end of `buffer`.
+pub(super) fn append_compacted(json: &str, buffer: &mut Vec<u8>) -> Result<(), TooDeep> {
+    let start = buffer.len();
+    buffer.extend_from_slice(json.as_bytes());
+    let len = compact(&mut buffer[start..]).ok_or(TooDeep)?;
+    buffer.truncate(start + len);
+    Ok(())
+}
 
 /// Drops the white space between tokens and the escapes that JSON does not need, in place. `text`
 /// is valid JSON. Returns its new length, or `None` if it is nested deeper than [`DEPTH_MAX`].
-pub(super) fn compact(text: &mut [u8]) -> Option<usize> {
+fn compact(text: &mut [u8]) -> Option<usize> {
     let (mut read, mut written, mut depth) = (0, 0, 0_usize);
     while let Some(&byte) = text.get(read) {
         match byte {
