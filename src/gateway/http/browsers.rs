@@ -10,7 +10,7 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::{Request, State};
 use axum::http::uri::Authority;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
@@ -80,6 +80,8 @@ impl Policy {
         let always_checks_host = !hosts.is_empty();
         hosts.push("localhost".to_owned());
         hosts.extend(context.settings.listeners.iter().map(|it| it.advertised_host.clone()));
+        let advertised = context.advertised_url.as_ref().and_then(|url| url.parse::<Uri>().ok());
+        hosts.extend(advertised.as_ref().and_then(Uri::host).map(str::to_owned));
         let origins = context.layers().list(ALLOWED_ORIGINS);
         Arc::new(Self { origins, hosts, always_checks_host })
     }

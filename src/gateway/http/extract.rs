@@ -85,7 +85,7 @@ pub(crate) async fn parse_body<T: Send + 'static>(
     let extensions = request.extensions();
     let found = extensions.get::<Session>().cloned().zip(extensions.get::<Scope>().cloned());
     let (session, scope) = found.ok_or_else(|| ApiError::new(500, "the route has no session"))?;
-    let (text, _text_memory) = receive(request, &session, scope.body_bytes_max).await?;
+    let (text, _text_memory) = receive(request, &session, scope.body_bytes_max()).await?;
     let work_bytes = text.len() / ESTIMATE_SPEEDUP;
     let (estimate, text) = compute(work_bytes, move || (parsed_bytes(&text), text)).await;
     scope.hold(reserve(&session, Pool::DecodedRequests, estimate).await?);

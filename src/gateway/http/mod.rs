@@ -4,6 +4,7 @@
 pub(super) mod authentication;
 pub(super) mod browsers;
 pub(super) mod extract;
+pub(super) mod links;
 pub(super) mod reply;
 pub(super) mod scope;
 
@@ -15,6 +16,7 @@ use tokio::sync::Semaphore;
 
 use crate::broker::off_thread;
 use crate::broker::session::{Session, SessionFactory};
+use crate::config::gateway::ADVERTISED_URL;
 use crate::config::{BrokerSettings, Layers};
 use crate::env::Shutdown;
 use crate::gateway::connections::Peer;
@@ -36,6 +38,7 @@ pub(super) struct Context {
     pub(super) stopping: Shutdown,
     pub(super) tasks: BackgroundTasks,
     pub(super) request_bytes_max: usize,
+    advertised_url: Option<String>,
     /// Live tails and gRPC streams.
     pub(super) streams: StreamLimit,
     pub(super) receivers: Arc<Receivers>,
@@ -58,6 +61,7 @@ impl Context {
     pub(super) fn new(sessions: SessionFactory, settings: Arc<BrokerSettings>) -> Self {
         let layers = Layers::from_statics(&settings.statics);
         let request_bytes_max = layers.size("highwater.gateway.request.max.bytes");
+        let advertised_url = layers.text(ADVERTISED_URL);
         let processors = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
         let processors = (processors.min(settings.request_threads_max()) / 2).max(1);
         let (processors, stopping) = (Arc::new(Semaphore::new(processors)), Shutdown::default());
@@ -71,6 +75,7 @@ impl Context {
             stopping,
             tasks,
             request_bytes_max,
+            advertised_url,
             streams,
             receivers,
             redrives,

@@ -28,11 +28,19 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 /// The state of a request, in its extensions.
 #[derive(Clone, Debug)]
 pub(super) struct Scope {
-    pub(super) body_bytes_max: usize,
+    context: Arc<Context>,
     memory: Arc<Mutex<Vec<BytePermit>>>,
 }
 
 impl Scope {
+    pub(super) fn body_bytes_max(&self) -> usize {
+        self.context.request_bytes_max
+    }
+
+    pub(super) fn advertised_url(&self) -> Option<&str> {
+        self.context.advertised_url.as_deref()
+    }
+
     /// Keeps `permit` until the handler has returned.
     pub(super) fn hold(&self, permit: BytePermit) {
         self.memory.lock().push(permit);
@@ -47,7 +55,7 @@ pub(in crate::gateway) async fn enter(
     next: Next,
 ) -> Response {
     let in_progress = connection.peer.begin_request();
-    let scope = Scope { body_bytes_max: context.request_bytes_max, memory: Arc::default() };
+    let scope = Scope { context: Arc::clone(&context), memory: Arc::default() };
     request.extensions_mut().insert(scope.clone());
     let response = if reply::is_grpc(request.headers()) {
         next.run(request).await

@@ -32,10 +32,12 @@ fn an_instance_is_reached_at_its_base_uri_until_it_is_deleted() {
 }
 
 #[test]
-fn the_base_uri_can_be_configured() {
+fn links_start_with_the_advertised_url_whose_host_is_allowed() {
     let (_broker, client) = start(&[("highwater.gateway.advertised.url", "https://a.example/k/")]);
     let created = client.post("/consumers/g", V2, &json!({ "name": "n" })).ok();
     assert_eq!(created["base_uri"], "https://a.example/k/consumers/g/instances/n");
+    let clusters = client.with("host", "a.example").get("/v3/clusters").ok();
+    assert_eq!(clusters["metadata"]["self"], "https://a.example/k/v3/clusters");
     assert!(crate::builder(&[("highwater.gateway.advertised.url", "a.example")]).start().is_err());
 }
 

@@ -7,8 +7,9 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::request::{Body, Failure, Reply};
-use super::resource::{Cluster, Encoded, Resource, ResourceList};
+use super::resource::{Cluster, Resource, ResourceList};
 use crate::gateway::http::extract::Query;
+use crate::gateway::http::links::Encoded;
 use crate::gateway::rest::measured;
 use crate::gateway::service::admin::acls::{self, AclBinding, AclSelector};
 use crate::gateway::service::error::ApiError;

@@ -8,11 +8,12 @@ use utoipa::ToSchema;
 use utoipa_axum::routes;
 
 use super::request::{Body, Failure, Reply, mode, not_found};
-use super::resource::{Cluster, Encoded, Resource, ResourceList, one};
+use super::resource::{Cluster, Resource, ResourceList, one};
 use crate::broker::topics::Mode;
 use crate::config::{DescribedConfig, Source, table};
 use crate::gateway::http::Routes;
 use crate::gateway::http::extract::Path;
+use crate::gateway::http::links::Encoded;
 use crate::gateway::rest::conventions::operations;
 use crate::gateway::service::admin::cluster;
 use crate::gateway::service::admin::configs::{self, ConfigOwner, source_name};

@@ -5,10 +5,11 @@ use utoipa::ToSchema;
 use utoipa_axum::routes;
 
 use super::request::{Failure, GroupPath, PartitionPath, Reply, not_found};
-use super::resource::{Cluster, Encoded, Relationship, Resource, ResourceList, one};
+use super::resource::{Cluster, Relationship, Resource, ResourceList, one};
 use super::{groups, partitions};
 use crate::gateway::http::Routes;
 use crate::gateway::http::extract::Path;
+use crate::gateway::http::links::Encoded;
 use crate::gateway::service::admin::groups::{AssignedPartition, GroupMember, describe};
 
 pub(super) fn routes() -> Routes {

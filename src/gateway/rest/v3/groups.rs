@@ -8,9 +8,10 @@ use utoipa_axum::routes;
 
 use super::partitions;
 use super::request::{Failure, GroupPath, PartitionPath, Reply, not_found};
-use super::resource::{Cluster, Encoded, Relationship, Resource, ResourceList, one};
+use super::resource::{Cluster, Relationship, Resource, ResourceList, one};
 use crate::gateway::http::Routes;
 use crate::gateway::http::extract::Path;
+use crate::gateway::http::links::Encoded;
 use crate::gateway::service::admin::acls::constant_name;
 use crate::gateway::service::admin::groups::{self, GroupDescription, GroupMember, UNKNOWN_GROUP};
 use crate::gateway::service::admin::lag::{self, PartitionLag};

@@ -1,6 +1,6 @@
 //! The envelope of resources and collections, and the links between them.
 
-use std::fmt::{self, Display, Write as _};
+use std::fmt::Display;
 use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
@@ -13,12 +13,10 @@ use utoipa::ToSchema;
 use super::request::{Failure, Reply, not_found};
 use crate::broker::session::Session;
 use crate::gateway::http::extract::Path;
-use crate::gateway::http::{Connection, reply};
+use crate::gateway::http::links::{Encoded, RootUrl};
+use crate::gateway::http::reply;
 use crate::gateway::rest::measured;
 use crate::gateway::service::error::ApiError;
-
-/// A DNS name and a port. With a longer or missing host, links are relative.
-const HOST_BYTES_MAX: usize = 260;
 
 /// The cluster in the path of a request, which must be this one, as the caller sees it.
 #[derive(Clone, Debug)]
@@ -77,9 +75,6 @@ struct Rows<T> {
     build: Box<dyn Fn(usize) -> Vec<T> + Send>,
 }
 
-/// Text that is percent-encoded for a URL.
-pub(super) struct Encoded<'a>(pub(super) &'a str);
-
 impl<S: Send + Sync> FromRequestParts<S> for Cluster {
     type Rejection = Failure;
 
@@ -95,18 +90,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Cluster {
         if let Some(other) = cluster_id.filter(|requested| **requested != *id) {
             return Err(not_found(format_args!("Cluster {other}")));
         }
-        Ok(Self { session, id, base: format!("{}/v3/clusters", origin(parts)).into() })
-    }
-}
-
-fn origin(parts: &Parts) -> String {
-    let has_tls = parts.extensions.get::<Connection>().is_some_and(|it| it.has_tls);
-    let in_header = || parts.headers.get(header::HOST)?.to_str().ok();
-    match parts.uri.authority().map(|it| it.as_str()).or_else(in_header) {
-        Some(host) if host.len() <= HOST_BYTES_MAX => {
-            format!("{}://{host}", if has_tls { "https" } else { "http" })
-        }
-        _ => String::new(),
+        Ok(Self { session, id, base: format!("{}/v3/clusters", RootUrl::of(parts).0).into() })
     }
 }
 
@@ -190,17 +174,5 @@ pub(super) fn one(data: &impl Serialize) -> Response {
 impl<T: Serialize> Serialize for Rows<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_seq((0..self.count).flat_map(&self.build))
-    }
-}
-
-impl Display for Encoded<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.bytes().try_for_each(|byte| {
-            if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-                f.write_char(byte.into())
-            } else {
-                write!(f, "%{byte:02X}")
-            }
-        })
     }
 }

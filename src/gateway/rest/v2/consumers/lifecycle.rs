@@ -1,12 +1,11 @@
 //! Creates and deletes consumer instances.
 
-use std::fmt::{Display, Write as _};
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Extension;
 use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode, Uri, header};
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -16,7 +15,8 @@ use super::{InstancePath, Proxy};
 use crate::broker::session::Session;
 use crate::env::{Random, SystemRandom};
 use crate::gateway::http::extract::{Json, Path};
-use crate::gateway::http::{Connection, reply};
+use crate::gateway::http::links::{Encoded, RootUrl};
+use crate::gateway::http::reply;
 use crate::gateway::rest::v2::format::{EmbeddedFormat, response_type};
 use crate::gateway::service::consumer::{ConsumerOptions, OffsetReset};
 use crate::gateway::service::error::ApiError;
@@ -87,9 +87,9 @@ struct CreatedConsumerInstance {
 pub(super) async fn create_consumer(
     session: Session,
     State(proxy): State<Arc<Proxy>>,
-    Extension(connection): Extension<Connection>,
+    RootUrl(root): RootUrl,
     Path(group): Path<String>,
-    (uri, headers): (Uri, HeaderMap),
+    headers: HeaderMap,
     config: Option<Json<ConsumerInstanceConfig>>,
 ) -> Result<Response, ApiError> {
     let media_type = response_type(&headers)?;
@@ -103,9 +103,7 @@ pub(super) async fn create_consumer(
         poll_bytes_min: usize::try_from(poll_bytes_min).unwrap_or(usize::MAX),
         poll_timeout: Duration::from_millis(timeout_ms.unwrap_or(DEFAULT_POLL_TIMEOUT_MS)),
     };
-    let root = proxy.advertised_url.clone().unwrap_or_else(|| root(&connection, &uri, &headers));
-    let (root, in_group, in_name) = (root.trim_end_matches('/'), escape(&group), escape(&name));
-    let base_uri = format!("{root}/consumers/{in_group}/instances/{in_name}");
+    let base_uri = format!("{root}/consumers/{}/instances/{}", Encoded(&group), Encoded(&name));
     proxy.instances.insert(Key::new(&session, group, name.clone()), instance)?;
     Ok(reply::json(media_type, &CreatedConsumerInstance { instance_id: name, base_uri }))
 }
@@ -193,25 +191,4 @@ fn number(name: &str, value: Option<&ConsumerConfigValue>) -> Result<Option<u64>
 fn invalid(name: &str, expected: impl Display) -> ApiError {
     let message = format!("Invalid consumer configuration: {name} must be {expected}");
     ApiError::new(INVALID_CONFIG, message)
-}
-
-/// The URL under which the client has reached the gateway. It is empty without a `Host`, which
-/// makes the instance's URL relative.
-fn root(connection: &Connection, uri: &Uri, headers: &HeaderMap) -> String {
-    let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
-    let scheme = if connection.has_tls { "https" } else { "http" };
-    let host = uri.authority().map(|authority| authority.as_str()).or(host);
-    host.map(|host| format!("{scheme}://{host}")).unwrap_or_default()
-}
-
-/// Percent-encodes all but the unreserved characters of RFC 3986.
-fn escape(segment: &str) -> String {
-    segment.bytes().fold(String::new(), |mut escaped, byte| {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            escaped.push(byte.into());
-        } else {
-            write!(escaped, "%{byte:02X}").expect("writing to a string cannot fail");
-        }
-        escaped
-    })
 }

@@ -18,7 +18,6 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use self::instances::Instances;
-use crate::config::gateway::ADVERTISED_URL;
 use crate::gateway::http::{Context, Routes};
 use crate::gateway::registry::Registry;
 use crate::gateway::service::consumer::{Consumers, Partition};
@@ -33,7 +32,6 @@ struct Proxy {
     consumers: Arc<Consumers>,
     instances: Arc<Instances>,
     registry: Arc<Registry>,
-    advertised_url: Option<String>,
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -66,7 +64,6 @@ pub(super) fn routes(
         consumers: Arc::clone(consumers),
         instances: Instances::start(context),
         registry: Arc::clone(registry),
-        advertised_url: context.layers().text(ADVERTISED_URL),
     };
     OpenApiRouter::new()
         .routes(routes!(lifecycle::create_consumer))
