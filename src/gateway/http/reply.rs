@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use crate::broker::session::Session;
 use crate::broker::{ResponsePermit, off_thread};
-use crate::env::{self, Clock};
+use crate::env::{self, Clock, Pool};
 use crate::gateway::service::compute;
 use crate::gateway::service::error::ApiError;
 
@@ -74,6 +74,15 @@ pub(crate) fn charged(mut text: Vec<u8>, mut memory: ResponsePermit) -> Bytes {
     Bytes::from_owner(Charged { text, _memory: memory })
 }
 
+/// Charges the results of a write until they have been sent, even beyond the limit: refusing them
+/// would make the client write again. The memory of the request must have covered their size.
+pub(crate) fn charged_results(session: &Session, mut text: Vec<u8>) -> Bytes {
+    text.shrink_to_fit();
+    let mut memory = session.memory_pool(Pool::Responses).empty_permit();
+    memory.resize(text.len());
+    Bytes::from_owner(Charged { text, _memory: memory })
+}
+
 /// Like [`large_json`] for any body or part of one, whose work `bytes` does not bound.
 pub(crate) async fn build_charged(
     session: &Session,
@@ -113,12 +122,12 @@ pub(crate) fn with_type(media_type: &'static str, body: Bytes) -> Response {
     ([(header::CONTENT_TYPE, HeaderValue::from_static(media_type))], body).into_response()
 }
 
-struct Charged {
+struct Charged<Permit> {
     text: Vec<u8>,
-    _memory: ResponsePermit,
+    _memory: Permit,
 }
 
-impl AsRef<[u8]> for Charged {
+impl<Permit> AsRef<[u8]> for Charged<Permit> {
     fn as_ref(&self) -> &[u8] {
         &self.text
     }

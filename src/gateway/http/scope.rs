@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use super::{Connection, Context, reply};
 use crate::broker::session::Session;
 use crate::env::BytePermit;
-use crate::gateway::connections::InProgress;
+use crate::gateway::connections::{InProgress, Peer};
 use crate::gateway::service::error::ApiError;
 use crate::gateway::service::quotas;
 
@@ -57,7 +57,8 @@ pub(in crate::gateway) async fn enter(
     let in_progress = connection.peer.begin_request();
     let scope = Scope { context: Arc::clone(&context), memory: Arc::default() };
     request.extensions_mut().insert(scope.clone());
-    let response = if reply::is_grpc(request.headers()) {
+    let is_grpc = reply::is_grpc(request.headers());
+    let response = if is_grpc {
         next.run(request).await
     } else {
         let response = context.sessions.clock().timeout(REQUEST_TIMEOUT, next.run(request)).await;
@@ -66,13 +67,18 @@ pub(in crate::gateway) async fn enter(
     // A throttled caller must not hold memory.
     drop(scope);
     quotas::pause(&session, &context.stopping).await;
-    response.map(|body| Body::new(Tracked { body, _in_progress: in_progress }))
+    let (peer, in_progress) = (connection.peer, Some(in_progress));
+    response.map(|body| Body::new(Tracked { body, peer, in_progress, is_grpc }))
 }
 
-/// A response body whose request is in progress until the body has ended.
+/// A response body whose request is in progress while the connection waits for its next frame. A
+/// client that stops reading thus becomes idle, and loses its connection and the memory of the
+/// response. A gRPC call is in progress until it ends, since not reading is its flow control.
 struct Tracked {
     body: Body,
-    _in_progress: InProgress,
+    peer: Peer,
+    in_progress: Option<InProgress>,
+    is_grpc: bool,
 }
 
 impl hyper::body::Body for Tracked {
@@ -83,7 +89,14 @@ impl hyper::body::Body for Tracked {
         mut self: Pin<&mut Self>,
         cx: &mut task::Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        Pin::new(&mut self.body).poll_frame(cx)
+        let frame = Pin::new(&mut self.body).poll_frame(cx);
+        if frame.is_ready() && !self.is_grpc {
+            self.in_progress = None;
+            self.peer.touch();
+        } else if self.in_progress.is_none() {
+            self.in_progress = Some(self.peer.begin_request());
+        }
+        frame
     }
 
     fn is_end_stream(&self) -> bool {

@@ -182,6 +182,23 @@ fn a_response_that_is_not_read_to_its_end_is_delivered_again() {
 }
 
 #[test]
+fn a_client_that_stops_reading_counts_as_idle_and_its_records_are_delivered_again() {
+    let (_broker, client) = start(&[("highwater.gateway.connections.max", "4")]);
+    let record = json!({ "value": crate::client::base64(vec![1; 1_000_000]) });
+    client.produce("t", vec![record; 5].into()).ok();
+    let instance = Instance::create(&client, json!({}));
+    instance.set("/assignments", first_partition());
+    let mut socket = TcpStream::connect(client.address).unwrap();
+    write!(socket, "GET {}/records HTTP/1.1\r\nHost: localhost\r\n\r\n", instance.path).unwrap();
+    socket.peek(&mut [0]).unwrap();
+    // Until its connection is evicted, the unread response keeps other polls waiting.
+    eventually(|| {
+        let _newer = [(); 4].map(|()| TcpStream::connect(client.address).unwrap());
+        instance.offsets("max_records=1") == json!([0])
+    });
+}
+
+#[test]
 fn small_polls_take_turns_among_the_partitions() {
     let broker = builder(&[]).topic("wide", 9).start().unwrap();
     let client = Client::of(&broker);

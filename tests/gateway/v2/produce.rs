@@ -1,11 +1,14 @@
 //! Producing in the formats without schemas.
 
+use std::io::Write as _;
+use std::net::TcpStream;
+
 use rdkafka::Message;
 use rdkafka::consumer::Consumer;
 use rdkafka::message::Headers;
 use serde_json::json;
 
-use super::{V2, media_type, native_consumer, native_read};
+use super::{Instance, V2, first_partition, media_type, native_consumer, native_read};
 use crate::client::{Client, Reply, base64, column};
 use crate::{builder, start};
 
@@ -88,4 +91,27 @@ fn an_internal_topic_cannot_be_written() {
     let (_broker, client) = start(&[]);
     super::Instance::subscribed(&client, "t", json!({}));
     assert_eq!(client.produce("__consumer_offsets", json!([{}])).error(), (403, 40301));
+}
+
+#[test]
+fn results_are_sent_while_an_unread_response_holds_the_memory_for_responses() {
+    let (_broker, client) = start(&[("highwater.memory.bytes", "16MiB")]);
+    // Each byte becomes six in JSON, which is more than the quarter of the budget for responses.
+    let record = json!({ "value": crate::client::base64(vec![1; 1_000_000]) });
+    client.produce("t", json!([record])).ok();
+    let instance = Instance::create(&client, json!({}));
+    instance.set("/assignments", first_partition());
+    let mut socket = TcpStream::connect(client.address).unwrap();
+    write!(socket, "GET {}/records HTTP/1.1\r\nHost: localhost\r\n\r\n", instance.path).unwrap();
+    socket.peek(&mut [0]).unwrap();
+    let written = client.produce("t", vec![json!({}); 1000].into()).ok();
+    assert_eq!(written["offsets"][999]["offset"], 1000);
+}
+
+#[test]
+fn an_error_that_many_records_share_is_shortened() {
+    let (_broker, client) = start(&[("log.cleanup.policy", "compact")]);
+    let refused = client.produce("t", vec![json!({}); 101].into()).ok();
+    let [first, last] = [0, 100].map(|index| refused["offsets"][index]["error"].as_str().unwrap());
+    assert!(first.contains("without key") && first.starts_with(last) && last.len() < first.len());
 }

@@ -9,6 +9,7 @@ use utoipa::ToSchema;
 
 use crate::broker::session::Session;
 use crate::gateway::http::reply;
+use crate::gateway::service::compute;
 use crate::gateway::service::error::ApiError;
 use crate::gateway::service::produce::{RecordResult, Written};
 
@@ -19,6 +20,10 @@ const RETRIABLE: u32 = 50003;
 
 /// The approximate size of a [`RecordOffset`] as JSON, without an error message.
 const OFFSET_BYTES: usize = 96;
+
+/// Every record of a batch repeats its error, so only the first messages are complete.
+const COMPLETE_MESSAGES_MAX: usize = 100;
+const SHORT_MESSAGE_BYTES: usize = 128;
 
 #[derive(Debug, ToSchema)]
 #[expect(dead_code, reason = "it only describes the response")]
@@ -58,20 +63,30 @@ pub(super) async fn respond(
     if let Some(denied) = denied.filter(|_| errors().count() == results.len()) {
         return Err(ApiError::clone(denied));
     }
-    let bytes = results.len() * OFFSET_BYTES + errors().map(|it| it.message.len()).sum::<usize>();
-    reply::large_text(session, media_type, bytes, move |text| write(text, &results, schema_ids))
-        .await
+    let bytes = results.len() * OFFSET_BYTES + errors().count() * SHORT_MESSAGE_BYTES;
+    let text = compute(bytes, move || {
+        let mut text = Vec::with_capacity(bytes);
+        write(&mut text, &results, schema_ids).expect("it has only string keys");
+        text
+    });
+    Ok(reply::with_type(media_type, reply::charged_results(session, text.await)))
 }
 
 fn write(text: &mut Vec<u8>, results: &[RecordResult], ids: SchemaIds) -> serde_json::Result<()> {
     text.extend_from_slice(br#"{"offsets":["#);
+    let mut failures = 0;
     for (index, result) in results.iter().enumerate() {
         if index > 0 {
             text.push(b',');
         }
         match result {
             Ok(written) => write_success(text, written)?,
-            Err(error) => serde_json::to_writer(&mut *text, &RecordOffset::failed(error))?,
+            Err(error) => {
+                failures += 1;
+                let is_complete = failures <= COMPLETE_MESSAGES_MAX;
+                let bytes_max = if is_complete { usize::MAX } else { SHORT_MESSAGE_BYTES };
+                serde_json::to_writer(&mut *text, &RecordOffset::failed(error, bytes_max))?;
+            }
         }
     }
     append(text, br#"],"key_schema_id":"#, ids.key)?;
@@ -94,12 +109,13 @@ fn append(text: &mut Vec<u8>, prefix: &[u8], value: impl Serialize) -> serde_jso
 }
 
 impl RecordOffset {
-    fn failed(error: &ApiError) -> Self {
+    fn failed(error: &ApiError, message_bytes_max: usize) -> Self {
         let code = match error.error_code {
             NOT_AUTHORIZED => NOT_AUTHORIZED,
             _ if error.is_retriable() => RETRIABLE,
             _ => NOT_RETRIABLE,
         };
-        Self { error_code: Some(code), error: Some(error.message.clone()), ..Self::default() }
+        let message = &error.message[..error.message.floor_char_boundary(message_bytes_max)];
+        Self { error_code: Some(code), error: Some(message.to_owned()), ..Self::default() }
     }
 }

@@ -29,7 +29,6 @@ use super::resource::Cluster;
 use crate::gateway::http::extract::{Path, media_type};
 use crate::gateway::http::{Context, Routes, reply};
 use crate::gateway::registry::Registry;
-use crate::gateway::rest::measured;
 use crate::gateway::service::error::ApiError;
 
 /// The most responses that are streamed at a time.
@@ -149,7 +148,9 @@ async fn v3_produce_batch(
             }
         }
     }
-    Ok((StatusCode::MULTI_STATUS, measured::json(&session, response).await?).into_response())
+    let text = serde_json::to_vec(&response).expect("it has only string keys");
+    let response = reply::with_type(reply::JSON, reply::charged_results(&session, text));
+    Ok((StatusCode::MULTI_STATUS, response).into_response())
 }
 
 fn check_batch(entries: &[ProduceBatchRequestEntry]) -> Result<(), String> {

@@ -122,22 +122,12 @@ fn parse(texts: &[Vec<u8>]) -> (Vec<Result<RecordToProduce, ApiError>>, Option<A
     (records, None)
 }
 
-/// The text is charged to the memory budget until it has been sent, even beyond the limit: the
-/// records have been written, so their reports cannot be refused.
 fn serialize(producer: &Producer, results: Vec<Result<Delivery, ApiError>>) -> Bytes {
-    struct Charged(Vec<u8>, #[expect(dead_code, reason = "released on drop")] env::BytePermit);
-    impl AsRef<[u8]> for Charged {
-        fn as_ref(&self) -> &[u8] {
-            &self.0
-        }
-    }
     let mut text = Vec::new();
     for result in results {
         serde_json::to_writer(&mut text, &ProduceReport::of(result))
             .expect("it has only string keys");
         text.extend_from_slice(b"\r\n");
     }
-    let mut memory = producer.session().memory_pool(Pool::Responses).empty_permit();
-    memory.resize(text.capacity());
-    Bytes::from_owner(Charged(text, memory))
+    reply::charged_results(producer.session(), text)
 }
