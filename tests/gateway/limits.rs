@@ -55,3 +55,10 @@ fn a_new_connection_evicts_an_idle_one_but_not_a_long_poll() {
         assert_eq!(poll.join().unwrap().ok()[0]["offset"], 0);
     });
 }
+
+#[test]
+fn a_compressed_body_is_refused_by_name() {
+    let (_broker, client) = start(&[]);
+    let refused = client.with("content-encoding", "gzip").produce("t", json!([{}]));
+    assert!(refused.status == 415 && refused.text().contains("Content-Encoding"));
+}

@@ -74,3 +74,20 @@ fn invalid_settings_are_refused_by_name() {
         assert!(error.contains(key), "{error}");
     }
 }
+
+#[test]
+fn a_final_slash_is_ignored() {
+    let (_broker, client) = start(&[]);
+    for client in [client.clone(), client.http2()] {
+        for (path, query) in [
+            ("/topics", ""),
+            ("/v3/clusters", ""),
+            ("/subjects", ""),
+            ("/api/v1/topics", "?limit=0"),
+        ] {
+            let expected = client.get(&format!("{path}{query}")).ok();
+            assert_eq!(client.get(&format!("{path}/{query}")).ok(), expected, "{path}");
+        }
+        assert_eq!(client.get("/topics//").error(), (404, 404));
+    }
+}

@@ -63,17 +63,21 @@ impl<T: DeserializeOwned + Send + 'static, S: Sync> FromRequest<S> for Json<T> {
     }
 }
 
-/// A body that may be empty, whatever its `Content-Type`.
+/// A body that may be empty or `null`. One that is declared as empty may have any `Content-Type`.
 impl<T: DeserializeOwned + Send + 'static, S: Send + Sync> axum::extract::OptionalFromRequest<S>
     for Json<T>
 {
     type Rejection = ApiError;
 
-    async fn from_request(request: Request, state: &S) -> Result<Option<Self>, ApiError> {
+    async fn from_request(request: Request, _: &S) -> Result<Option<Self>, ApiError> {
         if request.body().size_hint().exact() == Some(0) || request.body().is_end_stream() {
             return Ok(None);
         }
-        <Self as FromRequest<S>>::from_request(request, state).await.map(Some)
+        let parsed = parse_body(request, |text| match text.trim_ascii() {
+            [] => Ok(None),
+            _ => serde_json::from_slice::<Option<T>>(text).map_err(invalid_body),
+        });
+        Ok(parsed.await?.map(Self))
     }
 }
 
@@ -134,6 +138,8 @@ async fn receive(
         Some(too_large(bytes_max))
     } else if media_type != "application/json" && !media_type.ends_with("+json") {
         Some(ApiError::new(415, "Content-Type must be application/json or a type ending in +json"))
+    } else if request.headers().get(header::CONTENT_ENCODING).is_some_and(|it| it != "identity") {
+        Some(ApiError::new(415, "Content-Encoding is not supported; send the body uncompressed"))
     } else {
         None
     };

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use axum::http::Uri;
 use hyper::body::Incoming;
 use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -136,6 +137,7 @@ impl Server {
             connection.peer.touch();
             request.extensions_mut().insert(connection.peer.clone());
             request.extensions_mut().insert(connection.clone());
+            remove_final_slash(request.uri_mut());
             routes.call(request)
         });
         let mut http = auto::Builder::new(tasks);
@@ -161,6 +163,17 @@ impl Server {
         serving.as_mut().graceful_shutdown();
         let drained = self.context.sessions.clock().timeout(DRAIN_TIMEOUT, serving).await;
         drained.unwrap_or(Ok(())).map_err(io::Error::other)
+    }
+}
+
+/// Confluent's servers ignore a final slash, and many examples have one.
+fn remove_final_slash(uri: &mut Uri) {
+    let Some(path) = uri.path().strip_suffix('/').filter(|path| !path.is_empty()) else { return };
+    let target = uri.query().map_or_else(|| path.to_owned(), |query| format!("{path}?{query}"));
+    let mut parts = uri.clone().into_parts();
+    parts.path_and_query = target.parse().ok();
+    if let Ok(shorter) = Uri::from_parts(parts) {
+        *uri = shorter;
     }
 }
 

@@ -248,3 +248,19 @@ fn a_recreated_topic_is_read_from_its_beginning() {
         assert_eq!(column(&instance.poll().ok(), "value"), json!(["a", "b"]));
     }
 }
+
+#[test]
+fn every_form_of_an_empty_commit_covers_all_returned_records() {
+    let (_broker, client) = start(&[]);
+    let instance = Instance::subscribed(&client, "t", json!({}));
+    for (body, offset) in ["", " ", "null", "{}"].into_iter().zip(1..) {
+        write(&client, "t", 0, &["a"]);
+        instance.poll().ok();
+        // A stream has no declared length.
+        let chunks = futures_util::stream::iter([Ok::<_, std::io::Error>(body)]);
+        let (path, body) =
+            (format!("{}/offsets", instance.path), axum::body::Body::from_stream(chunks));
+        client.with("content-type", super::V2).send("POST", &path, body).unwrap().ok();
+        assert_eq!(instance.committed(), json!([offset]));
+    }
+}
