@@ -33,7 +33,7 @@ suite("security", { options, login: { username: "admin", password: "root" } }, (
     await alice.column("Value", ["hello"]);
     await alice.press("Produce");
     await alice.press("Produce", alice.dialog);
-    await alice.sees(/Write/i, alice.dialog.getByRole("alert"));
+    await alice.sees(/authoriz/i, alice.dialog.getByRole("alert"));
     await alice.visit("topics/secret");
     await alice.sees("Not found");
     for (const path of [
@@ -48,6 +48,21 @@ suite("security", { options, login: { username: "admin", password: "root" } }, (
     alice.expectRefusals(401, 403, 404);
     alice.assertClean();
     await alice.close();
+  });
+
+  test("a new password replaces the old one, but creating a user does not", async (ui, broker) => {
+    /** @param {string} password */
+    const logIn = (password) =>
+      broker.as({ username: "alice", password }).request("GET", "/api/v1/overview");
+    await ui.visit("security/users");
+    await ui.press("Set password", ui.row("alice"));
+    await ui.submit("Save", { Password: "looking-glass" });
+    await ui.press("Create user");
+    await ui.enter({ Name: "alice", Password: "wonderland" });
+    await ui.press("Create", ui.dialog);
+    await ui.sees("exists already", ui.dialog);
+    assert.equal((await logIn("looking-glass")).principal, "User:alice");
+    await assert.rejects(logIn("wonderland"), /"error_code":401/);
   });
 
   test("one ACL is deleted, and a user", async (ui) => {
@@ -92,5 +107,20 @@ suite("security", { options, login: { username: "admin", password: "root" } }, (
     await ui.press("Abort");
     await ui.submit("Abort");
     await ui.column("State", ["Aborted"]);
+  });
+});
+
+const tls = ["--tls", "--user", "admin:root", "--topic", "events"];
+
+suite("TLS", { options: tls, login: { username: "admin", password: "root" } }, (test) => {
+  test("a record is produced during a live tail", async (ui, broker) => {
+    assert.match(broker.url, /^https:/);
+    ui.expectRefusals(401);
+    await ui.visit("topics/events");
+    await ui.press("Live tail");
+    await ui.sees("Live: 0 messages");
+    await ui.press("Produce");
+    await ui.submit("Produce", { Value: "hello" });
+    await ui.column("Value", ["hello"]);
   });
 });

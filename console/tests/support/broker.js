@@ -14,7 +14,7 @@ const BINARY = process.env.HIGHWATER_BIN ?? "highwater";
 
 export class Broker {
   #process;
-  #bootstrap;
+  #addresses;
   #login;
 
   /**
@@ -36,19 +36,19 @@ export class Broker {
 
   /**
    * @param {import("node:child_process").ChildProcessWithoutNullStreams} child
-   * @param {{ gateway: string, bootstrap: string }} addresses
+   * @param {{ gateway: string, bootstrap: string, control: string }} addresses
    * @param {Login} [login]
    */
   constructor(child, addresses, login) {
     this.#process = child;
-    this.#bootstrap = addresses.bootstrap;
+    this.#addresses = addresses;
     this.#login = login;
     this.url = addresses.gateway;
   }
 
   /** @param {Login} login */
   as(login) {
-    return new Broker(this.#process, { gateway: this.url, bootstrap: this.#bootstrap }, login);
+    return new Broker(this.#process, this.#addresses, login);
   }
 
   async stop() {
@@ -57,12 +57,22 @@ export class Broker {
     await once(this.#process, "exit");
   }
 
+  /** @param {"crash" | "restart"} action */
+  async control(action) {
+    const response = await fetch(`${this.#addresses.control}/${action}`, { method: "POST" });
+    assert.ok(response.ok, await response.text());
+  }
+
   /**
    * Runs a client command, which uses the Kafka protocol, and returns its output.
    * @param {string[]} words
    */
   async cli(...words) {
-    const env = { ...process.env, HIGHWATER_BROKER: this.#bootstrap, HIGHWATER_PROFILE: "" };
+    const env = {
+      ...process.env,
+      HIGHWATER_BROKER: this.#addresses.bootstrap,
+      HIGHWATER_PROFILE: "",
+    };
     return (await promisify(execFile)(BINARY, words, { env })).stdout;
   }
 

@@ -5,7 +5,8 @@ import assert from "node:assert/strict";
 import { fileURLToPath } from "node:url";
 import { chromium } from "playwright-core";
 
-const TIMEOUT_MS = 15_000;
+/** Only a failing test waits this long. */
+const TIMEOUT_MS = 60_000;
 
 /** These keep Chromium from contacting other hosts by itself. */
 const FLAGS = [
@@ -36,7 +37,12 @@ export class Console {
    */
   static async open(url, options = {}) {
     browser ??= chromium.launch({ executablePath: process.env.CHROMIUM, args: FLAGS });
-    const context = await (await browser).newContext({ timezoneId: "UTC", ...options });
+    const context = await (await browser).newContext({
+      timezoneId: "UTC",
+      // `highwater dev --tls` generates its own certificate authority.
+      ignoreHTTPSErrors: true,
+      ...options,
+    });
     context.setDefaultTimeout(TIMEOUT_MS);
     const page = await context.newPage();
     if (process.env.CONSOLE_FROM_DISK) await serveFromDisk(page, url);
@@ -202,7 +208,8 @@ async function cellsAfterNextFrame(root, title) {
  * @param {string} url
  */
 async function serveFromDisk(page, url) {
-  const policy = (await fetch(`${url}/healthz`)).headers.get("content-security-policy") ?? "";
+  const policy =
+    (await page.request.get(`${url}/healthz`)).headers()["content-security-policy"] ?? "";
   await page.route(
     ({ pathname }) => pathname === "/" || pathname.startsWith("/console/"),
     (route) => {
