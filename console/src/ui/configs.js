@@ -6,7 +6,7 @@ import { h } from "../lib/dom.js";
 import { bytes, duration, words } from "../lib/format.js";
 import { confirm, openForm } from "./dialog.js";
 import { field, input } from "./form.js";
-import { Live } from "./live.js";
+import { Live, SLOW_INTERVAL_MS } from "./live.js";
 import { badge, button, code, empty, muted, notice } from "./parts.js";
 import { actionColumn, Table } from "./table.js";
 
@@ -19,7 +19,7 @@ const DELETION_WARNING = "Records that the new value does not retain are deleted
  * @param {AbortSignal} signal
  */
 export function configTable(configs, signal) {
-  const live = new Live(signal, configs.list);
+  const live = new Live(signal, configs.list, SLOW_INTERVAL_MS);
   const table = new Table({
     label: "Configs",
     columns: columns(configs, live),

@@ -7,6 +7,11 @@ import { button, code, empty, notice } from "./parts.js";
 
 /** The pause between loads is at least this many times the duration of the last load. */
 const PAUSE_FACTOR = 10;
+/** A chart is needed most when the broker is slow. */
+const CHART_PAUSE_FACTOR = 2;
+
+/** The interval for data that seldom changes. */
+export const SLOW_INTERVAL_MS = 10_000;
 
 /**
  * Loads a value, and again at an interval. That pauses while the browser's tab is hidden.
@@ -60,7 +65,8 @@ export class Live {
     // Repeating a refused request would fill the audit log, or keep asking for a password.
     const isRefused = this.#error instanceof ApiError && [401, 403].includes(this.#error.status);
     if (this.#intervalMs && !isRefused) {
-      const pause = Math.max(this.#intervalMs, (performance.now() - started) * PAUSE_FACTOR);
+      const factor = this.#feedsChart ? CHART_PAUSE_FACTOR : PAUSE_FACTOR;
+      const pause = Math.max(this.#intervalMs, (performance.now() - started) * factor);
       this.#timer = setTimeout(this.#poll, Math.min(pause, 60_000));
     }
     this.#loads.dispatchEvent(new Event("load"));

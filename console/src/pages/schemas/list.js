@@ -11,7 +11,7 @@ import {
 import { h } from "../../lib/dom.js";
 import { href } from "../../lib/location.js";
 import { confirm } from "../../ui/dialog.js";
-import { Live } from "../../ui/live.js";
+import { Live, SLOW_INTERVAL_MS } from "../../ui/live.js";
 import { badge, button, code, empty, header, link, section } from "../../ui/parts.js";
 import { actionColumn, numberColumn, Table, textColumn } from "../../ui/table.js";
 import { formatOf, openRegister, openSettings } from "./dialogs.js";
@@ -28,7 +28,7 @@ const COLUMNS = [
 export function schemasPage({ query, signal }) {
   const id = query.get("id");
   if (id) return schemaById(id, signal);
-  const live = new Live(signal, (signal) => listLatest({}, signal), 10_000);
+  const live = new Live(signal, (signal) => listLatest({}, signal), SLOW_INTERVAL_MS);
   const settings = new Live(signal, (signal) => getSettings(undefined, signal));
   const table = new Table({
     label: "Subjects",

@@ -5,7 +5,7 @@ import { fill, h } from "../../lib/dom.js";
 import { count, words } from "../../lib/format.js";
 import { confirm, openForm } from "../../ui/dialog.js";
 import { checkbox, field, input, row, select, shownFor } from "../../ui/form.js";
-import { Live } from "../../ui/live.js";
+import { Live, SLOW_INTERVAL_MS } from "../../ui/live.js";
 import { badge, button, code, empty, muted } from "../../ui/parts.js";
 import { actionColumn, Table, textColumn } from "../../ui/table.js";
 import { broker } from "../overview/status.js";
@@ -53,7 +53,7 @@ export function acls(signal) {
 
 /** @param {AbortSignal} signal */
 function aclTable(signal) {
-  const live = new Live(signal, listAcls);
+  const live = new Live(signal, listAcls, SLOW_INTERVAL_MS);
   /** @param {Acl} acl */
   const text = (acl) => [
     acl.principal,

@@ -5,7 +5,7 @@ import { h } from "../../lib/dom.js";
 import { bytes, integer, UNKNOWN } from "../../lib/format.js";
 import { confirm, openForm } from "../../ui/dialog.js";
 import { field, input, row, select, shownFor } from "../../ui/form.js";
-import { Live } from "../../ui/live.js";
+import { Live, SLOW_INTERVAL_MS } from "../../ui/live.js";
 import { button, empty } from "../../ui/parts.js";
 import { actionColumn, numberColumn, Table, textColumn } from "../../ui/table.js";
 
@@ -52,7 +52,7 @@ const LIMITS = [
 
 /** @param {AbortSignal} signal */
 export function quotas(signal) {
-  const live = new Live(signal, listQuotas);
+  const live = new Live(signal, listQuotas, SLOW_INTERVAL_MS);
   /** @param {Quota} quota */
   const current = (quota) => live.value?.quotas.find((it) => keyOf(it) === keyOf(quota));
   /** @type {Column<Quota>[]} */

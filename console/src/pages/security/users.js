@@ -5,7 +5,7 @@ import { h } from "../../lib/dom.js";
 import { href } from "../../lib/location.js";
 import { confirm, openForm } from "../../ui/dialog.js";
 import { field, input, select } from "../../ui/form.js";
-import { Live } from "../../ui/live.js";
+import { Live, SLOW_INTERVAL_MS } from "../../ui/live.js";
 import { badge, button, code, empty } from "../../ui/parts.js";
 import { actionColumn, Table, textColumn } from "../../ui/table.js";
 
@@ -17,7 +17,7 @@ const MECHANISMS = {
 
 /** @param {AbortSignal} signal */
 export function users(signal) {
-  const live = new Live(signal, listUsers);
+  const live = new Live(signal, listUsers, SLOW_INTERVAL_MS);
   /** @type {Column<User>[]} */
   const columns = [
     textColumn("User", (user) => user.name),
@@ -38,7 +38,7 @@ export function users(signal) {
       class: "optional",
     },
     actionColumn(({ name }) => [
-      button("Set password", () => edit(name, live)),
+      button("Set password", () => changePassword(name, live.refresh)),
       button("Delete", () => remove(name, live.refresh)),
     ]),
   ];
@@ -48,7 +48,7 @@ export function users(signal) {
     key: (user) => user.name,
     sortBy: "User",
     search: (user) => user.name,
-    tools: button("Create user", () => edit(undefined, live), { kind: "primary", icon: "plus" }),
+    tools: button("Create user", () => create(live.refresh), { kind: "primary", icon: "plus" }),
     empty: empty(
       "No SCRAM users",
       "They log in on a SASL listener. Users of PLAIN, OAuth and certificates are not stored by the broker, and are not listed.",
@@ -58,36 +58,60 @@ export function users(signal) {
   return live.whenLoaded(() => table.element);
 }
 
-/**
- * @param {string | undefined} existing
- * @param {Live<{ users: User[] }>} live
- */
-function edit(existing, live) {
-  /** @param {string | undefined} name */
-  const find = (name) => live.value?.users.find((user) => user.name === name);
-  const credentials = find(existing)?.credentials;
-  const name = input({ required: true, value: existing });
-  const password = input({ required: true, type: "password", autocomplete: "new-password" });
-  const mechanism = select(MECHANISMS, credentials?.length === 1 ? credentials[0]?.mechanism : "");
+/** @param {() => unknown} done */
+function create(done) {
+  const name = input({ required: true });
+  const password = passwordInput();
+  const mechanism = select(MECHANISMS);
   openForm({
-    title: existing ? `Set the password of ${existing}` : "Create user",
-    content: [
-      !existing && field("Name", name),
-      field("Password", password),
-      field("Mechanism", mechanism),
-    ],
-    submit: existing ? "Save" : "Create",
-    async action() {
-      const user = existing ?? name.value;
-      if (!existing && find(user)) throw new Error(`The user ${user} exists already.`);
-      await setPassword(user, {
+    title: "Create user",
+    content: [field("Name", name), field("Password", password), field("Mechanism", mechanism)],
+    submit: "Create",
+    async action(signal) {
+      // The request would replace the password of an existing user.
+      if (await find(name.value, signal)) throw new Error(`The user ${name.value} exists already.`);
+      await setPassword(name.value, {
         password: password.value,
         mechanism: mechanism.value || undefined,
       });
-      return existing ? `Set the password of ${user}` : `Created ${user}`;
+      return `Created ${name.value}`;
     },
-    done: live.refresh,
+    done,
   });
+}
+
+/**
+ * Changes it for each mechanism that the user has, so that the old password stops working.
+ * @param {string} name
+ * @param {() => unknown} done
+ */
+function changePassword(name, done) {
+  const password = passwordInput();
+  openForm({
+    title: `Set the password of ${name}`,
+    content: field("Password", password),
+    submit: "Save",
+    async action(signal) {
+      const user = await find(name, signal);
+      if (!user) throw new Error(`The user ${name} has been deleted.`);
+      const mechanism = user.credentials.length === 1 ? user.credentials[0]?.mechanism : undefined;
+      await setPassword(name, { password: password.value, mechanism });
+      return `Set the password of ${name}`;
+    },
+    done,
+  });
+}
+
+/**
+ * @param {string} name
+ * @param {AbortSignal} signal
+ */
+async function find(name, signal) {
+  return (await listUsers(signal)).users.find((user) => user.name === name);
+}
+
+function passwordInput() {
+  return input({ required: true, type: "password", autocomplete: "new-password" });
 }
 
 /**
