@@ -21,6 +21,7 @@ import { topicPage } from "./pages/topics/topic.js";
 import { transactionsPage } from "./pages/transactions.js";
 import { mountShell } from "./shell.js";
 import { closeDialogs } from "./ui/dialog.js";
+import { rememberFocus } from "./ui/focus.js";
 import { empty, header } from "./ui/parts.js";
 
 /**
@@ -58,6 +59,7 @@ function notFound() {
 }
 
 addEventListener("hashchange", () => {
+  rememberFocus();
   showPage();
   scrollTo(0, 0);
   shell.main.focus({ preventScroll: true });

@@ -58,8 +58,6 @@ export function mountShell() {
   const select = (section) => {
     items.forEach((item, index) => {
       item.ariaCurrent = SECTIONS[index] === section ? "page" : null;
-      // On a narrow screen the menu scrolls sideways.
-      if (item.ariaCurrent) item.parentElement?.scrollTo({ left: item.offsetLeft - 100 });
     });
   };
   return { main, select };

@@ -47,6 +47,17 @@ suite("queues", { options }, (test) => {
     await ui.submit("Delete");
     await ui.column("Queue", [MARKUP]);
   });
+
+  test("are not reset by creating one that has appeared meanwhile", async (ui, broker) => {
+    await ui.visit("queues");
+    await ui.press("Create queue");
+    const reset = { to: "latest", topics: [{ topic: "jobs" }], dry_run: false };
+    await broker.request("POST", "/api/v1/queues/late/reset-offsets", reset);
+    await ui.enter({ Name: "late", Topic: "jobs" });
+    await ui.press("Create", ui.dialog);
+    await ui.sees("exists already", ui.dialog);
+    assert.equal((await broker.request("GET", "/api/v1/queues/late")).lag, 0);
+  });
 });
 
 suite("schedules and transactions", { options }, (test) => {
@@ -61,7 +72,7 @@ suite("schedules and transactions", { options }, (test) => {
     await ui.submit("Cancel the record");
     await ui.sees("Nothing is scheduled");
     await ui.press("Schedule a record");
-    await ui.submit("Schedule", { "How many": "0", Value: "now" });
+    await ui.submit("Schedule", { Delay: "0", Value: "now" });
     assert.equal(await broker.cli("consume", "due", "--follow", "--max", "1"), "now\n");
     await ui.visit("schedules/reminders/all");
     await ui.column("Value", ["now", "later"]);

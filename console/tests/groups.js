@@ -29,6 +29,14 @@ suite("groups", { options: ["--topic", "orders"], prepare }, (test) => {
     assert.equal(await broker.cli("consume", "orders", "--group", "billing", "--max", "1"), "9\n");
   });
 
+  test("show the trend of their lag in the list", async (ui, broker) => {
+    await ui.visit("groups");
+    await ui.row("img").getByRole("img", { name: "Steady" }).waitFor();
+    await broker.produce("orders", [{ value: "10" }]);
+    await ui.poll();
+    await ui.row("img").getByRole("img", { name: "Rising" }).waitFor();
+  });
+
   test("can have any id", async (ui, broker) => {
     ui.expectRefusals(404);
     for (const id of AWKWARD) {
@@ -56,7 +64,7 @@ suite("groups", { options: ["--topic", "orders"], prepare }, (test) => {
     await ui.page.route("**/api/v1/groups/-?*", async (route) => {
       const text = await (await route.fetch()).text();
       await route.fulfill({
-        body: text.replace('"end_offset":10', '"end_offset":9223372036854775807'),
+        body: text.replace('"end_offset":11', '"end_offset":9223372036854775807'),
       });
     });
     await ui.visit("groups/billing");

@@ -3,9 +3,9 @@
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { diff } from "../src/lib/diff.js";
-import { bytes, duration, sum } from "../src/lib/format.js";
+import { bytes, duration, sum, visible } from "../src/lib/format.js";
 import { quantile } from "../src/lib/histogram.js";
-import { indent, parseKeepingData } from "../src/lib/json.js";
+import { compactTokens, indent, parseKeepingData } from "../src/lib/json.js";
 
 const SEED = Number(process.env.SEED ?? 1);
 
@@ -24,6 +24,17 @@ describe(`library, with SEED=${SEED}`, () => {
   it("keeps numbers, the order of keys and repeated keys as written", () => {
     const expected = '{\n  "2": 1.0,\n  "1": 9223372036854775807,\n  "1": 1e400\n}';
     assert.equal(indent('{"2" :1.0,"1":9223372036854775807,"1":1e400}'), expected);
+  });
+
+  it("splits any start of a JSON text without losing a character", () => {
+    for (let round = 0; round < 2000; round++) {
+      const whole = JSON.stringify(randomJson(random, 3));
+      const start = whole.slice(0, random(whole.length + 1));
+      const joined = compactTokens(start)
+        .map((it) => it.text)
+        .join("");
+      assert.equal(joined.replaceAll(" ", ""), start.replaceAll(" ", ""));
+    }
   });
 
   it("indents deep nesting in linear space", () => {
@@ -61,6 +72,15 @@ describe("figures", () => {
     assert.equal(quantile(0.5, [100, 200], [0, 10, 0]), 150);
     assert.equal(quantile(0.99, [100, 200], [1, 1, 98]), 200);
     assert.equal(quantile(0.5, [100, 200], [0, 0, 0]), null);
+  });
+
+  it("writes long durations in two units", () => {
+    const durations = [0.25, 1500, 83_000, 21_599_000, 90_000_000].map(duration);
+    assert.deepEqual(durations, ["250 µs", "1.5 s", "1 min 23 s", "5 h 59 min", "1 d 1 h"]);
+  });
+
+  it("escapes what would hide or reorder text", () => {
+    assert.equal(visible("é\n\u0000\u202egpj.exe"), "é\\n\\u0000\\u202egpj.exe");
   });
 
   it("tells unknown from zero", () => {

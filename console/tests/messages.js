@@ -20,7 +20,7 @@ async function prepare(broker) {
   await broker.produce("events", records);
 }
 
-const options = ["odd", "live", "typed:2"].flatMap((topic) => ["--topic", topic]);
+const options = ["odd", "live", "held", "typed:2"].flatMap((topic) => ["--topic", topic]);
 
 suite("messages", { options, prepare }, (test) => {
   test("are browsed from the newest, an offset or a time", async (ui) => {
@@ -66,6 +66,38 @@ suite("messages", { options, prepare }, (test) => {
     await ui.sees("Stopped: 2 messages");
   });
 
+  test("are tailed across a crash, each once", async (ui, broker) => {
+    ui.expectRefusals(503);
+    await ui.visit("topics/live");
+    await ui.press("Live tail");
+    await ui.sees("Live: 0 messages");
+    await broker.produce("live", [{ value: "before" }]);
+    await ui.column("Value", ["before"]);
+    await broker.control("crash");
+    await ui.sees("Reconnecting");
+    await ui.page.context().setOffline(true);
+    await broker.control("restart");
+    await broker.produce("live", [{ value: "meanwhile" }]);
+    await ui.page.context().setOffline(false);
+    await ui.column("Value", ["meanwhile", "before"]);
+    await ui.sees("Live: 2 messages");
+  });
+
+  test("that a transaction holds back are pointed out", async (ui, broker) => {
+    const half = {
+      id: "open",
+      timeout_ms: 600_000,
+      format: "text",
+      records: [{ topic: "held", value: "half" }],
+    };
+    await broker.request("POST", "/api/v1/half-messages", half);
+    await broker.produce("held", [{ value: "plain" }]);
+    await ui.visit("topics/held");
+    await ui.sees("holds back the newest messages of 1 partition");
+    await ui.enter({ Transactions: "All" }, ui.main);
+    await ui.column("Value", ["plain", "half"]);
+  });
+
   test("are produced as a Kafka client reads them", async (ui, broker) => {
     await ui.visit("topics/typed");
     await ui.press("Produce");
@@ -80,7 +112,8 @@ suite("messages", { options, prepare }, (test) => {
 
 suite("awkward messages", { options }, (test) => {
   test("with markup stay text", async (ui, broker) => {
-    const json = JSON.stringify({ [MARKUP]: MARKUP });
+    const quoted = JSON.stringify(MARKUP);
+    const json = `{${quoted}: ${quoted}}`;
     await broker.produce("odd", [{ key: MARKUP, value: json, headers: { [MARKUP]: MARKUP } }]);
     await ui.visit("topics/odd");
     await ui.column("Key", [MARKUP]);
@@ -94,7 +127,7 @@ suite("awkward messages", { options }, (test) => {
   });
 
   test("are shown exactly, and in full on request", async (ui, broker) => {
-    const exact = '{"2":1.0,"1":9223372036854775807}';
+    const exact = '{"2": 1.0, "1": 9223372036854775807}';
     const binary = Uint8Array.of(0xff, 0xfe, 0x00, 0x41);
     const values = [null, "", binary, exact, `${"x".repeat(40_000)}the end`];
     await broker.produce(

@@ -29,6 +29,7 @@ import { path, request } from "./http.js";
  * @property {Int64} bytes_out
  * @property {Int64} produce_requests
  * @property {Int64} fetch_requests
+ * @property {Int64} failed_requests
  * @property {number} cpu_seconds
  * @property {Disk[]} disks
  * @property {{ limit_bytes: number, used_bytes: number, resident_bytes: number | null }} memory
@@ -57,11 +58,14 @@ import { path, request } from "./http.js";
  * @property {(config: Config) => boolean} isOverride whether there is a value to remove
  */
 
+/** Without a limit, a broker that hangs would be shown as ready. */
+const OVERVIEW_TIMEOUT_MS = 20_000;
+
 /** @type {string | undefined} */
 let clusterId;
 
-/** @param {AbortSignal} [signal] */
-export async function getOverview(signal) {
+export async function getOverview() {
+  const signal = AbortSignal.timeout(OVERVIEW_TIMEOUT_MS);
   /** @type {Overview} */
   const overview = await request("GET", "/api/v1/overview", { signal });
   clusterId = overview.cluster_id;

@@ -21,6 +21,9 @@ export class ApiError extends Error {
 
 /** @param {unknown} error */
 export function messageOf(error) {
+  if (error instanceof DOMException && error.name === "TimeoutError") {
+    return "the broker does not respond";
+  }
   return error instanceof Error ? error.message : String(error);
 }
 
@@ -74,7 +77,11 @@ export async function* events(route, options) {
   for (let read = await reader?.read(); read?.value; read = await reader?.read()) {
     const blocks = (unfinished + read.value).split("\n\n");
     unfinished = blocks.pop() ?? "";
-    yield blocks.map((block) => ({ name: fieldOf(block, "event"), data: fieldOf(block, "data") }));
+    yield blocks.map((block) => ({
+      id: fieldOf(block, "id"),
+      name: fieldOf(block, "event"),
+      data: fieldOf(block, "data"),
+    }));
   }
 }
 

@@ -43,7 +43,7 @@ import { path, request } from "./http.js";
  */
 
 /**
- * @param {AbortSignal} signal
+ * @param {AbortSignal} [signal]
  * @returns {Promise<{ queues: QueueSummary[] }>}
  */
 export function listQueues(signal) {

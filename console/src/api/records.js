@@ -9,6 +9,8 @@ import { ApiError, events, path, request } from "./http.js";
 /** A list has at most this much of each key, value and header. */
 export const PREVIEW_BYTES = 16 * 1024;
 
+const RECONNECT_MS = 1000;
+
 /**
  * @typedef {object} Payload
  * @property {"text" | "json" | "base64" | "schema"} encoding
@@ -39,6 +41,8 @@ export const PREVIEW_BYTES = 16 * 1024;
  * @property {Skipped[]} skipped
  */
 
+/** @typedef {{ isConnected: boolean, records: StoredRecord[], skipped: Skipped[] }} TailBatch */
+
 /** @typedef {{ type: "BINARY", data: string } | { schema_id: number, data: unknown }} Data */
 
 /**
@@ -67,21 +71,45 @@ export async function getRecord(topic, { partition, offset }, format) {
 
 /**
  * Yields the records that are appended from now on. The first batch shows that the tail is open.
+ * After a lost connection it resumes where it was.
  * @param {string} topic
  * @param {Parameters} query
  * @param {AbortSignal} signal
+ * @returns {AsyncGenerator<TailBatch>}
  */
 export async function* tail(topic, query, signal) {
-  for await (const batch of events(path`/api/v1/topics/${topic}/tail`, { query, signal })) {
-    /** @param {string} name */
-    const all = (name) => batch.filter((it) => it.name === name).map((it) => it.data);
-    yield {
-      records: /** @type {StoredRecord[]} */ (all("record").map(parseKeepingData)),
-      skipped: /** @type {Skipped[]} */ (all("skipped").map(parseKeepingData)),
-    };
-    const [failure] = all("failure").map((data) => JSON.parse(data));
-    if (failure) throw new ApiError(failure.error_code, failure.message);
+  const route = path`/api/v1/topics/${topic}/tail`;
+  /** @type {string | undefined} */
+  let cursor;
+  for (;;) {
+    try {
+      for await (const batch of events(route, { query: { ...query, cursor }, signal })) {
+        cursor = batch.findLast((it) => it.id)?.id ?? cursor;
+        yield* tailBatch(batch);
+      }
+    } catch (error) {
+      const isRefused = error instanceof ApiError && error.status >= 400 && error.status < 500;
+      if (isRefused || signal.aborted || !cursor) throw error;
+    }
+    yield { isConnected: false, records: [], skipped: [] };
+    await new Promise((resolve) => setTimeout(resolve, RECONNECT_MS));
   }
+}
+
+/**
+ * Yields the records in `batch`, and then throws if it ends with a failure.
+ * @param {{ name: string, data: string }[]} batch
+ */
+function* tailBatch(batch) {
+  /** @param {string} name */
+  const all = (name) => batch.filter((it) => it.name === name).map((it) => it.data);
+  yield {
+    isConnected: true,
+    records: /** @type {StoredRecord[]} */ (all("record").map(parseKeepingData)),
+    skipped: /** @type {Skipped[]} */ (all("skipped").map(parseKeepingData)),
+  };
+  const [failure] = all("failure").map((data) => JSON.parse(data));
+  if (failure) throw new ApiError(failure.error_code, failure.message);
 }
 
 /**

@@ -1,6 +1,6 @@
 // The schema registry, through Confluent's API.
 
-import { path, request } from "./http.js";
+import { ApiError, path, request } from "./http.js";
 
 /** @typedef {{ name: string, subject: string, version: number }} Reference */
 
@@ -21,6 +21,11 @@ import { path, request } from "./http.js";
  */
 export function listLatest(query, signal) {
   return request("GET", "/schemas", { query: { ...query, latestOnly: true }, signal });
+}
+
+/** @returns {Promise<string[]>} */
+export function listSubjects() {
+  return request("GET", "/subjects");
 }
 
 /**
@@ -114,7 +119,12 @@ export async function getSettings(subject, signal) {
  */
 export async function setSetting(subject, name, value) {
   const route = (name === "mode" ? "/mode" : "/config") + scope(subject);
-  await (value ? request("PUT", route, { body: { [name]: value } }) : request("DELETE", route));
+  try {
+    await (value ? request("PUT", route, { body: { [name]: value } }) : request("DELETE", route));
+  } catch (error) {
+    const isAlreadyUnset = !value && error instanceof ApiError && error.status === 404;
+    if (!isAlreadyUnset) throw error;
+  }
 }
 
 /** @param {string | undefined} subject */

@@ -1,6 +1,9 @@
 import { v3, v3Configs } from "./broker.js";
 import { path, request } from "./http.js";
 
+/** The schema registry's log. As in Kafka, the broker treats it as an ordinary topic. */
+const SCHEMAS_TOPIC = "_schemas";
+
 /**
  * The values of configs are null without DescribeConfigs.
  * @typedef {object} TopicSummary
@@ -36,19 +39,24 @@ import { path, request } from "./http.js";
 /**
  * @param {{ search?: string, limit?: number }} query
  * @param {AbortSignal} [signal]
- * @returns {Promise<{ total: number, topics: TopicSummary[] }>}
  */
-export function listTopics({ search, limit = 100_000 }, signal) {
-  return request("GET", "/api/v1/topics", { query: { search, limit, internal: true }, signal });
+export async function listTopics({ search, limit = 100_000 }, signal) {
+  const query = { search, limit, internal: true };
+  /** @type {{ total: number, topics: TopicSummary[] }} */
+  const listing = await request("GET", "/api/v1/topics", { query, signal });
+  for (const topic of listing.topics) topic.is_internal ||= topic.name === SCHEMAS_TOPIC;
+  return listing;
 }
 
 /**
  * @param {string} name
  * @param {AbortSignal} signal
- * @returns {Promise<Topic>}
  */
 export async function getTopic(name, signal) {
-  return request("GET", path`/api/v1/topics/${name}`, { signal });
+  /** @type {Topic} */
+  const topic = await request("GET", path`/api/v1/topics/${name}`, { signal });
+  topic.is_internal ||= name === SCHEMAS_TOPIC;
+  return topic;
 }
 
 /**

@@ -48,12 +48,19 @@ export function bytes(value) {
   return `${SHORT.format(scaled)} ${BYTE_UNITS[unit]}`;
 }
 
-/** @param {Int64 | null | undefined} milliseconds */
+/**
+ * From a minute on it has two units, as in `5 h 30 min`.
+ * @param {Int64 | null | undefined} milliseconds
+ */
 export function duration(milliseconds) {
   if (milliseconds === null || milliseconds === undefined) return UNKNOWN;
   const value = Number(milliseconds);
-  const [unit, size] = TIME_UNITS.find(([, size]) => value >= size) ?? ["ms", 1];
-  return `${SHORT.format(value / size)} ${unit}`;
+  const index = TIME_UNITS.findIndex(([, size]) => value >= size);
+  const [unit, size] = TIME_UNITS[index] ?? ["ms", 1];
+  const [minorUnit, minorSize] = TIME_UNITS[index + 1] ?? [];
+  if (size <= 1000 || !minorSize) return `${SHORT.format(value / size)} ${unit}`;
+  const rest = Math.floor((value % size) / minorSize);
+  return `${integer(Math.floor(value / size))} ${unit}${rest > 0 ? ` ${rest} ${minorUnit}` : ""}`;
 }
 
 /**
@@ -99,4 +106,15 @@ export function sum(values) {
   const known = values.filter((value) => value !== null && value !== undefined);
   if (known.length === 0 && values.length > 0) return null;
   return known.reduce((/** @type {bigint} */ total, value) => total + BigInt(value), 0n);
+}
+
+/**
+ * Escapes the characters that would hide or reorder the text around them.
+ * @param {string} text
+ */
+export function visible(text) {
+  return text.replace(/[\p{Cc}\p{Bidi_Control}]/gu, (character) => {
+    const code = character.charCodeAt(0).toString(16).padStart(4, "0");
+    return { "\n": "\\n", "\r": "\\r", "\t": "\\t" }[character] ?? `\\u${code}`;
+  });
 }

@@ -48,6 +48,17 @@ export function parseKeepingData(text) {
   return parse(quoted + text.slice(copied));
 }
 
+/**
+ * Parses `text` into a value in which {@link stringify} writes each number as it was.
+ * @param {string} text
+ * @returns {unknown}
+ */
+export function parseKeepingNumbers(text) {
+  return JSON.parse(text, (_key, value, { source = "" }) =>
+    typeof value === "number" ? JSON.rawJSON(source) : value,
+  );
+}
+
 /** @param {unknown} value */
 export function stringify(value) {
   return JSON.stringify(value, (_key, it) => (typeof it === "bigint" ? JSON.rawJSON(`${it}`) : it));
@@ -87,6 +98,16 @@ export function indentedTokens(text) {
   return tokens;
 }
 
+/**
+ * Splits the start of a JSON text, which may end within a string, and drops its white space.
+ * @param {string} text
+ * @returns {Token[]}
+ */
+export function compactTokens(text) {
+  const tokens = text.match(new RegExp(`${TOKEN.source}|".*`, "gs")) ?? [];
+  return tokens.map((token) => classify(token === "," ? ", " : token));
+}
+
 /** @param {string} text valid JSON */
 export function indent(text) {
   return indentedTokens(text)
@@ -99,7 +120,7 @@ export function indent(text) {
  * @returns {Token}
  */
 function classify(text) {
-  if (text.endsWith(":")) return { text: `${text.slice(0, -1).trimEnd()}: `, kind: "key" };
+  if (/"\s*:$/.test(text)) return { text: `${text.slice(0, -1).trimEnd()}: `, kind: "key" };
   if (text.startsWith('"')) return { text, kind: "string" };
-  return { text, kind: "{}[],".includes(text) ? "syntax" : "literal" };
+  return { text, kind: "{}[], ".includes(text) ? "syntax" : "literal" };
 }

@@ -1,29 +1,45 @@
-// Goes to a section, topic or group by a part of its name.
+// Goes to a section, topic, group, queue or subject by a part of its name.
 
 import { listGroups } from "../api/groups.js";
+import { listQueues } from "../api/queues.js";
+import { listSubjects } from "../api/schemas.js";
 import { listTopics } from "../api/topics.js";
 import { fill, h } from "../lib/dom.js";
-import { words } from "../lib/format.js";
+import { visible, words } from "../lib/format.js";
 import { href } from "../lib/location.js";
 import { openDialog } from "../ui/dialog.js";
 import { input } from "../ui/form.js";
 import { muted } from "../ui/parts.js";
 
-const RESULTS_MAX = 8;
+const RESULTS_MAX = 10;
+
+/** The broker returns matches in order of name, so the best need not be among the first. */
+const CANDIDATES_MAX = 200;
+
+/** @typedef {{ path: string[], name: string, kind: string }} Place */
 
 /** @param {readonly string[]} sections */
 export function openFinder(sections) {
   const results = h("nav", { "aria-label": "Results" });
+  const pages = sections.map((name) => ({ path: [name], name: words(name), kind: "Page" }));
+  const known = queuesAndSubjects();
   const update = async () => {
     const search = text.value;
-    const found = await find(search, sections);
-    if (search === text.value) fill(results, found.length > 0 ? found : muted("No match"));
+    const found = search
+      ? best([...pages, ...(await topicsAndGroups(search)), ...(await known)], search)
+      : pages;
+    if (search !== text.value) return;
+    fill(results, found.length > 0 ? found.map(result) : muted("No match"));
   };
   let updated = Promise.resolve();
   const oninput = () => {
     updated = update();
   };
-  const text = input({ placeholder: "Topic, group or page", "aria-label": "Go to", oninput });
+  const text = input({
+    placeholder: "Topic, group, queue, subject or page",
+    "aria-label": "Go to",
+    oninput,
+  });
 
   /** @param {KeyboardEvent} event */
   const onkeydown = (event) => {
@@ -44,23 +60,61 @@ export function openFinder(sections) {
 }
 
 /**
- * @param {string} search
- * @param {readonly string[]} sections
+ * The names that are loaded once: the broker cannot search them.
+ * @returns {Promise<Place[]>}
  */
-async function find(search, sections) {
-  /** @type {(path: string[], name: string, kind: string) => HTMLElement} */
-  const result = (path, name, kind) =>
-    h("a", { href: href(path) }, h("span", {}, name), muted(kind));
-  const pages = sections
-    .filter((name) => name.includes(search.toLowerCase()))
-    .map((name) => result([name], words(name), "Page"));
-  if (search === "") return pages;
-  const query = { search, limit: RESULTS_MAX };
-  const named = await Promise.allSettled([
-    listTopics(query).then((it) =>
-      it.topics.map(({ name }) => result(["topics", name], name, "Topic")),
-    ),
-    listGroups(query).then((it) => it.groups.map(({ id }) => result(["groups", id], id, "Group"))),
+function queuesAndSubjects() {
+  return fulfilled([
+    listQueues().then((it) => it.queues.map(({ group }) => place("queues", group, "Queue"))),
+    listSubjects().then((it) => it.map((name) => place("schemas", name, "Subject"))),
   ]);
-  return [...pages, ...named.flatMap((it) => (it.status === "fulfilled" ? it.value : []))];
+}
+
+/**
+ * @param {string} search
+ * @returns {Promise<Place[]>}
+ */
+function topicsAndGroups(search) {
+  const query = { search, limit: CANDIDATES_MAX };
+  return fulfilled([
+    listTopics(query).then((it) => it.topics.map(({ name }) => place("topics", name, "Topic"))),
+    listGroups(query).then((it) => it.groups.map(({ id }) => place("groups", id, "Group"))),
+  ]);
+}
+
+/**
+ * The exact name comes first, then names that start with `search`, and shorter before longer.
+ * @param {Place[]} places
+ * @param {string} search
+ */
+function best(places, search) {
+  const wanted = search.toLowerCase();
+  /** @param {Place} place */
+  const isPrefixed = ({ name }) => Number(name.toLowerCase().startsWith(wanted));
+  return places
+    .filter((it) => it.name.toLowerCase().includes(wanted))
+    .sort((a, b) => isPrefixed(b) - isPrefixed(a) || a.name.length - b.name.length)
+    .slice(0, RESULTS_MAX);
+}
+
+/**
+ * @param {string} section
+ * @param {string} name
+ * @param {string} kind
+ */
+function place(section, name, kind) {
+  return { path: [section, name], name, kind };
+}
+
+/** @param {Place} place */
+function result({ path, name, kind }) {
+  return h("a", { href: href(path) }, h("span", {}, visible(name)), muted(kind));
+}
+
+/**
+ * A list that the user may not read is left out.
+ * @param {Promise<Place[]>[]} lists
+ */
+async function fulfilled(lists) {
+  return (await Promise.all(lists.map((list) => list.catch(() => [])))).flat();
 }

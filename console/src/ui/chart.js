@@ -10,6 +10,8 @@ export const SPAN_MS_MAX = 15 * 60_000;
 /** Samples that are further apart are not joined. A hidden tab may take one only every minute. */
 const GAP_MS = 90_000;
 
+const STRETCHED = { viewBox: "0 0 100 100", preserveAspectRatio: "none" };
+
 /** @typedef {{ time: number, values: (number | null)[] }} Point */
 
 export class Chart {
@@ -38,7 +40,7 @@ export class Chart {
     this.#names = names;
     this.#format = format;
     this.#base = base;
-    const box = { viewBox: "0 0 100 100", preserveAspectRatio: "none", "aria-hidden": "true" };
+    const box = { ...STRETCHED, "aria-hidden": "true" };
     const grid = svg("path", { class: "grid", d: "M0 0H100M0 50H100M0 100H100" });
     const plot = svg("svg", box, grid, this.#lines, this.#cursor);
     plot.addEventListener("pointermove", (event) => {
@@ -90,14 +92,14 @@ export class Chart {
     let previous = -Infinity;
     for (const { time, values } of this.#points) {
       const value = values[series] ?? null;
-      if (value === null) continue;
-      if (time - previous > GAP_MS) runs.push([]);
-      runs.at(-1)?.push([this.#x(time), 100 - (value / top) * 100]);
-      previous = time;
+      if (value !== null && time - previous > GAP_MS) runs.push([]);
+      if (value !== null) runs.at(-1)?.push([this.#x(time), 100 - (value / top) * 100]);
+      previous = value === null ? -Infinity : time;
     }
     const paths = runs.map((run) => [
       svg("path", { class: "area", d: `M${run[0]?.[0]} 100L${run.join(" ")}V100z` }),
-      svg("path", { class: "line", d: `M${run.join(" ")}h0` }),
+      svg("path", { class: "line", d: `M${run.join(" ")}` }),
+      svg("path", { class: "line dot", d: `M${run.at(-1)}h0` }),
     ]);
     return svg("g", { class: `series-${series}` }, paths);
   }
@@ -124,6 +126,31 @@ export class Chart {
     });
     fill(this.#legend, isPointing && h("time", {}, timeOfDay(point.time)), entries);
   }
+}
+
+/**
+ * The first value of each point as a line without axes, from zero to the highest.
+ * @param {Point[]} points
+ */
+export function sparkline(points) {
+  const known = points.flatMap(({ time, values: [value = null] }) =>
+    value === null ? [] : { time, value },
+  );
+  const [first, last] = [known[0], known.at(-1)];
+  if (!first || !last) return undefined;
+  const top = Math.max(1, ...known.map((it) => it.value));
+  const span = Math.max(SPAN_MS_MIN, last.time - first.time);
+  const line = known.map((it) => [
+    100 - ((last.time - it.time) / span) * 100,
+    100 - (it.value / top) * 100,
+  ]);
+  const label = ["Falling", "Steady", "Rising"][Math.sign(last.value - first.value) + 1];
+  return svg(
+    "svg",
+    { ...STRETCHED, class: "sparkline series-0", role: "img", "aria-label": label },
+    svg("path", { class: "line", d: `M${line.join(" ")}` }),
+    svg("path", { class: "line dot", d: `M${line.at(-1)}h0` }),
+  );
 }
 
 /**

@@ -1,8 +1,9 @@
 // Blocks of JSON and other text.
 
+/** @import { Token } from "../lib/json.js" */
 import { diff } from "../lib/diff.js";
 import { h } from "../lib/dom.js";
-import { indentedTokens } from "../lib/json.js";
+import { compactTokens, indentedTokens } from "../lib/json.js";
 import { toast } from "./dialog.js";
 import { button } from "./parts.js";
 
@@ -18,10 +19,17 @@ export function textBlock(text) {
 export function jsonBlock(json) {
   const tokens = indentedTokens(json);
   if (json.length > COLORED_CHARACTERS_MAX) return textBlock(tokens.map((it) => it.text).join(""));
-  const spans = tokens.map(({ text, kind }) =>
-    kind === "syntax" ? text : h("span", { class: kind }, text),
-  );
-  return h("pre", { tabindex: 0 }, spans);
+  return h("pre", { class: "json", tabindex: 0 }, tokens.map(colored));
+}
+
+/** @param {string} json which may be truncated */
+export function jsonLine(json) {
+  return h("span", { class: "json" }, compactTokens(json).map(colored));
+}
+
+/** @param {Token} token */
+function colored({ text, kind }) {
+  return kind === "syntax" ? text : h("span", { class: kind }, text);
 }
 
 /**

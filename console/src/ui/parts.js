@@ -3,8 +3,9 @@
 /** @import { Content } from "../lib/dom.js" */
 /** @import { IconName } from "./icons.js" */
 import { h } from "../lib/dom.js";
-import { words } from "../lib/format.js";
+import { visible, words } from "../lib/format.js";
 import { href } from "../lib/location.js";
+import { keepFocus } from "./focus.js";
 import { icon } from "./icons.js";
 
 /** @typedef {"neutral" | "good" | "info" | "warning" | "danger"} Tone */
@@ -23,7 +24,7 @@ export function header(title, { parent, about, actions } = {}) {
       "div",
       {},
       parent && h("a", { class: "parent", href: href([parent]) }, words(parent)),
-      h("h1", {}, title),
+      h("h1", {}, visible(title)),
       about && h("p", { class: "muted" }, about),
     ),
     h("div", { class: "actions" }, actions),
@@ -39,13 +40,11 @@ export function header(title, { parent, about, actions } = {}) {
 export function tabs(path, current, views) {
   const entries = Object.entries(views);
   const selected = entries.find(([name]) => name === current) ?? entries[0];
-  const links = entries.map(([name, [label]]) =>
-    h(
-      "a",
-      { href: href([...path, name]), "aria-current": name === selected?.[0] && "page" },
-      label,
-    ),
-  );
+  const links = entries.map(([name, [label]]) => {
+    const address = href([...path, name]);
+    const attributes = { href: address, "aria-current": name === selected?.[0] && "page" };
+    return keepFocus(address, h("a", attributes, label));
+  });
   const nav = h("nav", { class: "tabs", "aria-label": "Views" }, links);
   return stack(nav, selected?.[1][1]());
 }
@@ -115,7 +114,11 @@ export function iconButton(name, label, onclick) {
  * @param {string} name
  */
 export function link(sectionName, name) {
-  return h("a", { class: "name", href: href([sectionName, name]) }, name || muted("(empty name)"));
+  return h(
+    "a",
+    { class: "name", href: href([sectionName, name]) },
+    visible(name) || muted("(empty name)"),
+  );
 }
 
 /**
@@ -160,7 +163,7 @@ export function notice(tone, ...content) {
  * What a list shows while it has nothing: what would be here, and how to get it.
  * @param {string} title
  * @param {Content} text
- * @param {string} [command]
+ * @param {Content} [command]
  */
 export function empty(title, text, command) {
   const example = command && h("pre", { tabindex: 0 }, command);

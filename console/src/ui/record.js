@@ -6,9 +6,9 @@
 import { getRecord } from "../api/records.js";
 import { fromBase64, hexDump, toHex } from "../lib/bytes.js";
 import { fill, h } from "../lib/dom.js";
-import { bytes } from "../lib/format.js";
+import { bytes, dateTime, visible } from "../lib/format.js";
 import { href } from "../lib/location.js";
-import { copyButton, jsonBlock, textBlock } from "./code.js";
+import { copyButton, jsonBlock, jsonLine, textBlock } from "./code.js";
 import { Live } from "./live.js";
 import { button, facts, muted, notice, section, stack } from "./parts.js";
 
@@ -22,7 +22,7 @@ const ENCODINGS = { text: "Text", json: "JSON", base64: "Binary", schema: "Schem
 
 /** @type {Column<StoredRecord>[]} */
 export const KEY_AND_VALUE = [
-  { title: "Key", cell: (record) => preview(record.key), class: "payload key" },
+  { title: "Key", cell: (record) => preview(record.key), class: "payload short" },
   { title: "Value", cell: (record) => preview(record.value), class: "payload wide" },
 ];
 
@@ -70,14 +70,18 @@ export function textOf({ encoding, data }) {
  */
 function fullRecord(topic, record) {
   const headers = record.headers.map(({ key, value }) =>
-    h("div", {}, h("dt", {}, key), h("dd", {}, oneLine(value, DUMPED_BYTES_MAX))),
+    h("div", {}, h("dt", {}, visible(key)), h("dd", {}, oneLine(value, DUMPED_BYTES_MAX))),
   );
-  return stack(
+  const side = stack(
     record.key && payloadSection(topic, record, "key"),
-    payloadSection(topic, record, "value"),
     headers.length > 0 && section("Headers", h("dl", { class: "facts headers" }, headers)),
-    facts({ Position: recordLink({ ...record, topic }), Timestamp: `${record.timestamp}` }),
+    facts({
+      Position: recordLink({ ...record, topic }),
+      Time: dateTime(record.timestamp),
+      Timestamp: record.timestamp,
+    }),
   );
+  return h("div", { class: "record" }, payloadSection(topic, record, "value"), side);
 }
 
 /**
@@ -135,7 +139,10 @@ function oneLine(payload, length) {
   if (payload.size === 0) return h("i", { class: "muted" }, "empty");
   const text = textOf(payload);
   if (payload.encoding === "base64") return muted(toHex(leadingBytes(text, length / 3)));
-  return text.length > length ? `${text.slice(0, length)}…` : text;
+  const start = text.length > length ? `${text.slice(0, length)}…` : text;
+  if (payload.encoding === "text") return visible(start);
+  // In JSON, a tab can only be white space.
+  return jsonLine(visible(start.replaceAll("\t", " ")));
 }
 
 /**

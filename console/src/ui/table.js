@@ -18,7 +18,8 @@ const COLLATOR = new Intl.Collator("en", { numeric: true });
  * @property {(row: Row) => Content} cell
  * @property {(row: Row) => string | Int64 | null | undefined} [order] makes the column sortable
  * @property {string} [class] `number` aligns right and sorts descending first, `optional` hides on
- *   a narrow screen, `wide` takes the remaining width
+ *   a narrow screen, `wide` takes the remaining width. On a narrow screen, a table with an
+ *   {@link actionColumn} instead shows each row as a block with all its cells
  */
 
 /**
@@ -43,6 +44,11 @@ export class Table {
   #shown = new Map();
   /** @type {Map<string, HTMLTableRowElement>} */
   #expanded = new Map();
+  /**
+   * A row that is still the same object is not drawn again.
+   * @type {WeakMap<Element, Row>}
+   */
+  #drawn = new WeakMap();
   #page = 0;
   #descending = false;
   #head = h("tr");
@@ -150,7 +156,11 @@ export class Table {
   #row(row) {
     const { key, columns, details } = this.#options;
     const line = this.#shown.get(key(row)) ?? this.#newRow(row);
-    const cells = columns.map((column) => h("td", { class: column.class }, column.cell(row)));
+    if (this.#drawn.get(line) === row) return line;
+    this.#drawn.set(line, row);
+    const cells = columns.map((column) =>
+      h("td", { class: column.class, "data-title": column.title }, column.cell(row)),
+    );
     patch(line, details && line.firstChild, cells);
     return line;
   }

@@ -46,7 +46,7 @@ export function order(number) {
     total: ((number * 7919) % 30_000) / 100,
     customer: { id: `c-${(number * 37) % 900}`, city: CITIES[number % CITIES.length] },
   };
-  const headers = { source: "checkout" };
+  const headers = { source: "checkout", "trace-id": (0x5eed_0000 + number * 104_729).toString(16) };
   const timestamp = Date.now() - Math.max(0, 500 - number) * 1370;
   return { key: `order-${value.id}`, value: JSON.stringify(value), headers, timestamp };
 }

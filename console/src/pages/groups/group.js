@@ -11,7 +11,8 @@ import { Live } from "../../ui/live.js";
 import { button, code, empty, header, stack, stats, tabs } from "../../ui/parts.js";
 import { recordLink } from "../../ui/record.js";
 import { numberColumn, Table } from "../../ui/table.js";
-import { lagChart, memberTable, partitionKey, stateBadge, TOPIC_AND_PARTITION } from "./parts.js";
+import { lagChart } from "./lag.js";
+import { memberTable, partitionKey, stateBadge, TOPIC_AND_PARTITION } from "./parts.js";
 import { openReset } from "./reset.js";
 
 /**

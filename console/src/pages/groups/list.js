@@ -3,19 +3,25 @@
 /** @import { Column } from "../../ui/table.js" */
 import { listGroups } from "../../api/groups.js";
 import { Live } from "../../ui/live.js";
-import { empty, header, link, links } from "../../ui/parts.js";
+import { badge, empty, header, link, links } from "../../ui/parts.js";
 import { numberColumn, Table, textColumn } from "../../ui/table.js";
+import { commandLine } from "../overview/status.js";
+import { recordLags, trendColumn } from "./lag.js";
 import { stateBadge } from "./parts.js";
 
 /** @type {Column<GroupSummary>[]} */
 const COLUMNS = [
   textColumn("Group", (group) => group.id, { format: (id) => link("groups", id) }),
   textColumn("State", (group) => group.state, { format: stateBadge }),
-  textColumn("Protocol", (group) => group.type, { optional: true }),
+  textColumn("Protocol", (group) => group.type, { format: badge, optional: true }),
   { title: "Topics", cell: (group) => links("topics", group.topics), class: "optional" },
   numberColumn("Members", (group) => group.members, { optional: true }),
-  numberColumn("Lag", (group) => group.lag),
 ];
+
+/** @type {Column<GroupSummary>} */
+const LAG = numberColumn("Lag", (group) => group.lag);
+/** @type {Column<GroupSummary>} */
+const TREND = trendColumn((group) => group.id);
 
 /** @param {Visit} visit */
 export function groupsPage({ signal }) {
@@ -31,16 +37,19 @@ export function groupTable(signal, topic) {
   const live = new Live(signal, (signal) => listGroups({ topic }, signal), 3000);
   const table = new Table({
     label: "Groups",
-    columns: COLUMNS,
+    columns: [...COLUMNS, ...(topic ? [LAG] : [TREND, LAG])],
     key: (group) => group.id,
     sortBy: "Lag",
     search: (group) => `${group.id} ${group.topics.join(" ")}`,
     empty: empty(
       "No consumer groups",
       "A group appears when a consumer joins it or commits an offset.",
-      `highwater consume ${topic ?? "orders"} --group billing --follow`,
+      commandLine(`highwater consume ${topic ?? "orders"} --group billing --follow`, signal),
     ),
   });
-  live.subscribe(({ groups }) => table.setRows(groups));
+  live.subscribe(({ groups }) => {
+    if (!topic) recordLags(groups.map((it) => [it.id, [it.lag]]));
+    table.setRows(groups);
+  });
   return live.whenLoaded(() => table.element);
 }

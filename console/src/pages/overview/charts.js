@@ -21,14 +21,15 @@ export function charts(signal) {
     chart("Requests", perSecond, 1000, {
       Produce: rate((it) => it.produce_requests),
       Fetch: rate((it) => it.fetch_requests),
+      Failed: rate((it) => it.failed_requests),
     }),
-    chart("Produce latency", microseconds, 1000, percentiles("produce")),
+    chart("Kafka produce latency", microseconds, 1000, percentiles("produce")),
     chart("Fsync latency", microseconds, 1000, percentiles("fsync")),
-    chart("Connections", compact, 1000, { Open: ({ stats }) => stats.connections }),
+    chart("Kafka connections", compact, 1000, { Open: ({ stats }) => stats.connections }),
     chart("CPU", percent, 1000, { "Of one core": rate((it) => it.cpu_seconds * 100) }),
     chart("Memory", bytes, 1024, {
       Resident: ({ stats }) => stats.memory.resident_bytes,
-      Budget: ({ stats }) => stats.memory.used_bytes,
+      "Budget used": ({ stats }) => stats.memory.used_bytes,
     }),
     chart("Fullest disk", percent, 1000, {
       Used: ({ stats }) => diskPercent(stats),

@@ -1,8 +1,9 @@
 /** @import { Overview, Stats } from "../../api/broker.js" */
+/** @import { Content } from "../../lib/dom.js" */
 /** @import { Visit } from "../../lib/location.js" */
 import { brokerConfigs } from "../../api/broker.js";
 import { h } from "../../lib/dom.js";
-import { bytes, dateTime, duration, integer } from "../../lib/format.js";
+import { bytes, dateTime, duration, integer, UNKNOWN } from "../../lib/format.js";
 import { href } from "../../lib/location.js";
 import { configTable } from "../../ui/configs.js";
 import { code, facts, header, meter, notice, section, stats, tabs } from "../../ui/parts.js";
@@ -34,8 +35,8 @@ function summary({ health, uptime_ms, topics, partitions, stats: counters, addre
   return [
     stats({
       Status: statusBadge(),
-      Uptime: duration(uptime_ms),
-      "Topics, with internal": integer(topics),
+      Uptime: duration(uptime_ms - (uptime_ms % 1000)),
+      Topics: [integer(topics), topics > 0 && h("small", {}, "incl. internal")],
       Partitions: integer(partitions),
       "Offline partitions": integer(counters?.offline_partitions),
     }),
@@ -50,7 +51,7 @@ function summary({ health, uptime_ms, topics, partitions, stats: counters, addre
  * @param {AbortSignal} signal
  */
 function metrics(first, signal) {
-  const cards = broker.render((it) => [identity(it), it.stats && capacity(it.stats)], signal);
+  const cards = [identity(signal), broker.render((it) => it.stats && capacity(it.stats), signal)];
   return [
     first.stats
       ? charts(signal)
@@ -59,15 +60,20 @@ function metrics(first, signal) {
   ];
 }
 
-/** @param {Overview} overview */
-function identity({ cluster_id, node_id, address, stats, acls_enabled, now_ms }) {
+/**
+ * Each value is updated by itself, so that the clock does not clear the selection of another.
+ * @param {AbortSignal} signal
+ */
+function identity(signal) {
+  /** @param {(overview: Overview) => Content} view */
+  const live = (view) => broker.render(view, signal);
   const values = facts({
-    "Bootstrap server": code(address),
-    ...(stats && { Listeners: code(stats.listeners.join(", ")) }),
-    "Cluster id": code(cluster_id),
-    "Node id": node_id,
-    Clock: dateTime(now_ms).slice(0, 19),
-    ACLs: acls_enabled ? "Enforced" : "Off",
+    "Bootstrap server": live((it) => code(it.address)),
+    Listeners: live((it) => code(it.stats?.listeners.join(", ") ?? UNKNOWN)),
+    "Cluster id": live((it) => code(it.cluster_id)),
+    "Node id": live((it) => it.node_id),
+    Clock: live((it) => dateTime(it.now_ms).slice(0, 19)),
+    ACLs: live((it) => (it.acls_enabled ? "Enforced" : "Off")),
   });
   return h("div", { class: "card padded" }, section("Broker", values));
 }

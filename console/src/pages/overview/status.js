@@ -31,3 +31,12 @@ export function statusBadge() {
   const status = broker.value?.health.status;
   return status && badge(words(status), status === "ready" ? "good" : "warning");
 }
+
+/**
+ * A `highwater` command for this broker, whose port need not be the default.
+ * @param {string} command
+ * @param {AbortSignal} signal
+ */
+export function commandLine(command, signal) {
+  return broker.render(({ address }) => `${command} --broker ${address}`, signal);
+}

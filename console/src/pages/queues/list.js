@@ -10,7 +10,9 @@ import { Live } from "../../ui/live.js";
 import { button, empty, header, link, links, muted } from "../../ui/parts.js";
 import { numberColumn, Table, textColumn } from "../../ui/table.js";
 import { topicField } from "../../ui/topic-input.js";
+import { recordLags, trendColumn } from "../groups/lag.js";
 import { stateBadge } from "../groups/parts.js";
+import { commandLine } from "../overview/status.js";
 
 /** @type {Column<QueueSummary>[]} */
 const COLUMNS = [
@@ -20,6 +22,7 @@ const COLUMNS = [
   { title: "Dead letters", cell: deadLetterLink, class: "optional" },
   numberColumn("Members", (queue) => queue.member_count, { optional: true }),
   numberColumn("In flight", (queue) => queue.in_flight),
+  trendColumn((queue) => queue.group),
   numberColumn("Lag", (queue) => queue.lag),
 ];
 
@@ -35,15 +38,15 @@ export function queuesPage({ signal }) {
     empty: empty(
       "No queues",
       "Create one, or start a worker with any share consumer.",
-      "highwater queue receive workers --topic jobs",
+      commandLine("highwater queue receive workers --topic jobs", signal),
     ),
   });
-  live.subscribe(({ queues }) => table.setRows(queues));
+  live.subscribe(({ queues }) => {
+    recordLags(queues.map((it) => [it.group, [it.lag, it.in_flight]]));
+    table.setRows(queues);
+  });
   const about = "Share groups: workers take records one by one and acknowledge each.";
-  const exists = (/** @type {string} */ name) => live.value?.queues.some((it) => it.group === name);
-  const actions = live.render(() =>
-    button("Create queue", () => create(exists), { kind: "primary", icon: "plus" }),
-  );
+  const actions = button("Create queue", create, { kind: "primary", icon: "plus" });
   return [header("Queues", { about, actions }), live.whenLoaded(() => table.element)];
 }
 
@@ -52,8 +55,7 @@ function deadLetterLink({ group, dead_letter_topic: topic }) {
   return topic ? h("a", { href: href(["queues", group, "dead-letters"]) }, topic) : muted("Off");
 }
 
-/** @param {(name: string) => boolean | undefined} exists */
-function create(exists) {
+function create() {
   const name = input({ required: true });
   const topic = topicField("Topic", { required: true });
   const start = select({ earliest: "The earliest record", latest: "New records" });
@@ -61,9 +63,12 @@ function create(exists) {
     title: "Create queue",
     content: [field("Name", name), topic.element, field("Start with", start)],
     submit: "Create",
-    async action() {
+    async action(signal) {
       // The request would reset the offsets of an existing queue.
-      if (exists(name.value)) throw new Error(`The queue ${name.value} exists already.`);
+      const { queues } = await listQueues(signal);
+      if (queues.some((it) => it.group === name.value)) {
+        throw new Error(`The queue ${name.value} exists already.`);
+      }
       const topics = [{ topic: topic.control.value }];
       await queueReset(name.value)({ to: start.value, topics, dry_run: false });
       return `Created ${name.value}`;

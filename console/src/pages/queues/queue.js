@@ -9,13 +9,8 @@ import { confirm } from "../../ui/dialog.js";
 import { Live } from "../../ui/live.js";
 import { button, code, empty, header, notice, stats, tabs } from "../../ui/parts.js";
 import { numberColumn, Table } from "../../ui/table.js";
-import {
-  lagChart,
-  memberTable,
-  partitionKey,
-  stateBadge,
-  TOPIC_AND_PARTITION,
-} from "../groups/parts.js";
+import { lagChart } from "../groups/lag.js";
+import { memberTable, partitionKey, stateBadge, TOPIC_AND_PARTITION } from "../groups/parts.js";
 import { openReset } from "../groups/reset.js";
 import { deadLetters } from "./dead-letters.js";
 

@@ -10,6 +10,7 @@ import { Live } from "../../ui/live.js";
 import { button, empty, header, link, muted } from "../../ui/parts.js";
 import { numberColumn, Table, textColumn } from "../../ui/table.js";
 import { topicField } from "../../ui/topic-input.js";
+import { commandLine } from "../overview/status.js";
 
 /** @type {Column<ScheduleTopic>[]} */
 const COLUMNS = [
@@ -33,7 +34,7 @@ export function schedulesPage({ signal }) {
     empty: empty(
       "No schedule topics",
       "Create one, then produce to it with the header x-deliver-at or x-deliver-after.",
-      "echo ship | highwater produce reminders --header x-deliver-after=PT15M",
+      commandLine("echo ship | highwater produce reminders --header x-deliver-after=PT15M", signal),
     ),
   });
   live.subscribe(({ topics }) => table.setRows(topics));

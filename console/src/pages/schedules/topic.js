@@ -29,8 +29,8 @@ import { topicField } from "../../ui/topic-input.js";
 /** @type {Record<string, Tone>} */
 const TONES = { pending: "info", fired: "good", expired: "warning" };
 
-/** @type {Record<string, number>} */
-const UNIT_MS = { seconds: 1000, minutes: 60_000, hours: 3_600_000, days: 86_400_000 };
+/** By their length in milliseconds. */
+const UNITS = { 1000: "Seconds", 60000: "Minutes", 3600000: "Hours", 86400000: "Days" };
 
 /** @type {Column<Schedule>[]} */
 const COLUMNS = [
@@ -40,7 +40,7 @@ const COLUMNS = [
     class: "time",
   },
   { title: "State", cell: (it) => badge(words(it.state), TONES[it.state]), class: "optional" },
-  { title: "Id", cell: (it) => h("div", {}, it.id ?? UNKNOWN), class: "payload key" },
+  { title: "Id", cell: (it) => h("div", {}, it.id ?? UNKNOWN), class: "payload short" },
   { title: "Target", cell: targetOf, class: "time optional" },
   ...KEY_AND_VALUE,
 ];
@@ -118,11 +118,8 @@ function cancel(topic, schedule, done) {
  * @param {() => unknown} done
  */
 function create(topic, done) {
-  const units = Object.keys(UNIT_MS);
-  const when = select(
-    { ...Object.fromEntries(units.map((it) => [it, `After ${it}`])), at: "At a time" },
-    "minutes",
-  );
+  const when = select({ after: "After a delay", at: "At a time" });
+  const unit = select(UNITS, "60000");
   const amount = integerInput({ required: true, value: 15 });
   const time = timeInput({ required: true });
   const target = topicField("Target", { placeholder: "The default target" });
@@ -135,7 +132,7 @@ function create(topic, done) {
     content: [
       row(
         field("Deliver", when),
-        shownFor(when, units, field("How many", amount)),
+        shownFor(when, ["after"], [field("Delay", amount), field("Unit", unit)]),
         shownFor(when, ["at"], field("Time", time)),
       ),
       row(target.element, field("Id", id, "Replaces the pending record with this id.")),
@@ -146,10 +143,9 @@ function create(topic, done) {
     submit: "Schedule",
     wide: true,
     async action() {
-      const unitMs = UNIT_MS[when.value];
       const due = await createSchedule(topic, {
-        ...(unitMs
-          ? { after: Number(amount.value) * unitMs }
+        ...(when.value === "after"
+          ? { after: Number(amount.value) * Number(unit.value) }
           : { at: new Date(time.value).getTime() }),
         id: id.value || undefined,
         target: target.control.value || undefined,

@@ -37,7 +37,12 @@ export function openRegister(base) {
     readonly: Boolean(base),
   });
   const format = select(FORMATS, base?.schemaType);
-  const text = textarea(base ? readable(base) : "", { required: true, rows: 14, wrap: "off" });
+  const text = textarea(base ? readable(base) : "", {
+    required: true,
+    rows: 14,
+    wrap: "off",
+    autofocus: Boolean(base),
+  });
   const references = pairs(
     "Reference",
     base?.references?.map((it) => [it.name, `${it.subject}:${it.version}`]),

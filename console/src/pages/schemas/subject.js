@@ -8,11 +8,11 @@ import {
   listVersions,
 } from "../../api/schemas.js";
 import { h } from "../../lib/dom.js";
-
 import { isJson } from "../../lib/json.js";
 import { href, navigate } from "../../lib/location.js";
 import { copyButton, diffBlock, jsonBlock, textBlock } from "../../ui/code.js";
 import { confirm } from "../../ui/dialog.js";
+import { keepFocus } from "../../ui/focus.js";
 import { select } from "../../ui/form.js";
 import { Live } from "../../ui/live.js";
 import { button, code, header, section, stats } from "../../ui/parts.js";
@@ -87,8 +87,8 @@ function schemaSection({ versions, shown, compared }) {
   block.classList.add("whole");
   const hasOthers = versions.length > 1;
   return section("Schema", block, [
-    version,
-    hasOthers && compare,
+    keepFocus("version", version),
+    hasOthers && keepFocus("compare", compare),
     copyButton(readable(shown)),
     hasOthers && button("Delete version", () => removeVersion(shown), { kind: "danger" }),
   ]);

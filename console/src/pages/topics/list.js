@@ -3,13 +3,14 @@
 /** @import { Column } from "../../ui/table.js" */
 import { createTopic, listTopics } from "../../api/topics.js";
 import { h } from "../../lib/dom.js";
-import { bytes, duration, integer, sum, words } from "../../lib/format.js";
+import { bytes, duration, integer, sum, UNKNOWN, words } from "../../lib/format.js";
 import { href, navigate, remember } from "../../lib/location.js";
 import { openForm } from "../../ui/dialog.js";
 import { checkbox, field, input, integerInput, pairs, row, select } from "../../ui/form.js";
 import { Live } from "../../ui/live.js";
 import { badge, button, empty, header, link, notice, stats } from "../../ui/parts.js";
 import { numberColumn, Table, textColumn } from "../../ui/table.js";
+import { commandLine } from "../overview/status.js";
 
 const DAY_MS = 86_400_000;
 
@@ -23,7 +24,10 @@ const COLUMNS = [
     format: (ms) => (ms === Infinity ? "Unlimited" : duration(ms)),
     optional: true,
   }),
-  textColumn("Cleanup", (topic) => topic.cleanup_policy ?? "", { optional: true }),
+  textColumn("Cleanup", (topic) => topic.cleanup_policy ?? UNKNOWN, {
+    format: badge,
+    optional: true,
+  }),
 ];
 
 /** @param {Visit} visit */
@@ -40,7 +44,7 @@ export function topicsPage({ query, signal }) {
     empty: empty(
       "No topics",
       "Create one here or from the command line. Topics that you have no right to describe are not listed.",
-      "highwater topic create orders",
+      commandLine("highwater topic create orders", signal),
     ),
   });
   const show = () => {

@@ -3,11 +3,13 @@
 /** @import { Skipped, StoredRecord } from "../../api/records.js" */
 /** @import { Topic } from "../../api/topics.js" */
 /** @import { Parameters, Visit } from "../../lib/location.js" */
+/** @import { Live } from "../../ui/live.js" */
 /** @import { Column } from "../../ui/table.js" */
 import { messageOf } from "../../api/http.js";
 import { search, tail } from "../../api/records.js";
 import { fill, h } from "../../lib/dom.js";
 import { count, dateTime } from "../../lib/format.js";
+import { href } from "../../lib/location.js";
 import { icon } from "../../ui/icons.js";
 import { button, empty, notice } from "../../ui/parts.js";
 import { KEY_AND_VALUE, recordDetails, recordKey } from "../../ui/record.js";
@@ -31,12 +33,14 @@ const COLUMNS = [
 
 /**
  * @param {Topic} topic
+ * @param {Live<Topic>} live
  * @param {Visit} visit
  * @param {EventTarget} appends has the event `append` when the user has produced a record
  */
-export function messages(topic, visit, appends) {
+export function messages(topic, live, visit, appends) {
   const query = messageQuery(topic, visit.query);
   const results = h("div", { class: "stack" });
+  const hidden = live.render(heldBack);
   const toggle = button("", () => (isTailing ? stop() : run("tail")));
   let running = new AbortController();
   let isTailing = false;
@@ -58,6 +62,7 @@ export function messages(topic, visit, appends) {
     const { start, filter, isFiltered } = query.submit();
     const view = new MessageView(topic.name, filter, visit.signal);
     setTailing(mode === "tail");
+    hidden.hidden = Boolean(filter.isolation);
     fill(results, isTailing ? view.tail(signal, stop) : view.search(start, isFiltered, signal));
   };
 
@@ -74,7 +79,18 @@ export function messages(topic, visit, appends) {
   const form = h("form", { class: "toolbar", onsubmit, onchange }, query.fields, buttons);
   appends.addEventListener("append", () => isTailing || run("search"));
   run("search");
-  return [form, results];
+  return [form, hidden, results];
+}
+
+/** @param {Topic} topic */
+function heldBack({ partitions }) {
+  const blocked = partitions.filter((it) => it.last_stable_offset !== it.end_offset);
+  const text = [
+    "An open ",
+    h("a", { href: href(["transactions"]) }, "transaction"),
+    ` holds back the newest messages of ${count(blocked.length, "partition")}. To see them, set Transactions to All.`,
+  ];
+  return blocked.length > 0 && notice("info", text);
 }
 
 /** The results of one search or tail. */
@@ -106,7 +122,10 @@ class MessageView {
   search(start, isFiltered, signal) {
     const nothing = isFiltered
       ? empty("No match", "No message in this range matches the search.")
-      : empty("No messages here", "Produce one, or start a live tail to wait for some.");
+      : empty(
+          "No messages here",
+          "Produce one, or start a live tail to wait for some. A delay topic shows a message once it is due.",
+        );
     /** @type {import("../../ui/scan.js").Step<StoredRecord>} */
     const step = async (position, signal) => {
       const query = { ...start, ...this.#filter, ...position, timeout: SEARCH_STEP_MS };
@@ -133,23 +152,25 @@ class MessageView {
     /** @type {StoredRecord[]} */
     let rows = [];
     let received = 0;
+    let isConnected = false;
     let isDrawPending = false;
     const draw = () => {
       isDrawPending = false;
       table.setRows(rows.toReversed());
-      status.className = signal.aborted ? "muted" : "muted live";
+      const state = signal.aborted ? "Stopped" : isConnected ? "Live" : "Reconnecting";
+      status.classList.toggle("live", state === "Live");
       const kept = received > TAIL_ROWS ? `, the last ${TAIL_ROWS} shown` : "";
-      fill(status, `${signal.aborted ? "Stopped" : "Live"}: ${count(received, "message")}${kept}`);
+      fill(status, `${state}: ${count(received, "message")}${kept}`);
     };
     const follow = async () => {
-      for await (const { records, skipped } of tail(this.#topic, this.#filter, signal)) {
-        rows = [...rows, ...records].slice(-TAIL_ROWS);
-        received += records.length;
-        this.#report(skipped);
+      for await (const batch of tail(this.#topic, this.#filter, signal)) {
+        isConnected = batch.isConnected;
+        rows = [...rows, ...batch.records].slice(-TAIL_ROWS);
+        received += batch.records.length;
+        this.#report(batch.skipped);
         if (!isDrawPending) setTimeout(draw, TAIL_DRAW_MS);
         isDrawPending = true;
       }
-      throw new Error("the broker closed the stream");
     };
     follow().catch((error) => {
       if (!signal.aborted) {

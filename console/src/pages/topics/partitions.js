@@ -27,17 +27,20 @@ export function partitionTable(name, live) {
     numberColumn("Last stable offset", (it) => it.last_stable_offset, { optional: true }),
     numberColumn("End offset", (it) => it.end_offset),
     numberColumn("Size", (it) => it.size_bytes, { format: bytes }),
-    actionColumn((it) =>
-      button("Delete records", () => truncate(name, [it.partition], live.refresh)),
-    ),
   ];
+  /** @type {Column<Partition>} */
+  const deletion = actionColumn((it) =>
+    button("Delete records", () => truncate(name, [it.partition], live.refresh)),
+  );
+  const isInternal = live.value?.is_internal;
   const table = new Table({
     label: "Partitions",
-    columns,
+    columns: isInternal ? columns : [...columns, deletion],
     key: (it) => `${it.partition}`,
     empty: "",
   });
   live.subscribe((topic) => table.setRows(topic.partitions));
+  if (isInternal) return table.element;
   const all = () => live.value?.partitions.map((it) => it.partition) ?? [];
   return section("Partitions", table.element, [
     button("Delete all records", () => truncate(name, all(), live.refresh), { kind: "danger" }),

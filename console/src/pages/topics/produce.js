@@ -6,7 +6,7 @@ import { produce } from "../../api/records.js";
 import { listLatest } from "../../api/schemas.js";
 import { textToBase64 } from "../../lib/bytes.js";
 import { h } from "../../lib/dom.js";
-import { parse } from "../../lib/json.js";
+import { parseKeepingNumbers } from "../../lib/json.js";
 import { openForm } from "../../ui/dialog.js";
 import { field, input, integerInput, pairs, row, select, textarea } from "../../ui/form.js";
 
@@ -29,7 +29,7 @@ export async function openProduce(topic, done) {
   formats.value.addEventListener("change", () =>
     value.toggleAttribute("disabled", formats.value.value === "null"),
   );
-  openForm({
+  const { submitter } = openForm({
     title: `Produce to ${topic}`,
     content: [
       field("Key", key),
@@ -55,8 +55,11 @@ export async function openProduce(topic, done) {
     done,
   });
 
+  // Until the schemas are known, the record could be written as text by mistake.
+  submitter.disabled = true;
   // Without access to the registry, the other formats still work.
   const versions = await listLatest({ subjectPrefix: `${topic}-` }).catch(() => []);
+  submitter.disabled = false;
   for (const [part, format] of Object.entries(formats)) {
     const latest = versions.find((it) => it.subject === `${topic}-${part}`);
     if (!latest) continue;
@@ -86,7 +89,7 @@ function encode(part, text, format) {
  */
 function parseJson(part, text) {
   try {
-    return parse(text);
+    return parseKeepingNumbers(text);
   } catch (error) {
     throw new Error(`The ${part} is not valid JSON: ${messageOf(error)}`);
   }

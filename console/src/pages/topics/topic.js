@@ -35,7 +35,7 @@ export function topicPage(name, visit) {
   /** @param {Topic} topic */
   const content = (topic) =>
     tabs(["topics", name], path[2], {
-      messages: ["Messages", () => messages(topic, visit, appends)],
+      messages: ["Messages", () => messages(topic, live, visit, appends)],
       partitions: ["Partitions", () => partitionTable(name, live)],
       groups: ["Groups", () => groupTable(signal, name)],
       configuration: ["Configuration", () => configTable(topicConfigs(name), signal)],
