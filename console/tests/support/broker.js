@@ -3,10 +3,12 @@
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
+import { connect } from "node:net";
 import { createInterface } from "node:readline";
 import { promisify } from "node:util";
 
 const BINARY = process.env.HIGHWATER_BIN ?? "highwater";
+const TOPICS_PER_REQUEST = 2500;
 
 /** @typedef {{ username: string, password: string }} Login */
 /** @typedef {string | Uint8Array | null} Bytes */
@@ -111,10 +113,20 @@ export class Broker {
     await this.request("POST", `${await this.v3()}/topics`, topic);
   }
 
-  /** @param {string[]} names */
+  /**
+   * Uses the Kafka protocol, which creates thousands of topics in one request.
+   * @param {string[]} names
+   */
   async createTopics(names) {
-    const route = `${await this.v3()}/topics`;
-    for (const name of names) await this.request("POST", route, { topic_name: name });
+    const { hostname, port } = new URL(`tcp://${this.#addresses.bootstrap}`);
+    for (let at = 0; at < names.length; at += TOPICS_PER_REQUEST) {
+      const socket = connect(Number(port), hostname);
+      socket.write(createTopicsRequest(names.slice(at, at + TOPICS_PER_REQUEST)));
+      await once(socket, "data");
+      socket.destroy();
+    }
+    const { total } = await this.request("GET", "/api/v1/topics?limit=1");
+    assert.ok(total >= names.length, `only ${total} topics exist`);
   }
 
   /**
@@ -181,4 +193,32 @@ export class Broker {
 /** @param {Bytes | undefined} bytes */
 function base64(bytes) {
   return bytes === null || bytes === undefined ? null : Buffer.from(bytes).toString("base64");
+}
+
+/**
+ * CreateTopics version 2, for topics with one partition.
+ * @param {string[]} names in ASCII
+ */
+function createTopicsRequest(names) {
+  /** @type {(size: number) => (value: number) => Buffer} */
+  const integer = (size) => (value) => {
+    const bytes = Buffer.alloc(size);
+    bytes.writeIntBE(value, 0, size);
+    return bytes;
+  };
+  const [int8, int16, int32] = [integer(1), integer(2), integer(4)];
+  // API key, version, correlation id, and no client id.
+  const header = [int16(19), int16(2), int32(1), int16(-1)];
+  // Partitions, replication factor, and no assignments or configs.
+  const settings = [int32(1), int16(1), int32(0), int32(0)];
+  const topics = names.flatMap((name) => [int16(name.length), Buffer.from(name), ...settings]);
+  const [timeoutMs, validateOnly] = [int32(600_000), int8(0)];
+  const request = Buffer.concat([
+    ...header,
+    int32(names.length),
+    ...topics,
+    timeoutMs,
+    validateOnly,
+  ]);
+  return Buffer.concat([int32(request.length), request]);
 }
