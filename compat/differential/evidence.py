@@ -63,9 +63,13 @@ def of_heartbeat(chapter: Any, value: dict[str, Any]) -> list[str]:
     group = list_groups(chapter)[KAFKA].get(value["GroupId"])
     tags = [CLASSIC_GROUP] if group and group["GroupType"].lower() == "classic" else []
     names = value["SubscribedTopicNames"] or ()
-    if not all(re.fullmatch(r"(?!\.\.?$)[A-Za-z0-9._-]{1,249}", name or "") for name in names):
+    if not all(map(is_legal_topic, names)):
         tags.append(ILLEGAL_TOPIC)
     return tags
+
+
+def is_legal_topic(name: str | None) -> bool:
+    return re.fullmatch(r"(?!\.\.?$)[A-Za-z0-9._-]{1,249}", name or "") is not None
 
 
 def only_empty_groups_are_missing(chapter: Any) -> bool:

@@ -162,7 +162,7 @@ def without_repetition(one, made):
 
 
 TWICE = "named twice"
-IDENTITY = ("GroupId", "Name", "Topic", "TopicId", "Path", "PartitionIndex", "Partition", "Index", "ResourceType", "ResourceName")
+IDENTITY = ("GroupId", "Name", "Topic", "TopicName", "TopicId", "Path", "PartitionIndex", "Partition", "Index", "ResourceType", "ResourceName")
 
 
 def names_twice(value):

@@ -12,15 +12,14 @@ from typing import Any
 from harness.tools import KAFKA as RELEASE
 from harness.tools import kafka_libraries
 
-from . import schema
+from . import batches, schema
 from .lab import START_SECONDS, Lab, codes
 from .requests import Maker, Request
 from .script import Chapter, Finding
+from .share_evidence import Fields, ShareEvidence, partitions, sender
 from .values import GROUP, Focus, records
 from .wire import Exchange, Wire
 from .world import KAFKA, SIDES, Topic
-
-Fields = dict[str, Any]
 
 WEIGHTS = {
     "ShareFetch": 10, "ShareAcknowledge": 6, "ShareGroupHeartbeat": 5, "ShareGroupDescribe": 2,
@@ -35,10 +34,11 @@ GROUP_CONFIGS = {
     "share.assignment.interval.ms": "0",
     "share.assignor.offload.enable": "false",
 }
-RELEASE_TYPE = 2
+CHANGE_OFFSETS = ("AlterShareGroupOffsets", "DeleteShareGroupOffsets")
 WAIT_MS = 300
 """Kafka loads a partition's state during the first fetch, which is empty if it cannot wait."""
 BACKGROUND_SECONDS = 0.1
+RELEASE_SECONDS = 0.4
 """For what follows a response and that no API shows: releasing a closed session's records."""
 
 
@@ -118,8 +118,8 @@ class ShareMaker(Maker):
         renews = version >= 2 and epoch > 0 and self.focus.often(0.15)
         types = [1, 1, 2, 2, 3, 0] + [4] * 6 * renews
         ranges = worker.acquired if epoch != 0 else []
-        batches = [self.acknowledgement(*one, types) for one in ranges if self.focus.often(0.7)]
-        partition = {"PartitionIndex": 0, "AcknowledgementBatches": batches}
+        verdicts = [self.acknowledgement(*one, types) for one in ranges if self.focus.often(0.7)]
+        partition = {"PartitionIndex": 0, "AcknowledgementBatches": verdicts}
         fields = {"GroupId": worker.group, "MemberId": worker.id, "ShareSessionEpoch": epoch,
                   "Topics": [{"TopicId": worker.topic.id, "Partitions": [partition]}]}
         if version >= 2:
@@ -149,15 +149,17 @@ class ShareChapter(Chapter):
     def __init__(self, seed: int, number: int, lab: Lab) -> None:
         super().__init__(seed, number, lab)
         self.connections: dict[tuple[str, str], Wire] = {}
+        self.evidence = ShareEvidence()
 
     def step(self, request: Request) -> Iterator[Any]:
         """Each member has its own connection, as with real clients. When a connection with several
         sessions ends, Kafka releases the records of only one."""
+        if may_drop_partition(request):
+            # When the new session ends, Kafka would keep the member's locks in that partition.
+            self.disconnect([sender(request)])
         if "ShareSessionEpoch" in request.value:
             new = Wire(self.lab.wire.addresses)
             self.lab.client = self.connections.setdefault(sender(request), new)
-        if "MaxRecords" in request.value and releases(request):
-            request.oddities.append("it releases records")
         yield from super().step(request)
         self.lab.client = self.lab.wire
 
@@ -204,21 +206,36 @@ class ShareChapter(Chapter):
         return Request(self.api("Produce"), 12, fields)
 
     def compared(self, exchange: Exchange) -> list[Finding]:
-        for response in exchange.answers.values():
-            if exchange.request.api.name == "ShareFetch" and isinstance(response, dict):
-                join_ranges(response)
-        findings: list[Finding] = super().compared(exchange)
         request, answer = exchange.request, exchange.answers[KAFKA]
+        if request.api.name == "ShareFetch":
+            normalize(exchange)
+        request.oddities += self.evidence.tags(exchange)
+        findings: list[Finding] = super().compared(exchange)
         if "Share" not in request.api.name:
             return findings
         for worker in self.maker.workers:
             if (worker.group, worker.id) == sender(request):
                 follow(worker, request, answer)
-        if not isinstance(answer, dict) or request.value.get("ShareSessionEpoch") in (0, -1):
+        epoch = request.value.get("ShareSessionEpoch")
+        if epoch is not None and (epoch == -1 or not isinstance(answer, dict)):
+            time.sleep(RELEASE_SECONDS)
+        elif epoch == 0:
             time.sleep(BACKGROUND_SECONDS)
         if request.api.name == "ShareGroupHeartbeat":
             self.wait_for_state(request, answer)
+        if request.api.name in CHANGE_OFFSETS and isinstance(answer, dict) and answer["Responses"]:
+            # While a session is open, Kafka goes on delivering from the state that was replaced.
+            self.disconnect([key for key in self.connections if key[0] == request.value["GroupId"]])
         return findings
+
+    def disconnect(self, senders: list[tuple[str, str]]) -> None:
+        """Ends their share sessions."""
+        for key in self.connections.keys() & senders:
+            self.connections.pop(key).close()
+            time.sleep(RELEASE_SECONDS)
+        for worker in self.maker.workers:
+            if (worker.group, worker.id) in senders:
+                worker.session_epoch = 0
 
     def wait_for_state(self, heartbeat: Request, answer: Any) -> None:
         """Both brokers create the state of a subscribed topic after they have responded."""
@@ -237,30 +254,44 @@ class ShareChapter(Chapter):
         )
 
 
-def sender(request: Request) -> tuple[str, str]:
-    return str(request.value.get("GroupId")), str(request.value.get("MemberId"))
+def may_drop_partition(request: Request) -> bool:
+    """Whether it could replace a share session by one without the member's partition."""
+    is_altered = request.mangle or any(one.startswith("Topics") for one in request.oddities)
+    return request.value.get("ShareSessionEpoch") == 0 and bool(is_altered)
 
 
-def releases(request: Request) -> bool:
-    return any(
-        RELEASE_TYPE in (batch["AcknowledgeTypes"] or ())
-        for topic in request.value["Topics"] or ()
-        for partition in topic["Partitions"] or ()
-        for batch in partition["AcknowledgementBatches"] or ()
-    )
+def normalize(fetch: Exchange) -> None:
+    """Removes the differences between ShareFetch responses that no client can observe."""
+    for side, response in fetch.answers.items():
+        for partition in partitions(response["Responses"] if isinstance(response, dict) else None):
+            join_ranges(partition)
+            if side == KAFKA:
+                drop_unacquired_batches(partition)
 
 
-def join_ranges(response: Fields) -> None:
+def join_ranges(partition: Fields) -> None:
     """Joins adjacent acquired ranges with one delivery count: their borders mean nothing."""
-    for partition in (one for topic in response["Responses"] for one in topic["Partitions"]):
-        joined: list[Fields] = []
-        for one in partition["AcquiredRecords"]:
-            before = (one["FirstOffset"] - 1, one["DeliveryCount"])
-            if joined and (joined[-1]["LastOffset"], joined[-1]["DeliveryCount"]) == before:
-                joined[-1]["LastOffset"] = one["LastOffset"]
-            else:
-                joined.append(one)
-        partition["AcquiredRecords"] = joined
+    joined: list[Fields] = []
+    for one in partition["AcquiredRecords"]:
+        before = (one["FirstOffset"] - 1, one["DeliveryCount"])
+        if joined and (joined[-1]["LastOffset"], joined[-1]["DeliveryCount"]) == before:
+            joined[-1]["LastOffset"] = one["LastOffset"]
+        else:
+            joined.append(one)
+    partition["AcquiredRecords"] = joined
+
+
+def drop_unacquired_batches(partition: Fields) -> None:
+    """Kafka also sends the batches between acquired ranges, which clients skip."""
+    data, kept, start = partition["Records"], b"", 0
+    ranges = [(one["FirstOffset"], one["LastOffset"]) for one in partition["AcquiredRecords"]]
+    for batch in batches.taken_apart(data)[0]:
+        end = start + batches.BEFORE_LENGTH_ENDS + batch["Length"]
+        base, last = batch["BaseOffset"], batch["BaseOffset"] + batch["LastOffsetDelta"]
+        if any(low <= last and base <= high for low, high in ranges):
+            kept += data[start:end]
+        start = end
+    partition["Records"] = data and kept + data[start:]
 
 
 def follow(worker: Worker, request: Request, answer: Fields | str) -> None:
@@ -274,10 +305,9 @@ def follow(worker: Worker, request: Request, answer: Fields | str) -> None:
         worker.session_epoch = 0
         return
     worker.session_epoch = request.value["ShareSessionEpoch"] + 1
-    partitions = [one for topic in answer["Responses"] for one in topic["Partitions"]]
     acquired = [
         (one["FirstOffset"], one["LastOffset"])
-        for partition in partitions
+        for partition in partitions(answer["Responses"])
         for one in partition.get("AcquiredRecords", ())
     ]
     worker.acquired = worker.acquired if request.value.get("IsRenewAck") else sorted(acquired)

@@ -10,6 +10,8 @@ from .world import SIDES
 
 SECONDS = 3
 """After which an answer that must come is told as missing."""
+SHARE_FETCH_SECONDS = 30
+"""Kafka's first share fetch loads much code, which takes longer on a busy machine."""
 LOGIN_SECONDS = 30
 PARKED_AFTER = 0.15
 """Seconds of silence of both after which an answer that may wait for others is waited for beside other requests."""
@@ -89,7 +91,7 @@ class Exchange:
         if not select.select([line.socket for line in self.lines.values()], [], [], seconds)[0]:
             return False
         for side in SIDES:
-            self.take(side, SECONDS)
+            self.take(side, SHARE_FETCH_SECONDS if self.request.api.name == "ShareFetch" else SECONDS)
         for side in SIDES:
             self.answers.setdefault(side, SILENT)
         return True
