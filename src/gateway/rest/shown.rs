@@ -2,6 +2,7 @@
 //! result is JSON on one line that every parser accepts.
 
 use std::fmt;
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -10,6 +11,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
+use crate::broker::session::Session;
+use crate::env::{BytePermit, Pool};
 use crate::gateway::registry::{DecodeError, Decoder};
 use crate::gateway::service::read::Skipped;
 use crate::log::OwnedRecord;
@@ -18,8 +21,11 @@ use crate::types::PartitionIndex;
 /// Deeper JSON is shown as text, because a client's parser could reject the whole response.
 const DEPTH_MAX: usize = 64;
 
-/// Decoding by schema may add this much to the records of one response or read, and then stops.
-const DECODED_GROWTH_BYTES_MAX: usize = 16 << 20;
+/// Decoding by schema stops once it has added this much to the records of one response or read, or
+/// this fraction (1/n) of its memory pool, or has taken this long.
+const GROWTH_BYTES_MAX: usize = 16 << 20;
+const POOL_SHARE: usize = 8;
+const DECODE_TIME_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
@@ -36,6 +42,7 @@ pub(super) enum PayloadFormat {
 
 #[derive(Clone)]
 pub(super) struct View {
+    pub(super) session: Session,
     pub(super) format: PayloadFormat,
     /// A longer key, value or header is truncated.
     pub(super) bytes_max: usize,
@@ -109,12 +116,17 @@ pub(super) struct SkippedOffsets {
 /// Shows the records of one response or read. It must run off the async threads.
 pub(super) struct Presenter {
     view: View,
-    growth_bytes: usize,
+    /// What decoding has added to the records.
+    growth: BytePermit,
+    growth_bytes_max: usize,
+    decode_time: Duration,
 }
 
 impl Presenter {
     pub(super) fn new(view: View) -> Self {
-        Self { view, growth_bytes: 0 }
+        let pool = view.session.memory_pool(Pool::DecodedRequests);
+        let growth_bytes_max = GROWTH_BYTES_MAX.min(pool.limit_bytes() / POOL_SHARE);
+        Self { view, growth: pool.empty_permit(), growth_bytes_max, decode_time: Duration::ZERO }
     }
 
     /// The approximate size of `record` once it is shown, unless it is decoded by schema.
@@ -141,22 +153,36 @@ impl Presenter {
         let decoder =
             self.view.decoder.as_ref().filter(|_| self.view.format == PayloadFormat::Auto);
         let Some(decoder) = decoder else { return self.plain(bytes) };
-        let failed = |error| Payload { error: Some(error), ..self.plain(bytes) };
-        if self.growth_bytes > DECODED_GROWTH_BYTES_MAX && bytes.first() == Some(&0) {
-            return failed("the decoded records are too large; request fewer".into());
+        if self.is_exhausted() && bytes.first() == Some(&0) {
+            return self
+                .failed(bytes, "the records are too large to decode them all; request fewer");
         }
-        let decoded = match decoder.decode(bytes) {
+        let clock = self.view.session.clock();
+        let (start, decoded) = (clock.monotonic(), decoder.decode(bytes));
+        self.decode_time += clock.monotonic().saturating_sub(start);
+        let decoded = match decoded {
             Ok(decoded) => decoded,
             Err(DecodeError::NotWireFormat) => return self.plain(bytes),
-            Err(error) => return failed(error.to_string()),
+            Err(error) => return self.failed(bytes, error),
         };
-        self.growth_bytes += decoded.json.len().saturating_sub(bytes.len());
-        let whole = (decoded.json.len() <= self.view.bytes_max).then(|| embed(&decoded.json));
+        let shown_bytes = decoded.json.len().min(self.view.bytes_max);
+        if !self.growth.try_grow(self.growth.bytes() + shown_bytes.saturating_sub(bytes.len())) {
+            return self.failed(bytes, "there is not enough memory for the decoded form");
+        }
+        let whole = (shown_bytes == decoded.json.len()).then(|| embed(&decoded.json));
         let payload = match whole.flatten() {
             Some(json) => Payload::new(Encoding::Schema, Data::Json(json), bytes.len()),
             None => self.plain(decoded.json.as_bytes()),
         };
         Payload { size: bytes.len(), schema_id: Some(decoded.schema_id), ..payload }
+    }
+
+    fn is_exhausted(&self) -> bool {
+        self.growth.bytes() > self.growth_bytes_max || self.decode_time > DECODE_TIME_MAX
+    }
+
+    fn failed(&self, bytes: &[u8], error: impl fmt::Display) -> Payload {
+        Payload { error: Some(error.to_string()), ..self.plain(bytes) }
     }
 
     fn plain(&self, bytes: &[u8]) -> Payload {

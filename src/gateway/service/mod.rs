@@ -47,7 +47,11 @@ static GATEWAY: LazyLock<ApiRights> = LazyLock::new(|| {
 
 /// Opens a metered session with the address of `session`, and a throttling state of its own.
 pub(super) fn open_session(session: &Session, principal: Principal) -> Session {
-    quotas::metered(&session.authenticated_as(principal).for_api(&GATEWAY), 0)
+    quotas::metered(&open_unmetered_session(session, principal), 0)
+}
+
+fn open_unmetered_session(session: &Session, principal: Principal) -> Session {
+    session.authenticated_as(principal).for_api(&GATEWAY)
 }
 
 /// Runs `work`, which takes a time proportional to `bytes`, on the blocking pool if it is long.

@@ -2,7 +2,7 @@
 
 mod check_backs;
 mod search;
-mod shown;
+pub(crate) mod shown;
 mod tail;
 mod transactions;
 

@@ -193,27 +193,38 @@ fn a_record_that_cannot_be_read_is_reported_and_passed() {
 }
 
 #[test]
-fn a_corrupt_batch_blocks_no_reader() {
-    // The magic byte, and the last byte of the content.
-    for damaged in [|_| 16, |batch_bytes| batch_bytes - 1] {
+fn a_corrupt_batch_blocks_no_reader_and_costs_no_other_records() {
+    // The magic byte, the length, and the last byte of the content.
+    let places: [fn(usize) -> usize; 3] = [|_| 16, |_| 9, |batch_bytes| batch_bytes - 1];
+    for (place, batch) in places.into_iter().zip([1, 2, 1]) {
         let (broker, client) = start(&[("log.index.interval.bytes", "1")]);
-        for _ in 0..4 {
-            produce_values(&client, ["v"; 2]);
+        for _ in 0..5 {
+            client.produce("t", vec![json!({ "timestamp": 1 }); 50].into()).ok();
         }
         broker.stop().unwrap();
         let path = broker.data_dir().join("t-0/00000000000000000000.log");
         let mut log = std::fs::read(&path).unwrap();
-        let batch_bytes = log.len() / 4;
-        log[batch_bytes + damaged(batch_bytes)] ^= 0x55;
+        let batch_bytes = log.len() / 5;
+        log[batch * batch_bytes + place(batch_bytes)] ^= 0x55;
         std::fs::write(path, log).unwrap();
         broker.restart().unwrap();
-        for (order, expected) in [("oldest", [0, 1, 4, 5, 6, 7]), ("newest", [7, 6, 5, 4, 1, 0])] {
-            let pages = pages(&client, "t", &format!("order={order}"));
-            assert_eq!(all(&pages, "records", "offset"), expected, "{pages:?}");
-            assert_eq!(all(&pages, "skipped", "offset").iter().min(), Some(&2));
+
+        let corrupt = batch as i64 * 50..(batch as i64 + 1) * 50;
+        let mut intact = Vec::from_iter((0..250).filter(|offset| !corrupt.contains(offset)));
+        let read = client.read("t", &format!("offset={}", corrupt.start));
+        assert_eq!((read.status, &read.json()["next_offset"]), (422, &json!(corrupt.end)));
+        for order in ["oldest", "newest"] {
+            let pages = pages(&client, "t", &format!("order={order}&limit=30"));
+            assert_eq!(all(&pages, "records", "offset"), intact, "{order}");
+            let ends = all(&pages, "skipped", "next_offset");
+            let skipped = all(&pages, "skipped", "offset").into_iter().zip(ends);
+            let mut skipped = Vec::from_iter(skipped.flat_map(|(start, end)| start..end));
+            skipped.sort_unstable();
+            assert_eq!(skipped, Vec::from_iter(corrupt.clone()), "{order}");
+            intact.reverse();
         }
-        let tail = client.get("/api/v1/topics/t/tail?offset=0&limit=6&timeout=60000");
-        assert!(tail.text().contains(r#""offset":7"#), "{tail:?}");
+        let tail = client.get("/api/v1/topics/t/tail?offset=0&limit=200&timeout=60000");
+        assert!(tail.text().contains(r#"{"reason":"limit"}"#), "{tail:?}");
     }
 }
 

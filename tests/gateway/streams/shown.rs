@@ -5,6 +5,20 @@ use serde_json::{Value, json};
 use super::*;
 use crate::client::column;
 
+impl Client {
+    /// Registers an Avro schema, and returns its id.
+    pub(crate) fn register(&self, subject: &str, schema: &Value) -> u8 {
+        let (path, body) =
+            (format!("/subjects/{subject}/versions"), json!({ "schema": schema.to_string() }));
+        self.post(&path, "application/json", &body).ok()["id"].as_u64().unwrap() as u8
+    }
+}
+
+/// `payload` in Confluent's wire format, as base64.
+pub(crate) fn framed(id: u8, payload: &[u8]) -> String {
+    base64([&[0, 0, 0, 0, id], payload].concat())
+}
+
 fn values(client: &Client, query: &str) -> Value {
     column(&search(client, "t", query).ok()["records"], "value")
 }
@@ -62,15 +76,10 @@ fn json_keeps_its_numbers_and_is_text_if_a_parser_could_reject_it() {
 #[test]
 fn records_are_decoded_by_schema_and_filtered_in_that_form() {
     let (_broker, client) = start(&[]);
-    let register = |subject: &str, schema: Value| {
-        let (path, body) =
-            (format!("/subjects/{subject}/versions"), json!({ "schema": schema.to_string() }));
-        client.post(&path, "application/json", &body).ok()["id"].as_u64().unwrap() as u8
-    };
     let fields = json!([{ "name": "a", "type": "long" }, { "name": "b", "type": "string" }]);
-    let id = register("t-value", json!({ "type": "record", "name": "test", "fields": fields }));
-    let key_id = register("t-key", json!("string"));
-    let framed = |id: u8, payload: &[u8]| base64([&[0, 0, 0, 0, id], payload].concat());
+    let id =
+        client.register("t-value", &json!({ "type": "record", "name": "test", "fields": fields }));
+    let key_id = client.register("t-key", &json!("string"));
     // The first value is the example of the Avro specification.
     let records = json!([
         { "key": framed(key_id, b"\x02k"), "value": framed(id, b"\x36\x06foo") },
@@ -99,4 +108,51 @@ fn records_are_decoded_by_schema_and_filtered_in_that_form() {
     }
     let tail = client.get("/api/v1/topics/t/tail?offset=0&limit=1&key=k&decode=true");
     assert!(tail.text().contains(r#""encoding":"schema""#), "{tail:?}");
+}
+
+#[test]
+fn a_schema_that_the_caller_may_not_read_looks_unknown() {
+    let (broker, client) = start(&SECURED);
+    let [admin, pat] = ["admin", "pat"].map(|user| client.basic(user, "secret"));
+    add_acl(&broker, "pat", ALLOW, READ, (TOPIC, "t"));
+    admin.produce("t", json!([{ "value": framed(1, b"\x06foo") }])).ok();
+    let unknown = values(&pat, "");
+    assert_eq!(admin.register("p-value", &json!("string")), 1);
+    assert_eq!(values(&admin, "")[0]["data"], "foo");
+    assert_eq!(values(&pat, ""), unknown);
+    assert_eq!(values(&pat, "text=%22foo%22&decode=true"), json!([]));
+}
+
+/// Produces records of 9 bytes that each stand for an array of nulls. `count` is its length as a
+/// zigzag varint.
+fn produce_nulls(client: &Client, records: usize, count: [u8; 3]) {
+    let id = client.register("t-value", &json!({ "type": "array", "items": "null" }));
+    let record = json!({ "value": framed(id, &[&count[..], &[0]].concat()) });
+    client.produce("t", vec![record; records].into()).ok();
+}
+
+#[test]
+fn records_that_are_slow_to_decode_do_not_outlast_the_time_limits() {
+    let (_broker, client) = start(&[]);
+    // 524,288 nulls exceed the limit on the JSON of a record, so each is decoded in vain.
+    produce_nulls(&client, 10_000, [0x80, 0x80, 0x40]);
+    for order in ["oldest", "newest"] {
+        let query = format!("text=x&decode=true&timeout=0&limit=10000&order={order}");
+        assert_eq!(search(&client, "t", &query).ok()["stopped_by"], "timeout");
+    }
+    let tail = client.get("/api/v1/topics/t/tail?offset=0&text=x&decode=true&timeout=100");
+    assert!(!tail.text().contains(".0-10000\n"), "{tail:?}");
+    let last = &values(&client, "limit=10000")[9999];
+    assert!(last["error"].as_str().unwrap().contains("request fewer"), "{last}");
+}
+
+#[test]
+fn decoding_stays_within_the_memory_budget() {
+    let (_broker, client) = start(&[("highwater.memory.bytes", "8MiB")]);
+    // 8192 nulls take 40 KB.
+    produce_nulls(&client, 300, [0x80, 0x80, 0x01]);
+    let page = search(&client, "t", "limit=300");
+    assert!(page.body.len() < 2 << 20, "{} bytes", page.body.len());
+    let encodings = column(&column(&page.ok()["records"], "value"), "encoding");
+    assert_eq!([&encodings[0], &encodings[299]], ["schema", "base64"]);
 }

@@ -88,7 +88,8 @@ impl Browser {
             (false, _) => None,
         };
         let decode = decoder.clone().filter(|_| filters_decoded).map(to_json);
-        let view = View { format, bytes_max: query.truncate.unwrap_or(usize::MAX), decoder };
+        let bytes_max = query.truncate.unwrap_or(usize::MAX);
+        let view = View { session: session.clone(), format, bytes_max, decoder };
         let cost = COMPILE_COST * query.text.as_ref().map_or(0, String::len);
         let filter = compute(cost, || query.into_filter(decode)).await?;
         Ok(Browse { selection, isolation: isolation.into(), filter, view })

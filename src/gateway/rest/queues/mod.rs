@@ -80,7 +80,8 @@ impl Services {
             PayloadFormat::Auto => self.registry.decoder(session).await.ok(),
             _ => None,
         };
-        let view = View { format, bytes_max: query.truncate.unwrap_or(usize::MAX), decoder };
+        let bytes_max = query.truncate.unwrap_or(usize::MAX);
+        let view = View { session: session.clone(), format, bytes_max, decoder };
         measured::json(session, off_thread(move || build(&mut Presenter::new(view))).await).await
     }
 }

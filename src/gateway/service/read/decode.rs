@@ -4,16 +4,23 @@
 use std::io;
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::walk::{Visitor, content_and_overhead, copy, readable_end, too_large, walk};
 use super::{PartitionRecords, Position, Read, ReadOptions};
 use crate::broker::Fetched;
-use crate::env::{ByteBudget, BytePermit};
+use crate::env::{ByteBudget, BytePermit, Clock};
 use crate::gateway::service::error::ApiError;
 use crate::log::{OwnedRecord, StoredRecord};
 
+/// A read ends once it has filtered for this long. Decoding by schema can be slow at any size.
+const FILTER_TIME: Duration = Duration::from_millis(250);
+
 pub(super) struct Decoder {
     options: ReadOptions,
+    clock: Arc<dyn Clock>,
+    /// Set by the first record, so that each read makes progress.
+    filter_deadline: Option<Duration>,
     pool: Arc<ByteBudget>,
     memory: BytePermit,
     /// The number of records so far, the size of their content, and their memory.
@@ -29,11 +36,18 @@ pub(super) struct Decoder {
 
 impl Decoder {
     /// `memory` is from `pool`.
-    pub(super) fn new(options: ReadOptions, pool: Arc<ByteBudget>, memory: BytePermit) -> Self {
+    pub(super) fn new(
+        options: ReadOptions,
+        clock: Arc<dyn Clock>,
+        pool: Arc<ByteBudget>,
+        memory: BytePermit,
+    ) -> Self {
         let (records, content_bytes, memory_bytes, batch_bytes) = (0, 0, 0, 0);
         let (is_full, copies) = (false, Vec::new());
         Self {
             options,
+            clock,
+            filter_deadline: None,
             pool,
             memory,
             records,
@@ -75,6 +89,11 @@ impl Decoder {
         }
     }
 
+    fn is_out_of_time(&mut self) -> bool {
+        let now = self.clock.monotonic();
+        *self.filter_deadline.get_or_insert(now + FILTER_TIME) < now
+    }
+
     /// Counts `record`, or sets `is_full`. Fails only for the first record of a read.
     fn admit(&mut self, record: &StoredRecord<'_>) -> io::Result<()> {
         let (content, overhead) = content_and_overhead(record);
@@ -99,6 +118,10 @@ impl Decoder {
 
 impl Visitor for Decoder {
     fn visit(&mut self, record: &StoredRecord<'_>) -> io::Result<ControlFlow<()>> {
+        if self.options.filter.is_some() && self.is_out_of_time() {
+            self.is_full = true;
+            return Ok(ControlFlow::Break(()));
+        }
         if self.options.filter.as_ref().is_none_or(|filter| filter(record)) {
             self.admit(record)?;
             if self.is_full {

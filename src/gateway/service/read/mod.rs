@@ -1,6 +1,7 @@
 //! Reads records from partitions, doing the work of a Kafka consumer without its group.
 
 pub(super) mod batches;
+mod corruption;
 mod decode;
 pub(super) mod scan;
 pub(super) mod walk;
@@ -204,6 +205,29 @@ async fn fetch(
     max_wait: Duration,
 ) -> Result<Option<Vec<Result<Fetched, ApiError>>>, ApiError> {
     let session = &quotas::metered(session, 0);
+    let fetched = fetch_stored(session, positions, options, max_wait).await?;
+    if fetched.len() < positions.len() {
+        return Ok(None);
+    }
+    let mut results = Vec::with_capacity(positions.len());
+    for (result, at) in fetched.into_iter().zip(positions) {
+        results.push(match result {
+            Err(error) if corruption::is_cause(session, at, error) => {
+                Box::pin(corruption::fetch_past(session, at, options.isolation)).await
+            }
+            result => result.map_err(|error| fetch_failure(session, at, error)),
+        });
+    }
+    Ok(Some(results))
+}
+
+/// Makes one fetch. Its result is shorter than `positions` if the caller is throttled.
+async fn fetch_stored(
+    session: &Session,
+    positions: &[Position],
+    options: &ReadOptions,
+    max_wait: Duration,
+) -> Result<Vec<Result<Fetched, FetchError>>, ApiError> {
     let (reader, isolation, max_bytes) = (Reader::Consumer, options.isolation, options.bytes_max);
     let asked = positions.iter().map(|Position { topic, partition, offset }| {
         let topic = SessionTopic::Name(Arc::clone(topic));
@@ -222,13 +246,7 @@ async fn fetch(
     let begun = session.begin_fetch(sessionless, reader, Some(isolation)).map_err(unexpected)?;
     let options = FetchOptions { max_wait, min_bytes: 1, max_bytes, reader, isolation };
     let fetched = session.fetch(begun, options).finish().await.map_err(unexpected)?;
-    if fetched.partitions.len() < positions.len() {
-        return Ok(None);
-    }
-    let results = fetched.partitions.into_iter().zip(positions);
-    let results =
-        results.map(|((_, result), at)| result.map_err(|it| fetch_failure(session, at, it)));
-    Ok(Some(results.collect()))
+    Ok(fetched.partitions.into_iter().map(|(_, result)| result).collect())
 }
 
 async fn decode(
@@ -244,21 +262,16 @@ async fn decode(
         // The batches and the copies of their records.
         _ => reserve(session, Pool::DecodedRequests, pool.limit_bytes().min(2 * bytes)).await?,
     };
-    let (decoder, positions) = (Decoder::new(options.clone(), pool, memory), positions.to_vec());
+    let decoder = Decoder::new(options.clone(), Arc::clone(session.clock()), pool, memory);
+    let positions = positions.to_vec();
     let work = move || decoder.decode(&positions, fetched);
     Ok(if bytes == 0 { work() } else { off_thread(work).await })
 }
 
 fn fetch_failure(session: &Session, at: &Position, error: FetchError) -> ApiError {
-    let Position { ref topic, partition, offset } = *at;
+    let Position { ref topic, partition, .. } = *at;
     if !session.allows_topic(Operation::Read, TopicRef::Name(topic)) {
         return Denied(ResourceType::Topic).into();
-    }
-    let fetched = SessionPartition { topic: SessionTopic::Name(Arc::clone(topic)), partition };
-    if matches!(error, FetchError::Storage) && session.read_failed_on_corruption(&fetched) {
-        let message = format!("partition {partition} of {topic} is corrupt at offset {offset}");
-        // Where a batch with a corrupt header ends is unknown.
-        return ApiError::new(422, message).continuing_at(offset.plus(1));
     }
     failure(session, topic, partition, error)
 }

@@ -3,10 +3,11 @@
 use std::collections::VecDeque;
 use std::io;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use super::Order;
 use super::lane::Scan;
-use crate::env::BytePermit;
+use crate::env::{BytePermit, Clock};
 use crate::gateway::service::filter::RecordFilter;
 use crate::gateway::service::read::walk::{Visitor, content_and_overhead, copy, too_large};
 use crate::log::{OwnedRecord, StoredRecord};
@@ -18,10 +19,15 @@ pub(super) const WORK_BYTES_MAX: usize = 16 << 20;
 /// What visiting a record costs apart from its content, as a number of bytes.
 const RECORD_WORK_BYTES: usize = 16;
 
+/// Decoding by schema counts as one byte of work for this many nanoseconds. Its time is not
+/// proportional to the size of a record: a few bytes can stand for a long array.
+const DECODE_NANOS_PER_BYTE: u128 = 16;
+
 /// Sees records in offset order. It keeps the first matches for the oldest first, and the last ones
 /// for the newest first.
 pub(super) struct Collector {
     filter: RecordFilter,
+    clock: Arc<dyn Clock>,
     order: Order,
     records_max: usize,
     bytes_max: usize,
@@ -42,6 +48,7 @@ impl Collector {
     pub(super) fn new(scan: &Scan<'_>) -> Self {
         Self {
             filter: scan.search.filter.clone(),
+            clock: Arc::clone(&scan.clock),
             order: scan.search.order,
             records_max: scan.search.records_max,
             bytes_max: scan.bytes_max,
@@ -60,6 +67,17 @@ impl Collector {
 
     fn is_full(&self) -> bool {
         self.matches.len() >= self.records_max || self.bytes >= self.bytes_max
+    }
+
+    fn is_match(&mut self, record: &StoredRecord<'_>) -> bool {
+        if self.filter.decode.is_none() {
+            return self.filter.matches(record);
+        }
+        let start = self.clock.monotonic();
+        let is_match = self.filter.matches(record);
+        let elapsed = self.clock.monotonic().saturating_sub(start);
+        self.work_bytes += (elapsed.as_nanos() / DECODE_NANOS_PER_BYTE) as usize;
+        is_match
     }
 
     fn keep(&mut self, record: &StoredRecord<'_>, bytes: usize) -> io::Result<()> {
@@ -92,7 +110,7 @@ impl Visitor for Collector {
         self.work_bytes += content + RECORD_WORK_BYTES;
         self.first_timestamp.get_or_insert(record.timestamp);
         self.last_timestamp = Some(record.timestamp);
-        if self.filter.matches(record) {
+        if self.is_match(record) {
             self.keep(record, content + overhead)?;
         }
         Ok(ControlFlow::Continue(()))

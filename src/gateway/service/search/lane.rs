@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::collector::{Collector, WORK_BYTES_MAX};
 use super::{Effort, Order, Search};
-use crate::env::{ByteBudget, BytePermit};
+use crate::env::{ByteBudget, BytePermit, Clock};
 use crate::gateway::service::error::ApiError;
 use crate::gateway::service::read::scan::Scanner;
 use crate::gateway::service::read::{Position, Skipped};
@@ -30,6 +30,7 @@ const WINDOW_GROWTH_MAX: i64 = 8;
 pub(super) struct Scan<'a> {
     pub(super) search: &'a Search,
     pub(super) scanner: Scanner,
+    pub(super) clock: Arc<dyn Clock>,
     pub(super) pool: Arc<ByteBudget>,
     /// The memory for the records of a page.
     pub(super) bytes_max: usize,
@@ -141,7 +142,8 @@ impl Lane {
         pass.batch_bytes += walked.bytes;
         pass.offsets.end = walked.next_offset;
         if let Some(error) = walked.error {
-            let skipped = Skipped::of(partition, walked.next_offset, error)?;
+            let mut skipped = Skipped::of(partition, walked.next_offset, error)?;
+            skipped.offsets.end = skipped.offsets.end.min(self.remaining.end);
             pass.offsets.end = skipped.offsets.end;
             pass.skipped.push(skipped);
         }

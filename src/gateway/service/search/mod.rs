@@ -10,6 +10,7 @@ mod lane;
 mod page;
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use self::lane::{Lane, Scan};
@@ -103,7 +104,8 @@ pub(crate) async fn search(
     let pool = session.memory_pool(Pool::DecodedRequests);
     let bytes_max = PAGE_BYTES_MAX.min(pool.limit_bytes() / POOL_SHARE);
     let mut page = Page::new(lanes, search.records_max, bytes_max, pool.empty_permit());
-    let mut scan = Scan { search: &search, scanner, pool, bytes_max, effort: Effort::default() };
+    let (clock, effort) = (Arc::clone(session.clock()), Effort::default());
+    let mut scan = Scan { search: &search, scanner, clock, pool, bytes_max, effort };
     let stop = fill(session, &mut page, &mut scan).await?;
     // The topic may have been recreated between two fetches.
     search.selection.clone().refresh(session)?;

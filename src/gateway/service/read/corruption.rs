@@ -1,0 +1,93 @@
+//! Finds the way past a batch whose header is corrupt.
+//!
+//! The log cannot tell where such a batch ends. It finds a later batch only through an index entry,
+//! and that names the batch's last offset, so fetches also fail at the other offsets of an intact
+//! batch. This probes for the first offset that can be fetched, and looks where its batch starts.
+
+use std::slice;
+use std::time::Duration;
+
+use super::walk::load;
+use super::{Position, ReadOptions, fetch_failure, fetch_stored};
+use crate::broker::fetch_sessions::{SessionPartition, SessionTopic};
+use crate::broker::session::{Session, TopicRef};
+use crate::broker::{FetchError, Fetched, off_thread};
+use crate::env::Pool;
+use crate::gateway::service::error::ApiError;
+use crate::gateway::service::{open_unmetered_session, reserve};
+use crate::log::{Isolation, StoredBatch};
+use crate::security::acl::Operation;
+use crate::types::Offset;
+
+/// True if the fetch at `at` has failed because of a corrupt batch.
+pub(super) fn is_cause(session: &Session, at: &Position, error: FetchError) -> bool {
+    let topic = SessionTopic::Name(at.topic.clone());
+    matches!(error, FetchError::Storage)
+        && session.allows_topic(Operation::Read, TopicRef::Name(&at.topic))
+        && session.read_failed_on_corruption(&SessionPartition { topic, partition: at.partition })
+}
+
+/// Returns the batch at `at` if it is intact after all, or else an error with a `next_offset`.
+pub(super) async fn fetch_past(
+    session: &Session,
+    at: &Position,
+    isolation: Isolation,
+) -> Result<Fetched, ApiError> {
+    // A quota could refuse one of the probes each time.
+    let session = &open_unmetered_session(session, session.caller().principal.clone());
+    let (readable, fetched) = first_readable(session, at, isolation).await?;
+    let next_offset = base_offset(session, &fetched).await?.unwrap_or(readable);
+    if next_offset <= at.offset {
+        return Ok(fetched);
+    }
+    let Position { topic, partition, offset } = at;
+    let message = format!("partition {partition} of {topic} is corrupt at offset {offset}");
+    Err(ApiError::new(422, message).continuing_at(next_offset))
+}
+
+/// Doubles the distance from `at` until a fetch succeeds, and then bisects.
+async fn first_readable(
+    session: &Session,
+    at: &Position,
+    isolation: Isolation,
+) -> Result<(Offset, Fetched), ApiError> {
+    let probe = |offset| probe(session, Position { offset, ..at.clone() }, isolation);
+    let (mut corrupt, mut distance) = (at.offset, 1_i64);
+    let (mut passed, mut result) = loop {
+        let offset = at.offset.plus(distance);
+        match probe(offset).await? {
+            Some(result) => break (offset, result),
+            None => (corrupt, distance) = (offset, distance.saturating_mul(2)),
+        }
+    };
+    while corrupt.plus(1) < passed {
+        let offset = corrupt.plus((passed.get() - corrupt.get()) / 2);
+        match probe(offset).await? {
+            Some(nearer) => (passed, result) = (offset, nearer),
+            None => corrupt = offset,
+        }
+    }
+    Ok((passed, result.map_err(|error| fetch_failure(session, at, error))?))
+}
+
+/// Fetches one batch. Returns `None` if that fails because of corruption.
+async fn probe(
+    session: &Session,
+    at: Position,
+    isolation: Isolation,
+) -> Result<Option<Result<Fetched, FetchError>>, ApiError> {
+    let wait = Duration::ZERO;
+    let options = ReadOptions { records_max: 1, bytes_max: 1, wait, isolation, filter: None };
+    let mut fetched = fetch_stored(session, slice::from_ref(&at), &options, wait).await?;
+    let result = fetched.pop().unwrap_or(Err(FetchError::UnknownPartition));
+    Ok(Some(result).filter(|it| !it.as_ref().is_err_and(|error| is_cause(session, &at, *error))))
+}
+
+/// Returns `None` if there is no batch, or if it is older than magic 2.
+async fn base_offset(session: &Session, fetched: &Fetched) -> Result<Option<Offset>, ApiError> {
+    let (batch, pool) = (fetched.records.clone(), Pool::DecodedRequests);
+    let bytes = batch.len.min(session.memory_pool(pool).limit_bytes());
+    let _memory = reserve(session, pool, bytes).await?;
+    let work = move || Some(StoredBatch::first(&load(&batch).ok()?)?.header()?.base_offset);
+    Ok(off_thread(work).await)
+}
