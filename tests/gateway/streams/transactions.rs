@@ -1,5 +1,7 @@
 //! Half messages, and the operator's view of all transactions.
 
+use std::path::Path;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use rdkafka::consumer::{BaseConsumer, Consumer};
@@ -117,29 +119,55 @@ fn an_outcome_is_final_and_repeatable_with_or_without_records() {
     }
 }
 
+/// Runs the binary with a gateway.
+fn run(directory: &Path) -> (Process, Client) {
+    let variables = [("HIGHWATER_GATEWAY_LISTEN", "127.0.0.1:0"), ("RUST_LOG", "error")];
+    let process = Process::start(directory, &variables);
+    let (_, rest) = process.first_line().split_once("gateway on ").unwrap();
+    let client = Client::new(rest.split(',').next().unwrap().parse().unwrap());
+    (process, client)
+}
+
+/// Runs `highwater backup` or `highwater restore`.
+fn archive(verb: &str, archive: &Path, directory: &Path) {
+    let mut command = crate::process::command();
+    let output = command.arg(verb).arg(archive).arg("--data-dir").arg(directory).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
 #[test]
-fn open_transactions_survive_kill_9() {
-    let directory = tempfile::tempdir().unwrap();
-    let run = || {
-        let variables = [("HIGHWATER_GATEWAY_LISTEN", "127.0.0.1:0"), ("RUST_LOG", "error")];
-        let process = Process::start(directory.path(), &variables);
-        let (_, rest) = process.first_line().split_once("gateway on ").unwrap();
-        let client = Client::new(rest.split(',').next().unwrap().parse().unwrap());
-        (process, client)
-    };
-    let (mut process, client) = run();
-    for (id, values) in [("a", &["a1", "a2"][..]), ("b", &["b"]), ("c", &[])] {
-        begin(&client, id, values).ok();
+fn open_transactions_survive_kill_9_and_a_backup_and_restore() {
+    let root = tempfile::tempdir().unwrap();
+    let [original, backup, restored] = ["data", "a.tar.zst", "new"].map(|it| root.path().join(it));
+    let (mut process, client) = run(&original);
+    for id in ["a", "b", "done", "undone", "late"] {
+        let body =
+            json!({ "id": id, "format": "text", "timeout_ms": 900_000, "records": records(&[id]) });
+        post(&client, "half-messages", body).ok();
     }
+    post(&client, "half-messages", json!({ "id": "empty", "timeout_ms": 900_000 })).ok();
+    end(&client, "done", "commit").ok();
+    end(&client, "undone", "rollback").ok();
+    archive("backup", &backup, &original);
+    end(&client, "late", "commit").ok();
     process.signal(libc::SIGKILL);
     process.wait();
-    let (_process, client) = run();
-    assert_eq!(send(&client, "a", &["a3"]).ok()["records"], 3);
-    send(&client, "c", &["c"]).ok();
-    for (id, how) in [("a", "commit"), ("b", "rollback"), ("c", "commit")] {
-        end(&client, id, how).ok();
+    archive("restore", &backup, &restored);
+
+    for (directory, late) in [(original, "committed"), (restored, "open")] {
+        let (_process, client) = run(&directory);
+        let states = ["a", "b", "empty", "done", "undone", "late"]
+            .map(|id| status(&client, id).ok()["state"].take());
+        assert_eq!(states, ["open", "open", "open", "committed", "rolled_back", late]);
+        assert_eq!(committed(&client), json!([]));
+        assert_eq!(send(&client, "a", &["a2"]).ok()["records"], 2);
+        send(&client, "empty", &["filled"]).ok();
+        end(&client, "b", "rollback").ok();
+        for id in ["a", "empty", "late"] {
+            end(&client, id, "commit").ok();
+        }
+        assert_eq!(committed(&client), encoded(&["a", "done", "late", "a2", "filled"]));
     }
-    assert_eq!(committed(&client), encoded(&["a1", "a2", "a3", "c"]));
 }
 
 #[test]
@@ -157,10 +185,7 @@ fn a_send_that_a_crash_interrupted_is_never_committed() {
     broker.restart().unwrap();
     assert_eq!(end(&client, "a", "commit").error(), (409, 40902));
     assert_eq!(committed(&client), json!([]));
-    assert_eq!(
-        client.produce(JOURNAL, json!([{ "key": "" }])).ok()["offsets"][0]["error_code"],
-        40301
-    );
+    assert_eq!(client.produce(JOURNAL, json!([{ "key": "" }])).error(), (403, 40301));
 }
 
 #[test]
@@ -173,6 +198,10 @@ fn a_refused_send_keeps_the_transaction_and_a_failed_one_rolls_it_back() {
         to_a(json!({ "records": [{ "topic": "t" }, { "topic": "missing" }] })),
         (404, 40401)
     );
+    for partition in [1, i32::MAX] {
+        let records = json!([{ "topic": "t" }, { "topic": "t", "partition": partition }]);
+        assert_eq!(to_a(json!({ "records": records })), (404, 40402));
+    }
     assert_eq!(to_a(json!({ "format": "base64", "records": records(&["!"]) })), (422, 422));
     assert_eq!(status(&client, "a").ok()["records"], 1);
     assert_eq!(send(&client, "a", &["fits", &"x".repeat(2000)]).error(), (413, 413));

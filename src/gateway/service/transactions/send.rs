@@ -9,6 +9,7 @@ use crate::broker::session::{Session, TopicRef};
 use crate::gateway::service::error::ApiError;
 use crate::gateway::service::produce::{NewRecord, TransactionalProducer, Written, produce};
 use crate::security::acl::Operation;
+use crate::types::PartitionIndex;
 
 /// Bounds the stored state of a transaction.
 const TOPICS_MAX: usize = 100;
@@ -103,19 +104,33 @@ pub(super) fn check_records<'a>(
     if records.len() > RECORDS_MAX {
         return Err(ApiError::new(413, format!("send at most {RECORDS_MAX} records at a time")));
     }
-    let mut topics: BTreeSet<_> = records.iter().map(|record| &*record.topic).collect();
-    let metadata = session.metadata();
-    for topic in topics.iter().take(TOPICS_MAX) {
-        let found = metadata.topic_for(Operation::Write, TopicRef::Name(topic))?;
-        if found.is_none() && !session.would_auto_create(&metadata, [*topic].into_iter()) {
-            return Err(ApiError::unknown_topic(topic));
-        }
+    let mut partitions = BTreeMap::<_, BTreeSet<_>>::new();
+    for TopicRecord { topic, record } in records {
+        partitions.entry(&**topic).or_default().extend(record.partition);
     }
-    topics.extend(earlier_topics.map(String::as_str));
+    let topics: BTreeSet<_> =
+        partitions.keys().copied().chain(earlier_topics.map(String::as_str)).collect();
     if topics.len() > TOPICS_MAX {
         return Err(ApiError::new(422, format!("a transaction has at most {TOPICS_MAX} topics")));
     }
-    Ok(())
+    partitions.iter().try_for_each(|(topic, partitions)| check_topic(session, topic, partitions))
+}
+
+fn check_topic(
+    session: &Session,
+    topic: &str,
+    partitions: &BTreeSet<PartitionIndex>,
+) -> Result<(), ApiError> {
+    let metadata = session.metadata();
+    let Some(found) = metadata.topic_for(Operation::Write, TopicRef::Name(topic))? else {
+        let is_created = session.would_auto_create(&metadata, [topic].into_iter());
+        return if is_created { Ok(()) } else { Err(ApiError::unknown_topic(topic)) };
+    };
+    let count = found.partitions.len();
+    match partitions.iter().find(|it| !usize::try_from(it.get()).is_ok_and(|index| index < count)) {
+        Some(missing) => Err(ApiError::unknown_partition(topic, *missing)),
+        None => Ok(()),
+    }
 }
 
 /// The records of each topic, and their indexes in `records`.
