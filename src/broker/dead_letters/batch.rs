@@ -2,12 +2,14 @@
 //!
 //! A dead letter has the record's own headers followed by KIP-1191's, and in copy mode its key and
 //! value. One whose record is deleted, corrupt or too large for the topic has only KIP-1191's
-//! headers.
+//! headers. The copy of a record that is not committed has one more, which keeps a redrive from
+//! publishing it unchecked.
 
 use std::io;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use super::commits::Commits;
 use super::{DeadLetter, DeadLetterCause, Undeliverable};
 use crate::broker::partition::Partition;
 use crate::config::share_settings::DeadLetterSettings;
@@ -19,11 +21,12 @@ use crate::log::compress::Compression;
 use crate::types::{Offset, Timestamp};
 
 const HEADER_PREFIX: &[u8] = b"__dlq.errors.";
+const UNCOMMITTED: (&[u8], Option<&[u8]>) = (b"__dlq.errors.uncommitted", Some(b"true"));
 
 /// A batch takes no further record beyond this size before compression.
 const BATCH_BYTES_TARGET: usize = 256 << 10;
 
-/// An upper bound on KIP-1191's headers without the group id.
+/// An upper bound on the added headers without the group id.
 const HEADERS_BYTES_MAX: usize = 640;
 
 /// The dead letters to build.
@@ -35,18 +38,26 @@ pub(super) struct Copy<'a> {
     pub(super) now: Timestamp,
 }
 
+/// The record of a dead letter.
+#[derive(Clone, Copy)]
+struct Original<'a> {
+    record: &'a StoredRecord<'a>,
+    is_uncommitted_copy: bool,
+}
+
 /// The offset after the records that were handled, and their dead letters if there are any.
 type Built = (Offset, Option<Vec<u8>>);
 
 impl Copy<'_> {
     /// Builds one batch for a non-empty prefix of the range. Blocks.
     pub(super) fn build(&self, budget: &Arc<ByteBudget>) -> io::Result<Built> {
-        let (first, view) = (self.letter.remaining.start, self.source.offsets().view);
+        let (first, offsets) = (self.letter.remaining.start, self.source.offsets());
+        let view = &offsets.view;
         if first < view.log_start {
             return self.pointers(first, view.log_start);
         }
         let (mut batch, mut next) = (None::<BatchBuilder>, self.letter.remaining.end);
-        let mut copied_end = first;
+        let (mut copied_end, mut commits) = (first, Commits::new(view, offsets.last_stable_offset));
         let read = view.read_records(first..next, budget, &mut |record| {
             let wanted = self.letter.records_from(record.offset).next();
             let Some(wanted) = wanted.filter(|(offset, _)| *offset == record.offset) else {
@@ -58,7 +69,8 @@ impl Copy<'_> {
                 return ControlFlow::Break(());
             }
             let batch = batch.get_or_insert_with(|| self.builder(record.codec));
-            self.append(batch, wanted, Some(&record));
+            let is_uncommitted_copy = self.settings.copy_record && !commits.is_committed(&record);
+            self.append(batch, wanted, Some(Original { record: &record, is_uncommitted_copy }));
             copied_end = record.offset.plus(1);
             ControlFlow::Continue(())
         });
@@ -106,8 +118,9 @@ impl Copy<'_> {
         &self,
         batch: &mut BatchBuilder,
         (offset, range): (Offset, &Undeliverable),
-        record: Option<&StoredRecord<'_>>,
+        original: Option<Original<'_>>,
     ) {
+        let record = original.map(|it| it.record);
         let (key, Undeliverable { delivery_count, cause, .. }) = (&self.letter.key, range);
         let message = match cause {
             DeadLetterCause::Rejected => "Offset rejected by client.",
@@ -126,6 +139,7 @@ impl Copy<'_> {
         let own = record.into_iter().flat_map(StoredRecord::headers);
         let mut headers: Vec<_> = own.filter(|(key, _)| !key.starts_with(HEADER_PREFIX)).collect();
         headers.extend(added.map(|(key, value)| (key.as_bytes(), Some(value.as_bytes()))));
+        headers.extend(original.filter(|it| it.is_uncommitted_copy).map(|_| UNCOMMITTED));
         let copied = record.filter(|_| self.settings.copy_record);
         let (key, value) = copied.map_or((None, None), |record| (record.key, record.value));
         batch.append_with_headers(self.now, key, value, headers);

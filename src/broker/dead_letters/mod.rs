@@ -8,6 +8,7 @@
 //! `target` finds and checks the topic, `batch` copies the records, and `stats` counts.
 
 mod batch;
+mod commits;
 mod stats;
 mod target;
 

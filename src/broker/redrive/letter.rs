@@ -33,6 +33,8 @@ pub(crate) struct Letter {
     pub(crate) cause: Cause,
     /// The record in the dead-letter topic, without KIP-1191's headers.
     pub(crate) record: OwnedRecord,
+    /// The record was copied while its transaction was open or aborted.
+    is_uncommitted_copy: bool,
 }
 
 impl Letter {
@@ -44,13 +46,15 @@ impl Letter {
         let message: Option<String> = header(&record, HEADER_PREFIX, "message");
         let is_limit = message.is_some_and(|text| text.contains("delivery count"));
         let cause = if is_limit { Cause::DeliveryLimit } else { Cause::Rejected };
+        let is_uncommitted_copy = header(&record, HEADER_PREFIX, "uncommitted") == Some(true);
         record.headers.retain(|(name, _)| !name.starts_with(HEADER_PREFIX));
-        Some(Self { group, source, delivery_count, cause, record })
+        Some(Self { group, source, delivery_count, cause, record, is_uncommitted_copy })
     }
 
-    /// True if the key and value must be read from the source topic.
+    /// True if the key and value must be read from the source topic. An uncommitted copy counts as
+    /// a pointer, because only that topic tells how its transaction has ended.
     pub(crate) fn is_pointer(&self) -> bool {
-        self.record.key.is_none() && self.record.value.is_none()
+        self.is_uncommitted_copy || (self.record.key.is_none() && self.record.value.is_none())
     }
 
     /// Raises the header by which a worker can recognize a record that keeps failing.

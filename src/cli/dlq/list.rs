@@ -10,7 +10,6 @@ use super::sources::Sources;
 use super::{GroupArguments, Queue, positions};
 use crate::broker::redrive::{Letter, LetterState};
 use crate::cli::CommandError;
-use crate::cli::consume::consumer::RangeReader;
 use crate::cli::datetime::format_timestamp;
 use crate::cli::output::format::OutputArguments;
 use crate::cli::output::progress::note;
@@ -86,7 +85,7 @@ async fn find(
     let (filter, positions) = (filter.to_filter(), positions::load(cluster, queue).await?);
     let (mut sources, mut listed) = (Sources::default(), Vec::new());
     for &partition in &queue.partitions {
-        let mut reader = RangeReader::open(cluster, &queue.topic, partition).await?;
+        let mut reader = queue.reader(cluster, partition).await?;
         while let Some(fetched) = reader.next(cluster).await? {
             let letters = fetched.records.into_iter().filter_map(Letter::parse);
             for mut letter in letters.filter(|letter| letter.group == queue.group) {

@@ -13,8 +13,9 @@ use clap::{Args, Subcommand};
 
 use super::CommandError;
 use super::connect::{self, ConnectionArguments};
-use super::consume::consumer::select_partitions;
+use super::consume::consumer::{RangeReader, select_partitions};
 use crate::kafka::client::{Cluster, ConfigResource, Topics};
+use crate::log::Isolation;
 use crate::types::PartitionIndex;
 
 #[derive(Debug, Subcommand)]
@@ -87,6 +88,19 @@ pub(super) async fn topic_of(
     let configs = cluster.describe_configs(ConfigResource::Group(group)).await?;
     let entry = configs.into_iter().find(|entry| entry.name == "errors.deadletterqueue.topic.name");
     Ok(entry.and_then(|entry| entry.value).filter(|topic| !topic.is_empty()))
+}
+
+impl Queue<'_> {
+    /// Reads the committed dead letters of a partition. Other tools can write them in transactions.
+    async fn reader(
+        &self,
+        cluster: &mut Cluster,
+        partition: PartitionIndex,
+    ) -> Result<RangeReader<'_>, CommandError> {
+        let mut reader = RangeReader::open(cluster, &self.topic, partition).await?;
+        reader.isolation = Isolation::ReadCommitted;
+        Ok(reader)
+    }
 }
 
 impl GroupArguments {

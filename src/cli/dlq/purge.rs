@@ -9,7 +9,6 @@ use super::sources::Sources;
 use super::{GroupArguments, Queue, positions};
 use crate::broker::redrive::{Letter, Positions};
 use crate::cli::CommandError;
-use crate::cli::consume::consumer::RangeReader;
 use crate::cli::output::human::format_count;
 use crate::kafka::client::Cluster;
 use crate::types::{Offset, PartitionIndex};
@@ -67,7 +66,7 @@ async fn find_prefix(
     partition: PartitionIndex,
     positions: Option<&Positions>,
 ) -> Result<Prefix, CommandError> {
-    let mut reader = RangeReader::open(cluster, &queue.topic, partition).await?;
+    let mut reader = queue.reader(cluster, partition).await?;
     let (mut sources, mut count) = (Sources::default(), 0);
     while let Some(fetched) = reader.next(cluster).await? {
         for record in fetched.records {

@@ -78,7 +78,7 @@ pub(super) async fn redrive(
     // The ends are fixed first: a redriven record can fail again while this runs.
     let mut readers = Vec::new();
     for &partition in &queue.partitions {
-        readers.push((partition, RangeReader::open(&mut cluster, &queue.topic, partition).await?));
+        readers.push((partition, queue.reader(&mut cluster, partition).await?));
     }
     let positions = positions::load(&mut cluster, &queue).await?;
     let (sources, clock, next_chunk_at, sent, lost) = Default::default();

@@ -32,6 +32,7 @@ pub(crate) struct StoredRecord<'a> {
     headers: Option<Headers<'a>>,
     /// The codec of its batch.
     pub(crate) codec: Codec,
+    pub(crate) is_transactional: bool,
 }
 
 impl StoredRecord<'_> {
@@ -92,20 +93,23 @@ pub(crate) fn visit_batch(
         let messages = LegacyMessages::read(batch, STORED_BYTES_MAX).map_err(invalid_data)?;
         return Ok(messages.iter().filter(|it| range.contains(&it.offset)).try_for_each(|it| {
             let (offset, timestamp, key, value) = (it.offset, it.timestamp, it.key, it.value);
-            visit(StoredRecord { offset, timestamp, key, value, headers: None, codec: Codec::None })
+            let (headers, codec, is_transactional) = (None, Codec::None, false);
+            visit(StoredRecord { offset, timestamp, key, value, headers, codec, is_transactional })
         }));
     };
     if header.is_control() {
         return Ok(ControlFlow::Continue(()));
     }
-    let codec = header.codec().map_err(invalid_data)?;
+    let (codec, is_transactional) =
+        (header.codec().map_err(invalid_data)?, header.is_transactional());
     let reader = RecordReader::new(&header, &batch.bytes()[HEADER_LEN..], STORED_BYTES_MAX);
     let mut reader = reader.map_err(invalid_data)?.with_budget(Some(budget));
     while let Some(record) = reader.next() {
         let record = record.map_err(read_error)?;
         let (offset, key, value) = (record.offset(&header), record.key, record.value);
         let (timestamp, headers) = (record.timestamp(&header), Some(record.headers));
-        let stored = StoredRecord { offset, timestamp, key, value, headers, codec };
+        let stored =
+            StoredRecord { offset, timestamp, key, value, headers, codec, is_transactional };
         if offset >= range.end || offset >= range.start && visit(stored).is_break() {
             return Ok(ControlFlow::Break(()));
         }

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::{Api, cli, start, values};
 use crate::client::{base64, column};
+use crate::streams::shown::framed;
 
 /// The two kinds of dead letter.
 const COPIES: bool = true;
@@ -27,9 +28,30 @@ fn start_with_dead_letters(copies: bool) -> (TestBroker, Api) {
 impl Api {
     /// Rejects what is available, and waits until there are `total` dead letters.
     fn reject_all(&self, total: usize) {
-        let records = self.receive(json!({ "topics": ["t", "u"] }));
-        assert_eq!(self.acknowledge("reject", &records).ok()["failed"], 0);
+        // A receive that has records does not wait for the state of other partitions to load.
+        loop {
+            let records = self.receive(json!({ "topics": ["t", "u"] }));
+            if records == json!([]) {
+                break;
+            }
+            assert_eq!(self.acknowledge("reject", &records).ok()["failed"], 0);
+        }
         self.wait_for("~/dead-letters", |it| it["dead_letters"].as_array().unwrap().len() == total);
+    }
+
+    /// Begins a transaction with one record in `t`, whose key and value are its id.
+    fn begin(&self, id: &str) {
+        let records = json!([{ "topic": "t", "key": id, "value": id }]);
+        self.post("half-messages", json!({ "id": id, "format": "text", "records": records })).ok();
+    }
+
+    fn end(&self, id: &str, how: &str) {
+        self.post(&format!("half-messages/{id}/{how}"), json!({})).ok();
+    }
+
+    fn delete_records(&self, before_offset: i64) {
+        let partitions = json!([{ "partition": 0, "before_offset": before_offset }]);
+        self.post("topics/t/delete-records", json!({ "partitions": partitions })).ok();
     }
 
     fn dead_letters(&self, query: &str) -> Value {
@@ -155,8 +177,7 @@ fn a_lost_pointer_stops_a_redrive_and_is_never_shown_as_redriven() {
     let (broker, api) = start_with_dead_letters(POINTERS);
     api.produce("t", &["a", "b"]);
     api.reject_all(2);
-    let first = json!({ "partitions": [{ "partition": 0, "before_offset": 1 }] });
-    api.post("topics/t/delete-records", first).ok();
+    api.delete_records(1);
     assert_eq!(api.post("~/dead-letters/redrive", json!({})).error(), (409, 40912));
     let skipped = api.redrive(json!({ "skip_lost": true, "to": "retry" }));
     assert_eq!([&skipped["redriven"], &skipped["lost"]], [1, 1]);
@@ -166,29 +187,93 @@ fn a_lost_pointer_stops_a_redrive_and_is_never_shown_as_redriven() {
 }
 
 #[test]
-fn a_pointer_is_redriven_only_once_its_record_is_committed() {
-    let (broker, api) = start_with_dead_letters(POINTERS);
-    for id in ["aborted", "committed"] {
-        let records = json!([{ "topic": "t", "key": id, "value": id }]);
-        let begun =
-            api.post("half-messages", json!({ "id": id, "format": "text", "records": records }));
-        assert!(begun.status < 300, "{begun:?}");
-    }
-    api.reject_all(2);
-    assert_eq!(api.states(), json!(["uncommitted", "uncommitted"]));
-    let options = json!({ "to": "retry", "skip_lost": true, "filter": { "key": "committed" } });
-    assert_eq!(api.post("~/dead-letters/redrive", options).error(), (409, 40912));
-    let refused = cli(&broker, "dlq redrive -g g --to retry --skip-lost").unwrap_err();
-    assert!(refused.contains("open transaction"), "{refused}");
+fn a_record_is_redriven_only_once_it_is_committed() {
+    for copies in [COPIES, POINTERS] {
+        let (broker, api) = start_with_dead_letters(copies);
+        api.begin("aborted");
+        api.begin("committed");
+        api.reject_all(2);
+        assert_eq!(api.states(), json!(["uncommitted", "uncommitted"]));
+        let options = json!({ "to": "retry", "skip_lost": true, "filter": { "key": "committed" } });
+        assert_eq!(api.post("~/dead-letters/redrive", options).error(), (409, 40912));
+        let refused = cli(&broker, "dlq redrive -g g --to retry --skip-lost").unwrap_err();
+        assert!(refused.contains("open transaction"), "{refused}");
 
-    for path in ["half-messages/aborted/rollback", "half-messages/committed/commit"] {
-        api.post(path, json!({})).ok();
+        api.end("aborted", "rollback");
+        api.end("committed", "commit");
+        api.wait_for("~/dead-letters", |it| it["dead_letters"][1]["state"] == "pending");
+        assert_eq!(api.states(), json!(["lost", "pending"]));
+        assert_eq!(api.post("~/dead-letters/redrive", json!({})).error(), (409, 40912));
+        cli(&broker, "dlq redrive -g g --to retry --skip-lost").unwrap();
+        assert_eq!(api.values_of("retry"), encoded(&["committed"]));
+        assert_eq!(api.states(), json!(["lost", "redriven"]));
     }
-    api.wait_for("~/dead-letters", |it| it["dead_letters"][1]["state"] == "pending");
-    assert_eq!(api.states(), json!(["lost", "pending"]));
-    assert_eq!(api.post("~/dead-letters/redrive", json!({})).error(), (409, 40912));
-    cli(&broker, "dlq redrive -g g --to retry --skip-lost").unwrap();
-    assert_eq!(api.values_of("retry"), encoded(&["committed"]));
+}
+
+/// Redrives to `retry` through each of the two interfaces.
+const REDRIVES: [fn(&TestBroker, &Api); 2] = [
+    |_, api| drop(api.redrive(json!({ "to": "retry", "skip_lost": true }))),
+    |broker, _| drop(cli(broker, "dlq redrive -g g --to retry --skip-lost").unwrap()),
+];
+
+#[test]
+fn of_the_copies_that_outlive_their_records_only_committed_ones_are_redriven() {
+    for redrive in REDRIVES {
+        let (broker, api) = start_with_dead_letters(COPIES);
+        for (id, how) in [("first", "commit"), ("aborted", "rollback"), ("last", "commit")] {
+            api.begin(id);
+            api.end(id, how);
+        }
+        api.begin("open");
+        api.produce("t", &["plain"]);
+        api.reject_all(5);
+        api.end("open", "rollback");
+        api.delete_records(9);
+        redrive(&broker, &api);
+        assert_eq!(api.values_of("retry"), encoded(&["first", "last", "plain"]));
+        assert_eq!(api.states(), json!(["redriven", "lost", "redriven", "lost", "redriven"]));
+    }
+}
+
+#[test]
+fn a_dead_letter_that_was_itself_aborted_is_not_redriven() {
+    for redrive in REDRIVES {
+        let (broker, api) = start_with_dead_letters(COPIES);
+        let headers = [("topic", "t"), ("partition", "0"), ("offset", "0"), ("group", "g")]
+            .map(|(name, value)| json!({ "key": format!("__dlq.errors.{name}"), "value": value }));
+        for id in ["rollback", "commit", "open"] {
+            let record =
+                json!({ "topic": "dlq.t", "partition": 0, "value": id, "headers": headers });
+            api.post("half-messages", json!({ "id": id, "format": "text", "records": [record] }))
+                .ok();
+        }
+        api.end("rollback", "rollback");
+        api.end("commit", "commit");
+        redrive(&broker, &api);
+        assert_eq!(api.values_of("retry"), encoded(&["commit"]));
+        api.end("open", "commit");
+        assert_eq!(api.states(), json!(["redriven", "pending"]));
+    }
+}
+
+#[test]
+fn deliveries_and_dead_letters_are_decoded_by_schema_and_redriven_as_stored() {
+    for copies in [COPIES, POINTERS] {
+        let (_broker, api) = start_with_dead_letters(copies);
+        let id = api.0.register("t-value", &json!("string"));
+        // The example of the Avro specification.
+        let stored = framed(id, b"\x06foo");
+        api.0.produce("t", json!([{ "value": stored }])).ok();
+        let decoded = json!({ "encoding": "schema", "data": "foo", "size": 9, "schema_id": id });
+        let records = api.receive(json!({}));
+        assert_eq!(records[0]["value"], decoded);
+        api.acknowledge("reject", &records).ok();
+        api.reject_all(1);
+        assert_eq!(api.dead_letters("")[0]["value"], decoded);
+        assert_eq!(values(&api.dead_letters("format=base64")), json!([stored]));
+        api.redrive(json!({}));
+        assert_eq!(values(&api.receive(json!({ "format": "base64" }))), json!([stored]));
+    }
 }
 
 #[test]

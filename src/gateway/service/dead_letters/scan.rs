@@ -9,12 +9,11 @@ use crate::broker::OffsetQuery;
 use crate::broker::redrive::{Content, Letter, Location, SourceRange};
 use crate::broker::session::{Session, TopicRef};
 use crate::env::{BytePermit, Shutdown};
-use crate::gateway::service::admin::offsets;
 use crate::gateway::service::compute;
 use crate::gateway::service::error::ApiError;
 use crate::gateway::service::queue::{check_group_id, describe};
 use crate::gateway::service::read::{
-    OFFSET_OUT_OF_RANGE, PartitionRecords, Position, ReadOptions, find_offset, read,
+    OFFSET_OUT_OF_RANGE, PartitionRecords, Position, ReadOptions, find_offset, find_offsets, read,
 };
 use crate::log::{Isolation, OwnedRecord};
 use crate::security::acl::Operation;
@@ -85,18 +84,15 @@ impl<'a> Scan<'a> {
         self.stopping.is_requested() || self.deadline <= self.session.clock().monotonic()
     }
 
-    /// The offsets that the topic has now.
+    /// The committed offsets that the topic has now. Other tools can write it in transactions.
     pub(super) async fn offsets(&self) -> Result<Remaining, ApiError> {
-        let topic = &*self.of.topic;
-        let all: Vec<_> = (0..).take(self.of.partitions).map(|index| (topic, index)).collect();
-        let starts = offsets::find(self.session, &all, OffsetQuery::Earliest).await;
-        let ends = offsets::find(self.session, &all, OffsetQuery::Latest).await;
-        let mut remaining = Remaining::default();
-        for (index, (start, end)) in (0..).zip(starts.into_iter().zip(ends)) {
-            let range = Offset::new(start?.unwrap_or(0))..Offset::new(end?.unwrap_or(0));
-            remaining.0.insert(PartitionIndex::new(index), range);
-        }
-        Ok(remaining)
+        let all: Vec<_> = (0..).take(self.of.partitions).map(PartitionIndex::new).collect();
+        let find = |query| {
+            find_offsets(self.session, &self.of.topic, &all, query, Isolation::ReadCommitted)
+        };
+        let (starts, ends) = (find(OffsetQuery::Earliest).await?, find(OffsetQuery::Latest).await?);
+        let ranges = starts.into_iter().zip(ends).map(|(start, end)| start..end);
+        Ok(Remaining(all.iter().copied().zip(ranges).collect()))
     }
 
     /// Reads a prefix of `range` that is not empty. It may have no records.
@@ -105,9 +101,9 @@ impl<'a> Scan<'a> {
         partition: PartitionIndex,
         range: Range<Offset>,
     ) -> Result<Records, ApiError> {
-        let (topic, isolation) = (&self.of.topic, Isolation::ReadUncommitted);
+        let (topic, isolation) = (&self.of.topic, Isolation::ReadCommitted);
         let at = Position { topic: Arc::clone(topic), partition, offset: range.start };
-        let (mut records, next_offset, _memory) = match self.read(at, isolation).await {
+        let (mut records, next_offset, _memory) = match self.read(at).await {
             Ok((read, memory)) => (read.records, read.next_offset, Some(memory)),
             // The records were deleted meanwhile.
             Err(error) if error.error_code == OFFSET_OUT_OF_RANGE => {
@@ -148,7 +144,7 @@ impl<'a> Scan<'a> {
     ) -> Result<(SourceRange, Option<BytePermit>), ApiError> {
         let Location { topic, partition, offset } = at;
         let position = Position { topic: (**topic).into(), partition: *partition, offset: *offset };
-        let (read, memory) = match self.read(position, Isolation::ReadCommitted).await {
+        let (read, memory) = match self.read(position).await {
             Ok(read) => read,
             // The record is not there, or is corrupt.
             Err(error) if matches!(error.status().as_u16(), 404 | 416 | 422) => {
@@ -168,12 +164,9 @@ impl<'a> Scan<'a> {
         Ok((SourceRange::read(at, read.next_offset, read.records), Some(memory)))
     }
 
-    async fn read(
-        &self,
-        position: Position,
-        isolation: Isolation,
-    ) -> Result<(PartitionRecords, BytePermit), ApiError> {
+    async fn read(&self, position: Position) -> Result<(PartitionRecords, BytePermit), ApiError> {
         let (records_max, bytes_max, wait) = (READ_RECORDS_MAX, READ_BYTES_MAX, Duration::ZERO);
+        let isolation = Isolation::ReadCommitted;
         let options = ReadOptions { records_max, bytes_max, wait, isolation, filter: None };
         let mut read = read(self.session, &[position], options, self.stopping).await?;
         Ok((read.partitions.remove(0)?, read.memory))
