@@ -66,7 +66,16 @@ impl Health for Probes {
         &self,
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        let (session, probe) = self.parse(&request)?;
+        self.open_watch(&request).map(Response::new)
+    }
+}
+
+impl Probes {
+    fn open_watch(
+        &self,
+        request: &Request<HealthCheckRequest>,
+    ) -> Result<BoxStream<HealthCheckResponse>, Status> {
+        let (session, probe) = self.parse(request)?;
         let _permit = Arc::clone(&self.watches).try_acquire_owned().map_err(|_| {
             Status::resource_exhausted("too many watches (highwater.gateway.connections.max)")
         })?;
@@ -76,11 +85,9 @@ impl Health for Probes {
             let status = watch.next_change().await?;
             Some((Ok(HealthCheckResponse { status: status.into() }), watch))
         });
-        Ok(Response::new(Box::pin(changes)))
+        Ok(Box::pin(changes))
     }
-}
 
-impl Probes {
     fn parse(
         &self,
         request: &Request<HealthCheckRequest>,

@@ -24,10 +24,7 @@ use self::proto::{
     admin_server, consumer_server, dead_letters_server, groups_server, producer_server,
     queues_server, schedules_server, transactions_server,
 };
-use self::services::{
-    AdminService, ConsumerService, DeadLettersService, GroupsService, ProducerService,
-    QueuesService, SchedulesService, TransactionsService,
-};
+use self::services::Services;
 use super::http::{Context, Routes};
 use super::service::consumer::Consumers;
 use super::service::transactions::Transactions;
@@ -58,17 +55,16 @@ pub(super) fn routes(
             mount($server.max_decoding_message_size(usize::MAX))
         };
     }
-    let consumer = ConsumerService(Arc::clone(consumers));
-    let transactions = TransactionsService(Arc::clone(transactions));
+    let all = Services { consumers: Arc::clone(consumers), transactions: Arc::clone(transactions) };
     let services = [
-        serve!(admin_server::AdminServer::new(AdminService)),
-        serve!(consumer_server::ConsumerServer::new(consumer)),
-        serve!(dead_letters_server::DeadLettersServer::new(DeadLettersService)),
-        serve!(groups_server::GroupsServer::new(GroupsService)),
-        serve!(producer_server::ProducerServer::new(ProducerService)),
-        serve!(queues_server::QueuesServer::new(QueuesService)),
-        serve!(schedules_server::SchedulesServer::new(SchedulesService)),
-        serve!(transactions_server::TransactionsServer::new(transactions)),
+        serve!(admin_server::AdminServer::new(all.clone())),
+        serve!(consumer_server::ConsumerServer::new(all.clone())),
+        serve!(dead_letters_server::DeadLettersServer::new(all.clone())),
+        serve!(groups_server::GroupsServer::new(all.clone())),
+        serve!(producer_server::ProducerServer::new(all.clone())),
+        serve!(queues_server::QueuesServer::new(all.clone())),
+        serve!(schedules_server::SchedulesServer::new(all.clone())),
+        serve!(transactions_server::TransactionsServer::new(all.clone())),
         reflection(),
     ];
     let router = services.into_iter().fold(Router::new(), Router::merge);

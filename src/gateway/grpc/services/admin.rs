@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use tonic::{Request, Status};
 
+use super::Services;
 use super::convert::{self, count, invalid, mode};
 use crate::broker::OffsetQuery;
 use crate::gateway::grpc::proto::admin_server::Admin;
@@ -17,10 +18,8 @@ use crate::gateway::service::admin::{cluster, offsets};
 use crate::gateway::service::error::ApiError;
 use crate::types::PartitionIndex;
 
-pub(in crate::gateway::grpc) struct AdminService;
-
 #[tonic::async_trait]
-impl Admin for AdminService {
+impl Admin for Services {
     async fn describe_cluster(
         &self,
         request: Request<Encoded<DescribeClusterRequest>>,

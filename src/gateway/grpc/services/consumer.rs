@@ -1,11 +1,11 @@
 //! `highwater.v1.Consumer`.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use tonic::codegen::BoxStream;
 use tonic::{Request, Streaming};
 
+use super::Services;
 use super::convert::{self, invalid, limit_or};
 use super::membership;
 use crate::broker::OffsetQuery;
@@ -14,7 +14,6 @@ use crate::gateway::grpc::proto::consumer_server::Consumer;
 use crate::gateway::grpc::proto::fetch_request::Start;
 use crate::gateway::grpc::proto::{ConsumeRequest, ConsumeResponse, FetchRequest, FetchResponse};
 use crate::gateway::grpc::transport::{Call, Encoded, Reply, StreamReply};
-use crate::gateway::service::consumer::Consumers;
 use crate::gateway::service::error::ApiError;
 use crate::gateway::service::read::{Position, Read, ReadOptions, find_offset, read};
 use crate::log::Isolation;
@@ -23,10 +22,8 @@ use crate::types::{Offset, PartitionIndex};
 const FETCH_RECORDS_DEFAULT: usize = 500;
 const FETCH_BYTES_DEFAULT: usize = 1024 * 1024;
 
-pub(in crate::gateway::grpc) struct ConsumerService(pub(in crate::gateway::grpc) Arc<Consumers>);
-
 #[tonic::async_trait]
-impl Consumer for ConsumerService {
+impl Consumer for Services {
     type ConsumeStream = BoxStream<Encoded<ConsumeResponse>>;
 
     async fn fetch(&self, request: Request<Encoded<FetchRequest>>) -> Reply<FetchResponse> {
@@ -61,8 +58,7 @@ impl Consumer for ConsumerService {
         &self,
         request: Request<Streaming<Encoded<ConsumeRequest>>>,
     ) -> StreamReply<ConsumeResponse> {
-        let consumers = Arc::clone(&self.0);
-        Call::stream(request, |call, inbox, outbox| membership::run(consumers, call, inbox, outbox))
+        membership::open(&self.consumers, request)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use tonic::Request;
 
+use super::Services;
 use super::convert::{self, PAGE_SIZE_DEFAULT, known, limit_or, mode, page_token};
 use crate::broker::redrive::{Cause, Filter, Letter, LetterState, Location};
 use crate::gateway::grpc::proto::dead_letters_server::DeadLetters;
@@ -19,10 +20,8 @@ use crate::gateway::service::error::ApiError;
 
 const REDRIVE_RECORDS_DEFAULT: usize = 10_000;
 
-pub(in crate::gateway::grpc) struct DeadLettersService;
-
 #[tonic::async_trait]
-impl DeadLetters for DeadLettersService {
+impl DeadLetters for Services {
     async fn list_dead_letters(
         &self,
         request: Request<Encoded<ListDeadLettersRequest>>,

@@ -2,6 +2,7 @@
 
 use tonic::Request;
 
+use super::Services;
 use super::convert::{self, count, invalid, mode};
 use crate::broker::OffsetQuery;
 use crate::gateway::grpc::proto::groups_server::Groups;
@@ -20,10 +21,8 @@ use crate::gateway::service::error::ApiError;
 /// The limit on each filter of a listing. There are fewer states and types.
 const FILTER_VALUES_MAX: usize = 16;
 
-pub(in crate::gateway::grpc) struct GroupsService;
-
 #[tonic::async_trait]
-impl Groups for GroupsService {
+impl Groups for Services {
     async fn list_groups(
         &self,
         request: Request<Encoded<ListGroupsRequest>>,

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tonic::Status;
+use tonic::{Status, Streaming};
 
 use super::convert::{self, invalid, known};
 use super::flow::{self, Credits};
@@ -12,7 +12,7 @@ use crate::gateway::grpc::proto::consume_response::{
     Batch, Committed, Partitions, Response, Skipped,
 };
 use crate::gateway::grpc::proto::{self, ConsumeRequest, ConsumeResponse, TopicPartition};
-use crate::gateway::grpc::transport::{Call, Inbox, Outbox};
+use crate::gateway::grpc::transport::{Call, Encoded, Inbox, Outbox, StreamReply};
 use crate::gateway::service::consumer::{
     Commit, Consumer, ConsumerOptions, Consumers, OffsetReset, Partition, PollOptions, Polled,
     PolledPartition, Subscription,
@@ -28,7 +28,15 @@ struct Membership {
     outbox: Outbox<ConsumeResponse>,
 }
 
-pub(super) async fn run(
+pub(super) fn open(
+    consumers: &Arc<Consumers>,
+    request: tonic::Request<Streaming<Encoded<ConsumeRequest>>>,
+) -> StreamReply<ConsumeResponse> {
+    let consumers = Arc::clone(consumers);
+    Call::stream(request, |call, inbox, outbox| run(consumers, call, inbox, outbox))
+}
+
+async fn run(
     consumers: Arc<Consumers>,
     call: Call,
     mut inbox: Inbox<ConsumeRequest>,

@@ -14,11 +14,15 @@ mod receiving;
 mod schedules;
 mod transactions;
 
-pub(super) use self::admin::AdminService;
-pub(super) use self::consumer::ConsumerService;
-pub(super) use self::dead_letters::DeadLettersService;
-pub(super) use self::groups::GroupsService;
-pub(super) use self::producer::ProducerService;
-pub(super) use self::queues::QueuesService;
-pub(super) use self::schedules::SchedulesService;
-pub(super) use self::transactions::TransactionsService;
+use std::sync::Arc;
+
+use crate::gateway::service::consumer::Consumers;
+use crate::gateway::service::transactions::Transactions;
+
+/// Implements every service. rustc proves `Session: Send` anew for each type with `async_trait`
+/// methods, which takes seconds. For the same reason, streams are opened in plain functions.
+#[derive(Clone)]
+pub(super) struct Services {
+    pub(super) consumers: Arc<Consumers>,
+    pub(super) transactions: Arc<Transactions>,
+}

@@ -8,6 +8,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Status, Streaming};
 
+use super::Services;
 use super::convert::{invalid, known, with_results};
 use crate::broker::session::Session;
 use crate::broker::{Acks, BoxFuture};
@@ -29,8 +30,6 @@ const POOL_SHARE: usize = 8;
 /// How long a response may wait for the client to read earlier ones, since it holds that memory.
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(in crate::gateway::grpc) struct ProducerService;
-
 /// A request of a stream that has been appended or refused.
 struct InFlight {
     /// Without the results.
@@ -40,7 +39,7 @@ struct InFlight {
 }
 
 #[tonic::async_trait]
-impl Producer for ProducerService {
+impl Producer for Services {
     type ProduceStreamStream = BoxStream<Encoded<ProduceResponse>>;
 
     async fn produce(&self, request: Request<Encoded<ProduceRequest>>) -> Reply<ProduceResponse> {
@@ -55,13 +54,19 @@ impl Producer for ProducerService {
         &self,
         request: Request<Streaming<Encoded<ProduceRequest>>>,
     ) -> StreamReply<ProduceResponse> {
-        Call::stream(request, async |call, requests, responses| {
-            let (sender, receiver) = mpsc::channel(IN_FLIGHT_MAX);
-            // The requests in flight get their responses even if a later one ends the stream.
-            let appending = async { Ok(append_all(&call, requests, sender).await) };
-            tokio::try_join!(appending, respond_all(&call.session, receiver, &responses))?.0
-        })
+        open_stream(request)
     }
+}
+
+fn open_stream(
+    request: Request<Streaming<Encoded<ProduceRequest>>>,
+) -> StreamReply<ProduceResponse> {
+    Call::stream(request, async |call, requests, responses| {
+        let (sender, receiver) = mpsc::channel(IN_FLIGHT_MAX);
+        // The requests in flight get their responses even if a later one ends the stream.
+        let appending = async { Ok(append_all(&call, requests, sender).await) };
+        tokio::try_join!(appending, respond_all(&call.session, receiver, &responses))?.0
+    })
 }
 
 async fn append_all(

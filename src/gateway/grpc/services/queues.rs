@@ -5,6 +5,7 @@ use std::time::Duration;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Streaming};
 
+use super::Services;
 use super::convert::{limit_or, mode};
 use super::groups::{reset_target, scopes};
 use super::receiving;
@@ -22,10 +23,8 @@ use crate::gateway::service::queue::{Receive, Received, change};
 /// Well below the 4 MiB that gRPC clients accept by default.
 const RECEIVE_BYTES_MAX: usize = 1024 * 1024;
 
-pub(in crate::gateway::grpc) struct QueuesService;
-
 #[tonic::async_trait]
-impl Queues for QueuesService {
+impl Queues for Services {
     type ReceiveStreamStream = BoxStream<Encoded<ReceiveStreamResponse>>;
 
     async fn receive(&self, request: Request<Encoded<ReceiveRequest>>) -> Reply<ReceiveResponse> {
@@ -56,7 +55,7 @@ impl Queues for QueuesService {
         &self,
         request: Request<Streaming<Encoded<ReceiveStreamRequest>>>,
     ) -> StreamReply<ReceiveStreamResponse> {
-        Call::stream(request, receiving::run)
+        receiving::open(request)
     }
 
     async fn list_queues(

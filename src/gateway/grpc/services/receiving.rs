@@ -1,6 +1,6 @@
 //! Deliveries and acknowledgements of a queue, and the stream of `Queues.ReceiveStream`.
 
-use tonic::Status;
+use tonic::{Status, Streaming};
 
 use super::convert::{self, invalid, known};
 use super::flow::{self, Credits};
@@ -12,7 +12,7 @@ use crate::gateway::grpc::proto::{
     self, AcknowledgeResponse, AcknowledgeResult, AcknowledgeType, Acknowledgement,
     ReceiveResponse, ReceiveStreamRequest, ReceiveStreamResponse,
 };
-use crate::gateway::grpc::transport::{Call, Inbox, Outbox};
+use crate::gateway::grpc::transport::{Call, Encoded, Inbox, Outbox, StreamReply};
 use crate::gateway::service::error::ApiError;
 use crate::gateway::service::queue::{
     Delivery, Receipt, Receive, Received, TOO_MANY_RECEIVERS, Verdict,
@@ -28,7 +28,13 @@ struct Worker {
     outbox: Outbox<ReceiveStreamResponse>,
 }
 
-pub(super) async fn run(
+pub(super) fn open(
+    request: tonic::Request<Streaming<Encoded<ReceiveStreamRequest>>>,
+) -> StreamReply<ReceiveStreamResponse> {
+    Call::stream(request, run)
+}
+
+async fn run(
     call: Call,
     mut inbox: Inbox<ReceiveStreamRequest>,
     outbox: Outbox<ReceiveStreamResponse>,

@@ -2,6 +2,7 @@
 
 use tonic::Request;
 
+use super::Services;
 use super::convert::{self, PAGE_SIZE_DEFAULT, invalid, limit_or, page_token};
 use crate::gateway::grpc::proto::schedules_server::Schedules;
 use crate::gateway::grpc::proto::{
@@ -18,10 +19,8 @@ use crate::gateway::service::schedules::{
 };
 use crate::log::{ScheduleState, Scheduled};
 
-pub(in crate::gateway::grpc) struct SchedulesService;
-
 #[tonic::async_trait]
-impl Schedules for SchedulesService {
+impl Schedules for Services {
     async fn create_schedule(
         &self,
         request: Request<Encoded<CreateScheduleRequest>>,

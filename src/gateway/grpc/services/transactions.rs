@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tonic::Request;
 
+use super::Services;
 use super::convert::{invalid, with_results};
 use crate::gateway::grpc::proto::{
     self, BeginTransactionRequest, BeginTransactionResponse, CommitTransactionRequest,
@@ -15,15 +16,11 @@ use crate::gateway::grpc::proto::{
 use crate::gateway::grpc::transport::{Call, Encoded, Reply};
 use crate::gateway::service::produce::NewRecord;
 use crate::gateway::service::transactions::{
-    Begin, CheckBack, ID_IN_USE, Sent, State, Status, TopicRecord, Transactions,
+    Begin, CheckBack, ID_IN_USE, Sent, State, Status, TopicRecord,
 };
 
-pub(in crate::gateway::grpc) struct TransactionsService(
-    pub(in crate::gateway::grpc) Arc<Transactions>,
-);
-
 #[tonic::async_trait]
-impl transactions_server::Transactions for TransactionsService {
+impl transactions_server::Transactions for Services {
     async fn begin_transaction(
         &self,
         request: Request<Encoded<BeginTransactionRequest>>,
@@ -37,7 +34,8 @@ impl transactions_server::Transactions for TransactionsService {
             checks_max: it.max_checks,
         });
         let begin = Begin { id: request.id, timeout: request.timeout_ms.map(millis), check };
-        let begun = self.0.begin(&call.session, begin, of_topic(request.topic, records)).await;
+        let begun =
+            self.transactions.begin(&call.session, begin, of_topic(request.topic, records)).await;
         let Sent { status, written } = begun.map_err(|error| match error.error_code {
             ID_IN_USE => tonic::Status::already_exists(error.message),
             _ => error.into(),
@@ -57,8 +55,10 @@ impl transactions_server::Transactions for TransactionsService {
         if records.is_empty() {
             return Err(invalid("records must not be empty").into());
         }
-        let Sent { status, written } =
-            self.0.send(&call.session, &request.id, of_topic(request.topic, records)).await?;
+        let Sent { status, written } = self
+            .transactions
+            .send(&call.session, &request.id, of_topic(request.topic, records))
+            .await?;
         let response =
             SendInTransactionResponse { results: Vec::new(), transaction: Some(status.into()) };
         let (bytes, encode) = with_results(response, written.into_iter().map(Ok).collect());
@@ -70,7 +70,7 @@ impl transactions_server::Transactions for TransactionsService {
         request: Request<Encoded<CommitTransactionRequest>>,
     ) -> Reply<CommitTransactionResponse> {
         let (call, request) = Call::unary(request).await?;
-        let status = self.0.commit(&call.session, &request.id).await?;
+        let status = self.transactions.commit(&call.session, &request.id).await?;
         call.reply(CommitTransactionResponse { transaction: Some(status.into()) }).await
     }
 
@@ -79,7 +79,7 @@ impl transactions_server::Transactions for TransactionsService {
         request: Request<Encoded<RollbackTransactionRequest>>,
     ) -> Reply<RollbackTransactionResponse> {
         let (call, request) = Call::unary(request).await?;
-        let status = self.0.roll_back(&call.session, &request.id).await?;
+        let status = self.transactions.roll_back(&call.session, &request.id).await?;
         call.reply(RollbackTransactionResponse { transaction: Some(status.into()) }).await
     }
 
@@ -88,7 +88,7 @@ impl transactions_server::Transactions for TransactionsService {
         request: Request<Encoded<GetTransactionRequest>>,
     ) -> Reply<GetTransactionResponse> {
         let (call, request) = Call::unary(request).await?;
-        let status = self.0.status(&call.session, &request.id).await?;
+        let status = self.transactions.status(&call.session, &request.id).await?;
         call.reply(GetTransactionResponse { transaction: Some(status.into()) }).await
     }
 }
