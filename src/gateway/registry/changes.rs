@@ -37,11 +37,12 @@ pub(super) fn delete_version(state: &State, old: &SchemaVersion, deletion: Delet
     if deletion == Deletion::Permanent && !old.is_deleted {
         return Err(errors::not_soft_deleted(subject, Some(*version)));
     }
-    if deletion == Deletion::Permanent {
-        return Ok((removals(state, &[old]), *version));
+    if deletion == Deletion::Soft {
+        let deleted = SchemaVersion { is_deleted: true, ..old.clone() };
+        return Ok((vec![Record::Schema(deleted)], *version));
     }
-    let mut records = vec![Record::Schema(SchemaVersion { is_deleted: true, ..old.clone() })];
-    if state.live_versions(subject).nth(1).is_none() {
+    let mut records = removals(state, &[old]);
+    if state.versions(subject).nth(1).is_none() {
         records.extend(forget_settings(state, subject));
     }
     Ok((records, *version))
@@ -61,9 +62,12 @@ pub(super) fn delete_subject(state: &State, subject: &str, deletion: Deletion) -
     let marker = |version| Record::DeleteSubject { subject: subject.to_owned(), version };
     let records = match deletion {
         // The marker replaces an earlier one, so it also covers the versions that that one deleted.
-        Deletion::Soft => [vec![marker(Some(last))], forget_settings(state, subject)].concat(),
+        Deletion::Soft => vec![marker(Some(last))],
         Deletion::Permanent if is_live => return Err(errors::not_soft_deleted(subject, None)),
-        Deletion::Permanent => [removals(state, &versions), vec![marker(None)]].concat(),
+        Deletion::Permanent => {
+            [removals(state, &versions), vec![marker(None)], forget_settings(state, subject)]
+                .concat()
+        }
     };
     Ok((records, versions.iter().map(|version| version.version).collect()))
 }
@@ -144,7 +148,8 @@ fn check_unreferenced(
     }
 }
 
-/// The reservations come first, so that a crash in between cannot free an id.
+/// The reservations come first, so that a crash in between cannot free an id. Later versions go
+/// before the earlier ones, which they may refer to.
 fn removals(state: &State, versions: &[&SchemaVersion]) -> Vec<Record> {
     let unreserved =
         versions.iter().filter(|it| state.reservation(it.id) != Some(it.definition.digest));
@@ -152,11 +157,12 @@ fn removals(state: &State, versions: &[&SchemaVersion]) -> Vec<Record> {
         unreserved.map(|it| Record::ReserveId { id: it.id, digest: Some(it.definition.digest) });
     let tombstones = versions
         .iter()
+        .rev()
         .map(|it| Record::RemoveSchema { subject: it.subject.to_string(), version: it.version });
     reservations.chain(tombstones).collect()
 }
 
-/// A subject loses its settings with its last live version.
+/// A subject loses its settings when its last version is deleted permanently.
 fn forget_settings(state: &State, subject: &str) -> Vec<Record> {
     let mode = state.mode(subject).map(|_| Record::Mode { subject: subject.into(), mode: None });
     let config =

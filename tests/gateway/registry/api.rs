@@ -133,6 +133,7 @@ fn errors_have_confluents_codes_and_the_accepted_media_type() {
             ),
         ),
         (42205, put(&client, "/config/s", json!({ "alias": "t" }))),
+        (42205, put(&client, "/config", json!({ "validateNewSchemas": false }))),
     ];
     for (index, (code, reply)) in replies.into_iter().enumerate() {
         assert_eq!(reply.error(), ((code / 100) as u16, code), "{index}: {}", reply.text());
@@ -233,13 +234,31 @@ fn a_soft_deleted_schema_keeps_its_id_until_it_is_deleted_permanently() {
     assert_eq!(remove(&client, "/subjects/s?permanent=true").error(), (404, 40405));
     assert_eq!(remove(&client, "/subjects/s").ok(), json!([1, 2, 4]));
     assert_eq!(remove(&client, "/subjects/s").error(), (404, 40404));
-    assert_eq!(client.get("/config/s").error(), (404, 40408));
     assert_eq!(client.get("/subjects").ok(), json!([]));
     assert_eq!(client.get("/subjects?deleted=true").ok(), json!(["s"]));
     assert_eq!(remove(&client, "/subjects/s?permanent=true").ok(), json!([1, 2, 4]));
     assert_eq!(client.get("/schemas/ids/3").error(), (404, 40403));
     assert_eq!(id_of(&client, "s", &fixed(1)), 4);
     assert_eq!(client.get("/subjects/s/versions").ok(), json!([1]));
+}
+
+#[test]
+fn a_subject_keeps_its_settings_until_its_last_version_is_deleted_permanently() {
+    let (_broker, client) = start(&[]);
+    let statuses = || ["/config/s", "/mode/s"].map(|path| client.get(path).status);
+    for last in ["/subjects/s", "/subjects/s/versions/1"] {
+        put(&client, "/config/s", json!({ "compatibility": "NONE" })).ok();
+        put(&client, "/mode/s", json!({ "mode": "READWRITE" })).ok();
+        id_of(&client, "s", &fixed(1));
+        id_of(&client, "s", &fixed(2));
+        remove(&client, last).ok();
+        if last != "/subjects/s" {
+            purge(&client, "/subjects/s/versions/2");
+        }
+        assert_eq!(statuses(), [200, 200], "{last}");
+        remove(&client, &format!("{last}?permanent=true")).ok();
+        assert_eq!(statuses(), [404, 404], "{last}");
+    }
 }
 
 #[test]

@@ -179,7 +179,11 @@ async fn set_config(
     mut request: RegistryConfigUpdate,
 ) -> Result<Response, ApiError> {
     rights::authorize(session, Operation::AlterConfigs, &subject)?;
-    if let Some((name, _)) = request.others.iter().find(|(_, value)| has_effect(value)) {
+    let changes_behavior = |(name, value): &(&String, &Value)| match name.as_str() {
+        "validateNewSchemas" => **value == Value::Bool(false),
+        _ => has_effect(value),
+    };
+    if let Some((name, _)) = request.others.iter().find(changes_behavior) {
         return Err(errors::unsupported(&format!("the setting {name:?}")));
     }
     let parse = |name| parse_name(name).ok_or_else(errors::invalid_level);
