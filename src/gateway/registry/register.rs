@@ -149,10 +149,9 @@ impl Registry {
             return exact;
         }
         let versions: Vec<_> = self.state().versions(subject).cloned().collect();
-        let same = versions.into_iter().filter(|it| {
-            it.definition.format == definition.format
-                && self.are_same(&it.definition, definition, *spelling)
-        });
+        let same = versions
+            .into_iter()
+            .filter(|it| self.is_found_by(&it.definition, definition, *spelling));
         same.max_by_key(|version| !version.is_deleted)
     }
 
@@ -174,7 +173,12 @@ impl Registry {
             None => {
                 parsed.check_new().map_err(errors::invalid_schema)?;
                 self.require_compatibility(subject, &parsed)?;
-                found.map_or_else(|| assign_id(&self.state(), &prepared), |it| Ok(it.id))?
+                let is_same = |deleted: &SchemaVersion| {
+                    self.are_same(&deleted.definition, &candidate.definition, candidate.spelling)
+                };
+                found
+                    .filter(is_same)
+                    .map_or_else(|| assign_id(&self.state(), &prepared), |it| Ok(it.id))?
             }
         };
         let state = self.state();

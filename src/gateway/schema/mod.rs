@@ -22,7 +22,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 pub(crate) use compatibility::Incompatibility;
 pub(crate) use error::{InvalidRecord, InvalidSchema};
-pub(crate) use limits::{REFERENCES_MAX, SCHEMA_BYTES_MAX, TOTAL_BYTES_MAX};
+pub(crate) use limits::{REFERENCES_MAX, SCHEMA_BYTES_MAX};
 pub(crate) use source::Reference;
 use source::Texts;
 
@@ -135,6 +135,14 @@ impl Schema {
     /// What replaces the canonical text under `normalize=true`.
     pub(crate) fn normalized(&self) -> &str {
         &self.texts.normalized
+    }
+
+    /// For an Avro schema with references, the normalized text of the same schema without any.
+    pub(crate) fn inlined(&self) -> Option<&str> {
+        match &self.model {
+            Model::Avro(model) => model.inlined.as_deref(),
+            Model::Protobuf(_) | Model::Json(_) => None,
+        }
     }
 
     /// The base64 `FileDescriptorProto` of a Protobuf schema.

@@ -2,6 +2,7 @@
 
 mod api;
 mod commands;
+mod references;
 mod rights;
 mod store;
 mod validation;
@@ -9,6 +10,9 @@ mod validation;
 use std::time::Duration;
 
 use axum::body::Body;
+use highwater::app::StartArgs;
+use highwater::config::{Sources, load};
+use highwater::env::Env;
 use highwater::testing::TestBroker;
 use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 use kafka_protocol::messages::incremental_alter_configs_request::{
@@ -60,6 +64,18 @@ fn fixed(size: usize) -> Value {
 fn with(mut request: Value, field: &str, value: impl Into<Value>) -> Value {
     request[field] = value.into();
     request
+}
+
+/// A broker on a data directory that outlives it. It has no gateway if `gateway` is empty.
+fn start_in(directory: &str, gateway: &str) -> TestBroker {
+    let flags = [
+        ("listeners", "PLAINTEXT://127.0.0.1:0"),
+        ("log.dirs", directory),
+        ("highwater.gateway.listen", gateway),
+    ];
+    let flags = flags.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+    let settings = load(Sources { flags, ..Sources::default() }).unwrap().settings;
+    TestBroker::start_with(StartArgs { env: Env::system(), settings }).unwrap()
 }
 
 /// A connection to the first listener.

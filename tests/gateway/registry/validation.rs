@@ -2,16 +2,13 @@
 
 use std::time::Duration;
 
-use highwater::app::StartArgs;
-use highwater::config::{Sources, load};
-use highwater::env::Env;
 use highwater::testing::{TestBroker, Topic};
 use rdkafka::ClientConfig;
 use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use serde_json::{Value, json};
 
-use super::{fixed, id_of, purge, remove, set_config};
+use super::{fixed, id_of, purge, remove, set_config, start_in};
 use crate::client::{Client, base64};
 use crate::{builder, start};
 
@@ -100,16 +97,7 @@ fn a_scheduled_record_is_checked_against_its_target() {
 #[test]
 fn without_the_gateway_the_config_is_refused_and_an_existing_one_rejects_everything() {
     let directory = tempfile::tempdir().unwrap();
-    let start = |gateway: &str| {
-        let flags = [
-            ("listeners", "PLAINTEXT://127.0.0.1:0"),
-            ("log.dirs", directory.path().to_str().unwrap()),
-            ("highwater.gateway.listen", gateway),
-        ];
-        let flags = flags.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-        let settings = load(Sources { flags, ..Sources::default() }).unwrap().settings;
-        TestBroker::start_with(StartArgs { env: Env::system(), settings }).unwrap()
-    };
+    let start = |gateway| start_in(directory.path().to_str().unwrap(), gateway);
     let broker = start("127.0.0.1:0");
     id_of(&Client::of(&broker), "t-value", &fixed(1));
     assert_eq!(send(&broker, b"creates the topic"), None);

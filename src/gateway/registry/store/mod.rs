@@ -48,6 +48,8 @@ pub(crate) struct Registry {
     /// Makes the background task catch up, for callers that cannot wait.
     is_behind: Notify,
     cache: Mutex<Cache>,
+    /// Held while a large schema is parsed.
+    large_parser: Mutex<()>,
     workers: Arc<Semaphore>,
     /// The size of the memory pool. The cache gets a quarter and the state the rest, but our own
     /// writes stop at half, so that whatever they have written can be loaded again.
@@ -68,6 +70,7 @@ impl Registry {
             writer: Arc::default(),
             is_behind: Notify::new(),
             cache: Mutex::new(Cache::new(pool.empty_permit(), pool.limit_bytes() / 4)),
+            large_parser: Mutex::new(()),
             workers: Arc::new(Semaphore::new(WORKERS_MAX)),
             pool_bytes: pool.limit_bytes(),
         });

@@ -33,6 +33,8 @@ pub(crate) struct Definition {
 pub(super) struct Spellings {
     pub(super) canonical: Digest,
     pub(super) normalized: Digest,
+    /// Normalized, and with the references inlined.
+    pub(super) inlined: Option<Digest>,
 }
 
 /// Which differences between two texts are ignored.

@@ -9,10 +9,14 @@ use super::Registry;
 use super::model::{Definition, Digest, SchemaReference, Spelling, Spellings, digest_of};
 use super::state::State;
 use crate::env::BytePermit;
-use crate::gateway::schema::{InvalidSchema, REFERENCES_MAX, Reference, Schema};
+use crate::gateway::schema::{Format, InvalidSchema, REFERENCES_MAX, Reference, Schema};
 
 /// The memory of an entry besides its schema, which covers an error message.
 const ENTRY_BYTES: usize = 2048;
+
+/// Larger schemas are parsed one at a time. Parsing can take a hundred times the memory of the
+/// text, and any number of readers may need the same schema at once.
+const LARGE_BYTES: usize = 32 << 10;
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum ParseError {
@@ -49,8 +53,15 @@ impl Registry {
         let mut closure = Closure::default();
         closure.visit(&self.state(), definition)?;
         let key = closure.key(definition);
-        if let Some(cached) = self.cache.lock().entries.get(&key) {
-            return Ok(cached.clone()?);
+        let cached = || self.cache.lock().entries.get(&key).cloned();
+        if let Some(parsed) = cached() {
+            return Ok(parsed?);
+        }
+        let referenced_bytes: usize = closure.found.iter().map(|(_, it)| it.text.len()).sum();
+        let is_large = definition.text.len() + referenced_bytes > LARGE_BYTES;
+        let _turn = is_large.then(|| self.large_parser.lock());
+        if let Some(parsed) = cached() {
+            return Ok(parsed?);
         }
         let reference =
             |(name, it): (String, Arc<Definition>)| Reference { name, text: Arc::clone(&it.text) };
@@ -76,6 +87,24 @@ impl Registry {
         a.digest == b.digest || digest(a).is_some_and(|it| Some(it) == digest(b))
     }
 
+    /// Whether looking up `sent` in a subject finds `stored`. Confluent's registry compares parsed
+    /// Avro schemas, so that neither the order of properties nor inlined references matter.
+    pub(in crate::gateway::registry) fn is_found_by(
+        &self,
+        stored: &Definition,
+        sent: &Definition,
+        spelling: Spelling,
+    ) -> bool {
+        match (stored.format, sent.format) {
+            (Format::Avro, Format::Avro) => {
+                self.spellings(stored).zip(self.spellings(sent)).is_some_and(|(stored, sent)| {
+                    stored.normalized == sent.normalized || stored.inlined == Some(sent.normalized)
+                })
+            }
+            (a, b) => a == b && self.are_same(stored, sent, spelling),
+        }
+    }
+
     fn spellings(&self, definition: &Definition) -> Option<Spellings> {
         if let Some(spellings) = definition.spellings.get() {
             return Some(*spellings);
@@ -83,7 +112,9 @@ impl Registry {
         let parsed = self.parse(definition).ok()?;
         let [canonical, normalized] = [Spelling::Canonical, Spelling::Normalized]
             .map(|spelling| definition.respelled(&parsed, spelling).digest);
-        Some(*definition.spellings.get_or_init(|| Spellings { canonical, normalized }))
+        let inlined =
+            parsed.inlined().map(|it| Definition::new(Format::Avro, it, Vec::new()).digest);
+        Some(*definition.spellings.get_or_init(|| Spellings { canonical, normalized, inlined }))
     }
 }
 
@@ -132,7 +163,8 @@ impl Cache {
         Self { entries: HashMap::new(), sizes: VecDeque::new(), memory, bytes_max }
     }
 
-    /// Keeps the new entry even if it is larger than the cache.
+    /// Keeps the two newest entries even if they are larger than the cache. Otherwise the schemas
+    /// of a topic's keys and values could evict each other, and be parsed again for every record.
     fn insert(&mut self, key: Digest, parsed: Result<Arc<Schema>, InvalidSchema>) {
         let size = ENTRY_BYTES + parsed.as_ref().map_or(0, |schema| schema.memory_bytes());
         if self.entries.insert(key, parsed).is_some() {
@@ -140,6 +172,7 @@ impl Cache {
         }
         let mut bytes = self.memory.bytes() + size;
         while bytes > self.bytes_max
+            && self.sizes.len() > 1
             && let Some((oldest, size)) = self.sizes.pop_front()
         {
             self.entries.remove(&oldest);

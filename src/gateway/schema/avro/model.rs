@@ -24,6 +24,8 @@ pub(in crate::gateway::schema) struct Model {
     pub(super) root: TypeId,
     /// The result of the checks that only a new schema must pass.
     pub(in crate::gateway::schema) strict: Result<(), InvalidSchema>,
+    /// The normalized text with the references inlined, if there are any and it is not too large.
+    pub(in crate::gateway::schema) inlined: Option<String>,
 }
 
 pub(super) enum Type {
@@ -74,7 +76,8 @@ impl Model {
             _ => 0,
         });
         let names = self.types.iter().filter_map(Type::name).map(|name| name.full.len());
-        self.types.capacity() * size_of::<Type>() + entries.chain(names).sum::<usize>()
+        let inlined = self.inlined.as_ref().map_or(0, String::len);
+        self.types.capacity() * size_of::<Type>() + inlined + entries.chain(names).sum::<usize>()
     }
 }
 

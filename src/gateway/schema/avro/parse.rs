@@ -4,12 +4,12 @@ use std::collections::HashMap;
 
 use super::super::document::Json;
 use super::super::error::InvalidSchema;
-use super::super::limits::{TreeSize, check_name};
+use super::super::limits::{SCHEMA_BYTES_MAX, TreeSize, check_name};
 use super::super::source::{Reference, Texts};
 use super::model::{
     Field, Model, Name, PRIMITIVES, Table, Type, TypeId, is_identifier, primitive, qualify, split,
 };
-use super::print::{Form, print};
+use super::print::{Form, Referenced, print, print_inlined};
 use super::strict::{self, FieldDefault};
 
 /// Uses of a type's name, and aliases. Each keeps a copy of its namespace.
@@ -33,12 +33,15 @@ pub(in crate::gateway::schema) fn parse(
         parser.referenced_types = parser.types.len();
         parser.defaults.clear();
     }
-    let referenced: Vec<String> = parser.named.keys().cloned().collect();
+    let referenced: Referenced<'_> =
+        parser.named.iter().map(|(name, &(_, json))| (name.clone(), json)).collect();
     let root = parser.schema(&document, "")?;
     let canonical = print(&document, &referenced, Form::Canonical);
     let normalized = print(&document, &referenced, Form::Normalized);
+    let inlined = (!references.is_empty()).then(|| print_inlined(&document, &referenced));
+    let inlined = inlined.filter(|text| text.len() <= SCHEMA_BYTES_MAX);
     let strict = strict::check(&parser.types, parser.referenced_types, &parser.defaults);
-    Ok((Model { types: parser.types, root, strict }, Texts { canonical, normalized }))
+    Ok((Model { types: parser.types, root, strict, inlined }, Texts { canonical, normalized }))
 }
 
 #[derive(Default)]

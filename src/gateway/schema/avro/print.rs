@@ -2,9 +2,10 @@
 //! text. Unlike Avro's Parsing Canonical Form, it keeps docs, defaults, aliases and properties.
 
 use std::borrow::Cow;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use super::super::document::{Json, Member};
+use super::super::limits::DEPTH_MAX;
 use super::model::{primitive, qualify, split};
 
 const TYPE_ATTRIBUTES: &[&str] = &[
@@ -29,18 +30,39 @@ pub(super) enum Form {
     Normalized,
 }
 
-/// `referenced` are the full names of the types that references define.
-pub(super) fn print(schema: &Json<'_>, referenced: &[String], form: Form) -> String {
-    Printer { defined: referenced.iter().cloned().collect(), form }.schema(schema, "").to_string()
+/// The definitions of the types that references define, by full name.
+pub(super) type Referenced<'a> = HashMap<String, &'a Json<'a>>;
+
+pub(super) fn print<'a>(schema: &Json<'a>, referenced: &Referenced<'a>, form: Form) -> String {
+    let defined = referenced.keys().cloned().collect();
+    Printer { referenced, defined, form, depth: 0 }.schema(schema, "").to_string()
 }
 
-struct Printer {
+/// The normalized text, with each referenced type defined where it is first used. Beyond the limit
+/// of nesting a type stays a name, so the text equals that of no schema without references.
+pub(super) fn print_inlined<'a>(schema: &Json<'a>, referenced: &Referenced<'a>) -> String {
+    let (defined, form) = (HashSet::new(), Form::Normalized);
+    Printer { referenced, defined, form, depth: 0 }.schema(schema, "").to_string()
+}
+
+struct Printer<'r, 'a> {
+    referenced: &'r Referenced<'a>,
+    /// The types that are printed as names from here on.
     defined: HashSet<String>,
     form: Form,
+    /// The number of enclosing types.
+    depth: usize,
 }
 
-impl Printer {
-    fn schema<'a>(&mut self, json: &Json<'a>, namespace: &str) -> Json<'a> {
+impl<'a> Printer<'_, 'a> {
+    fn schema(&mut self, json: &Json<'a>, namespace: &str) -> Json<'a> {
+        self.depth += 1;
+        let printed = self.any_type(json, namespace);
+        self.depth -= 1;
+        printed
+    }
+
+    fn any_type(&mut self, json: &Json<'a>, namespace: &str) -> Json<'a> {
         if let Json::Array(branches) = json {
             return Json::Array(branches.iter().map(|of| self.schema(of, namespace)).collect());
         }
@@ -48,30 +70,37 @@ impl Printer {
         let mut members = vec![member("type", string(kind))];
         match (json, kind) {
             (Json::Object(_), "record" | "error" | "enum" | "fixed") => {
-                return self.definition(json, kind, namespace);
+                let name = text(json, "name").unwrap_or_default();
+                let full = qualify(name, text(json, "namespace").unwrap_or(namespace));
+                return self.definition(json, &full, namespace);
             }
             (Json::Object(_), "array" | "map") => {
                 let key = if kind == "array" { "items" } else { "values" };
                 members.extend(json.get(key).map(|of| member(key, self.schema(of, namespace))));
             }
             _ if primitive(kind).is_some() => {}
-            _ => {
-                let full = qualify(kind, namespace);
-                let full = if self.defined.contains(&full) { &full } else { kind };
-                return string(self.relative(full, namespace));
-            }
+            _ => return self.name(kind, namespace),
         }
         members.extend(self.properties(json, TYPE_ATTRIBUTES));
         if members.len() == 1 { string(kind) } else { Json::Object(members) }
     }
 
-    fn definition<'a>(&mut self, json: &Json<'a>, kind: &str, enclosing: &str) -> Json<'a> {
-        let name = text(json, "name").unwrap_or_default();
-        let full = qualify(name, text(json, "namespace").unwrap_or(enclosing));
-        if !self.defined.insert(full.clone()) {
-            return string(self.relative(&full, enclosing));
+    /// The use of a named type.
+    fn name(&mut self, name: &str, namespace: &str) -> Json<'a> {
+        let full = qualify(name, namespace);
+        let is_known = self.defined.contains(&full) || self.referenced.contains_key(&full);
+        let full = if is_known { full.as_str() } else { name };
+        match self.referenced.get(full).copied() {
+            Some(json) if self.depth <= DEPTH_MAX => self.definition(json, full, namespace),
+            _ => string(self.relative(full, namespace)),
         }
-        let (namespace, name) = split(&full);
+    }
+
+    fn definition(&mut self, json: &Json<'a>, full: &str, enclosing: &str) -> Json<'a> {
+        if !self.defined.insert(full.to_owned()) {
+            return string(self.relative(full, enclosing));
+        }
+        let ((namespace, name), kind) = (split(full), text(json, "type").unwrap_or_default());
         let mut members = vec![member("type", string(kind)), member("name", string(name))];
         if namespace != enclosing {
             members.push(member("namespace", string(namespace)));
@@ -96,7 +125,7 @@ impl Printer {
         Json::Object(members)
     }
 
-    fn field<'a>(&mut self, json: &Json<'a>, namespace: &str) -> Json<'a> {
+    fn field(&mut self, json: &Json<'a>, namespace: &str) -> Json<'a> {
         let mut members = Vec::from_iter(self.copy(json, "name"));
         members.extend(json.get("type").map(|of| member("type", self.schema(of, namespace))));
         members.extend(text(json, "doc").map(|doc| member("doc", string(doc))));
@@ -125,7 +154,7 @@ impl Printer {
     }
 
     /// The aliases of a type in `namespace`, or of a field.
-    fn aliases<'a>(&self, json: &Json<'a>, namespace: Option<&str>) -> Option<Member<'a>> {
+    fn aliases(&self, json: &Json<'a>, namespace: Option<&str>) -> Option<Member<'a>> {
         let written = items(json, "aliases").iter().filter_map(Json::as_str);
         let mut aliases: Vec<String> = match namespace {
             Some(namespace) => written.map(|alias| qualify(alias, namespace)).collect(),
@@ -147,7 +176,7 @@ impl Printer {
     }
 
     /// The members of `json` that the specification does not define.
-    fn properties<'a>(&self, json: &Json<'a>, attributes: &[&str]) -> Vec<Member<'a>> {
+    fn properties(&self, json: &Json<'a>, attributes: &[&str]) -> Vec<Member<'a>> {
         let custom = json.members().iter().filter(|(key, _)| !attributes.contains(&key.as_ref()));
         let mut properties: Vec<_> =
             custom.map(|(key, of)| (key.clone(), self.value(of))).collect();
@@ -164,11 +193,11 @@ impl Printer {
         properties
     }
 
-    fn copy<'a>(&self, json: &Json<'a>, key: &'static str) -> Option<Member<'a>> {
+    fn copy(&self, json: &Json<'a>, key: &'static str) -> Option<Member<'a>> {
         json.get(key).map(|value| member(key, self.value(value)))
     }
 
-    fn value<'a>(&self, json: &Json<'a>) -> Json<'a> {
+    fn value(&self, json: &Json<'a>) -> Json<'a> {
         let mut value = json.clone();
         value.visit(&|value| {
             if let Json::Number(digits) = value

@@ -38,10 +38,9 @@ impl Validator {
         compiler.enable_format_assertions();
         DECIMAL_PLACES.into_iter().for_each(|(_, format)| compiler.register_format(format));
         let mut schemas = Schemas::new();
-        let root = compiler
-            .add_resource(DOCUMENT, Document::generate(graph))
-            .and_then(|()| compiler.compile(DOCUMENT, &mut schemas))
-            .map_err(|error| invalid_keyword(graph, &error))?;
+        let invalid = |error: CompileError| invalid_keyword(graph, &error);
+        compiler.add_resource(DOCUMENT, Document::generate(graph)).map_err(invalid)?;
+        let root = compiler.compile(DOCUMENT, &mut schemas).map_err(invalid)?;
         Ok(Validator { schemas, root })
     }
 

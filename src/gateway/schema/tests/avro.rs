@@ -53,6 +53,33 @@ fn normalization_sorts_properties_and_aliases() {
     }
 }
 
+/// As in Java, a type is defined where it is first used, in the namespace that it had.
+#[test]
+fn inlining_defines_each_referenced_type_that_is_used_once() {
+    let user = r#"{"type":"record","name":"b.User","fields":[
+        {"name":"id","type":{"type":"fixed","name":"Id","size":1}},
+        {"name":"boss","type":["null","User"]}]}"#;
+    let named = [("b.User", user), ("Unused", r#"{"type":"fixed","name":"Unused","size":1}"#)];
+    let schema = parse_with(Format::Avro, r#"["b.Id", "b.User"]"#, &named);
+    let expected = concat!(
+        r#"[{"type":"fixed","name":"Id","namespace":"b","size":1},"#,
+        r#"{"type":"record","name":"User","namespace":"b","fields":["#,
+        r#"{"name":"id","type":"Id"},{"name":"boss","type":["null","User"]}]}]"#,
+    );
+    assert_eq!(schema.inlined(), Some(expected));
+}
+
+#[test]
+fn inlining_a_long_chain_of_types_stops_at_the_limit_of_nesting() {
+    let link = |index: usize| {
+        let field = format!(r#"{{"name":"f","type":"R{}"}}"#, index.saturating_sub(1));
+        format!(r#"{{"type":"record","name":"R{index}","fields":[{field}]}}"#)
+    };
+    let chain = format!("[{}]", (0..5000).map(link).collect::<Vec<_>>().join(","));
+    let schema = parse_with(Format::Avro, r#""R4999""#, &[("chain", &chain)]);
+    assert_eq!(schema.inlined().unwrap().matches("record").count(), 100);
+}
+
 #[test]
 fn referenced_types_are_used_by_name_and_stay_names() {
     let id = r#"{"type":"fixed","name":"a.Id","size":1}"#;
