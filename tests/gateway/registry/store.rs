@@ -8,8 +8,11 @@ use highwater::testing::{TestBroker, Topic};
 use kafka_protocol::messages::{DeleteTopicsRequest, TopicName};
 use serde_json::{Value, json};
 
-use super::{avro, connect, fixed, id_of, post, purge, put, register, remove, set_config};
+use super::{
+    avro, connect, fixed, id_of, post, purge, put, register, remove, set_config, start_in,
+};
 use crate::client::{Client, base64};
+use crate::process::run_command;
 use crate::{builder, start};
 
 const CONFLUENT: &str = include_str!("../../golden/schema-registry/confluent.tsv");
@@ -57,6 +60,12 @@ fn compact_away(client: &Client, text: &str) {
         assert!(Instant::now() < deadline, "not compacted: {}", dump(client));
         append(client, "{\"keytype\":\"NOOP\",\"magic\":0}\tnull");
     }
+}
+
+fn used_bytes(client: &Client) -> usize {
+    let (metrics, gauge) =
+        (client.get("/metrics"), r#"highwater_memory_pool_used_bytes{pool="schemas"} "#);
+    metrics.text().lines().find_map(|line| line.strip_prefix(gauge)).unwrap().parse().unwrap()
 }
 
 #[test]
@@ -152,6 +161,67 @@ fn what_was_stored_under_another_spelling_of_its_key_stays_deleted() {
     assert_eq!(client.get("/subjects?deleted=true").ok(), json!([]));
 }
 
+/// Older releases of Confluent's registry write no tombstones when they enter the mode `IMPORT`.
+#[test]
+fn versions_that_were_cleared_for_an_import_do_not_return_after_compaction() {
+    let (broker, client) = start_with_topic(&EAGER_CLEANER);
+    let lines = [
+        r#"{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}	{"id":1,"schema":"\"int\""}"#,
+        r#"{"keytype":"SCHEMA","subject":"s","version":2,"magic":1}	{"id":2,"schema":"\"long\""}"#,
+        r#"{"keytype":"DELETE_SUBJECT","subject":"s","magic":0}	{"subject":"s","version":2}"#,
+        r#"{"keytype":"CLEAR_SUBJECT","subject":"s","magic":0}	{"subject":"s"}"#,
+    ];
+    append(&client, &lines.join("\n"));
+    assert_eq!(id_of(&client, "s", &fixed(1)), 3);
+    assert_eq!(client.get("/subjects/s/versions").ok(), json!([1]));
+    purge(&client, "/subjects/s");
+    compact_away(&client, "DELETE_SUBJECT");
+    broker.restart().unwrap();
+    assert_eq!(client.get("/subjects?deleted=true").ok(), json!([]));
+}
+
+#[test]
+fn a_backup_of_a_running_broker_restores_the_state_and_the_used_ids() {
+    let (broker, client) = start(&EAGER_CLEANER);
+    let paths = ["/schemas?deleted=true", "/schemas", "/config/kept", "/mode/kept"];
+    let ids = [("kept", 1), ("hidden", 2), ("doomed", 3)];
+    assert_eq!(ids.map(|(subject, size)| id_of(&client, subject, &fixed(size))), [1, 2, 3]);
+    put(&client, "/config/kept", json!({ "compatibility": "FULL" })).ok();
+    put(&client, "/mode/kept", json!({ "mode": "READONLY" })).ok();
+    remove(&client, "/subjects/hidden").ok();
+    purge(&client, "/subjects/doomed");
+    compact_away(&client, "doomed");
+
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name| directory.path().join(name).into_os_string().into_string().unwrap();
+    let (archive, data) = (path("backup.tar.zst"), path("restored"));
+    run_command(&["backup", &archive, "--data-dir", broker.data_dir().to_str().unwrap()], "");
+    run_command(&["restore", &archive, "--data-dir", &data], "");
+    let restored_broker = start_in(&data, "127.0.0.1:0");
+    let restored = Client::of(&restored_broker);
+    assert_eq!(paths.map(|it| restored.get(it).ok()), paths.map(|it| client.get(it).ok()));
+    assert_eq!(id_of(&restored, "next", &fixed(4)), 4);
+}
+
+#[test]
+fn ten_thousand_subjects_fit_the_default_budget() {
+    let (broker, client) = start_with_topic(&[]);
+    let line = |id: usize| {
+        let key = json!({ "keytype": "SCHEMA", "subject": format!("s{id}"), "version": 1 });
+        let canonical = format!(r#"{{"type":"fixed","name":"f","size":{id}}}"#);
+        format!("{key}\t{}\n", json!({ "id": id, "schema": canonical }))
+    };
+    for first in (1..=10_000).step_by(1000) {
+        append(&client, &(first..first + 1000).map(line).collect::<String>());
+    }
+    assert_eq!(id_of(&client, "copy", &fixed(9999)), 9999);
+    assert_eq!(id_of(&client, "new", &fixed(0)), 10_001);
+    broker.crash().unwrap();
+    broker.restart().unwrap();
+    assert_eq!(client.get("/schemas").ok().as_array().unwrap().len(), 10_002);
+    assert_eq!(client.get("/schemas/ids/9999/subjects").ok(), json!(["copy", "s9999"]));
+}
+
 #[test]
 fn unusable_records_are_skipped_and_their_ids_are_not_assigned() {
     let (_broker, client) = start_with_topic(&[]);
@@ -200,10 +270,8 @@ fn the_state_is_bounded_by_the_memory_budget() {
     // An eighth of the budget.
     let statuses = (1..=11).map(|n| register(&client, &format!("s{n}"), &large(n)).status);
     assert_eq!(statuses.collect::<Vec<_>>(), [vec![200; 10], vec![422]].concat());
-    let metrics = client.get("/metrics");
-    let gauge = "highwater_memory_pool_used_bytes{pool=\"schemas\"} ";
-    let used = metrics.text().lines().find_map(|line| line.strip_prefix(gauge)).unwrap();
-    assert!((2_000_000..4 << 20).contains(&used.parse::<usize>().unwrap()), "{used}");
+    let used = used_bytes(&client);
+    assert!((2_000_000..4 << 20).contains(&used), "{used}");
     broker.restart().unwrap();
     purge(&client, "/subjects/s1");
     id_of(&client, "s11", &large(11));
@@ -214,4 +282,15 @@ fn the_state_is_bounded_by_the_memory_budget() {
     }
     let unavailable = client.get("/subjects");
     assert!(unavailable.status == 503 && unavailable.text().contains("highwater.memory.bytes"));
+}
+
+#[test]
+fn a_schema_that_is_larger_than_the_cache_stays_parsed_beside_one_other() {
+    let (_broker, client) = start(&[("highwater.memory.bytes", "16MiB")]);
+    id_of(&client, "t-value", &avro(json!({ "type": "int", "note": "n".repeat(400_000) })));
+    let alone = used_bytes(&client);
+    id_of(&client, "t-key", &fixed(1));
+    assert!(used_bytes(&client) > alone);
+    id_of(&client, "other", &fixed(2));
+    assert!(used_bytes(&client) < alone / 2);
 }

@@ -27,6 +27,9 @@ pub(crate) struct State {
     reserved: BTreeMap<i32, Digest>,
     /// Reserved ids without a record, because another registry removed their schemas.
     unrecorded: BTreeSet<i32>,
+    /// Versions that a `CLEAR_SUBJECT` record removed without a tombstone. They would return if
+    /// compaction removed the `DELETE_SUBJECT` record that had soft-deleted them.
+    cleared: BTreeSet<(Arc<str>, i32)>,
     /// Our spelling of a key, and another that is in the topic. Both need a tombstone.
     key_spellings: BTreeSet<(Vec<u8>, Vec<u8>)>,
     max_id: i32,
@@ -139,6 +142,13 @@ impl State {
         self.unrecorded.iter().rev().map(record)
     }
 
+    pub(super) fn missing_tombstones(&self) -> impl Iterator<Item = Record> {
+        self.cleared.iter().map(|(subject, version)| Record::RemoveSchema {
+            subject: subject.to_string(),
+            version: *version,
+        })
+    }
+
     pub(super) fn other_spellings<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = &'a [u8]> {
         let following = self.key_spellings.range((key.to_vec(), Vec::new())..);
         following.take_while(move |(ours, _)| ours == key).map(|(_, other)| other.as_slice())
@@ -161,8 +171,14 @@ impl State {
     /// An id that is in use keeps its definition.
     pub(super) fn apply(&mut self, record: Record) {
         match record {
-            Record::Schema(version) => self.insert(version),
-            Record::RemoveSchema { subject, version } => self.remove(&subject, version),
+            Record::Schema(version) => {
+                self.forget_cleared(Arc::clone(&version.subject), version.version);
+                self.insert(version);
+            }
+            Record::RemoveSchema { subject, version } => {
+                self.remove(&subject, version);
+                self.forget_cleared(subject.into(), version);
+            }
             Record::Config { subject, config } => {
                 let size = |config: &Config| subject.len() + config_bytes(config);
                 self.bytes += config.as_ref().map_or(0, size);
@@ -180,12 +196,7 @@ impl State {
                 let deleted = versions.into_iter().flat_map(|it| it.range_mut(..=last));
                 deleted.for_each(|(_, version)| version.is_deleted = true);
             }
-            Record::ClearSubject { subject } => {
-                let cleared = self.versions_in(&subject).filter(|version| version.is_deleted);
-                for version in cleared.cloned().collect::<Vec<_>>() {
-                    self.remove(&version.subject, version.version);
-                }
-            }
+            Record::ClearSubject { subject } => self.clear(&subject),
             Record::ReserveId { id, digest } => {
                 self.unrecorded.remove(&id);
                 self.reserve(id, digest);
@@ -249,6 +260,22 @@ impl State {
         if self.reservation(old.id) != Some(old.definition.digest) {
             self.reserve(old.id, Some(old.definition.digest));
             self.unrecorded.insert(old.id);
+        }
+    }
+
+    fn clear(&mut self, scope: &str) {
+        let deleted = self.versions_in(scope).filter(|version| version.is_deleted);
+        for SchemaVersion { subject, version, .. } in deleted.cloned().collect::<Vec<_>>() {
+            self.remove(&subject, version);
+            self.bytes += ENTRY_BYTES + subject.len();
+            self.cleared.insert((subject, version));
+        }
+    }
+
+    fn forget_cleared(&mut self, subject: Arc<str>, version: i32) {
+        let bytes = ENTRY_BYTES + subject.len();
+        if self.cleared.remove(&(subject, version)) {
+            self.bytes -= bytes;
         }
     }
 

@@ -21,8 +21,8 @@ const CONFIGS: [(&str, &str); 3] =
 /// How long a write waits for earlier records to be synced or committed.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The most missing reservations that one write adds.
-const RESERVATIONS_MAX: usize = 10_000;
+/// The most missing reservations, and the most missing tombstones, that one write adds.
+const MISSING_MAX: usize = 10_000;
 
 impl Registry {
     /// Appends the records that `plan` derives from the whole topic, and returns its result once
@@ -96,7 +96,9 @@ impl Registry {
             ..NewRecord::default()
         };
         let mut encoded = Vec::new();
-        for record in state.missing_reservations().take(RESERVATIONS_MAX).chain(records) {
+        let reservations = state.missing_reservations().take(MISSING_MAX);
+        let tombstones = state.missing_tombstones().take(MISSING_MAX);
+        for record in reservations.chain(tombstones).chain(records) {
             let (key, value) = (record.key(), record.value());
             if value.is_none() {
                 encoded.extend(state.other_spellings(&key).map(|other| new(other, None)));
