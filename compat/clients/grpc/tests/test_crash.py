@@ -15,8 +15,9 @@ def test_a_stream_leaves_a_prefix_with_all_acknowledged_records(
     start: Callable[..., Broker],
 ) -> None:
     broker = start()
-    numbers = itertools.count()
-    requests = (ProduceRequest(topic="t", records=records(b"%d" % number)) for number in numbers)
+    # docs/grpc.md limits the unanswered requests only if they are smaller than 256 bytes.
+    values = (b"%0256d" % number for number in itertools.count())
+    requests = (ProduceRequest(topic="t", records=records(value)) for value in values)
     responses = broker.producer.ProduceStream(requests)
     assert [next(responses).results[0].offset for _ in range(500)] == list(range(500))
     broker.process.kill()
