@@ -5,7 +5,7 @@ use super::super::valid::*;
 
 pub(super) const ROWS: &[Setting] = settings! {
     "highwater.gateway.advertised.url": String = "", ANY, Low, read_only, supported
-        => "The URL under which clients reach the gateway through a proxy, such as https://example.com/kafka. The base_uri of a consumer instance starts with it. By default it is taken from the request.";
+        => "The URL under which clients reach the gateway through a proxy, such as https://example.com/kafka. The base_uri of a consumer instance and the links of REST v3 start with it, and its host is allowed. By default it is taken from the request.";
     "highwater.gateway.allowed.hosts": List = "", ANY, Medium, read_only, supported
         => "Host names, without a port, under which the gateway may be addressed, besides localhost, IP addresses and the hosts of advertised.listeners. If empty, other names are refused only on connections to a loopback address.";
     "highwater.gateway.allowed.origins": List = "", ANY, Medium, read_only, supported

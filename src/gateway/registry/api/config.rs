@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
-use axum::routing::get;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use utoipa::ToSchema;
@@ -40,7 +39,6 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Registry>> {
     OpenApiRouter::new()
         .routes(routes!(get_global_config, set_global_config, delete_global_config))
         .routes(routes!(get_subject_config, set_subject_config, delete_subject_config))
-        .route("/config/", get(get_global_config).put(set_global_config))
 }
 
 /// Get the global config

@@ -13,7 +13,7 @@ use axum::extract::Request;
 use axum::http::{HeaderValue, header};
 use axum::middleware::{Next, from_fn};
 use axum::response::Response;
-use axum::routing::{any, get};
+use axum::routing::any;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -43,12 +43,6 @@ pub(in crate::gateway) fn routes(registry: &Arc<Registry>) -> Routes {
         .routes(routes!(compatibility::check_against_version))
         .merge(config::routes())
         .merge(mode::routes())
-        // Confluent's server ignores a final slash, and many examples have these.
-        .route("/subjects/", get(subjects::list_subjects))
-        .route(
-            "/subjects/{subject}/versions/",
-            get(subjects::list_subject_versions).post(subjects::register_schema),
-        )
         .route("/contexts/{*path}", refuse("contexts"))
         .route("/subjects/{subject}/metadata", refuse("metadata"))
         .route("/subjects/{subject}/versions/{version}/tags", refuse("tags"))

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
-use axum::routing::get;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -45,7 +44,6 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Registry>> {
     OpenApiRouter::new()
         .routes(routes!(get_global_mode, set_global_mode, delete_global_mode))
         .routes(routes!(get_subject_mode, set_subject_mode, delete_subject_mode))
-        .route("/mode/", get(get_global_mode).put(set_global_mode))
 }
 
 /// Get the global mode
