@@ -1,5 +1,8 @@
 //! Turning the gateway on, its fixed routes, and stopping it.
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+
 use axum::body::Body;
 use serde_json::json;
 
@@ -89,5 +92,26 @@ fn a_final_slash_is_ignored() {
             assert_eq!(client.get(&format!("{path}/{query}")).ok(), expected, "{path}");
         }
         assert_eq!(client.get("/topics//").error(), (404, 404));
+    }
+}
+
+#[test]
+fn a_connection_stays_usable_after_a_response_that_precedes_the_request_body() {
+    let (_broker, client) = start(&[]);
+    let mut socket = TcpStream::connect(client.address).unwrap();
+    let mut lines = BufReader::new(socket.try_clone().unwrap()).lines().map(Result::unwrap);
+    for (path, status) in [
+        ("/nothing", "404"),
+        ("/brokers", "405"),
+        ("/consumers/g/instances/gone/offsets", "404"),
+        ("/v3/clusters/other/topics", "404"),
+        ("/topics/t", "415"),
+        ("/nothing", "404"),
+    ] {
+        let head = format!("POST {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n\r\n");
+        socket.write_all(head.as_bytes()).unwrap();
+        let line = lines.find(|line| line.contains("HTTP/1.1 ")).expect(path);
+        assert!(line.contains(&format!("HTTP/1.1 {status}")), "{path}: {line}");
+        socket.write_all(b"{}").unwrap();
     }
 }

@@ -9,7 +9,6 @@ use axum::http::{HeaderMap, header};
 use http_body_util::BodyExt as _;
 use serde::de::DeserializeOwned;
 
-use super::reply;
 use super::scope::Scope;
 use crate::broker::session::Session;
 use crate::env::{BytePermit, Pool};
@@ -144,7 +143,6 @@ async fn receive(
         None
     };
     if let Some(error) = refusal {
-        reply::discard(request, session.clock());
         return Err(error);
     }
     let (mut body, mut memory) =
@@ -152,8 +150,7 @@ async fn receive(
     let text = session.clock().timeout(BODY_TIMEOUT, collect(&mut body, &mut memory, bytes_max));
     let text =
         text.await.map_err(|_| ApiError::new(408, "the request body did not arrive in time"))?;
-    let text = text.inspect_err(|_| reply::discard(Request::new(body), session.clock()))?;
-    Ok((text, memory))
+    Ok((text?, memory))
 }
 
 async fn collect(

@@ -7,6 +7,7 @@ pub(super) mod extract;
 pub(super) mod links;
 pub(super) mod reply;
 pub(super) mod scope;
+mod unread;
 
 use std::net::IpAddr;
 use std::num::NonZeroUsize;

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
 use parking_lot::Mutex;
 
+use super::unread::drain_on_drop;
 use super::{Connection, Context, reply};
 use crate::broker::session::Session;
 use crate::env::BytePermit;
@@ -61,7 +62,9 @@ pub(in crate::gateway) async fn enter(
     let response = if is_grpc {
         next.run(request).await
     } else {
-        let response = context.sessions.clock().timeout(REQUEST_TIMEOUT, next.run(request)).await;
+        let clock = context.sessions.clock();
+        let request = drain_on_drop(request, clock);
+        let response = clock.timeout(REQUEST_TIMEOUT, next.run(request)).await;
         response.unwrap_or_else(|_| ApiError::new(504, "the request timed out").into_response())
     };
     // A throttled caller must not hold memory.

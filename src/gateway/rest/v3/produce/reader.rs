@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody as _};
-use axum::extract::Request;
 use bytes::{Buf as _, Bytes};
 use futures_util::FutureExt as _;
 use http_body_util::BodyExt as _;
@@ -12,7 +11,7 @@ use super::RECORDS_MAX;
 use super::splitter::Splitter;
 use crate::broker::session::Session;
 use crate::env::{BytePermit, Pool, Shutdown};
-use crate::gateway::http::{Context, reply};
+use crate::gateway::http::Context;
 use crate::gateway::service::error::ApiError;
 
 /// How long the client may take to send the next record completely.
@@ -74,11 +73,6 @@ impl RecordReader {
             round.end = Some(Err(error));
         }
         round
-    }
-
-    /// Drops the rest of the body, so that a client that is still sending sees the response.
-    pub(super) fn discard(self) {
-        reply::discard(Request::new(self.body), self.session.clock());
     }
 
     async fn fill(&mut self, round: &mut Round) -> Result<(), ApiError> {

@@ -36,16 +36,13 @@ pub(super) async fn respond(
     let mut round = reader.next_round().await;
     let content_type = [(header::CONTENT_TYPE, reply::JSON)];
     if let Some(end) = round.end.take_if(|_| round.texts.is_empty()) {
-        reader.discard();
         return Err(end.err().unwrap_or_else(|| ApiError::new(400, "the request body is empty")));
     }
     if round.end.is_some() {
         let (reports, _) = process(&producer, round).await;
-        reader.discard();
         return Ok((content_type, reports).into_response());
     }
     let Ok(slot) = shared.streams.clone().try_acquire_owned() else {
-        reader.discard();
         return Err(ApiError::new(429, format!("{STREAMS_MAX} produce streams are open")));
     };
     let (sender, mut receiver) = mpsc::channel(2);
@@ -56,7 +53,6 @@ pub(super) async fn respond(
             () = sender.closed() => {}
             () = run(&producer, &mut reader, round, &sender, &stopping) => {}
         }
-        reader.discard();
     }));
     let reports = futures_util::stream::poll_fn(move |cx| {
         let _slot = &slot;
