@@ -23,7 +23,7 @@ const DOCUMENTED_GATEWAY_ADDRESS: &str = "127.0.0.1:8082";
 const FREE_PORT: &str = "127.0.0.1:0";
 
 /// `cargo test` does not require these, so their examples are skipped if they are not installed.
-const OPTIONAL_TOOLS: [&str; 3] = ["kcat", "curl", "grpcurl"];
+const OPTIONAL_TOOLS: [&str; 4] = ["kcat", "curl", "grpcurl", "jq"];
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct Terminal {
