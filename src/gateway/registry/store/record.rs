@@ -176,10 +176,11 @@ impl Record {
                 Self::DeleteSubject { subject, version: value.map(|value| value.version) }
             }
             KeyType::ClearSubject if value.is_some() => Self::ClearSubject { subject },
-            KeyType::Noop if let Some(id) = key.reserved_id => {
-                Self::ReserveId { id, digest: value.map(reserved_digest).transpose()? }
-            }
-            KeyType::ClearSubject | KeyType::Noop => Self::Noop,
+            KeyType::ClearSubject => Self::Noop,
+            KeyType::Noop => match key.reserved_id {
+                Some(id) => Self::ReserveId { id, digest: value.map(reserved_digest).transpose()? },
+                None => Self::Noop,
+            },
         })
     }
 
