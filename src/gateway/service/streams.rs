@@ -1,10 +1,13 @@
-//! Limits the number of long-running operations, such as live tails and gRPC streams.
+//! Limits the number and the lifetime of long-running operations, such as live tails and gRPC
+//! streams.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::error::ApiError;
+use crate::broker::session::Session;
 use crate::config::Layers;
 
 /// The error code for an operation above the limit.
@@ -38,4 +41,12 @@ impl StreamLimit {
         })?;
         Ok(StreamPermit { _permit: permit })
     }
+}
+
+/// The monotonic time at which a stream that starts now must end, so that its client logs in again:
+/// after the shortest `connections.max.reauth.ms` of the listener's mechanisms, if there is one.
+pub(crate) fn login_expiry(session: &Session) -> Option<Duration> {
+    let listener = session.sasl_listener()?;
+    let lifetime = listener.mechanisms().filter_map(|it| listener.session_lifetime(it)).min()?;
+    session.clock().monotonic().checked_add(lifetime)
 }

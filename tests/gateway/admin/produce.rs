@@ -32,13 +32,14 @@ fn stored(api: &Api, field: &str) -> Value {
 struct OpenStream(BufReader<TcpStream>);
 
 impl OpenStream {
-    fn new(api: &Api) -> Self {
+    /// `extra` has complete header lines.
+    fn new(api: &Api, extra: &str) -> Self {
         let mut socket = TcpStream::connect(api.client.address).unwrap();
         socket.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
         let headers =
             "host: localhost\r\ncontent-type: application/json\r\ntransfer-encoding: chunked";
-        write!(socket, "POST {} HTTP/1.1\r\n{headers}\r\n\r\n", api.path("~/topics/t/records"))
-            .unwrap();
+        let path = api.path("~/topics/t/records");
+        write!(socket, "POST {path} HTTP/1.1\r\n{extra}{headers}\r\n\r\n").unwrap();
         Self(BufReader::new(socket))
     }
 
@@ -129,13 +130,28 @@ fn a_body_may_be_longer_than_the_limit_on_a_record() {
 #[test]
 fn reports_arrive_while_the_request_is_open() {
     let (broker, api) = start(&[]);
-    let (mut stream, record) = (OpenStream::new(&api), string("v").to_string());
+    let (mut stream, record) = (OpenStream::new(&api, ""), string("v").to_string());
     stream.send(&format!("{record}\n{}", &record[..12]));
     assert_eq!(stream.report()["offset"], 0);
     stream.send(&record[12..]);
     assert_eq!(stream.report()["offset"], 1);
     broker.stop().unwrap();
     assert_eq!(stream.report()["error_code"], 503);
+}
+
+#[test]
+fn a_stream_ends_when_the_login_must_be_renewed() {
+    let (broker, client) = crate::logins::start(&[("connections.max.reauth.ms", "30000")]);
+    let api = Api::new(client.basic("admin", "root"));
+    let login = format!("authorization: Basic {}\r\n", base64("admin:root"));
+    let (mut stream, record) = (OpenStream::new(&api, &login), string("v").to_string());
+    stream.send(&record);
+    assert_eq!(stream.report()["offset"], 0);
+    broker.advance_clock(Duration::from_secs(30));
+    stream.send(&record);
+    let report = stream.report();
+    assert!(report["message"].as_str().unwrap().contains("connections.max.reauth.ms"), "{report}");
+    assert_eq!(produce(&api, "t", record)[0]["offset"], 1);
 }
 
 #[test]

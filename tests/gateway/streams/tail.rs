@@ -97,6 +97,18 @@ fn the_last_event_id_resumes_after_any_event_without_gaps_or_duplicates() {
 }
 
 #[test]
+fn a_tail_ends_when_the_login_must_be_renewed_and_resumes_after_it() {
+    let (broker, client) = crate::logins::start(&[("connections.max.reauth.ms", "30000")]);
+    let login = format!("Authorization: Basic {}\r\n", base64("admin:root"));
+    let mut source = EventSource::open(&client, "t", "", &login);
+    broker.advance_clock(Duration::from_secs(30));
+    produce_values(&client.basic("admin", "root"), ["late"]);
+    assert_eq!(source.next(), None);
+    let headers = format!("{login}Last-Event-ID: {}\r\n", source.last_id);
+    assert_eq!(EventSource::open(&client, "t", "", &headers).values(1), json!(["late"]));
+}
+
+#[test]
 fn only_a_tail_of_the_whole_topic_gains_new_partitions() {
     let (_broker, client) = start(&[]);
     let [mut whole, mut chosen] =

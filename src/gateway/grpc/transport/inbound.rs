@@ -12,9 +12,9 @@ use http_body_util::BodyExt as _;
 use tonic::Status;
 
 use super::{Call, PREFIX_BYTES, UNCOUNTED_BYTES_MAX};
-use crate::broker::session::Session;
 use crate::env::{BytePermit, Pool};
 use crate::gateway::service::reserve;
+use crate::gateway::service::streams::login_expiry;
 
 /// The time allowed for the request of a unary call, and for a started message of a stream.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -107,13 +107,6 @@ async fn evicted(Call { session, context, .. }: &Call, buffer_bytes: usize) -> S
     Status::unavailable(
         "the stream is idle and its memory is needed (highwater.memory.bytes); open a new one",
     )
-}
-
-/// Applies the shortest `connections.max.reauth.ms` of the listener's mechanisms.
-fn login_expiry(session: &Session) -> Option<Duration> {
-    let listener = session.sasl_listener()?;
-    let lifetime = listener.mechanisms().filter_map(|it| listener.session_lifetime(it)).min()?;
-    session.clock().monotonic().checked_add(lifetime)
 }
 
 async fn login_expired(call: &Call, expires_at: Option<Duration>) -> Status {

@@ -25,7 +25,7 @@ use crate::gateway::rest::shown::{Presenter, SkippedOffsets, View};
 use crate::gateway::service::cursor::Cursor;
 use crate::gateway::service::error::ApiError;
 use crate::gateway::service::read::Start;
-use crate::gateway::service::streams::StreamPermit;
+use crate::gateway::service::streams::{StreamPermit, login_expiry};
 use crate::gateway::service::tail::{Event, Events, Origin, Tail};
 
 /// The longest silence. An idle tail also checks its rights this often.
@@ -98,6 +98,7 @@ pub(super) async fn tail_topic(
     let timeout = query.timeout.map_or(Duration::MAX, Duration::from_millis);
     let source = Source {
         deadline: session.clock().monotonic().saturating_add(timeout),
+        login_expires_at: login_expiry(&session),
         records_left: query.limit.unwrap_or(usize::MAX),
         stopping: browser.context.stopping.clone(),
         session,
@@ -120,14 +121,15 @@ struct Source {
     view: View,
     /// On the monotonic clock.
     deadline: Duration,
+    login_expires_at: Option<Duration>,
     records_left: usize,
     stopping: Shutdown,
     _permit: StreamPermit,
 }
 
 impl Source {
-    /// Returns the next chunk, and the source unless that is the last one. At shutdown there is no
-    /// final event, so that the client reconnects.
+    /// Returns the next chunk, and the source unless that is the last one. At shutdown and when
+    /// the login expires there is no final event, so that the client reconnects.
     async fn next(mut self) -> Option<(Bytes, Option<Self>)> {
         if self.stopping.is_requested() {
             return None;
@@ -138,7 +140,11 @@ impl Source {
             let end = event("end", &json!({ "reason": reason }), Some(self.tail.cursor()));
             return Some((end.into(), None));
         }
-        Some(match self.read(time_left.min(KEEP_ALIVE_INTERVAL)).await {
+        let read = self.read(time_left.min(KEEP_ALIVE_INTERVAL)).await;
+        if self.login_expires_at.is_some_and(|at| at <= self.session.clock().monotonic()) {
+            return None;
+        }
+        Some(match read {
             Ok(chunk) => (chunk, Some(self)),
             Err(error) => (event("failure", &error, None).into(), None),
         })

@@ -13,6 +13,7 @@ use crate::broker::session::Session;
 use crate::env::{BytePermit, Pool, Shutdown};
 use crate::gateway::http::Context;
 use crate::gateway::service::error::ApiError;
+use crate::gateway::service::streams::login_expiry;
 
 /// How long the client may take to send the next record completely.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(60);
@@ -23,6 +24,7 @@ const ROUND_BYTES: usize = 1024 * 1024;
 pub(super) struct RecordReader {
     session: Session,
     stopping: Shutdown,
+    login_expires_at: Option<Duration>,
     record_bytes_max: usize,
     body: Body,
     /// What has arrived, and has not been looked at.
@@ -49,6 +51,7 @@ impl RecordReader {
         Self {
             session: session.clone(),
             stopping: context.stopping.clone(),
+            login_expires_at: login_expiry(session),
             record_bytes_max: context.request_bytes_max,
             body,
             unread: Bytes::new(),
@@ -71,6 +74,11 @@ impl RecordReader {
         };
         if let Err(error) = filled {
             round.end = Some(Err(error));
+        }
+        let now = self.session.clock().monotonic();
+        if !round.texts.is_empty() && self.login_expires_at.is_some_and(|at| at <= now) {
+            let message = "the login has expired (connections.max.reauth.ms); send a new request";
+            return Round { end: Some(Err(ApiError::new(503, message))), ..Round::default() };
         }
         round
     }
