@@ -12,11 +12,12 @@ ARG BINARY=compiled
 
 FROM ${BUILD_IMAGE} AS compiled
 ARG PROFILE=release
+ARG FEATURES=default
 WORKDIR /src
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/src/target \
     cargo install --locked --path . --bin highwater --profile "$PROFILE" --root /built \
-        --config "profile.$PROFILE.debug=false" \
+        --no-default-features --features "$FEATURES" --config "profile.$PROFILE.debug=false" \
     && strip -o /highwater /built/bin/highwater
 
 FROM scratch AS prebuilt

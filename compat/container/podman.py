@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from harness.tools import BUILT, ROOT, highwater_binary
+from harness.tools import BUILT, ROOT, TARGET, highwater_binary
 
 HOME = BUILT / "image"
 RUN_ROOT = Path("/run/highwater-compat-image")
@@ -92,13 +92,23 @@ def build_base() -> None:
         podman("import", archive, BASE)
 
 
+def small_binary() -> Path:
+    if given := os.environ.get("HIGHWATER_SMALL_BIN"):
+        return Path(given).resolve()
+    run("cargo", "build", "--locked", "--profile", "small", "--bin", "highwater",
+        "--no-default-features", "--features", "cli",
+        "--manifest-path", ROOT / "Cargo.toml", timeout=3600)
+    return Path(TARGET, "small", "highwater")
+
+
 def build_images() -> None:
     with tempfile.TemporaryDirectory() as context:
         shutil.copytree(ROOT / "docker", Path(context, "docker"))
         for name in ["LICENSE", "NOTICE"]:
             shutil.copy(ROOT / name, context)
-        run("strip", "-o", Path(context, "highwater"), highwater_binary())
-        for options in [["-t", IMAGE, "-t", OLD_TAG], ["-t", MINIMAL, "--target", "minimal"]]:
+        for binary, options in [(highwater_binary(), ["-t", IMAGE, "-t", OLD_TAG]),
+                                (small_binary(), ["-t", MINIMAL, "--target", "minimal"])]:
+            run("strip", "-o", Path(context, "highwater"), binary)
             # The OCI format has no health check.
             run("podman", "build", "--format", "docker", "--isolation", "chroot", "--pull=never",
                 "--build-arg", f"BASE_IMAGE={BASE}", "--build-arg", "BINARY=prebuilt",
