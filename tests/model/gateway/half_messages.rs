@@ -3,8 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use kafka_protocol::ResponseError;
 use serde_json::{Value, json};
 
@@ -100,14 +98,7 @@ fn unless_ended(world: &mut World, client: usize, reply: Reply<Value>) -> Option
 
 pub fn audit(world: &mut World) -> Option<()> {
     world.request("the committed half messages are visible", |world| {
-        let request = format!("GET /topics/{TOPIC}/partitions/0/records?offset=0&timeout=0");
-        let read = world.node.http(&request, None)?;
-        let mut visible = BTreeSet::new();
-        for record in read.as_array().unwrap() {
-            let text = STANDARD.decode(record["value"].as_str().unwrap()).unwrap();
-            let value: i64 = serde_json::from_slice(&text).unwrap();
-            assert!(visible.insert(value), "half message {value} is there twice");
-        }
+        let visible = read_committed(world)?;
         let ledger = &world.ledger.gateway.half_messages;
         let mut is_complete = true;
         for it in ledger.transactions.values() {
@@ -122,6 +113,19 @@ pub fn audit(world: &mut World) -> Option<()> {
         let not_yet = Failure::Error(ResponseError::CoordinatorLoadInProgress);
         if is_complete || ledger.open != [None; 2] { Ok(()) } else { Err(not_yet) }
     })
+}
+
+fn read_committed(world: &mut World) -> Reply<BTreeSet<i64>> {
+    let (mut visible, mut query) = (BTreeSet::new(), String::new());
+    loop {
+        let page = world.node.http(&format!("GET /api/v1/topics/{TOPIC}/search{query}"), None)?;
+        for record in page["records"].as_array().unwrap() {
+            let value = record["value"]["data"].to_string().trim_matches('"').parse().unwrap();
+            assert!(visible.insert(value), "half message {value} is there twice");
+        }
+        let Some(cursor) = page["cursor"].as_str() else { return Ok(visible) };
+        query = format!("?cursor={cursor}");
+    }
 }
 
 impl HalfMessages {
