@@ -19,7 +19,7 @@ use std::sync::Arc;
 use crate::gateway::service::consumer::Consumers;
 use crate::gateway::service::transactions::Transactions;
 
-/// Implements every service. rustc proves `Session: Send` anew for each type with `async_trait`
+/// Implements every service. rustc proves `Session: Send` again for each type with `async_trait`
 /// methods, which takes seconds. For the same reason, streams are opened in plain functions.
 #[derive(Clone)]
 pub(super) struct Services {
