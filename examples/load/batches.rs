@@ -206,8 +206,8 @@ pub(crate) fn produce_as(
     frame(api, &body)
 }
 
-/// Locates the batch in a single-partition request. Only the tagged fields of the partition, the
-/// topic and the request follow it.
+/// Locates the last batch of a request. Only the tagged fields of the partition, the topic and the
+/// request follow it.
 pub(crate) fn batch_in(request: &[u8], batch: &Batch) -> std::ops::Range<usize> {
     let end = request.len() - 3;
     end - batch.bytes.len()..end

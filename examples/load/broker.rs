@@ -163,6 +163,13 @@ impl Target {
         pages.unwrap_or(0) as f64 / 256.0
     }
 
+    /// Bytes that it has read from files with system calls, including `sendfile`; `None` if its
+    /// process is not known or the kernel does not count them.
+    pub(crate) fn bytes_read(&self) -> Option<u64> {
+        let counters = fs::read_to_string(format!("/proc/{}/io", self.pid?)).ok()?;
+        counters.lines().find_map(|line| line.strip_prefix("rchar: ")?.parse().ok())
+    }
+
     /// Open file descriptors; zero if its process is not known.
     pub(crate) fn descriptors(&self) -> usize {
         let list = |pid| fs::read_dir(format!("/proc/{pid}/fd")).ok();

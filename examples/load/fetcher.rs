@@ -50,6 +50,11 @@ impl Fetcher {
         self
     }
 
+    /// Continues from offset 0 of every partition.
+    pub(crate) fn rewind(&mut self) {
+        self.next.fill(0);
+    }
+
     /// Fetches all partitions once. Calls `batch` with the stamp and the record count of each
     /// batch.
     pub(crate) fn poll(&mut self, mut batch: impl FnMut(u64, u64)) -> io::Result<()> {

@@ -8,11 +8,15 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::batches::value;
 use crate::report::Report;
 
 const SYNCS: usize = 1_000;
 const ROUND_TRIPS: usize = 20_000;
 const MESSAGE_BYTES: usize = 128;
+const SEQUENTIAL_WRITE_BYTES: usize = 1 << 20;
+const SEQUENTIAL_WRITES_PER_SYNC: usize = 8;
+const SEQUENTIAL_BYTES_MAX: usize = 2 << 30;
 
 pub(crate) fn measure(directory: Option<&Path>) -> io::Result<Report> {
     Ok(Report::default()
@@ -22,10 +26,7 @@ pub(crate) fn measure(directory: Option<&Path>) -> io::Result<Report> {
 
 /// Measures `fdatasync` on a file that grows by 4 KiB before each call.
 pub(crate) fn syncs(directory: Option<&Path>) -> io::Result<Vec<Duration>> {
-    let mut file: File = match directory {
-        Some(directory) => tempfile::tempfile_in(directory)?,
-        None => tempfile::tempfile()?,
-    };
+    let mut file = temporary_file(directory)?;
     let page = [7; 4096];
     let sync = |_| {
         file.write_all(&page)?;
@@ -34,6 +35,25 @@ pub(crate) fn syncs(directory: Option<&Path>) -> io::Result<Vec<Duration>> {
         Ok(started.elapsed())
     };
     (0..SYNCS).map(sync).collect()
+}
+
+/// Returns the bytes per second that one thread appends to a file, with an `fdatasync` every 8 MiB.
+pub(crate) fn synced_write_rate(directory: Option<&Path>, time: Duration) -> io::Result<f64> {
+    let mut file = temporary_file(directory)?;
+    let block = value(SEQUENTIAL_WRITE_BYTES, 0);
+    let (started, mut bytes) = (Instant::now(), 0);
+    while bytes == 0 || (started.elapsed() < time && bytes < SEQUENTIAL_BYTES_MAX) {
+        for _ in 0..SEQUENTIAL_WRITES_PER_SYNC {
+            file.write_all(&block)?;
+            bytes += block.len();
+        }
+        file.sync_data()?;
+    }
+    Ok(bytes as f64 / started.elapsed().as_secs_f64())
+}
+
+fn temporary_file(directory: Option<&Path>) -> io::Result<File> {
+    directory.map_or_else(tempfile::tempfile, tempfile::tempfile_in)
 }
 
 /// Measures loopback round trips between two blocking threads, a lower bound for any broker.

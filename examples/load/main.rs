@@ -33,6 +33,7 @@ mod open_loop;
 mod partitions;
 mod raw;
 mod reading;
+mod repeated;
 mod report;
 mod single;
 mod start;
@@ -116,6 +117,10 @@ enum Case {
     Idle(connections::Load),
     /// Many partitions: create, fill, stop, start, kill, start.
     Partitions(partitions::Load),
+    /// Many partitions: create them and write the first record to each, without restarts.
+    NewPartitions(partitions::Load),
+    /// An exact number of identical Produce and Fetch requests, one at a time.
+    Repeated(repeated::Load),
     /// Time until the member of a new group receives its first record.
     FirstRecords,
     /// Startup time, and memory and CPU time when idle.
@@ -177,6 +182,8 @@ fn run(options: &Options) -> io::Result<Report> {
         Case::Tail(load) => load.run(&target, seconds),
         Case::Client(load) => load.run(&target, seconds),
         Case::Idle(load) => load.run(&target, seconds),
+        Case::NewPartitions(load) => load.create_and_write(&target),
+        Case::Repeated(load) => load.run(&target),
         Case::FirstRecords => first_records::first_records(&target),
         Case::Warm => raw::warm(&target, seconds),
         Case::Commits => groups::commits(&target, seconds as u64),

@@ -6,26 +6,35 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::batches::{Batch, Codec, batch_in, produce_request, seal};
-use crate::broker::{Meter, Target};
+use crate::batches::{Batch, Codec, ProducerFields, batch_in, produce_request, seal};
+use crate::broker::{Meter, Target, Usage};
 use crate::fetcher::Fetcher;
 use crate::report::Report;
 use crate::wire::{Connection, accept};
 
-const PARTITIONS: i32 = 6;
 const WARM: Duration = Duration::from_secs(2);
 /// Time allowed after the last burst for reading all records.
 const READ_WITHIN: Duration = Duration::from_secs(60);
 
 #[derive(clap::Args)]
 pub(crate) struct Load {
-    /// Records per second, sent as one batch each millisecond, round-robin over the partitions on
-    /// one connection.
+    /// Records per second, sent as one request each millisecond, round-robin over the partitions
+    /// on one connection.
     #[arg(long, default_value_t = 20_000)]
     rate: u64,
     /// Bytes of a value.
     #[arg(long, default_value_t = 100)]
     size: usize,
+    #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(i32).range(1..))]
+    partitions: i32,
+    /// Partitions that each request divides its records among.
+    #[arg(long, default_value_t = 1, requires = "no_consumer")]
+    #[arg(value_parser = clap::value_parser!(i32).range(1..))]
+    per_request: i32,
+    /// Measure only acknowledgements. The consumer has no fetch session, so with many partitions
+    /// its requests would dominate the load.
+    #[arg(long)]
+    no_consumer: bool,
 }
 
 /// When bursts are due.
@@ -45,15 +54,16 @@ impl Schedule {
 
 impl Load {
     pub(crate) fn run(&self, target: &Target, seconds: f64) -> io::Result<Report> {
+        if self.partitions % self.per_request != 0 {
+            return Err(io::Error::other("--partitions must be a multiple of --per-request"));
+        }
+        let per_request = u64::from(self.per_request.unsigned_abs());
+        let records = (self.rate / 1000 / per_request).max(1) as usize;
+        let batch = Batch::new(&ProducerFields::NON_IDEMPOTENT, records, self.size, Codec::None)?;
+        let in_request = batch.records * per_request;
         let mut control = Connection::open(&target.address)?;
-        control.create_topic(&target.topic, PARTITIONS)?;
-        let records = (self.rate / 1000).max(1) as usize;
-        let batch = Batch::new(
-            &crate::batches::ProducerFields::NON_IDEMPOTENT,
-            records,
-            self.size,
-            Codec::None,
-        )?;
+        control.create_topic(&target.topic, self.partitions)?;
+        let initial_requests = self.write_first_records(&mut control, &target.topic, &batch)?;
         let counted = WARM.min(Duration::from_secs_f64(seconds)).as_millis() as u64;
         let schedule = Schedule {
             started: Instant::now() + Duration::from_millis(50),
@@ -61,32 +71,63 @@ impl Load {
             counted,
         };
         let (acks, ends, usage) = self.play(target, &batch, schedule)?;
+        let acknowledged = (initial_requests + schedule.bursts) * in_request;
+        control.check_stored(&target.topic, self.partitions, acknowledged)?;
         control.delete_topic(&target.topic)?;
-        if ends.len() != acks.len() {
-            let text = format!("{} batches acknowledged, {} read", acks.len(), ends.len());
-            return Err(io::Error::other(text));
+        let sent = acks.len() as f64 * in_request as f64;
+        let mut report = Report::default();
+        if let Some(ends) = ends {
+            if ends.len() != acks.len() {
+                let text = format!("{} batches acknowledged, {} read", acks.len(), ends.len());
+                return Err(io::Error::other(text));
+            }
+            report = report.percentiles("end_to_end_", ends);
         }
-        let sent = (acks.len() * records) as f64;
-        Ok(Report::default()
+        Ok(report
             .percentiles("ack_", acks)
-            .percentiles("end_to_end_", ends)
             .with("broker_us_per_record", usage.broker.as_secs_f64() * 1e6 / sent)
             .with("broker_cores", usage.broker_cores())
             .with("client_cores", usage.client_cores()))
     }
 
-    /// Returns acknowledgement latencies, end-to-end latencies, and the CPU usage of the measured
-    /// bursts.
+    /// Writes to every partition once, because creating many logs can outlast the warm-up. Skipped
+    /// with a consumer, which expects only bursts. Returns the number of requests.
+    fn write_first_records(
+        &self,
+        connection: &mut Connection,
+        topic: &str,
+        batch: &Batch,
+    ) -> io::Result<u64> {
+        if !self.no_consumer {
+            return Ok(0);
+        }
+        let requests = self.requests(topic, batch);
+        for request in &requests {
+            connection.send(request)?;
+            accept(connection.receive()?)?;
+        }
+        Ok(requests.len() as u64)
+    }
+
+    fn requests(&self, topic: &str, batch: &Batch) -> Vec<Vec<u8>> {
+        let partitions: Vec<i32> = (0..self.partitions).collect();
+        let together = partitions.chunks(self.per_request as usize);
+        together.map(|together| produce_request(topic, together, batch)).collect()
+    }
+
+    /// Returns acknowledgement latencies, end-to-end latencies if there is a consumer, and the CPU
+    /// usage of the measured bursts.
     fn play(
         &self,
         target: &Target,
         batch: &Batch,
         schedule: Schedule,
-    ) -> io::Result<(Vec<Duration>, Vec<Duration>, crate::broker::Usage)> {
+    ) -> io::Result<(Vec<Duration>, Option<Vec<Duration>>, Usage)> {
         let mut sender = Connection::open(&target.address)?;
         let receiver = sender.try_clone()?;
-        let fetcher = Fetcher::open(&target.address, &target.topic, PARTITIONS)?;
-        let fetcher = fetcher.with_stamp_at(batch.value_at);
+        let open = || Fetcher::open(&target.address, &target.topic, self.partitions);
+        let fetcher = (!self.no_consumer).then(open).transpose()?;
+        let requests = self.requests(&target.topic, batch);
         let failed = AtomicBool::new(false);
         let records = schedule.bursts * batch.records;
         let note = |result: io::Result<Vec<Duration>>| {
@@ -95,36 +136,38 @@ impl Load {
         };
         thread::scope(|scope| {
             let send = scope.spawn(|| {
-                let sent = send_bursts(&mut sender, &target.topic, batch, schedule, &failed);
+                let sent = send_bursts(&mut sender, requests, batch, schedule, &failed);
                 note(sent.map(|()| Vec::new()))
             });
             let take = scope.spawn(|| note(receive_responses(receiver, schedule, &failed)));
-            let read = scope.spawn(|| note(read_stamps(fetcher, records, schedule, &failed)));
+            let read = fetcher.map(|fetcher| {
+                let fetcher = fetcher.with_stamp_at(batch.value_at);
+                scope.spawn(|| note(read_stamps(fetcher, records, schedule, &failed)))
+            });
             sleep_until(schedule.due(schedule.counted));
             let meter = Meter::start(target);
             sleep_until(schedule.due(schedule.bursts));
             let usage = meter.stop();
             send.join().expect("the sender does not panic")?;
             let acks = take.join().expect("the receiver does not panic")?;
-            let ends = read.join().expect("the reader does not panic")?;
-            Ok((acks, ends, usage))
+            let ends = read.map(|read| read.join().expect("the reader does not panic"));
+            Ok((acks, ends.transpose()?, usage))
         })
     }
 }
 
-/// The value of the first record of each burst is the number of the burst.
+/// The first value in the last batch of each burst is the number of the burst.
 fn send_bursts(
     sender: &mut Connection,
-    topic: &str,
+    mut requests: Vec<Vec<u8>>,
     batch: &Batch,
     schedule: Schedule,
     failed: &AtomicBool,
 ) -> io::Result<()> {
     precise_sleep();
-    let mut requests: Vec<_> =
-        (0..PARTITIONS).map(|p| produce_request(topic, &[p], batch)).collect();
     for burst in 0..schedule.bursts {
-        let request = &mut requests[(burst % PARTITIONS as u64) as usize];
+        let turn = burst as usize % requests.len();
+        let request = &mut requests[turn];
         let place = batch_in(request, batch);
         let bytes = &mut request[place];
         bytes[batch.value_at..batch.value_at + 8].copy_from_slice(&burst.to_be_bytes());

@@ -25,23 +25,8 @@ impl Load {
     /// Creates the partitions, writes a record to each, then restarts after a clean shutdown and
     /// after a kill.
     pub(crate) fn run(&self, target: &mut Target) -> io::Result<Report> {
-        let each = self.partitions / TOPICS;
-        let topics: Vec<String> = (0..TOPICS).map(|n| format!("{}-{n}", target.topic)).collect();
-        let mut connection = Connection::open(&target.address)?;
-        let started = Instant::now();
-        for topic in &topics {
-            connection.create_topic(topic, each)?;
-        }
-        let mut report = Report::default()
-            .with("create_s", started.elapsed().as_secs_f64())
-            .with("created_memory_mib", target.memory_mib());
-        let started = Instant::now();
-        write_each(&mut connection, &topics, each)?;
-        report = report
-            .with("first_records_s", started.elapsed().as_secs_f64())
-            .with("memory_mib", target.memory_mib())
-            .with("descriptors", target.descriptors() as f64);
-        drop(connection);
+        let (topics, each) = self.topics(target);
+        let mut report = self.create_and_write(target)?;
         for (name, stop) in [("clean", Stop::Clean), ("killed", Stop::Kill)] {
             let stopped = target.stop(stop)?;
             let again = start_again(target, &topics, each)?;
@@ -52,6 +37,35 @@ impl Load {
                 .with(format!("{name}_each_asked_s"), again.all_offsets.as_secs_f64());
         }
         Ok(report)
+    }
+
+    /// Creates the partitions and writes a record to each, with one request per topic.
+    pub(crate) fn create_and_write(&self, target: &Target) -> io::Result<Report> {
+        let (topics, each) = self.topics(target);
+        let mut connection = Connection::open(&target.address)?;
+        let started = Instant::now();
+        for topic in &topics {
+            connection.create_topic(topic, each)?;
+        }
+        let report = Report::default()
+            .with("create_s", started.elapsed().as_secs_f64())
+            .with("created_memory_mib", target.memory_mib());
+        let started = Instant::now();
+        write_each(&mut connection, &topics, each)?;
+        let report = report
+            .with("first_records_s", started.elapsed().as_secs_f64())
+            .with("memory_mib", target.memory_mib())
+            .with("descriptors", target.descriptors() as f64);
+        for topic in &topics {
+            connection.check_stored(topic, each, each.unsigned_abs().into())?;
+        }
+        Ok(report)
+    }
+
+    /// Returns the topic names and the number of partitions of each.
+    fn topics(&self, target: &Target) -> (Vec<String>, i32) {
+        let names = (0..TOPICS).map(|n| format!("{}-{n}", target.topic));
+        (names.collect(), self.partitions / TOPICS)
     }
 }
 

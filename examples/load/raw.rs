@@ -9,6 +9,7 @@ use crate::bare::{self, Traffic};
 use crate::batches::{Batch, Codec, produce_request};
 use crate::broker::{Meter, Target, Usage};
 use crate::fetcher::read_all;
+use crate::machine::synced_write_rate;
 use crate::report::Report;
 use crate::wire::{Connection, accept};
 
@@ -39,6 +40,9 @@ pub(crate) struct Load {
     /// Also send the same requests to a baseline server that only receives and writes them.
     #[arg(long)]
     pub(crate) beside_bare: bool,
+    /// Also measure the disk's synced sequential write rate.
+    #[arg(long)]
+    pub(crate) beside_disk: bool,
 }
 
 pub(crate) struct Written {
@@ -57,16 +61,21 @@ impl Load {
         seconds: f64,
         directory: Option<&Path>,
     ) -> io::Result<Report> {
-        let report = self.run_on(target, seconds)?;
-        if !self.beside_bare {
-            return Ok(report);
+        let half = Duration::from_secs_f64(seconds / 2.0);
+        // Before the load, because deleting its topic keeps the disk busy.
+        let disk = self.beside_disk.then(|| synced_write_rate(directory, half)).transpose()?;
+        let mut report = self.run_on(target, seconds)?;
+        if let Some(bytes_per_s) = disk {
+            report.add("disk_mb_per_s", bytes_per_s / 1e6);
         }
-        let bare = self.bare(&target.topic, Duration::from_secs_f64(seconds / 2.0), directory)?;
-        Ok(report.with("bare_us_per_record", bare.as_secs_f64() * 1e6))
+        if self.beside_bare {
+            report.add("bare_us_per_record", self.bare(&target.topic, half, directory)?);
+        }
+        Ok(report)
     }
 
-    /// Returns the baseline server's CPU time per record.
-    fn bare(&self, topic: &str, time: Duration, directory: Option<&Path>) -> io::Result<Duration> {
+    /// Returns the baseline server's CPU time per record in microseconds.
+    fn bare(&self, topic: &str, time: Duration, directory: Option<&Path>) -> io::Result<f64> {
         let batch = Batch::of_bytes(self.batch_bytes, self.size, self.codec)?;
         let requests = self.requests(topic, &batch);
         let traffic = Traffic {
@@ -78,7 +87,7 @@ impl Load {
             self.repeat_all(address, &requests, BYTES_MAX, &batch, Instant::now() + time)
         })?;
         let records = requests * self.records_in_request(&batch);
-        Ok(cpu.div_f64(records as f64))
+        Ok(cpu.as_secs_f64() * 1e6 / records as f64)
     }
 
     fn run_on(&self, target: &Target, seconds: f64) -> io::Result<Report> {
@@ -93,6 +102,7 @@ impl Load {
         Ok(Report::default()
             .with("records_per_s", records / seconds)
             .with("mb_per_s", records * self.size as f64 / 1e6 / seconds)
+            .with("log_mb_per_s", gigabytes * 1e3 * records / written.stored as f64 / seconds)
             .with("broker_us_per_record", usage.broker.as_secs_f64() * 1e6 / records)
             .with(
                 "broker_us_per_request",
@@ -213,6 +223,7 @@ pub(crate) fn warm(target: &Target, seconds: f64) -> io::Result<Report> {
         in_flight: 5,
         codec: Codec::None,
         beside_bare: false,
+        beside_disk: false,
     };
     let kinds = [
         Load { size: 1024, batch_bytes: 64 << 10, codec: Codec::Lz4, ..plain },

@@ -43,10 +43,12 @@ impl CatchUp {
             in_flight: 5,
             codec: Codec::None,
             beside_bare: false,
+            beside_disk: false,
         };
         let written = load.write(target, WRITE_WITHIN, self.mib << 20)?;
         let mut report = Report::default();
         for readers in &self.readers {
+            let read_before = target.bytes_read();
             let meter = Meter::start(target);
             let read = read_all(target, PARTITIONS, *readers, written.stored, READ_WITHIN)?;
             let usage = meter.stop();
@@ -60,6 +62,10 @@ impl CatchUp {
                     format!("readers{readers}_gb_per_s"),
                     gigabytes / usage.elapsed.as_secs_f64(),
                 );
+            if let Some((before, after)) = read_before.zip(target.bytes_read()) {
+                let ratio = (after - before) as f64 / 1e9 / gigabytes;
+                report.add(format!("readers{readers}_read_per_sent"), ratio);
+            }
         }
         Connection::open(&target.address)?.delete_topic(&target.topic)?;
         Ok(report.with("memory_mib", target.memory_mib()))

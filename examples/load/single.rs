@@ -36,11 +36,7 @@ impl Load {
         let times = round_trips(target, self.size, Duration::from_secs_f64(seconds))?;
         let usage = meter.stop();
         let requests = times.len() + WARM_UP_REQUESTS;
-        let stored = connection.records_in(&target.topic, 1)?;
-        if stored != requests as u64 {
-            let text = format!("{requests} records acknowledged, {stored} stored");
-            return Err(io::Error::other(text));
-        }
+        connection.check_stored(&target.topic, 1, requests as u64)?;
         connection.delete_topic(&target.topic)?;
         let each = usage.broker.as_secs_f64() * 1e6 / requests as f64;
         let mut report = Report::default().with("broker_us_per_request", each);

@@ -104,6 +104,20 @@ impl Connection {
         }
     }
 
+    /// Fails unless the topic holds exactly the `acknowledged` number of records.
+    pub(crate) fn check_stored(
+        &mut self,
+        topic: &str,
+        partitions: i32,
+        acknowledged: u64,
+    ) -> io::Result<()> {
+        let stored = self.records_in(topic, partitions)?;
+        if stored == acknowledged {
+            return Ok(());
+        }
+        Err(io::Error::other(format!("{acknowledged} records acknowledged, {stored} stored")))
+    }
+
     /// Returns the sum of the log end offsets of the topic's partitions.
     pub(crate) fn records_in(&mut self, topic: &str, partitions: i32) -> io::Result<u64> {
         let latest = |p| ListOffsetsPartition::default().with_partition_index(p).with_timestamp(-1);
