@@ -1,13 +1,15 @@
 """The brokers that are measured: how each is started, with the same durability, and held while the other has its turn."""
 
+import functools
 import json
 import os
 import signal
 import subprocess
 import time
 
-from harness.tools import ROOT, TARGET, free_port, highwater_binary, kafka_libraries, run
+from harness.tools import BUILT, ROOT, TARGET, free_port, highwater_binary, kafka_libraries, run
 
+KFAKE_SOURCE = ROOT / "benches" / "kfake"
 START_SECONDS = 180
 LOAD_SECONDS = 900
 # After 10 s a JVM on a slow machine still took five times the CPU time that it takes later.
@@ -43,6 +45,7 @@ class Load:
         return json.loads(ended.stdout)
 
 
+@functools.cache
 def load_binary():
     """Of the same kind as the broker's binary: built unless BENCH_LOAD names one."""
     given = os.environ.get("BENCH_LOAD")
@@ -51,9 +54,24 @@ def load_binary():
     return Load(given or TARGET / "release" / "examples" / "load")
 
 
+def pairings_of(durabilities, names, work):
+    """The brokers of each pairing. Pairings that need the same broker with the same settings share it."""
+    brokers, pairings = {}, {}
+    for pairing in durabilities:
+        for place, name in enumerate(names):
+            default = "fsync" if name.startswith("highwater") else "os"
+            durability = default if pairing == "defaults" else pairing
+            if (place, durability) not in brokers:
+                brokers[place, durability] = broker_of(name, durability, work / f"{durability}-{place}")
+            pairings.setdefault(pairing, []).append(brokers[place, durability])
+    return pairings
+
+
 def broker_of(name, durability, work):
-    """`name` is kafka, highwater, or highwater=BINARY."""
+    """`name` is kafka, kfake, highwater, or highwater=BINARY."""
     kind, _, binary = name.partition("=")
+    if kind == "kfake":
+        return Kfake(durability, work)
     return Kafka(durability, work) if kind == "kafka" else Highwater(durability, work, binary)
 
 
@@ -61,6 +79,7 @@ class Broker:
     """A broker on a directory; `work` gets a new one each time that it is made new."""
 
     warm_seconds = 0.5
+    is_reused = True  # one process serves all cases that need no new broker
     to_be_held = ()  # more arguments for one that is stopped by SIGSTOP while the other is measured
 
     def __init__(self, durability, work):
@@ -78,9 +97,9 @@ class Broker:
         self.address = f"127.0.0.1:{self.port}"
         return {}
 
-    def start(self, load):
+    def start(self, load, launcher=()):
         log = open(self.place / "log", "ab")
-        self.process = subprocess.Popen([*self.command(), *self.to_be_held], stdout=log, stderr=log, cwd=self.place,
+        self.process = subprocess.Popen([*launcher, *self.command(), *self.to_be_held], stdout=log, stderr=log, cwd=self.place,
                                         env=self.environment())
         limit = time.monotonic() + START_SECONDS
         while not self.answers(load):
@@ -177,3 +196,25 @@ class Kafka(Broker):
     def version(self):
         jar = next(self.libraries.glob("kafka-clients-*.jar"))
         return f"Apache Kafka {jar.stem.removeprefix('kafka-clients-')}"
+
+
+class Kfake(Broker):
+    """The broker that franz-go provides for tests, with its logs in files."""
+
+    name = "kfake"
+    # The heap that it keeps after a case would shrink the page cache for the other brokers.
+    is_reused = False
+
+    def command(self):
+        sync = ["-sync"] if self.durability == "fsync" else []
+        return [str(kfake_binary()), "-port", str(self.port), "-data-dir", str(self.place / "data"), *sync]
+
+    def version(self):
+        words = (KFAKE_SOURCE / "go.mod").read_text().split()
+        return f"kfake {words[words.index('github.com/twmb/franz-go/pkg/kfake') + 1]}"
+
+
+@functools.cache
+def kfake_binary():
+    run(["go", "build", "-o", BUILT / "kfake", "."], cwd=KFAKE_SOURCE, timeout=600)
+    return BUILT / "kfake"

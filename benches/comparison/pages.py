@@ -8,27 +8,19 @@ import platform
 import re
 import subprocess
 from pathlib import Path
-from statistics import median
 from string import Template
 
 from harness.tools import ROOT
 
 from .plot import plot
-from .results import LOUD_CORES, number
+from .results import LOUD_CORES
+from .tables import page_tables, readme_tables
 
 DOCS = ROOT / "docs"
 FIGURES = ROOT / "benches" / "results.json"
 TEMPLATE = Path(__file__).parent / "benchmarks.md.in"
 README = ROOT / "README.md"
 README_BLOCK = re.compile(r"(?<=<!-- benches/compare begins -->\n).*?(?=<!-- benches/compare ends -->)", re.S)
-# Case, figure and title of each row of the table in README.md.
-SHOWN = (("raw-1024B-p6-c8", "records_per_s", "Produce throughput, 1 KiB records, 6 partitions (records/s)"),
-         ("raw-1024B-p6-c8", "broker_us_per_record", "Broker CPU for that load (µs/record)"),
-         ("single", "p99_ms", "Produce latency of a single record, p99 (ms)"),
-         ("partitions", "first_records_s", "First write to each of 10,000 new partitions (s)"),
-         ("start", "answer_ms", "Startup on an empty directory (ms)"),
-         ("start", "memory_mib", "Memory when idle (MiB)"))
-BARE = "bare_us_per_record"
 # Commit and figure. The template has newer measurements of these; remove both when the case is measured again.
 SUPERSEDED = {("d5ea003", "clean_each_asked_s"), ("d5ea003", "killed_each_asked_s")}
 
@@ -38,50 +30,16 @@ def write_pages(results):
     FIGURES.write_text(json.dumps(results.document(), indent=1) + "\n")
     (DOCS / "benchmarks.svg").write_text(plot(rows))
     (DOCS / "benchmarks.md").write_text(page(results, rows))
-    README.write_text(README_BLOCK.sub(lambda _: readme_table(results, rows), README.read_text()))
+    README.write_text(README_BLOCK.sub(lambda _: readme_tables(results, rows), README.read_text()))
 
 
 def page(results, rows):
     ours, theirs = [*results.names, "-"][:2]
     current = [row for row in rows if (results.runs[row.case, row.durability].commit, row.bar.figure) not in SUPERSEDED]
-    tables = {durability: comparison_table(results, [row for row in current if row.durability == durability and row.bar.figure != BARE])
-              for durability in ("os", "fsync")}
     return Template(TEMPLATE.read_text()).substitute(
-        tables, ours=results.versions[ours].capitalize(), theirs=results.versions.get(theirs, "-"),
-        rounds=min(len(of) for runs in results.runs.values() for of in runs.brokers.values()),
-        machine=" ".join(machine_lines(results)), noisy_cores=f"{LOUD_CORES:g}", cases=command_table(results, rows),
+        page_tables(results, current), ours=results.versions[ours].capitalize(), theirs=results.versions.get(theirs, "-"),
+        machine=" ".join(machine_lines(results)), noisy_cores=f"{LOUD_CORES:g}",
         failures="".join(f"\nFailed: {failure}\n" for failure in results.failures))
-
-
-def comparison_table(results, rows):
-    lines, last = [], None
-    for row in rows:
-        # A case is named once.
-        title, last = ("" if row.case == last else row.case.title + " †" * row.loud), row.case
-        lines.append([title, *row.cells()[2:6]])
-    return markdown(["Workload", "Metric", *broker_names(results), "Ratio (range)"], lines)
-
-
-def command_table(results, rows):
-    bare = {(row.case, row.durability): number(median(row.ours)) for row in rows if row.bar.figure == BARE and row.ours}
-    return markdown(["Case", "Durability", "Arguments", "Bare server CPU, µs/record"],
-                    [[case.name, durability, f"`{' '.join(map(str, case.load))}`", bare.get((case, durability), "")]
-                     for case, durability, _ in results.ordered()])
-
-
-def broker_names(results):
-    return [name.capitalize() for name in results.head()[3:5]]
-
-
-def markdown(head, rows):
-    lines = ["| " + " | ".join(cells) + " |" for cells in (head, *rows)]
-    return "\n".join([lines[0], "|" + "---|" * len(head), *lines[1:]])
-
-
-def readme_table(results, rows):
-    found = {(row.case.name, row.bar.figure): row for row in rows if row.durability == "os"}
-    shown = [[title, *found[case, figure].cells()[3:5]] for case, figure, title in SHOWN if (case, figure) in found]
-    return markdown(["", *broker_names(results)], shown) + "\n"
 
 
 def machine():

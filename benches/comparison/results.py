@@ -12,7 +12,7 @@ from statistics import median
 from harness.script import table
 from harness.tools import ROOT
 
-from .cases import CASES
+from .cases import CASES, CORES, Bar, Case
 
 # Cores that other processes may take while a case is measured; beyond that it is to be measured again.
 LOUD_CORES = 0.1
@@ -21,12 +21,13 @@ LOUD_CORES = 0.1
 @dataclass(frozen=True)
 class Row:
     """One figure of one case."""
-    case: object
+    case: Case
     durability: str
-    bar: object
+    bar: Bar
     ours: list
     theirs: list
     loud: bool = False
+    otherwise: "Row" = None
 
     @property
     def ratios(self):
@@ -44,6 +45,8 @@ class Row:
         bar, value = self.bar, self.decides
         if value is None or (bar.most is None and bar.least is None):
             return ""
+        if self.otherwise and self.otherwise.verdict == "holds":
+            return "holds"
         return "holds" if (value <= bar.most if bar.most is not None else value >= bar.least) else "falls short"
 
     @property
@@ -54,7 +57,8 @@ class Row:
         if bar.absolute:
             return f"≤ {bar.most:g}"
         if bar.least is not None:
-            return f"≥ {bar.least:g}×"
+            alternative = f" or {bar.otherwise.title} ≥ {bar.otherwise.least:g}" if bar.otherwise else ""
+            return f"≥ {bar.least:g}×{alternative}"
         return "≤ 1×" if bar.most == 1 else f"≤ 1/{1 / bar.most:.0f}"
 
     @property
@@ -129,7 +133,8 @@ class Results:
     def is_left(self, case, durability):
         """True unless the case was measured in full, of this very product, while nothing else ran."""
         runs = self.runs.get((case, durability))
-        return not runs or runs.is_loud or not runs.is_whole(self.options.rounds, self.names) or is_of_another_product(runs.commit)
+        rounds, names = self.options.rounds or case.rounds, self.names[:1 if case.broker == CORES else 2]
+        return not runs or runs.is_loud or not runs.is_whole(rounds, names) or is_of_another_product(runs.commit)
 
     @property
     def names(self):
@@ -152,25 +157,38 @@ class Results:
                 if (case, durability) in self.runs:
                     yield case, durability, self.runs[case, durability]
 
-    def rows(self):
+    def rows(self, peer=None):
+        """Compares the first broker with `peer`, by default the second broker."""
+        ours, second = [*self.names, None][:2]
         for case, durability, runs in self.ordered():
-            all_ours, all_theirs = (runs.brokers.get(name, []) for name in [*self.names, None][:2])
-            # A round in which one has failed gives no pair.
-            pairs = [(a, b) for a, b in zip(all_ours, all_theirs) if "failed" not in a and "failed" not in b]
-            for bar in case.bars:
-                needs_pairs = all_theirs and not bar.absolute
-                of_each = ([a for a, _ in pairs], [b for _, b in pairs]) if needs_pairs else (all_ours, all_theirs)
-                values = [[figures[bar.figure] for figures in of if bar.figure in figures] for of in of_each]
-                if values[0] or values[1]:
-                    yield Row(case, durability, bar, *values, loud=runs.is_loud)
+            for bar in case.bars_of(durability):
+                row = row_of(case, durability, bar, runs, (ours, peer or second))
+                if row.ours or row.theirs:
+                    yield row
 
-    def head(self):
+    def head(self, peer=None):
         ours, theirs = [*self.names, "-"][:2]
-        return [cell.format(ours=ours, theirs=theirs) for cell in self.HEAD]
+        return [cell.format(ours=ours, theirs=peer or theirs) for cell in self.HEAD]
 
     def table(self, chosen):
-        rows = [self.head(), *(row.cells() for row in self.rows() if (row.case, row.durability) in chosen)]
-        return "\n".join([table(rows), *(f"FAILED: {failure}" for failure in self.failures)])
+        tables = [table([self.head(), *(row.cells() for row in self.rows() if (row.case, row.durability) in chosen)])]
+        for peer in self.names[2:]:
+            # Targets apply only to the second broker.
+            rows = [row.cells()[:-2] for row in self.rows(peer) if row.theirs and (row.case, row.durability) in chosen]
+            tables += ["", table([self.head(peer)[:-2], *rows])] if rows else []
+        return "\n".join([*tables, *(f"FAILED: {failure}" for failure in self.failures)])
+
+
+def row_of(case, durability, bar, runs, names):
+    ours, theirs = (runs.brokers.get(name, []) for name in names)
+    if bar.own:
+        theirs = []
+    if theirs and not bar.absolute:
+        # A round in which one has failed gives no pair.
+        pairs = [(a, b) for a, b in zip(ours, theirs) if "failed" not in a and "failed" not in b]
+        ours, theirs = [a for a, _ in pairs], [b for _, b in pairs]
+    otherwise = bar.otherwise and row_of(case, durability, bar.otherwise, runs, names)
+    return Row(case, durability, bar, bar.values(ours), bar.values(theirs), runs.is_loud, otherwise)
 
 
 def words(case):

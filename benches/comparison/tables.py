@@ -1,0 +1,171 @@
+"""The Markdown tables of docs/benchmarks.md and README.md."""
+
+import json
+from collections.abc import Callable, Iterable, Sequence
+from statistics import median
+
+from harness.tools import ROOT
+
+from .results import Results, Row, number
+
+INSTRUCTIONS = ROOT / "benches" / "instructions.json"
+NOT_MEASURED = "Not measured yet."
+PAIRINGS = {"defaults": "defaults", "os": "without fsync", "fsync": "with fsync"}
+# Case, figure and title of the rows in README.md.
+README_DEFAULTS = (
+    ("raw-1024B-b16K", "records_per_s", "Produce, 1 KiB records, 6 partitions (records/s)"),
+    ("raw-50-partitions", "records_per_s", "Produce, 100 B records, 1,000 partitions (records/s)"),
+    ("rate-1000-partitions", "ack_p99_ms", "p99 at 100,000 records/s, 1,000 partitions (ms)"),
+    ("new-partitions", "first_records_s", "First write to each of 10,000 new partitions (s)"),
+)
+README_OS = (
+    ("raw-1024B-p6-c8", "records_per_s", "Produce, 1 KiB records, 64 KiB batches (records/s)"),
+    ("raw-1024B-p6-c8", "broker_us_per_record", "Broker CPU for that load (µs/record)"),
+    ("single", "p99_ms", "Produce latency of a single record, p99 (ms)"),
+    ("start", "answer_ms", "Startup on an empty directory (ms)"),
+    ("start", "memory_mib", "Memory when idle (MiB)"),
+)
+
+
+def page_tables(results: Results, rows: list[Row]) -> dict[str, str]:
+    """Returns the tables by their names in the template. Each row goes into one table."""
+
+    def select(table: str, pairing: str) -> list[Row]:
+        return [row for row in rows if row.bar.table == table and row.durability == pairing]
+
+    names = broker_names(results)
+    with_os = {key(row): row for row in rows if row.durability == "os"}
+    beside_defaults = {key(row) for row in select("main", "defaults")}
+    only_os = [row for row in select("main", "os") if key(row) not in beside_defaults]
+    return {
+        "defaults": defaults_table(names, select("main", "defaults"), with_os),
+        "tools": defaults_table(names, select("tools", "defaults"), with_os),
+        "os": comparison_table(names, only_os),
+        "fsync": comparison_table(names, select("main", "fsync")),
+        "overlay": comparison_table(names, select("overlay", "os")),
+        "bare": bare_table(select("bare", "os")),
+        "cores": cores_table(select("cores", "defaults"), with_os),
+        "kfake": kfake_table(results),
+        "instructions": instructions_table(),
+        "cases": command_table(results),
+    }
+
+
+def readme_tables(results: Results, rows: list[Row]) -> str:
+    found = {(row.durability, *key(row)): row for row in rows}
+
+    def table(pairing: str, shown: Iterable[tuple[str, str, str]]) -> str:
+        lines = [
+            [title, middle(row.ours), middle(row.theirs)]
+            for case, figure, title in shown
+            if (row := found.get((pairing, case, figure)))
+        ]
+        return markdown(["", *broker_names(results)], lines) if lines else ""
+
+    parts = {
+        "On default settings, where Highwater syncs before every acknowledgement and Kafka does "
+        "not:": table("defaults", README_DEFAULTS),
+        "With `highwater.durability=os`, which gives the same guarantee as Kafka's "
+        "default:": table("os", README_OS),
+    }
+    return "\n".join(f"{title}\n\n{text}\n" for title, text in parts.items() if text)
+
+
+def defaults_table(names: list[str], rows: list[Row], with_os: dict[tuple[str, str], Row]) -> str:
+    def cells(row: Row) -> list[str]:
+        other = with_os.get(key(row))
+        return [*comparison(row), *([middle(other.ours), ratio(other)] if other else ["", ""])]
+
+    head = [*names, "Ratio (range)", "Target", f"{names[0]} with `os`", "Ratio with `os`"]
+    return metric_table(head, rows, cells)
+
+
+def comparison_table(names: list[str], rows: list[Row]) -> str:
+    return metric_table([*names, "Ratio (range)", "Target"], rows, comparison)
+
+
+def cores_table(rows: list[Row], with_os: dict[tuple[str, str], Row]) -> str:
+    def cells(row: Row) -> list[str]:
+        other = with_os.get(key(row))
+        return [middle(row.ours), middle(other.ours) if other else ""]
+
+    return metric_table(["Defaults", "With `os`"], rows, cells)
+
+
+def bare_table(rows: list[Row]) -> str:
+    bare = {row.case.name: middle(row.ours) for row in rows if not row.bar.quotient}
+    lines = [
+        [title(row), bare[row.case.name], middle(row.ours), target(row)]
+        for row in rows
+        if row.bar.quotient
+    ]
+    return markdown(["Workload", "Bare server CPU, µs/record", "Highwater ÷ bare", "Target"], lines)
+
+
+def kfake_table(results: Results) -> str:
+    rows = [row for row in results.rows("kfake") if row.theirs and row.bar.table == "main"]
+
+    def cells(row: Row) -> list[str]:
+        return [PAIRINGS[row.durability], middle(row.theirs), ratio(row)]
+
+    return metric_table(["Durability", "kfake", "Highwater ÷ kfake (range)"], rows, cells)
+
+
+def instructions_table() -> str:
+    counts = json.loads(INSTRUCTIONS.read_text()) if INSTRUCTIONS.exists() else {}
+    return markdown(["Request", "Instructions"], [[name, f"{n:,}"] for name, n in counts.items()])
+
+
+def command_table(results: Results) -> str:
+    """Pairings of a case share a line if they have the same rounds and commit."""
+    pairings: dict[tuple[str, ...], list[str]] = {}
+    for case, pairing, runs in results.ordered():
+        rounds = min(map(len, runs.brokers.values()), default=0)
+        line = case.name, f"`{' '.join(map(str, case.load))}`", str(rounds), runs.commit
+        pairings.setdefault(line, []).append(pairing)
+    lines = [[name, ", ".join(of), *rest] for (name, *rest), of in pairings.items()]
+    return markdown(["Case", "Pairings", "Arguments", "Rounds", "Commit"], lines)
+
+
+def metric_table(head: list[str], rows: list[Row], cells: Callable[[Row], list[str]]) -> str:
+    """Names a workload only in its first row."""
+    lines, previous = [], None
+    for row in rows:
+        lines.append(["" if row.case == previous else title(row), row.bar.title, *cells(row)])
+        previous = row.case
+    return markdown(["Workload", "Metric", *head], lines)
+
+
+def comparison(row: Row) -> list[str]:
+    return [middle(row.ours), middle(row.theirs), ratio(row), target(row)]
+
+
+def key(row: Row) -> tuple[str, str]:
+    return row.case.name, row.bar.figure
+
+
+def title(row: Row) -> str:
+    return f"{row.case.title}{' †' if row.loud else ''}"
+
+
+def middle(values: list[float]) -> str:
+    return str(number(median(values))) if values else ""
+
+
+def ratio(row: Row) -> str:
+    return str(row.ratio_text) if len(row.ratios) > 1 else middle(row.ratios)
+
+
+def target(row: Row) -> str:
+    return f"{row.must_be}{', **missed**' if row.verdict == 'falls short' else ''}"
+
+
+def broker_names(results: Results) -> list[str]:
+    return [name.capitalize() for name in results.head()[3:5]]
+
+
+def markdown(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
+    if not rows:
+        return NOT_MEASURED
+    lines = ["| " + " | ".join(cells) + " |" for cells in (head, *rows)]
+    return "\n".join([lines[0], "|" + "---|" * len(head), *lines[1:]])
