@@ -18,7 +18,8 @@ WARM_SECONDS = 45
 JAVA = ["java", "-server", "-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
         "-XX:+ExplicitGCInvokesConcurrent", "-Djava.awt.headless=true"]
 # The same for both: what a case has deleted is gone before the next begins, and groups do not wait for more members.
-SETTINGS = ["log.segment.delete.delay.ms=0", "group.initial.rebalance.delay.ms=0", "num.partitions=1"]
+# With a delay of 0, Kafka would poll for deleted logs every millisecond, which counts as its CPU time.
+SETTINGS = ["log.segment.delete.delay.ms=100", "group.initial.rebalance.delay.ms=0", "num.partitions=1"]
 KAFKA_SETTINGS = ["offsets.topic.replication.factor=1", "transaction.state.log.replication.factor=1",
                   "transaction.state.log.min.isr=1", "share.coordinator.state.topic.replication.factor=1",
                   "share.coordinator.state.topic.min.isr=1"]
