@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use crate::batches::{Batch, Codec, ProducerFields, batch_in, produce_request, seal};
 use crate::broker::{Meter, Target, Usage};
 use crate::fetcher::Fetcher;
+use crate::raw::prime;
 use crate::report::Report;
 use crate::wire::{Connection, accept};
 
@@ -63,7 +64,12 @@ impl Load {
         let in_request = batch.records * per_request;
         let mut control = Connection::open(&target.address)?;
         control.create_topic(&target.topic, self.partitions)?;
-        let initial_requests = self.write_first_records(&mut control, &target.topic, &batch)?;
+        // A consumer expects only bursts, and the warm-up suffices for its few partitions.
+        let initial_requests = if self.no_consumer {
+            prime(&mut control, &self.requests(&target.topic, &batch), &batch)?
+        } else {
+            0
+        };
         let counted = WARM.min(Duration::from_secs_f64(seconds)).as_millis() as u64;
         let schedule = Schedule {
             started: Instant::now() + Duration::from_millis(50),
@@ -88,25 +94,6 @@ impl Load {
             .with("broker_us_per_record", usage.broker.as_secs_f64() * 1e6 / sent)
             .with("broker_cores", usage.broker_cores())
             .with("client_cores", usage.client_cores()))
-    }
-
-    /// Writes to every partition once, because creating many logs can outlast the warm-up. Skipped
-    /// with a consumer, which expects only bursts. Returns the number of requests.
-    fn write_first_records(
-        &self,
-        connection: &mut Connection,
-        topic: &str,
-        batch: &Batch,
-    ) -> io::Result<u64> {
-        if !self.no_consumer {
-            return Ok(0);
-        }
-        let requests = self.requests(topic, batch);
-        for request in &requests {
-            connection.send(request)?;
-            accept(connection.receive()?)?;
-        }
-        Ok(requests.len() as u64)
     }
 
     fn requests(&self, topic: &str, batch: &Batch) -> Vec<Vec<u8>> {

@@ -16,6 +16,8 @@ use crate::wire::{Connection, accept};
 const READ_BACK_WITHIN: Duration = Duration::from_secs(60);
 /// Upper bound on the bytes that one case writes, so that they stay in the page cache.
 const BYTES_MAX: u64 = 2 << 30;
+/// The default of `index.interval.bytes`.
+const INDEX_INTERVAL_BYTES: usize = 4096;
 
 #[derive(clap::Args)]
 pub(crate) struct Load {
@@ -126,12 +128,7 @@ impl Load {
         let requests = self.requests(&target.topic, &batch);
         let mut control = Connection::open(&target.address)?;
         control.create_topic(&target.topic, self.partitions)?;
-        // A partition's directory is created by its first append; keep that out of the measurement.
-        for request in &requests {
-            control.send(request)?;
-            accept(control.receive()?)?;
-        }
-        let touched = requests.len() as u64;
+        let touched = prime(&mut control, &requests, &batch)?;
         let in_request = self.records_in_request(&batch);
         let meter = Meter::start(target);
         let end = Instant::now() + time;
@@ -183,6 +180,22 @@ impl Load {
         let together = partitions.chunks(self.per_request as usize);
         together.map(|together| produce_request(topic, together, batch)).collect()
     }
+}
+
+/// Writes to each partition until it has an index entry, to keep one-time costs out of the
+/// measurement: Highwater creates a log on its first append, and Kafka is slow to write the first
+/// entry of an index. Returns the number of requests.
+pub(crate) fn prime(
+    connection: &mut Connection,
+    requests: &[Vec<u8>],
+    batch: &Batch,
+) -> io::Result<u64> {
+    let count = requests.len() * (INDEX_INTERVAL_BYTES / batch.bytes.len() + 2);
+    for request in requests.iter().cycle().take(count) {
+        connection.send(request)?;
+        accept(connection.receive()?)?;
+    }
+    Ok(count as u64)
 }
 
 /// Keeps `in_flight` requests in flight until `end` or until `quota` were sent. Returns the number
