@@ -21,6 +21,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use crate::env::{File, FileSystem, OpenMode, is_path_error, write_atomically};
+use crate::storage::checksum;
 use crate::types::{PartitionIndex, TopicId, TopicName, TopicPartition};
 
 const FILE_NAME: &str = "highwater-partition-manifest";
@@ -205,12 +206,12 @@ impl State {
 
 fn encode_line(partition: &TopicPartition, topic: TopicId) -> String {
     let entry = format!("{VERSION} {topic} {} {}", partition.topic, partition.partition);
-    format!("{entry} {:08x}\n", crc32c::crc32c(entry.as_bytes()))
+    format!("{entry} {:08x}\n", checksum::crc32c(entry.as_bytes()))
 }
 
 fn decode_line(line: &[u8]) -> Option<(TopicPartition, TopicId)> {
     let (entry, checksum) = str::from_utf8(line).ok()?.rsplit_once(' ')?;
-    if u32::from_str_radix(checksum, 16).ok()? != crc32c::crc32c(entry.as_bytes()) {
+    if u32::from_str_radix(checksum, 16).ok()? != checksum::crc32c(entry.as_bytes()) {
         return None;
     }
     let [VERSION, id, topic, partition] = entry.split(' ').collect::<Vec<_>>()[..] else {

@@ -6,6 +6,7 @@
 
 pub(crate) mod boot_mark;
 pub mod checkpoint_file;
+pub(crate) mod checksum;
 mod clean_shutdown;
 mod directory_name;
 mod error;

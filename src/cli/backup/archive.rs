@@ -13,6 +13,7 @@ use super::CHUNK_BYTES;
 use super::manifest::{self, Manifest, Member};
 use super::plan::Contents;
 use crate::env::{File, FileSystem, OpenMode, create_private};
+use crate::storage::checksum;
 use crate::types::Timestamp;
 
 /// An archive that is being written.
@@ -130,7 +131,7 @@ impl Read for MemberReader<'_> {
                 wanted
             }
         };
-        self.crc = crc32c::crc32c_append(self.crc, &buffer[..read]);
+        self.crc = checksum::crc32c_append(self.crc, &buffer[..read]);
         self.position += read as u64;
         (self.observe)(&buffer[..read]);
         Ok(read)

@@ -17,6 +17,7 @@ use crate::log::format::partition_metadata;
 use crate::log::moving::PARTITION_METADATA;
 use crate::log::schedule::CHECKPOINT_FILE;
 use crate::log::topic_id_in;
+use crate::storage::checksum;
 use crate::storage::{Checkpoint, METADATA_DIRECTORY, MetaProperties};
 use crate::types::{Offset, TopicId};
 
@@ -294,7 +295,7 @@ fn tail_crc_of(file: &dyn File, bytes: u64) -> io::Result<u32> {
     if (read as u64) < len {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
-    Ok(crc32c::crc32c(&tail))
+    Ok(checksum::crc32c(&tail))
 }
 
 impl Contents {

@@ -24,6 +24,7 @@ use crate::cli::output::table::printable;
 use crate::env::{EntryKind, Env, File, FileSystem, OpenMode, write_atomically};
 use crate::log::{segment_bases, topic_id_in};
 use crate::storage::checkpoint_file::encode_offsets;
+use crate::storage::checksum;
 use crate::storage::letter_case::{find_case_collision, ignores_case};
 use crate::storage::manifest::Manifest as PartitionManifest;
 use crate::storage::{
@@ -273,7 +274,7 @@ fn claim(
 fn marker(file: &dyn File) -> io::Result<Vec<u8>> {
     let mut head = vec![0; HEAD_BYTES];
     let read = file.read_at(&mut head, 0)?;
-    let crc = crc32c::crc32c(&head[..read]);
+    let crc = checksum::crc32c(&head[..read]);
     Ok(json!({ "archiveBytes": file.len()?, "headCrc32c": crc }).to_string().into_bytes())
 }
 
@@ -368,7 +369,7 @@ fn member(
             unpacked.manifest = Some(contents);
             return Ok(());
         }
-        let (bytes, crc) = (contents.len() as u64, crc32c::crc32c(&contents));
+        let (bytes, crc) = (contents.len() as u64, checksum::crc32c(&contents));
         unpacked.members.push(Member { path: member_path, bytes, crc });
         unpacked.identities.insert(destination.root, contents);
         return Ok(());
@@ -427,7 +428,7 @@ impl Sink {
         if let Some(target) = &self.target {
             target.file.write_all_at(bytes, self.position)?;
         }
-        self.crc = crc32c::crc32c_append(self.crc, bytes);
+        self.crc = checksum::crc32c_append(self.crc, bytes);
         self.position += bytes.len() as u64;
         Ok(())
     }

@@ -16,6 +16,7 @@
 //! recomputing it. It covers the attributes and the max timestamp.
 
 use crate::config::{Codec, TimestampType};
+use crate::storage::checksum;
 use crate::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 #[cfg(test)]
@@ -232,7 +233,7 @@ pub(in crate::log) fn encode_attributes(
 /// CRC-32C (Castagnoli) of `bytes`.
 #[inline]
 pub fn crc32c(bytes: &[u8]) -> u32 {
-    ::crc32c::crc32c(bytes)
+    checksum::crc32c(bytes)
 }
 
 /// Computes the checksum of a whole batch.
@@ -277,7 +278,7 @@ pub(in crate::log) fn set_timestamps_split(
     }
     let max_timestamp = max_timestamp.get().to_be_bytes();
     head[AT_MAX_TIMESTAMP..AT_MAX_TIMESTAMP + 8].copy_from_slice(&max_timestamp);
-    let crc = ::crc32c::crc32c_append(compute_crc(head), records);
+    let crc = checksum::crc32c_append(compute_crc(head), records);
     set_crc(head, crc);
 }
 

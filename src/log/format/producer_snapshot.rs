@@ -7,6 +7,7 @@
 
 use super::field;
 use crate::log::codec::batch::crc32c;
+use crate::storage::checksum;
 use crate::types::{Offset, ProducerEpoch, ProducerId, Timestamp};
 
 const VERSION: i16 = 1;
@@ -108,7 +109,7 @@ impl Header {
 
     /// Adds the next entry bytes to the checksum and the length.
     pub(in crate::log) fn update(&mut self, entries: &[u8]) {
-        self.checksum = ::crc32c::crc32c_append(self.checksum, entries);
+        self.checksum = checksum::crc32c_append(self.checksum, entries);
         self.entry_bytes += entries.len();
     }
 

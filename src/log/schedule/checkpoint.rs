@@ -18,6 +18,7 @@ use std::io;
 use super::journal::{Intent, read_list, read_offset};
 use super::offset_set::OffsetSet;
 use super::run::{damage, verified};
+use crate::storage::checksum;
 use crate::types::wire::{Reader, Writer};
 use crate::types::{Offset, ProducerId, TopicId};
 
@@ -85,7 +86,7 @@ impl Checkpoint {
         }
         state.pending.write(&mut to);
         let mut bytes = Vec::from(to.into_inner());
-        bytes.extend(crc32c::crc32c(&bytes).to_be_bytes());
+        bytes.extend(checksum::crc32c(&bytes).to_be_bytes());
         bytes
     }
 

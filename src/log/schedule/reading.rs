@@ -10,6 +10,7 @@ use crate::log::codec::record::{Record, Records};
 use crate::log::codec::scan::{StoredBatch, scan};
 use crate::log::read::view::{LogView, ReadError, ReadLimit};
 use crate::log::slice::{Part, Slice};
+use crate::storage::checksum;
 use crate::types::Offset;
 
 /// The size of one sequential read, unless its first batch is larger.
@@ -101,7 +102,7 @@ fn read_single(
     }
     let bytes = copy(batch, range)?;
     let record = Records::new(&bytes, 1).next().and_then(Result::ok);
-    let is_intact = crc32c::crc32c(&bytes) == timer.crc;
+    let is_intact = checksum::crc32c(&bytes) == timer.crc;
     let record = record.filter(|record| is_intact && record.offset(header) == timer.key.offset());
     Ok(record.inspect(|record| visit(header, record)).is_some())
 }

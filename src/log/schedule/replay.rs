@@ -18,6 +18,7 @@ use crate::log::codec::batch::{BatchHeader, HEADER_LEN};
 use crate::log::codec::cursor::Cursor;
 use crate::log::codec::scan::StoredBatch;
 use crate::log::read::view::LogView;
+use crate::storage::checksum;
 use crate::types::{Offset, ProducerId, TransactionResult};
 
 /// Returns what to add to the due times of a batch to get the scheduler's time.
@@ -141,7 +142,7 @@ impl ScheduleIndex {
                 target: target_hash(deliver.topic.unwrap_or_default()),
                 bytes: encoded.map_or_else(|| record_bytes(record), <[u8]>::len) as u32,
                 position: encoded.map_or(0, |_| start as u32),
-                crc: encoded.map_or(0, crc32c::crc32c),
+                crc: encoded.map_or(0, checksum::crc32c),
             };
             self.add(timer, deliver.id.map(id_hash))
         })

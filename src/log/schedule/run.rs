@@ -14,6 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::env::{File, FileSystem, OpenMode};
+use crate::storage::checksum;
 
 /// A key and its value.
 pub(super) type Entry = (u128, u128);
@@ -219,7 +220,7 @@ impl Output {
     fn update_crc(&mut self) {
         let unsummed = &self.buffer[self.buffer.len() - std::mem::take(&mut self.unsummed)..];
         if !unsummed.is_empty() {
-            self.crc = Some(crc32c::crc32c_append(self.crc.unwrap_or(0), unsummed));
+            self.crc = Some(checksum::crc32c_append(self.crc.unwrap_or(0), unsummed));
         }
     }
 
@@ -245,7 +246,9 @@ fn read_exactly(file: &dyn File, position: usize, len: usize) -> io::Result<Vec<
 /// Returns a section without the checksum at its end.
 pub(super) fn verified(section: &[u8]) -> io::Result<&[u8]> {
     match section.split_last_chunk() {
-        Some((content, crc)) if crc32c::crc32c(content) == u32::from_be_bytes(*crc) => Ok(content),
+        Some((content, crc)) if checksum::crc32c(content) == u32::from_be_bytes(*crc) => {
+            Ok(content)
+        }
         _ => Err(damage("a checksum does not match")),
     }
 }

@@ -1,6 +1,7 @@
 //! The entry of a pending record in the index by due time.
 
 use super::run::Entry;
+use crate::storage::checksum;
 use crate::types::Offset;
 
 /// Orders the pending records: by due time, then by offset.
@@ -53,5 +54,5 @@ impl Timer {
 
 /// Identifies a target topic in a [`Timer`]. Topics that collide only share their outages.
 pub(crate) fn target_hash(topic: &str) -> u32 {
-    crc32c::crc32c(topic.as_bytes())
+    checksum::crc32c(topic.as_bytes())
 }

@@ -12,6 +12,7 @@ use super::access::Access;
 use super::header_scan::{HeaderScan, LocatedBatch};
 use crate::env::File;
 use crate::log::codec::batch::MAGIC_V2;
+use crate::storage::checksum;
 use crate::types::Offset;
 
 /// The read size for checksums, so that a corrupt length does not determine an allocation.
@@ -171,7 +172,7 @@ pub(in crate::log) fn has_valid_checksum(
             return Ok(false);
         }
         match is_v2 {
-            true => castagnoli = crc32c::crc32c_append(castagnoli, &buffer[..len]),
+            true => castagnoli = checksum::crc32c_append(castagnoli, &buffer[..len]),
             false => legacy.update(&buffer[..len]),
         }
         position += len as u64;

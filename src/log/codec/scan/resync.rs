@@ -10,6 +10,7 @@ use std::ops::Range;
 use super::{Framing, MAGIC_END, frame};
 use crate::env::File;
 use crate::log::codec::batch::{BatchHeader, HEADER_LEN, LENGTH_PREFIX, MAGIC_V2};
+use crate::storage::checksum;
 use crate::types::Offset;
 
 #[cfg(test)]
@@ -258,7 +259,8 @@ fn is_zero(bytes: &[u8]) -> bool {
 }
 
 fn crc(file: &dyn File, range: Range<u64>, so_far: u32) -> io::Result<u32> {
-    blocks(range).try_fold(so_far, |crc, block| Ok(crc32c::crc32c_append(crc, &read(file, block)?)))
+    blocks(range)
+        .try_fold(so_far, |crc, block| Ok(checksum::crc32c_append(crc, &read(file, block)?)))
 }
 
 fn blocks(range: Range<u64>) -> impl Iterator<Item = Range<u64>> {

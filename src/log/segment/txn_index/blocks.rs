@@ -8,6 +8,7 @@
 use std::ops::Range;
 
 use crate::log::format::aborted_index::AbortedEntry;
+use crate::storage::checksum;
 use crate::types::Offset;
 
 /// Entries that are read at a time: 4 KiB.
@@ -63,7 +64,7 @@ impl Blocks {
         }
         let block = self.blocks.last_mut().expect("a block was just added if there was none");
         block.len += 1;
-        block.checksum = crc32c::crc32c_append(block.checksum, &entry.encode());
+        block.checksum = checksum::crc32c_append(block.checksum, &entry.encode());
         block.first_offset = block.first_offset.min(first_offset);
         block.last_marker = last_marker;
         let group = self.group_first_offsets.last_mut().expect("every block is in a group");
