@@ -278,8 +278,8 @@ fn limit_range(first: &LocatedBatch, end: u64, limit: &ReadLimit) -> (u64, u64) 
 /// Prefetches a range into the page cache, so that sending it does not block. Cached pages come in
 /// runs, so one probe per step suffices, and only missing steps are read.
 fn prefetch(file: &Arc<dyn File>, start: u64, end: u64) -> io::Result<()> {
-    // The header at `start` has just been read. If the probe misses it, the file system does not
-    // support probes (overlayfs), and every step would be read twice.
+    // The header at `start` has just been read. If the probe misses it, the system does not
+    // support probes, and every step would be read twice.
     if file.read_resident_at(&mut [0], start)?.is_none() {
         return Ok(());
     }
