@@ -27,6 +27,9 @@ const TAIL_BYTES_MAX: usize = 4 << 20;
 /// After this many bytes are appended without a read, caching stops until the next read. A consumer
 /// that keeps up fetches more often: this is the default `max.partition.fetch.bytes`.
 const UNREAD_BYTES_MAX: usize = 1 << 20;
+/// The same limit for a log that has never been read. With many partitions and no consumer, filling
+/// a full cache for each would only evict the CPU's.
+const UNREAD_BYTES_FIRST: usize = 16 << 10;
 /// A chunk filled faster than this is followed by one of twice its size.
 const FAST_FILL_MS: i64 = 1_000;
 /// A chunk filled slower than this is followed by one of half its size.
@@ -109,7 +112,7 @@ impl TailWriter {
             writer: None,
             next_chunk_bytes: CHUNK_BYTES_FIRST,
             chunk_started_at: Timestamp::NONE,
-            unread_bytes: 0,
+            unread_bytes: UNREAD_BYTES_MAX - UNREAD_BYTES_FIRST,
         }
     }
 
