@@ -30,6 +30,7 @@ mod directories;
 mod embedded;
 mod gateway;
 mod hosted;
+pub(crate) mod journal;
 #[cfg(test)]
 mod metrics_page;
 mod preflight;

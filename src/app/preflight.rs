@@ -4,16 +4,21 @@
 //! unsupported. [`Preflight::claim`] then opens them for writing.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use super::StartError;
 use super::directories::{is_disk_failure, reject_duplicates, reject_lost_metadata};
+use super::journal::RegisteredDirectory;
 use crate::broker::FailedDirectory;
 use crate::config::BrokerSettings;
-use crate::env::Env;
+use crate::env::{Env, FileSystem};
+use crate::log::StoredJournal;
 use crate::metadata::{
     Image, MetadataLocation, MetadataStore, NodeIdentity, OpenMetadata, ValidatedLog,
 };
-use crate::storage::{FoundDirectory, LogDirectory, MetaProperties, OpenDirectoryError};
+use crate::storage::{
+    FoundDirectory, LastShutdown, LogDirectory, MetaProperties, OpenDirectoryError,
+};
 use crate::types::{BrokerId, DirectoryId};
 
 /// A node's directories, locked and validated but not modified.
@@ -99,8 +104,44 @@ impl Preflight {
         self.metadata.image()
     }
 
+    /// Replays the write-ahead journal of one of the directories through `files`, and returns the
+    /// number of batches that were in the journal only. Blocks.
+    pub(crate) fn replay_journal(
+        &self,
+        files: &Arc<dyn FileSystem>,
+        directory: &FoundDirectory,
+    ) -> Result<u64, OpenDirectoryError> {
+        if directory.last_shutdown() == LastShutdown::Fresh {
+            return Ok(0);
+        }
+        let (image, node, id) = (self.image(), self.node_id(), directory.directory_id());
+        let (history, directory) = (&RegisteredDirectory { image, node, id }, directory.path());
+        let replayed = StoredJournal { files, directory, history }.replay();
+        replayed.map_err(|source| OpenDirectoryError::Io { path: directory.to_owned(), source })
+    }
+
+    /// Replays all journals. A directory whose journal cannot be replayed has failed.
+    fn replay_journals(&mut self, env: &Env) -> Result<(), OpenDirectoryError> {
+        for at in (0..self.directories.len()).rev() {
+            let path = self.directories[at].path().to_owned();
+            match self.replay_journal(&env.files, &self.directories[at]) {
+                Ok(0) => {}
+                Ok(batches) => {
+                    tracing::info!(directory = %path.display(), batches, "restored batches from the journal");
+                }
+                Err(error) if at > 0 && is_disk_failure(&error) => {
+                    self.directories.remove(at);
+                    self.failed.push(FailedDirectory::of(path, &error));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
     /// Opens the directories and the metadata log for writing. Blocks.
-    pub fn claim(self, env: &Env) -> Result<ClaimedStorage, StartError> {
+    pub fn claim(mut self, env: &Env) -> Result<ClaimedStorage, StartError> {
+        self.replay_journals(env)?;
         let Self { settings, directories, has_dedicated_metadata_dir, mut failed, metadata } = self;
         let known = settings.cluster_id.clone();
         let found = || directories.iter().find_map(FoundDirectory::cluster_id).map(str::to_owned);

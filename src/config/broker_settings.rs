@@ -170,6 +170,16 @@ impl BrokerSettings {
         Layers::from_statics(&self.statics).flag("highwater.legacy.api.versions")
     }
 
+    /// The size of the write-ahead journal of each log directory; 0 for none.
+    pub(crate) fn journal_bytes(&self) -> u64 {
+        Layers::from_statics(&self.statics).number("highwater.journal.bytes").unsigned_abs()
+    }
+
+    /// The size of the largest batch that is journaled.
+    pub(crate) fn journal_batch_bytes_max(&self) -> usize {
+        Layers::from_statics(&self.statics).size("highwater.journal.batch.max.bytes")
+    }
+
     /// Returns the security protocol of `listener`. One that was not loaded from a configuration
     /// may be missing from the protocol map, and is plaintext.
     pub(crate) fn security_protocol(&self, listener: &Listener) -> SecurityProtocol {

@@ -223,6 +223,10 @@ impl File for DiskFile {
         platform().drop_cache(&self.0)
     }
 
+    fn set_direct_io(&self, is_direct: bool) {
+        platform().set_direct_io(&self.0, is_direct);
+    }
+
     fn map(&self, len_min: u64) -> Option<MappedFile> {
         MappedFile::new(&self.0, len_min)
     }

@@ -189,6 +189,10 @@ pub trait File: Send + Sync + Debug {
     fn drop_cache(&self) -> io::Result<()> {
         Ok(())
     }
+    /// Makes reads and writes through this handle bypass the page cache (`O_DIRECT`), or use it
+    /// again. Best effort. Without the cache, unaligned calls may fail with `InvalidInput`.
+    #[doc(hidden)]
+    fn set_direct_io(&self, _is_direct: bool) {}
     /// Maps the file's current contents into memory, read-only, if it has at least `len_min` bytes.
     /// An implementation may decline for any reason, and the caller then uses [`File::read_at`].
     #[doc(hidden)]

@@ -69,6 +69,7 @@ pub use read::view::{
     AbortedTransaction, Isolation, LogView, OffsetAtTime, ReadError, ReadLimit, TimeQuery,
 };
 pub(crate) use recovery::damage::{DamageRules, Evidence};
+pub(crate) use recovery::journal::{DirectoryHistory, StoredJournal};
 pub use recovery::open::{LogStartCheckpoint, OpenLog, StartMode};
 pub(crate) use recovery::partition_directory::{
     create_empty_segment, remove_log_files, segment_bases, topic_id_in,

@@ -11,6 +11,7 @@ mod clean_shutdown;
 mod directory_name;
 mod error;
 mod inspect;
+pub(crate) mod journal;
 pub(crate) mod letter_case;
 mod log_directory;
 pub(crate) mod manifest;

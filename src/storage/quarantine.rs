@@ -33,6 +33,19 @@ pub(crate) fn save(
     }
 }
 
+/// Renames a journal file that cannot be replayed. The caller syncs the directory. Blocks.
+pub(crate) fn move_journal(files: &dyn FileSystem, path: &Path) -> io::Result<()> {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let mut number = 0;
+    loop {
+        let target = path.with_file_name(format!("{PREFIX}{name}.{number}"));
+        if files.stat(&target)?.is_none() {
+            return files.rename(path, &target);
+        }
+        number += 1;
+    }
+}
+
 /// Like [`save`], for a torn tail, which is truncated even if the copy fails.
 pub(crate) fn save_torn_tail(files: &dyn FileSystem, path: &Path, bytes: Range<u64>) {
     if let Err(error) = save(files, path, bytes) {

@@ -89,7 +89,7 @@ impl Node {
             injected: Injected::default(),
             has_been_full: false,
             clock: Arc::new(ManualClock::new(Timestamp::new(1_700_000_000_000))),
-            settings: settings(&random, has_gateway),
+            settings: settings(seed, &random, has_gateway),
             random,
             process: None,
         }
@@ -324,8 +324,11 @@ fn finishes(runtime: &Runtime, work: impl FnOnce() + Send + 'static) -> bool {
     runtime.block_on(async { tokio::time::timeout(HANG_TIMEOUT, work).await.is_ok() })
 }
 
-fn settings(random: &SeededRandom, has_gateway: bool) -> BrokerSettings {
+fn settings(seed: u64, random: &SeededRandom, has_gateway: bool) -> BrokerSettings {
     let pick = |choices: &[&'static str]| choices[below(random, choices.len())];
+    // A separate stream, so that the regression seeds keep their other choices.
+    let for_journal = SeededRandom::new(!seed);
+    let pick_for_journal = |choices: &[&'static str]| choices[below(&for_journal, choices.len())];
     let log_dirs = LOG_DIRS.join(",");
     let flags = [
         ("listeners", "PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0"),
@@ -346,6 +349,9 @@ fn settings(random: &SeededRandom, has_gateway: bool) -> BrokerSettings {
         ("log.retention.check.interval.ms", pick(&["10000", "300000"])),
         ("log.flush.offset.checkpoint.interval.ms", pick(&["1000", "60000", "60000"])),
         ("log.segment.delete.delay.ms", pick(&["0", "60000"])),
+        // The smallest journal wraps every eight commits.
+        ("highwater.journal.bytes", pick_for_journal(&["128KiB", "128KiB", "256MiB", "0"])),
+        ("highwater.journal.batch.max.bytes", pick_for_journal(&["200", "32KiB", "32KiB"])),
     ];
     trace::line(format!("settings: {flags:?}"));
     let flags = flags.into_iter().chain(access::SETTINGS);

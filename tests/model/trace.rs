@@ -87,6 +87,9 @@ impl io::Write for BrokerLog {
         let text = text.trim();
         let mut trace = TRACE.lock();
         trace.warnings += usize::from(text.starts_with("WARN") || text.starts_with("ERROR"));
+        if text.contains("restored batches from the journal") {
+            *trace.coverage.entry("replays of a journal").or_default() += 1;
+        }
         trace.lines.push(format!("        | {text}"));
         Ok(bytes.len())
     }

@@ -222,12 +222,15 @@ impl BrokerRun {
         }
     }
 
-    /// Waits for all syncs requested so far, by queueing one after them. Requires the topic `probe`
-    /// with durability `fsync`.
+    /// Waits for all syncs requested so far, by queueing others after them. Requires the topic
+    /// `probe` with durability `fsync`.
     pub async fn wait_for_syncs(&self) {
-        self.send("probe", 0, Acks::All, &super::batches::batch(&[(b"probe", now())], None))
-            .await
-            .expect("acknowledged");
+        // Within a group the journal is committed first, so only the next group proves its end.
+        for _ in 0..2 {
+            self.send("probe", 0, Acks::All, &super::batches::batch(&[(b"probe", now())], None))
+                .await
+                .expect("acknowledged");
+        }
     }
 
     /// Returns the offset up to which the partition is known to be on disk.

@@ -3,7 +3,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
@@ -61,6 +61,10 @@ pub struct Faults {
     slow_writes: Mutex<Option<(Arc<ManualClock>, i64)>>,
     /// Number of times that the cleaner's checkpoint was written.
     pub cleaner_checkpoints: watch::Sender<usize>,
+    /// Number of times that the write-back of a `.log` file was started.
+    pub write_backs: watch::Sender<usize>,
+    /// The reported size of the volume, if it is not 0.
+    pub volume_bytes: AtomicU64,
     /// Number of log directories that are locked.
     pub locked: watch::Sender<usize>,
     /// Modifications left until all further ones fail, as if the process had been killed.
@@ -212,10 +216,10 @@ impl FileSystem for FaultyFiles {
         self.0.check_reachable(path)?;
         self.0.take_descriptor()?;
         let file = self.0.inner().open(path, mode)?;
-        // The files that the cleaner writes count as `.log` files too.
+        // The files that the cleaner writes, and the journal, count as `.log` files too.
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let cleaning = name.ends_with(".log.cleaned");
-        if name.ends_with(".log") || cleaning {
+        if name.ends_with(".log") || cleaning || name.starts_with("highwater-journal.") {
             let (path, faults) = (path.to_owned(), Arc::clone(&self.0));
             return Ok(Arc::new(FaultyFile { file, cleaning, path, faults }));
         }
@@ -286,7 +290,11 @@ impl FileSystem for FaultyFiles {
 
     fn space(&self, path: &Path) -> io::Result<DiskSpace> {
         self.0.check_reachable(path)?;
-        self.0.inner().space(path)
+        let space = self.0.inner().space(path)?;
+        Ok(match self.0.volume_bytes.load(Ordering::SeqCst) {
+            0 => space,
+            total_bytes => DiskSpace { total_bytes, ..space },
+        })
     }
 }
 
@@ -334,6 +342,10 @@ impl File for FaultyFile {
 
     fn set_len(&self, len_bytes: u64) -> io::Result<()> {
         self.file.set_len(len_bytes)
+    }
+
+    fn begin_sync(&self) {
+        self.faults.write_backs.send_modify(|count| *count += 1);
     }
 
     fn sync(&self) -> io::Result<()> {

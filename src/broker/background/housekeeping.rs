@@ -17,6 +17,7 @@ use crate::broker::scheduler::Job;
 use crate::env::{self, is_resource_exhausted};
 use crate::log::{Deleted, Isolation};
 use crate::metadata::tokens::TokenStore;
+use crate::storage::journal::CheckpointScope;
 use crate::types::{PartitionIndex, TopicId};
 
 /// The longest interval between the passes that expire idle producers, close leftover files of idle
@@ -205,6 +206,8 @@ impl Background {
         }
         self.compact_manifest(directory);
         self.partitions.take_interim_snapshots(directory);
+        // This advances the recovery points to the snapshots.
+        self.checkpoint_journal(directory, CheckpointScope::Everything);
         for kind in CHECKPOINTS {
             if let Err(error) = self.partitions.write_checkpoint(directory, kind) {
                 tracing::warn!(checkpoint = kind.file_name(), %error, "failed to write the checkpoint; will retry");
@@ -317,6 +320,9 @@ impl Background {
     /// Releases the resources of idle logs, and schedules another check if any log is still active.
     fn release_idle_logs(&self, directory: &Arc<LogDir>) {
         directory.begin_idle_check();
+        if self.partitions.open_in(directory).any(|it| it.lock().is_held_open_by_journal()) {
+            self.checkpoint_journal(directory, CheckpointScope::Everything);
+        }
         let partitions = self.until_shutdown(self.partitions.open_in(directory));
         // Use `count` rather than `any`, so that every log is visited.
         if partitions.filter(|partition| !partition.release_if_idle()).count() > 0 {

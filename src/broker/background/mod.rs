@@ -2,6 +2,7 @@
 //!
 //! - `housekeeping` runs the scheduler's jobs: checkpoints, retention, file removal, producer
 //!   expiry.
+//! - `journal_checkpoints` frees the space of the write-ahead journals.
 //! - `producer_eviction` keeps producer state within its memory limit.
 //! - `cleaner` compacts logs on its own threads.
 //! - `moves` moves partitions between log directories.
@@ -9,6 +10,7 @@
 
 mod cleaner;
 mod housekeeping;
+mod journal_checkpoints;
 pub(super) mod moves;
 mod producer_eviction;
 mod schedules;
@@ -17,7 +19,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 
 use self::cleaner::{Cleaner, CleanerShared};
 use self::moves::{MoverShared, Moves};
@@ -50,6 +52,8 @@ pub(super) struct Background {
     expiry_generation: AtomicU64,
     /// Held while scheduled jobs run.
     running_jobs: Mutex<()>,
+    /// Shared by the checkpoints of full journals.
+    running_journal_checkpoints: RwLock<()>,
 }
 
 impl Background {
@@ -90,6 +94,7 @@ impl Background {
             schedules: Schedules::new(context),
             expiry_generation: AtomicU64::new(0),
             running_jobs: Mutex::new(()),
+            running_journal_checkpoints: RwLock::new(()),
         }))
     }
 
@@ -102,6 +107,7 @@ impl Background {
         self.watch_producer_memory();
         self.schedules.start_all();
         self.start_housekeeping();
+        self.start_journal_checkpoints();
     }
 
     /// Stops the cleaner and the moves, and waits for the running job. Shutdown must have been
@@ -111,6 +117,7 @@ impl Background {
         self.schedules.close();
         self.moves.close();
         self.wait_for_housekeeping();
+        self.wait_for_journal_checkpoints();
     }
 
     pub(super) fn moves(&self) -> &Arc<Moves> {

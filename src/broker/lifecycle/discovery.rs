@@ -19,9 +19,10 @@ use crate::broker::registry::Placement;
 use crate::broker::registry::stray::{StrayOrigin, UnknownDirectory, rename_to_stray};
 use crate::broker::scheduler::{Job, Scheduler};
 use crate::broker::sync::{SyncQueues, SyncThreads};
-use crate::env::Env;
+use crate::env::{Env, Pool};
 use crate::metadata::{DirectoryAssignment, Image};
 use crate::observe::Metrics;
+use crate::storage::journal::JournalSettings;
 use crate::storage::{LastShutdown, LogDirectory, OpenDirectoryError};
 use crate::types::{BrokerId, TopicPartition};
 
@@ -55,6 +56,7 @@ pub(super) fn start_directories(
         scheduler: Arc::clone(scheduler),
         checkpoint_interval_ms: args.settings.log_flush_offset_checkpoint_interval_ms,
     });
+    let journal = journal_settings(args);
     let mut sync_threads = SyncThreads::default();
     let node = args.settings.node_id;
     let mut failed = std::mem::take(&mut args.failed_directories);
@@ -73,7 +75,7 @@ pub(super) fn start_directories(
         }
         let path = directory.path().to_owned();
 
-        match start_directory(&args.env, &args.metrics, directory, &listener, &failures) {
+        match start_directory(&args.env, &args.metrics, directory, &journal, &listener, &failures) {
             Ok((directory, queues)) => {
                 sync_threads.add(queues);
                 discard_inherited(&directory, &being_deleted, &held, image);
@@ -103,17 +105,28 @@ pub(super) fn start_directories(
     Ok(Discovered { placement, sync_threads, moves, absent })
 }
 
+fn journal_settings(args: &OpenBroker) -> JournalSettings {
+    JournalSettings {
+        total_bytes: args.settings.journal_bytes(),
+        batch_bytes_max: args.settings.journal_batch_bytes_max(),
+        broker_epoch: args.metadata.broker_epoch(),
+        budget: args.budget.pool(Pool::Journal),
+    }
+}
+
 /// Starts the sync threads of a log directory and reads its checkpoints.
 fn start_directory(
     env: &Env,
     metrics: &Arc<Metrics>,
     directory: LogDirectory,
+    journal: &JournalSettings,
     listener: &Arc<dyn DirectoryListener>,
     failures: &Arc<DirectoryFailures>,
 ) -> Result<(Arc<LogDir>, SyncQueues), OpenDirectoryError> {
     let queues = SyncQueues::start(env, directory.directory_id(), metrics)
         .map_err(|source| OpenDirectoryError::Io { path: directory.path().to_owned(), source })?;
-    let directory = LogDir::start(env, directory, Arc::clone(listener), Arc::clone(failures))?;
+    let directory =
+        LogDir::start(env, directory, journal, Arc::clone(listener), Arc::clone(failures))?;
     Ok((directory, queues))
 }
 

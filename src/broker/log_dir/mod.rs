@@ -38,12 +38,14 @@ use self::stale_entries::StaleEntries;
 use crate::env::Env;
 use crate::log::LogStartCheckpoint;
 use crate::observe::{Health, Metrics};
+use crate::storage::journal::held::{self, HeldLogs};
+use crate::storage::journal::{Journal, JournalSettings};
 use crate::storage::manifest::Manifest;
 use crate::storage::{
     Checkpoint, CleanShutdown, LastShutdown, LogDirectory, OffsetCheckpoint, OpenDirectoryError,
     boot_mark,
 };
-use crate::types::{DirectoryId, TopicPartition};
+use crate::types::{DirectoryId, PartitionIndex, TopicId, TopicPartition};
 
 /// How long appends stay on the blocking pool after a stall.
 const STALL_DURATION: Duration = Duration::from_millis(100);
@@ -66,6 +68,8 @@ pub struct LogDir {
     cleaner_offsets: OffsetCheckpoint,
     stale: StaleEntries,
     manifest: Manifest,
+    journal: Journal,
+    held_logs: HeldLogs,
     /// The checkpoint entries of future logs that are about to become current in this directory.
     future_logs: Mutex<BTreeMap<TopicPartition, FutureLogOffsets>>,
     /// Held while a checkpoint's values are collected and written, so that older values never
@@ -90,12 +94,15 @@ impl LogDir {
     pub(super) fn start(
         env: &Env,
         directory: LogDirectory,
+        journal: &JournalSettings,
         listener: Arc<dyn DirectoryListener>,
         failures: Arc<DirectoryFailures>,
     ) -> Result<Arc<Self>, OpenDirectoryError> {
         let path = directory.path().to_owned();
         let manifest = Manifest::recover(&env.files, &path)
             .map_err(|source| OpenDirectoryError::Io { path: Manifest::path_in(&path), source })?;
+        let held_logs = held::logs(env.files.as_ref(), &path)
+            .map_err(|source| OpenDirectoryError::Io { path: path.clone(), source })?;
         let read = |kind| read_checkpoint(&directory, kind);
         let [recovery_points, log_start_offsets, high_watermarks, cleaner_offsets] = [
             read(Checkpoint::RecoveryPoint)?,
@@ -120,6 +127,8 @@ impl LogDir {
             cleaner_offsets: cleaner_offsets.unwrap_or_default(),
             stale: StaleEntries::default(),
             manifest,
+            journal: Journal::new(env, &path, journal),
+            held_logs,
             future_logs: Mutex::default(),
             checkpointing: Mutex::new(()),
             files: Mutex::new(Some(directory)),
@@ -185,6 +194,19 @@ impl LogDir {
 
     pub(in crate::broker) fn manifest(&self) -> &Manifest {
         &self.manifest
+    }
+
+    pub(in crate::broker) fn journal(&self) -> &Journal {
+        &self.journal
+    }
+
+    /// Returns true if startup could not replay the journaled batches of this log.
+    pub(in crate::broker) fn has_held_batches(
+        &self,
+        topic: TopicId,
+        index: PartitionIndex,
+    ) -> bool {
+        self.held_logs.contains(&(topic, index))
     }
 
     /// Returns the list of logs with open files, which all log directories share.
@@ -266,11 +288,13 @@ impl LogDir {
         self.open_logs().retry(|| self.env.files.sync_dir(&self.path))
     }
 
-    /// Releases the directory, and writes the clean shutdown marker if one is given and the
-    /// directory is online. The sync threads must have been closed. Blocks.
+    /// Releases the directory. If a clean shutdown marker is given and the directory is online,
+    /// deletes the journal and writes the marker. The logs must have been closed. Blocks.
     pub fn close(&self, mark: Option<CleanShutdown>) -> io::Result<()> {
         let Some(directory) = self.files.lock().take() else { return Ok(()) };
-        mark.filter(|_| !self.is_offline()).map_or(Ok(()), |mark| directory.close_cleanly(mark))
+        let Some(mark) = mark.filter(|_| !self.is_offline()) else { return Ok(()) };
+        self.journal.close()?;
+        directory.close_cleanly(mark)
     }
 }
 

@@ -82,7 +82,9 @@ impl Partition {
         }
         self.delay_append(appended.base_offset);
         self.publish(&appender);
-        if durability != Durability::Fsync {
+        if durability == Durability::Fsync {
+            self.stage(&mut appender, batch, (&appended, epoch));
+        } else {
             let visible = self.visible_at(&mut appender, appended.end_offset);
             self.advance(visible, appender.appended_bytes);
         }

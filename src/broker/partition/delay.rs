@@ -76,7 +76,7 @@ impl Partition {
     pub(in crate::broker) fn restore_delay(&self) {
         self.update_delay();
         let Some(queue) = self.delay.get() else { return };
-        let view = self.view.load_full();
+        let view = self.view();
         let mut state = queue.state.lock();
         state.entries = find_hidden(&view, &queue.context, state.delay_ms).unwrap_or_else(|error| {
             tracing::warn!(partition = %self.name(), %error, "cannot read the append times of a delay topic; its records stay hidden until one delay after startup");

@@ -54,7 +54,7 @@ impl Partition {
     /// calls. Returns false if the log was appended to since the last call or has unsynced data.
     pub fn release_if_idle(&self) -> bool {
         if self.was_read.swap(false, Ordering::AcqRel) {
-            self.view.load_full().close_files();
+            self.view().close_files();
         }
         let appender = self.appender.lock();
         if appender.is_idle {
@@ -92,13 +92,14 @@ impl Partition {
 
 impl DescriptorHolder for Partition {
     fn close_files_or_request_sync(self: Arc<Self>) {
-        let Some(appender) = self.appender.try_lock() else { return };
+        let Some(mut appender) = self.appender.try_lock() else { return };
         if self.check_open().is_err() {
             appender.log.view().close_files();
             return self.release_descriptors();
         }
         if !appender.log.may_close_files() {
             appender.log.view().close_files();
+            appender.journal.require_log_sync();
             drop(appender);
             return self.queue_sync();
         }
@@ -112,6 +113,12 @@ impl Appender {
     /// Returns true if the log has had no append since it was opened or last released its files.
     pub fn is_idle(&self) -> bool {
         self.is_idle
+    }
+
+    /// Returns true if the next idle check would close the log, were it not for batches that are
+    /// synced only in the journal.
+    pub(in crate::broker) fn is_held_open_by_journal(&self) -> bool {
+        self.idle_check_bytes == self.appended_bytes && self.relies_on_journal()
     }
 
     /// Returns true if nothing was appended since the last call.

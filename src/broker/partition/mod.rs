@@ -4,6 +4,7 @@
 //! - `append`: appends, transaction verification and transaction markers.
 //! - `offsets`: the high watermark, the last stable offset and the synced offset.
 //! - `sync`, `sync_waiter`: sync work, and the responses that wait for it.
+//! - `journal`: appends that the write-ahead journal makes durable.
 //! - `purgatory`, `delayed_fetch`, `fetch_watch`: the fetches that wait for data.
 //! - `delay`: the records that a delay topic still hides.
 //! - `holds`: the records that scheduled delivery keeps from being deleted.
@@ -16,6 +17,7 @@
 //!   page cache, which takes microseconds), to take or complete sync work, and for retention. It is
 //!   never held across an await or by a sync thread during an fsync. Switching threads would cost
 //!   far more than this lock.
+//! - `sync_lock` is held during an fsync of the log's files, and is taken before `appender`.
 //! - The log view and the offsets are published, and read without the lock.
 //! - Sync waiters and delayed fetches are in short lists with their own locks. A waiter registers,
 //!   checks its condition again, and only then waits.
@@ -29,6 +31,7 @@ mod failure;
 mod fetch_watch;
 mod holds;
 mod idle;
+mod journal;
 mod offsets;
 mod purgatory;
 mod sync;
@@ -40,7 +43,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, AtomicU64, 
 use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::{ArcSwap, Guard};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::watch;
 
 pub use self::append::{PartitionAppendError, SyncNeed};
@@ -51,6 +54,8 @@ pub(super) use self::events::{PartitionEvent, PartitionListener};
 pub(super) use self::fetch_watch::{SessionChanges, Watch, Watcher};
 use self::holds::Holds;
 pub(super) use self::holds::{FiringHold, ScheduleProgress};
+use self::journal::JournalState;
+pub(super) use self::journal::{JournaledAppends, WRITE_BACK_BYTES};
 pub use self::offsets::OffsetSnapshot;
 pub(super) use self::purgatory::FetchPurgatory;
 pub(super) use self::sync::{SyncLane, TakenSync};
@@ -75,7 +80,9 @@ pub struct Partition {
     /// cache. Initially below every epoch.
     prepared_epoch: AtomicI32,
     appender: Mutex<Appender>,
-    view: ArcSwap<LogView>,
+    /// Locked only to clone or replace the pointer. `ArcSwap` would make every append visit all
+    /// threads that have ever read one.
+    view: RwLock<Arc<LogView>>,
     high_watermark: AtomicI64,
     synced_offset: AtomicI64,
     /// Bytes below the high watermark that were appended since the log was opened. Each increase is
@@ -83,6 +90,7 @@ pub struct Partition {
     visible_bytes: AtomicU64,
     last_stable_offset: AtomicI64,
     sync_lane: SyncLane,
+    sync_lock: Mutex<()>,
     /// Set while the partition is in its directory's sync queue, so that it is queued only once.
     queued: AtomicBool,
     /// How often the current sync has been deferred for lack of file descriptors or disk space.
@@ -117,6 +125,7 @@ pub struct Appender {
     is_idle: bool,
     /// Retention has more to delete after the next sync.
     retention_waits: bool,
+    journal: JournalState,
 }
 
 impl Partition {
@@ -149,13 +158,15 @@ impl Partition {
                 idle_check_bytes: 0,
                 is_idle: true,
                 retention_waits: false,
+                journal: JournalState::new(end_offset),
             }),
-            view: ArcSwap::new(view),
+            view: RwLock::new(view),
             high_watermark: AtomicI64::new(end_offset.get()),
             synced_offset: AtomicI64::new(end_offset.get()),
             visible_bytes: AtomicU64::new(0),
             last_stable_offset: AtomicI64::new(last_stable_offset.get()),
             sync_lane,
+            sync_lock: Mutex::new(()),
             queued: AtomicBool::new(false),
             sync_retries: AtomicU32::new(0),
             open_logs_key: ListKey::default(),
@@ -204,6 +215,7 @@ impl Partition {
         self.change_directory(to);
         appender.sync_taken_bytes = appender.appended_bytes;
         let end_offset = appender.log.recovery_point();
+        appender.journal.log_sync_taken(end_offset);
         let visible = self.visible_at(appender, end_offset);
         self.advance_synced_offset(end_offset, visible, appender.appended_bytes);
     }

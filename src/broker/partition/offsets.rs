@@ -46,13 +46,13 @@ pub(super) struct VisibleOffsets {
 }
 
 impl Partition {
-    /// Returns the current log view and its offsets. Lock-free.
+    /// Returns the current log view and its offsets. Never waits for an append.
     pub fn offsets(&self) -> OffsetSnapshot {
         // Load in the reverse order of publication, so that no offset exceeds the one loaded after
         // it.
         let last_stable_offset = Offset::new(self.last_stable_offset.load(Ordering::Acquire));
         let high_watermark = self.high_watermark();
-        let view = self.view.load_full();
+        let view = self.view();
         debug_assert!(last_stable_offset <= high_watermark && high_watermark <= view.log_end);
         // The log start offset may have advanced past the offsets since they were loaded.
         let high_watermark = high_watermark.max(view.log_start);
@@ -68,14 +68,21 @@ impl Partition {
         Offset::new(self.high_watermark.load(Ordering::Acquire))
     }
 
-    /// Returns the offset below which all records are known to be on disk.
+    /// Returns the offset below which all records are known to be on disk, in their segments or in
+    /// the journal.
     pub fn synced_offset(&self) -> Offset {
         Offset::new(self.synced_offset.load(Ordering::Acquire))
     }
 
     /// Publishes the log's current view to readers. Requires the partition's lock.
     pub fn publish(&self, appender: &Appender) {
-        self.view.store(Arc::clone(appender.log.view()));
+        let previous = std::mem::replace(&mut *self.view.write(), Arc::clone(appender.log.view()));
+        // Dropping a view can close files, which readers must not wait for.
+        drop(previous);
+    }
+
+    pub(super) fn view(&self) -> Arc<LogView> {
+        Arc::clone(&self.view.read())
     }
 
     /// Publishes a new log start offset. Transactions that began below it hold the last stable
@@ -118,9 +125,10 @@ impl Partition {
             view.log_start,
             view.log_end,
         );
+        let durable_max = recovery_point.max(appender.journal.staged_offset());
         assert!(
-            self.synced_offset() <= recovery_point && recovery_point <= view.log_end,
-            "{}: synced offset {}, recovery point {recovery_point} and log end offset {} are out of order",
+            self.synced_offset() <= durable_max && durable_max <= view.log_end,
+            "{}: synced offset {}, recovery point or end in the journal {durable_max} and log end offset {} are out of order",
             self.name(),
             self.synced_offset(),
             view.log_end,

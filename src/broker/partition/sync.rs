@@ -4,6 +4,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use parking_lot::MutexGuard;
+
 use super::{Appender, Partition, PartitionEvent, SyncWaiter};
 use crate::broker::log_dir::LogDir;
 use crate::env::is_resource_exhausted;
@@ -65,7 +67,7 @@ impl Partition {
     /// Keeps `waiter` pending until everything appended so far is below the high watermark, and
     /// requests the necessary sync.
     pub fn add_visibility_waiter(self: &Arc<Self>, waiter: &Arc<SyncWaiter>) {
-        let end_offset = self.view.load().log_end;
+        let end_offset = self.view.read().log_end;
         if self.high_watermark() < end_offset {
             self.queue_sync();
             self.add_sync_waiter(end_offset, waiter);
@@ -76,32 +78,79 @@ impl Partition {
         self.sync_lane
     }
 
+    /// Excludes other syncs of these logs' files. Linux reports a write error to only one of the
+    /// fsyncs on a descriptor, so a concurrent one could succeed without the data. Sorts
+    /// `partitions` into the lock order.
+    pub(in crate::broker) fn lock_syncs<'a>(
+        partitions: &mut Vec<&'a Arc<Self>>,
+    ) -> Vec<MutexGuard<'a, ()>> {
+        partitions.sort_unstable_by_key(|partition| Arc::as_ptr(partition));
+        partitions.dedup_by_key(|partition| Arc::as_ptr(partition));
+        partitions.iter().map(|partition| partition.sync_lock.lock()).collect()
+    }
+
     /// Takes the pending sync work, or returns `None` if there is none. Called by the sync thread
     /// of `directory_id`; if the partition has moved, it is queued in its new directory instead.
     pub fn take_sync(self: &Arc<Self>, directory_id: DirectoryId) -> Option<TakenSync> {
         // Clear the flag before locking: a later append queues the partition again, and an earlier
         // one is covered by this work.
         self.queued.store(false, Ordering::Release);
-        let mut appender = self.appender.lock();
-        let directory = self.directory.load_full();
-        if directory.id() != directory_id {
+        let appender = self.appender.lock();
+        if self.directory().id() != directory_id {
             drop(appender);
             self.queue_sync();
             return None;
         }
-        if let Err(error) = appender.log.reopen_for_sync() {
-            drop(appender);
-            if is_resource_exhausted(&error) {
-                self.count_sync_retry();
-            } else {
-                self.fail("reopening the active segment", &error);
-            }
-            return None;
+        let mut appender = self.reopen_for_sync(appender)?;
+        let end_offset = appender.log.view().log_end;
+        appender.journal.log_sync_taken(end_offset);
+        self.take_log_sync(appender)
+    }
+
+    /// As [`Partition::take_sync`], for a checkpoint of the journal in `directory`.
+    pub(in crate::broker) fn take_for_checkpoint(
+        self: &Arc<Self>,
+        directory: &LogDir,
+    ) -> Option<TakenSync> {
+        // A move has synced everything.
+        let appender =
+            Some(self.appender.lock()).filter(|_| self.directory().id() == directory.id());
+        let mut appender = self.reopen_for_sync(appender?)?;
+        if appender.log.has_unsynced_besides_appends() {
+            // Later appends depend on this work, so the sync thread must wait for it.
+            appender.journal.require_log_sync();
         }
+        self.take_log_sync(appender)
+    }
+
+    fn reopen_for_sync<'a>(
+        &self,
+        mut appender: MutexGuard<'a, Appender>,
+    ) -> Option<MutexGuard<'a, Appender>> {
+        let Err(error) = appender.log.reopen_for_sync() else { return Some(appender) };
+        let relies_on_journal = appender.relies_on_journal();
+        drop(appender);
+        if is_resource_exhausted(&error) {
+            self.count_sync_retry();
+        } else if relies_on_journal {
+            // Otherwise a checkpoint would retire the only durable copy of its batches.
+            self.fail_directory("reopening the active segment of", &error);
+        } else {
+            self.fail("reopening the active segment", &error);
+        }
+        None
+    }
+
+    fn take_log_sync(&self, mut appender: MutexGuard<'_, Appender>) -> Option<TakenSync> {
+        let directory = self.directory.load_full();
         let work = appender.log.take_sync_work();
         let appended_bytes = appender.appended_bytes;
         appender.sync_taken_bytes = appended_bytes;
-        if work.is_none() {
+        // After a failed fsync there is no work either, but nothing has become durable.
+        if work.is_none() && self.is_offline() {
+            drop(appender);
+            self.release_waiters();
+        } else if work.is_none() {
             self.sync_retries.store(0, Ordering::Relaxed);
             let end_offset = appender.log.recovery_point();
             let visible = self.visible_at(&mut appender, end_offset);

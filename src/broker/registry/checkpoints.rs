@@ -10,7 +10,9 @@ use std::sync::Arc;
 use super::PartitionRegistry;
 use crate::broker::log_dir::{CHECKPOINTS, LogDir};
 use crate::broker::partition::Partition;
+use crate::broker::sync::checkpoint_journal;
 use crate::log::LogStartCheckpoint;
+use crate::storage::journal::CheckpointScope;
 use crate::storage::{Checkpoint, OffsetCheckpoint};
 use crate::types::{Offset, TopicPartition};
 
@@ -23,6 +25,16 @@ impl PartitionRegistry {
     ) -> io::Result<()> {
         let _checkpointing = directory.lock_checkpoints();
         self.write_locked(directory, kind)
+    }
+
+    /// Syncs the segments of journaled batches in `directory`, and retires those batches from the
+    /// journal. Blocks.
+    pub(in crate::broker) fn checkpoint_journal(
+        &self,
+        directory: &Arc<LogDir>,
+        scope: CheckpointScope,
+    ) -> io::Result<()> {
+        checkpoint_journal(directory, scope, || self.open_in(directory).collect())
     }
 
     /// Writes the log start offset checkpoint now. If it was lost, every log of the directory must

@@ -17,6 +17,7 @@ use crate::env::{FileSystem, write_atomically};
 use crate::log::format::partition_metadata;
 use crate::log::moving::PARTITION_METADATA;
 use crate::log::{create_empty_segment, remove_log_files, segment_bases, topic_id_in};
+use crate::storage::journal::held;
 use crate::storage::stray_name;
 use crate::types::{Offset, PartitionIndex, TopicId, TopicPartition};
 
@@ -59,6 +60,10 @@ impl MissingLog {
         if next_offset < self.known_end {
             let text = format!("offsets below {} were already assigned", self.known_end);
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
+        }
+        if let Some(parent) = self.path.parent() {
+            held::discard(files, parent, (self.topic_id, self.name.partition))?;
+            files.sync_dir(parent)?;
         }
         match &self.cause {
             MissingCause::Directory => {}

@@ -252,6 +252,7 @@ impl ClosedPartition {
             );
             return Err(OpenError::Damaged { file: path, reason }.into());
         }
+        self.check_no_held_batches(log_dir)?;
         let params = OpenParams {
             start: log_dir.start_mode(&name),
             evidence: log_dir.evidence(&name),
@@ -266,11 +267,17 @@ impl ClosedPartition {
         if let Err(error) = self.record_existing(log_dir, &mut log) {
             tracing::warn!(partition = %name, %error, "cannot record the log in the partition manifest; retrying at the next startup");
         }
-        Ok(self.to_partition(log_dir, log, &params))
+        let partition = self.to_partition(log_dir, log, &params);
+        // The target of a link may be on a disk that is absent when the journal is replayed.
+        if !matches!(log_dir.env().files.link_target(&path), Ok(None)) {
+            partition.disable_journal();
+        }
+        Ok(partition)
     }
 
     fn create(&self, log_dir: &Arc<LogDir>) -> Result<Arc<Partition>, OpenPartitionError> {
         let failed = |source| io_error(self.path_in(log_dir), source);
+        self.check_no_held_batches(log_dir)?;
         self.registry.purge_predecessor(&self.name(), log_dir).map_err(failed)?;
         let new = OpenParams {
             start: StartMode::Clean,
@@ -282,6 +289,17 @@ impl ClosedPartition {
         let mut log = self.open_log(log_dir, &new)?;
         self.record_in_manifest(log_dir, &mut log).map_err(failed)?;
         Ok(self.to_partition(log_dir, log, &new))
+    }
+
+    /// Appends would take the offsets of acknowledged batches that are still to be replayed.
+    fn check_no_held_batches(&self, log_dir: &LogDir) -> Result<(), OpenError> {
+        if !log_dir.has_held_batches(self.topic.id, self.slot.index) {
+            return Ok(());
+        }
+        let reason = "the log was missing or inaccessible when the journal was replayed; restore \
+                      its files and their permissions, and restart the broker. To give up its \
+                      journaled records, delete its highwater-journal.held.* files";
+        Err(OpenError::Damaged { file: self.path_in(log_dir), reason: reason.to_owned() })
     }
 
     /// Records an existing log in the manifest and syncs it. A restored log, or one taken over from

@@ -9,6 +9,7 @@ use crate::broker::{BoxFuture, DeadLetterCounts, GroupScrape, OpenTransactions};
 use crate::env::DiskSpace;
 use crate::observe::{DeliveryMetrics, Health, Metrics};
 use crate::security::tls::TlsListener;
+use crate::storage::journal::JournalStats;
 use crate::types::{Offset, PartitionIndex, TopicPartition};
 
 /// Broker-wide values that are computed when they are requested.
@@ -112,6 +113,11 @@ impl Session {
             Some((directory.path().to_owned(), space))
         });
         spaces.collect()
+    }
+
+    /// The totals of the write-ahead journal of each log directory.
+    pub(crate) fn journal_stats(&self) -> Vec<JournalStats> {
+        self.broker().partitions.directories().iter().map(|it| it.journal().stats()).collect()
     }
 
     pub(crate) fn memory_stats(&self) -> MemoryStats {

@@ -3,19 +3,22 @@
 //! parallel.
 //!
 //! A sync is what Kafka calls a flush (`UnifiedLog.flush`). Partitions with unsynced appends are
-//! queued, each at most once. The thread takes the whole queue as a group, fsyncs its files, and
+//! queued, each at most once. The thread takes the whole queue as a group, syncs it (`group`), and
 //! releases the responses and fetches that waited. Partitions that arrive in the meantime form the
-//! next group. The sync in flight is thus the batching window: a thousand records cost the same one
-//! `fdatasync` and two wake-ups as a single record.
+//! next group. The sync in flight is thus the batching window: small appends to a thousand
+//! partitions cost the same one `fdatasync`, of the write-ahead journal, as a single record. Their
+//! segments are synced later (`checkpoint`).
 //!
 //! A failed fsync is final, because the kernel may have dropped the dirty pages and a retry could
 //! succeed without the data. The log directory goes offline, and all waiters are released to
 //! observe that. The exception is a directory fsync that fails for lack of file descriptors or disk
 //! space: it drops no pages, so it is retried.
 
+mod checkpoint;
+mod group;
 mod pool;
+mod write_back;
 
-use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
@@ -23,10 +26,12 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
-use self::pool::{SyncFailed, SyncPool};
-use super::log_dir::LogDir;
-use super::partition::{Partition, SyncLane, TakenSync};
-use crate::env::{Env, is_path_error, spawn_thread};
+pub(super) use self::checkpoint::checkpoint_journal;
+use self::group::sync_group;
+use self::pool::SyncPool;
+use self::write_back::WriteBack;
+use super::partition::{Partition, SyncLane};
+use crate::env::{Env, spawn_thread};
 use crate::observe::Metrics;
 use crate::types::DirectoryId;
 
@@ -210,10 +215,11 @@ impl SyncQueue {
 
     fn run(&self, env: &Env, metrics: &Metrics, parallel_max: usize) {
         let mut pool = SyncPool::new(Arc::clone(&env.files), parallel_max);
+        let mut write_back = WriteBack::default();
         let mut group = Vec::new();
         while self.next_group(&mut group) {
             let started_at = env.clock.monotonic();
-            sync_group(&mut pool, self.directory_id, &group, metrics);
+            sync_group((&mut pool, &mut write_back), self.directory_id, &group);
             metrics.sync_seconds.observe(env.clock.monotonic().saturating_sub(started_at));
             let (deferred, is_first_retry) = free_descriptors(&group);
             group.clear();
@@ -262,68 +268,6 @@ fn free_descriptors(group: &[Arc<Partition>]) -> (Vec<Weak<Partition>>, bool) {
     }
     let is_first_retry = deferred().all(|partition| partition.sync_retries() == 1);
     (deferred().map(Arc::downgrade).collect(), is_first_retry)
-}
-
-fn sync_group(
-    pool: &mut SyncPool,
-    directory_id: DirectoryId,
-    group: &[Arc<Partition>],
-    metrics: &Metrics,
-) {
-    let is_offline = |directory: &LogDir| directory.id() == directory_id && directory.is_offline();
-    if group.iter().any(|partition| is_offline(&partition.directory())) {
-        group.iter().for_each(|partition| partition.release_waiters());
-        return;
-    }
-    let mut taken: Vec<(&Arc<Partition>, TakenSync)> = group
-        .iter()
-        .filter_map(|partition| Some((partition, partition.take_sync(directory_id)?)))
-        .collect();
-    let Some((_, first)) = taken.first_mut() else { return };
-    // Records of a new log must not be acknowledged before the manifest lists that log.
-    let directory = Arc::clone(&first.directory);
-    let manifest = directory.manifest().unsynced();
-    first.work.files.extend(manifest.iter().map(|appends| Arc::clone(&appends.file)));
-    let mut failed = pool.sync_all(taken.iter().map(|(_, taken)| &taken.work));
-    failed.retain(|failed| !was_renamed(&taken[failed.work], &failed.error));
-    let deferred: BTreeSet<usize> =
-        failed.extract_if(.., |failed| failed.is_retriable).map(|failed| failed.work).collect();
-    if let Some(appends) = manifest.filter(|_| failed.is_empty()) {
-        directory.manifest().mark_synced(&appends);
-    }
-    // A path error fails only the partition that it concerns.
-    let path_errors = failed.extract_if(.., |failed| is_path_error(&failed.error));
-    path_errors.for_each(|SyncFailed { work, error, .. }| taken[work].0.fail("syncing", &error));
-    if let Some(SyncFailed { work, error, .. }) = failed.first() {
-        metrics.sync_failures.increment();
-        let (partition, taken) = &taken[*work];
-        taken.directory.fail(&format!("syncing {} failed: {error}", partition.name()));
-        group.iter().for_each(|partition| partition.release_waiters());
-        return;
-    }
-    for (work, (partition, taken)) in taken.iter().enumerate() {
-        if partition.is_offline() {
-            // The partition failed, or its directory went offline concurrently. Nothing else would
-            // release the waiters of this sync.
-            partition.release_waiters();
-        } else if deferred.contains(&work) {
-            partition.defer_sync(taken);
-        } else {
-            partition.synced(taken);
-        }
-    }
-}
-
-/// Returns true if the error only means that the partition directory was renamed: by a topic
-/// deletion, which released all waiters, or by a move, which synced everything.
-fn was_renamed((partition, taken): &(&Arc<Partition>, TakenSync), error: &io::Error) -> bool {
-    if error.kind() != io::ErrorKind::NotFound {
-        return false;
-    }
-    // A move renames the old directory before it updates the partition's directory, both under the
-    // partition's lock.
-    let _no_move = partition.lock();
-    partition.is_retired() || !Arc::ptr_eq(&partition.directory(), &taken.directory)
 }
 
 #[cfg(test)]

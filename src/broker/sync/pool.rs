@@ -44,9 +44,15 @@ pub(super) struct SyncFailed {
     /// The index of the `SyncWork` that it belongs to.
     pub(super) work: usize,
     pub(super) error: io::Error,
-    /// A directory fsync failed for lack of file descriptors or disk space, so no pages were
-    /// dropped.
-    pub(super) is_retriable: bool,
+    pub(super) is_directory: bool,
+}
+
+impl SyncFailed {
+    /// True if a directory fsync failed for lack of file descriptors or disk space, so no pages
+    /// were dropped.
+    pub(super) fn is_retriable(&self) -> bool {
+        self.is_directory && is_resource_exhausted(&self.error)
+    }
 }
 
 #[derive(Debug)]
@@ -173,11 +179,8 @@ impl Target {
             TargetKind::File(file) => file.sync().inspect_err(|_| _ = file.drop_cache()),
             TargetKind::Directory(path) => files.sync_dir(path),
         };
-        synced.map_err(|error| {
-            let is_retriable =
-                matches!(self.kind, TargetKind::Directory(_)) && is_resource_exhausted(&error);
-            SyncFailed { work: self.work, error, is_retriable }
-        })
+        let is_directory = matches!(self.kind, TargetKind::Directory(_));
+        synced.map_err(|error| SyncFailed { work: self.work, error, is_directory })
     }
 }
 

@@ -50,6 +50,7 @@ pub(super) fn capture(
 ) -> Result<Capture, AttemptError> {
     let files = env.files.as_ref();
     let earlier_image = metadata::load(files, log_dirs)?.image;
+    log_dirs.check_journals_replayed(&env.files, &earlier_image)?;
     let recovery_points = checkpoints(files, log_dirs, Checkpoint::RecoveryPoint)?;
     let high_watermarks = checkpoints(files, log_dirs, Checkpoint::HighWatermark)?;
     let RegisteredPartitions { current, deleted } = registered(env, log_dirs, &earlier_image)?;

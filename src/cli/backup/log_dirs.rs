@@ -3,12 +3,15 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use super::BackupError;
-use crate::env::FileSystem;
+use crate::app::journal::RegisteredDirectory;
+use crate::env::{FileSystem, LockError};
+use crate::log::StoredJournal;
 use crate::metadata::Image;
 use crate::storage::checkpoint_file::decode_offsets;
-use crate::storage::{Checkpoint, METADATA_DIRECTORY, MetaProperties};
+use crate::storage::{Checkpoint, LOCK_FILE, METADATA_DIRECTORY, MetaProperties, boot_mark};
 use crate::types::Offset;
 
 /// The log directories of a node with their `meta.properties`.
@@ -77,6 +80,36 @@ impl LogDirs {
              one --data-dir for each, or use --config",
             registered.len()
         )))
+    }
+
+    /// Fails if a power failure has left batches that are only in a write-ahead journal, because
+    /// the archive holds segments.
+    pub fn check_journals_replayed(
+        &self,
+        files: &Arc<dyn FileSystem>,
+        image: &Image,
+    ) -> Result<(), BackupError> {
+        for (path, identity) in self.paths.iter().zip(&self.identities) {
+            // Without a reboot or a failed sync, the segments have everything.
+            let lock = files.probe_lock(&path.join(LOCK_FILE));
+            if matches!(lock, Err(LockError::Held { .. }))
+                && boot_mark::is_current(files.as_ref(), path)
+            {
+                continue;
+            }
+            let history =
+                &RegisteredDirectory { image, node: identity.node_id, id: identity.directory_id };
+            let journal = StoredJournal { files, directory: path, history };
+            let batches = journal.count_lacking().map_err(BackupError::at(path))?;
+            if batches > 0 {
+                return Err(BackupError::Refused(format!(
+                    "{batches} batches in {} are only in the write-ahead journal, as after a power \
+                     failure; start the broker once, and wait until it is ready",
+                    path.display()
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// The cleaner's checkpointed offsets by partition directory name. The offsets only increase,

@@ -31,6 +31,8 @@ pub(super) fn run(
     node: &NodeArguments,
     settings: BrokerSettings,
 ) -> Result<Report, CommandError> {
+    // The logs are judged as they will be once the journals have been replayed.
+    let disk: &Arc<dyn FileSystem> = &(Arc::new(Overlay::new(Arc::clone(disk))) as _);
     let overlay = Arc::new(Overlay::new(Arc::clone(disk)));
     let env = Env { files: Arc::clone(&overlay) as Arc<dyn FileSystem>, ..Env::system() };
     let enforces_acls = settings.enforces_acls();
@@ -40,6 +42,9 @@ pub(super) fn run(
     };
     let mut report = preflight_report(&preflight);
     report.enforces_acls = enforces_acls;
+    // If a replay fails, the startup below repeats it and reports the error.
+    let replay = |directory| preflight.replay_journal(disk, directory).unwrap_or(0);
+    report.batches_only_in_journal = preflight.directories().iter().map(replay).sum();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let opened: Result<(), StartError> = runtime.block_on(async {
         let broker = app::open_checked(env, preflight).await?;

@@ -37,6 +37,8 @@ pub(super) struct Report {
     pub(super) repairs: Vec<String>,
     /// The number of index files that startup rebuilds after any unclean shutdown.
     pub(super) rebuilt_indexes: usize,
+    /// The batches that startup would restore from the write-ahead journals.
+    pub(super) batches_only_in_journal: u64,
 }
 
 #[derive(Debug)]
@@ -153,6 +155,7 @@ impl Report {
             "notes": self.notes,
             "repairs": self.repairs,
             "indexesRebuilt": self.rebuilt_indexes,
+            "batchesOnlyInJournal": self.batches_only_in_journal,
         });
         writeln!(out, "{all:#}")
     }
@@ -167,6 +170,14 @@ impl Report {
         write_list(out, "Startup would be refused", &self.refusals)?;
         if self.verdict().is_ok() {
             writeln!(out, "\nThe broker would start and serve everything. Nothing was changed.")?;
+        }
+        if self.batches_only_in_journal > 0 {
+            writeln!(
+                out,
+                "\nHighwater must start first: {} batches are only in its write-ahead journal, \
+                 and Kafka would lose them.",
+                self.batches_only_in_journal
+            )?;
         }
         Ok(())
     }

@@ -48,7 +48,8 @@ impl Repair<'_> {
         })
     }
 
-    /// Starts a broker on an overlay to find out which logs exist and which are missing.
+    /// Replays the journals, then starts a broker on an overlay to find out which logs exist and
+    /// which are missing.
     fn list_logs(&self) -> Result<Logs, CommandError> {
         let refused =
             |error: StartError| CommandError::Failed(format!("startup would fail: {error}"));
@@ -56,6 +57,12 @@ impl Repair<'_> {
         let env = Env { files, ..self.env.clone() };
         let preflight = self.arguments.node.preflight(&env, self.settings.clone());
         let preflight = preflight.map_err(refused)?;
+        // What the journal can restore is no damage, and it must not be replayed after a repair.
+        for directory in preflight.directories() {
+            preflight
+                .replay_journal(&self.files, directory)
+                .map_err(|error| refused(error.into()))?;
+        }
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
         let listed = runtime.block_on(app::open_checked(env, preflight)).map(|broker| {
             let mut unavailable = broker.health.problems();

@@ -33,11 +33,13 @@ pub(crate) enum Pool {
     ShareDelivery,
     /// The state of the schema registry, and its cache of parsed schemas.
     Schemas,
+    /// Batches on their way into the write-ahead journals.
+    Journal,
 }
 
 impl Pool {
     /// Every pool, in the order of the variants.
-    pub(crate) const ALL: [Self; 15] = [
+    pub(crate) const ALL: [Self; 16] = [
         Self::Requests,
         Self::DecodedRequests,
         Self::Responses,
@@ -53,6 +55,7 @@ impl Pool {
         Self::Quotas,
         Self::ShareDelivery,
         Self::Schemas,
+        Self::Journal,
     ];
 
     /// The value of the `pool` label in metrics.
@@ -73,6 +76,7 @@ impl Pool {
             Self::Quotas => "quotas",
             Self::ShareDelivery => "share_delivery",
             Self::Schemas => "schemas",
+            Self::Journal => "journal",
         }
     }
 
@@ -88,7 +92,7 @@ impl Pool {
             }
             Self::Schedules | Self::Schemas => budget_bytes / 4,
             Self::FetchSessions | Self::ShareDelivery => budget_bytes / 8,
-            Self::Logins => budget_bytes / 16,
+            Self::Logins | Self::Journal => budget_bytes / 16,
             Self::Quotas => budget_bytes / 32,
         }
     }
@@ -100,6 +104,7 @@ impl Pool {
             Self::DecodedRequests | Self::Responses => Role::Completion,
             Self::Cleaner | Self::Coordinators | Self::ProducerState | Self::Tls => Role::State,
             Self::Schedules | Self::Quotas | Self::ShareDelivery | Self::Schemas => Role::State,
+            Self::Journal => Role::State,
             Self::TailCache | Self::FetchSessions => Role::Cache,
         }
     }

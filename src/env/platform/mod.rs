@@ -92,6 +92,8 @@ pub(super) trait Platform {
 
     fn stop_reading_ahead(&self, _file: &File) {}
 
+    fn set_direct_io(&self, _file: &File, _is_direct: bool) {}
+
     /// With `Unknown`, records are read on the blocking pool and copied to the socket.
     fn cached(&self, _file: &File, _position: u64, _len: usize) -> io::Result<Cached> {
         Ok(Cached::Unknown)

@@ -174,6 +174,10 @@ impl ActiveSegment {
         Ok(self.log.as_ref().expect("just opened"))
     }
 
+    pub(in crate::log) fn log_if_open(&self) -> Option<Arc<dyn File>> {
+        self.log.clone()
+    }
+
     /// True if the segment must be rolled before this batch (Kafka's `LogSegment.shouldRoll`). May
     /// read the first batch.
     pub(in crate::log) fn should_roll(

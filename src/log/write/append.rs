@@ -165,6 +165,12 @@ impl Log {
         })
     }
 
+    /// The position in the active segment of `batch`, which was the last append.
+    pub(crate) fn position_of_last(&self, batch: &ValidatedBatch<'_>) -> u32 {
+        let position = self.active.position - batch.bytes.len() as u64;
+        u32::try_from(position).expect("a segment is shorter than 2^31")
+    }
+
     /// The header as it will be stored, except for a recomputed checksum.
     fn final_header(&self, batch: &ValidatedBatch<'_>, epoch: LeaderEpoch) -> BatchHeader {
         BatchHeader {

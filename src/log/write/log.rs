@@ -154,6 +154,18 @@ impl Log {
         })
     }
 
+    /// The `.log` of the active segment, if it is open.
+    pub(crate) fn active_file(&self) -> Option<Arc<dyn File>> {
+        self.active.log_if_open()
+    }
+
+    /// True if a sync has more to do than the appends to the active segment.
+    pub(crate) fn has_unsynced_besides_appends(&self) -> bool {
+        !self.unsynced.files.is_empty()
+            || !self.unsynced.directories.is_empty()
+            || self.active.txn_index.is_unsynced()
+    }
+
     /// Records that `work` has been synced, and advances the recovery point to its end.
     pub fn mark_synced(&mut self, work: &SyncWork) {
         self.recovery_point = self.recovery_point.max(work.end.min(self.log_end_offset));

@@ -147,7 +147,10 @@ async fn a_creation_that_is_killed_at_any_step_leaves_the_partition_online() {
         node.faults.kill_after(None);
         let run = node.start();
         assert_eq!(not_ready(&run), None, "killed after {changes} changes");
-        assert_eq!(run.send_value("t", "value").await, Offset::new(sent.is_ok().into()));
+        // A record whose sync was interrupted is in the segment without being acknowledged.
+        let stored = run.values("t", 0, 0).await.len() as i64;
+        assert!((sent.is_ok().into()..=1).contains(&stored), "killed after {changes} changes");
+        assert_eq!(run.send_value("t", "value").await, Offset::new(stored));
         run.stop().await;
         if sent.is_ok() {
             return assert!(changes > 3, "{changes}");

@@ -41,7 +41,8 @@ async fn idle_producers_of_any_partition_are_evicted_but_active_ones_are_not() {
     let (node, clock) = Node::with_manual_clock();
     let node = Node { budget_bytes: BUDGET_BYTES, ..node };
     let run = node.start();
-    run.create("flooded", 1, &[]);
+    // Without the journal, whose buffers also count against the budget.
+    run.create("flooded", 1, &[("highwater.durability", "os")]);
     run.create("other", 1, &[]);
     let refused = flood(&run, "flooded", 0).await;
     assert!(refused > 3_000, "{refused}");

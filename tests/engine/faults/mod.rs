@@ -9,6 +9,7 @@ mod corruption;
 mod directory_moves;
 mod full_volume;
 mod io_errors;
+mod journal;
 mod ledger;
 mod panics;
 mod power_cuts;

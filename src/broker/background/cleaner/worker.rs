@@ -21,6 +21,7 @@ use crate::log::compaction::{
 };
 use crate::observe::{CleaningFailure, Metrics};
 use crate::storage::Checkpoint;
+use crate::storage::journal::CheckpointScope;
 use crate::types::Offset;
 
 /// Eighths of the cleaner's memory pool that the key maps of all threads may use. The rest is
@@ -287,10 +288,13 @@ impl Worker {
 
     /// Checkpoints the recovery point before compaction creates offset gaps. If the cleanup policy
     /// later changes, recovery treats gaps above the recovery point as lost records. Everything
-    /// being cleaned is already synced, and the next startup must know that.
+    /// being cleaned is already synced, and the next startup must know that. The journal must
+    /// not keep batches either, whose positions the new segments invalidate.
     fn checkpoint_recovery_point(&self, partition: &Partition) -> Result<(), CleanError> {
         let (registry, directory) = (&self.shared.registry, partition.directory());
-        let written = registry.write_checkpoint(&directory, Checkpoint::RecoveryPoint);
+        let retired = registry.checkpoint_journal(&directory, CheckpointScope::Everything);
+        let written =
+            retired.and_then(|()| registry.write_checkpoint(&directory, Checkpoint::RecoveryPoint));
         written.map_err(CleanError::from_write)
     }
 

@@ -16,6 +16,7 @@ use crate::log::moving::{CopyError, FutureLog};
 use crate::metadata::{DirectoryAssignment, MetadataStore};
 use crate::observe::Metrics;
 use crate::storage::deleted_name;
+use crate::storage::journal::CheckpointScope;
 
 /// The most bytes to copy while the partition is locked, which takes a few milliseconds.
 const LOCKED_COPY_BYTES_MAX: u64 = 1 << 20;
@@ -178,6 +179,9 @@ impl Moves {
         let partition = self.open(job)?;
         let throttler = MoveThrottler { moves: self, job, partition: &partition };
         throttler.go_on(0).map_err(|_| CopyError::Stopped)?;
+        // The target's journal may have batches from before the partition left that directory.
+        let retired = self.shared.registry.checkpoint_journal(&job.to, CheckpointScope::Everything);
+        retired.map_err(CopyError::from_target)?;
         let mut copy = FutureLog::begin(&self.shared.env.files, &job.future, job.topic)?;
         // The limit doubles after each pass, so a log that grows faster than it is copied still
         // finishes: the last part is copied with appends blocked.

@@ -12,7 +12,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
 
-use rustix::fs::{Advice, FallocateFlags, MemfdFlags};
+use rustix::fs::{Advice, FallocateFlags, MemfdFlags, OFlags};
 use rustix::io::Errno;
 
 use super::record_lock::{self, UNLOCK, WRITE_LOCK};
@@ -62,6 +62,13 @@ impl Platform for Linux {
 
     fn stop_reading_ahead(&self, file: &File) {
         let _ = rustix::fs::fadvise(file, 0, None, Advice::Random);
+    }
+
+    fn set_direct_io(&self, file: &File, is_direct: bool) {
+        if let Ok(mut flags) = rustix::fs::fcntl_getfl(file) {
+            flags.set(OFlags::DIRECT, is_direct);
+            let _ = rustix::fs::fcntl_setfl(file, flags);
+        }
     }
 
     fn cached(&self, file: &File, position: u64, len: usize) -> io::Result<Cached> {

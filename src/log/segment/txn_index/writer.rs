@@ -81,6 +81,10 @@ impl TxnIndexWriter {
         self.opened.as_ref().map_or(Ok(()), |opened| opened.file.set_len(opened.len))
     }
 
+    pub(in crate::log) fn is_unsynced(&self) -> bool {
+        self.is_unsynced
+    }
+
     /// Takes the file if entries were committed since the last call.
     pub(in crate::log) fn take_unsynced(&mut self) -> Option<UnsyncedTxnIndex> {
         let opened = self.opened.as_ref().filter(|_| self.is_unsynced)?;

@@ -1,0 +1,35 @@
+//! Tells the replay of a write-ahead journal what the cluster metadata says about its directory.
+
+use crate::log::DirectoryHistory;
+use crate::metadata::Image;
+use crate::types::{BrokerId, DirectoryId, TopicId, TopicPartition};
+
+/// A log directory as the metadata describes it, before this run has registered.
+pub(crate) struct RegisteredDirectory<'a> {
+    pub(crate) image: &'a Image,
+    pub(crate) node: BrokerId,
+    pub(crate) id: Option<DirectoryId>,
+}
+
+impl DirectoryHistory for RegisteredDirectory<'_> {
+    /// Highwater replays a journal before it registers, so a later registration that lists the
+    /// directory is that of a broker which ignored the journal.
+    fn was_used_since(&self, broker_epoch: i64) -> bool {
+        let Some(broker) = self.image.broker(self.node) else { return false };
+        let has_used = match broker.log_dirs.as_slice() {
+            // Metadata from before Kafka 3.7 lists no directories.
+            [] => !broker.is_by_highwater(),
+            registered => self.id.is_some_and(|id| registered.contains(&id)),
+        };
+        has_used && broker.broker_epoch > broker_epoch
+    }
+
+    fn was_last_used_by_kafka(&self) -> bool {
+        self.image.broker(self.node).is_some_and(|broker| !broker.is_by_highwater())
+    }
+
+    fn is_assigned(&self, partition: &TopicPartition, topic: TopicId) -> bool {
+        let state = self.image.topic_by_id(topic).and_then(|it| it.partition(partition.partition));
+        state.is_some_and(|it| it.directory_of(self.node).is_none_or(|id| Some(id) == self.id))
+    }
+}

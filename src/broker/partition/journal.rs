@@ -1,0 +1,162 @@
+//! The partition's side of the write-ahead journal: staging appends, and deciding whether a commit
+//! of the journal suffices to make them durable.
+//!
+//! The log's recovery point still means that its *segments* are synced. With the journal, the
+//! partition's synced offset runs ahead of it until the next checkpoint.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::{Appender, Partition};
+use crate::env::File;
+use crate::log::{Appended, ValidatedBatch};
+use crate::storage::journal::BatchLocation;
+use crate::types::{DirectoryId, LeaderEpoch, Offset};
+
+/// The write-back of a segment starts whenever this much has been staged for it.
+pub(in crate::broker) const WRITE_BACK_BYTES: u64 = 512 << 10;
+
+/// Guarded by the partition's lock.
+#[derive(Debug)]
+pub(super) struct JournalState {
+    /// Every append below this offset is staged, or is part of a log sync that the partition's
+    /// sync thread has taken.
+    covered_offset: Offset,
+    /// The end offset of the last staged batch.
+    staged_offset: Offset,
+    /// Bytes staged since the last write-back.
+    staged_bytes: u64,
+    /// The sync thread must sync the log's own files next.
+    needs_log_sync: bool,
+    is_enabled: bool,
+}
+
+impl JournalState {
+    pub(super) fn new(log_end_offset: Offset) -> Self {
+        Self {
+            covered_offset: log_end_offset,
+            staged_offset: Offset::ZERO,
+            staged_bytes: 0,
+            needs_log_sync: false,
+            is_enabled: true,
+        }
+    }
+
+    pub(super) fn staged_offset(&self) -> Offset {
+        self.staged_offset
+    }
+
+    pub(super) fn require_log_sync(&mut self) {
+        self.needs_log_sync = true;
+    }
+
+    /// Records that the sync thread syncs the log's own files up to `end_offset`.
+    pub(super) fn log_sync_taken(&mut self, end_offset: Offset) {
+        self.covered_offset = end_offset;
+        self.needs_log_sync = false;
+    }
+}
+
+/// Appends that the next commit of the journal makes durable.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::broker) struct JournaledAppends {
+    end_offset: Offset,
+    appended_bytes: u64,
+    pub(in crate::broker) is_write_back_due: bool,
+}
+
+impl Partition {
+    /// Makes the log sync its own files from now on.
+    pub(in crate::broker) fn disable_journal(&self) {
+        self.appender.lock().journal.is_enabled = false;
+    }
+
+    /// Copies the batch that was just appended to the journal, unless it is large or the log's
+    /// files must be synced anyway.
+    pub(super) fn stage(
+        &self,
+        appender: &mut Appender,
+        batch: &ValidatedBatch<'_>,
+        (appended, epoch): (&Appended, LeaderEpoch),
+    ) {
+        let directory = self.directory();
+        let state = &appender.journal;
+        if !state.is_enabled
+            || !directory.journal().accepts(batch.bytes.len())
+            || !appender.is_covered_up_to(appended.base_offset)
+        {
+            return;
+        }
+        let location = BatchLocation {
+            topic_id: self.topic.id,
+            topic: self.topic.name.as_str(),
+            partition: self.index(),
+            segment_base: appender.log.active_base_offset(),
+            position: appender.log.position_of_last(batch),
+        };
+        let (head, records) = batch.stored(appended.base_offset, epoch);
+        if directory.journal().stage(&location, [&head, records]) {
+            appender.journal.covered_offset = appended.end_offset;
+            appender.journal.staged_offset = appended.end_offset;
+            appender.journal.staged_bytes += batch.bytes.len() as u64;
+        }
+    }
+
+    /// Takes the requested sync if the journal of `directory_id` can perform it. Otherwise the
+    /// caller must use [`Partition::take_sync`].
+    pub(in crate::broker) fn take_journaled(
+        &self,
+        directory_id: DirectoryId,
+    ) -> Option<JournaledAppends> {
+        // Clear the flag before locking, as in `take_sync`.
+        self.queued.store(false, Ordering::Release);
+        let mut appender = self.appender.lock();
+        let end_offset = appender.log.view().log_end;
+        if appender.journal.staged_offset != end_offset
+            || !appender.is_covered_up_to(end_offset)
+            || !appender.relies_on_journal()
+            || self.directory().id() != directory_id
+        {
+            return None;
+        }
+        appender.sync_taken_bytes = appender.appended_bytes;
+        Some(JournaledAppends {
+            end_offset,
+            appended_bytes: appender.appended_bytes,
+            is_write_back_due: appender.journal.staged_bytes >= WRITE_BACK_BYTES,
+        })
+    }
+
+    /// Returns the active segment, whose write-back the caller starts.
+    pub(in crate::broker) fn take_write_back(&self) -> Option<Arc<dyn File>> {
+        let mut appender = self.appender.lock();
+        appender.journal.staged_bytes = 0;
+        appender.log.active_file()
+    }
+
+    /// Completes a sync after the commit of the journal.
+    pub(in crate::broker) fn journal_committed(&self, appends: JournaledAppends) {
+        let visible = self.visible_at(&mut self.appender.lock(), appends.end_offset);
+        self.advance_synced_offset(appends.end_offset, visible, appends.appended_bytes);
+    }
+
+    /// Requests a sync of the log's own files.
+    pub(in crate::broker) fn queue_log_sync(self: &Arc<Self>) {
+        self.appender.lock().journal.require_log_sync();
+        self.queue_sync();
+    }
+}
+
+impl Appender {
+    /// True if the log has journaled batches whose segment is not synced.
+    pub(in crate::broker) fn relies_on_journal(&self) -> bool {
+        self.journal.staged_offset > self.log.recovery_point()
+    }
+
+    /// True if nothing before `offset` calls for a sync of the log's own files.
+    fn is_covered_up_to(&self, offset: Offset) -> bool {
+        self.journal.covered_offset == offset
+            && !self.journal.needs_log_sync
+            && !self.log.has_unsynced_besides_appends()
+    }
+}

@@ -1,0 +1,58 @@
+//! Checkpoints the journal: syncs the segments of journaled batches, so that the journal's space
+//! can be reused. It runs beside the sync threads, whose commits continue meanwhile.
+
+use std::io;
+use std::sync::Arc;
+
+use super::group::sync_logs;
+use super::pool::SyncPool;
+use crate::broker::log_dir::LogDir;
+use crate::broker::partition::Partition;
+use crate::env::is_resource_exhausted;
+use crate::storage::journal::CheckpointScope;
+
+/// The commits that producers wait for share the disk with this many fsyncs.
+const PARALLEL_MAX: usize = 4;
+/// A sync thread that needs one of these logs waits for all of them.
+const LOGS_PER_STEP: usize = 32;
+
+/// `open_partitions` lists the partitions in `directory`. After an error the journal keeps its
+/// batches; unless disk space or file descriptors ran out, the directory is then offline. Blocks.
+pub(in crate::broker) fn checkpoint_journal(
+    directory: &Arc<LogDir>,
+    scope: CheckpointScope,
+    open_partitions: impl Fn() -> Vec<Arc<Partition>>,
+) -> io::Result<()> {
+    let sync_journaled_logs = || {
+        let mut partitions = open_partitions();
+        partitions.retain(|partition| partition.lock().relies_on_journal());
+        let mut pool = SyncPool::new(Arc::clone(&directory.env().files), PARALLEL_MAX);
+        let steps = partitions.chunks(LOGS_PER_STEP);
+        let deferred: usize = steps.map(|step| sync_step(&mut pool, directory, step)).sum();
+        if directory.is_offline() {
+            return Err(io::Error::other("the log directory is offline"));
+        }
+        if deferred > 0 {
+            let text = "a log could not be synced: disk full or out of file descriptors";
+            return Err(io::Error::new(io::ErrorKind::StorageFull, text));
+        }
+        Ok(())
+    };
+    directory.journal().checkpoint(scope, sync_journaled_logs).inspect_err(|error| {
+        if !is_resource_exhausted(error) {
+            directory.fail(&format!("checkpointing the journal failed: {error}"));
+        }
+    })
+}
+
+/// Returns the number of logs whose sync was deferred. Their sync threads retry it.
+fn sync_step(pool: &mut SyncPool, directory: &LogDir, partitions: &[Arc<Partition>]) -> usize {
+    let mut partitions: Vec<_> = partitions.iter().collect();
+    let _locks = Partition::lock_syncs(&mut partitions);
+    let take = |partition| Some((partition, Partition::take_for_checkpoint(partition, directory)?));
+    let taken: Vec<_> = partitions.iter().copied().filter_map(take).collect();
+    taken.iter().flat_map(|(_, taken)| &taken.work.files).for_each(|file| file.begin_sync());
+    sync_logs(pool, taken);
+    let deferred = partitions.iter().filter(|partition| partition.sync_retries() > 0);
+    deferred.inspect(|partition| partition.queue_log_sync()).count()
+}

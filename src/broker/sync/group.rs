@@ -1,0 +1,127 @@
+//! Syncs one group of partitions: with a commit of the journal where that suffices, and otherwise
+//! with fsyncs of their own files.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+
+use super::pool::{SyncFailed, SyncPool};
+use super::write_back::WriteBack;
+use crate::broker::log_dir::LogDir;
+use crate::broker::partition::{JournaledAppends, Partition, TakenSync, WRITE_BACK_BYTES};
+use crate::env::is_path_error;
+use crate::storage::journal::CommitError;
+use crate::types::DirectoryId;
+
+/// A partition and the work that was taken from it.
+pub(super) type TakenLog<'a> = (&'a Arc<Partition>, TakenSync);
+
+/// Syncs the partitions that a sync thread of `directory_id` has dequeued. Blocks.
+pub(super) fn sync_group(
+    (pool, write_back): (&mut SyncPool, &mut WriteBack),
+    directory_id: DirectoryId,
+    group: &[Arc<Partition>],
+) {
+    let mut directories = group.iter().map(|partition| partition.directory());
+    let directory = directories.find(|it| it.id() == directory_id).map(|it| Arc::clone(&it));
+    if directory.as_ref().is_some_and(|directory| directory.is_offline()) {
+        return group.iter().for_each(|partition| partition.release_waiters());
+    }
+    let (mut journaled, mut others) = (Vec::with_capacity(group.len()), Vec::new());
+    for partition in group {
+        match directory.as_ref().and_then(|_| partition.take_journaled(directory_id)) {
+            Some(appends) => journaled.push((partition, appends)),
+            None => others.push(partition),
+        }
+    }
+    if let Some(directory) = directory.filter(|_| !journaled.is_empty()) {
+        let bytes = commit_journal(&directory, &journaled);
+        // Twice the rate of the commits keeps up, and spreads out logs that are due together.
+        let count = 1 + (2 * bytes / WRITE_BACK_BYTES) as usize;
+        let due = journaled.iter().filter(|(_, appends)| appends.is_write_back_due);
+        let files = due.take(count).filter_map(|(partition, _)| partition.take_write_back());
+        files.for_each(|file| write_back.start(file));
+    }
+    let _locks = Partition::lock_syncs(&mut others);
+    let take = |partition| Some((partition, Partition::take_sync(partition, directory_id)?));
+    sync_logs(pool, others.iter().copied().filter_map(take).collect());
+}
+
+/// Returns the bytes written to the journal.
+fn commit_journal(directory: &LogDir, journaled: &[(&Arc<Partition>, JournaledAppends)]) -> u64 {
+    // Records of a new log must not be acknowledged before the manifest lists that log.
+    let listed = directory.manifest().sync().map_err(CommitError::Io);
+    let bytes = match listed.and_then(|()| directory.journal().commit()) {
+        Ok(bytes) => bytes,
+        Err(CommitError::Suspended) => {
+            journaled.iter().for_each(|(partition, _)| partition.queue_log_sync());
+            return 0;
+        }
+        Err(CommitError::Io(error)) => {
+            directory.metrics().sync_failures.increment();
+            directory.fail(&format!("syncing the journal failed: {error}"));
+            journaled.iter().for_each(|(partition, _)| partition.release_waiters());
+            return 0;
+        }
+    };
+    for (partition, appends) in journaled {
+        match partition.is_offline() {
+            true => partition.release_waiters(),
+            false => partition.journal_committed(*appends),
+        }
+    }
+    bytes
+}
+
+/// Syncs the files of logs in one directory, whose sync locks the caller holds. Blocks.
+pub(super) fn sync_logs(pool: &mut SyncPool, mut taken: Vec<TakenLog<'_>>) {
+    let Some((_, first)) = taken.first_mut() else { return };
+    let directory = Arc::clone(&first.directory);
+    // Another thread's fsync of one of these files may just have failed, and consumed the error.
+    if directory.is_offline() {
+        return taken.iter().for_each(|(partition, _)| partition.release_waiters());
+    }
+    // As for the journal, the manifest must list new logs.
+    let manifest = directory.manifest().unsynced();
+    first.work.files.extend(manifest.iter().map(|appends| Arc::clone(&appends.file)));
+    let mut failed = pool.sync_all(taken.iter().map(|(_, taken)| &taken.work));
+    failed.retain(|failed| !was_renamed(&taken[failed.work], &failed.error));
+    let deferred: BTreeSet<usize> =
+        failed.extract_if(.., |failed| failed.is_retriable()).map(|failed| failed.work).collect();
+    if let Some(appends) = manifest.filter(|_| failed.is_empty()) {
+        directory.manifest().mark_synced(&appends);
+    }
+    // A path error fails only the partition that it concerns. That does not hold for a file: the
+    // journal must then keep the batches that it may have lost.
+    let path_errors =
+        failed.extract_if(.., |failed| failed.is_directory && is_path_error(&failed.error));
+    path_errors.for_each(|SyncFailed { work, error, .. }| taken[work].0.fail("syncing", &error));
+    if let Some(SyncFailed { work, error, .. }) = failed.first() {
+        directory.metrics().sync_failures.increment();
+        directory.fail(&format!("syncing {} failed: {error}", taken[*work].0.name()));
+        return taken.iter().for_each(|(partition, _)| partition.release_waiters());
+    }
+    for (work, (partition, taken)) in taken.iter().enumerate() {
+        if partition.is_offline() {
+            // The partition failed, or its directory went offline concurrently. Nothing else would
+            // release the waiters of this sync.
+            partition.release_waiters();
+        } else if deferred.contains(&work) {
+            partition.defer_sync(taken);
+        } else {
+            partition.synced(taken);
+        }
+    }
+}
+
+/// Returns true if the error only means that the partition directory was renamed: by a topic
+/// deletion, which released all waiters, or by a move, which synced everything.
+fn was_renamed((partition, taken): &TakenLog<'_>, error: &io::Error) -> bool {
+    if error.kind() != io::ErrorKind::NotFound {
+        return false;
+    }
+    // A move renames the old directory before it updates the partition's directory, both under the
+    // partition's lock.
+    let _no_move = partition.lock();
+    partition.is_retired() || !Arc::ptr_eq(&partition.directory(), &taken.directory)
+}

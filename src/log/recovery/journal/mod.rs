@@ -1,0 +1,163 @@
+//! Restores journaled batches to their segments after a crash, before any log is opened. Recovery
+//! then finds the logs as if every acknowledged batch had been synced in its segment
+//! (`docs/decisions/25-write-ahead-journal.md`).
+
+mod plan;
+mod segment;
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use self::plan::{Batches, Found, Mode, Pass, SegmentId};
+use self::segment::Difference;
+use crate::env::FileSystem;
+use crate::storage::journal::{self, JournalReader, held};
+use crate::storage::manifest::Manifest;
+use crate::storage::quarantine;
+use crate::types::{TopicId, TopicPartition};
+
+/// What the cluster metadata says about a log directory.
+pub(crate) trait DirectoryHistory {
+    /// True if a broker has used the logs after the one with this epoch.
+    fn was_used_since(&self, broker_epoch: i64) -> bool;
+    /// True if the last broker was Kafka, which does not keep logs with held batches offline.
+    fn was_last_used_by_kafka(&self) -> bool;
+    /// True if the topic exists and the partition has not moved to another directory.
+    fn is_assigned(&self, partition: &TopicPartition, topic: TopicId) -> bool;
+}
+
+/// The journal of a log directory that no broker writes to. All methods block.
+pub(crate) struct StoredJournal<'a> {
+    pub(crate) files: &'a Arc<dyn FileSystem>,
+    pub(crate) directory: &'a Path,
+    pub(crate) history: &'a dyn DirectoryHistory,
+}
+
+/// Files that are read as one journal.
+struct Source {
+    paths: Vec<PathBuf>,
+    is_held: bool,
+}
+
+impl StoredJournal<'_> {
+    /// Replays and deletes the journal, and returns the number of batches that their segments
+    /// lacked. After an error the journal is kept.
+    pub(crate) fn replay(&self) -> io::Result<u64> {
+        let mut restored = 0;
+        self.for_each_source(|source, pass, is_stale| {
+            if is_stale {
+                return self.discard(source, &Arc::new(Pass { mode: Mode::Compare, ..pass }));
+            }
+            restored += self.restore(source, &Arc::new(Pass { mode: Mode::Restore, ..pass }))?;
+            Ok(())
+        })?;
+        Ok(restored)
+    }
+
+    /// Returns what [`Self::replay`] would, and changes nothing.
+    pub(crate) fn count_lacking(&self) -> io::Result<u64> {
+        let mut lacking = 0;
+        self.for_each_source(|_, pass, is_stale| {
+            lacking += if is_stale { 0 } else { compare(&Arc::new(pass))?.lacking };
+            Ok(())
+        })?;
+        Ok(lacking)
+    }
+
+    /// Visits the held batches first, because they are older.
+    fn for_each_source(
+        &self,
+        mut visit: impl FnMut(&Source, Pass, bool) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let held = held::list(self.files.as_ref(), self.directory)?;
+        let held = held.into_iter().map(|path| Source { paths: vec![path], is_held: true });
+        let paths = journal::existing_files(self.files.as_ref(), self.directory)?;
+        let main = Some(Source { paths, is_held: false }).filter(|it| !it.paths.is_empty());
+        let mut loaded = None;
+        for source in held.chain(main) {
+            let manifest = match &loaded {
+                Some(manifest) => manifest,
+                None => loaded.insert(Arc::new(Manifest::load(self.files, self.directory)?)),
+            };
+            let reader = JournalReader::open(self.files.as_ref(), &source.paths)?;
+            let is_stale = match source.is_held {
+                true => self.history.was_last_used_by_kafka(),
+                false => reader.broker_epoch().is_some_and(|it| self.history.was_used_since(it)),
+            };
+            let (files, directory) = (Arc::clone(self.files), self.directory.to_owned());
+            let manifest = Arc::clone(manifest);
+            visit(
+                &source,
+                Pass { files, directory, manifest, reader, mode: Mode::Compare },
+                is_stale,
+            )?;
+        }
+        Ok(())
+    }
+
+    fn restore(&self, source: &Source, pass: &Arc<Pass>) -> io::Result<u64> {
+        let (mut restored, mut is_needed) = (0, false);
+        pass.run(|(segment, batches, found)| {
+            match found {
+                Found::Segment(difference) => restored += difference.lacking,
+                Found::NoLog if self.history.is_assigned(&segment.partition, segment.topic_id) => {
+                    match source.is_held {
+                        true => is_needed = true,
+                        false => self.hold(&pass.reader, &segment, &batches)?,
+                    }
+                }
+                Found::NoLog | Found::NoSegment => {}
+            }
+            Ok(())
+        })?;
+        if !is_needed {
+            self.remove(source)?;
+        }
+        Ok(restored)
+    }
+
+    fn hold(
+        &self,
+        reader: &JournalReader,
+        segment: &SegmentId,
+        batches: &Batches,
+    ) -> io::Result<()> {
+        tracing::warn!(partition = %segment.partition, batches = batches.len(), "the log is missing or inaccessible; keeping its journaled batches for the next startup");
+        let first = segment.location(batches.first().map_or(0, |(position, _)| *position));
+        held::hold(self.files.as_ref(), self.directory, (reader, &first), batches)?;
+        self.files.sync_dir(self.directory)
+    }
+
+    /// Saves a stale journal if it may have the only copy of a batch, and otherwise deletes it.
+    fn discard(&self, source: &Source, pass: &Arc<Pass>) -> io::Result<()> {
+        let Difference { lacking, displaced } = compare(pass)?;
+        if lacking + displaced == 0 {
+            return self.remove(source);
+        }
+        tracing::warn!(directory = %self.directory.display(), batches = lacking + displaced, "another broker has used the logs, and they lack journaled batches; unless it compacted them, they were lost in a power failure. Saving the journal as highwater-cut.* instead of replaying it");
+        let save = |path: &PathBuf| quarantine::move_journal(self.files.as_ref(), path);
+        source.paths.iter().try_for_each(save)?;
+        self.files.sync_dir(self.directory)
+    }
+
+    fn remove(&self, source: &Source) -> io::Result<()> {
+        source.paths.iter().try_for_each(|path| self.files.remove_file(path))?;
+        self.files.sync_dir(self.directory)
+    }
+}
+
+/// Sums up the differences of all segments.
+fn compare(pass: &Arc<Pass>) -> io::Result<Difference> {
+    let mut total = Difference::default();
+    pass.run(|(_, _, found)| {
+        if let Found::Segment(difference) = found {
+            total.lacking += difference.lacking;
+            total.displaced += difference.displaced;
+        }
+        Ok(())
+    })?;
+    Ok(total)
+}

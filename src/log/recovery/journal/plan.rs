@@ -1,0 +1,174 @@
+//! Sorts the batches of a journal by segment, and visits the segments in parallel.
+
+use std::collections::HashMap;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::segment::{Difference, compare, restore};
+use crate::env::{File, FileSystem, OpenMode, is_out_of_descriptors, is_path_error, spawn_thread};
+use crate::log::recovery::partition_directory::{segment_bases, topic_id_in};
+use crate::log::segment::{FileKind, file_name};
+use crate::storage::journal::{BatchLocation, JournalReader, JournaledBatch};
+use crate::storage::manifest::Manifest;
+use crate::types::{Offset, TopicId, TopicName, TopicPartition};
+
+/// Batches are sorted this many at a time, which takes a few MiB.
+const PLANNED_BATCHES_MAX: usize = 200_000;
+/// Each segment waits for two fsyncs, which a disk serves better in parallel.
+const THREADS_MAX: usize = 16;
+const SEGMENTS_PER_THREAD: usize = 16;
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub(super) struct SegmentId {
+    pub(super) partition: TopicPartition,
+    pub(super) topic_id: TopicId,
+    pub(super) base_offset: Offset,
+}
+
+/// The journaled batches of a segment with their positions in it, in order.
+pub(super) type Batches = Vec<(u32, JournaledBatch)>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mode {
+    Compare,
+    Restore,
+}
+
+/// What was found at the place of a segment.
+#[derive(Debug)]
+pub(super) enum Found {
+    Segment(Difference),
+    /// Retention has deleted the segment, or a crash came before its creation was synced and any of
+    /// its batches was acknowledged.
+    NoSegment,
+    /// The partition directory is missing, empty, inaccessible or of another topic.
+    NoLog,
+}
+
+/// One pass over a journal.
+pub(super) struct Pass {
+    pub(super) files: Arc<dyn FileSystem>,
+    pub(super) directory: PathBuf,
+    pub(super) manifest: Arc<Manifest>,
+    pub(super) reader: JournalReader,
+    pub(super) mode: Mode,
+}
+
+type Visited = (SegmentId, Batches, Found);
+
+impl Pass {
+    /// Reports each segment to `visit`; one with very many batches, several times. Blocks.
+    pub(super) fn run(
+        self: &Arc<Self>,
+        mut visit: impl FnMut(Visited) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let mut plan: HashMap<SegmentId, Batches> = HashMap::new();
+        let mut planned = 0;
+        self.reader.for_each(|location, batch| {
+            let Some(segment) = SegmentId::of(location) else { return Ok(()) };
+            plan.entry(segment).or_default().push((location.position, batch));
+            planned += 1;
+            if planned % PLANNED_BATCHES_MAX == 0 {
+                self.visit_all(plan.drain().collect())?.into_iter().try_for_each(&mut visit)?;
+            }
+            Ok(())
+        })?;
+        self.visit_all(plan.into_iter().collect())?.into_iter().try_for_each(visit)
+    }
+
+    fn visit_all(
+        self: &Arc<Self>,
+        segments: Vec<(SegmentId, Batches)>,
+    ) -> io::Result<Vec<Visited>> {
+        let threads = segments.len().div_ceil(SEGMENTS_PER_THREAD).min(THREADS_MAX);
+        let remaining = Arc::new(Mutex::new(segments));
+        // If a thread cannot be started, the others do its share.
+        let start = |_| {
+            let (this, remaining) = (Arc::clone(self), Arc::clone(&remaining));
+            spawn_thread("replay", move || this.visit_each(&remaining)).ok()
+        };
+        let workers: Vec<_> = (1..threads).filter_map(start).collect();
+        let mut results = vec![self.visit_each(&remaining)];
+        for worker in workers {
+            results.push(worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
+        }
+        Ok(results.into_iter().collect::<io::Result<Vec<_>>>()?.into_iter().flatten().collect())
+    }
+
+    fn visit_each(&self, remaining: &Mutex<Vec<(SegmentId, Batches)>>) -> io::Result<Vec<Visited>> {
+        let mut visited = Vec::new();
+        // The block releases the lock before the segment is visited.
+        while let Some((segment, batches)) = { remaining.lock().pop() } {
+            let found = self.visit(&segment, &batches).map_err(|error| segment.failed(error))?;
+            visited.push((segment, batches, found));
+        }
+        Ok(visited)
+    }
+
+    fn visit(&self, segment: &SegmentId, batches: &Batches) -> io::Result<Found> {
+        let file = match self.open(segment) {
+            Ok(Ok(file)) => file,
+            Ok(Err(found)) => return Ok(found),
+            Err(error) if is_path_error(&error) => return Ok(Found::NoLog),
+            Err(error) => return Err(error),
+        };
+        Ok(Found::Segment(match self.mode {
+            Mode::Compare => compare(&file, &self.reader, batches, |_, _| Ok(()))?,
+            Mode::Restore => restore(&file, &self.reader, batches)?,
+        }))
+    }
+
+    fn open(&self, segment: &SegmentId) -> io::Result<Result<Arc<dyn File>, Found>> {
+        let directory = self.directory.join(segment.partition.to_string());
+        let named = topic_id_in(self.files.as_ref(), &directory)?;
+        if named.or_else(|| self.manifest.topic_of(&segment.partition)) != Some(segment.topic_id) {
+            return Ok(Err(Found::NoLog));
+        }
+        let path = directory.join(file_name(segment.base_offset, FileKind::Log));
+        let mode = if self.mode == Mode::Restore { OpenMode::Existing } else { OpenMode::ReadOnly };
+        match self.files.open(&path, mode) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                let is_emptied = segment_bases(self.files.as_ref(), &directory)?.is_empty();
+                Ok(Err(if is_emptied { Found::NoLog } else { Found::NoSegment }))
+            }
+            opened => opened.map(Ok),
+        }
+    }
+}
+
+impl SegmentId {
+    /// Returns `None` for a name that is no topic's, and so might lead out of the log directory.
+    fn of(location: &BatchLocation<'_>) -> Option<Self> {
+        let topic = TopicName::new(location.topic).ok()?;
+        Some(Self {
+            partition: TopicPartition { topic, partition: location.partition },
+            topic_id: location.topic_id,
+            base_offset: location.segment_base,
+        })
+    }
+
+    pub(super) fn location(&self, position: u32) -> BatchLocation<'_> {
+        BatchLocation {
+            topic_id: self.topic_id,
+            topic: self.partition.topic.as_str(),
+            partition: self.partition.partition,
+            segment_base: self.base_offset,
+            position,
+        }
+    }
+
+    fn failed(&self, error: io::Error) -> io::Error {
+        // Startup recognizes this error by its number.
+        if is_out_of_descriptors(&error) {
+            return error;
+        }
+        let text = format!(
+            "cannot restore {} from the journal: {error}. The journal is kept; remove the cause and restart",
+            self.partition
+        );
+        io::Error::new(error.kind(), text)
+    }
+}

@@ -1,0 +1,80 @@
+//! Compares the journaled batches of one segment with its file, and writes those that it lacks.
+//!
+//! A batch is written only if the segment reaches its position and no other valid batch covers that
+//! position, so that a stale entry cannot damage a log.
+
+use std::io;
+use std::sync::Arc;
+
+use super::plan::Batches;
+use crate::env::File;
+use crate::log::segment::batch_reader::BatchReader;
+use crate::log::write::unsynced::sync_or_drop_cache;
+use crate::storage::journal::JournalReader;
+
+/// How a segment differs from its journaled batches.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Difference {
+    /// The batches that it lacks, and that a replay writes.
+    pub(super) lacking: u64,
+    /// The batches from the first whose position has another batch, or is beyond the end.
+    pub(super) displaced: u64,
+}
+
+/// Writes the lacking batches. All batches but the displaced ones are durable afterwards. Blocks.
+pub(super) fn restore(
+    file: &Arc<dyn File>,
+    reader: &JournalReader,
+    batches: &Batches,
+) -> io::Result<Difference> {
+    // After a failed fsync, the page cache may hold batches that the disk does not.
+    sync_or_drop_cache(file.as_ref())?;
+    file.drop_cache()?;
+    let difference = compare(file, reader, batches, |batch, at| file.write_all_at(batch, at))?;
+    if difference.lacking > 0 {
+        sync_or_drop_cache(file.as_ref())?;
+    }
+    Ok(difference)
+}
+
+/// Calls `on_lacking` with each batch that the file lacks, and its position. Blocks.
+pub(super) fn compare(
+    file: &Arc<dyn File>,
+    reader: &JournalReader,
+    batches: &Batches,
+    mut on_lacking: impl FnMut(&[u8], u64) -> io::Result<()>,
+) -> io::Result<Difference> {
+    let (mut len, mut lacking) = (file.len()?, 0);
+    let (mut batch, mut found) = (Vec::new(), Vec::new());
+    let mut valid_prefix = BatchReader::new(Arc::clone(file), 0, len);
+    for (done, (position, journaled)) in batches.iter().enumerate() {
+        let position = u64::from(*position);
+        reader.read(*journaled, &mut batch)?;
+        found.resize(batch.len(), 0);
+        let read = file.read_at(&mut found, position)?;
+        if found[..read] == batch {
+            continue;
+        }
+        // A lost write reads as zeros. Anything else costs a scan.
+        let is_hole = found[..read].iter().zip(&batch).all(|(is, was)| is == was || *is == 0);
+        if position > len || (!is_hole && has_valid_batch_at(&mut valid_prefix, position)?) {
+            return Ok(Difference { lacking, displaced: (batches.len() - done) as u64 });
+        }
+        on_lacking(&batch, position)?;
+        let end = position + batch.len() as u64;
+        len = len.max(end);
+        valid_prefix = BatchReader::new(Arc::clone(file), end, file.len()?.max(end));
+        lacking += 1;
+    }
+    Ok(Difference { lacking, displaced: 0 })
+}
+
+/// True if the valid batches at the reader's position extend beyond `position`.
+fn has_valid_batch_at(reader: &mut BatchReader, position: u64) -> io::Result<bool> {
+    while reader.position() <= position {
+        if reader.next()?.is_none_or(|(_, batch)| batch.verify().is_err()) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}

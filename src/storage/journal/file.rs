@@ -1,0 +1,79 @@
+//! A journal file that is open for writing.
+//!
+//! It uses direct I/O where the system has it. The journal is read only after a crash, so caching
+//! it would cost a copy and the memory for nothing.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use super::block::padding_before;
+use super::format::ALIGNMENT;
+use crate::env::{File, FileSystem, OpenMode};
+
+/// A file of at least this length grows by this much at a time if its blocks are small. Only that
+/// commit has to sync the file's metadata, which doubles the time of a sync.
+const GROWTH_BYTES: usize = 256 << 10;
+
+#[derive(Clone, Debug)]
+pub(super) struct JournalFile {
+    file: Arc<dyn File>,
+    len: u64,
+    len_max: u64,
+}
+
+impl JournalFile {
+    /// Creates an empty file and makes its name durable.
+    pub(super) fn create(files: &dyn FileSystem, path: &Path, len_max: u64) -> io::Result<Self> {
+        let file = files.open(path, OpenMode::CreateOrTruncate)?;
+        path.parent().map_or(Ok(()), |directory| files.sync_dir(directory))?;
+        file.set_direct_io(true);
+        Ok(Self { file, len: 0, len_max })
+    }
+
+    /// The address, length and position of `block` must be multiples of [`ALIGNMENT`].
+    pub(super) fn write_block(&mut self, block: &[u8], position: u64) -> io::Result<()> {
+        self.write(block, position)?;
+        let end = position + block.len() as u64;
+        if end <= self.len {
+            return Ok(());
+        }
+        self.len = end;
+        let growth = GROWTH_BYTES as u64;
+        if block.len() <= GROWTH_BYTES / 8
+            && (growth..self.len_max.saturating_sub(growth)).contains(&end)
+        {
+            self.write_zeros(GROWTH_BYTES, end)?;
+            self.len += growth;
+        }
+        Ok(())
+    }
+
+    pub(super) fn sync(&self) -> io::Result<()> {
+        self.file.sync()
+    }
+
+    /// Empties the file durably by erasing its first block. Its disk space stays allocated,
+    /// because a sync after an overwrite need not write the file's metadata.
+    pub(super) fn retire(&self) -> io::Result<()> {
+        self.write_zeros(ALIGNMENT, 0)?;
+        // Not to be mistaken for a write that may be retried.
+        self.sync().map_err(io::Error::other)
+    }
+
+    fn write_zeros(&self, len: usize, position: u64) -> io::Result<()> {
+        let zeros = vec![0; len + ALIGNMENT];
+        self.write(&zeros[padding_before(&zeros)..][..len], position)
+    }
+
+    fn write(&self, bytes: &[u8], position: u64) -> io::Result<()> {
+        match self.file.write_all_at(bytes, position) {
+            // The device needs a larger alignment, or a short write has lost it.
+            Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
+                self.file.set_direct_io(false);
+                self.file.write_all_at(bytes, position)
+            }
+            written => written,
+        }
+    }
+}

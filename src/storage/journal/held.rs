@@ -1,0 +1,95 @@
+//! Held batches: journaled batches whose log was missing or inaccessible when they were replayed.
+//!
+//! They are copied to files of their own in the journal's format, so that the rest of the journal
+//! can be deleted. The partition stays offline until a later startup has replayed them. The names
+//! sort in replay order:
+//!
+//! ```text
+//! highwater-journal.held.<topic id>.<partition>.<segment base offset>.<position of the first batch>
+//! ```
+
+use std::collections::HashSet;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::format::{
+    self, ALIGNMENT, BLOCK_BYTES_MAX, BLOCK_HEADER_LEN, BatchLocation, Generation,
+};
+use super::{JournalReader, JournaledBatch};
+use crate::env::{FileSystem, OpenMode};
+use crate::types::{PartitionIndex, TopicId};
+
+const PREFIX: &str = "highwater-journal.held.";
+/// A file has this name until it is complete.
+const TEMPORARY: &str = "highwater-journal.tmp";
+
+/// The logs of a directory that have held batches.
+pub(crate) type HeldLogs = HashSet<(TopicId, PartitionIndex)>;
+
+/// Copies batches of the segment in `first`, each with its position there. The caller syncs the
+/// directory. Blocks.
+pub(crate) fn hold(
+    files: &dyn FileSystem,
+    directory: &Path,
+    (reader, first): (&JournalReader, &BatchLocation<'_>),
+    batches: &[(u32, JournaledBatch)],
+) -> io::Result<()> {
+    let file = files.open(&directory.join(TEMPORARY), OpenMode::CreateOrTruncate)?;
+    // The file is never overwritten, so it has no leftover blocks to tell apart.
+    let generation = Generation { broker_epoch: 0, number: 0, salt: 0 };
+    let mut written = 0;
+    let mut write = |block: &mut Vec<u8>| {
+        format::seal_block(block, generation);
+        block.resize(block.len().next_multiple_of(ALIGNMENT), 0);
+        file.write_all_at(block, written)?;
+        written += block.len() as u64;
+        block.truncate(BLOCK_HEADER_LEN);
+        io::Result::Ok(())
+    };
+    let (mut block, mut batch) = (vec![0; BLOCK_HEADER_LEN], Vec::new());
+    for (position, journaled) in batches {
+        reader.read(*journaled, &mut batch)?;
+        if block.len() + format::entry_len(first, batch.len()) > BLOCK_BYTES_MAX {
+            write(&mut block)?;
+        }
+        format::put_entry(
+            &mut block,
+            &BatchLocation { position: *position, ..*first },
+            [&batch, &[]],
+        );
+    }
+    write(&mut block)?;
+    file.sync()?;
+    let BatchLocation { topic_id, partition, segment_base, position, .. } = first;
+    let name = format!("{PREFIX}{topic_id}.{partition}.{:020}.{position:010}", segment_base.get());
+    files.rename(&directory.join(TEMPORARY), &directory.join(name))
+}
+
+/// Returns the files with held batches, in replay order. Blocks.
+pub(crate) fn list(files: &dyn FileSystem, directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let names = files.list(directory)?.into_iter().map(|entry| entry.name);
+    let mut paths: Vec<_> =
+        names.filter(|name| name.starts_with(PREFIX)).map(|name| directory.join(name)).collect();
+    paths.sort();
+    Ok(paths)
+}
+
+/// Blocks.
+pub(crate) fn logs(files: &dyn FileSystem, directory: &Path) -> io::Result<HeldLogs> {
+    Ok(list(files, directory)?.iter().filter_map(|path| log_of(path)).collect())
+}
+
+/// Deletes the held batches of a log. The caller syncs the directory. Blocks.
+pub(crate) fn discard(
+    files: &dyn FileSystem,
+    directory: &Path,
+    log: (TopicId, PartitionIndex),
+) -> io::Result<()> {
+    let paths = list(files, directory)?;
+    paths.iter().filter(|path| log_of(path) == Some(log)).try_for_each(|it| files.remove_file(it))
+}
+
+fn log_of(path: &Path) -> Option<(TopicId, PartitionIndex)> {
+    let mut fields = path.file_name()?.to_str()?.strip_prefix(PREFIX)?.split('.');
+    Some((fields.next()?.parse().ok()?, PartitionIndex::new(fields.next()?.parse().ok()?)))
+}

@@ -1,0 +1,334 @@
+//! The write-ahead journal of a log directory: one fsync makes small appends to any number of logs
+//! durable (`docs/decisions/25-write-ahead-journal.md`).
+//!
+//! A batch is written to its segment as usual, and a copy is *staged* here. A *commit* writes all
+//! staged batches as one block and syncs it. Two files take turns: when the active one is full it
+//! is *sealed*, and a *checkpoint* syncs the segments and then *retires* it, so that it can be
+//! overwritten. After a crash, `log::StoredJournal` restores what the segments have lost.
+//!
+//! The journal never makes an append wait. If it cannot take a batch, the caller syncs the segment.
+//!
+//! # Locking
+//! `staging` is taken under a partition's lock, for one copy. `writer` is held during a commit's
+//! I/O, and `checkpointing` during a whole checkpoint. The order is `checkpointing`, `writer`,
+//! `staging`.
+
+mod block;
+mod file;
+mod format;
+pub(crate) mod held;
+mod reader;
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use self::block::Block;
+use self::file::JournalFile;
+pub(crate) use self::format::BatchLocation;
+use self::format::{BLOCK_BYTES_MAX, Generation};
+pub(crate) use self::reader::{JournalReader, JournaledBatch};
+use crate::env::{ByteBudget, Env, FileSystem, is_path_error, is_resource_exhausted};
+
+const FILE_NAMES: [&str; 2] = ["highwater-journal.0", "highwater-journal.1"];
+
+/// Smaller sizes are rounded up to this.
+const TOTAL_BYTES_MIN: u64 = 128 << 10;
+
+/// The journal takes at most this fraction of its volume, which retention could not free.
+const VOLUME_FRACTION: u64 = 20;
+
+/// The arguments of [`Journal::new`].
+#[derive(Clone, Debug)]
+pub(crate) struct JournalSettings {
+    /// The limit for both files together. With 0, nothing is journaled.
+    pub(crate) total_bytes: u64,
+    /// Larger batches are not journaled.
+    pub(crate) batch_bytes_max: usize,
+    pub(crate) broker_epoch: i64,
+    pub(crate) budget: Arc<ByteBudget>,
+}
+
+/// The journal of one log directory. Its files are created by the first commit.
+#[derive(Debug)]
+pub(crate) struct Journal {
+    env: Env,
+    directory: PathBuf,
+    batch_bytes_max: usize,
+    /// A file of this length is full. It leaves space for the two blocks that may be under way.
+    full_at: u64,
+    staging: Mutex<Staging>,
+    writer: Mutex<Writer>,
+    checkpointing: Mutex<()>,
+    file_sealed: Notify,
+    written_bytes: AtomicU64,
+    checkpoints: AtomicU64,
+}
+
+/// The totals of a journal since startup.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct JournalStats {
+    pub(crate) written_bytes: u64,
+    pub(crate) checkpoints: u64,
+}
+
+#[derive(Debug)]
+struct Staging {
+    block: Block,
+    /// False while both files are full, or the journal is suspended.
+    is_open: bool,
+}
+
+#[derive(Debug)]
+struct Writer {
+    /// The block being written, which is empty between commits.
+    block: Block,
+    generation: Generation,
+    /// The files by generation number modulo 2, without the sealed one.
+    files: [Option<JournalFile>; 2],
+    position: u64,
+    /// The previous generation, until it is retired.
+    sealed: Option<Sealed>,
+    /// A block was lost. Commits fail until a checkpoint has synced the logs that it belonged to.
+    is_suspended: bool,
+}
+
+#[derive(Clone, Debug)]
+struct Sealed {
+    /// `None` if it could not be created.
+    file: Option<JournalFile>,
+    ends_suspension: bool,
+}
+
+/// Why staged batches are not durable.
+#[derive(Debug)]
+pub(crate) enum CommitError {
+    /// The journal is unusable for now, for example on a full disk. Sync the segments instead.
+    Suspended,
+    /// The disk has failed.
+    Io(io::Error),
+}
+
+/// What a checkpoint retires.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CheckpointScope {
+    /// Only files that are full.
+    FullFiles,
+    /// Every batch that has been staged so far.
+    Everything,
+}
+
+impl Journal {
+    /// The directory must hold no journal files with entries. Blocks.
+    pub(crate) fn new(env: &Env, directory: &Path, settings: &JournalSettings) -> Self {
+        let volume_bytes = env.files.space(directory).map_or(0, |space| space.total_bytes);
+        // Some file systems report no size.
+        let share = if volume_bytes == 0 { u64::MAX } else { volume_bytes / VOLUME_FRACTION };
+        let file_bytes = settings.total_bytes.min(share).max(TOTAL_BYTES_MIN) / 2;
+        let block_bytes = (file_bytes / 4).min(BLOCK_BYTES_MAX as u64);
+        let block = || Block::new(&settings.budget, block_bytes as usize);
+        Self {
+            env: env.clone(),
+            directory: directory.to_owned(),
+            batch_bytes_max: if settings.total_bytes == 0 { 0 } else { settings.batch_bytes_max },
+            full_at: file_bytes - 2 * block_bytes,
+            staging: Mutex::new(Staging { block: block(), is_open: true }),
+            writer: Mutex::new(Writer {
+                block: block(),
+                generation: Generation { broker_epoch: settings.broker_epoch, number: 0, salt: 0 },
+                files: [None, None],
+                position: 0,
+                sealed: None,
+                is_suspended: false,
+            }),
+            checkpointing: Mutex::new(()),
+            file_sealed: Notify::new(),
+            written_bytes: AtomicU64::new(0),
+            checkpoints: AtomicU64::new(0),
+        }
+    }
+
+    /// True if a batch of this size is small enough to be journaled.
+    pub(crate) fn accepts(&self, batch_bytes: usize) -> bool {
+        batch_bytes <= self.batch_bytes_max
+    }
+
+    /// Copies a batch, given in two parts, for the next commit. Returns false if there is no space
+    /// for it. Does not block.
+    pub(crate) fn stage(&self, location: &BatchLocation<'_>, batch: [&[u8]; 2]) -> bool {
+        let mut staging = self.staging.lock();
+        staging.is_open && staging.block.push(location, batch)
+    }
+
+    /// Makes all staged batches durable, and returns the bytes written. Blocks.
+    pub(crate) fn commit(&self) -> Result<u64, CommitError> {
+        let mut writer = self.writer.lock();
+        let written = self.write_staged(&mut writer)?;
+        if writer.position >= self.full_at {
+            self.rotate(&mut writer);
+        }
+        Ok(written)
+    }
+
+    /// Completes once a full file awaits its checkpoint. Cancel safe.
+    pub(crate) async fn checkpoint_needed(&self) {
+        self.file_sealed.notified().await;
+    }
+
+    /// Retires journaled batches. `sync_logs` must sync the segment of every batch that was staged
+    /// before it is called. After an error the batches stay in the journal. Blocks.
+    pub(crate) fn checkpoint(
+        &self,
+        scope: CheckpointScope,
+        mut sync_logs: impl FnMut() -> io::Result<()>,
+    ) -> io::Result<()> {
+        let _checkpointing = self.checkpointing.lock();
+        self.retire_sealed(&mut sync_logs)?;
+        if scope == CheckpointScope::Everything {
+            // The active file may fill up and be sealed at any time, and only one can be.
+            while !self.seal_everything()? {
+                self.retire_sealed(&mut sync_logs)?;
+            }
+            self.retire_sealed(&mut sync_logs)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn stats(&self) -> JournalStats {
+        JournalStats {
+            written_bytes: self.written_bytes.load(Ordering::Relaxed),
+            checkpoints: self.checkpoints.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Deletes the files, once all logs are synced and closed. The caller syncs the directory.
+    pub(crate) fn close(&self) -> io::Result<()> {
+        let mut writer = self.writer.lock();
+        self.suspend(&mut writer);
+        let is_unused = writer.generation.number == 0 && writer.files[0].is_none();
+        (writer.files, writer.sealed) = ([None, None], None);
+        let remove = |name| self.env.files.remove_if_there(&self.directory.join(name));
+        if is_unused { Ok(()) } else { FILE_NAMES.into_iter().try_for_each(remove) }
+    }
+
+    fn write_staged(&self, writer: &mut Writer) -> Result<u64, CommitError> {
+        if writer.is_suspended {
+            return Err(CommitError::Suspended);
+        }
+        std::mem::swap(&mut self.staging.lock().block, &mut writer.block);
+        if writer.block.is_empty() {
+            return Ok(0);
+        }
+        let written = self.write_block(writer);
+        writer.block.clear();
+        written.inspect_err(|_| self.suspend(writer))
+    }
+
+    fn write_block(&self, writer: &mut Writer) -> Result<u64, CommitError> {
+        if writer.position == 0 {
+            writer.generation.salt = self.env.random.next_u64();
+        }
+        let slot = writer.active_slot();
+        let file = match &mut writer.files[slot] {
+            Some(file) => file,
+            vacant => {
+                let path = self.directory.join(FILE_NAMES[slot]);
+                let created = JournalFile::create(self.env.files.as_ref(), &path, self.full_at);
+                vacant.insert(created.map_err(|error| self.classify(error))?)
+            }
+        };
+        let bytes = writer.block.seal(writer.generation);
+        file.write_block(bytes, writer.position).map_err(|error| self.classify(error))?;
+        file.sync().map_err(CommitError::Io)?;
+        writer.position += bytes.len() as u64;
+        self.written_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+        Ok(bytes.len() as u64)
+    }
+
+    fn classify(&self, error: io::Error) -> CommitError {
+        if !is_resource_exhausted(&error) && !is_path_error(&error) {
+            return CommitError::Io(error);
+        }
+        tracing::warn!(directory = %self.directory.display(), %error, "cannot write the journal; syncing each log separately until the next checkpoint");
+        CommitError::Suspended
+    }
+
+    fn suspend(&self, writer: &mut Writer) {
+        writer.is_suspended = true;
+        let mut staging = self.staging.lock();
+        staging.is_open = false;
+        staging.block.clear();
+    }
+
+    /// Continues in the other file if that has been retired, and otherwise stops staging.
+    fn rotate(&self, writer: &mut Writer) {
+        let can_switch = writer.sealed.is_none();
+        if can_switch {
+            writer.seal();
+        }
+        self.staging.lock().is_open = can_switch && !writer.is_suspended;
+        self.file_sealed.notify_one();
+    }
+
+    /// Seals the active file with all staged batches. Returns false if the other is still sealed.
+    fn seal_everything(&self) -> io::Result<bool> {
+        let mut writer = self.writer.lock();
+        if writer.sealed.is_some() {
+            return Ok(false);
+        }
+        if let Err(CommitError::Io(error)) = self.write_staged(&mut writer) {
+            // Not to be mistaken for a write that may be retried.
+            return Err(io::Error::other(error));
+        }
+        if writer.position > 0 || writer.is_suspended {
+            writer.seal();
+        }
+        writer.block.release_if_empty();
+        self.staging.lock().block.release_if_empty();
+        Ok(true)
+    }
+
+    fn retire_sealed(&self, sync_logs: &mut impl FnMut() -> io::Result<()>) -> io::Result<()> {
+        let Some(sealed) = self.writer.lock().sealed.clone() else { return Ok(()) };
+        sync_logs()?;
+        sealed.file.iter().try_for_each(JournalFile::retire)?;
+        self.checkpoints.fetch_add(1, Ordering::Relaxed);
+        let mut writer = self.writer.lock();
+        let slot = 1 - writer.active_slot();
+        (writer.files[slot], writer.sealed) = (sealed.file, None);
+        writer.is_suspended &= !sealed.ends_suspension;
+        if writer.position >= self.full_at {
+            self.rotate(&mut writer);
+        }
+        self.staging.lock().is_open = !writer.is_suspended;
+        Ok(())
+    }
+}
+
+impl Writer {
+    fn active_slot(&self) -> usize {
+        usize::from(self.generation.number % 2 == 1)
+    }
+
+    fn seal(&mut self) {
+        let file = self.files[self.active_slot()].take();
+        self.sealed = Some(Sealed { file, ends_suspension: self.is_suspended });
+        self.generation.number += 1;
+        self.position = 0;
+    }
+}
+
+/// Returns the journal files that a log directory has. Blocks.
+pub(crate) fn existing_files(files: &dyn FileSystem, directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut existing = Vec::new();
+    for path in FILE_NAMES.map(|name| directory.join(name)) {
+        existing.extend(files.stat(&path)?.map(|_| path));
+    }
+    Ok(existing)
+}

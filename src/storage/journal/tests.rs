@@ -1,0 +1,241 @@
+use super::format::{ALIGNMENT, BLOCK_HEADER_LEN};
+use super::*;
+use crate::env::{Disk, OpenMode, Overlay, Random, SeededRandom};
+use crate::types::{Offset, PartitionIndex, Uuid};
+
+/// Version 1, written by an independent encoder: two blocks with three batches of 81 bytes.
+const FIXTURE: &[u8] = include_bytes!("../../../tests/golden/journal-v1");
+const FIXTURE_SALT: u64 = 0x0123_4567_89ab_cdef;
+const DIRECTORY: &str = "/in-memory";
+
+#[derive(Debug)]
+struct Constant(u64);
+
+impl Random for Constant {
+    fn next_u64(&self) -> u64 {
+        self.0
+    }
+}
+
+/// A partition, a segment's base offset, a position and a batch.
+type Entry = (i32, i64, u32, Vec<u8>);
+
+fn in_memory() -> Env {
+    let files = Arc::new(Overlay::new(Arc::new(Disk)));
+    files.create_dir_all(Path::new(DIRECTORY)).unwrap();
+    Env { files, ..Env::system() }
+}
+
+fn settings(total_bytes: u64) -> JournalSettings {
+    let budget = ByteBudget::new(1 << 20);
+    JournalSettings { total_bytes, batch_bytes_max: 1 << 20, broker_epoch: 492, budget }
+}
+
+fn smallest(env: &Env) -> Journal {
+    Journal::new(env, Path::new(DIRECTORY), &settings(1))
+}
+
+fn stage(journal: &Journal, (partition, base, position, batch): &Entry) -> bool {
+    let location = BatchLocation {
+        topic_id: Uuid::from_bytes([1; 16]),
+        topic: "orders",
+        partition: PartitionIndex::new(*partition),
+        segment_base: Offset::new(*base),
+        position: *position,
+    };
+    let (head, rest) = batch.split_at(batch.len() / 2);
+    journal.stage(&location, [head, rest])
+}
+
+fn numbered(number: u32) -> Entry {
+    (0, 0, number, number.to_be_bytes().repeat(100))
+}
+
+fn commit(journal: &Journal, numbers: impl IntoIterator<Item = u32>) {
+    for number in numbers {
+        assert!(stage(journal, &numbered(number)), "{number}");
+        journal.commit().unwrap();
+    }
+}
+
+fn path(slot: usize) -> PathBuf {
+    Path::new(DIRECTORY).join(FILE_NAMES[slot])
+}
+
+fn try_stored(env: &Env) -> io::Result<Vec<Entry>> {
+    let paths = existing_files(env.files.as_ref(), Path::new(DIRECTORY))?;
+    let reader = JournalReader::open(env.files.as_ref(), &paths)?;
+    let mut entries = Vec::new();
+    reader.for_each(|at, batch| {
+        let mut bytes = Vec::new();
+        reader.read(batch, &mut bytes)?;
+        entries.push((at.partition.get(), at.segment_base.get(), at.position, bytes));
+        Ok(())
+    })?;
+    Ok(entries)
+}
+
+fn stored_numbers(env: &Env) -> Vec<u32> {
+    try_stored(env).unwrap().into_iter().map(|entry| entry.2).collect()
+}
+
+fn with_file(bytes: &[u8]) -> Env {
+    let env = in_memory();
+    env.files.open(&path(0), OpenMode::CreateNew).unwrap().write_all_at(bytes, 0).unwrap();
+    env
+}
+
+fn fixture_entries() -> [Entry; 3] {
+    let batch = |at: usize| FIXTURE[at..at + 81].to_vec();
+    [(0, 0, 0, batch(83)), (1, 40, 0, batch(207)), (0, 0, 81, batch(ALIGNMENT + 83))]
+}
+
+#[test]
+fn version_1_is_read_and_written_byte_for_byte() {
+    let entries = fixture_entries();
+    assert_eq!(try_stored(&with_file(FIXTURE)).unwrap(), entries);
+
+    let env = Env { random: Arc::new(Constant(FIXTURE_SALT)), ..in_memory() };
+    let journal = smallest(&env);
+    for block in [&entries[..2], &entries[2..]] {
+        block.iter().for_each(|entry| assert!(stage(&journal, entry)));
+        assert_eq!(journal.commit().unwrap(), ALIGNMENT as u64);
+    }
+    assert_eq!(env.files.read(&path(0)).unwrap().unwrap(), FIXTURE);
+}
+
+#[test]
+fn a_later_version_is_an_error() {
+    let mut bytes = FIXTURE.to_vec();
+    bytes[7] = 2;
+    let error = try_stored(&with_file(&bytes)).unwrap_err().to_string();
+    assert!(error.contains("format version 2"), "{error}");
+}
+
+#[test]
+fn a_torn_block_yields_none_of_its_batches() {
+    for len in 0..FIXTURE.len() {
+        let whole = [(288, 2), (ALIGNMENT + 164, 1)].into_iter().filter(|(end, _)| len >= *end);
+        let count: usize = whole.map(|(_, batches)| batches).sum();
+        if len % ALIGNMENT < 300 {
+            assert_eq!(
+                try_stored(&with_file(&FIXTURE[..len])).unwrap(),
+                fixture_entries()[..count]
+            );
+        }
+    }
+}
+
+#[test]
+fn damage_never_invents_a_batch_or_hides_a_later_block() {
+    let (random, entries) = (SeededRandom::new(24), fixture_entries());
+    for _ in 0..500 {
+        let mut bytes = FIXTURE.to_vec();
+        let at = (random.next_u64() % 300 + random.next_u64() % 2 * ALIGNMENT as u64) as usize;
+        bytes[at] ^= 1 << (random.next_u64() % 8);
+        let Ok(found) = try_stored(&with_file(&bytes)) else {
+            assert!((4..8).contains(&at), "only a changed version is an error");
+            continue;
+        };
+        assert!(found.iter().all(|entry| entries.contains(entry)), "byte {at}");
+        if (BLOCK_HEADER_LEN..ALIGNMENT).contains(&at) {
+            assert_eq!(found.last(), entries.last(), "byte {at}");
+        }
+    }
+}
+
+#[test]
+fn random_entries_with_a_valid_checksum_are_read_within_their_block() {
+    let random = SeededRandom::new(25);
+    for _ in 0..500 {
+        let mut block = FIXTURE[..288].to_vec();
+        for _ in 0..4 {
+            block[BLOCK_HEADER_LEN + (random.next_u64() % 248) as usize] = random.next_u64() as u8;
+        }
+        format::seal_block(&mut block, Generation { broker_epoch: 1, number: 0, salt: 7 });
+        let found = try_stored(&with_file(&block)).unwrap();
+        assert!(found.iter().map(|entry| entry.3.len()).sum::<usize>() < 248);
+    }
+}
+
+#[test]
+fn staging_stops_while_both_files_are_full_and_no_batch_is_overwritten() {
+    let env = in_memory();
+    let journal = smallest(&env);
+    commit(&journal, 0..16);
+    assert!(!stage(&journal, &numbered(16)));
+    let failed = journal.checkpoint(CheckpointScope::FullFiles, || Err(io::Error::other("no")));
+    assert!(failed.is_err());
+    assert!(!stage(&journal, &numbered(16)));
+    assert_eq!(stored_numbers(&env), Vec::from_iter(0..16));
+
+    journal.checkpoint(CheckpointScope::FullFiles, || Ok(())).unwrap();
+    commit(&journal, 16..18);
+    // The first file now has two new blocks, followed by six of its previous generation.
+    assert_eq!(stored_numbers(&env), Vec::from_iter(8..18));
+    let JournalStats { written_bytes, checkpoints } = journal.stats();
+    assert_eq!((written_bytes, checkpoints), (18 * ALIGNMENT as u64, 1));
+}
+
+#[test]
+fn a_full_checkpoint_retires_staged_batches_and_frees_the_memory() {
+    let (env, settings) = (in_memory(), settings(1));
+    let journal = Journal::new(&env, Path::new(DIRECTORY), &settings);
+    commit(&journal, 0..10);
+    assert!(stage(&journal, &numbered(10)));
+    assert!(settings.budget.used_bytes() > 0);
+    journal.checkpoint(CheckpointScope::Everything, || Ok(())).unwrap();
+    assert_eq!(settings.budget.used_bytes(), 0);
+    assert_eq!(journal.commit().unwrap(), 0);
+    assert!(stored_numbers(&env).is_empty());
+    commit(&journal, [11]);
+    assert_eq!(stored_numbers(&env), [11]);
+}
+
+#[test]
+fn the_files_never_exceed_the_configured_size() {
+    let env = in_memory();
+    let journal = smallest(&env);
+    let fill_block = || (0..).take_while(|number| stage(&journal, &numbered(*number))).count();
+    while fill_block() > 0 {
+        journal.commit().unwrap();
+    }
+    let len = |slot| env.files.stat(&path(slot)).unwrap().unwrap().len_bytes;
+    assert!(len(0) + len(1) <= TOTAL_BYTES_MIN);
+}
+
+#[test]
+fn growing_ahead_of_small_blocks_erases_none_and_stays_within_the_size() {
+    let env = in_memory();
+    let journal = Journal::new(&env, Path::new(DIRECTORY), &settings(4 << 20));
+    let len = || env.files.stat(&path(0)).unwrap().unwrap().len_bytes;
+    commit(&journal, 0..70);
+    assert_eq!(len(), 512 << 10);
+    commit(&journal, 70..300);
+    assert!(len() <= 2 << 20);
+    assert_eq!(stored_numbers(&env), Vec::from_iter(0..300));
+}
+
+#[test]
+fn nothing_is_staged_without_memory() {
+    let settings = JournalSettings { budget: ByteBudget::new(1024), ..settings(1) };
+    let journal = Journal::new(&in_memory(), Path::new(DIRECTORY), &settings);
+    assert!(!stage(&journal, &numbered(0)));
+}
+
+#[test]
+fn after_a_lost_block_commits_fail_until_a_checkpoint() {
+    let parent = tempfile::tempdir().unwrap();
+    let directory = parent.path().join("missing");
+    let journal = Journal::new(&Env::system(), &directory, &settings(1));
+    assert!(stage(&journal, &numbered(0)));
+    assert!(matches!(journal.commit(), Err(CommitError::Suspended)));
+    Disk.create_dir_all(&directory).unwrap();
+    // Another sync thread may have had batches in that block.
+    assert!(matches!(journal.commit(), Err(CommitError::Suspended)));
+    assert!(!stage(&journal, &numbered(1)));
+    journal.checkpoint(CheckpointScope::Everything, || Ok(())).unwrap();
+    commit(&journal, [2]);
+    journal.close().unwrap();
+    assert_eq!(Disk.list(&directory).unwrap(), []);
+}

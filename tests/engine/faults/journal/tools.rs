@@ -1,0 +1,140 @@
+//! The commands for stopped nodes, and other brokers, on a directory that has a journal. A power
+//! cut is imitated on the real file system by emptying a segment that was never synced.
+
+use std::fs;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use highwater::cli::CommandLine;
+use highwater::env::{Disk, FileSystem};
+
+use super::{JOURNAL, values};
+use crate::support::broker::Node;
+
+const SENT: [&str; 2] = ["first", "second"];
+
+async fn killed() -> Node {
+    let node = Node::new();
+    let run = node.start();
+    run.create("t", 1, &[]);
+    for value in SENT {
+        run.send_value("t", value).await;
+    }
+    run.crash().await;
+    node
+}
+
+fn segment(node: &Node) -> PathBuf {
+    node.path().join("t-0/00000000000000000000.log")
+}
+
+async fn after_power_cut() -> Node {
+    let node = killed().await;
+    fs::write(segment(&node), []).unwrap();
+    node
+}
+
+/// Runs a command with the log directory as its last argument.
+async fn command(node: &Node, words: &[&str]) -> Result<String, String> {
+    let line = [&["highwater"], words, &[node.path().to_str().unwrap()]].concat();
+    let command = CommandLine::try_parse_from(&line).unwrap().command.unwrap();
+    let run = move || {
+        let mut output = Vec::new();
+        command
+            .run_with_repair_disk(Arc::new(Disk), &mut output)
+            .map_err(|error| error.to_string())?;
+        Ok(String::from_utf8(output).unwrap())
+    };
+    tokio::task::spawn_blocking(run).await.unwrap()
+}
+
+async fn served(node: &Node) -> Vec<String> {
+    let run = node.start();
+    let found = values(&run, "t", 0).await;
+    run.stop().await;
+    found
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_says_that_highwater_must_start_first_only_after_a_power_cut() {
+    let report = command(&killed().await, &["check"]).await.unwrap();
+    assert!(!report.contains("must start first"), "{report}");
+
+    let node = after_power_cut().await;
+    let report = command(&node, &["check"]).await.unwrap();
+    assert!(report.contains("Highwater must start first: 2 batches"), "{report}");
+    assert!(report.contains(" 2 offsets "), "{report}");
+    let report = command(&node, &["check", "--json"]).await.unwrap();
+    assert!(report.contains("\"batchesOnlyInJournal\": 2"), "{report}");
+    assert_eq!(fs::read(segment(&node)).unwrap(), [0; 0], "nothing was changed");
+
+    assert_eq!(served(&node).await, SENT);
+    assert!(!command(&node, &["check"]).await.unwrap().contains("must start first"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_is_refused_while_batches_are_only_in_the_journal() {
+    let archives = tempfile::tempdir().unwrap();
+    let archive = |name| archives.path().join(name).display().to_string();
+    command(&killed().await, &["backup", &archive("killed"), "--data-dir"]).await.unwrap();
+
+    let (node, archive) = (after_power_cut().await, archive("power-cut"));
+    let error = command(&node, &["backup", &archive, "--data-dir"]).await.unwrap_err();
+    assert!(error.contains("start the broker once"), "{error}");
+    // A starting broker holds the lock while it replays the journal.
+    let lock = Disk.lock(&node.path().join(".lock")).unwrap();
+    assert_eq!(command(&node, &["backup", &archive, "--data-dir"]).await, Err(error));
+    drop(lock);
+    served(&node).await;
+    command(&node, &["backup", &archive, "--data-dir"]).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repair_replays_the_journal_before_it_looks_for_damage() {
+    let node = killed().await;
+    let mut bytes = fs::read(segment(&node)).unwrap();
+    bytes[..70].fill(0);
+    fs::write(segment(&node), &bytes).unwrap();
+    assert!(command(&node, &["repair"]).await.unwrap().contains("No damage"));
+    assert_eq!(fs::read(segment(&node)).unwrap(), bytes, "a dry run changes nothing");
+    command(&node, &["repair", "--truncate", "--execute"]).await.unwrap();
+    assert_eq!(served(&node).await, SENT);
+}
+
+/// Kafka, or a release without the journal, ignores the files and leaves them in place.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_journal_is_not_replayed_after_another_broker_has_used_the_logs() {
+    let node = after_power_cut().await;
+    let (journal, hidden) = (node.path().join("highwater-journal.0"), node.path().join("hidden"));
+    fs::rename(&journal, &hidden).unwrap();
+    node.start().crash().await;
+    fs::rename(&hidden, &journal).unwrap();
+    assert_eq!(served(&node).await, [""; 0]);
+    assert_eq!(node.names(JOURNAL), [""; 0]);
+    assert_eq!(node.names("highwater-cut."), ["highwater-cut.highwater-journal.0.0"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recreated_log_gets_none_of_the_held_batches() {
+    let node = after_power_cut().await;
+    fs::remove_dir_all(node.path().join("t-0")).unwrap();
+    node.start().stop().await;
+    assert_eq!(node.names("highwater-journal.held.").len(), 1);
+    command(&node, &["repair", "--recreate", "--execute"]).await.unwrap();
+    assert_eq!(served(&node).await, [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_linked_partition_directory_does_not_use_the_journal() {
+    let (node, elsewhere) = (killed().await, tempfile::tempdir().unwrap());
+    served(&node).await;
+    let (link, target) = (node.path().join("t-0"), elsewhere.path().join("t-0"));
+    fs::rename(&link, &target).unwrap();
+    std::os::unix::fs::symlink(&target, &link).unwrap();
+    let run = node.start();
+    run.send_value("t", "third").await;
+    assert_eq!(node.names(JOURNAL), [""; 0]);
+    run.stop().await;
+    fs::remove_file(&link).unwrap();
+    fs::rename(&target, &link).unwrap();
+}
