@@ -159,7 +159,7 @@ async fn start_with_faults(
             let stores =
                 tls::load(&env, &settings, &addresses, preflight.image(), preflight.node_id())?;
             let sasl = sasl::load(&env, &settings, &addresses, &preflight)?;
-            let broker = open_broker(env, preflight, health, shutdown)?;
+            let broker = Broker::open(claim(env, preflight, health, shutdown)?)?;
             broker.tls.install(stores);
             sasl.install(&broker)?;
             Ok(broker)
@@ -276,20 +276,31 @@ async fn blocking<T: Send + 'static>(
 /// Claims the validated directories and opens a broker on them, without any listener.
 #[doc(hidden)]
 pub async fn open_checked(env: Env, preflight: Preflight) -> Result<Arc<Broker>, StartError> {
-    blocking(move || open_broker(env, preflight, Arc::default(), Shutdown::default())).await
+    let args = move || claim(env, preflight, Arc::default(), Shutdown::default());
+    blocking(move || Ok(Broker::open(args()?)?)).await
 }
 
-fn open_broker(
+/// As [`open_checked`], for commands that examine the logs: no interrupted move is resumed.
+#[cfg(feature = "cli")]
+pub(crate) async fn open_for_inspection(
+    env: Env,
+    preflight: Preflight,
+) -> Result<Arc<Broker>, StartError> {
+    let args = move || claim(env, preflight, Arc::default(), Shutdown::default());
+    blocking(move || Ok(Broker::open_for_inspection(args()?)?)).await
+}
+
+fn claim(
     env: Env,
     preflight: Preflight,
     health: Arc<Health>,
     shutdown: Shutdown,
-) -> Result<Arc<Broker>, StartError> {
+) -> Result<OpenBroker, StartError> {
     let ClaimedStorage { settings, directories, failed, metadata } = preflight.claim(&env)?;
     unenforced::warn(&settings, &metadata.image());
     let settings = with_overrides(&settings, &metadata.image());
     let budget = ByteBudget::new(settings.memory_bytes);
-    Ok(Broker::open(OpenBroker {
+    Ok(OpenBroker {
         env,
         settings: Arc::new(settings),
         metadata: Arc::new(metadata),
@@ -299,7 +310,7 @@ fn open_broker(
         metrics: Arc::new(Metrics::default()),
         health,
         shutdown,
-    })?)
+    })
 }
 
 async fn bind_http(address: Option<String>) -> Result<Option<BoundGateway>, StartError> {

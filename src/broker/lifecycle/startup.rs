@@ -40,7 +40,21 @@ impl Broker {
     /// Discovers the partitions in the log directories and starts the background work. Logs are
     /// opened on first use; after an unclean shutdown they are also recovered in the background.
     /// Must be called inside the async runtime. Blocks.
-    pub fn open(mut args: OpenBroker) -> Result<Arc<Self>, OpenDirectoryError> {
+    pub fn open(args: OpenBroker) -> Result<Arc<Self>, OpenDirectoryError> {
+        let (broker, moves) = Self::open_with_interrupted_moves(args)?;
+        broker.resume_moves(moves);
+        Ok(broker)
+    }
+
+    /// As [`Broker::open`], but resumes no interrupted move, so that every log stays where it is.
+    #[cfg(feature = "cli")]
+    pub(crate) fn open_for_inspection(args: OpenBroker) -> Result<Arc<Self>, OpenDirectoryError> {
+        Ok(Self::open_with_interrupted_moves(args)?.0)
+    }
+
+    fn open_with_interrupted_moves(
+        mut args: OpenBroker,
+    ) -> Result<(Arc<Self>, Vec<Arc<Move>>), OpenDirectoryError> {
         check_letter_case(args.env.files.as_ref(), &args.directories, &args.metadata)?;
         args.metadata.limit_size(args.settings.memory_bytes, is_internal);
         if let Some(authorizer) = Authorizer::configured(&args.settings) {
@@ -59,8 +73,7 @@ impl Broker {
         let broker =
             Arc::new_cyclic(|this| Self::assemble(this, context, background, sync_threads));
         broker.start_background();
-        broker.resume_moves(moves);
-        Ok(broker)
+        Ok((broker, moves))
     }
 
     fn assemble(

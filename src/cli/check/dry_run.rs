@@ -47,7 +47,7 @@ pub(super) fn run(
     report.batches_only_in_journal = preflight.directories().iter().map(replay).sum();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let opened: Result<(), StartError> = runtime.block_on(async {
-        let broker = app::open_checked(env, preflight).await?;
+        let broker = app::open_for_inspection(env, preflight).await?;
         let inspected = Arc::clone(&broker);
         report.damage = read_all_logs(disk, &broker);
         let found = crate::env::spawn_blocking(move || open_partitions(&inspected)).await;

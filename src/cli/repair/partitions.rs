@@ -64,7 +64,7 @@ impl Repair<'_> {
                 .map_err(|error| refused(error.into()))?;
         }
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-        let listed = runtime.block_on(app::open_checked(env, preflight)).map(|broker| {
+        let listed = runtime.block_on(app::open_for_inspection(env, preflight)).map(|broker| {
             let mut unavailable = broker.health.problems();
             unavailable.retain(|(name, _)| DirectoryName::parse(name).partition().is_some());
             let (stored, missing) =

@@ -8,6 +8,7 @@ use clap::Parser;
 use highwater::cli::{self, Arguments};
 use serde_json::Value;
 
+use crate::support::broker::Node;
 use crate::support::contents::snapshot_directory;
 use crate::support::golden::Golden;
 
@@ -147,4 +148,32 @@ fn a_damaged_leader_epoch_checkpoint_is_reported_as_a_repair() {
 fn a_missing_directory_is_an_error() {
     let (text, served) = check(&[Path::new("/does/not/exist")], &[]);
     assert!(!served && text.is_empty());
+}
+
+/// A move that ran during the check would hide the log from it, at the moment of the switch.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_move_is_not_resumed_and_its_source_is_read() {
+    let node = Node::with_directories(2);
+    node.directories.skip_verification();
+    let run = node.start();
+    run.create("t", 1, &[]);
+    for value in ["first", "second"] {
+        run.send_value("t", value).await;
+    }
+    run.stop().await;
+    let mut paths = node.paths();
+    paths.sort_by_key(|path| !path.join("t-0").exists());
+    let (source, future) =
+        (paths[0].join("t-0"), paths[1].join(format!("t-0.{}-future", "0a".repeat(16))));
+    fs::create_dir(&future).unwrap();
+    fs::copy(source.join("partition.metadata"), future.join("partition.metadata")).unwrap();
+    let segment = source.join("00000000000000000000.log");
+    let mut bytes = fs::read(&segment).unwrap();
+    bytes[68] ^= 1;
+    fs::write(&segment, bytes).unwrap();
+
+    let run_check = move || check(&[&paths[0], &paths[1]], &[]);
+    let (report, is_served) = tokio::task::spawn_blocking(run_check).await.unwrap();
+    assert!(!is_served && report.contains("Damaged or missing"), "{report}");
+    assert!(!report.contains("-future") && !report.contains("-delete"), "{report}");
 }
