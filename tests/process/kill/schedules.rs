@@ -63,7 +63,8 @@ impl Broker {
         }
     }
 
-    fn assert_fires_exactly(&mut self, count: u64) {
+    fn assert_fires_exactly(&mut self, rounds: u64, records_per_round: u64) {
+        let count = rounds * records_per_round;
         let (started, address) = (Instant::now(), self.process.address().to_string());
         self.wait_for(count / PARTITIONS as u64 - 1);
         while run_command(&["schedule", "list", "timers", "--broker", &address], "")
@@ -76,8 +77,16 @@ impl Broker {
             let fired = self.connection.read_all("orders", partition).unwrap();
             let due =
                 |it: &Message| it.header("x-scheduled-due-at").unwrap().parse::<i64>().unwrap();
-            assert!(fired.is_sorted_by_key(due) && fired.iter().all(|it| it.timestamp >= due(it)));
-            for value in fired.into_iter().map(|it| it.value.unwrap().parse::<u64>().unwrap()) {
+            // A round's first records can be overdue by the time that they are appended, and so
+            // follow records of earlier rounds that are due later.
+            let mut latest_due_by_round = vec![0; rounds as usize];
+            for message in &fired {
+                let value: u64 = message.value.as_ref().unwrap().parse().unwrap();
+                let (round, due) = ((value / records_per_round) as usize, due(message));
+                assert!(message.timestamp >= due, "{value} was fired early");
+                let overtaken = latest_due_by_round[round..].iter().any(|other| *other > due);
+                assert!(!overtaken, "{value} was fired out of order");
+                latest_due_by_round[round] = due;
                 assert!(values.insert(value), "{value} was fired twice");
             }
         }
@@ -98,7 +107,7 @@ fn every_record_fires_exactly_once_across_kills() {
         drop(broker);
         broker = Broker::start(data.path());
     }
-    broker.assert_fires_exactly(rounds * RECORDS_PER_ROUND);
+    broker.assert_fires_exactly(rounds, RECORDS_PER_ROUND);
 }
 
 #[test]
@@ -118,6 +127,6 @@ fn a_backup_taken_while_firing_neither_repeats_nor_loses_a_record() {
     for (number, archive) in archives.iter().enumerate() {
         let restored = path(number.to_string());
         run_command(&["restore", archive, "--data-dir", &restored], "");
-        Broker::start(Path::new(&restored)).assert_fires_exactly(RECORDS);
+        Broker::start(Path::new(&restored)).assert_fires_exactly(1, RECORDS);
     }
 }
