@@ -31,6 +31,8 @@ const LICENCES: &[&str] = &[
 /// Crates that are present in two versions, and why that is accepted.
 const DUPLICATES: &[(&str, &str)] = &[
     ("bit-vec", "proptest uses one, and yasna names another for a feature that is off"),
+    ("crypto-common", "crc-fast uses digest 0.10, which has only traits"),
+    ("digest", "crc-fast uses 0.10, which has only traits"),
     ("getrandom", "ring 0.17 uses 0.2"),
     ("hashbrown", "dashmap 6 uses 0.14, and kafka-protocol a newer one"),
     ("syn", "some derive macros still take 2; nothing of it is in the binary"),

@@ -5,7 +5,7 @@
 //! sort in replay order:
 //!
 //! ```text
-//! highwater-journal.held.<topic id>.<partition>.<segment base offset>.<position of the first batch>
+//! highwater-journal.held.<topic id>.<partition>.<segment base offset>.<first position>
 //! ```
 
 use std::collections::HashSet;
