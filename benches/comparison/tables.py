@@ -15,7 +15,6 @@ PAIRINGS = {"defaults": "defaults", "os": "without fsync", "fsync": "with fsync"
 README_DEFAULTS = (
     ("raw-1024B-b16K", "records_per_s", "Produce, 1 KiB records, 6 partitions (records/s)"),
     ("raw-50-partitions", "records_per_s", "Produce, 100 B records, 1,000 partitions (records/s)"),
-    ("rate-1000-partitions", "ack_p99_ms", "p99 at 100,000 records/s, 1,000 partitions (ms)"),
     ("new-partitions", "first_records_s", "First write to each of 10,000 new partitions (s)"),
 )
 README_OS = (
