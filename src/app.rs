@@ -276,8 +276,7 @@ async fn blocking<T: Send + 'static>(
 /// Claims the validated directories and opens a broker on them, without any listener.
 #[doc(hidden)]
 pub async fn open_checked(env: Env, preflight: Preflight) -> Result<Arc<Broker>, StartError> {
-    let args = move || claim(env, preflight, Arc::default(), Shutdown::default());
-    blocking(move || Ok(Broker::open(args()?)?)).await
+    open_without_listeners(env, preflight, Broker::open).await
 }
 
 /// As [`open_checked`], for commands that examine the logs: no interrupted move is resumed.
@@ -286,8 +285,18 @@ pub(crate) async fn open_for_inspection(
     env: Env,
     preflight: Preflight,
 ) -> Result<Arc<Broker>, StartError> {
-    let args = move || claim(env, preflight, Arc::default(), Shutdown::default());
-    blocking(move || Ok(Broker::open_for_inspection(args()?)?)).await
+    open_without_listeners(env, preflight, Broker::open_for_inspection).await
+}
+
+async fn open_without_listeners<E: 'static>(
+    env: Env,
+    preflight: Preflight,
+    open: fn(OpenBroker) -> Result<Arc<Broker>, E>,
+) -> Result<Arc<Broker>, StartError>
+where
+    StartError: From<E>,
+{
+    blocking(move || Ok(open(claim(env, preflight, Arc::default(), Shutdown::default())?)?)).await
 }
 
 fn claim(

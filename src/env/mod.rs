@@ -65,6 +65,7 @@ pub use random::{Random, SeededRandom, SystemRandom};
 #[doc(hidden)]
 pub use shutdown::Shutdown;
 pub(crate) use standard_output::is_standard_output_redirected_to_file;
+pub(crate) use tasks::map_parallel;
 #[doc(hidden)]
 pub use tasks::{lower_thread_priority, spawn, spawn_blocking, spawn_thread, yield_now};
 pub(crate) use thread_time::ThreadTime;

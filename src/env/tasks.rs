@@ -4,6 +4,7 @@ use std::future::Future;
 use std::io;
 use std::thread;
 
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
@@ -57,5 +58,34 @@ where
     thread::Builder::new().name(name.to_owned()).spawn(move || {
         let _context = runtime.as_ref().map(Handle::enter);
         work()
+    })
+}
+
+/// Applies `work` to each item on up to `threads` threads, the caller's included, and returns the
+/// results in no particular order. If a thread cannot be started, the others do its share. The
+/// error is the panic of a started thread.
+pub(crate) fn map_parallel<I: Send, T: Send>(
+    name: &str,
+    threads: usize,
+    items: Vec<I>,
+    work: impl Fn(I) -> T + Sync,
+) -> thread::Result<Vec<T>> {
+    let (threads, runtime) = (threads.min(items.len()), Handle::try_current().ok());
+    let remaining = Mutex::new(items);
+    let drain = || {
+        let _context = runtime.as_ref().map(Handle::enter);
+        std::iter::from_fn(|| remaining.lock().pop()).map(&work).collect::<Vec<T>>()
+    };
+    thread::scope(|scope| {
+        let start =
+            |_| thread::Builder::new().name(name.to_owned()).spawn_scoped(scope, drain).ok();
+        let workers: Vec<_> = (1..threads).filter_map(start).collect();
+        let mut results = drain();
+        // Every thread is joined, because the scope panics for one that is not.
+        let joined: Vec<_> = workers.into_iter().map(|worker| worker.join()).collect();
+        for part in joined {
+            results.extend(part?);
+        }
+        Ok(results)
     })
 }

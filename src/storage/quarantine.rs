@@ -36,14 +36,9 @@ pub(crate) fn save(
 /// Renames a journal file that cannot be replayed. The caller syncs the directory. Blocks.
 pub(crate) fn move_journal(files: &dyn FileSystem, path: &Path) -> io::Result<()> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let mut number = 0;
-    loop {
-        let target = path.with_file_name(format!("{PREFIX}{name}.{number}"));
-        if files.stat(&target)?.is_none() {
-            return files.rename(path, &target);
-        }
-        number += 1;
-    }
+    let target =
+        first_unused(files, |number| path.with_file_name(format!("{PREFIX}{name}.{number}")));
+    files.rename(path, &target?)
 }
 
 /// Like [`save`], for a torn tail, which is truncated even if the copy fails.
@@ -108,13 +103,18 @@ fn unused_path(files: &dyn FileSystem, path: &Path, position: u64) -> io::Result
     let partition = directory.file_name().unwrap_or_default().to_string_lossy();
     let file = path.file_name().unwrap_or_default().to_string_lossy();
     let label = format!("{}.{position}", file.trim_end_matches(".log"));
-    let mut target = directory.with_file_name(name(&partition, &label));
-    let mut attempt = 1;
-    while files.stat(&target)?.is_some() {
-        target = directory.with_file_name(name(&partition, &format!("{label}.{attempt}")));
-        attempt += 1;
+    first_unused(files, |number| match number {
+        0 => directory.with_file_name(name(&partition, &label)),
+        _ => directory.with_file_name(name(&partition, &format!("{label}.{number}"))),
+    })
+}
+
+fn first_unused(files: &dyn FileSystem, path: impl Fn(u32) -> PathBuf) -> io::Result<PathBuf> {
+    let mut number = 0;
+    while files.stat(&path(number))?.is_some() {
+        number += 1;
     }
-    Ok(target)
+    Ok(path(number))
 }
 
 /// Truncates the topic name to fit the file name limit, keeping the partition number.

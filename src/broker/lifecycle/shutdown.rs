@@ -4,8 +4,6 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use crate::broker::Broker;
 use crate::broker::partition::Partition;
 use crate::env;
@@ -111,31 +109,17 @@ fn sync_unless_idle(partition: &Arc<Partition>) {
 
 /// Closes logs in parallel, because each waits for a few small fsyncs.
 fn close_logs(partitions: Vec<Arc<Partition>>, parallelism: usize) -> Result<(), CloseError> {
-    let threads = partitions.len().min(parallelism);
-    let remaining = Arc::new(Mutex::new(partitions));
-    let closing: Vec<_> = (1..threads)
-        .filter_map(|_| {
-            let remaining = Arc::clone(&remaining);
-            // If a thread cannot be started, the others do its share.
-            env::spawn_thread("close", move || close_each(&remaining)).ok()
-        })
-        .collect();
-    close_each(&remaining);
-    let panics = closing.into_iter().filter_map(|thread| thread.join().err()).count();
-    if panics == 0 { Ok(()) } else { Err(CloseError::Panicked) }
+    let closed = env::map_parallel("close", parallelism, partitions, |it| close_log(&it));
+    closed.map(drop).map_err(|_| CloseError::Panicked)
 }
 
-fn close_each(remaining: &Mutex<Vec<Arc<Partition>>>) {
-    // The block releases the lock before the log is closed, so other threads can proceed.
-    while let Some(partition) = { remaining.lock().pop() } {
-        if partition.directory().is_offline() {
-            continue;
-        }
-        let closed =
-            partition.directory().open_logs().retry(|| partition.lock().log.close_or_defer());
-        if let Err(error) = closed {
-            // An offline directory gets no clean shutdown marker.
-            partition.directory().fail(&format!("closing {} failed: {error}", partition.name()));
-        }
+fn close_log(partition: &Partition) {
+    if partition.directory().is_offline() {
+        return;
+    }
+    let closed = partition.directory().open_logs().retry(|| partition.lock().log.close_or_defer());
+    if let Err(error) = closed {
+        // An offline directory gets no clean shutdown marker.
+        partition.directory().fail(&format!("closing {} failed: {error}", partition.name()));
     }
 }

@@ -49,9 +49,9 @@ impl StoredJournal<'_> {
         let mut restored = 0;
         self.for_each_source(|source, pass, is_stale| {
             if is_stale {
-                return self.discard(source, &Arc::new(Pass { mode: Mode::Compare, ..pass }));
+                return self.discard(source, &pass);
             }
-            restored += self.restore(source, &Arc::new(Pass { mode: Mode::Restore, ..pass }))?;
+            restored += self.restore(source, &pass)?;
             Ok(())
         })?;
         Ok(restored)
@@ -61,7 +61,7 @@ impl StoredJournal<'_> {
     pub(crate) fn count_lacking(&self) -> io::Result<u64> {
         let mut lacking = 0;
         self.for_each_source(|_, pass, is_stale| {
-            lacking += if is_stale { 0 } else { compare(&Arc::new(pass))?.lacking };
+            lacking += if is_stale { 0 } else { compare(&pass)?.lacking };
             Ok(())
         })?;
         Ok(lacking)
@@ -70,7 +70,7 @@ impl StoredJournal<'_> {
     /// Visits the held batches first, because they are older.
     fn for_each_source(
         &self,
-        mut visit: impl FnMut(&Source, Pass, bool) -> io::Result<()>,
+        mut visit: impl FnMut(&Source, Pass<'_>, bool) -> io::Result<()>,
     ) -> io::Result<()> {
         let held = held::list(self.files.as_ref(), self.directory)?;
         let held = held.into_iter().map(|path| Source { paths: vec![path], is_held: true });
@@ -80,29 +80,29 @@ impl StoredJournal<'_> {
         for source in held.chain(main) {
             let manifest = match &loaded {
                 Some(manifest) => manifest,
-                None => loaded.insert(Arc::new(Manifest::load(self.files, self.directory)?)),
+                None => loaded.insert(Manifest::load(self.files, self.directory)?),
             };
             let reader = JournalReader::open(self.files.as_ref(), &source.paths)?;
             let is_stale = match source.is_held {
                 true => self.history.was_last_used_by_kafka(),
                 false => reader.broker_epoch().is_some_and(|it| self.history.was_used_since(it)),
             };
-            let (files, directory) = (Arc::clone(self.files), self.directory.to_owned());
-            let manifest = Arc::clone(manifest);
-            visit(
-                &source,
-                Pass { files, directory, manifest, reader, mode: Mode::Compare },
-                is_stale,
-            )?;
+            let (files, directory) = (self.files.as_ref(), self.directory);
+            visit(&source, Pass { files, directory, manifest, reader }, is_stale)?;
         }
         Ok(())
     }
 
-    fn restore(&self, source: &Source, pass: &Arc<Pass>) -> io::Result<u64> {
+    fn restore(&self, source: &Source, pass: &Pass<'_>) -> io::Result<u64> {
         let (mut restored, mut is_needed) = (0, false);
-        pass.run(|(segment, batches, found)| {
+        pass.run(Mode::Restore, |(segment, batches, found)| {
             match found {
-                Found::Segment(difference) => restored += difference.lacking,
+                Found::Segment(Difference { lacking, conflicting }) => {
+                    restored += lacking;
+                    if conflicting > 0 {
+                        tracing::warn!(partition = %segment.partition, segment = %segment.base_offset, batches = conflicting, "not replaying journaled batches: the segment has a gap before them or other batches in their place. They were never acknowledged, unless the segment was replaced or shortened after the crash");
+                    }
+                }
                 Found::NoLog if self.history.is_assigned(&segment.partition, segment.topic_id) => {
                     match source.is_held {
                         true => is_needed = true,
@@ -132,12 +132,12 @@ impl StoredJournal<'_> {
     }
 
     /// Saves a stale journal if it may have the only copy of a batch, and otherwise deletes it.
-    fn discard(&self, source: &Source, pass: &Arc<Pass>) -> io::Result<()> {
-        let Difference { lacking, displaced } = compare(pass)?;
-        if lacking + displaced == 0 {
+    fn discard(&self, source: &Source, pass: &Pass<'_>) -> io::Result<()> {
+        let Difference { lacking, conflicting } = compare(pass)?;
+        if lacking + conflicting == 0 {
             return self.remove(source);
         }
-        tracing::warn!(directory = %self.directory.display(), batches = lacking + displaced, "another broker has used the logs, and they lack journaled batches; unless it compacted them, they were lost in a power failure. Saving the journal as highwater-cut.* instead of replaying it");
+        tracing::warn!(directory = %self.directory.display(), batches = lacking + conflicting, "another broker has used the logs, and they lack journaled batches; unless it compacted them, they were lost in a power failure. Saving the journal as highwater-cut.* instead of replaying it");
         let save = |path: &PathBuf| quarantine::move_journal(self.files.as_ref(), path);
         source.paths.iter().try_for_each(save)?;
         self.files.sync_dir(self.directory)
@@ -150,12 +150,12 @@ impl StoredJournal<'_> {
 }
 
 /// Sums up the differences of all segments.
-fn compare(pass: &Arc<Pass>) -> io::Result<Difference> {
+fn compare(pass: &Pass<'_>) -> io::Result<Difference> {
     let mut total = Difference::default();
-    pass.run(|(_, _, found)| {
+    pass.run(Mode::Compare, |(_, _, found)| {
         if let Found::Segment(difference) = found {
             total.lacking += difference.lacking;
-            total.displaced += difference.displaced;
+            total.conflicting += difference.conflicting;
         }
         Ok(())
     })?;

@@ -2,13 +2,11 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use super::segment::{Difference, compare, restore};
-use crate::env::{File, FileSystem, OpenMode, is_out_of_descriptors, is_path_error, spawn_thread};
+use crate::env::{File, FileSystem, OpenMode, is_out_of_descriptors, is_path_error, map_parallel};
 use crate::log::recovery::partition_directory::{segment_bases, topic_id_in};
 use crate::log::segment::{FileKind, file_name};
 use crate::storage::journal::{BatchLocation, JournalReader, JournaledBatch};
@@ -49,20 +47,20 @@ pub(super) enum Found {
 }
 
 /// One pass over a journal.
-pub(super) struct Pass {
-    pub(super) files: Arc<dyn FileSystem>,
-    pub(super) directory: PathBuf,
-    pub(super) manifest: Arc<Manifest>,
+pub(super) struct Pass<'a> {
+    pub(super) files: &'a dyn FileSystem,
+    pub(super) directory: &'a Path,
+    pub(super) manifest: &'a Manifest,
     pub(super) reader: JournalReader,
-    pub(super) mode: Mode,
 }
 
 type Visited = (SegmentId, Batches, Found);
 
-impl Pass {
+impl Pass<'_> {
     /// Reports each segment to `visit`; one with very many batches, several times. Blocks.
     pub(super) fn run(
-        self: &Arc<Self>,
+        &self,
+        mode: Mode,
         mut visit: impl FnMut(Visited) -> io::Result<()>,
     ) -> io::Result<()> {
         let mut plan: HashMap<SegmentId, Batches> = HashMap::new();
@@ -72,66 +70,52 @@ impl Pass {
             plan.entry(segment).or_default().push((location.position, batch));
             planned += 1;
             if planned % PLANNED_BATCHES_MAX == 0 {
-                self.visit_all(plan.drain().collect())?.into_iter().try_for_each(&mut visit)?;
+                self.visit_all(mode, plan.drain().collect())?
+                    .into_iter()
+                    .try_for_each(&mut visit)?;
             }
             Ok(())
         })?;
-        self.visit_all(plan.into_iter().collect())?.into_iter().try_for_each(visit)
+        self.visit_all(mode, plan.into_iter().collect())?.into_iter().try_for_each(visit)
     }
 
     fn visit_all(
-        self: &Arc<Self>,
+        &self,
+        mode: Mode,
         segments: Vec<(SegmentId, Batches)>,
     ) -> io::Result<Vec<Visited>> {
         let threads = segments.len().div_ceil(SEGMENTS_PER_THREAD).min(THREADS_MAX);
-        let remaining = Arc::new(Mutex::new(segments));
-        // If a thread cannot be started, the others do its share.
-        let start = |_| {
-            let (this, remaining) = (Arc::clone(self), Arc::clone(&remaining));
-            spawn_thread("replay", move || this.visit_each(&remaining)).ok()
-        };
-        let workers: Vec<_> = (1..threads).filter_map(start).collect();
-        let mut results = vec![self.visit_each(&remaining)];
-        for worker in workers {
-            results.push(worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
-        }
-        Ok(results.into_iter().collect::<io::Result<Vec<_>>>()?.into_iter().flatten().collect())
+        let visited = map_parallel("replay", threads, segments, |(segment, batches)| {
+            let found = self.visit(mode, &segment, &batches).map_err(|it| segment.failed(it))?;
+            Ok((segment, batches, found))
+        });
+        visited.unwrap_or_else(|panic| std::panic::resume_unwind(panic)).into_iter().collect()
     }
 
-    fn visit_each(&self, remaining: &Mutex<Vec<(SegmentId, Batches)>>) -> io::Result<Vec<Visited>> {
-        let mut visited = Vec::new();
-        // The block releases the lock before the segment is visited.
-        while let Some((segment, batches)) = { remaining.lock().pop() } {
-            let found = self.visit(&segment, &batches).map_err(|error| segment.failed(error))?;
-            visited.push((segment, batches, found));
-        }
-        Ok(visited)
-    }
-
-    fn visit(&self, segment: &SegmentId, batches: &Batches) -> io::Result<Found> {
-        let file = match self.open(segment) {
+    fn visit(&self, mode: Mode, segment: &SegmentId, batches: &Batches) -> io::Result<Found> {
+        let file = match self.open(mode, segment) {
             Ok(Ok(file)) => file,
             Ok(Err(found)) => return Ok(found),
             Err(error) if is_path_error(&error) => return Ok(Found::NoLog),
             Err(error) => return Err(error),
         };
-        Ok(Found::Segment(match self.mode {
+        Ok(Found::Segment(match mode {
             Mode::Compare => compare(&file, &self.reader, batches, |_, _| Ok(()))?,
             Mode::Restore => restore(&file, &self.reader, batches)?,
         }))
     }
 
-    fn open(&self, segment: &SegmentId) -> io::Result<Result<Arc<dyn File>, Found>> {
+    fn open(&self, mode: Mode, segment: &SegmentId) -> io::Result<Result<Arc<dyn File>, Found>> {
         let directory = self.directory.join(segment.partition.to_string());
-        let named = topic_id_in(self.files.as_ref(), &directory)?;
+        let named = topic_id_in(self.files, &directory)?;
         if named.or_else(|| self.manifest.topic_of(&segment.partition)) != Some(segment.topic_id) {
             return Ok(Err(Found::NoLog));
         }
         let path = directory.join(file_name(segment.base_offset, FileKind::Log));
-        let mode = if self.mode == Mode::Restore { OpenMode::Existing } else { OpenMode::ReadOnly };
+        let mode = if mode == Mode::Restore { OpenMode::Existing } else { OpenMode::ReadOnly };
         match self.files.open(&path, mode) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                let is_emptied = segment_bases(self.files.as_ref(), &directory)?.is_empty();
+                let is_emptied = segment_bases(self.files, &directory)?.is_empty();
                 Ok(Err(if is_emptied { Found::NoLog } else { Found::NoSegment }))
             }
             opened => opened.map(Ok),

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::plan::Batches;
 use crate::env::File;
+use crate::log::recovery::recover_segment::bypass_cache;
 use crate::log::segment::batch_reader::BatchReader;
 use crate::log::write::unsynced::sync_or_drop_cache;
 use crate::storage::journal::JournalReader;
@@ -18,18 +19,16 @@ pub(super) struct Difference {
     /// The batches that it lacks, and that a replay writes.
     pub(super) lacking: u64,
     /// The batches from the first whose position has another batch, or is beyond the end.
-    pub(super) displaced: u64,
+    pub(super) conflicting: u64,
 }
 
-/// Writes the lacking batches. All batches but the displaced ones are durable afterwards. Blocks.
+/// Writes the lacking batches. All batches but the conflicting ones are durable afterwards. Blocks.
 pub(super) fn restore(
     file: &Arc<dyn File>,
     reader: &JournalReader,
     batches: &Batches,
 ) -> io::Result<Difference> {
-    // After a failed fsync, the page cache may hold batches that the disk does not.
-    sync_or_drop_cache(file.as_ref())?;
-    file.drop_cache()?;
+    bypass_cache(file.as_ref())?;
     let difference = compare(file, reader, batches, |batch, at| file.write_all_at(batch, at))?;
     if difference.lacking > 0 {
         sync_or_drop_cache(file.as_ref())?;
@@ -58,15 +57,15 @@ pub(super) fn compare(
         // A lost write reads as zeros. Anything else costs a scan.
         let is_hole = found[..read].iter().zip(&batch).all(|(is, was)| is == was || *is == 0);
         if position > len || (!is_hole && has_valid_batch_at(&mut valid_prefix, position)?) {
-            return Ok(Difference { lacking, displaced: (batches.len() - done) as u64 });
+            return Ok(Difference { lacking, conflicting: (batches.len() - done) as u64 });
         }
         on_lacking(&batch, position)?;
         let end = position + batch.len() as u64;
         len = len.max(end);
-        valid_prefix = BatchReader::new(Arc::clone(file), end, file.len()?.max(end));
+        valid_prefix = BatchReader::new(Arc::clone(file), end, len);
         lacking += 1;
     }
-    Ok(Difference { lacking, displaced: 0 })
+    Ok(Difference { lacking, conflicting: 0 })
 }
 
 /// True if the valid batches at the reader's position extend beyond `position`.
