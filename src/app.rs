@@ -35,6 +35,7 @@ pub(crate) mod journal;
 mod metrics_page;
 mod preflight;
 pub(crate) mod sasl;
+pub(crate) mod store;
 mod tls;
 mod unenforced;
 
@@ -52,6 +53,7 @@ use crate::kafka::network::{self, BindError, Server};
 use crate::metadata::{ConfigResource, Endpoint, Image, OpenMetadataError};
 use crate::observe::{Health, Metrics, Phase};
 use crate::storage::OpenDirectoryError;
+use crate::storage::remote::RemoteStorage;
 
 pub(crate) use self::blueprint::Blueprint;
 pub use self::blueprint::Topic;
@@ -60,6 +62,7 @@ pub use self::hosted::BrokerError;
 pub(crate) use self::hosted::{HostOptions, Hosted};
 #[doc(hidden)]
 pub use self::preflight::{ClaimedStorage, Preflight};
+use self::store::CheckedStore;
 #[cfg(feature = "cli")]
 pub(crate) use self::{blueprint::log_notes, hosted::runtime_builder};
 mod compat;
@@ -94,7 +97,7 @@ pub struct StartArgs {
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// A log directory is locked by another process, belongs to another node, or is corrupt or
-    /// unreadable.
+    /// unreadable; or the object store cannot be used.
     #[error(transparent)]
     Directory(#[from] OpenDirectoryError),
     /// A Kafka listener cannot be bound, or its TLS or SASL settings are invalid.
@@ -159,7 +162,9 @@ async fn start_with_faults(
             let stores =
                 tls::load(&env, &settings, &addresses, preflight.image(), preflight.node_id())?;
             let sasl = sasl::load(&env, &settings, &addresses, &preflight)?;
-            let broker = Broker::open(claim(env, preflight, health, shutdown)?)?;
+            let store = CheckedStore::configured(&env, &settings, &preflight)?;
+            let (args, store) = claim(env, preflight, store, health, shutdown)?;
+            let broker = Broker::open_with_store(args, store)?;
             broker.tls.install(stores);
             sasl.install(&broker)?;
             Ok(broker)
@@ -276,40 +281,47 @@ async fn blocking<T: Send + 'static>(
 /// Claims the validated directories and opens a broker on them, without any listener.
 #[doc(hidden)]
 pub async fn open_checked(env: Env, preflight: Preflight) -> Result<Arc<Broker>, StartError> {
-    open_without_listeners(env, preflight, Broker::open).await
+    open_without_listeners(env, preflight, None, Broker::open_with_store).await
 }
 
-/// As [`open_checked`], for commands that examine the logs: no interrupted move is resumed.
+/// As [`open_checked`], for commands that examine or change the logs: no interrupted move is
+/// resumed, and nothing is tiered.
 #[cfg(feature = "cli")]
 pub(crate) async fn open_for_inspection(
     env: Env,
     preflight: Preflight,
+    store: Option<CheckedStore>,
 ) -> Result<Arc<Broker>, StartError> {
-    open_without_listeners(env, preflight, Broker::open_for_inspection).await
+    open_without_listeners(env, preflight, store, Broker::open_for_inspection).await
 }
 
-async fn open_without_listeners<E: 'static>(
+type Open = fn(OpenBroker, Option<Arc<RemoteStorage>>) -> Result<Arc<Broker>, OpenDirectoryError>;
+
+async fn open_without_listeners(
     env: Env,
     preflight: Preflight,
-    open: fn(OpenBroker) -> Result<Arc<Broker>, E>,
-) -> Result<Arc<Broker>, StartError>
-where
-    StartError: From<E>,
-{
-    blocking(move || Ok(open(claim(env, preflight, Arc::default(), Shutdown::default())?)?)).await
+    store: Option<CheckedStore>,
+    open: Open,
+) -> Result<Arc<Broker>, StartError> {
+    blocking(move || {
+        let (args, store) = claim(env, preflight, store, Arc::default(), Shutdown::default())?;
+        Ok(open(args, store)?)
+    })
+    .await
 }
 
 fn claim(
     env: Env,
     preflight: Preflight,
+    store: Option<CheckedStore>,
     health: Arc<Health>,
     shutdown: Shutdown,
-) -> Result<OpenBroker, StartError> {
+) -> Result<(OpenBroker, Option<Arc<RemoteStorage>>), StartError> {
     let ClaimedStorage { settings, directories, failed, metadata } = preflight.claim(&env)?;
     unenforced::warn(&settings, &metadata.image());
     let settings = with_overrides(&settings, &metadata.image());
     let budget = ByteBudget::new(settings.memory_bytes);
-    Ok(OpenBroker {
+    let args = OpenBroker {
         env,
         settings: Arc::new(settings),
         metadata: Arc::new(metadata),
@@ -319,7 +331,9 @@ fn claim(
         metrics: Arc::new(Metrics::default()),
         health,
         shutdown,
-    })
+    };
+    let store = store.map(|store| store.attach(&args)).transpose()?;
+    Ok((args, store))
 }
 
 async fn bind_http(address: Option<String>) -> Result<Option<BoundGateway>, StartError> {

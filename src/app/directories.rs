@@ -12,6 +12,10 @@
 use crate::env::LockError;
 use crate::storage::{FoundDirectory, OpenDirectoryError};
 
+pub(super) fn is_disk_full(error: &OpenDirectoryError) -> bool {
+    matches!(error, OpenDirectoryError::Io { source, .. } if crate::env::is_resource_exhausted(source))
+}
+
 /// True for errors that take a directory offline. The others are configuration mistakes, which must
 /// be reported before anything is written.
 pub(super) fn is_disk_failure(error: &OpenDirectoryError) -> bool {

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::StartError;
-use super::directories::{is_disk_failure, reject_duplicates, reject_lost_metadata};
+use super::directories::{is_disk_failure, is_disk_full, reject_duplicates, reject_lost_metadata};
 use super::journal::RegisteredDirectory;
 use crate::broker::FailedDirectory;
 use crate::config::BrokerSettings;
@@ -120,7 +120,8 @@ impl Preflight {
         replayed.map_err(|source| OpenDirectoryError::Io { path: directory.to_owned(), source })
     }
 
-    /// Replays all journals. A directory whose journal cannot be replayed has failed.
+    /// Replays all journals. A directory whose journal cannot be replayed has failed. A full disk
+    /// fails the startup instead, because the directory would stay offline after space is freed.
     fn replay_journals(&mut self, env: &Env) -> Result<(), OpenDirectoryError> {
         for at in (0..self.directories.len()).rev() {
             let path = self.directories[at].path().to_owned();
@@ -129,7 +130,7 @@ impl Preflight {
                 Ok(batches) => {
                     tracing::info!(directory = %path.display(), batches, "restored batches from the journal");
                 }
-                Err(error) if at > 0 && is_disk_failure(&error) => {
+                Err(error) if at > 0 && is_disk_failure(&error) && !is_disk_full(&error) => {
                     self.directories.remove(at);
                     self.failed.push(FailedDirectory::of(path, &error));
                 }

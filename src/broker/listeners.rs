@@ -40,6 +40,9 @@ impl PartitionListener for PartitionEventHandler {
             PartitionEvent::RetentionUnblocked => {
                 self.scheduler.schedule(0, Job::RetentionOf(partition.downgrade()));
             }
+            PartitionEvent::TieringRequested => {
+                self.scheduler.schedule(0, Job::Tier(partition.downgrade()));
+            }
             PartitionEvent::SchedulerNeeded => {
                 self.scheduler.schedule(0, Job::StartFiring(partition.downgrade()));
             }

@@ -17,6 +17,7 @@
 //! - `quotas`: measures the usage of clients against their quotas.
 //! - `share`: record delivery to share groups.
 //! - `redrive`: the rules for reading and redriving dead letters.
+//! - `recall`: makes a tiered topic local again.
 //! - `lifecycle`, `api`: startup and shutdown, and the methods that forward to the components.
 //! - `session`: the boundary through which every front end calls the broker.
 
@@ -36,6 +37,8 @@ mod listeners;
 mod log_dir;
 mod partition;
 mod quotas;
+#[cfg(feature = "cli")]
+mod recall;
 #[cfg(any(feature = "cli", feature = "gateway"))]
 pub(crate) mod redrive;
 mod registry;
@@ -84,6 +87,8 @@ pub use self::lifecycle::{CloseError, OpenBroker};
 pub use self::log_dir::FailedDirectory;
 pub use self::partition::{OffsetSnapshot, Partition, PartitionAppendError};
 pub(crate) use self::quotas::{ConnectionVerdict, QuotaStats, Tenant, TenantStats};
+#[cfg(feature = "cli")]
+pub(crate) use self::recall::Recall;
 pub use self::registry::{ClosedPartition, Lookup, OpenPartitionError, PartitionRegistry};
 pub(crate) use self::registry::{MissingLog, StoredLog};
 pub use self::response_memory::{ResponseMemory, ResponsePermit};

@@ -38,6 +38,12 @@ pub enum Job {
     StartCleanerBackoff(Weak<Partition>),
     /// Passes a log to the cleaner.
     Clean(Weak<Partition>),
+    /// Passes a log to the tiering threads.
+    Tier(Weak<Partition>),
+    /// Deletes the objects of deleted topics.
+    SweepStore,
+    /// The same, and schedules itself again.
+    SweepStoreDaily,
     /// Removes the `.deleted` files whose delay has expired.
     RemoveDeletedFiles(Weak<Partition>),
     /// Removes the directory of a deleted partition.

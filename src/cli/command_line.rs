@@ -17,6 +17,8 @@ use super::repair::{self, RepairArguments};
 use super::schedule::{self, ScheduleCommand};
 #[cfg(feature = "gateway")]
 use super::schema::{self, SchemaCommand};
+use super::store::{self, StoreCommand};
+use super::tier::{self, TierCommand};
 use super::token::{self, TokenCommand};
 use super::trace::{self, TraceArguments};
 use super::user::{self, UserCommand};
@@ -72,6 +74,12 @@ enum AddedCommand {
     #[cfg(feature = "gateway")]
     #[command(subcommand)]
     Schema(SchemaCommand),
+    /// Test an object store
+    #[command(subcommand)]
+    Store(StoreCommand),
+    /// Make the tiered topics of a stopped node local again
+    #[command(subcommand)]
+    Tier(TierCommand),
     Trace(TraceArguments),
     Repair(RepairArguments),
     /// Measure produce and consume throughput
@@ -138,6 +146,8 @@ impl AnyCommand {
                 AddedCommand::Dlq(command) => dlq::run(&command, out),
                 #[cfg(feature = "gateway")]
                 AddedCommand::Schema(command) => schema::run(&command, out),
+                AddedCommand::Store(command) => store::run(&command, out),
+                AddedCommand::Tier(command) => tier::run(&command, out),
                 AddedCommand::Trace(arguments) => trace::run(&arguments, out),
                 AddedCommand::Repair(arguments) => repair::run(&arguments, &disk, out),
                 AddedCommand::Bench(command) => bench::run(&command, out),

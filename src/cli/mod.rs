@@ -36,8 +36,10 @@ mod schedule;
 mod schema;
 mod serve;
 mod stopped_node;
+mod store;
 #[cfg(test)]
 mod tests;
+mod tier;
 mod token;
 mod topic;
 mod trace;

@@ -13,7 +13,7 @@ use super::group_overrides::check_group_bounds;
 use super::layers::{Layers, Overrides, StaticValues};
 use super::listeners::{self, Listener, SecurityProtocol};
 use super::topic_settings::TopicSettings;
-use super::{connection_limits, gateway, paths, unsupported};
+use super::{connection_limits, gateway, paths, tiering, unsupported};
 use crate::types::BrokerId;
 
 /// How record batches from producers are validated (`highwater.validation`).
@@ -251,6 +251,7 @@ fn check_consistency(layers: Layers<'_>) -> Result<(), Conflict> {
     unsupported::check_single_node(layers, node)?;
     authorizer::check(layers)?;
     paths::check(layers)?;
+    tiering::check_store(layers)?;
     check_group_bounds(layers)
 }
 

@@ -40,6 +40,7 @@ mod sources;
 pub mod table;
 #[cfg(test)]
 mod tests;
+mod tiering;
 mod topic_overrides;
 mod topic_settings;
 mod units;
@@ -64,6 +65,15 @@ pub(crate) use quota_windows::QuotaWindows;
 pub(crate) use schema_validation::{SchemaRequirement, SchemaValidation};
 pub(crate) use sources::FILE_BYTES_MAX;
 pub use sources::{PropertiesFile, Sources};
+#[cfg(not(feature = "store"))]
+pub(crate) use tiering::NO_CLIENT;
+#[cfg(feature = "store")]
+pub(crate) use tiering::Provider;
+#[cfg(feature = "cli")]
+pub(crate) use tiering::is_tiering_config;
+pub(crate) use tiering::{
+    STORE, StoreUrl, Tiering, TieringLimits, is_tiered, validate_tiering_change,
+};
 pub use topic_settings::{
     CleanupPolicy, Codec, Durability, TargetCodec, TimestampType, TopicSettings,
 };

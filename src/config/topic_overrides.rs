@@ -5,6 +5,7 @@ use super::delivery_settings::validate_delivery;
 use super::layers::{Layers, Overrides};
 use super::schema_validation::require_registry;
 use super::table;
+use super::tiering::{STORE, is_tiered, validate_tiered};
 use super::topic_settings::TopicSettings;
 use super::value::InvalidValue;
 
@@ -27,7 +28,7 @@ pub enum InvalidOverride {
         /// `max.compaction.lag.ms`.
         max: i64,
     },
-    /// Tiered storage is not supported.
+    /// The topic is tiered, and the broker has no object store.
     #[error(
         "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage."
     )]
@@ -48,11 +49,9 @@ pub fn validate_topic_overrides(
     }
     validate_delivery(overrides)?;
     require_registry(layers, overrides)?;
-    if overrides
-        .get("remote.storage.enable")
-        .is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
-    {
-        return Err(InvalidOverride::TieredStorage);
+    if is_tiered(overrides) {
+        layers.text(STORE).ok_or(InvalidOverride::TieredStorage)?;
+        validate_tiered(layers, overrides)?;
     }
     let TopicSettings { min_compaction_lag_ms: min, max_compaction_lag_ms: max, .. } =
         TopicSettings::resolve(layers, overrides);

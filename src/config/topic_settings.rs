@@ -146,9 +146,9 @@ impl TopicSettings {
 
 /// Looks up a topic setting in the overrides, then in the broker's layers.
 #[derive(Clone, Copy)]
-struct Lookup<'a> {
-    layers: Layers<'a>,
-    overrides: &'a Overrides,
+pub(super) struct Lookup<'a> {
+    pub(super) layers: Layers<'a>,
+    pub(super) overrides: &'a Overrides,
 }
 
 impl Lookup<'_> {
@@ -158,7 +158,7 @@ impl Lookup<'_> {
         overridden.or_else(|| self.layers.topic_fallback(setting))
     }
 
-    fn long(self, name: &str) -> i64 {
+    pub(super) fn long(self, name: &str) -> i64 {
         match self.value(name) {
             Some(Value::Number(number)) => number,
             other => unreachable!("{name} is not a number with a default: {other:?}"),

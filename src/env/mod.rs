@@ -14,6 +14,7 @@ mod inputs;
 #[cfg(feature = "cli")]
 mod interrupt;
 mod io_errors;
+mod io_runtime;
 mod mapped;
 mod memory;
 mod overlay;
@@ -47,6 +48,7 @@ pub(crate) use inputs::{
 };
 #[cfg(feature = "cli")]
 pub(crate) use interrupt::raise_default_interrupt;
+pub(crate) use io_runtime::IoRuntime;
 #[doc(hidden)]
 pub use mapped::MappedFile;
 pub use memory::memory_limit;

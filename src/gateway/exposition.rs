@@ -58,6 +58,7 @@ pub(super) fn text(
     );
     topics::expose(&mut out, session, &stats, &partitions);
     log_dirs::expose(&mut out, session);
+    super::tiering::expose(&mut out, session);
     let now = session.clock().wall();
     groups::expose(&mut out, coordinator_stats.groups.as_ref(), now);
     if let Some(scrape) = &coordinator_stats.groups {

@@ -48,6 +48,7 @@ mod server;
 mod service;
 mod share_delivery;
 mod share_groups;
+mod tiering;
 mod tls;
 mod topics;
 mod transactions;

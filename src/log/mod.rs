@@ -16,6 +16,7 @@
 //! | `write` | the log: append, roll, sync and retention |
 //! | `recovery`, `compaction` | opening a log and rebuilding its state; the log cleaner |
 //! | `moving`, `repair` | future logs in another log directory; offline repair |
+//! | `tiering` | uploads to the object store, the tier manifest, and the deletion of objects |
 //! | `schedule` | the headers, the firing journal and the index of schedule topics |
 
 mod codec;
@@ -33,6 +34,7 @@ pub(crate) mod schedule;
 mod segment;
 mod slice;
 mod tail;
+pub(crate) mod tiering;
 mod validation;
 mod write;
 
@@ -99,6 +101,8 @@ pub use validation::{
 pub use write::append::Appended;
 pub use write::log::{ActiveProducer, Log, SyncWork};
 pub use write::retention::{Deleted, Removal};
+#[cfg(feature = "cli")]
+pub(crate) use {recovery::tier_manifest::read_tier_manifest, segment::remote::RemoteFolder};
 mod compat;
 #[doc(hidden)]
 pub use self::compat::*;

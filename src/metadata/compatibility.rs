@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use super::image::{ConfigResource, Image, PartitionState, Topic};
 use super::records::{OLDEST_LEVEL, newest_level_of};
+use crate::config::is_tiered;
 use crate::types::{BrokerId, DirectoryId};
 
 /// The maximum number of topics or partitions listed in one message; the rest are counted.
@@ -23,15 +24,20 @@ pub struct NodeIdentity {
     pub log_directories: Vec<Option<DirectoryId>>,
 }
 
-/// Returns every reason why this node cannot run on `image`.
-pub fn unsupported_reasons(image: &Image, node_identity: &NodeIdentity) -> Vec<String> {
+/// Returns every reason why this node cannot run on `image`. `has_store` is true if the node has
+/// used an object store.
+pub fn unsupported_reasons(
+    image: &Image,
+    node_identity: &NodeIdentity,
+    has_store: bool,
+) -> Vec<String> {
     let found = [
         other_voters(image, node_identity),
         other_directory(image, node_identity),
         kraft_version(image),
         old_level(image),
         unknown_features(image),
-        tiered_topics(image),
+        tiered_by_kafka(image, node_identity, has_store),
         foreign_partitions(image, node_identity),
         missing_directories(image, node_identity),
     ];
@@ -99,21 +105,29 @@ fn unknown_features(image: &Image) -> Option<String> {
     })
 }
 
-/// Some records of tiered topics are in remote storage, which Highwater cannot read.
-fn tiered_topics(image: &Image) -> Option<String> {
-    let is_tiered = |topic: &&Topic| {
-        let overrides = image.overrides(&ConfigResource::Topic(topic.name.clone()));
-        overrides
-            .get("remote.storage.enable")
-            .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
-    };
-    let tiered: BTreeSet<&str> = topics(image).filter(is_tiered).map(|t| t.name.as_str()).collect();
+/// Some records of topics that Kafka has tiered are in remote storage that Highwater cannot read.
+fn tiered_by_kafka(image: &Image, node_identity: &NodeIdentity, has_store: bool) -> Option<String> {
+    // Highwater never registers with such topics. A Kafka that was started by mistake on
+    // Highwater's tiered topics registers too, but creates no topic for remote log metadata.
+    let ran_last = image.broker(node_identity.node_id).is_some_and(|it| it.is_by_highwater());
+    if ran_last || (has_store && image.topic("__remote_log_metadata").is_none()) {
+        return None;
+    }
+    let tiered: BTreeSet<&str> = image.tiered_topics().map(|it| it.name.as_str()).collect();
     (!tiered.is_empty()).then(|| {
         format!(
-            "tiered storage is on for {}: older records are in remote storage, which is not supported. In Kafka, disable it and discard those records with kafka-configs.sh --alter --add-config remote.storage.enable=false,remote.log.delete.on.disable=true, or delete the topics",
+            "tiered storage is on for {}: older records are in Kafka's remote storage, which Highwater cannot read. In Kafka, disable it and discard those records with kafka-configs.sh --alter --add-config remote.storage.enable=false,remote.log.delete.on.disable=true, or delete the topics",
             abbreviate(&tiered)
         )
     })
+}
+
+impl Image {
+    /// The topics with `remote.storage.enable=true`.
+    pub(crate) fn tiered_topics(&self) -> impl Iterator<Item = &Topic> {
+        topics(self)
+            .filter(|it| is_tiered(&self.overrides(&ConfigResource::Topic(it.name.clone()))))
+    }
 }
 
 /// Finds partitions that have replicas only on other brokers.

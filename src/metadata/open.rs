@@ -12,6 +12,7 @@ use super::journal::{self, BatchWriter, ControlRecord, Journal, LoadError, Loade
 use super::lifecycle::{self, FormattedBy, Node};
 use super::records::{Endpoint, MetadataRecord};
 use crate::env::{EntryKind, Env, FileSystem};
+use crate::storage::remote::bound_url;
 use crate::storage::{DirectoryName, LogDirectory, METADATA_DIRECTORY};
 use crate::types::{BrokerId, DirectoryId, LeaderEpoch, Offset, TopicPartition};
 
@@ -156,7 +157,9 @@ impl ValidatedLog {
             true => Some(read_formatted(files, &found.directory, &mut loaded)?),
             false => None,
         };
-        let refusals = compatibility::unsupported_reasons(&loaded.image, &found.serving);
+        let has_store = loaded.image.tiered_topics().next().is_some()
+            && !matches!(bound_url(files, &found.directory), Ok(None));
+        let refusals = compatibility::unsupported_reasons(&loaded.image, &found.serving, has_store);
         if !refusals.is_empty() {
             return Err(OpenMetadataError::CannotServe { directory, refusals });
         }

@@ -2,7 +2,7 @@
 //! released and cannot gain fields.
 
 use super::metric::{Counter, DurationHistogram, Expose, Gauge};
-use super::metrics::write_header;
+use super::metrics::{write_family, write_header};
 
 /// The totals over all delay and schedule topics of one broker.
 #[derive(Debug, Default)]
@@ -20,24 +20,19 @@ impl DeliveryMetrics {
     /// Writes the metrics in the Prometheus text format.
     pub(crate) fn expose(&self, out: &mut String) {
         let help = "Records of schedule topics that wait for their due time or their target.";
-        family(out, "highwater_schedules_pending", help, &self.pending);
+        write_family(out, "highwater_schedules_pending", help, &self.pending);
         let help = "Records of schedule topics that were written to their target.";
-        family(out, "highwater_schedules_fired_total", help, &self.fired);
+        write_family(out, "highwater_schedules_fired_total", help, &self.fired);
         let help = "Records of schedule topics that were dropped because x-expires-at had passed.";
-        family(out, "highwater_schedules_expired_total", help, &self.expired);
+        write_family(out, "highwater_schedules_expired_total", help, &self.expired);
         let help = "Time from a record's due time, or its append if that is later, until it is durable in its target.";
-        family(out, "highwater_schedule_lateness_seconds", help, &self.lateness);
+        write_family(out, "highwater_schedule_lateness_seconds", help, &self.lateness);
         let help = "Targets that are missing or failing while records are due, counted for each schedule partition.";
-        family(out, "highwater_schedule_blocked_targets", help, &self.blocked_targets);
+        write_family(out, "highwater_schedule_blocked_targets", help, &self.blocked_targets);
         let name = "highwater_delivery_clock_steps_total";
         let help = "Steps of the system clock by more than a second that delay and schedule topics have compensated.";
         write_header(out, name, Counter::TYPE, help);
         self.steps_forward.expose(name, "direction=\"forward\"", out);
         self.steps_backward.expose(name, "direction=\"backward\"", out);
     }
-}
-
-fn family<T: Expose>(out: &mut String, name: &str, help: &str, metric: &T) {
-    write_header(out, name, T::TYPE, help);
-    metric.expose(name, "", out);
 }

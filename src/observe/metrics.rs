@@ -200,3 +200,9 @@ label! {
         Transactions = "transaction",
     }
 }
+
+/// Writes a metric with its header.
+pub(super) fn write_family<T: Expose>(out: &mut String, name: &str, help: &str, metric: &T) {
+    write_header(out, name, T::TYPE, help);
+    metric.expose(name, "", out);
+}

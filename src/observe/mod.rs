@@ -12,6 +12,7 @@ mod loggers;
 mod logging;
 mod metric;
 mod metrics;
+mod store_metrics;
 #[cfg(test)]
 mod tests;
 
@@ -28,6 +29,7 @@ pub use metric::{Counter, DurationHistogram, Gauge, Label, PerApi, PerLabel, Per
 pub use metrics::{
     AbortCause, CleaningFailure, CloseCause, CoordinatorOf, Metrics, ReadFrom, write_header,
 };
+pub(crate) use store_metrics::{StoreMetrics, StoreOperation};
 mod compat;
 #[doc(hidden)]
 pub use self::compat::*;

@@ -1,4 +1,4 @@
-//! The files of a log directory, other than the logs themselves.
+//! The files of a log directory, other than the logs themselves, and the object store (`remote`).
 //!
 //! A [`LogDirectory`] owns the directory's lock, its identity (`meta.properties`), the offset
 //! checkpoints and the clean shutdown marker. The contents of partition directories belong to `log`
@@ -16,7 +16,9 @@ pub(crate) mod letter_case;
 mod log_directory;
 pub(crate) mod manifest;
 mod meta_properties;
+pub(crate) mod mirrored_file;
 pub(crate) mod quarantine;
+pub(crate) mod remote;
 
 pub use self::inspect::FoundDirectory;
 pub use checkpoint_file::{CheckpointError, OffsetCheckpoint};

@@ -35,6 +35,12 @@ impl Broker {
         self.background.run_due_jobs();
     }
 
+    /// Waits until the tiering threads have done the work that is queued. Blocks.
+    #[doc(hidden)]
+    pub fn wait_for_tiering(&self) {
+        self.background.wait_for_tiering();
+    }
+
     /// Like [`Self::run_due_jobs`], then applies retention and expires producers without waiting
     /// for their periodic passes. Blocks.
     pub(crate) fn run_expiration(&self) {

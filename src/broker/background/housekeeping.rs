@@ -10,12 +10,11 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use super::Background;
+use super::tiering::TieringThreads;
 use crate::broker::log_dir::{CHECKPOINTS, LogDir};
-use crate::broker::partition::Partition;
 use crate::broker::registry::{Lookup, remove_deleted_directory};
 use crate::broker::scheduler::Job;
 use crate::env::{self, is_resource_exhausted};
-use crate::log::{Deleted, Isolation};
 use crate::metadata::tokens::TokenStore;
 use crate::storage::journal::CheckpointScope;
 use crate::types::{PartitionIndex, TopicId};
@@ -78,7 +77,10 @@ impl Background {
 
     /// Stops iterating once shutdown is requested, so that shutdown waits for one item rather than
     /// thousands.
-    fn until_shutdown<T>(&self, items: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
+    pub(super) fn until_shutdown<T>(
+        &self,
+        items: impl IntoIterator<Item = T>,
+    ) -> impl Iterator<Item = T> {
         items.into_iter().take_while(|_| !self.shutdown.is_requested())
     }
 
@@ -102,6 +104,9 @@ impl Background {
                 self.scheduler.schedule(backoff_ms, Job::Clean(partition));
             }
             Job::Clean(partition) => if_alive(&partition, |it| self.cleaner.add(it)),
+            Job::Tier(partition) => if_alive(&partition, |it| self.queue_for_tiering(&it)),
+            Job::SweepStore => self.tiering.iter().for_each(TieringThreads::sweep),
+            Job::SweepStoreDaily => self.tiering.iter().for_each(TieringThreads::sweep_daily),
             Job::PurgeCheckpoints(directory) => {
                 if_alive(&directory, |it| self.purge_checkpoints(&it))
             }
@@ -216,107 +221,6 @@ impl Background {
         }
     }
 
-    fn apply_retention(&self) {
-        for partition in self.until_shutdown(self.partitions.open_partitions()) {
-            self.apply_retention_to(&partition);
-            save_rebuilt_txn_indexes(&partition);
-            write_missing_snapshot(&partition);
-        }
-        self.apply_retention_to_closed();
-        self.open_dirty_logs();
-    }
-
-    /// Opens the logs that a previous run left dirty. The cleaner checks a log when it is opened.
-    fn open_dirty_logs(&self) {
-        if !self.partitions.cleaner_settings().enable {
-            return;
-        }
-        for closed in self.until_shutdown(self.partitions.due_for_cleaning(self.env.files.as_ref()))
-        {
-            if let Err(error) = closed.open() {
-                tracing::error!(partition = %closed.name(), %error, "failed to open a log for cleaning; it is not compacted until it can be opened");
-            }
-        }
-    }
-
-    /// Applies retention to unopened logs, which do not change but still age. Opening all of them
-    /// would only defer the cost of an eager startup, so only those with expired segments are
-    /// opened.
-    fn apply_retention_to_closed(&self) {
-        let (files, now) = (self.env.files.as_ref(), self.env.clock.wall());
-        for closed in self.until_shutdown(self.partitions.due_for_retention(files, now)) {
-            match closed.open() {
-                Ok(partition) => self.apply_retention_to(&partition),
-                Err(error) => {
-                    tracing::error!(partition = %closed.name(), %error, "failed to open a log for retention; its old segments remain until it can be opened");
-                }
-            }
-        }
-    }
-
-    fn apply_retention_to(&self, partition: &Arc<Partition>) {
-        partition.wait_for_descriptors();
-        // A log that is being cleaned is skipped until the next pass.
-        let Some(_cleaning) = partition.cleaning().try_lock() else { return };
-        // Check under the cleaning lock, which topic deletion waits for before it renames the
-        // directory.
-        if partition.is_offline() || partition.is_retired() {
-            return;
-        }
-        let readable_end = partition.readable_end(&partition.offsets(), Isolation::ReadUncommitted);
-        let deletable_end = partition.first_held().map_or(readable_end, |it| it.min(readable_end));
-        let mut appender = partition.lock();
-        let deleted = appender.log.apply_retention(self.env.clock.wall(), deletable_end);
-        partition.publish_log_start_offset(&mut appender);
-        if deleted.as_ref().is_ok_and(|deleted| deleted.more_after_sync) {
-            partition.retain_after_sync(&mut appender);
-        }
-        drop(appender);
-        partition.count_read_descriptors();
-        match deleted {
-            Ok(Deleted { segments: 0, .. }) => {}
-            Ok(Deleted { segments, .. }) => {
-                self.metrics.segments_deleted.add(u64::try_from(segments).unwrap_or(0));
-                tracing::info!(partition = %partition.name(), segments, "retention deleted segments");
-                partition.directory().mark_changed();
-                // The log's sync work includes the directory with the renamed files.
-                partition.queue_sync();
-                let delay_ms = partition.topic().policy().settings.file_delete_delay_ms;
-                self.scheduler
-                    .schedule(delay_ms, Job::RemoveDeletedFiles(Arc::downgrade(partition)));
-            }
-            Err(error) if is_resource_exhausted(&error) => {
-                partition.free_descriptors_after(&error);
-                tracing::warn!(partition = %partition.name(), %error, "retention failed: disk full or out of file descriptors; retrying at the next pass");
-            }
-            Err(error) => {
-                partition.fail("retention", &error);
-            }
-        }
-    }
-
-    fn remove_deleted_files(&self, partition: &Arc<Partition>) {
-        if partition.is_retired() {
-            // The files are removed with the directory, and their paths may now belong to a new
-            // topic.
-            return;
-        }
-        let now = self.env.clock.wall();
-        let mut removal = partition.lock().log.take_removal(now);
-        match removal.run() {
-            Ok(None) => {}
-            Ok(Some(next)) => {
-                let job = Job::RemoveDeletedFiles(Arc::downgrade(partition));
-                self.scheduler.schedule(next.get().saturating_sub(now.get()), job);
-            }
-            Err(error) => {
-                tracing::error!(partition = %partition.name(), %error, "failed to remove the files of deleted segments; retrying with the partition's next removal");
-                partition.lock().log.requeue_removal(removal);
-            }
-        }
-        write_missing_snapshot(partition);
-    }
-
     /// Releases the resources of idle logs, and schedules another check if any log is still active.
     fn release_idle_logs(&self, directory: &Arc<LogDir>) {
         directory.begin_idle_check();
@@ -344,33 +248,6 @@ impl Background {
             }
         }
         env::trim_heap();
-    }
-}
-
-/// Writes the producer snapshot that a roll on a full disk has omitted, if there is space now.
-/// Blocks.
-fn write_missing_snapshot(partition: &Arc<Partition>) {
-    let mut appender = partition.lock();
-    if partition.is_offline() || partition.is_retired() {
-        return;
-    }
-    let written = appender.log.write_missing_base_snapshot();
-    drop(appender);
-    match written {
-        Ok(true) => partition.queue_sync(),
-        Err(error) if !is_resource_exhausted(&error) => {
-            partition.fail("writing a producer snapshot", &error);
-        }
-        Ok(false) | Err(_) => {}
-    }
-}
-
-/// Writes the transaction indexes that readers have rebuilt. Blocks.
-fn save_rebuilt_txn_indexes(partition: &Partition) {
-    let mut appender = partition.lock();
-    if !partition.is_offline() && !partition.is_retired() && appender.log.has_rebuilt_indexes() {
-        partition.unprepare();
-        appender.log.save_rebuilt_indexes();
     }
 }
 

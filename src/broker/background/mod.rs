@@ -2,18 +2,22 @@
 //!
 //! - `housekeeping` runs the scheduler's jobs: checkpoints, retention, file removal, producer
 //!   expiry.
+//! - `retention` is the job that deletes old segments.
 //! - `journal_checkpoints` frees the space of the write-ahead journals.
 //! - `producer_eviction` keeps producer state within its memory limit.
 //! - `cleaner` compacts logs on its own threads.
 //! - `moves` moves partitions between log directories.
 //! - `schedules` fires the records of schedule topics.
+//! - `tiering` moves segments to the object store.
 
 mod cleaner;
 mod housekeeping;
 mod journal_checkpoints;
 pub(super) mod moves;
 mod producer_eviction;
+mod retention;
 mod schedules;
+mod tiering;
 
 use std::io;
 use std::sync::Arc;
@@ -24,10 +28,11 @@ use parking_lot::{Mutex, RwLock};
 use self::cleaner::{Cleaner, CleanerShared};
 use self::moves::{MoverShared, Moves};
 use self::schedules::Schedules;
+use self::tiering::{Task, TieringThreads};
 use super::context::Context;
 use super::dynamic_config::DynamicConfig;
 use super::registry::PartitionRegistry;
-use super::scheduler::Scheduler;
+use super::scheduler::{Job, Scheduler};
 use super::sync::SyncThreads;
 use crate::config::BrokerSettings;
 use crate::env::{Env, Shutdown};
@@ -48,6 +53,8 @@ pub(super) struct Background {
     cleaner: Cleaner,
     moves: Arc<Moves>,
     schedules: Arc<Schedules>,
+    /// `None` without an object store.
+    tiering: Option<TieringThreads>,
     /// Identifies the producer expiry job that was scheduled last; earlier ones do nothing.
     expiry_generation: AtomicU64,
     /// Held while scheduled jobs run.
@@ -92,6 +99,7 @@ impl Background {
             cleaner,
             moves,
             schedules: Schedules::new(context),
+            tiering: TieringThreads::new(context),
             expiry_generation: AtomicU64::new(0),
             running_jobs: Mutex::new(()),
             running_journal_checkpoints: RwLock::new(()),
@@ -110,9 +118,21 @@ impl Background {
         self.start_journal_checkpoints();
     }
 
+    pub(super) fn start_tiering(&self) -> io::Result<()> {
+        self.tiering.as_ref().map_or(Ok(()), TieringThreads::start)
+    }
+
+    /// Waits until the tiering threads have nothing queued. Blocks.
+    pub(super) fn wait_for_tiering(&self) {
+        self.tiering.iter().for_each(TieringThreads::wait_until_idle);
+    }
+
     /// Stops the cleaner and the moves, and waits for the running job. Shutdown must have been
     /// requested. Blocks.
     pub(super) fn close(&self) {
+        // Closing the object store releases a cleaner thread that waits for it.
+        self.cleaner.stop();
+        self.tiering.iter().for_each(TieringThreads::close);
         self.cleaner.close();
         self.schedules.close();
         self.moves.close();
@@ -135,6 +155,7 @@ impl Background {
         self.partitions.apply_image();
         self.schedules.start_all();
         self.moves.cancel_deleted();
+        self.tiering.iter().for_each(|tiering| tiering.add(Task::OpenLogs));
         let threads = self.partitions.cleaner_settings().threads;
         if let Err(error) = self.cleaner.set_threads(threads) {
             tracing::error!(threads, %error, "failed to start a log cleaner thread; continuing with fewer threads");
@@ -147,5 +168,11 @@ impl Background {
         self.partitions.apply_topics(topics);
         self.schedules.start_topics(topics);
         self.moves.cancel_deleted();
+        let (Some(tiering), image) = (&self.tiering, self.metadata.image()) else { return };
+        tiering.add(Task::OpenLogs);
+        if topics.iter().any(|topic| image.topic_by_id(topic.id).is_none()) {
+            let delay_ms = self.dynamic_config.get().topic_defaults.file_delete_delay_ms;
+            self.scheduler.schedule(delay_ms, Job::SweepStore);
+        }
     }
 }

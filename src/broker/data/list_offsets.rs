@@ -4,6 +4,7 @@
 //! the request, so that clients always see their own writes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::DataPlane;
 use super::fetch::{
@@ -12,7 +13,9 @@ use super::fetch::{
 use crate::broker::partition::{Partition, SyncWaiter};
 use crate::broker::registry::{Lookup, Readable};
 use crate::broker::step::{Step, off_thread};
+use crate::config::Tiering;
 use crate::log::{Isolation, TimeQuery};
+use crate::storage::remote::{is_cache_miss, without_waiting};
 use crate::types::{LeaderEpoch, Offset, Timestamp};
 
 /// An offset lookup in one partition.
@@ -28,8 +31,7 @@ pub struct ListOffsetsPartition {
 /// The kinds of offset lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetQuery {
-    /// The log start offset (-2). Also the earliest local offset (-4), since there is no remote
-    /// tier.
+    /// The log start offset (-2).
     Earliest,
     /// The high watermark or last stable offset, depending on the isolation level (-1).
     Latest,
@@ -37,11 +39,26 @@ pub enum OffsetQuery {
     MaxTimestamp,
     /// The first record at or after a timestamp.
     At(Timestamp),
-    /// The latest tiered offset or the earliest offset pending upload (-5, -6). Neither exists.
+    /// The last offset in the object store (-5).
     Tiered,
     /// The end offset of the largest known epoch at or below this one (OffsetForLeaderEpoch).
     EndOfEpoch(LeaderEpoch),
 }
+
+// The released enum cannot gain variants, so these keep the special timestamps of the protocol.
+impl OffsetQuery {
+    /// The first offset on the local disk.
+    pub(crate) const EARLIEST_LOCAL: Self = Self::At(Timestamp::new(-4));
+    /// The first offset of a tiered topic that is not in the object store.
+    pub(crate) const EARLIEST_PENDING_UPLOAD: Self = Self::At(Timestamp::new(-6));
+
+    fn concerns_tiers(self) -> bool {
+        matches!(self, Self::EARLIEST_LOCAL | Self::Tiered | Self::EARLIEST_PENDING_UPLOAD)
+    }
+}
+
+/// A search that is still downloading blocks fails after this time. Clients allow 30 seconds.
+const DOWNLOAD_WAIT_MAX: Duration = Duration::from_secs(20);
 
 /// The result of an offset lookup. Unknown fields are -1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,7 +92,7 @@ impl DataPlane {
         {
             return Step::Now(resolve_all(&lookups, isolation));
         }
-        let partitions = Arc::clone(&self.partitions);
+        let this = Arc::clone(self);
         Step::later(async move {
             match waiter {
                 Some(waiter) => {
@@ -83,19 +100,49 @@ impl DataPlane {
                     resolve_all(&lookups, isolation)
                 }
                 None => {
-                    partitions
+                    this.partitions
                         .open_parallel(lookups.iter().map(|requested| &requested.partition))
                         .await;
-                    resolve_on_blocking_pool(lookups, isolation).await
+                    this.search(open_and_sync(lookups).await, isolation).await
                 }
             }
         })
+    }
+
+    /// Resolves the lookups on the blocking pool, and repeats those that wait for downloads.
+    async fn search(
+        &self,
+        lookups: Vec<ListOffsetsPartition>,
+        isolation: Isolation,
+    ) -> ListedOffsets {
+        let mut deadline = std::pin::pin!(self.env.clock.sleep(DOWNLOAD_WAIT_MAX));
+        let mut searches: Vec<_> = lookups.into_iter().map(|lookup| (lookup, None)).collect();
+        loop {
+            let mut downloads = self.partitions.watch_downloads();
+            searches = off_thread(move || {
+                for (lookup, result) in searches.iter_mut().filter(|(_, result)| result.is_none()) {
+                    *result = without_waiting(|| resolve(lookup, isolation)).transpose();
+                }
+                searches
+            })
+            .await;
+            if searches.iter().all(|(_, result)| result.is_some()) {
+                break;
+            }
+            tokio::select! {
+                biased;
+                () = &mut deadline => break,
+                () = downloads.ended() => {}
+            }
+        }
+        searches.into_iter().map(|(_, result)| result.unwrap_or(Err(FetchError::Storage))).collect()
     }
 }
 
 /// Returns true if the lookup needs neither to open a log nor to search files.
 fn can_resolve_inline(lookup: &ListOffsetsPartition) -> bool {
-    let searches = matches!(lookup.query, OffsetQuery::MaxTimestamp | OffsetQuery::At(_));
+    let searches = matches!(lookup.query, OffsetQuery::MaxTimestamp | OffsetQuery::At(_))
+        && !lookup.query.concerns_tiers();
     match &lookup.partition {
         Lookup::Open(_) => !searches,
         Lookup::Closed(closed) => {
@@ -110,7 +157,8 @@ fn sync_waiter_for(lookups: &[ListOffsetsPartition]) -> Arc<SyncWaiter> {
     let waiter = SyncWaiter::new();
     for lookup in lookups {
         if let Lookup::Open(partition) = &lookup.partition
-            && !matches!(lookup.query, OffsetQuery::Earliest | OffsetQuery::Tiered)
+            && lookup.query != OffsetQuery::Earliest
+            && !lookup.query.concerns_tiers()
         {
             partition.add_visibility_waiter(&waiter);
         }
@@ -118,10 +166,7 @@ fn sync_waiter_for(lookups: &[ListOffsetsPartition]) -> Arc<SyncWaiter> {
     waiter
 }
 
-async fn resolve_on_blocking_pool(
-    mut lookups: Vec<ListOffsetsPartition>,
-    isolation: Isolation,
-) -> ListedOffsets {
+async fn open_and_sync(mut lookups: Vec<ListOffsetsPartition>) -> Vec<ListOffsetsPartition> {
     let opened = off_thread(move || {
         for lookup in &mut lookups {
             let Lookup::Closed(closed) = &lookup.partition else { continue };
@@ -139,17 +184,18 @@ async fn resolve_on_blocking_pool(
     });
     let (lookups, waiter) = opened.await;
     waiter.completed().await;
-    off_thread(move || resolve_all(&lookups, isolation)).await
+    lookups
 }
 
 fn resolve_all(lookups: &[ListOffsetsPartition], isolation: Isolation) -> ListedOffsets {
-    lookups.iter().map(|lookup| resolve(lookup, isolation)).collect()
+    let resolve = |lookup| resolve(lookup, isolation)?.ok_or(FetchError::Storage);
+    lookups.iter().map(resolve).collect()
 }
 
-fn resolve(
-    lookup: &ListOffsetsPartition,
-    isolation: Isolation,
-) -> Result<ListedOffset, FetchError> {
+/// `None` if a block of a remote segment is being downloaded.
+type Resolved = Result<Option<ListedOffset>, FetchError>;
+
+fn resolve(lookup: &ListOffsetsPartition, isolation: Isolation) -> Resolved {
     let closed = match &lookup.partition {
         Lookup::Open(partition) => return resolve_open(partition, lookup, isolation),
         Lookup::Closed(closed) => closed,
@@ -158,7 +204,7 @@ fn resolve(
     match closed.readable() {
         // The log was opened a moment ago, so its records are still in memory.
         Readable::Open(partition) => resolve_open(&partition, lookup, isolation),
-        Readable::NoLog(leader_epoch) => resolve_without_log(lookup, leader_epoch),
+        Readable::NoLog(leader_epoch) => resolve_without_log(lookup, leader_epoch).map(Some),
         Readable::OnDisk if closed.lacks_leader() => Err(FetchError::NOT_LEADER),
         // Opening the log has just failed.
         Readable::OnDisk => Err(FetchError::Storage),
@@ -170,7 +216,7 @@ fn resolve_open(
     partition: &Partition,
     lookup: &ListOffsetsPartition,
     isolation: Isolation,
-) -> Result<ListedOffset, FetchError> {
+) -> Resolved {
     if partition.is_retired() {
         return Err(FetchError::UnknownPartition);
     }
@@ -181,30 +227,37 @@ fn resolve_open(
     let offsets = partition.offsets();
     let untimed =
         |offset, leader_epoch| ListedOffset { offset, timestamp: Timestamp::NONE, leader_epoch };
-    match lookup.query {
-        OffsetQuery::Earliest => {
-            let log_start_offset = offsets.view.log_start;
-            // In an empty log, the next record will have the current epoch. Kafka records the same
-            // when it becomes the leader.
-            let epoch = if log_start_offset == offsets.view.log_end {
-                partition.leader_epoch()
-            } else {
-                offsets.view.epoch_at(log_start_offset).unwrap_or(LeaderEpoch::NONE)
-            };
-            Ok(untimed(log_start_offset, epoch))
+    let view = &offsets.view;
+    // The next record will have the current epoch. Kafka records the same when it becomes the
+    // leader.
+    let with_epoch = |offset| match offset == view.log_end {
+        true => untimed(offset, partition.leader_epoch()),
+        false => untimed(offset, view.epoch_at(offset).unwrap_or(LeaderEpoch::NONE)),
+    };
+    let is_tiered =
+        matches!(partition.topic().policy().tiering, Tiering::On(_) | Tiering::ReadOnly);
+    let tiered_end = view.tiered_end().unwrap_or(Offset::ZERO);
+    Ok(Some(match lookup.query {
+        OffsetQuery::Earliest => with_epoch(view.log_start),
+        OffsetQuery::Latest => untimed(offsets.upper_bound(isolation), partition.leader_epoch()),
+        OffsetQuery::EARLIEST_LOCAL => with_epoch(view.local_start()),
+        OffsetQuery::Tiered if tiered_end > Offset::ZERO => with_epoch(tiered_end.plus(-1)),
+        OffsetQuery::EARLIEST_PENDING_UPLOAD if is_tiered => {
+            with_epoch(tiered_end.max(view.log_start))
         }
-        OffsetQuery::Latest => {
-            Ok(untimed(offsets.upper_bound(isolation), partition.leader_epoch()))
-        }
-        OffsetQuery::Tiered => Ok(ListedOffset::NONE),
-        OffsetQuery::MaxTimestamp => search_by_time(partition, TimeQuery::Max, isolation),
-        OffsetQuery::At(time) => search_by_time(partition, TimeQuery::At(time), isolation),
+        OffsetQuery::Tiered | OffsetQuery::EARLIEST_PENDING_UPLOAD => ListedOffset::NONE,
+        OffsetQuery::MaxTimestamp => return search_by_time(partition, TimeQuery::Max, isolation),
+        OffsetQuery::At(time) => return search_by_time(partition, TimeQuery::At(time), isolation),
         OffsetQuery::EndOfEpoch(epoch) => {
-            let known = offsets.view.end_of_epoch(epoch);
-            let end = end_of_epoch(epoch, known, partition.leader_epoch(), offsets.view.log_end);
-            Ok(end.map_or(ListedOffset::NONE, |known| untimed(known.end, known.epoch)))
+            let end = end_of_epoch(
+                epoch,
+                view.end_of_epoch(epoch),
+                partition.leader_epoch(),
+                view.log_end,
+            );
+            end.map_or(ListedOffset::NONE, |known| untimed(known.end, known.epoch))
         }
-    }
+    }))
 }
 
 /// Resolves a lookup in a partition without a log, as if the log were empty.
@@ -217,7 +270,9 @@ fn resolve_without_log(
         |leader_epoch| ListedOffset { offset: Offset::ZERO, leader_epoch, ..ListedOffset::NONE };
     let end_of = |epoch| end_of_epoch_without_log(epoch, leader_epoch);
     Ok(match lookup.query {
-        OffsetQuery::Earliest | OffsetQuery::Latest => zero_in(leader_epoch),
+        OffsetQuery::Earliest | OffsetQuery::EARLIEST_LOCAL | OffsetQuery::Latest => {
+            zero_in(leader_epoch)
+        }
         OffsetQuery::EndOfEpoch(epoch) => {
             end_of(epoch).map_or(ListedOffset::NONE, |known| zero_in(known.epoch))
         }
@@ -225,21 +280,20 @@ fn resolve_without_log(
     })
 }
 
-fn search_by_time(
-    partition: &Partition,
-    query: TimeQuery,
-    isolation: Isolation,
-) -> Result<ListedOffset, FetchError> {
+fn search_by_time(partition: &Partition, query: TimeQuery, isolation: Isolation) -> Resolved {
     let offsets = partition.offsets();
     let end = offsets.upper_bound(isolation);
     let found = offsets.view.offset_at(query, end);
     partition.files_were_read();
+    if found.as_ref().is_err_and(is_cache_miss) {
+        return Ok(None);
+    }
     let found = found.map_err(|e| read_failed(partition, e.into()))?;
     // Ignore a record that the consumer may not see yet.
     let found = found.filter(|found| found.offset < end);
-    Ok(found.map_or(ListedOffset::NONE, |found| ListedOffset {
+    Ok(Some(found.map_or(ListedOffset::NONE, |found| ListedOffset {
         offset: found.offset,
         timestamp: found.timestamp,
         leader_epoch: found.leader_epoch,
-    }))
+    })))
 }

@@ -58,6 +58,7 @@ impl Copy<'_> {
         }
         let (mut batch, mut next) = (None::<BatchBuilder>, self.letter.remaining.end);
         let (mut copied_end, mut commits) = (first, Commits::new(view, offsets.last_stable_offset));
+        let mut lookup = Ok(());
         let read = view.read_records(first..next, budget, &mut |record| {
             let wanted = self.letter.records_from(record.offset).next();
             let Some(wanted) = wanted.filter(|(offset, _)| *offset == record.offset) else {
@@ -68,14 +69,19 @@ impl Copy<'_> {
                 next = record.offset;
                 return ControlFlow::Break(());
             }
+            let is_committed =
+                if self.settings.copy_record { commits.is_committed(&record) } else { Ok(true) };
+            let Ok(is_committed) = is_committed.map_err(|error| lookup = Err(error)) else {
+                return ControlFlow::Break(());
+            };
             let batch = batch.get_or_insert_with(|| self.builder(record.codec));
-            let is_uncommitted_copy = self.settings.copy_record && !commits.is_committed(&record);
+            let is_uncommitted_copy = !is_committed;
             self.append(batch, wanted, Some(Original { record: &record, is_uncommitted_copy }));
             copied_end = record.offset.plus(1);
             ControlFlow::Continue(())
         });
         self.source.count_read_descriptors();
-        match (read, batch) {
+        match (read.and(lookup), batch) {
             (Ok(()), None) => Ok((next, None)),
             (Ok(()), Some(batch)) => self.finish(batch, next, copied_end),
             (Err(_), Some(batch)) => self.finish(batch, copied_end, copied_end),

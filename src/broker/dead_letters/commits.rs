@@ -1,7 +1,10 @@
 //! Tells whether the records of a source partition are committed. A group that reads uncommitted
 //! records can give up on one that must never become visible through a redrive.
 
-use crate::log::{BatchQuery, BatchSpan, Isolation, LogView, ReadLimit, StoredRecord};
+use std::io;
+
+use crate::log::{BatchQuery, BatchSpan, Isolation, LogView, ReadError, ReadLimit, StoredRecord};
+use crate::storage::remote::is_store_error;
 use crate::types::Offset;
 
 pub(super) struct Commits<'a> {
@@ -17,24 +20,27 @@ impl<'a> Commits<'a> {
     }
 
     /// False if the transaction of `record` is aborted, may still be open, or cannot be looked up.
-    /// Blocks.
-    pub(super) fn is_committed(&mut self, record: &StoredRecord<'_>) -> bool {
-        !record.is_transactional
-            || (record.offset < self.last_stable_offset && !self.may_be_aborted(record.offset))
+    /// A failure of the object store is an error, because it passes. Blocks.
+    pub(super) fn is_committed(&mut self, record: &StoredRecord<'_>) -> io::Result<bool> {
+        Ok(!record.is_transactional
+            || (record.offset < self.last_stable_offset && !self.may_be_aborted(record.offset)?))
     }
 
-    fn may_be_aborted(&mut self, from: Offset) -> bool {
+    fn may_be_aborted(&mut self, from: Offset) -> io::Result<bool> {
         if !self.view.may_have_aborted(from) {
-            return false;
+            return Ok(false);
         }
         if !self.batch.as_ref().is_some_and(|batch| batch.offsets.contains(&from)) {
             let limit =
                 ReadLimit { end: self.last_stable_offset, bytes_max: 1, first_batch_whole: true };
             let query =
                 BatchQuery { from, offsets_max: 1, limit, isolation: Isolation::ReadCommitted };
-            let read = self.view.read_batches(query).ok();
+            let read = match self.view.read_batches(query) {
+                Err(ReadError::Io(error)) if is_store_error(&error) => return Err(error),
+                read => read.ok(),
+            };
             self.batch = read.and_then(|read| read.batches.into_iter().next());
         }
-        self.batch.as_ref().is_none_or(|batch| batch.is_skipped)
+        Ok(self.batch.as_ref().is_none_or(|batch| batch.is_skipped))
     }
 }

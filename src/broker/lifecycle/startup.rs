@@ -35,25 +35,43 @@ use crate::metadata::tokens::TokenStore;
 use crate::security::acl::Authorizer;
 use crate::security::tls::TlsListeners;
 use crate::storage::OpenDirectoryError;
+use crate::storage::remote::RemoteStorage;
 
 impl Broker {
     /// Discovers the partitions in the log directories and starts the background work. Logs are
     /// opened on first use; after an unclean shutdown they are also recovered in the background.
     /// Must be called inside the async runtime. Blocks.
     pub fn open(args: OpenBroker) -> Result<Arc<Self>, OpenDirectoryError> {
-        let (broker, moves) = Self::open_with_interrupted_moves(args)?;
+        Self::open_with_store(args, None)
+    }
+
+    /// As [`Broker::open`]. Without `store`, no topic is tiered and remote segments are unreadable.
+    pub(crate) fn open_with_store(
+        args: OpenBroker,
+        store: Option<Arc<RemoteStorage>>,
+    ) -> Result<Arc<Self>, OpenDirectoryError> {
+        let (broker, moves) = Self::open_with_interrupted_moves(args, store)?;
         broker.resume_moves(moves);
+        broker.background.start_tiering().map_err(|source| OpenDirectoryError::Io {
+            path: broker.settings.metadata_log_dir.clone(),
+            source,
+        })?;
         Ok(broker)
     }
 
-    /// As [`Broker::open`], but resumes no interrupted move, so that every log stays where it is.
+    /// As [`Broker::open_with_store`], but resumes no interrupted move and starts no tiering, so that
+    /// every segment stays where it is.
     #[cfg(feature = "cli")]
-    pub(crate) fn open_for_inspection(args: OpenBroker) -> Result<Arc<Self>, OpenDirectoryError> {
-        Ok(Self::open_with_interrupted_moves(args)?.0)
+    pub(crate) fn open_for_inspection(
+        args: OpenBroker,
+        store: Option<Arc<RemoteStorage>>,
+    ) -> Result<Arc<Self>, OpenDirectoryError> {
+        Ok(Self::open_with_interrupted_moves(args, store)?.0)
     }
 
     fn open_with_interrupted_moves(
         mut args: OpenBroker,
+        store: Option<Arc<RemoteStorage>>,
     ) -> Result<(Arc<Self>, Vec<Arc<Move>>), OpenDirectoryError> {
         check_letter_case(args.env.files.as_ref(), &args.directories, &args.metadata)?;
         args.metadata.limit_size(args.settings.memory_bytes, is_internal);
@@ -65,7 +83,7 @@ impl Broker {
         let Discovered { placement, sync_threads, moves, absent } =
             start_directories(&mut args, &image, &scheduler)?;
         let sync_threads = Arc::new(sync_threads);
-        let context = new_context(args, &image, placement, scheduler, &sync_threads);
+        let context = new_context(args, &image, placement, scheduler, &sync_threads, store);
         context.partitions.check_at_startup(&absent);
         let background = Background::new(&context, &sync_threads).map_err(|source| {
             OpenDirectoryError::Io { path: context.settings.metadata_log_dir.clone(), source }
@@ -165,6 +183,7 @@ fn new_context(
     placement: Placement,
     scheduler: Arc<Scheduler>,
     sync_threads: &Arc<SyncThreads>,
+    remote_storage: Option<Arc<RemoteStorage>>,
 ) -> Context {
     let OpenBroker { env, settings, metadata, budget, metrics, health, shutdown, .. } = args;
     let dynamic_config = Arc::new(DynamicConfig::new(Arc::clone(&settings), image));
@@ -183,6 +202,7 @@ fn new_context(
         dynamic_config: Arc::clone(&dynamic_config),
         budget: Arc::clone(&budget),
         health: Arc::clone(&health),
+        remote_storage,
     });
     Context {
         env,

@@ -25,6 +25,8 @@ pub(in crate::broker) enum PartitionEvent {
     LastStableOffsetAdvanced,
     /// The log may need cleaning, for example because it was opened or its config changed.
     CleaningCheckRequested,
+    /// A tiered log was opened or reconfigured, or has a newly synced segment.
+    TieringRequested,
     /// A partition of a schedule topic was opened, or its config has changed.
     SchedulerNeeded,
     /// The log has opened files, and holds at least this many file descriptors.

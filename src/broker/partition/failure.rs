@@ -10,6 +10,7 @@ use parking_lot::MutexGuard;
 use super::{Appender, Partition, PartitionAppendError};
 use crate::env::{is_out_of_descriptors, is_path_error};
 use crate::log::{AppendError, is_corrupt_batch};
+use crate::storage::remote::is_store_error;
 
 impl Partition {
     /// Releases all sync waiters and delayed fetches, because the partition is offline or gone.
@@ -32,8 +33,9 @@ impl Partition {
     pub(in crate::broker) fn record_failed_read(&self, error: &io::Error) {
         let is_corruption = is_corrupt_batch(error);
         self.read_corruption.store(is_corruption, Ordering::Release);
-        // The log reports a corrupt batch itself, once rather than at every retry of a consumer.
-        if !is_corruption {
+        // The log reports a corrupt batch itself, and the block cache a failed download, rather than
+        // at every retry of a consumer.
+        if !is_corruption && !is_store_error(error) {
             tracing::error!(partition = %self.name(), %error, "failed to read the log; responding with KAFKA_STORAGE_ERROR");
         }
     }

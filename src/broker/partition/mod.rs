@@ -10,6 +10,7 @@
 //! - `holds`: the records that scheduled delivery keeps from being deleted.
 //! - `events`: what a partition reports to its listener.
 //! - `idle`, `failure`, `cleaning_state`: idle logs, offline partitions and the cleaner's state.
+//! - `tiering`: the state of tiered storage.
 //! - `topic`: the partition slots and config of one topic.
 //!
 //! # Locking
@@ -36,6 +37,7 @@ mod offsets;
 mod purgatory;
 mod sync;
 mod sync_waiter;
+mod tiering;
 mod topic;
 
 use std::path::PathBuf;
@@ -60,6 +62,7 @@ pub use self::offsets::OffsetSnapshot;
 pub(super) use self::purgatory::FetchPurgatory;
 pub(super) use self::sync::{SyncLane, TakenSync};
 pub(super) use self::sync_waiter::SyncWaiter;
+use self::tiering::TieringState;
 pub(super) use self::topic::{Slot, SlotState, TopicPartitions, TopicPolicy};
 use crate::broker::internal_topics::is_internal;
 use crate::broker::log_dir::LogDir;
@@ -109,6 +112,8 @@ pub struct Partition {
     delay: OnceLock<Arc<DelayQueue>>,
     /// Set once the partition has been the source or the target of scheduled records.
     holds: OnceLock<watch::Sender<Holds>>,
+    /// Set once the log has been tiered.
+    tiering: OnceLock<Box<TieringState>>,
 }
 
 /// The state guarded by the partition's lock.
@@ -178,6 +183,7 @@ impl Partition {
             sync_waiters: Mutex::new(Vec::new()),
             delay: OnceLock::new(),
             holds: OnceLock::new(),
+            tiering: OnceLock::new(),
         })
     }
 

@@ -166,6 +166,7 @@ impl Partition {
         let end_offset = taken.work.end;
         let mut appender = self.appender.lock();
         self.sync_retries.store(0, Ordering::Relaxed);
+        let seals_segments = appender.log.seals_segments(&taken.work);
         appender.log.mark_synced(&taken.work);
         let visible = self.visible_at(&mut appender, end_offset);
         if std::mem::take(&mut appender.retention_waits) {
@@ -173,6 +174,9 @@ impl Partition {
         }
         drop(appender);
         self.advance_synced_offset(end_offset, visible, taken.appended_bytes);
+        if seals_segments {
+            self.request_tiering();
+        }
     }
 
     /// Handles a sync whose files succeeded but whose directory fsync failed for lack of file

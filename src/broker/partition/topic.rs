@@ -16,7 +16,7 @@ use super::events::PartitionListener;
 use super::purgatory::FetchPurgatory;
 use crate::broker::delivery_context::DeliveryContext;
 use crate::broker::log_dir::LogDir;
-use crate::config::{Delivery, SchemaValidation, TopicSettings, Validation};
+use crate::config::{Delivery, SchemaValidation, Tiering, TopicSettings, Validation};
 use crate::env::ByteBudget;
 use crate::log::BatchRules;
 use crate::types::{PartitionIndex, TopicId, TopicName};
@@ -42,6 +42,7 @@ pub struct TopicPolicy {
     pub rules: BatchRules,
     pub(in crate::broker) delivery: Delivery,
     pub(in crate::broker) schemas: Option<SchemaValidation>,
+    pub(in crate::broker) tiering: Tiering,
 }
 
 impl TopicPolicy {
@@ -58,7 +59,7 @@ impl TopicPolicy {
         let validation = if reads_records { Validation::Strict } else { validation };
         let memory = Some(Arc::clone(memory));
         let rules = BatchRules { validation, memory, ..BatchRules::of(&settings) };
-        Self { rules, settings: Arc::new(settings), delivery, schemas }
+        Self { rules, settings: Arc::new(settings), delivery, schemas, tiering: Tiering::Off }
     }
 }
 
@@ -125,6 +126,7 @@ impl TopicPartitions {
             partition.lock().log.set_settings(Arc::clone(&settings));
             partition.apply_delivery();
             partition.request_cleaning_check();
+            partition.request_tiering();
         }
     }
 

@@ -6,6 +6,7 @@
 //! directories for removal.
 //!
 //! - `open`, `parallel`, `recovery_progress`: opening logs. `no_log`: reading without creating one.
+//! - `downloads`: waiting for remote segments.
 //! - `placement`: which log directory holds which partition.
 //! - `checkpoints`: collects and writes the offset checkpoints.
 //! - `remove`, `stray`, `orphaned_transactions`: deleted topics and unknown directories.
@@ -16,6 +17,7 @@ mod checkpoints;
 mod closed_cleaning;
 mod closed_retention;
 mod closed_size;
+mod downloads;
 mod missing;
 mod no_log;
 mod open;
@@ -48,11 +50,14 @@ use super::log_dir::LogDir;
 use super::partition::{Partition, Slot, TopicPartitions, TopicPolicy};
 use super::scheduler::Scheduler;
 use crate::broker::partition::PartitionListener;
-use crate::config::{BrokerSettings, CleanerSettings, Delivery, SchemaValidation, TopicSettings};
+use crate::config::{
+    BrokerSettings, CleanerSettings, Delivery, SchemaValidation, Tiering, TopicSettings,
+};
 use crate::env::ByteBudget;
 use crate::log::TailPool;
 use crate::metadata::{ConfigResource, Image, MetadataStore, Topic};
 use crate::observe::Health;
+use crate::storage::remote::RemoteStorage;
 use crate::types::{LeaderEpoch, PartitionIndex, Timestamp, TopicId, TopicPartition, Uuid};
 
 /// All partitions of this node.
@@ -69,6 +74,7 @@ pub struct PartitionRegistry {
     dynamic_config: Arc<DynamicConfig>,
     budget: Arc<ByteBudget>,
     health: Arc<Health>,
+    remote_storage: Option<Arc<RemoteStorage>>,
     /// When to next check each unopened log for retention. Cleared when configs may have changed.
     next_retention_check: Mutex<HashMap<TopicPartition, Timestamp>>,
     /// The unopened logs that have already been checked for cleaning. Cleared when configs may have
@@ -98,6 +104,7 @@ pub struct NewRegistry {
     pub budget: Arc<ByteBudget>,
     /// Where offline partitions are reported.
     pub health: Arc<Health>,
+    pub(super) remote_storage: Option<Arc<RemoteStorage>>,
 }
 
 /// The result of looking up a partition.
@@ -154,6 +161,7 @@ impl PartitionRegistry {
             dynamic_config: args.dynamic_config,
             budget: args.budget,
             health: args.health,
+            remote_storage: args.remote_storage,
             next_retention_check: Mutex::default(),
             checked_for_cleaning: Mutex::default(),
             orphaned_transactions: OrphanedTransactions::default(),
@@ -181,6 +189,11 @@ impl PartitionRegistry {
     /// Returns the mapping from partitions to log directories.
     pub fn placement(&self) -> &Placement {
         &self.placement
+    }
+
+    /// Returns the object store, if the broker has one.
+    pub(super) fn remote_storage(&self) -> Option<&Arc<RemoteStorage>> {
+        self.remote_storage.as_ref()
     }
 
     /// Returns the memory held by the tail caches of all logs.
@@ -359,7 +372,20 @@ impl PartitionRegistry {
         let is_ordinary = !is_internal(topic.name.as_str());
         let delivery = if is_ordinary { Delivery::of(&overrides) } else { Delivery::Immediate };
         let schemas = SchemaValidation::of(&overrides).filter(|_| is_ordinary);
-        TopicPolicy::new(settings, delivery, schemas, self.settings.validation, &self.budget)
+        let policy =
+            TopicPolicy::new(settings, delivery, schemas, self.settings.validation, &self.budget);
+        TopicPolicy { tiering: self.tiering_of(image, topic), ..policy }
+    }
+
+    /// Without an object store, and for a coordinator's log, the topic's configs have no effect.
+    pub(super) fn tiering_of(&self, image: &Image, topic: &Topic) -> Tiering {
+        if self.remote_storage.is_none() || is_internal(topic.name.as_str()) {
+            return Tiering::Off;
+        }
+        let broker = image.overrides(&ConfigResource::Broker(self.settings.node_id));
+        let cluster = image.overrides(&ConfigResource::ClusterDefault);
+        let overrides = image.overrides(&ConfigResource::Topic(topic.name.clone()));
+        Tiering::resolve(self.settings.layers(&broker, &cluster), &overrides)
     }
 
     /// Returns the config of a topic that scheduled records are to be fired into, or why they
@@ -412,6 +438,7 @@ impl PartitionRegistry {
         if policy.settings != current.settings
             || policy.delivery != current.delivery
             || policy.schemas != current.schemas
+            || policy.tiering != current.tiering
         {
             partitions.set_policy(policy);
         }

@@ -109,6 +109,7 @@ impl ClosedPartition {
         // This must follow `set_partition`: the checkpoints that the cleaner writes take their
         // values from the open partitions.
         partition.request_cleaning_check();
+        partition.request_tiering();
         Ok(partition)
     }
 
@@ -370,7 +371,8 @@ impl ClosedPartition {
         };
         // Data kept by recovery may exist only in the page cache, so sync it before consumers see
         // it.
-        let opened = Log::open_checked(args, params.evidence, &progress)
+        let cache = self.registry.remote_storage().map(|storage| Arc::clone(&storage.cache));
+        let opened = Log::open_checked(args, params.evidence, cache, &progress)
             .and_then(|mut log| log.sync_after_open().map(|()| log));
         if let Err(error @ OpenError::Sync { source, .. }) = &opened
             && !is_out_of_descriptors(source)

@@ -53,9 +53,9 @@ impl PartitionRegistry {
         if let Some(partition) = &partition {
             partition.retire();
             slot.set_partition(None);
-            // Wait for the cleaner to stop, so that it cannot touch a later directory of the same
-            // name.
-            drop(partition.cleaning().lock());
+            // Wait for the cleaner and for tiering, so that they cannot touch a later directory of
+            // the same name.
+            drop((partition.cleaning().lock(), partition.lock_tier_manifest()));
             self.orphan_transactions(partition, &name);
         }
         self.forget(&name);

@@ -1,6 +1,7 @@
 //! Moves partition directories out of the way: those of deleted topics are renamed to `-delete` and
 //! removed, and those that the metadata does not know are renamed to `-stray` and kept.
 
+use std::collections::HashSet;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -9,8 +10,8 @@ use crate::broker::scheduler::{Job, Scheduler};
 use crate::env::Env;
 use crate::log::topic_id_in;
 use crate::metadata::Image;
-use crate::storage::{deleted_name, stray_name};
-use crate::types::TopicPartition;
+use crate::storage::{DirectoryName, deleted_name, stray_name};
+use crate::types::{TopicId, TopicPartition};
 
 /// How a directory that belongs to no current partition may have come to exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,6 +56,25 @@ impl UnknownDirectory<'_> {
             return true;
         }
         rename_to_stray(env, log_dir, name)
+    }
+}
+
+impl super::PartitionRegistry {
+    /// Returns the topics that have stray directories; `None` if a log directory is offline. Blocks.
+    pub(in crate::broker) fn stray_topics(&self) -> io::Result<Option<HashSet<TopicId>>> {
+        if self.placement.offline_count() > 0 {
+            return Ok(None);
+        }
+        let mut topics = HashSet::new();
+        for directory in self.directories() {
+            let (files, root) = (directory.env().files.as_ref(), directory.path());
+            let entries = files.list(root)?.into_iter();
+            for stray in entries.filter(|it| DirectoryName::parse(&it.name) == DirectoryName::Stray)
+            {
+                topics.extend(topic_id_in(files, &root.join(stray.name))?);
+            }
+        }
+        Ok(Some(topics))
     }
 }
 

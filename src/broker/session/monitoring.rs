@@ -7,7 +7,7 @@ use super::{MetadataView, Session};
 use crate::broker::cluster::LeaderState;
 use crate::broker::{BoxFuture, DeadLetterCounts, GroupScrape, OpenTransactions};
 use crate::env::DiskSpace;
-use crate::observe::{DeliveryMetrics, Health, Metrics};
+use crate::observe::{DeliveryMetrics, Health, Metrics, StoreMetrics};
 use crate::security::tls::TlsListener;
 use crate::storage::journal::JournalStats;
 use crate::types::{Offset, PartitionIndex, TopicPartition};
@@ -37,6 +37,15 @@ pub(crate) struct MemoryStats {
     pub(crate) coordinators: usize,
     /// Everything else in the budget, except for large responses.
     pub(crate) requests: usize,
+}
+
+/// The state of tiered storage; all zero without an object store.
+#[derive(Debug, Default)]
+pub(crate) struct TieringStats {
+    pub(crate) store: Arc<StoreMetrics>,
+    pub(crate) remote_bytes: u64,
+    pub(crate) untiered_bytes: u64,
+    pub(crate) is_superseded: bool,
 }
 
 /// The offsets and size of a partition whose log is open.
@@ -118,6 +127,19 @@ impl Session {
     /// The totals of the write-ahead journal of each log directory.
     pub(crate) fn journal_stats(&self) -> Vec<JournalStats> {
         self.broker().partitions.directories().iter().map(|it| it.journal().stats()).collect()
+    }
+
+    pub(crate) fn tiering_stats(&self) -> TieringStats {
+        let partitions = &self.broker().partitions;
+        let Some(storage) = partitions.remote_storage() else { return TieringStats::default() };
+        let views: Vec<_> =
+            partitions.open_partitions().iter().map(|it| it.offsets().view).collect();
+        TieringStats {
+            store: Arc::clone(&storage.store.metrics),
+            remote_bytes: views.iter().map(|view| view.remote_bytes()).sum(),
+            untiered_bytes: views.iter().map(|view| view.untiered_bytes()).sum(),
+            is_superseded: storage.binding.is_superseded(),
+        }
     }
 
     pub(crate) fn memory_stats(&self) -> MemoryStats {

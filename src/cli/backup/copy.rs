@@ -7,6 +7,7 @@ use super::archive::ArchiveWriter;
 use super::log_dirs::LogDirs;
 use super::manifest::{Manifest, Member, archived_path};
 use super::plan::{Origin, Plan, Source};
+use super::remote::RemoteSegments;
 use super::resume::{self, ProgressFile};
 use super::verify::SegmentCheck;
 use crate::cli::output::progress::Progress;
@@ -24,7 +25,7 @@ pub(super) struct Destination<'a> {
 /// Writes the files that are not in the archive yet. Each file is unpinned as soon as it is copied.
 pub(super) fn copy(
     files: &dyn FileSystem,
-    log_dirs: &LogDirs,
+    (log_dirs, remote): (&LogDirs, &RemoteSegments),
     plan: Plan,
     mut destination: Destination<'_>,
 ) -> Result<Manifest, BackupError> {
@@ -44,7 +45,7 @@ pub(super) fn copy(
             let opened = if log.is_some() && log == expired {
                 None
             } else {
-                source.open(files, log_dirs)?
+                source.open(files, log_dirs, remote)?
             };
             let mut member = Member::absent(&path);
             if let Some(opened) = opened {

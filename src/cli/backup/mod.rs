@@ -3,7 +3,8 @@
 //!
 //! `capture` collects a consistent state, using `snapshot` for the logs. `plan` lists the files,
 //! `copy` writes them to the `archive`, `verify` checks their batches, and `resume` records
-//! progress on disk. docs/decisions/11-backup.md explains the design.
+//! progress on disk. `remote` reads tiered segments.
+//! docs/decisions/11-backup.md explains the design.
 
 mod archive;
 mod capture;
@@ -13,6 +14,7 @@ mod log_dirs;
 pub(super) mod manifest;
 mod metadata;
 mod plan;
+mod remote;
 pub(super) mod restore;
 mod resume;
 mod rewind;
@@ -35,6 +37,7 @@ use self::copy::{Destination, copy};
 use self::log_dirs::LogDirs;
 use self::manifest::Manifest;
 use self::plan::Plan;
+use self::remote::RemoteSegments;
 use self::resume::ProgressFile;
 use super::CommandError;
 use super::broker_arguments::BrokerArguments;
@@ -188,6 +191,7 @@ fn back_up(env: &Env, arguments: &BackupArguments) -> Result<Manifest, BackupErr
         return Err(BackupError::Refused(format!("{} already exists", archive.display())));
     }
     let log_dirs = LogDirs::load(files, arguments.directories(files)?)?;
+    let remote = RemoteSegments::new(env, &log_dirs)?;
     if arguments.restart {
         ProgressFile::remove(files, archive).map_err(BackupError::at(archive))?;
     }
@@ -210,7 +214,7 @@ fn back_up(env: &Env, arguments: &BackupArguments) -> Result<Manifest, BackupErr
     let writer = ArchiveWriter::open(files, name, resume.archive_bytes, arguments.level);
     let destination =
         Destination { archive: writer.map_err(BackupError::at(name))?, name, resume: Some(resume) };
-    let manifest = copy(files, &log_dirs, plan, destination)?;
+    let manifest = copy(files, (&log_dirs, &remote), plan, destination)?;
     finish(files, archive).map_err(BackupError::at(archive))?;
     Ok(manifest)
 }
@@ -222,10 +226,11 @@ fn stream(
 ) -> Result<Manifest, BackupError> {
     let files = env.files.as_ref();
     let log_dirs = LogDirs::load(files, arguments.directories(files)?)?;
+    let remote = RemoteSegments::new(env, &log_dirs)?;
     let plan = plan(env, arguments, &log_dirs)?;
     let archive = ArchiveWriter::stream(out, arguments.level);
     let destination = Destination { archive, name: Path::new("standard output"), resume: None };
-    copy(files, &log_dirs, plan, destination)
+    copy(files, (&log_dirs, &remote), plan, destination)
 }
 
 fn plan(env: &Env, arguments: &BackupArguments, log_dirs: &LogDirs) -> Result<Plan, BackupError> {

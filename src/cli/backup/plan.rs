@@ -11,6 +11,7 @@ use super::BackupError;
 use super::capture::Capture;
 use super::log_dirs::LogDirs;
 use super::manifest::Manifest;
+use super::remote::{RemoteSegments, RemoteSource};
 use super::snapshot::{PinnedLog, segment_base_offset};
 use crate::env::{File, FileSystem, OpenMode, PinnedFile};
 use crate::log::format::partition_metadata;
@@ -52,6 +53,7 @@ pub(super) enum Origin {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Prefix {
     pub bytes: u64,
+    /// Identifies the version of the file. For a remote segment it is the checksum of its object.
     pub tail_crc: u32,
     /// `None` if the file is not pinned and is opened by name at copy time.
     pub file: Option<Arc<dyn File>>,
@@ -60,6 +62,8 @@ pub(super) struct Prefix {
     pub may_expire: bool,
     /// The recovery point, which the segment must reach.
     pub recovery_point: Offset,
+    /// The object of a remote segment. A resumed backup looks it up again.
+    pub remote: Option<RemoteSource>,
 }
 
 /// The contents of a source, ready to be copied.
@@ -131,12 +135,13 @@ impl Source {
         &self,
         files: &dyn FileSystem,
         log_dirs: &LogDirs,
+        remote: &RemoteSegments,
     ) -> Result<Option<Contents>, BackupError> {
         let path = log_dirs.paths[self.root].join(&self.path);
         let opened = match &self.origin {
             Origin::Captured(bytes) => Ok(Some(Contents::Bytes(bytes.clone()))),
             Origin::SmallFile(topic_id) => read_small_file(files, &path, *topic_id),
-            Origin::Prefix(prefix) => match prefix.open(files, &path) {
+            Origin::Prefix(prefix) => match prefix.open(files, &path, remote) {
                 Ok(Some(file)) => Ok(Some(Contents::Prefix(file, prefix.bytes))),
                 Ok(None) if prefix.may_expire && has_expired(files, &path) => Ok(None),
                 Ok(None) => return Err(BackupError::Changed { path: path.display().to_string() }),
@@ -164,9 +169,17 @@ impl Prefix {
         Ok(Self { bytes, tail_crc, file, ..Self::default() })
     }
 
-    fn open(&self, files: &dyn FileSystem, path: &Path) -> io::Result<Option<Arc<dyn File>>> {
+    fn open(
+        &self,
+        files: &dyn FileSystem,
+        path: &Path,
+        remote: &RemoteSegments,
+    ) -> io::Result<Option<Arc<dyn File>>> {
         if self.file.is_some() {
             return Ok(self.file.clone());
+        }
+        if let Some(source) = &self.remote {
+            return remote.open(source).map(Some);
         }
         for suffix in SEGMENT_SUFFIXES {
             match files.open(&super::with_suffix(path, suffix), OpenMode::ReadOnly) {
@@ -175,7 +188,10 @@ impl Prefix {
                 _ => {}
             }
         }
-        Ok(None)
+        // The broker may have moved the segment to the object store.
+        let Some(source) = RemoteSource::find(files, path)? else { return Ok(None) };
+        let file = remote.open(&source)?;
+        Ok((source.checksum() == self.tail_crc || self.matches(file.as_ref())).then_some(file))
     }
 
     pub fn matches(&self, file: &dyn File) -> bool {
@@ -267,6 +283,17 @@ fn segments(log: &PinnedLog, capture: &Capture) -> io::Result<Vec<Source>> {
             prefix.may_expire = !capture.compacted.contains(&log.name);
         }
         let path = format!("{}/{:020}.log", log.name, segment.base_offset.get());
+        sources.push(Source { root: log.root, path, origin: Origin::Prefix(prefix) });
+    }
+    for source in log.remote_segments().rev() {
+        let path = format!("{}/{:020}.log", log.name, source.base_offset().get());
+        let prefix = Prefix {
+            bytes: source.bytes(),
+            tail_crc: source.checksum(),
+            may_expire: !capture.compacted.contains(&log.name),
+            remote: Some(source),
+            ..Prefix::default()
+        };
         sources.push(Source { root: log.root, path, origin: Origin::Prefix(prefix) });
     }
     Ok(sources)

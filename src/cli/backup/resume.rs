@@ -204,6 +204,7 @@ fn source_from_json(json: &Value) -> Option<Source> {
             bytes: bytes.as_u64()?,
             tail_crc: u32::try_from(crc.as_u64()?).ok()?,
             file: None,
+            remote: None,
             may_expire: more.first().and_then(Value::as_bool).unwrap_or(false),
             recovery_point: Offset::new(more.get(1).and_then(Value::as_i64).unwrap_or(0)),
         }),

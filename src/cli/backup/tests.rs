@@ -71,7 +71,8 @@ impl Planned {
         let mut out = Vec::new();
         let archive = ArchiveWriter::stream(&mut out, 1);
         let to = Destination { archive, name: Path::new("-"), resume: None };
-        let manifest = copy(Env::system().files.as_ref(), &self.roots, self.plan, to)?;
+        let manifest =
+            copy(Env::system().files.as_ref(), (&self.roots, &Default::default()), self.plan, to)?;
         assert_eq!(manifest.problems, [""; 0]);
         let names = manifest.members.iter().filter_map(|member| member.path.strip_prefix("t-0/"));
         Ok(names.map(|name| name.replace(&"0".repeat(19), "")).collect())

@@ -47,7 +47,7 @@ pub(super) fn run(
     report.batches_only_in_journal = preflight.directories().iter().map(replay).sum();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let opened: Result<(), StartError> = runtime.block_on(async {
-        let broker = app::open_for_inspection(env, preflight).await?;
+        let broker = app::open_for_inspection(env, preflight, None).await?;
         let inspected = Arc::clone(&broker);
         report.damage = read_all_logs(disk, &broker);
         let found = crate::env::spawn_blocking(move || open_partitions(&inspected)).await;
@@ -95,6 +95,7 @@ fn preflight_report(preflight: &Preflight) -> Report {
             written_by: written_by(image, preflight.node_id()),
             features: image.finalized_features(),
             topics: image.topics.len(),
+            tiered_topics: image.tiered_topics().map(|topic| topic.name.to_string()).collect(),
             share_groups: image.topic(SHARE_GROUP_STATE).is_some(),
             acls: count_opaque(|key| matches!(key, OpaqueKey::Acl(_))),
             scram_credentials: count_opaque(|key| matches!(key, OpaqueKey::Scram(..))),
@@ -129,6 +130,7 @@ fn open_partitions(broker: &Arc<Broker>) -> PartitionTotals {
                     let offsets = view.log_end.get() - view.log_start.get();
                     opened.offsets += u64::try_from(offsets).unwrap_or(0);
                     opened.bytes += view.size_bytes();
+                    opened.remote_bytes += view.remote_bytes();
                     // The verification reports its findings as `Health` notes.
                     if let Err(error) = view.verify_indexes() {
                         let name = partition.name();

@@ -1,6 +1,6 @@
 //! The report of `highwater check`, and its text and JSON formats.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::path::PathBuf;
 
@@ -48,6 +48,7 @@ pub(super) struct MetadataSummary {
     pub(super) written_by: String,
     pub(super) features: BTreeMap<String, i16>,
     pub(super) topics: usize,
+    pub(super) tiered_topics: BTreeSet<String>,
     /// Whether the share group state topic exists.
     pub(super) share_groups: bool,
     pub(super) acls: usize,
@@ -88,6 +89,8 @@ pub(super) struct PartitionTotals {
     /// The sum of log end offset minus log start offset over all partitions.
     pub(super) offsets: u64,
     pub(super) bytes: u64,
+    /// The size of the segments that are only in the object store.
+    pub(super) remote_bytes: u64,
     /// Partitions that cannot be served, and why.
     pub(super) failures: Vec<String>,
 }
@@ -124,7 +127,7 @@ impl Report {
                 "clusterId": found.cluster_id, "nodeId": found.node_id.get(), "writtenBy": found.written_by,
                 "features": found.features, "topics": found.topics, "shareGroups": found.share_groups, "acls": found.acls,
                 "scramCredentials": found.scram_credentials, "quotas": found.quotas,
-                "delegationTokens": found.tokens,
+                "delegationTokens": found.tokens, "tieredTopics": found.tiered_topics,
             })
         });
         let directory = |found: &DirectorySummary| {
@@ -147,6 +150,7 @@ impl Report {
             "partitions": self.opened.partitions,
             "offsets": self.opened.offsets,
             "bytes": self.opened.bytes,
+            "remoteBytes": self.opened.remote_bytes,
             "groups": self.groups.iter().map(group).collect::<Vec<_>>(),
             "openTransactions": self.transactions.iter().map(transaction).collect::<Vec<_>>(),
             "refusals": self.refusals,
@@ -170,6 +174,15 @@ impl Report {
         write_list(out, "Startup would be refused", &self.refusals)?;
         if self.verdict().is_ok() {
             writeln!(out, "\nThe broker would start and serve everything. Nothing was changed.")?;
+        }
+        let tiered = self.metadata.as_ref().map_or(0, |found| found.tiered_topics.len());
+        if tiered > 0 {
+            writeln!(
+                out,
+                "\nKafka needs `highwater tier recall` first: {tiered} topics are tiered. {} bytes \
+                 are only in the object store, and were not read.",
+                self.opened.remote_bytes
+            )?;
         }
         if self.batches_only_in_journal > 0 {
             writeln!(

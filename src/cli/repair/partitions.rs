@@ -64,16 +64,17 @@ impl Repair<'_> {
                 .map_err(|error| refused(error.into()))?;
         }
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-        let listed = runtime.block_on(app::open_for_inspection(env, preflight)).map(|broker| {
-            let mut unavailable = broker.health.problems();
-            unavailable.retain(|(name, _)| DirectoryName::parse(name).partition().is_some());
-            let (stored, missing) =
-                (broker.partitions.stored_logs(), broker.partitions.missing_logs());
-            let listed = Logs { stored, missing, unavailable };
-            // Cancel background recovery, which would read the logs a second time.
-            broker.shutdown.request();
-            listed
-        });
+        let listed =
+            runtime.block_on(app::open_for_inspection(env, preflight, None)).map(|broker| {
+                let mut unavailable = broker.health.problems();
+                unavailable.retain(|(name, _)| DirectoryName::parse(name).partition().is_some());
+                let (stored, missing) =
+                    (broker.partitions.stored_logs(), broker.partitions.missing_logs());
+                let listed = Logs { stored, missing, unavailable };
+                // Cancel background recovery, which would read the logs a second time.
+                broker.shutdown.request();
+                listed
+            });
         runtime.shutdown_background();
         listed.map_err(refused)
     }

@@ -38,6 +38,10 @@ pub(super) const ROWS: &[Setting] = settings! {
         => "SCRAM users to create at startup if the metadata has none, separated by semicolons: SCRAM-SHA-256=[name=admin,password=secret].";
     "highwater.ssl.reload.interval.ms": Millis = "5s", at_least(0), Low, read_only, supported
         => "How often the files of key and trust stores are checked for changes and reloaded. With 0 they are reloaded only by AlterConfigs, as in Kafka.";
+    "highwater.store": String = "", ANY, High, read_only, supported
+        => "The object store for tiered topics: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///DIRECTORY. The endpoint, region and credentials come from the provider's environment variables. Disabled by default.";
+    "highwater.store.cache.bytes": Bytes = "4GiB", at_least(33554432), Medium, read_only, supported
+        => "The most disk space for downloaded blocks of remote segments, in the first log directory. It is capped at a tenth of the volume, but is at least 32MiB.";
     "highwater.validation": String = "strict", one_of(&["strict", "fast"]), Medium, read_only, supported
         => "How record batches from producers are validated. 'strict': every record, with a limit on decompressed size. 'fast': header, size and checksum; records are read only if a setting requires it (compacted topics, compression.type other than producer, message.timestamp.before.max.ms, max.decompressed.message.bytes) or the header is suspect. With 'fast', a faulty producer can store records that consumers cannot read.";
 };

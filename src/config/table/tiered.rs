@@ -3,7 +3,7 @@
 use super::super::setting::{Setting, settings};
 use super::super::valid::*;
 
-const TIERING: &str = "Configures tiered storage, which is not supported.";
+const TIERING: &str = "Configures Kafka's implementation of tiered storage. Highwater's is enabled by highwater.store, and sized by highwater.memory.bytes and highwater.store.cache.bytes.";
 const REPORTERS: &str = "Configures Java metric reporters, which are not loaded. Metrics are served at /metrics on highwater.http.listen.";
 const TELEMETRY: &str = "Configures client telemetry (KIP-714), which is not supported yet.";
 
@@ -14,14 +14,14 @@ pub(super) const ROWS: &[Setting] = settings! {
         => REPORTERS;
     "kafka.metrics.reporters": List = "", ANY, Low, read_only, ignored
         => REPORTERS;
-    "log.local.retention.bytes": Long = "-2", at_least(-2), Medium, cluster_wide, ignored
-        => TIERING;
-    "log.local.retention.ms": Long = "-2", at_least(-2), Medium, cluster_wide, ignored
-        => TIERING;
-    "log.remote.copy.lag.bytes": Long = "-1", at_least(-1), Medium, cluster_wide, ignored
-        => TIERING;
-    "log.remote.copy.lag.ms": Long = "0", at_least(-1), Medium, cluster_wide, ignored
-        => TIERING;
+    "log.local.retention.bytes": Long = "-2", at_least(-2), Medium, cluster_wide, supported
+        => "The default of the topic config local.retention.bytes.";
+    "log.local.retention.ms": Long = "-2", at_least(-2), Medium, cluster_wide, supported
+        => "The default of the topic config local.retention.ms.";
+    "log.remote.copy.lag.bytes": Long = "-1", at_least(-1), Medium, cluster_wide, supported
+        => "The default of the topic config remote.copy.lag.bytes.";
+    "log.remote.copy.lag.ms": Long = "0", at_least(-1), Medium, cluster_wide, supported
+        => "The default of the topic config remote.copy.lag.ms.";
     "metric.reporters": List = "org.apache.kafka.common.metrics.JmxReporter", ANY, Low, cluster_wide, ignored
         => REPORTERS;
     "metrics.num.samples": Int = "2", at_least(1), Low, read_only, ignored

@@ -3,7 +3,6 @@
 use super::super::setting::{Setting, topic_settings};
 use super::super::valid::*;
 
-const TIERING: &str = "Configures tiered storage, which is not supported.";
 const THROTTLED_REPLICATION: &str =
     "The replicas whose replication is throttled. Highwater runs a single broker.";
 
@@ -54,10 +53,10 @@ pub(super) const ROWS: &[Setting] = topic_settings! {
         => "Like segment.bytes, without its minimum. Intended for tests.";
     "leader.replication.throttled.replicas": List = "", THROTTLED_REPLICAS, Medium, [], ignored
         => THROTTLED_REPLICATION;
-    "local.retention.bytes": Long = "-2", at_least(-2), Medium, ["log.local.retention.bytes"], ignored
-        => TIERING;
-    "local.retention.ms": Long = "-2", at_least(-2), Medium, ["log.local.retention.ms"], ignored
-        => TIERING;
+    "local.retention.bytes": Long = "-2", at_least(-2), Medium, ["log.local.retention.bytes"], supported
+        => "In a tiered topic, the size of a partition on the local disk before uploaded segments are dropped from it; -2 for retention.bytes, -1 for unlimited.";
+    "local.retention.ms": Long = "-2", at_least(-2), Medium, ["log.local.retention.ms"], supported
+        => "In a tiered topic, how long an uploaded segment also stays on the local disk, counted from its newest record; -2 for retention.ms, -1 for unlimited.";
     "max.compaction.lag.ms": Long = "9223372036854775807", at_least(1), Medium, ["log.cleaner.max.compaction.lag.ms"], supported
         => "The maximum time that a record remains uncompacted. After it, the next append rolls the active segment and the log is cleaned regardless of its dirty ratio.";
     "max.decompressed.message.bytes": Int = "2147483639", between(1, 2147483639), Medium, ["max.decompressed.message.bytes"], supported
@@ -78,16 +77,16 @@ pub(super) const ROWS: &[Setting] = topic_settings! {
         => "The minimum number of in-sync replicas for acks=all. As in Kafka, it is capped at the replication factor, which is 1.";
     "preallocate": Boolean = "false", ANY, Medium, ["log.preallocate"], ignored
         => "Whether Kafka creates segment files at their full size. Highwater never does.";
-    "remote.copy.lag.bytes": Long = "-1", at_least(-1), Medium, ["log.remote.copy.lag.bytes"], ignored
-        => TIERING;
-    "remote.copy.lag.ms": Long = "0", at_least(-1), Medium, ["log.remote.copy.lag.ms"], ignored
-        => TIERING;
-    "remote.log.copy.disable": Boolean = "false", ANY, Medium, [], ignored
-        => TIERING;
-    "remote.log.delete.on.disable": Boolean = "false", ANY, Medium, [], ignored
-        => TIERING;
-    "remote.storage.enable": Boolean = "false", ANY, Medium, [], ignored
-        => TIERING;
+    "remote.copy.lag.bytes": Long = "-1", at_least(-1), Medium, ["log.remote.copy.lag.bytes"], supported
+        => "In a tiered topic, a segment is uploaded once this many newer bytes follow it, or once remote.copy.lag.ms allows it; -1 for local.retention.bytes.";
+    "remote.copy.lag.ms": Long = "0", at_least(-1), Medium, ["log.remote.copy.lag.ms"], supported
+        => "In a tiered topic, a segment is uploaded once its newest record is this old, or once remote.copy.lag.bytes allows it; -1 for local.retention.ms.";
+    "remote.log.copy.disable": Boolean = "false", ANY, Medium, [], supported
+        => "Stops the uploads of a tiered topic. Its remote segments stay readable until retention deletes them.";
+    "remote.log.delete.on.disable": Boolean = "false", ANY, Medium, [], supported
+        => "Allows remote.storage.enable to change to false, which deletes the records that are only in the object store.";
+    "remote.storage.enable": Boolean = "false", ANY, Medium, [], supported
+        => "Uploads the topic's sealed segments to highwater.store, so that local.retention.ms and local.retention.bytes can drop them from the local disk.";
     "retention.bytes": Long = "-1", ANY, Medium, ["log.retention.bytes"], supported
         => "The maximum size of a partition before old segments are deleted; negative for unlimited.";
     "retention.ms": Long = "604800000", at_least(-1), Medium, ["log.retention.ms", "log.retention.minutes", "log.retention.hours"], supported

@@ -7,6 +7,8 @@ mod properties;
 mod providers;
 mod sources;
 mod stock;
+#[cfg(feature = "store")]
+mod tiering;
 mod unsupported;
 
 use std::collections::BTreeMap;

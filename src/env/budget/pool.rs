@@ -35,11 +35,13 @@ pub(crate) enum Pool {
     Schemas,
     /// Batches on their way into the write-ahead journals.
     Journal,
+    /// Parts of uploads to the object store, and blocks on their way into its cache.
+    RemoteStorage,
 }
 
 impl Pool {
     /// Every pool, in the order of the variants.
-    pub(crate) const ALL: [Self; 16] = [
+    pub(crate) const ALL: [Self; 17] = [
         Self::Requests,
         Self::DecodedRequests,
         Self::Responses,
@@ -56,6 +58,7 @@ impl Pool {
         Self::ShareDelivery,
         Self::Schemas,
         Self::Journal,
+        Self::RemoteStorage,
     ];
 
     /// The value of the `pool` label in metrics.
@@ -77,6 +80,7 @@ impl Pool {
             Self::ShareDelivery => "share_delivery",
             Self::Schemas => "schemas",
             Self::Journal => "journal",
+            Self::RemoteStorage => "remote_storage",
         }
     }
 
@@ -90,7 +94,7 @@ impl Pool {
             Self::Responses | Self::TailCache | Self::Cleaner | Self::ProducerState => {
                 budget_bytes / 4
             }
-            Self::Schedules | Self::Schemas => budget_bytes / 4,
+            Self::Schedules | Self::Schemas | Self::RemoteStorage => budget_bytes / 4,
             Self::FetchSessions | Self::ShareDelivery => budget_bytes / 8,
             Self::Logins | Self::Journal => budget_bytes / 16,
             Self::Quotas => budget_bytes / 32,
@@ -104,7 +108,7 @@ impl Pool {
             Self::DecodedRequests | Self::Responses => Role::Completion,
             Self::Cleaner | Self::Coordinators | Self::ProducerState | Self::Tls => Role::State,
             Self::Schedules | Self::Quotas | Self::ShareDelivery | Self::Schemas => Role::State,
-            Self::Journal => Role::State,
+            Self::Journal | Self::RemoteStorage => Role::State,
             Self::TailCache | Self::FetchSessions => Role::Cache,
         }
     }

@@ -1,9 +1,7 @@
 //! ListOffsets (2), versions 1-11. KIP-79, KIP-98, KIP-207, KIP-320, KIP-405, KIP-482, KIP-734,
 //! KIP-1005, KIP-1023, KIP-1075.
 //!
-//! There is no tiered storage. The earliest local offset equals the earliest offset, and there is
-//! no latest tiered or earliest pending upload offset. `timeout_ms` (version 10) applies only to
-//! tiered storage.
+//! `timeout_ms` (version 10) is ignored: a search in remote segments has a fixed limit.
 
 use std::collections::HashSet;
 
@@ -118,9 +116,9 @@ fn query(timestamp: i64, version: i16) -> Option<OffsetQuery> {
         -1 => Some(OffsetQuery::Latest),
         -2 => Some(OffsetQuery::Earliest),
         -3 if version >= 7 => Some(OffsetQuery::MaxTimestamp),
-        -4 if version >= 8 => Some(OffsetQuery::Earliest),
+        -4 if version >= 8 => Some(OffsetQuery::EARLIEST_LOCAL),
         -5 if version >= 9 => Some(OffsetQuery::Tiered),
-        -6 if version >= 11 => Some(OffsetQuery::Tiered),
+        -6 if version >= 11 => Some(OffsetQuery::EARLIEST_PENDING_UPLOAD),
         _ => None,
     }
 }

@@ -6,6 +6,7 @@ use std::io;
 use super::DirtyRange;
 use crate::config::TopicSettings;
 use crate::log::read::view::LogView;
+use crate::log::segment::Segment;
 use crate::types::{Offset, Timestamp};
 
 /// The inputs of an assessment that are not in the log's view.
@@ -114,12 +115,19 @@ fn summarize_segments(
                 segment.verified_largest(segment.largest_timestamp()?)?.timestamp;
         }
         if dirty && settings.max_compaction_lag_ms < i64::MAX {
-            let first = segment.scan_once(segment.base_offset, segment.sealed_len)?.next()?;
-            segment_facts.first_batch = first.map_or(Timestamp::NONE, |first| first.max_timestamp);
+            segment_facts.first_batch = first_batch_timestamp(segment)?;
         }
         facts.push(segment_facts);
     }
     Ok(facts)
+}
+
+fn first_batch_timestamp(segment: &Segment) -> io::Result<Timestamp> {
+    if let Some(remote) = segment.files.remote() {
+        return Ok(remote.entry.first_timestamp);
+    }
+    let first = segment.scan_once(segment.base_offset, segment.sealed_len)?.next()?;
+    Ok(first.map_or(Timestamp::NONE, |first| first.max_timestamp))
 }
 
 struct Plan<'p> {

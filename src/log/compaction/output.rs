@@ -1,5 +1,6 @@
 //! Writes the cleaned segment for a group: `.cleaned` files with indexes like Kafka's, which are
 //! synced and then renamed to `.swap`. Until the swap, deleting these files undoes everything.
+//! In a tiered log they stay `.cleaned`, and are deleted after their upload.
 
 use std::io;
 use std::sync::Arc;
@@ -115,6 +116,15 @@ impl<'s> Output<'s> {
                 segment.log()?.set_modified(modified)?;
             }
         }
+        if self.source.is_tiered() {
+            self.segments.iter_mut().try_for_each(ActiveSegment::release_files)?;
+        } else {
+            self.rename_to_swap()?;
+        }
+        Ok(self.segments.iter().map(|segment| Arc::new(segment.sealed())).collect())
+    }
+
+    fn rename_to_swap(&mut self) -> io::Result<()> {
         self.unsynced.iter().try_for_each(|file| file.sync())?;
         let files = &self.source.env.files;
         // The `.cleaned` names must be durable before any `.swap` name can be.
@@ -123,8 +133,7 @@ impl<'s> Output<'s> {
             segment.release_files()?;
             segment.segment.files.rename(&FileKind::SEGMENT_FILES, Suffix::Swap)?;
         }
-        files.sync_dir(&self.source.directory)?;
-        Ok(self.segments.iter().map(|segment| Arc::new(segment.sealed())).collect())
+        files.sync_dir(&self.source.directory)
     }
 
     /// Removes everything written so far.

@@ -98,8 +98,9 @@ impl Round {
             }
         }
         let new = output.finish(modified)?;
+        let end = group.last().map_or(base, |(_, end)| *end);
         let old = group.into_iter().map(|(segment, _)| segment).collect();
-        Ok(Some(Replacement { old, new }))
+        Ok(Some(Replacement { old, new, end }))
     }
 
     /// The first dirty offset after the round, for the cleaner checkpoint.

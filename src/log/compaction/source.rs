@@ -14,8 +14,8 @@ use crate::env::Env;
 use crate::log::codec::scan::StoredBatch;
 use crate::log::format::aborted_index::AbortedEntry;
 use crate::log::read::view::LogView;
+use crate::log::segment::Segment;
 use crate::log::segment::batch_reader::BatchReader;
-use crate::log::segment::{FileKind, Segment};
 use crate::log::write::log::Log;
 use crate::types::{Offset, Timestamp};
 
@@ -58,6 +58,11 @@ impl CleaningSource {
         self.settings.durability != Durability::Os
     }
 
+    /// True if the output is uploaded instead of being swapped into the directory.
+    pub(super) fn is_tiered(&self) -> bool {
+        self.view.tiered_end().is_some()
+    }
+
     /// The sealed segments that overlap `from..to`, with their end offsets.
     pub(super) fn segments_between(&self, from: Offset, to: Offset) -> Vec<(Arc<Segment>, Offset)> {
         let segments = &self.view.segments;
@@ -70,9 +75,7 @@ impl CleaningSource {
 
     /// The modification time of a segment; −1 if its file is missing.
     pub(super) fn modified(&self, segment: &Segment) -> Result<Timestamp, CleanError> {
-        let path = segment.files.path(FileKind::Log);
-        let stat = self.env.files.stat(&path).map_err(CleanError::from_read)?;
-        Ok(stat.map_or(Timestamp::NONE, |stat| stat.modified))
+        Ok(segment.files.modified().map_err(CleanError::from_read)?.unwrap_or(Timestamp::NONE))
     }
 
     /// Prepares the lookup of the aborted transactions in `range`, before a scan of its batches.

@@ -19,6 +19,8 @@ use crate::types::{Offset, Timestamp};
 pub struct Replacement {
     pub(super) old: Vec<Arc<Segment>>,
     pub(super) new: Vec<Arc<Segment>>,
+    /// The base offset of the segment after them.
+    pub(super) end: Offset,
 }
 
 /// Why cleaned segments were not swapped in.
@@ -36,6 +38,12 @@ impl Replacement {
     /// Deletes the new files of a replacement that will not be swapped in. Blocks.
     pub fn abandon(&self) {
         remove_all(self.new.iter().map(AsRef::as_ref));
+    }
+
+    /// The new segments with their end offsets.
+    pub(in crate::log) fn new_with_ends(&self) -> impl Iterator<Item = (&Segment, Offset)> {
+        let ends = self.new.iter().skip(1).map(|next| next.base_offset).chain([self.end]);
+        self.new.iter().map(AsRef::as_ref).zip(ends)
     }
 
     /// Bytes of the old and of the new segments.

@@ -9,6 +9,7 @@ pub mod leader_epochs;
 pub mod offset_index;
 pub mod partition_metadata;
 pub mod producer_snapshot;
+pub(crate) mod tier_manifest;
 pub mod time_index;
 
 use crate::types::Offset;

@@ -9,10 +9,11 @@ use super::segment_copy::{IndexTail, SegmentCopy, Target, copy_snapshot, is_copy
 use super::{CopyError, CopySource};
 use crate::env::{File, FileSystem, write_atomically};
 use crate::log::compaction::Throttler;
-use crate::log::format::partition_metadata;
+use crate::log::format::{partition_metadata, tier_manifest};
 use crate::log::read::view::LogView;
 use crate::log::segment::{FileKind, Segment, SegmentFilesRef, base_offset_of, file_name};
 use crate::log::write::append::{LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
+use crate::storage::mirrored_file::MirroredFile;
 use crate::types::{Offset, TopicId};
 
 /// A future log, owned by one thread.
@@ -87,7 +88,7 @@ impl FutureLog {
         let view = &source.view;
         self.remove_deleted_segments(view)?;
         let mut copied = 0;
-        for segment in &view.segments.sealed {
+        for segment in view.segments.local() {
             let copy = self.copy_of(segment)?;
             if !copy.is_complete {
                 copied += copy.complete(segment.sealed_len, throttler)?;
@@ -106,7 +107,7 @@ impl FutureLog {
     /// The `.log` bytes that a pass over `source` would copy.
     pub fn missing_bytes(&self, source: &CopySource) -> u64 {
         let segments = &source.view.segments;
-        let sealed = segments.sealed.iter().map(|segment| (segment, segment.sealed_len));
+        let sealed = segments.local().iter().map(|segment| (segment, segment.sealed_len));
         let all = sealed.chain([(&segments.active, source.view.active_len)]);
         let missing = all.map(|(segment, len)| {
             let copy = self
@@ -146,6 +147,7 @@ impl FutureLog {
             self.unsynced.extend(unsynced);
         }
         self.copy_snapshots(&source.directory, None)?;
+        self.copy_tier_manifest(&source.directory)?;
         let path = self.target.directory.join(LEADER_EPOCH_CHECKPOINT);
         match epochs {
             Some(bytes) => write_atomically(self.target.files.as_ref(), &path, bytes)
@@ -153,6 +155,15 @@ impl FutureLog {
             None => self.target.remove(&path)?,
         }
         self.sync()
+    }
+
+    fn copy_tier_manifest(&self, source: &Path) -> Result<(), CopyError> {
+        let (files, target) = (self.target.files.as_ref(), &self.target.directory);
+        let found = MirroredFile::read(files, source, tier_manifest::FILE_NAME);
+        let Some((mut file, content)) = found.map_err(CopyError::from_source)? else {
+            return Ok(());
+        };
+        file.write(files, target, &content).map_err(CopyError::from_target)
     }
 
     /// Deletes the directory and its contents. Blocks.
@@ -165,7 +176,7 @@ impl FutureLog {
 
     fn remove_deleted_segments(&mut self, view: &LogView) -> Result<(), CopyError> {
         let segments = &view.segments;
-        let all = segments.sealed.iter().chain([&segments.active]);
+        let all = segments.local().iter().chain([&segments.active]);
         let current: BTreeMap<Offset, &SegmentFilesRef> =
             all.map(|segment| (segment.base_offset, &segment.files)).collect();
         let is_deleted = |(base, copy): &(&Offset, &SegmentCopy)| {

@@ -56,7 +56,7 @@ impl Log {
         to: &Arc<Path>,
         rename: impl FnOnce() -> io::Result<()>,
     ) -> io::Result<()> {
-        let segments = self.segments.sealed.iter().chain([&self.segments.active]);
+        let segments = self.segments.local().iter().chain([&self.segments.active]);
         let mut locks: Vec<_> = segments.map(|segment| segment.files.lock()).collect();
         rename()?;
         locks.iter_mut().for_each(|files| files.move_to(to));

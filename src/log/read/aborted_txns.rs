@@ -12,7 +12,7 @@ use super::view::{AbortedTransaction, LogView};
 use crate::log::format::aborted_index::AbortedEntry;
 use crate::log::segment::access::Access;
 use crate::log::segment::findings::is_damage;
-use crate::log::segment::txn_index::reader::EntryReader;
+use crate::log::segment::txn_index::reader::{EntryReader, load_if_remote};
 use crate::log::segment::txn_index::state::Trust;
 use crate::log::segment::{FileKind, Segment};
 use crate::types::Offset;
@@ -76,6 +76,7 @@ impl LogView {
     /// transaction of the range ends in a later segment, if one is known.
     fn collect(&self, number: usize, query: &mut Query) -> io::Result<Option<Offset>> {
         let segment = &self.segments[number];
+        load_if_remote(segment)?;
         if segment.unverified_for(query.range.start).is_some() && query.needs_scan(self)? {
             self.verify_aborted(number, query.range.start)?;
         }
@@ -83,7 +84,7 @@ impl LogView {
         match query.collect_from_file(segment) {
             Ok(Some(stable_to)) => return Ok(Some(stable_to)),
             Ok(None) => {}
-            Err(error) if is_damage(&error) => {
+            Err(error) if is_damage(&error) && segment.files.remote().is_none() => {
                 // This fails if the whole segment was deleted, in which case the index is not at
                 // fault.
                 segment.files.open_once(FileKind::Log)?;

@@ -12,6 +12,7 @@ use crate::log::segment::access::Access;
 use crate::log::segment::checked_scan::{CheckedScan, CorruptBatch, Gaps};
 use crate::log::segment::header_scan::{HeaderScan, LocatedBatch};
 use crate::log::slice::{Part, Slice};
+use crate::storage::remote::BLOCK_BYTES;
 use crate::types::Offset;
 
 /// The step in which a range is prefetched into the page cache.
@@ -55,7 +56,7 @@ impl LogView {
     /// Closes the descriptors and memory maps that readers have opened; they are reopened on
     /// demand. Blocks.
     pub fn close_files(&self) {
-        for segment in self.segments.sealed.iter().chain([&self.segments.active]) {
+        for segment in self.segments.local().iter().chain([&self.segments.active]) {
             segment.files.close();
         }
     }
@@ -74,8 +75,12 @@ impl LogView {
         let Some((number, first)) = self.first_batch(from, access)? else {
             return Ok(Slice::default());
         };
-        let range = limit_range(&first, self.end_in_file(number, end, access)?, &limit);
-        Ok(self.read_segment(number, range, access)?)
+        let mut end = self.end_in_file(number, end, access)?;
+        if number < self.segments.remote_count {
+            // The response needs no further download, and keeps few blocks open.
+            end = end.min(first.end().next_multiple_of(BLOCK_BYTES));
+        }
+        Ok(self.read_segment(number, limit_range(&first, end, &limit), access)?)
     }
 
     /// Finds the batch with which a read from `from` begins, and the number of its segment.
@@ -155,6 +160,9 @@ impl LogView {
             return Ok(Slice::default());
         }
         let file = self.segments[number].open_log(access)?;
+        if let Some(remote) = self.segments[number].files.remote() {
+            return self.read_remote((number, remote), start..end);
+        }
         match (file.cached(start, (end - start) as usize)?, access) {
             (Cached::All, _) => {}
             (Cached::Part | Cached::Unknown, Access::Blocking) => prefetch(&file, start, end)?,
@@ -277,7 +285,7 @@ fn limit_range(first: &LocatedBatch, end: u64, limit: &ReadLimit) -> (u64, u64) 
 
 /// Prefetches a range into the page cache, so that sending it does not block. Cached pages come in
 /// runs, so one probe per step suffices, and only missing steps are read.
-fn prefetch(file: &Arc<dyn File>, start: u64, end: u64) -> io::Result<()> {
+pub(super) fn prefetch(file: &Arc<dyn File>, start: u64, end: u64) -> io::Result<()> {
     // The header at `start` has just been read. If the probe misses it, the system does not
     // support probes, and every step would be read twice.
     if file.read_resident_at(&mut [0], start)?.is_none() {

@@ -5,6 +5,7 @@
 //! - `by_time`, `record_time`: timestamp to offset (ListOffsets), and offset to timestamp.
 //! - `entries`: a record-by-record scan, with which coordinators load their state.
 //! - `records`: the records in a range of offsets, for the broker to copy them.
+//! - `remote`: segments in the object store.
 //! - `aborted_txns`: the aborted transactions for a `read_committed` fetch.
 //! - `txn_index_check`, `txn_index_rebuild`: lazy verification and rebuild of transaction indexes.
 //! - `verify`: the full index verification of `highwater check`.
@@ -16,6 +17,7 @@ pub(super) mod by_time;
 pub(super) mod entries;
 pub(super) mod record_time;
 pub(super) mod records;
+pub(super) mod remote;
 pub(super) mod txn_index_check;
 pub(super) mod txn_index_rebuild;
 pub(super) mod verify;

@@ -20,7 +20,8 @@ const BATCH_BYTES_MAX: u64 = 1 << 20;
 impl LogView {
     /// Returns the timestamp of the first record at or after `offset`, or `None` if there is no
     /// such record or it has no timestamp. Usually costs an index lookup and one batch header, and
-    /// leaves no file open. Blocks.
+    /// leaves no file open. For a remote segment it is the segment's largest timestamp, which needs
+    /// no download. Blocks.
     pub fn time_of(&self, offset: Offset) -> io::Result<Option<Timestamp>> {
         let from = offset.max(self.log_start);
         if from >= self.log_end {
@@ -30,6 +31,9 @@ impl LogView {
         let mut batches = 0;
         while let Some(segment) = self.segments.get(number) {
             let end = self.segment_len(number);
+            if let Some(remote) = segment.files.remote().filter(|_| end > 0) {
+                return Ok(Some(remote.entry.largest_timestamp).filter(|it| *it > Timestamp::NONE));
+            }
             number += 1;
             if end == 0 {
                 // The active segment may have no file before its first batch.

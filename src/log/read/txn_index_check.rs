@@ -140,7 +140,7 @@ impl LogView {
     /// False if compaction has removed the first batch of a transaction. It may then have removed
     /// the marker and the index entry too, while a snapshot still lists the transaction as open.
     fn has_first_batch(&self, producer: ProducerId, first_offset: Offset) -> io::Result<bool> {
-        if first_offset < self.segments[0].base_offset {
+        if first_offset < self.segments.first_local().base_offset {
             return Ok(!self.may_have_gaps);
         }
         let number = self.segments.number_of(first_offset);

@@ -3,14 +3,13 @@
 use std::io;
 
 use super::view::LogView;
-use crate::types::Offset;
 
 impl LogView {
-    /// Compares all indexes with the batches, and describes each file that is damaged or was
-    /// rebuilt when the log was opened. Reads every batch header; blocks.
+    /// Compares all local indexes with the batches, and describes each file that is damaged or
+    /// was rebuilt when the log was opened. Reads every batch header; blocks.
     pub(crate) fn verify_indexes(&self) -> io::Result<Vec<String>> {
         let mut findings = Vec::new();
-        for (number, segment) in self.segments.iter_from(Offset::NONE) {
+        for (number, segment) in self.segments.iter_local() {
             if self.segment_len(number) > 0 {
                 segment.verify_indexes(self.segment_len(number))?;
                 self.verify_transaction_index(number)?;

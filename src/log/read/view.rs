@@ -88,6 +88,8 @@ pub struct LogView {
     pub(in crate::log) may_have_gaps: bool,
     /// See [`index_gap_bytes_max`].
     pub(in crate::log) index_gap_bytes_max: u64,
+    /// See [`LogView::tiered_end`]; −1 for `None`.
+    pub(in crate::log) tiered_end: Offset,
 }
 
 /// A larger distance between two offset index entries means that entries were lost. Kafka adds one
@@ -115,7 +117,7 @@ impl LogView {
         self.segments.number_of(offset) < self.segments.number_of(end)
     }
 
-    /// The total size of all segments.
+    /// The total size of all segments on the local disk.
     pub fn size_bytes(&self) -> u64 {
         self.segments.sealed_bytes + self.active_len
     }

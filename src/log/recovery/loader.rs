@@ -77,6 +77,8 @@ pub(in crate::log) struct Recovery<'a> {
     pub(in crate::log) next_base: Option<Offset>,
     /// The base offset of the last segment whose `.log` was synced and reread from disk.
     pub(in crate::log) read_from_disk: Option<Offset>,
+    /// The base offset of the first segment in the object store.
+    pub(super) remote_start: Option<Offset>,
     pub(in crate::log) first_damaged: Option<Offset>,
 }
 
@@ -127,6 +129,7 @@ impl<'a> Recovery<'a> {
             ),
             next_base: None,
             read_from_disk: None,
+            remote_start: None,
             first_damaged: None,
         }
     }
@@ -135,6 +138,9 @@ impl<'a> Recovery<'a> {
     pub(in crate::log) fn run(&mut self) -> io::Result<LoadedLog> {
         self.check_no_missing_segment()?;
         let found = discover_segments(&self.env.files, &self.directory, &self.names)?;
+        if let Some(first) = found.first() {
+            self.snapshots.remove_below(first.segment.base_offset)?;
+        }
         let lacks_epochs = self.leader_epoch_cache.entries().is_empty();
         let resumed = self.restore_from_snapshot(&found)?;
         let resumed_at = resumed.as_ref().map(|resumed| resumed.log_end_offset);
@@ -154,7 +160,7 @@ impl<'a> Recovery<'a> {
         }
         let log_start_offset = self.recover_log_start_offset(
             &stored,
-            self.args.log_start.max(first_base),
+            self.args.log_start.max(self.remote_start.map_or(first_base, |it| it.min(first_base))),
             recovered.log_end_offset,
         )?;
         let producer_state = self.producer_state_at_end(recovered.log_end_offset, &stored)?;

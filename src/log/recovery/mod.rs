@@ -11,6 +11,7 @@
 //! 7. `rebuild_checkpoints`: rebuilds a lost leader epoch checkpoint or log start offset.
 //!
 //! `deferred_indexes` and `disk_full` cover the cases in which rebuilt state stays in memory.
+//! `tier_manifest` adds the segments that are in the object store.
 
 pub(super) mod clean_shutdown;
 pub(super) mod complete_swaps;
@@ -28,3 +29,4 @@ pub(super) mod rebuild_checkpoints;
 pub(super) mod rebuild_producer_state;
 pub(super) mod recover_segment;
 pub(super) mod snapshot_files;
+pub(super) mod tier_manifest;

@@ -10,6 +10,7 @@ use super::damage::{Corruption, Evidence};
 use super::loader::{LoadedLog, Recovery, SyncFailed};
 use super::partition_directory::PartitionDirectory;
 use super::progress::{NoProgress, RecoveryProgress};
+use super::tier_manifest;
 use crate::config::TopicSettings;
 use crate::env::{Env, FileSystem, is_resource_exhausted};
 use crate::log::error::OpenError;
@@ -24,7 +25,9 @@ use crate::log::tail::TailWriter;
 use crate::log::tail::pool::TailPool;
 use crate::log::write::append::LEADER_EPOCH_CHECKPOINT;
 use crate::log::write::log::Log;
+use crate::log::write::remote::RemotePart;
 use crate::log::write::unsynced::Unsynced;
+use crate::storage::remote::BlockCache;
 use crate::types::{LeaderEpoch, Offset, TopicId};
 
 /// How the previous run ended.
@@ -104,24 +107,30 @@ impl Log {
         args: OpenLog,
         progress: &dyn RecoveryProgress,
     ) -> Result<Self, OpenError> {
-        Self::open_checked(args, Evidence::NONE, progress)
+        Self::open_checked(args, Evidence::NONE, None, progress)
     }
 
-    /// As [`Log::open_with_progress`], and also fails if the log contradicts `evidence`.
+    /// As [`Log::open_with_progress`], and also fails if the log contradicts `evidence`. Remote
+    /// segments are read through `cache`.
     pub(crate) fn open_checked(
         args: OpenLog,
         evidence: Evidence,
+        cache: Option<Arc<BlockCache>>,
         progress: &dyn RecoveryProgress,
     ) -> Result<Self, OpenError> {
         let directory: Arc<Path> = args.directory.clone().into();
         let failed = |source| OpenError::Io { directory: args.directory.clone(), source };
         let files = args.env.files.as_ref();
         let found = PartitionDirectory::find_or_create(&args)?;
-        let names = complete_swaps(files, &directory, found.names).map_err(failed)?;
+        let mut names = complete_swaps(files, &directory, found.names).map_err(failed)?;
+        let remote = tier_manifest::load(&args, &mut names, cache);
+        let remote = remote.map_err(|error| OpenError::from_io(error, &args.directory))?;
         let saved_epochs = Arc::new(read_leader_epoch_checkpoint(files, &directory)?);
 
         let listed = (Arc::clone(&directory), names);
         let mut recovery = Recovery::new(&args, listed, &saved_epochs, evidence, progress);
+        recovery.remote_start =
+            remote.as_ref().and_then(|it| Some(it.manifest.segments.first()?.base_offset));
         let loaded = recovery.run().map_err(|error| OpenError::from_io(error, &args.directory))?;
         let log_end_offset = loaded.log_end_offset;
         let unsynced = recovery.take_unsynced();
@@ -149,24 +158,33 @@ impl Log {
         }
         log.checkpointed_epochs = saved_epochs;
         let directory = log.directory.to_path_buf();
-        log.repair_partition_metadata().map_err(|source| OpenError::Io { directory, source })?;
-        if rewrite_epochs {
-            // These epochs were found above the recovery point, and once it advances the next
-            // recovery will not scan those batches. On a full disk they are written with the next
-            // leader epoch or at shutdown.
-            if let Err(source) = log.save_leader_epochs()
-                && !is_resource_exhausted(&source)
-            {
-                return Err(OpenError::Io { directory: log.directory.to_path_buf(), source });
-            }
+        let finished = log.finish_opening(remote, rewrite_epochs);
+        finished.map(|()| log).map_err(|source| OpenError::Io { directory, source })
+    }
+
+    fn finish_opening(
+        &mut self,
+        remote: Option<RemotePart>,
+        rewrite_epochs: bool,
+    ) -> io::Result<()> {
+        remote.map_or(Ok(()), |remote| self.attach_remote(remote))?;
+        self.repair_partition_metadata()?;
+        // These epochs were found above the recovery point, and once it advances the next recovery
+        // will not scan those batches. On a full disk they are written with the next leader epoch
+        // or at shutdown.
+        if rewrite_epochs
+            && let Err(error) = self.save_leader_epochs()
+            && !is_resource_exhausted(&error)
+        {
+            return Err(error);
         }
-        if log.is_snapshot_interval_reached() {
+        if self.is_snapshot_interval_reached() {
             // Replace recovery's snapshot with one that has all recent batches: producers may not
             // have retried theirs before the next crash.
-            log.take_interim_snapshot();
+            self.take_interim_snapshot();
         }
-        log.publish();
-        Ok(log)
+        self.publish();
+        Ok(())
     }
 
     fn from_loaded(
@@ -191,6 +209,7 @@ impl Log {
                 active_largest: loaded.active.largest,
                 tail: Arc::clone(tail.tail()),
                 may_have_gaps: args.settings.cleanup_policy.compact,
+                tiered_end: Offset::NONE,
                 index_gap_bytes_max: index_gap_bytes_max(&args.settings),
                 leader_epoch_cache: Arc::clone(&epochs),
             }),
@@ -217,6 +236,7 @@ impl Log {
             interim_snapshots: loaded.interim,
             pending_deletions: Vec::new(),
             failure: None,
+            remote: None,
             first_damaged_offset: loaded.first_damaged,
         }
     }

@@ -102,6 +102,12 @@ impl SnapshotFiles {
         stray.into_iter().try_for_each(|offset| self.remove(offset))
     }
 
+    /// Deletes the snapshots that the log cannot bring up to date, because it starts after them.
+    pub(super) fn remove_below(&mut self, first_base: Offset) -> io::Result<()> {
+        let outdated: Vec<Offset> = self.offsets.range(..first_base).copied().collect();
+        outdated.into_iter().try_for_each(|offset| self.remove(offset))
+    }
+
     pub(in crate::log) fn remove_all(&mut self) -> io::Result<()> {
         std::mem::take(&mut self.offsets).into_iter().try_for_each(|offset| self.remove(offset))
     }

@@ -12,8 +12,9 @@ use parking_lot::{Mutex, MutexGuard};
 use super::access::Access;
 use super::findings::Findings;
 use super::index_file::{IndexFile, IndexMaps};
+use super::remote::RemoteFiles;
 use crate::env::{File, FileSystem, OpenMode};
-use crate::types::Offset;
+use crate::types::{Offset, Timestamp};
 
 /// The kinds of files that make up a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,6 +103,8 @@ pub(in crate::log) struct SegmentFiles {
     cleaned: u64,
     opened: Mutex<OpenFiles>,
     pub(in crate::log) findings: Findings,
+    /// Set for a segment that has no local files. Its paths only name it in messages.
+    remote: Option<RemoteFiles>,
 }
 
 /// How many segments the cleaner has written.
@@ -129,7 +132,8 @@ impl SegmentFiles {
         base_offset: Offset,
     ) -> Self {
         let opened = Mutex::new(OpenFiles::closed(directory, Suffix::None));
-        Self { file_system: files, base_offset, cleaned: 0, opened, findings: Findings::default() }
+        let findings = Findings::default();
+        Self { file_system: files, base_offset, cleaned: 0, opened, findings, remote: None }
     }
 
     /// For a segment that the cleaner is about to write.
@@ -138,15 +142,43 @@ impl SegmentFiles {
         directory: Arc<Path>,
         base_offset: Offset,
     ) -> Self {
-        let opened = Mutex::new(OpenFiles::closed(directory, Suffix::Cleaned));
+        let opened = Mutex::new(OpenFiles::closed(Arc::clone(&directory), Suffix::Cleaned));
         let cleaned = CLEANED.fetch_add(1, Ordering::Relaxed) + 1;
-        Self { file_system: files, base_offset, cleaned, opened, findings: Findings::default() }
+        Self { cleaned, opened, ..Self::new(files, directory, base_offset) }
+    }
+
+    /// For a remote segment of the same log.
+    pub(in crate::log) fn sibling_in_store(&self, remote: RemoteFiles) -> Self {
+        let (files, directory) =
+            (Arc::clone(&self.file_system), Arc::clone(&self.opened.lock().directory));
+        let local = Self::new(files, directory, remote.entry.base_offset);
+        local.inherit_health(self);
+        Self { remote: Some(remote), ..local }
+    }
+
+    pub(in crate::log) fn remote(&self) -> Option<&RemoteFiles> {
+        self.remote.as_ref()
+    }
+
+    /// The modification time of the `.log`; `None` if it is missing. Blocks.
+    pub(in crate::log) fn modified(&self) -> io::Result<Option<Timestamp>> {
+        match &self.remote {
+            Some(remote) => Ok(Some(remote.entry.modified)),
+            None => Ok(self.file_system.stat(&self.path(FileKind::Log))?.map(|it| it.modified)),
+        }
     }
 
     /// The current path of a file.
     pub(in crate::log) fn path(&self, kind: FileKind) -> PathBuf {
         let opened = self.opened.lock();
         self.path_with(kind, &opened, opened.suffix)
+    }
+
+    /// The paths that the files may have after a rename to `.deleted` has failed.
+    pub(in crate::log) fn possible_paths(&self) -> Vec<PathBuf> {
+        let opened = self.opened.lock();
+        let paths = |suffix| FileKind::ALL.map(|kind| self.path_with(kind, &opened, suffix));
+        [opened.suffix, Suffix::Deleted].into_iter().flat_map(paths).collect()
     }
 
     /// Blocks all opens until the guard is dropped.
@@ -165,6 +197,10 @@ impl SegmentFiles {
     /// Returns the file, opening it if necessary, which blocks. The handle stays valid if the file
     /// is renamed or deleted.
     pub(in crate::log) fn open(&self, kind: FileKind) -> io::Result<Arc<dyn File>> {
+        // A remote file is not kept, because it would keep an evicted block on the disk.
+        if let Some(remote) = &self.remote {
+            return remote.open(kind);
+        }
         let mut opened = self.opened.lock();
         if let Some(Some(file)) = opened.slot(kind) {
             return Ok(Arc::clone(file));
@@ -194,6 +230,9 @@ impl SegmentFiles {
 
     /// Opens a file read-only, without caching the descriptor.
     pub(in crate::log) fn open_once(&self, kind: FileKind) -> io::Result<Arc<dyn File>> {
+        if let Some(remote) = &self.remote {
+            return remote.open(kind);
+        }
         // The lock prevents a concurrent rename.
         let opened = self.opened.lock();
         self.open_existing(&self.path_with(kind, &opened, opened.suffix), OpenMode::ReadOnly)

@@ -1,6 +1,7 @@
 //! One segment of a log (Kafka's `LogSegment`): its files, its indexes and lookups in them.
 //!
 //! - `files`: file names, open descriptors and renames. `findings`: reports of corrupt files.
+//! - `remote`: the files of a segment in the object store.
 //! - `active`: the appender's state for the active segment.
 //! - `index`, `index_file`, `append_only_vec`: the offset and time indexes, on disk and in memory.
 //! - `index_check`, `index_rebuild`, `checked_range`: lazy verification and rebuild of those
@@ -21,6 +22,7 @@ pub(super) mod index;
 pub(super) mod index_check;
 mod index_file;
 pub(super) mod index_rebuild;
+pub(super) mod remote;
 pub(in crate::log) mod txn_index;
 
 use std::io;
@@ -35,7 +37,9 @@ use self::index::{EntryCounts, SegmentIndex};
 use self::index_check::{IndexChecks, Preexisting};
 use self::index_file::IndexFile;
 use self::txn_index::state::TxnIndex;
+use super::format::tier_manifest::{ObjectPart, RemoteSegment};
 use super::format::time_index::TimeEntry;
+use super::format::{offset_index, time_index};
 use crate::env::File;
 use crate::types::{Offset, Timestamp};
 
@@ -120,6 +124,28 @@ impl Segment {
             largest: OnceLock::from(largest),
             ..Self::new(base_offset, files, index, sealed_len)
         }
+    }
+
+    /// A segment in the object store. Its indexes were built from verified batches.
+    pub(super) fn remote(files: SegmentFiles) -> Self {
+        let entry = *files.remote().expect("the files are remote").entry;
+        let segment = Self::described_by(&entry, files);
+        segment.txn_index.may_have_marker_at(entry.last_abort_marker);
+        segment
+    }
+
+    /// A sealed segment whose `files` have the contents of the object of `entry`.
+    pub(super) fn described_by(entry: &RemoteSegment, files: SegmentFiles) -> Self {
+        let counts = EntryCounts {
+            offsets: entry.len(ObjectPart::OffsetIndex) as usize / offset_index::ENTRY_LEN,
+            times: entry.len(ObjectPart::TimeIndex) as usize / time_index::ENTRY_LEN,
+        };
+        let index = Arc::new(SegmentIndex::new(entry.base_offset, counts));
+        let largest = LargestTimestamp {
+            timestamp: entry.largest_timestamp,
+            offset: entry.offset_of_largest,
+        };
+        Self::sealed(entry.base_offset, Arc::new(files), index, entry.len(ObjectPart::Log), largest)
     }
 
     /// Returns a segment with the same files, these index entry counts and no transaction index
@@ -244,19 +270,40 @@ pub(super) fn advance_to(
     Ok(None)
 }
 
-/// The segments of a log in order: the sealed ones, then the active one.
+/// The segments of a log in order: the sealed ones, of which the first may be remote, then the
+/// active one.
 #[derive(Debug)]
 pub(super) struct SegmentList {
     pub(super) sealed: Vec<Arc<Segment>>,
     pub(super) active: Arc<Segment>,
-    /// Bytes of all sealed segments.
+    /// Bytes of the local sealed segments.
     pub(super) sealed_bytes: u64,
+    /// The number of segments that are only in the object store, and their bytes.
+    pub(super) remote_count: usize,
+    pub(super) remote_bytes: u64,
 }
 
 impl SegmentList {
     pub(super) fn new(sealed: Vec<Arc<Segment>>, active: Arc<Segment>) -> Self {
-        let sealed_bytes = sealed.iter().map(|segment| segment.sealed_len).sum();
-        Self { sealed, active, sealed_bytes }
+        let remote_count = sealed.partition_point(|segment| segment.files.remote().is_some());
+        let bytes = |segments: &[Arc<Segment>]| segments.iter().map(|it| it.sealed_len).sum();
+        let (remote, local) = sealed.split_at(remote_count);
+        let (remote_bytes, sealed_bytes) = (bytes(remote), bytes(local));
+        Self { sealed, active, sealed_bytes, remote_count, remote_bytes }
+    }
+
+    /// The sealed segments that have local files.
+    pub(super) fn local(&self) -> &[Arc<Segment>] {
+        &self.sealed[self.remote_count..]
+    }
+
+    pub(super) fn first_local(&self) -> &Segment {
+        &self[self.remote_count]
+    }
+
+    /// Iterates over the segments that have local files, with their numbers.
+    pub(super) fn iter_local(&self) -> impl Iterator<Item = (usize, &Segment)> {
+        self.iter_from(self.first_local().base_offset)
     }
 
     /// The number of the segment with the largest base offset at or below `offset`. The active

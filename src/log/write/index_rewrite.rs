@@ -18,7 +18,11 @@ impl Log {
         let has_unsaved = |(_, segment): (usize, &Segment)| {
             segment.has_unsaved_indexes() || unsaved_txn_index(segment).is_some()
         };
-        self.failure.is_none() && self.segments.iter_from(self.log_start_offset).any(has_unsaved)
+        self.failure.is_none() && self.local_segments().any(has_unsaved)
+    }
+
+    fn local_segments(&self) -> impl Iterator<Item = (usize, &Segment)> {
+        self.segments.iter_from(self.view.local_start())
     }
 
     /// Writes the indexes that readers have found missing or corrupt. A failure only costs another
@@ -40,7 +44,7 @@ impl Log {
             self.roll(self.env.clock.wall())?;
         }
         let interval = u64::try_from(self.settings.index_interval_bytes).unwrap_or(0);
-        for segment in self.segments.sealed.iter().filter(|s| s.has_unsaved_indexes()) {
+        for segment in self.segments.local().iter().filter(|s| s.has_unsaved_indexes()) {
             let (base, index) =
                 (segment.base_offset, ScannedIndex::of(segment, segment.sealed_len, interval)?);
             if index.is_complete {
@@ -58,7 +62,7 @@ impl Log {
     }
 
     fn save_rebuilt_txn_indexes(&self) -> io::Result<()> {
-        for (_, segment) in self.segments.iter_from(self.log_start_offset) {
+        for (_, segment) in self.local_segments() {
             let Some(rebuilt) = unsaved_txn_index(segment) else { continue };
             self.write_txn_index(segment, &rebuilt.aborted)?;
             if let Trust::Unusable { is_unsaved, .. } = &mut segment.txn_index.state().trust {

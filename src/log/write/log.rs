@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::interim_snapshot::InterimSnapshots;
+use super::remote::RemotePart;
 use super::retention::PendingDeletion;
 use super::unsynced::{Unsynced, sync_or_drop_cache};
 use crate::config::TopicSettings;
@@ -67,6 +68,8 @@ pub struct Log {
     pub(in crate::log) failure: Option<Failure>,
     pub(in crate::log) view: Arc<LogView>,
     pub(in crate::log) first_damaged_offset: Option<Offset>,
+    /// Set if the log has a tier manifest.
+    pub(in crate::log) remote: Option<Box<RemotePart>>,
 }
 
 /// The error that failed the log.
@@ -164,6 +167,11 @@ impl Log {
         !self.unsynced.files.is_empty()
             || !self.unsynced.directories.is_empty()
             || self.active.txn_index.is_unsynced()
+    }
+
+    /// True if `work` completes the sync of a sealed segment.
+    pub(crate) fn seals_segments(&self, work: &SyncWork) -> bool {
+        work.sealed_to > self.sealed_synced_offset
     }
 
     /// Records that `work` has been synced, and advances the recovery point to its end.
@@ -399,6 +407,7 @@ impl Log {
             active_largest: self.active.largest,
             tail: Arc::clone(self.tail.tail()),
             may_have_gaps: self.settings.cleanup_policy.compact,
+            tiered_end: self.tiered_end(),
             index_gap_bytes_max: index_gap_bytes_max(&self.settings),
             leader_epoch_cache: Arc::clone(&self.leader_epoch_cache),
         });

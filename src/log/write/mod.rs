@@ -2,6 +2,7 @@
 //!
 //! - `append`: appending batches, assigning leader epochs and rolling segments.
 //! - `retention`: deleting segments by time, size and log start offset.
+//! - `remote`: the segments of a tiered log that are in the object store.
 //! - `interim_snapshot`: producer snapshots within the active segment, which shorten recovery.
 //! - `index_rewrite`: persisting the indexes that readers have rebuilt.
 //! - `disk_full`: rolling a segment without disk space, so that retention can free some.
@@ -14,5 +15,6 @@ pub(super) mod index_rewrite;
 pub(super) mod interim_snapshot;
 #[allow(clippy::module_inception)]
 pub(super) mod log;
+pub(super) mod remote;
 pub(super) mod retention;
 pub(super) mod unsynced;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::log::Log;
 use crate::config::TopicSettings;
-use crate::env::FileSystem;
+use crate::env::{FileSystem, is_resource_exhausted};
 use crate::log::segment::{
     FileKind, LargestTimestamp, Segment, SegmentFilesRef, SegmentList, Suffix,
 };
@@ -135,7 +135,14 @@ impl Log {
         high_watermark: Offset,
     ) -> io::Result<Deleted> {
         // Close the files that past readers left open.
-        self.segments.sealed.iter().for_each(|segment| segment.files.close());
+        self.segments.local().iter().for_each(|segment| segment.files.close());
+        // Later segments go only once the manifest is empty, or a crash could leave a gap.
+        let may_list_segments = self
+            .remote
+            .as_ref()
+            .is_some_and(|it| it.is_unsaved || !it.manifest.segments.is_empty());
+        let high_watermark =
+            if may_list_segments { high_watermark.min(self.tiered_end()) } else { high_watermark };
         let bounds = Bounds { now, log_start_offset: self.log_start_offset, high_watermark };
         let due = plan(&self.verified_ages(now)?, &self.settings, &bounds);
         if due > self.segments.sealed.len() {
@@ -156,7 +163,7 @@ impl Log {
         if !self.raise_log_start_offset(new_start) {
             self.publish();
         }
-        for segment in &removed {
+        for segment in removed.iter().filter(|segment| segment.files.remote().is_none()) {
             self.delete_later(segment, &FileKind::ALL, now)?;
         }
         self.unsynced.directories.push(self.directory.to_path_buf());
@@ -195,14 +202,30 @@ impl Log {
         let delay_ms = self.settings.file_delete_delay_ms;
         let due = Timestamp::new(now.get().saturating_add(delay_ms));
         let paths = segment.files.rename(kinds, Suffix::Deleted)?;
-        // Remaining readers reopen them on demand.
+        self.queue_deletion(segment, paths, due);
+        Ok(())
+    }
+
+    /// Schedules the deletion of a local segment that is in the object store, without a delay.
+    /// Recovery deletes its files whatever their names are, so the renames need not succeed.
+    pub(super) fn delete_offloaded(&mut self, segment: &Segment, now: Timestamp) -> io::Result<()> {
+        let renamed = segment.files.rename(&FileKind::ALL, Suffix::Deleted);
+        let paths = match renamed {
+            Err(error) if is_resource_exhausted(&error) => segment.files.possible_paths(),
+            renamed => renamed?,
+        };
+        self.queue_deletion(segment, paths, now);
+        Ok(())
+    }
+
+    fn queue_deletion(&mut self, segment: &Segment, paths: Vec<PathBuf>, due: Timestamp) {
+        // Remaining readers reopen the files on demand.
         segment.files.close();
         self.pending_deletions.push(PendingDeletion {
             segment: Arc::clone(&segment.files),
             paths,
             due,
         });
-        Ok(())
     }
 
     /// As [`Log::ages`]. A time index that has lost entries makes its segment look too old, so each
@@ -248,9 +271,7 @@ impl Log {
         if largest > Timestamp::NONE {
             return Ok(largest);
         }
-        let path = segment.files.path(FileKind::Log);
-        let stat = self.env.files.stat(&path)?;
-        Ok(stat.map_or(Timestamp::new(i64::MAX), |stat| stat.modified))
+        Ok(segment.files.modified()?.unwrap_or(Timestamp::new(i64::MAX)))
     }
 }
 

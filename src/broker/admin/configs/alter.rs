@@ -13,10 +13,11 @@ use super::change::{
 use super::resource::{NotThisBroker, ResourceName, ResourceType, broker_resource, topic_resource};
 use super::{BrokerConfigs, loggers, tls};
 use crate::broker::admin::{Admin, Mode};
+use crate::broker::internal_topics::is_internal;
 use crate::config::{
-    self, BrokerScope, ListChangeError, Overrides, Setting, reject_restart_only,
-    validate_broker_overrides, validate_changes, validate_group_overrides, validate_tls_changes,
-    validate_topic_overrides,
+    self, BrokerScope, InvalidOverride, ListChangeError, Overrides, Setting, reject_restart_only,
+    validate_broker_overrides, validate_changes, validate_group_overrides, validate_tiering_change,
+    validate_tls_changes, validate_topic_overrides,
 };
 use crate::metadata::{ConfigChange, ConfigResource, Image};
 use crate::observe;
@@ -175,6 +176,8 @@ impl ChangePlanner<'_> {
         }
         let topic = TopicName::new(name)?;
         validate_topic_overrides(self.configs.layers(), &after)?;
+        validate_tiering_change((&current_overrides, &after), is_internal(name))
+            .map_err(InvalidOverride::from)?;
         if self.image.topic(name).is_none() {
             return Err(AlterConfigError::UnknownTopic(topic));
         }

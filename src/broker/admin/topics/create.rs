@@ -9,8 +9,10 @@ use super::{BATCH_RECORDS_MAX, Mode, assignment, letter_case};
 use crate::broker::admin::Admin;
 use crate::broker::admin::configs::BrokerConfigs;
 use crate::broker::internal_topics::CLUSTER_METADATA;
+use crate::broker::internal_topics::is_internal;
 use crate::config::{
-    BrokerSettings, InvalidOverride, ineffective_overrides, table, validate_topic_overrides,
+    BrokerSettings, InvalidOverride, ineffective_overrides, table, validate_tiering_change,
+    validate_topic_overrides,
 };
 use crate::metadata::{CollisionIndex, Image, MetadataError, NewTopic};
 use crate::types::{BrokerId, InvalidTopicName, TopicId, TopicName};
@@ -341,6 +343,8 @@ fn plan_one(rules: &CreationRules<'_>, spec: &TopicSpec) -> Result<PlannedTopic,
     }
     let configs = overrides(&spec.configs)?;
     validate_topic_overrides(rules.configs.layers(), &configs)?;
+    validate_tiering_change((&BTreeMap::new(), &configs), is_internal(name.as_str()))
+        .map_err(InvalidOverride::from)?;
     let (partitions, replication_factor) = assign_replicas(rules, spec)?;
     Ok(PlannedTopic { name, partitions, replication_factor, configs })
 }

@@ -1,5 +1,6 @@
 //! A cleaner thread: selects a dirty log and compacts it, one log at a time.
 
+use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,11 +18,13 @@ use crate::config::CleanerSettings;
 use crate::env::{ByteBudget, Env, Pool, lower_thread_priority};
 use crate::log::compaction::{
     Assessment, CleanError, CleanerState, CleanerStats, CleaningLimits, KeyMapLimits, ReplaceError,
-    Replacement, Round, assess,
+    Replacement, Round, Throttler, assess,
 };
+use crate::log::tiering::{TierError, TieredLog, Uploader};
 use crate::observe::{CleaningFailure, Metrics};
 use crate::storage::Checkpoint;
 use crate::storage::journal::CheckpointScope;
+use crate::storage::remote::{StoreError, is_store_error};
 use crate::types::Offset;
 
 /// Eighths of the cleaner's memory pool that the key maps of all threads may use. The rest is
@@ -248,8 +251,40 @@ impl Worker {
             let next = round.next(throttler);
             self.update_metrics(before, round.stats());
             let Some(replacement) = next? else { return Ok(()) };
-            self.replace(partition, &replacement)?;
+            match partition.has_tier_manifest() {
+                true => self.replace_remote(partition, &replacement, throttler)?,
+                false => self.replace(partition, &replacement)?,
+            }
         }
+    }
+
+    /// Uploads the cleaned segments of a tiered log, and commits them in its manifest.
+    fn replace_remote(
+        &self,
+        partition: &Partition,
+        replacement: &Replacement,
+        throttler: &dyn Throttler,
+    ) -> Result<(), CleanError> {
+        let (tier, leader_epoch) = (partition.tier(), partition.leader_epoch());
+        let uploaded = TieredLog::of(partition).and_then(|log| {
+            let storage = self.shared.registry.remote_storage();
+            let storage = storage.ok_or(io::Error::from(StoreError::NotConfigured))?;
+            Uploader { tier, log: &log, storage, leader_epoch, throttler }
+                .upload_cleaned(replacement)
+        });
+        replacement.abandon();
+        let replaced = uploaded.and_then(|uploaded| tier.lock().replace(partition, uploaded));
+        partition.request_tiering();
+        self.shared.scheduler.schedule(0, Job::RemoveDeletedFiles(partition.downgrade()));
+        replaced.inspect_err(|error| partition.check_tier_error(error)).map_err(|error| match error
+        {
+            TierError::Stopped => CleanError::Stopped,
+            TierError::Transfer(error) => CleanError::from_read(error),
+            TierError::Disk(error) => CleanError::from_write(error),
+            TierError::Damaged { base, reason } => {
+                CleanError::Damaged { base, position: 0, reason }
+            }
+        })
     }
 
     fn replace(
@@ -350,6 +385,12 @@ impl Worker {
                 partition.request_cleaning_check();
                 return;
             }
+            CleanError::Read(source) if is_store_error(source) => {
+                if !self.queue.is_closing() {
+                    tracing::warn!(partition = %partition.name(), %source, "log cleaning failed in the object store; will retry");
+                }
+                return partition.request_cleaning_check();
+            }
             CleanError::Damaged { .. } => CleaningFailure::Damaged,
             CleanError::KeysDoNotFit { .. } => CleaningFailure::Keys,
             CleanError::Read(_) | CleanError::Write(_) => CleaningFailure::Disk,
@@ -365,8 +406,11 @@ impl Worker {
     }
 }
 
-/// Returns the offset below which all records are synced and all transactions are decided.
+/// Returns the offset below which all records are synced and all transactions are decided. In a
+/// tiered log they must also be uploaded.
 fn cleanable_limit(partition: &Partition) -> Offset {
-    let stable = partition.offsets().last_stable_offset.min(partition.synced_offset());
+    let offsets = partition.offsets();
+    let stable = offsets.last_stable_offset.min(partition.synced_offset());
+    let stable = offsets.view.tiered_end().map_or(stable, |tiered_end| tiered_end.min(stable));
     partition.first_held().map_or(stable, |held| held.min(stable))
 }

@@ -266,6 +266,7 @@ impl Moves {
         let Some(_cleaning) = partition.cleaning().try_lock() else {
             return Ok(SwitchOutcome::NotYet);
         };
+        let _manifest = partition.lock_tier_manifest();
         let _switching = job.switching.lock();
         // Send appends to the blocking pool until the switch is over.
         partition.unprepare();

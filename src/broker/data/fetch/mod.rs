@@ -33,11 +33,15 @@ use crate::broker::registry::{Lookup, Readable};
 use crate::broker::step::{Step, off_thread};
 use crate::log::{AbortedTransaction, Isolation, Slice};
 use crate::observe::ReadFrom;
+use crate::storage::remote::without_waiting;
 use crate::types::{LeaderEpoch, Offset};
 
 /// A fetch that has waited this long completes early if other requests are waiting for memory,
 /// because it and the later requests of its connection may be holding some.
 const WAIT_UNDER_PRESSURE: Duration = Duration::from_secs(1);
+
+/// A fetch that has only downloads to wait for fails after this time. Clients allow 30 seconds.
+pub(in crate::broker) const DOWNLOAD_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// A Fetch request whose session is resolved and whose partitions have been looked up.
 #[derive(Debug)]
@@ -125,15 +129,16 @@ impl DataPlane {
         let mut attempt = first;
         let deadline = self.wait_deadline(request.wait);
         tokio::pin!(deadline);
-        let mut has_expired = false;
+        let (mut has_expired, mut downloads, mut download_deadline) = (false, None, None);
         loop {
             if !attempt.is_complete() {
                 self.metrics.reads.of(ReadFrom::Files).increment();
                 let lookups = request.partitions.iter().map(|requested| &requested.partition);
                 self.partitions.open_parallel(lookups).await;
+                downloads = Some(self.partitions.watch_downloads());
                 (request, attempt) = read_on_blocking_pool(request).await;
             }
-            if attempt.satisfies(&request) || has_expired {
+            if !attempt.is_starved() && (attempt.satisfies(&request) || has_expired) {
                 return (request, attempt);
             }
             let registration = PurgatoryRegistration::register(&request, &attempt);
@@ -144,7 +149,26 @@ impl DataPlane {
             if attempt.is_outdated(&request) {
                 registration.delayed_fetch.add(usize::MAX);
             }
-            has_expired = self.wait_in_purgatory(&registration, deadline.as_mut()).await;
+            match downloads.as_mut().filter(|_| attempt.is_downloading()) {
+                Some(downloads) => {
+                    let limit = download_deadline
+                        .get_or_insert_with(|| Box::pin(self.env.clock.sleep(DOWNLOAD_WAIT_MAX)));
+                    tokio::select! {
+                        biased;
+                        () = limit => attempt.fail_downloads(),
+                        () = deadline.as_mut(), if !has_expired => has_expired = true,
+                        () = downloads.ended() => {}
+                        () = registration.delayed_fetch.satisfied() => {}
+                    }
+                    if !attempt.is_downloading() {
+                        drop(registration);
+                        return (request, attempt);
+                    }
+                }
+                None => {
+                    has_expired = self.wait_in_purgatory(&registration, deadline.as_mut()).await
+                }
+            }
             drop(registration);
             if let Some(session) = session.as_deref_mut()
                 && session.refresh()
@@ -191,7 +215,7 @@ impl DataPlane {
 async fn read_on_blocking_pool(request: Arc<Fetch>) -> (Arc<Fetch>, ReadAttempt) {
     off_thread(move || {
         let request = open_closed(request);
-        let attempt = read::attempt(&request, ReadSource::Files);
+        let attempt = without_waiting(|| read::attempt(&request, ReadSource::Files));
         (request, attempt)
     })
     .await

@@ -11,6 +11,7 @@ use crate::broker::log_dir::open_logs::FILES_PER_RESPONSE_MAX;
 use crate::broker::partition::{OffsetSnapshot, Partition};
 use crate::broker::registry::{Lookup, Readable};
 use crate::log::{AbortedTransaction, Isolation, ReadError, ReadLimit, Slice};
+use crate::storage::remote::is_cache_miss;
 use crate::types::{LeaderEpoch, Offset};
 
 /// The most partitions that one pass on an async thread reads from the page cache. Each takes about
@@ -40,6 +41,8 @@ pub(super) struct ReadAttempt {
     immediate: bool,
     complete: bool,
     withheld: Withheld,
+    /// The positions of the results that are empty because their records are being downloaded.
+    downloading: Vec<usize>,
 }
 
 /// The partitions in which a delay kept the pass from reading further, each with the offset at
@@ -52,14 +55,22 @@ enum PartitionRead {
     Failed(FetchError),
     /// The read would block on files, which this attempt may not do.
     NeedsFiles,
+    /// The records are not in the block cache yet. The result has none.
+    Downloading(Fetched),
 }
 
 /// Reads the partitions in order.
 pub(super) fn attempt(request: &Fetch, source: ReadSource) -> ReadAttempt {
     let mut budget = FetchBudget::new(request.bytes_max);
     let results = Vec::with_capacity(request.partitions.len());
-    let mut attempt =
-        ReadAttempt { results, bytes: 0, immediate: false, complete: true, withheld: Vec::new() };
+    let mut attempt = ReadAttempt {
+        results,
+        bytes: 0,
+        immediate: false,
+        complete: true,
+        withheld: Vec::new(),
+        downloading: Vec::new(),
+    };
     let mut from_files = 0;
     for requested in &request.partitions {
         let is_long = source == ReadSource::Cached && from_files == CACHED_READS_MAX;
@@ -68,6 +79,10 @@ pub(super) fn attempt(request: &Fetch, source: ReadSource) -> ReadAttempt {
             match read_partition(request, requested, &budget, source, &mut attempt.withheld) {
                 PartitionRead::Fetched(fetched) => Ok(fetched),
                 PartitionRead::Failed(error) => Err(error),
+                PartitionRead::Downloading(fetched) => {
+                    attempt.downloading.push(attempt.results.len());
+                    Ok(fetched)
+                }
                 PartitionRead::NeedsFiles => {
                     attempt.complete = false;
                     return attempt;
@@ -115,6 +130,22 @@ impl ReadAttempt {
     /// Returns false if some partition must first be read from files.
     pub(super) fn is_complete(&self) -> bool {
         self.complete
+    }
+
+    pub(super) fn is_downloading(&self) -> bool {
+        !self.downloading.is_empty()
+    }
+
+    /// Returns true if the response would be empty only because of downloads. A reader could take
+    /// that for the end of the log, so the fetch waits beyond its deadline.
+    pub(super) fn is_starved(&self) -> bool {
+        self.is_downloading() && self.bytes == 0 && !self.immediate
+    }
+
+    pub(super) fn fail_downloads(&mut self) {
+        for position in self.downloading.drain(..) {
+            self.results[position] = Err(FetchError::Storage);
+        }
     }
 
     /// Returns true if the fetch has no reason to wait.
@@ -216,23 +247,37 @@ fn read_open(
     else {
         return PartitionRead::Fetched(fetched);
     };
-    let read = read_records(&offsets, requested.offset, limit, source);
+    let read =
+        read_with_aborted(&offsets, requested.offset, limit, fetched.aborted.is_some(), source);
     if matches!(source, ReadSource::Files) {
         partition.files_were_read();
     }
     match read {
-        Ok(Some(records)) => fetched.records = records,
-        Ok(None) => return PartitionRead::NeedsFiles,
-        Err(error) => return PartitionRead::Failed(read_failed(partition, error)),
-    }
-    if fetched.aborted.is_some() && fetched.records.len > 0 {
-        match list_aborted(&offsets, requested.offset, fetched.records.len, upper_bound, source) {
-            Ok(Some(aborted)) => fetched.aborted = Some(aborted),
-            Ok(None) => return PartitionRead::NeedsFiles,
-            Err(error) => return PartitionRead::Failed(read_failed(partition, error.into())),
+        Ok(Some((records, aborted))) => {
+            PartitionRead::Fetched(Fetched { records, aborted, ..fetched })
         }
+        Ok(None) => PartitionRead::NeedsFiles,
+        Err(ReadError::Io(error)) if is_cache_miss(&error) => PartitionRead::Downloading(fetched),
+        Err(error) => PartitionRead::Failed(read_failed(partition, error)),
     }
-    PartitionRead::Fetched(fetched)
+}
+
+type Records = (Slice, Option<Vec<AbortedTransaction>>);
+
+/// Returns `None` if `source` does not suffice.
+fn read_with_aborted(
+    offsets: &OffsetSnapshot,
+    from: Offset,
+    limit: ReadLimit,
+    lists_aborted: bool,
+    source: ReadSource,
+) -> Result<Option<Records>, ReadError> {
+    let Some(records) = read_records(offsets, from, limit, source)? else { return Ok(None) };
+    if !lists_aborted || records.len == 0 {
+        return Ok(Some((records, lists_aborted.then(Vec::new))));
+    }
+    let aborted = list_aborted(offsets, from, records.len, limit.end, source)?;
+    Ok(aborted.map(|aborted| (records, Some(aborted))))
 }
 
 /// Reads a partition without a log, as if the log were empty.

@@ -16,6 +16,7 @@ use super::reply::Reply;
 use super::resolver::Resolver;
 use super::sessions::ShareSession;
 use super::{AcquireMode, SharePartitionError, TopicIdPartition};
+use crate::broker::data::fetch::DOWNLOAD_WAIT_MAX;
 use crate::broker::partition::DelayedFetch;
 use crate::broker::step::off_thread;
 use crate::log::Isolation;
@@ -46,6 +47,8 @@ pub(super) enum Progress {
     Again,
     /// It got nothing because a share-partition is being loaded.
     Loading,
+    /// It got nothing because its records are being downloaded.
+    Downloading,
     /// It needs this many more bytes.
     Waiting(usize),
 }
@@ -102,7 +105,13 @@ impl Fetcher {
         async move {
             tokio::pin!(deadline);
             let mut registration: Option<Registration> = None;
+            let mut download_deadline = None;
+            let mut downloads = self.session.group.delivery.partitions.watch_downloads();
             loop {
+                if progress == Progress::Downloading && download_deadline.is_none() {
+                    let clock = &self.session.group.delivery.env.clock;
+                    download_deadline = Some(Box::pin(clock.sleep(DOWNLOAD_WAIT_MAX)));
+                }
                 match (progress, registration.take()) {
                     (Progress::Done, _) => return self,
                     (Progress::NeedsFiles, kept) => {
@@ -118,6 +127,9 @@ impl Fetcher {
                             self.limits.bytes_min = 0;
                         }
                         () = registered.waiter.satisfied() => {}
+                        () = downloads.ended(), if progress == Progress::Downloading => {}
+                        () = async { download_deadline.as_mut().expect("it is set").await },
+                            if progress == Progress::Downloading => return self,
                     },
                     _ => registration = Some(self.register(progress)),
                 }
@@ -161,11 +173,12 @@ impl Fetcher {
             return progress;
         }
         let mut allowance = Allowance::new(*limits);
-        let (mut is_loading, mut has_more) = (false, false);
+        let (mut is_loading, mut is_downloading, mut has_more) = (false, false, false);
         for target in targets.iter_mut() {
             match target.acquire(reading, &mut allowance) {
                 Outcome::NeedsFiles if !allowance.has_delivered() => return Progress::NeedsFiles,
                 Outcome::Loading => is_loading = true,
+                Outcome::Downloading => is_downloading = true,
                 Outcome::Unfinished => has_more = true,
                 Outcome::NeedsFiles | Outcome::Finished => {}
             }
@@ -176,6 +189,8 @@ impl Fetcher {
             Progress::Done
         } else if has_more {
             Progress::Again
+        } else if is_downloading {
+            Progress::Downloading
         } else if is_loading {
             Progress::Loading
         } else if limits.bytes_min == 0 {

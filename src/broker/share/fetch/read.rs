@@ -17,7 +17,8 @@ use crate::broker::share::group::GroupSettings;
 use crate::broker::share::partition::{Inactive, SharePartition, WriteNumber};
 use crate::broker::share::sessions::ShareSession;
 use crate::broker::share::{AcquiredRange, SharePartitionError};
-use crate::log::{BatchQuery, BatchRead, ReadLimit, Slice};
+use crate::log::{BatchQuery, BatchRead, ReadError, ReadLimit, Slice};
+use crate::storage::remote::{is_cache_miss, without_waiting};
 use crate::types::Offset;
 
 /// The most reads of one partition in one pass.
@@ -76,12 +77,15 @@ pub(super) enum Outcome {
     Unfinished,
     Loading,
     NeedsFiles,
+    Downloading,
 }
 
 /// Why a partition cannot be read now.
 enum Interruption {
     Loading,
     NeedsFiles,
+    /// Its records are in a remote segment, and not in the block cache yet.
+    Downloading,
     Failed(SharePartitionError),
 }
 
@@ -123,6 +127,7 @@ impl Target {
             Ok(Some((read, end))) if read.offsets.end < end => Some(wanted),
             Ok(Some((read, _))) => Some(read.bytes()),
             Ok(None) | Err(Interruption::Loading) => Some(0),
+            Err(Interruption::Downloading) => Some(wanted),
             Err(Interruption::NeedsFiles) => None,
             Err(Interruption::Failed(error)) => {
                 self.error = Some(error);
@@ -139,6 +144,7 @@ impl Target {
         self.try_acquire(reading, allowance).unwrap_or_else(|interruption| match interruption {
             Interruption::Loading => Outcome::Loading,
             Interruption::NeedsFiles => Outcome::NeedsFiles,
+            Interruption::Downloading => Outcome::Downloading,
             Interruption::Failed(error) => {
                 // Records that are locked already are sent; the next fetch gets the error.
                 self.error = self.acquired.is_empty().then_some(error);
@@ -242,8 +248,11 @@ impl Target {
         let read = match reading.source {
             Source::Cached => view.read_cached_batches(query),
             Source::Files => {
-                let read = view.read_batches(query).map(Some);
+                let read = without_waiting(|| view.read_batches(query)).map(Some);
                 log.files_were_read();
+                if matches!(&read, Err(ReadError::Io(error)) if is_cache_miss(error)) {
+                    return Err(Interruption::Downloading);
+                }
                 read
             }
         };

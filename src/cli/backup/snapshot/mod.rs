@@ -254,6 +254,7 @@ impl<'a> Snapshotter<'a> {
         for (log, tail) in logs.iter_mut().zip(tails) {
             let unknown = coordinators.first_unknown_batch(log, &tail)?;
             tail.truncate_log(log, unknown)?;
+            log.drop_offloaded(self.compacted.contains(&log.name))?;
         }
         let pinned: HashSet<&String> = logs.iter().map(|log| &log.name).collect();
         let listed = first_pass.names.iter().map(|(_, name)| name);

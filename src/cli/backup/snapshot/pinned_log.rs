@@ -12,11 +12,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::{AttemptError, Role, role};
+use crate::cli::backup::remote::RemoteSource;
 use crate::cli::dump::scan::{ScanItem, SegmentScanner};
 use crate::env::{File, FileSystem, PinBudget, PinnedFile};
+use crate::log::format::tier_manifest::TierManifest;
 use crate::log::moving::PARTITION_METADATA;
 use crate::log::scan::StoredBatch;
-use crate::log::topic_id_in;
+use crate::log::{read_tier_manifest, topic_id_in};
 use crate::types::{Offset, TopicId};
 
 /// The maximum number of directory listings before the attempt fails.
@@ -40,6 +42,8 @@ pub(in crate::cli::backup) struct PinnedLog {
     pub small_files: Vec<String>,
     /// Segments in the middle of the log whose index exists but whose `.log` file is missing.
     pub lost_segments: Vec<Offset>,
+    /// Read after the segments were opened.
+    pub tier_manifest: Option<Arc<TierManifest>>,
 }
 
 #[derive(Clone, Debug)]
@@ -72,7 +76,10 @@ impl PinnedLog {
             Err(error) if is_missing_directory(&error) => return Ok(None),
             Err(error) => return Err(AttemptError::at(directory)(error)),
         };
+        let tier_manifest =
+            read_tier_manifest(files, directory).map_err(AttemptError::at(directory))?;
         Ok(Some(Self {
+            tier_manifest: tier_manifest.map(|(_, manifest)| Arc::new(manifest)),
             root,
             role: role(&name),
             name,
@@ -82,6 +89,32 @@ impl PinnedLog {
             lost_segments: listing.lost_segments(),
             small_files: listing.small_files,
         }))
+    }
+
+    /// Closes the local segments that the tier manifest has replaced. It is newer than they are, so
+    /// it must not reach into the last one: the cleaner may have used records after the snapshot.
+    pub(super) fn drop_offloaded(&mut self, is_compacted: bool) -> Result<(), AttemptError> {
+        let (Some(manifest), Some(last)) = (&self.tier_manifest, self.segments.last()) else {
+            return Ok(());
+        };
+        let end = if is_compacted { manifest.tiered_end() } else { manifest.local_start };
+        if end > last.base_offset || self.topic_id.is_some_and(|id| id != manifest.topic_id) {
+            return Err(AttemptError::retry(
+                &self.name,
+                "the log was tiered past the snapshot time",
+            ));
+        }
+        self.segments.retain(|segment| segment.base_offset >= manifest.local_start);
+        self.lost_segments.retain(|base| *base >= manifest.local_start);
+        Ok(())
+    }
+
+    /// The segments before the local ones, oldest first.
+    pub fn remote_segments(&self) -> impl DoubleEndedIterator<Item = RemoteSource> {
+        let local_start = self.segments.first().map_or(Offset::ZERO, |first| first.base_offset);
+        self.tier_manifest
+            .iter()
+            .flat_map(move |manifest| RemoteSource::all_below(manifest, local_start))
     }
 
     /// Visits the batches that belong to the backup, with their segment index and byte position.

@@ -23,6 +23,21 @@ pub(in crate::log) fn read(segment: &Segment) -> io::Result<Vec<AbortedEntry>> {
     aborted_index::decode(&bytes, segment.base_offset).map_err(invalid)
 }
 
+/// Loads the summary of a remote segment's index, unless that has been done. Blocks.
+pub(in crate::log) fn load_if_remote(segment: &Segment) -> io::Result<()> {
+    let Some(remote) = segment.files.remote() else { return Ok(()) };
+    if segment.txn_index.state().blocks.last_marker().is_some() {
+        return Ok(());
+    }
+    let bytes = segment.files.open(FileKind::TransactionIndex)?.read_all()?;
+    if crc32c(&bytes) != remote.entry.txn_index_checksum {
+        let name = remote.folder.name_of(&remote.entry);
+        return Err(invalid(format!("the transaction index in {name} has a wrong checksum")));
+    }
+    segment.set_aborted(&aborted_index::decode(&bytes, segment.base_offset).map_err(invalid)?);
+    Ok(())
+}
+
 /// Reads the entries of a segment's file that overlap a range, a block at a time.
 pub(in crate::log) struct EntryReader<'a> {
     segment: &'a Segment,
@@ -63,6 +78,6 @@ impl<'a> EntryReader<'a> {
     }
 }
 
-fn invalid(error: aborted_index::AbortedIndexDamage) -> io::Error {
+fn invalid(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
 }

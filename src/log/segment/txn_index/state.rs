@@ -77,7 +77,7 @@ impl TxnIndex {
         self.state.lock()
     }
 
-    fn may_have_marker_at(&self, offset: Offset) {
+    pub(in crate::log) fn may_have_marker_at(&self, offset: Offset) {
         self.last_possible_marker.fetch_max(offset.get(), Ordering::AcqRel);
     }
 }

@@ -1,0 +1,178 @@
+//! The retention pass over all logs, and the removal of the files that it has renamed.
+
+use std::sync::Arc;
+
+use super::Background;
+use super::tiering::Task;
+use crate::broker::partition::Partition;
+use crate::broker::scheduler::Job;
+use crate::config::Tiering;
+use crate::env::is_resource_exhausted;
+use crate::log::Deleted;
+use crate::log::tiering::{LogOwner, ManifestLock, TierError};
+use crate::types::Offset;
+
+impl Background {
+    pub(super) fn apply_retention(&self) {
+        for partition in self.until_shutdown(self.partitions.open_partitions()) {
+            self.apply_retention_to(&partition);
+            self.roll_for_local_retention(&partition);
+            self.queue_for_tiering(&partition);
+            save_rebuilt_txn_indexes(&partition);
+            write_missing_snapshot(&partition);
+        }
+        self.apply_retention_to_closed();
+        self.open_dirty_logs();
+    }
+
+    /// Opens the logs that a previous run left dirty. The cleaner checks a log when it is opened.
+    fn open_dirty_logs(&self) {
+        if !self.partitions.cleaner_settings().enable {
+            return;
+        }
+        for closed in self.until_shutdown(self.partitions.due_for_cleaning(self.env.files.as_ref()))
+        {
+            if let Err(error) = closed.open() {
+                tracing::error!(partition = %closed.name(), %error, "failed to open a log for cleaning; it is not compacted until it can be opened");
+            }
+        }
+    }
+
+    /// Applies retention to unopened logs, which do not change but still age. Opening all of them
+    /// would only defer the cost of an eager startup, so only those with expired segments are
+    /// opened.
+    fn apply_retention_to_closed(&self) {
+        let (files, now) = (self.env.files.as_ref(), self.env.clock.wall());
+        for closed in self.until_shutdown(self.partitions.due_for_retention(files, now)) {
+            match closed.open() {
+                Ok(partition) => self.apply_retention_to(&partition),
+                Err(error) => {
+                    tracing::error!(partition = %closed.name(), %error, "failed to open a log for retention; its old segments remain until it can be opened");
+                }
+            }
+        }
+    }
+
+    pub(super) fn apply_retention_to(&self, partition: &Arc<Partition>) {
+        partition.wait_for_descriptors();
+        // A log that is being cleaned is skipped until the next pass.
+        let Some(_cleaning) = partition.cleaning().try_lock() else { return };
+        // Check under the cleaning lock, which topic deletion waits for before it renames the
+        // directory.
+        if partition.is_offline() || partition.is_retired() {
+            return;
+        }
+        let (mut manifest, deletable_end) =
+            (partition.lock_tier_manifest(), partition.deletable_end());
+        let mut appender = partition.lock();
+        let deleted = appender.log.apply_retention(self.env.clock.wall(), deletable_end);
+        partition.publish_log_start_offset(&mut appender);
+        if deleted.as_ref().is_ok_and(|deleted| deleted.more_after_sync) {
+            partition.retain_after_sync(&mut appender);
+        }
+        drop(appender);
+        partition.count_read_descriptors();
+        manifest.iter_mut().for_each(|manifest| self.remove_expired_remote(partition, manifest));
+        match deleted {
+            Ok(Deleted { segments: 0, .. }) => {}
+            Ok(Deleted { segments, .. }) => {
+                self.metrics.segments_deleted.add(u64::try_from(segments).unwrap_or(0));
+                tracing::info!(partition = %partition.name(), segments, "retention deleted segments");
+                partition.directory().mark_changed();
+                // The log's sync work includes the directory with the renamed files.
+                partition.queue_sync();
+                self.queue_for_tiering(partition);
+                let delay_ms = partition.topic().policy().settings.file_delete_delay_ms;
+                self.scheduler
+                    .schedule(delay_ms, Job::RemoveDeletedFiles(Arc::downgrade(partition)));
+            }
+            Err(error) if is_resource_exhausted(&error) => {
+                partition.free_descriptors_after(&error);
+                tracing::warn!(partition = %partition.name(), %error, "retention failed: disk full or out of file descriptors; retrying at the next pass");
+            }
+            Err(error) => {
+                partition.fail("retention", &error);
+            }
+        }
+    }
+
+    pub(super) fn remove_deleted_files(&self, partition: &Arc<Partition>) {
+        if partition.is_retired() {
+            // The files are removed with the directory, and their paths may now belong to a new
+            // topic.
+            return;
+        }
+        let now = self.env.clock.wall();
+        let mut removal = partition.lock().log.take_removal(now);
+        match removal.run() {
+            Ok(None) => {}
+            Ok(Some(next)) => {
+                let job = Job::RemoveDeletedFiles(Arc::downgrade(partition));
+                self.scheduler.schedule(next.get().saturating_sub(now.get()), job);
+            }
+            Err(error) => {
+                tracing::error!(partition = %partition.name(), %error, "failed to remove the files of deleted segments; retrying with the partition's next removal");
+                partition.lock().log.requeue_removal(removal);
+            }
+        }
+        write_missing_snapshot(partition);
+    }
+
+    /// Removes expired segments from the tier manifest, after which their objects can be deleted.
+    fn remove_expired_remote(&self, partition: &Arc<Partition>, manifest: &mut ManifestLock<'_>) {
+        let tiered_end = || partition.offsets().view.tiered_end();
+        let before = tiered_end();
+        match manifest.remove_expired(partition.as_ref()) {
+            // The segments that are not in the object store may be due too.
+            Ok(()) if before > Some(Offset::ZERO) && tiered_end() == Some(Offset::ZERO) => {
+                self.scheduler.schedule(0, Job::RetentionOf(partition.downgrade()));
+            }
+            Ok(()) => {}
+            // The tiering threads try again, and report the error.
+            Err(error) => partition.check_tier_error(&error),
+        }
+    }
+
+    fn roll_for_local_retention(&self, partition: &Arc<Partition>) {
+        let Tiering::On(limits) = partition.topic().policy().tiering else { return };
+        match partition.with_log(|log| log.roll_for_local_retention(&limits, self.env.clock.wall()))
+        {
+            Some(Ok(true)) => partition.queue_sync(),
+            Some(Err(error)) => partition.check_tier_error(&TierError::Disk(error)),
+            Some(Ok(false)) | None => {}
+        }
+    }
+
+    pub(super) fn queue_for_tiering(&self, partition: &Arc<Partition>) {
+        if let Some(tiering) = self.tiering.as_ref().filter(|_| partition.needs_tiering()) {
+            tiering.add(Task::Partition(Arc::clone(partition)));
+        }
+    }
+}
+
+/// Writes the producer snapshot that a roll on a full disk has omitted, if there is space now.
+/// Blocks.
+fn write_missing_snapshot(partition: &Arc<Partition>) {
+    let mut appender = partition.lock();
+    if partition.is_offline() || partition.is_retired() {
+        return;
+    }
+    let written = appender.log.write_missing_base_snapshot();
+    drop(appender);
+    match written {
+        Ok(true) => partition.queue_sync(),
+        Err(error) if !is_resource_exhausted(&error) => {
+            partition.fail("writing a producer snapshot", &error);
+        }
+        Ok(false) | Err(_) => {}
+    }
+}
+
+/// Writes the transaction indexes that readers have rebuilt. Blocks.
+fn save_rebuilt_txn_indexes(partition: &Partition) {
+    let mut appender = partition.lock();
+    if !partition.is_offline() && !partition.is_retired() && appender.log.has_rebuilt_indexes() {
+        partition.unprepare();
+        appender.log.save_rebuilt_indexes();
+    }
+}

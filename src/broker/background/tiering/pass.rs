@@ -1,0 +1,108 @@
+//! One pass of tiering over a partition: uploads a batch of segments, applies local retention and
+//! deletes unused objects.
+
+use std::sync::Arc;
+
+use super::queue::TaskQueue;
+use crate::broker::partition::Partition;
+use crate::broker::scheduler::{Job, Scheduler};
+use crate::config::{Tiering, TieringLimits};
+use crate::log::compaction::{Cancelled, Throttler};
+use crate::log::tiering::{TierError, TieredLog, Uploaded, Uploader};
+use crate::storage::remote::RemoteStorage;
+use crate::types::{Offset, Timestamp};
+
+/// When the partition needs another pass.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Next {
+    Now,
+    At(Timestamp),
+    WhenRequested,
+}
+
+#[derive(Debug)]
+pub(super) struct Pass<'a> {
+    pub(super) partition: &'a Arc<Partition>,
+    pub(super) storage: &'a RemoteStorage,
+    pub(super) queue: &'a TaskQueue,
+    pub(super) scheduler: &'a Scheduler,
+}
+
+impl Pass<'_> {
+    /// Blocks.
+    pub(super) fn run(&self) -> Result<Next, TierError> {
+        let (partition, tier) = (self.partition.as_ref(), self.partition.tier());
+        let tiering = partition.topic().policy().tiering;
+        let has_more = match tiering {
+            Tiering::On(limits) => self.offload(&limits),
+            _ if !partition.has_tier_manifest() => return Ok(Next::WhenRequested),
+            Tiering::DeleteRemote => tier.lock().remove_all(partition).map(|()| false),
+            Tiering::ReadOnly | Tiering::Off => {
+                tier.lock().remove_expired(partition).map(|()| false)
+            }
+        };
+        has_more.as_ref().err().into_iter().for_each(|error| partition.check_tier_error(error));
+        // Objects are deleted even while nothing can be uploaded.
+        let next = tier.delete_unused(partition, self.storage);
+        let (has_more, next) = (has_more?, next?);
+        let is_empty = partition.offsets().view.tiered_end() == Some(Offset::ZERO);
+        if is_empty && next.is_none() && !matches!(tiering, Tiering::On(_)) {
+            let _cleaning = partition.cleaning().try_lock().ok_or(TierError::Stopped)?;
+            tier.lock().destroy(partition)?;
+            self.partition.request_cleaning_check();
+        }
+        Ok(if has_more { Next::Now } else { next.map_or(Next::WhenRequested, Next::At) })
+    }
+
+    /// Returns true if more segments are due.
+    fn offload(&self, limits: &TieringLimits) -> Result<bool, TierError> {
+        let (partition, tier) = (self.partition.as_ref(), self.partition.tier());
+        if !partition.has_tier_manifest() {
+            let _cleaning = partition.cleaning().try_lock().ok_or(TierError::Stopped)?;
+            tier.lock().create(partition, partition.index(), &self.storage.cache)?;
+        }
+        let mut uploaded = Vec::new();
+        let has_more = self.upload(limits, &mut uploaded);
+        // A copy of a directory keeps its local segments, because the owner of the store may have
+        // deleted the objects.
+        let is_owner = self.storage.binding.is_owner();
+        let deletable_end = if is_owner { partition.deletable_end() } else { Offset::ZERO };
+        let (is_extended, local_start) =
+            (!uploaded.is_empty(), partition.offsets().view.local_start());
+        // What was uploaded before a failure is committed too.
+        tier.lock().add(partition, uploaded, (limits, deletable_end))?;
+        if partition.offsets().view.local_start() > local_start {
+            self.scheduler.schedule(0, Job::RemoveDeletedFiles(partition.downgrade()));
+        }
+        if is_extended {
+            self.partition.request_cleaning_check();
+        }
+        has_more
+    }
+
+    fn upload(
+        &self,
+        limits: &TieringLimits,
+        uploaded: &mut Vec<Uploaded>,
+    ) -> Result<bool, TierError> {
+        let partition = self.partition;
+        let log = &TieredLog::of(partition.as_ref())?;
+        let plan = log.plan_uploads(limits)?;
+        if plan.waits_for_sync {
+            // The end of the sync requests another pass.
+            partition.queue_sync();
+        }
+        let (tier, leader_epoch) = (partition.tier(), partition.leader_epoch());
+        let uploader = Uploader { tier, log, storage: self.storage, leader_epoch, throttler: self };
+        for number in plan.segments {
+            uploaded.push(uploader.upload_sealed(number)?);
+        }
+        Ok(plan.has_more)
+    }
+}
+
+impl Throttler for Pass<'_> {
+    fn go_on(&self, _bytes: u64) -> Result<(), Cancelled> {
+        if self.partition.is_retired() || self.queue.is_closed() { Err(Cancelled) } else { Ok(()) }
+    }
+}

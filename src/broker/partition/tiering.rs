@@ -1,0 +1,85 @@
+//! The state of tiered storage for one partition.
+
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use super::{Partition, PartitionEvent};
+use crate::config::Tiering;
+use crate::env::is_resource_exhausted;
+use crate::log::tiering::{LogOwner, ManifestLock, Tier, TierError};
+use crate::log::{Isolation, Log};
+use crate::types::Offset;
+
+#[derive(Debug, Default)]
+pub(super) struct TieringState {
+    tier: Tier,
+    /// The monotonic time of the next timed pass, in milliseconds.
+    next_pass_ms: AtomicI64,
+}
+
+impl Partition {
+    pub(in crate::broker) fn tier(&self) -> &Tier {
+        &self.tiering.get_or_init(Box::default).tier
+    }
+
+    /// True if the log has a tier manifest. That changes only under the cleaning lock.
+    pub(in crate::broker) fn has_tier_manifest(&self) -> bool {
+        self.view().tiered_end().is_some()
+    }
+
+    /// Takes the manifest lock of a log that has a manifest. Requires the cleaning lock. Blocks.
+    pub(in crate::broker) fn lock_tier_manifest(&self) -> Option<ManifestLock<'_>> {
+        self.has_tier_manifest().then(|| self.tier().lock())
+    }
+
+    /// Schedules a pass of tiering, if there can be anything to do.
+    pub(in crate::broker) fn request_tiering(&self) {
+        if self.needs_tiering() {
+            self.emit(PartitionEvent::TieringRequested);
+        }
+    }
+
+    pub(in crate::broker) fn needs_tiering(&self) -> bool {
+        matches!(self.topic.policy().tiering, Tiering::On(_)) || self.has_tier_manifest()
+    }
+
+    /// Returns true if the caller must schedule a pass for `at_ms`, because none comes earlier.
+    pub(in crate::broker) fn mark_tiering_scheduled(&self, at_ms: i64, now_ms: i64) -> bool {
+        let next_pass_ms = &self.tiering.get_or_init(Box::default).next_pass_ms;
+        let earlier = |known: i64| (known <= now_ms || at_ms < known).then_some(at_ms);
+        next_pass_ms.fetch_update(Ordering::AcqRel, Ordering::Acquire, earlier).is_ok()
+    }
+
+    /// The offset below which retention and local retention may delete segments.
+    pub(in crate::broker) fn deletable_end(&self) -> Offset {
+        let readable_end = self.readable_end(&self.offsets(), Isolation::ReadUncommitted);
+        self.first_held().map_or(readable_end, |held| held.min(readable_end))
+    }
+
+    /// Takes the partition or its directory offline if `error` shows that the disk has failed.
+    pub(in crate::broker) fn check_tier_error(&self, error: &TierError) {
+        match error {
+            TierError::Disk(source) if !is_resource_exhausted(source) => {
+                self.fail("tiering", source)
+            }
+            TierError::Disk(source) | TierError::Transfer(source) => {
+                self.free_descriptors_after(source)
+            }
+            TierError::Stopped | TierError::Damaged { .. } => {}
+        }
+    }
+}
+
+impl LogOwner for Partition {
+    fn with_log<T>(&self, change: impl FnOnce(&mut Log) -> T) -> Option<T> {
+        let mut appender = self.lock();
+        self.check_open().ok()?;
+        let log_start_offset = appender.log.view().log_start;
+        let result = change(&mut appender.log);
+        if appender.log.view().log_start > log_start_offset {
+            self.to_arc().publish_log_start_offset(&mut appender);
+        } else {
+            self.publish(&appender);
+        }
+        Some(result)
+    }
+}

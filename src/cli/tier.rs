@@ -1,0 +1,114 @@
+//! `highwater tier recall`: downloads the remote segments of a stopped node, and turns tiering off
+//! for their topics.
+
+use std::io::Write;
+use std::sync::Arc;
+
+use clap::{Args, Subcommand};
+
+use super::CommandError;
+use super::output::human::format_count;
+use super::output::progress::{Progress, note};
+use super::output::table::printable;
+use super::stopped_node::NodeArguments;
+use crate::app::store::CheckedStore;
+use crate::app::{self, Preflight};
+use crate::broker::{Broker, Recall};
+use crate::config::{ALLOW_UNENFORCED_ACLS, BrokerSettings};
+use crate::env::Env;
+use crate::storage::remote::bound_url;
+use crate::types::TopicName;
+
+#[derive(Debug, Subcommand)]
+pub(super) enum TierCommand {
+    /// Download the remote segments of topics, delete them in the object store, and turn tiering off
+    #[command(after_help = "\
+The broker must be stopped, and the log directories must have room for the records. Offsets do not \
+change. An interrupted command continues when it is repeated. The store is the one that the node \
+has used last, unless highwater.store is set.
+
+Examples:
+  # all tiered topics, as Kafka needs before it can start on the directory
+  highwater tier recall /data
+  highwater tier recall /data --topic orders")]
+    Recall(RecallArguments),
+}
+
+#[derive(Debug, Args)]
+pub(super) struct RecallArguments {
+    #[command(flatten)]
+    node: NodeArguments,
+    /// Recall only this topic; may be repeated
+    #[arg(long = "topic", short, value_name = "NAME")]
+    topics: Vec<String>,
+}
+
+pub(super) fn run(command: &TierCommand, out: &mut dyn Write) -> Result<(), CommandError> {
+    let TierCommand::Recall(arguments) = command;
+    let (env, mut node) = (Env::system(), arguments.node.clone());
+    // No client is served, so a configured authorizer is not a reason to fail.
+    node.set.push((ALLOW_UNENFORCED_ACLS.to_owned(), "true".to_owned()));
+    let settings = without_deletions(node.load(env.files.as_ref())?.settings);
+    let preflight = node.preflight(&env, settings.clone()).map_err(failed)?;
+    let topics = select_topics(&preflight, &arguments.topics)?;
+    if topics.is_empty() {
+        return Ok(writeln!(out, "No topic is tiered.")?);
+    }
+    let url = match settings.store_url() {
+        None => bound_url(env.files.as_ref(), &settings.metadata_log_dir).map_err(failed)?,
+        configured => configured,
+    };
+    let store =
+        url.map(|url| CheckedStore::at(&env, url, &preflight)).transpose().map_err(failed)?;
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(failed)?;
+    let broker =
+        runtime.block_on(app::open_for_inspection(env, preflight, store)).map_err(failed)?;
+    let _context = runtime.enter();
+    let recalled = topics.iter().try_for_each(|topic| recall(&broker, topic, out));
+    let closed = broker.close().map_err(failed);
+    recalled.and(closed)
+}
+
+/// The command may run without the broker's configuration, so the defaults of retention and
+/// compaction must not act.
+fn without_deletions(mut settings: BrokerSettings) -> BrokerSettings {
+    settings.log_retention_check_interval_ms = i64::MAX;
+    settings.cleaner.enable = false;
+    settings
+}
+
+fn select_topics(preflight: &Preflight, names: &[String]) -> Result<Vec<TopicName>, CommandError> {
+    let mut topics: Vec<_> = preflight.image().tiered_topics().map(|it| it.name.clone()).collect();
+    if let Some(other) = names.iter().find(|name| topics.iter().all(|it| it.as_str() != *name)) {
+        return Err(failed(format_args!("there is no tiered topic {}", printable(other))));
+    }
+    topics.retain(|topic| names.is_empty() || names.iter().any(|name| name == topic.as_str()));
+    topics.sort();
+    Ok(topics)
+}
+
+fn recall(
+    broker: &Arc<Broker>,
+    topic: &TopicName,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let failed =
+        |error| failed(format_args!("cannot recall {topic}: {error}. No record was removed"));
+    let recall = Recall::plan(broker, topic).map_err(failed)?;
+    let bytes = recall.remote_bytes();
+    let mut progress = Progress::for_copy("recalled", bytes);
+    let are_objects_deleted = recall.run(&mut |bytes| progress.add_bytes(bytes)).map_err(failed)?;
+    progress.finish();
+    if !are_objects_deleted {
+        note(&format!(
+            "warning: the objects of {topic} were kept, because a backup or a copy of this node uses them"
+        ));
+    }
+    writeln!(out, "{topic}: recalled {}; the topic is local", format_count(bytes, "byte"))?;
+    Ok(out.flush()?)
+}
+
+fn failed(error: impl std::fmt::Display) -> CommandError {
+    CommandError::Failed(error.to_string())
+}

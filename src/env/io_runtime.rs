@@ -1,0 +1,36 @@
+//! A separate async runtime, for network clients that blocking code calls.
+
+use std::io;
+use std::sync::mpsc;
+
+use tokio::runtime::{Builder, Runtime};
+
+/// Runs futures on threads of its own. Dropping it cancels them and does not block.
+#[derive(Debug)]
+pub(crate) struct IoRuntime(Option<Runtime>);
+
+impl IoRuntime {
+    pub(crate) fn start(name: &str, threads: usize) -> io::Result<Self> {
+        let mut builder = Builder::new_multi_thread();
+        Ok(Self(Some(builder.worker_threads(threads).thread_name(name).enable_all().build()?)))
+    }
+
+    /// Starts `task`. Its result can be received from any thread; a panic closes the channel.
+    pub(crate) fn spawn<T: Send + 'static>(
+        &self,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> mpsc::Receiver<T> {
+        let (sender, receiver) = mpsc::sync_channel(1);
+        let runtime = self.0.as_ref().expect("the runtime is taken only on drop");
+        runtime.spawn(async move { sender.send(task.await).is_ok() });
+        receiver
+    }
+}
+
+impl Drop for IoRuntime {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.0.take() {
+            runtime.shutdown_background();
+        }
+    }
+}

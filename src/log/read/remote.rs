@@ -1,0 +1,62 @@
+//! Reads segments that are only in the object store, from the files of their cached blocks.
+
+use std::io;
+use std::ops::Range;
+
+use super::by_offset::prefetch;
+use super::view::LogView;
+use crate::log::segment::remote::RemoteFiles;
+use crate::log::slice::{Part, Slice};
+use crate::types::Offset;
+
+impl LogView {
+    /// The end offset of the uploaded segments, which is 0 if there is none. `None` for a log
+    /// without a tier manifest.
+    pub(crate) fn tiered_end(&self) -> Option<Offset> {
+        (self.tiered_end >= Offset::ZERO).then_some(self.tiered_end)
+    }
+
+    /// The first offset that is on the local disk.
+    pub(crate) fn local_start(&self) -> Offset {
+        self.segments.first_local().base_offset.max(self.log_start)
+    }
+
+    /// The size of the segments that are only in the object store.
+    pub(crate) fn remote_bytes(&self) -> u64 {
+        self.segments.remote_bytes
+    }
+
+    /// The size of the sealed segments of a tiered log that are not in the object store.
+    pub(crate) fn untiered_bytes(&self) -> u64 {
+        let Some(end) = self.tiered_end() else { return 0 };
+        let untiered = self.segments.local().iter().filter(|it| it.base_offset >= end);
+        untiered.map(|segment| segment.sealed_len).sum()
+    }
+
+    /// Returns a range of the `.log` of segment `number`, and reads ahead. Blocks.
+    pub(super) fn read_remote(
+        &self,
+        (number, remote): (usize, &RemoteFiles),
+        range: Range<u64>,
+    ) -> io::Result<Slice> {
+        let object = remote.object()?;
+        let opened = object.open_range(range.clone());
+        if object.is_sequential(range.start) {
+            let mut blocks = object.read_ahead(range.end, object.cache.read_ahead_blocks());
+            let mut later = self.segments.sealed[number + 1..].iter();
+            while blocks > 0
+                && let Some(next) = later.next().and_then(|next| next.files.remote())
+            {
+                blocks = next.object()?.read_ahead(0, blocks).min(blocks - 1);
+            }
+        }
+        let mut slice = Slice::default();
+        for (file, Range { start, end }) in opened? {
+            prefetch(&file, start, end)?;
+            let len = (end - start) as usize;
+            slice.parts.push(Part::File { file, position: start, len });
+            slice.len += len;
+        }
+        Ok(slice)
+    }
+}

@@ -1,0 +1,109 @@
+//! Tiered storage (KIP-405): moves the sealed segments of a log to an object store
+//! (`docs/decisions/26-tiered-storage.md`).
+//!
+//! - `plan` selects the segments to upload, and the local copies to drop.
+//! - `upload` verifies a segment and writes its object.
+//! - `commit` changes the manifest. That write is the only step that changes what the log is.
+//! - `sweep` deletes the objects that nothing refers to.
+//! - `recall` makes remote segments local again.
+//!
+//! No lock is held during a request to the store. The manifest lock is taken after the cleaning
+//! lock and before the appender's lock.
+
+mod commit;
+mod plan;
+#[cfg(feature = "cli")]
+mod recall;
+mod sweep;
+mod upload;
+
+use std::collections::HashSet;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+pub(crate) use self::commit::ManifestLock;
+pub(crate) use self::sweep::delete_unknown_topics;
+pub(crate) use self::upload::{Uploaded, Uploader};
+use super::format::tier_manifest::RemoteSegment;
+use super::read::view::LogView;
+use super::write::log::Log;
+use super::write::remote::RemotePart;
+use crate::config::TopicSettings;
+use crate::env::Env;
+use crate::types::{Offset, Timestamp};
+
+/// The holder of a log's lock.
+pub(crate) trait LogOwner {
+    /// Runs `change` under the lock, and publishes the view. Returns `None` if the log may no longer
+    /// be changed.
+    fn with_log<T>(&self, change: impl FnOnce(&mut Log) -> T) -> Option<T>;
+}
+
+/// Why a step of tiering failed. It can be repeated, except after a failure of the disk.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TierError {
+    #[error("the log was closed, or has changed meanwhile")]
+    Stopped,
+    /// The store failed, or a local file could not be read.
+    #[error(transparent)]
+    Transfer(#[from] io::Error),
+    #[error("the segment {base} is damaged, and is not uploaded: {reason}; see `highwater repair`")]
+    Damaged { base: Offset, reason: String },
+    /// The partition directory could not be written.
+    #[error("changing the tier manifest failed: {0}")]
+    Disk(io::Error),
+}
+
+/// The state of tiering for one log, apart from its manifest.
+#[derive(Debug, Default)]
+pub(crate) struct Tier {
+    /// Its lock is the manifest lock.
+    replaced: Mutex<Vec<Replaced>>,
+    uploads: Arc<Mutex<Uploads>>,
+}
+
+/// An object that has left the manifest, and is kept for readers with an old view.
+#[derive(Debug)]
+struct Replaced {
+    entry: Arc<RemoteSegment>,
+    due: Timestamp,
+}
+
+#[derive(Debug, Default)]
+struct Uploads {
+    /// The ids of objects that are being written or committed.
+    in_progress: HashSet<u64>,
+    /// The next sweep; `None` if the folder may have orphans now.
+    sweep_at: Option<Timestamp>,
+}
+
+/// A snapshot of a log that has a tier manifest.
+#[derive(Debug)]
+pub(crate) struct TieredLog {
+    env: Env,
+    directory: Arc<Path>,
+    settings: Arc<TopicSettings>,
+    view: Arc<LogView>,
+    remote: RemotePart,
+    sealed_synced_offset: Offset,
+}
+
+impl TieredLog {
+    /// Fails if the log has no manifest.
+    pub(crate) fn of(owner: &impl LogOwner) -> Result<Self, TierError> {
+        let snapshot = owner.with_log(|log| {
+            Some(Self {
+                remote: log.remote.as_deref()?.clone(),
+                env: log.env.clone(),
+                directory: Arc::clone(&log.directory),
+                settings: Arc::clone(&log.settings),
+                view: Arc::clone(&log.view),
+                sealed_synced_offset: log.sealed_synced_offset,
+            })
+        });
+        snapshot.flatten().ok_or(TierError::Stopped)
+    }
+}

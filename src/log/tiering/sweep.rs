@@ -1,0 +1,124 @@
+//! Deletes objects. One rule decides: an object may go if neither the saved manifest, nor a view,
+//! nor an upload in progress refers to it. Nothing refers to such an object ever again.
+
+use std::collections::HashSet;
+use std::io;
+use std::sync::Arc;
+
+use super::{LogOwner, Replaced, Tier, TierError, TieredLog};
+use crate::log::format::tier_manifest::LOG_FOLDER;
+use crate::storage::remote::RemoteStorage;
+use crate::types::{Timestamp, TopicId};
+
+/// A request of a killed process can still create an object after the sweep at startup.
+const SWEEP_INTERVAL_MS: i64 = 24 * 60 * 60 * 1_000;
+/// The retry interval for objects that a reader or a backup still needs.
+const RETRY_MS: i64 = 1_000;
+
+impl Tier {
+    /// Deletes the objects that have left the manifest and, when it is due, any orphans in the
+    /// log's folder. Returns when to call it again, if objects are left. Blocks.
+    pub(crate) fn delete_unused(
+        &self,
+        owner: &impl LogOwner,
+        storage: &RemoteStorage,
+    ) -> Result<Option<Timestamp>, TierError> {
+        let TieredLog { env, remote, .. } = TieredLog::of(owner)?;
+        let now = env.clock.wall();
+        let is_unused = |it: &&Replaced| it.due <= now && Arc::strong_count(&it.entry) == 1;
+        let unused = |replaced: &[Replaced]| -> (HashSet<u64>, Vec<String>) {
+            replaced
+                .iter()
+                .filter(is_unused)
+                .map(|it| (it.entry.id, remote.folder.name_of(&it.entry)))
+                .unzip()
+        };
+        let (ids, names) = unused(&self.replaced.lock());
+        if storage.delete(&names)? {
+            self.replaced.lock().retain(|it| !ids.contains(&it.entry.id));
+        }
+        let is_swept = self.sweep_if_due(owner, storage, now)?;
+        let next =
+            self.replaced.lock().iter().map(|it| it.due).chain((!is_swept).then_some(now)).min();
+        Ok(next.map(|next| next.max(Timestamp::new(now.get().saturating_add(RETRY_MS)))))
+    }
+
+    /// Leaves the replaced objects to the next sweep, without a delay. For a log without readers.
+    #[cfg(feature = "cli")]
+    pub(super) fn forget_replaced(&self) {
+        self.replaced.lock().clear();
+        self.uploads.lock().sweep_at = None;
+    }
+
+    /// Returns false if deletions are suspended.
+    fn sweep_if_due(
+        &self,
+        owner: &impl LogOwner,
+        storage: &RemoteStorage,
+        now: Timestamp,
+    ) -> Result<bool, TierError> {
+        let mut uploads = self.uploads.lock();
+        if uploads.sweep_at > Some(now) {
+            return Ok(true);
+        }
+        // An upload that fails from now on resets this.
+        uploads.sweep_at = Some(Timestamp::new(now.get().saturating_add(SWEEP_INTERVAL_MS)));
+        drop(uploads);
+        let swept = self.sweep(owner, storage);
+        self.uploads.lock().sweep_at.take_if(|_| !matches!(swept, Ok(true)));
+        swept
+    }
+
+    /// The listing comes first, so every object in it was registered before the ids are collected.
+    fn sweep(&self, owner: &impl LogOwner, storage: &RemoteStorage) -> Result<bool, TierError> {
+        storage.binding.confirm()?;
+        let folder = TieredLog::of(owner)?.remote.folder;
+        let mut names = storage.store.list(folder.path()).map_err(io::Error::from)?.objects;
+        let mut lock = self.lock();
+        let mut needed = self.uploads.lock().in_progress.clone();
+        let is_uploading = !needed.is_empty();
+        // This saves a manifest whose last write has failed.
+        lock.remove_expired(owner)?;
+        let manifest = TieredLog::of(owner)?.remote.manifest;
+        needed.extend(
+            manifest.segments.iter().chain(lock.0.iter().map(|it| &it.entry)).map(|it| it.id),
+        );
+        drop(lock);
+        let foreign = names.iter().filter(|name| folder.id_in(name).is_none()).count();
+        if foreign > 0 {
+            tracing::warn!(
+                folder = folder.path(),
+                objects = foreign,
+                "the object store has segments of another tier manifest; they are not served, and are kept until the topic is deleted"
+            );
+        }
+        names.retain(|name| folder.id_in(name).is_some_and(|id| !needed.contains(&id)));
+        if !is_uploading {
+            // An upload that has started since may fail, and is then repeated.
+            storage.store.remove_unfinished(folder.path()).map_err(io::Error::from)?;
+        }
+        Ok(storage.delete(&names)?)
+    }
+}
+
+/// Deletes the objects of topics that no longer exist. `exists` is called after the listing, so it
+/// knows every topic that has uploaded anything. Returns false if deletions are suspended. Blocks.
+pub(crate) fn delete_unknown_topics(
+    storage: &RemoteStorage,
+    exists: impl Fn(TopicId) -> bool,
+) -> io::Result<bool> {
+    storage.binding.confirm()?;
+    for topic in storage.store.list(LOG_FOLDER)?.folders {
+        let id = topic.rsplit('/').next().and_then(|name| name.parse().ok());
+        if id.is_none_or(&exists) {
+            continue;
+        }
+        for partition in storage.store.list(&topic)?.folders {
+            storage.store.remove_unfinished(&partition)?;
+            if !storage.delete(&storage.store.list(&partition)?.objects)? {
+                return Ok(false);
+            }
+        }
+    }
+    Ok(true)
+}

@@ -1,0 +1,319 @@
+//! Ties the root of an object store to one node, so that a wrong URL or a copied log directory
+//! cannot delete what another node needs. This guards against mistakes; it is not a fence.
+//!
+//! | where | name | content, as JSON |
+//! |---|---|---|
+//! | store | `cluster` | `format`, `clusterId` and a random `storeId` |
+//! | store | `owner/GENERATION-ID` | nothing; the last in name order marks the owner |
+//! | metadata directory | `highwater-store.0` and `.1` | `format`, `url`, `storeId`, and the own `claims` |
+//!
+//! A node that changes the store renews its claim first, at most every ten seconds. A copy of its
+//! directory from before that does not know the new claim, and so only reads.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+
+use super::check;
+use super::objects::StoreError;
+use super::store::Store;
+use crate::config::StoreUrl;
+use crate::env::{Env, FileSystem, LockError, OpenMode};
+use crate::storage::mirrored_file::MirroredFile;
+
+const FORMAT: u64 = 1;
+const MARKER: &str = "cluster";
+const CLAIMS: &str = "owner";
+const STATE_FILE: &str = "highwater-store";
+/// A backup holds this lock while it reads remote segments.
+const LOCK_FILE: &str = "highwater-store.lock";
+const CLAIM_LIFETIME: Duration = Duration::from_secs(10);
+
+/// What startup knows about a node before it changes anything.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NodeFacts<'a> {
+    /// The directory that holds the metadata log.
+    pub(crate) directory: &'a Path,
+    /// `None` for a directory that is about to be formatted.
+    pub(crate) cluster_id: Option<&'a str>,
+    pub(crate) has_tiered_topics: bool,
+}
+
+/// What a node has recorded about its store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct State {
+    pub(super) url: String,
+    pub(super) store_id: String,
+    /// The newest claim that was seen in the store, and the one that replaces it. Empty until the
+    /// store has its marker.
+    pub(super) claims: Vec<String>,
+}
+
+/// A store that this node may use.
+#[derive(Debug)]
+pub(crate) struct Admitted {
+    store: Arc<Store>,
+    directory: PathBuf,
+    file: MirroredFile,
+    state: State,
+    is_unused: bool,
+}
+
+impl Admitted {
+    /// Decides whether the node may use the store, and otherwise gives the cause and the remedy.
+    /// Changes nothing in the node's directory. Blocks.
+    pub(crate) fn inspect(env: &Env, url: &StoreUrl, node: NodeFacts<'_>) -> Result<Self, String> {
+        Self::inspect_store(env, Store::open(url).map_err(|error| error.to_string())?, node)
+    }
+
+    pub(super) fn inspect_store(
+        env: &Env,
+        store: Arc<Store>,
+        node: NodeFacts<'_>,
+    ) -> Result<Self, String> {
+        let found = State::read(env.files.as_ref(), node.directory).map_err(|it| it.to_string())?;
+        let (file, known) = found.unzip();
+        let url = store.url().to_string();
+        let in_use = known.as_ref().filter(|known| !known.claims.is_empty());
+        let state = match (Marker::read(&store), in_use) {
+            (Ok(Some(marker)), _) => Some(marker.admit(node, known)?),
+            (Ok(None), Some(known)) if node.has_tiered_topics => {
+                return Err(format!(
+                    "it does not hold the remote segments of this node, which were last at {}; \
+                     correct the URL or the endpoint",
+                    known.url
+                ));
+            }
+            (Ok(None), _) => None,
+            (Err(StoreError::Unavailable(error)), Some(known)) if known.url == url => {
+                tracing::warn!(%url, error, "the object store is unavailable; serving local segments until it returns");
+                Some(known.clone())
+            }
+            (Err(error), _) => {
+                return Err(format!("{error}; check the endpoint and the credentials"));
+            }
+        };
+        let is_unused = state.is_none();
+        if is_unused {
+            check::run(&store, env.random.as_ref(), |_, _| ()).map_err(|failure| {
+                format!(
+                    "{failure}; check that the bucket exists, and run `highwater store check {url}`"
+                )
+            })?;
+        }
+        let (store_id, claims) = match state {
+            Some(state) => (state.store_id, state.claims),
+            None => (env.random.uuid().to_string(), Vec::new()),
+        };
+        let (file, state) =
+            (file.unwrap_or(MirroredFile::new(STATE_FILE)), State { url, store_id, claims });
+        Ok(Self { store, directory: node.directory.to_owned(), file, state, is_unused })
+    }
+
+    /// Marks an unused store as this node's. Blocks.
+    pub(crate) fn bind(mut self, env: &Env, cluster_id: &str) -> io::Result<Binding> {
+        if self.is_unused {
+            env.files.open(&self.directory.join(LOCK_FILE), OpenMode::CreateOrKeep)?;
+            // The directory comes first: a marker that it does not know would be refused.
+            self.file.write(env.files.as_ref(), &self.directory, &self.state.encode())?;
+            let (cluster_id, store_id) = (cluster_id.to_owned(), self.state.store_id.clone());
+            self.store.put(MARKER, Marker { cluster_id, store_id }.encode())?;
+        }
+        let Self { store, directory, file, state, .. } = self;
+        let claim = Mutex::new(Claim { file, state, renewed_at: None });
+        Ok(Binding {
+            env: env.clone(),
+            store,
+            directory,
+            claim,
+            is_superseded: false.into(),
+            was_confirmed: false.into(),
+        })
+    }
+}
+
+/// The link between a running node and its store.
+#[derive(Debug)]
+pub(crate) struct Binding {
+    env: Env,
+    store: Arc<Store>,
+    directory: PathBuf,
+    claim: Mutex<Claim>,
+    is_superseded: AtomicBool,
+    was_confirmed: AtomicBool,
+}
+
+#[derive(Debug)]
+struct Claim {
+    file: MirroredFile,
+    state: State,
+    renewed_at: Option<Duration>,
+}
+
+impl Binding {
+    pub(super) fn store(&self) -> &Arc<Store> {
+        &self.store
+    }
+
+    /// Succeeds if this node may change the store. Blocks.
+    pub(crate) fn confirm(&self) -> io::Result<()> {
+        let mut claim = self.claim.lock();
+        let now = self.env.clock.monotonic();
+        if claim.renewed_at.is_some_and(|at| now < at + CLAIM_LIFETIME) {
+            return Ok(());
+        }
+        if Marker::read(&self.store)?.is_none_or(|it| it.store_id != claim.state.store_id) {
+            let text = format!("{} does not hold this node's `{MARKER}` object", self.store.url());
+            return Err(StoreError::Rejected(text).into());
+        }
+        let mut listed = self.store.list(CLAIMS)?.objects;
+        listed.retain(|name| generation_of(name).is_some());
+        listed.sort_unstable();
+        let is_superseded = listed.last().is_some_and(|last| !claim.state.claims.contains(last));
+        self.is_superseded.store(is_superseded, Ordering::Release);
+        if is_superseded {
+            return Err(StoreError::Superseded.into());
+        }
+        self.renew(&mut claim, &listed)?;
+        claim.renewed_at = Some(now);
+        self.was_confirmed.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    /// A claim is recorded before it is written, so that a crash cannot make it look foreign.
+    fn renew(&self, claim: &mut Claim, listed: &[String]) -> io::Result<()> {
+        let newest = listed.last();
+        // An earlier attempt may still arrive, so it is repeated rather than replaced.
+        let pending = claim.state.claims.last().filter(|own| Some(*own) > newest).cloned();
+        let next = pending.unwrap_or_else(|| {
+            let generation = newest.and_then(|name| generation_of(name)).unwrap_or(0);
+            format!(
+                "{CLAIMS}/{:016x}-{:016x}",
+                generation.saturating_add(1),
+                self.env.random.next_u64()
+            )
+        });
+        claim.state.claims = newest.into_iter().chain([&next]).cloned().collect();
+        claim.file.write(self.env.files.as_ref(), &self.directory, &claim.state.encode())?;
+        self.store.put(&next, Bytes::from_static(b"\n"))?;
+        if !listed.is_empty() {
+            self.store.delete(listed)?;
+        }
+        Ok(())
+    }
+
+    /// True if this run has found the store to be its own, and has not been superseded since. Blocks
+    /// only until that has succeeded once.
+    pub(crate) fn is_owner(&self) -> bool {
+        (self.was_confirmed.load(Ordering::Acquire) || self.confirm().is_ok())
+            && !self.is_superseded()
+    }
+
+    /// True if the last confirmation found a newer claim of another directory.
+    pub(crate) fn is_superseded(&self) -> bool {
+        self.is_superseded.load(Ordering::Acquire)
+    }
+
+    pub(super) fn are_deletions_suspended(&self) -> bool {
+        let probed = self.env.files.probe_lock(&self.directory.join(LOCK_FILE));
+        matches!(probed, Err(LockError::Held { .. }))
+    }
+}
+
+/// The store that the node with this metadata directory has used last. Blocks.
+pub(crate) fn bound_url(files: &dyn FileSystem, directory: &Path) -> io::Result<Option<StoreUrl>> {
+    Ok(State::read(files, directory)?.and_then(|(_, state)| state.url.parse().ok()))
+}
+
+/// Keeps the broker on this metadata directory from deleting objects until the lock is dropped.
+#[cfg(feature = "cli")]
+pub(crate) fn suspend_deletions(
+    files: &dyn FileSystem,
+    directory: &Path,
+) -> Result<Box<dyn crate::env::FileLock>, LockError> {
+    files.lock(&directory.join(LOCK_FILE))
+}
+
+fn generation_of(claim: &str) -> Option<u64> {
+    let (generation, _) = claim.strip_prefix(CLAIMS)?.strip_prefix('/')?.split_once('-')?;
+    u64::from_str_radix(generation, 16).ok().filter(|_| generation.len() == 16)
+}
+
+impl State {
+    fn read(files: &dyn FileSystem, directory: &Path) -> io::Result<Option<(MirroredFile, Self)>> {
+        let Some((file, bytes)) = MirroredFile::read(files, directory, STATE_FILE)? else {
+            return Ok(None);
+        };
+        let state = Self::decode(&bytes).ok_or_else(|| {
+            let text = format!("{STATE_FILE} in {} is from a newer release", directory.display());
+            io::Error::new(io::ErrorKind::InvalidData, text)
+        })?;
+        Ok(Some((file, state)))
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let Self { url, store_id, claims } = self;
+        json!({ "format": FORMAT, "url": url, "storeId": store_id, "claims": claims })
+            .to_string()
+            .into()
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        let object = decode_object(bytes)?;
+        let claims = object["claims"].as_array()?.iter().map(text).collect::<Option<_>>()?;
+        Some(Self { url: text(&object["url"])?, store_id: text(&object["storeId"])?, claims })
+    }
+}
+
+/// The object that says whose a store is.
+#[derive(Debug)]
+struct Marker {
+    cluster_id: String,
+    store_id: String,
+}
+
+impl Marker {
+    fn read(store: &Store) -> Result<Option<Self>, StoreError> {
+        let Some(bytes) = store.get_small(MARKER)? else { return Ok(None) };
+        let marker = decode_object(&bytes).and_then(|object| {
+            Some(Self {
+                cluster_id: text(&object["clusterId"])?,
+                store_id: text(&object["storeId"])?,
+            })
+        });
+        let unknown =
+            || format!("the object `{MARKER}` is from another program or a newer release");
+        marker.map(Some).ok_or_else(|| StoreError::Rejected(unknown()))
+    }
+
+    fn encode(&self) -> Bytes {
+        let Self { cluster_id, store_id } = self;
+        json!({ "format": FORMAT, "clusterId": cluster_id, "storeId": store_id }).to_string().into()
+    }
+
+    fn admit(&self, node: NodeFacts<'_>, known: Option<State>) -> Result<State, String> {
+        if node.cluster_id != Some(&self.cluster_id) {
+            let cluster = self.cluster_id.escape_debug();
+            return Err(format!("it belongs to the cluster {cluster}; use an empty prefix"));
+        }
+        known.filter(|known| known.store_id == self.store_id).ok_or_else(|| {
+            "it belongs to another log directory of this cluster, such as the one that this was \
+             restored from; use an empty prefix"
+                .to_owned()
+        })
+    }
+}
+
+fn decode_object(bytes: &[u8]) -> Option<Value> {
+    serde_json::from_slice::<Value>(bytes).ok().filter(|object| object["format"] == FORMAT)
+}
+
+fn text(value: &Value) -> Option<String> {
+    value.as_str().map(str::to_owned)
+}

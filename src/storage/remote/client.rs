@@ -1,0 +1,228 @@
+//! S3, Google Cloud Storage, Azure Blob Storage and directories, through the `object_store` crate.
+
+use std::error::Error;
+use std::io;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::azure::MicrosoftAzureBuilder;
+use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::local::LocalFileSystem;
+use object_store::path::Path;
+use object_store::prefix::PrefixStore;
+use object_store::{
+    BackoffConfig, ClientConfigKey, MultipartUpload, ObjectStore, ObjectStoreExt, RetryConfig,
+};
+
+use super::objects::{Listing, Objects, Request, StoreError, Upload};
+use crate::config::{Provider, StoreUrl};
+use crate::env::{self, Disk, FileSystem};
+
+/// Retries ride out throttling and lost connections. Longer outages are reported to the caller,
+/// whose own retry releases its memory and its thread in between.
+const RETRIES_MAX: usize = 4;
+const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
+/// Limits what an error quotes of a response.
+const MESSAGE_CHARS_MAX: usize = 600;
+
+#[derive(Debug)]
+pub(super) struct Client {
+    store: Arc<dyn ObjectStore>,
+    /// The root of a `file://` store.
+    directory: Option<PathBuf>,
+}
+
+impl Client {
+    /// Takes the endpoint and the credentials from the environment. Sends no request. Blocks.
+    pub(super) fn new(url: &StoreUrl) -> Result<Self, StoreError> {
+        match url {
+            StoreUrl::Directory(path) => Self::in_directory(path),
+            StoreUrl::Bucket { provider, bucket, prefix } => {
+                let store = PrefixStore::new(connect(*provider, bucket)?, prefix.as_str());
+                Ok(Self { store: Arc::new(store), directory: None })
+            }
+        }
+    }
+
+    /// The directory is not created, because it may be a volume that is not mounted.
+    fn in_directory(path: &str) -> Result<Self, StoreError> {
+        Disk.list(path.as_ref()).map_err(|error| {
+            StoreError::Rejected(format!("{error}; create or mount the directory {path}"))
+        })?;
+        let store = LocalFileSystem::new_with_prefix(path)?;
+        let store = store.with_fsync(true).with_automatic_cleanup(true);
+        Ok(Self { store: Arc::new(store), directory: Some(path.into()) })
+    }
+
+    fn locate(&self, name: &str) -> (Arc<dyn ObjectStore>, Path) {
+        (Arc::clone(&self.store), Path::from(name))
+    }
+}
+
+fn connect(provider: Provider, bucket: &str) -> Result<Arc<dyn ObjectStore>, StoreError> {
+    // The HTTP client uses the default provider of the process. An embedder's choice is kept.
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange; see docs/tls.md")]
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let backoff = BackoffConfig::default();
+    let retry = RetryConfig { backoff, max_retries: RETRIES_MAX, retry_timeout: RETRY_TIMEOUT };
+    let rejected = |error: object_store::Error| StoreError::Rejected(describe(&error));
+    Ok(match provider {
+        Provider::S3 => {
+            let builder = s3_builder()?.with_bucket_name(bucket);
+            Arc::new(builder.with_retry(retry).build().map_err(rejected)?)
+        }
+        Provider::Google => {
+            let builder = GoogleCloudStorageBuilder::from_env().with_bucket_name(bucket);
+            Arc::new(builder.with_retry(retry).build().map_err(rejected)?)
+        }
+        Provider::Azure => {
+            let builder = MicrosoftAzureBuilder::from_env().with_container_name(bucket);
+            Arc::new(builder.with_retry(retry).build().map_err(rejected)?)
+        }
+    })
+}
+
+fn s3_builder() -> Result<AmazonS3Builder, StoreError> {
+    use AmazonS3ConfigKey as Key;
+    let builder = AmazonS3Builder::from_env();
+    let has = |key| builder.get_config_value(&key).is_some();
+    // Without any of these, the client would query the instance metadata service.
+    let has_credentials = has(Key::AccessKeyId)
+        || has(Key::SecretAccessKey)
+        || (has(Key::WebIdentityTokenFile) && has(Key::RoleArn))
+        || has(Key::ContainerCredentialsRelativeUri)
+        || (has(Key::ContainerCredentialsFullUri) && has(Key::ContainerAuthorizationTokenFile));
+    let disables_metadata = |(name, value): &(String, String)| {
+        name == "AWS_EC2_METADATA_DISABLED" && value.trim().eq_ignore_ascii_case("true")
+    };
+    if !has_credentials && env::variables().iter().any(disables_metadata) {
+        return Err(StoreError::Rejected(
+            "there are no credentials, and AWS_EC2_METADATA_DISABLED is true; set \
+             AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+                .to_owned(),
+        ));
+    }
+    let endpoint =
+        [Key::S3Endpoint, Key::Endpoint].iter().find_map(|it| builder.get_config_value(it));
+    if !endpoint.is_some_and(|endpoint| endpoint.starts_with("http://")) {
+        return Ok(builder);
+    }
+    // Static keys and plain HTTP need no CA certificates, which a minimal image lacks.
+    let needs_no_tls = has(Key::AccessKeyId).to_string();
+    let no_certificates = Key::Client(ClientConfigKey::NoSystemCertificates);
+    Ok(builder.with_allow_http(true).with_config(no_certificates, needs_no_tls))
+}
+
+impl Objects for Client {
+    fn put(&self, name: &str, bytes: Bytes) -> Request<()> {
+        let (store, path) = self.locate(name);
+        Box::pin(async move { Ok(store.put(&path, bytes.into()).await.map(drop)?) })
+    }
+
+    fn begin_upload(&self, name: &str) -> Request<Box<dyn Upload>> {
+        let (store, path) = self.locate(name);
+        Box::pin(async move { Ok(Box::new(Multipart(store.put_multipart(&path).await?)) as _) })
+    }
+
+    fn get(&self, name: &str, range: Range<u64>) -> Request<Bytes> {
+        let (store, path) = self.locate(name);
+        Box::pin(async move { Ok(store.get_range(&path, range).await?) })
+    }
+
+    fn list(&self, folder: &str) -> Request<Listing> {
+        let (store, path) = self.locate(folder);
+        Box::pin(async move {
+            let found = store.list_with_delimiter(Some(&path)).await?;
+            Ok(Listing {
+                objects: found.objects.into_iter().map(|it| it.location.into()).collect(),
+                folders: found.common_prefixes.into_iter().map(String::from).collect(),
+            })
+        })
+    }
+
+    fn delete(&self, names: &[String]) -> Request<()> {
+        let paths: Vec<_> = names.iter().map(|name| Ok(Path::from(name.as_str()))).collect();
+        let store = Arc::clone(&self.store);
+        Box::pin(async move {
+            let mut results = store.delete_stream(stream::iter(paths).boxed());
+            while let Some(result) = results.next().await {
+                match result {
+                    Ok(_) | Err(object_store::Error::NotFound { .. }) => {}
+                    Err(error) => return Err(error.into()),
+                }
+            }
+            Ok(())
+        })
+    }
+
+    fn remove_unfinished(&self, folder: &str) -> Request<()> {
+        let directory = self.directory.as_ref().map(|root| root.join(folder));
+        Box::pin(async move {
+            let Some(directory) = directory else { return Ok(()) };
+            let removed = env::spawn_blocking(move || remove_staged_files(&directory)).await;
+            match removed.map_err(|_| StoreError::Closed)? {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                    Err(StoreError::Unavailable(error.to_string()))
+                }
+                _ => Ok(()),
+            }
+        })
+    }
+}
+
+/// `LocalFileSystem` writes an object as `NAME#NUMBER` first, and hides such files.
+fn remove_staged_files(directory: &std::path::Path) -> io::Result<()> {
+    let entries = Disk.list(directory)?;
+    let mut staged = entries.iter().filter(|entry| entry.name.contains('#'));
+    staged.try_for_each(|entry| Disk.remove_if_there(&directory.join(&entry.name)))
+}
+
+#[derive(Debug)]
+struct Multipart(Box<dyn MultipartUpload>);
+
+impl Upload for Multipart {
+    fn put_part(&mut self, bytes: Bytes) -> Request<()> {
+        let part = self.0.put_part(bytes.into());
+        Box::pin(async move { Ok(part.await?) })
+    }
+
+    fn complete(mut self: Box<Self>) -> Request<()> {
+        Box::pin(async move {
+            let completed = self.0.complete().await;
+            if completed.is_err() {
+                // If this fails too, the bucket's lifecycle rule removes the parts.
+                let _ = self.0.abort().await;
+            }
+            Ok(completed.map(drop)?)
+        })
+    }
+
+    fn abort(mut self: Box<Self>) -> Request<()> {
+        Box::pin(async move { Ok(self.0.abort().await?) })
+    }
+}
+
+impl From<object_store::Error> for StoreError {
+    fn from(error: object_store::Error) -> Self {
+        use object_store::Error::{NotFound, PermissionDenied, Unauthenticated};
+        match error {
+            NotFound { .. } => Self::NotFound(describe(&error)),
+            PermissionDenied { .. } | Unauthenticated { .. } => Self::Rejected(describe(&error)),
+            _ => Self::Unavailable(describe(&error)),
+        }
+    }
+}
+
+/// One line with the error and its root cause, without the control characters of a response.
+fn describe(error: &object_store::Error) -> String {
+    let text = error.to_string();
+    let cause = std::iter::successors(error.source(), |it| Error::source(*it)).last();
+    let cause = cause.map(ToString::to_string).filter(|cause| !text.contains(cause));
+    let text = cause.map_or_else(|| text.clone(), |cause| format!("{text}: {cause}"));
+    text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(MESSAGE_CHARS_MAX).collect()
+}

@@ -1,0 +1,153 @@
+//! Reads an immutable object through the block cache.
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::cache::{BLOCK_BYTES, Block, BlockCache, is_cache_miss, may_wait};
+use super::objects::StoreError;
+use crate::env::File;
+use crate::types::Timestamp;
+
+/// An object of a known length.
+#[derive(Debug)]
+pub(crate) struct RemoteObject {
+    pub(crate) cache: Arc<BlockCache>,
+    /// Unique among the objects of the cache.
+    pub(crate) id: u64,
+    pub(crate) name: String,
+    pub(crate) len: u64,
+}
+
+/// A range of the file of a cached block.
+pub(crate) type CachedRange = (Arc<dyn File>, Range<u64>);
+
+impl RemoteObject {
+    /// Returns a range of the object as a read-only file.
+    pub(crate) fn into_file(self, range: Range<u64>) -> Arc<dyn File> {
+        Arc::new(ObjectFile { object: self, range, current: Mutex::default() })
+    }
+
+    /// Opens the blocks that hold a range. All missing ones are downloaded together. Blocks.
+    pub(crate) fn open_range(&self, range: Range<u64>) -> io::Result<Vec<CachedRange>> {
+        if range.end - range.start > self.cache.read_bytes_max() {
+            let text =
+                "the read exceeds half of the block cache; raise highwater.store.cache.bytes";
+            return Err(io::Error::other(text));
+        }
+        let (mut opened, mut miss) = (Vec::new(), None);
+        for block in
+            (range.start / BLOCK_BYTES..range.end.div_ceil(BLOCK_BYTES)).map(|n| self.block(n))
+        {
+            let Range { start, end } = block.range;
+            match self.cache.open(&block) {
+                Ok(file) => {
+                    opened.push((file, range.start.max(start) - start..range.end.min(end) - start))
+                }
+                Err(error) if is_cache_miss(&error) => miss = Some(error),
+                Err(error) => return Err(error),
+            }
+        }
+        miss.map_or(Ok(opened), Err)
+    }
+
+    /// True if a read at `position` probably continues earlier reads.
+    pub(crate) fn is_sequential(&self, position: u64) -> bool {
+        let previous = (position / BLOCK_BYTES).checked_sub(1);
+        previous.is_none_or(|number| self.cache.contains((self.id, number)))
+    }
+
+    /// Starts downloading up to `blocks` blocks from `position` on. Returns how many of them lie
+    /// beyond the object. Does not block.
+    pub(crate) fn read_ahead(&self, position: u64, blocks: usize) -> usize {
+        let numbers = (position / BLOCK_BYTES..self.len.div_ceil(BLOCK_BYTES)).take(blocks);
+        numbers.fold(blocks, |left, number| {
+            self.cache.prefetch(&self.block(number));
+            left - 1
+        })
+    }
+
+    fn block(&self, number: u64) -> Block<'_> {
+        let start = number * BLOCK_BYTES;
+        let range = start..self.len.min(start + BLOCK_BYTES);
+        Block { key: (self.id, number), object: &self.name, range }
+    }
+}
+
+#[derive(Debug)]
+struct ObjectFile {
+    object: RemoteObject,
+    range: Range<u64>,
+    /// The block that was read last, with its number.
+    current: Mutex<Option<(u64, Arc<dyn File>)>>,
+}
+
+impl ObjectFile {
+    fn open_block(&self, number: u64) -> io::Result<Arc<dyn File>> {
+        let mut current = self.current.lock();
+        let follows = match &*current {
+            Some((known, file)) if *known == number => return Ok(Arc::clone(file)),
+            known => known.as_ref().is_some_and(|(known, _)| known + 1 == number),
+        };
+        // Readers that do not wait decide for themselves, because they know the next object.
+        if follows && may_wait() {
+            self.object.read_ahead(number * BLOCK_BYTES, self.object.cache.read_ahead_blocks());
+        }
+        let file = self.object.cache.open(&self.object.block(number))?;
+        *current = Some((number, Arc::clone(&file)));
+        Ok(file)
+    }
+}
+
+impl File for ObjectFile {
+    fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        let start = self.range.start.saturating_add(position).min(self.range.end);
+        let len = (self.range.end - start).min(buffer.len() as u64) as usize;
+        let mut done = 0;
+        while done < len {
+            let at = start + done as u64;
+            let wanted = (len - done).min((BLOCK_BYTES - at % BLOCK_BYTES) as usize);
+            let block = self.open_block(at / BLOCK_BYTES)?;
+            if block.read_at(&mut buffer[done..done + wanted], at % BLOCK_BYTES)? < wanted {
+                let text = "a file in the block cache was truncated".to_owned();
+                return Err(StoreError::Unavailable(text).into());
+            }
+            done += wanted;
+        }
+        Ok(len)
+    }
+
+    fn read_resident_at(&self, _: &mut [u8], _: u64) -> io::Result<Option<usize>> {
+        Ok(None)
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.range.end - self.range.start)
+    }
+
+    fn write_all_at(&self, _: &[u8], _: u64) -> io::Result<()> {
+        read_only()
+    }
+
+    fn set_len(&self, _: u64) -> io::Result<()> {
+        read_only()
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        read_only()
+    }
+
+    fn set_modified(&self, _: Timestamp) -> io::Result<()> {
+        read_only()
+    }
+
+    fn reserve(&self, _: u64, _: u64) -> io::Result<()> {
+        read_only()
+    }
+}
+
+fn read_only() -> io::Result<()> {
+    Err(io::ErrorKind::ReadOnlyFilesystem.into())
+}

@@ -1,0 +1,77 @@
+//! The interface to an object store, and its errors.
+
+use std::fmt::Debug;
+use std::io;
+use std::ops::Range;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+
+/// A request, which starts when it is polled and includes a few retries.
+pub(super) type Request<T> = BoxFuture<'static, Result<T, StoreError>>;
+
+/// An object store. Names are relative to its root, with `/` between their parts.
+pub(super) trait Objects: Debug + Send + Sync {
+    fn put(&self, name: &str, bytes: Bytes) -> Request<()>;
+    fn begin_upload(&self, name: &str) -> Request<Box<dyn Upload>>;
+    /// Returns fewer bytes if the object ends within the range.
+    fn get(&self, name: &str, range: Range<u64>) -> Request<Bytes>;
+    fn list(&self, folder: &str) -> Request<Listing>;
+    /// Succeeds for objects that do not exist.
+    fn delete(&self, names: &[String]) -> Request<()>;
+    /// Removes what interrupted uploads have left in a folder, unless that is the task of the
+    /// bucket's lifecycle rule. No upload to the folder may be in progress.
+    fn remove_unfinished(&self, folder: &str) -> Request<()>;
+}
+
+/// A multipart upload. The object appears when it is completed.
+pub(super) trait Upload: Debug + Send {
+    /// Parts are ordered by these calls.
+    fn put_part(&mut self, bytes: Bytes) -> Request<()>;
+    /// Aborts the upload if it cannot be completed.
+    fn complete(self: Box<Self>) -> Request<()>;
+    fn abort(self: Box<Self>) -> Request<()>;
+}
+
+/// The full names of the direct children of a folder.
+#[derive(Debug, Default)]
+pub(crate) struct Listing {
+    pub(crate) objects: Vec<String>,
+    pub(crate) folders: Vec<String>,
+}
+
+/// Why the object store could not be used. It never means that a local disk has failed.
+#[derive(Clone, Debug, thiserror::Error)]
+#[cfg_attr(not(feature = "store"), allow(dead_code, reason = "only the client reports some"))]
+pub(crate) enum StoreError {
+    /// The object or the bucket does not exist.
+    #[error("{0}")]
+    NotFound(String),
+    /// The settings or the credentials are wrong.
+    #[error("{0}")]
+    Rejected(String),
+    /// Another attempt may succeed.
+    #[error("{0}")]
+    Unavailable(String),
+    #[error(
+        "a copy of this node's log directory has taken over the object store, so this broker \
+         uploads and deletes nothing; stop one of them, and see docs/tiered-storage.md"
+    )]
+    Superseded,
+    #[error("the segment is in an object store, and highwater.store is not set")]
+    NotConfigured,
+    #[error("the broker is shutting down")]
+    Closed,
+}
+
+/// The kind is always `Other`, because callers take most kinds as evidence about local files.
+impl From<StoreError> for io::Error {
+    fn from(error: StoreError) -> Self {
+        Self::other(error)
+    }
+}
+
+/// True if `error` was converted from a [`StoreError`].
+pub(crate) fn is_store_error(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|source| source.is::<StoreError>())
+}

@@ -1,0 +1,145 @@
+//! Runs the requests to an object store on a runtime of their own, so that signing and TLS never
+//! delay a client's request, and counts them.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::mpsc::Receiver;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::objects::{Listing, Objects, Request, StoreError};
+use crate::config::StoreUrl;
+use crate::env::{Clock, IoRuntime, Shutdown, SystemClock};
+use crate::observe::{StoreMetrics, StoreOperation};
+
+const THREADS: usize = 2;
+/// The limits for an object that describes the store. Startup waits for one.
+const SMALL_BYTES_MAX: u64 = 4 << 10;
+const SMALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// An object store. Its requests block, unless they are documented otherwise.
+#[derive(Debug)]
+pub(crate) struct Store {
+    url: StoreUrl,
+    pub(super) objects: Box<dyn Objects>,
+    pub(super) runtime: IoRuntime,
+    /// The network runs on real time, whichever clock the broker has.
+    pub(super) clock: Arc<dyn Clock>,
+    closed: Shutdown,
+    pub(crate) metrics: Arc<StoreMetrics>,
+}
+
+/// A request in progress.
+#[derive(Debug)]
+pub(super) struct Pending<T>(Receiver<Result<T, StoreError>>);
+
+impl<T> Pending<T> {
+    pub(super) fn wait(self) -> Result<T, StoreError> {
+        self.0.recv().unwrap_or(Err(StoreError::Closed))
+    }
+}
+
+impl Store {
+    /// Sends no request.
+    #[cfg(feature = "store")]
+    pub(crate) fn open(url: &StoreUrl) -> Result<Arc<Self>, StoreError> {
+        Self::new(url, Box::new(super::client::Client::new(url)?))
+    }
+
+    #[cfg(not(feature = "store"))]
+    pub(crate) fn open(_: &StoreUrl) -> Result<Arc<Self>, StoreError> {
+        Err(StoreError::Rejected(crate::config::NO_CLIENT.to_owned()))
+    }
+
+    #[cfg_attr(not(feature = "store"), expect(dead_code, reason = "there is no client"))]
+    pub(super) fn new(url: &StoreUrl, objects: Box<dyn Objects>) -> Result<Arc<Self>, StoreError> {
+        let runtime = IoRuntime::start("store", THREADS)
+            .map_err(|error| StoreError::Unavailable(format!("cannot start threads: {error}")))?;
+        let (clock, (closed, metrics)) = (Arc::new(SystemClock::default()), Default::default());
+        Ok(Arc::new(Self { url: url.clone(), objects, runtime, clock, closed, metrics }))
+    }
+
+    pub(crate) fn url(&self) -> &StoreUrl {
+        &self.url
+    }
+
+    /// Fails all current and future requests. Does not block.
+    pub(crate) fn close(&self) {
+        self.closed.request();
+    }
+
+    pub(super) fn put(&self, name: &str, bytes: Bytes) -> Result<(), StoreError> {
+        self.start(StoreOperation::Put, self.objects.put(name, bytes)).wait()
+    }
+
+    pub(super) fn get(&self, name: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
+        self.start(StoreOperation::Get, self.objects.get(name, range)).wait()
+    }
+
+    /// Returns `None` if the object does not exist.
+    pub(super) fn get_small(&self, name: &str) -> Result<Option<Bytes>, StoreError> {
+        let request = self.objects.get(name, 0..SMALL_BYTES_MAX);
+        match self.start(StoreOperation::Get, self.within(SMALL_TIMEOUT, request)).wait() {
+            Err(StoreError::NotFound(_)) => Ok(None),
+            result => result.map(Some),
+        }
+    }
+
+    pub(crate) fn list(&self, folder: &str) -> Result<Listing, StoreError> {
+        self.start(StoreOperation::List, self.objects.list(folder)).wait()
+    }
+
+    pub(super) fn delete(&self, names: &[String]) -> Result<(), StoreError> {
+        self.start(StoreOperation::Delete, self.objects.delete(names)).wait()
+    }
+
+    /// See [`Objects::remove_unfinished`].
+    pub(crate) fn remove_unfinished(&self, folder: &str) -> Result<(), StoreError> {
+        Pending(self.runtime.spawn(self.objects.remove_unfinished(folder))).wait()
+    }
+
+    /// Does not block.
+    pub(super) fn start<T: Send + 'static>(
+        &self,
+        operation: StoreOperation,
+        request: Request<T>,
+    ) -> Pending<T> {
+        Pending(self.runtime.spawn(self.measured(operation, request)))
+    }
+
+    /// Adds metrics and cancellation to a request. Does not block.
+    pub(super) fn measured<T: Send + 'static>(
+        &self,
+        operation: StoreOperation,
+        request: Request<T>,
+    ) -> Request<T> {
+        let (clock, metrics) = (Arc::clone(&self.clock), Arc::clone(&self.metrics));
+        let closed = self.closed.clone();
+        Box::pin(async move {
+            let started = clock.monotonic();
+            let result = tokio::select! {
+                biased;
+                () = closed.requested() => return Err(StoreError::Closed),
+                result = request => result,
+            };
+            metrics.requests.of(operation).observe(clock.monotonic().saturating_sub(started));
+            metrics.failures.of(operation).add(u64::from(result.is_err()));
+            result
+        })
+    }
+
+    /// Cancels a request after `timeout`. Does not block.
+    pub(super) fn within<T: Send + 'static>(
+        &self,
+        timeout: Duration,
+        request: Request<T>,
+    ) -> Request<T> {
+        let clock = Arc::clone(&self.clock);
+        Box::pin(async move {
+            let silent =
+                |_| Err(StoreError::Unavailable(format!("no response within {timeout:?}")));
+            clock.timeout(timeout, request).await.unwrap_or_else(silent)
+        })
+    }
+}
