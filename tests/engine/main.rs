@@ -17,6 +17,8 @@ mod faults;
 mod log;
 mod metadata;
 mod takeover;
+#[cfg(feature = "store")]
+mod tiering;
 
 #[global_allocator]
 static ALLOCATOR: support::allocator::PerThread = support::allocator::PerThread;

@@ -114,6 +114,7 @@ impl Dice {
             retention_ms: self.pick(&[-1, -1, -1, 200_000, 2_000_000]),
             retention_bytes: self.pick(&[-1, -1, -1, 1_000]),
             segment_bytes: self.pick(&[600, 600, 1_500, 1 << 20]),
+            local_retention_bytes: None,
         }
     }
 

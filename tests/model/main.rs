@@ -43,6 +43,7 @@ mod records;
 mod runner;
 mod scenarios;
 mod scheduling;
+mod tiering;
 mod trace;
 mod world;
 
@@ -54,7 +55,9 @@ use self::runner::Case;
 
 const FIXED_SEEDS: u64 = 20;
 /// Seeds that found bugs. They are useful only while the generator draws the same operations.
-const REGRESSION_SEEDS: [u64; 10] = [
+const REGRESSION_SEEDS: [u64; 12] = [
+    1_591_224_681,
+    1_591_224_724,
     1_970_935_971,
     1_970_935_741,
     2_663_606_113,

@@ -13,6 +13,7 @@ use highwater::env::{Clock, Env, ManualClock, Random, SeededRandom};
 use highwater::types::Timestamp;
 use kafka_protocol::protocol::Request;
 use serde_json::Value;
+use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 use crate::client::{Failure, Reply, http};
@@ -79,24 +80,30 @@ pub struct Node {
     random: SeededRandom,
     settings: BrokerSettings,
     process: Option<Process>,
+    /// The directory of the object store.
+    pub store: Option<TempDir>,
 }
 
 impl Node {
-    pub fn new(seed: u64, has_gateway: bool) -> Self {
+    pub fn new(seed: u64, has_gateway: bool, store: Option<TempDir>) -> Self {
         let random = SeededRandom::new(seed);
         Self {
             disk: SimulatedDisk::new(),
             injected: Injected::default(),
             has_been_full: false,
             clock: Arc::new(ManualClock::new(Timestamp::new(1_700_000_000_000))),
-            settings: settings(seed, &random, has_gateway),
+            settings: settings(seed, &random, has_gateway, store.as_ref()),
             random,
             process: None,
+            store,
         }
     }
 
     /// Starts a broker, or returns the startup error.
     pub fn start(&mut self) -> Result<(), String> {
+        if self.store.is_some() {
+            self.disk.fail_after_power_cut();
+        }
         let env = Env {
             clock: Arc::<ManualClock>::clone(&self.clock),
             random: Arc::new(SeededRandom::new(self.random.next_u64())),
@@ -128,7 +135,7 @@ impl Node {
                 shutdown = self.injected.crash.expect("a crash was injected");
                 disk
             }
-            None => self.disk.restarted(),
+            None => self.disk.abandon(),
         };
         trace::detail(format_args!("the process has ended: {shutdown:?}"));
         self.disk =
@@ -213,6 +220,13 @@ impl Node {
         let moves = Arc::clone(&running.broker().moves);
         let wait = move || moves.all().iter().for_each(|job| moves.wait_for(job.name()));
         assert!(finishes(runtime, wait), "a move hangs");
+    }
+
+    pub fn await_tiering(&self) {
+        self.advance_clock(0);
+        let (runtime, running) = self.process.as_ref().unwrap().broker.as_ref().unwrap();
+        let broker = Arc::clone(running.broker());
+        assert!(finishes(runtime, move || broker.wait_for_tiering()), "tiering hangs");
     }
 
     pub fn call<R: Request>(&mut self, version: i16, request: &R) -> Reply<R::Response> {
@@ -324,13 +338,20 @@ fn finishes(runtime: &Runtime, work: impl FnOnce() + Send + 'static) -> bool {
     runtime.block_on(async { tokio::time::timeout(HANG_TIMEOUT, work).await.is_ok() })
 }
 
-fn settings(seed: u64, random: &SeededRandom, has_gateway: bool) -> BrokerSettings {
+fn settings(
+    seed: u64,
+    random: &SeededRandom,
+    has_gateway: bool,
+    store: Option<&TempDir>,
+) -> BrokerSettings {
     let pick = |choices: &[&'static str]| choices[below(random, choices.len())];
     // A separate stream, so that the regression seeds keep their other choices.
     let for_journal = SeededRandom::new(!seed);
     let pick_for_journal = |choices: &[&'static str]| choices[below(&for_journal, choices.len())];
     let log_dirs = LOG_DIRS.join(",");
+    let store = store.map(|it| format!("file://{}", it.path().display())).unwrap_or_default();
     let flags = [
+        ("highwater.store", &*store),
         ("listeners", "PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0"),
         ("highwater.gateway.listen", if has_gateway { "127.0.0.1:0" } else { "" }),
         ("highwater.gateway.security.listener", if has_gateway { "PLAINTEXT" } else { "" }),

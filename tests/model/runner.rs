@@ -4,7 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::operations::{self, Operation};
 use crate::world::World;
-use crate::{gateway, generator, oracles, scheduling, trace};
+use crate::{gateway, generator, oracles, scheduling, tiering, trace};
 
 /// Operations generated for each seed.
 const OPERATIONS: usize = 150;
@@ -17,8 +17,8 @@ pub struct Case {
 }
 
 impl Case {
-    /// Small seeds get two more, shorter cases: one with delayed and scheduled records, and one
-    /// with the gateway. Every fourth other seed gets each of them.
+    /// Small seeds get three more, shorter cases: with delayed and scheduled records, with the
+    /// gateway, and with tiered topics. Every fourth other seed gets each of them.
     pub fn of_seed(seed: u64) -> impl Iterator<Item = Self> {
         let with = |what, remainder, interleave: fn(u64, Vec<Operation>) -> Vec<Operation>| {
             (seed < 100 || seed % 4 == remainder).then(|| {
@@ -28,7 +28,8 @@ impl Case {
         };
         let deliveries = with("deliveries", 0, scheduling::interleave);
         let gateway = with("the gateway", 1, gateway::interleave);
-        [Self::generated(seed)].into_iter().chain(deliveries).chain(gateway)
+        let tiering = with("tiering", 2, tiering::interleave).filter(|_| cfg!(feature = "store"));
+        [Self::generated(seed)].into_iter().chain(deliveries).chain(gateway).chain(tiering)
     }
 
     fn generated(seed: u64) -> Self {
@@ -45,7 +46,8 @@ impl Case {
 
     fn run(&self) {
         let has_gateway = self.operations.iter().any(|it| matches!(it, Operation::Gateway(_)));
-        let mut world = World::new(self.seed, has_gateway);
+        let has_store = self.operations.iter().any(|it| matches!(it, Operation::AwaitTiering));
+        let mut world = World::new(self.seed, has_gateway, has_store.then(tiering::empty_store));
         for (index, &operation) in self.operations.iter().enumerate() {
             trace::line(format!("{index}: {operation:?}"));
             operations::apply(&mut world, operation);

@@ -19,6 +19,7 @@ const CONFIG: TopicConfig = TopicConfig {
     retention_ms: -1,
     retention_bytes: -1,
     segment_bytes: 1 << 20,
+    local_retention_bytes: None,
 };
 const PARTITION: Target = Target("a", 0);
 const CREATE: Operation = CreateTopic("a", 1, CONFIG);

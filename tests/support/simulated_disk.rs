@@ -54,6 +54,8 @@ struct State {
     lock_files: BTreeSet<PathBuf>,
     /// The snapshot taken at the power cut.
     at_power_cut: Option<Box<State>>,
+    /// See [`SimulatedDisk::fail_after_power_cut`].
+    fails_after_power_cut: bool,
 }
 
 /// A kind of operation that can fail.
@@ -184,6 +186,7 @@ impl SimulatedDisk {
             denied: None,
             lock_files: BTreeSet::new(),
             at_power_cut: None,
+            fails_after_power_cut: false,
         })))
     }
 
@@ -246,6 +249,19 @@ impl SimulatedDisk {
     /// without injected faults.
     pub fn restarted(&self) -> Self {
         self.state().restarted()
+    }
+
+    /// Makes every operation after a power cut fail. A broker that keeps running on the abandoned
+    /// disk then cannot commit anything that would let it change an object store.
+    pub fn fail_after_power_cut(&self) {
+        self.state().fails_after_power_cut = true;
+    }
+
+    /// As [`SimulatedDisk::restarted`], and counts as a power cut on this disk.
+    pub fn abandon(&self) -> Self {
+        let mut state = self.state();
+        state.at_power_cut = Some(Box::new(state.clone()));
+        state.restarted()
     }
 
     /// The next sync of this existing file fails with EIO.
@@ -443,6 +459,9 @@ impl State {
             self.at_power_cut = Some(Box::new(self.clone()));
         }
         self.counts[what as usize] += 1;
+        if self.fails_after_power_cut && self.at_power_cut.is_some() {
+            return Err(io::Error::from_raw_os_error(libc::EIO));
+        }
         match self.fault {
             Some(Fault { op: kind, after, persistent: lasting, errno })
                 if kind == what && (count == after || (lasting && count > after)) =>

@@ -18,6 +18,8 @@ pub struct TopicConfig {
     pub retention_ms: i64,
     pub retention_bytes: i64,
     pub segment_bytes: i64,
+    /// Set for a tiered topic.
+    pub local_retention_bytes: Option<i64>,
 }
 
 impl TopicConfig {
@@ -33,7 +35,19 @@ impl TopicConfig {
             ("retention.bytes", self.retention_bytes.to_string()),
             ("internal.segment.bytes", self.segment_bytes.to_string()),
         ];
-        entries.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
+        let tiering = self.local_retention_bytes.map(|bytes| {
+            [
+                ("remote.storage.enable", "true".to_owned()),
+                ("local.retention.bytes", bytes.to_string()),
+                // A backup reads a copy of the disk, and so cannot suspend the broker's deletions.
+                ("file.delete.delay.ms", "1".to_owned()),
+            ]
+        });
+        entries
+            .into_iter()
+            .chain(tiering.into_iter().flatten())
+            .map(|(key, value)| (key.to_owned(), value))
+            .collect()
     }
 }
 

@@ -57,6 +57,7 @@ pub enum Operation {
     DeleteRecords(Target, i64),
     Move(Target, Index),
     AwaitMoves,
+    AwaitTiering,
     /// Changes an ACL, a SCRAM user or a delegation token.
     ChangeAccess(AccessChange),
     /// In milliseconds; triggers retention, compaction and checkpoints.
@@ -159,6 +160,7 @@ fn try_apply(world: &mut World, operation: Operation) -> Option<()> {
         }
         Operation::Move(at, to) => topics::move_partition(world, at.resolve(world)?, to)?,
         Operation::AwaitMoves => (!world.may_fail()).then(|| world.node.await_moves())?,
+        Operation::AwaitTiering => crate::tiering::wait(world),
         Operation::ChangeAccess(change) => access::change(world, change)?,
         Operation::AdvanceClock(step_ms) => world.advance_clock(step_ms),
         Operation::Audit => oracles::audit(world),

@@ -1,0 +1,67 @@
+//! Cases in which most topics are tiered to a `file://` store. The ledger and the oracles are
+//! unchanged, because clients must notice no difference.
+
+use std::fs;
+use std::path::Path;
+
+use highwater::env::SeededRandom;
+use tempfile::TempDir;
+
+use crate::ledger::TopicConfig;
+use crate::operations::Operation;
+use crate::support::simulated_disk::below;
+use crate::trace;
+use crate::world::World;
+
+/// The topic that stays local.
+const LOCAL_TOPIC: &str = "c";
+
+/// Tiers the topics, and adds waits for the tiering threads. Damage is left out, because its runs
+/// on a copy of the disk would change the store of the original.
+pub fn interleave(seed: u64, operations: Vec<Operation>) -> Vec<Operation> {
+    let random = SeededRandom::new(seed.rotate_left(17));
+    let tiered = |name, config: TopicConfig| TopicConfig {
+        local_retention_bytes: (name != LOCAL_TOPIC).then(|| [0, 1, 1, 700][below(&random, 4)]),
+        segment_bytes: [200, 600][below(&random, 2)],
+        ..config
+    };
+    let mut all = Vec::new();
+    for operation in operations {
+        all.push(match operation {
+            Operation::CreateTopic(name, count, config) => {
+                Operation::CreateTopic(name, count, tiered(name, config))
+            }
+            Operation::RecreateTopic(name, count, config) => {
+                Operation::RecreateTopic(name, count, tiered(name, config))
+            }
+            Operation::AlterConfig(name, config) => {
+                Operation::AlterConfig(name, tiered(name, config))
+            }
+            Operation::Damage(shutdown, _) => Operation::Restart(shutdown, None),
+            other => other,
+        });
+        all.extend((below(&random, 3) == 0).then_some(Operation::AwaitTiering));
+    }
+    all
+}
+
+/// A store's requests sync their files, which costs nothing in memory.
+pub fn empty_store() -> TempDir {
+    TempDir::new_in("/dev/shm").or_else(|_| TempDir::new()).unwrap()
+}
+
+/// A restored directory needs an empty store.
+pub fn clear_store(store: &Path) {
+    fs::remove_dir_all(store).and_then(|()| fs::create_dir(store)).unwrap();
+}
+
+pub fn wait(world: &World) {
+    world.node.await_tiering();
+    let is_first_segment = |path: &Path| path.ends_with("a-0/00000000000000000000.log");
+    let files = world.node.disk.all_files();
+    if files.iter().any(|it| it.ends_with("a-0/highwater-tier.0"))
+        && !files.iter().any(|it| is_first_segment(it))
+    {
+        trace::cover("waits after which a tiered log lacks its first local segment");
+    }
+}
