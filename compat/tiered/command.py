@@ -41,7 +41,7 @@ def run_command(description: str) -> None:
     finally:
         if not passed:
             print_last_log(work)
-        leave(work, keep=not passed)
+        leave(work, keep=options.keep or not passed)
 
 
 def run_tests(options: argparse.Namespace, program: Path, work: Path) -> None:
@@ -79,6 +79,7 @@ def parse_options(description: str) -> argparse.Namespace:
     add("--store", choices=stores.PACKAGES, default="minio")
     add("--store-dir", type=Path, help="where the store keeps its data during the run")
     add("--measure", action="store_true", help="measure latency, catch-up and memory instead")
+    add("--keep", action="store_true", help="keep the logs and the log directories")
     options = parser.parse_args()
     if options.bytes < BYTES_MIN:
         parser.error(f"--bytes must be at least {BYTES_MIN // MIB}MiB")
