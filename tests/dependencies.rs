@@ -35,6 +35,7 @@ const DUPLICATES: &[(&str, &str)] = &[
     ("digest", "crc-fast uses 0.10, which has only traits"),
     ("getrandom", "ring 0.17 uses 0.2"),
     ("hashbrown", "dashmap 6 uses 0.14, and kafka-protocol a newer one"),
+    ("itertools", "object_store uses 0.15; prost's macros and criterion use 0.13"),
     ("syn", "some derive macros still take 2; nothing of it is in the binary"),
 ];
 

@@ -21,7 +21,7 @@ use crate::types::TopicName;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TierCommand {
-    /// Download the remote segments of topics, delete them in the object store, and turn tiering off
+    /// Download the remote segments of topics, delete their objects, and turn tiering off
     #[command(after_help = "\
 The broker must be stopped, and the log directories must have room for the records. Offsets do not \
 change. An interrupted command continues when it is repeated. The store is the one that the node \

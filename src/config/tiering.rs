@@ -54,7 +54,7 @@ impl FromStr for StoreUrl {
         const EXPECTED: &str = "expected s3://BUCKET[/PREFIX], gs://BUCKET[/PREFIX], \
                                 az://CONTAINER[/PREFIX] or file:///DIRECTORY";
         let (scheme, rest) = text.trim().split_once("://").ok_or(EXPECTED)?;
-        let rest = rest.trim_end_matches('/');
+        let rest = rest.trim_end_matches(|c: char| c == '/' || c.is_whitespace());
         if scheme == "file" {
             return rest.starts_with('/').then(|| Self::Directory(rest.to_owned())).ok_or(EXPECTED);
         }

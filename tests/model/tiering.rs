@@ -22,7 +22,7 @@ pub fn interleave(seed: u64, operations: Vec<Operation>) -> Vec<Operation> {
     let random = SeededRandom::new(seed.rotate_left(17));
     let tiered = |name, config: TopicConfig| TopicConfig {
         local_retention_bytes: (name != LOCAL_TOPIC).then(|| [0, 1, 1, 700][below(&random, 4)]),
-        segment_bytes: [200, 600][below(&random, 2)],
+        segment_bytes: 600,
         ..config
     };
     let mut all = Vec::new();

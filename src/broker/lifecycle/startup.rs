@@ -59,8 +59,8 @@ impl Broker {
         Ok(broker)
     }
 
-    /// As [`Broker::open_with_store`], but resumes no interrupted move and starts no tiering, so that
-    /// every segment stays where it is.
+    /// As [`Broker::open_with_store`], but resumes no interrupted move and starts no tiering, so
+    /// that every segment stays where it is.
     #[cfg(feature = "cli")]
     pub(crate) fn open_for_inspection(
         args: OpenBroker,

@@ -33,8 +33,8 @@ impl Partition {
     pub(in crate::broker) fn record_failed_read(&self, error: &io::Error) {
         let is_corruption = is_corrupt_batch(error);
         self.read_corruption.store(is_corruption, Ordering::Release);
-        // The log reports a corrupt batch itself, and the block cache a failed download, rather than
-        // at every retry of a consumer.
+        // The log reports a corrupt batch itself, and the block cache a failed download, rather
+        // than at every retry of a consumer.
         if !is_corruption && !is_store_error(error) {
             tracing::error!(partition = %self.name(), %error, "failed to read the log; responding with KAFKA_STORAGE_ERROR");
         }

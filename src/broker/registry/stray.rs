@@ -60,7 +60,7 @@ impl UnknownDirectory<'_> {
 }
 
 impl super::PartitionRegistry {
-    /// Returns the topics that have stray directories; `None` if a log directory is offline. Blocks.
+    /// Returns the topics with stray directories; `None` if a log directory is offline. Blocks.
     pub(in crate::broker) fn stray_topics(&self) -> io::Result<Option<HashSet<TopicId>>> {
         if self.placement.offline_count() > 0 {
             return Ok(None);

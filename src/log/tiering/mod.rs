@@ -37,8 +37,8 @@ use crate::types::{Offset, Timestamp};
 
 /// The holder of a log's lock.
 pub(crate) trait LogOwner {
-    /// Runs `change` under the lock, and publishes the view. Returns `None` if the log may no longer
-    /// be changed.
+    /// Runs `change` under the lock, and publishes the view. Returns `None` if the log may no
+    /// longer be changed.
     fn with_log<T>(&self, change: impl FnOnce(&mut Log) -> T) -> Option<T>;
 }
 

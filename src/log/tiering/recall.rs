@@ -18,9 +18,9 @@ const COPY_BYTES: usize = 1 << 20;
 const BATCH_BYTES_MIN: u64 = 256 << 20;
 
 impl Tier {
-    /// Downloads all remote segments, then deletes their objects and the manifest. Reports the bytes
-    /// of each `.log` to `progress`. Returns false if the objects were left in the store. Requires
-    /// the cleaning lock. Blocks.
+    /// Downloads all remote segments, then deletes their objects and the manifest. Reports the
+    /// bytes of each `.log` to `progress`. Returns false if the objects were left in the store.
+    /// Requires the cleaning lock. Blocks.
     pub(crate) fn recall(
         &self,
         owner: &impl LogOwner,

@@ -208,8 +208,8 @@ impl Binding {
         Ok(())
     }
 
-    /// True if this run has found the store to be its own, and has not been superseded since. Blocks
-    /// only until that has succeeded once.
+    /// True if this run has found the store to be its own, and has not been superseded since.
+    /// Blocks only until that has succeeded once.
     pub(crate) fn is_owner(&self) -> bool {
         (self.was_confirmed.load(Ordering::Acquire) || self.confirm().is_ok())
             && !self.is_superseded()

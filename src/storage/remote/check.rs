@@ -102,12 +102,16 @@ impl Check<'_> {
         store.start(Put, upload.put_part(content.slice(..SMALL_BYTES))).wait()?;
         store.start(Put, upload.abort()).wait()?;
         // A write to a directory cannot be interrupted, and would outlast the check.
-        if !matches!(store.url(), crate::config::StoreUrl::Directory(_)) {
-            let put = store.within(INTERRUPT_AFTER, store.objects.put(large, content.clone()));
-            // Whether or not it was interrupted, the content is the same.
-            let _ = store.runtime.spawn(put).recv();
+        if matches!(store.url(), crate::config::StoreUrl::Directory(_)) {
+            return self.expect(large, 0..content.len());
         }
-        self.expect(large, 0..content.len())
+        let put = store.within(INTERRUPT_AFTER, store.objects.put(large, content.clone()));
+        // Whether or not it was interrupted, the content is the same.
+        let _ = store.runtime.spawn(put).recv();
+        self.expect(large, 0..content.len())?;
+        // The store may still be executing that request, which would undo the DELETE. An equal
+        // request that starts now ends after it.
+        store.put(large, content.clone())
     }
 }
 

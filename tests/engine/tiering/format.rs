@@ -20,19 +20,3 @@ fn version_1_opens_whole_at_other_paths_and_is_extended() {
     node.restart();
     node.assert_whole_from(0);
 }
-
-#[test]
-#[ignore = "temporary"]
-fn generate() {
-    let mut node = Node::stopped(tempfile::TempDir::new().unwrap(), None);
-    let url = node.store_url();
-    node.start_with(&[("highwater.store", &url), ("highwater.journal.bytes", "0")]).unwrap();
-    super::reads::produce_transactions(&mut node);
-    node.stop();
-    std::process::Command::new("cp")
-        .arg("-aT")
-        .arg(node.root.path())
-        .arg("/tmp/tiered-v1")
-        .status()
-        .unwrap();
-}
