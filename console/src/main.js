@@ -6,6 +6,7 @@
 /** @import { Visit } from "./lib/location.js" */
 import { fill } from "./lib/dom.js";
 import { currentLocation } from "./lib/location.js";
+import { clientPage, clientsPage } from "./pages/clients.js";
 import { groupPage } from "./pages/groups/group.js";
 import { groupsPage } from "./pages/groups/list.js";
 import { overviewPage } from "./pages/overview/page.js";
@@ -35,6 +36,7 @@ const PAGES = new Map([
   ["queues", [queuesPage, queuePage]],
   ["schedules", [schedulesPage, scheduleTopicPage]],
   ["transactions", [transactionsPage]],
+  ["clients", [clientsPage, clientPage]],
   ["schemas", [schemasPage, subjectPage]],
   ["security", [securityPage]],
 ]);

@@ -16,6 +16,7 @@ const SECTIONS = /** @type {const} */ ([
   "queues",
   "schedules",
   "transactions",
+  "clients",
   "schemas",
   "security",
 ]);

@@ -3,6 +3,7 @@
 #![expect(clippy::disallowed_methods, reason = "the page and the sources are repository files")]
 
 mod share_group;
+mod telemetry;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -44,6 +45,7 @@ format.
 - The `highwater_tls_` metrics appear if a listener uses TLS, and those of SASL logins if one uses SASL.
 - The `highwater_quota_tenant_` metrics appear once a client has been charged to a [quota](quotas.md#metrics).
 - The `highwater_share_` metrics appear while a [share group](queues.md#metrics) is in use.
+- The `kafka_client_` metrics are [pushed by clients](client-metrics.md); this page lists one as an example.
 - `highwater.metrics.group.series.max` limits the series by `consumergroup`.
 - Group and transaction metrics are omitted if the coordinators do not respond within five seconds, for example while they
   load. `highwater_consumergroups_complete` and `highwater_transactions_complete` are then 0.
@@ -61,8 +63,8 @@ const SECTIONS: [(&str, &str, &str); 3] = [
 ];
 
 /// A family with one of these labels has no fixed set of label values.
-const UNBOUNDED_LABELS: [&str; 7] =
-    ["address", "api", "consumergroup", "listener", "path", "topic", "version"];
+const UNBOUNDED_LABELS: [&str; 8] =
+    ["address", "api", "client_id", "consumergroup", "listener", "path", "topic", "version"];
 
 const SCRAPES_MAX: usize = 1_000;
 
@@ -118,6 +120,7 @@ async fn scrape_active_broker() -> String {
     produce_and_commit(&mut stream).await;
     let topic_id = running.broker().metadata.image().topic("orders").unwrap().id;
     share_group::reject_a_record(&mut stream, topic_id).await;
+    telemetry::push_a_metric(&mut stream).await;
     let mut page = String::new();
     // The dead letter is counted just after the rejection has been confirmed.
     for _ in 0..SCRAPES_MAX {
@@ -165,8 +168,8 @@ async fn produce_and_commit(stream: &mut TcpStream) {
     call(stream, 7, commit.with_topics(vec![topic])).await;
 }
 
-/// Sends a request and discards its response. A failure shows up as a family without samples.
-async fn call<R: Request>(stream: &mut TcpStream, version: i16, request: R) {
+/// Sends a request and returns its response frame. A failure shows up as a family without samples.
+async fn call<R: Request>(stream: &mut TcpStream, version: i16, request: R) -> Vec<u8> {
     let header = RequestHeader::default().with_request_api_key(R::KEY);
     let mut body = BytesMut::new();
     header.with_request_api_version(version).encode(&mut body, R::header_version(version)).unwrap();
@@ -177,6 +180,7 @@ async fn call<R: Request>(stream: &mut TcpStream, version: i16, request: R) {
     stream.write_all(&frame).await.unwrap();
     let mut response = vec![0; stream.read_u32().await.unwrap() as usize];
     stream.read_exact(&mut response).await.unwrap();
+    response
 }
 
 fn parse(scrape: &str) -> BTreeMap<String, Family> {

@@ -15,6 +15,7 @@
 //! - `registry`: looks up, opens and removes partitions.
 //! - `background`, `admin`, `coordinators`, `data`: the four components of a [`Broker`].
 //! - `quotas`: measures the usage of clients against their quotas.
+//! - `telemetry`: the metrics that clients push.
 //! - `share`: record delivery to share groups.
 //! - `redrive`: the rules for reading and redriving dead letters.
 //! - `recall`: makes a tiered topic local again.
@@ -48,6 +49,7 @@ pub(crate) mod session;
 pub(crate) mod share;
 mod step;
 mod sync;
+pub(crate) mod telemetry;
 
 use std::sync::{Arc, OnceLock};
 
@@ -149,6 +151,7 @@ pub struct Broker {
     /// Set before the listeners accept connections.
     pub(crate) sasl: OnceLock<SaslListeners>,
     quotas: quotas::Quotas,
+    telemetry: telemetry::Telemetry,
     /// `None` if delegation tokens are disabled.
     tokens: Option<Arc<TokenStore>>,
     bootstrap_loops: Mutex<bootstrap_loops::BootstrapLoops>,

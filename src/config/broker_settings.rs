@@ -170,6 +170,16 @@ impl BrokerSettings {
         Layers::from_statics(&self.statics).flag("highwater.legacy.api.versions")
     }
 
+    /// The size of the largest payload that a client may push.
+    pub(crate) fn telemetry_bytes_max(&self) -> usize {
+        Layers::from_statics(&self.statics).size("telemetry.max.bytes")
+    }
+
+    /// The number of series that all clients together may have.
+    pub(crate) fn client_series_max(&self) -> usize {
+        Layers::from_statics(&self.statics).size("highwater.metrics.client.series.max")
+    }
+
     /// The size of the write-ahead journal of each log directory; 0 for none.
     pub(crate) fn journal_bytes(&self) -> u64 {
         Layers::from_statics(&self.statics).number("highwater.journal.bytes").unsigned_abs()

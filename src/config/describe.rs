@@ -106,6 +106,18 @@ fn group_setting(
     described(row, overridden.or_else(|| layers.topic_fallback(row)), synonyms)
 }
 
+/// Describes all settings of a client metrics subscription. [`Source`] has no variant for one, so
+/// a value that is set has the source `DynamicDefault`.
+pub(crate) fn describe_client_metrics(overrides: &Overrides) -> Vec<DescribedConfig> {
+    let describe = |row: &'static Setting| {
+        let overridden = overrides.get(row.name).and_then(|text| row.parse(text).ok());
+        let set_here = overridden.iter().map(|value| synonym(row, value, Source::DynamicDefault));
+        let synonyms = set_here.collect();
+        described(row, overridden.or_else(|| row.default_value()), synonyms)
+    };
+    table::CLIENT_METRICS.iter().map(describe).collect()
+}
+
 /// Describes all broker settings.
 pub fn describe_broker(layers: Layers<'_>) -> Vec<DescribedConfig> {
     let listed = |row: &&Setting| {

@@ -54,6 +54,7 @@ pub use broker_settings::{BrokerSettings, UNLIMITED_CREATION_RATE, Validation};
 pub use cleaner_settings::CleanerSettings;
 pub(crate) use client_properties::{jaas_file_of, resolve_client_placeholders};
 pub(crate) use delivery_settings::{DELIVERY_MODE, DELIVERY_TARGET, Delivery, ScheduleSettings};
+pub(crate) use describe::describe_client_metrics;
 pub use findings::{Note, Problem};
 pub use layers::{Origin, StaticValue, StaticValues};
 pub(crate) use listener_keys::{ListenerKey, validate_tls_changes};

@@ -4,8 +4,8 @@
 use super::clock::ClockSteps;
 use super::format::{counter, gauge};
 use super::{
-    dead_letters, groups, log_dirs, process, quotas, sasl, share_delivery, share_groups, tls,
-    topics, transactions,
+    client_metrics, dead_letters, groups, log_dirs, process, quotas, sasl, share_delivery,
+    share_groups, tls, topics, transactions,
 };
 use crate::broker::session::{BrokerStats, MemoryStats, Session};
 use crate::broker::{GroupScrape, OpenTransactions};
@@ -40,8 +40,8 @@ pub(super) fn text(
     coordinator_stats: &CoordinatorStats,
 ) -> String {
     let (stats, partitions) = (session.broker_stats(), session.partition_stats());
-    // This expires idle counters, so it precedes the figures for memory.
-    let quota_stats = session.quota_stats();
+    // These expire idle state, so they precede the figures for memory.
+    let (quota_stats, telemetry_stats) = (session.quota_stats(), session.telemetry_stats());
     let mut out = String::with_capacity(16 * 1024);
     build_info(&mut out);
     session.metrics().expose(&mut out);
@@ -73,6 +73,7 @@ pub(super) fn text(
     sasl::expose(&mut out, session.sasl_listeners());
     tls::expose(&mut out, session.tls_listeners(), now);
     process::expose(&mut out, state.started_at);
+    client_metrics::expose(&mut out, telemetry_stats);
     out
 }
 

@@ -13,6 +13,7 @@
 //! - `console`: the files of the web console.
 //! - `router`: the list of all routes.
 
+mod client_metrics;
 mod clock;
 mod compat;
 mod connections;

@@ -27,13 +27,6 @@ offsets.topic.replication.factor=1
 log.retention.check.interval.ms=5000
 ";
 
-/// Steps that use unsupported features.
-const UNSUPPORTED_STEPS: &[&str] = &[
-    "configs of groups and client metrics",
-    "set groups and client metrics",
-    "groups and client metrics after",
-];
-
 fn settings() -> BrokerSettings {
     let file = PropertiesFile { path: "server.properties".into(), bytes: PROPERTIES.into() };
     load(Sources { file: Some(file), ..Sources::default() }).expect("settings").settings
@@ -47,7 +40,7 @@ async fn admin_responses_match_kafka() {
     let mut differences = Vec::new();
     let steps = recording::steps(STEPS);
     assert!(steps.len() > 200, "the recording is complete");
-    for step in steps.iter().filter(|step| !UNSUPPORTED_STEPS.contains(&step.name.as_str())) {
+    for step in &steps {
         let request = ids.to_ours(&step.request);
         let response = peer.round_trip(api(step.key), step.version, &request).await;
         let response = response.unwrap_or_else(|| panic!("{}: closed", step.name));

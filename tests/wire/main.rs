@@ -68,6 +68,7 @@ mod scheduling;
 mod share_delivery;
 mod share_groups;
 mod synthetic;
+mod telemetry;
 mod testing;
 mod tls;
 mod topic_ids;

@@ -138,6 +138,8 @@ by_key! {
     66 => ListTransactionsRequest, ListTransactionsResponse;
     68 => ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse;
     69 => ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse;
+    71 => GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse;
+    72 => PushTelemetryRequest, PushTelemetryResponse;
     74 => ListConfigResourcesRequest, ListConfigResourcesResponse;
     75 => DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse;
     76 => ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse;

@@ -99,7 +99,9 @@ async fn advertised_versions_match_the_supported_ones_with_produce_from_0() {
             listed.contains(&(0, 0, 13)),
             "librdkafka before 2.11.1 needs Produce v0: {listed:?}"
         );
-        let supported = highwater::kafka::api_table::APIS.iter().map(|api| {
+        // The telemetry APIs are advertised only while a subscription exists.
+        let apis = highwater::kafka::api_table::APIS.iter();
+        let supported = apis.filter(|api| !matches!(api.key, 71 | 72)).map(|api| {
             let first = if api.key == 0 { 0 } else { *api.versions.start() };
             (api.key, first, *api.versions.end())
         });

@@ -27,6 +27,7 @@ use crate::broker::response_memory::ResponseMemory;
 use crate::broker::scheduler::Scheduler;
 use crate::broker::share::ShareDelivery;
 use crate::broker::sync::SyncThreads;
+use crate::broker::telemetry::Telemetry;
 use crate::broker::{ADMIN_REQUESTS_MAX, Broker};
 use crate::coordinator::runtime::StateMemory;
 use crate::log::{LogStartCheckpoint, TailPool};
@@ -121,6 +122,7 @@ impl Broker {
             tls: Arc::new(TlsListeners::new(&context.settings, Arc::clone(&context.env.clock))),
             sasl: OnceLock::new(),
             quotas: Quotas::new(&context),
+            telemetry: Telemetry::new(&context),
             tokens: TokenStore::configured(&context.env, &context.settings, &context.metadata),
             env: context.env,
             settings: context.settings,
@@ -144,6 +146,7 @@ impl Broker {
 
     fn start_background(self: &Arc<Self>) {
         self.background.start();
+        self.telemetry.subscriptions().warn_about_invalid();
         if let Some(tokens) = &self.tokens {
             self.background.schedule_token_expiry(Arc::clone(tokens));
         }

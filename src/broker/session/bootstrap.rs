@@ -1,7 +1,10 @@
 //! Explains in the log why a client keeps bootstrapping: it cannot reach the advertised address.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering::Relaxed};
+
+use parking_lot::Mutex;
 
 use super::{ListenerId, Node, Session};
 use crate::broker::bootstrap_loops::Client;
@@ -12,24 +15,41 @@ const KCAT_METADATA_REQUESTS: u8 = 3;
 /// The client id is shortened to this many bytes in the log.
 const CLIENT_ID_BYTES_MAX: usize = 100;
 
+/// The name and version of the client software are each shortened to this many bytes.
+const SOFTWARE_BYTES_MAX: usize = 100;
+
 /// What the requests of one connection have revealed about its client.
 #[derive(Debug, Default)]
 pub(super) struct ClientHints {
     /// How many further Metadata requests do not count as a bootstrap attempt.
     ignored_lookups: AtomicU8,
     is_producer: AtomicBool,
+    /// The name and version of the client software.
+    software: Mutex<Option<Arc<(String, String)>>>,
 }
 
 impl ClientHints {
     /// Keeps what the client has revealed before it authenticated.
     pub(super) fn adopt(&self, earlier: &Self) {
         self.ignored_lookups.store(earlier.ignored_lookups.load(Relaxed), Relaxed);
+        let software = earlier.software.lock().clone();
+        *self.software.lock() = software;
+    }
+
+    /// The name and version of the client software; as in Kafka, `unknown` if it has sent none.
+    pub(super) fn software(&self) -> (String, String) {
+        let known = self.software.lock().as_deref().cloned();
+        known.unwrap_or_else(|| ("unknown".to_owned(), "unknown".to_owned()))
     }
 }
 
 impl Session {
     /// Records the client software that ApiVersions names.
-    pub(crate) fn record_client_software(&self, name: &str) {
+    pub(crate) fn record_client_software(&self, name: &str, version: &str) {
+        let bounded = |text: &str| text[..text.floor_char_boundary(SOFTWARE_BYTES_MAX)].to_owned();
+        if !name.is_empty() {
+            *self.0.hints.software.lock() = Some(Arc::new((bounded(name), bounded(version))));
+        }
         // kcat reports the name of its library. The bindings for other languages report their own.
         if name == "librdkafka" {
             self.0.hints.ignored_lookups.store(KCAT_METADATA_REQUESTS, Relaxed);
@@ -45,7 +65,7 @@ impl Session {
     /// Records a Metadata request for named topics. Admin clients and monitors neither allow
     /// auto-creation nor request a producer id, so their requests do not count.
     pub(crate) fn record_leader_lookup(&self, client_id: &str, allows_auto_creation: bool) {
-        let ClientHints { ignored_lookups, is_producer } = &self.0.hints;
+        let ClientHints { ignored_lookups, is_producer, .. } = &self.0.hints;
         if (allows_auto_creation || is_producer.load(Relaxed))
             && ignored_lookups.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_err()
         {

@@ -1,4 +1,5 @@
-//! Listing, describing and altering the configs of topics, brokers, loggers and groups.
+//! Listing, describing and altering the configs of topics, brokers, loggers, groups and client
+//! metrics subscriptions.
 
 use super::{Denied, MetadataView, Session};
 use crate::broker::configs::{
@@ -70,12 +71,14 @@ fn acl_resource(resource: &ResourceName) -> Resource<'_> {
 }
 
 impl MetadataView {
-    /// The sorted names of the config resources of one type: every broker, every topic, and every
-    /// group that has configs, whether or not the group exists.
+    /// The sorted names of the config resources of one type: every broker, every topic, every
+    /// subscription, and every group that has configs, whether or not the group exists.
     pub(crate) fn config_resources(&self, resource_type: ResourceType) -> Vec<String> {
         let mut names: Vec<String> = match resource_type {
             ResourceType::Group => self.image.configs.keys().filter_map(group_name).collect(),
-            ResourceType::ClientMetrics => Vec::new(),
+            ResourceType::ClientMetrics => {
+                self.image.configs.keys().filter_map(subscription_name).collect()
+            }
             ResourceType::BrokerLogger | ResourceType::Broker => {
                 self.image.brokers.keys().map(ToString::to_string).collect()
             }
@@ -89,6 +92,11 @@ impl MetadataView {
     pub(crate) fn config_resource_count(&self) -> usize {
         self.topic_count() + self.image.configs.len()
     }
+}
+
+fn subscription_name(resource: &ConfigResource) -> Option<String> {
+    let ConfigResource::ClientMetrics(name) = resource else { return None };
+    Some(name.clone())
 }
 
 fn group_name(resource: &ConfigResource) -> Option<String> {

@@ -37,6 +37,7 @@ mod schemas;
 mod shards;
 mod share_fetch;
 mod share_groups;
+mod telemetry;
 mod throttling;
 mod tokens;
 mod topics;

@@ -185,6 +185,7 @@ fn row(entry: &ConfigEntry) -> [String; 3] {
     let source = match entry.source {
         ConfigSource::DynamicTopic => "topic",
         ConfigSource::DynamicGroup => "group",
+        ConfigSource::DynamicClientMetrics => "subscription",
         ConfigSource::DynamicBroker | ConfigSource::DynamicBrokerLogger => "dynamic, this broker",
         ConfigSource::DynamicDefaultBroker => "dynamic, all brokers",
         ConfigSource::StaticBroker => "broker startup",

@@ -30,6 +30,8 @@ pub(super) const ROWS: &[Setting] = settings! {
         => "The log level (error, warn, info, debug or trace) or a filter such as info,highwater::log=debug. RUST_LOG takes precedence. IncrementalAlterConfigs on the broker loggers changes levels until the next restart.";
     "highwater.memory.bytes": Bytes = "256MiB", at_least(1048576), High, read_only, supported
         => "The memory budget for everything that grows with client load: request frames, decompression, tail caches, in-flight responses and coordinator state. Under a cgroup memory limit it is capped at three eighths of the limit, because code, stacks and heap fragmentation are not counted.";
+    "highwater.metrics.client.series.max": Int = "50000", at_least(0), Low, read_only, supported
+        => "The maximum number of series that clients have pushed (KIP-714) which the broker keeps. Further data points are dropped and counted in highwater_telemetry_dropped_points_total.";
     "highwater.metrics.group.series.max": Int = "100000", at_least(0), Low, read_only, supported
         => "The maximum number of per-group series (members, state, offsets, lag) in one /metrics response; 0 omits them all. Groups with members come first, then those that committed within the last hour. Totals always include every group, and highwater_consumergroups_omitted counts the groups without series.";
     "highwater.oauthbearer.allow.unsigned": Boolean = "false", ANY, Low, read_only, supported

@@ -4,6 +4,7 @@
 //! descriptions state what a setting does in Highwater. The rows drive parsing, DescribeConfigs,
 //! the validation of AlterConfigs, `docs/configs.md` and `highwater config`.
 
+mod client_metrics;
 mod cluster;
 mod gateway;
 mod group;
@@ -42,6 +43,9 @@ pub const TOPIC: &[Setting] = topic::ROWS;
 /// Group settings, sorted by name.
 pub const GROUP: &[Setting] = group::ROWS;
 
+/// The settings of a client metrics subscription, sorted by name.
+pub(super) const CLIENT_METRICS: &[Setting] = client_metrics::ROWS;
+
 /// Settings of Kafka's `StandardAuthorizer`; DescribeConfigs lists them only where they are set.
 pub(super) const AUTHORIZER_SETTINGS: [&str; 2] = ["allow.everyone.if.no.acl.found", "super.users"];
 
@@ -72,6 +76,11 @@ pub fn topic(name: &str) -> Option<&'static Setting> {
 /// A group setting by name.
 pub fn group(name: &str) -> Option<&'static Setting> {
     GROUP_BY_NAME.get(name).copied()
+}
+
+/// A setting of client metrics subscriptions by name.
+pub(crate) fn client_metrics(name: &str) -> Option<&'static Setting> {
+    CLIENT_METRICS.iter().find(|row| row.name == name)
 }
 
 /// True for a group setting that is shown only where it is set.

@@ -5,7 +5,6 @@ use super::super::valid::*;
 
 const TIERING: &str = "Configures Kafka's implementation of tiered storage. Highwater's is enabled by highwater.store, and sized by highwater.memory.bytes and highwater.store.cache.bytes.";
 const REPORTERS: &str = "Configures Java metric reporters, which are not loaded. Metrics are served at /metrics on highwater.http.listen.";
-const TELEMETRY: &str = "Configures client telemetry (KIP-714), which is not supported yet.";
 
 pub(super) const ROWS: &[Setting] = settings! {
     "follower.fetch.last.tiered.offset.enable": Boolean = "false", ANY, Medium, cluster_wide, ignored
@@ -80,6 +79,6 @@ pub(super) const ROWS: &[Setting] = settings! {
         => TIERING;
     "remote.log.storage.system.enable": Boolean = "false", ANY, Medium, read_only, ignored
         => TIERING;
-    "telemetry.max.bytes": Int = "1048576", at_least(1), Low, read_only, not_yet
-        => TELEMETRY;
+    "telemetry.max.bytes": Int = "1048576", at_least(1), Low, read_only, supported
+        => "The maximum size of the metrics in one push of a client (KIP-714), both before and after decompression.";
 };

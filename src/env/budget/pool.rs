@@ -37,11 +37,13 @@ pub(crate) enum Pool {
     Journal,
     /// Parts of uploads to the object store, and blocks on their way into its cache.
     RemoteStorage,
+    /// Client instances and the metrics that they have pushed.
+    Telemetry,
 }
 
 impl Pool {
     /// Every pool, in the order of the variants.
-    pub(crate) const ALL: [Self; 17] = [
+    pub(crate) const ALL: [Self; 18] = [
         Self::Requests,
         Self::DecodedRequests,
         Self::Responses,
@@ -59,6 +61,7 @@ impl Pool {
         Self::Schemas,
         Self::Journal,
         Self::RemoteStorage,
+        Self::Telemetry,
     ];
 
     /// The value of the `pool` label in metrics.
@@ -81,6 +84,7 @@ impl Pool {
             Self::Schemas => "schemas",
             Self::Journal => "journal",
             Self::RemoteStorage => "remote_storage",
+            Self::Telemetry => "telemetry",
         }
     }
 
@@ -96,7 +100,7 @@ impl Pool {
             }
             Self::Schedules | Self::Schemas | Self::RemoteStorage => budget_bytes / 4,
             Self::FetchSessions | Self::ShareDelivery => budget_bytes / 8,
-            Self::Logins | Self::Journal => budget_bytes / 16,
+            Self::Logins | Self::Journal | Self::Telemetry => budget_bytes / 16,
             Self::Quotas => budget_bytes / 32,
         }
     }
@@ -108,7 +112,7 @@ impl Pool {
             Self::DecodedRequests | Self::Responses => Role::Completion,
             Self::Cleaner | Self::Coordinators | Self::ProducerState | Self::Tls => Role::State,
             Self::Schedules | Self::Quotas | Self::ShareDelivery | Self::Schemas => Role::State,
-            Self::Journal | Self::RemoteStorage => Role::State,
+            Self::Journal | Self::RemoteStorage | Self::Telemetry => Role::State,
             Self::TailCache | Self::FetchSessions => Role::Cache,
         }
     }

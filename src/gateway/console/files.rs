@@ -19,6 +19,7 @@ pub(super) const INDEX: File = embed!("index.html");
 
 static FILES: &[File] = &[
     embed!("api/broker.js"),
+    embed!("api/clients.js"),
     embed!("api/groups.js"),
     embed!("api/http.js"),
     embed!("api/queues.js"),
@@ -37,6 +38,7 @@ static FILES: &[File] = &[
     embed!("lib/json.js"),
     embed!("lib/location.js"),
     embed!("main.js"),
+    embed!("pages/clients.js"),
     embed!("pages/finder.js"),
     embed!("pages/groups/group.js"),
     embed!("pages/groups/lag.js"),

@@ -106,13 +106,19 @@ fn advertised_versions(session: &Session) -> Vec<ApiVersion> {
     const FETCH: i16 = 1;
     /// Version 0 of the share group APIs was a preview with other layouts.
     const SHARE_GROUPS: RangeInclusive<i16> = 76..=79;
+    /// Clients use these as soon as they are advertised, which is useless without a subscription.
+    const TELEMETRY: RangeInclusive<i16> = 71..=72;
+    let has_subscriptions = session.has_telemetry_subscriptions();
     let has_removed_versions = session.serves_removed_versions();
     let range = |api: &Api| match api.advertised_range() {
         range if api.key == FETCH || SHARE_GROUPS.contains(&api.key) => range,
         range if has_removed_versions => range.with_min_version(0),
         range => range,
     };
-    APIS.iter().map(range).collect()
+    APIS.iter()
+        .filter(|api| has_subscriptions || !TELEMETRY.contains(&api.key))
+        .map(range)
+        .collect()
 }
 
 impl Api {

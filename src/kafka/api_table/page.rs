@@ -11,6 +11,8 @@ connection; only ApiVersions responds with `UNSUPPORTED_VERSION` instead.
 
 - **Advertised versions** differ only for Produce. Like Kafka, Highwater advertises version 0,
   because librdkafka before 2.11.1 disables compression otherwise.
+- GetTelemetrySubscriptions and PushTelemetry are advertised only while a
+  [client metrics subscription](client-metrics.md) exists.
 - **Flexible from** is the first version with compact lengths and tagged fields (KIP-482).
 - With `highwater.legacy.api.versions=true`, every API except Produce and Fetch is supported and
   advertised [from version 0](migrating.md#api-versions-removed-in-kafka-4).

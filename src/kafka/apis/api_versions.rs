@@ -36,7 +36,7 @@ pub(crate) fn handle(request: RequestContext, apis: ListApis) -> HandlerResult {
         return Ok(newer_versions::respond(&failed(ErrorCode::InvalidRequest), version));
     }
     let session = &request.session;
-    session.record_client_software(&body.client_software_name);
+    session.record_client_software(&body.client_software_name, &body.client_software_version);
     let misrouted = target.mismatch(session.metadata().cluster_id(), session.node_id());
     if let Some(code) = misrouted {
         return Ok(newer_versions::respond(&failed(code), version));

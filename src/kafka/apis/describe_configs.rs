@@ -12,7 +12,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::shared::{denials, duplicates};
 use crate::broker::configs::{DescribeConfigError, ResourceName, ResourceToDescribe, ResourceType};
 use crate::broker::session::Session;
-use crate::config::{DescribedConfig, Kind, Synonym};
+use crate::config::{DescribedConfig, Kind, Source, Synonym};
 use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::{blocking, oversized};
 use crate::kafka::{Disconnect, ErrorCode, Response, codec};
@@ -32,6 +32,9 @@ const BROKER_BYTES: usize = 10 * TOPIC_BYTES;
 
 /// `ConfigSource.DYNAMIC_BROKER_LOGGER_CONFIG`.
 const LOGGER_SOURCE: i8 = 6;
+
+/// `ConfigSource.DYNAMIC_CLIENT_METRICS_CONFIG`.
+const CLIENT_METRICS_SOURCE: i8 = 7;
 
 /// `ConfigType.UNKNOWN`.
 const UNKNOWN_TYPE: i8 = 0;
@@ -166,6 +169,13 @@ impl ConfigDetails {
         let mut described: Vec<_> = configs.iter().map(|config| self.config(config)).collect();
         if requested.resource_type == ResourceType::BrokerLogger.code() {
             described.iter_mut().for_each(|config| config.config_source = LOGGER_SOURCE);
+        }
+        if requested.resource_type == ResourceType::ClientMetrics.code() {
+            let default = Source::Default.wire_code();
+            for config in described.iter_mut().filter(|config| config.config_source != default) {
+                config.config_source = CLIENT_METRICS_SOURCE;
+                config.synonyms.iter_mut().for_each(|it| it.source = CLIENT_METRICS_SOURCE);
+            }
         }
         result(requested).with_configs(described)
     }

@@ -1,6 +1,6 @@
 //! ListConfigResources (74), versions 0-1. KIP-714, KIP-1000, KIP-1142.
 //!
-//! Version 0 lists only client metrics subscriptions, of which there are none.
+//! Version 0 lists only client metrics subscriptions.
 
 use kafka_protocol::messages::list_config_resources_response::ConfigResource as Listed;
 use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};

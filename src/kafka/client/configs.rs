@@ -27,6 +27,8 @@ pub(crate) enum ConfigResource<'a> {
     /// The log levels of the broker with this node id.
     BrokerLogger(i32),
     Group(&'a str),
+    /// The client metrics subscription with this name.
+    ClientMetrics(&'a str),
 }
 
 /// The effective value of a config.
@@ -53,6 +55,7 @@ pub(crate) enum ConfigSource {
     StaticBroker,
     Default,
     DynamicBrokerLogger,
+    DynamicClientMetrics,
     DynamicGroup,
 }
 
@@ -73,7 +76,7 @@ impl ConfigResource<'_> {
     pub(super) fn broker(self) -> Option<i32> {
         match self {
             Self::Broker(id) | Self::BrokerLogger(id) => Some(id),
-            Self::Topic(_) | Self::ClusterDefault | Self::Group(_) => None,
+            Self::Topic(_) | Self::ClusterDefault | Self::Group(_) | Self::ClientMetrics(_) => None,
         }
     }
 
@@ -84,6 +87,7 @@ impl ConfigResource<'_> {
             Self::Broker(id) => (4, codec::text(&id.to_string())),
             Self::ClusterDefault => (4, StrBytes::default()),
             Self::BrokerLogger(id) => (8, codec::text(&id.to_string())),
+            Self::ClientMetrics(name) => (16, codec::text(name)),
             Self::Group(name) => (32, codec::text(name)),
         }
     }
@@ -97,6 +101,7 @@ impl fmt::Display for ConfigResource<'_> {
             Self::ClusterDefault => write!(f, "all brokers"),
             Self::BrokerLogger(id) => write!(f, "the loggers of broker {id}"),
             Self::Group(name) => write!(f, "group {name}"),
+            Self::ClientMetrics(name) => write!(f, "client metrics subscription {name}"),
         }
     }
 }
@@ -112,6 +117,7 @@ impl ConfigSource {
             Self::StaticBroker => "STATIC_BROKER_CONFIG",
             Self::Default => "DEFAULT_CONFIG",
             Self::DynamicBrokerLogger => "DYNAMIC_BROKER_LOGGER_CONFIG",
+            Self::DynamicClientMetrics => "DYNAMIC_CLIENT_METRICS_CONFIG",
             Self::DynamicGroup => "DYNAMIC_GROUP_CONFIG",
         }
     }
@@ -124,6 +130,7 @@ impl ConfigSource {
             4 => Self::StaticBroker,
             5 => Self::Default,
             6 => Self::DynamicBrokerLogger,
+            7 => Self::DynamicClientMetrics,
             8 => Self::DynamicGroup,
             _ => Self::Unknown,
         }

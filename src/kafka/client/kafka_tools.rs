@@ -16,6 +16,7 @@ use crate::kafka::codec;
 const CREATE_TOPICS_VERSION: i16 = 7;
 /// The first version that lists anything but client metrics subscriptions.
 const LIST_CONFIG_RESOURCES_VERSION: i16 = 1;
+const CLIENT_METRICS_RESOURCE: i8 = 16;
 const GROUP_RESOURCE: i8 = 32;
 
 impl Client {
@@ -63,12 +64,23 @@ impl Client {
 
     /// The groups that have dynamic configs (KIP-1142); none if the broker cannot list them.
     pub(crate) async fn configured_groups(&mut self) -> Result<Vec<String>, ClientError> {
+        self.config_resources(GROUP_RESOURCE).await
+    }
+
+    /// The names of the client metrics subscriptions; none if the broker cannot list by type.
+    pub(crate) async fn client_metrics_subscriptions(
+        &mut self,
+    ) -> Result<Vec<String>, ClientError> {
+        self.config_resources(CLIENT_METRICS_RESOURCE).await
+    }
+
+    async fn config_resources(&mut self, resource_type: i8) -> Result<Vec<String>, ClientError> {
         let version = self
             .connection
             .negotiate_version::<ListConfigResourcesRequest>(LIST_CONFIG_RESOURCES_VERSION);
         let Ok(version @ LIST_CONFIG_RESOURCES_VERSION) = version else { return Ok(Vec::new()) };
         let request =
-            ListConfigResourcesRequest::default().with_resource_types(vec![GROUP_RESOURCE]);
+            ListConfigResourcesRequest::default().with_resource_types(vec![resource_type]);
         let response = self.connection.call(&request, version).await?;
         ClientError::check(response.error_code, None, || "listing config resources".to_owned())?;
         Ok(response.config_resources.iter().map(|one| one.resource_name.to_string()).collect())

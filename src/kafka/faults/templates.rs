@@ -201,6 +201,12 @@ static TEMPLATES: &[(&str, Template)] = &[
     ("ConsumerGroupDescribe", &[
         THROTTLE, Each(&[Code, NULL, KEY, BLANK, Int(4, 0), Int(4, 0), BLANK, Empty, NO_OPERATIONS]),
     ]),
+    // client_instance_id, subscription_id, accepted_compression_types, push_interval_ms,
+    // telemetry_max_bytes, delta_temporality, requested_metrics
+    ("GetTelemetrySubscriptions", &[
+        THROTTLE, Code, NO_UUID, Int(4, 0), Empty, Int(4, 0), Int(4, 0), FALSE, Empty,
+    ]),
+    ("PushTelemetry", &[THROTTLE, Code]),
     ("ListConfigResources", &[THROTTLE, Code, Empty]),
     // topic_id, is_internal, partitions, next_cursor
     ("DescribeTopicPartitions", &[

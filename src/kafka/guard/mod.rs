@@ -25,6 +25,8 @@ mod schema;
 mod share_fetch_requests;
 #[rustfmt::skip] // One field per line, with its name.
 mod share_group_requests;
+#[rustfmt::skip] // One field per line, with its name.
+mod telemetry_requests;
 mod walk;
 
 pub(crate) use acl_requests::*;
@@ -36,6 +38,7 @@ pub(crate) use sasl_requests::*;
 pub use schema::{Field, Kind};
 pub(crate) use share_fetch_requests::*;
 pub(crate) use share_group_requests::*;
+pub(crate) use telemetry_requests::*;
 pub use walk::{ELEMENTS_MAX, Stripped, check, strip_new_fields};
 pub(super) use walk::{measure, with_valid_text};
 

@@ -2,6 +2,7 @@
 //! codes are those of kafka-rest's `api/v3/openapi.yaml`.
 
 mod access;
+mod client_metrics;
 mod configs;
 mod groups;
 mod overview;

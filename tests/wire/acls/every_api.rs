@@ -91,6 +91,8 @@ const CASES: &[Case] = &[
     (66, ANY, "[] [] -1 ~", &[]),
     (68, ANY, "_ _ 7 ~ ~ -1 _ _ ~ ~ ~", &[(READ, GROUP), (DESCRIBE, TOPIC)]),
     (69, ANY, "", &[(DESCRIBE, GROUP)]),
+    (71, ANY, "", &[]),
+    (72, ANY, "", &[]),
     (74, ANY, "[]", &[(DESCRIBE_CONFIGS, CLUSTER)]),
     (75, ANY, "_ _ 100", &[(DESCRIBE, TOPIC)]),
     (76, ANY, "_ _ 7 ~", &[(READ, GROUP), (DESCRIBE, TOPIC)]),
@@ -176,6 +178,12 @@ async fn without_rights_every_request_is_denied_changes_nothing_and_reveals_noth
                 None if matches!(case.0, 17 | 36) => assert_eq!(request.codes_in(response), [34]),
                 // So are tokens, whose rights `sasl::tokens` tests.
                 None if matches!(case.0, 38..=41) => assert_eq!(response[..2], [0, 64]),
+                // Telemetry needs no right, and `telemetry` tests its errors.
+                None if matches!(case.0, 71 | 72) => {
+                    assert!(
+                        !request.codes_in(response).iter().any(|code| matches!(code, 29..=31 | 53))
+                    );
+                }
                 None => assert_eq!(request.codes_in(response), [0; 0], "{request:?}"),
             }
         }

@@ -14,6 +14,7 @@ use super::resource::{NotThisBroker, ResourceName, ResourceType, broker_resource
 use super::{BrokerConfigs, loggers, tls};
 use crate::broker::admin::{Admin, Mode};
 use crate::broker::internal_topics::is_internal;
+use crate::broker::telemetry::{InvalidSubscription, Subscription};
 use crate::config::{
     self, BrokerScope, InvalidOverride, ListChangeError, Overrides, Setting, reject_restart_only,
     validate_broker_overrides, validate_changes, validate_group_overrides, validate_tiering_change,
@@ -86,7 +87,7 @@ impl Admin<'_> {
                     return self.background.apply_image();
                 }
                 ConfigResource::Topic(name) => topics.extend(image.topic(name.as_str()).cloned()),
-                // The group coordinator subscribes to the image itself.
+                // The group coordinator and client telemetry read the image themselves.
                 ConfigResource::Group(_)
                 | ConfigResource::ClientMetrics(_)
                 | ConfigResource::Other { .. } => {}
@@ -160,7 +161,7 @@ impl ChangePlanner<'_> {
             ResourceType::Topic => self.topic(name, &change.change),
             ResourceType::Broker => self.broker(name, &change.change),
             ResourceType::BrokerLogger => self.loggers(name, &change.change),
-            ResourceType::ClientMetrics => subscription(name, &change.change),
+            ResourceType::ClientMetrics => self.subscription(name, &change.change),
             ResourceType::Group => self.group(name, &change.change),
         }
     }
@@ -215,6 +216,31 @@ impl ChangePlanner<'_> {
         Ok(diff_overrides(&resource, &current_overrides, &after))
     }
 
+    /// A subscription exists while it has a config. As in Kafka, APPEND and SUBTRACT are rejected.
+    fn subscription(
+        &self,
+        name: &str,
+        change: &KeyChange,
+    ) -> Result<Vec<ConfigChange>, AlterConfigError> {
+        let resource = ConfigResource::ClientMetrics(name.to_owned());
+        let current_overrides = self.image.overrides(&resource);
+        let after = apply_change(&current_overrides, change, |_| None)?;
+        if name.is_empty() {
+            return Err(AlterConfigError::SubscriptionWithoutName);
+        }
+        // The released error type cannot gain variants; these have the codes that Kafka returns.
+        Subscription::parse(&after).map_err(|error| match error {
+            InvalidSubscription::UnknownKey(key) => {
+                AlterConfigError::UnknownSubscriptionConfig(key)
+            }
+            InvalidSubscription::Value(error) => AlterConfigError::List(error.into()),
+            InvalidSubscription::IntervalOutOfRange(error) => {
+                AlterConfigError::Broker(error.into())
+            }
+        })?;
+        Ok(diff_overrides(&resource, &current_overrides, &after))
+    }
+
     /// A log level is not stored, so it needs no records.
     fn loggers(
         &self,
@@ -234,24 +260,6 @@ impl ChangePlanner<'_> {
                 AlterConfigError::AnotherBroker { node: self.node, received: name.to_owned() }
             }
         })
-    }
-}
-
-/// Client metrics are not collected, so a subscription has no configs.
-fn subscription(name: &str, change: &KeyChange) -> Result<Vec<ConfigChange>, AlterConfigError> {
-    if name.is_empty() {
-        return Err(AlterConfigError::SubscriptionWithoutName);
-    }
-    match first_key(change) {
-        Some(key) => Err(AlterConfigError::UnknownSubscriptionConfig(key)),
-        None => Ok(Vec::new()),
-    }
-}
-
-fn first_key(change: &KeyChange) -> Option<String> {
-    match change {
-        KeyChange::Incremental(changes) => changes.first().map(|(key, _)| key.clone()),
-        KeyChange::Replace(values) => values.first().map(|(key, _)| key.clone()),
     }
 }
 

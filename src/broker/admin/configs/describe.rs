@@ -4,7 +4,9 @@
 use super::BrokerConfigs;
 use super::resource::{NotThisBroker, ResourceName, ResourceType, broker_resource};
 use crate::broker::admin::Admin;
-use crate::config::{DescribedConfig, describe_broker, describe_cluster_default};
+use crate::config::{
+    DescribedConfig, describe_broker, describe_client_metrics, describe_cluster_default,
+};
 use crate::metadata::{ConfigResource, Image};
 use crate::types::{BrokerId, InvalidTopicName, TopicName};
 
@@ -89,8 +91,9 @@ impl Admin<'_> {
             ResourceType::Group => {
                 Ok(configs.of_group(&image.overrides(&ConfigResource::Group(name.clone()))))
             }
-            // Client metrics are not collected, so they have no configs.
-            ResourceType::ClientMetrics => Ok(Vec::new()),
+            ResourceType::ClientMetrics => Ok(describe_client_metrics(
+                &image.overrides(&ConfigResource::ClientMetrics(name.clone())),
+            )),
         }
     }
 

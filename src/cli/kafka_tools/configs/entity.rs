@@ -12,6 +12,7 @@ pub(super) enum Kind {
     Broker,
     BrokerLogger,
     Group,
+    ClientMetrics,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -22,15 +23,22 @@ pub(super) struct Entity<'a> {
 }
 
 impl Kind {
-    const ALL: [Self; 4] = [Self::Topic, Self::Broker, Self::BrokerLogger, Self::Group];
+    const ALL: [Self; 5] =
+        [Self::Topic, Self::Broker, Self::BrokerLogger, Self::Group, Self::ClientMetrics];
 
-    /// The name in messages, which is also the option that selects an entity of this kind.
+    /// The option that selects an entity of this kind.
+    fn option(self) -> String {
+        if self == Self::ClientMetrics { self.plural() } else { self.singular().to_owned() }
+    }
+
+    /// The name in messages.
     fn singular(self) -> &'static str {
         match self {
             Self::Topic => "topic",
             Self::Broker => "broker",
             Self::BrokerLogger => "broker-logger",
             Self::Group => "group",
+            Self::ClientMetrics => "client-metric",
         }
     }
 
@@ -40,9 +48,6 @@ impl Kind {
     }
 
     fn parse(text: &str) -> Result<Self, Failure> {
-        if text == "client-metrics" {
-            return Err(Failure::unsupported(&format!("--entity-type {text}")));
-        }
         Self::ALL.into_iter().find(|kind| kind.plural() == text).ok_or_else(|| {
             let all = Self::ALL.map(Self::plural).join(", ");
             message(&format!("Invalid entity type {text}, the entity type must be one of {all}, users, clients, ips"))
@@ -64,6 +69,7 @@ impl Kind {
             Self::Broker => ConfigResource::Broker(id()?),
             Self::BrokerLogger => ConfigResource::BrokerLogger(id()?),
             Self::Group => ConfigResource::Group(name),
+            Self::ClientMetrics => ConfigResource::ClientMetrics(name),
         })
     }
 }
@@ -76,7 +82,7 @@ impl<'a> Entity<'a> {
         let mut names: Vec<_> = flags.values("entity-name").into_iter().map(Some).collect();
         names.extend(flags.has("entity-default").then_some(None));
         for kind in Kind::ALL {
-            for name in flags.values(kind.singular()) {
+            for name in flags.values(&kind.option()) {
                 kinds.push(kind);
                 names.push(Some(name));
             }
@@ -112,6 +118,7 @@ pub(super) fn label(resource: ConfigResource<'_>) -> Option<(&'static str, Strin
         ConfigResource::Broker(id) => (Kind::Broker, id.to_string()),
         ConfigResource::BrokerLogger(id) => (Kind::BrokerLogger, id.to_string()),
         ConfigResource::Group(name) => (Kind::Group, printable(name).into_owned()),
+        ConfigResource::ClientMetrics(name) => (Kind::ClientMetrics, printable(name).into_owned()),
         ConfigResource::ClusterDefault => return None,
     };
     Some((kind.singular(), name))

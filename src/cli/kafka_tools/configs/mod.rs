@@ -1,5 +1,5 @@
-//! `kafka-configs`: describes and changes the configs of topics, brokers, loggers and groups, and
-//! the quotas of users, clients and ips, and SCRAM credentials.
+//! `kafka-configs`: describes and changes the configs of topics, brokers, loggers, groups and
+//! client metrics subscriptions, the quotas of users, clients and ips, and SCRAM credentials.
 
 mod entity;
 mod quotas;
@@ -37,7 +37,7 @@ const FLAGS: &[Flag] = &[
     flag(
         "entity-type",
         "<type>",
-        "topics, brokers, broker-loggers, groups, users, clients or ips.",
+        "topics, brokers, broker-loggers, groups, client-metrics, users, clients or ips.",
     ),
     flag("entity-name", "<name>", "The name for the type at the same position."),
     flag("entity-default", "", "The defaults of all brokers, users, clients or ips."),
@@ -52,7 +52,7 @@ const FLAGS: &[Flag] = &[
     flag("client-defaults", "", "Short for the type clients with --entity-default."),
     flag("ip", "<address>", "Short for the type ips with this name."),
     flag("ip-defaults", "", "Short for the type ips with --entity-default."),
-    unsupported("client-metrics"),
+    flag("client-metrics", "<name>", "Short for the type client-metrics with this name."),
     unsupported("bootstrap-controller"),
 ];
 
@@ -231,6 +231,11 @@ async fn existing(cluster: &mut Cluster, kind: Kind) -> Result<BTreeSet<String>,
         Kind::Broker | Kind::BrokerLogger => {
             cluster.broker_ids().iter().map(i32::to_string).collect()
         }
+        Kind::ClientMetrics => cluster
+            .on(Route::Any, Client::client_metrics_subscriptions)
+            .await?
+            .into_iter()
+            .collect(),
         Kind::Group => {
             let configured = cluster.on(Route::Any, Client::configured_groups).await?;
             let listed = cluster.list_groups(&[], &[]).await?;
@@ -251,6 +256,7 @@ async fn shown(
         ConfigResource::ClusterDefault => ConfigSource::DynamicDefaultBroker,
         ConfigResource::BrokerLogger(_) => ConfigSource::DynamicBrokerLogger,
         ConfigResource::Group(_) => ConfigSource::DynamicGroup,
+        ConfigResource::ClientMetrics(_) => ConfigSource::DynamicClientMetrics,
     };
     let mut configs = cluster.describe_configs(resource).await?;
     configs.retain(|config| flags.has("all") || config.source == own);

@@ -1,5 +1,6 @@
 //! The administrative routes under `/api/v1`, which cover what Confluent's API lacks.
 
+mod client_metrics;
 pub(super) mod groups;
 mod overview;
 mod page;
@@ -22,6 +23,8 @@ pub(in crate::gateway) fn routes(context: &Context) -> Routes {
         .routes(routes!(groups::get_group_details, groups::delete_group))
         .routes(routes!(groups::reset_group_offsets))
         .routes(routes!(groups::delete_group_offsets))
+        .routes(routes!(client_metrics::list_client_metrics))
+        .routes(routes!(client_metrics::get_client_metrics))
         .routes(routes!(users::list_users))
         .routes(routes!(users::set_user_password, users::delete_user))
         .routes(routes!(quotas::list_quotas, quotas::alter_quotas));

@@ -11,5 +11,6 @@ pub(in crate::kafka) mod read_errors;
 pub(super) mod requested_topics;
 pub(super) mod share_groups;
 pub(super) mod share_responses;
+pub(super) mod telemetry;
 pub(super) mod tokens;
 pub(super) mod transactions;

@@ -55,7 +55,6 @@ fn unsupported_and_invalid_input_is_refused_by_name_before_connecting() {
         ("kafka-topics --create --topic a --topic b", "multiple arguments for option topic"),
         ("kafka-topics --create --topic a --replication-factor 40000", "between 1 and 32767"),
         ("kafka-topics --create --topic a --replica-assignment 0:x", "input string: \"x\""),
-        ("kafka-configs --describe --client-metrics a", "--client-metrics is not supported"),
         ("kafka-configs --alter --topic t --add-config a", "in the format \"key=val\""),
         ("kafka-consumer-groups --list --state asleep", "Invalid state list 'asleep'"),
         (

@@ -1,0 +1,77 @@
+//! Client telemetry (KIP-714). As in Kafka, pushing metrics needs no right.
+
+use std::sync::Arc;
+
+use super::Session;
+use crate::broker::telemetry::{
+    Assignment, ClientIdentity, Push, Telemetry, TelemetryError, TelemetryStats,
+};
+use crate::broker::{Step, off_thread};
+use crate::types::Uuid;
+#[cfg(feature = "gateway")]
+use crate::{
+    broker::session::Denied,
+    broker::telemetry::Subscriptions,
+    security::acl::{Operation, Resource},
+};
+
+impl Session {
+    pub(crate) fn has_telemetry_subscriptions(&self) -> bool {
+        !self.broker().telemetry.subscriptions().is_empty()
+    }
+
+    /// Returns what the caller should push.
+    pub(crate) fn subscribe_telemetry(
+        &self,
+        client_id: &str,
+        instance_id: Uuid,
+    ) -> Step<Result<Assignment, TelemetryError>> {
+        self.run_telemetry(client_id, move |it, client| it.subscribe(instance_id, client))
+    }
+
+    pub(crate) fn push_telemetry(
+        &self,
+        client_id: &str,
+        push: Push,
+    ) -> Step<Result<(), TelemetryError>> {
+        self.run_telemetry(client_id, move |it, client| it.push(&push, client))
+    }
+
+    /// For `/metrics`, where ACLs hide nothing. Blocks briefly.
+    pub(crate) fn telemetry_stats(&self) -> TelemetryStats {
+        self.broker().telemetry.stats()
+    }
+
+    /// The subscriptions and what clients have pushed. Blocks briefly.
+    #[cfg(feature = "gateway")]
+    pub(crate) fn describe_telemetry(
+        &self,
+    ) -> Result<(Arc<Subscriptions>, TelemetryStats), Denied> {
+        self.authorize(Operation::DescribeConfigs, Resource::CLUSTER)?;
+        Ok((self.broker().telemetry.subscriptions(), self.telemetry_stats()))
+    }
+
+    /// Runs `operation` on the blocking pool.
+    fn run_telemetry<T: Send + 'static>(
+        &self,
+        client_id: &str,
+        operation: impl FnOnce(&Telemetry, &ClientIdentity) -> Result<T, TelemetryError>
+        + Send
+        + 'static,
+    ) -> Step<Result<T, TelemetryError>> {
+        let (software_name, software_version) = self.0.hints.software();
+        let client = ClientIdentity {
+            principal: self.caller().principal.to_string(),
+            client_id: client_id.to_owned(),
+            software_name,
+            software_version,
+            address: self.caller().address,
+        };
+        let broker = Arc::clone(self.broker());
+        Step::serial(off_thread(move || {
+            Step::Now(operation(&broker.telemetry, &client).inspect_err(|error| {
+                tracing::debug!(client = %client.address, %error, "rejecting telemetry request");
+            }))
+        }))
+    }
+}
