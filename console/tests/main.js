@@ -6,6 +6,7 @@ import "./topics.js";
 import "./messages.js";
 import "./groups.js";
 import "./delivery.js";
+import "./clients.js";
 import "./schemas.js";
 import "./security.js";
 import "./large.js";

@@ -46,6 +46,7 @@ export class Broker {
     this.#addresses = addresses;
     this.#login = login;
     this.url = addresses.gateway;
+    this.bootstrap = addresses.bootstrap;
   }
 
   /** @param {Login} login */
