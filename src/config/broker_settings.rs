@@ -170,6 +170,16 @@ impl BrokerSettings {
         Layers::from_statics(&self.statics).flag("highwater.legacy.api.versions")
     }
 
+    /// Whether InitProducerId version 6 is served.
+    pub(crate) fn serves_unstable_versions(&self) -> bool {
+        Layers::from_statics(&self.statics).flag(super::table::UNSTABLE_VERSIONS)
+    }
+
+    /// Whether producers may take part in a two-phase commit (KIP-939).
+    pub(crate) fn allows_two_phase_commit(&self) -> bool {
+        Layers::from_statics(&self.statics).flag(super::table::TWO_PHASE_COMMIT)
+    }
+
     /// The size of the largest payload that a client may push.
     pub(crate) fn telemetry_bytes_max(&self) -> usize {
         Layers::from_statics(&self.statics).size("telemetry.max.bytes")

@@ -121,7 +121,9 @@ pub(crate) fn describe_client_metrics(overrides: &Overrides) -> Vec<DescribedCon
 /// Describes all broker settings.
 pub fn describe_broker(layers: Layers<'_>) -> Vec<DescribedConfig> {
     let listed = |row: &&Setting| {
-        !table::AUTHORIZER_SETTINGS.contains(&row.name) || layers.all(row).len() > 1
+        let is_hidden =
+            table::AUTHORIZER_SETTINGS.contains(&row.name) || row.name == table::UNSTABLE_VERSIONS;
+        !is_hidden || layers.all(row).len() > 1
     };
     let dynamic = layers.broker.keys().chain(layers.cluster.keys()).map(String::as_str);
     let keys = dynamic.chain(layers.statics.iter().map(|(key, _)| key));

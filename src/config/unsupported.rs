@@ -92,6 +92,7 @@ pub(super) fn warn(statics: &StaticValues, listeners: &[Listener], findings: &mu
         }
     }
     warn_about_security(statics, listeners, findings);
+    warn_about_two_phase_commit(statics, findings);
     if let Some((key, _)) = separate_controller(Layers::from_statics(statics))
         && let Some(given) = statics.get(key)
     {
@@ -102,6 +103,16 @@ pub(super) fn warn(statics: &StaticValues, listeners: &[Listener], findings: &mu
         if let Some(StaticValue { value: Value::Number(2..), origin }) = statics.get(key) {
             findings.warn(origin, key, &format!("cannot be met by a single node: {consequence}"));
         }
+    }
+}
+
+fn warn_about_two_phase_commit(statics: &StaticValues, findings: &mut Findings) {
+    if let Some(StaticValue { value: Value::Boolean(true), origin }) =
+        statics.get(table::TWO_PHASE_COMMIT)
+        && !Layers::from_statics(statics).flag(table::UNSTABLE_VERSIONS)
+    {
+        let text = format!("has no effect without {}=true", table::UNSTABLE_VERSIONS);
+        findings.warn(origin, table::TWO_PHASE_COMMIT, &text);
     }
 }
 

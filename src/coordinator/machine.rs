@@ -244,6 +244,36 @@ impl<'a, M: Machine> Turn<'a, M> {
         Turn { now, image, ids, limits, admit_growth, hard: hard(self.hard), effects, timers }
     }
 
+    /// Runs `step` as a turn of a machine that differs from this one only in its commands.
+    pub(super) fn delegate<N, T>(&mut self, step: impl FnOnce(&mut Turn<'_, N>) -> T) -> T
+    where
+        N: Machine<
+                Reply = M::Reply,
+                Record = M::Record,
+                Hard = M::Hard,
+                Timer = M::Timer,
+                Errand = M::Errand,
+            >,
+    {
+        let Effects { writes, replies, errands } = std::mem::take(self.effects);
+        let mut effects = Effects { writes, replies, errands };
+        let Self { now, image, ids, limits, admit_growth, .. } = *self;
+        let (hard, timers) = (&mut *self.hard, &mut *self.timers);
+        let result = step(&mut Turn {
+            now,
+            image,
+            ids,
+            limits,
+            admit_growth,
+            hard,
+            effects: &mut effects,
+            timers,
+        });
+        let Effects { writes, replies, errands } = effects;
+        *self.effects = Effects { writes, replies, errands };
+        result
+    }
+
     /// Queues the writes of a nested turn, which has applied them.
     pub(super) fn extend_writes<R>(&mut self, writes: Vec<Write<R>>, wrap: fn(R) -> M::Record) {
         self.effects.writes.extend(writes.into_iter().map(|write| match write {

@@ -77,6 +77,7 @@ mod transaction_cli;
 mod transaction_order;
 mod transactional;
 mod transactions;
+mod two_phase;
 mod txn_markers;
 mod txn_offsets;
 mod unwritten_partitions;

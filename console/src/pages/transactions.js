@@ -12,6 +12,9 @@ import { actionColumn, numberColumn, Table, textColumn } from "../ui/table.js";
 import { partitionList } from "./groups/parts.js";
 import { broker } from "./overview/status.js";
 
+/** The timeout of a producer that takes part in a two-phase commit. */
+const NO_TIMEOUT_MS = 2 ** 31 - 1;
+
 /** @type {Record<string, [string, Tone]>} */
 const STATES = {
   Empty: ["Idle", "neutral"],
@@ -39,7 +42,10 @@ const COLUMNS = [
     class: "time optional",
   },
   numberColumn("Open for", ageOf, { format: duration }),
-  numberColumn("Timeout", (it) => it.timeout_ms, { format: duration, optional: true }),
+  numberColumn("Timeout", (it) => it.timeout_ms, {
+    format: (ms) => (ms === NO_TIMEOUT_MS ? "None" : duration(ms)),
+    optional: true,
+  }),
 ];
 
 /** @param {Visit} visit */

@@ -49,7 +49,7 @@ use crate::coordinator::group_shard::GroupShard;
 use crate::coordinator::groups::GroupSettings;
 use crate::coordinator::runtime::{Coordinator, StateMemory};
 use crate::coordinator::share_state::ShareStates;
-use crate::coordinator::transactions::{TransactionSettings, Transactions};
+use crate::coordinator::transactions::{TransactionSettings, TransactionShard};
 use crate::env::{Env, Shutdown};
 use crate::metadata::MetadataStore;
 
@@ -69,7 +69,7 @@ pub(crate) struct Coordinators {
     shutdown: Shutdown,
     topic_creator: Box<dyn InternalTopicCreator>,
     groups: Arc<Coordinator<GroupShard>>,
-    transactions: Arc<Coordinator<Transactions>>,
+    transactions: Arc<Coordinator<TransactionShard>>,
     transaction_settings: Arc<TransactionSettings>,
     share_state: ShareCoordinator,
     marker_writer: MarkerWriter,
@@ -120,7 +120,7 @@ impl Coordinators {
     /// Starts loading every shard that has a log.
     pub(super) fn load_shards(&self) {
         self.load_shards_of::<GroupShard>();
-        self.load_shards_of::<Transactions>();
+        self.load_shards_of::<TransactionShard>();
         self.load_shards_of::<ShareStates>();
     }
 }

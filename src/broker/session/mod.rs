@@ -42,6 +42,7 @@ mod throttling;
 mod tokens;
 mod topics;
 mod transactions;
+mod two_phase;
 mod users;
 
 use std::fmt;
@@ -69,6 +70,7 @@ pub(crate) use self::transactions::{
     TransactionRequestError, TransactionRequestResult, TxnPartition, TxnPartitionError,
     TxnPartitions, TxnRequester,
 };
+pub(crate) use self::two_phase::InitializedProducer;
 pub(crate) use self::users::ScramUsers;
 #[cfg(feature = "gateway")]
 pub(crate) use crate::broker::data::produce::SchemaIds;

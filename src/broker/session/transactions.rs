@@ -14,7 +14,7 @@ use crate::broker::{
 use crate::coordinator::TransactionalId;
 use crate::coordinator::transactions::{
     End, InitProducer, Partitions, TransactionCommand, TransactionDescription, TransactionError,
-    TransactionReply,
+    TransactionReply, TransactionRequest, TwoPhase,
 };
 use crate::log::ActiveProducer;
 use crate::metadata::MetadataError;
@@ -37,6 +37,8 @@ pub(crate) enum TransactionRequestError {
     /// The coordinator did not respond.
     Unavailable(CoordinatorError),
     Rejected(TransactionError),
+    /// `KeepPreparedTxn` without `transaction.two.phase.commit.enable`.
+    KeepingUnsupported,
     Denied(Denied),
 }
 
@@ -155,12 +157,21 @@ impl Session {
         &self,
         init: InitProducer,
     ) -> Step<TransactionRequestResult<ProducerIdAndEpoch>> {
+        self.init_producer_with(init, TwoPhase::default())
+    }
+
+    /// The caller has checked that `two_phase` is permitted.
+    pub(super) fn init_producer_with(
+        &self,
+        init: InitProducer,
+        two_phase: TwoPhase,
+    ) -> Step<TransactionRequestResult<ProducerIdAndEpoch>> {
         if let Err(denied) = self.authorize_producer(Some(init.id.as_str())) {
             return Step::Now(Err(TransactionRequestError::Denied(denied)));
         }
         let session = self.clone();
         let send = move |allocated: Result<(), MetadataError>| match allocated {
-            Ok(()) => Step::Later(session.send_init_producer(init)),
+            Ok(()) => Step::Later(session.send_init_producer(init, two_phase)),
             Err(error) => Step::Now(Err(no_producer_ids(error))),
         };
         // The coordinator cannot wait for a block of producer ids, so one is allocated first.
@@ -289,9 +300,12 @@ impl Session {
     fn send_init_producer(
         &self,
         init: InitProducer,
+        two_phase: TwoPhase,
     ) -> BoxFuture<TransactionRequestResult<ProducerIdAndEpoch>> {
         let id = init.id.clone();
-        self.send(&id, TransactionCommand::InitProducer(init), |reply| match reply {
+        let request =
+            TransactionRequest { command: TransactionCommand::InitProducer(init), two_phase };
+        self.send(&id, request, |reply| match reply {
             TransactionReply::InitProducer(result) => result,
             other => mismatched(&other),
         })
@@ -331,14 +345,15 @@ impl Session {
         self.authorize_txn(id, requester)
     }
 
-    /// Routes `command` to the coordinator of `id`. `extract` takes the result out of the reply.
+    /// Routes `request` to the coordinator of `id`. `extract` takes the result out of the reply.
     fn send<T: Send + 'static>(
         &self,
         id: &TransactionalId,
-        command: TransactionCommand,
+        request: impl Into<TransactionRequest>,
         extract: fn(TransactionReply) -> Result<T, TransactionError>,
     ) -> BoxFuture<TransactionRequestResult<T>> {
-        if let Err(denied) = self.authorize_txn_command(id.as_str(), &command) {
+        let request = request.into();
+        if let Err(denied) = self.authorize_txn_command(id.as_str(), &request.command) {
             return Box::pin(ready(Err(TransactionRequestError::Denied(denied))));
         }
         if id.as_str().is_empty() {
@@ -347,7 +362,7 @@ impl Session {
         if self.broker().transaction_shard(id.as_str()).is_none() {
             return Box::pin(ready(Err(TransactionRequestError::NotCoordinator)));
         }
-        let reply = self.broker().transaction_call(id.as_str(), command);
+        let reply = self.broker().coordinators.transaction_call(id.as_str(), request);
         Box::pin(
             async move { Ok(extract(reply.await.map_err(TransactionRequestError::Unavailable)?)?) },
         )
@@ -365,6 +380,6 @@ fn no_producer_ids(error: MetadataError) -> TransactionRequestError {
     TransactionError::NotAvailable.into()
 }
 
-fn mismatched(reply: &TransactionReply) -> ! {
+pub(super) fn mismatched(reply: &TransactionReply) -> ! {
     unreachable!("the transaction coordinator's reply does not match the command: {reply:?}")
 }

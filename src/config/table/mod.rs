@@ -49,6 +49,10 @@ pub(super) const CLIENT_METRICS: &[Setting] = client_metrics::ROWS;
 /// Settings of Kafka's `StandardAuthorizer`; DescribeConfigs lists them only where they are set.
 pub(super) const AUTHORIZER_SETTINGS: [&str; 2] = ["allow.everyone.if.no.acl.found", "super.users"];
 
+/// An internal setting of Kafka; DescribeConfigs lists it only where it is set.
+pub(super) const UNSTABLE_VERSIONS: &str = "unstable.api.versions.enable";
+pub(super) const TWO_PHASE_COMMIT: &str = "transaction.two.phase.commit.enable";
+
 static BROKER_BY_NAME: LazyLock<HashMap<&'static str, &'static Setting>> =
     LazyLock::new(|| broker_settings().map(|row| (row.name, row)).collect());
 

@@ -58,8 +58,10 @@ pub(super) const ROWS: &[Setting] = settings! {
         => "The replication factor of __transaction_state, capped at the number of brokers, which is 1.";
     "transaction.state.log.segment.bytes": Int = "104857600", at_least(1048576), High, read_only, supported
         => "The segment size of __transaction_state. Applies when the topic is created on first use.";
-    "transaction.two.phase.commit.enable": Boolean = "false", ANY, Low, read_only, not_yet
-        => "Enables two-phase commit (KIP-939), which is not supported yet.";
+    "transaction.two.phase.commit.enable": Boolean = "false", ANY, Low, read_only, supported
+        => "Lets producers take part in a two-phase commit (KIP-939), in which their transactions never time out. Needs unstable.api.versions.enable.";
     "transactional.id.expiration.ms": Int = "604800000", at_least(1), High, read_only, supported
         => "The idle time after which a transactional id without an open transaction expires.";
+    "unstable.api.versions.enable": Boolean = "false", ANY, Low, read_only, supported
+        => "Serves InitProducerId version 6, which two-phase commit (KIP-939) needs and Kafka has not declared stable.";
 };

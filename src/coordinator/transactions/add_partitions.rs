@@ -24,6 +24,7 @@ pub(super) fn add(
 ) -> Result<(), Rejection> {
     let metadata =
         turn.hard().lookup(request.id.as_str()).ok_or_else(|| unknown_id_error(&request.id))?;
+    check_not_kept(&metadata, request.producer)?;
     check_producer(metadata.producer_after_completion(), request.producer)?;
     if metadata.state.is_ending() {
         return Err(Rejection::RetryAfterCompletion);
@@ -82,11 +83,35 @@ fn check_open(
     metadata: &Transaction,
     producer: ProducerIdAndEpoch,
 ) -> Result<&Transaction, TransactionError> {
+    check_not_kept(metadata, producer)?;
     check_producer(metadata.producer, producer)?;
     match metadata.state.is_ending() {
         true => Err(TransactionError::ConcurrentTransactions),
         false => Ok(metadata),
     }
+}
+
+/// Nobody may add to a kept transaction, because its outcome may have been decided already.
+fn check_not_kept(
+    metadata: &Transaction,
+    producer: ProducerIdAndEpoch,
+) -> Result<(), TransactionError> {
+    match metadata.is_kept() {
+        true => check_client(metadata, producer).and(Err(TransactionError::InvalidState)),
+        false => Ok(()),
+    }
+}
+
+/// Like [`check_producer`]. The writer of a kept transaction is fenced, whichever id its successor
+/// has.
+pub(super) fn check_client(
+    metadata: &Transaction,
+    producer: ProducerIdAndEpoch,
+) -> Result<(), TransactionError> {
+    if metadata.is_kept() && producer == metadata.producer {
+        return Err(TransactionError::ProducerFenced);
+    }
+    check_producer(metadata.client(), producer)
 }
 
 /// Checks that the request comes from the current producer of the transactional id.

@@ -8,8 +8,8 @@ use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
 use super::{
-    TransactionCommand, TransactionError, TransactionReply, TransactionTimer, TransactionTurn,
-    Transactions,
+    TransactionCommand, TransactionError, TransactionReply, TransactionRequest, TransactionTimer,
+    TransactionTurn, Transactions, TwoPhase,
 };
 use crate::coordinator::TransactionalId;
 use crate::coordinator::machine::Token;
@@ -26,9 +26,16 @@ const DELAY_MAX: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct PendingCommand {
     pub(super) command: TransactionCommand,
+    pub(super) two_phase: TwoPhase,
     pub(super) token: Token,
     /// The deadline, set when the command is first delayed.
     pub(super) deadline: Option<Duration>,
+}
+
+impl PendingCommand {
+    pub(super) fn new(request: TransactionRequest, token: Token) -> Self {
+        Self { command: request.command, two_phase: request.two_phase, token, deadline: None }
+    }
 }
 
 /// The delayed commands of each transactional id, in arrival order and therefore in deadline order.

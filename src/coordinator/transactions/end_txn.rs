@@ -5,7 +5,7 @@
 //! current epoch then refers to the next transaction, which the coordinator may not have seen yet;
 //! aborting it is not an error (KIP-890).
 
-use super::add_partitions::check_producer;
+use super::add_partitions::{check_client, check_producer};
 use super::{
     End, Rejection, Transaction, TransactionError, TransactionState, TransactionTurn, Transactions,
     cluster_version, markers,
@@ -68,10 +68,10 @@ pub(super) fn abort(
     let metadata = &turn.hard().lookup(id.as_str()).ok_or(TransactionError::NotFound)?;
     let now = turn.now.wall;
     let prepared = match cluster_version(turn) {
-        TransactionVersion::V1 => metadata.fenced(now),
+        TransactionVersion::V1 if !metadata.is_kept() => metadata.fenced(now),
         // Kafka lets the epoch overflow here, and could then return that epoch to a retrying
         // producer.
-        TransactionVersion::V2 => {
+        TransactionVersion::V1 | TransactionVersion::V2 => {
             let next_id = next_id(shard, metadata)?;
             metadata.prepared(TransactionResult::Abort, TransactionVersion::V2, next_id, now)
         }
@@ -93,8 +93,9 @@ fn next_id(
 /// prepared the transaction, or a request for the next transaction.
 fn check_can_delay(metadata: &Transaction, request: &End) -> Result<(), TransactionError> {
     let repeats = request.version == TransactionVersion::V2
-        && request.producer.id == metadata.producer.id
-        && is_previous_epoch(request.producer, metadata.producer);
+        && [metadata.producer, metadata.producer_after_completion()].into_iter().any(|bumped| {
+            request.producer.id == bumped.id && is_previous_epoch(request.producer, bumped)
+        });
     if repeats {
         Ok(())
     } else {
@@ -104,7 +105,7 @@ fn check_can_delay(metadata: &Transaction, request: &End) -> Result<(), Transact
 
 fn validate_v1(metadata: &Transaction, request: &End) -> Result<EndAction, TransactionError> {
     use TransactionState as S;
-    check_producer(metadata.producer, request.producer)?;
+    check_client(metadata, request.producer)?;
     match (metadata.state, request.outcome) {
         (S::Ongoing, _) => Ok(EndAction::Prepare),
         (S::CompleteCommit, TransactionResult::Commit)
@@ -123,7 +124,7 @@ fn validate_v2(metadata: &Transaction, request: &End) -> Result<EndAction, Trans
             _ => Err(TransactionError::InvalidState),
         };
     }
-    check_producer(metadata.producer, request.producer)?;
+    check_client(metadata, request.producer)?;
     match (metadata.state, request.outcome) {
         (S::Ongoing, _) => Ok(EndAction::Prepare),
         (S::Empty | S::CompleteCommit | S::CompleteAbort, TransactionResult::Abort) => {

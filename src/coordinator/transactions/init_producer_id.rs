@@ -1,7 +1,8 @@
-//! InitProducerId for transactional producers (KIP-98, KIP-360).
+//! InitProducerId for transactional producers (KIP-98, KIP-360, KIP-939).
 
 use super::end_txn::abort;
 use super::metadata::is_exhausted_epoch;
+use super::two_phase::{self, NO_TIMEOUT_MS, TwoPhase};
 use super::{
     InitProducer, Rejection, Transaction, TransactionError, TransactionState, TransactionTurn,
     Transactions, write,
@@ -10,18 +11,21 @@ use crate::observe::AbortCause;
 use crate::types::{ProducerEpoch, ProducerIdAndEpoch, Timestamp};
 
 /// Assigns a producer id and epoch. The previous producer of the transactional id is fenced, and
-/// its open transaction is aborted first.
+/// its open transaction is aborted first, unless the request keeps it.
 pub(super) fn init(
     shard: &mut Transactions,
     turn: &mut TransactionTurn<'_>,
     request: &InitProducer,
+    options: TwoPhase,
 ) -> Result<ProducerIdAndEpoch, Rejection> {
     if request.id.as_str().is_empty() {
         return Err(TransactionError::InvalidRequest.into());
     }
-    if !(1..=shard.settings.transaction_max_timeout_ms).contains(&request.timeout_ms) {
+    let is_in_range = (1..=shard.settings.transaction_max_timeout_ms).contains(&request.timeout_ms);
+    if !is_in_range && !options.is_enabled {
         return Err(TransactionError::InvalidTimeout.into());
     }
+    let timeout_ms = if options.is_enabled { NO_TIMEOUT_MS } else { request.timeout_ms };
     let metadata = match turn.hard().lookup(request.id.as_str()) {
         Some(metadata) => metadata,
         None => Transaction::new(shard.new_producer_id()?),
@@ -31,12 +35,15 @@ pub(super) fn init(
         TransactionState::PrepareCommit | TransactionState::PrepareAbort => {
             return Err(Rejection::RetryAfterCompletion);
         }
+        TransactionState::Ongoing if options.keeps_prepared => {
+            return two_phase::keep(shard, turn, request, &metadata, timeout_ms);
+        }
         TransactionState::Ongoing => {
             abort(shard, turn, &request.id, AbortCause::Fenced)?;
             let has_ended =
                 turn.hard().lookup(request.id.as_str()).is_some_and(|it| it.state.is_idle());
             return if has_ended {
-                init(shard, turn, request)
+                init(shard, turn, request, options)
             } else {
                 Err(Rejection::RetryAfterCompletion)
             };
@@ -44,7 +51,7 @@ pub(super) fn init(
         _ => {}
     }
     let next = bump_epoch(shard, &metadata, request.current, turn.now.wall)?;
-    let next = Transaction { timeout_ms: request.timeout_ms, ..next };
+    let next = Transaction { timeout_ms, ..next };
     let producer = next.producer;
     write(turn, &request.id, next);
     Ok(producer)
@@ -63,11 +70,13 @@ fn check_expected_producer(
         return Ok(());
     };
     let is_current = match metadata.state {
-        TransactionState::Ongoing => current == metadata.producer,
-        _ => current.id == metadata.producer.id,
+        TransactionState::Ongoing => current == metadata.client(),
+        _ => [metadata.producer.id, metadata.next_id].contains(&current.id),
     };
     // The producer exhausted its epochs and missed the response with its new producer id.
-    let had_last_epoch = current.id == metadata.previous_id && is_exhausted_epoch(current.epoch);
+    let had_last_epoch = current.id == metadata.previous_id
+        && is_exhausted_epoch(current.epoch)
+        && !metadata.is_kept();
     match is_current || had_last_epoch {
         true => Ok(()),
         false => Err(TransactionError::ProducerFenced),

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use super::TransactionState;
+use super::two_phase::NO_TIMEOUT_MS;
 use crate::types::{
     ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TopicPartition, TransactionResult,
     TransactionVersion,
@@ -23,8 +24,9 @@ pub struct Transaction {
     /// The producer id before the last transition, which is almost always the same.
     pub previous_id: ProducerId,
     /// The producer id that applies after completion, if the current one has exhausted its epochs.
+    /// In a kept transaction (KIP-939), the id of the producer that has taken it over.
     pub next_id: ProducerId,
-    /// The next producer epoch of KIP-939. Preserved if Kafka wrote it, but never used.
+    /// The epoch that goes with `next_id`, if the transaction is or was kept.
     pub next_epoch: ProducerEpoch,
     /// The previous epoch if the same producer bumped it, so that it can retry; otherwise
     /// [`ProducerEpoch::NONE`]. Not persisted, but derived on load where the state implies it.
@@ -62,7 +64,7 @@ impl Transaction {
 
     /// True if no higher epoch may be given to a producer.
     pub(super) fn is_exhausted(&self) -> bool {
-        is_exhausted_epoch(self.producer.epoch)
+        is_exhausted_epoch(self.client().epoch)
     }
 
     /// True if the epoch is the reserved highest one, which no producer receives.
@@ -70,8 +72,27 @@ impl Transaction {
         self.producer.epoch == EPOCH_MAX
     }
 
+    /// True if a new producer has taken over the ongoing transaction, and may only end it.
+    pub(super) fn is_kept(&self) -> bool {
+        self.state == TransactionState::Ongoing && self.successor().is_some()
+    }
+
+    /// The id and epoch that requests must carry.
+    pub(super) fn client(&self) -> ProducerIdAndEpoch {
+        self.successor().filter(|_| self.is_kept()).unwrap_or(self.producer)
+    }
+
+    /// Whether [`Self::kept`] needs a new producer id. A successor never gets the last epoch of an
+    /// id, so that ending the transaction can always bump its epoch.
+    pub(super) fn successor_needs_new_id(&self) -> bool {
+        is_exhausted_epoch(bumped(self.client()).epoch)
+    }
+
     /// The producer id and epoch that apply once the current transaction has completed.
     pub(super) fn producer_after_completion(&self) -> ProducerIdAndEpoch {
+        if let Some(successor) = self.successor() {
+            return successor;
+        }
         if self.version == TransactionVersion::V2 && self.next_id != ProducerId::NONE {
             return with_epoch_zero(self.next_id);
         }
@@ -80,7 +101,7 @@ impl Transaction {
 
     /// When the ongoing transaction times out; `None` if it has no timeout (KIP-939).
     pub(super) fn deadline(&self) -> Option<Timestamp> {
-        (self.timeout_ms != i32::MAX)
+        (self.timeout_ms != NO_TIMEOUT_MS)
             .then(|| Timestamp::new(self.start.get().saturating_add(self.timeout_ms.into())))
     }
 
@@ -129,6 +150,17 @@ impl Transaction {
         Self { partitions: partitions.into(), start, version, ..transition }
     }
 
+    /// Hands the ongoing transaction to a producer with the next epoch, or with `new_id`.
+    pub(super) fn kept(&self, new_id: Option<ProducerId>, now: Timestamp) -> Self {
+        let successor = new_id.map_or_else(|| bumped(self.client()), with_epoch_zero);
+        Self {
+            next_id: successor.id,
+            next_epoch: successor.epoch,
+            last_epoch: ProducerEpoch::NONE,
+            ..self.transition(TransactionState::Ongoing, now)
+        }
+    }
+
     /// Transitions to `PrepareCommit` or `PrepareAbort`. Transaction version 2 bumps the epoch; if
     /// the epochs are exhausted, `next_id` takes over on completion.
     pub(super) fn prepared(
@@ -143,14 +175,20 @@ impl Transaction {
             TransactionResult::Abort => TransactionState::PrepareAbort,
         };
         let mut next = self.transition(state, now);
+        let mut client = self.client();
         if version == TransactionVersion::V2 {
-            next.producer = self.bumped_producer();
-            next.last_epoch = self.producer.epoch;
+            next.last_epoch = client.epoch;
+            client = bumped(client);
         }
         if self.state != TransactionState::Ongoing {
             next.start = now;
         }
-        Self { version, next_id: next_id.unwrap_or(ProducerId::NONE), ..next }
+        if client.id == self.producer.id {
+            let (next_id, next_epoch) = (next_id.unwrap_or(ProducerId::NONE), ProducerEpoch::NONE);
+            return Self { version, producer: client, next_id, next_epoch, ..next };
+        }
+        // The successor has another producer id, but the markers need that of the records.
+        Self { version, producer: self.bumped_producer(), next_epoch: client.epoch, ..next }
     }
 
     /// Prepares a coordinator-initiated abort under transaction version 1, and fences the producer.
@@ -168,6 +206,7 @@ impl Transaction {
         Self {
             producer: self.producer_after_completion(),
             next_id: ProducerId::NONE,
+            next_epoch: ProducerEpoch::NONE,
             partitions: Arc::default(),
             ..self.transition(state, now)
         }
@@ -178,9 +217,17 @@ impl Transaction {
     }
 
     fn bumped_producer(&self) -> ProducerIdAndEpoch {
-        let ProducerIdAndEpoch { id, epoch } = self.producer;
-        ProducerIdAndEpoch { id, epoch: ProducerEpoch::new(epoch.get().saturating_add(1)) }
+        bumped(self.producer)
     }
+
+    fn successor(&self) -> Option<ProducerIdAndEpoch> {
+        let is_set = self.next_id != ProducerId::NONE && self.next_epoch != ProducerEpoch::NONE;
+        is_set.then_some(ProducerIdAndEpoch { id: self.next_id, epoch: self.next_epoch })
+    }
+}
+
+fn bumped(ProducerIdAndEpoch { id, epoch }: ProducerIdAndEpoch) -> ProducerIdAndEpoch {
+    ProducerIdAndEpoch { id, epoch: ProducerEpoch::new(epoch.get().saturating_add(1)) }
 }
 
 /// True for the highest epoch that a producer may receive, and above.

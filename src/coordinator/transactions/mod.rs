@@ -1,5 +1,5 @@
 //! The transaction coordinator: the state machine of one `__transaction_state` partition (Kafka's
-//! `TransactionCoordinator` and `TransactionStateManager`; KIP-98, KIP-360, KIP-890).
+//! `TransactionCoordinator` and `TransactionStateManager`; KIP-98, KIP-360, KIP-890, KIP-939).
 //!
 //! The requests of a transaction determine its transaction version. The cluster's
 //! `transaction.version` applies only to aborts that the coordinator initiates. A prepared
@@ -8,7 +8,8 @@
 //!
 //! This module dispatches commands. `metadata` defines the state transitions; `init_producer_id`,
 //! `add_partitions` and `end_txn` choose the transition for a request; `markers` completes prepared
-//! transactions; `delayed` holds requests until then; `expiry` handles timeouts and unused ids.
+//! transactions; `delayed` holds requests until then; `expiry` handles timeouts and unused ids;
+//! `two_phase` hands an ongoing transaction to a new producer.
 
 mod add_partitions;
 mod commands;
@@ -23,6 +24,7 @@ mod markers;
 mod metadata;
 mod record;
 mod settings;
+mod shard;
 #[cfg(test)]
 mod simulation;
 mod state;
@@ -31,6 +33,7 @@ mod test_coordinator;
 #[cfg(test)]
 mod tests;
 mod topic_ids;
+mod two_phase;
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -45,7 +48,9 @@ pub use hard_state::TransactionsHard;
 pub use metadata::Transaction;
 pub use record::{TRANSACTION_VERSION, TransactionRecord, ValueFormat, decode, encode};
 pub use settings::TransactionSettings;
+pub(crate) use shard::{TransactionRequest, TransactionShard};
 pub use state::TransactionState;
+pub(crate) use two_phase::TwoPhase;
 
 use self::delayed::{DelayedCommands, PendingCommand};
 use self::expiry::ExpiryRound;
@@ -56,7 +61,7 @@ use super::machine::{Entry, InvalidRecord, KeyValue, Machine, Now, Token, Turn};
 #[doc(hidden)]
 pub use crate::coordinator::compat::transactions_aliases::*;
 use crate::observe::Metrics;
-use crate::types::{ProducerId, TransactionVersion};
+use crate::types::{ProducerEpoch, ProducerId, TransactionVersion};
 
 /// A turn on a shard of the transaction coordinator.
 pub type TransactionTurn<'a> = Turn<'a, Transactions>;
@@ -134,7 +139,8 @@ impl Transactions {
         use TransactionReply as Reply;
         let response = match &pending.command {
             Command::InitProducer(request) => {
-                init_producer_id::init(self, turn, request).into_response(Reply::InitProducer)
+                init_producer_id::init(self, turn, request, pending.two_phase)
+                    .into_response(Reply::InitProducer)
             }
             Command::AddPartitions(request) => {
                 add_partitions::add(self, turn, request).into_response(Reply::AddPartitions)
@@ -206,7 +212,11 @@ fn write(turn: &mut TransactionTurn<'_>, id: &TransactionalId, transaction: Tran
             "illegal transition of {id:?} from {before:?} to {state:?}"
         );
     }
-    let format = ValueFormat::of(turn.image, transaction.version);
+    // Only version 1 of the record has the second identity of a kept transaction.
+    let format = match transaction.next_epoch {
+        ProducerEpoch::NONE => ValueFormat::of(turn.image, transaction.version),
+        _ => ValueFormat::V1,
+    };
     turn.write(TransactionRecord { id: id.clone(), value: Some((transaction, format)) });
 }
 
@@ -232,7 +242,7 @@ impl Machine for Transactions {
         command: TransactionCommand,
         token: Token,
     ) {
-        self.execute(turn, PendingCommand { command, token, deadline: None });
+        self.execute(turn, PendingCommand::new(command.into(), token));
     }
 
     fn expired(&mut self, turn: &mut TransactionTurn<'_>, timer: TransactionTimer) {

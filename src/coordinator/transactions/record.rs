@@ -222,9 +222,14 @@ fn decode_tags(r: &mut StructReader<'_>, transaction: &mut Transaction) -> Resul
 fn last_epoch(transaction: &Transaction) -> ProducerEpoch {
     use TransactionState as S;
     let has_ended = !matches!(transaction.state, S::Empty | S::Ongoing);
-    match transaction.producer.epoch.get() {
+    // A kept transaction whose successor has another id has bumped the epoch of that id.
+    let bumped = match transaction.next_epoch {
+        ProducerEpoch::NONE => transaction.producer.epoch,
+        epoch => epoch,
+    };
+    match bumped.get() {
         _ if !has_ended || transaction.version == TransactionVersion::V1 => ProducerEpoch::NONE,
         0 => ProducerEpoch::new(i16::MAX - 1),
-        epoch => ProducerEpoch::new(epoch - 1),
+        epoch => ProducerEpoch::new(epoch.saturating_sub(1)),
     }
 }

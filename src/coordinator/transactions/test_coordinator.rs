@@ -40,7 +40,7 @@ impl ProducerIdSource for SequentialIds {
     }
 }
 
-type Shard = TestShard<Transactions, Vec<KeyValue>, WriteMarkers>;
+type Shard = TestShard<TransactionShard, Vec<KeyValue>, WriteMarkers>;
 
 /// A transaction coordinator shard under test, with its dependencies.
 pub(super) struct TestCoordinator {
@@ -66,7 +66,15 @@ impl TestCoordinator {
         let mut image = Image::default();
         Arc::make_mut(&mut image.features).insert(TRANSACTION_VERSION.to_owned(), level);
         let transactions = Transactions::new(Arc::new(settings()), source, Arc::clone(&metrics));
-        Self { shard: Shard::with_machine(transactions, image), ids, metrics }
+        Self { shard: Shard::with_machine(TransactionShard(transactions), image), ids, metrics }
+    }
+
+    pub(super) fn send(&mut self, request: impl Into<TransactionRequest>) -> Token {
+        self.shard.send(request.into())
+    }
+
+    pub(super) fn call(&mut self, request: impl Into<TransactionRequest>) -> TransactionReply {
+        self.shard.call(request.into())
     }
 
     /// Reports all requested markers as written.
@@ -85,9 +93,9 @@ impl TestCoordinator {
     /// Simulates a crash and reload. Pending responses and effects are lost.
     pub(super) fn restart(&mut self) {
         let source = Arc::clone(&self.ids) as Arc<dyn ProducerIdSource>;
-        let settings = Arc::clone(&self.machine.settings);
+        let settings = Arc::clone(&self.machine.0.settings);
         let metrics = Arc::clone(&self.metrics);
-        self.replay_log(Transactions::new(settings, source, metrics));
+        self.replay_log(TransactionShard(Transactions::new(settings, source, metrics)));
         self.loaded();
     }
 
@@ -119,7 +127,7 @@ impl DerefMut for TestCoordinator {
 }
 
 /// The transaction coordinator writes only non-transactional records.
-impl Log<Transactions> for Vec<KeyValue> {
+impl Log<TransactionShard> for Vec<KeyValue> {
     fn append(&mut self, write: &Write<TransactionRecord>) {
         let Write::Record(record) = write else { panic!("only plain records are written") };
         self.push(encode(record));

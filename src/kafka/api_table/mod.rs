@@ -79,6 +79,7 @@ pub const API_VERSIONS: i16 = 18;
 
 const FETCH: i16 = 1;
 const SHARE_FETCH: i16 = 78;
+const INIT_PRODUCER_ID: i16 = 22;
 
 /// An API together with its handler.
 #[derive(Clone, Copy, Debug)]
@@ -110,7 +111,12 @@ fn advertised_versions(session: &Session) -> Vec<ApiVersion> {
     const TELEMETRY: RangeInclusive<i16> = 71..=72;
     let has_subscriptions = session.has_telemetry_subscriptions();
     let has_removed_versions = session.serves_removed_versions();
-    let range = |api: &Api| match api.advertised_range() {
+    let has_unstable_versions = session.serves_unstable_versions();
+    let with_unstable = |api: &Api| match api.unstable_version().filter(|_| has_unstable_versions) {
+        Some(version) => api.advertised_range().with_max_version(version),
+        None => api.advertised_range(),
+    };
+    let range = |api: &Api| match with_unstable(api) {
         range if api.key == FETCH || SHARE_GROUPS.contains(&api.key) => range,
         range if has_removed_versions => range.with_min_version(0),
         range => range,
@@ -125,6 +131,11 @@ impl Api {
     /// The API with this key, if it is supported.
     pub fn find(key: i16) -> Option<&'static Self> {
         Route::find(key).map(|route| route.api)
+    }
+
+    /// The version above [`Self::versions`] that `unstable.api.versions.enable` adds, if any.
+    pub(crate) fn unstable_version(&self) -> Option<i16> {
+        (self.key == INIT_PRODUCER_ID).then(|| self.versions.end() + 1)
     }
 
     /// Whether the response may wait for data that has not been produced yet. JoinGroup and

@@ -13,6 +13,8 @@ connection; only ApiVersions responds with `UNSUPPORTED_VERSION` instead.
   because librdkafka before 2.11.1 disables compression otherwise.
 - GetTelemetrySubscriptions and PushTelemetry are advertised only while a
   [client metrics subscription](client-metrics.md) exists.
+- With `unstable.api.versions.enable=true`, InitProducerId also has version 6, for
+  [two-phase commit](two-phase-commit.md).
 - **Flexible from** is the first version with compact lengths and tagged fields (KIP-482).
 - With `highwater.legacy.api.versions=true`, every API except Produce and Fetch is supported and
   advertised [from version 0](migrating.md#api-versions-removed-in-kafka-4).

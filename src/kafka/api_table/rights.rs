@@ -4,7 +4,7 @@
 use crate::broker::session::ApiRights;
 use crate::security::acl::Operation::{
     self, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs,
-    IdempotentWrite, Read, Write,
+    IdempotentWrite, Read, TwoPhaseCommit, Write,
 };
 use crate::security::acl::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
 
@@ -67,9 +67,15 @@ pub(super) const CREATE_TOPICS: Rights = needs(&[(Create, Topic)]).note(
 pub(super) const DELETE_TOPICS: Rights = needs(&[(Describe, Topic), (Delete, Topic)])
     .note("Or Delete on the cluster. A topic given by id needs only Delete.");
 pub(super) const DELETE_RECORDS: Rights = needs(&[(Delete, Topic)]);
-pub(super) const INIT_PRODUCER_ID: Rights =
-    needs(&[(Write, TransactionalId), (IdempotentWrite, Cluster)])
-        .note("The first with a transactional id. Without one, the second or Write on any topic.");
+pub(super) const INIT_PRODUCER_ID: Rights = needs(&[
+    (Write, TransactionalId),
+    (TwoPhaseCommit, TransactionalId),
+    (IdempotentWrite, Cluster),
+])
+.note(
+    "The first with a transactional id, and the second too for two-phase commit. Without an \
+         id, the third or Write on any topic.",
+);
 pub(super) const OFFSET_FOR_LEADER_EPOCH: Rights =
     needs(&[(Describe, Topic)]).note("Or ClusterAction on the cluster.");
 pub(super) const ADD_PARTITIONS_TO_TXN: Rights =

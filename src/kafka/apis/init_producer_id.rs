@@ -1,17 +1,21 @@
 //! InitProducerId (22), versions 0-5. KIP-98, KIP-360, KIP-482, KIP-588, KIP-890.
 //!
 //! Without a transactional id, the producer gets a new id with epoch 0. With one, the transaction
-//! coordinator assigns both. Version 6 (KIP-939) is unstable in Kafka 4.4, which does not advertise
-//! it and closes a connection that uses it. This broker does the same.
+//! coordinator assigns both. Version 6 (KIP-939) is unstable in Kafka 4.4, so as there it is served
+//! only with `unstable.api.versions.enable`.
+//!
+//! Deviation: with two-phase commit enabled, `KeepPreparedTxn` works. Kafka 4.4 always rejects it.
 
 use kafka_protocol::messages::{
     InitProducerIdRequest, InitProducerIdResponse, ProducerId as WireProducerId,
 };
 
 use super::shared::transactions::{self, SupportedCodes};
-use crate::coordinator::transactions::InitProducer;
+use crate::broker::session::{InitializedProducer, TransactionRequestResult};
+use crate::coordinator::transactions::{InitProducer, TwoPhase};
+use crate::kafka::codec::newer_versions;
 use crate::kafka::request::{HandlerResult, RequestContext};
-use crate::kafka::{ErrorCode, Outcome, codec};
+use crate::kafka::{Disconnect, ErrorCode, Outcome, codec, guard};
 use crate::types::{ProducerEpoch, ProducerId, ProducerIdAndEpoch};
 
 const FENCED_FROM: i16 = 4;
@@ -19,7 +23,7 @@ const ABORTABLE_FROM: i16 = 5;
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     request.session.record_producer(&request.client_id);
-    let body: InitProducerIdRequest = request.decode()?;
+    let (body, two_phase) = read(&request)?;
     let version = request.version;
     let Ok(current) = current(&body) else {
         let id = body.transactional_id.as_ref().map(|id| id.as_str());
@@ -27,18 +31,25 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         let code = denied.map_or(ErrorCode::InvalidRequest, ErrorCode::from);
         return Ok(codec::respond(&response(Err(code)), version));
     };
-    let step = match &body.transactional_id {
-        Some(id) => {
-            let (id, timeout_ms) = ((&***id).into(), body.transaction_timeout_ms);
-            let init = InitProducer { id, timeout_ms, current, version };
-            request.session.init_transactional_producer(init)
-        }
-        None => request.session.init_idempotent_producer(),
-    };
     let codes = SupportedCodes::for_version(version, FENCED_FROM, ABORTABLE_FROM);
-    Ok(Outcome::from_step(step, move |result| {
+    let encode = move |result: TransactionRequestResult<InitializedProducer>| {
         codec::encode(&response(codes.translate(result)), version)
-    }))
+    };
+    let Some(id) = &body.transactional_id else {
+        let step = request.session.init_idempotent_producer();
+        return Ok(Outcome::from_step(step, move |result| encode(result.map(Into::into))));
+    };
+    let (id, timeout_ms) = ((&***id).into(), body.transaction_timeout_ms);
+    let init = InitProducer { id, timeout_ms, current, version };
+    Ok(Outcome::from_step(request.session.init_two_phase_producer(init, two_phase), encode))
+}
+
+fn read(request: &RequestContext) -> Result<(InitProducerIdRequest, TwoPhase), Disconnect> {
+    let (body, mut new_fields) =
+        newer_versions::body(request.body.clone(), request.version, guard::INIT_PRODUCER_ID)?;
+    let mut flag =
+        || new_fields.next(|reader| reader.byte()).map(|it| it.is_some_and(|it| it != 0));
+    Ok((body, TwoPhase { is_enabled: flag()?, keeps_prepared: flag()? }))
 }
 
 /// The producer's current id and epoch. A request must have both or neither.
@@ -51,11 +62,15 @@ fn current(body: &InitProducerIdRequest) -> Result<Option<ProducerIdAndEpoch>, E
     }
 }
 
-fn response(result: Result<ProducerIdAndEpoch, ErrorCode>) -> InitProducerIdResponse {
-    let producer = result.unwrap_or(ProducerIdAndEpoch::NONE);
+fn response(result: Result<InitializedProducer, ErrorCode>) -> InitProducerIdResponse {
+    let InitializedProducer { producer, ongoing } =
+        result.unwrap_or(ProducerIdAndEpoch::NONE.into());
+    let ongoing = ongoing.unwrap_or(ProducerIdAndEpoch::NONE);
     let code = result.err().unwrap_or(ErrorCode::None);
     InitProducerIdResponse::default()
         .with_error_code(code.number())
         .with_producer_id(WireProducerId(producer.id.get()))
         .with_producer_epoch(producer.epoch.get())
+        .with_ongoing_txn_producer_id(WireProducerId(ongoing.id.get()))
+        .with_ongoing_txn_producer_epoch(ongoing.epoch.get())
 }

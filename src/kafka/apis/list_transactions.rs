@@ -17,7 +17,7 @@ use crate::broker::off_thread;
 use crate::broker::session::Session;
 use crate::coordinator::pattern::Pattern;
 use crate::coordinator::runtime::ShardView;
-use crate::coordinator::transactions::{ListFilter, Transactions, for_each_listed};
+use crate::coordinator::transactions::{ListFilter, TransactionShard, for_each_listed};
 use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::listing::{self, Listing};
 use crate::kafka::{ErrorCode, Outcome, codec};
@@ -66,7 +66,7 @@ impl Query {
 }
 
 impl Listing for Query {
-    type Machine = Transactions;
+    type Machine = TransactionShard;
     type Row = ListedTransaction;
     type Message = ListTransactionsResponse;
 
@@ -75,7 +75,7 @@ impl Listing for Query {
 
     fn rows(
         &self,
-        shard: &ShardView<'_, Transactions>,
+        shard: &ShardView<'_, TransactionShard>,
         mut emit: impl FnMut(ListedTransaction),
     ) -> Result<(), ErrorCode> {
         let listed = for_each_listed(shard.hard, &self.filter, shard.now.wall, |id, known| {

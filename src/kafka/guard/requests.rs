@@ -242,6 +242,8 @@ pub static INIT_PRODUCER_ID: &[Field] = &[
     always(INT32),                      // transaction_timeout_ms
     since(3, INT64),                    // producer_id
     since(3, INT16),                    // producer_epoch
+    since(6, BYTE),                     // enable_2pc
+    since(6, BYTE),                     // keep_prepared_txn
 ];
 
 /// OffsetForLeaderEpoch (23).

@@ -133,7 +133,9 @@ impl Dispatch {
             self.is_past_bootstrap = true;
             self.session.record_connected();
         }
-        let Admitted { outcome, uncounted_bytes } = if api.versions.contains(&version) {
+        let is_served = api.versions.contains(&version)
+            || api.unstable_version() == Some(version) && self.session.serves_unstable_versions();
+        let Admitted { outcome, uncounted_bytes } = if is_served {
             self.call(route, version, frame)
         } else if api.key == API_VERSIONS {
             // Only ApiVersions responds to an unsupported version (KIP-511).

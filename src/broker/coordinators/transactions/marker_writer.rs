@@ -118,7 +118,7 @@ impl Coordinators {
         loop {
             let WriteMarkers { id, errand, partitions, .. } = request.clone();
             let written = TransactionCommand::MarkersWritten { id, errand, partitions };
-            match self.transactions.call(shard, written).await {
+            match self.transactions.call(shard, written.into()).await {
                 // A shard that was unloaded in the meantime repeats the request when it is
                 // reloaded.
                 Ok(_) | Err(CallError::GivenUp) => return,

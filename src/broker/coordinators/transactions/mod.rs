@@ -25,8 +25,8 @@ use crate::broker::step::{BoxFuture, Step};
 use crate::coordinator::runtime::Coordinator;
 pub use crate::coordinator::transactions::TRANSACTION_VERSION;
 use crate::coordinator::transactions::{
-    InitProducer, Partitions, ProducerIdSource, TransactionCommand, TransactionError,
-    TransactionReply, TransactionSettings, Transactions,
+    Partitions, ProducerIdSource, TransactionCommand, TransactionError, TransactionReply,
+    TransactionRequest, TransactionSettings, TransactionShard, Transactions,
 };
 use crate::observe::CoordinatorOf;
 use crate::types::{PartitionIndex, TransactionVersion};
@@ -34,7 +34,7 @@ use crate::types::{PartitionIndex, TransactionVersion};
 /// How often InitProducerId waits for a new block of producer ids before the client must retry.
 const PRODUCER_ID_RETRIES_MAX: usize = 8;
 
-impl Coordinated for Transactions {
+impl Coordinated for TransactionShard {
     const TOPIC: &'static str = TRANSACTION_STATE;
 
     fn coordinator(coordinators: &Coordinators) -> &Arc<Coordinator<Self>> {
@@ -47,7 +47,7 @@ pub(in crate::broker) fn start(
     parts: CoordinatorParts,
     settings: Arc<TransactionSettings>,
     producer_ids: Arc<ProducerIds>,
-) -> Arc<Coordinator<Transactions>> {
+) -> Arc<Coordinator<TransactionShard>> {
     let metrics = Arc::clone(&parts.context.metrics);
     let config = Arc::clone(&parts.context.dynamic_config);
     let verifies: Arc<dyn Fn() -> bool + Send + Sync> =
@@ -56,8 +56,8 @@ pub(in crate::broker) fn start(
         CoordinatorOf::Transactions,
         move || {
             let ids = Arc::clone(&producer_ids) as Arc<dyn ProducerIdSource>;
-            Transactions::new(Arc::clone(&settings), ids, Arc::clone(&metrics))
-                .with_verification(Arc::clone(&verifies))
+            let machine = Transactions::new(Arc::clone(&settings), ids, Arc::clone(&metrics));
+            TransactionShard(machine.with_verification(Arc::clone(&verifies)))
         },
         Coordinators::run_transaction_effect,
     )
@@ -67,17 +67,18 @@ impl Coordinators {
     pub(in crate::broker) fn ensure_transaction_topic(
         self: &Arc<Self>,
     ) -> Step<Result<(), CoordinatorError>> {
-        self.ensure_topic_of::<Transactions>()
+        self.ensure_topic_of::<TransactionShard>()
     }
 
     pub(in crate::broker) fn transaction_call(
         self: &Arc<Self>,
         id: &str,
-        command: TransactionCommand,
+        request: impl Into<TransactionRequest>,
     ) -> BoxFuture<Result<TransactionReply, CoordinatorError>> {
-        match command {
-            TransactionCommand::InitProducer(request) => self.init_producer(id, request),
-            command => self.call_shard_of::<Transactions>(id, command),
+        let request = request.into();
+        match request.command {
+            TransactionCommand::InitProducer(_) => self.init_producer(id, request),
+            _ => self.call_shard_of::<TransactionShard>(id, request),
         }
     }
 
@@ -86,14 +87,11 @@ impl Coordinators {
     fn init_producer(
         self: &Arc<Self>,
         id: &str,
-        request: InitProducer,
+        request: TransactionRequest,
     ) -> BoxFuture<Result<TransactionReply, CoordinatorError>> {
         let (coordinators, id) = (Arc::clone(self), id.to_owned());
         let send = move |coordinators: &Arc<Self>| {
-            coordinators.call_shard_of::<Transactions>(
-                &id,
-                TransactionCommand::InitProducer(request.clone()),
-            )
+            coordinators.call_shard_of::<TransactionShard>(&id, request.clone())
         };
         let first = send(self);
         Box::pin(async move {
@@ -116,15 +114,15 @@ impl Coordinators {
         &self,
         command: impl Fn() -> TransactionCommand,
     ) -> BoxFuture<Vec<Result<TransactionReply, CoordinatorError>>> {
-        self.call_each_shard_of::<Transactions>(command)
+        self.call_each_shard_of::<TransactionShard>(|| command().into())
     }
 
     pub(in crate::broker) fn transaction_state_bytes(&self, id: &str) -> usize {
-        self.state_bytes_of::<Transactions>(id)
+        self.state_bytes_of::<TransactionShard>(id)
     }
 
     pub(in crate::broker) fn transaction_shard(&self, id: &str) -> Option<PartitionIndex> {
-        self.shard_of::<Transactions>(id)
+        self.shard_of::<TransactionShard>(id)
     }
 
     pub(in crate::broker) fn verify_transaction(

@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::super::{
-    Partitions, TransactionCommand, TransactionReply, TransactionState, WriteMarkers,
+    Partitions, Transaction, TransactionCommand, TransactionReply, TransactionRequest,
+    TransactionState, TwoPhase, WriteMarkers,
 };
 use super::oracle::Oracle;
 use super::partition::{AppendResult, Partition};
@@ -12,7 +13,7 @@ use super::producer::{Request, Response, WriteError, Writing};
 use super::{Exchange, PARTITIONS, name_of, number_of};
 use crate::coordinator::TransactionalId;
 use crate::coordinator::machine::Token;
-use crate::coordinator::transactions::test_coordinator::TestCoordinator;
+use crate::coordinator::transactions::test_coordinator::{TestCoordinator, producer};
 use crate::env::{Random, SeededRandom};
 use crate::types::{TopicPartition, TransactionVersion};
 
@@ -42,12 +43,15 @@ pub(super) struct Released {
 
 enum Requester {
     Program(Exchange),
+    /// A producer that keeps the ongoing transaction of this id.
+    Keeper(Exchange, TransactionalId),
     /// A partition that is verifying a write.
     Partition(Exchange, Writing, u64),
 }
 
 enum Held {
     Reply(Requester, TransactionReply),
+    Kept(Exchange, Response),
     MarkerWrite(WriteMarkers),
 }
 
@@ -75,6 +79,18 @@ impl Broker {
         }
     }
 
+    /// Gives the ids `t0`, `t1` and so on an epoch at which their producer id is soon replaced.
+    pub(super) fn start_near_epoch_exhaustion(&mut self, ids: usize) {
+        for number in (0..).take(ids) {
+            let producer = producer(number.into(), i16::MAX - 2 - number);
+            self.shard.put(
+                &format!("t{number}"),
+                Transaction { producer, ..Transaction::new(producer.id) },
+            );
+        }
+        self.synced = self.shard.log.len();
+    }
+
     pub(super) fn advance_ms(&mut self, step_ms: u64) {
         self.shard.advance_ms(step_ms);
         self.collect();
@@ -97,11 +113,17 @@ impl Broker {
             Request::Coordinator(command) => {
                 self.call_coordinator(Requester::Program(exchange), command)
             }
+            Request::Keep(init) => {
+                let two_phase = TwoPhase { is_enabled: true, keeps_prepared: true };
+                let requester = Requester::Keeper(exchange, init.id.clone());
+                let command = TransactionCommand::InitProducer(init);
+                self.call_coordinator(requester, TransactionRequest { command, two_phase });
+            }
             Request::Write(writing) => self.write(exchange, writing, None, oracle),
         }
     }
 
-    fn call_coordinator(&mut self, requester: Requester, command: TransactionCommand) {
+    fn call_coordinator(&mut self, requester: Requester, command: impl Into<TransactionRequest>) {
         let token = self.shard.send(command);
         self.in_flight.insert(token, requester);
         self.collect();
@@ -145,7 +167,16 @@ impl Broker {
         for token in tokens {
             let Some(reply) = self.shard.take(token) else { continue };
             let requester = self.in_flight.remove(&token).expect("it is among the keys");
-            self.held.push_back((end, Held::Reply(requester, reply)));
+            let held = match (requester, reply) {
+                (Requester::Keeper(exchange, id), TransactionReply::InitProducer(Ok(me))) => {
+                    let known = self.shard.get(id.as_str());
+                    let ongoing =
+                        (known.state == TransactionState::Ongoing).then_some(known.producer);
+                    Held::Kept(exchange, Response::Kept { me, ongoing })
+                }
+                (requester, reply) => Held::Reply(requester, reply),
+            };
+            self.held.push_back((end, held));
         }
         let marker_writes =
             self.shard.effects_emitted.drain(..).map(|write| (end, Held::MarkerWrite(write)));
@@ -192,7 +223,8 @@ impl Broker {
                     self.marker_writes.insert(id, write);
                 }
             },
-            Held::Reply(Requester::Program(exchange), reply) => {
+            Held::Kept(exchange, response) => self.released.push(Released { exchange, response }),
+            Held::Reply(Requester::Program(exchange) | Requester::Keeper(exchange, _), reply) => {
                 self.released.push(Released { exchange, response: Response::Coordinator(reply) });
             }
             Held::Reply(Requester::Partition(exchange, writing, guard), reply) => {

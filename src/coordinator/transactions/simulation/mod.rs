@@ -9,6 +9,9 @@
 //! start the wrong transaction. Only connection order prevents this (KIP-890 fixes it), so the
 //! network keeps those requests in order.
 //!
+//! With two-phase commit, a database decides each commit, and the transaction must be committed
+//! even if its producer crashes right afterwards.
+//!
 //! `HIGHWATER_SEED` repeats one run; `HIGHWATER_SEEDS` sets the number of runs.
 
 mod broker;
@@ -41,6 +44,8 @@ enum Mix {
     V1,
     V2,
     Both,
+    /// Version 2, in a two-phase commit with a database.
+    TwoPhase,
 }
 
 #[test]
@@ -56,6 +61,11 @@ fn transactions_of_version_2_are_atomic_under_faults() {
 #[test]
 fn transactions_of_both_versions_are_atomic_under_faults() {
     run_seeds(Mix::Both);
+}
+
+#[test]
+fn two_phase_transactions_have_the_outcome_that_the_database_decided() {
+    run_seeds(Mix::TwoPhase);
 }
 
 fn run_seeds(mix: Mix) {
@@ -127,13 +137,18 @@ impl Simulation {
         let producers = (0..PRODUCERS).map(|index| {
             let version = match mix {
                 Mix::V1 => TransactionVersion::V1,
-                Mix::V2 => TransactionVersion::V2,
+                Mix::V2 | Mix::TwoPhase => TransactionVersion::V2,
                 Mix::Both if index % 2 == 0 => TransactionVersion::V1,
                 Mix::Both => TransactionVersion::V2,
             };
             let incarnation = Incarnation { program: index, number: 0 };
             Running {
-                program: Producer::new(incarnation, &format!("t{}", index % IDS), version),
+                program: Producer::new(
+                    incarnation,
+                    &format!("t{}", index % IDS),
+                    version,
+                    mix == Mix::TwoPhase,
+                ),
                 waits_for: None,
                 requests: 0,
                 stalled_until_ms: 0,
@@ -147,6 +162,9 @@ impl Simulation {
             next_transaction: 0,
             oracle: Oracle::default(),
         };
+        if mix == Mix::TwoPhase {
+            simulation.broker.start_near_epoch_exhaustion(IDS);
+        }
         (0..PRODUCERS).for_each(|index| simulation.schedule.add_in(0, 1_000, Event::Tick(index)));
         simulation.schedule.add_in(0, 10, Event::Work(0));
         (0..3).for_each(|_| simulation.schedule_next_fault());
@@ -156,7 +174,8 @@ impl Simulation {
     fn run(mut self) {
         self.run_until(FAULTS_MS);
         self.schedule.faulty = false;
-        // Some producers crash permanently, so the coordinator must abort their transactions.
+        // Some producers crash permanently, so the coordinator must abort their transactions. Those
+        // in a two-phase commit have no timeout, so their producers restart to complete them.
         (0..PRODUCERS).step_by(2).for_each(|index| self.restart_producer(index));
         self.broker.crash(&self.schedule.random);
         self.schedule.add_in(0, 10, Event::Work(self.broker.incarnation));
@@ -165,6 +184,11 @@ impl Simulation {
         let committed =
             self.oracle.transactions.values().filter(|it| it.outcome == KnownOutcome::Committed);
         assert!(committed.count() > 50, "too few transactions committed for a meaningful run");
+        let is_two_phase = self.producers[0].program.is_two_phase;
+        assert!(
+            !is_two_phase || self.oracle.recovered_commits > 0,
+            "no kept transaction was committed"
+        );
         // Every transactional id must be idle, also after a restart.
         self.broker.crash(&self.schedule.random);
         assert!(self.broker.is_idle());
@@ -278,7 +302,8 @@ impl Simulation {
         let running = &mut self.producers[index];
         let Incarnation { program, number } = running.program.incarnation;
         let incarnation = Incarnation { program, number: number + 1 };
-        running.program = Producer::new(incarnation, &running.program.id, running.program.version);
+        let Producer { id, version, is_two_phase, .. } = &running.program;
+        running.program = Producer::new(incarnation, id, *version, *is_two_phase);
         running.waits_for = None;
     }
 
@@ -287,7 +312,9 @@ impl Simulation {
         for Released { exchange, response } in self.broker.released() {
             let begins =
                 matches!(&response, Response::Coordinator(TransactionReply::InitProducer(_)));
-            if let Response::Coordinator(
+            // The writer of a kept transaction is fenced in its partitions only by the markers.
+            if let Response::Kept { me: identity, .. }
+            | Response::Coordinator(
                 TransactionReply::InitProducer(Ok(identity)) | TransactionReply::End(Ok(identity)),
             ) = &response
             {

@@ -9,7 +9,7 @@ use crate::types::{ProducerId, ProducerIdAndEpoch};
 /// What a producer knows about the outcome of its transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum KnownOutcome {
-    /// The commit was acknowledged.
+    /// The commit was acknowledged, or decided by the database.
     Committed,
     /// The abort was acknowledged, or the commit was never requested.
     Aborted,
@@ -26,12 +26,24 @@ pub(super) struct ProducerView {
 }
 
 #[derive(Debug, Default)]
+pub(super) struct Row {
+    /// The producer that has recovered last. Only it may commit in the database.
+    pub(super) owner: Option<Incarnation>,
+    /// The identity of the last transaction that was committed in the database.
+    pub(super) committed: Option<ProducerIdAndEpoch>,
+}
+
+#[derive(Debug, Default)]
 pub(super) struct Oracle {
     /// The incarnation that received each producer id and epoch.
     owners: HashMap<ProducerIdAndEpoch, Incarnation>,
     /// The latest epoch returned by InitProducerId, by producer id.
     begun: HashMap<ProducerId, i16>,
     pub(super) transactions: HashMap<u64, ProducerView>,
+    /// The database of a two-phase commit, by transactional id.
+    pub(super) database: HashMap<String, Row>,
+    /// How often a producer has found a kept transaction that the database had committed.
+    pub(super) recovered_commits: usize,
 }
 
 impl Oracle {

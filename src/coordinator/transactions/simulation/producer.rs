@@ -22,6 +22,8 @@ pub(super) struct Incarnation {
 pub(super) enum Request {
     /// A request to the transaction coordinator.
     Coordinator(TransactionCommand),
+    /// InitProducerId for two-phase commit, which keeps an ongoing transaction.
+    Keep(InitProducer),
     /// A produce request.
     Write(Writing),
 }
@@ -39,6 +41,7 @@ pub(super) struct Writing {
 #[derive(Debug)]
 pub(super) enum Response {
     Coordinator(TransactionReply),
+    Kept { me: ProducerIdAndEpoch, ongoing: Option<ProducerIdAndEpoch> },
     Written(Result<(), WriteError>),
 }
 
@@ -59,6 +62,8 @@ enum Phase {
     /// Sends its records one at a time.
     Writing,
     Ending(TransactionResult),
+    /// Ends a predecessor's transaction as the database says.
+    Recovering(TransactionResult),
     /// Aborts after an error. A version 1 producer then bumps its epoch, because in-flight writes
     /// may still arrive.
     Failing,
@@ -68,6 +73,7 @@ pub(super) struct Producer {
     pub(super) incarnation: Incarnation,
     pub(super) id: String,
     pub(super) version: TransactionVersion,
+    pub(super) is_two_phase: bool,
     phase: Phase,
     me: Option<ProducerIdAndEpoch>,
     /// The next sequence number by partition.
@@ -87,11 +93,17 @@ struct Transaction {
 }
 
 impl Producer {
-    pub(super) fn new(incarnation: Incarnation, id: &str, version: TransactionVersion) -> Self {
+    pub(super) fn new(
+        incarnation: Incarnation,
+        id: &str,
+        version: TransactionVersion,
+        is_two_phase: bool,
+    ) -> Self {
         Self {
             incarnation,
             id: id.to_owned(),
             version,
+            is_two_phase,
             phase: Phase::Initializing,
             me: None,
             sequences: HashMap::new(),
@@ -108,7 +120,7 @@ impl Producer {
         stops: bool,
     ) -> Option<Request> {
         let Some(me) = self.me.filter(|_| self.phase != Phase::Initializing) else {
-            return (!stops || self.me.is_some()).then(|| self.begin());
+            return (!stops || self.me.is_some() || self.is_two_phase).then(|| self.begin());
         };
         if self.phase == Phase::Idle {
             if stops {
@@ -117,19 +129,33 @@ impl Producer {
             self.plan(random, number, oracle);
         }
         match self.phase {
-            Phase::Ending(outcome) => Some(self.end(me, outcome)),
+            Phase::Ending(outcome) | Phase::Recovering(outcome) => Some(self.end(me, outcome)),
             Phase::Failing => Some(self.end(me, TransactionResult::Abort)),
             _ => Some(self.write(me, random, oracle)),
         }
     }
 
     fn begin(&self) -> Request {
-        Request::Coordinator(TransactionCommand::InitProducer(InitProducer {
-            id: self.id.as_str().into(),
-            timeout_ms: TIMEOUT_MS,
-            current: self.me,
-            version: 4,
-        }))
+        let id = self.id.as_str().into();
+        let init = InitProducer { id, timeout_ms: TIMEOUT_MS, current: self.me, version: 4 };
+        match self.is_two_phase {
+            true => Request::Keep(init),
+            false => Request::Coordinator(TransactionCommand::InitProducer(init)),
+        }
+    }
+
+    /// Fences the predecessor in the database, and reads what it has committed there.
+    fn recover(&mut self, ongoing: Option<ProducerIdAndEpoch>, oracle: &mut Oracle) {
+        let row = oracle.database.entry(self.id.clone()).or_default();
+        row.owner = Some(self.incarnation);
+        self.phase = match ongoing {
+            None => Phase::Idle,
+            Some(_) if ongoing == row.committed => {
+                oracle.recovered_commits += 1;
+                Phase::Recovering(TransactionResult::Commit)
+            }
+            Some(_) => Phase::Recovering(TransactionResult::Abort),
+        };
     }
 
     fn plan(&mut self, random: &SeededRandom, number: u64, oracle: &mut Oracle) {
@@ -155,13 +181,18 @@ impl Producer {
         let Transaction { number, plan, done, added } = &self.transaction;
         let Some(partition) = plan.get(*done).copied() else {
             // An empty transaction can only be aborted.
-            let commits = !plan.is_empty() && !random.next_u64().is_multiple_of(4);
+            let mut commits = !plan.is_empty() && !random.next_u64().is_multiple_of(4);
+            let mut known = KnownOutcome::Unknown;
+            if let Some(row) = oracle.database.get_mut(&self.id) {
+                commits &= row.owner == Some(self.incarnation);
+                row.committed = if commits { Some(me) } else { row.committed };
+                known = KnownOutcome::Committed;
+            }
+            if commits {
+                oracle.transactions.get_mut(number).expect("it was planned").outcome = known;
+            }
             let outcome =
                 if commits { TransactionResult::Commit } else { TransactionResult::Abort };
-            if commits {
-                oracle.transactions.get_mut(number).expect("it was planned").outcome =
-                    KnownOutcome::Unknown;
-            }
             self.phase = Phase::Ending(outcome);
             return self.end(me, outcome);
         };
@@ -187,6 +218,10 @@ impl Producer {
             Response::Coordinator(TransactionReply::InitProducer(Ok(me))) => {
                 self.become_producer(me);
                 self.phase = Phase::Idle;
+            }
+            Response::Kept { me, ongoing } => {
+                self.become_producer(me);
+                self.recover(ongoing, oracle);
             }
             Response::Coordinator(TransactionReply::AddPartitions(Ok(()))) => {
                 let Transaction { plan, done, added, .. } = &mut self.transaction;

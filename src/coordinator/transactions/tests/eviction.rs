@@ -11,13 +11,13 @@ fn eviction_removes_the_longest_idle_ids_and_spares_recent_or_open_ones() {
         it.init(&format!("old-{n}"), None).unwrap();
         it.advance_ms(1);
     }
-    assert_eq!(it.turn(Transactions::evict_idle), 0, "all were used recently");
+    assert_eq!(it.turn(TransactionShard::evict_idle), 0, "all were used recently");
     it.advance_ms(30_000);
     (0..80).for_each(|n| _ = it.init(&format!("new-{n}"), None).unwrap());
-    assert_eq!(it.turn(Transactions::evict_idle), 110);
+    assert_eq!(it.turn(TransactionShard::evict_idle), 110);
     let is_known = |it: &TestCoordinator, id: String| it.hard.lookup(&id).is_some();
     assert!((0..800).all(|n| is_known(&it, format!("old-{n}")) == (n >= 110)));
-    while it.turn(Transactions::evict_idle) > 0 {}
+    while it.turn(TransactionShard::evict_idle) > 0 {}
     it.restart();
     assert_eq!(it.hard.iter().count(), 81);
     assert!((0..80).all(|n| is_known(&it, format!("new-{n}"))));

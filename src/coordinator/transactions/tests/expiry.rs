@@ -88,7 +88,7 @@ fn clock_set_back_never_shortens_the_timeout() {
     assert_eq!(it.get("t").state, S::PrepareAbort);
 }
 
-/// Such a transaction is left by a Kafka broker with two-phase commit (KIP-939).
+/// Two-phase commit (KIP-939) stores this timeout, here and in Kafka.
 #[test]
 fn transaction_without_a_timeout_stays_open() {
     let mut it = TestCoordinator::new(2);

@@ -167,7 +167,7 @@ fn only_new_ids_or_many_partitions_count_as_growth() {
     let mut it = TestCoordinator::new(2);
     let me = it.init("t", None).expect("new");
     let many: Vec<_> = (0..65).map(|partition| at("a", partition)).collect();
-    let grows = |command: &TransactionCommand| it.machine.grows(&it.hard, command);
+    let grows = |command: &TransactionCommand| it.machine.0.grows(&it.hard, command);
     assert!(grows(&init("u", None)) && !grows(&init("t", None)));
     assert!(grows(&add("t", me, &many, V1)) && !grows(&add("t", me, &many[..64], V1)));
     assert!(!grows(&end("t", me, Commit, V1)) && !grows(&TransactionCommand::Overview));

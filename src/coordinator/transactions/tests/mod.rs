@@ -11,6 +11,7 @@ mod overflow;
 mod record;
 mod recreated;
 mod transitions;
+mod two_phase;
 
 use std::sync::Arc;
 

@@ -134,7 +134,7 @@ impl ListQuery {
     fn add_matches(
         &self,
         viewer: &Session,
-        shard: &ShardView<'_, coordinator::Transactions>,
+        shard: &ShardView<'_, coordinator::TransactionShard>,
         (first, total): &mut Matches,
     ) {
         let filter = ListFilter { states: self.states.clone(), ..ListFilter::default() };

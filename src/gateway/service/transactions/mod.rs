@@ -262,6 +262,9 @@ impl From<TransactionRequestError> for ApiError {
             TransactionRequestError::Unavailable(cause) => Self::new(503, cause),
             TransactionRequestError::Rejected(cause) => cause.into(),
             TransactionRequestError::Denied(denied) => denied.into(),
+            TransactionRequestError::KeepingUnsupported => {
+                Self::new(400, "two-phase commit is disabled")
+            }
         }
     }
 }

@@ -31,6 +31,7 @@ impl SupportedCodes {
             TransactionRequestError::NotCoordinator => ErrorCode::NotCoordinator,
             TransactionRequestError::Unavailable(error) => coordinators::code(&error),
             TransactionRequestError::Rejected(error) => self.code(error),
+            TransactionRequestError::KeepingUnsupported => ErrorCode::UnsupportedVersion,
             TransactionRequestError::Denied(denied) => denied.into(),
         })
     }

@@ -1,0 +1,90 @@
+//! InitProducerId with the options of two-phase commit (KIP-939).
+
+use super::transactions::mismatched;
+use super::{Denied, Session, TransactionRequestError, TransactionRequestResult, map_step};
+use crate::broker::Step;
+use crate::coordinator::TransactionalId;
+use crate::coordinator::transactions::{
+    InitProducer, TransactionCommand, TransactionReply, TransactionState, TwoPhase,
+};
+use crate::security::acl::{Operation, Resource, ResourceType};
+use crate::types::ProducerIdAndEpoch;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct InitializedProducer {
+    pub(crate) producer: ProducerIdAndEpoch,
+    /// The id and epoch under which the kept transaction was written, if there is one.
+    pub(crate) ongoing: Option<ProducerIdAndEpoch>,
+}
+
+impl From<ProducerIdAndEpoch> for InitializedProducer {
+    fn from(producer: ProducerIdAndEpoch) -> Self {
+        Self { producer, ongoing: None }
+    }
+}
+
+impl Session {
+    /// Whether the API versions that Kafka has not declared stable are served.
+    pub(crate) fn serves_unstable_versions(&self) -> bool {
+        self.broker().settings.serves_unstable_versions()
+    }
+
+    /// Like [`Self::init_transactional_producer`].
+    pub(crate) fn init_two_phase_producer(
+        &self,
+        init: InitProducer,
+        options: TwoPhase,
+    ) -> Step<TransactionRequestResult<InitializedProducer>> {
+        if let Err(error) = self.check_two_phase(init.id.as_str(), options) {
+            return Step::Now(Err(error));
+        }
+        let (id, step) = (init.id.clone(), self.init_producer_with(init, options));
+        if !options.keeps_prepared {
+            return map_step(step, |result| result.map(Into::into));
+        }
+        let session = self.clone();
+        Step::serial(async move {
+            Step::Now(match step.finish().await {
+                Ok(producer) => session.with_ongoing(id, producer).await,
+                Err(error) => Err(error),
+            })
+        })
+    }
+
+    /// The order of the checks and their errors are Kafka's.
+    fn check_two_phase(&self, id: &str, options: TwoPhase) -> TransactionRequestResult<()> {
+        if options == TwoPhase::default() {
+            return Ok(());
+        }
+        self.authorize_producer(Some(id)).map_err(TransactionRequestError::Denied)?;
+        if options.is_enabled {
+            let verdict = self.authorize(Operation::TwoPhaseCommit, Resource::transactional_id(id));
+            verdict.map_err(TransactionRequestError::Denied)?;
+        }
+        // An empty id is rejected later, as an invalid request.
+        if id.is_empty() || self.broker().settings.allows_two_phase_commit() {
+            return Ok(());
+        }
+        Err(match options.is_enabled {
+            true => TransactionRequestError::Denied(Denied(ResourceType::TransactionalId)),
+            false => TransactionRequestError::KeepingUnsupported,
+        })
+    }
+
+    /// Looks up the transaction that `producer` has just kept. Nobody else knows that identity yet,
+    /// so whatever changes the transaction in between also fences `producer`.
+    async fn with_ongoing(
+        &self,
+        id: TransactionalId,
+        producer: ProducerIdAndEpoch,
+    ) -> TransactionRequestResult<InitializedProducer> {
+        let describe = TransactionCommand::Describe(id.clone());
+        let reply = self.broker().transaction_call(id.as_str(), describe).await;
+        let described = match reply.map_err(TransactionRequestError::Unavailable)? {
+            TransactionReply::Describe(described) => described.ok(),
+            other => mismatched(&other),
+        };
+        let ongoing = described.filter(|it| it.state == TransactionState::Ongoing);
+        Ok(InitializedProducer { producer, ongoing: ongoing.map(|it| it.producer) })
+    }
+}
