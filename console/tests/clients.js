@@ -24,9 +24,8 @@ suite("clients", { prepare: pushMetrics }, (test) => {
 /** @param {Broker} broker */
 async function pushMetrics(broker) {
   const subscription = ["--client-metrics", "latency", "--alter", "--add-config"];
-  const address = ["--bootstrap-server", broker.bootstrap];
   const metrics = "metrics=org.apache.kafka.producer.node.";
-  await broker.cli("kafka-configs", ...address, ...subscription, metrics);
+  await broker.kafkaTool("kafka-configs", ...subscription, metrics);
   const assigned = await call(broker, 71, Buffer.alloc(16));
   const payload = await readFile(PAYLOAD);
   const length = payload.length + 1;

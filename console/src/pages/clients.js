@@ -60,7 +60,7 @@ export function clientsPage({ signal }) {
       "Create one, and clients that connect afterwards push their metrics.",
       broker.render(
         ({ address }) =>
-          `highwater kafka-configs --bootstrap-server ${address} --client-metrics all --alter --add-config 'metrics=*,interval.ms=10000'`,
+          `kafka-configs --bootstrap-server ${address} --client-metrics all --alter --add-config 'metrics=*,interval.ms=10000'`,
         signal,
       ),
     ),

@@ -80,6 +80,17 @@ export class Broker {
   }
 
   /**
+   * Runs the binary under the name of one of Kafka's tools.
+   * @param {string} name
+   * @param {string[]} words
+   */
+  async kafkaTool(name, ...words) {
+    const all = ["--bootstrap-server", this.bootstrap, ...words];
+    const [status] = await once(spawn(BINARY, all, { argv0: name, stdio: "ignore" }), "exit");
+    assert.equal(status, 0);
+  }
+
+  /**
    * Sends a request that must succeed, and returns its JSON.
    * @param {string} method
    * @param {string} path
