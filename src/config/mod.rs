@@ -36,6 +36,7 @@ mod schema_validation;
 mod setting;
 pub(crate) mod share_settings;
 mod sources;
+pub(crate) mod streams_settings;
 #[doc(hidden)]
 pub mod table;
 #[cfg(test)]

@@ -17,6 +17,7 @@
 //! group_shard           keeps the group types apart, and runs the state machine of each
 //! groups, share         the state machines of classic and consumer groups, and of share groups
 //! migration, offsets    upgrade and downgrade; commit, fetch, deletion and expiration of offsets
+//! streams               the state machine of streams groups, and their rules for offsets
 //! classic, consumer     the rules of one group protocol each
 //! group_state           the data model, commands, settings and timers of a shard
 //! ```
@@ -42,6 +43,7 @@ pub(crate) mod share;
 pub(crate) mod share_state;
 #[cfg(test)]
 mod simulation;
+pub(crate) mod streams;
 #[cfg(test)]
 mod test_groups;
 #[cfg(test)]

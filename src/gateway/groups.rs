@@ -27,6 +27,9 @@ const CONSUMER_STATES: [&str; 5] = ["Empty", "Assigning", "Reconciling", "Stable
 
 const SHARE_STATES: [&str; 3] = ["Empty", "Stable", "Dead"];
 
+const STREAMS_STATES: [&str; 6] =
+    ["Empty", "NotReady", "Assigning", "Reconciling", "Stable", "Dead"];
+
 pub(super) fn expose(out: &mut String, scrape: Option<&GroupScrape>, now: Timestamp) {
     gauge(
         out,
@@ -61,7 +64,7 @@ fn counts(out: &mut String, scrape: &GroupScrape) {
     };
     let name = "kafka_server_group_coordinator_metrics_group_count";
     write_header(out, name, "gauge", "Groups, by protocol.");
-    for protocol in ["classic", "consumer", "share"] {
+    for protocol in ["classic", "consumer", "share", "streams"] {
         line(out, name, &format!("protocol=\"{protocol}\""), count(protocol, None));
     }
     let name = "kafka_server_group_coordinator_metrics_classic_group_count";
@@ -79,6 +82,14 @@ fn counts(out: &mut String, scrape: &GroupScrape) {
     for state in SHARE_STATES {
         line(out, name, &format!("state=\"{state}\""), count("share", Some(state)));
     }
+    let name = "kafka_server_group_coordinator_metrics_streams_group_count";
+    write_header(out, name, "gauge", "Streams groups, by state.");
+    for state in STREAMS_STATES {
+        line(out, name, &format!("state=\"{state}\""), count("streams", Some(state)));
+    }
+    let name = "kafka_server_group_coordinator_metrics_streams_group_rebalance_count";
+    write_header(out, name, "counter", "Group epoch bumps of streams groups.");
+    let _ = writeln!(out, "{name} {}", scrape.streams_rebalances);
     for name in [
         "kafka_server_group_coordinator_metrics_offset_count",
         "kafka_coordinator_group_groupmetadatamanager_numoffsets",

@@ -18,16 +18,18 @@ use crate::types::BrokerId;
 
 const KRAFT_VERSION: &str = "kraft.version";
 pub(crate) const SHARE_VERSION: &str = "share.version";
+const STREAMS_VERSION: &str = "streams.version";
 
 /// The features that have this level unless the metadata log records another one.
-const DEFAULT_LEVELS: [(&str, i16); 1] = [(SHARE_VERSION, 2)];
+const DEFAULT_LEVELS: [(&str, i16); 2] = [(SHARE_VERSION, 2), (STREAMS_VERSION, 1)];
 
 /// The features that Highwater implements, sorted by name.
-pub(crate) const IMPLEMENTED_FEATURES: [(&str, RangeInclusive<i16>); 5] = [
+pub(crate) const IMPLEMENTED_FEATURES: [(&str, RangeInclusive<i16>); 6] = [
     ("group.version", 0..=1),
     (KRAFT_VERSION, 0..=1),
     (METADATA_VERSION, OLDEST_LEVEL..=FORMAT_LEVEL),
     (SHARE_VERSION, 0..=2),
+    (STREAMS_VERSION, 0..=1),
     ("transaction.version", 0..=2),
 ];
 
@@ -40,6 +42,12 @@ impl Image {
     /// The level of `share.version`: 1 enables share groups, and 2 their dead-letter queues.
     pub(crate) fn share_version(&self) -> i16 {
         self.features.get(SHARE_VERSION).copied().unwrap_or_else(|| default_level(SHARE_VERSION))
+    }
+
+    /// The level of `streams.version`: 1 enables streams groups.
+    pub(crate) fn streams_version(&self) -> i16 {
+        let recorded = self.features.get(STREAMS_VERSION).copied();
+        recorded.unwrap_or_else(|| default_level(STREAMS_VERSION))
     }
 
     /// The levels above 0 that are in effect, whether recorded or by default.

@@ -35,6 +35,10 @@ impl Running {
         self.handle.addresses()
     }
 
+    pub(crate) fn gateway_address(&self) -> Option<SocketAddr> {
+        self.handle.gateway_address()
+    }
+
     pub(crate) fn http_address(&self) -> Option<SocketAddr> {
         self.handle.http_address()
     }

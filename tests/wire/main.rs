@@ -67,6 +67,7 @@ mod sasl;
 mod scheduling;
 mod share_delivery;
 mod share_groups;
+mod streams_groups;
 mod synthetic;
 mod telemetry;
 mod testing;

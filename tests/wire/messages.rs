@@ -6,11 +6,19 @@ use highwater::kafka::codec::fetch::GENERATED_VERSION_MAX;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable, Encodable};
 
+use crate::streams_groups::schema::Schema;
 use crate::{lifted, share_delivery, topic_ids, txn_markers, txn_offsets};
 
 // The generated codec lacks UnregisterController, which has the layout of UnregisterBroker.
 type UnregisterControllerRequest = UnregisterBrokerRequest;
 type UnregisterControllerResponse = UnregisterBrokerResponse;
+
+type StreamsGroupHeartbeatRequest = BySchema<88, true>;
+type StreamsGroupHeartbeatResponse = BySchema<88, false>;
+type StreamsGroupDescribeRequest = BySchema<89, true>;
+type StreamsGroupDescribeResponse = BySchema<89, false>;
+type StreamsGroupTopologyDescriptionUpdateRequest = BySchema<93, true>;
+type StreamsGroupTopologyDescriptionUpdateResponse = BySchema<93, false>;
 
 /// A decoded message.
 pub(crate) struct Decoded {
@@ -22,14 +30,34 @@ pub(crate) struct Decoded {
     pub(crate) text: String,
 }
 
-fn re_encode<M: Decodable + Encodable + std::fmt::Debug>(
-    mut body: Bytes,
-    version: i16,
-) -> Result<Decoded, String> {
-    let message = M::decode(&mut body, version).map_err(|error| format!("{error:#}"))?;
-    let mut encoded = BytesMut::new();
-    message.encode(&mut encoded, version).map_err(|error| format!("{error:#}"))?;
-    Ok(Decoded { rest: body.remaining(), encoded: encoded.freeze(), text: format!("{message:?}") })
+trait Message {
+    fn re_encode(body: Bytes, version: i16) -> Result<Decoded, String>;
+}
+
+/// A message that is decoded by Kafka's schema for it.
+struct BySchema<const KEY: i16, const IS_REQUEST: bool>;
+
+impl<const KEY: i16, const IS_REQUEST: bool> Message for BySchema<KEY, IS_REQUEST> {
+    fn re_encode(body: Bytes, version: i16) -> Result<Decoded, String> {
+        let schema = if IS_REQUEST { Schema::request } else { Schema::response }(KEY, version);
+        let (message, rest) = schema.decode(&body).map_err(|error| error.to_string())?;
+        // Error codes are found by the name that the generated messages give them.
+        let text = message.to_string().replace("\"ErrorCode\":", "error_code: ").replace('}', " }");
+        Ok(Decoded { rest, encoded: schema.encode(&message).into(), text })
+    }
+}
+
+impl<M: Decodable + Encodable + std::fmt::Debug> Message for M {
+    fn re_encode(mut body: Bytes, version: i16) -> Result<Decoded, String> {
+        let message = M::decode(&mut body, version).map_err(|error| format!("{error:#}"))?;
+        let mut encoded = BytesMut::new();
+        message.encode(&mut encoded, version).map_err(|error| format!("{error:#}"))?;
+        Ok(Decoded {
+            rest: body.remaining(),
+            encoded: encoded.freeze(),
+            text: format!("{message:?}"),
+        })
+    }
 }
 
 /// Returns the generated codec's version with the same layout as `version`, apart from fields that
@@ -60,7 +88,7 @@ macro_rules! by_key {
             }
             let version = generated_version(key, version);
             match key {
-                $($key => re_encode::<$request>(body, version),)*
+                $($key => <$request>::re_encode(body, version),)*
                 _ => Err(format!("API {key} has no row here")),
             }
         }
@@ -73,7 +101,7 @@ macro_rules! by_key {
             }
             let version = generated_version(key, version);
             match key {
-                $($key => re_encode::<$response>(body, version),)*
+                $($key => <$response>::re_encode(body, version),)*
                 _ => Err(format!("API {key} has no row here")),
             }
         }
@@ -148,8 +176,11 @@ by_key! {
     79 => ShareAcknowledgeRequest, ShareAcknowledgeResponse;
     80 => AddRaftVoterRequest, AddRaftVoterResponse;
     81 => RemoveRaftVoterRequest, RemoveRaftVoterResponse;
+    88 => StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse;
+    89 => StreamsGroupDescribeRequest, StreamsGroupDescribeResponse;
     90 => DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse;
     91 => AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse;
     92 => DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse;
+    93 => StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse;
     94 => UnregisterControllerRequest, UnregisterControllerResponse;
 }

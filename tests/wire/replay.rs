@@ -48,6 +48,8 @@ async fn every_captured_request_gets_a_decodable_response() {
     let broker_apis = ["OffsetForLeaderEpoch", "WriteTxnMarkers", "AlterReplicaLogDirs"];
     let controller_apis = ["AddRaftVoter", "RemoveRaftVoter", "UnregisterController"];
     let token_apis = ["RenewDelegationToken", "ExpireDelegationToken", "DescribeDelegationToken"];
+    // `streams_groups::kafka` replays the streams group APIs.
+    let unseen: Vec<_> = unseen.into_iter().filter(|api| !api.starts_with("Streams")).collect();
     let telemetry_apis = ["GetTelemetrySubscriptions", "PushTelemetry"];
     assert_eq!(unseen, [&broker_apis[..], &token_apis, &telemetry_apis, &controller_apis].concat());
     broker.stop().await;

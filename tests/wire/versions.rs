@@ -51,7 +51,7 @@ async fn unsupported_versions_close_the_connection() {
 #[tokio::test(flavor = "multi_thread")]
 async fn unsupported_api_keys_close_the_connection() {
     let broker = TestBroker::start().await;
-    for key in [4_i16, 5, 6, 7, 52, 58, 88, 93, 1000, i16::MAX, -1, i16::MIN] {
+    for key in [4_i16, 5, 6, 7, 52, 58, 1000, i16::MAX, -1, i16::MIN] {
         let mut peer = Peer::connect(broker.address).await;
         let head = [&key.to_be_bytes()[..], &[0, 0, 0, 0, 0, 1, 0xff, 0xff]].concat();
         peer.send_frame(&head).await;
@@ -161,6 +161,7 @@ async fn supported_and_finalized_features_are_reported_as_in_kafka() {
             ("kraft.version", 0, 1),
             ("metadata.version", 7, 25),
             ("share.version", 0, 2),
+            ("streams.version", 0, 1),
             ("transaction.version", 0, 2),
         ];
         let listed = if version >= 4 { &all[..] } else { &all[2..3] };
@@ -175,6 +176,7 @@ async fn supported_and_finalized_features_are_reported_as_in_kafka() {
             ("kraft.version", 1),
             ("metadata.version", 25),
             ("share.version", 2),
+            ("streams.version", 1),
             ("transaction.version", 2),
         ];
         assert_eq!(finalized, expected, "v{version}");

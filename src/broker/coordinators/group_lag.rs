@@ -33,7 +33,7 @@ pub struct GroupLags {
 #[derive(Debug)]
 pub struct GroupLag {
     pub group: GroupId,
-    /// `classic` or `consumer`.
+    /// The type, as named by ListGroups.
     pub group_type: &'static str,
     /// The state, as named by ListGroups.
     pub state: &'static str,

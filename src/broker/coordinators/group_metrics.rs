@@ -41,6 +41,8 @@ pub(crate) struct GroupScrape {
     pub(crate) offsets: usize,
     /// The lag of the share groups in `shown`.
     pub(crate) share_lags: Vec<ShareGroupLag>,
+    /// The epoch bumps of all streams groups since startup.
+    pub(crate) streams_rebalances: u64,
 }
 
 impl GroupScrape {
@@ -86,6 +88,7 @@ impl Coordinators {
             }
         }
         let Selection { mut scrape, selected, share_partitions, .. } = selection;
+        scrape.streams_rebalances = self.streams_rebalances.get();
         let positions = self.share_positions(share_partitions).await;
         let coordinators = Arc::clone(self);
         off_thread(move || {

@@ -6,6 +6,7 @@ use super::Coordinators;
 use super::regex_rights::DescribableTopics;
 use super::shards::{Coordinated, CoordinatorError, CoordinatorParts};
 use super::share_groups::BrokerShareSettings;
+use super::streams_groups::BrokerStreamsSettings;
 use crate::broker::internal_topics::CONSUMER_OFFSETS;
 use crate::broker::step::{BoxFuture, Step};
 use crate::config::Overrides;
@@ -16,9 +17,10 @@ use crate::coordinator::groups::{
 };
 use crate::coordinator::runtime::Coordinator;
 use crate::coordinator::share::ShareGroups;
+use crate::coordinator::streams::StreamsGroups;
 use crate::coordinator::transactions::Partitions;
 use crate::env;
-use crate::observe::CoordinatorOf;
+use crate::observe::{CoordinatorOf, Counter};
 use crate::types::{PartitionIndex, TopicName, TopicPartition};
 
 /// The feature whose level 1 enables the consumer protocol (KIP-848).
@@ -39,10 +41,12 @@ impl Coordinated for GroupShard {
 pub(super) fn start(
     parts: CoordinatorParts,
     settings: Arc<GroupSettings>,
+    streams_rebalances: Arc<Counter>,
 ) -> Arc<Coordinator<GroupShard>> {
     let metrics = Arc::clone(&parts.context.metrics);
     let authorizer = parts.context.metadata.authorizer().cloned();
     let share_settings = Arc::new(BrokerShareSettings(Arc::clone(&parts.context.settings)));
+    let streams_settings = Arc::new(BrokerStreamsSettings(Arc::clone(&parts.context.settings)));
     parts.start(
         CoordinatorOf::Groups,
         move || {
@@ -52,7 +56,11 @@ pub(super) fn start(
                 groups.consumer_topics.visibility = Some(Box::new(visibility));
             }
             let share = ShareGroups::new(Arc::clone(&share_settings) as _);
-            GroupShard::new(groups, share)
+            let streams = StreamsGroups::new(
+                Arc::clone(&streams_settings) as _,
+                Arc::clone(&streams_rebalances),
+            );
+            GroupShard::new(groups, share, streams)
         },
         |coordinators, shard, effect| match effect {
             ShardEffect::Groups(effect) => coordinators.run_group_effect(shard, effect),
@@ -127,9 +135,13 @@ impl Coordinators {
     pub(in crate::broker) fn supports_consumer_protocol(&self) -> bool {
         let is_finalized =
             self.metadata.image().features.get(GROUP_VERSION).is_some_and(|&level| level >= 1);
+        is_finalized && self.is_protocol_enabled("consumer")
+    }
+
+    pub(super) fn is_protocol_enabled(&self, name: &str) -> bool {
         let none = Overrides::new();
         let protocols = self.settings.layers(&none, &none).list(REBALANCE_PROTOCOLS);
-        is_finalized && protocols.iter().any(|protocol| protocol == "consumer")
+        protocols.iter().any(|protocol| protocol == name)
     }
 
     pub(in crate::broker) fn group_shard(&self, group: &str) -> Option<PartitionIndex> {
@@ -140,7 +152,7 @@ impl Coordinators {
 fn group_reply(reply: ShardReply) -> GroupReply {
     match reply {
         ShardReply::Groups(reply) => reply,
-        other @ ShardReply::Share(_) => {
+        other @ (ShardReply::Share(_) | ShardReply::Streams(_)) => {
             unreachable!("{other:?} does not respond to a group command")
         }
     }

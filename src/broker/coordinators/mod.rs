@@ -5,7 +5,7 @@
 //! - `shards` maps a group or transactional id to its shard, and `shard_log` stores a shard in a
 //!   partition of an internal topic.
 //! - `groups`, `group_lag` and `group_metrics` are the entry points for groups, and
-//!   `share_groups` and `share_lag` for share groups.
+//!   `share_groups` and `share_lag` for share groups; `streams_groups` for streams groups.
 //! - `transactions` is the entry point for transactions, and writes transaction markers.
 //! - `share_state` is the entry point for the durable state of share-partitions.
 //! - `producer_ids` allocates producer ids.
@@ -20,6 +20,7 @@ mod shards;
 mod share_groups;
 mod share_lag;
 mod share_state;
+mod streams_groups;
 mod transactions;
 
 use std::fmt::Debug;
@@ -52,6 +53,7 @@ use crate::coordinator::share_state::ShareStates;
 use crate::coordinator::transactions::{TransactionSettings, TransactionShard};
 use crate::env::{Env, Shutdown};
 use crate::metadata::MetadataStore;
+use crate::observe::Counter;
 
 /// Creates the internal topic of a coordinator on first use.
 pub(super) trait InternalTopicCreator: Debug + Send + Sync {
@@ -69,6 +71,7 @@ pub(crate) struct Coordinators {
     shutdown: Shutdown,
     topic_creator: Box<dyn InternalTopicCreator>,
     groups: Arc<Coordinator<GroupShard>>,
+    streams_rebalances: Arc<Counter>,
     transactions: Arc<Coordinator<TransactionShard>>,
     transaction_settings: Arc<TransactionSettings>,
     share_state: ShareCoordinator,
@@ -93,7 +96,8 @@ impl Coordinators {
                 memory: Arc::clone(memory),
                 coordinators: Weak::clone(this),
             };
-            let groups = start_groups(parts.clone(), &settings);
+            let streams_rebalances = Arc::default();
+            let groups = start_groups(parts.clone(), &settings, Arc::clone(&streams_rebalances));
             let share_state = ShareCoordinator::start(parts.clone());
             let transactions = transactions::start(
                 parts,
@@ -108,6 +112,7 @@ impl Coordinators {
                 shutdown,
                 topic_creator,
                 groups,
+                streams_rebalances,
                 transactions,
                 transaction_settings,
                 share_state,
@@ -128,10 +133,12 @@ impl Coordinators {
 fn start_groups(
     parts: CoordinatorParts,
     settings: &BrokerSettings,
+    streams_rebalances: Arc<Counter>,
 ) -> Arc<Coordinator<GroupShard>> {
     let metadata = Arc::clone(&parts.context.metadata);
     let layers = Layers::from_statics(&settings.statics);
-    let groups = groups::start(parts, Arc::new(GroupSettings::of(settings.node_id, layers)));
+    let settings = Arc::new(GroupSettings::of(settings.node_id, layers));
+    let groups = groups::start(parts, settings, streams_rebalances);
     subscribe_to_metadata(&metadata, &groups);
     groups
 }

@@ -37,6 +37,7 @@ mod schemas;
 mod shards;
 mod share_fetch;
 mod share_groups;
+mod streams_groups;
 mod telemetry;
 mod throttling;
 mod tokens;
@@ -64,6 +65,7 @@ pub(crate) use self::share_groups::{
     DescribablePartitions, DescribableShareGroup, ShareGroupRequestError, ShareOffset,
     ShareOffsetError,
 };
+pub(crate) use self::streams_groups::StreamsRequestError;
 pub(crate) use self::throttling::OverQuota;
 pub(crate) use self::topics::TopicChanges;
 pub(crate) use self::transactions::{

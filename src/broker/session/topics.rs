@@ -118,7 +118,7 @@ impl Session {
         Screened { outcomes, denied }
     }
 
-    fn authorize_creation(&self, topic: &str) -> bool {
+    pub(super) fn authorize_creation(&self, topic: &str) -> bool {
         self.allows(Operation::Create, Resource::CLUSTER)
             || self.authorize(Operation::Create, Resource::topic(topic)).is_ok()
     }

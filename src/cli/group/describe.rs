@@ -8,13 +8,13 @@ use clap::Args;
 
 use super::lag::{self, PartitionKey};
 use super::time_lag::time_lag;
-use super::{describe_unless_shared, json};
+use super::{Described, describe_unless_shared, json, streams};
 use crate::cli::CommandError;
 use crate::cli::connect::ConnectionArguments;
 use crate::cli::output::format::{OutputArguments, write_json};
 use crate::cli::output::human::format_duration;
 use crate::cli::output::table::{Table, optional, printable};
-use crate::kafka::client::{Cluster, Coordinated, GroupDescription, GroupMember, GroupType};
+use crate::kafka::client::{Cluster, Coordinated, GroupDescription, GroupMember};
 use crate::types::Offset;
 
 #[derive(Debug, Args)]
@@ -59,26 +59,28 @@ pub(super) async fn describe(
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
     let mut cluster = arguments.address.cluster().await?;
-    let group = describe_unless_shared(&mut cluster, &arguments.group, "describe").await??;
+    let described = describe_unless_shared(&mut cluster, &arguments.group, "describe").await??;
     if arguments.output.is_json() {
+        let group = &described.group;
         let coordinator = cluster.coordinator(Coordinated::Group(&group.group)).await?;
-        let lags = partition_lags(&mut cluster, &group).await?;
-        return Ok(write_json(out, &json::group(&group, coordinator, &lags))?);
+        let lags = partition_lags(&mut cluster, group).await?;
+        return Ok(write_json(out, &json::group(&described, coordinator, &lags))?);
     }
     if arguments.what.state {
-        return state(&mut cluster, &group, out).await;
+        return state(&mut cluster, &described, out).await;
     }
     if arguments.what.members {
-        return Ok(members(&group, out)?);
+        return Ok(members(&described, out)?);
     }
-    offsets(&mut cluster, &group, out).await
+    offsets(&mut cluster, &described, out).await
 }
 
 async fn state(
     cluster: &mut Cluster,
-    group: &GroupDescription,
+    described: &Described,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
+    let group = &described.group;
     let (node, address) = cluster.coordinator(Coordinated::Group(&group.group)).await?;
     let epochs =
         group.epochs.map(|(group, assignment)| (group.to_string(), assignment.to_string()));
@@ -95,7 +97,7 @@ async fn state(
     ]);
     table.push([
         group.group.clone(),
-        type_name(group.group_type).to_owned(),
+        described.type_name().to_owned(),
         group.state.clone(),
         group.members.len().to_string(),
         group.assignor.clone(),
@@ -106,17 +108,14 @@ async fn state(
     Ok(table.write(out)?)
 }
 
-pub(super) fn type_name(group_type: GroupType) -> &'static str {
-    match group_type {
-        GroupType::Classic => "classic",
-        GroupType::Consumer => "consumer",
-    }
-}
-
-fn members(group: &GroupDescription, out: &mut dyn Write) -> io::Result<()> {
-    headline(group, out)?;
+fn members(described: &Described, out: &mut dyn Write) -> io::Result<()> {
+    let group = &described.group;
+    headline(described, out)?;
     if group.members.is_empty() {
         return Ok(());
+    }
+    if let Some(group) = &described.streams {
+        return streams::members(group, out);
     }
     let heading =
         ["member", "instance", "client", "host", "epoch", "partitions", "assignment", "moves to"];
@@ -154,19 +153,20 @@ pub(in crate::cli) fn member_count(count: usize) -> String {
     }
 }
 
-fn headline(group: &GroupDescription, out: &mut dyn Write) -> io::Result<()> {
+fn headline(described: &Described, out: &mut dyn Write) -> io::Result<()> {
+    let group = &described.group;
     let members = member_count(group.members.len());
-    let kind = type_name(group.group_type);
+    let kind = described.type_name();
     writeln!(out, "{}  {kind}  {}  {members}", printable(&group.group), group.state)
 }
 
 async fn offsets(
     cluster: &mut Cluster,
-    group: &GroupDescription,
+    described: &Described,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let lags = partition_lags(cluster, group).await?;
-    headline(group, out)?;
+    let lags = partition_lags(cluster, &described.group).await?;
+    headline(described, out)?;
     if lags.is_empty() {
         return Ok(writeln!(out, "no committed offsets")?);
     }

@@ -2,19 +2,21 @@
 
 use serde_json::{Value, json};
 
-use super::describe::{PartitionLag, type_name};
+use super::describe::PartitionLag;
+use super::{Described, streams};
 use crate::cli::output::format::partitions_json;
-use crate::kafka::client::{GroupDescription, GroupMember};
+use crate::kafka::client::GroupMember;
 use crate::types::Offset;
 
 pub(super) fn group(
-    group: &GroupDescription,
+    described: &Described,
     (node, address): (i32, String),
     lags: &[PartitionLag<'_>],
 ) -> Value {
-    json!({
+    let group = &described.group;
+    let mut json = json!({
         "group": group.group,
-        "type": type_name(group.group_type),
+        "type": described.type_name(),
         "state": group.state,
         "assignor": Some(&group.assignor).filter(|name| !name.is_empty()),
         "groupEpoch": group.epochs.map(|(group, _)| group),
@@ -22,7 +24,9 @@ pub(super) fn group(
         "coordinator": { "node": node, "address": address },
         "members": group.members.iter().map(member).collect::<Value>(),
         "offsets": lags.iter().map(offsets).collect::<Value>(),
-    })
+    });
+    described.streams.iter().for_each(|group| streams::extend_json(group, &mut json));
+    json
 }
 
 fn member(member: &GroupMember) -> Value {

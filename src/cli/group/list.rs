@@ -16,15 +16,15 @@ use crate::kafka::client::{ClientError, Cluster, ListedGroup, ShareOffset};
 use crate::types::Offset;
 
 /// The group types whose committed offsets are listed.
-const TYPES_WITH_OFFSETS: [&str; 3] = ["classic", "consumer", ""];
+const TYPES_WITH_OFFSETS: [&str; 4] = ["classic", "consumer", "streams", ""];
 
 #[derive(Debug, Args)]
 pub struct ListArguments {
     /// Show only groups in these states: empty, stable, dead, preparing-rebalance,
-    /// completing-rebalance, assigning, reconciling
+    /// completing-rebalance, assigning, reconciling, not-ready
     #[arg(long, value_name = "STATE,...", value_delimiter = ',')]
     state: Vec<String>,
-    /// Show only groups of these types: classic, consumer, share
+    /// Show only groups of these types: classic, consumer, share, streams
     #[arg(long = "type", value_name = "TYPE,...", value_delimiter = ',')]
     types: Vec<String>,
     #[command(flatten)]
@@ -104,14 +104,25 @@ async fn describe_row(
             share_lag: None,
         }));
     }
-    let described = match cluster.describe_group(&listed.group).await {
-        Ok(described) => described,
+    let members = if listed.group_type.eq_ignore_ascii_case("streams") {
+        cluster.describe_streams_group(&listed.group).await.map(|group| group.members.len())
+    } else {
+        cluster.describe_group(&listed.group).await.map(|group| group.members.len())
+    };
+    let members = match members {
+        Ok(members) => Some(members),
         Err(error) if is_group_not_found(&error) => return Ok(None),
+        // Streams groups are disabled, or this one has topics that the caller may not describe.
+        Err(error)
+            if listed.group_type.eq_ignore_ascii_case("streams") && error.code().is_some() =>
+        {
+            None
+        }
         Err(error) => return Err(error.into()),
     };
     let committed = cluster.committed(&listed.group).await?;
     let committed = lag::by_partition(committed);
-    Ok(Some(Row { listed, members: Some(described.members.len()), committed, share_lag: None }))
+    Ok(Some(Row { listed, members, committed, share_lag: None }))
 }
 
 fn is_group_not_found(error: &ClientError) -> bool {

@@ -8,6 +8,7 @@ pub(super) mod lag;
 mod list;
 pub(super) mod reset;
 pub(super) mod scope;
+mod streams;
 mod time_lag;
 
 use std::io::Write;
@@ -17,8 +18,9 @@ use clap::Subcommand;
 use super::CommandError;
 use super::connect;
 use super::output::table::printable;
+use crate::coordinator::streams::messages::DescribedGroup;
 use crate::kafka::ErrorCode;
-use crate::kafka::client::{ClientError, Cluster, GroupDescription};
+use crate::kafka::client::{ClientError, Cluster, GroupDescription, GroupType};
 
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
@@ -79,20 +81,53 @@ pub(super) fn run(command: GroupCommand, out: &mut dyn Write) -> Result<(), Comm
     })
 }
 
-/// Describes a classic or consumer group. The outer error means that it is a share group, and names
-/// the subcommand of `highwater queue` to use `instead`.
+/// A group that commits offsets.
+struct Described {
+    group: GroupDescription,
+    /// For a streams group, which [`GroupDescription`] cannot fully express.
+    streams: Option<DescribedGroup>,
+}
+
+impl Described {
+    fn type_name(&self) -> &'static str {
+        match self.group.group_type {
+            _ if self.streams.is_some() => "streams",
+            GroupType::Classic => "classic",
+            GroupType::Consumer => "consumer",
+        }
+    }
+}
+
+/// Describes a classic, consumer or streams group. The outer error can mean that it is a share
+/// group, and then names the subcommand of `highwater queue` to use `instead`.
 async fn describe_unless_shared(
     cluster: &mut Cluster,
     group: &str,
     instead: &str,
-) -> Result<Result<GroupDescription, ClientError>, CommandError> {
-    let described = cluster.describe_group(group).await;
-    if described.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::GroupIdNotFound))
-        && cluster.describe_share_group(group).await.is_ok()
-    {
+) -> Result<Result<Described, ClientError>, CommandError> {
+    let not_found = match cluster.describe_group(group).await {
+        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => error,
+        described => return Ok(described.map(|group| Described { group, streams: None })),
+    };
+    match cluster.describe_streams_group(group).await {
+        Ok(streams) => {
+            let group = streams::as_consumer_group(cluster, &streams).await?;
+            return Ok(Ok(Described { group, streams: Some(streams) }));
+        }
+        Err(ClientError::Unsupported { .. }) => {}
+        Err(error) => match error.code() {
+            Some(
+                ErrorCode::GroupIdNotFound
+                | ErrorCode::InvalidGroupId
+                | ErrorCode::UnsupportedVersion,
+            ) => {}
+            _ => return Ok(Err(error)),
+        },
+    }
+    if cluster.describe_share_group(group).await.is_ok() {
         let group = printable(group);
         let text = format!("{group} is a share group; use `highwater queue {instead}`");
         return Err(CommandError::Failed(text));
     }
-    Ok(described)
+    Ok(Err(not_found))
 }

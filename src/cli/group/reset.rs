@@ -194,7 +194,7 @@ async fn check_inactive(cluster: &mut Cluster, group: &str) -> Result<(), Comman
     // FindCoordinator creates `__consumer_offsets` if no group has been used yet.
     cluster.coordinator(Coordinated::Group(group)).await?;
     match super::describe_unless_shared(cluster, group, "reset").await? {
-        Ok(described) => check_empty(group, &described.state, described.members.len()),
+        Ok(it) => check_empty(group, &it.group.state, it.group.members.len()),
         Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(()),
         Err(error) => Err(error.into()),
     }

@@ -5,7 +5,6 @@ use super::super::valid::*;
 
 const ASSIGNOR_THREAD: &str =
     "An internal Kafka setting that computes assignments on a background thread.";
-const STREAMS_GROUPS: &str = "Configures streams groups (KIP-1071), which are not supported.";
 
 pub(super) const ROWS: &[Setting] = group_settings! {
     "consumer.assignment.interval.ms": Int = "1000", at_least(0), Medium, ["group.consumer.assignment.interval.ms"], supported
@@ -48,28 +47,28 @@ pub(super) const ROWS: &[Setting] = group_settings! {
         => "Whether members of a share group may renew their locks.";
     "share.session.timeout.ms": Int = "45000", at_least(1), Medium, ["group.share.session.timeout.ms"], supported
         => "The time without a heartbeat after which a member of a share group is removed.";
-    "streams.acceptable.recovery.lag": Long = "10000", at_least(0), Medium, [], ignored
-        => STREAMS_GROUPS;
-    "streams.assignment.interval.ms": Int = "1000", at_least(0), Medium, ["group.streams.assignment.interval.ms"], ignored
-        => STREAMS_GROUPS;
-    "streams.assignor.name": String = null, ANY, Medium, ["group.streams.assignors"], ignored
-        => STREAMS_GROUPS;
+    "streams.acceptable.recovery.lag": Long = "10000", at_least(0), Medium, [], supported
+        => "The changelog lag up to which a member of a streams group considers a task caught up.";
+    "streams.assignment.interval.ms": Int = "1000", at_least(0), Medium, ["group.streams.assignment.interval.ms"], supported
+        => "The minimum time between two assignment computations of a streams group.";
+    "streams.assignor.name": String = null, ANY, Medium, ["group.streams.assignors"], supported
+        => "The task assignor of a streams group. The only one is sticky.";
     "streams.assignor.offload.enable": Boolean = "true", ANY, Medium, [], ignored
         => ASSIGNOR_THREAD;
-    "streams.heartbeat.interval.ms": Int = "5000", at_least(1), Medium, ["group.streams.heartbeat.interval.ms"], ignored
-        => STREAMS_GROUPS;
-    "streams.initial.rebalance.delay.ms": Int = "3000", at_least(0), Medium, ["group.streams.initial.rebalance.delay.ms"], ignored
-        => STREAMS_GROUPS;
-    "streams.num.standby.replicas": Int = "0", at_least(0), Medium, ["group.streams.num.standby.replicas"], ignored
-        => STREAMS_GROUPS;
+    "streams.heartbeat.interval.ms": Int = "5000", at_least(1), Medium, ["group.streams.heartbeat.interval.ms"], supported
+        => "The heartbeat interval for members of a streams group (KIP-1071).";
+    "streams.initial.rebalance.delay.ms": Int = "3000", at_least(0), Medium, ["group.streams.initial.rebalance.delay.ms"], supported
+        => "How long an empty streams group waits for more members before its first assignment.";
+    "streams.num.standby.replicas": Int = "0", at_least(0), Medium, ["group.streams.num.standby.replicas"], supported
+        => "The number of standby replicas of each stateful task of a streams group.";
     "streams.num.warmup.replicas": Int = "2", at_least(0), Medium, [], ignored
-        => STREAMS_GROUPS;
-    "streams.rack.aware.assignment.tags": List = "", ANY, Low, ["group.streams.rack.aware.assignment.tags"], ignored
-        => STREAMS_GROUPS;
-    "streams.session.timeout.ms": Int = "45000", at_least(1), Medium, ["group.streams.session.timeout.ms"], ignored
-        => STREAMS_GROUPS;
-    "streams.task.offset.interval.ms": Int = "60000", at_least(1), Medium, [], ignored
-        => STREAMS_GROUPS;
+        => "Limits warm-up tasks, which the sticky assignor does not create.";
+    "streams.rack.aware.assignment.tags": List = "", ANY, Low, ["group.streams.rack.aware.assignment.tags"], supported
+        => "The client tags that members of a streams group are told to set. As in Kafka, the assignor does not use them yet.";
+    "streams.session.timeout.ms": Int = "45000", at_least(1), Medium, ["group.streams.session.timeout.ms"], supported
+        => "The time without a heartbeat after which a member of a streams group is removed.";
+    "streams.task.offset.interval.ms": Int = "60000", at_least(1), Medium, [], supported
+        => "How often members of a streams group report the offsets of their local state.";
 };
 
 /// Kafka shows these only where they are set.

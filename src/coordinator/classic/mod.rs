@@ -86,6 +86,11 @@ pub(super) fn join(
     }
 }
 
+/// True if the request would create a classic group where there is none.
+pub(super) fn would_create_group(shard: &Groups, request: &JoinGroupRequest) -> bool {
+    request.member_id.is_empty() && validate_join(shard, request).is_ok()
+}
+
 /// Handles SyncGroup. The response may be sent in a later turn.
 pub(super) fn sync(
     shard: &mut Groups,

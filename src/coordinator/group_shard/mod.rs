@@ -1,31 +1,37 @@
 //! The state machine of one `__consumer_offsets` partition, with groups of every type.
 //!
 //! It consists of independent parts that share the log and one name space: `groups` has the classic
-//! and consumer groups with their offsets, and `share` the share groups. A command for an id that
-//! belongs to another part is refused here. A new group type is a new part: a variant in each enum
-//! below, an implementation of `ShardPart`, and a case in `owner`.
+//! and consumer groups and all offsets, `share` the share groups and `streams` the streams groups.
+//! A command for an id that belongs to another part is refused here, except that an empty classic
+//! group and an empty streams group can replace each other. A new group type is a new part: a
+//! variant in each enum below, an implementation of `ShardPart`, and a case in `owner`.
 
 mod part;
 
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 
 use self::part::{Part, ShardPart};
+use super::group_state::streams::StreamsGroupsHard;
 use super::groups::{
     GroupCommand, GroupEffect, GroupFilter, GroupReply, GroupSummary, Groups, GroupsHard,
     reply_for_other_type,
 };
 use super::machine::{Entry, InvalidRecord, KeyValue, LogProducer, Machine, Now, Token, Turn};
+use super::records::streams_group::StreamsGroupRecord;
 use super::records::{GroupRecord, ShareGroupRecord};
 use super::share::{
     ShareAdministration, ShareGroupCommand, ShareGroupReply, ShareGroups, ShareGroupsHard,
     StateChanges,
 };
+use super::streams::{StreamsCommand, StreamsGroups, StreamsReply};
+use super::{GroupId, classic};
 
 /// The soft state of a shard.
 #[derive(Debug)]
 pub(crate) struct GroupShard {
     groups: Part<Groups>,
     share: Part<ShareGroups>,
+    streams: Part<StreamsGroups>,
 }
 
 /// The hard state of a shard.
@@ -39,12 +45,14 @@ pub(crate) struct ShardHard {
 pub(crate) enum PartKind {
     Groups,
     Share,
+    Streams,
 }
 
 #[derive(Debug)]
 pub(crate) enum ShardCommand {
     Groups(GroupCommand),
     Share(ShareGroupCommand),
+    Streams(StreamsCommand),
 }
 
 /// The response to the [`ShardCommand`] of the same name.
@@ -52,12 +60,14 @@ pub(crate) enum ShardCommand {
 pub(crate) enum ShardReply {
     Groups(GroupReply),
     Share(ShareGroupReply),
+    Streams(Box<StreamsReply>),
 }
 
 #[derive(Debug)]
 pub(crate) enum ShardRecord {
     Groups(GroupRecord),
     Share(ShareGroupRecord),
+    Streams(StreamsGroupRecord),
 }
 
 #[derive(Debug)]
@@ -67,8 +77,8 @@ pub(crate) enum ShardEffect {
 }
 
 impl GroupShard {
-    pub(crate) fn new(groups: Groups, share: ShareGroups) -> Self {
-        Self { groups: Part::new(groups), share: Part::new(share) }
+    pub(crate) fn new(groups: Groups, share: ShareGroups, streams: StreamsGroups) -> Self {
+        Self { groups: Part::new(groups), share: Part::new(share), streams: Part::new(streams) }
     }
 
     /// Iterates over every group of the shard exactly once.
@@ -83,12 +93,14 @@ impl GroupShard {
 
     /// The part that has a group with this id.
     ///
-    /// Both parts can have it: if a release without share groups has reused the id, which then
+    /// Two parts can have it: if a release without the newer type has reused the id, which then
     /// stays with its new group, or if a transactional commit was being verified when the share
     /// group was created, whose offsets then stay unused.
     fn owner(&self, hard: &ShardHard, id: &str) -> Option<PartKind> {
         if self.groups.machine.has_record(&hard.groups, id) {
             Some(PartKind::Groups)
+        } else if hard.groups.streams.contains(id) {
+            Some(PartKind::Streams)
         } else if hard.share.contains(id) {
             Some(PartKind::Share)
         } else {
@@ -120,7 +132,67 @@ impl GroupShard {
                 return turn.respond(token, ShardReply::Groups(reply));
             }
         }
+        if let Some(reply) = self.guard_streams_group(turn, &command) {
+            return turn.respond(token, ShardReply::Groups(reply));
+        }
         self.groups.run(turn, |groups, turn| groups.decide(turn, command, token));
+        self.finish_deletions(turn);
+    }
+
+    /// Returns the response if `command` would make a member of another type join a streams group.
+    /// An empty streams group is instead deleted for the first classic member.
+    fn guard_streams_group(
+        &mut self,
+        turn: &mut Turn<'_, Self>,
+        command: &GroupCommand,
+    ) -> Option<GroupReply> {
+        let streams = &turn.hard().groups.streams;
+        if streams.is_empty()
+            || !matches!(command, GroupCommand::Join(_) | GroupCommand::ConsumerHeartbeat(_))
+        {
+            return None;
+        }
+        let id = command.group_id()?;
+        let group = streams.get(&id)?;
+        match command {
+            _ if self.owner(turn.hard(), &id) != Some(PartKind::Streams) => None,
+            GroupCommand::Join(call) if group.members.is_empty() => {
+                if classic::would_create_group(&self.groups.machine, &call.request) {
+                    self.streams.run(turn, |_, turn| StreamsGroups::delete(turn, &(&*id).into()));
+                }
+                None
+            }
+            _ => reply_for_other_type(command),
+        }
+    }
+
+    /// Deletes the streams groups whose offsets `groups` has just deleted or expired.
+    fn finish_deletions(&mut self, turn: &mut Turn<'_, Self>) {
+        for id in std::mem::take(&mut self.groups.machine.deletions.streams_groups) {
+            self.streams.run(turn, |_, turn| StreamsGroups::delete(turn, &id));
+        }
+    }
+
+    fn decide_streams(&mut self, turn: &mut Turn<'_, Self>, command: StreamsCommand, token: Token) {
+        let is_available = match self.owner(turn.hard(), command.group_id()) {
+            None | Some(PartKind::Streams) => true,
+            Some(PartKind::Share) => false,
+            Some(PartKind::Groups) => command.is_join() && self.take_over(turn, &command),
+        };
+        if is_available {
+            self.streams.run(turn, |streams, turn| streams.decide(turn, command, token));
+        } else {
+            turn.respond(token, StreamsGroups::reply(command.reply_for_other_type()));
+        }
+    }
+
+    /// Prepares for a join that would turn a group of `groups` into a streams group. Returns false
+    /// if that group cannot be replaced. A join that will fail anyway changes nothing.
+    fn take_over(&mut self, turn: &mut Turn<'_, Self>, join: &StreamsCommand) -> bool {
+        let id = GroupId::new(join.group_id());
+        !self.groups.machine.has_record(&turn.hard().groups, id.as_str())
+            || !self.streams.run(turn, |streams, turn| streams.would_accept(turn, join))
+            || self.groups.run(turn, |groups, turn| groups.release_id(turn, &id))
     }
 
     fn decide_share(
@@ -129,7 +201,8 @@ impl GroupShard {
         command: ShareGroupCommand,
         token: Token,
     ) {
-        let is_taken = self.owner(turn.hard(), command.group_id()) == Some(PartKind::Groups);
+        let is_taken =
+            self.owner(turn.hard(), command.group_id()).is_some_and(|it| it != PartKind::Share);
         match is_taken.then(|| command.reply_for_other_type()).flatten() {
             Some(reply) => turn.respond(token, ShardReply::Share(reply)),
             None => self.share.run(turn, |share, turn| share.decide(turn, command, token)),
@@ -149,6 +222,7 @@ impl Machine for GroupShard {
         match command {
             ShardCommand::Groups(command) => self.decide_groups(turn, command, token),
             ShardCommand::Share(command) => self.decide_share(turn, command, token),
+            ShardCommand::Streams(command) => self.decide_streams(turn, command, token),
         }
     }
 
@@ -156,7 +230,9 @@ impl Machine for GroupShard {
         match timer {
             PartKind::Groups => self.groups.expire(turn),
             PartKind::Share => self.share.expire(turn),
+            PartKind::Streams => self.streams.expire(turn),
         }
+        self.finish_deletions(turn);
     }
 
     fn restore_producers(&mut self, producers: &[LogProducer]) {
@@ -166,11 +242,13 @@ impl Machine for GroupShard {
     fn loaded(&mut self, turn: &mut Turn<'_, Self>) {
         self.groups.run(turn, Groups::loaded);
         self.share.run(turn, ShareGroups::loaded);
+        self.streams.run(turn, StreamsGroups::loaded);
     }
 
     fn image_changed(&mut self, turn: &mut Turn<'_, Self>) {
         self.groups.run(turn, Groups::image_changed);
         self.share.run(turn, ShareGroups::image_changed);
+        self.streams.run(turn, StreamsGroups::image_changed);
     }
 
     fn apply(hard: &mut ShardHard, entry: &Entry<ShardRecord>) {
@@ -178,11 +256,12 @@ impl Machine for GroupShard {
         match entry {
             Entry::Record(ShardRecord::Groups(record)) => Groups::apply_record(groups, record),
             Entry::Record(ShardRecord::Share(record)) => hard.share.apply(record),
+            Entry::Record(ShardRecord::Streams(record)) => groups.streams.apply(record),
             Entry::Pending { producer, record: ShardRecord::Groups(record) } => {
                 groups.offsets.apply_pending(*producer, record);
             }
             // Only offsets are written in transactions.
-            Entry::Pending { record: ShardRecord::Share(_), .. } => {}
+            Entry::Pending { record: ShardRecord::Share(_) | ShardRecord::Streams(_), .. } => {}
             Entry::Ended { producer, outcome } => groups.offsets.apply_ended(*producer, *outcome),
         }
     }
@@ -191,24 +270,31 @@ impl Machine for GroupShard {
         match record {
             ShardRecord::Groups(record) => Groups::encode(record),
             ShardRecord::Share(record) => ShareGroups::encode(record),
+            ShardRecord::Streams(record) => StreamsGroups::encode(record),
         }
     }
 
     fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<ShardRecord>, InvalidRecord> {
-        match Groups::decode(key, value)? {
-            Some(record) => Ok(Some(ShardRecord::Groups(record))),
-            None => Ok(ShareGroups::decode(key, value)?.map(ShardRecord::Share)),
+        if let Some(record) = Groups::decode(key, value)? {
+            return Ok(Some(ShardRecord::Groups(record)));
+        }
+        match ShareGroups::decode(key, value)? {
+            Some(record) => Ok(Some(ShardRecord::Share(record))),
+            None => Ok(StreamsGroups::decode(key, value)?.map(ShardRecord::Streams)),
         }
     }
 
     fn state_bytes(&self, hard: &ShardHard) -> usize {
-        self.groups.machine.state_bytes(&hard.groups) + self.share.machine.state_bytes(&hard.share)
+        self.groups.machine.state_bytes(&hard.groups)
+            + self.share.machine.state_bytes(&hard.share)
+            + self.streams.machine.state_bytes(&hard.groups.streams)
     }
 
     fn grows(&self, hard: &ShardHard, command: &ShardCommand) -> bool {
         match command {
             ShardCommand::Groups(command) => self.groups.machine.grows(&hard.groups, command),
             ShardCommand::Share(command) => self.share.machine.grows(&hard.share, command),
+            ShardCommand::Streams(it) => self.streams.machine.grows(&hard.groups.streams, it),
         }
     }
 
@@ -216,6 +302,9 @@ impl Machine for GroupShard {
         match command {
             ShardCommand::Groups(it) => self.groups.machine.is_slow(&hard.groups, it, now),
             ShardCommand::Share(it) => self.share.machine.is_slow(&hard.share, it, now),
+            ShardCommand::Streams(it) => {
+                self.streams.machine.is_slow(&hard.groups.streams, it, now)
+            }
         }
     }
 
@@ -269,5 +358,25 @@ impl ShardPart for ShareGroups {
 
     fn effect(effect: StateChanges) -> ShardEffect {
         ShardEffect::Share(effect)
+    }
+}
+
+impl ShardPart for StreamsGroups {
+    const KIND: PartKind = PartKind::Streams;
+
+    fn hard(shard: &mut ShardHard) -> &mut StreamsGroupsHard {
+        &mut shard.groups.streams
+    }
+
+    fn record(record: StreamsGroupRecord) -> ShardRecord {
+        ShardRecord::Streams(record)
+    }
+
+    fn reply(reply: StreamsReply) -> ShardReply {
+        ShardReply::Streams(Box::new(reply))
+    }
+
+    fn effect(effect: Self::Errand) -> ShardEffect {
+        match effect {}
     }
 }

@@ -26,19 +26,21 @@ impl<M: ShardPart> Part<M> {
     }
 
     /// Runs `step`, and adds its output to that of `turn`.
-    pub(super) fn run(
+    pub(super) fn run<T>(
         &mut self,
         turn: &mut Turn<'_, GroupShard>,
-        step: impl FnOnce(&mut M, &mut Turn<'_, M>),
-    ) {
+        step: impl FnOnce(&mut M, &mut Turn<'_, M>) -> T,
+    ) -> T {
         let mut effects = Effects::default();
-        step(&mut self.machine, &mut turn.nested(M::hard, &mut effects, &mut self.timers));
+        let result =
+            step(&mut self.machine, &mut turn.nested(M::hard, &mut effects, &mut self.timers));
         turn.extend_writes(effects.writes, M::record);
         effects.replies.into_iter().for_each(|(token, it)| turn.respond(token, M::reply(it)));
         effects.errands.into_iter().for_each(|effect| turn.emit(M::effect(effect)));
         if let Some(due) = self.timers.next_due() {
             turn.set_timer_at(M::KIND, due);
         }
+        result
     }
 
     /// Handles one expired timer, if there is any.

@@ -206,7 +206,7 @@ pub enum MarkerError {
 #[derive(Clone, Debug)]
 pub struct GroupOverview {
     pub group: GroupId,
-    /// `classic` or `consumer`.
+    /// The type name used by ListGroups.
     pub group_type: &'static str,
     /// The state name used by ListGroups.
     pub state: &'static str,

@@ -12,6 +12,8 @@ pub(crate) enum GroupKind {
     Classic,
     /// A group of the consumer protocol (KIP-848).
     Consumer,
+    /// A streams group (KIP-1071).
+    Streams,
     /// A group that has only offsets, committed by consumers that assign partitions manually.
     Simple,
 }
@@ -23,6 +25,7 @@ impl GroupKind {
             Some(HardGroup::Consumer(_)) => Some(Self::Consumer),
             Some(HardGroup::Classic(_)) => Some(Self::Classic),
             None if shard.classic.contains_key(group) => Some(Self::Classic),
+            None if hard.streams.contains(group) => Some(Self::Streams),
             None if hard.offsets.has_group(group) => Some(Self::Simple),
             None => None,
         }
@@ -33,6 +36,7 @@ impl GroupKind {
         match self {
             Self::Classic | Self::Simple => "classic",
             Self::Consumer => "consumer",
+            Self::Streams => "streams",
         }
     }
 
@@ -42,6 +46,9 @@ impl GroupKind {
             Self::Classic => shard.classic.get(group).map_or("Dead", |group| group.state.name()),
             Self::Consumer => {
                 consumer_group(hard, group.as_str()).map_or("Dead", ConsumerGroup::state)
+            }
+            Self::Streams => {
+                hard.streams.get(group.as_str()).map_or("Dead", |it| it.state().name())
             }
             Self::Simple => "Empty",
         }
@@ -53,6 +60,7 @@ impl GroupKind {
             Self::Consumer => {
                 consumer_group(hard, group.as_str()).map_or(0, |group| group.members().len())
             }
+            Self::Streams => hard.streams.get(group.as_str()).map_or(0, |it| it.members.len()),
             Self::Simple => 0,
         }
     }
@@ -72,6 +80,9 @@ impl GroupKind {
             }
             Self::Consumer => {
                 consumer_group(hard, group.as_str()).is_some_and(|group| group.is_subscribed(topic))
+            }
+            Self::Streams => {
+                hard.streams.get(group.as_str()).is_some_and(|it| it.is_subscribed(topic.as_str()))
             }
             Self::Simple => false,
         }

@@ -27,16 +27,27 @@ pub(crate) struct GroupFilter {
     types: Option<Vec<&'static str>>,
 }
 
-const STATES: [&str; 6] =
-    ["Empty", "PreparingRebalance", "CompletingRebalance", "Stable", "Assigning", "Reconciling"];
-const TYPES: [&str; 3] = ["classic", "consumer", "share"];
+const STATES: [&str; 7] = [
+    "Empty",
+    "PreparingRebalance",
+    "CompletingRebalance",
+    "Stable",
+    "Assigning",
+    "Reconciling",
+    "NotReady",
+];
+const TYPES: [&str; 4] = ["classic", "consumer", "share", "streams"];
 
 impl GroupFilter {
     /// An empty list matches everything. Case and surrounding whitespace are ignored.
     pub(crate) fn new<S: Deref<Target = str>>(states: &[S], types: &[S]) -> Self {
         let select = |wanted: &[S], known: &[&'static str]| {
-            let is_wanted =
-                |name: &&str| wanted.iter().any(|it| it.trim().eq_ignore_ascii_case(name));
+            let is_wanted = |name: &&str| {
+                // Kafka's filters spell this one state differently from its responses.
+                let alias = if *name == "NotReady" { "not_ready" } else { *name };
+                let mut wanted = wanted.iter().map(|it| it.trim());
+                wanted.any(|it| it.eq_ignore_ascii_case(name) || it.eq_ignore_ascii_case(alias))
+            };
             (!wanted.is_empty()).then(|| known.iter().copied().filter(is_wanted).collect())
         };
         Self { states: select(states, &STATES), types: select(types, &TYPES) }
@@ -60,9 +71,12 @@ impl Groups {
             let IdleGroup { kind, protocol_type, .. } = IdleGroup::of(packed);
             GroupSummary::empty(id, kind, protocol_type)
         });
-        let simple = hard.offsets.group_names().filter(|id| !self.has_record(hard, id));
+        let streams = hard.streams.ids().filter(|id| !self.has_record(hard, id.as_str()));
+        let simple = hard.offsets.group_names();
+        let simple = simple.filter(|id| !self.has_record(hard, id) && !hard.streams.contains(id));
         unpacked
             .chain(packed)
+            .chain(streams.filter_map(|id| self.summary(hard, id)))
             .chain(simple.map(|id| GroupSummary::empty(id, GroupKind::Simple, "")))
     }
 
@@ -74,7 +88,7 @@ impl Groups {
         hard.groups.keys().chain(self.classic.keys().filter(|id| !hard.groups.contains_key(*id)))
     }
 
-    /// True if the group has metadata of its own, as opposed to only offsets.
+    /// True for a classic or consumer group that has metadata of its own, not only offsets.
     pub(crate) fn has_record(&self, hard: &GroupsHard, id: &str) -> bool {
         hard.groups.contains_key(id) || self.classic.contains_key(id) || hard.idle.contains(id)
     }
@@ -92,6 +106,7 @@ impl Groups {
             state: kind.state(self, hard, id),
             protocol_type: match kind {
                 GroupKind::Consumer => "consumer",
+                GroupKind::Streams => "streams",
                 GroupKind::Classic | GroupKind::Simple => self.classic_protocol_type(id),
             },
             members: kind.members(self, hard, id),

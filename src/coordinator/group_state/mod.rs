@@ -13,6 +13,7 @@ mod listing;
 pub(crate) mod offsets;
 mod response_size;
 mod settings;
+pub(crate) mod streams;
 mod timers;
 
 use std::collections::HashMap;
@@ -36,6 +37,7 @@ use self::offsets::cleanup::{Deletions, ExpiryRound};
 use self::offsets::committed::CommittedOffsets;
 use self::offsets::producer_state::ShardProducerState;
 use self::offsets::verifications::Verifications;
+use self::streams::StreamsGroupsHard;
 use super::machine::Turn;
 use super::packed::PackedMap;
 use super::records::ClassicGroupValue;
@@ -102,6 +104,8 @@ pub struct GroupsHard {
     pub groups: HashMap<GroupId, HardGroup>,
     /// Committed offsets. A group can have offsets without an entry in `groups`.
     pub offsets: CommittedOffsets,
+    /// Streams groups. Their own state machine changes them; offsets are checked against them.
+    pub(crate) streams: StreamsGroupsHard,
     /// The estimated memory used by `groups`.
     pub(crate) groups_bytes: usize,
     /// Packed empty groups; see the `idle` module.

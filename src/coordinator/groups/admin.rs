@@ -29,7 +29,7 @@ pub(super) fn describe_classic(
     let described = match GroupKind::of(shard, hard, group.as_str()) {
         Some(GroupKind::Classic) => classic::describe(shard, group),
         Some(GroupKind::Simple) => in_state(group, "Empty"),
-        Some(GroupKind::Consumer) => not_classic(version, group, NOT_CLASSIC),
+        Some(GroupKind::Consumer | GroupKind::Streams) => not_classic(version, group, NOT_CLASSIC),
         None => not_classic(version, group, "not found"),
     };
     turn.respond(token, GroupReply::DescribeClassic(described));
@@ -59,7 +59,9 @@ pub(super) fn describe_consumer(
 ) {
     let described = match GroupKind::of(shard, turn.hard(), group.as_str()) {
         Some(GroupKind::Consumer) => consumer::describe(shard, turn, group),
-        Some(GroupKind::Classic | GroupKind::Simple) => not_consumer(group, NOT_CONSUMER),
+        Some(GroupKind::Classic | GroupKind::Streams | GroupKind::Simple) => {
+            not_consumer(group, NOT_CONSUMER)
+        }
         None => not_consumer(group, "not found"),
     };
     turn.respond(token, GroupReply::DescribeConsumer(described));

@@ -15,6 +15,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::{Call, Client, GroupCommand, GroupReply};
 use crate::coordinator::migration::consumer_protocol::read_assignment;
+use crate::coordinator::streams::messages::DescribedGroup as DescribedStreamsGroup;
 use crate::types::error_code::ErrorCode;
 use crate::types::{Offset, PartitionIndex};
 
@@ -32,7 +33,7 @@ pub(crate) struct AdminRequest<T> {
     pub(crate) interpret: fn(GroupReply) -> Result<T, ErrorCode>,
 }
 
-/// A classic or consumer group.
+/// A classic, consumer or streams group.
 #[derive(Debug)]
 pub(crate) struct DescribedGroup {
     pub(crate) protocol_type: String,
@@ -107,6 +108,26 @@ fn consumer_member(member: Member) -> DescribedMember {
         client_host: member.client_host.to_string(),
         uses_classic_protocol: member.member_type == CLASSIC_MEMBER_TYPE,
         assignment: topics.map(|topic| (topic.topic_name.to_string(), topic.partitions)).collect(),
+    }
+}
+
+impl From<DescribedStreamsGroup> for DescribedGroup {
+    /// A member's assignment is the input of its active tasks.
+    fn from(group: DescribedStreamsGroup) -> Self {
+        let members = group.members.iter().map(|member| DescribedMember {
+            member_id: member.member_id.clone(),
+            instance_id: member.instance_id.clone(),
+            client_id: member.client_id.clone(),
+            client_host: member.client_host.clone(),
+            uses_classic_protocol: member.is_classic,
+            assignment: group.inputs_of(&member.assignment.active),
+        });
+        Self {
+            members: members.collect(),
+            protocol_type: "streams".to_owned(),
+            state: group.group_state,
+            assignor: group.assignor_name.unwrap_or_default(),
+        }
     }
 }
 

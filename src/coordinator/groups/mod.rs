@@ -26,7 +26,7 @@ pub use super::group_state::{
 pub(crate) use super::group_state::{GroupFilter, GroupSummary, UNPACKED_GROUP_BYTES_MAX};
 use super::machine::{Entry, InvalidRecord, KeyValue, LogProducer, Machine, Now, Token};
 use super::records::{self, GroupRecord};
-use super::{classic, consumer, migration, offsets};
+use super::{GroupId, classic, consumer, migration, offsets};
 #[doc(hidden)]
 pub use crate::coordinator::compat::groups_aliases::*;
 
@@ -47,6 +47,15 @@ impl Groups {
             }
             record => consumer::apply(hard, record),
         }
+    }
+
+    /// Deletes the metadata of a classic group without members, so that a group of another type can
+    /// take over its id and offsets. Returns false if the id belongs to any other group.
+    pub(super) fn release_id(&mut self, turn: &mut GroupTurn<'_>, id: &GroupId) -> bool {
+        with_group(self, turn, id.as_str(), |shard, turn| {
+            let is_empty = shard.classic.get(id).is_some_and(|group| group.is_empty());
+            is_empty && classic::remove_for_upgrade(shard, turn, id).is_some()
+        })
     }
 
     /// Executes a command. The group that it addresses must be unpacked.

@@ -12,7 +12,7 @@ use super::{bulk_delete, commit_size};
 use crate::coordinator::group_state::{Call, GroupKind, GroupReply, GroupTurn, Groups};
 use crate::coordinator::machine::Token;
 use crate::coordinator::records::{GroupRecord, OffsetCommitValue};
-use crate::coordinator::{GroupId, classic, consumer};
+use crate::coordinator::{GroupId, classic, consumer, streams};
 use crate::types::error_code::ErrorCode;
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicName, Uuid};
 
@@ -57,6 +57,7 @@ fn check(
 ) -> Result<(), ErrorCode> {
     match GroupKind::of(shard, turn.hard(), &call.request.group_id) {
         Some(GroupKind::Consumer) => consumer::check_commit(turn, call),
+        Some(GroupKind::Streams) => streams::check_commit(turn.hard(), call),
         // The group has no members, so only a commit without a generation is valid.
         Some(GroupKind::Simple) if call.request.generation_id_or_member_epoch >= 0 => {
             Err(ErrorCode::UnknownMemberId)

@@ -41,7 +41,7 @@ fn check(shard: &Groups, hard: &GroupsHard, group: &GroupId) -> Result<GroupKind
     let kind = GroupKind::of(shard, hard, group.as_str()).ok_or(ErrorCode::GroupIdNotFound)?;
     match kind {
         GroupKind::Classic => classic::check_delete_offsets(shard, group).map(|()| kind),
-        GroupKind::Consumer | GroupKind::Simple => Ok(kind),
+        GroupKind::Consumer | GroupKind::Streams | GroupKind::Simple => Ok(kind),
     }
 }
 

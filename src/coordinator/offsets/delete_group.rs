@@ -47,6 +47,13 @@ pub(super) fn delete_group_metadata(
     match kind {
         GroupKind::Classic => classic::delete(shard, turn, group),
         GroupKind::Consumer => consumer::delete(shard, turn, group),
+        GroupKind::Streams if kind.members(shard, turn.hard(), group) > 0 => {
+            Err(ErrorCode::NonEmptyGroup)
+        }
+        GroupKind::Streams => {
+            shard.deletions.streams_groups.push(group.clone());
+            Ok(())
+        }
         GroupKind::Simple => Ok(()),
     }
 }

@@ -43,7 +43,8 @@ pub(in crate::coordinator) fn expire(shard: &mut Groups, turn: &mut GroupTurn<'_
         let hard = turn.hard();
         let simple =
             hard.offsets.unpacked_groups().filter(|id| !shard.has_record(hard, id.as_str()));
-        let groups = shard.unpacked_ids(hard).chain(simple).cloned().collect();
+        let streams = hard.streams.ids().filter(|id| !hard.offsets.has_group(id.as_str()));
+        let groups = shard.unpacked_ids(hard).chain(simple).chain(streams).cloned().collect();
         round = ExpiryRound {
             groups,
             idle_groups: ScanCursor::START,
@@ -134,7 +135,7 @@ fn expired(
     let hard = turn.hard();
     let expiry = match kind {
         GroupKind::Classic => classic::offset_expiry(shard, group),
-        GroupKind::Consumer | GroupKind::Simple => OffsetExpiry::Committed,
+        GroupKind::Consumer | GroupKind::Streams | GroupKind::Simple => OffsetExpiry::Committed,
     };
     let mut is_subscribed = by_topic(|topic| kind.is_subscribed(shard, hard, group, topic));
     let to_expire = hard.offsets.of_group(group.as_str()).filter(|committed| {

@@ -10,13 +10,13 @@ use kafka_protocol::messages::offset_fetch_response::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::coordinator::consumer;
 use crate::coordinator::group_state::offsets::cleanup::Deletions;
 use crate::coordinator::group_state::offsets::committed::{CommittedOffset, CommittedOffsets};
 use crate::coordinator::group_state::{
     GroupKind, GroupReply, GroupTurn, Groups, GroupsHard, check_response_size,
 };
 use crate::coordinator::machine::Token;
+use crate::coordinator::{consumer, streams};
 use crate::types::error_code::ErrorCode;
 use crate::types::{PartitionIndex, TopicName, Uuid};
 
@@ -58,7 +58,8 @@ fn check(
 ) -> Result<(), ErrorCode> {
     match GroupKind::of(shard, hard, &group.group_id) {
         Some(GroupKind::Consumer) => consumer::check_fetch(hard, group),
-        // The member id and epoch of OffsetFetch v9 apply to consumer groups only.
+        Some(GroupKind::Streams) => streams::check_fetch(hard, group),
+        // The member id and epoch of OffsetFetch v9 do not apply to these.
         Some(GroupKind::Classic | GroupKind::Simple) | None => Ok(()),
     }
 }

@@ -26,7 +26,7 @@ use crate::coordinator::group_state::{
 use crate::coordinator::machine::Token;
 use crate::coordinator::records::{GroupRecord, OffsetCommitValue};
 use crate::coordinator::transactions::TransactionError;
-use crate::coordinator::{GroupId, classic, consumer};
+use crate::coordinator::{GroupId, classic, consumer, streams};
 use crate::types::error_code::ErrorCode;
 use crate::types::{LeaderEpoch, Offset, PartitionIndex, ProducerId, TransactionMarker, Uuid};
 
@@ -155,6 +155,7 @@ fn check(
     let request = &call.request;
     match GroupKind::of(shard, turn.hard(), &request.group_id) {
         Some(GroupKind::Consumer) => consumer::check_commit_in_transaction(turn, request),
+        Some(GroupKind::Streams) => streams::check_commit_in_transaction(turn.hard(), request),
         Some(GroupKind::Classic) => classic::check_commit_in_transaction(shard, request),
         // The group has no members.
         Some(GroupKind::Simple) if request.generation_id >= 0 => Err(ErrorCode::UnknownMemberId),

@@ -3,13 +3,14 @@
 //!
 //! A key is an `i16` record type followed by that type's fields, with `i16` string lengths. A value
 //! is an `i16` version followed by that version's fields, in the encoding of
-//! `types::wire`. A null value is a tombstone. Share groups have a record type of their own,
-//! `ShareGroupRecord`. Other types (streams groups) are skipped on replay and stay in the log.
+//! `types::wire`. A null value is a tombstone. Share and streams groups have record types of their
+//! own. Unknown types are skipped on replay and stay in the log.
 
 mod classic_group;
 mod consumer_group;
 mod offset_commit;
 mod share_group;
+pub(crate) mod streams_group;
 #[cfg(test)]
 mod tests;
 

@@ -149,7 +149,7 @@ impl Api {
     /// address that the broker has advertised.
     pub(crate) fn needs_advertised_address(&self) -> bool {
         matches!(self.key, 0..=2 | 8 | 9 | 11..=15 | 21 | 23..=28 | 42 | 47 | 61 | 65 | 68 | 69)
-            || matches!(self.key, 76..=79 | 90..=92)
+            || matches!(self.key, 76..=79 | 88..=93)
     }
 
     /// Whether `version` has compact lengths and tagged fields.
@@ -218,8 +218,8 @@ mod tests {
     #[test]
     fn header_versions_match_kafkas_message_definitions() {
         use kafka_protocol::messages::ApiKey;
-        // The generated codec lacks UnregisterController.
-        for api in APIS.iter().filter(|api| api.key != 94) {
+        // The generated codec lacks the streams group APIs and UnregisterController.
+        for api in APIS.iter().filter(|api| !matches!(api.key, 88 | 89 | 93 | 94)) {
             let key = ApiKey::try_from(api.key).expect("a Kafka key");
             assert_eq!(format!("{key:?}"), api.name);
             for version in api.versions.clone() {

@@ -123,6 +123,13 @@ pub(super) const CONSUMER_GROUP_HEARTBEAT: Rights = needs(&[(Read, Group), (Desc
 pub(super) const CONSUMER_GROUP_DESCRIBE: Rights =
     needs(&[(Describe, Group)]).note("Also Describe on every assigned topic.");
 pub(super) const SHARE_GROUP_HEARTBEAT: Rights = needs(&[(Read, Group), (Describe, Topic)]);
+pub(super) const STREAMS_GROUP_HEARTBEAT: Rights =
+    needs(&[(Read, Group), (Describe, Topic), (Create, Topic)]).note(
+        "Describe on every topic of the topology. Create, on the topic or the cluster, only for \
+         missing internal topics.",
+    );
+pub(super) const STREAMS_GROUP_DESCRIBE: Rights =
+    needs(&[(Describe, Group)]).note("Also Describe on every topic of the topology.");
 pub(super) const LIST_CONFIG_RESOURCES: Rights = needs(&[(DescribeConfigs, Cluster)]);
 pub(super) const DESCRIBE_TOPIC_PARTITIONS: Rights =
     needs(&[(Describe, Topic)]).note("A list of all topics is filtered.");

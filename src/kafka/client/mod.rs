@@ -24,6 +24,7 @@ mod quotas;
 mod retry;
 mod share_groups;
 mod share_member;
+mod streams_groups;
 mod tokens;
 mod topic;
 mod transactions;

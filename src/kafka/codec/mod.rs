@@ -3,6 +3,7 @@
 
 mod arrays;
 mod convert;
+pub(super) mod declared;
 pub mod fetch;
 pub mod newer_versions;
 pub mod offsets;

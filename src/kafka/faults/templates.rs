@@ -11,6 +11,8 @@ use crate::types::error_code::ErrorCode;
 const THROTTLE: Item = Int(4, 0);
 const FALSE: Item = Int(1, 0);
 const NO_STRUCT: Item = Int(1, -1);
+/// A null array in a flexible version.
+const NO_ARRAY: Item = Int(1, 0);
 const NO_INT16: Item = Int(2, -1);
 const NO_INT32: Item = Int(4, -1);
 const NO_INT64: Item = Int(8, -1);
@@ -221,9 +223,22 @@ static TEMPLATES: &[(&str, Template)] = &[
     ("ShareAcknowledge", &[THROTTLE, Code, NULL, since(2, &[Int(4, 0)]), Empty, Empty]),
     ("AddRaftVoter", &[THROTTLE, Code, NULL]),
     ("RemoveRaftVoter", &[THROTTLE, Code, NULL]),
+    // error_message, member_id, member_epoch, heartbeat_interval_ms, two more settings, status,
+    // three task lists, topology_description_required, endpoint epoch, endpoints
+    ("StreamsGroupHeartbeat", &[
+        THROTTLE, Code, NULL, BLANK, Int(4, 0), Int(4, 0), until(0, &[Int(4, 0)]), Int(4, 0),
+        since(1, &[NO_INT64]), Empty, NO_ARRAY, NO_ARRAY, NO_ARRAY, since(1, &[FALSE]), Int(4, 0), NO_ARRAY,
+    ]),
+    // error_message, group_id, group_state, group_epoch, assignment_epoch, topology, members,
+    // topology_description with its status, assignor_name
+    ("StreamsGroupDescribe", &[THROTTLE, Each(&[
+        Code, NULL, KEY, BLANK, Int(4, 0), Int(4, 0), NO_STRUCT, Empty, NO_OPERATIONS,
+        since(1, &[NO_STRUCT, Int(1, 0), NULL]),
+    ])]),
     // topics, error_code, error_message
     ("DescribeShareGroupOffsets", &[THROTTLE, Each(&[KEY, Empty, Code, NULL])]),
     ("AlterShareGroupOffsets", &[THROTTLE, Code, NULL, Empty]),
     ("DeleteShareGroupOffsets", &[THROTTLE, Code, NULL, Empty]),
+    ("StreamsGroupTopologyDescriptionUpdate", &[THROTTLE, Code, NULL]),
     ("UnregisterController", &[THROTTLE, Code, NULL]),
 ];

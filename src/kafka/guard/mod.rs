@@ -26,6 +26,8 @@ mod share_fetch_requests;
 #[rustfmt::skip] // One field per line, with its name.
 mod share_group_requests;
 #[rustfmt::skip] // One field per line, with its name.
+mod streams_group_requests;
+#[rustfmt::skip] // One field per line, with its name.
 mod telemetry_requests;
 mod walk;
 
@@ -38,6 +40,7 @@ pub(crate) use sasl_requests::*;
 pub use schema::{Field, Kind};
 pub(crate) use share_fetch_requests::*;
 pub(crate) use share_group_requests::*;
+pub(crate) use streams_group_requests::*;
 pub(crate) use telemetry_requests::*;
 pub use walk::{ELEMENTS_MAX, Stripped, check, strip_new_fields};
 pub(super) use walk::{measure, with_valid_text};

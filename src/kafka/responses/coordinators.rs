@@ -6,9 +6,9 @@ use kafka_protocol::protocol::Encodable;
 
 use super::{offload, oversized};
 use crate::broker::session::Session;
-use crate::broker::{BoxFuture, CoordinatorError, ResponsePermit};
+use crate::broker::{BoxFuture, CoordinatorError, ResponsePermit, off_thread};
 use crate::coordinator::runtime::CallError;
-use crate::kafka::handler::{Disconnect, Outcome, Pending};
+use crate::kafka::handler::{Disconnect, Outcome, Pending, Response};
 use crate::kafka::{ErrorCode, codec};
 
 /// A coordinator's pending result, or the error code that replaces it.
@@ -96,6 +96,18 @@ pub fn later_measured<M: Encodable + Send + 'static>(
             pending.await
         }
     }))
+}
+
+/// Reserves `bytes` for a response that is not a generated message, and then calls `encode`.
+pub(in crate::kafka) async fn encode_measured(
+    session: &Session,
+    bytes: usize,
+    encode: impl FnOnce() -> Response + Send + 'static,
+) -> Result<Response, Disconnect> {
+    let memory = session.response_memory().take(bytes).await;
+    let memory = memory.ok_or_else(|| oversized::out_of_memory(bytes))?;
+    let response = if bytes > INLINE_BYTES_MAX { off_thread(encode).await } else { encode() };
+    Ok(response.with_permit(memory))
 }
 
 fn encode_with_permit<M: Encodable>(

@@ -10,10 +10,12 @@
 //! [`StructWriter`] build on them to handle the nested, owned values of metadata and coordinator
 //! records.
 
+mod message;
 mod reader;
 mod structs;
 mod writer;
 
+pub(crate) use message::{Wire, WireStruct, wire_structs};
 pub use reader::{Malformed, Reader, TEXT_BYTES_MAX};
 pub use structs::{StructReader, StructWriter, TagUse, Tags, WireError};
 pub use writer::Writer;

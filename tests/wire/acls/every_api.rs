@@ -101,9 +101,12 @@ const CASES: &[Case] = &[
     (79, ANY, "_ sessionless 1", &[(READ, GROUP)]),
     (80, ANY, "~ 30000 9", ALTER_CLUSTER),
     (81, ANY, "~ 9", ALTER_CLUSTER),
+    (88, ANY, "_ _ 7 0 ~ ~ -1 + 0 _ _ _ _ [] [] [] [] [] ~ ~ ~", &[(READ, GROUP), (DESCRIBE, TOPIC)]),
+    (89, ANY, "", &[(DESCRIBE, GROUP)]),
     (90, ANY, "", &[(DESCRIBE, GROUP), (DESCRIBE, TOPIC)]),
     (91, ANY, "", &[(READ, GROUP), (READ, TOPIC)]),
     (92, ANY, "", &[(DELETE, GROUP), (READ, TOPIC)]),
+    (93, ANY, "", &[(READ, GROUP)]),
     (94, ANY, "9", ALTER_CLUSTER),
 ];
 

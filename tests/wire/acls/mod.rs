@@ -10,6 +10,7 @@ mod filtering;
 mod requests;
 mod schedules;
 mod share_sessions;
+mod streams_groups;
 mod vulnerabilities;
 
 use std::net::SocketAddr;

@@ -3,7 +3,7 @@
 //! The values are separated by spaces and belong to the fields of the layout in order, including
 //! the fields that the version lacks. `~` is null, `''` an empty string and `[]` an empty array.
 //! `_` or no value is the default: zero, the name, the topic id, a batch, or an array of one
-//! element, whose values follow.
+//! element, whose values follow. A nullable struct is null unless it is `+`.
 
 use std::str::SplitWhitespace;
 
@@ -99,6 +99,10 @@ impl Encoder<'_> {
                 let sender = Sender { id: 0, epoch: 0, sequence: 0, transactional: true };
                 let sender = (value == "transactional").then_some(sender);
                 self.bytes(&batch(&[(b"payload", 1)], sender), 4);
+            }
+            (Kind::Optional(fields), "+") => {
+                self.out.put_i8(1);
+                self.fields(fields);
             }
             (Kind::Optional(_), _) => self.out.put_i8(-1),
             (_, "~") => self.len(-1, 4),

@@ -36,7 +36,7 @@ struct ConsumerGroupData {
     partition_assignor: String,
     /// Such as `STABLE`, `PREPARING_REBALANCE` or `EMPTY`.
     state: String,
-    /// `CLASSIC` or `CONSUMER`.
+    /// `CLASSIC`, `CONSUMER` or `STREAMS`.
     r#type: String,
     /// It is of type `CONSUMER`, and has members of the classic protocol.
     is_mixed_consumer_group: bool,

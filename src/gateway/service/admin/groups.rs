@@ -1,4 +1,4 @@
-//! Listing, describing and deleting groups of the classic and the consumer protocol.
+//! Listing, describing and deleting groups of the classic, consumer and streams protocols.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,9 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::{INVALID, blocking, check_length, lag, topics};
-use crate::broker::session::{Denied, GroupRequestError, MetadataView, Session, TopicRef};
+use crate::broker::session::{
+    Denied, GroupRequestError, MetadataView, Session, StreamsRequestError, TopicRef,
+};
 use crate::coordinator::group_shard::GroupShard;
 use crate::coordinator::groups::admin_requests::{
     self, AdminRequest, DescribedGroup, DescribedMember,
@@ -14,7 +16,7 @@ use crate::coordinator::groups::admin_requests::{
 use crate::coordinator::groups::{GroupOverview, GroupSummary};
 use crate::coordinator::runtime::ShardView;
 use crate::gateway::service::error::ApiError;
-use crate::security::acl::{Operation, Resource};
+use crate::security::acl::{Operation, Resource, ResourceType};
 use crate::types::error_code::ErrorCode;
 
 pub(crate) const UNKNOWN_GROUP: u32 = 40405;
@@ -23,7 +25,7 @@ pub(crate) const UNKNOWN_GROUP: u32 = 40405;
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub(crate) struct GroupListing {
     pub(crate) id: String,
-    /// `classic` or `consumer`.
+    /// `classic`, `consumer` or `streams`.
     #[serde(rename = "type")]
     pub(crate) group_type: &'static str,
     /// Empty if no member has ever joined.
@@ -40,7 +42,7 @@ pub(crate) struct GroupListing {
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub(crate) struct GroupDescription {
     pub(crate) id: String,
-    /// `classic` or `consumer`.
+    /// `classic`, `consumer` or `streams`.
     #[serde(rename = "type")]
     pub(crate) group_type: &'static str,
     /// Empty if no member has ever joined.
@@ -137,7 +139,12 @@ fn listing(
 pub(crate) async fn describe(session: &Session, id: &str) -> Result<GroupDescription, ApiError> {
     let (group_type, group) = match send(session, id, admin_requests::describe_classic(id)).await {
         Err(error) if error.error_code == UNKNOWN_GROUP && may_describe(session, id) => {
-            ("consumer", send(session, id, admin_requests::describe_consumer(id)).await?)
+            match send(session, id, admin_requests::describe_consumer(id)).await {
+                Err(error) if error.error_code == UNKNOWN_GROUP => {
+                    ("streams", describe_streams(session, id).await?)
+                }
+                result => ("consumer", result?),
+            }
         }
         result => ("classic", result?),
     };
@@ -150,6 +157,22 @@ pub(crate) async fn describe(session: &Session, id: &str) -> Result<GroupDescrip
     });
     let (id, members) = (id.to_owned(), members.await);
     Ok(GroupDescription { id, group_type, protocol_type, state, assignor, members })
+}
+
+async fn describe_streams(session: &Session, id: &str) -> Result<DescribedGroup, ApiError> {
+    use StreamsRequestError as Error;
+    let group = async { session.describe_streams_group(id)?.await }.await;
+    let group = group.map_err(|error| match error {
+        Error::Disabled | Error::EmptyGroupId => unknown(id),
+        Error::Denied(cause) => denied(session, id, cause),
+        Error::HiddenTopics => Denied(ResourceType::Topic).into(),
+        Error::InvalidTopology(_) | Error::Coordinator(_) => ApiError::new(503, error),
+    })?;
+    match ErrorCode::from_number(group.error_code).filter(|_| group.error_code != 0) {
+        None => Ok(blocking(session, |_| DescribedGroup::from(group)).await),
+        Some(ErrorCode::GroupIdNotFound) => Err(unknown(id)),
+        Some(code) => Err(ApiError::new(503, code.text())),
+    }
 }
 
 /// The leader of a classic group can assign anything, so only partitions that exist are kept.

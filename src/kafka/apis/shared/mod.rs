@@ -11,6 +11,7 @@ pub(in crate::kafka) mod read_errors;
 pub(super) mod requested_topics;
 pub(super) mod share_groups;
 pub(super) mod share_responses;
+pub(super) mod streams_groups;
 pub(super) mod telemetry;
 pub(super) mod tokens;
 pub(super) mod transactions;

@@ -1,6 +1,7 @@
 //! Requests for group and transaction coordinators.
 
 use super::{Cluster, PartitionKey, Route};
+use crate::coordinator::streams::messages::DescribedGroup;
 use crate::kafka::ErrorCode;
 use crate::kafka::client::groups::group_label;
 use crate::kafka::client::{
@@ -34,6 +35,15 @@ impl Cluster {
         group: &str,
     ) -> Result<GroupDescription, ClientError> {
         self.on(Route::group(group), async |client| client.describe_group(group).await).await
+    }
+
+    /// Fails with GROUP_ID_NOT_FOUND if there is no streams group with this id.
+    pub(crate) async fn describe_streams_group(
+        &mut self,
+        group: &str,
+    ) -> Result<DescribedGroup, ClientError> {
+        self.on(Route::group(group), async |client| client.describe_streams_group(group).await)
+            .await
     }
 
     /// Deletes a group and its offsets. Fails with NON_EMPTY_GROUP while it has members.

@@ -19,9 +19,10 @@ use self::transport::{Transport, is_closed, tls_failure};
 use super::ClientError;
 use crate::env::{Clock, Elapsed, SystemClock};
 use crate::kafka::ErrorCode;
+use crate::kafka::codec::declared;
 use crate::security::ClientSecurity;
 use crate::security::tls::ClientTls;
-use crate::types::wire::Reader;
+use crate::types::wire::{Reader, Wire};
 
 /// The default timeout for a response.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -143,6 +144,24 @@ impl Connection {
         self.exchange(R::KEY, version, request, broker_wait).await
     }
 
+    /// Like [`Connection::call`], for an API that the generated codec lacks. All its versions must
+    /// be flexible.
+    pub(super) async fn call_declared<A: Wire>(
+        &mut self,
+        (key, api): (i16, &'static str),
+        request: &impl Wire,
+        version_max: i16,
+    ) -> Result<A, ClientError> {
+        let supported = self.versions.get(&key).filter(|(first, _)| *first <= version_max);
+        let version = supported.ok_or(ClientError::Unsupported { api })?.1.min(version_max);
+        self.renew_session().await?;
+        let mut frame = self.frame_header(key, version, true);
+        frame.put_slice(&declared::to_bytes(request, version));
+        let frame = self.with_length(frame)?;
+        let body = self.roundtrip(&frame, 1, Duration::ZERO).await?;
+        declared::decode(&body, version).map_err(|error| self.malformed(error.0))
+    }
+
     /// Sends a request that has no response, in the highest version that both sides support.
     pub(super) async fn send<R: Request>(
         &mut self,
@@ -234,6 +253,14 @@ impl Connection {
         version: i16,
         message: &M,
     ) -> Result<BytesMut, ClientError> {
+        let mut frame = self.frame_header(key, version, M::header_version(version) >= 2);
+        message
+            .encode(&mut frame, version)
+            .map_err(|error| self.malformed(format!("cannot encode the request: {error:#}")))?;
+        self.with_length(frame)
+    }
+
+    fn frame_header(&mut self, key: i16, version: i16, is_flexible: bool) -> BytesMut {
         self.next_correlation_id = self.next_correlation_id.wrapping_add(1);
         let mut frame = BytesMut::new();
         frame.put_i32(0);
@@ -244,12 +271,13 @@ impl Connection {
         if i16::try_from(self.client_id.len()).is_ok() {
             frame.put_slice(self.client_id.as_bytes());
         }
-        if M::header_version(version) >= 2 {
+        if is_flexible {
             frame.put_u8(0);
         }
-        message
-            .encode(&mut frame, version)
-            .map_err(|error| self.malformed(format!("cannot encode the request: {error:#}")))?;
+        frame
+    }
+
+    fn with_length(&self, mut frame: BytesMut) -> Result<BytesMut, ClientError> {
         let length = i32::try_from(frame.len() - 4)
             .map_err(|_| self.malformed("the request exceeds 2 GiB"))?;
         frame[..4].copy_from_slice(&length.to_be_bytes());

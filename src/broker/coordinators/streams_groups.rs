@@ -1,0 +1,45 @@
+//! Routes the requests of streams groups to the group coordinator.
+
+use std::sync::Arc;
+
+use super::Coordinators;
+use super::shards::CoordinatorError;
+use crate::broker::admin::configs::BrokerConfigs;
+use crate::broker::step::BoxFuture;
+use crate::config::BrokerSettings;
+use crate::config::streams_settings::StreamsSettings;
+use crate::coordinator::group_shard::{GroupShard, ShardCommand, ShardReply};
+use crate::coordinator::streams::{StreamsCommand, StreamsReply, StreamsSettingsSource};
+use crate::metadata::{ConfigResource, Image};
+
+#[derive(Debug)]
+pub(super) struct BrokerStreamsSettings(pub(super) Arc<BrokerSettings>);
+
+impl StreamsSettingsSource for BrokerStreamsSettings {
+    fn resolve(&self, image: &Image, group: &str) -> StreamsSettings {
+        let overrides = image.overrides(&ConfigResource::Group(group.to_owned()));
+        StreamsSettings::resolve(BrokerConfigs::at(&self.0, image).layers(), &overrides)
+    }
+}
+
+impl Coordinators {
+    pub(in crate::broker) fn supports_streams_protocol(&self) -> bool {
+        self.metadata.image().streams_version() >= 1 && self.is_protocol_enabled("streams")
+    }
+
+    /// Sends a command to the shard of its group. The command is queued in order before this
+    /// returns, unless `__consumer_offsets` must be created first.
+    pub(in crate::broker) fn streams_group_call(
+        self: &Arc<Self>,
+        command: StreamsCommand,
+    ) -> BoxFuture<Result<StreamsReply, CoordinatorError>> {
+        let group = command.group_id().to_owned();
+        let reply = self.call_shard_of::<GroupShard>(&group, ShardCommand::Streams(command));
+        Box::pin(async move {
+            match reply.await? {
+                ShardReply::Streams(reply) => Ok(*reply),
+                other => unreachable!("{other:?} does not respond to a streams group command"),
+            }
+        })
+    }
+}

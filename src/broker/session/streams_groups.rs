@@ -1,0 +1,170 @@
+//! Requests about streams groups (KIP-1071), and the creation of their internal topics.
+
+use std::collections::BTreeSet;
+
+use super::{Denied, OverQuota, Session};
+use crate::broker::internal_topics::is_internal;
+use crate::broker::topics::{CreateTopicError, CreateTopics, Mode, TopicSpec};
+use crate::broker::{BoxFuture, CoordinatorError, off_thread};
+use crate::coordinator::groups::Call;
+use crate::coordinator::streams::messages::{
+    DescribedGroup, HeartbeatRequest, HeartbeatResponse, InternalTopic, Status, StatusCode,
+    Topology,
+};
+use crate::coordinator::streams::{
+    EARLY_HEARTBEAT_MS, HeartbeatReply, InvalidTopology, StreamsCommand, StreamsReply,
+};
+use crate::security::acl::{Operation, Resource};
+use crate::types::TopicName;
+use crate::types::error_code::ErrorCode;
+
+/// The number of failed topic creations that a status names.
+const FAILURES_SHOWN: usize = 3;
+
+/// Why a request about a streams group gets no response from the coordinator.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum StreamsRequestError {
+    #[error(
+        "Streams groups are disabled by streams.version or group.coordinator.rebalance.protocols."
+    )]
+    Disabled,
+    #[error("The group id is empty.")]
+    EmptyGroupId,
+    #[error("The described group uses topics that the client is not authorized to describe.")]
+    HiddenTopics,
+    #[error(transparent)]
+    Denied(#[from] Denied),
+    #[error(transparent)]
+    InvalidTopology(#[from] InvalidTopology),
+    #[error(transparent)]
+    Coordinator(#[from] CoordinatorError),
+}
+
+type Pending<T> = BoxFuture<Result<T, StreamsRequestError>>;
+
+impl Session {
+    /// The heartbeat is queued before this returns. Internal topics that the group lacks are
+    /// created with the caller's rights before the response is complete.
+    pub(crate) fn streams_heartbeat(
+        &self,
+        call: Call<HeartbeatRequest>,
+    ) -> Result<Pending<HeartbeatResponse>, StreamsRequestError> {
+        self.authorize_streams_group(Operation::Read, &call.request.group_id)?;
+        call.request.topology.iter().try_for_each(|topology| self.authorize_topology(topology))?;
+        let command = StreamsCommand::Heartbeat(Box::new(call));
+        let (reply, session) =
+            (self.broker().coordinators.streams_group_call(command), self.clone());
+        Ok(Box::pin(async move {
+            let StreamsReply::Heartbeat(reply) = reply.await? else { mismatched_reply() };
+            let HeartbeatReply { mut response, missing_topics } = reply;
+            if !missing_topics.is_empty() {
+                match off_thread(move || session.create_internal_topics(&missing_topics)).await {
+                    Ok(()) => {
+                        response.heartbeat_interval_ms =
+                            response.heartbeat_interval_ms.min(EARLY_HEARTBEAT_MS);
+                    }
+                    Err(cause) => explain_missing_topics(&mut response, &cause),
+                }
+            }
+            Ok(response)
+        }))
+    }
+
+    /// The result lacks the group id. The command is queued before this returns.
+    pub(crate) fn describe_streams_group(
+        &self,
+        group: &str,
+    ) -> Result<Pending<DescribedGroup>, StreamsRequestError> {
+        self.authorize_streams_group(Operation::Describe, group)?;
+        if group.is_empty() {
+            return Err(StreamsRequestError::EmptyGroupId);
+        }
+        let command = StreamsCommand::Describe(group.into());
+        let (reply, session) =
+            (self.broker().coordinators.streams_group_call(command), self.clone());
+        Ok(Box::pin(async move {
+            let StreamsReply::Describe(group) = reply.await? else { mismatched_reply() };
+            let is_visible = |it: &String| session.allows(Operation::Describe, Resource::topic(it));
+            let are_visible = group.subtopologies().flat_map(|it| it.topics()).all(is_visible);
+            if are_visible { Ok(group) } else { Err(StreamsRequestError::HiddenTopics) }
+        }))
+    }
+
+    /// Checks that streams groups are enabled, and the caller's right on one of them.
+    pub(crate) fn authorize_streams_group(
+        &self,
+        operation: Operation,
+        group: &str,
+    ) -> Result<(), StreamsRequestError> {
+        if !self.broker().coordinators.supports_streams_protocol() {
+            return Err(StreamsRequestError::Disabled);
+        }
+        Ok(self.authorize(operation, Resource::group(group))?)
+    }
+
+    fn authorize_topology(&self, topology: &Topology) -> Result<(), StreamsRequestError> {
+        let topics: BTreeSet<_> = topology.topics().collect();
+        let names_where = |matches: fn(&str) -> bool| {
+            let names: Vec<_> = topics.iter().copied().filter(|name| matches(name)).collect();
+            (!names.is_empty()).then(|| names.join(","))
+        };
+        if let Some(names) = names_where(is_internal) {
+            return Err(InvalidTopology::ProhibitedTopics(names).into());
+        }
+        if let Some(names) = names_where(|name| TopicName::new(name).is_err()) {
+            return Err(InvalidTopology::InvalidNames(names).into());
+        }
+        let authorize = |name: &&str| self.authorize(Operation::Describe, Resource::topic(name));
+        Ok(topics.iter().try_for_each(authorize)?)
+    }
+
+    /// Creates no topic unless the caller may create all. Returns a sentence about the failures.
+    /// Blocks.
+    fn create_internal_topics(&self, topics: &[InternalTopic]) -> Result<(), String> {
+        let names = topics.iter().map(|topic| topic.name.as_str());
+        let denied: Vec<_> = names.filter(|name| !self.authorize_creation(name)).collect();
+        if !denied.is_empty() {
+            return Err(format!("Unauthorized to CREATE on topics {}.", denied.join(", ")));
+        }
+        let request = CreateTopics { topics: topics.iter().map(spec).collect(), mode: Mode::Apply };
+        let changes = self.create_topics(request, OverQuota::Reject);
+        let failed = changes.outcomes.iter().filter_map(|outcome| match &outcome.result {
+            // Another member was faster.
+            Ok(_) | Err(CreateTopicError::Exists(_)) => None,
+            Err(error) => Some(format!("{} ({error})", outcome.name)),
+        });
+        let over_quota = ErrorCode::ThrottlingQuotaExceeded.text();
+        let throttled = changes.throttled.iter().map(|name| format!("{name} ({over_quota})"));
+        let failures: Vec<_> = failed.chain(throttled).collect();
+        let (shown, others) = failures.split_at(failures.len().min(FAILURES_SHOWN));
+        match (shown.join(", "), others.len()) {
+            _ if failures.is_empty() => Ok(()),
+            (shown, 0) => Err(format!("Creation failed: {shown}.")),
+            (shown, others) => Err(format!("Creation failed: {shown} and {others} more.")),
+        }
+    }
+}
+
+fn spec(topic: &InternalTopic) -> TopicSpec {
+    let defaults = TopicSpec::with_defaults(&topic.name);
+    TopicSpec {
+        partitions: topic.partitions,
+        replication_factor: match topic.replication_factor {
+            0 => defaults.replication_factor,
+            requested => requested,
+        },
+        configs: topic.configs.iter().map(|it| (it.key.clone(), Some(it.value.clone()))).collect(),
+        ..defaults
+    }
+}
+
+fn explain_missing_topics(response: &mut HeartbeatResponse, cause: &str) {
+    let code = StatusCode::MissingInternalTopics;
+    for status in response.status.iter_mut().flatten().filter(|it| it.code == code as i8) {
+        *status = Status::new(code, format!("{}; {cause}", status.detail));
+    }
+}
+
+fn mismatched_reply() -> ! {
+    unreachable!("the group coordinator's reply matches the command")
+}

@@ -1,0 +1,29 @@
+//! StreamsGroupHeartbeat (88), versions 0-1. KIP-1071.
+//!
+//! Deviations: the heartbeat interval is shorter while the group rebalances; a member that reports
+//! other tasks than an assignment that it has not confirmed gets that again; and internal topics
+//! are created before the response, which therefore already reports a failure.
+
+use super::shared::{groups, streams_groups};
+use crate::coordinator::streams::messages::{HeartbeatRequest, HeartbeatResponse};
+use crate::kafka::codec::declared;
+use crate::kafka::handler::Outcome;
+use crate::kafka::request::{HandlerResult, RequestContext};
+use crate::kafka::responses::coordinators;
+use crate::types::wire::Wire;
+
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    let body: HeartbeatRequest = declared::decode(&request.body, request.version)?;
+    let pending = request.session.streams_heartbeat(groups::call(&request, body));
+    let RequestContext { session, version, .. } = request;
+    Ok(Outcome::Later(Box::pin(async move {
+        let response = async { pending?.await }.await.unwrap_or_else(|error| {
+            let (code, message) = streams_groups::failure(&error);
+            HeartbeatResponse::failed(code, message)
+        });
+        // With the partitions of all endpoints, the response grows with the group.
+        let bytes = response.heap_bytes();
+        coordinators::encode_measured(&session, bytes, move || declared::encode(&response, version))
+            .await
+    })))
+}

@@ -1,0 +1,27 @@
+//! StreamsGroupTopologyDescriptionUpdate (93), version 0.
+//!
+//! Kafka stores descriptions only through a Java plugin and ships none. Like Kafka without one, the
+//! broker never asks a member for a description and rejects one that is sent anyway.
+
+use super::shared::streams_groups;
+use crate::coordinator::streams::messages::DescriptionUpdateResponse;
+use crate::kafka::ErrorCode;
+use crate::kafka::codec::declared;
+use crate::kafka::handler::Outcome;
+use crate::kafka::request::{HandlerResult, RequestContext};
+use crate::security::acl::Operation;
+
+const NO_PLUGIN: &str = "The broker has no streams group topology description plugin configured.";
+
+pub(crate) fn handle(request: RequestContext) -> HandlerResult {
+    // The group id is the first field.
+    let group: String = declared::decode(&request.body, request.version)?;
+    let (code, error_message) =
+        match request.session.authorize_streams_group(Operation::Read, &group) {
+            Ok(()) => (ErrorCode::UnsupportedVersion, Some(NO_PLUGIN.to_owned())),
+            Err(error) => streams_groups::failure(&error),
+        };
+    let response =
+        DescriptionUpdateResponse { throttle_time_ms: 0, error_code: code.number(), error_message };
+    Ok(Outcome::Ready(declared::encode(&response, request.version)))
+}

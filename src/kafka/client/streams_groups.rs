@@ -1,0 +1,26 @@
+//! The admin request that describes a streams group.
+
+use super::groups::group_label;
+use super::{Client, ClientError};
+use crate::coordinator::streams::messages::{DescribeRequest, DescribeResponse, DescribedGroup};
+
+const STREAMS_GROUP_DESCRIBE: (i16, &str) = (89, "StreamsGroupDescribe");
+const VERSION_MAX: i16 = 1;
+
+impl Client {
+    /// Fails with GROUP_ID_NOT_FOUND if there is no streams group with this id.
+    pub(super) async fn describe_streams_group(
+        &mut self,
+        group: &str,
+    ) -> Result<DescribedGroup, ClientError> {
+        let request = DescribeRequest { group_ids: vec![group.to_owned()], ..Default::default() };
+        let response: DescribeResponse =
+            self.connection.call_declared(STREAMS_GROUP_DESCRIBE, &request, VERSION_MAX).await?;
+        let Some(described) = response.groups.into_iter().next() else {
+            return Err(self.connection.malformed("the response contains no group"));
+        };
+        let message = described.error_message.as_deref();
+        ClientError::check(described.error_code, message, || group_label(group))?;
+        Ok(described)
+    }
+}

@@ -1,0 +1,166 @@
+//! Declares the structs of flexible messages that the generated codec lacks.
+//!
+//! [`wire_structs!`] takes the fields in the order of Kafka's schema, and derives the decoder, the
+//! encoder and a memory estimate from them. Unknown tagged fields are skipped.
+
+use super::{StructReader, StructWriter, WireError};
+
+/// A value with a wire encoding in flexible versions.
+pub(crate) trait Wire: Sized {
+    fn read(r: &mut StructReader<'_>, version: i16) -> Result<Self, WireError>;
+
+    fn write(&self, w: &mut StructWriter, version: i16);
+
+    /// The estimated memory that the value owns, beyond its own size.
+    fn heap_bytes(&self) -> usize {
+        0
+    }
+}
+
+/// The bookkeeping and padding of one allocation.
+const ALLOCATION_BYTES: usize = 16;
+
+macro_rules! primitives {
+    ($($type:ident)*) => {$(
+        impl Wire for $type {
+            fn read(r: &mut StructReader<'_>, _: i16) -> Result<Self, WireError> {
+                r.$type()
+            }
+
+            fn write(&self, w: &mut StructWriter, _: i16) {
+                w.$type(*self);
+            }
+        }
+    )*};
+}
+
+primitives!(bool i8 i16 u16 i32 i64);
+
+impl Wire for String {
+    fn read(r: &mut StructReader<'_>, _: i16) -> Result<Self, WireError> {
+        r.string()
+    }
+
+    fn write(&self, w: &mut StructWriter, _: i16) {
+        w.string(self);
+    }
+
+    fn heap_bytes(&self) -> usize {
+        ALLOCATION_BYTES + self.len()
+    }
+}
+
+impl Wire for Option<String> {
+    fn read(r: &mut StructReader<'_>, _: i16) -> Result<Self, WireError> {
+        r.nullable_string()
+    }
+
+    fn write(&self, w: &mut StructWriter, _: i16) {
+        w.nullable_string(self.as_deref());
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.as_ref().map_or(0, Wire::heap_bytes)
+    }
+}
+
+impl<T: Wire> Wire for Vec<T> {
+    fn read(r: &mut StructReader<'_>, version: i16) -> Result<Self, WireError> {
+        r.array_of(|r| T::read(r, version))
+    }
+
+    fn write(&self, w: &mut StructWriter, version: i16) {
+        w.array_of(self, |w, element| element.write(w, version));
+    }
+
+    fn heap_bytes(&self) -> usize {
+        ALLOCATION_BYTES + self.iter().map(|it| size_of::<T>() + it.heap_bytes()).sum::<usize>()
+    }
+}
+
+impl<T: Wire> Wire for Option<Vec<T>> {
+    fn read(r: &mut StructReader<'_>, version: i16) -> Result<Self, WireError> {
+        r.nullable_array_of(|r| T::read(r, version))
+    }
+
+    fn write(&self, w: &mut StructWriter, version: i16) {
+        match self {
+            Some(elements) => elements.write(w, version),
+            None => w.null_array(),
+        }
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.as_ref().map_or(0, Wire::heap_bytes)
+    }
+}
+
+/// A struct, as opposed to a string or an array, which encode null differently.
+pub(crate) trait WireStruct: Wire {}
+
+/// A nullable struct is preceded by a byte that is negative for null.
+impl<T: WireStruct> Wire for Option<T> {
+    fn read(r: &mut StructReader<'_>, version: i16) -> Result<Self, WireError> {
+        (r.i8()? >= 0).then(|| T::read(r, version)).transpose()
+    }
+
+    fn write(&self, w: &mut StructWriter, version: i16) {
+        w.i8(if self.is_some() { 1 } else { -1 });
+        self.iter().for_each(|value| value.write(w, version));
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.as_ref().map_or(0, Wire::heap_bytes)
+    }
+}
+
+/// Declares structs that implement [`Wire`]. A field is `name: Type`, optionally followed by the
+/// versions that have it, as in `[1..]`, and by its default, as in `= -1`.
+macro_rules! wire_structs {
+    ($($(#[$doc:meta])* struct $name:ident {
+        $($(#[$field_doc:meta])* $field:ident: $type:ty $([$versions:expr])? $(= $default:expr)?,)*
+    })*) => {$(
+        $(#[$doc])*
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        pub(crate) struct $name {
+            $($(#[$field_doc])* pub(crate) $field: $type,)*
+        }
+
+        impl Default for $name {
+            fn default() -> Self {
+                Self { $($field: $crate::types::wire::wire_structs!(@default $($default)?),)* }
+            }
+        }
+
+        impl $crate::types::wire::WireStruct for $name {}
+
+        impl $crate::types::wire::Wire for $name {
+            fn read(
+                r: &mut $crate::types::wire::StructReader<'_>,
+                version: i16,
+            ) -> Result<Self, $crate::types::wire::WireError> {
+                let mut value = Self::default();
+                $(if true $(&& ($versions).contains(&version))? {
+                    value.$field = $crate::types::wire::Wire::read(r, version)?;
+                })*
+                r.no_tags()?;
+                Ok(value)
+            }
+
+            fn write(&self, w: &mut $crate::types::wire::StructWriter, version: i16) {
+                $(if true $(&& ($versions).contains(&version))? {
+                    $crate::types::wire::Wire::write(&self.$field, w, version);
+                })*
+                w.no_tags();
+            }
+
+            fn heap_bytes(&self) -> usize {
+                0 $(+ $crate::types::wire::Wire::heap_bytes(&self.$field))*
+            }
+        }
+    )*};
+    (@default) => { Default::default() };
+    (@default $default:expr) => { $default };
+}
+
+pub(crate) use wire_structs;
