@@ -28,8 +28,9 @@ RESTRICTED = [*authorizer("ANONYMOUS", allow_without_acls=False), *sasl(SASL, {U
 OURS = ["highwater.durability=os"]
 """As Kafka does it: what is appended is seen at once."""
 START_SECONDS = 60
-NOT_GENERATED = re.compile("UpdateFeatures|RaftVoter|Unregister|Share")
-"""A change to the cluster itself would outlast its chapter, and share groups have chapters of their own."""
+NOT_GENERATED = re.compile("UpdateFeatures|RaftVoter|Unregister|Share|Streams")
+"""A change to the cluster itself would outlast its chapter, share groups have chapters of their own, and streams groups are
+compared by tests/wire/streams_groups."""
 
 
 class OlderKafka(Kafka):

@@ -213,7 +213,7 @@ def other_version(request, random):
 
 
 def other_api(request, random):
-    key = random.choice([-1, 4, 5, 6, 7, 52, 56, 58, 62, 67, 93, 999, 32_767])
+    key = random.choice([-1, 4, 5, 6, 7, 52, 56, 58, 62, 67, 999, 32_767])
     request.oddities[-1] = f"API key {key}"
     request.mangle = measured(lambda frame: struct.pack(">h", key) + frame[2:])
 

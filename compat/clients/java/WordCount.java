@@ -8,8 +8,8 @@ import org.apache.kafka.streams.errors.StreamsUncaughtExceptionHandler.StreamThr
 import org.apache.kafka.streams.kstream.Produced;
 
 /**
- * A stateful word count of Kafka Streams with {@code exactly_once_v2}: {@code BOOTSTRAP INPUT OUTPUT APPLICATION DIRECTORY}. Every
- * update is written, {@code WORD COUNT}, since nothing is cached: an exact result has each count of each word once, in order.
+ * A stateful word count of Kafka Streams with {@code exactly_once_v2}: {@code BOOTSTRAP INPUT OUTPUT APPLICATION DIRECTORY [PROTOCOL]}.
+ * Every update is written, {@code WORD COUNT}, since nothing is cached: an exact result has each count of each word once, in order.
  */
 public class WordCount {
     public static void main(String[] arguments) {
@@ -41,8 +41,12 @@ public class WordCount {
         config.put("statestore.cache.max.bytes", "0");
         config.put("num.stream.threads", "2");
         config.put("consumer.auto.offset.reset", "earliest");
-        config.put("consumer.session.timeout.ms", "6000");
-        config.put("consumer.heartbeat.interval.ms", "500");
+        if (arguments.length > 5) {
+            config.put("group.protocol", arguments[5]);
+        } else {
+            config.put("consumer.session.timeout.ms", "6000");
+            config.put("consumer.heartbeat.interval.ms", "500");
+        }
         config.put("reconnect.backoff.max.ms", "200");
         return config;
     }

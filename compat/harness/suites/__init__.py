@@ -16,10 +16,11 @@ from .node import ConfluentJavascript
 from .reports import Reports
 from .rust import Rskafka, RustRdkafka
 from .share_groups import ShareGroups
+from .streams_groups import StreamsGroups
 from .transactions import Transactions
 from .verifiable import Verifiable
 
 SUITES = {suite.name: suite for suite in (
-    Clients, OldClients, Groups, ShareGroups, Transactions, Logins, Cli, Reports, Verifiable, KafkaPython, RustRdkafka, Rskafka, ConfluentJavascript, Connect,
+    Clients, OldClients, Groups, ShareGroups, StreamsGroups, Transactions, Logins, Cli, Reports, Verifiable, KafkaPython, RustRdkafka, Rskafka, ConfluentJavascript, Connect,
     Differential, DifferentialAcls, DifferentialShare, MirrorMaker, Karapace,
     Librdkafka, LibrdkafkaConsumerProtocol, LibrdkafkaSaslSsl, Junit, JunitStreams)}
