@@ -26,6 +26,7 @@
 //! ```
 
 mod blueprint;
+pub(crate) mod cluster;
 mod directories;
 mod embedded;
 mod gateway;
@@ -130,9 +131,13 @@ pub struct Running {
     health: Arc<Health>,
     shutdown: Shutdown,
     _key_refresh: sasl::KeyRefresh,
+    _cache: Option<Arc<cluster::CacheDirectory>>,
 }
 
 /// Starts a broker on the current Tokio runtime. It accepts requests once this returns.
+///
+/// A broker of a cluster (`highwater.etcd`) first stands by until no other broker leads, which may
+/// take any time. Dropping the future ends that wait.
 ///
 /// # Errors
 ///
@@ -145,6 +150,18 @@ pub async fn start(args: StartArgs) -> Result<Running, StartError> {
 async fn start_with_faults(
     args: StartArgs,
     faults: Option<Arc<Faults>>,
+) -> Result<Running, StartError> {
+    match args.settings.etcd() {
+        None => start_node(args, faults, None).await,
+        Some(_) => Box::pin(cluster::start(args, faults)).await,
+    }
+}
+
+/// Starts a single node, or the leader of a cluster on the directory of its `takeover`.
+async fn start_node(
+    args: StartArgs,
+    faults: Option<Arc<Faults>>,
+    takeover: Option<cluster::Takeover>,
 ) -> Result<Running, StartError> {
     let StartArgs { env, settings } = args;
     let health = Arc::new(Health::default());
@@ -162,9 +179,13 @@ async fn start_with_faults(
             let stores =
                 tls::load(&env, &settings, &addresses, preflight.image(), preflight.node_id())?;
             let sasl = sasl::load(&env, &settings, &addresses, &preflight)?;
-            let store = CheckedStore::configured(&env, &settings, &preflight)?;
-            let (args, store) = claim(env, preflight, store, health, shutdown)?;
-            let broker = Broker::open_with_store(args, store)?;
+            let broker = if let Some(takeover) = takeover {
+                takeover.open(claim(env, preflight, None, health, shutdown)?.0)?
+            } else {
+                let store = CheckedStore::configured(&env, &settings, &preflight)?;
+                let (args, store) = claim(env, preflight, store, health, shutdown)?;
+                Broker::open_with_store(args, store)?
+            };
             broker.tls.install(stores);
             sasl.install(&broker)?;
             Ok(broker)
@@ -186,6 +207,7 @@ async fn start_with_faults(
         health,
         shutdown,
         _key_refresh: key_refresh,
+        _cache: None,
     })
 }
 
@@ -237,7 +259,7 @@ impl Running {
     }
 
     /// Completes when the broker has failed and must be stopped, because no log directory is
-    /// online. Cancel safe.
+    /// online, or because it no longer leads its cluster. Cancel safe.
     pub async fn failed(&self) {
         self.shutdown.requested().await;
     }

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::StartError;
+use super::cluster::CacheDirectory;
 use super::directories::{is_disk_failure, is_disk_full, reject_duplicates, reject_lost_metadata};
 use super::journal::RegisteredDirectory;
 use crate::broker::FailedDirectory;
@@ -51,6 +52,7 @@ pub struct ClaimedStorage {
 impl Preflight {
     /// Locks, reads and validates all directories and the metadata log. Blocks.
     pub fn read(env: &Env, mut settings: BrokerSettings) -> Result<Self, StartError> {
+        CacheDirectory::reject(env, &settings.metadata_log_dir)?;
         adopt_node_id(env, &mut settings)?;
         let (directories, failed) = inspect_all(env, &settings)?;
         reject_duplicates(&directories)?;

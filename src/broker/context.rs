@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::dynamic_config::DynamicConfig;
 use super::registry::PartitionRegistry;
 use super::scheduler::Scheduler;
+use super::wal::Wal;
 use crate::config::BrokerSettings;
 use crate::env::{ByteBudget, Env, Shutdown};
 use crate::metadata::MetadataStore;
@@ -24,4 +25,6 @@ pub(super) struct Context {
     pub(super) metrics: Arc<Metrics>,
     pub(super) health: Arc<Health>,
     pub(super) shutdown: Shutdown,
+    /// Set in a cluster.
+    pub(super) wal: Option<Arc<Wal>>,
 }

@@ -8,6 +8,7 @@ use super::log_dir::{DirectoryEvent, DirectoryListener, LogDir};
 use super::partition::{Partition, PartitionEvent, PartitionListener};
 use super::scheduler::{Job, Scheduler};
 use super::sync::SyncThreads;
+use super::wal::Wal;
 use crate::config::Durability;
 
 /// A log without appends for one to two intervals releases its file descriptors and tail cache.
@@ -22,6 +23,8 @@ const PURGE_DELAY_MS: i64 = 500;
 pub(super) struct PartitionEventHandler {
     pub(super) scheduler: Arc<Scheduler>,
     pub(super) sync_threads: Arc<SyncThreads>,
+    /// Takes the place of the sync threads in a cluster.
+    pub(super) wal: Option<Arc<Wal>>,
 }
 
 impl PartitionListener for PartitionEventHandler {
@@ -77,7 +80,12 @@ impl PartitionEventHandler {
 
     fn queue_sync(&self, partition: &Partition) {
         let queued = partition.to_arc();
-        self.sync_threads.of(partition.directory().id()).push(partition.sync_lane(), queued);
+        match &self.wal {
+            Some(wal) => wal.queue.push(queued),
+            None => {
+                self.sync_threads.of(partition.directory().id()).push(partition.sync_lane(), queued)
+            }
+        }
     }
 
     /// Does nothing if the topic is not compacted or a check is already pending.

@@ -10,7 +10,8 @@
 //!
 //! - `log_dir`: the state of a log directory.
 //! - `partition`: an open partition, its offsets, and its purgatory of delayed fetches.
-//! - `sync`, `scheduler`: the sync threads, and the queue of timed jobs.
+//! - `sync`, `wal`, `scheduler`: the sync threads, the write-ahead log that replaces them in a
+//!   cluster, and the queue of timed jobs.
 //! - `listeners`: turns the events of partitions and log directories into syncs and jobs.
 //! - `registry`: looks up, opens and removes partitions.
 //! - `background`, `admin`, `coordinators`, `data`: the four components of a [`Broker`].
@@ -50,6 +51,7 @@ pub(crate) mod share;
 mod step;
 mod sync;
 pub(crate) mod telemetry;
+mod wal;
 
 use std::sync::{Arc, OnceLock};
 
@@ -85,6 +87,7 @@ pub use self::dynamic_config::DynamicConfig;
 #[cfg(feature = "gateway")]
 pub(crate) use self::internal_topics::GATEWAY_TRANSACTIONS;
 pub use self::internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+pub(crate) use self::lifecycle::Term;
 pub use self::lifecycle::{CloseError, OpenBroker};
 pub use self::log_dir::FailedDirectory;
 pub use self::partition::{OffsetSnapshot, Partition, PartitionAppendError};
@@ -161,4 +164,6 @@ pub struct Broker {
     share_delivery: Arc<ShareDelivery>,
     background: Arc<Background>,
     sync_threads: Arc<SyncThreads>,
+    /// Set in a cluster.
+    wal: Option<wal::StopOnDrop>,
 }

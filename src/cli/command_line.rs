@@ -8,6 +8,7 @@ use clap::{ArgMatches, CommandFactory, FromArgMatches, Subcommand};
 
 use super::acl::{self, AclCommand};
 use super::bench::{self, BenchCommand};
+use super::cluster::{self, ClusterCommand};
 use super::completion::{self, CompletionArguments, ManArguments};
 use super::dev::DevArguments;
 use super::dlq::{self, DlqCommand};
@@ -80,6 +81,9 @@ enum AddedCommand {
     /// Make the tiered topics of a stopped node local again
     #[command(subcommand)]
     Tier(TierCommand),
+    /// Migrate a single node to a cluster, export a cluster, or recover its etcd
+    #[command(subcommand)]
+    Cluster(ClusterCommand),
     Trace(TraceArguments),
     Repair(RepairArguments),
     /// Measure produce and consume throughput
@@ -148,6 +152,7 @@ impl AnyCommand {
                 AddedCommand::Schema(command) => schema::run(&command, out),
                 AddedCommand::Store(command) => store::run(&command, out),
                 AddedCommand::Tier(command) => tier::run(&command, out),
+                AddedCommand::Cluster(command) => cluster::run(&command, out),
                 AddedCommand::Trace(arguments) => trace::run(&arguments, out),
                 AddedCommand::Repair(arguments) => repair::run(&arguments, &disk, out),
                 AddedCommand::Bench(command) => bench::run(&command, out),

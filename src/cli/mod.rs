@@ -9,6 +9,7 @@ mod backup;
 mod bench;
 mod broker_arguments;
 mod check;
+mod cluster;
 mod command_line;
 mod completion;
 mod config;

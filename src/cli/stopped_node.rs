@@ -80,6 +80,14 @@ impl NodeArguments {
     }
 }
 
+/// A command may run without the broker's configuration, so the defaults of retention and
+/// compaction must not act.
+pub(super) fn without_deletions(mut settings: BrokerSettings) -> BrokerSettings {
+    settings.log_retention_check_interval_ms = i64::MAX;
+    settings.cleaner.enable = false;
+    settings
+}
+
 /// Scans a whole log without modifying it. Returns `None` if there is no damage.
 pub(super) fn find_damage(
     disk: &Arc<dyn FileSystem>,

@@ -1,4 +1,4 @@
-//! `highwater store check`: tests whether an object store can hold tiered topics.
+//! `highwater store check`: tests whether an object store can hold tiered topics or a cluster.
 
 use std::io::Write;
 

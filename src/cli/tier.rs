@@ -10,11 +10,11 @@ use super::CommandError;
 use super::output::human::format_count;
 use super::output::progress::{Progress, note};
 use super::output::table::printable;
-use super::stopped_node::NodeArguments;
+use super::stopped_node::{NodeArguments, without_deletions};
 use crate::app::store::CheckedStore;
 use crate::app::{self, Preflight};
 use crate::broker::{Broker, Recall};
-use crate::config::{ALLOW_UNENFORCED_ACLS, BrokerSettings};
+use crate::config::ALLOW_UNENFORCED_ACLS;
 use crate::env::Env;
 use crate::storage::remote::bound_url;
 use crate::types::TopicName;
@@ -68,14 +68,6 @@ pub(super) fn run(command: &TierCommand, out: &mut dyn Write) -> Result<(), Comm
     let recalled = topics.iter().try_for_each(|topic| recall(&broker, topic, out));
     let closed = broker.close().map_err(failed);
     recalled.and(closed)
-}
-
-/// The command may run without the broker's configuration, so the defaults of retention and
-/// compaction must not act.
-fn without_deletions(mut settings: BrokerSettings) -> BrokerSettings {
-    settings.log_retention_check_interval_ms = i64::MAX;
-    settings.cleaner.enable = false;
-    settings
 }
 
 fn select_topics(preflight: &Preflight, names: &[String]) -> Result<Vec<TopicName>, CommandError> {

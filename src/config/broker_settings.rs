@@ -192,6 +192,9 @@ impl BrokerSettings {
 
     /// The size of the write-ahead journal of each log directory; 0 for none.
     pub(crate) fn journal_bytes(&self) -> u64 {
+        if self.etcd().is_some() {
+            return 0;
+        }
         Layers::from_statics(&self.statics).number("highwater.journal.bytes").unsigned_abs()
     }
 
@@ -272,6 +275,7 @@ fn check_consistency(layers: Layers<'_>) -> Result<(), Conflict> {
     authorizer::check(layers)?;
     paths::check(layers)?;
     tiering::check_store(layers)?;
+    super::cluster::check(layers)?;
     check_group_bounds(layers)
 }
 

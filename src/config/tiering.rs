@@ -133,6 +133,15 @@ pub(crate) struct TieringLimits {
 }
 
 impl Tiering {
+    /// In a cluster every topic is tiered. An uploaded segment stays in the cache briefly, for
+    /// consumers near the end of the log.
+    pub(crate) const IN_CLUSTER: Self = Self::On(TieringLimits {
+        local_retention_ms: 60_000,
+        local_retention_bytes: 256 << 20,
+        copy_lag_ms: 0,
+        copy_lag_bytes: 0,
+    });
+
     pub(crate) fn resolve(layers: Layers<'_>, overrides: &Overrides) -> Self {
         if !is_tiered(overrides) {
             return if is_true(overrides, DELETE_ON_DISABLE) {

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::mpsc;
 
 use tokio::runtime::{Builder, Runtime};
+use tokio::task::JoinSet;
 
 /// Runs futures on threads of its own. Dropping it cancels them and does not block.
 #[derive(Debug)]
@@ -21,9 +22,28 @@ impl IoRuntime {
         task: impl Future<Output = T> + Send + 'static,
     ) -> mpsc::Receiver<T> {
         let (sender, receiver) = mpsc::sync_channel(1);
-        let runtime = self.0.as_ref().expect("the runtime is taken only on drop");
-        runtime.spawn(async move { sender.send(task.await).is_ok() });
+        self.runtime().spawn(async move { sender.send(task.await).is_ok() });
         receiver
+    }
+
+    /// Runs `task` here for a caller on another runtime. Dropping the future cancels the task.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> T {
+        let mut tasks = JoinSet::new();
+        tasks.spawn_on(task, self.runtime().handle());
+        let joined = tasks.join_next().await.expect("one task was spawned");
+        joined.unwrap_or_else(|failed| std::panic::resume_unwind(failed.into_panic()))
+    }
+
+    /// Polls `task` on the calling thread, with this runtime's sockets and timers. Blocks.
+    pub(crate) fn block_on<T>(&self, task: impl Future<Output = T>) -> T {
+        self.runtime().handle().block_on(task)
+    }
+
+    fn runtime(&self) -> &Runtime {
+        self.0.as_ref().expect("the runtime is taken only on drop")
     }
 }
 

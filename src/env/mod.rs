@@ -27,6 +27,7 @@ mod shutdown;
 mod standard_output;
 mod tasks;
 mod thread_time;
+mod unsynced;
 
 use std::sync::Arc;
 
@@ -71,6 +72,7 @@ pub(crate) use tasks::map_parallel;
 #[doc(hidden)]
 pub use tasks::{lower_thread_priority, spawn, spawn_blocking, spawn_thread, yield_now};
 pub(crate) use thread_time::ThreadTime;
+pub(crate) use unsynced::Unsynced;
 mod compat;
 #[doc(hidden)]
 pub use self::compat::*;

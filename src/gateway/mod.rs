@@ -58,4 +58,5 @@ mod transactions;
 pub(crate) use control::{ControlError, ControlRequest};
 #[cfg(feature = "gateway")]
 pub(crate) use port::GatewayPort;
+pub(crate) use server::StandbyProbes;
 pub use server::{BoundGateway, Gateway};

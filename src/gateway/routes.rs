@@ -39,6 +39,16 @@ pub(super) fn probes() -> Router {
         .route("/v1/status/ready", get(ready))
 }
 
+/// The routes of `--http` while a broker of a cluster does not lead: it is alive, and not ready.
+pub(super) fn standby_router() -> Router {
+    let alive = || get(async || probe_response(None));
+    let reason = "this broker does not lead its cluster";
+    Router::new()
+        .route("/healthz", alive())
+        .route("/healthy", alive())
+        .fallback(async move || probe_response(Some(reason.to_owned())))
+}
+
 pub(super) fn metrics_route(clock: &dyn Clock) -> MethodRouter {
     get(metrics).layer(Extension(Arc::new(ScrapeState::new(clock))))
 }

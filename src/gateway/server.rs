@@ -93,6 +93,11 @@ impl BoundGateway {
         self.serve_routes(routes::router(sessions), LIMITS, clock)
     }
 
+    /// Starts answering the probes of a broker that stands by.
+    pub(crate) fn serve_standby(self, clock: Arc<dyn Clock>) -> StandbyProbes {
+        StandbyProbes(Some(self.serve_routes(routes::standby_router(), LIMITS, clock)))
+    }
+
     /// Starts accepting connections to the controls of `highwater dev`.
     #[cfg(feature = "cli")]
     pub(crate) fn serve_controls(
@@ -133,6 +138,25 @@ impl Gateway {
         self.stop.request();
         // A panic in the task has already been logged.
         let _ = self.acceptor.await;
+    }
+}
+
+/// A server that also stops when it is dropped, because the wait of a standby can be cancelled.
+#[derive(Debug)]
+pub(crate) struct StandbyProbes(Option<Gateway>);
+
+impl StandbyProbes {
+    /// Returns once the port is free.
+    pub(crate) async fn stop(mut self) {
+        if let Some(server) = self.0.take() {
+            server.stop().await;
+        }
+    }
+}
+
+impl Drop for StandbyProbes {
+    fn drop(&mut self) {
+        self.0.iter().for_each(|server| server.stop.request());
     }
 }
 

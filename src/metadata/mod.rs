@@ -10,6 +10,7 @@ mod change;
 mod collisions;
 mod compat;
 mod compatibility;
+pub(crate) mod etcd;
 pub(crate) mod features;
 mod image;
 pub mod journal;
@@ -40,4 +41,5 @@ pub use records::{
     Endpoint, METADATA_VERSION, OpaqueKey, RegisterBroker as BrokerRegistration, SupportedFeature,
     Voter,
 };
+pub(crate) use store::shared::{EncodedSnapshot, SharedLog};
 pub use store::{ImageListener, MetadataStore};

@@ -1,9 +1,11 @@
-//! The metadata store of a standalone node, backed by a local KRaft metadata log.
+//! The metadata store, backed by a local KRaft metadata log.
 //!
 //! Changes are blocking calls made from the blocking pool, and use group commit. Each caller queues
 //! its change and then takes the writer lock. The first to get the lock writes the whole queue with
 //! one append and one fsync, and the others find their change done. Readers take the latest image
 //! and never wait.
+
+pub(super) mod shared;
 
 use std::fmt;
 use std::io;
@@ -13,6 +15,7 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::ArcSwap;
 use parking_lot::{Mutex, RwLock};
 
+use self::shared::SharedLog;
 use super::acls;
 use super::apply::{ImageBuilder, Spares, removes_credential};
 use super::change::{
@@ -69,6 +72,8 @@ struct Writer {
     next_snapshot_bytes: u64,
     /// Reusable maps for the next image.
     spares: Spares,
+    /// Set in a cluster.
+    shared: Option<Arc<dyn SharedLog>>,
 }
 
 /// Validates a change and generates its records.
@@ -119,6 +124,7 @@ impl MetadataStore {
                 fatal_error: None,
                 next_snapshot_bytes: args.snapshot_after_bytes,
                 spares: Spares::default(),
+                shared: None,
             }),
             listeners: RwLock::new(Vec::new()),
         })
@@ -419,6 +425,10 @@ impl MetadataStore {
             return Ok(());
         }
         writer.journal.append(&batches, now)?;
+        if let Some(shared) = &writer.shared {
+            let offsets = old.end_offset..new.end_offset;
+            shared.append(offsets, batches.bytes()).map_err(AppendError::Failed)?;
+        }
         writer.spares = spares;
         let new = Arc::new(new);
         self.image.store(Arc::clone(&new));

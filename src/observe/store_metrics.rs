@@ -1,4 +1,4 @@
-//! The metrics of the object store and of tiered storage.
+//! The metrics of the object store, of tiered storage and of a cluster's write-ahead log.
 
 use super::metric::{Counter, DurationHistogram, Gauge, Label, PerLabel};
 use super::metrics::write_family;
@@ -41,6 +41,17 @@ pub(crate) struct StoreMetrics {
     pub(crate) cache_misses: Counter,
     pub(crate) cache_bytes: Gauge,
     pub(crate) tiering_failures: Counter,
+    pub(crate) wal: WalMetrics,
+}
+
+/// The write-ahead log of a cluster.
+#[derive(Debug, Default)]
+pub(crate) struct WalMetrics {
+    pub(crate) puts: DurationHistogram,
+    pub(crate) confirmations: DurationHistogram,
+    pub(crate) written_bytes: Counter,
+    pub(crate) replay_bytes: Gauge,
+    pub(crate) summaries: Counter,
 }
 
 impl StoreMetrics {
@@ -50,9 +61,9 @@ impl StoreMetrics {
         write_family(out, "highwater_store_request_seconds", help, &self.requests);
         let help = "Requests to the object store that failed after their retries.";
         write_family(out, "highwater_store_request_failures_total", help, &self.failures);
-        let help = "Bytes of segments uploaded to the object store.";
+        let help = "Bytes of segments and summaries uploaded to the object store.";
         write_family(out, "highwater_store_uploaded_bytes_total", help, &self.uploaded_bytes);
-        let help = "Bytes of remote segments downloaded into the block cache.";
+        let help = "Bytes downloaded into the block cache, or to take over a cluster.";
         write_family(out, "highwater_store_downloaded_bytes_total", help, &self.downloaded_bytes);
         let help = "Lookups that found a block of a remote segment in the cache.";
         write_family(out, "highwater_store_cache_hits_total", help, &self.cache_hits);
@@ -62,5 +73,21 @@ impl StoreMetrics {
         write_family(out, "highwater_store_cache_bytes", help, &self.cache_bytes);
         let help = "Attempts to upload, offload or delete the segments of a partition that failed and will be repeated.";
         write_family(out, "highwater_tier_failures_total", help, &self.tiering_failures);
+        self.wal.expose(out);
+    }
+}
+
+impl WalMetrics {
+    fn expose(&self, out: &mut String) {
+        let help = "Time to store an object of a cluster's write-ahead log, including retries.";
+        write_family(out, "highwater_wal_put_seconds", help, &self.puts);
+        let help = "Time that stored objects waited for etcd to confirm the leadership.";
+        write_family(out, "highwater_wal_confirmation_seconds", help, &self.confirmations);
+        let help = "Bytes confirmed in a cluster's write-ahead log.";
+        write_family(out, "highwater_wal_written_bytes_total", help, &self.written_bytes);
+        let help = "Bytes of batches that the next leader would have to download before it serves.";
+        write_family(out, "highwater_wal_replay_bytes", help, &self.replay_bytes);
+        let help = "Summaries of the write-ahead log that this leader has committed.";
+        write_family(out, "highwater_wal_summaries_total", help, &self.summaries);
     }
 }

@@ -9,25 +9,33 @@
 //! - `moves` moves partitions between log directories.
 //! - `schedules` fires the records of schedule topics.
 //! - `tiering` moves segments to the object store.
+//! - `summaries` bounds the write-ahead log of a cluster, and `summary` writes one of them.
+//! - `migration` uploads a single node as the first summary of a cluster.
 
 mod cleaner;
 mod housekeeping;
 mod journal_checkpoints;
+#[cfg(feature = "cli")]
+mod migration;
 pub(super) mod moves;
 mod producer_eviction;
 mod retention;
 mod schedules;
+mod summaries;
+mod summary;
 mod tiering;
 
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::thread::JoinHandle;
 
 use parking_lot::{Mutex, RwLock};
 
 use self::cleaner::{Cleaner, CleanerShared};
 use self::moves::{MoverShared, Moves};
 use self::schedules::Schedules;
+use self::summaries::Summaries;
 use self::tiering::{Task, TieringThreads};
 use super::context::Context;
 use super::dynamic_config::DynamicConfig;
@@ -35,7 +43,7 @@ use super::registry::PartitionRegistry;
 use super::scheduler::{Job, Scheduler};
 use super::sync::SyncThreads;
 use crate::config::BrokerSettings;
-use crate::env::{Env, Shutdown};
+use crate::env::{Env, Shutdown, spawn_thread};
 use crate::metadata::{MetadataStore, Topic};
 use crate::observe::Metrics;
 
@@ -55,6 +63,9 @@ pub(super) struct Background {
     schedules: Arc<Schedules>,
     /// `None` without an object store.
     tiering: Option<TieringThreads>,
+    /// In a cluster, until its thread takes it.
+    summaries: Mutex<Option<Summaries>>,
+    summary_thread: Mutex<Option<JoinHandle<()>>>,
     /// Identifies the producer expiry job that was scheduled last; earlier ones do nothing.
     expiry_generation: AtomicU64,
     /// Held while scheduled jobs run.
@@ -87,6 +98,8 @@ impl Background {
             shutdown,
             ..
         } = context.clone();
+        let tiering = TieringThreads::new(context);
+        let summaries = tiering.as_ref().and_then(|it| Summaries::new(context, it.queue()));
         Ok(Arc::new(Self {
             env,
             settings,
@@ -99,7 +112,9 @@ impl Background {
             cleaner,
             moves,
             schedules: Schedules::new(context),
-            tiering: TieringThreads::new(context),
+            tiering,
+            summaries: Mutex::new(summaries),
+            summary_thread: Mutex::new(None),
             expiry_generation: AtomicU64::new(0),
             running_jobs: Mutex::new(()),
             running_journal_checkpoints: RwLock::new(()),
@@ -122,6 +137,14 @@ impl Background {
         self.tiering.as_ref().map_or(Ok(()), TieringThreads::start)
     }
 
+    /// Starts the write-ahead log of a cluster, its summaries and tiering. Blocks.
+    pub(super) fn begin_term(&self) -> io::Result<()> {
+        let Some(mut summaries) = self.summaries.lock().take() else { return Ok(()) };
+        summaries.begin_term()?;
+        *self.summary_thread.lock() = Some(spawn_thread("summaries", move || summaries.run())?);
+        self.start_tiering()
+    }
+
     /// Waits until the tiering threads have nothing queued. Blocks.
     pub(super) fn wait_for_tiering(&self) {
         self.tiering.iter().for_each(TieringThreads::wait_until_idle);
@@ -133,6 +156,9 @@ impl Background {
         // Closing the object store releases a cleaner thread that waits for it.
         self.cleaner.stop();
         self.tiering.iter().for_each(TieringThreads::close);
+        if self.summary_thread.lock().take().is_some_and(|thread| thread.join().is_err()) {
+            tracing::error!("the summary thread panicked before shutdown");
+        }
         self.cleaner.close();
         self.schedules.close();
         self.moves.close();

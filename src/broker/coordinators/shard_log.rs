@@ -17,6 +17,7 @@ use crate::log::compress::Compression;
 use crate::log::{Appended, LogEntry, LogEntryKind, Origin, build_marker};
 use crate::metadata::{ConfigResource, MetadataStore};
 use crate::observe::Health;
+use crate::storage::remote::is_store_error;
 use crate::types::{PartitionIndex, ProducerIdAndEpoch, Timestamp};
 
 /// The remedy that `/readyz` suggests for a log that cannot be loaded.
@@ -132,7 +133,7 @@ impl CoordinatorLog {
         });
         partition.count_read_descriptors();
         read.map_err(|error| {
-            if error.kind() != io::ErrorKind::InvalidData {
+            if error.kind() != io::ErrorKind::InvalidData && !is_store_error(&error) {
                 partition.fail("reading", &error);
             }
             ShardLogError(format!("{}: {error}", partition.name()))

@@ -68,6 +68,13 @@ impl DataPlane {
     fn advance_all(&self, opened: &[OpenedPartition], synced_in_time: bool) -> DeletedRecords {
         let mut results: DeletedRecords =
             opened.iter().map(|entry| advance_log_start_offset(entry, synced_in_time)).collect();
+        if let Some(wal) = &self.wal {
+            let partitions = opened.iter().flatten().map(|(it, _)| Arc::clone(it)).collect();
+            if wal.flush(partitions).is_err() {
+                results.fill(Err(DeleteRecordsError::Storage));
+            }
+            return results;
+        }
         for directory in self.partitions.directories() {
             let is_in_directory = |entry: &OpenedPartition| {
                 entry

@@ -25,6 +25,7 @@ use super::dynamic_config::DynamicConfig;
 use super::log_dir::stalls::StallDetector;
 use super::registry::PartitionRegistry;
 use super::scheduler::Scheduler;
+use super::wal::Wal;
 use crate::config::BrokerSettings;
 use crate::env::{ByteBudget, Env};
 use crate::metadata::MetadataStore;
@@ -45,6 +46,8 @@ pub(super) struct DataPlane {
     coordinators: Arc<Coordinators>,
     fetch_sessions: FetchSessions,
     stalls: StallDetector,
+    /// Set in a cluster.
+    wal: Option<Arc<Wal>>,
     is_evicting_caches: AtomicBool,
     /// Set when the gateway starts.
     pub(super) schema_ids: OnceLock<Arc<dyn SchemaIds>>,
@@ -65,6 +68,7 @@ impl DataPlane {
             scheduler,
             budget,
             metrics,
+            wal,
             ..
         } = context.clone();
         Arc::new(Self {
@@ -79,6 +83,7 @@ impl DataPlane {
             coordinators,
             fetch_sessions,
             stalls: StallDetector::default(),
+            wal,
             is_evicting_caches: AtomicBool::new(false),
             schema_ids: OnceLock::new(),
         })

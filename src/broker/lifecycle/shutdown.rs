@@ -60,6 +60,7 @@ impl Broker {
         // Request these syncs first, as one group: waiting for the recovery or removal of a large
         // log may exceed the shutdown timeout.
         self.partitions.open_partitions().iter().for_each(sync_unless_idle);
+        self.wal.iter().for_each(|wal| wal.0.close());
         self.background.close();
         self.partitions.close();
     }

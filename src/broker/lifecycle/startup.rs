@@ -28,6 +28,7 @@ use crate::broker::scheduler::Scheduler;
 use crate::broker::share::ShareDelivery;
 use crate::broker::sync::SyncThreads;
 use crate::broker::telemetry::Telemetry;
+use crate::broker::wal::{StopOnDrop, Wal};
 use crate::broker::{ADMIN_REQUESTS_MAX, Broker};
 use crate::coordinator::runtime::StateMemory;
 use crate::log::{LogStartCheckpoint, TailPool};
@@ -51,7 +52,7 @@ impl Broker {
         args: OpenBroker,
         store: Option<Arc<RemoteStorage>>,
     ) -> Result<Arc<Self>, OpenDirectoryError> {
-        let (broker, moves) = Self::open_with_interrupted_moves(args, store)?;
+        let (broker, moves) = Self::open_with_interrupted_moves(args, store, None)?;
         broker.resume_moves(moves);
         broker.background.start_tiering().map_err(|source| OpenDirectoryError::Io {
             path: broker.settings.metadata_log_dir.clone(),
@@ -67,12 +68,13 @@ impl Broker {
         args: OpenBroker,
         store: Option<Arc<RemoteStorage>>,
     ) -> Result<Arc<Self>, OpenDirectoryError> {
-        Ok(Self::open_with_interrupted_moves(args, store)?.0)
+        Ok(Self::open_with_interrupted_moves(args, store, None)?.0)
     }
 
-    fn open_with_interrupted_moves(
+    pub(super) fn open_with_interrupted_moves(
         mut args: OpenBroker,
         store: Option<Arc<RemoteStorage>>,
+        wal: Option<Arc<Wal>>,
     ) -> Result<(Arc<Self>, Vec<Arc<Move>>), OpenDirectoryError> {
         check_letter_case(args.env.files.as_ref(), &args.directories, &args.metadata)?;
         args.metadata.limit_size(args.settings.memory_bytes, is_internal);
@@ -84,7 +86,7 @@ impl Broker {
         let Discovered { placement, sync_threads, moves, absent } =
             start_directories(&mut args, &image, &scheduler)?;
         let sync_threads = Arc::new(sync_threads);
-        let context = new_context(args, &image, placement, scheduler, &sync_threads, store);
+        let context = new_context(args, &image, placement, scheduler, &sync_threads, (store, wal));
         context.partitions.check_at_startup(&absent);
         let background = Background::new(&context, &sync_threads).map_err(|source| {
             OpenDirectoryError::Io { path: context.settings.metadata_log_dir.clone(), source }
@@ -141,6 +143,7 @@ impl Broker {
             coordinators,
             background,
             sync_threads,
+            wal: context.wal.map(StopOnDrop),
         }
     }
 
@@ -150,7 +153,10 @@ impl Broker {
         if let Some(tokens) = &self.tokens {
             self.background.schedule_token_expiry(Arc::clone(tokens));
         }
-        self.start_recovery();
+        // The leader of a cluster opens all logs before it serves.
+        if self.wal.is_none() {
+            self.start_recovery();
+        }
         self.coordinators.load_shards();
     }
 
@@ -186,13 +192,14 @@ fn new_context(
     placement: Placement,
     scheduler: Arc<Scheduler>,
     sync_threads: &Arc<SyncThreads>,
-    remote_storage: Option<Arc<RemoteStorage>>,
+    (remote_storage, wal): (Option<Arc<RemoteStorage>>, Option<Arc<Wal>>),
 ) -> Context {
     let OpenBroker { env, settings, metadata, budget, metrics, health, shutdown, .. } = args;
     let dynamic_config = Arc::new(DynamicConfig::new(Arc::clone(&settings), image));
     let listener = Arc::new(PartitionEventHandler {
         scheduler: Arc::clone(&scheduler),
         sync_threads: Arc::clone(sync_threads),
+        wal: wal.clone(),
     });
     let partitions = PartitionRegistry::new(NewRegistry {
         metadata: Arc::clone(&metadata),
@@ -218,6 +225,7 @@ fn new_context(
         metrics,
         health,
         shutdown,
+        wal,
     }
 }
 

@@ -183,8 +183,12 @@ impl Partition {
     /// A duplicate gets the same response as the original batch, so it waits for the original's
     /// sync.
     fn need_for_duplicate(&self, durability: Durability, appended: &Appended) -> SyncNeed {
-        let durable = self.synced_offset() >= appended.end_offset;
-        if durability == Durability::Fsync && !durable { SyncNeed::AcksAll } else { SyncNeed::None }
+        match durability {
+            _ if self.synced_offset() >= appended.end_offset => SyncNeed::None,
+            _ if self.topic.policy().settings.flush_messages == 1 => SyncNeed::EveryReply,
+            Durability::Fsync => SyncNeed::AcksAll,
+            Durability::Interval { .. } | Durability::Os => SyncNeed::None,
+        }
     }
 
     fn need_after_append(

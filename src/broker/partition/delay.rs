@@ -81,7 +81,7 @@ impl Partition {
         state.entries = find_hidden(&view, &queue.context, state.delay_ms).unwrap_or_else(|error| {
             tracing::warn!(partition = %self.name(), %error, "cannot read the append times of a delay topic; its records stay hidden until one delay after startup");
             let appended_micros = micros(queue.context.started.monotonic);
-            [Entry { first: view.local_start(), appended_micros }].into()
+            [Entry { first: view.log_start, appended_micros }].into()
         });
         self.watch_queue(queue, &mut state);
         drop(state);
@@ -207,13 +207,13 @@ fn find_hidden(
         (context.started.wall.get(), micros(context.started.monotonic));
     let uptime_ms = (micros(context.clock.monotonic()) - started_micros) / 1_000;
     let mut entries = VecDeque::new();
-    // Hidden records are never offloaded, so this spares a request to the object store.
-    if view.local_start() == view.log_end {
+    let mut from_ms = (started_ms + uptime_ms).saturating_sub(delay_ms).max(0);
+    // Unlike the search for the newest record, this reads no remote segment whose records are due.
+    if lookup(TimeQuery::At(Timestamp::new(from_ms)))?.is_none() {
         return Ok(entries);
     }
     let Some(newest) = lookup(TimeQuery::Max)? else { return Ok(entries) };
     let newest_ms = newest.timestamp.get().min(started_ms);
-    let mut from_ms = (started_ms + uptime_ms).saturating_sub(delay_ms).max(0);
     while from_ms <= newest_ms
         && let Some(found) = lookup(TimeQuery::At(Timestamp::new(from_ms)))?
     {

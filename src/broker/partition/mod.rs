@@ -5,6 +5,7 @@
 //! - `offsets`: the high watermark, the last stable offset and the synced offset.
 //! - `sync`, `sync_waiter`: sync work, and the responses that wait for it.
 //! - `journal`: appends that the write-ahead journal makes durable.
+//! - `wal`: appends that the write-ahead log of a cluster makes durable.
 //! - `purgatory`, `delayed_fetch`, `fetch_watch`: the fetches that wait for data.
 //! - `delay`: the records that a delay topic still hides.
 //! - `holds`: the records that scheduled delivery keeps from being deleted.
@@ -39,6 +40,7 @@ mod sync;
 mod sync_waiter;
 mod tiering;
 mod topic;
+mod wal;
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering};
@@ -64,6 +66,7 @@ pub(super) use self::sync::{SyncLane, TakenSync};
 pub(super) use self::sync_waiter::SyncWaiter;
 use self::tiering::TieringState;
 pub(super) use self::topic::{Slot, SlotState, TopicPartitions, TopicPolicy};
+use self::wal::LoggedRange;
 use crate::broker::internal_topics::is_internal;
 use crate::broker::log_dir::LogDir;
 use crate::broker::log_dir::open_logs::ListKey;
@@ -131,6 +134,7 @@ pub struct Appender {
     /// Retention has more to delete after the next sync.
     retention_waits: bool,
     journal: JournalState,
+    logged: LoggedRange,
 }
 
 impl Partition {
@@ -164,6 +168,7 @@ impl Partition {
                 is_idle: true,
                 retention_waits: false,
                 journal: JournalState::new(end_offset),
+                logged: LoggedRange::of(&view),
             }),
             view: RwLock::new(view),
             high_watermark: AtomicI64::new(end_offset.get()),

@@ -32,7 +32,7 @@ pub struct TakenSync {
     pub work: SyncWork,
     /// The log directory that held the partition when the work was taken.
     pub directory: Arc<LogDir>,
-    appended_bytes: u64,
+    pub(super) appended_bytes: u64,
 }
 
 impl Partition {

@@ -51,7 +51,7 @@ use super::partition::{Partition, Slot, TopicPartitions, TopicPolicy};
 use super::scheduler::Scheduler;
 use crate::broker::partition::PartitionListener;
 use crate::config::{
-    BrokerSettings, CleanerSettings, Delivery, SchemaValidation, Tiering, TopicSettings,
+    BrokerSettings, CleanerSettings, Delivery, Durability, SchemaValidation, Tiering, TopicSettings,
 };
 use crate::env::ByteBudget;
 use crate::log::TailPool;
@@ -194,6 +194,10 @@ impl PartitionRegistry {
     /// Returns the object store, if the broker has one.
     pub(super) fn remote_storage(&self) -> Option<&Arc<RemoteStorage>> {
         self.remote_storage.as_ref()
+    }
+
+    pub(super) fn is_in_cluster(&self) -> bool {
+        self.remote_storage.as_ref().is_some_and(|storage| storage.is_of_cluster())
     }
 
     /// Returns the memory held by the tail caches of all logs.
@@ -367,7 +371,12 @@ impl PartitionRegistry {
         let broker = image.overrides(&ConfigResource::Broker(self.settings.node_id));
         let cluster = image.overrides(&ConfigResource::ClusterDefault);
         let overrides = image.overrides(&ConfigResource::Topic(topic.name.clone()));
-        let settings = TopicSettings::resolve(self.settings.layers(&broker, &cluster), &overrides);
+        let layers = self.settings.layers(&broker, &cluster);
+        let mut settings = TopicSettings::resolve(layers, &overrides);
+        if self.is_in_cluster() {
+            // The local disk is a cache, so every response waits for the write-ahead log.
+            (settings.durability, settings.flush_messages) = (Durability::Fsync, 1);
+        }
         // A coordinator's log is always delivered as it is.
         let is_ordinary = !is_internal(topic.name.as_str());
         let delivery = if is_ordinary { Delivery::of(&overrides) } else { Delivery::Immediate };
@@ -377,8 +386,11 @@ impl PartitionRegistry {
         TopicPolicy { tiering: self.tiering_of(image, topic), ..policy }
     }
 
-    /// Without an object store, and for a coordinator's log, the topic's configs have no effect.
+    /// The topic's configs count only on a single node with a store, and not for a coordinator.
     pub(super) fn tiering_of(&self, image: &Image, topic: &Topic) -> Tiering {
+        if self.is_in_cluster() {
+            return Tiering::IN_CLUSTER;
+        }
         if self.remote_storage.is_none() || is_internal(topic.name.as_str()) {
             return Tiering::Off;
         }

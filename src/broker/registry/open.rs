@@ -379,7 +379,11 @@ impl ClosedPartition {
         {
             directory.fail(&error.to_string());
         }
-        let log = opened?;
+        let mut log = opened?;
+        if self.registry.is_in_cluster() {
+            let prepared = log.prepare_for_export();
+            prepared.map_err(|source| OpenError::Io { directory: path.clone(), source })?;
+        }
         log.report_to(directory.health());
         if let Some(offset) = log.first_damaged_offset() {
             let text = format!("serves a damaged batch at offset {offset}; see `highwater repair`");

@@ -69,7 +69,7 @@ impl Session {
             let readable = Readable { session: self.clone(), reader: options.reader };
             partitions.filter = Some(Box::new(readable));
         }
-        self.fetch_within_quota(partitions, limits)
+        self.confirm_resets(self.fetch_within_quota(partitions, limits))
     }
 
     /// Whether the caller may fetch from `topic`. A replica needs no right on the topic.

@@ -17,6 +17,7 @@ mod fetch;
 mod groups;
 #[cfg(feature = "gateway")]
 mod inventory;
+mod leadership;
 mod log_dirs;
 mod metadata;
 mod monitoring;

@@ -138,7 +138,7 @@ impl Session {
             store: Arc::clone(&storage.store.metrics),
             remote_bytes: views.iter().map(|view| view.remote_bytes()).sum(),
             untiered_bytes: views.iter().map(|view| view.untiered_bytes()).sum(),
-            is_superseded: storage.binding.is_superseded(),
+            is_superseded: storage.is_superseded(),
         }
     }
 

@@ -27,6 +27,10 @@ pub(in crate::cli) fn announce(env: &Env, running: &Running, durability: Durabil
         Durability::Os => "os",
         Durability::Interval { .. } => "interval",
     };
+    let (directories, durability) = match settings.etcd().and(settings.store_url()) {
+        Some(store) => (store.to_string(), "cluster"),
+        None => (directories, durability),
+    };
     let version = env!("CARGO_PKG_VERSION");
     let ready_ms = env.clock.monotonic().as_millis();
     let line = format!(

@@ -70,7 +70,8 @@ pub(super) fn start_logging<W: Write + 'static>(
         .map_err(|e| CommandError::Usage(format!("{origin}: {e}")))
 }
 
-/// Runs the broker until a signal or a fatal failure, then shuts it down.
+/// Runs the broker until a signal or a fatal failure, then shuts it down. A broker of a cluster
+/// stands by again after a failure.
 async fn serve(
     env: &Env,
     settings: BrokerSettings,
@@ -79,22 +80,44 @@ async fn serve(
     // Install the handlers first, so that a signal during a long startup is not lost.
     let mut signals = Signals::new().map_err(|e| CommandError::Failed(e.to_string()))?;
     let systemd = Systemd::starting(&env.clock);
-    let running = app::start(StartArgs { env: env.clone(), settings })
-        .await
-        .map_err(|e| CommandError::Failed(e.to_string()))?;
-    if let Err(error) = on_started(&running).await {
-        return stop(&*env.clock, running, &mut signals).await.and(Err(error));
-    }
-    systemd.ready(&running);
-    let code = tokio::select! {
-        name = signals.next() => {
-            tracing::info!(signal = name, "stopping");
-            ExitCode::SUCCESS
+    let (is_in_cluster, mut on_started) = (settings.etcd().is_some(), Some(on_started));
+    loop {
+        let running = tokio::select! {
+            started = app::start(StartArgs { env: env.clone(), settings: settings.clone() }) => {
+                started.map_err(|e| CommandError::Failed(e.to_string()))?
+            }
+            name = signals.next(), if is_in_cluster => {
+                tracing::info!(signal = name, "stopped");
+                return Ok(ExitCode::SUCCESS);
+            }
+        };
+        match on_started.take() {
+            Some(on_started) => {
+                if let Err(error) = on_started(&running).await {
+                    return stop(&*env.clock, running, &mut signals).await.and(Err(error));
+                }
+            }
+            None => tracing::info!("leading the cluster again"),
         }
-        () = running.failed() => ExitCode::FAILURE,
-    };
-    systemd.stopping();
-    stop(&*env.clock, running, &mut signals).await.map(|()| code)
+        systemd.ready(&running);
+        let code = tokio::select! {
+            name = signals.next() => {
+                tracing::info!(signal = name, "stopping");
+                ExitCode::SUCCESS
+            }
+            () = running.failed() => ExitCode::FAILURE,
+        };
+        if code == ExitCode::SUCCESS || !is_in_cluster {
+            systemd.stopping();
+            return stop(&*env.clock, running, &mut signals).await.map(|()| code);
+        }
+        // The next term starts from the store, so an error of this one's cache does not matter.
+        if env.clock.timeout(SHUTDOWN_TIMEOUT, running.stop()).await.is_err() {
+            return Err(CommandError::Failed(format!(
+                "shutdown timed out after {SHUTDOWN_TIMEOUT:?}"
+            )));
+        }
+    }
 }
 
 async fn stop(

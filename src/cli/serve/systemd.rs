@@ -38,7 +38,7 @@ const STATUS_CHARS_MAX: usize = 500;
 pub(super) struct Systemd(Option<Channels>);
 
 struct Channels {
-    /// Carries at most two messages.
+    /// Carries one message for each change of the stage.
     stages: Sender<Stage>,
     /// Disconnects when the thread ends.
     finished: Receiver<()>,

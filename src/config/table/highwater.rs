@@ -16,6 +16,20 @@ pub(super) const ROWS: &[Setting] = settings! {
         => "With highwater.durability=interval: the maximum unsynced bytes per partition.";
     "highwater.durability.interval.ms": Millis = "200ms", at_least(1), Medium, cluster_wide, supported
         => "With highwater.durability=interval: the maximum time that data stays unsynced.";
+    "highwater.etcd": List = "", ANY, High, read_only, supported
+        => "The client URLs of etcd, such as http://etcd:2379, which are tried in turn. They make the broker part of a cluster, whose data is in highwater.store; the log directory is then only a cache.";
+    "highwater.etcd.ca.file": String = "", ANY, Medium, read_only, supported
+        => "A PEM file with the certificate authorities of etcd. Defaults to those of the system.";
+    "highwater.etcd.certificate.file": String = "", ANY, Medium, read_only, supported
+        => "A PEM file with a client certificate for etcd and its private key.";
+    "highwater.etcd.lease.ms": Millis = "3s", between(2000, 600000), Medium, read_only, supported
+        => "How long after the leader's last contact with etcd another broker takes over. It is rounded up to seconds. A leader that cannot reach etcd stops serving after twice this time.";
+    "highwater.etcd.password": Password = null, ANY, Medium, read_only, supported
+        => "The password of highwater.etcd.username.";
+    "highwater.etcd.prefix": String = "/highwater", ANY, Medium, read_only, supported
+        => "The prefix of the cluster's keys in etcd.";
+    "highwater.etcd.username": String = "", ANY, Medium, read_only, supported
+        => "The user for an etcd with authentication. It needs to read and write the keys below highwater.etcd.prefix.";
     "highwater.http.listen": String = "", ANY, Medium, read_only, supported
         => "The address of the HTTP listener for /metrics, /healthz and /readyz, such as 127.0.0.1:9644. Disabled by default.";
     "highwater.jaas.file": String = "", ANY, Medium, read_only, supported
@@ -41,9 +55,13 @@ pub(super) const ROWS: &[Setting] = settings! {
     "highwater.ssl.reload.interval.ms": Millis = "5s", at_least(0), Low, read_only, supported
         => "How often the files of key and trust stores are checked for changes and reloaded. With 0 they are reloaded only by AlterConfigs, as in Kafka.";
     "highwater.store": String = "", ANY, High, read_only, supported
-        => "The object store for tiered topics: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///DIRECTORY. The endpoint, region and credentials come from the provider's environment variables. Disabled by default.";
+        => "The object store for tiered topics, or of a cluster: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///DIRECTORY. The endpoint, region and credentials come from the provider's environment variables. Disabled by default.";
     "highwater.store.cache.bytes": Bytes = "4GiB", at_least(33554432), Medium, read_only, supported
         => "The most disk space for downloaded blocks of remote segments, in the first log directory. It is capped at a tenth of the volume, but is at least 32MiB.";
     "highwater.validation": String = "strict", one_of(&["strict", "fast"]), Medium, read_only, supported
         => "How record batches from producers are validated. 'strict': every record, with a limit on decompressed size. 'fast': header, size and checksum; records are read only if a setting requires it (compacted topics, compression.type other than producer, message.timestamp.before.max.ms, max.decompressed.message.bytes) or the header is suspect. With 'fast', a faulty producer can store records that consumers cannot read.";
+    "highwater.wal.interval.ms": Millis = "0", between(0, 10000), Medium, read_only, supported
+        => "In a cluster, the least time between two objects of the write-ahead log. Longer is cheaper and slower. With 0 it is the store's recent median PUT time, within 10 to 250 ms.";
+    "highwater.wal.replay.bytes": Bytes = "512MiB", between(4096, 4294967296), Medium, read_only, supported
+        => "In a cluster, how much is written to the write-ahead log before a summary replaces it. Larger gives larger segments and a longer failover.";
 };

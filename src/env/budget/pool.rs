@@ -33,7 +33,7 @@ pub(crate) enum Pool {
     ShareDelivery,
     /// The state of the schema registry, and its cache of parsed schemas.
     Schemas,
-    /// Batches on their way into the write-ahead journals.
+    /// Batches on their way into the write-ahead journals, or into the log of a cluster.
     Journal,
     /// Parts of uploads to the object store, and blocks on their way into its cache.
     RemoteStorage,

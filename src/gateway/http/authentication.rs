@@ -36,13 +36,19 @@ enum Failure {
     Rejected(Mechanism, Rejection),
 }
 
-/// Puts the caller's [`Session`] into the extensions of the request, or refuses it.
+/// Puts the caller's [`Session`] into the extensions of the request, or refuses it. A
+/// deposed leader refuses every request.
 pub(in crate::gateway) async fn authenticate(
     State(authenticator): State<Arc<Authenticator>>,
     Extension(Connection { session, .. }): Extension<Connection>,
     mut request: Request,
     next: Next,
 ) -> Response {
+    if let Some(confirmed) = session.confirm_leadership()
+        && let Err(deposed) = confirmed.await
+    {
+        return reply::refuse(request, ApiError::new(503, deposed), session.clock());
+    }
     let principal = match session.sasl_listener() {
         None => session.caller().principal.clone(),
         Some(listener) => {

@@ -152,6 +152,13 @@ impl Api {
             || matches!(self.key, 76..=79 | 88..=93)
     }
 
+    /// Whether a cluster's leader must confirm its leadership before it handles this API. Not so
+    /// for Produce and the fetches, which confirm what they need, nor for heartbeats, the handshake
+    /// and telemetry.
+    pub(crate) fn needs_confirmed_leadership(&self) -> bool {
+        !matches!(self.key, 0 | 1 | 12 | 17 | 18 | 36 | 68 | 71 | 72 | 76 | 78 | 79 | 88)
+    }
+
     /// Whether `version` has compact lengths and tagged fields.
     pub const fn is_flexible(&self, version: i16) -> bool {
         version >= self.flexible_from

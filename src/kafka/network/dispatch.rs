@@ -180,10 +180,20 @@ impl Dispatch {
     }
 
     fn admit(&self, route: Route, request: RequestContext) -> Admitted {
-        match &self.faults {
-            None => admission::start(route, request, &self.decoded_requests),
-            Some(faults) => faults.start(route, request, &self.decoded_requests),
-        }
+        let (faults, pool) = (&self.faults, &self.decoded_requests);
+        let needs_leadership = route.api.needs_confirmed_leadership();
+        let Some(confirmed) = needs_leadership.then(|| self.session.confirm_leadership()).flatten()
+        else {
+            return start_handler(faults.as_ref(), route, request, pool);
+        };
+        let (faults, pool) = (faults.clone(), Arc::clone(pool));
+        let effect = async move {
+            match confirmed.await {
+                Ok(()) => start_handler(faults.as_ref(), route, request, &pool).outcome,
+                Err(deposed) => Outcome::Close(Disconnect(deposed.to_string())),
+            }
+        };
+        Admitted { outcome: Outcome::Serial(Box::pin(effect)), uncounted_bytes: 0 }
     }
 
     fn request(
@@ -209,6 +219,18 @@ impl Dispatch {
             self.client_id = (bytes.to_vec(), String::from_utf8_lossy(bytes).into());
         }
         Arc::clone(&self.client_id.1)
+    }
+}
+
+fn start_handler(
+    faults: Option<&Arc<Faults>>,
+    route: Route,
+    request: RequestContext,
+    pool: &Arc<ByteBudget>,
+) -> Admitted {
+    match faults {
+        None => admission::start(route, request, pool),
+        Some(faults) => faults.start(route, request, pool),
     }
 }
 

@@ -16,6 +16,7 @@ use crate::env::{Env, FileSystem, is_resource_exhausted};
 use crate::log::error::OpenError;
 use crate::log::format::leader_epochs;
 use crate::log::leader_epochs::LeaderEpochCache;
+use crate::log::producer_state::snapshots::SnapshotBatches;
 use crate::log::producer_state::unreplicated::UnreplicatedTxns;
 use crate::log::read::view::{LogView, index_gap_bytes_max};
 use crate::log::segment::active::{ActiveSegment, ActiveState};
@@ -232,6 +233,7 @@ impl Log {
             has_metadata: false,
             directory_is_new: false,
             snapshot_offset: loaded.snapshot_offset,
+            snapshot_batches: SnapshotBatches::Newest,
             lacks_base_snapshot: false,
             interim_snapshots: loaded.interim,
             pending_deletions: Vec::new(),

@@ -12,7 +12,7 @@ use crate::log::format::tier_manifest::{FILE_NAME, TierManifest};
 use crate::log::recovery::tier_manifest::remove_offloaded;
 use crate::log::write::remote::RemotePart;
 use crate::storage::mirrored_file::MirroredFile;
-use crate::storage::remote::BlockCache;
+use crate::storage::remote::RemoteStorage;
 use crate::types::{Offset, PartitionIndex, Timestamp};
 
 /// Held while the manifest changes, and while retention or a move changes the files that it
@@ -33,19 +33,22 @@ impl ManifestLock<'_> {
         &mut self,
         owner: &impl LogOwner,
         partition: PartitionIndex,
-        cache: &Arc<BlockCache>,
+        storage: &RemoteStorage,
     ) -> Result<(), TierError> {
         let found =
             owner.with_log(|log| (log.env.clone(), Arc::clone(&log.directory), log.topic_id));
         let (env, directory, topic_id) = found.ok_or(TierError::Stopped)?;
-        let (id, local_start, segments) = (env.random.next_u64(), Offset::ZERO, Vec::new());
+        // A leader must be able to delete what its predecessor uploaded and never committed.
+        let id = if storage.is_of_cluster() { 0 } else { env.random.next_u64() };
+        let (local_start, segments) = (Offset::ZERO, Vec::new());
         let manifest = TierManifest { id, topic_id, partition, local_start, segments };
         let (files, mut file) = (env.files.as_ref(), MirroredFile::new(FILE_NAME));
         // A failed attempt may have left a copy. The sync also makes the cleaner's last swap
         // durable, which recovery must not repeat after a segment has been uploaded.
         file.remove(files, &directory).map_err(TierError::Disk)?;
         file.write(files, &directory, &manifest.encode()).map_err(TierError::Disk)?;
-        apply(owner, RemotePart::new(manifest, file, Some(Arc::clone(cache))), env.clock.wall())
+        let part = RemotePart::new(manifest, file, Some(Arc::clone(&storage.cache)));
+        apply(owner, part, env.clock.wall())
     }
 
     /// Adds uploaded segments, and applies local retention to those below `deletable_end`.

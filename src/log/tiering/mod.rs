@@ -6,11 +6,14 @@
 //! - `commit` changes the manifest. That write is the only step that changes what the log is.
 //! - `sweep` deletes the objects that nothing refers to.
 //! - `recall` makes remote segments local again.
+//! - `export` and `import` carry a log from one leader of a cluster to the next.
 //!
 //! No lock is held during a request to the store. The manifest lock is taken after the cleaning
 //! lock and before the appender's lock.
 
 mod commit;
+mod export;
+mod import;
 mod plan;
 #[cfg(feature = "cli")]
 mod recall;
@@ -25,6 +28,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 pub(crate) use self::commit::ManifestLock;
+pub(crate) use self::import::LogImport;
 pub(crate) use self::sweep::delete_unknown_topics;
 pub(crate) use self::upload::{Uploaded, Uploader};
 use super::format::tier_manifest::RemoteSegment;

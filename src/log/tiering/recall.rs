@@ -31,7 +31,7 @@ impl Tier {
         self.lock().remove_all(owner)?;
         self.forget_replaced();
         let is_deleted = match self.delete_unused(owner, storage) {
-            Err(_) if storage.binding.is_superseded() => false,
+            Err(_) if storage.is_superseded() => false,
             left => left?.is_none(),
         };
         self.lock().destroy(owner)?;

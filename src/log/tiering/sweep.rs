@@ -71,7 +71,7 @@ impl Tier {
 
     /// The listing comes first, so every object in it was registered before the ids are collected.
     fn sweep(&self, owner: &impl LogOwner, storage: &RemoteStorage) -> Result<bool, TierError> {
-        storage.binding.confirm()?;
+        storage.confirm_ownership()?;
         let folder = TieredLog::of(owner)?.remote.folder;
         let mut names = storage.store.list(folder.path()).map_err(io::Error::from)?.objects;
         let mut lock = self.lock();
@@ -107,7 +107,7 @@ pub(crate) fn delete_unknown_topics(
     storage: &RemoteStorage,
     exists: impl Fn(TopicId) -> bool,
 ) -> io::Result<bool> {
-    storage.binding.confirm()?;
+    storage.confirm_ownership()?;
     for topic in storage.store.list(LOG_FOLDER)?.folders {
         let id = topic.rsplit('/').next().and_then(|name| name.parse().ok());
         if id.is_none_or(&exists) {

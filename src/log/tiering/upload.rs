@@ -58,7 +58,7 @@ impl Uploader<'_> {
     /// Uploads segment `number` of the view.
     pub(crate) fn upload_sealed(&self, number: usize) -> Result<Uploaded, TierError> {
         // During an outage, this fails before anything is read.
-        self.storage.binding.confirm()?;
+        self.storage.confirm_ownership()?;
         let (view, segment) = (&self.log.view, &self.log.view.segments[number]);
         view.verify_aborted(number, segment.base_offset)?;
         let aborted = match view.rebuilt_txn_index(number)? {

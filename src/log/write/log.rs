@@ -59,6 +59,8 @@ pub struct Log {
     pub(in crate::log) directory_is_new: bool,
     /// A producer snapshot at this offset is on disk.
     pub(in crate::log) snapshot_offset: Option<Offset>,
+    /// What the snapshots at the boundaries of segments hold.
+    pub(in crate::log) snapshot_batches: SnapshotBatches,
     /// The disk was too full for the producer snapshot at the active segment's base offset.
     pub(in crate::log) lacks_base_snapshot: bool,
     pub(in crate::log) interim_snapshots: InterimSnapshots,
@@ -359,7 +361,7 @@ impl Log {
         if self.snapshot_offset == Some(at) || at == Offset::ZERO {
             return Ok(());
         }
-        let file = self.write_snapshot(SnapshotBatches::Newest)?;
+        let file = self.write_snapshot(self.snapshot_batches)?;
         self.unsynced.files.push(file);
         self.unsynced.directories.push(self.directory.to_path_buf());
         self.snapshot_offset = Some(at);

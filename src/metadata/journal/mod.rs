@@ -14,6 +14,7 @@
 
 mod batches;
 mod file_names;
+mod import;
 mod load;
 pub mod quorum_state;
 pub mod rewind;
@@ -29,6 +30,7 @@ use std::sync::Arc;
 
 pub use self::file_names::SnapshotId;
 pub use batches::BatchWriter;
+pub(crate) use import::MetadataImport;
 pub(crate) use load::load_for_startup;
 pub use load::{ActiveSegment, LoadError, LoadedLog, load};
 pub use snapshot::replay as replay_snapshot;
@@ -243,9 +245,13 @@ impl Journal {
     /// Writes a snapshot of `image`, which must cover exactly the whole log. An error changes
     /// nothing.
     pub fn write_snapshot(&mut self, image: &Image, now: Timestamp) -> io::Result<()> {
-        assert_eq!(image.end_offset, self.end_offset, "a snapshot covers the whole log");
-        let bytes = snapshot::encode(image, self.epoch, self.last_timestamp, now);
+        let bytes = self.encode_snapshot(image, now);
         write_snapshot_file(self.files.as_ref(), &self.directory, self.snapshot_id(), &bytes)
+    }
+
+    pub(super) fn encode_snapshot(&self, image: &Image, now: Timestamp) -> Vec<u8> {
+        assert_eq!(image.end_offset, self.end_offset, "a snapshot covers the whole log");
+        snapshot::encode(image, self.epoch, self.last_timestamp, now)
     }
 
     /// Rolls to a new segment after [`Journal::write_snapshot`] and deletes the files that the

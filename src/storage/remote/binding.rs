@@ -3,7 +3,7 @@
 //!
 //! | where | name | content, as JSON |
 //! |---|---|---|
-//! | store | `cluster` | `format`, `clusterId` and a random `storeId` |
+//! | store | `cluster` | see `marker` |
 //! | store | `owner/GENERATION-ID` | nothing; the last in name order marks the owner |
 //! | metadata directory | `highwater-store.0` and `.1` | `format`, `url`, `storeId`, and the own `claims` |
 //!
@@ -18,17 +18,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::check;
+use super::marker::{FORMAT, MARKER, Marker, decode_object, text};
 use super::objects::StoreError;
 use super::store::Store;
 use crate::config::StoreUrl;
 use crate::env::{Env, FileSystem, LockError, OpenMode};
 use crate::storage::mirrored_file::MirroredFile;
 
-const FORMAT: u64 = 1;
-const MARKER: &str = "cluster";
 const CLAIMS: &str = "owner";
 const STATE_FILE: &str = "highwater-store";
 /// A backup holds this lock while it reads remote segments.
@@ -123,7 +122,7 @@ impl Admitted {
             // The directory comes first: a marker that it does not know would be refused.
             self.file.write(env.files.as_ref(), &self.directory, &self.state.encode())?;
             let (cluster_id, store_id) = (cluster_id.to_owned(), self.state.store_id.clone());
-            self.store.put(MARKER, Marker { cluster_id, store_id }.encode())?;
+            Marker { cluster_id, store_id, is_of_cluster: false }.write(&self.store)?;
         }
         let Self { store, directory, file, state, .. } = self;
         let claim = Mutex::new(Claim { file, state, renewed_at: None });
@@ -271,33 +270,13 @@ impl State {
     }
 }
 
-/// The object that says whose a store is.
-#[derive(Debug)]
-struct Marker {
-    cluster_id: String,
-    store_id: String,
-}
-
 impl Marker {
-    fn read(store: &Store) -> Result<Option<Self>, StoreError> {
-        let Some(bytes) = store.get_small(MARKER)? else { return Ok(None) };
-        let marker = decode_object(&bytes).and_then(|object| {
-            Some(Self {
-                cluster_id: text(&object["clusterId"])?,
-                store_id: text(&object["storeId"])?,
-            })
-        });
-        let unknown =
-            || format!("the object `{MARKER}` is from another program or a newer release");
-        marker.map(Some).ok_or_else(|| StoreError::Rejected(unknown()))
-    }
-
-    fn encode(&self) -> Bytes {
-        let Self { cluster_id, store_id } = self;
-        json!({ "format": FORMAT, "clusterId": cluster_id, "storeId": store_id }).to_string().into()
-    }
-
     fn admit(&self, node: NodeFacts<'_>, known: Option<State>) -> Result<State, String> {
+        if self.is_of_cluster {
+            let reason = "it belongs to a cluster; set highwater.etcd and choose an empty log \
+                          directory, or use an empty prefix";
+            return Err(reason.to_owned());
+        }
         if node.cluster_id != Some(&self.cluster_id) {
             let cluster = self.cluster_id.escape_debug();
             return Err(format!("it belongs to the cluster {cluster}; use an empty prefix"));
@@ -308,12 +287,4 @@ impl Marker {
                 .to_owned()
         })
     }
-}
-
-fn decode_object(bytes: &[u8]) -> Option<Value> {
-    serde_json::from_slice::<Value>(bytes).ok().filter(|object| object["format"] == FORMAT)
-}
-
-fn text(value: &Value) -> Option<String> {
-    value.as_str().map(str::to_owned)
 }

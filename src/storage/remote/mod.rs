@@ -1,9 +1,11 @@
 //! An object store, as blocking code uses it (`docs/decisions/26-tiered-storage.md`).
 //!
 //! - `objects` is the interface to a store, and `client` implements it with `object_store`.
+//!   `mounted` guards a store that is a directory.
 //! - `store` runs its requests on a separate runtime, and `writer` uploads an object in parts.
 //! - `cache` keeps downloaded blocks on disk, and `object` reads an object through it.
-//! - `binding` ties a store to one node, and `check` tests its behaviour.
+//! - `marker` and `binding` tie a store to one node, and `check` tests its behaviour.
+//! - `wal` is the write-ahead log of a cluster.
 //!
 //! Objects are immutable, so the store needs no conditional writes. It must store an object whole
 //! or not at all, and show it to the next read and listing.
@@ -13,21 +15,29 @@ mod cache;
 pub(crate) mod check;
 #[cfg(feature = "store")]
 mod client;
+mod marker;
+#[cfg(feature = "store")]
+mod mounted;
 mod object;
 mod objects;
 mod store;
-#[cfg(all(test, feature = "store"))]
+#[cfg(test)]
+#[cfg(feature = "store")]
 mod tests;
+pub(crate) mod wal;
 mod writer;
 
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use parking_lot::Mutex;
+
 #[cfg(feature = "cli")]
 pub(crate) use self::binding::suspend_deletions;
 pub(crate) use self::binding::{Admitted, Binding, NodeFacts, bound_url};
 pub(crate) use self::cache::{BLOCK_BYTES, BlockCache, is_cache_miss, without_waiting};
+pub(crate) use self::marker::Marker;
 pub(crate) use self::object::RemoteObject;
 pub(crate) use self::objects::{StoreError, is_store_error};
 pub(crate) use self::store::Store;
@@ -40,30 +50,75 @@ const CACHE_DIRECTORY: &str = "remote-log-index-cache";
 /// The cache takes at most one part in this many of its volume.
 const VOLUME_PARTS: u64 = 10;
 const UPLOADS_MAX: usize = 16;
+/// With this many deferred deletions, more are refused until the next summary.
+const DEFERRED_MAX: usize = 50_000;
 
 /// The object store of a running broker.
 #[derive(Debug)]
 pub(crate) struct RemoteStorage {
     pub(crate) store: Arc<Store>,
     pub(crate) cache: Arc<BlockCache>,
-    pub(crate) binding: Binding,
+    /// `None` in a cluster, where etcd decides who owns the store.
+    binding: Option<Binding>,
+    /// In a cluster, the unused objects that the committed summary may still refer to.
+    deferred: Mutex<Vec<String>>,
     memory: Arc<ByteBudget>,
 }
 
 impl RemoteStorage {
-    /// Empties the cache in `log_dir`. Blocks.
+    /// For a single node. `cache` is a log directory and a size; its cache is emptied. Blocks.
     pub(crate) fn new(
         env: &Env,
         binding: Binding,
-        (log_dir, cache_bytes): (&Path, u64),
+        cache: (&Path, u64),
         budget: &Arc<ByteBudget>,
     ) -> io::Result<Arc<Self>> {
-        let (store, memory) = (Arc::clone(binding.store()), budget.pool(Pool::RemoteStorage));
+        let unbound = Self::unbound(env, Arc::clone(binding.store()), cache, budget)?;
+        Ok(Arc::new(Self { binding: Some(binding), ..unbound }))
+    }
+
+    /// As [`Self::new`], for the leader of a cluster.
+    pub(crate) fn of_cluster(
+        env: &Env,
+        store: Arc<Store>,
+        cache: (&Path, u64),
+        budget: &Arc<ByteBudget>,
+    ) -> io::Result<Arc<Self>> {
+        Self::unbound(env, store, cache, budget).map(Arc::new)
+    }
+
+    fn unbound(
+        env: &Env,
+        store: Arc<Store>,
+        (log_dir, cache_bytes): (&Path, u64),
+        budget: &Arc<ByteBudget>,
+    ) -> io::Result<Self> {
+        let memory = budget.pool(Pool::RemoteStorage);
         let capacity = cache_bytes.min(env.files.space(log_dir)?.total_bytes / VOLUME_PARTS);
         let (files, directory) = (Arc::clone(&env.files), log_dir.join(CACHE_DIRECTORY));
         let cache = BlockCache::new(Arc::clone(&store), files, directory, capacity, &memory);
         cache.remove_files()?;
-        Ok(Arc::new(Self { store, cache, binding, memory }))
+        Ok(Self { store, cache, binding: None, deferred: Mutex::default(), memory })
+    }
+
+    pub(crate) fn is_of_cluster(&self) -> bool {
+        self.binding.is_none()
+    }
+
+    /// Succeeds if this broker may upload. A deposed leader of a cluster may, because nothing will
+    /// refer to its objects. Blocks.
+    pub(crate) fn confirm_ownership(&self) -> io::Result<()> {
+        self.binding.as_ref().map_or(Ok(()), Binding::confirm)
+    }
+
+    /// See [`Binding::is_owner`].
+    pub(crate) fn is_owner(&self) -> bool {
+        self.binding.as_ref().is_none_or(Binding::is_owner)
+    }
+
+    /// See [`Binding::is_superseded`].
+    pub(crate) fn is_superseded(&self) -> bool {
+        self.binding.as_ref().is_some_and(Binding::is_superseded)
     }
 
     /// How many uploads fit in half of the memory pool; downloads have the other half.
@@ -73,21 +128,40 @@ impl RemoteStorage {
 
     /// Starts an upload, if this node owns the store. Blocks.
     pub(crate) fn create(&self, name: String) -> io::Result<ObjectWriter> {
-        self.binding.confirm()?;
-        Ok(ObjectWriter::new(Arc::clone(&self.store), name, self.memory.empty_permit()))
+        self.confirm_ownership().map(|()| self.writer(name))
     }
 
-    /// Deletes objects, if this node owns the store. Returns false if a backup has suspended
-    /// deletions. Blocks.
+    fn writer(&self, name: String) -> ObjectWriter {
+        ObjectWriter::new(Arc::clone(&self.store), name, self.memory.empty_permit())
+    }
+
+    /// Deletes objects, if this node owns the store. A cluster does so after its next summary.
+    /// Returns false if the caller must try again later, as during a backup. Blocks.
     pub(crate) fn delete(&self, names: &[String]) -> io::Result<bool> {
-        if names.is_empty() {
-            return Ok(true);
+        match &self.binding {
+            _ if names.is_empty() => {}
+            None if self.deferred.lock().len() >= DEFERRED_MAX => return Ok(false),
+            None => self.defer_deletions(names.to_vec()),
+            Some(binding) if binding.are_deletions_suspended() => return Ok(false),
+            Some(binding) => binding.confirm().and_then(|()| Ok(self.delete_now(names)?))?,
         }
-        if self.binding.are_deletions_suspended() {
-            return Ok(false);
-        }
-        self.binding.confirm()?;
-        self.store.delete(names)?;
         Ok(true)
+    }
+
+    pub(crate) fn defer_deletions(&self, names: Vec<String>) {
+        self.deferred.lock().extend(names);
+    }
+
+    pub(crate) fn has_deferred_deletions(&self) -> bool {
+        !self.deferred.lock().is_empty()
+    }
+
+    pub(crate) fn take_deferred_deletions(&self) -> Vec<String> {
+        std::mem::take(&mut self.deferred.lock())
+    }
+
+    /// Deletes objects without any check. Blocks.
+    pub(crate) fn delete_now(&self, names: &[String]) -> Result<(), StoreError> {
+        if names.is_empty() { Ok(()) } else { self.store.delete(names) }
     }
 }

@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::mpsc::Receiver;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -32,11 +32,19 @@ pub(crate) struct Store {
 
 /// A request in progress.
 #[derive(Debug)]
-pub(super) struct Pending<T>(Receiver<Result<T, StoreError>>);
+pub(super) struct Pending<T>(pub(super) Receiver<Result<T, StoreError>>);
 
 impl<T> Pending<T> {
     pub(super) fn wait(self) -> Result<T, StoreError> {
         self.0.recv().unwrap_or(Err(StoreError::Closed))
+    }
+
+    /// Returns `None` if the request has not ended within `timeout`.
+    pub(super) fn wait_for(&self, timeout: Duration) -> Option<Result<T, StoreError>> {
+        match self.0.recv_timeout(timeout) {
+            Err(RecvTimeoutError::Timeout) => None,
+            received => Some(received.unwrap_or(Err(StoreError::Closed))),
+        }
     }
 }
 
@@ -44,7 +52,9 @@ impl Store {
     /// Sends no request.
     #[cfg(feature = "store")]
     pub(crate) fn open(url: &StoreUrl) -> Result<Arc<Self>, StoreError> {
-        Self::new(url, Box::new(super::client::Client::new(url)?))
+        let client = super::client::Client::new(url)?;
+        let StoreUrl::Directory(root) = url else { return Self::new(url, Box::new(client)) };
+        Self::new(url, Box::new(super::mounted::Mounted::new(client, root.as_ref())))
     }
 
     #[cfg(not(feature = "store"))]

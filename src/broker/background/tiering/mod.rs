@@ -16,8 +16,7 @@ use std::thread::JoinHandle;
 use parking_lot::Mutex;
 
 use self::pass::{Next, Pass};
-pub(super) use self::queue::Task;
-use self::queue::TaskQueue;
+pub(super) use self::queue::{Task, TaskQueue};
 use crate::broker::context::Context;
 use crate::broker::partition::Partition;
 use crate::broker::registry::{Lookup, PartitionRegistry};
@@ -51,7 +50,7 @@ struct Worker {
     metadata: Arc<MetadataStore>,
     scheduler: Arc<Scheduler>,
     health: Arc<Health>,
-    queue: TaskQueue,
+    queue: Arc<TaskQueue>,
     /// The retry of a sweep is scheduled.
     is_sweep_deferred: AtomicBool,
     failure_log: LogInterval<10>,
@@ -67,7 +66,7 @@ impl TieringThreads {
             metadata: Arc::clone(&context.metadata),
             scheduler: Arc::clone(&context.scheduler),
             health: Arc::clone(&context.health),
-            queue: TaskQueue::default(),
+            queue: Arc::default(),
             is_sweep_deferred: AtomicBool::new(false),
             failure_log: LogInterval::new(),
         });
@@ -84,6 +83,10 @@ impl TieringThreads {
         Ok(())
     }
 
+    pub(super) fn queue(&self) -> &Arc<TaskQueue> {
+        &self.worker.queue
+    }
+
     pub(super) fn add(&self, task: Task) {
         self.worker.queue.add(task);
     }
@@ -96,6 +99,15 @@ impl TieringThreads {
     pub(super) fn sweep_daily(&self) {
         self.add(Task::Sweep);
         self.worker.scheduler.schedule(SWEEP_INTERVAL_MS, Job::SweepStoreDaily);
+    }
+
+    /// Uploads all sealed segments of a partition on the calling thread. The threads must not have
+    /// been started. Blocks.
+    #[cfg(feature = "cli")]
+    pub(super) fn upload_sealed(&self, partition: &Arc<Partition>) -> Result<(), TierError> {
+        let Worker { storage, queue, scheduler, .. } = &*self.worker;
+        while matches!(Pass { partition, storage, queue, scheduler }.run()?, Next::Now) {}
+        Ok(())
     }
 
     /// Waits until no task is queued or running. Blocks.
@@ -182,7 +194,7 @@ impl Worker {
         {
             tracing::warn!(%subject, %error, "tiering failed and will be retried; local segments are kept until they are uploaded");
         }
-        if self.storage.binding.is_superseded() {
+        if self.storage.is_superseded() {
             self.health.note("object store", error);
             return SLOW_RETRY_MS;
         }

@@ -59,13 +59,13 @@ impl Pass<'_> {
         let (partition, tier) = (self.partition.as_ref(), self.partition.tier());
         if !partition.has_tier_manifest() {
             let _cleaning = partition.cleaning().try_lock().ok_or(TierError::Stopped)?;
-            tier.lock().create(partition, partition.index(), &self.storage.cache)?;
+            tier.lock().create(partition, partition.index(), self.storage)?;
         }
         let mut uploaded = Vec::new();
         let has_more = self.upload(limits, &mut uploaded);
         // A copy of a directory keeps its local segments, because the owner of the store may have
         // deleted the objects.
-        let is_owner = self.storage.binding.is_owner();
+        let is_owner = self.storage.is_owner();
         let deletable_end = if is_owner { partition.deletable_end() } else { Offset::ZERO };
         let (is_extended, local_start) =
             (!uploaded.is_empty(), partition.offsets().view.local_start());

@@ -3,6 +3,7 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
@@ -36,7 +37,7 @@ impl Task {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct TaskQueue {
+pub(in crate::broker::background) struct TaskQueue {
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -64,7 +65,7 @@ pub(super) struct Running<'a> {
 }
 
 impl TaskQueue {
-    pub(super) fn add(&self, task: Task) {
+    pub(in crate::broker::background) fn add(&self, task: Task) {
         let mut state = self.state.lock();
         match state.phases.get_mut(&task.key()) {
             Some(Phase::Waiting) => {}
@@ -83,8 +84,11 @@ impl TaskQueue {
     }
 
     pub(super) fn wait_until_idle(&self) {
-        let is_busy = |state: &mut State| !state.phases.is_empty() && !state.is_closed;
         self.changed.wait_while(&mut self.state.lock(), is_busy);
+    }
+
+    pub(in crate::broker::background) fn wait_until_idle_for(&self, timeout: Duration) {
+        self.changed.wait_while_for(&mut self.state.lock(), is_busy, timeout);
     }
 
     pub(super) fn close(&self) {
@@ -105,6 +109,10 @@ impl TaskQueue {
             self.changed.notify_all();
         }
     }
+}
+
+fn is_busy(state: &mut State) -> bool {
+    !state.phases.is_empty() && !state.is_closed
 }
 
 impl Drop for Running<'_> {

@@ -168,6 +168,13 @@ pub type Produced = Vec<Result<Appended, ProduceError>>;
 
 impl DataPlane {
     pub(in crate::broker) fn produce(self: &Arc<Self>, mut request: Produce) -> Step<Produced> {
+        if let Some(room) = self.wal.as_ref().and_then(|wal| wal.queue.room()) {
+            let this = Arc::clone(self);
+            return Step::serial(async move {
+                room.await;
+                this.produce(request)
+            });
+        }
         match request.transaction.take() {
             None => self.produce_admitted(request),
             Some(transaction) => self.produce_in_transaction(request, transaction),

@@ -1,0 +1,48 @@
+//! Keeps a deposed leader from answering with stale state. It serves only confirmed records, but an
+//! old log end offset or committed offset would make a consumer repeat records, and
+//! OFFSET_OUT_OF_RANGE would make it skip them.
+
+use super::{Session, map_step};
+use crate::broker::fetch_sessions::SessionError;
+use crate::broker::{BoxFuture, FetchError, Fetched, SessionFetched, Step};
+use crate::metadata::etcd::Deposed;
+
+type FetchResult = Result<SessionFetched, SessionError>;
+
+impl Session {
+    /// In a cluster, returns a wait after which this broker's state includes everything that any
+    /// broker acknowledged before the call.
+    pub(crate) fn confirm_leadership(&self) -> Option<BoxFuture<Result<(), Deposed>>> {
+        Some(Box::pin(self.broker().wal.as_ref()?.0.leadership.confirm()))
+    }
+
+    /// Delays a result that would move a consumer until the leadership is confirmed.
+    pub(super) fn confirm_resets(&self, fetch: Step<FetchResult>) -> Step<FetchResult> {
+        if self.broker().wal.is_none() {
+            return fetch;
+        }
+        let session = self.clone();
+        match map_step(fetch, move |fetched| session.confirm_if_reset(fetched)) {
+            Step::Now(step) => step,
+            pending => Step::later(async move { pending.finish().await.finish().await }),
+        }
+    }
+
+    fn confirm_if_reset(&self, mut fetched: FetchResult) -> Step<FetchResult> {
+        let has_reset = fetched.iter().flat_map(|it| &it.partitions).any(|(_, it)| is_reset(it));
+        let Some(confirmed) = has_reset.then(|| self.confirm_leadership()).flatten() else {
+            return Step::Now(fetched);
+        };
+        Step::later(async move {
+            if confirmed.await.is_err() {
+                let results = fetched.iter_mut().flat_map(|it| &mut it.partitions);
+                results.for_each(|(_, result)| *result = Err(FetchError::NOT_LEADER));
+            }
+            fetched
+        })
+    }
+}
+
+fn is_reset(result: &Result<Fetched, FetchError>) -> bool {
+    matches!(result, Err(FetchError::OutOfRange) | Ok(Fetched { diverging: Some(_), .. }))
+}

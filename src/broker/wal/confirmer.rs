@@ -1,0 +1,79 @@
+//! Completes the syncs that log objects carry. The order is what makes an acknowledgement safe: the
+//! object and all before it are stored, and only then etcd is asked whether the term still lasts.
+
+use std::sync::Arc;
+use std::sync::mpsc::Receiver;
+use std::time::Duration;
+
+use super::queue::Position;
+use super::{StopOnDrop, Wal};
+use crate::broker::partition::{Partition, TakenSync};
+use crate::env::{Clock, SystemClock};
+use crate::storage::remote::wal::PendingPut;
+
+/// A leader that cannot store an object for this long steps down, since another broker may be able
+/// to reach the store.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// An object that is being uploaded, and what its confirmation completes.
+#[derive(Debug)]
+pub(super) struct InFlight {
+    /// `None` if there was nothing to write. The syncs then wait only for earlier objects.
+    pub(super) put: Option<PendingPut>,
+    pub(super) bytes: u64,
+    pub(super) syncs: Vec<(Arc<Partition>, TakenSync)>,
+    pub(super) groups: u64,
+}
+
+pub(super) fn run(wal: &Arc<Wal>, uploads: &Receiver<InFlight>) {
+    let _stop = StopOnDrop(Arc::clone(wal));
+    let mut next = None;
+    while let Some(first) = next.take().or_else(|| uploads.recv().ok()) {
+        if !is_stored(wal, &first, STALL_TIMEOUT) {
+            let reason = format!("the object store has accepted nothing for {STALL_TIMEOUT:?}");
+            return wal.leadership.step_down(&reason);
+        }
+        let mut stored = vec![first];
+        while next.is_none()
+            && let Ok(upload) = uploads.try_recv()
+        {
+            match is_stored(wal, &upload, Duration::ZERO) {
+                true => stored.push(upload),
+                false => next = Some(upload),
+            }
+        }
+        if stored.iter().any(|upload| upload.put.is_some()) && !confirm(wal) {
+            return;
+        }
+        complete(wal, stored);
+    }
+}
+
+/// An upload fails only when the term has ended.
+fn is_stored(wal: &Wal, upload: &InFlight, timeout: Duration) -> bool {
+    let Some(put) = &upload.put else { return true };
+    let Some(Ok(latency)) = put.wait(timeout) else { return false };
+    wal.latencies.lock().record(latency);
+    wal.store.metrics.wal.puts.observe(latency);
+    true
+}
+
+fn confirm(wal: &Wal) -> bool {
+    let clock = SystemClock::default();
+    let started = clock.monotonic();
+    let confirmed = wal.leadership.confirm_blocking();
+    wal.store.metrics.wal.confirmations.observe(clock.monotonic().saturating_sub(started));
+    confirmed.is_ok()
+}
+
+fn complete(wal: &Wal, stored: Vec<InFlight>) {
+    let (mut amount, mut groups) = (Position::default(), 0);
+    for upload in stored {
+        upload.syncs.iter().for_each(|(partition, sync)| partition.synced(sync));
+        amount.objects += u64::from(upload.put.is_some());
+        amount.bytes += upload.bytes;
+        groups += upload.groups;
+    }
+    wal.store.metrics.wal.written_bytes.add(amount.bytes);
+    wal.queue.advance(amount, groups);
+}

@@ -1,0 +1,113 @@
+//! The write-ahead log of a cluster, which takes the place of the sync threads
+//! (`docs/decisions/27-cluster.md`).
+//!
+//! - `queue` holds the changed partitions and metadata, and tracks what is confirmed.
+//! - `writer` is the thread that packs them into objects and starts their uploads.
+//! - `confirmer` is the thread that waits for the uploads in order, asks etcd whether this broker
+//!   still leads, and only then completes the syncs.
+//!
+//! Whatever goes wrong ends the term. The next leader starts from what is in the store.
+
+mod confirmer;
+mod queue;
+mod writer;
+
+use std::io;
+use std::ops::Range;
+use std::sync::{Arc, mpsc};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+pub(super) use self::queue::{Position, WalQueue};
+use super::partition::Partition;
+use crate::config::WalSettings;
+use crate::env::{ByteBudget, spawn_thread};
+use crate::metadata::SharedLog;
+use crate::metadata::etcd::{Deposed, Leadership};
+use crate::storage::remote::Store;
+use crate::types::Offset;
+
+/// How long a shutdown waits for the appends that no response has waited for.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The write-ahead log of one term.
+#[derive(Debug)]
+pub(super) struct Wal {
+    pub(super) leadership: Arc<Leadership>,
+    pub(super) queue: WalQueue,
+    store: Arc<Store>,
+    settings: WalSettings,
+    memory: Arc<ByteBudget>,
+    latencies: Mutex<writer::PutLatencies>,
+    threads: Mutex<Vec<JoinHandle<()>>>,
+}
+
+impl Wal {
+    /// Changes are queued until [`Self::start`].
+    pub(super) fn new(
+        leadership: Arc<Leadership>,
+        store: Arc<Store>,
+        settings: WalSettings,
+        memory: Arc<ByteBudget>,
+    ) -> Arc<Self> {
+        let queue = WalQueue::new(settings.replay_bytes, Arc::clone(&store.metrics));
+        let (latencies, threads) = Default::default();
+        Arc::new(Self { leadership, queue, store, settings, memory, latencies, threads })
+    }
+
+    /// The term's first summary must be committed, or a successor would not read these objects.
+    pub(super) fn start(self: &Arc<Self>) -> io::Result<()> {
+        let (sender, receiver) = mpsc::channel();
+        let (writing, confirming) = (Arc::clone(self), Arc::clone(self));
+        let mut threads = self.threads.lock();
+        threads.push(spawn_thread("wal", move || writer::run(&writing, sender))?);
+        threads.push(spawn_thread("wal-confirm", move || confirmer::run(&confirming, &receiver))?);
+        Ok(())
+    }
+
+    /// Waits until everything that these partitions hold now is confirmed. Blocks.
+    pub(super) fn flush(&self, partitions: Vec<Arc<Partition>>) -> Result<(), Deposed> {
+        let group = self.queue.push_awaited(|group| group.partitions.extend(partitions));
+        self.queue.wait_for_group(group, None)
+    }
+
+    /// Ends the term and releases all waiters, without waiting for the threads.
+    pub(super) fn stop(&self) {
+        self.leadership.ended().request();
+        self.queue.close();
+    }
+
+    /// Writes what is queued, and lets another broker take over. Blocks.
+    pub(super) fn close(&self) {
+        let threads = std::mem::take(&mut *self.threads.lock());
+        if !threads.is_empty() {
+            // What is not confirmed in time was never acknowledged.
+            let _ = self.queue.wait_for_group(self.queue.push_awaited(|_| ()), Some(CLOSE_TIMEOUT));
+        }
+        self.stop();
+        self.leadership.resign();
+        if threads.into_iter().any(|thread| thread.join().is_err()) {
+            tracing::error!("a thread of the write-ahead log panicked before shutdown");
+        }
+    }
+}
+
+impl SharedLog for Wal {
+    fn append(&self, offsets: Range<Offset>, batches: &[u8]) -> io::Result<()> {
+        let group = self.queue.push_awaited(|group| group.metadata.push((offsets, batches.into())));
+        self.queue.wait_for_group(group, None).map_err(io::Error::other)
+    }
+}
+
+/// Stops the write-ahead log when it is dropped: by a thread that ends or panics, or by a broker
+/// that was not closed.
+#[derive(Debug)]
+pub(super) struct StopOnDrop(pub(super) Arc<Wal>);
+
+impl Drop for StopOnDrop {
+    fn drop(&mut self) {
+        self.0.stop();
+    }
+}

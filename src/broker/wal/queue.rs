@@ -1,0 +1,204 @@
+//! What waits for the write-ahead log, how much of the log is confirmed, and how much a successor
+//! would have to replay. Producers are held back while the log cannot keep up.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::{Condvar, Mutex};
+use tokio::sync::watch;
+
+use crate::broker::partition::Partition;
+use crate::metadata::etcd::Deposed;
+use crate::observe::StoreMetrics;
+use crate::storage::remote::wal::IN_FLIGHT_MAX;
+use crate::types::Offset;
+
+/// A summary is due after this many objects, because a successor reads each of them.
+const REPLAY_OBJECTS_MAX: u64 = 1_024;
+/// Producers wait while a replay would read this many times `highwater.wal.replay.bytes`.
+const REPLAY_FACTOR_MAX: u64 = 4;
+
+/// The changes that are written together.
+#[derive(Debug, Default)]
+pub(in crate::broker) struct Group {
+    pub(super) partitions: Vec<Arc<Partition>>,
+    /// Batches of the metadata log, with their offsets.
+    pub(super) metadata: Vec<(Range<Offset>, Vec<u8>)>,
+    is_pending: bool,
+}
+
+/// An amount of the log, counted from its start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::broker) struct Position {
+    pub(in crate::broker) objects: u64,
+    pub(super) bytes: u64,
+}
+
+#[derive(Debug)]
+pub(in crate::broker) struct WalQueue {
+    state: Mutex<State>,
+    pushed: Condvar,
+    confirmed: Condvar,
+    summary_due: Condvar,
+    has_room: watch::Sender<bool>,
+    replay_bytes: u64,
+    metrics: Arc<StoreMetrics>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    waiting: Group,
+    groups_taken: u64,
+    groups_confirmed: u64,
+    confirmed: Position,
+    /// What the committed summary has replaced, and the size of the batches in it.
+    summarized: Position,
+    summary_bytes: u64,
+    /// The writer has had to wait for an upload since it took its group.
+    is_congested: bool,
+    is_closed: bool,
+}
+
+impl WalQueue {
+    pub(super) fn new(replay_bytes: u64, metrics: Arc<StoreMetrics>) -> Self {
+        let (state, pushed, confirmed, summary_due) = Default::default();
+        let has_room = watch::Sender::new(true);
+        Self { state, pushed, confirmed, summary_due, has_room, replay_bytes, metrics }
+    }
+
+    /// The caller queues a partition only once ([`Partition::queue_sync`]).
+    pub(in crate::broker) fn push(&self, partition: Arc<Partition>) {
+        self.push_awaited(|group| group.partitions.push(partition));
+    }
+
+    /// Adds to the next group, and returns its number.
+    pub(super) fn push_awaited(&self, add: impl FnOnce(&mut Group)) -> u64 {
+        let mut state = self.state.lock();
+        if !state.is_closed {
+            add(&mut state.waiting);
+        }
+        if !std::mem::replace(&mut state.waiting.is_pending, true) {
+            self.pushed.notify_one();
+        }
+        state.groups_taken
+    }
+
+    /// Waits until a group is confirmed. Blocks.
+    pub(super) fn wait_for_group(
+        &self,
+        group: u64,
+        limit: Option<Duration>,
+    ) -> Result<(), Deposed> {
+        let mut state = self.state.lock();
+        let is_pending = |state: &mut State| state.groups_confirmed <= group && !state.is_closed;
+        match limit {
+            Some(limit) => _ = self.confirmed.wait_while_for(&mut state, is_pending, limit),
+            None => self.confirmed.wait_while(&mut state, is_pending),
+        }
+        if state.groups_confirmed > group { Ok(()) } else { Err(Deposed) }
+    }
+
+    /// Waits for `pause`, and then for a group. Returns `None` once the queue is closed. Blocks.
+    pub(super) fn take(&self, pause: Duration) -> Option<Group> {
+        let mut state = self.state.lock();
+        state.is_congested = false;
+        self.publish(&state);
+        self.pushed.wait_while_for(&mut state, |state| !state.is_closed, pause);
+        self.pushed.wait_while(&mut state, |state| !state.waiting.is_pending && !state.is_closed);
+        if state.is_closed {
+            return None;
+        }
+        state.groups_taken += 1;
+        Some(std::mem::take(&mut state.waiting))
+    }
+
+    /// Waits until the upload of object `number` may start. Blocks.
+    pub(super) fn wait_for_slot(&self, number: u64) -> Result<(), Deposed> {
+        let mut state = self.state.lock();
+        while number >= state.confirmed.objects + IN_FLIGHT_MAX && !state.is_closed {
+            state.is_congested = true;
+            self.publish(&state);
+            self.confirmed.wait(&mut state);
+        }
+        if state.is_closed { Err(Deposed) } else { Ok(()) }
+    }
+
+    /// Records that more of the log is confirmed, and that this completes `groups`.
+    pub(super) fn advance(&self, amount: Position, groups: u64) {
+        let mut state = self.state.lock();
+        state.confirmed.objects += amount.objects;
+        state.confirmed.bytes += amount.bytes;
+        state.groups_confirmed += groups;
+        self.publish(&state);
+        self.confirmed.notify_all();
+        if self.is_summary_due(&state) {
+            self.summary_due.notify_one();
+        }
+    }
+
+    /// The confirmed part of the log.
+    pub(in crate::broker) fn position(&self) -> Position {
+        self.state.lock().confirmed
+    }
+
+    /// Records that a summary with `bytes` of batches has replaced the log up to `position`.
+    pub(in crate::broker) fn summarized(&self, position: Position, bytes: u64) {
+        let mut state = self.state.lock();
+        (state.summarized, state.summary_bytes) = (position, bytes);
+        self.publish(&state);
+    }
+
+    /// Waits up to `limit` until the log needs a summary, and returns whether it does. Blocks.
+    pub(in crate::broker) fn wait_for_summary(&self, limit: Duration) -> Result<bool, Deposed> {
+        let mut state = self.state.lock();
+        let is_waiting = |state: &mut State| !self.is_summary_due(state) && !state.is_closed;
+        self.summary_due.wait_while_for(&mut state, is_waiting, limit);
+        if state.is_closed { Err(Deposed) } else { Ok(self.is_summary_due(&state)) }
+    }
+
+    /// Waits for `pause`, unless the queue is closed. Blocks.
+    pub(in crate::broker) fn pause(&self, pause: Duration) {
+        self.summary_due.wait_while_for(&mut self.state.lock(), |state| !state.is_closed, pause);
+    }
+
+    /// Returns `None` if producers may append now, and otherwise the wait until they may.
+    pub(in crate::broker) fn room(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
+        let mut has_room = (!*self.has_room.borrow()).then(|| self.has_room.subscribe())?;
+        Some(async move { drop(has_room.wait_for(|has_room| *has_room).await) })
+    }
+
+    pub(super) fn close(&self) {
+        let mut state = self.state.lock();
+        state.is_closed = true;
+        // The partitions refer to this queue.
+        let _waiting = std::mem::take(&mut state.waiting);
+        self.publish(&state);
+        drop(state);
+        for condition in [&self.pushed, &self.confirmed, &self.summary_due] {
+            condition.notify_all();
+        }
+    }
+
+    fn is_summary_due(&self, state: &State) -> bool {
+        state.confirmed.bytes - state.summarized.bytes >= self.replay_bytes
+            || state.confirmed.objects - state.summarized.objects >= REPLAY_OBJECTS_MAX
+            || self.is_replay_too_long(state)
+    }
+
+    fn is_replay_too_long(&self, state: &State) -> bool {
+        state.replay_bytes() > self.replay_bytes * REPLAY_FACTOR_MAX
+    }
+
+    fn publish(&self, state: &State) {
+        self.metrics.wal.replay_bytes.set(i64::try_from(state.replay_bytes()).unwrap_or(i64::MAX));
+        let has_room = state.is_closed || !(state.is_congested || self.is_replay_too_long(state));
+        self.has_room.send_if_modified(|known| std::mem::replace(known, has_room) != has_room);
+    }
+}
+
+impl State {
+    fn replay_bytes(&self) -> u64 {
+        self.summary_bytes + self.confirmed.bytes - self.summarized.bytes
+    }
+}

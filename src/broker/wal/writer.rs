@@ -1,0 +1,119 @@
+//! Packs the queued changes into log objects, and starts their uploads.
+
+use std::collections::VecDeque;
+use std::io;
+use std::sync::Arc;
+use std::sync::mpsc::Sender;
+use std::time::Duration;
+
+use super::confirmer::InFlight;
+use super::queue::Group;
+use super::{StopOnDrop, Wal};
+use crate::broker::partition::{Partition, TakenSync};
+use crate::env::{Clock, SystemClock};
+use crate::metadata::etcd::Deposed;
+use crate::storage::remote::wal::{IN_FLIGHT_MAX, LogObject, Section};
+
+const OBJECT_BYTES_MAX: usize = 8 << 20;
+/// The bounds of the interval between objects, when it follows the latency of the store.
+const INTERVAL_MIN: Duration = Duration::from_millis(10);
+const INTERVAL_MAX: Duration = Duration::from_millis(250);
+const HEDGE_AFTER_MIN: Duration = Duration::from_millis(100);
+const LATENCY_SAMPLES: usize = 32;
+
+pub(super) fn run(wal: &Arc<Wal>, uploads: Sender<InFlight>) {
+    let _stop = StopOnDrop(Arc::clone(wal));
+    let mut writer = Writer { wal, uploads, number: 0, object: object(wal, 0), syncs: Vec::new() };
+    // The store runs on real time, whichever clock the broker has.
+    let (clock, mut next_start) = (SystemClock::default(), Duration::ZERO);
+    while let Some(group) = wal.queue.take(next_start.saturating_sub(clock.monotonic())) {
+        let (started, first) = (clock.monotonic(), writer.number);
+        if let Err(error) = writer.write(group) {
+            return wal.leadership.step_down(&error);
+        }
+        // After a group that has filled an object, waiting would save no request.
+        if writer.number == first + 1 {
+            let median = || wal.latencies.lock().percentile(50).clamp(INTERVAL_MIN, INTERVAL_MAX);
+            next_start = started + wal.settings.interval.unwrap_or_else(median);
+        }
+    }
+}
+
+struct Writer<'a> {
+    wal: &'a Wal,
+    uploads: Sender<InFlight>,
+    /// The number of `object`.
+    number: u64,
+    object: LogObject,
+    /// Complete once `object` is confirmed.
+    syncs: Vec<(Arc<Partition>, TakenSync)>,
+}
+
+impl Writer<'_> {
+    fn write(&mut self, group: Group) -> io::Result<()> {
+        for (offsets, bytes) in group.metadata {
+            self.add(&Section::Metadata { offsets, bytes: &bytes })?;
+        }
+        for partition in group.partitions {
+            let changes = partition.take_unlogged();
+            let written = match partition.is_offline() {
+                true => Err(io::Error::other("its files are unusable")),
+                false => changes.read(&mut |section| self.add(section)),
+            };
+            match written {
+                // Its topic was deleted, so a replay ignores the log.
+                _ if partition.is_retired() => {}
+                Ok(()) => self.syncs.push((partition, changes.sync)),
+                Err(error) => {
+                    return Err(io::Error::other(format!("{}: {error}", partition.name())));
+                }
+            }
+        }
+        self.send(1).map_err(io::Error::other)
+    }
+
+    fn add(&mut self, section: &Section<'_>) -> io::Result<()> {
+        let full = (self.wal.memory.limit_bytes() / IN_FLIGHT_MAX as usize).min(OBJECT_BYTES_MAX);
+        if self.object.content_bytes() >= full {
+            self.send(0).map_err(io::Error::other)?;
+        }
+        self.object.add(section);
+        Ok(())
+    }
+
+    /// Starts the upload of the object, unless it is empty. It is the last one of `groups`.
+    fn send(&mut self, groups: u64) -> Result<(), Deposed> {
+        let (wal, bytes) = (self.wal, self.object.content_bytes() as u64);
+        let mut put = None;
+        if bytes > 0 {
+            wal.queue.wait_for_slot(self.number)?;
+            self.number += 1;
+            let full = std::mem::replace(&mut self.object, object(wal, self.number));
+            let hedge_after = (2 * wal.latencies.lock().percentile(95)).max(HEDGE_AFTER_MIN);
+            put = Some(full.put(&wal.store, hedge_after, wal.leadership.ended().clone()));
+        }
+        let syncs = std::mem::take(&mut self.syncs);
+        self.uploads.send(InFlight { put, bytes, syncs, groups }).map_err(|_| Deposed)
+    }
+}
+
+fn object(wal: &Wal, number: u64) -> LogObject {
+    LogObject::new(wal.leadership.wal(), number, wal.memory.empty_permit())
+}
+
+/// The durations of the most recent uploads.
+#[derive(Debug, Default)]
+pub(super) struct PutLatencies(VecDeque<Duration>);
+
+impl PutLatencies {
+    pub(super) fn record(&mut self, latency: Duration) {
+        self.0.truncate(LATENCY_SAMPLES - 1);
+        self.0.push_front(latency);
+    }
+
+    fn percentile(&self, percent: usize) -> Duration {
+        let mut sorted = Vec::from_iter(self.0.iter().copied());
+        sorted.sort_unstable();
+        sorted.get(sorted.len() * percent / 100).copied().unwrap_or_default()
+    }
+}

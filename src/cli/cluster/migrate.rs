@@ -1,0 +1,107 @@
+//! `highwater cluster migrate`: opens a node on an overlay, so that its directories stay as they
+//! are, and uploads everything. The store's marker changes next, which keeps the node from using
+//! the store again, and etcd last.
+
+use std::io::{self, Write};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::{failed, next_wal, with_unenforced_acls};
+use crate::app::cluster::Services;
+use crate::app::store::CheckedStore;
+use crate::app::{self, Preflight};
+use crate::broker::Broker;
+use crate::cli::CommandError;
+use crate::cli::output::progress::Progress;
+use crate::cli::stopped_node::{NodeArguments, without_deletions};
+use crate::config::BrokerSettings;
+use crate::env::{Env, FileLock, Overlay};
+use crate::metadata::etcd::ClusterState;
+use crate::storage::LOCK_FILE;
+use crate::storage::remote::Marker;
+use crate::storage::remote::wal::SummaryId;
+
+pub(super) fn run(
+    env: &Env,
+    node: &NodeArguments,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let mut node = node.clone();
+    node.set = with_unenforced_acls(&node.set);
+    let settings = without_deletions(node.load(env.files.as_ref())?.settings);
+    let services = Services::connect(&settings).map_err(failed)?;
+    check_unused(&services)?;
+    let overlay = Env { files: Arc::new(Overlay::new(Arc::clone(&env.files))), ..env.clone() };
+    let preflight = node.preflight(&overlay, settings.clone()).map_err(failed)?;
+    let cluster_id = check_complete(&preflight, &settings)?;
+    let _lock = lock(env, &settings)?;
+    // The store must be empty, or the one of this node.
+    CheckedStore::at(&overlay, services.store.url().clone(), &preflight).map_err(failed)?;
+
+    let summary = SummaryId { wal: next_wal(&services, env.random.as_ref())?, sequence: 1 };
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let opened = app::cluster::open_detached(overlay, preflight, Arc::clone(&services.store));
+    let broker = runtime.block_on(opened).map_err(failed)?;
+    let uploaded = {
+        let _context = runtime.enter();
+        upload(&broker, summary)
+    };
+    runtime.shutdown_background();
+    uploaded.map_err(|error| failed(format_args!("{error}. The node is unchanged")))?;
+
+    let store_id = env.random.uuid().to_string();
+    let marker = Marker { cluster_id, store_id, is_of_cluster: true };
+    let unfinished = |error: &dyn std::fmt::Display| {
+        failed(format_args!("{error}. Repeat the command, and follow its message"))
+    };
+    marker.write(&services.store).map_err(|error| unfinished(&error))?;
+    let Marker { cluster_id, store_id, .. } = marker;
+    let state = ClusterState { cluster_id, store_id, wal: summary.wal, summary: Some(summary) };
+    services.replace_state(None, state).map_err(|error| unfinished(&error))?;
+    let text = "The cluster is ready. Start its brokers with the same highwater.store and \
+                highwater.etcd, each on an empty log directory.";
+    Ok(writeln!(out, "{text}")?)
+}
+
+fn upload(broker: &Broker, summary: SummaryId) -> io::Result<()> {
+    let progress = Mutex::new(Progress::for_copy("uploaded", broker.open_for_migration()?));
+    broker.upload_as_summary(summary, &|bytes| progress.lock().add_bytes(bytes))?;
+    progress.into_inner().finish();
+    Ok(())
+}
+
+fn check_unused(services: &Services) -> Result<(), CommandError> {
+    if services.read_state().map_err(failed)?.is_some() {
+        let etcd = services.etcd.location();
+        return Err(failed(format_args!("etcd at {etcd} already holds a cluster")));
+    }
+    if services.marker().map_err(failed)?.is_some_and(|marker| marker.is_of_cluster) {
+        let reason = "it already holds a cluster. To finish an interrupted migration, run \
+                      `highwater cluster recover`";
+        return Err(failed(services.refusal(reason.to_owned())));
+    }
+    Ok(())
+}
+
+/// Returns the cluster id.
+fn check_complete(
+    preflight: &Preflight,
+    settings: &BrokerSettings,
+) -> Result<String, CommandError> {
+    let directories = preflight.directories();
+    let is_usable =
+        |path| directories.iter().any(|it| it.path() == path && it.cluster_id().is_some());
+    if let Some(path) = settings.log_dirs.iter().find(|path| !is_usable(*path)) {
+        let path = path.display();
+        return Err(failed(format_args!(
+            "{path} is not a usable log directory; see `highwater check`"
+        )));
+    }
+    Ok(directories[0].cluster_id().unwrap_or_default().to_owned())
+}
+
+/// The overlay takes no lock, and a broker must not start meanwhile.
+fn lock(env: &Env, settings: &BrokerSettings) -> Result<Box<dyn FileLock>, CommandError> {
+    env.files.lock(&settings.metadata_log_dir.join(LOCK_FILE)).map_err(failed)
+}

@@ -1,0 +1,112 @@
+//! `highwater cluster`: moves data between a single node and a cluster, and rebuilds a lost etcd.
+
+mod export;
+mod migrate;
+mod recover;
+
+use std::io::Write;
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use super::CommandError;
+use super::broker_arguments::{BrokerArguments, parse_key_value};
+use super::stopped_node::NodeArguments;
+use crate::app::cluster::Services;
+use crate::config::BrokerSettings;
+use crate::env::{Env, Random};
+use crate::storage::remote::wal::{self, WalId};
+
+#[derive(Debug, Subcommand)]
+pub(super) enum ClusterCommand {
+    /// Turn a stopped single node into a cluster
+    #[command(after_help = "\
+Uploads all records and the metadata to highwater.store, and registers the cluster in \
+highwater.etcd. Topic ids, offsets, producers and open transactions stay. The log directories are \
+not changed, and an interrupted command can be repeated. A node with tiered topics must keep its \
+store, and cannot start again afterwards.
+
+Example:
+  highwater cluster migrate /data --set highwater.store=s3://bucket/prod --set highwater.etcd=http://etcd:2379")]
+    Migrate(NodeArguments),
+    /// Download a cluster into the log directory of a single node
+    #[command(after_help = "\
+Changes nothing in etcd or in the store. The cluster may be running: the directory then has at \
+least everything that was acknowledged before the command. Highwater and Kafka can start on it.
+
+Example:
+  highwater cluster export /backups/monday --config cluster.properties")]
+    Export(ExportArguments),
+    /// Register a cluster in an etcd that has lost it, or that was restored from a backup
+    #[command(after_help = "\
+Nothing is lost, because the store has all data and metadata. But this command cannot fence a \
+broker that still runs with another etcd or prefix, and what such a broker acknowledges is lost.
+
+Example:
+  highwater cluster recover --brokers-are-stopped --config cluster.properties")]
+    Recover(RecoverArguments),
+}
+
+/// The options that say where a cluster is.
+#[derive(Debug, Args)]
+pub(super) struct ClusterArguments {
+    /// The configuration of a broker, with highwater.store and highwater.etcd
+    #[arg(long, short, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Override a broker setting; may be repeated
+    #[arg(long = "set", short = 's', value_name = "KEY=VALUE", value_parser = parse_key_value)]
+    set: Vec<(String, String)>,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct ExportArguments {
+    /// The log directory to create
+    #[arg(value_name = "DIR")]
+    directory: PathBuf,
+    #[command(flatten)]
+    cluster: ClusterArguments,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct RecoverArguments {
+    /// Confirm that no broker of the cluster is running
+    #[arg(long, required = true)]
+    brokers_are_stopped: bool,
+    #[command(flatten)]
+    cluster: ClusterArguments,
+}
+
+pub(super) fn run(command: &ClusterCommand, out: &mut dyn Write) -> Result<(), CommandError> {
+    let env = Env::system();
+    match command {
+        ClusterCommand::Migrate(node) => migrate::run(&env, node, out),
+        ClusterCommand::Export(ExportArguments { directory, cluster }) => {
+            export::run(&env, cluster.load(&env)?, directory, out)
+        }
+        ClusterCommand::Recover(it) => recover::run(&env, &it.cluster.load(&env)?, out),
+    }
+}
+
+impl ClusterArguments {
+    fn load(&self, env: &Env) -> Result<BrokerSettings, CommandError> {
+        let (config, set) = (self.config.clone(), with_unenforced_acls(&self.set));
+        let loaded = BrokerArguments { config, set, ..Default::default() }.load(env.files.as_ref());
+        Ok(loaded.map_err(|error| CommandError::Usage(error.to_string()))?.settings)
+    }
+}
+
+/// No client is served, so a configured authorizer is not a reason to fail.
+fn with_unenforced_acls(set: &[(String, String)]) -> Vec<(String, String)> {
+    let allow = (crate::config::ALLOW_UNENFORCED_ACLS.to_owned(), "true".to_owned());
+    set.iter().cloned().chain([allow]).collect()
+}
+
+/// A write-ahead log that is newer than all in the store.
+fn next_wal(services: &Services, random: &dyn Random) -> Result<WalId, CommandError> {
+    let newest = wal::list(&services.store).map_err(failed)?.pop();
+    Ok(WalId { term: newest.map_or(1, |it| it.term.saturating_add(1)), random: random.next_u64() })
+}
+
+fn failed(error: impl std::fmt::Display) -> CommandError {
+    CommandError::Failed(error.to_string())
+}

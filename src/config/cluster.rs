@@ -1,0 +1,102 @@
+//! The settings of cluster mode: how to reach etcd, and the limits of the write-ahead log.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use super::broker_settings::BrokerSettings;
+use super::findings::Conflict;
+use super::layers::Layers;
+use super::tiering::STORE;
+
+pub(crate) const ETCD: &str = "highwater.etcd";
+const USERNAME: &str = "highwater.etcd.username";
+const PASSWORD: &str = "highwater.etcd.password";
+
+/// The connection to etcd.
+#[derive(Clone)]
+#[cfg_attr(not(feature = "store"), allow(dead_code, reason = "there is no client"))]
+pub(crate) struct EtcdSettings {
+    /// URLs without a trailing slash.
+    pub(crate) endpoints: Vec<String>,
+    /// Without a trailing slash.
+    pub(crate) prefix: String,
+    /// A user name and its password.
+    pub(crate) login: Option<(String, String)>,
+    pub(crate) ca_file: Option<PathBuf>,
+    /// A client certificate and its private key.
+    pub(crate) certificate_file: Option<PathBuf>,
+    pub(crate) lease: Duration,
+}
+
+impl fmt::Debug for EtcdSettings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("EtcdSettings").field("endpoints", &self.endpoints).finish_non_exhaustive()
+    }
+}
+
+/// The limits of the write-ahead log in the object store.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WalSettings {
+    /// The least time between two objects; `None` to follow the latency of the store.
+    pub(crate) interval: Option<Duration>,
+    /// A summary is written after this many bytes.
+    pub(crate) replay_bytes: u64,
+}
+
+impl BrokerSettings {
+    /// `None` unless the broker belongs to a cluster.
+    pub(crate) fn etcd(&self) -> Option<EtcdSettings> {
+        let layers = Layers::from_statics(&self.statics);
+        let trimmed = |text: &String| text.trim().trim_end_matches('/').to_owned();
+        let endpoints: Vec<_> = layers.list(ETCD).iter().map(trimmed).collect();
+        (!endpoints.is_empty()).then(|| EtcdSettings {
+            endpoints,
+            prefix: trimmed(&layers.text("highwater.etcd.prefix").unwrap_or_default()),
+            login: layers.text(USERNAME).zip(layers.text(PASSWORD)),
+            ca_file: layers.text("highwater.etcd.ca.file").map(PathBuf::from),
+            certificate_file: layers.text("highwater.etcd.certificate.file").map(PathBuf::from),
+            lease: millis(layers, "highwater.etcd.lease.ms"),
+        })
+    }
+
+    pub(crate) fn wal(&self) -> WalSettings {
+        let layers = Layers::from_statics(&self.statics);
+        WalSettings {
+            interval: Some(millis(layers, "highwater.wal.interval.ms")).filter(|it| !it.is_zero()),
+            replay_bytes: layers.number("highwater.wal.replay.bytes").unsigned_abs(),
+        }
+    }
+}
+
+fn millis(layers: Layers<'_>, name: &str) -> Duration {
+    Duration::from_millis(layers.number(name).unsigned_abs())
+}
+
+pub(super) fn check(layers: Layers<'_>) -> Result<(), Conflict> {
+    let endpoints = layers.list(ETCD);
+    let conflict = |key, reason: &str| Err(Conflict { key, reason: reason.to_owned() });
+    if endpoints.is_empty() {
+        return Ok(());
+    }
+    if !endpoints.iter().all(|endpoint| is_endpoint(endpoint.trim())) {
+        return conflict(ETCD, "expected a list of http://HOST:PORT or https://HOST:PORT");
+    }
+    if layers.text(STORE).is_none() {
+        return conflict(ETCD, "a cluster keeps its data in an object store; set highwater.store");
+    }
+    match (layers.text(USERNAME), layers.text(PASSWORD)) {
+        (Some(_), None) => conflict(USERNAME, "highwater.etcd.password must be set too"),
+        (None, Some(_)) => conflict(PASSWORD, "highwater.etcd.username must be set too"),
+        _ => Ok(()),
+    }
+}
+
+fn is_endpoint(text: &str) -> bool {
+    let address = text.strip_prefix("http://").or_else(|| text.strip_prefix("https://"));
+    let parts = address.and_then(|address| address.trim_end_matches('/').rsplit_once(':'));
+    parts.is_some_and(|(host, port)| {
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._-[]:".contains(c);
+        !host.is_empty() && host.chars().all(is_allowed) && port.parse::<u16>().is_ok()
+    })
+}

@@ -1,0 +1,93 @@
+//! Writes a partition directory from the sections of a write-ahead log. Ordinary recovery then
+//! builds its indexes and producer state. Nothing is synced.
+
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use crate::env::{FileSystem, OpenMode};
+use crate::log::codec::scan::scan;
+use crate::log::format::partition_metadata;
+use crate::log::format::tier_manifest::FILE_NAME;
+use crate::log::segment::{FileKind, file_name};
+use crate::log::write::append::LEADER_EPOCH_CHECKPOINT;
+use crate::storage::mirrored_file::MirroredFile;
+use crate::storage::remote::wal::LogState;
+use crate::types::Offset;
+
+/// Keeps the positions in a segment within 31 bits, as its index requires.
+const SEGMENT_BYTES_MAX: u64 = 1 << 30;
+
+/// A partition directory that is being written. Its methods block.
+#[derive(Debug)]
+pub(crate) struct LogImport {
+    directory: PathBuf,
+    segment_base: Offset,
+    segment_len: u64,
+    pub(crate) log_start: Offset,
+    pub(crate) log_end: Offset,
+    pub(crate) cleaned_to: Option<Offset>,
+    /// Batches after the log end offset were seen, but not those in between.
+    pub(crate) has_gap: bool,
+}
+
+impl LogImport {
+    pub(crate) fn create(
+        files: &dyn FileSystem,
+        directory: PathBuf,
+        state: &LogState<'_>,
+    ) -> io::Result<Self> {
+        let base = state.untiered_start;
+        files.create_dir_all(&directory)?;
+        files.open(&directory.join(file_name(base, FileKind::Log)), OpenMode::CreateNew)?;
+        let contents = [
+            ("partition.metadata", &partition_metadata::encode(state.log.0)[..]),
+            (LEADER_EPOCH_CHECKPOINT, state.leader_epochs),
+            (&file_name(base, FileKind::Snapshot), state.producers),
+        ];
+        for (name, bytes) in contents.into_iter().filter(|(_, bytes)| !bytes.is_empty()) {
+            files.open(&directory.join(name), OpenMode::CreateNew)?.write_all_at(bytes, 0)?;
+        }
+        if !state.tier_manifest.is_empty() {
+            MirroredFile::new(FILE_NAME).write(files, &directory, state.tier_manifest)?;
+        }
+        Ok(Self {
+            directory,
+            segment_base: base,
+            segment_len: 0,
+            log_start: state.log_start,
+            log_end: base,
+            cleaned_to: state.cleaned_to,
+            has_gap: false,
+        })
+    }
+
+    pub(crate) fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    /// Appends those of `batches`, which cover `offsets`, that the log does not have yet.
+    pub(crate) fn append(
+        &mut self,
+        files: &dyn FileSystem,
+        offsets: Range<Offset>,
+        batches: &[u8],
+    ) -> io::Result<()> {
+        self.has_gap |= offsets.start > self.log_end;
+        if self.has_gap || offsets.end <= self.log_end {
+            return Ok(());
+        }
+        let known = scan(batches).take_while(|(_, batch)| batch.last_offset() < self.log_end);
+        let new = &batches[known.map(|(_, batch)| batch.bytes().len()).sum()..];
+        let span = offsets.end.get().saturating_sub(self.segment_base.get());
+        let is_full = self.segment_len >= SEGMENT_BYTES_MAX || span > i64::from(i32::MAX);
+        if is_full && self.segment_len > 0 {
+            (self.segment_base, self.segment_len) = (self.log_end, 0);
+        }
+        let path = self.directory.join(file_name(self.segment_base, FileKind::Log));
+        files.open(&path, OpenMode::CreateOrKeep)?.write_all_at(new, self.segment_len)?;
+        self.segment_len += new.len() as u64;
+        self.log_end = offsets.end;
+        Ok(())
+    }
+}

@@ -1,0 +1,315 @@
+//! The few calls of etcd's v3 JSON gateway that a cluster needs. All exist in etcd 3.4.
+//!
+//! A call makes one attempt. After a failure the next call goes to the next endpoint.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+
+use super::http::{Http, Reply};
+use crate::config::EtcdSettings;
+use crate::env::{Clock, IoRuntime, SystemClock};
+
+/// The pause before a failed call is repeated.
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+/// Limits what an error quotes of a response.
+const MESSAGE_CHARS_MAX: usize = 300;
+
+/// The gRPC status codes that the gateway passes on.
+const INVALID_ARGUMENT: i64 = 3;
+const PERMISSION_DENIED: i64 = 7;
+const FAILED_PRECONDITION: i64 = 9;
+const UNAUTHENTICATED: i64 = 16;
+
+/// Why a call failed. A change may still have taken effect.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum EtcdError {
+    /// The settings or the credentials are wrong.
+    #[error("{0}")]
+    Rejected(String),
+    /// Another attempt may succeed.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+/// A connection to etcd. Its futures must run on [`Etcd::runtime`].
+#[derive(Debug)]
+pub(crate) struct Etcd {
+    pub(super) settings: EtcdSettings,
+    pub(super) runtime: IoRuntime,
+    /// Leases run on real time, whichever clock the broker has.
+    pub(super) clock: Arc<dyn Clock>,
+    http: Http,
+    /// Counts the failed calls, and so selects the endpoint.
+    failures: AtomicUsize,
+    token: Mutex<Option<String>>,
+}
+
+/// The value of a key at a revision.
+#[derive(Debug)]
+pub(super) struct Found {
+    pub(super) value: Option<Vec<u8>>,
+    pub(super) revision: i64,
+}
+
+impl Etcd {
+    /// Sends no request. Blocks to read certificates.
+    pub(crate) fn new(settings: EtcdSettings) -> Result<Arc<Self>, EtcdError> {
+        let http = Http::new(&settings).map_err(EtcdError::Rejected)?;
+        let runtime = IoRuntime::start("etcd", 1)
+            .map_err(|error| EtcdError::Rejected(format!("cannot start a thread: {error}")))?;
+        let (clock, (failures, token)) = (Arc::new(SystemClock::default()), Default::default());
+        Ok(Arc::new(Self { settings, runtime, clock, http, failures, token }))
+    }
+
+    /// The endpoints and the prefix, for messages.
+    pub(crate) fn location(&self) -> String {
+        format!("{} ({}/)", self.settings.endpoints.join(","), self.settings.prefix)
+    }
+
+    /// A linearizable read.
+    pub(super) async fn get(&self, key: &str) -> Result<Found, EtcdError> {
+        let reply = self.call("kv/range", json!({ "key": self.key(key) })).await?;
+        let revision = integer(&reply["header"]["revision"]).ok_or_else(malformed)?;
+        Ok(Found { value: first_value(&reply)?, revision })
+    }
+
+    /// Sets `key` to `new` if its value is `old`, and returns its value afterwards. A lease of 0
+    /// means none.
+    pub(super) async fn compare_and_swap(
+        &self,
+        key: &str,
+        (old, new): (Option<&[u8]>, &[u8]),
+        lease: i64,
+    ) -> Result<Option<Vec<u8>>, EtcdError> {
+        let key = self.key(key);
+        let compare = match old {
+            Some(old) => json!({ "key": key, "target": "VALUE", "value": STANDARD.encode(old) }),
+            None => json!({ "key": key, "target": "CREATE", "create_revision": "0" }),
+        };
+        let put = json!({ "key": key, "value": STANDARD.encode(new), "lease": lease.to_string() });
+        let request = json!({
+            "compare": [compare],
+            "success": [{ "request_put": put }],
+            "failure": [{ "request_range": { "key": key } }],
+        });
+        let reply = self.call("kv/txn", request).await?;
+        match &reply["responses"][0]["response_range"] {
+            _ if reply["succeeded"] == true => Ok(Some(new.to_vec())),
+            range if range.is_object() => first_value(range),
+            _ => Err(malformed()),
+        }
+    }
+
+    /// Renews a lease, or creates it if it does not exist. Returns true if it existed.
+    pub(super) async fn renew(&self, lease: i64) -> Result<bool, EtcdError> {
+        let id = lease.to_string();
+        let reply = self.call("lease/keepalive", json!({ "ID": id })).await?;
+        if integer(&reply["result"]["TTL"]) > Some(0) {
+            return Ok(true);
+        }
+        let seconds = self.settings.lease.as_millis().div_ceil(1_000).to_string();
+        self.call("lease/grant", json!({ "ID": id, "TTL": seconds })).await.map(|_| false)
+    }
+
+    /// Ends a lease, which deletes its keys. If this fails, the lease expires.
+    pub(super) async fn revoke(&self, lease: i64) {
+        let _ = self.call("lease/revoke", json!({ "ID": lease.to_string() })).await;
+    }
+
+    /// Returns when `key` may have changed after `revision`, and at the latest after one lease
+    /// period, because a watch can stall silently.
+    pub(super) async fn watch(&self, key: &str, revision: i64) {
+        let start = revision.saturating_add(1).to_string();
+        let request =
+            json!({ "create_request": { "key": self.key(key), "start_revision": start } });
+        let has_event = |body: &[u8]| body.windows(8).any(|word| word == b"\"events\"");
+        let (url, token) = (self.url("watch"), self.token.lock().clone());
+        let events = self.http.post(url, token.as_deref(), request.to_string(), has_event);
+        if let Ok(reply) = self.clock.timeout(self.settings.lease, events).await
+            && !reply.is_ok_and(|(_, body)| has_event(&body))
+        {
+            self.back_off().await;
+        }
+    }
+
+    pub(super) async fn back_off(&self) {
+        self.clock.sleep(RETRY_BACKOFF).await;
+    }
+
+    async fn call(&self, method: &str, request: Value) -> Result<Value, EtcdError> {
+        let (failures, cached) = (self.failures.load(Ordering::Relaxed), self.token.lock().clone());
+        let attempt = async {
+            let token = match &cached {
+                None => self.log_in().await?,
+                cached => cached.clone(),
+            };
+            self.post(method, token.as_deref(), &request).await
+        };
+        let timeout = self.settings.lease / 2;
+        let silent = |_| Err(EtcdError::Unavailable(format!("no response within {timeout:?}")));
+        let result = self.clock.timeout(timeout, attempt).await.unwrap_or_else(silent);
+        if result.is_err() {
+            self.failures.fetch_max(failures + 1, Ordering::Relaxed);
+            *self.token.lock() = None;
+        }
+        match result {
+            // The token may have expired.
+            Err(EtcdError::Rejected(text)) if cached.is_some() => Err(EtcdError::Unavailable(text)),
+            result => result,
+        }
+    }
+
+    async fn log_in(&self) -> Result<Option<String>, EtcdError> {
+        let Some((name, password)) = &self.settings.login else { return Ok(None) };
+        let request = json!({ "name": name, "password": password });
+        let reply = self.post("auth/authenticate", None, &request).await?;
+        let token = reply["token"].as_str().ok_or_else(malformed)?.to_owned();
+        *self.token.lock() = Some(token.clone());
+        Ok(Some(token))
+    }
+
+    async fn post(
+        &self,
+        method: &str,
+        token: Option<&str>,
+        request: &Value,
+    ) -> Result<Value, EtcdError> {
+        let reply = self.http.post(self.url(method), token, request.to_string(), |_| false).await;
+        parse(reply.map_err(EtcdError::Unavailable)?)
+    }
+
+    fn url(&self, method: &str) -> String {
+        let endpoints = &self.settings.endpoints;
+        let endpoint = &endpoints[self.failures.load(Ordering::Relaxed) % endpoints.len()];
+        format!("{endpoint}/v3/{method}")
+    }
+
+    fn key(&self, name: &str) -> String {
+        STANDARD.encode(format!("{}/{name}", self.settings.prefix))
+    }
+}
+
+fn parse((status, body): Reply) -> Result<Value, EtcdError> {
+    let reply: Value = serde_json::from_slice(&body).unwrap_or_default();
+    if status == 200 && reply.is_object() && reply["error"].is_null() {
+        return Ok(reply);
+    }
+    // A streaming call reports its error in an object of its own.
+    let error = if reply["error"].is_object() { &reply["error"] } else { &reply };
+    // The gateway's own errors are plain text.
+    let plain = || {
+        let body = String::from_utf8_lossy(&body);
+        format!("expected etcd's JSON gateway (--enable-grpc-gateway), got HTTP {status}: {body}")
+    };
+    let text = error["message"].as_str().map_or_else(plain, str::to_owned);
+    let message: String =
+        text.chars().filter(|c| !c.is_control()).take(MESSAGE_CHARS_MAX).collect();
+    // A grant that was thought to have failed may have arrived late.
+    let is_transient = message.contains("lease already exists");
+    Err(match integer(&error["code"]).or_else(|| integer(&error["grpc_code"])) {
+        _ if is_transient => EtcdError::Unavailable(message),
+        Some(INVALID_ARGUMENT | PERMISSION_DENIED | FAILED_PRECONDITION | UNAUTHENTICATED) => {
+            EtcdError::Rejected(message)
+        }
+        None if status < 500 && status != 429 => EtcdError::Rejected(message),
+        _ => EtcdError::Unavailable(message),
+    })
+}
+
+/// The gateway omits empty fields.
+fn first_value(range: &Value) -> Result<Option<Vec<u8>>, EtcdError> {
+    let Some(pair) = range["kvs"].get(0) else { return Ok(None) };
+    STANDARD.decode(pair["value"].as_str().unwrap_or_default()).map(Some).map_err(|_| malformed())
+}
+
+/// The gateway writes 64-bit integers as strings.
+fn integer(value: &Value) -> Option<i64> {
+    value.as_i64().or_else(|| value.as_str()?.parse().ok())
+}
+
+fn malformed() -> EtcdError {
+    EtcdError::Rejected("the response is not one of etcd; is this its client URL?".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// Responses of etcd 3.4.23.
+    const REJECTED: [(u16, &str); 4] = [
+        (
+            400,
+            r#"{"error":"etcdserver: user name is empty","message":"etcdserver: user name is empty","code":3}"#,
+        ),
+        (
+            401,
+            r#"{"error":"etcdserver: invalid auth token","message":"etcdserver: invalid auth token","code":16}"#,
+        ),
+        (
+            403,
+            r#"{"error":"etcdserver: permission denied","message":"etcdserver: permission denied","code":7}"#,
+        ),
+        (404, "404 page not found\n"),
+    ];
+    const UNAVAILABLE: [(u16, &str); 3] = [
+        (
+            503,
+            r#"{"error":"etcdserver: request timed out","message":"etcdserver: request timed out","code":14}"#,
+        ),
+        (
+            404,
+            r#"{"error":"etcdserver: requested lease not found","message":"etcdserver: requested lease not found","code":5}"#,
+        ),
+        (
+            412,
+            r#"{"error":"etcdserver: lease already exists","message":"etcdserver: lease already exists","code":9}"#,
+        ),
+    ];
+
+    #[test]
+    fn only_errors_that_the_operator_must_correct_are_rejections() {
+        for (status, body) in REJECTED {
+            assert!(matches!(parse((status, body.into())), Err(EtcdError::Rejected(_))), "{body}");
+        }
+        for (status, body) in UNAVAILABLE {
+            assert!(
+                matches!(parse((status, body.into())), Err(EtcdError::Unavailable(_))),
+                "{body}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_plain_text_error_is_quoted() {
+        let error = parse((404, "404 page not found\n".into())).unwrap_err().to_string();
+        assert!(error.ends_with("HTTP 404: 404 page not found"), "{error}");
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig {
+            rng_seed: proptest::test_runner::RngSeed::Fixed(27),
+            ..ProptestConfig::default()
+        })]
+
+        #[test]
+        fn any_response_gives_a_value_or_one_short_line(
+            status in prop_oneof![Just(200), 100..600_u16],
+            field in "error|message|code|kvs",
+            value in r#"\[\{"value":(1|"[a-z=]{0,5}")\}\]|"(\\n|.){0,400}"|-?[0-9]{1,25}|\{\}|.{0,9}"#,
+        ) {
+            let result = parse((status, format!("{{\"{field}\":{value}}}").into()));
+            if let Err(error) = result.and_then(|reply| first_value(&reply)) {
+                let text = error.to_string();
+                prop_assert!(text.chars().count() <= MESSAGE_CHARS_MAX && !text.contains('\n'));
+            }
+        }
+    }
+}

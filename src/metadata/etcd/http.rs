@@ -1,0 +1,103 @@
+//! The HTTP client for etcd. A build without the feature `store` has none.
+
+/// The status and the body of a response.
+pub(super) type Reply = (u16, Vec<u8>);
+
+#[cfg(feature = "store")]
+pub(super) use self::client::Http;
+
+#[cfg(feature = "store")]
+mod client {
+    use std::error::Error;
+    use std::path::Path;
+
+    use reqwest::redirect::Policy;
+    use reqwest::{Certificate, Client, Identity};
+
+    use super::Reply;
+    use crate::config::EtcdSettings;
+    use crate::env::read_regular_file;
+
+    /// Our keys and values are small.
+    const BODY_BYTES_MAX: usize = 64 << 10;
+    const PEM_BYTES_MAX: u64 = 1 << 20;
+
+    #[derive(Debug)]
+    pub(in crate::metadata::etcd) struct Http(Client);
+
+    impl Http {
+        /// Blocks to read certificates.
+        pub(in crate::metadata::etcd) fn new(settings: &EtcdSettings) -> Result<Self, String> {
+            #[expect(deprecated, reason = "ring has no post-quantum key exchange; see docs/tls.md")]
+            let _ = rustls::crypto::ring::default_provider().install_default();
+            let mut builder = Client::builder().no_proxy().redirect(Policy::none());
+            if let Some(path) = &settings.ca_file {
+                builder = builder.tls_certs_only(read_pem(path, Certificate::from_pem_bundle)?);
+            } else if settings.endpoints.iter().all(|endpoint| endpoint.starts_with("http://")) {
+                // A minimal image has no CA certificates to load.
+                builder = builder.tls_certs_only([]);
+            }
+            if let Some(path) = &settings.certificate_file {
+                builder = builder.identity(read_pem(path, Identity::from_pem)?);
+            }
+            builder.build().map(Self).map_err(|error| describe(&error))
+        }
+
+        /// Reads the response to its end, or until `is_enough` holds for the body.
+        pub(in crate::metadata::etcd) async fn post(
+            &self,
+            url: String,
+            token: Option<&str>,
+            body: String,
+            is_enough: fn(&[u8]) -> bool,
+        ) -> Result<Reply, String> {
+            let mut request = self.0.post(url).body(body);
+            if let Some(token) = token {
+                request = request.header("authorization", token);
+            }
+            let mut response = request.send().await.map_err(|error| describe(&error))?;
+            let mut body = Vec::new();
+            while !is_enough(&body)
+                && let Some(chunk) = response.chunk().await.map_err(|error| describe(&error))?
+            {
+                body.extend_from_slice(&chunk);
+                if body.len() > BODY_BYTES_MAX {
+                    return Err(format!("the response has more than {BODY_BYTES_MAX} bytes"));
+                }
+            }
+            Ok((response.status().as_u16(), body))
+        }
+    }
+
+    fn read_pem<T>(path: &Path, parse: fn(&[u8]) -> reqwest::Result<T>) -> Result<T, String> {
+        let failed = |cause| format!("cannot read {}: {cause}", path.display());
+        let bytes = read_regular_file(path, PEM_BYTES_MAX).map_err(|it| failed(it.to_string()))?;
+        parse(&bytes).map_err(|error| failed(describe(&error)))
+    }
+
+    fn describe(error: &reqwest::Error) -> String {
+        let cause = std::iter::successors(error.source(), |it| Error::source(*it)).last();
+        cause.map_or_else(|| error.to_string(), ToString::to_string)
+    }
+}
+
+#[cfg(not(feature = "store"))]
+#[derive(Debug)]
+pub(super) enum Http {}
+
+#[cfg(not(feature = "store"))]
+impl Http {
+    pub(super) fn new(_: &crate::config::EtcdSettings) -> Result<Self, String> {
+        Err(crate::config::NO_CLIENT.to_owned())
+    }
+
+    pub(super) async fn post(
+        &self,
+        _: String,
+        _: Option<&str>,
+        _: String,
+        _: fn(&[u8]) -> bool,
+    ) -> Result<Reply, String> {
+        match *self {}
+    }
+}

@@ -1,0 +1,53 @@
+//! The object `cluster`, which says whose a store is: JSON with `format` (1), `clusterId`, a random
+//! `storeId`, and `etcd`, which is true for a cluster and false or missing for a single node.
+
+use serde_json::{Value, json};
+
+use super::objects::StoreError;
+use super::store::Store;
+
+pub(super) const FORMAT: u64 = 1;
+pub(super) const MARKER: &str = "cluster";
+
+#[derive(Debug)]
+pub(crate) struct Marker {
+    pub(crate) cluster_id: String,
+    pub(crate) store_id: String,
+    pub(crate) is_of_cluster: bool,
+}
+
+impl Marker {
+    /// Blocks.
+    pub(crate) fn read(store: &Store) -> Result<Option<Self>, StoreError> {
+        let Some(bytes) = store.get_small(MARKER)? else { return Ok(None) };
+        let marker = decode_object(&bytes).and_then(|object| {
+            Some(Self {
+                cluster_id: text(&object["clusterId"])?,
+                store_id: text(&object["storeId"])?,
+                is_of_cluster: object["etcd"] == true,
+            })
+        });
+        let unknown =
+            || format!("the object `{MARKER}` is from another program or a newer release");
+        marker.map(Some).ok_or_else(|| StoreError::Rejected(unknown()))
+    }
+
+    /// Blocks.
+    pub(crate) fn write(&self, store: &Store) -> Result<(), StoreError> {
+        let object = json!({
+            "format": FORMAT,
+            "clusterId": self.cluster_id,
+            "storeId": self.store_id,
+            "etcd": self.is_of_cluster,
+        });
+        store.put(MARKER, object.to_string().into())
+    }
+}
+
+pub(super) fn decode_object(bytes: &[u8]) -> Option<Value> {
+    serde_json::from_slice::<Value>(bytes).ok().filter(|object| object["format"] == FORMAT)
+}
+
+pub(super) fn text(value: &Value) -> Option<String> {
+    value.as_str().map(str::to_owned)
+}

@@ -1,0 +1,360 @@
+//! The format of write-ahead log objects and of summaries. All numbers are big-endian.
+//!
+//! ```text
+//! object   "HWAL" · version u32 (1) · header section · other sections · end section
+//! section  kind u8 · length of the body u32 · body · CRC-32C u32 of those three
+//! log      topic id uuid · partition i32
+//!
+//! 0 end                nothing
+//! 1 header             number of the next log object u64 · name of this object
+//! 2 identity           meta.properties
+//! 3 metadata snapshot  end offset i64 · leader epoch i32 · a KRaft snapshot
+//! 4 metadata           first offset i64 · end offset i64 · batches of the metadata log
+//! 5 log state          log · first untiered offset i64 · log start offset i64 ·
+//!                      cleaner offset i64 (-1 for none) · tier manifest, leader epoch checkpoint
+//!                      and producer snapshot, each after its length u32 (0 for none)
+//! 6 batches            log · first offset i64 · end offset i64 · log start offset i64 · batches
+//! ```
+//!
+//! A summary has the kinds 2 and 3, and then 5 and 6 for each log. A log object has 4 and 6.
+
+use std::io::{self, Read};
+use std::ops::Range;
+
+use crate::storage::checksum::crc32c;
+use crate::types::wire::{Malformed, Reader};
+use crate::types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
+
+const MAGIC: [u8; 4] = *b"HWAL";
+const VERSION: u32 = 1;
+const HEAD_LEN: usize = 5;
+const CHECKSUM_LEN: usize = 4;
+
+const END: u8 = 0;
+const HEADER: u8 = 1;
+const IDENTITY: u8 = 2;
+const METADATA_SNAPSHOT: u8 = 3;
+const METADATA: u8 = 4;
+const LOG_STATE: u8 = 5;
+const BATCHES: u8 = 6;
+
+/// The log of one partition.
+pub(crate) type LogId = (TopicId, PartitionIndex);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Section<'a> {
+    Identity(&'a [u8]),
+    MetadataSnapshot { end: Offset, epoch: LeaderEpoch, bytes: &'a [u8] },
+    Metadata { offsets: Range<Offset>, bytes: &'a [u8] },
+    LogState(LogState<'a>),
+    Batches { log: LogId, offsets: Range<Offset>, log_start: Offset, bytes: &'a [u8] },
+}
+
+/// Everything about a log except its untiered batches.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct LogState<'a> {
+    pub(crate) log: LogId,
+    pub(crate) untiered_start: Offset,
+    pub(crate) log_start: Offset,
+    pub(crate) cleaned_to: Option<Offset>,
+    pub(crate) tier_manifest: &'a [u8],
+    pub(crate) leader_epochs: &'a [u8],
+    /// The producer state at `untiered_start`.
+    pub(crate) producers: &'a [u8],
+}
+
+impl LogState<'_> {
+    /// The state of a log that has never been written.
+    pub(crate) fn empty(log: LogId) -> Self {
+        Self {
+            log,
+            untiered_start: Offset::ZERO,
+            log_start: Offset::ZERO,
+            cleaned_to: None,
+            tier_manifest: &[],
+            leader_epochs: &[],
+            producers: &[],
+        }
+    }
+}
+
+/// Starts the object `name`, after which a replay continues with the log object `next`.
+pub(super) fn begin(name: &str, next: u64, out: &mut Vec<u8>) {
+    out.extend(MAGIC);
+    out.extend(VERSION.to_be_bytes());
+    frame(HEADER, out, |out| {
+        out.extend(next.to_be_bytes());
+        out.extend(name.as_bytes());
+    });
+}
+
+pub(super) fn end(out: &mut Vec<u8>) {
+    frame(END, out, |_| ());
+}
+
+impl Section<'_> {
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        match self {
+            Self::Identity(bytes) => frame(IDENTITY, out, |out| out.extend_from_slice(bytes)),
+            Self::MetadataSnapshot { end, epoch, bytes } => frame(METADATA_SNAPSHOT, out, |out| {
+                put_offsets(out, &[*end]);
+                out.extend(epoch.get().to_be_bytes());
+                out.extend_from_slice(bytes);
+            }),
+            Self::Metadata { offsets, bytes } => frame(METADATA, out, |out| {
+                put_offsets(out, &[offsets.start, offsets.end]);
+                out.extend_from_slice(bytes);
+            }),
+            Self::LogState(state) => frame(LOG_STATE, out, |out| {
+                put_log(out, state.log);
+                let cleaned_to = state.cleaned_to.unwrap_or(Offset::NONE);
+                put_offsets(out, &[state.untiered_start, state.log_start, cleaned_to]);
+                for file in [state.tier_manifest, state.leader_epochs, state.producers] {
+                    out.extend(length_of(file));
+                    out.extend_from_slice(file);
+                }
+            }),
+            Self::Batches { log, offsets, log_start, bytes } => frame(BATCHES, out, |out| {
+                put_log(out, *log);
+                put_offsets(out, &[offsets.start, offsets.end, *log_start]);
+                out.extend_from_slice(bytes);
+            }),
+        }
+    }
+}
+
+fn frame(kind: u8, out: &mut Vec<u8>, write_body: impl FnOnce(&mut Vec<u8>)) {
+    let start = out.len();
+    out.extend([kind, 0, 0, 0, 0]);
+    write_body(out);
+    let len = length_of(&out[start + HEAD_LEN..]);
+    out[start + 1..start + HEAD_LEN].copy_from_slice(&len);
+    out.extend(crc32c(&out[start..]).to_be_bytes());
+}
+
+fn length_of(bytes: &[u8]) -> [u8; 4] {
+    u32::try_from(bytes.len()).expect("a section is smaller than 4 GiB").to_be_bytes()
+}
+
+fn put_log(out: &mut Vec<u8>, (topic, partition): LogId) {
+    out.extend(topic.to_bytes());
+    out.extend(partition.get().to_be_bytes());
+}
+
+fn put_offsets(out: &mut Vec<u8>, offsets: &[Offset]) {
+    out.extend(offsets.iter().flat_map(|offset| offset.get().to_be_bytes()));
+}
+
+/// Calls `visit` for the sections of the object `name`, and returns the number of the next log
+/// object. Damage is an error of the kind `InvalidData`.
+pub(super) fn decode(
+    name: &str,
+    source: &mut dyn Read,
+    visit: &mut dyn FnMut(Section<'_>) -> io::Result<()>,
+) -> io::Result<u64> {
+    let mut decoder = Decoder { name, source, buffer: Vec::new() };
+    let next = decoder.read_header()?;
+    loop {
+        let (kind, body) = decoder.read_section()?;
+        if kind == END {
+            return Ok(next);
+        }
+        let section = parse(kind, &mut Reader::new(body, false)).ok().flatten();
+        visit(section.ok_or_else(|| damaged(name, "a section is malformed"))?)?;
+    }
+}
+
+struct Decoder<'a> {
+    name: &'a str,
+    source: &'a mut dyn Read,
+    buffer: Vec<u8>,
+}
+
+impl Decoder<'_> {
+    fn read_header(&mut self) -> io::Result<u64> {
+        let name = self.name;
+        self.read(MAGIC.len() + 4)?;
+        match self.buffer.strip_prefix(&MAGIC) {
+            Some(version) if version == VERSION.to_be_bytes() => {}
+            Some(_) => return Err(damaged(name, "it is from a newer release")),
+            None => return Err(damaged(name, "it is not part of a write-ahead log")),
+        }
+        let (kind, body) = self.read_section()?;
+        match body.split_first_chunk() {
+            Some((next, own)) if kind == HEADER && own == name.as_bytes() => {
+                Ok(u64::from_be_bytes(*next))
+            }
+            _ => Err(damaged(name, "it was written under another name")),
+        }
+    }
+
+    fn read_section(&mut self) -> io::Result<(u8, &[u8])> {
+        self.buffer.clear();
+        self.read(HEAD_LEN)?;
+        let len = self.buffer[1..].iter().fold(0, |len, byte| len << 8 | usize::from(*byte));
+        self.read(len + CHECKSUM_LEN)?;
+        let (framed, checksum) = self.buffer.split_at(HEAD_LEN + len);
+        if checksum != crc32c(framed).to_be_bytes() {
+            return Err(damaged(self.name, "a section has a wrong checksum"));
+        }
+        Ok((framed[0], &framed[HEAD_LEN..]))
+    }
+
+    /// The buffer grows only as bytes arrive, because `len` may be damaged.
+    fn read(&mut self, len: usize) -> io::Result<()> {
+        let read = (&mut self.source).take(len as u64).read_to_end(&mut self.buffer)?;
+        if read < len { Err(damaged(self.name, "it is truncated")) } else { Ok(()) }
+    }
+}
+
+fn parse<'a>(kind: u8, from: &mut Reader<'a>) -> Result<Option<Section<'a>>, Malformed> {
+    let offset = |from: &mut Reader<'a>| from.int64().map(Offset::new);
+    let rest = |from: &mut Reader<'a>| from.take(from.remaining());
+    let file = |from: &mut Reader<'a>| from.int32().and_then(|len| from.take(len as u32 as usize));
+    let log = |from: &mut Reader<'a>| {
+        Ok::<_, Malformed>((from.uuid()?, PartitionIndex::new(from.int32()?)))
+    };
+    let section = match kind {
+        IDENTITY => Section::Identity(rest(from)?),
+        METADATA_SNAPSHOT => Section::MetadataSnapshot {
+            end: offset(from)?,
+            epoch: LeaderEpoch::new(from.int32()?),
+            bytes: rest(from)?,
+        },
+        METADATA => Section::Metadata { offsets: offset(from)?..offset(from)?, bytes: rest(from)? },
+        LOG_STATE => Section::LogState(LogState {
+            log: log(from)?,
+            untiered_start: offset(from)?,
+            log_start: offset(from)?,
+            cleaned_to: Some(offset(from)?).filter(|offset| *offset != Offset::NONE),
+            tier_manifest: file(from)?,
+            leader_epochs: file(from)?,
+            producers: file(from)?,
+        }),
+        BATCHES => Section::Batches {
+            log: log(from)?,
+            offsets: offset(from)?..offset(from)?,
+            log_start: offset(from)?,
+            bytes: rest(from)?,
+        },
+        _ => return Ok(None),
+    };
+    Ok((from.remaining() == 0).then_some(section))
+}
+
+pub(super) fn damaged(name: &str, reason: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("cannot read the object {name}: {reason}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::types::Uuid;
+
+    const LOG: LogId = (Uuid::from_bytes([0xab; 16]), PartitionIndex::new(3));
+
+    fn sections() -> Vec<Section<'static>> {
+        let at = Offset::new;
+        vec![
+            Section::Identity(b"i"),
+            Section::MetadataSnapshot { end: at(9), epoch: LeaderEpoch::new(2), bytes: b"s" },
+            Section::Metadata { offsets: at(9)..at(11), bytes: b"m" },
+            Section::LogState(LogState {
+                untiered_start: at(20),
+                log_start: at(5),
+                tier_manifest: b"t",
+                producers: b"pp",
+                ..LogState::empty(LOG)
+            }),
+            Section::Batches { log: LOG, offsets: at(20)..at(22), log_start: at(6), bytes: b"b" },
+        ]
+    }
+
+    /// Written from the layout at the top of this file, with another implementation of CRC-32C.
+    fn example() -> Vec<u8> {
+        let log = "abababababababababababababababab 00000003";
+        let bodies = [
+            (1, "0000000000000007 6e".to_owned()),
+            (2, "69".to_owned()),
+            (3, "0000000000000009 00000002 73".to_owned()),
+            (4, "0000000000000009 000000000000000b 6d".to_owned()),
+            (
+                5,
+                format!(
+                    "{log} {:016x} {:016x} {:x} 00000001 74 00000000 00000002 7070",
+                    20, 5, -1_i64
+                ),
+            ),
+            (6, format!("{log} {:016x} {:016x} {:016x} 62", 20, 22, 6)),
+            (0, String::new()),
+        ];
+        let mut object = b"HWAL\0\0\0\x01".to_vec();
+        for (kind, body) in bodies {
+            let digits = body.replace(' ', "");
+            let byte = |at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();
+            let body: Vec<u8> = (0..digits.len()).step_by(2).map(byte).collect();
+            object.extend(framed(kind, &body));
+        }
+        object
+    }
+
+    fn framed(kind: u8, body: &[u8]) -> Vec<u8> {
+        let section = [&[kind], &(body.len() as u32).to_be_bytes()[..], body].concat();
+        [&section[..], &::crc32c::crc32c(&section).to_be_bytes()].concat()
+    }
+
+    fn decoded(name: &str, mut bytes: &[u8]) -> io::Result<(u64, Vec<String>)> {
+        let mut found = Vec::new();
+        let next = decode(name, &mut bytes, &mut |section| {
+            found.push(format!("{section:?}"));
+            Ok(())
+        })?;
+        Ok((next, found))
+    }
+
+    #[test]
+    fn the_documented_layout_is_read_and_written() {
+        let mut written = Vec::new();
+        begin("n", 7, &mut written);
+        sections().iter().for_each(|section| section.encode(&mut written));
+        end(&mut written);
+        assert_eq!(written, example());
+        let expected = sections().iter().map(|section| format!("{section:?}")).collect();
+        assert_eq!(decoded("n", &example()).unwrap(), (7, expected));
+    }
+
+    #[test]
+    fn every_truncation_changed_byte_and_other_name_is_rejected() {
+        let is_rejected = |name, bytes: &[u8]| {
+            decoded(name, bytes).is_err_and(|error| error.kind() == io::ErrorKind::InvalidData)
+        };
+        assert!(is_rejected("other", &example()));
+        for at in 0..example().len() {
+            let mut bytes = example();
+            assert!(is_rejected("n", &bytes[..at]), "truncated at {at}");
+            bytes[at] ^= 0x80;
+            assert!(is_rejected("n", &bytes), "changed at {at}");
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig {
+            rng_seed: proptest::test_runner::RngSeed::Fixed(27),
+            ..ProptestConfig::default()
+        })]
+
+        #[test]
+        fn any_section_with_a_valid_checksum_is_rejected_or_read_as_it_is(
+            kind in 1..8_u8,
+            body in prop::collection::vec(prop_oneof![4 => Just(0), 1 => any::<u8>()], 0..80),
+        ) {
+            if let Ok(Some(section)) = parse(kind, &mut Reader::new(&body, false)) {
+                let mut written = Vec::new();
+                section.encode(&mut written);
+                prop_assert_eq!(written, framed(kind, &body));
+            }
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! The names of a write-ahead log and of its objects. They sort in the order of their creation.
+//!
+//! | object | name, with numbers of 16 hexadecimal digits |
+//! |---|---|
+//! | log object | `wal/TERM-RANDOM/NUMBER` |
+//! | summary | `wal/TERM-RANDOM/summary-SEQUENCE` |
+
+use std::fmt;
+
+pub(super) const ROOT: &str = "wal";
+const SUMMARY: &str = "summary-";
+
+/// Identifies the write-ahead log of one term, and so the broker that leads in that term.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct WalId {
+    pub(crate) term: u64,
+    /// Keeps the name unique even if etcd loses a term.
+    pub(crate) random: u64,
+}
+
+/// Identifies one attempt to write a summary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct SummaryId {
+    pub(crate) wal: WalId,
+    pub(crate) sequence: u64,
+}
+
+impl WalId {
+    pub(crate) fn parse(folder: &str) -> Option<Self> {
+        let (term, random) = folder.strip_prefix(ROOT)?.strip_prefix('/')?.split_once('-')?;
+        Some(Self { term: number(term)?, random: number(random)? })
+    }
+
+    pub(super) fn object(self, number: u64) -> String {
+        format!("{self}/{number:016x}")
+    }
+}
+
+impl fmt::Display for WalId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{ROOT}/{:016x}-{:016x}", self.term, self.random)
+    }
+}
+
+impl SummaryId {
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        let (folder, file) = name.rsplit_once('/')?;
+        Some(Self { wal: WalId::parse(folder)?, sequence: number(file.strip_prefix(SUMMARY)?)? })
+    }
+}
+
+impl fmt::Display for SummaryId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{SUMMARY}{:016x}", self.wal, self.sequence)
+    }
+}
+
+/// Returns the number of a log object.
+pub(super) fn number_of(name: &str) -> Option<u64> {
+    number(name.rsplit_once('/')?.1)
+}
+
+fn number(digits: &str) -> Option<u64> {
+    u64::from_str_radix(digits, 16).ok().filter(|number| format!("{number:016x}") == digits)
+}

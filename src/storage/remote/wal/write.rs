@@ -1,0 +1,134 @@
+//! Builds and uploads log objects and summaries.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::format::{self, Section};
+use super::names::{SummaryId, WalId};
+use crate::env::{BytePermit, Shutdown};
+use crate::observe::{LogInterval, StoreOperation};
+use crate::storage::remote::store::Pending;
+use crate::storage::remote::{ObjectWriter, RemoteStorage, Store, StoreError};
+
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+
+/// A log object that is being filled.
+#[derive(Debug)]
+pub(crate) struct LogObject {
+    name: String,
+    bytes: Vec<u8>,
+    header_len: usize,
+    memory: BytePermit,
+}
+
+impl LogObject {
+    pub(crate) fn new(wal: WalId, number: u64, memory: BytePermit) -> Self {
+        let (name, mut bytes) = (wal.object(number), Vec::new());
+        format::begin(&name, number + 1, &mut bytes);
+        Self { name, header_len: bytes.len(), bytes, memory }
+    }
+
+    pub(crate) fn add(&mut self, section: &Section<'_>) {
+        section.encode(&mut self.bytes);
+        self.memory.resize(self.bytes.len());
+    }
+
+    /// The size of the sections that were added.
+    pub(crate) fn content_bytes(&self) -> usize {
+        self.bytes.len() - self.header_len
+    }
+
+    /// Starts the upload, and repeats it until it succeeds or `stop` is requested. A request that
+    /// takes longer than `hedge_after` is sent a second time. Does not block.
+    pub(crate) fn put(
+        self,
+        store: &Arc<Store>,
+        hedge_after: Duration,
+        stop: Shutdown,
+    ) -> PendingPut {
+        let Self { name, mut bytes, memory, .. } = self;
+        format::end(&mut bytes);
+        let target = Arc::clone(store);
+        let upload = async move {
+            let (_memory, started) = (memory, target.clock.monotonic());
+            tokio::select! {
+                stored = put_until_stored(&target, &name, bytes.into(), hedge_after) => stored?,
+                () = stop.requested() => return Err(StoreError::Closed),
+            }
+            Ok(target.clock.monotonic().saturating_sub(started))
+        };
+        PendingPut(Pending(store.runtime.spawn(upload)))
+    }
+}
+
+async fn put_until_stored(
+    store: &Store,
+    name: &str,
+    bytes: Bytes,
+    hedge_after: Duration,
+) -> Result<(), StoreError> {
+    static FAILURE_LOG: LogInterval<10> = LogInterval::new();
+    let put = || store.measured(StoreOperation::Put, store.objects.put(name, bytes.clone()));
+    loop {
+        let hedged = async {
+            store.clock.sleep(hedge_after).await;
+            put().await
+        };
+        let result = tokio::select! {
+            result = put() => result,
+            Ok(()) = hedged => Ok(()),
+        };
+        match result {
+            Ok(()) | Err(StoreError::Closed) => return result,
+            Err(error) if FAILURE_LOG.is_due(store.clock.monotonic().as_secs()) => {
+                tracing::warn!(object = name, %error, "failed to write to the write-ahead log; retrying, and producers wait");
+            }
+            Err(_) => {}
+        }
+        store.clock.sleep(RETRY_BACKOFF).await;
+    }
+}
+
+/// The upload of a log object.
+#[derive(Debug)]
+pub(crate) struct PendingPut(Pending<Duration>);
+
+impl PendingPut {
+    /// Returns how long the upload took, or `None` if it has not ended within `timeout`. Blocks.
+    pub(crate) fn wait(&self, timeout: Duration) -> Option<Result<Duration, StoreError>> {
+        self.0.wait_for(timeout)
+    }
+}
+
+/// A summary that is being uploaded. Its methods block.
+#[derive(Debug)]
+pub(crate) struct SummaryWriter {
+    writer: ObjectWriter,
+    buffer: Vec<u8>,
+}
+
+impl SummaryWriter {
+    /// A replay will continue with the log object `next`.
+    pub(crate) fn new(storage: &RemoteStorage, id: SummaryId, next: u64) -> Self {
+        let (name, mut buffer) = (id.to_string(), Vec::new());
+        format::begin(&name, next, &mut buffer);
+        Self { writer: storage.writer(name), buffer }
+    }
+
+    pub(crate) fn add(&mut self, section: &Section<'_>) -> Result<(), StoreError> {
+        section.encode(&mut self.buffer);
+        self.flush()
+    }
+
+    pub(crate) fn finish(mut self) -> Result<(), StoreError> {
+        format::end(&mut self.buffer);
+        self.flush()?;
+        self.writer.finish()
+    }
+
+    fn flush(&mut self) -> Result<(), StoreError> {
+        self.writer.write(&self.buffer).map(|()| self.buffer.clear())
+    }
+}
