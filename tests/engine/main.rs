@@ -12,6 +12,8 @@
 mod support;
 
 mod broker;
+#[cfg(feature = "store")]
+mod cluster;
 mod coordinator_memory;
 mod faults;
 mod log;

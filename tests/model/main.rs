@@ -32,6 +32,7 @@ mod support;
 
 mod access;
 mod client;
+mod cluster;
 mod disk_image;
 mod gateway;
 mod generator;

@@ -17,6 +17,7 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 use crate::client::{Failure, Reply, http};
+use crate::support::fake_etcd::FakeEtcd;
 use crate::support::raw::Connection;
 use crate::support::simulated_disk::{self, DiskOp, SimulatedDisk, below};
 use crate::{access, trace};
@@ -80,22 +81,39 @@ pub struct Node {
     random: SeededRandom,
     settings: BrokerSettings,
     process: Option<Process>,
+    /// A leader that has crashed as far as clients can tell, but has not been fenced yet.
+    deposed: Option<Process>,
     /// The directory of the object store.
     pub store: Option<TempDir>,
+    pub etcd: Option<FakeEtcd>,
 }
 
 impl Node {
-    pub fn new(seed: u64, has_gateway: bool, store: Option<TempDir>) -> Self {
+    pub fn new(
+        seed: u64,
+        has_gateway: bool,
+        store: Option<TempDir>,
+        etcd: Option<FakeEtcd>,
+    ) -> Self {
         let random = SeededRandom::new(seed);
+        let cluster = etcd.as_ref().map(|etcd| crate::cluster::settings(seed, etcd));
         Self {
             disk: SimulatedDisk::new(),
             injected: Injected::default(),
             has_been_full: false,
             clock: Arc::new(ManualClock::new(Timestamp::new(1_700_000_000_000))),
-            settings: settings(seed, &random, has_gateway, store.as_ref()),
+            settings: settings(
+                seed,
+                &random,
+                has_gateway,
+                store.as_ref(),
+                &cluster.unwrap_or_default(),
+            ),
             random,
             process: None,
+            deposed: None,
             store,
+            etcd,
         }
     }
 
@@ -114,6 +132,7 @@ impl Node {
         let args = StartArgs { env, settings: self.settings.clone() };
         let running = runtime.block_on(highwater::app::start(args)).map_err(|e| e.to_string())?;
         self.process = Some(Process { broker: Some((runtime, running)), connection: None });
+        self.deposed = None;
         Ok(())
     }
 
@@ -128,6 +147,14 @@ impl Node {
                 shutdown =
                     if shutdown.loses_page_cache() { Shutdown::PowerCut } else { Shutdown::Kill };
             }
+        }
+        if let Some(etcd) = &self.etcd {
+            let is_clean = shutdown.is_clean() && !self.is_impaired();
+            etcd.expire_leases();
+            (self.disk, self.injected, self.deposed) =
+                (SimulatedDisk::new(), Injected::default(), process);
+            trace::cover("takeovers");
+            return if is_clean { Shutdown::Clean } else { Shutdown::PowerCut };
         }
         let disk = match self.disk.after_kill() {
             Some(disk) => {
@@ -343,6 +370,7 @@ fn settings(
     random: &SeededRandom,
     has_gateway: bool,
     store: Option<&TempDir>,
+    cluster: &[(&str, String)],
 ) -> BrokerSettings {
     let pick = |choices: &[&'static str]| choices[below(random, choices.len())];
     // A separate stream, so that the regression seeds keep their other choices.
@@ -374,8 +402,9 @@ fn settings(
         ("highwater.journal.bytes", pick_for_journal(&["128KiB", "128KiB", "256MiB", "0"])),
         ("highwater.journal.batch.max.bytes", pick_for_journal(&["200", "32KiB", "32KiB"])),
     ];
-    trace::line(format!("settings: {flags:?}"));
-    let flags = flags.into_iter().chain(access::SETTINGS);
+    trace::line(format!("settings: {flags:?} {cluster:?}"));
+    let cluster = cluster.iter().map(|(key, value)| (*key, value.as_str()));
+    let flags = flags.into_iter().chain(access::SETTINGS).chain(cluster);
     let flags = flags.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
     load(Sources { flags, ..Sources::default() }).expect("valid settings").settings
 }

@@ -2,9 +2,11 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use crate::node::Node;
 use crate::operations::{self, Operation};
+use crate::support::fake_etcd::FakeEtcd;
 use crate::world::World;
-use crate::{gateway, generator, oracles, scheduling, tiering, trace};
+use crate::{cluster, gateway, generator, oracles, scheduling, tiering, trace};
 
 /// Operations generated for each seed.
 const OPERATIONS: usize = 150;
@@ -14,22 +16,26 @@ pub struct Case {
     /// Also determines the broker's settings and which writes survive a power cut.
     seed: u64,
     operations: Vec<Operation>,
+    is_in_cluster: bool,
 }
 
 impl Case {
-    /// Small seeds get three more, shorter cases: with delayed and scheduled records, with the
-    /// gateway, and with tiered topics. Every fourth other seed gets each of them.
+    /// Small seeds get four more, shorter cases: with delayed and scheduled records, with the
+    /// gateway, with tiered topics and in a cluster. Every fourth other seed gets each of them.
     pub fn of_seed(seed: u64) -> impl Iterator<Item = Self> {
         let with = |what, remainder, interleave: fn(u64, Vec<Operation>) -> Vec<Operation>| {
             (seed < 100 || seed % 4 == remainder).then(|| {
                 let operations = interleave(seed, generator::generate(seed, OPERATIONS / 2));
-                Self { name: format!("MODEL_SEED={seed} (with {what})"), seed, operations }
+                let name = format!("MODEL_SEED={seed} (with {what})");
+                Self { name, seed, operations, is_in_cluster: false }
             })
         };
         let deliveries = with("deliveries", 0, scheduling::interleave);
         let gateway = with("the gateway", 1, gateway::interleave);
         let tiering = with("tiering", 2, tiering::interleave).filter(|_| cfg!(feature = "store"));
-        [Self::generated(seed)].into_iter().chain(deliveries).chain(gateway).chain(tiering)
+        let cluster = with("a cluster", 3, cluster::interleave).filter(|_| cfg!(feature = "store"));
+        let cluster = cluster.map(|case| Self { is_in_cluster: true, ..case });
+        [Some(Self::generated(seed)), deliveries, gateway, tiering, cluster].into_iter().flatten()
     }
 
     fn generated(seed: u64) -> Self {
@@ -37,17 +43,24 @@ impl Case {
         if !crate::REGRESSION_SEEDS.contains(&seed) {
             operations = crate::access::interleave(seed, operations);
         }
-        Self { name: format!("MODEL_SEED={seed}"), seed, operations }
+        Self { name: format!("MODEL_SEED={seed}"), seed, operations, is_in_cluster: false }
     }
 
     pub fn scripted(name: &str, operations: &[Operation]) -> Self {
-        Self { name: name.to_owned(), seed: 0, operations: operations.to_vec() }
+        Self {
+            name: name.to_owned(),
+            seed: 0,
+            operations: operations.to_vec(),
+            is_in_cluster: false,
+        }
     }
 
     fn run(&self) {
         let has_gateway = self.operations.iter().any(|it| matches!(it, Operation::Gateway(_)));
         let has_store = self.operations.iter().any(|it| matches!(it, Operation::AwaitTiering));
-        let mut world = World::new(self.seed, has_gateway, has_store.then(tiering::empty_store));
+        let store = (has_store || self.is_in_cluster).then(tiering::empty_store);
+        let etcd = self.is_in_cluster.then(FakeEtcd::start);
+        let mut world = World::new(self.seed, Node::new(self.seed, has_gateway, store, etcd));
         for (index, &operation) in self.operations.iter().enumerate() {
             trace::line(format!("{index}: {operation:?}"));
             operations::apply(&mut world, operation);

@@ -4,7 +4,6 @@ use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
 use highwater::env::SeededRandom;
-use tempfile::TempDir;
 
 use crate::client::{Failure, Reply};
 use crate::ledger::Ledger;
@@ -34,8 +33,7 @@ pub struct World {
 }
 
 impl World {
-    pub fn new(seed: u64, has_gateway: bool, store: Option<TempDir>) -> Self {
-        let mut node = Node::new(seed, has_gateway, store);
+    pub fn new(seed: u64, mut node: Node) -> Self {
         node.start().expect("startup on an empty disk");
         let (ledger, random) = (Ledger::default(), SeededRandom::new(!seed));
         Self {

@@ -7,6 +7,7 @@ pub mod broker;
 pub mod consumer;
 pub mod contents;
 pub mod data_directories;
+pub mod fake_etcd;
 pub mod faulty_files;
 pub mod gate;
 pub mod golden;

@@ -13,14 +13,14 @@ use super::node::Node;
 use crate::support::contents::snapshot_directory;
 use crate::support::data_directories::DataDirectories;
 
-fn run(words: &[&str]) -> Result<String, String> {
+pub fn run(words: &[&str]) -> Result<String, String> {
     let line = CommandLine::try_parse_from(&[&["highwater"], words].concat()).unwrap();
     let mut output = Vec::new();
     line.command.unwrap().run(&mut output).map_err(|error| error.to_string())?;
     Ok(String::from_utf8(output).unwrap())
 }
 
-fn word(path: &Path) -> &str {
+pub fn word(path: &Path) -> &str {
     path.to_str().unwrap()
 }
 

@@ -1,10 +1,10 @@
 //! Tiered storage in a whole broker, with a directory as its object store and a manual clock.
 
-mod client;
-mod commands;
+pub mod client;
+pub mod commands;
 mod deletion;
 mod faults;
 mod format;
-mod node;
-mod reads;
+pub mod node;
+pub mod reads;
 mod uploads;

@@ -122,6 +122,11 @@ impl Node {
         stopped.map_err(|error| error.to_string())
     }
 
+    /// Waits until the broker asks to be stopped.
+    pub fn wait_for_failure(&self) {
+        finish(&self.process.as_ref().unwrap().0, self.running().failed());
+    }
+
     pub fn restart(&mut self) {
         self.stop();
         self.start();

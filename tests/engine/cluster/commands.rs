@@ -1,0 +1,130 @@
+//! `highwater cluster migrate`, `export` and `recover`.
+
+use std::fs;
+
+use super::failover::produce_transactions;
+use super::{Cluster, SHORT_LOG, empty_node};
+use crate::support::contents::snapshot_directory;
+use crate::tiering::client::TIERED;
+use crate::tiering::commands::{run, word};
+use crate::tiering::node::Node;
+use crate::tiering::reads::assert_committed_records;
+
+impl Cluster {
+    fn run(&self, words: &[&str]) -> Result<String, String> {
+        let settings = self.location().map(|(key, value)| format!("--set={key}={value}"));
+        run(&[&["cluster"], words, &[&settings[0], &settings[1]]].concat())
+    }
+
+    /// Returns a running single node.
+    fn export(&self, leader: &Node) -> Node {
+        let mut node = empty_node();
+        self.run(&["export", word(&node.data())]).unwrap();
+        run(&["check", word(&node.data())]).unwrap();
+        node.produced.clone_from(&leader.produced);
+        node.start_with(&[]).unwrap();
+        node
+    }
+}
+
+#[test]
+fn a_node_with_open_transactions_becomes_a_cluster_and_stays_as_it_was() {
+    let cluster = Cluster::new(&[]);
+    let mut single = empty_node();
+    single.start_with(&[]).unwrap();
+    let migrate = |mut node: Node| {
+        if cluster.etcd.state().is_none() {
+            node.stop();
+            let files = || {
+                let mut files = snapshot_directory(&node.data());
+                files.retain(|name, file| file.is_some() && !name.ends_with(".lock"));
+                files
+            };
+            let before = files();
+            cluster.run(&["migrate", word(&node.data())]).unwrap();
+            assert!(files() == before, "the directory was changed");
+            let again = cluster.run(&["migrate", word(&node.data())]).unwrap_err();
+            assert!(again.contains("already holds a cluster"), "{again}");
+        }
+        cluster.replace(&node)
+    };
+    let leader = produce_transactions(single, migrate);
+    assert_committed_records(&leader);
+    leader.assert_whole_from(0);
+}
+
+#[test]
+fn a_migration_takes_over_tiered_topics_and_several_directories() {
+    let cluster = Cluster::new(&[]);
+    let (mut node, [(key, url), _]) = (empty_node(), cluster.location());
+    let directories = ["metadata", "data"].map(|name| node.root.path().join(name));
+    let [metadata, data] = directories.each_ref().map(|path| word(path));
+    let settings = [(key, url.as_str()), ("metadata.log.dir", metadata)];
+    node.start_with(&settings).unwrap();
+    let mut node = node.filled(TIERED);
+    node.stop();
+    cluster.run(&["migrate", metadata, data]).unwrap();
+    let refusal = node.start_with(&settings).unwrap_err();
+    assert!(refusal.contains("it belongs to a cluster"), "{refusal}");
+    let mut leader = cluster.replace(&node);
+    leader.produce(5);
+    cluster.replace(&leader).assert_whole_from(0);
+}
+
+#[test]
+fn an_export_of_a_running_cluster_is_a_complete_single_node() {
+    let cluster = Cluster::new(&[SHORT_LOG]);
+    let mut leader = produce_transactions(cluster.start(), |it| cluster.replace_after_uploads(it));
+    leader.settle();
+    let segments = cluster.objects("log/");
+    let exported = cluster.export(&leader);
+    exported.assert_whole_from(0);
+    assert_committed_records(&exported);
+    assert!(exported.files("highwater-tier").is_empty());
+    assert_eq!(
+        cluster.objects("log/").iter().filter(|it| segments.contains(it)).count(),
+        segments.len()
+    );
+    leader.produce(1);
+
+    let refusal = cluster.run(&["export", word(&exported.data())]).unwrap_err();
+    assert!(refusal.contains("name a new directory"), "{refusal}");
+}
+
+#[test]
+fn an_export_that_cannot_read_a_segment_leaves_no_directory() {
+    let cluster = Cluster::new(&[]);
+    let mut leader = empty_node();
+    leader.start_with(&[]).unwrap();
+    let mut leader = leader.filled(&[]);
+    leader.stop();
+    cluster.run(&["migrate", word(&leader.data())]).unwrap();
+    fs::remove_file(&cluster.objects("log/")[0]).unwrap();
+    let target = empty_node();
+    let before = snapshot_directory(target.root.path()).len();
+    let error = cluster.run(&["export", word(&target.data())]).unwrap_err();
+    assert!(error.contains("cannot download t"), "{error}");
+    assert_eq!(snapshot_directory(target.root.path()).len(), before);
+}
+
+#[test]
+fn a_lost_or_outdated_etcd_is_recovered_without_a_loss() {
+    let cluster = Cluster::new(&[SHORT_LOG]);
+    assert!(
+        cluster
+            .run(&["recover", "--brokers-are-stopped"])
+            .unwrap_err()
+            .contains("holds no cluster")
+    );
+    let mut leader = cluster.start();
+    let backup = cluster.etcd.state();
+    leader.create(&[]);
+    for content in [None, backup.as_deref()] {
+        leader.produce(40);
+        leader.stop();
+        cluster.etcd.restore(content);
+        cluster.run(&["recover", "--brokers-are-stopped"]).unwrap();
+        leader = cluster.replace(&leader);
+        leader.assert_whole_from(0);
+    }
+}

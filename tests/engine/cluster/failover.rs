@@ -1,0 +1,210 @@
+//! What a successor on an empty disk finds.
+
+use std::thread;
+
+use highwater::log::builder::BatchTemplate;
+use highwater::types::{ProducerEpoch, ProducerId};
+use kafka_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
+use kafka_protocol::messages::{DeleteRecordsRequest, MetadataRequest};
+
+use super::{Cluster, SHORT_LOG};
+use crate::support::golden;
+use crate::support::group_requests::text;
+use crate::support::requests::produce_batch;
+use crate::support::scheduling::Message;
+use crate::tiering::client::EARLIEST;
+use crate::tiering::node::{HOUR_MS, Node};
+use crate::tiering::reads::assert_committed_records;
+
+const LARGE_SEGMENTS: [(&str, &str); 1] = [("internal.segment.bytes", "1000000000")];
+
+#[test]
+fn acknowledged_records_survive_any_number_of_successors() {
+    for settings in [&[][..], &[SHORT_LOG]] {
+        let cluster = Cluster::new(settings);
+        let mut leader = cluster.start();
+        leader.create(&[]);
+        for count in [30, 0, 1, 45] {
+            leader.produce(count);
+            leader = cluster.replace(&leader);
+            leader.assert_whole_from(0);
+        }
+    }
+}
+
+#[test]
+fn a_standby_takes_over_when_the_leader_stops() {
+    let cluster = Cluster::new(&[]);
+    let mut leader = cluster.start();
+    leader.create(&[]);
+    thread::scope(|scope| {
+        let standby = scope.spawn(|| cluster.start());
+        cluster.etcd.wait_for_standby();
+        leader.produce(5);
+        assert!(!standby.is_finished());
+        leader.stop();
+        let mut successor = standby.join().unwrap();
+        successor.produced.clone_from(&leader.produced);
+        successor.assert_whole_from(0);
+    });
+}
+
+#[test]
+fn summaries_and_objects_of_several_parts_are_replayed() {
+    let cluster = Cluster::new(&[]);
+    let mut leader = cluster.start();
+    leader.create(&[LARGE_SEGMENTS[0], ("max.message.bytes", "20000000")]);
+    for bytes in [10 << 20, 100, 9 << 20] {
+        leader.send(Message::new("x".repeat(bytes)), BatchTemplate::default());
+    }
+    // The first successor reads log objects, and the second one a summary.
+    let first = cluster.replace(&leader);
+    cluster.replace(&first).assert_whole_from(0);
+}
+
+/// Writes the records of `tiering::reads::produce_transactions`, and calls `between` twice.
+pub fn produce_transactions(mut node: Node, between: impl Fn(Node) -> Node) -> Node {
+    node.create(&[]);
+    node.produce(2);
+    node.produce_in_transaction(7, 0..4);
+    node.produce_in_transaction(8, 0..2);
+    node.settle();
+    node = between(node);
+    node.produce_in_transaction(7, 4..6);
+    node = between(node);
+    assert_eq!(node.fetch(0).last_stable_offset, 2);
+    node.end_transaction(8, true);
+    node.end_transaction(7, false);
+    node.produce(8);
+    node
+}
+
+#[test]
+fn transactions_that_began_in_uploaded_segments_stay_open() {
+    let cluster = Cluster::new(&[SHORT_LOG]);
+    let replace = |node: Node| cluster.replace_after_uploads(node);
+    let node = replace(produce_transactions(cluster.start(), replace));
+    assert!(node.boundaries()[0] >= 8, "the first segments are only in the store");
+    assert_committed_records(&node);
+}
+
+#[test]
+fn delayed_records_stay_hidden_when_they_are_only_in_the_store() {
+    let cluster = Cluster::new(&[SHORT_LOG]);
+    let mut leader = cluster.start();
+    leader.create(&[
+        ("highwater.delivery.delay.ms", "3600000"),
+        ("message.timestamp.type", "LogAppendTime"),
+    ]);
+    leader.produce(18);
+    let successor = cluster.replace_after_uploads(leader);
+    let has_records = || successor.fetch(0).records.is_some_and(|it| !it.is_empty());
+    assert!(!has_records());
+    successor.clock.advance_ms(HOUR_MS);
+    assert!(has_records());
+}
+
+#[test]
+fn every_leader_has_the_node_id_of_the_first() {
+    let mut cluster = Cluster::new(&[("node.id", "3")]);
+    let leader = cluster.start();
+    cluster.settings = vec![("node.id", "7")];
+    let brokers = cluster.replace(&leader).call(12, &MetadataRequest::default()).brokers;
+    assert_eq!(brokers[0].node_id, 3);
+}
+
+#[test]
+fn a_retry_of_any_of_five_batches_is_recognized_wherever_the_segment_ends() {
+    for count in [5, 7, 9] {
+        let cluster = Cluster::new(&[SHORT_LOG]);
+        let mut leader = cluster.start();
+        leader.create(&[]);
+        for base_sequence in 0..count {
+            let (producer_id, producer_epoch) = (ProducerId::new(7), ProducerEpoch::new(0));
+            let template =
+                BatchTemplate { producer_id, producer_epoch, base_sequence, ..Default::default() };
+            leader.send(Message::new("x".repeat(100)), template);
+        }
+        for _ in 0..3 {
+            leader = cluster.replace_after_uploads(leader);
+        }
+        assert!(leader.boundaries()[0] >= 4, "the first batches are only in the store");
+        for offset in count - 5..count {
+            let batch = [&[0; 8], &leader.produced[offset as usize][8..]].concat();
+            let response = leader.connect().produce("t", batch).unwrap();
+            assert_eq!(
+                (response.error_code, response.base_offset),
+                (0, offset.into()),
+                "of {count}"
+            );
+        }
+        leader.assert_whole_from(0);
+    }
+}
+
+pub fn delete_records(node: &Node, offset: i64) -> std::io::Result<i16> {
+    let partition = DeleteRecordsPartition::default().with_offset(offset);
+    let topic = DeleteRecordsTopic::default().with_name(text("t").into());
+    let request =
+        DeleteRecordsRequest::default().with_topics(vec![topic.with_partitions(vec![partition])]);
+    Ok(node.connect().call(2, &request)?.topics[0].partitions[0].error_code)
+}
+
+#[test]
+fn deleted_records_do_not_come_back() {
+    let cluster = Cluster::new(&[SHORT_LOG]);
+    let mut leader = cluster.replace_after_uploads(cluster.start().filled(&[]));
+    for offset in [3, 9, 17, 18] {
+        assert_eq!(delete_records(&leader, offset).unwrap(), 0);
+        leader = cluster.replace(&leader);
+        assert_eq!(leader.list_offset(EARLIEST), offset);
+        leader = cluster.replace_after_uploads(leader);
+        leader.assert_whole_from(offset);
+    }
+}
+
+#[test]
+fn acks_0_is_written_by_a_clean_shutdown() {
+    let cluster = Cluster::new(&[("highwater.wal.interval.ms", "200")]);
+    let mut leader = cluster.start();
+    leader.create(&[]);
+    leader.produce(1);
+    let mut connection = leader.connect();
+    connection.send(11, &produce_batch("t", 0, leader.produced[0].clone()).with_acks(0)).unwrap();
+    // Requests of a connection take effect in order.
+    connection.call(3, &kafka_protocol::messages::ApiVersionsRequest::default()).unwrap();
+    leader.stop();
+    assert_eq!(cluster.replace(&leader).messages().len(), 2);
+}
+
+#[test]
+fn the_log_stays_short_and_earlier_terms_are_deleted() {
+    let cluster = Cluster::new(&[SHORT_LOG]);
+    let mut first = cluster.start();
+    first.create(&LARGE_SEGMENTS);
+    first.produce(3);
+    let old = cluster.objects("wal/");
+    let mut second = cluster.replace(&first);
+    second.produce(400);
+    second.stop();
+    // A producer waits at four times the limit, and a batch has more than 170 bytes.
+    assert!(cluster.log_objects().len() <= 2 * 4 * 4096 / 170, "{:?}", cluster.objects("wal/"));
+    assert!(old.iter().all(|path| !path.exists()));
+    assert!(!cluster.objects("log/").is_empty());
+    cluster.replace(&second).assert_whole_from(0);
+}
+
+/// The fixture is the store and the etcd key after [`produce_transactions`].
+#[test]
+fn version_1_is_taken_over_and_extended() {
+    let cluster = Cluster::at(golden::unpack("cluster-v1", "data.tar.gz"), &[]);
+    let state = std::fs::read_to_string(cluster.root.path().join("etcd-state.json")).unwrap();
+    cluster.etcd.restore(Some(&state));
+    let mut leader = cluster.start();
+    assert_committed_records(&leader);
+    leader.produced = leader.read(0);
+    leader.produce(2);
+    cluster.replace(&leader).assert_whole_from(0);
+}

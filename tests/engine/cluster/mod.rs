@@ -1,0 +1,111 @@
+//! Brokers of a cluster, with a directory as their object store, a fake etcd and manual clocks.
+
+mod commands;
+mod failover;
+mod fencing;
+mod refusals;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use highwater::env::Clock;
+use highwater::log::builder::BatchTemplate;
+use kafka_protocol::messages::MetadataRequest;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use tempfile::TempDir;
+
+use crate::support::contents::snapshot_directory;
+use crate::support::fake_etcd::FakeEtcd;
+use crate::support::group_requests::text;
+use crate::support::scheduling::{Message, encode};
+use crate::tiering::node::Node;
+
+/// With it, a summary follows about twenty records.
+const SHORT_LOG: (&str, &str) = ("highwater.wal.replay.bytes", "4096");
+
+struct Cluster {
+    etcd: FakeEtcd,
+    /// Has the directory `store`.
+    root: TempDir,
+    settings: Vec<(&'static str, &'static str)>,
+}
+
+impl Cluster {
+    fn new(settings: &[(&'static str, &'static str)]) -> Self {
+        Self::at(TempDir::new().unwrap(), settings)
+    }
+
+    fn at(root: TempDir, settings: &[(&'static str, &'static str)]) -> Self {
+        fs::create_dir_all(root.path().join("store")).unwrap();
+        Self { etcd: FakeEtcd::start(), root, settings: settings.to_vec() }
+    }
+
+    fn store(&self) -> PathBuf {
+        self.root.path().join("store")
+    }
+
+    fn location(&self) -> [(&'static str, String); 2] {
+        let store = format!("file://{}", self.store().display());
+        [("highwater.store", store), ("highwater.etcd", self.etcd.url())]
+    }
+
+    /// Only the test ends a lease, and no timer of the broker fires meanwhile.
+    fn try_start(&self, node: &mut Node) -> Result<(), String> {
+        let location = self.location();
+        let mut settings =
+            vec![("highwater.etcd.lease.ms", "600000"), ("highwater.wal.interval.ms", "1")];
+        settings.extend(location.iter().map(|(key, value)| (*key, value.as_str())));
+        settings.extend(&self.settings);
+        node.start_with(&settings)
+    }
+
+    /// Returns once the broker leads.
+    fn start(&self) -> Node {
+        let mut node = empty_node();
+        self.try_start(&mut node).unwrap();
+        node
+    }
+
+    /// Starts a broker on an empty disk, while `leader` keeps running and notices nothing.
+    fn replace(&self, leader: &Node) -> Node {
+        self.etcd.expire_leases();
+        let mut successor = self.start();
+        successor.clock.advance_ms(leader.clock.wall().get() - successor.clock.wall().get());
+        successor.produced.clone_from(&leader.produced);
+        successor
+    }
+
+    /// As [`Self::replace`], after a summary that lists the uploaded segments of `t`. Another topic
+    /// fills the log, which must be short.
+    fn replace_after_uploads(&self, leader: Node) -> Node {
+        leader.settle();
+        let topic = MetadataRequestTopic::default().with_name(Some(text("filler").into()));
+        leader.call(12, &MetadataRequest::default().with_topics(Some(vec![topic])));
+        // A large record exceeds the hard limit, so the next one waits for a summary.
+        for bytes in [20_000, 20_000, 1] {
+            let batch = encode(&[Message::new("x".repeat(bytes))], BatchTemplate::default());
+            assert_eq!(leader.connect().produce("filler", batch).unwrap().error_code, 0);
+        }
+        self.replace(&leader)
+    }
+
+    /// The objects below `folder`, sorted.
+    fn objects(&self, folder: &str) -> Vec<PathBuf> {
+        let files = snapshot_directory(&self.store()).into_iter().filter(|(_, it)| it.is_some());
+        let names = files.map(|(name, _)| name).filter(|name| name.starts_with(folder));
+        names.map(|name| self.store().join(name)).collect()
+    }
+
+    /// The numbered objects of the write-ahead logs, sorted.
+    fn log_objects(&self) -> Vec<PathBuf> {
+        self.objects("wal/").into_iter().filter(|path| !is_summary(path)).collect()
+    }
+}
+
+fn empty_node() -> Node {
+    Node::stopped(TempDir::new().unwrap(), None)
+}
+
+fn is_summary(path: &Path) -> bool {
+    crate::tiering::node::name_of(path).starts_with("summary-")
+}

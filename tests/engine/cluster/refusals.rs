@@ -1,0 +1,142 @@
+//! Startups that must be refused with a remedy, and without any change.
+
+use std::fs;
+use std::path::PathBuf;
+
+use super::{Cluster, SHORT_LOG, empty_node, is_summary};
+use crate::support::contents::snapshot_directory;
+use crate::tiering::node::Node;
+
+/// A cluster whose leader has written twelve records to the log, and has stopped.
+fn stopped_cluster() -> (Cluster, Node) {
+    let cluster = Cluster::new(&[]);
+    let mut leader = cluster.start();
+    leader.create(&[("internal.segment.bytes", "100000")]);
+    leader.produce(12);
+    leader.stop();
+    (cluster, leader)
+}
+
+#[track_caller]
+fn assert_refused(cluster: &Cluster, mut node: Node, remedy: &str) {
+    let contents = |node: &Node| {
+        (snapshot_directory(node.root.path()), cluster.objects(""), cluster.etcd.state())
+    };
+    let before = contents(&node);
+    let refusal = cluster.try_start(&mut node).unwrap_err();
+    assert!(refusal.contains(remedy), "{refusal}");
+    assert!(contents(&node) == before, "something was changed");
+}
+
+#[test]
+fn the_directory_of_a_single_node_is_never_emptied() {
+    let mut node = empty_node();
+    node.start_with(&[]).unwrap();
+    node.stop();
+    assert_refused(&Cluster::new(&[]), node, "holds the data of a single node");
+}
+
+#[test]
+fn a_single_node_does_not_start_on_the_directory_of_a_cluster() {
+    let (_cluster, mut node) = stopped_cluster();
+    let refusal = node.start_with(&[]).unwrap_err();
+    assert!(refusal.contains("the cache of a broker in a cluster"), "{refusal}");
+}
+
+#[test]
+fn etcd_and_the_store_must_belong_together() {
+    let ((own, _), (other, _)) = (stopped_cluster(), stopped_cluster());
+    let empty_store = Cluster::new(&[]);
+    empty_store.etcd.restore(own.etcd.state().as_deref());
+    assert_refused(&empty_store, empty_node(), "Correct the URL");
+    own.etcd.restore(other.etcd.state().as_deref());
+    assert_refused(&own, empty_node(), "it belongs to the cluster");
+    own.etcd.restore(None);
+    assert_refused(&own, empty_node(), "highwater cluster recover");
+}
+
+#[test]
+fn a_single_node_and_a_cluster_do_not_share_a_store() {
+    let (cluster, _) = stopped_cluster();
+    let [(key, url), _] = cluster.location();
+    let refusal = empty_node().start_with(&[(key, &url)]).unwrap_err();
+    assert!(refusal.contains("it belongs to a cluster"), "{refusal}");
+
+    let cluster = Cluster::new(&[]);
+    let [(key, url), _] = cluster.location();
+    empty_node().start_with(&[(key, &url)]).unwrap();
+    assert_refused(&cluster, empty_node(), "highwater cluster migrate");
+}
+
+#[test]
+fn an_etcd_from_a_backup_is_refused() {
+    let (cluster, leader) = stopped_cluster();
+    let backup = cluster.etcd.state();
+    cluster.replace(&leader).stop();
+    cluster.etcd.restore(backup.as_deref());
+    assert_refused(&cluster, empty_node(), "restored from a backup");
+}
+
+#[test]
+fn an_etcd_from_a_backup_of_the_same_term_never_shortens_the_log() {
+    let cluster = Cluster::new(&[SHORT_LOG]);
+    let mut leader = cluster.start();
+    let backup = cluster.etcd.state().unwrap();
+    leader.create(&[]);
+    leader.produce(200);
+    leader.stop();
+    cluster.etcd.restore(Some(&backup));
+    let refusal = cluster.try_start(&mut empty_node()).unwrap_err();
+    assert!(refusal.contains("highwater cluster recover"), "{refusal}");
+
+    let mut before_the_first_summary: serde_json::Value = serde_json::from_str(&backup).unwrap();
+    before_the_first_summary["summary"].take();
+    cluster.etcd.restore(Some(&before_the_first_summary.to_string()));
+    cluster.replace(&leader).assert_whole_from(0);
+}
+
+#[test]
+fn a_lost_or_damaged_object_is_never_taken_for_the_end_of_the_log() {
+    let (cluster, leader) = stopped_cluster();
+    let objects = cluster.objects("wal/");
+    let summary = objects.iter().find(|path| is_summary(path)).unwrap();
+    let log = cluster.log_objects();
+    let damages: [(&PathBuf, fn(&[u8]) -> Option<Vec<u8>>, &str); 5] = [
+        (summary, |_| None, "it does not exist"),
+        (summary, |bytes| Some(bytes[..bytes.len() - 1].into()), "it is truncated"),
+        (&log[1], |_| None, "it is lost"),
+        (
+            log.last().unwrap(),
+            |bytes| Some([&bytes[..90], b"?", &bytes[91..]].concat()),
+            "checksum",
+        ),
+        (&log[0], |bytes| Some([&bytes[..7], &[2], &bytes[8..]].concat()), "newer release"),
+    ];
+    for (path, damage, cause) in damages {
+        let intact = fs::read(path).unwrap();
+        damage(&intact).map_or_else(|| fs::remove_file(path), |it| fs::write(path, it)).unwrap();
+        let refusal = cluster.try_start(&mut empty_node()).unwrap_err();
+        assert!(refusal.contains(cause), "{refusal}");
+        fs::write(path, intact).unwrap();
+        assert_eq!(cluster.objects("wal/"), objects);
+    }
+    cluster.replace(&leader).assert_whole_from(0);
+}
+
+#[test]
+fn incomplete_settings_name_what_is_missing() {
+    let store = ("highwater.store", "file:///store");
+    let etcd = ("highwater.etcd", "http://127.0.0.1:2379");
+    let cases: [(&[(&str, &str)], &str); 4] = [
+        (&[etcd], "set highwater.store"),
+        (&[store, ("highwater.etcd", "127.0.0.1:2379")], "http://HOST:PORT"),
+        (&[store, ("highwater.etcd", "http://user:secret@127.0.0.1:2379")], "http://HOST:PORT"),
+        (&[store, etcd, ("highwater.etcd.username", "a")], "highwater.etcd.password"),
+    ];
+    for (flags, remedy) in cases {
+        let flags = flags.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
+        let sources = highwater::config::Sources { flags, ..Default::default() };
+        let error = highwater::config::load(sources).unwrap_err().to_string();
+        assert!(error.contains(remedy), "{error}");
+    }
+}
