@@ -6,7 +6,9 @@ import re
 import signal
 import sys
 import tempfile
+from collections.abc import Callable
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
 from harness.brokers import BrokerFailed
@@ -26,22 +28,27 @@ LOG_LINES_SHOWN = 20
 
 def run_command(description: str) -> None:
     options = parse_options(description)
-    highwater_binary()
     program = stores.install(options.store)
+    run_in_work_directory(partial(run_tests, options, program), options.keep)
+
+
+def run_in_work_directory(tests: Callable[[Path], None], keep: bool) -> None:
+    """The directory is kept after a failure, and with `keep`."""
+    highwater_binary()
     isolate_environment()
     # A time limit must not leave a server or a mount behind.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
-    work = Path(tempfile.mkdtemp(prefix="highwater-tiering-"))
+    work = Path(tempfile.mkdtemp(prefix=f"highwater-{Path(sys.argv[0]).name}-"))
     passed = False
     try:
-        run_tests(options, program, work)
+        tests(work)
         passed = True
     except (Failure, BrokerFailed) as failure:
         sys.exit(f"FAILED: {failure}")
     finally:
         if not passed:
             print_last_log(work)
-        leave(work, keep=options.keep or not passed)
+        leave(work, keep=keep or not passed)
 
 
 def run_tests(options: argparse.Namespace, program: Path, work: Path) -> None:

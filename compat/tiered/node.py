@@ -11,6 +11,7 @@ from pathlib import Path
 from harness.brokers import Highwater
 
 from .expect import TIMEOUT_SECONDS, expect, wait_until
+from .stores import unused_port
 
 SETTINGS = [
     "auto.create.topics.enable=false",
@@ -26,7 +27,7 @@ TIERED = {"remote.storage.enable": "true", "local.retention.bytes": "1", "retent
 
 class Node(Highwater):
     def __init__(self, work: Path, url: str, store_port: int, settings: Sequence[str] = ()) -> None:
-        super().__init__(work, [*SETTINGS, f"highwater.store={url}", *settings], None)
+        super().__init__(work, [*SETTINGS, f"highwater.store={url}", *settings], unused_port())
         self.variables = os.environ | {"AWS_ENDPOINT_URL": f"http://127.0.0.1:{store_port}"}
         self.data = work / "data"
         self.data.mkdir(parents=True)

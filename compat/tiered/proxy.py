@@ -29,7 +29,9 @@ class Fault(enum.Enum):
 
 
 class Proxy:
-    def __init__(self, store_port: int) -> None:
+    def __init__(self, store_port: int, affected: str = ".seg") -> None:
+        """Faults apply to the requests whose path contains `affected`."""
+        self.affected = affected
         self.store_port, self.port = store_port, unused_port()
         self.lock = threading.Lock()
         self.method = ""
@@ -49,7 +51,7 @@ class Proxy:
             self.server = None
 
     def plan(self, method: str, faults: Iterable[Fault]) -> None:
-        """Applies one fault to each of the next requests for segments that have this method."""
+        """Applies one fault to each of the next affected requests that have this method."""
         with self.lock:
             self.method, self.planned = method, deque(faults)
             self.released = threading.Event()
@@ -59,7 +61,7 @@ class Proxy:
 
     def next_fault(self, method: str, path: str) -> tuple[Fault, threading.Event]:
         with self.lock:
-            applies = self.planned and method == self.method and ".seg" in path
+            applies = self.planned and method == self.method and self.affected in path
             return self.planned.popleft() if applies else Fault.NONE, self.released
 
 

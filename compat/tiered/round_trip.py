@@ -79,7 +79,7 @@ class RoundTrip:
     ) -> None:
         self.node, self.proxy, self.tasks, self.topics = node, proxy, tasks, topics
         self.cache_bytes = cache_bytes
-        self.writers = [Writer(node, topic, tasks) for topic in topics]
+        self.writers = [Writer(node.address, topic, tasks) for topic in topics]
         self.readers = [Reader(node, topic, tasks) for topic in topics]
         self.percent_started = 0
 

@@ -6,7 +6,7 @@ to partition `n % partitions`.
 
 import random
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import closing
 from dataclasses import dataclass
 from typing import Any
@@ -82,13 +82,15 @@ class TransactionalTopic(Topic):
 class Writer:
     """An idempotent producer. The client retries retriable errors; any other fails the test."""
 
-    def __init__(self, node: Node, topic: Topic, tasks: Tasks) -> None:
+    def __init__(
+        self, servers: str, topic: Topic, tasks: Tasks, more: Mapping[str, object] | None = None
+    ) -> None:
         self.topic, self.tasks = topic, tasks
         self.sent = self.acknowledged = 0
         self.is_in_transaction = False
         self.lock = threading.Lock()
         config = CLIENT | {
-            "bootstrap.servers": node.address,
+            "bootstrap.servers": servers,
             "enable.idempotence": True,
             "message.timeout.ms": 900_000,
             "queue.buffering.max.kbytes": 16 * KIB,
@@ -96,7 +98,7 @@ class Writer:
         }
         if isinstance(topic, TransactionalTopic):
             config |= {"transactional.id": topic.name, "transaction.timeout.ms": 900_000}
-        self.producer = Producer(config)
+        self.producer = Producer({**config, **(more or {})})
 
     def write(self, end: int) -> None:
         """Returns when the records before `end` are acknowledged. A transaction can stay open."""
@@ -155,6 +157,6 @@ class Writer:
 
 def write_all(node: Node, topic: Topic) -> None:
     with closing(Tasks()) as tasks:
-        writer = Writer(node, topic, tasks)
+        writer = Writer(node.address, topic, tasks)
         tasks.start(lambda: writer.write(topic.records))
         wait_until(f"{topic.name} is written", tasks.are_done, lambda: writer.acknowledged)

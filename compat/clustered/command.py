@@ -1,0 +1,34 @@
+"""Parses the options, starts the store and runs the tests."""
+
+import argparse
+import random
+from contextlib import ExitStack
+from pathlib import Path
+
+from tiered import stores
+from tiered.command import run_in_work_directory
+
+from . import etcd, failover, security
+
+
+def run_command(description: str) -> None:
+    parser = argparse.ArgumentParser(
+        description=description, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    add = parser.add_argument
+    add("--seconds", type=int, default=0, help="how long to inject random faults")
+    add("--seed", type=int, default=random.randrange(1 << 32), help="selects those faults")
+    add("--store", choices=stores.PACKAGES, default="minio")
+    add("--keep", action="store_true", help="keep the logs after a pass")
+    options = parser.parse_args()
+    etcd.install()
+    program = stores.install(options.store)
+
+    def run_tests(work: Path) -> None:
+        with ExitStack() as stack:
+            (work / "store").mkdir()
+            bucket = stores.start(stack, program, work / "store", work / "store.log")
+            security.run(bucket, work)
+            failover.run(bucket, work, options.seconds, options.seed)
+
+    run_in_work_directory(run_tests, options.keep)

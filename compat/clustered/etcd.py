@@ -1,0 +1,102 @@
+"""Installs and starts etcd, and relays connections to it."""
+
+import json
+import shutil
+import signal
+import socket
+import ssl
+import subprocess
+import threading
+import urllib.request
+from collections.abc import Sequence
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+from harness.tools import BUILT, run
+from tiered.expect import wait_until
+from tiered.stores import unused_port
+
+
+def install() -> Path:
+    """Unpacks Debian's package instead of installing it, which would start a service."""
+    if installed := shutil.which("etcd"):
+        return Path(installed)
+    root: Path = BUILT / "etcd-server"
+    program = root / "usr/bin/etcd"
+    if not program.exists():
+        root.mkdir(parents=True, exist_ok=True)
+        download = ["apt-get", "download", "etcd-server"]
+        if subprocess.run(download, cwd=root, capture_output=True).returncode != 0:
+            run(["apt-get", "update"])
+            subprocess.run(download, cwd=root, check=True)
+        run(["dpkg-deb", "--extract", next(root.glob("etcd-server_*.deb")), root])
+    return program
+
+
+class Etcd:
+    """A cluster whose members are killed when `stack` closes."""
+
+    def __init__(
+        self,
+        stack: ExitStack,
+        work: Path,
+        members: int,
+        tls: tuple[ssl.SSLContext, Sequence[str]] | None = None,
+    ) -> None:
+        self.context, flags = tls or (None, [])
+        self.ports = [unused_port() for _ in range(members)]
+        self.urls = [f"{'https' if tls else 'http'}://127.0.0.1:{port}" for port in self.ports]
+        peers = {f"m{number}": f"http://127.0.0.1:{unused_port()}" for number in range(members)}
+        self.processes = []
+        work.mkdir()
+        for (name, peer), url in zip(peers.items(), self.urls, strict=True):
+            command = [
+                *[str(install()), f"--name={name}", f"--data-dir={name}", *flags],
+                *[f"--listen-client-urls={url}", f"--advertise-client-urls={url}"],
+                *[f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"],
+                "--initial-cluster=" + ",".join(map("=".join, peers.items())),
+            ]
+            with open(work / f"{name}.log", "wb") as log:
+                process = subprocess.Popen(command, cwd=work, stdout=log, stderr=log)
+            self.processes.append(stack.enter_context(process))
+            stack.callback(process.kill)
+        wait_until("etcd has a leader", self.is_ready)
+
+    def call(self, method: str, request: object) -> object:
+        url, body = f"{self.urls[0]}/v3/{method}", json.dumps(request).encode()
+        with urllib.request.urlopen(url, body, timeout=30, context=self.context) as response:
+            return json.load(response)
+
+    def is_ready(self) -> bool:
+        with suppress(OSError):
+            return bool(self.call("kv/range", {"key": "eA=="}))
+        return False
+
+    def signal_majority(self, number: signal.Signals) -> None:
+        for process in self.processes[: len(self.processes) // 2 + 1]:
+            process.send_signal(number)
+
+
+class Relay:
+    """Forwards TCP connections. While it is cut, requests still arrive and responses are lost."""
+
+    def __init__(self, stack: ExitStack, target_port: int) -> None:
+        self.port, self.target_port, self.is_cut = unused_port(), target_port, False
+        self.listener = stack.enter_context(socket.create_server(("127.0.0.1", self.port)))
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def accept(self) -> None:
+        with suppress(OSError):
+            while True:
+                client, _ = self.listener.accept()
+                server = socket.create_connection(("127.0.0.1", self.target_port))
+                for arguments in (client, server, False), (server, client, True):
+                    threading.Thread(target=self.copy, args=arguments, daemon=True).start()
+
+    def copy(self, source: socket.socket, target: socket.socket, is_response: bool) -> None:
+        with source, suppress(OSError):
+            target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            while data := source.recv(65536):
+                if not (is_response and self.is_cut):
+                    target.sendall(data)
+            target.shutdown(socket.SHUT_RDWR)
