@@ -444,3 +444,36 @@ tests:
           - exp_labels: {job: highwater, severity: warning}
             exp_annotations:
               summary: "Scheduled records cannot be written to their target."
+
+  # One upload fails, and later all do.
+  - interval: 1m
+    input_series:
+      - series: 'highwater_tier_failures_total{job="highwater"}'
+        values: 0 1+0x18 2+30x15
+    alert_rule_test:
+      - {alertname: HighwaterTieringFailing, eval_time: 12m, exp_alerts: []}
+      - {alertname: HighwaterTieringFailing, eval_time: 25m, exp_alerts: []}
+      - alertname: HighwaterTieringFailing
+        eval_time: 32m
+        exp_alerts:
+          - exp_labels: {job: highwater, severity: warning}
+            exp_annotations:
+              summary: "Segments cannot be uploaded to the object store, or deleted there."
+
+  # All writes are fast for 20 minutes, then half of them take more than a second.
+  - interval: 1m
+    input_series:
+      - series: 'highwater_wal_put_seconds_bucket{job="highwater", le="1"}'
+        values: 0+100x20 2050+50x20
+      - series: 'highwater_wal_put_seconds_bucket{job="highwater", le="2.5"}'
+        values: 0+100x41
+      - series: 'highwater_wal_put_seconds_bucket{job="highwater", le="+Inf"}'
+        values: 0+100x41
+    alert_rule_test:
+      - {alertname: HighwaterWriteAheadLogSlow, eval_time: 25m, exp_alerts: []}
+      - alertname: HighwaterWriteAheadLogSlow
+        eval_time: 35m
+        exp_alerts:
+          - exp_labels: {job: highwater, severity: warning}
+            exp_annotations:
+              summary: "The 99th percentile of a cluster's writes to the object store is above 1 s."

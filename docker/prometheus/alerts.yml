@@ -192,3 +192,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Scheduled records cannot be written to their target.
+
+      - alert: HighwaterTieringFailing
+        expr: increase(highwater_tier_failures_total{job="highwater"}[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Segments cannot be uploaded to the object store, or deleted there.
+
+      - alert: HighwaterWriteAheadLogSlow
+        expr: |
+          histogram_quantile(0.99, rate(highwater_wal_put_seconds_bucket{job="highwater"}[5m])) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The 99th percentile of a cluster's writes to the object store is above 1 s.
