@@ -41,6 +41,7 @@ mod partition;
 mod quotas;
 #[cfg(feature = "cli")]
 mod recall;
+mod record_spans;
 #[cfg(any(feature = "cli", feature = "gateway"))]
 pub(crate) mod redrive;
 mod registry;

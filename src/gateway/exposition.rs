@@ -1,6 +1,8 @@
 //! The body of `/metrics`: the metrics of `observe`, plus the state of the broker, its topics and
 //! the process.
 
+use std::time::Duration;
+
 use super::clock::ClockSteps;
 use super::format::{counter, gauge};
 use super::{
@@ -12,6 +14,9 @@ use crate::broker::{GroupScrape, OpenTransactions};
 use crate::env::{ByteBudget, Clock, Pool};
 use crate::observe::write_header;
 use crate::types::Timestamp;
+
+/// How long a scrape waits for coordinator shards to load. After that, it omits their metrics.
+const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The state that lasts from one scrape to the next.
 #[derive(Debug)]
@@ -31,6 +36,16 @@ impl ScrapeState {
 pub(super) struct CoordinatorStats {
     pub(super) groups: Option<GroupScrape>,
     pub(super) transactions: Option<OpenTransactions>,
+}
+
+impl CoordinatorStats {
+    pub(super) async fn collect(session: &Session) -> Self {
+        let groups = session.clock().timeout(COORDINATOR_TIMEOUT, session.group_stats());
+        let transactions =
+            session.clock().timeout(COORDINATOR_TIMEOUT, session.open_transactions());
+        let (groups, transactions) = tokio::join!(groups, transactions);
+        Self { groups: groups.ok(), transactions: transactions.ok() }
+    }
 }
 
 /// Renders all metrics in the Prometheus text format. Blocks on the file system.

@@ -12,6 +12,8 @@
 //! - `rest`, `grpc`: the APIs.
 //! - `console`: the files of the web console.
 //! - `router`: the list of all routes.
+//!
+//! `otlp` pushes the same metrics, and spans, to an OpenTelemetry collector.
 
 mod client_metrics;
 mod clock;
@@ -30,12 +32,16 @@ mod grpc;
 #[cfg(feature = "gateway")]
 mod http;
 mod log_dirs;
+#[cfg(all(feature = "cli", feature = "gateway"))]
+mod otlp;
 #[cfg(feature = "gateway")]
 mod port;
 mod process;
 mod quotas;
 #[cfg(feature = "gateway")]
 mod registry;
+#[cfg(feature = "gateway")]
+mod request_spans;
 #[cfg(feature = "gateway")]
 mod rest;
 #[cfg(feature = "gateway")]
@@ -56,6 +62,8 @@ mod transactions;
 
 #[cfg(feature = "cli")]
 pub(crate) use control::{ControlError, ControlRequest};
+#[cfg(all(feature = "cli", feature = "gateway"))]
+pub(crate) use otlp::{OtlpExport, OtlpSettings};
 #[cfg(feature = "gateway")]
 pub(crate) use port::GatewayPort;
 pub(crate) use server::StandbyProbes;

@@ -19,7 +19,7 @@ use super::registry::{self, Registry};
 use super::service::consumer::Consumers;
 use super::service::error::ApiError;
 use super::service::transactions::Transactions;
-use super::{console, grpc, rest, routes};
+use super::{console, grpc, request_spans, rest, routes};
 use crate::broker::session::Session;
 use crate::security::acl::{Operation, Resource};
 
@@ -54,6 +54,7 @@ pub(super) fn router(context: &Arc<Context>) -> Router {
         .fallback(async || ApiError::new(404, "HTTP 404 Not Found"))
         .method_not_allowed_fallback(async || ApiError::new(405, "HTTP 405 Method Not Allowed"))
         .layer(from_fn_with_state(Arc::clone(context), scope::enter))
+        .layer(from_fn(request_spans::trace))
         .layer(from_fn_with_state(Authenticator::new(context), authenticate));
     let probes = routes::probes().merge(grpc::health_routes(context));
     let public = routes::anonymously(probes, context.sessions.clone());

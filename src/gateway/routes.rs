@@ -1,7 +1,6 @@
 //! The routes for metrics and health.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::extract::{FromRequestParts, Request};
 use axum::http::request::Parts;
@@ -17,9 +16,6 @@ use super::exposition::{self, CoordinatorStats, ScrapeState};
 use crate::broker::off_thread;
 use crate::broker::session::{Caller, ListenerId, Session, SessionFactory};
 use crate::env::Clock;
-
-/// How long a scrape waits for coordinator shards to load. After that, it omits their metrics.
-const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The routes of `--http`, where nobody authenticates.
 pub(super) fn router(sessions: SessionFactory) -> Router {
@@ -84,11 +80,7 @@ async fn metrics(
         return probe_response(Some("too many scrapes are in progress".to_owned())).into_response();
     };
     let content_type = [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
-    let groups = session.clock().timeout(COORDINATOR_TIMEOUT, session.group_stats());
-    let transactions = session.clock().timeout(COORDINATOR_TIMEOUT, session.open_transactions());
-    let (groups, transactions) = tokio::join!(groups, transactions);
-    let coordinator_stats =
-        CoordinatorStats { groups: groups.ok(), transactions: transactions.ok() };
+    let coordinator_stats = CoordinatorStats::collect(&session).await;
     // The text is large with many partitions and groups. The job owns the permit, because it cannot
     // be cancelled.
     let body = off_thread(move || {

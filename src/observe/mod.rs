@@ -12,6 +12,7 @@ mod loggers;
 mod logging;
 mod metric;
 mod metrics;
+pub(crate) mod spans;
 mod store_metrics;
 #[cfg(test)]
 mod tests;

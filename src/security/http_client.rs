@@ -142,6 +142,22 @@ impl Endpoint {
         self.url.authority().map_or("", |authority| authority.as_str())
     }
 
+    /// Posts `body` to the URL itself, and expects a 2xx status. The caller limits the time.
+    pub(crate) async fn post_bytes(
+        &self,
+        headers: &hyper::HeaderMap,
+        body: Vec<u8>,
+        bytes_max: usize,
+    ) -> Fetched<()> {
+        let mut request = self.request(Method::POST).body(Body::from(body))?;
+        request.headers_mut().remove(header::ACCEPT);
+        request.headers_mut().extend(headers.clone());
+        match self.call(request, bytes_max).await? {
+            (status, _) if status.is_success() => Ok(()),
+            (status, _) => Err(format!("the response has the status {status}").into()),
+        }
+    }
+
     /// Returns the status and the body of any response. The caller limits the time.
     pub(crate) async fn call_api(
         &self,

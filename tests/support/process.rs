@@ -22,7 +22,9 @@ pub(crate) fn command() -> Command {
 pub(crate) fn command_of(program: &str) -> Command {
     let mut command = Command::new(program);
     for (name, _) in std::env::vars() {
-        if name.starts_with("KAFKA_") || name.starts_with("HIGHWATER_") || name == "RUST_LOG" {
+        if ["KAFKA_", "HIGHWATER_", "OTEL_"].iter().any(|prefix| name.starts_with(prefix))
+            || name == "RUST_LOG"
+        {
             command.env_remove(name);
         }
     }

@@ -26,6 +26,7 @@ use super::context::Context;
 use super::partition::{Partition, PartitionAppendError, SyncNeed, SyncWaiter};
 use super::registry::{Lookup, OpenPartitionError};
 use super::step::{BoxFuture, off_thread};
+use crate::broker::record_spans::RecordSpans;
 use crate::coordinator::share_state::SharePartitionKey;
 use crate::env::{Clock, Pool};
 use crate::log::Origin;
@@ -225,7 +226,9 @@ fn append_batch(
         batch::Copy { letter, source: &source, target: &partition, now, settings: &settings };
     let (next, batch) = copy.build(&broker.budget.pool(Pool::Decompression))?;
     let Some(bytes) = batch else { return Ok((next, None)) };
+    let spans = RecordSpans::start(&bytes);
     let (appended, need) = partition.append_internal(bytes, Origin::Coordinator, now)?;
+    spans.finish("dead-letter", &partition.name(), appended.base_offset);
     if need > SyncNeed::None {
         partition.queue_sync();
     }

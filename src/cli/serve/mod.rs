@@ -2,6 +2,7 @@
 
 pub(super) mod announce;
 pub(super) mod container;
+mod otlp;
 pub(super) mod signals;
 mod systemd;
 
@@ -99,6 +100,7 @@ async fn serve(
             }
             None => tracing::info!("leading the cluster again"),
         }
+        let stop_exporting = otlp::start(env, &running).await;
         systemd.ready(&running);
         let code = tokio::select! {
             name = signals.next() => {
@@ -107,8 +109,12 @@ async fn serve(
             }
             () = running.failed() => ExitCode::FAILURE,
         };
-        if code == ExitCode::SUCCESS || !is_in_cluster {
+        let is_final = code == ExitCode::SUCCESS || !is_in_cluster;
+        if is_final {
             systemd.stopping();
+        }
+        stop_exporting.await;
+        if is_final {
             return stop(&*env.clock, running, &mut signals).await.map(|()| code);
         }
         // The next term starts from the store, so an error of this one's cache does not matter.

@@ -13,6 +13,7 @@ use super::clock::ScheduleClock;
 use super::{Schedules, open};
 use crate::broker::delivery_context::DeliveryContext;
 use crate::broker::partition::{FiringHold, Partition, SyncWaiter};
+use crate::broker::record_spans::RecordSpans;
 use crate::config::{ScheduleSettings, TargetCodec};
 use crate::env::{BytePermit, Clock};
 use crate::log::batch::BatchHeader;
@@ -323,6 +324,7 @@ impl Firing {
     fn append(&mut self, batch: BatchBuilder, now: Timestamp) -> Result<(), String> {
         let bytes = batch.build().map_err(|error| error.to_string())?;
         let header = BatchHeader::parse(&bytes).expect("a batch that was just built has a header");
+        let spans = RecordSpans::start(&bytes);
         let batch = ValidatedBatch {
             header,
             bytes: bytes.into(),
@@ -331,6 +333,7 @@ impl Firing {
         };
         let appended = self.partition.append(&batch.with_log_append_time(now), now);
         let (appended, _) = appended.map_err(|error| error.to_string())?;
+        spans.finish("fire", &self.partition.name(), appended.base_offset);
         self.appended
             .extend((appended.base_offset.get()..appended.end_offset.get()).map(Offset::new));
         Ok(())

@@ -1,0 +1,165 @@
+//! Exports the broker's metrics and spans over OTLP/HTTP, as the `OTEL_*` variables configure it.
+//!
+//! Each signal has one task, which sends one request at a time. A failed export is not retried:
+//! metrics are cumulative, so the next export repairs the gap, and spans are dropped.
+
+mod metrics;
+mod proto;
+mod settings;
+#[cfg(test)]
+mod tests;
+
+use std::io::{self, Write};
+use std::sync::Arc;
+use std::time::Duration;
+
+use flate2::write::GzEncoder;
+use prost::Message;
+use tokio::task::JoinHandle;
+
+use self::proto::{KeyValue, Resource};
+pub(crate) use self::settings::OtlpSettings;
+use self::settings::Signal;
+use super::exposition::{self, CoordinatorStats, ScrapeState};
+use crate::broker::off_thread;
+use crate::broker::session::{Caller, ListenerId, Session, SessionFactory};
+use crate::env::{self, Clock, Env, Shutdown};
+use crate::observe::LogInterval;
+use crate::observe::spans::Tracer;
+
+/// How long the last export may delay shutdown.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+const SPANS_PER_REQUEST: usize = 512;
+const RESPONSE_BYTES_MAX: usize = 64 << 10;
+
+/// The export tasks; none unless an endpoint is configured.
+#[derive(Debug)]
+pub(crate) struct OtlpExport {
+    clock: Arc<dyn Clock>,
+    stopping: Shutdown,
+    tasks: Vec<JoinHandle<()>>,
+}
+
+struct Exporter {
+    signal: Signal,
+    resource: Resource,
+    clock: Arc<dyn Clock>,
+    stopping: Shutdown,
+    warnings: LogInterval<60>,
+}
+
+impl OtlpExport {
+    pub(crate) fn start(settings: OtlpSettings, env: &Env, sessions: &SessionFactory) -> Self {
+        let OtlpSettings { metrics, traces, sampler, mut attributes } = settings;
+        let session =
+            sessions.open(Caller::anonymous(([127, 0, 0, 1], 0).into(), ListenerId::Http));
+        let instance = || format!("{}-{}", session.metadata().cluster_id(), session.node_id());
+        attributes.entry("service.instance.id".to_owned()).or_insert_with(instance);
+        let attributes = attributes.into_iter().map(|(key, text)| KeyValue::text(key, text));
+        let (resource, stopping) =
+            (Resource { attributes: attributes.collect() }, Shutdown::default());
+        let exporter = |signal| Exporter {
+            signal,
+            resource: resource.clone(),
+            clock: Arc::clone(&env.clock),
+            stopping: stopping.clone(),
+            warnings: LogInterval::new(),
+        };
+        let metrics = metrics.map(|signal| env::spawn(exporter(signal).export_metrics(session)));
+        let traces = traces.map(|signal| {
+            env::spawn(exporter(signal).export_spans(Tracer::install(env.clone(), sampler)))
+        });
+        let tasks = metrics.into_iter().chain(traces).collect();
+        Self { clock: Arc::clone(&env.clock), stopping, tasks }
+    }
+
+    /// Exports one last time, and ends the tasks.
+    pub(crate) async fn stop(mut self) {
+        self.stopping.request();
+        let flushed = futures_util::future::join_all(&mut self.tasks);
+        if self.clock.timeout(FLUSH_TIMEOUT, flushed).await.is_err() {
+            tracing::warn!("the last OTLP export did not complete in time; abandoning it");
+        }
+        self.tasks.iter().for_each(JoinHandle::abort);
+    }
+}
+
+impl Exporter {
+    async fn export_metrics(self, session: Session) {
+        let (state, started_at) = (Arc::new(ScrapeState::new(&*self.clock)), self.clock.wall());
+        let mut is_running = true;
+        while is_running {
+            is_running = self.wait(std::future::pending()).await;
+            let stats = CoordinatorStats::collect(&session).await;
+            let (session, state, resource) =
+                (session.clone(), Arc::clone(&state), self.resource.clone());
+            let requests = off_thread(move || {
+                let text = exposition::text(&session, &state, &stats);
+                let batches = metrics::batches(&text, started_at, session.clock().wall());
+                batches.map(|it| proto::export(&resource, it).encode_to_vec()).collect()
+            });
+            self.send_all(requests.await).await;
+        }
+    }
+
+    async fn export_spans(self, tracer: &'static Tracer) {
+        let mut is_running = true;
+        while is_running {
+            is_running = self.wait(tracer.filling()).await;
+            let ((spans, dropped), resource) = (tracer.take(), self.resource.clone());
+            if dropped > 0 {
+                self.warn(&format!("{dropped} spans did not fit into the queue"));
+            }
+            let requests = off_thread(move || {
+                let encode = |spans: &[_]| {
+                    let spans = spans.iter().map(|it| proto::Span::of(it).encode_to_vec());
+                    proto::export(&resource, spans.collect()).encode_to_vec()
+                };
+                spans.chunks(SPANS_PER_REQUEST).map(encode).collect()
+            });
+            self.send_all(requests.await).await;
+        }
+    }
+
+    /// Waits for the next export. Returns false if it is the last one.
+    async fn wait(&self, early: impl Future<Output = ()>) -> bool {
+        tokio::select! {
+            biased;
+            () = self.stopping.requested() => false,
+            _ = self.clock.timeout(self.signal.interval, early) => true,
+        }
+    }
+
+    /// Gives up at the first failure.
+    async fn send_all(&self, requests: Vec<Vec<u8>>) {
+        for request in requests {
+            match self.clock.timeout(self.signal.timeout, self.send(request)).await {
+                Ok(Ok(())) => {}
+                Ok(Err(cause)) => return self.warn(&cause),
+                Err(_) => return self.warn("the request timed out"),
+            }
+        }
+    }
+
+    async fn send(&self, mut body: Vec<u8>) -> Result<(), String> {
+        let Signal { endpoint, headers, uses_gzip, .. } = &self.signal;
+        if *uses_gzip {
+            let compressed = off_thread(move || gzip(&body));
+            body = compressed.await.map_err(|error| error.to_string())?;
+        }
+        let sent = endpoint.post_bytes(headers, body, RESPONSE_BYTES_MAX).await;
+        sent.map_err(|error| error.to_string())
+    }
+
+    fn warn(&self, cause: &str) {
+        if self.warnings.is_due(self.clock.monotonic().as_secs()) {
+            tracing::warn!(endpoint = %self.signal.endpoint, cause, "OTLP export failed; dropping its data");
+        }
+    }
+}
+
+fn gzip(body: &[u8]) -> io::Result<Vec<u8>> {
+    let mut encoder = GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    encoder.write_all(body)?;
+    encoder.finish()
+}

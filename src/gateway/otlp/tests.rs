@@ -1,0 +1,84 @@
+//! The variables and the conversion of metrics. `compat/otlp` decodes whole exports with
+//! OpenTelemetry's own message definitions.
+
+use proptest::prelude::*;
+use prost::Message;
+
+use super::metrics::{Sample, batches};
+use super::proto::{HistogramPoint, KeyValue, Metric};
+use super::settings::OtlpSettings;
+use crate::gateway::format::escaped;
+use crate::types::Timestamp;
+
+const ENDPOINT: (&str, &str) = ("OTEL_EXPORTER_OTLP_ENDPOINT", "http://127.0.0.1:1/base/");
+
+fn read(variables: &[(&str, &str)]) -> (OtlpSettings, Vec<String>) {
+    OtlpSettings::read(
+        variables.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect(),
+    )
+}
+
+#[test]
+fn nothing_is_exported_without_a_usable_endpoint() {
+    for (variables, warnings) in [
+        (&[][..], 0),
+        (&[ENDPOINT, ("OTEL_SDK_DISABLED", "TRUE")], 0),
+        (&[ENDPOINT, ("OTEL_METRICS_EXPORTER", "none"), ("OTEL_TRACES_EXPORTER", "none")], 0),
+        (&[ENDPOINT, ("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc")], 2),
+        (&[(ENDPOINT.0, "http://user:secret@127.0.0.1:1")], 2),
+        (&[("OTEL_METRICS_EXPORTER", "otlp"), ("OTEL_UNKNOWN", "secret")], 2),
+    ] {
+        let (settings, found) = read(variables);
+        assert!(settings.metrics.is_none() && settings.traces.is_none(), "{variables:?}");
+        assert_eq!(found.len(), warnings, "{found:?}");
+        assert!(!found.concat().contains("secret"), "{found:?}");
+    }
+}
+
+#[test]
+fn the_variable_of_a_signal_overrides_the_general_one() {
+    let (settings, warnings) = read(&[
+        ENDPOINT,
+        ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "http://127.0.0.1:2/exact"),
+        ("OTEL_EXPORTER_OTLP_HEADERS", "authorization=Basic%20YQ==, x=1"),
+        ("OTEL_EXPORTER_OTLP_TRACES_HEADERS", "x=2"),
+        ("OTEL_RESOURCE_ATTRIBUTES", "service.name=ignored,zone=a%2Cb"),
+        ("OTEL_SERVICE_NAME", "orders"),
+    ]);
+    let (metrics, traces) = (settings.metrics.unwrap(), settings.traces.unwrap());
+    assert_eq!(warnings, [""; 0]);
+    assert_eq!(metrics.endpoint.to_string(), "127.0.0.1/base/v1/metrics");
+    assert_eq!(traces.endpoint.to_string(), "127.0.0.1/exact");
+    assert_eq!(metrics.headers["authorization"], "Basic YQ==");
+    assert!(traces.headers["x"] == "2" && !traces.headers.contains_key("authorization"));
+    assert_eq!(
+        [&settings.attributes["service.name"], &settings.attributes["zone"]],
+        ["orders", "a,b"]
+    );
+}
+
+#[test]
+fn cumulative_buckets_become_the_counts_between_bounds() {
+    let text = "# HELP t Help.\n# TYPE t histogram\n\
+        t_bucket{a=\"b\",le=\"0.5\"} 2\nt_bucket{a=\"b\",le=\"1\"} 2\nt_bucket{a=\"b\",le=\"+Inf\"} 7\n\
+        t_sum{a=\"b\"} 9.5\nt_count{a=\"b\"} 7\n";
+    let batch = batches(text, Timestamp::new(1), Timestamp::new(2)).next().unwrap();
+    let histogram = Metric::decode(&batch[0][..]).unwrap().histogram.unwrap();
+    let point = HistogramPoint::decode(&histogram.points[0][..]).unwrap();
+    assert_eq!((point.bounds, point.bucket_counts), (vec![0.5, 1.0], vec![2, 0, 5]));
+    assert_eq!(
+        (point.count, point.sum, point.attributes),
+        (7, Some(9.5), vec![KeyValue::text("a", "b")])
+    );
+}
+
+proptest! {
+    #[test]
+    fn any_label_value_survives_and_no_text_panics(text in "[a-c%0 ,=\"\\\\{}#\né]{0,24}") {
+        let line = format!("name{{first=\"{}\",second=\"x\"}} 1.5", escaped(&text));
+        let labels = vec![("first", text.clone()), ("second", "x".to_owned())];
+        prop_assert_eq!(Sample::parse(&line), Some(Sample { name: "name", labels, value: 1.5 }));
+        batches(&text, Timestamp::NONE, Timestamp::NONE).for_each(drop);
+        read(&[ENDPOINT, ("OTEL_EXPORTER_OTLP_HEADERS", &text), ("OTEL_RESOURCE_ATTRIBUTES", &text)]);
+    }
+}
