@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::Background;
 use super::tiering::Task;
 use crate::broker::partition::Partition;
+use crate::broker::registry::ClosedPartition;
 use crate::broker::scheduler::Job;
 use crate::config::Tiering;
 use crate::env::is_resource_exhausted;
@@ -14,6 +15,9 @@ use crate::types::Offset;
 
 impl Background {
     pub(super) fn apply_retention(&self) {
+        // List these first. In the other order, a log that is opened meanwhile is in neither list.
+        let closed =
+            self.partitions.due_for_retention(self.env.files.as_ref(), self.env.clock.wall());
         for partition in self.until_shutdown(self.partitions.open_partitions()) {
             self.apply_retention_to(&partition);
             self.roll_for_local_retention(&partition);
@@ -21,7 +25,7 @@ impl Background {
             save_rebuilt_txn_indexes(&partition);
             write_missing_snapshot(&partition);
         }
-        self.apply_retention_to_closed();
+        self.apply_retention_to_closed(closed);
         self.open_dirty_logs();
     }
 
@@ -41,9 +45,8 @@ impl Background {
     /// Applies retention to unopened logs, which do not change but still age. Opening all of them
     /// would only defer the cost of an eager startup, so only those with expired segments are
     /// opened.
-    fn apply_retention_to_closed(&self) {
-        let (files, now) = (self.env.files.as_ref(), self.env.clock.wall());
-        for closed in self.until_shutdown(self.partitions.due_for_retention(files, now)) {
+    fn apply_retention_to_closed(&self, due: Vec<ClosedPartition>) {
+        for closed in self.until_shutdown(due) {
             match closed.open() {
                 Ok(partition) => self.apply_retention_to(&partition),
                 Err(error) => {
