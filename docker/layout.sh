@@ -28,7 +28,7 @@ common() {
   done
   install -d -m 1777 "$root/tmp"
   # A new volume inherits the mode of its mount point, and the container may run as any user.
-  install -d -m 777 -o $user "$root"{/data,/var/lib/kafka{,/data},/bitnami{,/kafka{,/data}}} \
+  install -d -m 777 -o $user "$root"{/data,/store,/var/lib/kafka{,/data},/bitnami{,/kafka{,/data}}} \
     "$root"/tmp/{kraft-combined-logs,kafka-logs}
 }
 
