@@ -89,7 +89,11 @@ class Relay:
         with suppress(OSError):
             while True:
                 client, _ = self.listener.accept()
-                server = socket.create_connection(("127.0.0.1", self.target_port))
+                try:
+                    server = socket.create_connection(("127.0.0.1", self.target_port))
+                except ConnectionRefusedError:
+                    client.close()
+                    continue
                 for arguments in (client, server, False), (server, client, True):
                     threading.Thread(target=self.copy, args=arguments, daemon=True).start()
 

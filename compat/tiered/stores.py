@@ -28,7 +28,11 @@ MINIO_VARIABLES = {
 
 def install(store: str) -> Path:
     """Returns the program."""
-    package, version, name = PACKAGES[store]
+    return install_from_conda(*PACKAGES[store])
+
+
+def install_from_conda(package: str, version: str, name: str) -> Path:
+    """Returns the program `name` of a conda-forge package."""
     prefix = BUILT / f"{package}-{version}"
     program = prefix / "bin" / name
     if not program.exists():

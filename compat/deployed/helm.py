@@ -1,0 +1,55 @@
+"""Runs Helm on the chart."""
+
+import json
+import subprocess
+from collections.abc import Mapping
+from typing import Any
+
+import yaml  # type: ignore[import-untyped]
+from harness.tools import ROOT
+from tiered.expect import TIMEOUT_SECONDS, expect
+from tiered.stores import install_from_conda
+
+CHART = ROOT / "charts/highwater"
+REQUIRED: dict[str, object] = {
+    "image": "highwater:1",
+    "store": "s3://bucket/prod",
+    "etcd": ["http://127.0.0.1:2379"],
+}
+# Takes the other branch of each condition in the templates.
+OPTIONAL: dict[str, object] = {
+    "advertisedHost": "kafka.example.com",
+    "cache": {"storageClassName": "fast"},
+    "env": {"AWS_REGION": "eu-central-1", "AWS_ALLOW_HTTP": True},
+    "envSecret": "credentials",
+    "filesSecret": "certificates",
+    "gateway": True,
+    "imagePullSecrets": [{"name": "registry"}],
+    "keepLeader": True,
+    "nodeSelector": {"disk": "ssd"},
+    "podAnnotations": {"team": "events"},
+    "podLabels": {"team": "events"},
+    "serviceAccountName": "default",
+    "settings": {"num.partitions": 6},
+    "tolerations": [{"key": "dedicated", "operator": "Exists"}],
+}
+
+
+def attempt(values: Mapping[str, object], *arguments: str) -> "subprocess.CompletedProcess[str]":
+    program = install_from_conda("kubernetes-helm", "4.2.0", "helm")
+    command = [str(program), *arguments, str(CHART), "--values=-"]
+    return subprocess.run(
+        command, input=json.dumps(values), capture_output=True, text=True, timeout=TIMEOUT_SECONDS
+    )
+
+
+def run(values: Mapping[str, object], *arguments: str) -> str:
+    done = attempt(values, *arguments)
+    expect(done.returncode == 0, f"helm {arguments[0]} failed:\n{done.stdout}{done.stderr}")
+    return done.stdout
+
+
+def render(values: Mapping[str, object]) -> dict[str, Any]:
+    """Returns the manifests by kind."""
+    text = run(values, "template", "events", "--namespace=prod")
+    return {manifest["kind"]: manifest for manifest in yaml.safe_load_all(text)}
