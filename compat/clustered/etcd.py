@@ -43,7 +43,8 @@ class Etcd:
         members: int,
         tls: tuple[ssl.SSLContext, Sequence[str]] | None = None,
     ) -> None:
-        self.context, flags = tls or (None, [])
+        self.context: ssl.SSLContext | None = tls[0] if tls else None
+        flags = tls[1] if tls else []
         self.ports = [unused_port() for _ in range(members)]
         self.urls = [f"{'https' if tls else 'http'}://127.0.0.1:{port}" for port in self.ports]
         peers = {f"m{number}": f"http://127.0.0.1:{unused_port()}" for number in range(members)}
