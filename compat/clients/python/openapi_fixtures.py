@@ -48,6 +48,7 @@ class Fixtures:
             "cluster_id": self.cluster_id,
             "consumer_id": self.member_id,
             "id": 1 if path.startswith("/schemas") else self.name,
+            "instance_id": self.call("GET", "/api/v1/client-metrics")["clients"][0]["instance_id"],
             "name": "retention.ms" if is_of_topic else "log.retention.ms",
             "offset": 0,
             "partition": 0,
