@@ -26,6 +26,7 @@
 //! ```
 
 mod blueprint;
+mod cache_directory;
 pub(crate) mod cluster;
 mod directories;
 mod embedded;
@@ -48,7 +49,7 @@ use std::time::Duration;
 use crate::broker::{Broker, CloseError, OpenBroker};
 use crate::config::BrokerSettings;
 use crate::env::{self, ByteBudget, Env, Shutdown};
-use crate::gateway::{BoundGateway, Gateway};
+use crate::gateway::{BoundGateway, Gateway, StandbyProbes};
 use crate::kafka::faults::Faults;
 use crate::kafka::network::{self, BindError, Server};
 use crate::metadata::{ConfigResource, Endpoint, Image, OpenMetadataError};
@@ -131,7 +132,7 @@ pub struct Running {
     health: Arc<Health>,
     shutdown: Shutdown,
     _key_refresh: sasl::KeyRefresh,
-    _cache: Option<Arc<cluster::CacheDirectory>>,
+    _cache: Option<Arc<cache_directory::CacheDirectory>>,
 }
 
 /// Starts a broker on the current Tokio runtime. It accepts requests once this returns.
@@ -152,22 +153,24 @@ async fn start_with_faults(
     faults: Option<Arc<Faults>>,
 ) -> Result<Running, StartError> {
     match args.settings.etcd() {
-        None => start_node(args, faults, None).await,
+        None => start_node(args, faults, None, &mut None).await,
         Some(_) => Box::pin(cluster::start(args, faults)).await,
     }
 }
 
-/// Starts a single node, or the leader of a cluster on the directory of its `takeover`.
+/// Starts a single node, or the leader of a cluster on the directory of its `takeover`. A
+/// `standby` keeps the HTTP port until the logs are open, so that liveness probes keep passing.
 async fn start_node(
     args: StartArgs,
     faults: Option<Arc<Faults>>,
     takeover: Option<cluster::Takeover>,
+    standby: &mut Option<StandbyProbes>,
 ) -> Result<Running, StartError> {
     let StartArgs { env, settings } = args;
     let health = Arc::new(Health::default());
     let shutdown = Shutdown::default();
     let bound = network::bind(&settings).await?.with_faults(faults);
-    let http = bind_http(settings.http_listen.clone()).await?;
+    let mut http = bind_http(settings.http_listen.clone().filter(|_| standby.is_none())).await?;
     let gateway = bind_http(settings.gateway_listen()).await?;
     let addresses = bound.addresses().to_vec();
     let settings = settings.with_bound_ports(&addresses);
@@ -192,6 +195,10 @@ async fn start_node(
         }
     })
     .await?;
+    if let Some(probes) = standby.take() {
+        probes.stop().await;
+        http = bind_http(broker.settings.http_listen.clone()).await?;
+    }
     let http = http.map(|bound| bound.serve(Arc::clone(&broker)));
     let key_refresh = sasl::KeyRefresh::start(&broker).await;
     let server = network::serve(bound, Arc::clone(&broker));

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::StartError;
-use super::cluster::CacheDirectory;
+use super::cache_directory::CacheDirectory;
 use super::directories::{is_disk_failure, is_disk_full, reject_duplicates, reject_lost_metadata};
 use super::journal::RegisteredDirectory;
 use crate::broker::FailedDirectory;

@@ -3,9 +3,8 @@
 //! single node does after a crash.
 //!
 //! - `services` checks etcd and the store.
-//! - `cache` is the local directory, and `restore` fills it.
+//! - `restore` fills the local directory.
 
-mod cache;
 mod restore;
 mod services;
 
@@ -15,17 +14,19 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(super) use self::cache::CacheDirectory;
 pub(crate) use self::restore::restore;
 pub(crate) use self::services::{JoinError, Services};
+use super::cache_directory::CacheDirectory;
 use super::{Running, StartArgs, StartError};
 use crate::broker::{Broker, OpenBroker, Term, off_thread};
-use crate::config::{BrokerSettings, Durability};
+use crate::config::{BrokerSettings, Durability, Overrides};
 use crate::env::{Clock, Env, SystemClock, Unsynced};
 use crate::gateway::StandbyProbes;
 use crate::kafka::faults::Faults;
 use crate::metadata::etcd::{Candidacy, ClusterState, Leadership};
 use crate::observe::LogInterval;
+use crate::security::sasl::SaslListeners;
+use crate::security::tls::TlsListeners;
 use crate::storage::OpenDirectoryError;
 use crate::storage::remote::wal::{self, LogId, WalId};
 use crate::storage::remote::{Marker, RemoteStorage, Store};
@@ -153,6 +154,7 @@ impl Member {
             none => {
                 let cache = CacheDirectory::lock(env, path)?;
                 cache.warn_if_below(self.settings.wal().replay_bytes.saturating_mul(DISK_FACTOR));
+                warn_about_listeners(env, &self.settings);
                 none.insert(Arc::new(cache))
             }
         };
@@ -178,11 +180,8 @@ impl Member {
         let (this, held) = (self.clone(), Arc::clone(leadership));
         let (settings, takeover) =
             off_thread(move || this.take_over(&services, held, directory)).await?;
-        if let Some(probes) = probes.take() {
-            probes.stop().await;
-        }
         let args = StartArgs { env: self.env.clone(), settings };
-        match super::start_node(args, faults, Some(takeover)).await {
+        match super::start_node(args, faults, Some(takeover), probes).await {
             Ok(running) => {
                 let id = running.broker.settings.node_id;
                 if self.settings.node_id_given && self.settings.node_id != id {
@@ -252,6 +251,20 @@ impl Member {
                 ClusterState { cluster_id, store_id: new_id(), wal, summary: None }
             }
         }
+    }
+}
+
+/// A standby would otherwise find out only when it is needed. It is not refused, because the
+/// dynamic configs, which it cannot read yet, may replace the faulty setting. Blocks.
+fn warn_about_listeners(env: &Env, settings: &BrokerSettings) {
+    let none = Overrides::new();
+    let layers = settings.layers(&none, &none);
+    let tls = TlsListeners::new(settings, Arc::clone(&env.clock)).prepare(layers, |_| true);
+    let tls = tls.err().map(|(index, error)| (index, error.to_string()));
+    let sasl = SaslListeners::load(settings, layers).err();
+    for (index, error) in tls.into_iter().chain(sasl.map(|(index, it)| (index, it.to_string()))) {
+        let listener = &settings.listeners[index].name;
+        tracing::warn!(%listener, error, "this broker cannot lead unless a dynamic config corrects its listener");
     }
 }
 

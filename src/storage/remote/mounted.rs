@@ -1,7 +1,8 @@
 //! Fails the requests to a `file://` store while its volume is not mounted.
 //!
 //! An empty mount point accepts writes, which vanish when the volume returns, and reports every
-//! object as missing. So once the marker has been seen, it must exist before and after each request.
+//! object as missing. So once the marker has been seen, it must exist before and after each
+//! request.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};

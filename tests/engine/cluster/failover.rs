@@ -14,7 +14,7 @@ use crate::support::golden;
 use crate::support::group_requests::text;
 use crate::support::requests::produce_batch;
 use crate::support::scheduling::Message;
-use crate::tiering::client::EARLIEST;
+use crate::tiering::client::{EARLIEST, send};
 use crate::tiering::node::{HOUR_MS, Node};
 use crate::tiering::reads::assert_committed_records;
 
@@ -48,6 +48,37 @@ fn a_standby_takes_over_when_the_leader_stops() {
         let mut successor = standby.join().unwrap();
         successor.produced.clone_from(&leader.produced);
         successor.assert_whole_from(0);
+    });
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs a second loopback address")]
+fn liveness_probes_pass_while_a_successor_opens_its_logs() {
+    // The kernel assigns the port to no other test while it is bound on another address.
+    let reserved = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = format!("127.0.0.2:{}", reserved.local_addr().unwrap().port());
+    let address: &str = address.leak();
+    let cluster = Cluster::new(&[("highwater.http.listen", address)]);
+    let status = |path: &str| {
+        let request =
+            format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
+        let response = send(address.parse().unwrap(), request.as_bytes());
+        std::io::read_to_string(response).unwrap()[9..12].to_owned()
+    };
+    cluster.etcd.hold_next("kv/txn");
+    thread::scope(|scope| {
+        let leader = scope.spawn(|| cluster.start());
+        // The first change of the state fences, and the second commits a summary.
+        for is_last in [false, true] {
+            cluster.etcd.wait_until_holding();
+            assert_eq!([status("/healthz"), status("/readyz")], ["200", "503"]);
+            if !is_last {
+                cluster.etcd.hold_next("kv/txn");
+            }
+            cluster.etcd.release();
+        }
+        let _leader = leader.join().unwrap();
+        assert_eq!(status("/readyz"), "200");
     });
 }
 

@@ -231,7 +231,7 @@ pub fn records_of(fetched: &PartitionData) -> &[u8] {
     fetched.records.as_deref().unwrap_or_default()
 }
 
-fn send(address: SocketAddr, request: &[u8]) -> TcpStream {
+pub fn send(address: SocketAddr, request: &[u8]) -> TcpStream {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(HANG_TIMEOUT)).unwrap();
     stream.write_all(request).unwrap();

@@ -14,7 +14,7 @@ const LEASE_FILE: &str = "highwater-lease";
 
 /// A locked directory. Its methods block.
 #[derive(Debug)]
-pub(in crate::app) struct CacheDirectory {
+pub(super) struct CacheDirectory {
     env: Env,
     path: PathBuf,
     _lock: Box<dyn FileLock>,
@@ -43,7 +43,7 @@ impl CacheDirectory {
     }
 
     /// Rejects the directory of a broker in a cluster, for a single node and its commands.
-    pub(in crate::app) fn reject(env: &Env, path: &Path) -> Result<(), OpenDirectoryError> {
+    pub(super) fn reject(env: &Env, path: &Path) -> Result<(), OpenDirectoryError> {
         // An unreadable directory is reported when it is inspected.
         let Ok(Some(_)) = env.files.stat(&path.join(SUBDIRECTORY)) else { return Ok(()) };
         let reason = format!(
