@@ -41,6 +41,8 @@ struct State {
     directories: Vec<Directory>,
     /// Capacity for all files together.
     limit_bytes: usize,
+    /// Otherwise the volume looks unlimited until a write fails.
+    reports_limit: bool,
     /// Writes and syncs left until all of them fail.
     operations_left: Option<usize>,
     fault: Option<Fault>,
@@ -178,6 +180,7 @@ impl SimulatedDisk {
             inodes,
             directories,
             limit_bytes: usize::MAX,
+            reports_limit: false,
             operations_left: None,
             fault: None,
             counts: [0; 4],
@@ -202,6 +205,12 @@ impl SimulatedDisk {
     /// Sets the capacity for all files together.
     pub fn set_capacity(&self, bytes: usize) {
         self.state().limit_bytes = bytes;
+    }
+
+    /// As [`Self::set_capacity`], and the volume reports it.
+    pub fn set_volume_size(&self, bytes: usize) {
+        let mut state = self.state();
+        (state.limit_bytes, state.reports_limit) = (bytes, true);
     }
 
     /// Returns the size of all files that have a directory entry.
@@ -594,7 +603,12 @@ impl FileSystem for SimulatedDisk {
     }
 
     fn space(&self, _path: &Path) -> io::Result<DiskSpace> {
-        Ok(DiskSpace { total_bytes: u64::MAX, usable_bytes: u64::MAX })
+        let state = self.state();
+        if !state.reports_limit {
+            return Ok(DiskSpace { total_bytes: u64::MAX, usable_bytes: u64::MAX });
+        }
+        let usable = state.limit_bytes.saturating_sub(state.used_bytes());
+        Ok(DiskSpace { total_bytes: state.limit_bytes as u64, usable_bytes: usable as u64 })
     }
 }
 

@@ -19,6 +19,7 @@ mod journal_checkpoints;
 mod migration;
 pub(super) mod moves;
 mod producer_eviction;
+mod replaced;
 mod retention;
 mod schedules;
 mod summaries;

@@ -15,10 +15,10 @@ use crate::cli::output::progress::Progress;
 use crate::cli::stopped_node::without_deletions;
 use crate::config::BrokerSettings;
 use crate::env::{EntryKind, Env, FileSystem, OpenMode};
-use crate::storage::remote::wal::LogId;
+use crate::storage::remote::wal::{self, LogId};
 use crate::types::Offset;
 
-/// A running leader may replace the summary, and delete its log, while it is being read.
+/// A running leader may delete the summary and its log while they are being read.
 const ATTEMPTS_MAX: usize = 10;
 
 pub(super) fn run(
@@ -80,14 +80,16 @@ fn restore_latest(
         };
         let restored =
             restore((files, directory), (&services.store, summary), settings.memory_bytes);
-        if committed().map_err(failed)? == Some(summary) {
+        // A summary is deleted before its log, so this proves that the log was whole.
+        let is_stored = wal::has_summary(&services.store, summary).map_err(failed)?;
+        if is_stored || committed().map_err(failed)? == Some(summary) {
             return restored.map_err(|error| failed(services.restore_error(error)));
         }
         files.remove_dir_all(directory)?;
     }
     Err(failed(
-        "the cluster replaces its log faster than it can be read; repeat the command at a quieter \
-         time, or stop the brokers",
+        "the cluster deletes its log faster than it can be read; raise log.segment.delete.delay.ms \
+         on the brokers, or stop them",
     ))
 }
 

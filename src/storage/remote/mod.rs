@@ -30,6 +30,7 @@ mod writer;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
@@ -62,6 +63,7 @@ pub(crate) struct RemoteStorage {
     binding: Option<Binding>,
     /// In a cluster, the unused objects that the committed summary may still refer to.
     deferred: Mutex<Vec<String>>,
+    is_short_of_space: AtomicBool,
     memory: Arc<ByteBudget>,
 }
 
@@ -98,11 +100,21 @@ impl RemoteStorage {
         let (files, directory) = (Arc::clone(&env.files), log_dir.join(CACHE_DIRECTORY));
         let cache = BlockCache::new(Arc::clone(&store), files, directory, capacity, &memory);
         cache.remove_files()?;
-        Ok(Self { store, cache, binding: None, deferred: Mutex::default(), memory })
+        let (deferred, is_short_of_space) = Default::default();
+        Ok(Self { store, cache, binding: None, deferred, is_short_of_space, memory })
     }
 
     pub(crate) fn is_of_cluster(&self) -> bool {
         self.binding.is_none()
+    }
+
+    /// True while the disk of a cluster's leader has no room for copies of uploaded segments.
+    pub(crate) fn is_short_of_space(&self) -> bool {
+        self.is_short_of_space.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_short_of_space(&self, is_short: bool) {
+        self.is_short_of_space.store(is_short, Ordering::Relaxed);
     }
 
     /// Succeeds if this broker may upload. A deposed leader of a cluster may, because nothing will

@@ -4,6 +4,7 @@ mod commands;
 mod failover;
 mod fencing;
 mod refusals;
+mod space;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,7 +15,6 @@ use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use tempfile::TempDir;
 
-use crate::support::contents::snapshot_directory;
 use crate::support::fake_etcd::FakeEtcd;
 use crate::support::group_requests::text;
 use crate::support::scheduling::{Message, encode};
@@ -52,8 +52,11 @@ impl Cluster {
     /// Only the test ends a lease, and no timer of the broker fires meanwhile.
     fn try_start(&self, node: &mut Node) -> Result<(), String> {
         let location = self.location();
-        let mut settings =
-            vec![("highwater.etcd.lease.ms", "600000"), ("highwater.wal.interval.ms", "1")];
+        let mut settings = vec![
+            ("highwater.etcd.lease.ms", "600000"),
+            ("highwater.wal.interval.ms", "1"),
+            ("log.segment.delete.delay.ms", "0"),
+        ];
         settings.extend(location.iter().map(|(key, value)| (*key, value.as_str())));
         settings.extend(&self.settings);
         node.start_with(&settings)
@@ -89,11 +92,17 @@ impl Cluster {
         self.replace(&leader)
     }
 
-    /// The objects below `folder`, sorted.
+    /// The objects below `folder`, sorted. A leader may delete some meanwhile.
     fn objects(&self, folder: &str) -> Vec<PathBuf> {
-        let files = snapshot_directory(&self.store()).into_iter().filter(|(_, it)| it.is_some());
-        let names = files.map(|(name, _)| name).filter(|name| name.starts_with(folder));
-        names.map(|name| self.store().join(name)).collect()
+        let (mut pending, mut objects) = (vec![self.store().join(folder)], Vec::new());
+        while let Some(path) = pending.pop() {
+            match fs::read_dir(&path) {
+                Ok(entries) => pending.extend(entries.flatten().map(|entry| entry.path())),
+                Err(_) => objects.extend(path.is_file().then_some(path)),
+            }
+        }
+        objects.sort();
+        objects
     }
 
     /// The numbered objects of the write-ahead logs, sorted.

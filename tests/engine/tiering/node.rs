@@ -166,6 +166,16 @@ impl Node {
         self.run_blocking(move || drop(partition.cleaning().lock()));
     }
 
+    /// For a change that nothing announces.
+    pub fn wait_until(&self, what: &str, holds: impl Fn() -> bool) {
+        let started = Instant::now();
+        while !holds() {
+            assert!(started.elapsed() < HANG_TIMEOUT, "timed out waiting until {what}");
+            let pause = async { tokio::time::sleep(HANG_TIMEOUT / 2_000).await };
+            self.process.as_ref().unwrap().0.block_on(pause);
+        }
+    }
+
     fn run_blocking(&self, work: impl FnOnce() + Send + 'static) {
         let (runtime, _) = self.process.as_ref().unwrap();
         finish(runtime, runtime.spawn_blocking(work)).unwrap();

@@ -34,6 +34,9 @@ impl Pass<'_> {
         let (partition, tier) = (self.partition.as_ref(), self.partition.tier());
         let tiering = partition.topic().policy().tiering;
         let has_more = match tiering {
+            Tiering::On(limits) if self.storage.is_short_of_space() => {
+                self.offload(&TieringLimits { local_retention_bytes: 0, ..limits })
+            }
             Tiering::On(limits) => self.offload(&limits),
             _ if !partition.has_tier_manifest() => return Ok(Next::WhenRequested),
             Tiering::DeleteRemote => tier.lock().remove_all(partition).map(|()| false),

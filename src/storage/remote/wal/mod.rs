@@ -40,6 +40,13 @@ pub(crate) fn newest_summary(store: &Store) -> Result<Option<SummaryId>, StoreEr
     Ok(None)
 }
 
+/// Blocks.
+#[cfg(feature = "cli")]
+pub(crate) fn has_summary(store: &Store, summary: SummaryId) -> Result<bool, StoreError> {
+    let objects = store.list(&summary.wal.to_string())?.objects;
+    Ok(objects.iter().any(|name| SummaryId::parse(name) == Some(summary)))
+}
+
 /// Deletes what a committed summary has replaced: older summaries, the objects below `next`, and
 /// the logs of earlier terms. Blocks.
 pub(crate) fn delete_replaced(

@@ -1,0 +1,45 @@
+//! How a leader frees space, on its disk and in the store.
+
+use highwater::log::builder::BatchTemplate;
+use tempfile::TempDir;
+
+use super::{Cluster, SHORT_LOG};
+use crate::support::scheduling::Message;
+use crate::support::simulated_disk::SimulatedDisk;
+use crate::tiering::node::{HOUR_MS, Node};
+
+const MIB: usize = 1 << 20;
+
+#[test]
+fn a_nearly_full_disk_is_emptied_long_before_a_summary_is_due() {
+    let (cluster, disk) = (Cluster::new(&[]), SimulatedDisk::new());
+    disk.set_volume_size(16 * MIB);
+    let mut leader = Node::stopped(TempDir::new().unwrap(), Some(disk.clone()));
+    cluster.try_start(&mut leader).unwrap();
+    leader.create(&[("internal.segment.bytes", "1000000000")]);
+    for _ in 0..29 {
+        leader.send(Message::new("x".repeat(MIB / 2)), BatchTemplate::default());
+    }
+    leader.wait_until("the disk is free", || disk.used_bytes() < 2 * MIB);
+    leader.produce(1);
+    cluster.replace(&leader).assert_whole_from(0);
+}
+
+#[test]
+fn what_a_summary_replaces_stays_for_the_delete_delay() {
+    let cluster = Cluster::new(&[SHORT_LOG, ("log.segment.delete.delay.ms", "3600000")]);
+    let mut first = cluster.start();
+    first.create(&[]);
+    first.produce(3);
+    let old = cluster.objects("wal/");
+    let mut second = cluster.replace(&first);
+    // A producer waits for several summaries meanwhile.
+    second.produce(400);
+    assert!(old.iter().all(|path| path.exists()));
+    assert!(cluster.log_objects().len() >= 400);
+
+    second.clock.advance_ms(HOUR_MS);
+    second.wait_until("the log is short", || cluster.log_objects().len() < 200);
+    assert!(old.iter().all(|path| !path.exists()));
+    cluster.replace(&second).assert_whole_from(0);
+}
