@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use super::broker_settings::BrokerSettings;
 use super::findings::Conflict;
-use super::layers::Layers;
-use super::tiering::STORE;
+use super::layers::{Layers, Overrides};
+use super::tiering::{STORE, is_tiering_config};
 
 pub(crate) const ETCD: &str = "highwater.etcd";
 const USERNAME: &str = "highwater.etcd.username";
@@ -58,6 +58,21 @@ impl BrokerSettings {
             certificate_file: layers.text("highwater.etcd.certificate.file").map(PathBuf::from),
             lease: millis(layers, "highwater.etcd.lease.ms"),
         })
+    }
+
+    /// Returns warnings for the validated configs of a topic that a cluster ignores.
+    pub(crate) fn ignored_in_cluster(&self, configs: &Overrides) -> Vec<String> {
+        let warning = |key: &String| {
+            let reason = match key.as_str() {
+                key if is_tiering_config(key) => "every topic is tiered",
+                key if key.starts_with("flush.") || key.starts_with("highwater.durability") => {
+                    "every response waits for the object store"
+                }
+                _ => return None,
+            };
+            self.etcd().map(|_| format!("{key} has no effect in a cluster: {reason}"))
+        };
+        configs.keys().filter_map(warning).collect()
     }
 
     pub(crate) fn wal(&self) -> WalSettings {

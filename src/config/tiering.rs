@@ -170,7 +170,6 @@ pub(crate) fn is_tiered(overrides: &Overrides) -> bool {
 }
 
 /// True for the topic configs that only a tiered topic uses.
-#[cfg(feature = "cli")]
 pub(crate) fn is_tiering_config(name: &str) -> bool {
     name.starts_with("remote.") || name.starts_with("local.retention.")
 }

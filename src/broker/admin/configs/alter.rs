@@ -60,7 +60,7 @@ impl Admin<'_> {
             self.tls.install(stores);
             return planned.into_iter().map(PlannedChange::outcome).collect();
         }
-        changes.iter().for_each(warn_if_ineffective);
+        changes.iter().for_each(|change| warn_if_ineffective(self.settings, change));
         let resources = changes.iter().map(|change| change.resource.clone()).collect();
         match self.metadata.change_configs(changes) {
             Ok(()) => {
@@ -99,7 +99,7 @@ impl Admin<'_> {
 
 /// Logs a warning for a config that has no effect. It cannot be rejected, because Kafka's tools
 /// expect it to be accepted.
-fn warn_if_ineffective(change: &ConfigChange) {
+fn warn_if_ineffective(settings: &config::BrokerSettings, change: &ConfigChange) {
     let Some(value) = &change.value else { return };
     let find_setting = match change.resource {
         ConfigResource::Topic(_) => config::table::topic,
@@ -107,7 +107,8 @@ fn warn_if_ineffective(change: &ConfigChange) {
         _ => config::table::broker,
     };
     let set = Overrides::from([(change.key.clone(), value.clone())]);
-    for warning in config::ineffective_overrides(&set, find_setting) {
+    let ignored = settings.ignored_in_cluster(&set);
+    for warning in [config::ineffective_overrides(&set, find_setting), ignored].concat() {
         tracing::warn!(resource = ?change.resource, "dynamic config {warning}");
     }
 }
