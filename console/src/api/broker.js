@@ -34,8 +34,10 @@ import { path, request } from "./http.js";
  * @property {Disk[]} disks
  * @property {{ limit_bytes: number, used_bytes: number, resident_bytes: number | null }} memory
  * @property {{ bounds_us: number[], produce: Histogram, fsync: Histogram }} latency
+ * @property {Cluster | null} cluster null on a single node
  */
 
+/** @typedef {{ term: number, store: string, etcd_endpoints: string[], replay_bytes: number }} Cluster */
 /** @typedef {{ path: string, total_bytes: number, available_bytes: number }} Disk */
 /** @typedef {{ counts: number[] }} Histogram by bucket, with one more than there are bounds */
 

@@ -1,4 +1,4 @@
-/** @import { Overview, Stats } from "../../api/broker.js" */
+/** @import { Cluster, Overview, Stats } from "../../api/broker.js" */
 /** @import { Content } from "../../lib/dom.js" */
 /** @import { Visit } from "../../lib/location.js" */
 import { brokerConfigs } from "../../api/broker.js";
@@ -52,6 +52,7 @@ function summary({ health, uptime_ms, topics, partitions, stats: counters, addre
  */
 function metrics(first, signal) {
   const cards = [identity(signal), broker.render((it) => it.stats && capacity(it.stats), signal)];
+  if (first.stats?.cluster) cards.push(cluster(signal));
   return [
     first.stats
       ? charts(signal)
@@ -76,6 +77,19 @@ function identity(signal) {
     ACLs: live((it) => (it.acls_enabled ? "Enforced" : "Off")),
   });
   return h("div", { class: "card padded" }, section("Broker", values));
+}
+
+/** @param {AbortSignal} signal */
+function cluster(signal) {
+  /** @param {(cluster: Cluster) => Content} view */
+  const live = (view) => broker.render((it) => it.stats?.cluster && view(it.stats.cluster), signal);
+  const values = facts({
+    "Leader term": live((it) => integer(it.term)),
+    "Object store": live((it) => code(it.store)),
+    etcd: live((it) => code(it.etcd_endpoints.join(", "))),
+    "Replay at a takeover": live((it) => bytes(it.replay_bytes)),
+  });
+  return h("div", { class: "card padded" }, section("Cluster", values));
 }
 
 /** @param {Stats} stats */

@@ -74,6 +74,19 @@ struct BrokerStatistics {
     disks: Vec<DiskUsage>,
     memory: MemoryUsage,
     latency: Latencies,
+    /// Null on a single node.
+    cluster: Option<ClusterStatus>,
+}
+
+/// The cluster that the broker leads.
+#[derive(Debug, Serialize, ToSchema)]
+struct ClusterStatus {
+    /// Grows with every takeover.
+    term: u64,
+    store: String,
+    etcd_endpoints: Vec<String>,
+    /// What a successor would download before it serves.
+    replay_bytes: i64,
 }
 
 /// The volume of a log directory.
@@ -211,6 +224,12 @@ impl BrokerStatistics {
                 fetch: LatencyHistogram::of(metrics.request_seconds.of(FETCH_API_KEY)),
                 fsync: LatencyHistogram::of(&metrics.sync_seconds),
             },
+            cluster: session.cluster_stats().map(|it| ClusterStatus {
+                term: it.term,
+                store: it.store,
+                etcd_endpoints: it.etcd_endpoints,
+                replay_bytes: it.replay_bytes,
+            }),
         }
     }
 }
