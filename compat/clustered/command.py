@@ -8,7 +8,7 @@ from pathlib import Path
 from tiered import stores
 from tiered.command import run_in_work_directory
 
-from . import etcd, failover, security
+from . import dev, etcd, failover, security
 
 
 def run_command(description: str) -> None:
@@ -21,10 +21,11 @@ def run_command(description: str) -> None:
     add("--store", choices=stores.PACKAGES, default="minio")
     add("--keep", action="store_true", help="keep the logs after a pass")
     options = parser.parse_args()
-    etcd.install()
+    etcd_program = etcd.install()
     program = stores.install(options.store)
 
     def run_tests(work: Path) -> None:
+        dev.run(etcd_program, work)
         with ExitStack() as stack:
             (work / "store").mkdir()
             bucket = stores.start(stack, program, work / "store", work / "store.log")

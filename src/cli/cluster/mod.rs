@@ -1,5 +1,7 @@
-//! `highwater cluster`: moves data between a single node and a cluster, and rebuilds a lost etcd.
+//! `highwater cluster`: runs a local cluster, moves data between a single node and a cluster, and
+//! rebuilds a lost etcd.
 
+mod dev;
 mod export;
 mod migrate;
 mod recover;
@@ -19,6 +21,15 @@ use crate::storage::remote::wal::{self, WalId};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
+    /// Run a throwaway cluster of three brokers on this machine
+    #[command(after_help = "\
+Starts etcd, which must be installed, and three brokers with a temporary directory as their store. \
+Whichever leads listens on the given addresses. Kill it to see a failover: a broker that exits is \
+started again. Ctrl-C stops everything and removes the data.
+
+Example:
+  highwater cluster dev --listen 127.0.0.1:9092")]
+    Dev(dev::DevArguments),
     /// Turn a stopped single node into a cluster
     #[command(after_help = "\
 Uploads all records and the metadata to highwater.store, and registers the cluster in \
@@ -79,6 +90,7 @@ pub(super) struct RecoverArguments {
 pub(super) fn run(command: &ClusterCommand, out: &mut dyn Write) -> Result<(), CommandError> {
     let env = Env::system();
     match command {
+        ClusterCommand::Dev(arguments) => dev::run(&env, arguments),
         ClusterCommand::Migrate(node) => migrate::run(&env, node, out),
         ClusterCommand::Export(ExportArguments { directory, cluster }) => {
             export::run(&env, cluster.load(&env)?, directory, out)

@@ -108,6 +108,15 @@ fn an_export_that_cannot_read_a_segment_leaves_no_directory() {
 }
 
 #[test]
+fn dev_reports_a_missing_etcd_and_a_bad_setting() {
+    let dev = |more| run(&["cluster", "dev", "--listen=127.0.0.1:0", more]).unwrap_err();
+    let error = dev("--etcd-program=/nonexistent/etcd");
+    assert!(error.contains("install etcd 3.4 or later"), "{error}");
+    let error = dev("--set=num.partitions=none");
+    assert!(error.contains("num.partitions"), "{error}");
+}
+
+#[test]
 fn a_lost_or_outdated_etcd_is_recovered_without_a_loss() {
     let cluster = Cluster::new(&[SHORT_LOG]);
     assert!(
