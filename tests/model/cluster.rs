@@ -8,14 +8,15 @@ use crate::node::Shutdown;
 use crate::operations::Operation;
 use crate::support::fake_etcd::FakeEtcd;
 use crate::support::simulated_disk::below;
-use crate::{access, gateway, scheduling};
+use crate::{access, gateway, scheduling, streams};
 
-/// Adds deliveries, the gateway or credentials, and leaves out what needs lasting log directories.
+/// Adds deliveries, the gateway, or credentials and a streams group. Leaves out what needs lasting
+/// log directories.
 pub fn interleave(seed: u64, operations: Vec<Operation>) -> Vec<Operation> {
     let operations = match seed / 4 % 3 {
         0 => scheduling::interleave(seed, operations),
         1 => gateway::interleave(seed, operations),
-        _ => access::interleave(seed, operations),
+        _ => streams::interleave(seed, access::interleave(seed, operations)),
     };
     let adapt = |operation| match operation {
         Operation::Move(..) | Operation::Delivery(scheduling::Step::Move(_)) => None,

@@ -44,6 +44,7 @@ mod records;
 mod runner;
 mod scenarios;
 mod scheduling;
+mod streams;
 mod tiering;
 mod trace;
 mod world;

@@ -264,6 +264,12 @@ impl Node {
         self.call_on(Listener::Sasl, version, request)
     }
 
+    pub fn call_raw(&mut self, key: i16, version: i16, body: &[u8]) -> Reply<bytes::Bytes> {
+        self.exchange(&format!("API {key}"), |process, wait| {
+            process.connection(Listener::Plaintext, wait)?.call_raw(key, version, body)
+        })
+    }
+
     fn call_on<R: Request>(
         &mut self,
         listener: Listener,
@@ -404,7 +410,8 @@ fn settings(
     ];
     trace::line(format!("settings: {flags:?} {cluster:?}"));
     let cluster = cluster.iter().map(|(key, value)| (*key, value.as_str()));
-    let flags = flags.into_iter().chain(access::SETTINGS).chain(cluster);
+    let flags =
+        flags.into_iter().chain(access::SETTINGS).chain(crate::streams::SETTINGS).chain(cluster);
     let flags = flags.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
     load(Sources { flags, ..Sources::default() }).expect("valid settings").settings
 }

@@ -6,7 +6,7 @@ use crate::node::Node;
 use crate::operations::{self, Operation};
 use crate::support::fake_etcd::FakeEtcd;
 use crate::world::World;
-use crate::{cluster, gateway, generator, oracles, scheduling, tiering, trace};
+use crate::{access, cluster, gateway, generator, oracles, scheduling, streams, tiering, trace};
 
 /// Operations generated for each seed.
 const OPERATIONS: usize = 150;
@@ -41,7 +41,7 @@ impl Case {
     fn generated(seed: u64) -> Self {
         let mut operations = generator::generate(seed, OPERATIONS);
         if !crate::REGRESSION_SEEDS.contains(&seed) {
-            operations = crate::access::interleave(seed, operations);
+            operations = streams::interleave(seed, access::interleave(seed, operations));
         }
         Self { name: format!("MODEL_SEED={seed}"), seed, operations, is_in_cluster: false }
     }

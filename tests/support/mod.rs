@@ -24,6 +24,7 @@ pub mod serving;
 pub mod share;
 pub mod simulated_disk;
 pub mod sparse_logs;
+pub mod streams_schema;
 pub mod strict_check;
 pub mod tier;
 pub mod transactions;

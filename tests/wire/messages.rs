@@ -6,7 +6,7 @@ use highwater::kafka::codec::fetch::GENERATED_VERSION_MAX;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable, Encodable};
 
-use crate::streams_groups::schema::Schema;
+use crate::support::streams_schema::Schema;
 use crate::{lifted, share_delivery, topic_ids, txn_markers, txn_offsets};
 
 // The generated codec lacks UnregisterController, which has the layout of UnregisterBroker.

@@ -37,6 +37,7 @@ pub struct Ledger {
     pub access: AccessLedger,
     pub deliveries: crate::scheduling::Deliveries,
     pub gateway: crate::gateway::GatewayLedger,
+    pub streams: crate::streams::StreamsLedger,
     topic_ids: BTreeSet<Uuid>,
     producers: BTreeSet<Producer>,
 }

@@ -77,6 +77,8 @@ pub enum Operation {
     Delivery(crate::scheduling::Step),
     /// An operation on the schema registry or on half messages.
     Gateway(crate::gateway::Step),
+    /// An operation of a member of a streams group.
+    Streams(crate::streams::Step),
 }
 
 /// A topic, and a partition index that is taken modulo its partition count.
@@ -171,6 +173,7 @@ fn try_apply(world: &mut World, operation: Operation) -> Option<()> {
         Operation::Damage(shutdown, kind) => damage::run(world, shutdown, kind),
         Operation::Delivery(step) => crate::scheduling::apply(world, step)?,
         Operation::Gateway(step) => crate::gateway::apply(world, step)?,
+        Operation::Streams(step) => crate::streams::apply(world, step)?,
         Operation::Backup => backup::back_up(world),
         Operation::Restore => backup::restore(world),
     }

@@ -25,6 +25,7 @@ pub fn audit(world: &mut World) {
     crate::access::check_access(world);
     crate::scheduling::audit(world);
     crate::gateway::audit(world);
+    crate::streams::audit(world);
 }
 
 /// Called when every transactional producer has been fenced.

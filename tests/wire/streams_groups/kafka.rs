@@ -8,13 +8,13 @@ use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use kafka_protocol::records::RecordBatchDecoder;
 use serde_json::{Value, json};
 
-use super::schema::Schema;
 use super::{DESCRIBE, HEARTBEAT};
 use crate::broker::TestBroker;
 use crate::calls::call;
 use crate::member::text;
 use crate::messages;
 use crate::peer::{Peer, api};
+use crate::support::streams_schema::Schema;
 
 const EXCHANGES: &str = include_str!("../../golden/streams-groups/exchanges.tsv");
 const RECORDS: &str = include_str!("../../golden/streams-groups/records.tsv");

@@ -1,7 +1,6 @@
 //! Streams groups. `kafka` compares most of the protocol with Apache Kafka.
 
 mod kafka;
-pub(crate) mod schema;
 
 use std::time::{Duration, Instant};
 
@@ -12,13 +11,13 @@ use kafka_protocol::messages::{
 };
 use serde_json::{Value, json};
 
-use self::schema::Schema;
 use crate::broker::TestBroker;
 use crate::calls::Session;
 use crate::member::text;
 use crate::operator::{self, fields};
 use crate::peer::{Peer, api};
 use crate::records::batch;
+use crate::support::streams_schema::Schema;
 
 const HEARTBEAT: i16 = 88;
 const DESCRIBE: i16 = 89;

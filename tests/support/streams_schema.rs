@@ -1,5 +1,6 @@
 //! Encodes and decodes the streams group APIs as JSON, by the fields of Kafka's own schemas. It
 //! shares no code with the broker's codec for them.
+#![allow(clippy::unwrap_used, reason = "the schemas and messages are those of the tests")]
 
 use std::sync::LazyLock;
 
@@ -8,7 +9,7 @@ use highwater::kafka::wire::{Malformed, Reader, Writer};
 use serde_json::{Map, Value, json};
 
 static SCHEMAS: LazyLock<Value> = LazyLock::new(|| {
-    serde_json::from_str(include_str!("../../golden/streams-groups/schemas.json")).unwrap()
+    serde_json::from_str(include_str!("../golden/streams-groups/schemas.json")).unwrap()
 });
 
 /// The key under which a struct keeps the bytes of its tagged fields, if it has any.
@@ -16,28 +17,28 @@ const TAGS: &str = "tags";
 
 /// One version of a request or response.
 #[derive(Clone, Copy)]
-pub(crate) struct Schema {
+pub struct Schema {
     root: &'static Value,
     version: i64,
 }
 
 impl Schema {
-    pub(crate) fn request(key: i16, version: i16) -> Self {
+    pub fn request(key: i16, version: i16) -> Self {
         Self { root: &SCHEMAS[key.to_string()]["request"], version: version.into() }
     }
 
-    pub(crate) fn response(key: i16, version: i16) -> Self {
+    pub fn response(key: i16, version: i16) -> Self {
         Self { root: &SCHEMAS[key.to_string()]["response"], version: version.into() }
     }
 
     /// Returns the message and the number of bytes after it.
-    pub(crate) fn decode(self, body: &[u8]) -> Result<(Value, usize), Malformed> {
+    pub fn decode(self, body: &[u8]) -> Result<(Value, usize), Malformed> {
         let mut reader = Reader::new(body, true);
         Ok((self.read_element(self.root, &mut reader)?, reader.remaining()))
     }
 
     /// Fields that are left out have their defaults.
-    pub(crate) fn encode(self, message: &Value) -> Vec<u8> {
+    pub fn encode(self, message: &Value) -> Vec<u8> {
         let mut writer = Writer::new(0, true);
         self.write_element(self.root, message, &mut writer);
         writer.into_inner().into()
