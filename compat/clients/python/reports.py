@@ -74,6 +74,9 @@ class Broker:
         outcomes = [None] * len(records)
         producer = Producer({"bootstrap.servers": self.bootstrap, "acks": "all", "message.max.bytes": 40_000_000, "linger.ms": 60_000,
                              "broker.address.family": "v4", **options})
+        if len(records) > 1:
+            # Records that wait for metadata are moved to their partition one by one, and a flush may send the first alone.
+            producer.list_topics(topic, timeout=TIMEOUT)
 
         def delivered(index):
             def keep(error, message):
@@ -262,7 +265,7 @@ def too_large_batches(broker):
         small, large = (None, b"s" * 100), (None, os.urandom(3000))
         equal([e for e, _ in broker.produce(topic, (None, b"m" * 1500), small, small)], [None] * 3, "below the limit")
         idempotent = {"enable.idempotence": True}
-        equal({e for e, _ in broker.produce(topic, large, small, **{"linger.ms": 1000})}, {"MSG_SIZE_TOO_LARGE"}, "above the limit")
+        equal({e for e, _ in broker.produce(topic, large, small)}, {"MSG_SIZE_TOO_LARGE"}, "above the limit")
         equal([e for e, _ in broker.produce(topic, small, small, **idempotent)], [None] * 2, "the small ones alone")
     zeros = broker.topic(max_message_bytes=2000, compression_type="uncompressed")
     equal(broker.produce(zeros, (None, bytes(3000)), **{"compression.type": "gzip"})[0][0], "MSG_SIZE_TOO_LARGE", "too large once expanded")
