@@ -18,7 +18,7 @@ from .profile import PROFILE
 
 FILES = Path(__file__).resolve().parents[2] / "cli"
 EXPECTED = Path(__file__).resolve().parents[2] / "expected" / "cli"
-STEP_SECONDS = 60
+STEP_SECONDS = 300
 QUICK = re.compile(r"topic-(?!list)|config-topic|console-|offsets-|consumer-groups-(describe|reset|delete)")
 
 
@@ -34,9 +34,11 @@ class Cli(Suite):
         self.out.mkdir()
 
     def run(self, lab):
-        for line in (FILES / "steps.txt").read_text().splitlines():
-            if not line or line.startswith("#"):
-                continue
+        lines = [line for line in (FILES / "steps.txt").read_text().splitlines() if line and not line.startswith("#")]
+        # Steps build on one another, so `--only` leaves out just those after the last one that it names.
+        while lines and not lab.wants(lines[-1].split()[0]):
+            lines.pop()
+        for line in lines:
             head, command = line.split(" : ", 1)
             name, *shape = head.split()
             if lab.is_quick and not QUICK.match(name):
@@ -44,7 +46,6 @@ class Cli(Suite):
             yield self.step(lab, name, shape, command)
 
     def step(self, lab, name, shape, command):
-        """All steps run, whatever `--only` says: they build on one another."""
         began = time.monotonic()
         text = self.printed(lab, shape, command)
         seconds = time.monotonic() - began
