@@ -75,12 +75,12 @@ class Kcat(Client):
 
 class KafkaPythonClient(Client):
     name = "kafka-python"
-    program = Python("kafka_python.py", "kafka-python==3.0.12", *CODECS, environment="kafka-python-3.0")
+    program = Python("kafka_python.py", "kafka-python==3.0.13", *CODECS, environment="kafka-python-3.0")
 
 
 class Aiokafka(Client):
     name = "aiokafka"
-    program = Python("aiokafka_records.py", "aiokafka[lz4,snappy,zstd]==0.14.0")
+    program = Python("aiokafka_records.py", "aiokafka[lz4,snappy,zstd]==0.15.0")
 
 
 class HighwaterCli(Client):

@@ -5,8 +5,8 @@ from .programs import Go, Java, Kafkajs, Python, Rdkafka
 
 CONSUMERS = {
     "confluent-kafka": Python("group_confluent.py"),
-    "kafka-python": Python("group_kafka_python.py", "kafka-python==3.0.12"),
-    "aiokafka": Python("group_aiokafka.py", "aiokafka==0.14.0"),
+    "kafka-python": Python("group_kafka_python.py", "kafka-python==3.0.13"),
+    "aiokafka": Python("group_aiokafka.py", "aiokafka==0.15.0"),
     "rdkafka": Rdkafka("compat-rdkafka-group"),
     "java": Java("GroupConsumer", "-Xmx128m"),
     "franz-go": Go("franz", "group"),

@@ -3,6 +3,7 @@ with those who run it (`clients`, `consumers`, `transactions`)."""
 
 import subprocess
 import sys
+from pathlib import Path
 
 from .tools import BUILT, CLIENTS as SOURCES, ROOT, TARGET, apt_install, kafka_libraries, run
 
@@ -11,14 +12,16 @@ def python_environment(name="python", needs=("-r", SOURCES / "python" / "require
     """A Python with packages of its own; confluent-kafka, unless something else is said."""
     environment = BUILT / name
     python = environment / "bin" / "python"
-    if not (environment / "ready").exists():
+    # The marker holds what was installed, so that a changed version is installed over an existing environment.
+    ready, wanted = environment / "ready", "\n".join(need.read_text() if isinstance(need, Path) else need for need in needs)
+    if not ready.exists() or ready.read_text() != wanted:
         try:
             run([sys.executable, "-m", "venv", environment])
         except subprocess.CalledProcessError:
             apt_install("python3-venv")
             run([sys.executable, "-m", "venv", "--clear", environment])
         run([python, "-m", "pip", "install", "-q", *needs], timeout=900, **options)
-        (environment / "ready").touch()
+        ready.write_text(wanted)
     return python
 
 

@@ -25,7 +25,7 @@ CLIENTS = {
     "java 4.4": Java("TransactionClient", "-Xmx128m", classes="java-transactions-4.4"),
     "franz-go": Go("franz", "transactions"),
     "kafkajs": Kafkajs("transactions.mjs"),
-    "aiokafka": Python("txn_aiokafka.py", "aiokafka==0.14.0"),
+    "aiokafka": Python("txn_aiokafka.py", "aiokafka==0.15.0"),
 }
 
 PYTHON_READER = "aiokafka"

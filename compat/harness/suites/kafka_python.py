@@ -11,7 +11,7 @@ from ..suite import Suite
 from ..tools import BUILT, run
 from .profile import PROFILE
 
-VERSION = "3.0.12"
+VERSION = "3.0.13"
 NEEDS = ["pytest", "pytest-mock", "pytest-timeout", "py", "lz4", "zstandard", "python-snappy", "crc32c", "xxhash"]
 
 SERVICE = '''class ExternalService:
@@ -46,7 +46,7 @@ class KafkaPython(Suite):
     def prepare(self, lab):
         home = BUILT / "kafka-python"
         self.source, self.python = home / f"kafka_python-{VERSION}", home / "venv" / "bin" / "python"
-        if (home / "ready").exists():
+        if (self.source / "ready").exists():
             return
         home.mkdir(parents=True, exist_ok=True)
         run([sys.executable, "-m", "venv", home / "venv"])
@@ -56,7 +56,7 @@ class KafkaPython(Suite):
         run(["tar", "xzf", home / f"kafka_python-{VERSION}.tar.gz"], cwd=home)
         (self.source / "test" / "__init__.py").touch()
         (self.source / "test" / "service.py").write_text(SERVICE)
-        (home / "ready").touch()
+        (self.source / "ready").touch()
 
     def run(self, lab):
         report = lab.work / "report.xml"
