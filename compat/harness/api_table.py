@@ -26,7 +26,8 @@ def api_table(compared: set[str]) -> str:
     """A Markdown section. `compared` has the passed tests of the differential suites."""
     kafka, highwater = advertised_by_kafka(), served()
     rows, missing = [], []
-    for key, (name, _) in sorted({**highwater, **kafka}.items()):
+    # Highwater's names win, because the recording masks a name of 22 characters as an id.
+    for key, (name, _) in sorted({**kafka, **highwater}.items()):
         theirs, ours = (apis.get(key, (name, range(0)))[1] for apis in (kafka, highwater))
         lacking = [version for version in theirs if version not in ours]
         if lacking:
