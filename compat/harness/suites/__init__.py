@@ -5,6 +5,7 @@ from .clients import Clients
 from .clients_old import OldClients
 from .connect import Connect
 from .differential import Differential, DifferentialAcls, DifferentialShare
+from .frameworks import Frameworks
 from .groups import Groups
 from .junit import Junit, JunitStreams
 from .karapace import Karapace
@@ -22,5 +23,5 @@ from .verifiable import Verifiable
 
 SUITES = {suite.name: suite for suite in (
     Clients, OldClients, Groups, ShareGroups, StreamsGroups, Transactions, Logins, Cli, Reports, Verifiable, KafkaPython, RustRdkafka, Rskafka, ConfluentJavascript, Connect,
-    Differential, DifferentialAcls, DifferentialShare, MirrorMaker, Karapace,
+    Frameworks, Differential, DifferentialAcls, DifferentialShare, MirrorMaker, Karapace,
     Librdkafka, LibrdkafkaConsumerProtocol, LibrdkafkaSaslSsl, Junit, JunitStreams)}

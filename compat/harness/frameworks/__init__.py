@@ -1,0 +1,1 @@
+"""The jobs of the `frameworks` suite. Each module has `prepare()` and `run(scenario)`."""
