@@ -101,16 +101,22 @@ impl Admin<'_> {
 /// expect it to be accepted.
 fn warn_if_ineffective(settings: &config::BrokerSettings, change: &ConfigChange) {
     let Some(value) = &change.value else { return };
-    let find_setting = match change.resource {
+    let set = Overrides::from([(change.key.clone(), value.clone())]);
+    let ignored = settings.ignored_in_cluster(&set);
+    for warning in [ineffective(&change.resource, &set), ignored].concat() {
+        tracing::warn!(resource = ?change.resource, "dynamic config {warning}");
+    }
+}
+
+fn ineffective(resource: &ConfigResource, set: &Overrides) -> Vec<String> {
+    let find_setting = match resource {
+        // A subscription with an unknown config is rejected, and all others apply.
+        ConfigResource::ClientMetrics(_) => return Vec::new(),
         ConfigResource::Topic(_) => config::table::topic,
         ConfigResource::Group(_) => config::table::group,
         _ => config::table::broker,
     };
-    let set = Overrides::from([(change.key.clone(), value.clone())]);
-    let ignored = settings.ignored_in_cluster(&set);
-    for warning in [config::ineffective_overrides(&set, find_setting), ignored].concat() {
-        tracing::warn!(resource = ?change.resource, "dynamic config {warning}");
-    }
+    config::ineffective_overrides(set, find_setting)
 }
 
 /// A resource and the metadata changes that it needs.
@@ -372,4 +378,17 @@ fn diff_overrides(
     let unset = current_overrides.keys().filter(|key| !after.contains_key(*key));
     let set = set.map(|(key, value)| change(key, Some(value)));
     set.chain(unset.map(|key| change(key, None))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ConfigResource, Overrides, ineffective};
+
+    #[test]
+    fn a_client_metrics_subscription_is_not_reported_as_ineffective() {
+        let set = Overrides::from([("interval.ms".to_owned(), "30000".to_owned())]);
+        let warnings = |resource| ineffective(&resource, &set).len();
+        assert_eq!(warnings(ConfigResource::ClientMetrics("producers".to_owned())), 0);
+        assert_eq!(warnings(ConfigResource::ClusterDefault), 1);
+    }
 }
