@@ -141,14 +141,14 @@ impl<'a> Plan<'a> {
                 let outcome = match self.broker(number).spawn() {
                     Ok(started) => {
                         let pid = started.id().unwrap_or_default();
-                        write_line(io::stdout, format!("broker {number} is process {pid}"));
+                        write_line(io::stderr, format!("broker {number} is process {pid}"));
                         broker.insert(started).wait().await
                     }
                     Err(error) => Err(error),
                 };
                 let outcome = outcome.map_or_else(|it| it.to_string(), |it| it.to_string());
                 clock.sleep(RESTART_BACKOFF).await;
-                write_line(io::stdout, format!("restarting broker {number} after {outcome}"));
+                write_line(io::stderr, format!("restarting broker {number} after {outcome}"));
             }
         };
         tokio::select! {
