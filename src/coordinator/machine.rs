@@ -102,7 +102,7 @@ pub(super) struct SizeLimits {
 }
 
 impl SizeLimits {
-    const DEFAULT: Self = Self {
+    pub(super) const DEFAULT: Self = Self {
         message_bytes_max: DEFAULT_MESSAGE_BYTES_MAX,
         record_bytes_max: 32 << 20,
         response_bytes_max: 128 << 20,

@@ -35,6 +35,7 @@ pub(super) struct TestShard<M: Machine, L, E> {
     /// Emitted effects that the test has not taken yet.
     pub(super) effects_emitted: Vec<E>,
     pub(super) timers: Timers<M::Timer>,
+    pub(super) has_memory: bool,
     responses: HashMap<Token, M::Reply>,
     next_token: u64,
     next_id: Cell<u128>,
@@ -52,6 +53,7 @@ impl<M: Machine, L: Log<M> + Default, E: From<M::Errand>> TestShard<M, L, E> {
             log: L::default(),
             effects_emitted: Vec::new(),
             timers: Timers::new(),
+            has_memory: true,
             responses: HashMap::new(),
             next_token: 0,
             next_id: Cell::new(1),
@@ -113,7 +115,9 @@ impl<M: Machine, L: Log<M> + Default, E: From<M::Errand>> TestShard<M, L, E> {
         let mut effects = Effects::default();
         let next_id = &self.next_id;
         let ids = || next_uuid(next_id);
-        let mut turn = Turn::new(TurnParts {
+        let has_memory = self.has_memory;
+        let admit_growth = move || has_memory;
+        let turn = Turn::new(TurnParts {
             now: self.now,
             image: &self.image,
             ids: &ids,
@@ -121,6 +125,7 @@ impl<M: Machine, L: Log<M> + Default, E: From<M::Errand>> TestShard<M, L, E> {
             effects: &mut effects,
             timers: &mut self.timers,
         });
+        let mut turn = turn.with_limits(&|| super::machine::SizeLimits::DEFAULT, &admit_growth);
         let outcome = step(&mut self.machine, &mut turn);
         effects.writes.iter().for_each(|write| self.log.append(write));
         self.effects_emitted.extend(effects.errands.into_iter().map(E::from));

@@ -4,6 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::endpoints::Endpoints;
 use super::messages::{HeartbeatRequest, TaskOffset};
 use super::topology::ConfiguredTopology;
 use crate::config::streams_settings::StreamsSettings;
@@ -26,8 +27,7 @@ pub(super) struct Activity {
     pub(super) is_current: bool,
     /// When the initial rebalance delay ends, by the monotonic clock.
     pub(super) delayed_until: Duration,
-    /// Changes whenever the partitions of an endpoint do.
-    pub(super) endpoint_epoch: i32,
+    pub(super) endpoints: Endpoints,
     /// The member that has asked the whole application to shut down.
     pub(super) shutdown_requester: Option<MemberId>,
     /// The members that have reported exactly their assigned tasks since these last changed.
@@ -59,13 +59,13 @@ impl ReportedOffsets {
 
 impl Activity {
     pub(super) fn new(footprint: &Footprint) -> Self {
-        let mut footprint = footprint.part();
+        let (endpoints, mut footprint) = (Endpoints::new(footprint), footprint.part());
         footprint.add(ACTIVITY_BYTES);
         Self {
             resolved: None,
             is_current: false,
             delayed_until: Duration::ZERO,
-            endpoint_epoch: 0,
+            endpoints,
             shutdown_requester: None,
             confirmed: HashSet::new(),
             offsets: HashMap::new(),
@@ -79,10 +79,6 @@ impl Activity {
         self.footprint.subtract(std::mem::replace(&mut self.resolved_bytes, bytes));
         self.footprint.add(bytes);
         (self.resolved, self.is_current) = (Some(resolved), true);
-    }
-
-    pub(super) fn invalidate_endpoints(&mut self) {
-        self.endpoint_epoch = self.endpoint_epoch.wrapping_add(1) & i32::MAX;
     }
 
     /// True if the member reports other tasks than `assigned` and has never confirmed those, so

@@ -10,6 +10,9 @@ use crate::coordinator::group_state::consumer::member::{JOIN_EPOCH, STATIC_LEAVE
 use crate::coordinator::group_state::streams::group::{Member, MemberState, StreamsGroup};
 use crate::coordinator::group_state::streams::tasks::Tasks;
 
+/// The limit of DNS.
+const HOST_BYTES_MAX: usize = 255;
+
 /// Checks the fields of a request against each other.
 pub(super) fn validate(request: &HeartbeatRequest) -> Result<(), HeartbeatError> {
     let is_set = |text: &str| !text.trim().is_empty();
@@ -22,6 +25,10 @@ pub(super) fn validate(request: &HeartbeatRequest) -> Result<(), HeartbeatError>
     require(is_set(&request.group_id), "GroupId can't be empty.")?;
     require(request.instance_id.as_deref().is_none_or(is_set), "InstanceId can't be empty.")?;
     require(request.rack_id.as_deref().is_none_or(is_set), "RackId can't be empty.")?;
+    require(
+        request.user_endpoint.as_ref().is_none_or(|it| it.host.len() <= HOST_BYTES_MAX),
+        "The host of UserEndpoint can't be longer than 255 bytes.",
+    )?;
     match request.member_epoch {
         JOIN_EPOCH => validate_join(request)?,
         STATIC_LEAVE_EPOCH => require(request.instance_id.is_some(), "InstanceId can't be null.")?,

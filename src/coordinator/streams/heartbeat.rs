@@ -19,8 +19,8 @@ use super::{
 use crate::config::streams_settings::StreamsSettings;
 use crate::coordinator::group_state::Call;
 use crate::coordinator::group_state::consumer::member::JOIN_EPOCH;
-use crate::coordinator::group_state::streams::group::{MemberState, StreamsGroup};
-use crate::coordinator::group_state::streams::tasks::Tasks;
+use crate::coordinator::group_state::streams::group::{Member, MemberState, StreamsGroup};
+use crate::coordinator::group_state::streams::tasks::{Role, Tasks};
 use crate::coordinator::records::TargetAssignmentValue;
 use crate::coordinator::records::streams_group::{
     NO_TOPOLOGY_EPOCH, StreamsEntry, StreamsEpochValue,
@@ -109,8 +109,7 @@ pub(super) fn apply(
         write(turn, id, StreamsEntry::Topology(request.topology.clone()));
     }
     if !activity.is_current {
-        let topology = group_of(turn, id).topology.as_deref();
-        activity.set_resolved(resolved.clone(), 2 * topology.map_or(0, Wire::heap_bytes));
+        adopt(activity, group_of(turn, id), resolved.clone());
     }
     activity.report_offsets(&member, request, || turn.admit_growth());
     if request.shutdown_application {
@@ -127,7 +126,7 @@ pub(super) fn apply(
     let group = group_of(turn, id);
     let known = &group.members[&member];
     if tasks_changed && known.metadata.user_endpoint.is_some() {
-        activity.invalidate_endpoints();
+        activity.endpoints.invalidate();
     }
     let needs_tasks = if tasks_changed || request.member_epoch == JOIN_EPOCH {
         activity.await_confirmation(&member);
@@ -135,9 +134,29 @@ pub(super) fn apply(
     } else {
         owned.is_some_and(|owned| activity.has_missed(&member, &owned, &known.current.assigned))
     };
+    let (endpoints, now) = (&mut activity.endpoints, turn.now.monotonic);
+    let interval_ms = resolved.settings.heartbeat_interval_ms.unsigned_abs();
+    if request.endpoint_information_epoch != endpoints.epoch
+        && endpoints.is_due(now, Duration::from_millis(interval_ms.into()))
+    {
+        endpoints.rebuild(group, &resolved.topology, now, || turn.admit_growth());
+    }
     let outcome = Outcome { group, activity, resolved: &resolved, delay, needs_tasks };
     let response = response::build(&outcome, call);
     HeartbeatReply { response, missing_topics: Arc::clone(&resolved.topology.missing_topics) }
+}
+
+/// Keeps what follows from a new metadata image.
+fn adopt(activity: &mut Activity, group: &StreamsGroup, resolved: Resolved) {
+    let serves_queries =
+        |it: &Member| it.metadata.user_endpoint.is_some() && !it.current.assigned.is_empty();
+    // An input topic may have grown although no task has changed.
+    if activity.resolved.as_ref().is_some_and(|old| old.topology != resolved.topology)
+        && group.members.values().any(serves_queries)
+    {
+        activity.endpoints.invalidate();
+    }
+    activity.set_resolved(resolved, 2 * group.topology.as_deref().map_or(0, Wire::heap_bytes));
 }
 
 fn group_of<'a>(turn: &'a StreamsTurn<'_>, id: &GroupId) -> &'a StreamsGroup {
@@ -176,7 +195,8 @@ fn assignment_configs(settings: &StreamsSettings) -> Vec<Property> {
     set.map(|(key, value)| Property { key: key.to_owned(), value }).collect()
 }
 
-/// Computes the target assignment for the group epoch, unless it exists or has to wait.
+/// Computes the target assignment for the group epoch, unless it exists or has to wait: for a delay,
+/// or for memory if it has more tasks.
 fn update_target(
     activity: &Activity,
     turn: &mut StreamsTurn<'_>,
@@ -197,6 +217,11 @@ fn update_target(
     if let Some(age_ms) = i32::try_from(age_ms).ok().filter(|it| (0..interval_ms).contains(it)) {
         return Some(Delay::Interval(interval_ms - age_ms));
     }
+    let tasks = topology.subtopologies.values().map(|it| it.tasks.unsigned_abs() as usize);
+    let targeted = group.targets.values().flat_map(Tasks::iter).filter(|it| it.0 == Role::Active);
+    if tasks.sum::<usize>() > targeted.count() && !turn.admit_growth() {
+        return None;
+    }
     let members = group.members.iter().map(|(id, member)| MemberSpec {
         process_id: &member.metadata.process_id,
         assigned: &member.current.assigned,
@@ -216,7 +241,7 @@ fn update_target(
     None
 }
 
-/// Returns true if the member's tasks have changed.
+/// Returns true if the member's tasks have changed. More tasks wait for memory.
 fn reconcile(
     turn: &mut StreamsTurn<'_>,
     id: &GroupId,
@@ -226,6 +251,13 @@ fn reconcile(
     let group = group_of(turn, id);
     let Some(next) = reconciliation::next_assignment(group, member, owned) else { return false };
     let known = &group.members[member];
+    let gains_tasks = next.assigned.iter().count() > known.current.assigned.iter().count();
+    // A join must get an epoch, and a revocation must end before its timeout.
+    let may_wait =
+        known.current.epoch != JOIN_EPOCH && known.current.state != MemberState::Unrevoked;
+    if gains_tasks && may_wait && !turn.admit_growth() {
+        return false;
+    }
     let (tasks_changed, timeout_ms) =
         (next.assigned != known.current.assigned, known.metadata.rebalance_timeout_ms);
     let timer = StreamsTimer::Rebalance(id.clone(), member.clone());

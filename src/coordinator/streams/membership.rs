@@ -33,7 +33,7 @@ pub(super) fn update(
         return displaces_another;
     }
     if known.and_then(|known| known.user_endpoint.as_ref()) != updated.user_endpoint.as_ref() {
-        activity.invalidate_endpoints();
+        activity.endpoints.invalidate();
     }
     // A static member may return from another host without causing a rebalance.
     let keeps_assignment = call.request.instance_id.is_some()
@@ -140,7 +140,7 @@ pub(super) fn remove(
     } else if let Some(activity) = shard.active.get_mut(id) {
         activity.forget(member);
         if known.metadata.user_endpoint.is_some() {
-            activity.invalidate_endpoints();
+            activity.endpoints.invalidate();
         }
     }
     write_tombstones(turn, id, member);

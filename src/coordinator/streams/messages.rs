@@ -1,5 +1,7 @@
 //! The requests and responses of the streams group APIs, field by field as in Kafka's schemas.
 
+use std::sync::Arc;
+
 pub(crate) use crate::coordinator::records::streams_group::{
     Endpoint, InternalTopic, Property, TaskIds, TaskLists, Topology,
 };
@@ -65,7 +67,7 @@ wire_structs! {
         warmup_tasks: Option<Vec<TaskIds>>,
         topology_description_required: bool [1..],
         endpoint_information_epoch: i32,
-        partitions_by_user_endpoint: Option<Vec<EndpointPartitions>>,
+        partitions_by_user_endpoint: Option<Arc<Vec<EndpointPartitions>>>,
     }
 
     struct Status {

@@ -14,6 +14,7 @@ mod admission;
 mod assignor;
 mod commit;
 mod describe;
+mod endpoints;
 mod error;
 mod heartbeat;
 mod membership;
@@ -185,7 +186,7 @@ impl StreamsGroups {
             if state.metadata.user_endpoint.is_some() {
                 // The epoch is not stored. Counting from 0 again would repeat epochs that members
                 // remember, and they would keep outdated endpoints.
-                activity.endpoint_epoch = turn.now.wall.get() as i32 & i32::MAX;
+                activity.endpoints.epoch = turn.now.wall.get() as i32 & i32::MAX;
             }
         }
         self.active.insert(id.clone(), activity);
@@ -286,7 +287,7 @@ impl Machine for StreamsGroups {
         };
         let request = &call.request;
         let is_routine = request.active_tasks.is_none()
-            && request.endpoint_information_epoch == activity.endpoint_epoch
+            && request.endpoint_information_epoch == activity.endpoints.epoch
             && group.map(StreamsGroup::state) == Some(GroupState::Stable);
         request.heap_bytes() >= SLOW_BYTES
             || !is_routine && (is_large || resolved.topology.input_partitions >= SLOW_PARTITIONS)

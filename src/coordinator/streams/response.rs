@@ -4,11 +4,7 @@
 //! Kafka, every step of a rebalance takes up to a whole heartbeat interval.
 
 use super::activity::{Activity, Resolved};
-use super::messages::{
-    EndpointPartitions, HeartbeatRequest, HeartbeatResponse, Status, StatusCode, TaskIds,
-    TopicPartitions,
-};
-use super::topology::ConfiguredTopology;
+use super::messages::{HeartbeatRequest, HeartbeatResponse, Status, StatusCode};
 use crate::coordinator::group_state::Call;
 use crate::coordinator::group_state::streams::group::{GroupState, Member, StreamsGroup};
 
@@ -45,7 +41,8 @@ pub(super) fn build(outcome: &Outcome<'_>, call: &Call<HeartbeatRequest>) -> Hea
     let tasks = outcome.needs_tasks.then(|| member.current.assigned.to_lists());
     let (active_tasks, standby_tasks, warmup_tasks) =
         tasks.map_or((None, None, None), |it| (Some(it.active), Some(it.standby), Some(it.warmup)));
-    let needs_endpoints = request.endpoint_information_epoch != activity.endpoint_epoch;
+    let (endpoint_information_epoch, partitions_by_user_endpoint) =
+        activity.endpoints.update_for(request.endpoint_information_epoch);
     HeartbeatResponse {
         member_id: request.member_id.clone(),
         member_epoch: member.current.epoch,
@@ -56,8 +53,8 @@ pub(super) fn build(outcome: &Outcome<'_>, call: &Call<HeartbeatRequest>) -> Hea
         active_tasks,
         standby_tasks,
         warmup_tasks,
-        endpoint_information_epoch: activity.endpoint_epoch,
-        partitions_by_user_endpoint: needs_endpoints.then(|| endpoints(group, &resolved.topology)),
+        endpoint_information_epoch,
+        partitions_by_user_endpoint,
         ..HeartbeatResponse::default()
     }
 }
@@ -112,34 +109,4 @@ fn statuses(outcome: &Outcome<'_>, member: &Member, version: i16) -> Vec<Status>
     });
     let all = [stale, delayed, resolved.topology.problem.clone(), shutdown, untagged];
     all.into_iter().flatten().collect()
-}
-
-/// The partitions of each member that serves interactive queries.
-fn endpoints(group: &StreamsGroup, topology: &ConfiguredTopology) -> Vec<EndpointPartitions> {
-    let of_member = |member: &Member| {
-        let endpoint = member.metadata.user_endpoint.clone()?;
-        let tasks = member.current.assigned.to_lists();
-        Some(EndpointPartitions {
-            endpoint,
-            active: input_partitions(topology, &tasks.active),
-            standby: input_partitions(topology, &[tasks.standby, tasks.warmup].concat()),
-        })
-    };
-    group.members.values().filter_map(of_member).collect()
-}
-
-fn input_partitions(topology: &ConfiguredTopology, tasks: &[TaskIds]) -> Vec<TopicPartitions> {
-    let mut all = Vec::new();
-    for TaskIds { subtopology_id, partitions } in tasks {
-        let Some(subtopology) = topology.subtopologies.get(subtopology_id.as_str()) else {
-            continue;
-        };
-        for (topic, count) in &subtopology.inputs {
-            let existing = &partitions[..partitions.partition_point(|it| it < count)];
-            if !existing.is_empty() {
-                all.push(TopicPartitions { topic: topic.clone(), partitions: existing.to_vec() });
-            }
-        }
-    }
-    all
 }

@@ -3,6 +3,8 @@
 //! [`wire_structs!`] takes the fields in the order of Kafka's schema, and derives the decoder, the
 //! encoder and a memory estimate from them. Unknown tagged fields are skipped.
 
+use std::sync::Arc;
+
 use super::{StructReader, StructWriter, WireError};
 
 /// A value with a wire encoding in flexible versions.
@@ -92,6 +94,24 @@ impl<T: Wire> Wire for Option<Vec<T>> {
 
     fn heap_bytes(&self) -> usize {
         self.as_ref().map_or(0, Wire::heap_bytes)
+    }
+}
+
+/// A nullable array that several messages share.
+impl<T: Wire> Wire for Option<Arc<Vec<T>>> {
+    fn read(r: &mut StructReader<'_>, version: i16) -> Result<Self, WireError> {
+        Ok(Option::<Vec<T>>::read(r, version)?.map(Arc::new))
+    }
+
+    fn write(&self, w: &mut StructWriter, version: i16) {
+        match self {
+            Some(elements) => elements.write(w, version),
+            None => w.null_array(),
+        }
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.as_deref().map_or(0, Wire::heap_bytes)
     }
 }
 

@@ -73,14 +73,10 @@ fn a_member_that_has_missed_its_assignment_gets_it_again() {
 #[test]
 fn endpoints_are_sent_after_a_change_and_after_a_restart() {
     let mut fixture = Fixture::new(without_delays(), 1);
-    let with_endpoint = |id: &str| Member {
-        endpoint: Some(Endpoint { host: id.into(), port: 80 }),
-        ..Member::new(id, id)
-    };
-    let (mut a, mut b) = (with_endpoint("a"), with_endpoint("b"));
+    let (mut a, mut b) = (with_host("a", "a".into()), with_host("b", "b".into()));
     let mut hosts = |fixture: &mut Fixture| {
         let endpoints = fixture.heartbeat(&mut a).partitions_by_user_endpoint;
-        endpoints.map(|all| all.into_iter().map(|it| it.endpoint.host).collect::<String>())
+        endpoints.map(|all| all.iter().map(|it| it.endpoint.host.as_str()).collect::<String>())
     };
     assert_eq!(hosts(&mut fixture).as_deref(), Some("a"));
     assert_eq!(hosts(&mut fixture), None);
@@ -91,6 +87,72 @@ fn endpoints_are_sent_after_a_change_and_after_a_restart() {
     assert_eq!(hosts(&mut fixture).as_deref(), Some("ab"));
     fixture.send(HeartbeatRequest { member_epoch: -1, ..b.request() });
     assert_eq!(hosts(&mut fixture).as_deref(), Some("a"));
+}
+
+fn with_host(id: &str, host: String) -> Member {
+    Member { endpoint: Some(Endpoint { host, port: 80 }), ..Member::new(id, id) }
+}
+
+#[test]
+fn endpoints_are_sent_when_an_input_grows_and_the_tasks_stay() {
+    let mut fixture = Fixture::new(without_delays(), 4);
+    fixture.set_topic("small", 2);
+    let mut topology = counting();
+    topology.subtopologies[0].source_topics.push("small".into());
+    let mut a = with_host("a", "a".into());
+    a.receive(&fixture.send(HeartbeatRequest { topology: Some(topology), ..a.request() }).response);
+    fixture.set_topic("small", 4);
+    let endpoints = fixture.heartbeat(&mut a).partitions_by_user_endpoint.unwrap();
+    let small = endpoints[0].active.iter().find(|it| it.topic == "small").unwrap();
+    assert_eq!(small.partitions, [0, 1, 2, 3]);
+}
+
+#[test]
+fn a_large_list_of_endpoints_is_shared_and_rebuilt_once_per_interval() {
+    let mut fixture = Fixture::new(without_delays(), 1);
+    let mut members: Vec<_> =
+        (0..300).map(|n| with_host(&format!("m{n}"), "h".repeat(255))).collect();
+    let mut lists: Vec<_> = members
+        .iter_mut()
+        .filter_map(|it| fixture.heartbeat(it).partitions_by_user_endpoint)
+        .collect();
+    let held = lists.pop().unwrap();
+    assert!(held.len() < 300 && Arc::ptr_eq(&held, lists.last().unwrap()));
+    drop(lists);
+
+    fixture.shard.advance_ms(5_000);
+    let mut list = || fixture.heartbeat(&mut members[299]).partitions_by_user_endpoint;
+    assert_eq!(list(), None, "a response still holds the old list");
+    drop(held);
+    assert_eq!(list().unwrap().len(), 300);
+
+    let too_long = fixture.heartbeat(&mut with_host("x", "h".repeat(256)));
+    assert_eq!(too_long.error_code, ErrorCode::InvalidRequest.number());
+}
+
+#[test]
+fn more_tasks_wait_for_memory_in_the_target_and_on_a_member() {
+    let mut fixture = Fixture::new(without_delays(), 2);
+    let (mut a, mut b) = (Member::new("a", "p"), Member::new("b", "q"));
+    for _ in 0..3 {
+        fixture.heartbeat(&mut a);
+        fixture.heartbeat(&mut b);
+    }
+    fixture.shard.has_memory = false;
+    ["in", "repartition", "changelog"].into_iter().for_each(|name| fixture.set_topic(name, 100));
+    fixture.heartbeat(&mut a);
+    assert_eq!((fixture.group().state(), a.count(Role::Active)), (GroupState::Assigning, 2));
+    for has_memory in [true, false, true] {
+        fixture.shard.has_memory = has_memory;
+        let before = b.count(Role::Active);
+        fixture.heartbeat(&mut a);
+        if !has_memory {
+            fixture.heartbeat(&mut b);
+            assert_eq!(b.count(Role::Active), before);
+        }
+    }
+    fixture.heartbeat(&mut b);
+    assert_eq!([a.count(Role::Active), b.count(Role::Active)], [100, 100]);
 }
 
 #[test]
