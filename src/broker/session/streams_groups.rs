@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{Denied, OverQuota, Session};
 use crate::broker::internal_topics::is_internal;
-use crate::broker::topics::{CreateTopicError, CreateTopics, Mode, TopicSpec};
+use crate::broker::topics::{BATCH_RECORDS_MAX, CreateTopicError, CreateTopics, Mode, TopicSpec};
 use crate::broker::{BoxFuture, CoordinatorError, off_thread};
 use crate::coordinator::groups::Call;
 use crate::coordinator::streams::messages::{
@@ -126,7 +126,7 @@ impl Session {
         if !denied.is_empty() {
             return Err(format!("Unauthorized to CREATE on topics {}.", denied.join(", ")));
         }
-        let request = CreateTopics { topics: topics.iter().map(spec).collect(), mode: Mode::Apply };
+        let request = CreateTopics { topics: first_batch(topics), mode: Mode::Apply };
         let changes = self.create_topics(request, OverQuota::Reject);
         let failed = changes.outcomes.iter().filter_map(|outcome| match &outcome.result {
             // Another member was faster.
@@ -143,6 +143,16 @@ impl Session {
             (shown, others) => Err(format!("Creation failed: {shown} and {others} more.")),
         }
     }
+}
+
+/// As many topics as one request may create. Later heartbeats create the others.
+fn first_batch(topics: &[InternalTopic]) -> Vec<TopicSpec> {
+    let mut records = 0;
+    let fits = |(index, topic): &(usize, &InternalTopic)| {
+        records += 1 + topic.configs.len() + topic.partitions.unsigned_abs() as usize;
+        *index == 0 || records <= BATCH_RECORDS_MAX
+    };
+    topics.iter().enumerate().take_while(fits).map(|(_, topic)| spec(topic)).collect()
 }
 
 fn spec(topic: &InternalTopic) -> TopicSpec {

@@ -34,15 +34,16 @@ async fn send(peer: &mut Peer, key: i16, request: &Value) -> Value {
     Schema::response(key, 1).decode(&response).unwrap().0
 }
 
-/// Joins as member `m` with one stateful subtopology.
+/// Joins as member `m` with one subtopology, which has a changelog or a list of them.
 pub(crate) async fn join(
     peer: &mut Peer,
     group: &str,
     sources: &[&str],
     changelog: Value,
 ) -> Value {
+    let changelogs = if changelog.is_array() { changelog } else { json!([changelog]) };
     let subtopology =
-        json!({"SubtopologyId": "0", "SourceTopics": sources, "StateChangelogTopics": [changelog]});
+        json!({"SubtopologyId": "0", "SourceTopics": sources, "StateChangelogTopics": changelogs});
     let request = json!({
         "GroupId": group, "MemberId": "m", "RebalanceTimeoutMs": 60_000, "ProcessId": "p",
         "Topology": {"Subtopologies": [subtopology]},
@@ -86,6 +87,18 @@ async fn an_internal_topic_is_created_with_its_configs_or_the_status_says_why_no
     let configs =
         image.overrides(&ConfigResource::Topic(image.topic("app-log").unwrap().name.clone()));
     assert_eq!(configs["cleanup.policy"], "compact");
+    session.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn internal_topics_beyond_the_limit_of_one_request_are_created_in_batches() {
+    let mut session = Session::with(TestBroker::start_with_flags(&[NO_DELAY]).await).await;
+    session.create("in", 6_000, &[]).await;
+    let changelogs = json!([{"Name": "a-log"}, {"Name": "b-log"}]);
+    let joined = join(&mut session.peer, "app", &["in"], changelogs).await;
+    heartbeat(&mut session.peer, "app", &joined["MemberEpoch"]).await;
+    let image = session.broker.broker().metadata.image();
+    assert!(image.topic("a-log").is_some() && image.topic("b-log").is_some());
     session.broker.stop().await;
 }
 
