@@ -33,8 +33,14 @@ pub(crate) async fn page(broker: &TestBroker, path: &'static str) -> String {
 }
 
 pub(crate) fn get(address: SocketAddr, path: &str) -> String {
+    exchange(address, "GET", path)
+}
+
+/// Sends a request without a body.
+pub(crate) fn exchange(address: SocketAddr, method: &str, path: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
-    let request = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
+    let request =
+        format!("{method} {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).unwrap();
     let mut response = String::new();
     stream.read_to_string(&mut response).unwrap();

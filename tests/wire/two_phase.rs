@@ -7,11 +7,11 @@ use kafka_protocol::messages::*;
 
 use crate::broker::TestBroker;
 use crate::calls::{FETCH, INIT_PRODUCER_ID, PRODUCE, Session};
-use crate::fetch;
 use crate::member::text;
 use crate::peer::{api, encoded};
 use crate::recording::decoded;
 use crate::transactional::{END_TXN, Producer};
+use crate::{fetch, operator};
 
 const UNSUPPORTED_VERSION: i16 = 35;
 const INVALID_TXN_STATE: i16 = 48;
@@ -114,8 +114,9 @@ async fn enabling_needs_the_two_phase_commit_right_besides_write() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_successor_decides_a_prepared_transaction_unless_it_is_terminated() {
-    for (outcome, aborted) in [(Some(true), 0), (Some(false), 1), (None, 1)] {
-        let (broker, clock) = TestBroker::start_on_manual_clock(&[UNSTABLE, TWO_PHASE]).await;
+    for (outcome, aborted) in [("commit", 0), ("abort", 1), ("terminate", 1), ("console", 1)] {
+        let settings = [UNSTABLE, TWO_PHASE, ("highwater.gateway.listen", "127.0.0.1:0")];
+        let (broker, clock) = TestBroker::start_on_manual_clock(&settings).await;
         let mut session = Session::with(broker).await;
         session.create("t", 2, &[]).await;
         Producer::init(&mut session, "t", 1_000).await;
@@ -138,12 +139,20 @@ async fn a_successor_decides_a_prepared_transaction_unless_it_is_terminated() {
         assert_eq!(read_committed(&mut session, 0).await, (0, 0));
 
         match outcome {
-            Some(commits) => {
-                let ended: EndTxnResponse = session.call(END_TXN, 5, &successor.end(commits)).await;
+            // This is what `kafka-transactions.sh forceTerminateTransaction` sends.
+            "terminate" => drop(Producer::init(&mut session, "t", 1_000).await),
+            "console" => {
+                let gateway = session.broker.gateway_address().unwrap();
+                let abort =
+                    move || operator::exchange(gateway, "POST", "/api/v1/transactions/t/abort");
+                let response = tokio::task::spawn_blocking(abort).await.unwrap();
+                assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+            }
+            _ => {
+                let request = successor.end(outcome == "commit");
+                let ended: EndTxnResponse = session.call(END_TXN, 5, &request).await;
                 assert_eq!((ended.error_code, ended.producer_epoch), (0, successor.epoch + 1));
             }
-            // This is what `kafka-transactions.sh forceTerminateTransaction` sends.
-            None => drop(Producer::init(&mut session, "t", 1_000).await),
         }
         assert_eq!(read_committed(&mut session, 30_000).await, (2, aborted));
         session.broker.stop().await;

@@ -88,7 +88,7 @@ function ageOf({ state, start_timestamp: start }) {
  * @param {Transaction} transaction
  * @param {() => unknown} done
  */
-function buttons({ id, owner }, done) {
+function buttons({ id, owner, timeout_ms }, done) {
   const commit = () =>
     openForm({
       title: "Commit half message",
@@ -112,6 +112,8 @@ function buttons({ id, owner }, done) {
         "The transaction that ",
         code(id),
         " has open is discarded, and its producer is fenced.",
+        timeout_ms === NO_TIMEOUT_MS &&
+          " It is part of a two-phase commit, so its database may have committed already.",
       ],
       submit: "Abort",
       action: () => abortTransaction(id).then(() => `Aborted ${id}`),

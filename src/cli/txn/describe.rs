@@ -60,7 +60,11 @@ fn show(described: &TransactionDescription, now: Timestamp, out: &mut dyn Write)
     let TransactionDescription { id, state, producer, timeout_ms, start, partitions } = described;
     let timeout = Duration::from_millis(u64::try_from(*timeout_ms).unwrap_or(0));
     let id = printable(id);
-    writeln!(out, "{id}  {state}  {producer}  timeout {}", format_duration(timeout))?;
+    let timeout = match *timeout_ms {
+        i32::MAX => "none (two-phase commit)".to_owned(),
+        _ => format_duration(timeout),
+    };
+    writeln!(out, "{id}  {state}  {producer}  timeout {timeout}")?;
     let Some(start) = start else { return Ok(()) };
     let (age, what) =
         (format_duration(elapsed(*start, now)), if is_open(state) { "open" } else { "last" });

@@ -28,7 +28,7 @@ const CHECKS_DEFAULT: u32 = 15;
 const CHECKS_MAX: u32 = 1000;
 
 /// The version of InitProducerId that goes with transaction version 2.
-const INIT_VERSION: i16 = 5;
+pub(super) const INIT_VERSION: i16 = 5;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Begin {

@@ -3,19 +3,20 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::begin::INIT_VERSION;
 use super::outcome::{describe, end_and_wait};
 use super::{State, Transactions, not_found};
 use crate::broker::GATEWAY_TRANSACTIONS;
 use crate::broker::session::Session;
 use crate::coordinator::runtime::ShardView;
 use crate::coordinator::transactions::{
-    self as coordinator, ListFilter, Transaction, TransactionDescription, TransactionState,
-    for_each_listed,
+    self as coordinator, InitProducer, ListFilter, Transaction, TransactionDescription,
+    TransactionState, for_each_listed,
 };
 use crate::gateway::service::compute;
 use crate::gateway::service::error::ApiError;
 use crate::security::acl::{Operation, Resource};
-use crate::types::{TopicPartition, TransactionResult};
+use crate::types::{ProducerIdAndEpoch, TopicPartition, TransactionResult};
 
 const LISTED_MAX: usize = 10_000;
 
@@ -109,7 +110,7 @@ impl Transactions {
             if description.state != TransactionState::Ongoing {
                 return Err(none_open());
             }
-            end_and_wait(session, id, description.producer, TransactionResult::Abort).await?;
+            abort_as_operator(session, id, description.producer).await?;
         }
         self.describe(session, id).await
     }
@@ -128,6 +129,26 @@ impl Transactions {
         let owner = self.entries.lock().get(&id).map(|entry| entry.owner.to_string());
         Described { id, description, owner }
     }
+}
+
+/// Aborts the open transaction of `writer`.
+async fn abort_as_operator(
+    session: &Session,
+    id: &str,
+    writer: ProducerIdAndEpoch,
+) -> Result<(), ApiError> {
+    let Err(error) = end_and_wait(session, id, writer, TransactionResult::Abort).await else {
+        return Ok(());
+    };
+    let found = describe(session, id).await?;
+    if !found.is_some_and(|it| it.state == TransactionState::Ongoing && it.producer == writer) {
+        return Err(error);
+    }
+    // A successor has kept it for a two-phase commit, so only a new producer can abort it. Its
+    // timeout is never used, and this one is valid under any limit.
+    let init = InitProducer { id: id.into(), timeout_ms: 1, current: None, version: INIT_VERSION };
+    session.init_transactional_producer(init).finish().await?;
+    Ok(())
 }
 
 impl ListQuery {
