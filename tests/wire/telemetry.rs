@@ -276,6 +276,19 @@ async fn subscribed_metrics_are_exposed_with_every_codec_until_the_instance_expi
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_closed_client_expires_after_a_minute_whatever_its_interval() {
+    let (mut session, clock) = start().await;
+    set(&mut session, "all", &[("metrics", "*"), ("interval.ms", "300000")]).await;
+    let last = valid_push(&mut session).await.with_terminating(true);
+    assert_eq!(push(&mut session, &last).await, 0);
+    clock.advance_ms(59_999);
+    assert!(!scrape(&session, "kafka_client_").await.is_empty());
+    clock.advance_ms(1);
+    assert_eq!(scrape(&session, "kafka_client_").await, [""; 0]);
+    session.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn librdkafka_pushes_its_metrics_and_its_client_id_stays_text() {
     let mut session = Session::with(TestBroker::start_with_flags(&[HTTP]).await).await;
     set(&mut session, "all", EVERYTHING).await;

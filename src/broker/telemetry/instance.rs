@@ -12,7 +12,7 @@ use crate::env::BytePermit;
 use crate::types::{Timestamp, Uuid};
 
 /// An instance expires after this many push intervals without a request, but not before
-/// [`EXPIRY_MIN`].
+/// [`EXPIRY_MIN`]. A closed client waits for no interval.
 const EXPIRY_INTERVALS: u32 = 3;
 const EXPIRY_MIN: Duration = Duration::from_secs(60);
 
@@ -82,7 +82,8 @@ impl ClientIdentity {
 
 impl Instance {
     pub(super) fn is_expired(&self, now: Duration) -> bool {
-        now >= self.last_seen + EXPIRY_MIN.max(self.selection.interval * EXPIRY_INTERVALS)
+        let intervals = if self.pacing.is_terminated { 0 } else { EXPIRY_INTERVALS };
+        now >= self.last_seen + EXPIRY_MIN.max(self.selection.interval * intervals)
     }
 
     pub(super) fn series_count(&self) -> usize {
