@@ -52,6 +52,9 @@ impl OtlpSettings {
         let settings = Self { metrics, traces, sampler: it.sampler(), attributes: it.attributes() };
         let unread = it.unread.iter().filter(|_| is_enabled);
         it.warnings.extend(unread.map(|name| format!("{name} is not supported and has no effect")));
+        // A general variable is read once for each signal.
+        it.warnings.sort_unstable();
+        it.warnings.dedup();
         (settings, it.warnings)
     }
 }
@@ -87,8 +90,13 @@ impl Variables {
                 .map(|it| self.option(signal, it));
         let millis = |text: &str| text.parse::<u32>().ok().filter(|it| *it > 0).map(u64::from);
         let interval = Duration::from_millis(self.parsed(interval, millis).unwrap_or(default_ms));
-        let timeout = Duration::from_millis(self.parsed(&timeout, millis).unwrap_or(10_000));
-        let is_gzip = |text: &str| matches!(text, "gzip" | "none").then_some(text == "gzip");
+        // A timeout of 0 means no limit.
+        let limit = |text: &str| if text == "0" { Some(u32::MAX.into()) } else { millis(text) };
+        let timeout = Duration::from_millis(self.parsed(&timeout, limit).unwrap_or(10_000));
+        let is_gzip = |text: &str| {
+            let text = text.to_ascii_lowercase();
+            matches!(&*text, "gzip" | "none").then_some(text == "gzip")
+        };
         let uses_gzip = self.parsed(&compression, is_gzip).unwrap_or(false);
         let mut headers = self.parsed(&headers, parse_headers).unwrap_or_default();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-protobuf"));
@@ -109,13 +117,16 @@ impl Variables {
     ) -> Result<Option<Endpoint>, String> {
         let exporter = format!("OTEL_{signal}_EXPORTER");
         let (url, protocol_value) = (self.get(name), self.get(protocol));
-        let url = match (self.get(&exporter).as_deref(), url) {
+        let exporters = self.get(&exporter).map(|it| it.to_ascii_lowercase());
+        let has_otlp = |list: &str| list.split(',').any(|it| it.trim() == "otlp");
+        let url = match (exporters.as_deref().map(|it| if has_otlp(it) { "otlp" } else { it }), url)
+        {
             (Some("none"), _) | (None, None) => return Ok(None),
             (Some("otlp") | None, Some(url)) => url,
             (Some("otlp"), None) => return Err(format!("{name} is not set")),
             (Some(_), _) => return Err(format!("{exporter} must be otlp or none")),
         };
-        if protocol_value.is_some_and(|it| it != "http/protobuf") {
+        if protocol_value.is_some_and(|it| !it.eq_ignore_ascii_case("http/protobuf")) {
             return Err(format!("{protocol} must be http/protobuf"));
         }
         let url = match name.contains(signal) {
@@ -129,8 +140,9 @@ impl Variables {
         let is_ratio = |ratio: &f64| (0.0..=1.0).contains(ratio);
         let ratio = self.parsed("OTEL_TRACES_SAMPLER_ARG", |it| it.parse().ok().filter(is_ratio));
         let sampler = self.parsed("OTEL_TRACES_SAMPLER", |name| {
+            let name = name.to_ascii_lowercase();
             let root = name.strip_prefix("parentbased_");
-            let ratio = match root.unwrap_or(name) {
+            let ratio = match root.unwrap_or(&name) {
                 "always_on" => 1.0,
                 "always_off" => 0.0,
                 "traceidratio" => ratio.unwrap_or(1.0),

@@ -58,6 +58,23 @@ fn the_variable_of_a_signal_overrides_the_general_one() {
 }
 
 #[test]
+fn values_follow_the_rules_of_the_specification() {
+    let (settings, warnings) = read(&[
+        ENDPOINT,
+        ("OTEL_METRICS_EXPORTER", "console, OTLP"),
+        ("OTEL_EXPORTER_OTLP_PROTOCOL", "HTTP/protobuf"),
+        ("OTEL_EXPORTER_OTLP_COMPRESSION", "GZIP"),
+        ("OTEL_EXPORTER_OTLP_TIMEOUT", "0"),
+        ("OTEL_TRACES_SAMPLER", "ALWAYS_OFF"),
+        ("OTEL_EXPORTER_OTLP_HEADERS", "invalid for both signals"),
+    ]);
+    let metrics = settings.metrics.unwrap();
+    assert!(metrics.uses_gzip && metrics.timeout.as_secs() > 86_400);
+    assert!(settings.sampler.ratio <= 0.0);
+    assert_eq!(warnings.len(), 1, "{warnings:?}");
+}
+
+#[test]
 fn cumulative_buckets_become_the_counts_between_bounds() {
     let text = "# HELP t Help.\n# TYPE t histogram\n\
         t_bucket{a=\"b\",le=\"0.5\"} 2\nt_bucket{a=\"b\",le=\"1\"} 2\nt_bucket{a=\"b\",le=\"+Inf\"} 7\n\
