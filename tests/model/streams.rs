@@ -66,8 +66,11 @@ pub fn interleave(seed: u64, operations: Vec<Operation>) -> Vec<Operation> {
 
 pub fn apply(world: &mut World, step: Step) -> Option<()> {
     let (Step::Heartbeat(id) | Step::Leave(id)) = step;
+    // As in Kafka, a member may not report a task that the topic no longer has. It starts again.
+    let count = world.ledger.settled_topic(TOPICS[0]).map_or(0, |it| it.partitions.len() as i64);
+    let has_valid_tasks = |member: &Member| member.tasks.iter().all(|task| *task < count);
     let ledger = &mut world.ledger.streams;
-    let known = ledger.members.get(id).cloned();
+    let known = ledger.members.get(id).cloned().filter(has_valid_tasks);
     let mut request = match (step, &known) {
         (Step::Leave(_), None) => return None,
         (Step::Leave(_), Some(_)) => json!({"MemberEpoch": -1}),
