@@ -7,10 +7,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::messages::{EndpointPartitions, TaskIds, TopicPartitions};
+use super::messages::{EndpointPartitions, HeartbeatRequest, TaskIds, TopicPartitions};
 use super::topology::ConfiguredTopology;
 use crate::coordinator::Footprint;
 use crate::coordinator::footprint::FootprintPart;
+use crate::coordinator::group_state::consumer::member::JOIN_EPOCH;
 use crate::coordinator::group_state::streams::group::{Member, StreamsGroup};
 use crate::types::wire::Wire;
 
@@ -64,15 +65,25 @@ impl Endpoints {
         }
     }
 
-    /// The epoch for a member that has the list of `known`, and the list if it is another one.
-    pub(super) fn update_for(&self, known: i32) -> (i32, Option<List>) {
+    /// The epoch for the sender of `request`, and its list unless the sender has that.
+    pub(super) fn update_for(&self, request: &HeartbeatRequest) -> (i32, Option<List>) {
         match &self.published {
-            Some((epoch, list)) if ![*epoch, self.epoch].contains(&known) => {
+            Some((epoch, list)) if !knows(request, *epoch) && !self.is_known_to(request) => {
                 (*epoch, Some(Arc::clone(list)))
             }
-            _ => (known, None),
+            _ => (request.endpoint_information_epoch, None),
         }
     }
+
+    pub(super) fn is_known_to(&self, request: &HeartbeatRequest) -> bool {
+        knows(request, self.epoch)
+    }
+}
+
+/// The epoch restarts in an empty group, so that of a returning member may match by chance.
+fn knows(request: &HeartbeatRequest, epoch: i32) -> bool {
+    request.endpoint_information_epoch == epoch
+        && (request.member_epoch != JOIN_EPOCH || epoch == 0)
 }
 
 fn of_member(member: &Member, topology: &ConfiguredTopology) -> Option<EndpointPartitions> {

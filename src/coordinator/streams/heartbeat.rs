@@ -136,7 +136,7 @@ pub(super) fn apply(
     };
     let (endpoints, now) = (&mut activity.endpoints, turn.now.monotonic);
     let interval_ms = resolved.settings.heartbeat_interval_ms.unsigned_abs();
-    if request.endpoint_information_epoch != endpoints.epoch
+    if !endpoints.is_known_to(request)
         && endpoints.is_due(now, Duration::from_millis(interval_ms.into()))
     {
         endpoints.rebuild(group, &resolved.topology, now, || turn.admit_growth());

@@ -42,7 +42,7 @@ pub(super) fn build(outcome: &Outcome<'_>, call: &Call<HeartbeatRequest>) -> Hea
     let (active_tasks, standby_tasks, warmup_tasks) =
         tasks.map_or((None, None, None), |it| (Some(it.active), Some(it.standby), Some(it.warmup)));
     let (endpoint_information_epoch, partitions_by_user_endpoint) =
-        activity.endpoints.update_for(request.endpoint_information_epoch);
+        activity.endpoints.update_for(request);
     HeartbeatResponse {
         member_id: request.member_id.clone(),
         member_epoch: member.current.epoch,

@@ -156,6 +156,16 @@ fn more_tasks_wait_for_memory_in_the_target_and_on_a_member() {
 }
 
 #[test]
+fn a_member_that_rejoins_gets_the_endpoints_whatever_epoch_it_remembers() {
+    for remembered in 0..5 {
+        let mut fixture = Fixture::new(without_delays(), 1);
+        let endpoint = Some(Endpoint { host: "a".into(), port: 80 });
+        let mut a = Member { endpoint, endpoint_epoch: remembered, ..Member::new("a", "p") };
+        assert!(fixture.heartbeat(&mut a).partitions_by_user_endpoint.is_some(), "{remembered}");
+    }
+}
+
+#[test]
 fn only_new_members_and_larger_metadata_count_as_growth() {
     let mut fixture = Fixture::new(without_delays(), 1);
     let mut a = Member::new("a", "p");
