@@ -143,6 +143,10 @@ pub(super) fn apply(
     }
     let outcome = Outcome { group, activity, resolved: &resolved, delay, needs_tasks };
     let response = response::build(&outcome, call);
+    if replaced.is_some() && group.members.len() == 1 {
+        // As in Kafka. The group never becomes empty, so the request would end every restart.
+        activity.shutdown_requester = None;
+    }
     HeartbeatReply { response, missing_topics: Arc::clone(&resolved.topology.missing_topics) }
 }
 

@@ -166,6 +166,18 @@ fn a_member_that_rejoins_gets_the_endpoints_whatever_epoch_it_remembers() {
 }
 
 #[test]
+fn a_shutdown_request_ends_once_the_only_static_member_is_replaced() {
+    let mut fixture = Fixture::new(without_delays(), 1);
+    let instance = |id: &str| Member { instance: Some("i".into()), ..Member::new(id, "p") };
+    let (mut old, mut new) = (instance("a"), instance("b"));
+    fixture.heartbeat(&mut old);
+    let leave = HeartbeatRequest { member_epoch: -2, shutdown_application: true, ..old.request() };
+    fixture.send(leave);
+    let mut statuses = || fixture.heartbeat(&mut new).status.map(|all| all.len());
+    assert_eq!([statuses(), statuses()], [Some(1), Some(0)]);
+}
+
+#[test]
 fn only_new_members_and_larger_metadata_count_as_growth() {
     let mut fixture = Fixture::new(without_delays(), 1);
     let mut a = Member::new("a", "p");
