@@ -2,6 +2,7 @@
 
 - kills: a Kafka Streams word count with exactly_once_v2 and a standby replica counts exactly while
   its instances and the broker are killed.
+- cluster: the same on three Highwater brokers, where each kill of the leader loses its disk.
 - takeover: that application keeps running while Kafka and Highwater take turns on one directory.
 - rebalance: the time until 100 members share 1,000 tasks, and again after 25 more have joined.
 """
@@ -9,9 +10,12 @@
 import threading
 import time
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from typing import Any
 
 from .. import exactly_once
 from ..brokers import Broker, Highwater, Kafka, broker
+from ..cluster import Cluster
 from ..feed import Failed
 from ..protocol import Connection, Fields
 from ..results import Row
@@ -46,7 +50,8 @@ class StreamsGroups(Suite):
         exactly_once.STREAMS.prepare()
 
     def run(self, lab: Lab) -> Iterator[Row]:
-        for test in (kills, takeover, rebalance):
+        highwater_only = [cluster] if lab.options.broker == "highwater" else []
+        for test in (kills, *highwater_only, takeover, rebalance):
             if lab.wants(test.__name__):
                 began = time.monotonic()
                 try:
@@ -64,8 +69,19 @@ class WordCount(exactly_once.WordCount):
 
 
 def kills(lab: Lab) -> str:
+    return count_under_kills(lab, lab.server)
+
+
+def cluster(lab: Lab) -> str:
+    with ExitStack() as stack:
+        brokers = Cluster(stack, lab.work / "cluster", SETTINGS)
+        brokers.start()
+        return count_under_kills(lab, brokers)
+
+
+def count_under_kills(lab: Lab, server: Any) -> str:
     seconds = lab.options.seconds or KILL_SECONDS
-    [(_, result, detail)] = exactly_once.run(lab.server, [WordCount(lab.server)], seconds, progress)
+    [(_, result, detail)] = exactly_once.run(server, [WordCount(server)], seconds, progress)
     if result != "ok":
         raise Failed(detail)
     return str(detail)
