@@ -10,10 +10,10 @@ from .schema import TAGS
 from .world import HIGHWATER, KAFKA, SIDES
 
 TODAY_MS = 3_600_000
-TOLD = {"ErrorMessage", "AcknowledgeErrorMessage", "BatchIndexErrorMessage", "Documentation"}
+TOLD = {"ErrorMessage", "AcknowledgeErrorMessage", "BatchIndexErrorMessage", "Documentation", "StatusDetail"}
 """Texts for people: that there is one must be the same, its words need not be."""
 GIVEN = {"TopicId": "topic", "ProducerId": "producer", "OngoingTxnProducerId": "producer", "SessionId": "session", "MemberId": "member",
-         "Leader": "member", "ClusterId": "cluster"}
+         "Leader": "member", "ClusterId": "cluster", "ClientInstanceId": "instance", "SubscriptionId": "subscription"}
 """Fields with ids that a broker gives, and what of."""
 OWN = {"TotalBytes", "UsableBytes", "FinalizedFeaturesEpoch"}
 """What each has its own number for."""
@@ -22,7 +22,7 @@ MADE_ID = re.compile(r".*-[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|[A-Za-z0-9_-
 IDENTITY = ("Name", "Topic", "TopicName", "TopicId", "PartitionIndex", "Partition", "Index", "PartitionId", "GroupId", "MemberId",
             "GroupInstanceId", "TransactionalId", "ProducerId", "Key", "ApiKey", "NodeId", "BrokerId", "ResourceType", "ResourceName",
             "LogDir", "FirstOffset", "BaseOffset", "BatchIndex", "ErrorCode", "InstanceId", "PatternType", "Principal", "Host", "Operation",
-            "PermissionType", "User", "Mechanism", "Entity", "EntityType", "EntityName")
+            "PermissionType", "User", "Mechanism", "Entity", "EntityType", "EntityName", "Feature", "SubtopologyId", "StatusCode", "UserEndpoint")
 """What tells elements of an array apart. The order of arrays is not compared: Kafka's is often that of a hash map."""
 ORDERED = {"ReplicaNodes", "IsrNodes", "Replicas"}
 

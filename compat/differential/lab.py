@@ -28,9 +28,8 @@ RESTRICTED = [*authorizer("ANONYMOUS", allow_without_acls=False), *sasl(SASL, {U
 OURS = ["highwater.durability=os"]
 """As Kafka does it: what is appended is seen at once."""
 START_SECONDS = 60
-NOT_GENERATED = re.compile("UpdateFeatures|RaftVoter|Unregister|Share|Streams")
-"""A change to the cluster itself would outlast its chapter, share groups have chapters of their own, and streams groups are
-compared by tests/wire/streams_groups."""
+OWN_CHAPTERS = re.compile("UpdateFeatures|RaftVoter|Unregister|Share|Streams|Telemetry")
+"""APIs that the general chapters leave to those of `kinds.py`."""
 
 
 class OlderKafka(Kafka):
@@ -75,6 +74,7 @@ class Lab:
             self.client = Wire({side: servers[side].addresses[SASL] for side in SIDES}, f"\0{USER}\0{PASSWORD}".encode())
         self.comparison = Comparison(Twins(), {side: servers[side].addresses.values() for side in SIDES}, directories, error_names(), texts)
         known = schema.apis(kafka_libraries() / f"kafka-clients-{RELEASE}.jar")
+        self.known = {api.name: api for api in known.values()}
         self.versions = self.advertised(known)
         self.by_name = {api.name: api for api in known.values() if api.name in self.versions}
         self.wake()
@@ -90,7 +90,23 @@ class Lab:
             common[known[key].name] = list(range(first, last + 1))
         # A SASL request would end the restricted user's login.
         return {name: versions for name, versions in common.items()
-                if not NOT_GENERATED.search(name) and not (self.is_restricted and name.startswith("Sasl"))}
+                if not OWN_CHAPTERS.search(name) and not (self.is_restricted and name.startswith("Sasl"))}
+
+    def add(self, names):
+        """Adds APIs to those that are sent, in every version of their schema."""
+        for name in set(names) - self.by_name.keys():
+            self.by_name[name], self.versions[name] = self.known[name], list(self.known[name].request.versions)
+
+    def raise_feature(self, feature, level):
+        """On both brokers; returns when both report the level."""
+        update = {"Feature": feature, "MaxVersionLevel": level, "UpgradeType": 1}
+        self.wire.ask(Request(self.known["UpdateFeatures"], 2, {"timeoutMs": 30_000, "FeatureUpdates": [update]}))
+        describe = Request(self.known["ApiVersions"], 4, {"ClientSoftwareName": "differential", "ClientSoftwareVersion": "1"})
+        limit = time.monotonic() + START_SECONDS
+        while not all(has_level(answer, feature, level) for answer in self.wire.ask(describe).answers.values()):
+            if time.monotonic() > limit:
+                raise SystemExit(f"{feature} was not raised to {level}")
+            time.sleep(0.1)
 
     def wake(self):
         """Coordinators are there when they are first asked, a little later."""
@@ -116,6 +132,10 @@ class Lab:
         self.wire.close()
         self.client.close()
         self.servers[KAFKA].stop()
+
+
+def has_level(answer, feature, level):
+    return isinstance(answer, dict) and any((one["Name"], one["MaxVersionLevel"]) == (feature, level) for one in answer["FinalizedFeatures"])
 
 
 def codes(answer):

@@ -89,6 +89,10 @@ class Maker:
         self.focus = Focus(self.random, self.world, self.broker, self.directory).for_api(api.name)
         return Request(api, version, {**self.struct(api.name, [], api.request.root, version), **fixed})
 
+    def given(self, api, version, fields):
+        """A request with these fields instead of generated ones."""
+        return Request(api, version, completed(api.request.root, fields, version))
+
     def struct(self, api, path, kind, version):
         fields = kind.in_version(version)
         if any(one.entity == "topicName" or one.name == "TopicId" for one in fields) and path:
@@ -149,6 +153,16 @@ FEW = {"Assignments", "ForgottenTopicsData"}
 """Arrays that are mostly empty."""
 SOME = {"Protocols", "ConfigurationKeys"}
 """Arrays that are empty only where that is odd."""
+
+
+def completed(kind, value, version):
+    """The struct with exactly the fields of this version; those that `value` lacks have their defaults."""
+    def of(one):
+        content = value.get(one.name, one.default)
+        if content is None or not one.fields:
+            return list(content) if isinstance(content, list) else content
+        return [completed(one, element, version) for element in content] if one.is_array else completed(one, content, version)
+    return {one.name: of(one) for one in kind.in_version(version)}
 
 
 def without_repetition(one, made):

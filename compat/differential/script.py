@@ -71,6 +71,10 @@ class Chapter:
         self.asked, self.is_over = 0, False
         lab.comparison.is_foreign = self.is_foreign
 
+    @staticmethod
+    def enable(lab):
+        """Prepares both brokers for chapters of this kind, once for a run."""
+
     def is_foreign(self, element, named):
         """Whether it is of another chapter, or of none, and not asked for by name."""
         names = [element.get(name) for name in ("Name", "Topic", "TopicName", "GroupId", "TransactionalId", "ResourceName", "User")]
@@ -121,13 +125,16 @@ class Chapter:
         self.grant(security.all_rights())
         yield from self.beginning()
         first = self.asked
-        names = list(self.lab.by_name)
-        weights = [WEIGHTS.get(name, 1) for name in names]
+        weights = {name: WEIGHTS.get(name, 1) for name in self.lab.by_name}
         while self.asked < count:
             if self.lab.is_restricted and (self.asked - first) % NEW_RIGHTS_EVERY == 0:
                 self.grant(security.some_rights(self.random, self.world))
-            api = self.lab.by_name[self.random.choices(names, weights)[0]]
-            yield self.maker.make(api, self.random.choice(self.lab.versions[api.name]))
+            yield self.maker.make(*self.choose(weights))
+
+    def choose(self, weights):
+        """An API, by the weights of their names, and one of its versions."""
+        name = self.random.choices(list(weights), list(weights.values()))[0]
+        return self.lab.by_name[name], self.random.choice(self.lab.versions[name])
 
     def beginning(self):
         """Plain requests that make a world."""

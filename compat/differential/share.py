@@ -9,10 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from harness.tools import KAFKA as RELEASE
-from harness.tools import kafka_libraries
-
-from . import batches, schema
+from . import batches
 from .lab import START_SECONDS, Lab, codes
 from .requests import Maker, Request
 from .script import Chapter, Finding
@@ -40,26 +37,6 @@ WAIT_MS = 300
 BACKGROUND_SECONDS = 0.1
 RELEASE_SECONDS = 0.4
 """For what follows a response and that no API shows: releasing a closed session's records."""
-
-
-def enable(lab: Lab) -> None:
-    """Raises `share.version` on both brokers, and adds the share APIs to those that are sent."""
-    jar = kafka_libraries() / f"kafka-clients-{RELEASE}.jar"
-    known = {api.name: api for api in schema.apis(jar).values()}
-    for name in WEIGHTS.keys() - lab.by_name.keys():
-        versions = known[name].request.versions
-        lab.by_name[name] = known[name]
-        lab.versions[name] = list(range(versions.first, versions.last + 1))
-    update = {"Feature": "share.version", "MaxVersionLevel": 2, "UpgradeType": 1}
-    fields = {"timeoutMs": 30_000, "FeatureUpdates": [update]}
-    lab.wire.ask(Request(known["UpdateFeatures"], 2, fields))
-    key = "awake:AAAAAAAAAAAAAAAAAAAAAg:0"
-    limit = time.monotonic() + START_SECONDS
-    find = Request(known["FindCoordinator"], 6, {"KeyType": 2, "CoordinatorKeys": [key]})
-    while any(any(codes(one)) for one in lab.wire.ask(find).answers.values()):
-        if time.monotonic() > limit:
-            raise SystemExit("the share coordinators did not come up")
-        time.sleep(0.1)
 
 
 @dataclass
@@ -151,6 +128,18 @@ class ShareChapter(Chapter):
         self.connections: dict[tuple[str, str], Wire] = {}
         self.evidence = ShareEvidence()
 
+    @staticmethod
+    def enable(lab: Lab) -> None:
+        lab.add(WEIGHTS)
+        lab.raise_feature("share.version", 2)
+        key = "awake:AAAAAAAAAAAAAAAAAAAAAg:0"
+        limit = time.monotonic() + START_SECONDS
+        find = Request(lab.by_name["FindCoordinator"], 6, {"KeyType": 2, "CoordinatorKeys": [key]})
+        while any(any(codes(one)) for one in lab.wire.ask(find).answers.values()):
+            if time.monotonic() > limit:
+                raise SystemExit("the share coordinators did not come up")
+            time.sleep(0.1)
+
     def step(self, request: Request) -> Iterator[Any]:
         """Each member has its own connection, as with real clients. When a connection with several
         sessions ends, Kafka releases the records of only one."""
@@ -172,9 +161,8 @@ class ShareChapter(Chapter):
         self.maker = ShareMaker(self.random, self.world, self.lab.broker, self.lab.directory)
         yield from self.beginning()
         while self.asked < count:
-            name = self.random.choices(list(WEIGHTS), list(WEIGHTS.values()))[0]
-            version = self.random.choice(self.lab.versions[name])
-            yield self.produce() if name == "Produce" else self.maker.make(self.api(name), version)
+            api, version = self.choose(WEIGHTS)
+            yield self.produce() if api.name == "Produce" else self.maker.make(api, version)
 
     def beginning(self) -> Iterator[Request]:
         """Two topics with records, and two groups in which two workers and one have joined."""

@@ -15,9 +15,9 @@ def parent(path):
 
 
 class Tally:
-    def __init__(self, seed, restricted=False, share=False):
+    def __init__(self, seed, restricted=False, kind=None):
         self.seed, self.restricted, self.reasons = seed, restricted, Reasons()
-        self.share = share
+        self.kind = kind
         self.by_api = defaultdict(Counter)
         self.unreasoned = defaultdict(list)
         """Findings by kind."""
@@ -58,7 +58,7 @@ class Tally:
                 yield f"    {self.place(one)}  {one.request.name}; {'; '.join(one.request.oddities)[:300]}"
 
     def place(self, finding):
-        return f"{'--restricted ' * self.restricted}{'--share ' * self.share}--seed {self.seed} --chapter {finding.place}"
+        return f"{'--restricted ' * self.restricted}{f'--kind {self.kind} ' if self.kind else ''}--seed {self.seed} --chapter {finding.place}"
 
     def first(self, api, version):
         """Of an API in a version, a difference in words."""

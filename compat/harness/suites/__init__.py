@@ -4,7 +4,8 @@ from .cli import Cli
 from .clients import Clients
 from .clients_old import OldClients
 from .connect import Connect
-from .differential import Differential, DifferentialAcls, DifferentialShare
+from .differential import (Differential, DifferentialAcls, DifferentialQuorum, DifferentialShare, DifferentialStreams,
+                           DifferentialTelemetry)
 from .frameworks import Frameworks
 from .groups import Groups
 from .junit import Junit, JunitStreams
@@ -23,5 +24,6 @@ from .verifiable import Verifiable
 
 SUITES = {suite.name: suite for suite in (
     Clients, OldClients, Groups, ShareGroups, StreamsGroups, Transactions, Logins, Cli, Reports, Verifiable, KafkaPython, RustRdkafka, Rskafka, ConfluentJavascript, Connect,
-    Frameworks, Differential, DifferentialAcls, DifferentialShare, MirrorMaker, Karapace,
+    Frameworks, Differential, DifferentialAcls, DifferentialShare, DifferentialStreams, DifferentialTelemetry, DifferentialQuorum,
+    MirrorMaker, Karapace,
     Librdkafka, LibrdkafkaConsumerProtocol, LibrdkafkaSaslSsl, Junit, JunitStreams)}

@@ -2,9 +2,9 @@
 
 import time
 
-from differential import share
+from differential.kinds import KINDS
 from differential.lab import OURS, RESTRICTED, SASL, SETTINGS, Lab
-from differential.script import play
+from differential.script import Chapter, play
 from differential.tally import Tally
 
 from ..results import Row
@@ -20,7 +20,7 @@ class Differential(Suite):
     about = "20,000 generated requests, valid and invalid, for every API version, comparing responses with Kafka"
     settings = SETTINGS + OURS
     requests = REQUESTS
-    is_share = False
+    kind = None
 
     def prepare(self, lab):
         if ":" in lab.options.broker:
@@ -30,11 +30,11 @@ class Differential(Suite):
     def run(self, lab):
         seed = lab.options.seed if lab.options.seed is not None else time.time_ns() % 1_000_000
         progress(f"--seed {seed}")
-        both, tally, began = Lab.beside(lab.server, lab.work), Tally(seed, bool(self.protocols), self.is_share), time.monotonic()
+        both, tally, began = Lab.beside(lab.server, lab.work), Tally(seed, bool(self.protocols), self.kind), time.monotonic()
         try:
-            if self.is_share:
-                share.enable(both)
-            play(both, tally, self.requests, share.ShareChapter if self.is_share else None)
+            chapter = KINDS.get(self.kind, Chapter)
+            chapter.enable(both)
+            play(both, tally, self.requests, chapter)
         finally:
             both.stop_kafka()
         progress(tally.sum(time.monotonic() - began))
@@ -54,4 +54,25 @@ class DifferentialShare(Differential):
     name = "differential-share"
     about = "1,000 such requests to share groups"
     requests = 1_000
-    is_share = True
+    kind = "share"
+
+
+class DifferentialStreams(Differential):
+    name = "differential-streams"
+    about = "3,000 such requests to streams groups"
+    requests = 3_000
+    kind = "streams"
+
+
+class DifferentialTelemetry(Differential):
+    name = "differential-telemetry"
+    about = "1,000 such requests about client metrics"
+    requests = 1_000
+    kind = "telemetry"
+
+
+class DifferentialQuorum(Differential):
+    name = "differential-quorum"
+    about = "1,000 such requests about feature levels, voters and registrations"
+    requests = 1_000
+    kind = "quorum"

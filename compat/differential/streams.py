@@ -1,0 +1,220 @@
+"""Chapters about streams groups (KIP-1071).
+
+The brokers may break ties between equally good assignments differently. So one group has a single
+member, which gets all tasks of a topology with internal topics, and the other has two members that
+share one task and its standby copy.
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import Any
+
+from .evidence import list_groups
+from .lab import Lab
+from .requests import Maker, Request
+from .script import Chapter, Finding
+from .values import GROUP, Focus
+from .wire import Exchange
+from .world import KAFKA, SIDES, Pair, Topic
+
+Fields = dict[str, Any]
+
+HEARTBEAT = "StreamsGroupHeartbeat"
+WEIGHTS = {
+    HEARTBEAT: 14, "StreamsGroupDescribe": 4, "StreamsGroupTopologyDescriptionUpdate": 1,
+    "OffsetCommit": 2, "OffsetFetch": 1,
+}
+GROUP_CONFIGS = {
+    "streams.num.standby.replicas": "1",
+    # No timer may run out in a chapter, and an assignment is computed within its heartbeat.
+    "streams.session.timeout.ms": "60000",
+    "streams.initial.rebalance.delay.ms": "0",
+    "streams.assignment.interval.ms": "0",
+    "streams.assignor.offload.enable": "false",
+}
+ROLES = ("ActiveTasks", "StandbyTasks", "WarmupTasks")
+JOIN, LEAVE, STATIC_LEAVE = 0, -1, -2
+FENCED = (25, 110)
+"""UNKNOWN_MEMBER_ID and FENCED_MEMBER_EPOCH."""
+MISSING_INTERNAL_TOPICS = 3
+REBALANCING = "the group is rebalancing on Kafka"
+CREATES_TOPICS = "internal topics are missing on Kafka"
+OTHER_TASKS = "it reports other tasks than it was assigned"
+
+
+@dataclass
+class Instance:
+    """A member of a streams group, with what Kafka has told it."""
+
+    group: str
+    id: str
+    source: Topic
+    repartitions: bool
+    instance_id: str | None = None
+    epoch: int = JOIN
+    endpoint_epoch: Pair = Pair(0, 0)
+    tasks: Fields = field(default_factory=dict)
+
+    def topology(self) -> Fields:
+        store = internal_topic(f"{self.group}-changelog")
+        sources = [self.source.name]
+        if not self.repartitions:
+            only = subtopology("0", SourceTopics=sources, StateChangelogTopics=[store])
+            return {"Epoch": 1, "Subtopologies": [only]}
+        middle = internal_topic(f"{self.group}-repartition")
+        first = subtopology("0", SourceTopics=sources, RepartitionSinkTopics=[middle["Name"]])
+        joined = {"SourceTopics": [0], "RepartitionSourceTopics": [0]}
+        second = subtopology(
+            "1", SourceTopics=sources, RepartitionSourceTopics=[middle],
+            StateChangelogTopics=[store], CopartitionGroups=[joined],
+        )
+        return {"Epoch": 1, "Subtopologies": [first, second]}
+
+
+def subtopology(name: str, **given: list[Any]) -> Fields:
+    return {"SubtopologyId": name, **given}
+
+
+def internal_topic(name: str) -> Fields:
+    configs = [{"Key": "cleanup.policy", "Value": "compact"}]
+    return {"Name": name, "Partitions": 0, "ReplicationFactor": 1, "TopicConfigs": configs}
+
+
+class StreamsMaker(Maker):
+    """Makes valid requests of streams members, which `Maker.make` then makes unusual."""
+
+    instances: list[Instance]
+
+    def plain(self, api: Any, version: int, **fixed: Any) -> Request:
+        if api.name not in WEIGHTS:
+            request: Request = super().plain(api, version, **fixed)
+            return request
+        self.focus = Focus(self.random, self.world, self.broker, self.directory)
+        member = self.random.choice(self.instances)
+        request = self.given(api, version, {**self.fields(api.name, member), **fixed})
+        return request
+
+    def fields(self, name: str, member: Instance) -> Fields:
+        sender = {"GroupId": member.group, "MemberId": member.id}
+        if name == HEARTBEAT:
+            leave = STATIC_LEAVE if member.instance_id and self.focus.often(0.5) else LEAVE
+            return self.heartbeat(member, self.random.choice([member.epoch] * 10 + [JOIN, leave]))
+        if name == "StreamsGroupDescribe":
+            return {"GroupIds": [member.group],
+                    "IncludeAuthorizedOperations": self.focus.often(0.5),
+                    "IncludeTopologyDescription": self.focus.often(0.5)}
+        if name == "OffsetCommit":
+            partition = {"PartitionIndex": 0, "CommittedOffset": self.random.randint(0, 100)}
+            topic = {"Name": member.source.name, "TopicId": member.source.id,
+                     "Partitions": [partition]}
+            epoch = member.epoch - self.random.choice([0, 0, 1])
+            return {**sender, "GenerationIdOrMemberEpoch": epoch, "Topics": [topic]}
+        if name == "OffsetFetch":
+            group = {**sender, "MemberEpoch": member.epoch, "Topics": None}
+            return {"GroupId": member.group, "Topics": None, "Groups": [group]}
+        node = {"Name": "source", "NodeType": 1, "SourceTopics": [member.source.name]}
+        description = {"Subtopologies": [{"SubtopologyId": "0", "Nodes": [node]}]}
+        return {**sender, "TopologyEpoch": 1, "TopologyDescription": description}
+
+    def heartbeat(self, member: Instance, epoch: int) -> Fields:
+        fields: Fields = {
+            "GroupId": member.group, "MemberId": member.id, "MemberEpoch": epoch,
+            "InstanceId": member.instance_id, "EndpointInformationEpoch": member.endpoint_epoch,
+        }
+        if epoch == JOIN:
+            return fields | {role: [] for role in ROLES} | {
+                "RebalanceTimeoutMs": 60_000, "Topology": member.topology(),
+                "ProcessId": f"{member.id}-process", "ClientTags": [{"Key": "zone", "Value": "a"}],
+                "UserEndpoint": {"Host": member.id, "Port": 8080},
+            }
+        if self.focus.often(0.7):
+            fields |= {role: member.tasks.get(role, []) for role in ROLES}
+        if self.focus.often(0.2):
+            for name in ("TaskOffsets", "TaskEndOffsets"):
+                fields[name] = [{"SubtopologyId": "0", "Partition": 0, "Offset": 5}]
+        return fields | {"ShutdownApplication": self.focus.often(0.02)}
+
+
+class StreamsChapter(Chapter):
+    maker: StreamsMaker
+    has_stranger = False
+    """True once an altered heartbeat may have added a member, which allows ties."""
+
+    @staticmethod
+    def enable(lab: Lab) -> None:
+        lab.add(WEIGHTS)
+        lab.raise_feature("streams.version", 1)
+
+    def requests(self, count: int) -> Iterator[Request]:
+        self.maker = StreamsMaker(self.random, self.world, self.lab.broker, self.lab.directory)
+        yield from self.beginning()
+        while self.asked < count and not self.has_stranger:
+            yield self.maker.make(*self.choose(WEIGHTS))
+
+    def beginning(self) -> Iterator[Request]:
+        """Two source topics, and two groups that one member and two have joined."""
+        for partitions in (3, 1):
+            topic = {"Name": self.world.new_name(), "NumPartitions": partitions,
+                     "ReplicationFactor": 1}
+            create = self.lab.by_name["CreateTopics"]
+            yield self.maker.plain(create, 7, Topics=[topic], validateOnly=False)
+        prefix, (wide, narrow) = self.world.prefix, self.world.topics
+        self.maker.instances = [
+            Instance(f"{prefix}alone", f"{prefix}m0", wide, repartitions=True),
+            Instance(f"{prefix}pair", f"{prefix}m1", narrow, repartitions=False),
+            Instance(f"{prefix}pair", f"{prefix}m2", narrow, False, instance_id=f"{prefix}static"),
+        ]
+        configs = [{"Name": name, "Value": value} for name, value in GROUP_CONFIGS.items()]
+        for member in self.maker.instances:
+            resource = {"ResourceType": GROUP, "ResourceName": member.group, "Configs": configs}
+            yield self.settler.request("AlterConfigs", 2, Resources=[resource], ValidateOnly=False)
+            for _ in range(2):  # The first has the internal topics created.
+                fields = self.maker.heartbeat(member, member.epoch)
+                yield self.maker.given(self.lab.by_name[HEARTBEAT], 1, fields)
+
+    def compared(self, exchange: Exchange) -> list[Finding]:
+        request, answer = exchange.request, exchange.answers[KAFKA]
+        is_answered = all(isinstance(one, dict) for one in exchange.answers.values())
+        if request.api.name != HEARTBEAT or not is_answered:
+            findings: list[Finding] = super().compared(exchange)
+            return findings
+        sender = (request.value["GroupId"], request.value["MemberId"])
+        member = next((one for one in self.maker.instances if (one.group, one.id) == sender), None)
+        request.oddities += self.tags(request, answer, member)
+        findings = super().compared(exchange)
+        is_stranger = member is None or "another byte" in request.oddities
+        self.has_stranger |= is_stranger and answer["MemberEpoch"] > 0
+        if member:
+            self.follow(member, exchange)
+        if CREATES_TOPICS in request.oddities:
+            # Kafka creates them after it has responded.
+            place = f"{self.number}:{self.asked}"
+            findings += [Finding(place, request, *one) for one in self.settler.topics(self.world)]
+        return findings
+
+    def tags(self, request: Request, answer: Fields, member: Instance | None) -> list[str]:
+        """The facts that rules of reasons.tsv require."""
+        states = {one["GroupState"] for name, one in list_groups(self)[KAFKA].items()
+                  if name == request.value["GroupId"] or request.mangle}
+        statuses = {one["StatusCode"] for one in answer["Status"] or ()}
+        reports_other_tasks = member is not None and any(
+            request.value[role] not in (None, member.tasks.get(role, [])) for role in ROLES
+        )
+        holds = {
+            REBALANCING: bool(states & {"Assigning", "Reconciling"}),
+            CREATES_TOPICS: MISSING_INTERNAL_TOPICS in statuses,
+            OTHER_TASKS: reports_other_tasks,
+        }
+        return [tag for tag, is_true in holds.items() if is_true]
+
+    def follow(self, member: Instance, exchange: Exchange) -> None:
+        """Updates the sender's epochs and tasks from Kafka's response."""
+        answer = exchange.answers[KAFKA]
+        if answer["ErrorCode"]:
+            is_fenced = answer["ErrorCode"] in FENCED
+            member.epoch = JOIN if is_fenced and self.random.random() < 0.5 else member.epoch
+            return
+        member.epoch = max(answer["MemberEpoch"], JOIN)
+        epochs = (exchange.answers[side]["EndpointInformationEpoch"] for side in SIDES)
+        member.endpoint_epoch = Pair(*epochs)
+        member.tasks |= {role: answer[role] for role in ROLES if answer[role] is not None}
