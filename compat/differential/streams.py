@@ -190,7 +190,18 @@ class StreamsChapter(Chapter):
             # Kafka creates them after it has responded.
             place = f"{self.number}:{self.asked}"
             findings += [Finding(place, request, *one) for one in self.settler.topics(self.world)]
+            self.wait_for_coordinator()
         return findings
+
+    def wait_for_coordinator(self) -> None:
+        """Kafka shows a metadata change before it passes it to the coordinator, but has done so
+        once it shows the next one."""
+        config = {"Name": "streams.initial.rebalance.delay.ms", "Value": str(self.asked)}
+        resource = {"ResourceType": GROUP, "ResourceName": f"{self.world.prefix}barrier",
+                    "Configs": [config]}
+        change = self.settler.request("AlterConfigs", 2, Resources=[resource])
+        self.lab.wire.ask(change)
+        self.settler.configs(change.value)
 
     def tags(self, request: Request, answer: Fields, member: Instance | None) -> list[str]:
         """The facts that rules of reasons.tsv require."""

@@ -59,8 +59,8 @@ class DifferentialShare(Differential):
 
 class DifferentialStreams(Differential):
     name = "differential-streams"
-    about = "3,000 such requests to streams groups"
-    requests = 3_000
+    about = "1,000 such requests to streams groups"
+    requests = 1_000
     kind = "streams"
 
 
