@@ -25,7 +25,7 @@ const SETTINGS: [(&str, &str); 6] = [
     ("offsets.topic.num.partitions", "1"),
     ("group.consumer.min.assignment.interval.ms", "0"),
     ("group.consumer.assignment.interval.ms", "0"),
-    // Not a Kafka setting: 6,000 requests must complete before the 45-second sessions expire.
+    // Not a Kafka setting: it spares the replay 6,000 syncs.
     ("highwater.durability", "os"),
 ];
 
@@ -62,7 +62,8 @@ fn event(step: &Step) -> Event {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn responses_to_invalid_group_requests_match_kafka() {
-    let broker = TestBroker::start_with_flags(&SETTINGS).await;
+    // The clock stands still, so no session expires however long the replay takes.
+    let (broker, _clock) = TestBroker::start_on_manual_clock(&SETTINGS).await;
     let mut peer = Peer::connect(broker.address).await;
     let mut waiting = Vec::new();
     let mut ids = IdMapping::default();
