@@ -199,8 +199,8 @@ fn assignment_configs(settings: &StreamsSettings) -> Vec<Property> {
     set.map(|(key, value)| Property { key: key.to_owned(), value }).collect()
 }
 
-/// Computes the target assignment for the group epoch, unless it exists or has to wait: for a delay,
-/// or for memory if it has more tasks.
+/// Computes the target assignment for the group epoch, unless it exists or has to wait: for a
+/// delay, or for memory if it has more tasks.
 fn update_target(
     activity: &Activity,
     turn: &mut StreamsTurn<'_>,
