@@ -7,6 +7,9 @@ use super::{Cluster, SHORT_LOG, empty_node, is_summary};
 use crate::support::contents::snapshot_directory;
 use crate::tiering::node::Node;
 
+/// Returns an object's new content, or `None` to delete it.
+type Damage = fn(&[u8]) -> Option<Vec<u8>>;
+
 /// A cluster whose leader has written twelve records to the log, and has stopped.
 fn stopped_cluster() -> (Cluster, Node) {
     let cluster = Cluster::new(&[]);
@@ -101,7 +104,7 @@ fn a_lost_or_damaged_object_is_never_taken_for_the_end_of_the_log() {
     let objects = cluster.objects("wal/");
     let summary = objects.iter().find(|path| is_summary(path)).unwrap();
     let log = cluster.log_objects();
-    let damages: [(&PathBuf, fn(&[u8]) -> Option<Vec<u8>>, &str); 5] = [
+    let damages: [(&PathBuf, Damage, &str); 5] = [
         (summary, |_| None, "it does not exist"),
         (summary, |bytes| Some(bytes[..bytes.len() - 1].into()), "it is truncated"),
         (&log[1], |_| None, "it is lost"),
