@@ -9,7 +9,7 @@ from ..tools import BUILT, CLIENTS as SOURCES, run
 from .clients import rows
 from .librdkafka import install_what_it_is_built_with
 
-VERSION = "1.10.1"
+VERSION = "1.11.1"
 
 
 class Confluent(Client):
