@@ -287,7 +287,7 @@ impl Machine for StreamsGroups {
         };
         let request = &call.request;
         let is_routine = request.active_tasks.is_none()
-            && request.endpoint_information_epoch == activity.endpoints.epoch
+            && activity.endpoints.is_known_to(request)
             && group.map(StreamsGroup::state) == Some(GroupState::Stable);
         request.heap_bytes() >= SLOW_BYTES
             || !is_routine && (is_large || resolved.topology.input_partitions >= SLOW_PARTITIONS)
