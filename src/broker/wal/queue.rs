@@ -41,7 +41,7 @@ pub(in crate::broker) struct WalQueue {
     pushed: Condvar,
     confirmed: Condvar,
     summary_due: Condvar,
-    has_room: watch::Sender<bool>,
+    accepts_appends: watch::Sender<bool>,
     replay_bytes: u64,
     metrics: Arc<StoreMetrics>,
 }
@@ -63,8 +63,8 @@ struct State {
 impl WalQueue {
     pub(super) fn new(replay_bytes: u64, metrics: Arc<StoreMetrics>) -> Self {
         let (state, pushed, confirmed, summary_due) = Default::default();
-        let has_room = watch::Sender::new(true);
-        Self { state, pushed, confirmed, summary_due, has_room, replay_bytes, metrics }
+        let accepts_appends = watch::Sender::new(true);
+        Self { state, pushed, confirmed, summary_due, accepts_appends, replay_bytes, metrics }
     }
 
     /// The caller queues a partition only once ([`Partition::queue_sync`]).
@@ -163,9 +163,14 @@ impl WalQueue {
     }
 
     /// Returns `None` if producers may append now, and otherwise the wait until they may.
-    pub(in crate::broker) fn room(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
-        let mut has_room = (!*self.has_room.borrow()).then(|| self.has_room.subscribe())?;
-        Some(async move { drop(has_room.wait_for(|has_room| *has_room).await) })
+    pub(in crate::broker) fn backpressure(
+        &self,
+    ) -> Option<impl Future<Output = ()> + Send + use<>> {
+        let mut accepts_appends =
+            (!*self.accepts_appends.borrow()).then(|| self.accepts_appends.subscribe())?;
+        Some(
+            async move { drop(accepts_appends.wait_for(|accepts_appends| *accepts_appends).await) },
+        )
     }
 
     pub(super) fn close(&self) {
@@ -192,8 +197,10 @@ impl WalQueue {
 
     fn publish(&self, state: &State) {
         self.metrics.wal.replay_bytes.set(i64::try_from(state.replay_bytes()).unwrap_or(i64::MAX));
-        let has_room = state.is_closed || !(state.is_congested || self.is_replay_too_long(state));
-        self.has_room.send_if_modified(|known| std::mem::replace(known, has_room) != has_room);
+        let accepts_appends =
+            state.is_closed || !(state.is_congested || self.is_replay_too_long(state));
+        self.accepts_appends
+            .send_if_modified(|known| std::mem::replace(known, accepts_appends) != accepts_appends);
     }
 }
 

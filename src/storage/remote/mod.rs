@@ -108,7 +108,7 @@ impl RemoteStorage {
         self.binding.is_none()
     }
 
-    /// True while the disk of a cluster's leader has no room for copies of uploaded segments.
+    /// True while a cluster's leader is low on disk space, and so keeps no uploaded segment.
     pub(crate) fn is_short_of_space(&self) -> bool {
         self.is_short_of_space.load(Ordering::Relaxed)
     }

@@ -168,10 +168,10 @@ pub type Produced = Vec<Result<Appended, ProduceError>>;
 
 impl DataPlane {
     pub(in crate::broker) fn produce(self: &Arc<Self>, mut request: Produce) -> Step<Produced> {
-        if let Some(room) = self.wal.as_ref().and_then(|wal| wal.queue.room()) {
+        if let Some(backpressure) = self.wal.as_ref().and_then(|wal| wal.queue.backpressure()) {
             let this = Arc::clone(self);
             return Step::serial(async move {
-                room.await;
+                backpressure.await;
                 this.produce(request)
             });
         }
