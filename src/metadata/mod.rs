@@ -14,6 +14,7 @@ pub(crate) mod etcd;
 pub(crate) mod features;
 mod image;
 pub mod journal;
+pub(crate) mod leaders;
 mod lifecycle;
 pub(crate) mod membership;
 mod open;

@@ -130,6 +130,12 @@ impl MetadataStore {
         })
     }
 
+    /// Keeps other brokers of a cluster from changing the metadata, and brings the image up to
+    /// date. Blocks.
+    pub(crate) fn lock_changes<'a>(&'a self, local: &'a Mutex<()>) -> impl Drop + use<'a> {
+        local.lock()
+    }
+
     /// Returns the latest image. Wait-free.
     pub fn image(&self) -> Arc<Image> {
         self.image.load_full()

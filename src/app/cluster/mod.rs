@@ -23,7 +23,7 @@ use crate::config::{BrokerSettings, Durability, Overrides};
 use crate::env::{Clock, Env, SystemClock, Unsynced};
 use crate::gateway::StandbyProbes;
 use crate::kafka::faults::Faults;
-use crate::metadata::etcd::{Candidacy, ClusterState, Leadership};
+use crate::metadata::etcd::{Candidacy, ClusterState, Incarnation};
 use crate::observe::LogInterval;
 use crate::security::sasl::SaslListeners;
 use crate::security::tls::TlsListeners;
@@ -104,7 +104,7 @@ struct Member {
 /// A restored directory, and the right to serve it.
 #[derive(Debug)]
 pub(super) struct Takeover {
-    leadership: Arc<Leadership>,
+    incarnation: Arc<Incarnation>,
     store: Arc<Store>,
     log_ends: HashMap<LogId, Offset>,
 }
@@ -120,15 +120,15 @@ impl Member {
         self.cache = this.cache;
         let (services, candidacy, directory) = prepared?;
         let won = candidacy.win(&services.etcd).await;
-        let leadership = Arc::new(won.map_err(|error| services.etcd_error(error))?);
-        let started = self.lead(services, &leadership, directory, probes, faults).await;
+        let incarnation = Arc::new(won.map_err(|error| services.etcd_error(error))?);
+        let started = self.lead(services, &incarnation, directory, probes, faults).await;
         if started.is_err() {
-            off_thread(move || leadership.resign()).await;
+            off_thread(move || incarnation.resign()).await;
         }
         started
     }
 
-    /// Runs the checks that need no leadership, and empties the cache. Blocks.
+    /// Runs the checks that need no incarnation, and empties the cache. Blocks.
     fn prepare(&mut self) -> Result<(Services, Candidacy, PathBuf), Failure> {
         let (env, path) = (&self.env, &self.settings.metadata_log_dir);
         if self.settings.log_dirs != [path.clone()] {
@@ -172,12 +172,12 @@ impl Member {
     async fn lead(
         &self,
         services: Services,
-        leadership: &Arc<Leadership>,
+        incarnation: &Arc<Incarnation>,
         directory: PathBuf,
         probes: &mut Option<StandbyProbes>,
         faults: Option<Arc<Faults>>,
     ) -> Result<Running, Failure> {
-        let (this, held) = (self.clone(), Arc::clone(leadership));
+        let (this, held) = (self.clone(), Arc::clone(incarnation));
         let (settings, takeover) =
             off_thread(move || this.take_over(&services, held, directory)).await?;
         let args = StartArgs { env: self.env.clone(), settings };
@@ -189,7 +189,7 @@ impl Member {
                 }
                 Ok(Running { _cache: self.cache.clone(), ..running })
             }
-            Err(error) if leadership.was_lost() => Err(Failure::Transient(error.to_string())),
+            Err(error) if incarnation.was_lost() => Err(Failure::Transient(error.to_string())),
             Err(error) => Err(Failure::Final(error)),
         }
     }
@@ -198,12 +198,12 @@ impl Member {
     fn take_over(
         &self,
         services: &Services,
-        leadership: Arc<Leadership>,
+        incarnation: Arc<Incarnation>,
         directory: PathBuf,
     ) -> Result<(BrokerSettings, Takeover), JoinError> {
         let found = services.inspect()?;
         let state = self.next_state(found.as_ref().map(|stored| &stored.state));
-        leadership.fence(found, state.clone())?;
+        incarnation.fence(found, state.clone())?;
         tracing::info!(term = state.wal.term, "taking the lead of the cluster");
         let ClusterState { cluster_id, store_id, summary, .. } = state;
         let (store, target) = (&services.store, (self.env.files.as_ref(), directory.as_path()));
@@ -219,7 +219,7 @@ impl Member {
             Some(summary) => {
                 let restored = restore(target, (store, summary), self.settings.memory_bytes / 2);
                 // A successor may have deleted objects meanwhile, which is not a loss.
-                leadership.confirm_blocking()?;
+                incarnation.confirm_blocking()?;
                 restored.map_err(|error| match services.restore_error(error) {
                     JoinError::Refused { subject, reason } if newest > Some(summary) => {
                         let reason = format!("{reason}. {OUTDATED_ETCD}");
@@ -236,7 +236,7 @@ impl Member {
             metadata_log_dir: directory,
             ..self.settings.clone()
         };
-        Ok((settings, Takeover { leadership, store: Arc::clone(store), log_ends }))
+        Ok((settings, Takeover { incarnation, store: Arc::clone(store), log_ends }))
     }
 
     fn next_state(&self, found: Option<&ClusterState>) -> ClusterState {
@@ -271,9 +271,9 @@ fn warn_about_listeners(env: &Env, settings: &BrokerSettings) {
 impl Takeover {
     /// Blocks.
     pub(super) fn open(self, args: OpenBroker) -> Result<Arc<Broker>, OpenDirectoryError> {
-        let Self { leadership, store, log_ends } = self;
+        let Self { incarnation, store, log_ends } = self;
         let storage = attach(&args, store)?;
-        Broker::open_in_cluster(args, Term { leadership, storage, log_ends })
+        Broker::open_in_cluster(args, Term { incarnation, storage, log_ends })
     }
 }
 

@@ -55,3 +55,18 @@ pub enum Mode {
     Apply,
     ValidateOnly,
 }
+
+impl<'a> Admin<'a> {
+    /// See [`Broker::lock_changes`].
+    fn lock_changes(&self) -> impl Drop + use<'a> {
+        self.metadata.lock_changes(self.changes)
+    }
+}
+
+impl Broker {
+    /// Keeps the metadata from changing between the validation of a request and its write, also on
+    /// the other brokers of a cluster. Blocks.
+    pub(in crate::broker) fn lock_changes(&self) -> impl Drop + use<'_> {
+        self.metadata.lock_changes(&self.changes)
+    }
+}

@@ -94,7 +94,7 @@ impl Summaries {
             // Only the next term can restore an offline partition.
             let partitions = self.registry.open_partitions();
             if let Some(failed) = partitions.iter().find(|it| it.is_offline() && !it.is_retired()) {
-                return self.wal.leadership.step_down(&format!("{} is offline", failed.name()));
+                return self.wal.incarnation.step_down(&format!("{} is offline", failed.name()));
             }
             let is_short_of_space = self.check_space();
             let is_cleanup = clock.monotonic() >= next_cleanup
@@ -105,7 +105,7 @@ impl Summaries {
             if (is_due || is_cleanup)
                 && let Err(error) = self.persist(Self::summarize)
             {
-                return self.wal.leadership.step_down(&format!("cannot write a summary: {error}"));
+                return self.wal.incarnation.step_down(&format!("cannot write a summary: {error}"));
             }
         }
     }
@@ -132,11 +132,11 @@ impl Summaries {
         loop {
             let Err(error) = attempt(self) else { return Ok(()) };
             let may_pass = is_store_error(&error) || is_resource_exhausted(&error);
-            if !may_pass || self.wal.leadership.ended().is_requested() {
+            if !may_pass || self.wal.incarnation.ended().is_requested() {
                 return Err(error);
             }
             if clock.monotonic() >= deadline {
-                self.wal.leadership.step_down(&format!("cannot write a summary: {error}"));
+                self.wal.incarnation.step_down(&format!("cannot write a summary: {error}"));
                 return Err(error);
             }
             tracing::warn!(%error, "failed to write a summary of the write-ahead log; retrying");
@@ -201,11 +201,11 @@ impl Summaries {
         unused: &mut Vec<String>,
     ) -> io::Result<()> {
         self.sequence += 1;
-        let id = SummaryId { wal: self.wal.leadership.wal(), sequence: self.sequence };
+        let id = SummaryId { wal: self.wal.incarnation.wal(), sequence: self.sequence };
         let writer = SummaryWriter::new(&self.storage, id, position.objects);
         let (files, registry, metadata) = (&*self.env.files, &*self.registry, &*self.metadata);
         let carried = SummarySource { files, registry, metadata }.write(writer, snapshot)?;
-        self.wal.leadership.commit(id).map_err(io::Error::other)?;
+        self.wal.incarnation.commit(id).map_err(io::Error::other)?;
         self.wal.queue.summarized(position, carried);
         self.storage.store.metrics.wal.summaries.increment();
         self.replaced.push(Replaced {
@@ -222,7 +222,7 @@ impl Summaries {
         let (now, delay) =
             (self.env.clock.monotonic(), Duration::from_millis(delay_ms.unsigned_abs()));
         if let Err(error) = self.replaced.delete_due(&self.storage, now, delay)
-            && !self.wal.leadership.ended().is_requested()
+            && !self.wal.incarnation.ended().is_requested()
             && self.deletion_warnings.is_due(now.as_secs())
         {
             tracing::warn!(%error, "failed to delete unused objects; retrying");

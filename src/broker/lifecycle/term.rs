@@ -10,7 +10,7 @@ use crate::broker::Broker;
 use crate::broker::registry::Lookup;
 use crate::broker::wal::Wal;
 use crate::env::{self, Pool};
-use crate::metadata::etcd::Leadership;
+use crate::metadata::etcd::Incarnation;
 use crate::storage::OpenDirectoryError;
 use crate::storage::remote::RemoteStorage;
 use crate::storage::remote::wal::LogId;
@@ -20,7 +20,7 @@ use crate::types::Offset;
 #[derive(Debug)]
 pub(crate) struct Term {
     /// The predecessor must be fenced.
-    pub(crate) leadership: Arc<Leadership>,
+    pub(crate) incarnation: Arc<Incarnation>,
     pub(crate) storage: Arc<RemoteStorage>,
     /// The log end offset of each restored log.
     pub(crate) log_ends: HashMap<LogId, Offset>,
@@ -30,11 +30,11 @@ impl Broker {
     /// As [`Broker::open`]. Returns once the cluster's data no longer depends on an earlier term.
     pub(crate) fn open_in_cluster(
         args: OpenBroker,
-        Term { leadership, storage, log_ends }: Term,
+        Term { incarnation, storage, log_ends }: Term,
     ) -> Result<Arc<Self>, OpenDirectoryError> {
         let path = args.settings.metadata_log_dir.clone();
         let (store, memory) = (Arc::clone(&storage.store), args.budget.pool(Pool::Journal));
-        let wal = Wal::new(leadership, store, args.settings.wal(), memory);
+        let wal = Wal::new(incarnation, store, args.settings.wal(), memory);
         let (broker, _) =
             Self::open_with_interrupted_moves(args, Some(storage), Some(Arc::clone(&wal)))?;
         broker.stop_when_deposed(wal);
@@ -78,7 +78,7 @@ impl Broker {
         let broker = Arc::downgrade(self);
         // Detached: closing or dropping the broker ends the term.
         drop(env::spawn(async move {
-            wal.leadership.ended().requested().await;
+            wal.incarnation.ended().requested().await;
             if let Some(broker) = broker.upgrade().filter(|it| !it.shutdown.is_requested()) {
                 broker.partitions.directories().iter().for_each(|it| it.abandon());
                 broker.partitions.open_partitions().iter().for_each(|it| it.release_waiters());

@@ -47,6 +47,9 @@ impl Partition {
     }
 
     pub(super) fn check_open(&self) -> Result<(), PartitionAppendError> {
+        if self.is_released() {
+            return Err(PartitionAppendError::Offline);
+        }
         if self.is_retired() {
             return Err(PartitionAppendError::Retired);
         }

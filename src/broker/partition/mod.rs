@@ -103,6 +103,8 @@ pub struct Partition {
     sync_retries: AtomicU32,
     open_logs_key: ListKey,
     retired: AtomicBool,
+    /// The partition is being handed to another broker of the cluster, or has been.
+    released: AtomicBool,
     /// The partition's files are unwritable, although its log directory is still online.
     broken: AtomicBool,
     /// A read may have opened files since the last idle check.
@@ -181,6 +183,7 @@ impl Partition {
             sync_retries: AtomicU32::new(0),
             open_logs_key: ListKey::default(),
             retired: AtomicBool::new(false),
+            released: AtomicBool::new(false),
             was_read: AtomicBool::new(false),
             broken: AtomicBool::new(false),
             read_corruption: AtomicBool::new(false),
@@ -251,6 +254,12 @@ impl Partition {
     /// Returns true once the topic has been deleted or the broker has closed the partition.
     pub fn is_retired(&self) -> bool {
         self.retired.load(Ordering::Acquire)
+    }
+
+    /// Returns true once this broker has begun to give up the partition. Appends then fail as
+    /// [`PartitionAppendError::Offline`]. It is retired once the earlier ones are durable.
+    pub(crate) fn is_released(&self) -> bool {
+        self.released.load(Ordering::Acquire)
     }
 
     /// Returns true if the log directory or the partition's own files are no longer writable.

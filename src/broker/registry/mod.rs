@@ -17,6 +17,7 @@ mod checkpoints;
 mod closed_cleaning;
 mod closed_retention;
 mod closed_size;
+mod cluster;
 mod downloads;
 mod missing;
 mod no_log;
@@ -33,6 +34,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use tokio::sync::watch;
 
 pub(super) use self::closed_size::size_on_disk;
 pub(crate) use self::missing::MissingLog;
@@ -81,6 +83,8 @@ pub struct PartitionRegistry {
     /// changed.
     checked_for_cleaning: Mutex<BTreeSet<TopicPartition>>,
     pub(super) orphaned_transactions: OrphanedTransactions,
+    /// In a cluster, set once this broker serves the partitions of the controller.
+    is_coordinator: watch::Sender<bool>,
     /// Read-locked while a log is being opened or removed, and write-locked by shutdown.
     closed: RwLock<bool>,
 }
@@ -165,6 +169,7 @@ impl PartitionRegistry {
             next_retention_check: Mutex::default(),
             checked_for_cleaning: Mutex::default(),
             orphaned_transactions: OrphanedTransactions::default(),
+            is_coordinator: watch::Sender::new(true),
             closed: RwLock::new(false),
         })
     }

@@ -73,7 +73,7 @@ impl AclEditor {
             return vec![Err(AclError::TooMany); requested.len()];
         }
         let broker = self.session.broker();
-        let _changes = broker.changes.lock();
+        let _changes = broker.lock_changes();
         let has_ranges = cidr_acls_supported(broker.metadata.image().metadata_version());
         let check = |acl: Result<Acl, InvalidAcl>| match acl? {
             acl if acl.host.is_range() && !has_ranges => Err(AclError::RangesUnsupported),
@@ -99,7 +99,7 @@ impl AclEditor {
         }
         let broker = self.session.broker();
         // The lock guarantees that the selected ACLs still exist when their removal is written.
-        let _changes = broker.changes.lock();
+        let _changes = broker.lock_changes();
         let (acls, mut remaining) = (self.authorizer.acls(), CHANGES_MAX);
         let mut remaining_bytes = self.session.response_memory().response_bytes_max();
         let select = |filter: Result<AclFilter<'_>, InvalidAcl>| -> Result<Vec<_>, AclError> {

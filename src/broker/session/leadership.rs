@@ -26,7 +26,7 @@ impl Session {
         let broker = self.broker();
         let (wal, storage) = (broker.wal.as_ref()?, broker.partitions.remote_storage()?);
         Some(ClusterStats {
-            term: wal.0.leadership.wal().term,
+            term: wal.0.incarnation.wal().term,
             store: storage.store.url().to_string(),
             etcd_endpoints: broker.settings.etcd()?.endpoints,
             replay_bytes: storage.store.metrics.wal.replay_bytes.get(),
@@ -36,7 +36,7 @@ impl Session {
     /// In a cluster, returns a wait after which this broker's state includes everything that any
     /// broker acknowledged before the call.
     pub(crate) fn confirm_leadership(&self) -> Option<BoxFuture<Result<(), Deposed>>> {
-        Some(Box::pin(self.broker().wal.as_ref()?.0.leadership.confirm()))
+        Some(Box::pin(self.broker().wal.as_ref()?.0.incarnation.confirm()))
     }
 
     /// Delays a result that would move a consumer until the leadership is confirmed.

@@ -62,7 +62,7 @@ impl Session {
     ) -> Result<(), UpdateFeaturesError> {
         self.authorize(Operation::Alter, Resource::CLUSTER)?;
         let broker = self.broker();
-        let _changes = broker.changes.lock();
+        let _changes = broker.lock_changes();
         let levels = FeatureRules {
             image: &broker.metadata.image(),
             node: self.node_id(),
@@ -87,7 +87,7 @@ impl Session {
     ) -> Result<(), MembershipChangeError> {
         self.authorize(Operation::Alter, Resource::CLUSTER)?;
         let broker = self.broker();
-        let _changes = broker.changes.lock();
+        let _changes = broker.lock_changes();
         let record = self.membership(&broker.metadata.image()).unregister(role, id)?;
         Ok(broker.metadata.append(vec![record]).map_err(MembershipError::from)?)
     }

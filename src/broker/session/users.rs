@@ -80,7 +80,7 @@ impl Session {
     ) -> Result<BTreeMap<&'a str, Result<(), ScramChangeError>>, Denied> {
         self.authorize(Operation::Alter, Resource::CLUSTER)?;
         let broker = self.broker();
-        let _changes = broker.changes.lock();
+        let _changes = broker.lock_changes();
         let planned = broker.metadata.image().plan_scram_changes(changes);
         let records: Vec<_> = planned.values().flatten().cloned().collect();
         let users = records.len();

@@ -31,7 +31,7 @@ pub(super) fn run(wal: &Arc<Wal>, uploads: &Receiver<InFlight>) {
     while let Some(first) = next.take().or_else(|| uploads.recv().ok()) {
         if !is_stored(wal, &first, STALL_TIMEOUT) {
             let reason = format!("the object store has accepted nothing for {STALL_TIMEOUT:?}");
-            return wal.leadership.step_down(&reason);
+            return wal.incarnation.step_down(&reason);
         }
         let mut stored = vec![first];
         while next.is_none()
@@ -61,7 +61,7 @@ fn is_stored(wal: &Wal, upload: &InFlight, timeout: Duration) -> bool {
 fn confirm(wal: &Wal) -> bool {
     let clock = SystemClock::default();
     let started = clock.monotonic();
-    let confirmed = wal.leadership.confirm_blocking();
+    let confirmed = wal.incarnation.confirm_blocking();
     wal.store.metrics.wal.confirmations.observe(clock.monotonic().saturating_sub(started));
     confirmed.is_ok()
 }

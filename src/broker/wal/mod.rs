@@ -25,7 +25,7 @@ use super::partition::Partition;
 use crate::config::WalSettings;
 use crate::env::{ByteBudget, spawn_thread};
 use crate::metadata::SharedLog;
-use crate::metadata::etcd::{Deposed, Leadership};
+use crate::metadata::etcd::{Deposed, Incarnation};
 use crate::storage::remote::Store;
 use crate::types::Offset;
 
@@ -35,7 +35,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The write-ahead log of one term.
 #[derive(Debug)]
 pub(super) struct Wal {
-    pub(super) leadership: Arc<Leadership>,
+    pub(super) incarnation: Arc<Incarnation>,
     pub(super) queue: WalQueue,
     store: Arc<Store>,
     settings: WalSettings,
@@ -47,14 +47,14 @@ pub(super) struct Wal {
 impl Wal {
     /// Changes are queued until [`Self::start`].
     pub(super) fn new(
-        leadership: Arc<Leadership>,
+        incarnation: Arc<Incarnation>,
         store: Arc<Store>,
         settings: WalSettings,
         memory: Arc<ByteBudget>,
     ) -> Arc<Self> {
         let queue = WalQueue::new(settings.replay_bytes, Arc::clone(&store.metrics));
         let (latencies, threads) = Default::default();
-        Arc::new(Self { leadership, queue, store, settings, memory, latencies, threads })
+        Arc::new(Self { incarnation, queue, store, settings, memory, latencies, threads })
     }
 
     /// The term's first summary must be committed, or a successor would not read these objects.
@@ -75,7 +75,7 @@ impl Wal {
 
     /// Ends the term and releases all waiters, without waiting for the threads.
     pub(super) fn stop(&self) {
-        self.leadership.ended().request();
+        self.incarnation.ended().request();
         self.queue.close();
     }
 
@@ -87,7 +87,7 @@ impl Wal {
             let _ = self.queue.wait_for_group(self.queue.push_awaited(|_| ()), Some(CLOSE_TIMEOUT));
         }
         self.stop();
-        self.leadership.resign();
+        self.incarnation.resign();
         if threads.into_iter().any(|thread| thread.join().is_err()) {
             tracing::error!("a thread of the write-ahead log panicked before shutdown");
         }

@@ -29,7 +29,7 @@ pub(super) fn run(wal: &Arc<Wal>, uploads: Sender<InFlight>) {
     while let Some(group) = wal.queue.take(next_start.saturating_sub(clock.monotonic())) {
         let (started, first) = (clock.monotonic(), writer.number);
         if let Err(error) = writer.write(group) {
-            return wal.leadership.step_down(&error);
+            return wal.incarnation.step_down(&error);
         }
         // After a group that has filled an object, waiting would save no request.
         if writer.number == first + 1 {
@@ -90,7 +90,7 @@ impl Writer<'_> {
             self.number += 1;
             let full = std::mem::replace(&mut self.object, object(wal, self.number));
             let hedge_after = (2 * wal.latencies.lock().percentile(95)).max(HEDGE_AFTER_MIN);
-            put = Some(full.put(&wal.store, hedge_after, wal.leadership.ended().clone()));
+            put = Some(full.put(&wal.store, hedge_after, wal.incarnation.ended().clone()));
         }
         let syncs = std::mem::take(&mut self.syncs);
         self.uploads.send(InFlight { put, bytes, syncs, groups }).map_err(|_| Deposed)
@@ -98,7 +98,7 @@ impl Writer<'_> {
 }
 
 fn object(wal: &Wal, number: u64) -> LogObject {
-    LogObject::new(wal.leadership.wal(), number, wal.memory.empty_permit())
+    LogObject::new(wal.incarnation.wal(), number, wal.memory.empty_permit())
 }
 
 /// The durations of the most recent uploads.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::client::{Etcd, EtcdError};
-use super::leadership::Leadership;
+use super::incarnation::Incarnation;
 
 const KEY: &str = "leader";
 
@@ -20,11 +20,11 @@ pub(crate) struct Candidacy {
 
 impl Candidacy {
     /// Waits until this broker holds the leader key. Cancel safe.
-    pub(crate) async fn win(self, etcd: &Arc<Etcd>) -> Result<Leadership, EtcdError> {
+    pub(crate) async fn win(self, etcd: &Arc<Etcd>) -> Result<Incarnation, EtcdError> {
         let client = Arc::clone(etcd);
         let campaign = async move {
             self.campaign(&client).await?;
-            Ok(Leadership::begin(client, self))
+            Ok(Incarnation::begin(client, self))
         };
         etcd.runtime.run(campaign).await
     }

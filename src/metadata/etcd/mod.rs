@@ -7,15 +7,17 @@
 //! | `PREFIX/leader` | the leader's address, under its lease. It only says when to take over |
 //!
 //! - `http` and `client` speak etcd's JSON gateway, on a runtime of their own.
-//! - `election` waits for the leader key, and `leadership` holds it for one term.
+//! - `election` waits for the leader key, and `incarnation` holds it for one term.
 
 mod client;
 mod election;
 mod http;
-mod leadership;
+mod incarnation;
+mod members;
 mod state;
 
 pub(crate) use self::client::{Etcd, EtcdError};
 pub(crate) use self::election::Candidacy;
-pub(crate) use self::leadership::{Deposed, Leadership};
+pub(crate) use self::incarnation::{Deposed, Incarnation};
+pub(crate) use self::members::{Member, Members};
 pub(crate) use self::state::{ClusterState, StoredState};

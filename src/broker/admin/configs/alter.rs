@@ -30,7 +30,7 @@ impl Admin<'_> {
         &self,
         request: AlterConfigs,
     ) -> Vec<AlterConfigOutcome> {
-        let _changes = self.changes.lock();
+        let _changes = self.lock_changes();
         let image = self.metadata.image();
         let planner = ChangePlanner {
             node: self.settings.node_id,

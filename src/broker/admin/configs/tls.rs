@@ -15,7 +15,7 @@ impl Admin<'_> {
         let configs = || BrokerConfigs::at(self.settings, &self.metadata.image());
         // Unchanged files must not hold up other admin requests, however slowly they are read.
         if self.tls.needs_reload(configs().layers()) {
-            let _changes = self.changes.lock();
+            let _changes = self.lock_changes();
             self.tls.reload(configs().layers());
         }
     }

@@ -29,7 +29,7 @@ impl Admin<'_> {
         &self,
         names: impl Iterator<Item = &'a str>,
     ) -> Vec<NotCreated> {
-        let _changes = self.changes.lock();
+        let _changes = self.lock_changes();
         let image = self.metadata.image();
         let mut missing: Vec<&str> = names.filter(|name| is_missing(&image, name)).collect();
         missing.sort_unstable();
@@ -65,7 +65,7 @@ impl Admin<'_> {
         let configs =
             configs.iter().map(|&(key, value)| (key.into(), Some(value.into()))).collect();
         let topics = vec![TopicSpec { configs, ..TopicSpec::with_defaults(name) }];
-        let _changes = self.changes.lock();
+        let _changes = self.lock_changes();
         let image = self.metadata.image();
         let rules = CreationRules::of(self.settings, &image, self.metadata.collisions());
         let mut outcomes = self.create_planned(create::plan(&rules, topics)).into_iter();

@@ -155,7 +155,7 @@ impl Admin<'_> {
         &self,
         request: CreateTopics,
     ) -> Vec<CreateTopicOutcome> {
-        let _changes = self.changes.lock();
+        let _changes = self.lock_changes();
         let image = self.metadata.image();
         let rules = CreationRules::of(self.settings, &image, self.metadata.collisions());
         let planned = plan(&rules, request.topics);

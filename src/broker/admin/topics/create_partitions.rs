@@ -99,7 +99,7 @@ impl Admin<'_> {
         &self,
         request: CreatePartitions,
     ) -> Vec<CreatePartitionsOutcome> {
-        let _changes = self.changes.lock();
+        let _changes = self.lock_changes();
         let planned = plan(&self.metadata.image(), self.settings.node_id, request.topics);
         let apply = |(name, result): (String, Result<PlannedPartitions, CreatePartitionsError>)| {
             let result = result.and_then(|growth| match request.mode {

@@ -66,7 +66,7 @@ impl Admin<'_> {
         if !self.settings.delete_topic_enable {
             return topics.into_iter().map(disabled).collect();
         }
-        let _changes = self.changes.lock();
+        let _changes = self.lock_changes();
         let planned = plan(&self.metadata.image(), topics);
         let to_delete: Vec<TopicRef> =
             planned.iter().filter(|p| p.result.is_ok()).map(|p| TopicRef::Id(p.id)).collect();

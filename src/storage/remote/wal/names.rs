@@ -7,11 +7,13 @@
 
 use std::fmt;
 
+use crate::types::Uuid;
+
 pub(super) const ROOT: &str = "wal";
 const SUMMARY: &str = "summary-";
 
 /// Identifies the write-ahead log of one term, and so the broker that leads in that term.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct WalId {
     pub(crate) term: u64,
     /// Keeps the name unique even if etcd loses a term.
@@ -33,6 +35,19 @@ impl WalId {
 
     pub(super) fn object(self, number: u64) -> String {
         format!("{self}/{number:016x}")
+    }
+}
+
+impl From<Uuid> for WalId {
+    fn from(id: Uuid) -> Self {
+        let bits = u128::from_be_bytes(id.to_bytes());
+        Self { term: (bits >> 64) as u64, random: bits as u64 }
+    }
+}
+
+impl From<WalId> for Uuid {
+    fn from(wal: WalId) -> Self {
+        Self::from_bytes((u128::from(wal.term) << 64 | u128::from(wal.random)).to_be_bytes())
     }
 }
 

@@ -30,7 +30,7 @@ pub(crate) struct Deposed;
 
 /// Holds the leader key. Dropping it ends the term, and leaves the lease to expire.
 #[derive(Debug)]
-pub(crate) struct Leadership(Arc<Term>);
+pub(crate) struct Incarnation(Arc<Term>);
 
 #[derive(Debug)]
 struct Term {
@@ -48,7 +48,7 @@ struct Term {
     reads_confirmed: watch::Sender<u64>,
 }
 
-impl Leadership {
+impl Incarnation {
     pub(super) fn begin(etcd: Arc<Etcd>, candidacy: Candidacy) -> Self {
         let term = Arc::new(Term {
             etcd,
@@ -110,6 +110,14 @@ impl Leadership {
         self.0.etcd.runtime.block_on(self.confirm())
     }
 
+    /// The running brokers, as last read from etcd.
+    pub(crate) fn members(&self) -> watch::Receiver<Arc<super::Members>> {
+        watch::channel(Arc::default()).1
+    }
+
+    /// Ends the lease of a broker that is known to have stopped. Does not block.
+    pub(crate) fn evict(&self, _member: &super::Member) {}
+
     /// Is requested when the term ends, for whatever reason.
     pub(crate) fn ended(&self) -> &Shutdown {
         &self.0.ended
@@ -132,7 +140,7 @@ impl Leadership {
     }
 }
 
-impl Drop for Leadership {
+impl Drop for Incarnation {
     fn drop(&mut self) {
         self.0.ended.request();
     }

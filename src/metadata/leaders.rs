@@ -1,0 +1,93 @@
+//! Which broker of a cluster should lead a partition (`docs/decisions/27-cluster.md`). These are
+//! pure functions of the image, so all brokers agree without an election.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use twox_hash::XxHash3_64;
+
+use super::image::{Image, PartitionState, is_placeholder};
+use super::records::RegisterBroker;
+use crate::storage::remote::wal::WalId;
+use crate::types::{BrokerId, PartitionIndex};
+
+pub(crate) const NO_LEADER: BrokerId = BrokerId::new(-1);
+
+/// The topics of the coordinators and of the gateway.
+const CONTROLLER_TOPICS: [&str; 5] = [
+    "__consumer_offsets",
+    "__transaction_state",
+    "__share_group_state",
+    "__gateway_transactions",
+    "_schemas",
+];
+
+/// True for a topic whose partitions the controller leads, whatever their replicas are.
+pub(crate) fn is_led_by_controller(topic: &str) -> bool {
+    CONTROLLER_TOPICS.contains(&topic)
+}
+
+/// The brokers that are registered and not fenced.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LiveBrokers {
+    brokers: BTreeMap<BrokerId, Arc<RegisterBroker>>,
+    controller: Option<BrokerId>,
+}
+
+impl LiveBrokers {
+    pub(crate) fn of(image: &Image) -> Self {
+        let mut brokers = image.brokers.as_ref().clone();
+        brokers.retain(|_, broker| !broker.fenced);
+        Self { brokers, controller: image.controller() }
+    }
+
+    pub(crate) fn contains(&self, id: BrokerId) -> bool {
+        self.brokers.contains_key(&id)
+    }
+
+    /// Ordered by id.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<RegisterBroker>> {
+        self.brokers.values()
+    }
+
+    /// The broker that should lead a partition; `None` if no broker is live.
+    pub(crate) fn desired_leader(
+        &self,
+        (topic, index): (&str, PartitionIndex),
+        replicas: &[BrokerId],
+    ) -> Option<BrokerId> {
+        if is_led_by_controller(topic) {
+            return self.controller;
+        }
+        let replica = replicas.iter().copied().find(|id| self.contains(*id));
+        // Rendezvous hashing, so that a change of the brokers moves few of these partitions.
+        let weight = |id: &BrokerId| {
+            let seed = u64::from(id.get().cast_unsigned()) << 32;
+            XxHash3_64::oneshot_with_seed(seed | u64::from(index.get().cast_unsigned()), topic.as_bytes())
+        };
+        replica.or_else(|| self.brokers.keys().copied().max_by_key(weight))
+    }
+}
+
+impl Image {
+    /// The oldest live broker of a cluster. It stays the controller until it is fenced.
+    pub(crate) fn controller(&self) -> Option<BrokerId> {
+        let live = self.brokers.values().filter(|broker| !broker.fenced);
+        live.min_by_key(|broker| broker.broker_epoch).map(|broker| broker.broker_id)
+    }
+}
+
+impl RegisterBroker {
+    /// In a cluster, the write-ahead log of the incarnation that registered.
+    pub(crate) fn wal(&self) -> WalId {
+        self.incarnation_id.into()
+    }
+}
+
+impl PartitionState {
+    /// In a cluster, the write-ahead log that holds a partition while it has no leader.
+    pub(crate) fn home(&self) -> Option<WalId> {
+        let directory = self.directories.first().filter(|_| self.leader == NO_LEADER)?;
+        (!is_placeholder(*directory)).then(|| WalId::from(*directory))
+    }
+}
