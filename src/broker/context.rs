@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::dynamic_config::DynamicConfig;
+use super::peers::Peers;
 use super::registry::PartitionRegistry;
 use super::scheduler::Scheduler;
 use super::wal::Wal;
@@ -27,4 +28,6 @@ pub(super) struct Context {
     pub(super) shutdown: Shutdown,
     /// Set in a cluster.
     pub(super) wal: Option<Arc<Wal>>,
+    /// Set in a cluster.
+    pub(super) peers: Option<Arc<Peers>>,
 }

@@ -13,6 +13,7 @@
 //! - `sync`, `wal`, `scheduler`: the sync threads, the write-ahead log that replaces them in a
 //!   cluster, and the queue of timed jobs.
 //! - `listeners`: turns the events of partitions and log directories into syncs and jobs.
+//! - `peers`: requests and streams between the brokers of a cluster.
 //! - `registry`: looks up, opens and removes partitions.
 //! - `background`, `admin`, `coordinators`, `data`: the four components of a [`Broker`].
 //! - `quotas`: measures the usage of clients against their quotas.
@@ -20,6 +21,7 @@
 //! - `share`: record delivery to share groups.
 //! - `redrive`: the rules for reading and redriving dead letters.
 //! - `recall`: makes a tiered topic local again.
+//! - `peer_routes`: the handlers of requests from other brokers.
 //! - `lifecycle`, `api`: startup and shutdown, and the methods that forward to the components.
 //! - `session`: the boundary through which every front end calls the broker.
 
@@ -38,6 +40,8 @@ mod lifecycle;
 mod listeners;
 mod log_dir;
 mod partition;
+mod peer_routes;
+pub(crate) mod peers;
 mod quotas;
 #[cfg(feature = "cli")]
 mod recall;
@@ -154,6 +158,8 @@ pub struct Broker {
     pub(crate) tls: Arc<TlsListeners>,
     /// Set before the listeners accept connections.
     pub(crate) sasl: OnceLock<SaslListeners>,
+    /// Set in a cluster.
+    pub(crate) peers: Option<Arc<peers::Peers>>,
     quotas: quotas::Quotas,
     telemetry: telemetry::Telemetry,
     /// `None` if delegation tokens are disabled.

@@ -1,4 +1,5 @@
-//! The settings of cluster mode: how to reach etcd, and the limits of the write-ahead log.
+//! The settings of cluster mode: how to reach etcd and the other brokers, and the limits of the
+//! write-ahead log.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -7,9 +8,12 @@ use std::time::Duration;
 use super::broker_settings::BrokerSettings;
 use super::findings::Conflict;
 use super::layers::{Layers, Overrides};
+use super::listeners::{Listener, host_and_port, is_wildcard};
 use super::tiering::{STORE, is_tiering_config};
 
 pub(crate) const ETCD: &str = "highwater.etcd";
+const LISTEN: &str = "highwater.cluster.listen";
+const ADVERTISED_HOST: &str = "highwater.cluster.advertised.host";
 const USERNAME: &str = "highwater.etcd.username";
 const PASSWORD: &str = "highwater.etcd.password";
 
@@ -75,6 +79,20 @@ impl BrokerSettings {
         configs.keys().filter_map(warning).collect()
     }
 
+    /// Where this broker listens for the other brokers. The advertised port is the bound one.
+    pub(crate) fn peer_endpoint(&self) -> Listener {
+        let layers = Layers::from_statics(&self.statics);
+        let name = layers.text("inter.broker.listener.name").unwrap_or_default();
+        let named = self.listeners.iter().find(|it| it.name.eq_ignore_ascii_case(name.trim()));
+        let listener = named.or(self.listeners.first()).expect("a broker has a listener");
+        let given = layers.text(LISTEN).and_then(|text| host_and_port(&text));
+        let given_host = given.clone().map(|(host, _)| host).filter(|host| !is_wildcard(host));
+        let advertised = layers.text(ADVERTISED_HOST).and_then(|text| parse_host(&text));
+        let (host, port) = given.unwrap_or_else(|| (listener.host.clone(), 0));
+        let advertised_host = advertised.or(given_host).unwrap_or(listener.advertised_host.clone());
+        Listener { name: listener.name.clone(), host, port, advertised_host, advertised_port: 0 }
+    }
+
     pub(crate) fn wal(&self) -> WalSettings {
         let layers = Layers::from_statics(&self.statics);
         WalSettings {
@@ -100,11 +118,26 @@ pub(super) fn check(layers: Layers<'_>) -> Result<(), Conflict> {
     if layers.text(STORE).is_none() {
         return conflict(ETCD, "a cluster keeps its data in an object store; set highwater.store");
     }
+    if layers.text(LISTEN).is_some_and(|text| host_and_port(&text).is_none()) {
+        return conflict(LISTEN, "expected HOST:PORT");
+    }
+    if layers.text(ADVERTISED_HOST).is_some_and(|text| parse_host(&text).is_none()) {
+        return conflict(
+            ADVERTISED_HOST,
+            "expected a host name or a routable address, without a port",
+        );
+    }
     match (layers.text(USERNAME), layers.text(PASSWORD)) {
         (Some(_), None) => conflict(USERNAME, "highwater.etcd.password must be set too"),
         (None, Some(_)) => conflict(PASSWORD, "highwater.etcd.username must be set too"),
         _ => Ok(()),
     }
+}
+
+fn parse_host(text: &str) -> Option<String> {
+    let (host, _) = host_and_port(&format!("{}:0", text.trim()))?;
+    // An IPv6 address has at least two colons.
+    (!is_wildcard(&host) && host.matches(':').count() != 1).then_some(host)
 }
 
 fn is_endpoint(text: &str) -> bool {

@@ -120,14 +120,22 @@ pub(super) fn with_wildcard_host(advertised: &[String]) -> Option<Vec<String>> {
 fn listener(bound: Endpoint, advertised: &[Endpoint], host_name: &dyn Fn() -> String) -> Listener {
     let advertised_endpoint = advertised.iter().find(|endpoint| endpoint.name == bound.name);
     let host = advertised_endpoint.map_or(&bound.host, |endpoint| &endpoint.host);
-    let is_wildcard = matches!(host.as_str(), "" | "0.0.0.0" | "::");
     Listener {
-        advertised_host: if is_wildcard { host_name() } else { host.clone() },
+        advertised_host: if is_wildcard(host) { host_name() } else { host.clone() },
         advertised_port: advertised_endpoint.map_or(0, |endpoint| endpoint.port),
         name: bound.name,
         host: bound.host,
         port: bound.port,
     }
+}
+
+pub(super) fn is_wildcard(host: &str) -> bool {
+    matches!(host, "" | "0.0.0.0" | "::")
+}
+
+/// Parses what follows `NAME://` in a listener.
+pub(super) fn host_and_port(text: &str) -> Option<(String, u16)> {
+    endpoint(&format!("NAME://{}", text.trim())).map(|endpoint| (endpoint.host, endpoint.port))
 }
 
 fn endpoints(key: &'static str, list: &[String]) -> Result<Vec<Endpoint>, Conflict> {

@@ -223,7 +223,7 @@ fn is_neutral(row: &Setting, given: &StaticValue, listeners: &[Listener]) -> boo
     match (row.name, &given.value) {
         (_, value) if row.default_value().as_ref() == Some(value) => true,
         // `check_single_node` has accepted the voter.
-        (VOTERS | "inter.broker.listener.name" | "security.inter.broker.protocol", _) => true,
+        (VOTERS | "security.inter.broker.protocol", _) => true,
         ("sasl.mechanism.controller.protocol" | "sasl.mechanism.inter.broker.protocol", _) => true,
         (BOOTSTRAP_SERVERS, Value::List(servers)) => {
             servers.iter().all(|server| is_this_host(server, listeners))

@@ -18,6 +18,7 @@ pub(crate) use self::restore::restore;
 pub(crate) use self::services::{JoinError, Services};
 use super::cache_directory::CacheDirectory;
 use super::{Running, StartArgs, StartError};
+use crate::broker::peers::PeerListener;
 use crate::broker::{Broker, OpenBroker, Term, off_thread};
 use crate::config::{BrokerSettings, Durability, Overrides};
 use crate::env::{Clock, Env, SystemClock, Unsynced};
@@ -273,7 +274,10 @@ impl Takeover {
     pub(super) fn open(self, args: OpenBroker) -> Result<Arc<Broker>, OpenDirectoryError> {
         let Self { incarnation, store, log_ends } = self;
         let storage = attach(&args, store)?;
-        Broker::open_in_cluster(args, Term { incarnation, storage, log_ends })
+        let path = args.settings.metadata_log_dir.clone();
+        let peers = PeerListener::bind(&args.settings)
+            .map_err(|source| OpenDirectoryError::Io { path, source })?;
+        Broker::open_in_cluster(args, Term { incarnation, storage, log_ends, peers })
     }
 }
 

@@ -21,6 +21,8 @@ use crate::broker::delivery_context::DeliveryContext;
 use crate::broker::dynamic_config::DynamicConfig;
 use crate::broker::internal_topics::is_internal;
 use crate::broker::listeners::PartitionEventHandler;
+use crate::broker::peer_routes::routes;
+use crate::broker::peers::Peers;
 use crate::broker::quotas::Quotas;
 use crate::broker::registry::{NewRegistry, PartitionRegistry, Placement};
 use crate::broker::response_memory::ResponseMemory;
@@ -74,7 +76,7 @@ impl Broker {
     pub(super) fn open_with_interrupted_moves(
         mut args: OpenBroker,
         store: Option<Arc<RemoteStorage>>,
-        wal: Option<Arc<Wal>>,
+        cluster: Option<(Arc<Wal>, Arc<Peers>)>,
     ) -> Result<(Arc<Self>, Vec<Arc<Move>>), OpenDirectoryError> {
         check_letter_case(args.env.files.as_ref(), &args.directories, &args.metadata)?;
         args.metadata.limit_size(args.settings.memory_bytes, is_internal);
@@ -86,13 +88,20 @@ impl Broker {
         let Discovered { placement, sync_threads, moves, absent } =
             start_directories(&mut args, &image, &scheduler)?;
         let sync_threads = Arc::new(sync_threads);
+        let (wal, peers) = cluster.unzip();
         let context = new_context(args, &image, placement, scheduler, &sync_threads, (store, wal));
+        let context = Context { peers, ..context };
         context.partitions.check_at_startup(&absent);
         let background = Background::new(&context, &sync_threads).map_err(|source| {
             OpenDirectoryError::Io { path: context.settings.metadata_log_dir.clone(), source }
         })?;
         let broker =
             Arc::new_cyclic(|this| Self::assemble(this, context, background, sync_threads));
+        if let Some(peers) = &broker.peers {
+            let path = broker.settings.metadata_log_dir.clone();
+            let started = peers.start(Arc::downgrade(&broker), routes());
+            started.map_err(|source| OpenDirectoryError::Io { path, source })?;
+        }
         broker.start_background();
         Ok((broker, moves))
     }
@@ -143,6 +152,7 @@ impl Broker {
             coordinators,
             background,
             sync_threads,
+            peers: context.peers,
             wal: context.wal.map(StopOnDrop),
         }
     }
@@ -226,6 +236,7 @@ fn new_context(
         health,
         shutdown,
         wal,
+        peers: None,
     }
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::OpenBroker;
 use crate::broker::Broker;
+use crate::broker::peers::{PeerListener, Peers};
 use crate::broker::registry::Lookup;
 use crate::broker::wal::Wal;
 use crate::env::{self, Pool};
@@ -24,19 +25,24 @@ pub(crate) struct Term {
     pub(crate) storage: Arc<RemoteStorage>,
     /// The log end offset of each restored log.
     pub(crate) log_ends: HashMap<LogId, Offset>,
+    pub(crate) peers: PeerListener,
 }
 
 impl Broker {
     /// As [`Broker::open`]. Returns once the cluster's data no longer depends on an earlier term.
     pub(crate) fn open_in_cluster(
         args: OpenBroker,
-        Term { incarnation, storage, log_ends }: Term,
+        Term { incarnation, storage, log_ends, peers }: Term,
     ) -> Result<Arc<Self>, OpenDirectoryError> {
         let path = args.settings.metadata_log_dir.clone();
         let (store, memory) = (Arc::clone(&storage.store), args.budget.pool(Pool::Journal));
+        let peers = Peers::new(peers, incarnation.clone(), args.metadata.clone(), &args.budget);
         let wal = Wal::new(incarnation, store, args.settings.wal(), memory);
-        let (broker, _) =
-            Self::open_with_interrupted_moves(args, Some(storage), Some(Arc::clone(&wal)))?;
+        let (broker, _) = Self::open_with_interrupted_moves(
+            args,
+            Some(storage),
+            Some((Arc::clone(&wal), peers)),
+        )?;
         broker.stop_when_deposed(wal);
         // A log that is not open would be missing from the first summary.
         let begun = broker.open_restored(log_ends).and_then(|()| broker.background.begin_term());

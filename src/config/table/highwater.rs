@@ -8,8 +8,12 @@ pub(super) const ROWS: &[Setting] = settings! {
         => "Turns the authorizer off, whatever authorizer.class.name says, and allows startup although the metadata contains ACLs: every client may read, write and delete everything, and a warning is logged at each startup.";
     "highwater.authentication.timeout.ms": Millis = "10s", at_least(1), Low, read_only, supported
         => "How long a client of a TLS or SASL listener may take to complete its handshake and login before it is disconnected.";
+    "highwater.cluster.advertised.host": String = "", ANY, Medium, read_only, supported
+        => "In a cluster, the host at which the other brokers reach highwater.cluster.listen. Defaults to the host of that setting unless it is a wildcard, and else to the advertised host of the inter-broker listener.";
     "highwater.cluster.id": String = "", ANY, Low, read_only, supported
         => "The cluster id for newly formatted log directories, also read from the environment variable CLUSTER_ID. Defaults to a random id. A directory of another cluster is rejected.";
+    "highwater.cluster.listen": String = "", ANY, Medium, read_only, supported
+        => "In a cluster, the HOST:PORT for requests from the other brokers, which use mutual TLS with generated certificates. Defaults to the host of the inter-broker listener and a free port.";
     "highwater.durability": String = "fsync", one_of(&["fsync", "interval", "os"]), High, cluster_wide, supported
         => "When an acks=all append is acknowledged. 'fsync': after the data is synced to disk. 'os': after the write to the page cache, as in Kafka. 'interval': like 'os', with a background fsync after highwater.durability.interval.ms or highwater.durability.interval.bytes.";
     "highwater.durability.interval.bytes": Bytes = "64MiB", at_least(1), Medium, cluster_wide, supported

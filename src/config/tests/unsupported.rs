@@ -101,7 +101,6 @@ fn with_other_value(row: &Setting) -> String {
 fn every_setting_without_effect_is_warned_about_by_name() {
     let describes_this_node = [
         "controller.quorum.voters",
-        "inter.broker.listener.name",
         "sasl.mechanism.controller.protocol",
         "sasl.mechanism.inter.broker.protocol",
         "security.inter.broker.protocol",

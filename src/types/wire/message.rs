@@ -5,7 +5,13 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use super::{StructReader, StructWriter, WireError};
+use crate::types::error_code::ErrorCode;
+use crate::types::{
+    BrokerId, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, Uuid,
+};
 
 /// A value with a wire encoding in flexible versions.
 pub(crate) trait Wire: Sized {
@@ -37,6 +43,74 @@ macro_rules! primitives {
 }
 
 primitives!(bool i8 i16 u16 i32 i64);
+
+macro_rules! numbers {
+    ($($type:ident)*) => {$(
+        impl Wire for $type {
+            fn read(r: &mut StructReader<'_>, version: i16) -> Result<Self, WireError> {
+                Wire::read(r, version).map(Self::new)
+            }
+
+            fn write(&self, w: &mut StructWriter, version: i16) {
+                self.get().write(w, version);
+            }
+        }
+    )*};
+}
+
+numbers!(BrokerId LeaderEpoch Offset PartitionIndex ProducerEpoch ProducerId Timestamp);
+
+impl Wire for Uuid {
+    fn read(r: &mut StructReader<'_>, _: i16) -> Result<Self, WireError> {
+        r.uuid()
+    }
+
+    fn write(&self, w: &mut StructWriter, _: i16) {
+        w.uuid(*self);
+    }
+}
+
+/// A field of this type needs a default, as in `= ErrorCode::None`.
+impl Wire for ErrorCode {
+    fn read(r: &mut StructReader<'_>, _: i16) -> Result<Self, WireError> {
+        Ok(Self::from_number(r.i16()?).unwrap_or(Self::UnknownServerError))
+    }
+
+    fn write(&self, w: &mut StructWriter, _: i16) {
+        w.i16(self.number());
+    }
+}
+
+impl Wire for Bytes {
+    fn read(r: &mut StructReader<'_>, _: i16) -> Result<Self, WireError> {
+        r.bytes().map(Self::copy_from_slice)
+    }
+
+    fn write(&self, w: &mut StructWriter, _: i16) {
+        w.bytes(self);
+    }
+
+    fn heap_bytes(&self) -> usize {
+        ALLOCATION_BYTES + self.len()
+    }
+}
+
+impl Wire for Option<Bytes> {
+    fn read(r: &mut StructReader<'_>, _: i16) -> Result<Self, WireError> {
+        Ok(r.nullable_bytes()?.map(Bytes::copy_from_slice))
+    }
+
+    fn write(&self, w: &mut StructWriter, _: i16) {
+        match self {
+            Some(bytes) => w.bytes(bytes),
+            None => w.null_array(),
+        }
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.as_ref().map_or(0, Wire::heap_bytes)
+    }
+}
 
 impl Wire for String {
     fn read(r: &mut StructReader<'_>, _: i16) -> Result<Self, WireError> {

@@ -1,0 +1,17 @@
+//! The dispatch table for requests from other brokers.
+//!
+//! | keys | subject |
+//! |---|---|
+//! | 0 to 99 | transactions and lag |
+//! | 100 to 199 | share groups |
+//! | 200 to 299 | schedules, dead letters and schemas |
+//! | 300 to 399 | the gateway |
+//! | 400 to 499 | administration |
+
+use super::peers::Routes;
+
+pub(super) fn routes() -> Routes {
+    let mut routes = Routes::default();
+    // One line for each request: `routes.add(handler);`
+    routes
+}

@@ -1,0 +1,157 @@
+//! The frames between brokers: a header, followed by a body. Integers are big-endian.
+//!
+//! | bytes | field |
+//! |---|---|
+//! | 4 | the size of the body |
+//! | 1 | the [`Kind`] |
+//! | 2 | the key of a request, or the code of a failure |
+//! | 2 | the version of the body |
+//! | 8 | the correlation id, or the sequence number of a link |
+//! | 4 | the timeout of a request, in milliseconds |
+
+use std::time::Duration;
+
+use bytes::{Buf, BufMut};
+
+use super::error::PeerError;
+use crate::env::BytePermit;
+
+pub(super) const HEADER_BYTES: usize = 21;
+/// Above Kafka's default for `socket.request.max.bytes`, so that any batch can be forwarded.
+pub(super) const BODY_BYTES_MAX: usize = 128 << 20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// The first frame of a connection for requests.
+    OpenLink = 0,
+    /// The first frame of a connection that carries raw bytes once it is accepted.
+    OpenStream = 1,
+    Accepted = 2,
+    /// Sent on an idle link, in both directions.
+    Heartbeat = 3,
+    Request = 4,
+    Response = 5,
+    /// Takes the place of `Accepted` or of `Response`.
+    Failure = 6,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Header {
+    pub(super) body_bytes: usize,
+    pub(super) kind: Kind,
+    pub(super) key: i16,
+    pub(super) version: i16,
+    pub(super) id: u64,
+    pub(super) timeout: Duration,
+}
+
+#[derive(Debug)]
+pub(super) struct Frame {
+    pub(super) header: Header,
+    pub(super) body: Vec<u8>,
+    pub(super) memory: Option<BytePermit>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum FrameError {
+    #[error("a frame has the unknown kind {0}")]
+    UnknownKind(u8),
+    #[error("a frame of the kind {0:?} cannot have {1} bytes")]
+    TooLarge(Kind, usize),
+    #[error("a frame of the kind {0:?} was not expected")]
+    Unexpected(Kind),
+}
+
+impl Kind {
+    const ALL: [Self; 7] = [
+        Self::OpenLink,
+        Self::OpenStream,
+        Self::Accepted,
+        Self::Heartbeat,
+        Self::Request,
+        Self::Response,
+        Self::Failure,
+    ];
+
+    fn body_bytes_max(self) -> usize {
+        if matches!(self, Self::Request | Self::Response) { BODY_BYTES_MAX } else { 0 }
+    }
+}
+
+impl Header {
+    pub(super) fn new(kind: Kind, id: u64) -> Self {
+        Self { body_bytes: 0, kind, key: 0, version: 0, id, timeout: Duration::ZERO }
+    }
+
+    pub(super) fn failure(id: u64, error: PeerError) -> Self {
+        Self { key: error.code(), ..Self::new(Kind::Failure, id) }
+    }
+
+    pub(super) fn encode(&self) -> [u8; HEADER_BYTES] {
+        let mut bytes = [0; HEADER_BYTES];
+        let mut rest = bytes.as_mut_slice();
+        rest.put_u32(u32::try_from(self.body_bytes).expect("a body is at most BODY_BYTES_MAX"));
+        rest.put_u8(self.kind as u8);
+        rest.put_i16(self.key);
+        rest.put_i16(self.version);
+        rest.put_u64(self.id);
+        rest.put_u32(u32::try_from(self.timeout.as_millis()).unwrap_or(u32::MAX));
+        bytes
+    }
+
+    pub(super) fn decode(bytes: &[u8; HEADER_BYTES]) -> Result<Self, FrameError> {
+        let mut rest = bytes.as_slice();
+        let (body_bytes, kind) = (rest.get_u32() as usize, rest.get_u8());
+        let kind = *Kind::ALL.get(usize::from(kind)).ok_or(FrameError::UnknownKind(kind))?;
+        if body_bytes > kind.body_bytes_max() {
+            return Err(FrameError::TooLarge(kind, body_bytes));
+        }
+        let (key, version, id) = (rest.get_i16(), rest.get_i16(), rest.get_u64());
+        let timeout = Duration::from_millis(rest.get_u32().into());
+        Ok(Self { body_bytes, kind, key, version, id, timeout })
+    }
+}
+
+impl From<Header> for Frame {
+    fn from(header: Header) -> Self {
+        Self { header, body: Vec::new(), memory: None }
+    }
+}
+
+impl From<FrameError> for std::io::Error {
+    fn from(error: FrameError) -> Self {
+        Self::new(std::io::ErrorKind::InvalidData, error)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::env::{Random, SeededRandom};
+
+    #[test]
+    fn a_header_has_the_documented_layout() {
+        let bytes = [0, 0, 1, 2, 4, 0, 7, 0, 1, 0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 3, 232];
+        let timeout = Duration::from_secs(1);
+        let header =
+            Header { body_bytes: 258, kind: Kind::Request, key: 7, version: 1, id: 9, timeout };
+        assert_eq!((header.encode(), Header::decode(&bytes)), (bytes, Ok(header)));
+    }
+
+    #[test]
+    fn random_headers_are_rejected_or_within_the_limits_and_round_trip() {
+        let (random, mut accepted) = (SeededRandom::new(27), 0);
+        for _ in 0..20_000 {
+            let mut bytes = [0; HEADER_BYTES].map(|_| random.next_u64() as u8);
+            // Uniform bytes would almost never have a valid size and kind.
+            bytes[..random.next_u64() as usize % 5].fill(0);
+            bytes[4] %= 9;
+            let Ok(header) = Header::decode(&bytes) else { continue };
+            let has_body = matches!(bytes[4], 4 | 5);
+            assert!(header.body_bytes <= if has_body { 128 << 20 } else { 0 }, "{bytes:?}");
+            assert_eq!(header.encode(), bytes);
+            accepted += 1;
+        }
+        assert!((2_000..18_000).contains(&accepted), "{accepted}");
+    }
+}

@@ -1,0 +1,139 @@
+//! Requests and byte streams between the brokers of a cluster (`docs/decisions/27-cluster.md`).
+//!
+//! A feature declares its messages with `wire_structs!`, implements [`PeerRequest`], and adds its
+//! handler to `broker/peer_routes.rs`. The transport guarantees:
+//!
+//! - A request is never repeated. After most errors its outcome is unknown, and it may still start.
+//! - The handlers of one sender start in the order of its calls, also across reconnections, though
+//!   a request that fails may be left out. Responses arrive in any order.
+//! - A handler starts only after a confirmation, so its image has everything that the sender's had.
+//!
+//! Every broker keeps one link to each member for its own requests, and so notices at once when a
+//! process has died. All timeouts are in real time. The tasks end with the incarnation.
+//!
+//! - `identity` binds the port, and `tls` authenticates both ends.
+//! - `frame` is the wire format, and `connection` reads and writes it.
+//! - `network` follows the members, and `peer` is the state of one.
+//! - `outbound` opens connections, `inbound` serves them, and `routes` finds the handler.
+//! - `stream` is a connection that carries raw bytes.
+
+mod connection;
+mod error;
+mod frame;
+mod identity;
+mod inbound;
+mod network;
+mod outbound;
+mod peer;
+mod routes;
+mod stream;
+mod tls;
+
+use std::io;
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+use tokio::net::TcpListener;
+
+pub(crate) use self::error::PeerError;
+use self::frame::{Header, Kind};
+pub(crate) use self::identity::PeerListener;
+use self::network::Network;
+pub(crate) use self::routes::PeerRequest;
+pub(super) use self::routes::Routes;
+pub(crate) use self::stream::PeerStream;
+use super::Broker;
+use super::step::BoxFuture;
+use crate::env::{self, ByteBudget};
+use crate::metadata::MetadataStore;
+use crate::metadata::etcd::Incarnation;
+use crate::types::BrokerId;
+
+/// The version of all messages. Two brokers use the lower of theirs, so a new field is declared as
+/// `field: Type [N..]`, where N is this number after it has been raised.
+const VERSION: i16 = 0;
+
+/// This broker's access to the others. Its methods never block, and may be called on any thread.
+#[derive(Debug)]
+pub(crate) struct Peers {
+    network: Arc<Network>,
+    metadata: Arc<MetadataStore>,
+    /// Taken by [`Self::start`].
+    socket: Mutex<Option<std::net::TcpListener>>,
+}
+
+impl Peers {
+    pub(super) fn new(
+        listener: PeerListener,
+        incarnation: Arc<Incarnation>,
+        metadata: Arc<MetadataStore>,
+        budget: &ByteBudget,
+    ) -> Arc<Self> {
+        let network = Arc::new(Network::new(incarnation, listener.tls, budget));
+        Arc::new(Self { network, metadata, socket: Mutex::new(Some(listener.socket)) })
+    }
+
+    /// Connects to the members and serves their requests. Must be called inside the async runtime.
+    pub(super) fn start(&self, broker: Weak<Broker>, routes: Routes) -> io::Result<()> {
+        let socket = self.socket.lock().take().expect("a broker starts once");
+        let socket = TcpListener::from_std(socket)?;
+        self.network.service.get_or_init(|| (broker, routes));
+        // Both are detached, because they end with the incarnation.
+        drop(env::spawn(inbound::accept(Arc::clone(&self.network), socket)));
+        drop(env::spawn(outbound::follow_members(Arc::clone(&self.network))));
+        Ok(())
+    }
+
+    /// Sends a request to a broker, which may be this one. The request is queued before this
+    /// returns, and dropping the future does not withdraw it.
+    pub(crate) fn call<R: PeerRequest>(
+        &self,
+        broker: BrokerId,
+        request: R,
+    ) -> BoxFuture<Result<R::Response, PeerError>> {
+        let (network, timeout) = (Arc::clone(&self.network), request.timeout());
+        let deadline = network.clock().monotonic().saturating_add(timeout);
+        let queued = network.peer(broker).and_then(|peer| {
+            let (key, version) = (R::KEY, peer.advertisement.version.min(VERSION));
+            let header = Header { key, version, timeout, ..Header::new(Kind::Request, 0) };
+            let body = routes::encode(&request, version);
+            Ok((peer.queue(network.frame(header, body)?)?, version))
+        });
+        Box::pin(async move {
+            let (call, version) = queued?;
+            let remaining = deadline.saturating_sub(network.clock().monotonic());
+            let response = network.clock().timeout(remaining, call.response()).await??;
+            routes::decode(&response.body, version)
+        })
+    }
+
+    /// As [`Self::call`], to the controller of the current image. It may have been replaced, or not
+    /// have started its coordinators yet, so the handler must check.
+    pub(crate) fn call_controller<R: PeerRequest>(
+        &self,
+        request: R,
+    ) -> BoxFuture<Result<R::Response, PeerError>> {
+        match self.metadata.image().controller() {
+            Some(controller) => self.call(controller, request),
+            None => Box::pin(std::future::ready(Err(PeerError::NotLive))),
+        }
+    }
+
+    /// Opens a connection of its own to the broker's [acceptor](Self::accept_streams). Without one,
+    /// the error is [`PeerError::Unsupported`].
+    #[cfg_attr(not(feature = "gateway"), allow(dead_code, reason = "only the gateway streams"))]
+    pub(crate) fn open_stream(&self, broker: BrokerId) -> BoxFuture<Result<PeerStream, PeerError>> {
+        let network = Arc::clone(&self.network);
+        Box::pin(async move { outbound::open_stream(&network, &network.peer(broker)?).await })
+    }
+
+    /// Sets the receiver of the streams that other brokers open. It runs on the async runtime, must
+    /// not block, and is dropped when the incarnation ends.
+    #[cfg_attr(not(feature = "gateway"), allow(dead_code, reason = "only the gateway streams"))]
+    pub(crate) fn accept_streams(
+        &self,
+        acceptor: impl Fn(BrokerId, PeerStream) + Send + Sync + 'static,
+    ) {
+        self.network.set_acceptor(Some(Arc::new(acceptor)));
+    }
+}

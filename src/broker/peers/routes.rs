@@ -1,0 +1,92 @@
+//! Typed requests, and the table that finds their handlers.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::VERSION;
+use super::error::PeerError;
+use super::frame::Frame;
+use crate::broker::Broker;
+use crate::broker::step::Step;
+use crate::types::BrokerId;
+use crate::types::wire::{StructReader, StructWriter, Wire};
+
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A request from one broker to another.
+pub(crate) trait PeerRequest: Wire + 'static {
+    /// Identifies the request on the wire, and so never changes. See `broker/peer_routes.rs`.
+    const KEY: i16;
+
+    type Response: Wire + Send + 'static;
+
+    /// How long the caller waits. A long poll adds its own wait.
+    fn timeout(&self) -> Duration {
+        DEFAULT_TIMEOUT
+    }
+}
+
+type Handler =
+    Box<dyn Fn(&Arc<Broker>, BrokerId, &Frame) -> Result<Step<Vec<u8>>, PeerError> + Send + Sync>;
+
+/// The handlers, by the key of their request.
+#[derive(Default)]
+pub(in crate::broker) struct Routes(HashMap<i16, Handler>);
+
+impl Routes {
+    /// The handler gets the sender's id. It runs on the async runtime, and must not block.
+    ///
+    /// - [`Step::Later`] runs concurrently with other requests. It is dropped when the request's
+    ///   timeout passes or the link fails, so work that must complete needs a task of its own.
+    /// - [`Step::Serial`] is never cancelled, and delays *all* later requests of that sender. It
+    ///   must be short, and must not call a broker.
+    pub(in crate::broker) fn add<R: PeerRequest>(
+        &mut self,
+        handler: impl Fn(&Arc<Broker>, BrokerId, R) -> Step<R::Response> + Send + Sync + 'static,
+    ) {
+        let erased: Handler = Box::new(move |broker, sender, frame| {
+            let version = frame.header.version;
+            Ok(encoded(handler(broker, sender, decode(&frame.body, version)?), version))
+        });
+        assert!(self.0.insert(R::KEY, erased).is_none(), "two requests have the key {}", R::KEY);
+    }
+
+    /// Calls the handler. The step yields the body of the response.
+    pub(super) fn start(
+        &self,
+        broker: &Arc<Broker>,
+        sender: BrokerId,
+        request: &Frame,
+    ) -> Result<Step<Vec<u8>>, PeerError> {
+        let handler = self.0.get(&request.header.key).filter(|_| request.header.version <= VERSION);
+        handler.ok_or(PeerError::Unsupported)?(broker, sender, request)
+    }
+}
+
+impl fmt::Debug for Routes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.0.keys()).finish()
+    }
+}
+
+fn encoded<T: Wire + Send + 'static>(step: Step<T>, version: i16) -> Step<Vec<u8>> {
+    match step {
+        Step::Now(response) => Step::Now(encode(&response, version)),
+        Step::Later(response) => Step::later(async move { encode(&response.await, version) }),
+        Step::Serial(next) => Step::serial(async move { encoded(next.await, version) }),
+    }
+}
+
+pub(super) fn encode(message: &impl Wire, version: i16) -> Vec<u8> {
+    let mut writer = StructWriter::default();
+    message.write(&mut writer, version);
+    writer.into_bytes()
+}
+
+pub(super) fn decode<T: Wire>(body: &[u8], version: i16) -> Result<T, PeerError> {
+    let mut reader = StructReader::new(body);
+    let message = T::read(&mut reader, version).ok();
+    message.filter(|_| reader.rest().is_empty()).ok_or(PeerError::Malformed)
+}
