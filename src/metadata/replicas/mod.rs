@@ -1,0 +1,227 @@
+//! Chooses the replicas of partitions. A cluster makes no copies: the replicas are the order in
+//! which brokers lead (see [`super::leaders`]).
+//!
+//! The goals are those of Kafka's `StripedReplicaPlacer`: the leader is live, and the other
+//! replicas are spread over racks first and live brokers second. Where Kafka starts at a random
+//! broker, this starts at the one with the fewest leaders, so that small topics are spread too.
+
+use std::collections::HashMap;
+
+use super::image::{Image, PartitionState, Topic};
+use super::leaders::is_led_by_controller;
+use super::records::{MetadataRecord, PartitionChange};
+use crate::types::{BrokerId, PartitionIndex};
+
+/// A registered broker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Candidate {
+    pub(crate) id: BrokerId,
+    pub(crate) rack: Option<String>,
+    pub(crate) is_live: bool,
+}
+
+impl Candidate {
+    /// The registered brokers, ordered by id.
+    pub(crate) fn all(image: &Image) -> Vec<Self> {
+        let brokers = image.brokers.values();
+        brokers
+            .map(|it| Self { id: it.broker_id, rack: it.rack.clone(), is_live: !it.fenced })
+            .collect()
+    }
+}
+
+/// Places partitions, and counts them for the next placement.
+#[derive(Clone, Debug)]
+pub(crate) struct ReplicaPlacer {
+    /// Neighbours are in different racks, as far as possible. Ties go to the earlier broker.
+    brokers: Vec<Load>,
+    controller: Option<BrokerId>,
+}
+
+#[derive(Clone, Debug)]
+struct Load {
+    broker: Candidate,
+    leaders: usize,
+    replicas: usize,
+    /// How many of this broker's partitions each other broker would take over.
+    successors: HashMap<BrokerId, usize>,
+}
+
+impl ReplicaPlacer {
+    /// For a single node, which ignores the registrations that other nodes have left.
+    pub(crate) fn single(node: BrokerId) -> Self {
+        Self::new(&[Candidate { id: node, rack: None, is_live: true }], None)
+    }
+
+    /// For a cluster. Visits all partitions.
+    pub(crate) fn of(image: &Image) -> Self {
+        Self::among(image, &Candidate::all(image))
+    }
+
+    fn among(image: &Image, brokers: &[Candidate]) -> Self {
+        let mut placer = Self::new(brokers, image.controller());
+        for topic in movable_topics(image) {
+            topic.partitions.iter().for_each(|state| placer.count(&state.replicas));
+        }
+        placer
+    }
+
+    fn new(brokers: &[Candidate], controller: Option<BrokerId>) -> Self {
+        let load = |broker: &Candidate| Load {
+            broker: broker.clone(),
+            leaders: 0,
+            replicas: 0,
+            successors: HashMap::new(),
+        };
+        let mut loads: Vec<Load> = brokers.iter().map(load).collect();
+        loads.sort_by_cached_key(|Load { broker, .. }| {
+            let earlier = brokers.iter().filter(|it| it.rack == broker.rack && it.id < broker.id);
+            (earlier.count(), broker.rack.clone())
+        });
+        Self { brokers: loads, controller }
+    }
+
+    /// The number of registered brokers, and so the highest replication factor.
+    pub(crate) fn broker_count(&self) -> usize {
+        self.brokers.len()
+    }
+
+    pub(crate) fn is_registered(&self, id: BrokerId) -> bool {
+        self.position(id).is_some()
+    }
+
+    /// Returns the replicas of `count` new partitions of a topic that has `existing` ones. `factor`
+    /// is capped at [`Self::broker_count`].
+    pub(crate) fn place(
+        &mut self,
+        (topic, existing): (&str, &[PartitionState]),
+        count: usize,
+        factor: usize,
+    ) -> Vec<Vec<BrokerId>> {
+        if let [only] = &self.brokers[..] {
+            return vec![vec![only.broker.id]; count];
+        }
+        let mut in_topic: HashMap<BrokerId, usize> = HashMap::new();
+        for leader in existing.iter().filter_map(|state| state.replicas.first()) {
+            *in_topic.entry(*leader).or_default() += 1;
+        }
+        let controller = self.controller.filter(|_| is_led_by_controller(topic));
+        let place_one = |_| {
+            let leader = controller.or_else(|| self.next_leader(&in_topic));
+            leader.into_iter().for_each(|id| *in_topic.entry(id).or_default() += 1);
+            let replicas = self.fill(Vec::from_iter(leader), factor);
+            if controller.is_none() {
+                self.count(&replicas);
+            }
+            replicas
+        };
+        (0..count).map(place_one).collect()
+    }
+
+    /// Counts a partition with these replicas.
+    pub(crate) fn count(&mut self, replicas: &[BrokerId]) {
+        for (rank, id) in replicas.iter().enumerate() {
+            let Some(position) = self.position(*id) else { continue };
+            let load = &mut self.brokers[position];
+            load.replicas += 1;
+            if rank == 0 {
+                load.leaders += 1;
+                replicas
+                    .get(1)
+                    .into_iter()
+                    .for_each(|it| *load.successors.entry(*it).or_default() += 1);
+            }
+        }
+    }
+
+    fn next_leader(&self, in_topic: &HashMap<BrokerId, usize>) -> Option<BrokerId> {
+        let load = |it: &&Load| {
+            (!it.broker.is_live, in_topic.get(&it.broker.id).copied().unwrap_or(0), it.leaders)
+        };
+        self.brokers.iter().min_by_key(load).map(|it| it.broker.id)
+    }
+
+    /// Appends brokers until there are `factor` replicas, or no more brokers.
+    fn fill(&self, mut replicas: Vec<BrokerId>, factor: usize) -> Vec<BrokerId> {
+        while replicas.len() < factor
+            && let Some(next) = self.next_replica(&replicas)
+        {
+            replicas.push(next);
+        }
+        replicas
+    }
+
+    fn next_replica(&self, replicas: &[BrokerId]) -> Option<BrokerId> {
+        let chosen: Vec<usize> = replicas.iter().filter_map(|id| self.position(*id)).collect();
+        let load = |it: &&Load| {
+            let in_rack =
+                chosen.iter().filter(|at| self.brokers[**at].broker.rack == it.broker.rack);
+            // The second replica takes over, so a failed broker's partitions go to all others.
+            let taken_over = match chosen[..] {
+                [leader] => self.brokers[leader].successors.get(&it.broker.id).copied(),
+                _ => None,
+            };
+            (in_rack.count(), !it.broker.is_live, taken_over.unwrap_or(0), it.replicas)
+        };
+        let (before, after) = self.brokers.split_at(chosen.last().copied().unwrap_or(0));
+        let unused = after.iter().chain(before).filter(|it| !replicas.contains(&it.broker.id));
+        unused.min_by_key(load).map(|it| it.broker.id)
+    }
+
+    fn position(&self, id: BrokerId) -> Option<usize> {
+        self.brokers.iter().position(|it| it.broker.id == id)
+    }
+}
+
+/// The topics whose leaders follow their replicas, in no particular order.
+pub(super) fn movable_topics(image: &Image) -> impl Iterator<Item = &Topic> {
+    let topics = image.topics.values().map(AsRef::as_ref);
+    topics.filter(|topic: &&Topic| !is_led_by_controller(topic.name.as_str()))
+}
+
+/// The record that gives an existing partition other replicas. The brokers then move its leader.
+pub(crate) fn reassign(
+    topic: &Topic,
+    partition: PartitionIndex,
+    replicas: Vec<BrokerId>,
+) -> MetadataRecord {
+    // The directories keep their positions unless they are set, so only added ones need the home.
+    let grows = |state: &&PartitionState| replicas.len() > state.replicas.len();
+    let homed = topic.partition(partition).filter(grows).filter(|state| state.home().is_some());
+    MetadataRecord::PartitionChange(PartitionChange {
+        partition,
+        topic_id: topic.id,
+        directories: homed.map(|state| vec![state.directories[0]; replicas.len()]),
+        isr: Some(replicas.clone()),
+        replicas: Some(replicas),
+        ..PartitionChange::default()
+    })
+}
+
+/// The records that replace a fenced broker in all replica lists. Each partition keeps its leader,
+/// and its replication factor if enough brokers remain.
+pub(crate) fn replace_broker(image: &Image, removed: BrokerId) -> Vec<MetadataRecord> {
+    let mut remaining = Candidate::all(image);
+    remaining.retain(|broker| broker.id != removed);
+    let mut placer = ReplicaPlacer::among(image, &remaining);
+    let mut topics: Vec<_> = image.topics.values().collect();
+    topics.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+    let mut records = Vec::new();
+    for topic in topics {
+        let partitions = topic.partitions.iter().zip((0..).map(PartitionIndex::new));
+        for (state, index) in partitions.filter(|(state, _)| state.replicas.contains(&removed)) {
+            let mut kept = state.replicas.clone();
+            kept.retain(|id| *id != removed);
+            if placer.is_registered(state.leader) && !kept.contains(&state.leader) {
+                kept.insert(0, state.leader);
+            }
+            let replicas = placer.fill(kept, state.replicas.len());
+            placer.count(&replicas);
+            records.push(reassign(topic, index, replicas));
+        }
+    }
+    records
+}
+
+#[cfg(test)]
+pub(super) mod tests;
