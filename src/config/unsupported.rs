@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use super::cluster::ETCD;
 use super::findings::{Conflict, Findings};
 use super::layers::{Layers, Overrides, StaticValue, StaticValues};
 use super::listener_keys::ListenerKey;
@@ -99,6 +100,12 @@ pub(super) fn warn(statics: &StaticValues, listeners: &[Listener], findings: &mu
         let text = "names a controller that is not contacted: this node is a cluster of its own";
         findings.warn(&given.origin, key, text);
     }
+    if Layers::from_statics(statics).list(ETCD).is_empty() {
+        warn_about_replication(statics, findings);
+    }
+}
+
+fn warn_about_replication(statics: &StaticValues, findings: &mut Findings) {
     for (key, consequence) in REPLICATION_FACTORS {
         if let Some(StaticValue { value: Value::Number(2..), origin }) = statics.get(key) {
             findings.warn(origin, key, &format!("cannot be met by a single node: {consequence}"));

@@ -4,7 +4,9 @@
 use super::Admin;
 #[doc(hidden)]
 pub use crate::broker::compat::cluster_aliases::*;
-use crate::metadata::PartitionState;
+use crate::metadata::leaders::NO_LEADER;
+use crate::metadata::replicas::ReplicaPlacer;
+use crate::metadata::{Image, PartitionState};
 use crate::types::BrokerId;
 
 /// The value of an authorized operations field that was not requested (`Integer.MIN_VALUE`).
@@ -69,6 +71,9 @@ impl<'a> Admin<'a> {
     }
 
     pub(in crate::broker) fn leadership(&self, partition: &PartitionState) -> PartitionLeadership {
+        if self.partitions.is_in_cluster() {
+            return leadership_in_cluster(&self.metadata.image(), partition);
+        }
         let node = self.settings.node_id;
         let is_online = self.partitions.placement().is_available(partition.directory_of(node));
         leadership(
@@ -76,6 +81,31 @@ impl<'a> Admin<'a> {
             partition,
             if is_online { DirectoryState::Online } else { DirectoryState::Offline },
         )
+    }
+
+    pub(in crate::broker) fn broker_count(&self) -> usize {
+        if self.partitions.is_in_cluster() { self.metadata.image().brokers.len() } else { 1 }
+    }
+
+    pub(super) fn replica_placer(&self, image: &Image) -> ReplicaPlacer {
+        match self.partitions.is_in_cluster() {
+            true => ReplicaPlacer::of(image),
+            false => ReplicaPlacer::single(self.settings.node_id),
+        }
+    }
+}
+
+/// Computes a partition's leadership from the registrations of the brokers.
+pub(in crate::broker) fn leadership_in_cluster(
+    image: &Image,
+    partition: &PartitionState,
+) -> PartitionLeadership {
+    let is_live = |id: BrokerId| image.broker(id).is_some_and(|broker| !broker.fenced);
+    let led = is_live(partition.leader);
+    PartitionLeadership {
+        state: if led { LeaderState::Led } else { LeaderState::NoLeader },
+        leader: if led { partition.leader } else { NO_LEADER },
+        offline_replicas: partition.replicas.iter().copied().filter(|&id| !is_live(id)).collect(),
     }
 }
 
@@ -86,23 +116,23 @@ enum DirectoryState {
     Offline,
 }
 
-/// The leadership of a partition, given that this node is the only live broker.
+/// The leadership of a partition. A single node counts as the only live broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionLeadership {
     /// Whether the partition has a leader.
     pub state: LeaderState,
     /// The leader, or -1.
     pub leader: BrokerId,
-    /// The replicas on other nodes or in offline log directories.
+    /// The replicas on brokers that are not live, or in offline log directories.
     pub offline_replicas: Vec<BrokerId>,
 }
 
 /// Whether a partition is available (Kafka's `KRaftMetadataCache.partitionMetadata`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaderState {
-    /// This node leads the partition.
+    /// A live broker leads the partition.
     Led,
-    /// LEADER_NOT_AVAILABLE: the leader is another node or none, or its log directory is offline.
+    /// LEADER_NOT_AVAILABLE: there is no live leader, or its log directory is offline.
     NoLeader,
 }
 

@@ -35,10 +35,15 @@ impl Broker {
         Admin::of(self).endpoint(listener)
     }
 
-    /// Returns the leadership of a partition. This node leads it only if its log directory is
+    /// Returns the leadership of a partition. A single node leads it only if its log directory is
     /// online.
     pub fn leadership(&self, partition: &PartitionState) -> PartitionLeadership {
         Admin::of(self).leadership(partition)
+    }
+
+    /// Returns the number of registered brokers; 1 on a single node.
+    pub(crate) fn broker_count(&self) -> usize {
+        Admin::of(self).broker_count()
     }
 
     /// Alters configs in one append to the metadata log. Returns one outcome per resource, in

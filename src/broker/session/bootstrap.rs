@@ -76,6 +76,10 @@ impl Session {
     /// Records that the caller is told an address to which it should connect next.
     pub(crate) fn record_bootstrap(&self, client_id: &str) {
         let Some(client @ (address, listener)) = self.client_at_risk() else { return };
+        // In a cluster, a client may have no reason to connect to this broker again.
+        if self.broker_count() > 1 {
+            return;
+        }
         let now = self.clock().monotonic();
         if !self.broker().bootstrap_loops.lock().record_attempt(client, now) {
             return;

@@ -1,8 +1,13 @@
-//! The cluster as a caller sees it: this broker's address and the leadership of partitions.
+//! The cluster as a caller sees it: the brokers' addresses, the controller, and the leadership of
+//! partitions.
 
-use super::{ListenerId, Session};
-use crate::broker::cluster::PartitionLeadership;
-use crate::metadata::PartitionState;
+use std::borrow::Cow;
+
+use super::{ListenerId, MetadataView, Session};
+use crate::broker::cluster::{LeaderState, PartitionLeadership, leadership_in_cluster};
+use crate::broker::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
+use crate::metadata::leaders::{NO_LEADER, is_led_by_controller};
+use crate::metadata::{BrokerRegistration, Image, PartitionState, Topic};
 use crate::types::BrokerId;
 
 /// A broker and the address at which the caller can reach it (Kafka's `Node`).
@@ -14,24 +19,174 @@ pub(crate) struct Node<'a> {
     pub(crate) rack: Option<&'a str>,
 }
 
+/// The brokers of one metadata snapshot, at their listeners with the name of the caller's. As in
+/// Kafka, a broker without such a listener is left out. A single node shows only itself.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Topology<'a> {
+    session: &'a Session,
+    /// `None` on a single node.
+    cluster: Option<&'a Image>,
+}
+
+/// A partition as clients see it.
+#[derive(Debug)]
+pub(crate) struct PartitionView<'a> {
+    pub(crate) leader: Result<BrokerId, NoLeader>,
+    pub(crate) replicas: Cow<'a, [BrokerId]>,
+    pub(crate) isr: Cow<'a, [BrokerId]>,
+    pub(crate) offline_replicas: Vec<BrokerId>,
+}
+
+/// Why the caller cannot reach the leader of a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NoLeader {
+    NotAvailable,
+    /// The leader has no listener with the name of the caller's.
+    ListenerNotFound,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CoordinatorKind {
+    Group,
+    Transaction,
+    Share,
+}
+
 impl Session {
     pub(crate) fn node_id(&self) -> BrokerId {
         self.broker().settings.node_id
     }
 
+    pub(crate) fn is_in_cluster(&self) -> bool {
+        self.broker().partitions.is_in_cluster()
+    }
+
     /// This broker, with the advertised address of the caller's listener. An HTTP caller gets the
     /// address of the first Kafka listener.
     pub(crate) fn node(&self) -> Node<'_> {
-        let endpoint = self.broker().endpoint(match self.caller().listener {
-            ListenerId::Kafka(index) => index,
-            ListenerId::Http | ListenerId::Internal => 0,
-        });
+        let endpoint = self.broker().endpoint(self.listener_index());
         let rack = self.broker().settings.broker_rack.as_deref();
         Node { id: self.node_id(), host: endpoint.host, port: endpoint.port, rack }
+    }
+
+    pub(crate) fn topology<'a>(&'a self, metadata: &'a MetadataView) -> Topology<'a> {
+        Topology { session: self, cluster: self.is_in_cluster().then_some(&*metadata.image) }
     }
 
     /// The current leader and the offline replicas of a partition.
     pub(crate) fn leadership(&self, partition: &PartitionState) -> PartitionLeadership {
         self.broker().leadership(partition)
+    }
+
+    /// The number of registered brokers, and so the highest replication factor.
+    pub(crate) fn broker_count(&self) -> usize {
+        self.broker().broker_count()
+    }
+
+    fn listener_index(&self) -> usize {
+        match self.caller().listener {
+            ListenerId::Kafka(index) => index,
+            ListenerId::Http | ListenerId::Internal => 0,
+        }
+    }
+}
+
+impl<'a> Topology<'a> {
+    /// The live brokers, ordered by id.
+    pub(crate) fn nodes(&self) -> Vec<Node<'a>> {
+        match self.cluster {
+            Some(image) => image.brokers.keys().filter_map(|id| self.node(*id)).collect(),
+            None => vec![self.session.node()],
+        }
+    }
+
+    /// The brokers that are registered but not running, ordered by id.
+    pub(crate) fn fenced_nodes(&self) -> Vec<Node<'a>> {
+        let brokers = self.cluster.into_iter().flat_map(|image| image.brokers.values());
+        brokers.filter(|broker| broker.fenced).filter_map(|broker| self.address(broker)).collect()
+    }
+
+    /// A broker, if it is live.
+    pub(crate) fn node(&self, id: BrokerId) -> Option<Node<'a>> {
+        match self.cluster {
+            Some(image) => self.address(image.broker(id).filter(|broker| !broker.fenced)?),
+            None => (id == self.session.node_id()).then(|| self.session.node()),
+        }
+    }
+
+    /// Every broker serves the requests of a controller, so this one stands in for a controller
+    /// that the caller cannot reach.
+    pub(crate) fn controller(&self) -> BrokerId {
+        let controller = self.cluster.and_then(Image::controller);
+        controller.filter(|id| self.node(*id).is_some()).unwrap_or(self.session.node_id())
+    }
+
+    /// In a cluster, the controller once it leads all partitions of the coordinator's topic.
+    pub(crate) fn coordinator(&self, kind: CoordinatorKind) -> Option<Node<'a>> {
+        let Some(image) = self.cluster else { return Some(self.session.node()) };
+        let topic = image.topic(match kind {
+            CoordinatorKind::Group => CONSUMER_OFFSETS,
+            CoordinatorKind::Transaction => TRANSACTION_STATE,
+            CoordinatorKind::Share => SHARE_GROUP_STATE,
+        })?;
+        let leads_all = |id: &BrokerId| topic.partitions.iter().all(|state| state.leader == *id);
+        self.node(image.controller().filter(leads_all)?)
+    }
+
+    /// In a cluster, the ISR is the live replicas, and a leader that is not a replica is shown as
+    /// a further one. The controller's topics list their leader first, as the preferred one.
+    pub(crate) fn partition<'p>(
+        &self,
+        topic: &Topic,
+        state: &'p PartitionState,
+    ) -> PartitionView<'p> {
+        let Some(image) = self.cluster else { return self.partition_of_single_node(state) };
+        let leader = leadership_in_cluster(image, state).leader;
+        let mut replicas = state.replicas.clone();
+        if leader != NO_LEADER && is_led_by_controller(topic.name.as_str()) {
+            replicas.retain(|id| *id != leader);
+            replicas.insert(0, leader);
+        } else if leader != NO_LEADER && !replicas.contains(&leader) {
+            replicas.push(leader);
+        }
+        let is_live = |id: &BrokerId| image.broker(*id).is_some_and(|broker| !broker.fenced);
+        PartitionView {
+            leader: match self.node(leader) {
+                Some(_) => Ok(leader),
+                None if leader == NO_LEADER => Err(NoLeader::NotAvailable),
+                None => Err(NoLeader::ListenerNotFound),
+            },
+            isr: replicas.iter().copied().filter(is_live).collect(),
+            offline_replicas: replicas
+                .iter()
+                .copied()
+                .filter(|id| self.node(*id).is_none())
+                .collect(),
+            replicas: replicas.into(),
+        }
+    }
+
+    fn partition_of_single_node<'p>(&self, state: &'p PartitionState) -> PartitionView<'p> {
+        let leadership = self.session.leadership(state);
+        PartitionView {
+            leader: match leadership.state {
+                LeaderState::Led => Ok(leadership.leader),
+                LeaderState::NoLeader => Err(NoLeader::NotAvailable),
+            },
+            replicas: Cow::Borrowed(&state.replicas),
+            isr: Cow::Borrowed(&state.isr),
+            offline_replicas: leadership.offline_replicas,
+        }
+    }
+
+    fn address(&self, broker: &'a BrokerRegistration) -> Option<Node<'a>> {
+        let session = self.session;
+        if broker.broker_id == session.node_id() {
+            return Some(session.node());
+        }
+        let listener = &session.broker().settings.listeners[session.listener_index()].name;
+        let endpoint = broker.endpoints.iter().find(|endpoint| endpoint.name == *listener)?;
+        let (id, rack) = (broker.broker_id, broker.rack.as_deref());
+        Some(Node { id, host: &endpoint.host, port: endpoint.port, rack })
     }
 }

@@ -52,7 +52,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 pub(crate) use self::acls::{AclError, AclReader};
-pub(crate) use self::cluster::Node;
+pub(crate) use self::cluster::{CoordinatorKind, NoLeader, Node, PartitionView, Topology};
 pub(crate) use self::fetch::FetchOptions;
 pub(crate) use self::groups::GroupRequestError;
 pub(crate) use self::metadata::{MetadataView, TopicRef};

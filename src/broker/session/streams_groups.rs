@@ -131,7 +131,9 @@ impl Session {
         let failed = changes.outcomes.iter().filter_map(|outcome| match &outcome.result {
             // Another member was faster.
             Ok(_) | Err(CreateTopicError::Exists(_)) => None,
-            Err(error) => Some(format!("{} ({error})", outcome.name)),
+            Err(error) => {
+                Some(format!("{} ({})", outcome.name, error.message(self.broker_count())))
+            }
         });
         let over_quota = ErrorCode::ThrottlingQuotaExceeded.text();
         let throttled = changes.throttled.iter().map(|name| format!("{name} ({over_quota})"));

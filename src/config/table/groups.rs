@@ -141,7 +141,7 @@ pub(super) const ROWS: &[Setting] = settings! {
     "offsets.topic.num.partitions": Int = "50", between(1, 9990), High, read_only, supported
         => "The number of partitions of __consumer_offsets. Applies when the topic is created on first use.";
     "offsets.topic.replication.factor": Short = "3", at_least(1), High, read_only, supported
-        => "The replication factor of __consumer_offsets, capped at the number of brokers, which is 1.";
+        => "The replication factor of __consumer_offsets, capped at the number of brokers.";
     "offsets.topic.segment.bytes": Int = "104857600", at_least(1048576), High, read_only, supported
         => "The segment size of __consumer_offsets. Applies when the topic is created on first use.";
 };

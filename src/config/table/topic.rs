@@ -74,7 +74,7 @@ pub(super) const ROWS: &[Setting] = topic_settings! {
     "min.compaction.lag.ms": Long = "0", at_least(0), Medium, ["log.cleaner.min.compaction.lag.ms"], supported
         => "The minimum time that a record remains uncompacted.";
     "min.insync.replicas": Int = "1", at_least(1), Medium, ["min.insync.replicas"], supported
-        => "The minimum number of in-sync replicas for acks=all. As in Kafka, it is capped at the replication factor, which is 1.";
+        => "The minimum number of in-sync replicas for acks=all. It never rejects a write: a single node has one replica, and a cluster relies on its object store.";
     "preallocate": Boolean = "false", ANY, Medium, ["log.preallocate"], ignored
         => "Whether Kafka creates segment files at their full size. Highwater never does.";
     "remote.copy.lag.bytes": Long = "-1", at_least(-1), Medium, ["log.remote.copy.lag.bytes"], supported

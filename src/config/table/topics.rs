@@ -11,11 +11,11 @@ pub(super) const ROWS: &[Setting] = settings! {
     "create.topic.policy.class.name": Class = null, ANY, Low, read_only, ignored
         => "A Java class that validates new topics. Java classes are not loaded.";
     "default.replication.factor": Int = "1", ANY, Medium, read_only, supported
-        => "The default replication factor of new topics. Highwater runs a single broker, so topic creation fails for a value above 1.";
+        => "The default replication factor of new topics. Topic creation fails for a value above the number of brokers.";
     "delete.topic.enable": Boolean = "true", ANY, High, read_only, supported
         => "Whether topics can be deleted.";
     "min.insync.replicas": Int = "1", at_least(1), High, cluster_wide, supported
-        => "The minimum number of in-sync replicas for acks=all. As in Kafka, it is capped at the replication factor, which is 1.";
+        => "The minimum number of in-sync replicas for acks=all. It never rejects a write: a single node has one replica, and a cluster relies on its object store.";
     "num.partitions": Int = "1", at_least(1), Medium, read_only, supported
         => "The default number of partitions of new topics.";
     "unclean.leader.election.enable": Boolean = "false", ANY, High, cluster_wide, ignored

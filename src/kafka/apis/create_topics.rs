@@ -78,8 +78,9 @@ fn respond(session: &Session, command: CreateTopics, version: i16) -> Result<Res
     let TopicChanges { outcomes, throttled, denied } =
         session.create_topics(command, over_quota(version, THROTTLED_FROM));
     let configs = session.created_topic_configs();
+    let brokers = session.broker_count();
     let len = outcomes.len() + throttled.len() + denied.len();
-    let mut results = (outcomes.iter().map(|outcome| result(outcome, &configs, version)))
+    let mut results = (outcomes.iter().map(|outcome| result(outcome, &configs, brokers, version)))
         .chain(throttled.iter().map(|name| failed(name, THROTTLED, "").with_error_message(None)))
         .chain(denied.iter().map(|name| failed(name, DENIED, "Authorization failed.")));
     codec::encode_list(version, FLEXIBLE_FROM, len, |_, _| results.next().expect("`len` results"))
@@ -96,12 +97,13 @@ fn failed(name: &str, code: ErrorCode, message: &str) -> CreatableTopicResult {
 fn result(
     outcome: &CreateTopicOutcome,
     configs: &impl Fn(&str, &CreatedTopic) -> Option<Vec<DescribedConfig>>,
+    brokers: usize,
     version: i16,
 ) -> CreatableTopicResult {
     let named = CreatableTopicResult::default().with_name(codec::topic_name(&outcome.name));
     match &outcome.result {
         Ok(created) => with_created(named, created, configs, version),
-        Err(error) => failed(&outcome.name, code(error), &error.to_string()),
+        Err(error) => failed(&outcome.name, code(error), &error.message(brokers)),
     }
 }
 

@@ -33,12 +33,13 @@ fn build_response(
     body: &DescribeClusterRequest,
 ) -> DescribeClusterResponse {
     let session = &request.session;
-    let Node { id, host, port, rack } = session.node();
-    let node = DescribeClusterBroker::default()
-        .with_broker_id(codec::broker(id))
-        .with_host(codec::text(host))
-        .with_port(i32::from(port))
-        .with_rack(codec::optional_text(rack));
+    let metadata = session.metadata();
+    let topology = session.topology(&metadata);
+    let mut brokers: Vec<_> = topology.nodes().into_iter().map(broker).collect();
+    if body.include_fenced_brokers {
+        brokers
+            .extend(topology.fenced_nodes().into_iter().map(|it| broker(it).with_is_fenced(true)));
+    }
     let operations = if body.include_cluster_authorized_operations {
         session.authorized_operations(Resource::CLUSTER)
     } else {
@@ -46,10 +47,18 @@ fn build_response(
     };
     DescribeClusterResponse::default()
         .with_error_message(None)
-        .with_cluster_id(codec::text(session.metadata().cluster_id()))
-        .with_controller_id(codec::broker(session.node_id()))
-        .with_brokers(vec![node])
+        .with_cluster_id(codec::text(metadata.cluster_id()))
+        .with_controller_id(codec::broker(topology.controller()))
+        .with_brokers(brokers)
         .with_cluster_authorized_operations(operations)
+}
+
+fn broker(Node { id, host, port, rack }: Node<'_>) -> DescribeClusterBroker {
+    DescribeClusterBroker::default()
+        .with_broker_id(codec::broker(id))
+        .with_host(codec::text(host))
+        .with_port(i32::from(port))
+        .with_rack(codec::optional_text(rack))
 }
 
 fn error_response(code: ErrorCode, message: &str) -> DescribeClusterResponse {

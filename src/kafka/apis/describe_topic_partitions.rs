@@ -11,12 +11,12 @@ use kafka_protocol::messages::describe_topic_partitions_response::{
 use kafka_protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 
 use super::shared::denials;
-use crate::broker::cluster::LeaderState;
 use crate::broker::session::{MetadataView, Session, TopicRef};
 use crate::broker::topics::is_internal;
 use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::blocking;
 use crate::kafka::{ErrorCode, codec};
+use crate::metadata::leaders::NO_LEADER;
 use crate::metadata::{PartitionState, Topic};
 use crate::security::acl::{Operation, Resource};
 use crate::types::TopicName;
@@ -160,7 +160,7 @@ impl Page {
             .with_topic_id(codec::id_to_wire(topic.id))
             .with_is_internal(is_internal(topic.name.as_str()))
             .with_partitions(
-                partitions.map(|(state, index)| self.partition(index, state)).collect(),
+                partitions.map(|(state, index)| self.partition(topic, index, state)).collect(),
             )
             .with_topic_authorized_operations(self.operations(topic.name.as_str()))
     }
@@ -171,24 +171,22 @@ impl Page {
 
     fn partition(
         &self,
+        topic: &Topic,
         index: i32,
         state: &PartitionState,
     ) -> DescribeTopicPartitionsResponsePartition {
-        let leadership = self.session.leadership(state);
-        let error = match leadership.state {
-            LeaderState::Led => ErrorCode::None,
-            LeaderState::NoLeader => ErrorCode::LeaderNotAvailable,
-        };
+        let view = self.session.topology(&self.metadata).partition(topic, state);
+        let error = view.leader.map_or(ErrorCode::LeaderNotAvailable, |_| ErrorCode::None);
         DescribeTopicPartitionsResponsePartition::default()
             .with_error_code(error.number())
             .with_partition_index(index)
-            .with_leader_id(codec::broker(leadership.leader))
+            .with_leader_id(codec::broker(view.leader.unwrap_or(NO_LEADER)))
             .with_leader_epoch(state.leader_epoch.get())
-            .with_replica_nodes(codec::brokers(&state.replicas))
-            .with_isr_nodes(codec::brokers(&state.isr))
+            .with_replica_nodes(codec::brokers(&view.replicas))
+            .with_isr_nodes(codec::brokers(&view.isr))
             .with_eligible_leader_replicas(Some(codec::brokers(&state.eligible_leader_replicas)))
             .with_last_known_elr(Some(codec::brokers(&state.last_known_elr)))
-            .with_offline_replicas(codec::brokers(&leadership.offline_replicas))
+            .with_offline_replicas(codec::brokers(&view.offline_replicas))
     }
 }
 

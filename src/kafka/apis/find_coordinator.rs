@@ -1,6 +1,6 @@
 //! FindCoordinator (10), versions 0-6. KIP-98, KIP-482, KIP-699, KIP-890, KIP-932.
 //!
-//! One broker coordinates every group, transaction and share-partition. Deviation: the first
+//! The controller coordinates every group, transaction and share-partition. Deviation: the first
 //! request creates the coordinator's internal topic and then succeeds, whereas Kafka returns
 //! COORDINATOR_NOT_AVAILABLE until the topic exists.
 
@@ -9,6 +9,7 @@ use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinator
 use kafka_protocol::protocol::StrBytes;
 
 use super::shared::duplicates;
+use crate::broker::session::CoordinatorKind;
 use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::coordinators;
 use crate::kafka::{Disconnect, ErrorCode, Outcome, Response, codec};
@@ -88,13 +89,16 @@ fn respond(
     code: ErrorCode,
 ) -> Result<Response, Disconnect> {
     let version = request.version;
-    let node = CoordinatorNode::of(request, code);
+    let node = match code {
+        ErrorCode::None => CoordinatorNode::find(request, body.key_type),
+        _ => CoordinatorNode::failed(code),
+    };
     if version < BATCHED_FROM {
         return codec::encode(&node.single_response(version), version);
     }
     let coordinators =
         body.coordinator_keys.iter().enumerate().map(|(number, key)| match denials.get(number) {
-            Some(&Some(denied)) => CoordinatorNode::of(request, denied).key_result(key.clone()),
+            Some(&Some(denied)) => CoordinatorNode::failed(denied).key_result(key.clone()),
             _ => node.key_result(key.clone()),
         });
     let response = FindCoordinatorResponse::default()
@@ -112,13 +116,22 @@ struct CoordinatorNode {
 }
 
 impl CoordinatorNode {
-    fn of(request: &RequestContext, code: ErrorCode) -> Self {
-        if code.is_error() {
-            return Self { code, id: BrokerId(-1), host: StrBytes::default(), port: -1 };
-        }
-        let node = request.session.node();
+    fn failed(code: ErrorCode) -> Self {
+        Self { code, id: BrokerId(-1), host: StrBytes::default(), port: -1 }
+    }
+
+    fn find(request: &RequestContext, key_type: i8) -> Self {
+        let kind = match key_type {
+            TRANSACTION => CoordinatorKind::Transaction,
+            SHARE => CoordinatorKind::Share,
+            _ => CoordinatorKind::Group,
+        };
+        let metadata = request.session.metadata();
+        let Some(node) = request.session.topology(&metadata).coordinator(kind) else {
+            return Self::failed(ErrorCode::CoordinatorNotAvailable);
+        };
         Self {
-            code,
+            code: ErrorCode::None,
             id: codec::broker(node.id),
             host: codec::text(node.host),
             port: i32::from(node.port),

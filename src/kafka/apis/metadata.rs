@@ -15,13 +15,14 @@ use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
 
 use super::create_topics;
 use super::shared::denials;
-use crate::broker::cluster::{LeaderState, OPERATIONS_NOT_REQUESTED};
-use crate::broker::session::{Denied, MetadataView, TopicRef};
+use crate::broker::cluster::OPERATIONS_NOT_REQUESTED;
+use crate::broker::session::{Denied, MetadataView, NoLeader, Node, TopicRef, Topology};
 use crate::broker::topics::is_internal;
 use crate::kafka::codec::{self, LongList};
 use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::{blocking, oversized};
 use crate::kafka::{Disconnect, ErrorCode, Response};
+use crate::metadata::leaders::NO_LEADER;
 use crate::metadata::{PartitionState, Topic};
 use crate::security::acl::{Operation, Resource};
 use crate::types::{TopicId, TopicName};
@@ -33,6 +34,9 @@ const INLINE_MAX: usize = 300;
 /// The approximate encoded size of a topic or partition. Topics are larger, most partitions
 /// smaller.
 const ELEMENT_BYTES: usize = 64;
+
+/// The first version that knows LISTENER_NOT_FOUND.
+const LISTENER_ERROR_FROM: i16 = 6;
 
 /// The first version in which a topic name may be null.
 const NULL_NAMES_FROM: i16 = 10;
@@ -201,16 +205,17 @@ fn respond(
     failed: HashMap<String, ErrorCode>,
 ) -> Result<Response, Disconnect> {
     let wants_operations = body.include_topic_authorized_operations;
-    let builder = ResponseBuilder { request, metadata, failed, wants_operations };
+    let topology = request.session.topology(metadata);
+    let builder = ResponseBuilder { request, metadata, topology, failed, wants_operations };
     let cluster_operations = if body.include_cluster_authorized_operations {
         request.session.authorized_operations(Resource::CLUSTER)
     } else {
         OPERATIONS_NOT_REQUESTED
     };
     let envelope = MetadataResponse::default()
-        .with_brokers(vec![builder.broker()])
+        .with_brokers(topology.nodes().into_iter().map(|node| builder.broker(node)).collect())
         .with_cluster_id((request.version >= 2).then(|| codec::text(metadata.cluster_id())))
-        .with_controller_id(codec::broker(request.session.node_id()))
+        .with_controller_id(codec::broker(topology.controller()))
         .with_cluster_authorized_operations(cluster_operations);
     builder.encode(&envelope, body)
 }
@@ -234,14 +239,14 @@ fn denied_topic(denied: Denied) -> MetadataResponseTopic {
 struct ResponseBuilder<'a> {
     request: &'a RequestContext,
     metadata: &'a MetadataView,
+    topology: Topology<'a>,
     /// The topics that could not be auto-created.
     failed: HashMap<String, ErrorCode>,
     wants_operations: bool,
 }
 
 impl ResponseBuilder<'_> {
-    fn broker(&self) -> MetadataResponseBroker {
-        let node = self.request.session.node();
+    fn broker(&self, node: Node<'_>) -> MetadataResponseBroker {
         let rack = node.rack.filter(|_| self.request.version >= 1);
         MetadataResponseBroker::default()
             .with_node_id(codec::broker(node.id))
@@ -325,31 +330,41 @@ impl ResponseBuilder<'_> {
             .with_name(Some(codec::topic_name(topic.name.as_str())))
             .with_is_internal(version >= 1 && is_internal(topic.name.as_str()))
             .with_partitions(
-                partitions.map(|(state, index)| self.partition(index, state)).collect(),
+                partitions.map(|(state, index)| self.partition(topic, index, state)).collect(),
             )
             .with_topic_authorized_operations(self.operations(topic.name.as_str()));
         if version >= 10 { entry.with_topic_id(codec::id_to_wire(topic.id)) } else { entry }
     }
 
-    fn partition(&self, index: i32, state: &PartitionState) -> MetadataResponsePartition {
+    fn partition(
+        &self,
+        topic: &Topic,
+        index: i32,
+        state: &PartitionState,
+    ) -> MetadataResponsePartition {
         let version = self.request.version;
-        let leadership = self.request.session.leadership(state);
-        let error = match leadership.state {
-            LeaderState::Led => ErrorCode::None,
-            LeaderState::NoLeader => ErrorCode::LeaderNotAvailable,
+        let view = self.topology.partition(topic, state);
+        let error = match view.leader {
+            Ok(_) => ErrorCode::None,
+            Err(NoLeader::ListenerNotFound) if version >= LISTENER_ERROR_FROM => {
+                ErrorCode::ListenerNotFound
+            }
+            Err(NoLeader::ListenerNotFound | NoLeader::NotAvailable) => {
+                ErrorCode::LeaderNotAvailable
+            }
         };
         let entry = MetadataResponsePartition::default()
             .with_error_code(error.number())
             .with_partition_index(index)
-            .with_leader_id(codec::broker(leadership.leader))
-            .with_replica_nodes(codec::brokers(&state.replicas))
-            .with_isr_nodes(codec::brokers(&state.isr));
+            .with_leader_id(codec::broker(view.leader.unwrap_or(NO_LEADER)))
+            .with_replica_nodes(codec::brokers(&view.replicas))
+            .with_isr_nodes(codec::brokers(&view.isr));
         let entry =
             if version >= 7 { entry.with_leader_epoch(state.leader_epoch.get()) } else { entry };
         if version < 5 {
             return entry;
         }
-        entry.with_offline_replicas(codec::brokers(&leadership.offline_replicas))
+        entry.with_offline_replicas(codec::brokers(&view.offline_replicas))
     }
 }
 

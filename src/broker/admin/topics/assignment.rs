@@ -1,7 +1,8 @@
-//! Validates manual replica assignments. With a single node there is no placement to compute
-//! (Kafka's
-//! `ReplicationControlManager.validateManualPartitionAssignment` and `StripedReplicaPlacer`).
+//! Validates manual replica assignments (Kafka's
+//! `ReplicationControlManager.validateManualPartitionAssignment`). Unlike in Kafka, all replicas
+//! may be fenced, since any live broker can lead meanwhile.
 
+use crate::metadata::replicas::ReplicaPlacer;
 use crate::types::{BrokerId, PartitionIndex};
 
 /// The requested replicas of one partition.
@@ -47,8 +48,8 @@ pub enum InvalidAssignment {
 
 /// Validates the replicas of one partition. `before` is the replica count of the previous
 /// partitions, if any.
-pub(super) fn check_replicas(
-    node: BrokerId,
+pub(in crate::broker) fn check_replicas(
+    brokers: &ReplicaPlacer,
     replicas: &[BrokerId],
     before: Option<usize>,
 ) -> Result<(), InvalidAssignment> {
@@ -58,7 +59,7 @@ pub(super) fn check_replicas(
     let mut sorted = replicas.to_vec();
     sorted.sort_unstable();
     for (index, &broker) in sorted.iter().enumerate() {
-        if broker != node {
+        if !brokers.is_registered(broker) {
             return Err(InvalidAssignment::UnknownBroker(broker));
         }
         if index > 0 && sorted[index - 1] == broker {
@@ -75,14 +76,14 @@ pub(super) fn check_replicas(
 
 /// Validates a complete assignment, and returns the replicas of each partition by index.
 pub(super) fn by_index(
-    node: BrokerId,
+    brokers: &ReplicaPlacer,
     assignments: &[Assignment],
 ) -> Result<Vec<Vec<BrokerId>>, InvalidAssignment> {
     let mut placed: Vec<Option<Vec<BrokerId>>> = vec![None; assignments.len()];
     let mut gap = false;
     let mut before = None;
     for assignment in assignments {
-        check_replicas(node, &assignment.replicas, before)?;
+        check_replicas(brokers, &assignment.replicas, before)?;
         before = Some(assignment.replicas.len());
         match usize::try_from(assignment.partition.get())
             .ok()

@@ -1,7 +1,7 @@
 //! Automatic topic creation on first use (`auto.create.topics.enable`; Kafka's
 //! `AutoTopicCreationManager`).
 
-use super::create::{self, CreateTopicError, CreationRules, TopicSpec};
+use super::create::{CreateTopicError, TopicSpec};
 use super::internal;
 use crate::broker::admin::Admin;
 use crate::metadata::Image;
@@ -35,9 +35,7 @@ impl Admin<'_> {
         missing.sort_unstable();
         missing.dedup();
         let specs = missing.into_iter().map(|name| self.spec_of(name)).collect();
-        let rules = CreationRules::of(self.settings, &image, self.metadata.collisions());
-        let planned = create::plan(&rules, specs);
-        let outcomes = self.create_planned(planned).into_iter();
+        let outcomes = self.create_planned(self.plan_topics(&image, specs)).into_iter();
         outcomes.filter_map(|(name, result)| not_created(name, result.err()?)).collect()
     }
 
@@ -66,15 +64,15 @@ impl Admin<'_> {
             configs.iter().map(|&(key, value)| (key.into(), Some(value.into()))).collect();
         let topics = vec![TopicSpec { configs, ..TopicSpec::with_defaults(name) }];
         let _changes = self.lock_changes();
-        let image = self.metadata.image();
-        let rules = CreationRules::of(self.settings, &image, self.metadata.collisions());
-        let mut outcomes = self.create_planned(create::plan(&rules, topics)).into_iter();
+        let planned = self.plan_topics(&self.metadata.image(), topics);
+        let mut outcomes = self.create_planned(planned).into_iter();
         let failed = outcomes.find_map(|(name, result)| not_created(name, result.err()?));
         failed.map_or(Ok(()), |failed| Err(failed.error))
     }
 
     fn spec_of(&self, name: &str) -> TopicSpec {
-        internal::spec(self.settings, name).unwrap_or_else(|| TopicSpec::with_defaults(name))
+        internal::spec(self.settings, name, self.broker_count())
+            .unwrap_or_else(|| TopicSpec::with_defaults(name))
     }
 }
 

@@ -14,6 +14,7 @@ use crate::config::{
     BrokerSettings, InvalidOverride, ineffective_overrides, table, validate_tiering_change,
     validate_topic_overrides,
 };
+use crate::metadata::replicas::ReplicaPlacer;
 use crate::metadata::{CollisionIndex, Image, MetadataError, NewTopic};
 use crate::types::{BrokerId, InvalidTopicName, TopicId, TopicName};
 
@@ -111,10 +112,7 @@ pub enum CreateTopicError {
     #[error("Replication factor must be larger than 0, or -1 to use the default value.")]
     ReplicationFactor,
     /// INVALID_REPLICATION_FACTOR.
-    #[error(
-        "Unable to replicate the partition {0} time(s): The target replication factor of {0} cannot be reached because only \
-         1 broker(s) are registered or some brokers have all their log directories cordoned."
-    )]
+    #[error("{}", too_few_brokers(*.0, 1))]
     TooFewBrokers(i16),
     /// INVALID_REQUEST.
     #[error("A manual partition assignment was specified, but numPartitions was not set to -1.")]
@@ -138,6 +136,24 @@ pub enum CreateTopicError {
     Storage(String),
 }
 
+impl CreateTopicError {
+    /// The message for a cluster with this many registered brokers. `Display` assumes one.
+    pub(crate) fn message(&self, brokers: usize) -> String {
+        match self {
+            Self::TooFewBrokers(factor) => too_few_brokers(*factor, brokers),
+            other => other.to_string(),
+        }
+    }
+}
+
+fn too_few_brokers(factor: i16, brokers: usize) -> String {
+    format!(
+        "Unable to replicate the partition {factor} time(s): The target replication factor of \
+         {factor} cannot be reached because only {brokers} broker(s) are registered or some \
+         brokers have all their log directories cordoned."
+    )
+}
+
 impl From<MetadataError> for CreateTopicError {
     fn from(error: MetadataError) -> Self {
         match error {
@@ -156,9 +172,7 @@ impl Admin<'_> {
         request: CreateTopics,
     ) -> Vec<CreateTopicOutcome> {
         let _changes = self.lock_changes();
-        let image = self.metadata.image();
-        let rules = CreationRules::of(self.settings, &image, self.metadata.collisions());
-        let planned = plan(&rules, request.topics);
+        let planned = self.plan_topics(&self.metadata.image(), request.topics);
         let created = match request.mode {
             Mode::Apply => self.create_planned(planned),
             Mode::ValidateOnly => self.simulate_creation(planned),
@@ -167,6 +181,11 @@ impl Admin<'_> {
             CreateTopicOutcome { name, result: result.map(IdentifiedTopic::into_created) }
         };
         created.into_iter().map(to_outcome).collect()
+    }
+
+    pub(super) fn plan_topics(&self, image: &Image, specs: Vec<TopicSpec>) -> Vec<TopicPlan> {
+        let rules = CreationRules::of(self.settings, image, self.metadata.collisions());
+        plan(&rules, &mut self.replica_placer(image), specs)
     }
 
     pub(super) fn create_planned(
@@ -202,7 +221,6 @@ impl Admin<'_> {
 /// The inputs against which new topics are validated.
 #[derive(Debug)]
 pub(super) struct CreationRules<'a> {
-    node: BrokerId,
     partitions: i32,
     replication_factor: i16,
     image: &'a Image,
@@ -218,7 +236,6 @@ impl<'a> CreationRules<'a> {
         collisions: &'a CollisionIndex,
     ) -> Self {
         Self {
-            node: settings.node_id,
             partitions: settings.num_partitions,
             replication_factor: settings.default_replication_factor,
             image,
@@ -277,7 +294,11 @@ impl PlannedTopic {
 }
 
 /// Validates all topics of a request, without side effects.
-pub(super) fn plan(rules: &CreationRules<'_>, specs: Vec<TopicSpec>) -> Vec<TopicPlan> {
+pub(super) fn plan(
+    rules: &CreationRules<'_>,
+    placer: &mut ReplicaPlacer,
+    specs: Vec<TopicSpec>,
+) -> Vec<TopicPlan> {
     let (unique, duplicates) = deduplicate(specs);
     let requested: usize = unique.iter().map(|spec| requested_partitions(rules, spec)).sum();
     let check = |spec: TopicSpec| {
@@ -288,7 +309,7 @@ pub(super) fn plan(rules: &CreationRules<'_>, specs: Vec<TopicSpec>) -> Vec<Topi
         } else if requested > BATCH_RECORDS_MAX {
             Err(CreateTopicError::TooManyPartitions)
         } else {
-            plan_one(rules, &spec)
+            plan_one(rules, placer, &spec)
         };
         TopicPlan { name: spec.name, result }
     };
@@ -334,7 +355,11 @@ fn enforce_record_limit(mut planned: Vec<TopicPlan>) -> Vec<TopicPlan> {
     planned
 }
 
-fn plan_one(rules: &CreationRules<'_>, spec: &TopicSpec) -> Result<PlannedTopic, CreateTopicError> {
+fn plan_one(
+    rules: &CreationRules<'_>,
+    placer: &mut ReplicaPlacer,
+    spec: &TopicSpec,
+) -> Result<PlannedTopic, CreateTopicError> {
     let name = TopicName::new(&spec.name)?;
     if let Some(existing) = rules.collisions.find(&name) {
         return Err(CreateTopicError::Collides { name, existing });
@@ -346,7 +371,7 @@ fn plan_one(rules: &CreationRules<'_>, spec: &TopicSpec) -> Result<PlannedTopic,
     validate_topic_overrides(rules.configs.layers(), &configs)?;
     validate_tiering_change((&BTreeMap::new(), &configs), is_internal(name.as_str()))
         .map_err(InvalidOverride::from)?;
-    let (partitions, replication_factor) = assign_replicas(rules, spec)?;
+    let (partitions, replication_factor) = assign_replicas(rules, placer, spec)?;
     Ok(PlannedTopic { name, partitions, replication_factor, configs })
 }
 
@@ -366,10 +391,11 @@ fn overrides(
 /// Returns the replicas of each partition, and the replication factor.
 fn assign_replicas(
     rules: &CreationRules<'_>,
+    placer: &mut ReplicaPlacer,
     spec: &TopicSpec,
 ) -> Result<(Vec<Vec<BrokerId>>, i16), CreateTopicError> {
     if !spec.assignments.is_empty() {
-        return assign_replicas_manually(rules, spec);
+        return assign_replicas_manually(placer, spec);
     }
     if spec.replication_factor < -1 || spec.replication_factor == 0 {
         return Err(CreateTopicError::ReplicationFactor);
@@ -383,15 +409,15 @@ fn assign_replicas(
     } else {
         spec.replication_factor
     };
-    if replicas != 1 {
-        return Err(CreateTopicError::TooFewBrokers(replicas));
-    }
+    let is_possible = |factor: &usize| (1..=placer.broker_count()).contains(factor);
+    let factor = usize::try_from(replicas).ok().filter(is_possible);
+    let factor = factor.ok_or(CreateTopicError::TooFewBrokers(replicas))?;
     let count = usize::try_from(partitions).map_err(|_| CreateTopicError::Partitions)?;
-    Ok((vec![vec![rules.node]; count], 1))
+    Ok((placer.place((&spec.name, &[]), count, factor), replicas))
 }
 
 fn assign_replicas_manually(
-    rules: &CreationRules<'_>,
+    placer: &mut ReplicaPlacer,
     spec: &TopicSpec,
 ) -> Result<(Vec<Vec<BrokerId>>, i16), CreateTopicError> {
     if spec.replication_factor != -1 {
@@ -400,7 +426,8 @@ fn assign_replicas_manually(
     if spec.partitions != -1 {
         return Err(CreateTopicError::AssignmentAndPartitions);
     }
-    let placed = assignment::by_index(rules.node, &spec.assignments)?;
+    let placed = assignment::by_index(placer, &spec.assignments)?;
+    placed.iter().for_each(|replicas| placer.count(replicas));
     let replicas = placed.first().map_or(1, Vec::len);
     Ok((placed, i16::try_from(replicas).unwrap_or(i16::MAX)))
 }

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use super::assignment::InvalidAssignment;
 use super::{BATCH_RECORDS_MAX, Mode, assignment};
 use crate::broker::admin::Admin;
+use crate::metadata::replicas::ReplicaPlacer;
 use crate::metadata::{Image, MetadataError, Topic};
 use crate::types::{BrokerId, PartitionIndex, TopicId};
 
@@ -100,7 +101,10 @@ impl Admin<'_> {
         request: CreatePartitions,
     ) -> Vec<CreatePartitionsOutcome> {
         let _changes = self.lock_changes();
-        let planned = plan(&self.metadata.image(), self.settings.node_id, request.topics);
+        let planned = {
+            let image = self.metadata.image();
+            plan(&image, &mut self.replica_placer(&image), request.topics)
+        };
         let apply = |(name, result): (String, Result<PlannedPartitions, CreatePartitionsError>)| {
             let result = result.and_then(|growth| match request.mode {
                 Mode::ValidateOnly => Ok(()),
@@ -127,7 +131,7 @@ pub(super) struct PlannedPartitions {
 /// Validates all topics of a request, without side effects.
 pub(super) fn plan(
     image: &Image,
-    node: BrokerId,
+    placer: &mut ReplicaPlacer,
     topics: Vec<NewPartitions>,
 ) -> Vec<(String, Result<PlannedPartitions, CreatePartitionsError>)> {
     let mut seen = HashSet::new();
@@ -144,7 +148,7 @@ pub(super) fn plan(
         } else if too_many {
             Err(CreatePartitionsError::TooManyPartitions)
         } else {
-            plan_one(image, node, &topic)
+            plan_one(image, placer, &topic)
         };
         (topic.name, result)
     };
@@ -159,14 +163,17 @@ fn additional(image: &Image, growth: &NewPartitions) -> usize {
 
 fn plan_one(
     image: &Image,
-    node: BrokerId,
+    placer: &mut ReplicaPlacer,
     growth: &NewPartitions,
 ) -> Result<PlannedPartitions, CreatePartitionsError> {
     let topic = image.topic(&growth.name).ok_or(CreatePartitionsError::UnknownTopic)?;
     let additional = checked_increase(topic, growth)?;
     let added = match &growth.assignments {
-        None => vec![vec![node]; additional],
-        Some(assignments) => checked_assignments(node, topic, additional, assignments)?,
+        None => {
+            let factor = topic.partitions.first().map_or(1, |state| state.replicas.len());
+            placer.place((&growth.name, &topic.partitions), additional, factor)
+        }
+        Some(assignments) => checked_assignments(placer, topic, additional, assignments)?,
     };
     let present = i32::try_from(topic.partitions.len()).expect("partitions are numbered with i32");
     Ok(PlannedPartitions { topic: topic.id, current_count: PartitionIndex::new(present), added })
@@ -186,7 +193,7 @@ fn checked_increase(topic: &Topic, growth: &NewPartitions) -> Result<usize, Crea
 }
 
 fn checked_assignments(
-    node: BrokerId,
+    brokers: &ReplicaPlacer,
     topic: &Topic,
     additional: usize,
     assignments: &[Vec<BrokerId>],
@@ -197,7 +204,7 @@ fn checked_assignments(
     }
     let replicas = topic.partitions.first().map(|partition| partition.replicas.len());
     for assignment in assignments {
-        assignment::check_replicas(node, assignment, replicas)?;
+        assignment::check_replicas(brokers, assignment, replicas)?;
     }
     Ok(assignments.to_vec())
 }

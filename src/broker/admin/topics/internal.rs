@@ -1,8 +1,8 @@
 //! The partition counts and configs of the internal topics.
 //!
 //! They follow Kafka's `GroupCoordinatorService.groupMetadataTopicConfigs` and its counterparts for
-//! transactions and share groups. A single node holds one replica, whatever replication factor is
-//! configured.
+//! transactions and share groups. Unlike in Kafka, the replication factor is capped at the number
+//! of brokers.
 
 use super::TopicSpec;
 use crate::broker::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
@@ -13,6 +13,8 @@ struct InternalTopic {
     name: &'static str,
     /// The broker config that sets its number of partitions.
     partitions: &'static str,
+    /// The broker config that sets its replication factor.
+    replication_factor: &'static str,
     /// The broker config that sets its segment size.
     segment_bytes: &'static str,
     /// Its fixed configs.
@@ -23,12 +25,14 @@ const INTERNAL_TOPICS: &[InternalTopic] = &[
     InternalTopic {
         name: CONSUMER_OFFSETS,
         partitions: "offsets.topic.num.partitions",
+        replication_factor: "offsets.topic.replication.factor",
         segment_bytes: "offsets.topic.segment.bytes",
         configs: &[("cleanup.policy", "compact"), ("compression.type", "producer")],
     },
     InternalTopic {
         name: TRANSACTION_STATE,
         partitions: "transaction.state.log.num.partitions",
+        replication_factor: "transaction.state.log.replication.factor",
         segment_bytes: "transaction.state.log.segment.bytes",
         configs: &[
             ("cleanup.policy", "compact"),
@@ -40,6 +44,7 @@ const INTERNAL_TOPICS: &[InternalTopic] = &[
     InternalTopic {
         name: SHARE_GROUP_STATE,
         partitions: "share.coordinator.state.topic.num.partitions",
+        replication_factor: "share.coordinator.state.topic.replication.factor",
         segment_bytes: "share.coordinator.state.topic.segment.bytes",
         configs: &[
             ("cleanup.policy", "delete"),
@@ -51,16 +56,18 @@ const INTERNAL_TOPICS: &[InternalTopic] = &[
 ];
 
 /// Returns how to create an internal topic, or `None` for any other name.
-pub(super) fn spec(settings: &BrokerSettings, name: &str) -> Option<TopicSpec> {
+pub(super) fn spec(settings: &BrokerSettings, name: &str, brokers: usize) -> Option<TopicSpec> {
     let internal = INTERNAL_TOPICS.iter().find(|topic| topic.name == name)?;
     let owned = |&(key, value): &(&str, &str)| (key.to_owned(), Some(value.to_owned()));
     let segment_bytes = numeric_setting(settings, internal.segment_bytes).to_string();
     let mut configs: Vec<_> = internal.configs.iter().map(owned).collect();
     configs.push(("segment.bytes".to_owned(), Some(segment_bytes)));
+    let factor = numeric_setting(settings, internal.replication_factor);
+    let factor = factor.min(i64::try_from(brokers).unwrap_or(i64::MAX));
     Some(TopicSpec {
         partitions: i32::try_from(numeric_setting(settings, internal.partitions))
             .unwrap_or(i32::MAX),
-        replication_factor: 1,
+        replication_factor: i16::try_from(factor).unwrap_or(i16::MAX),
         configs,
         ..TopicSpec::with_defaults(name)
     })

@@ -12,6 +12,7 @@ use super::{
     BATCH_RECORDS_MAX, CreateTopicError, TopicSpec, assignment, create_partitions, internal,
 };
 use crate::config::BrokerSettings;
+use crate::metadata::replicas::ReplicaPlacer;
 use crate::metadata::{CollisionIndex, Image, PartitionState, Topic};
 use crate::types::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicName, Uuid};
 
@@ -52,7 +53,11 @@ fn image(names: &[&str]) -> Image {
 fn plan(image: &Image, specs: Vec<TopicSpec>) -> Vec<(String, Option<CreateTopicError>)> {
     let settings = Arc::new(BrokerSettings { node_id: NODE, ..BrokerSettings::default() });
     let collisions = CollisionIndex::from_image(image);
-    let planned = create::plan(&CreationRules::of(&settings, image, &collisions), specs);
+    let planned = create::plan(
+        &CreationRules::of(&settings, image, &collisions),
+        &mut ReplicaPlacer::single(NODE),
+        specs,
+    );
     planned.into_iter().map(|topic| (topic.name, topic.result.err())).collect()
 }
 
@@ -103,15 +108,16 @@ fn names_collide_only_with_existing_topics() {
 }
 
 #[test]
-fn internal_topics_have_one_replica_regardless_of_the_default() {
+fn internal_topics_have_no_more_replicas_than_brokers() {
     let settings = BrokerSettings { default_replication_factor: 3, ..BrokerSettings::default() };
     for name in ["__consumer_offsets", "__transaction_state", "__share_group_state"] {
-        let spec = internal::spec(&settings, name).unwrap();
+        assert_eq!(internal::spec(&settings, name, 5).unwrap().replication_factor, 3);
+        let spec = internal::spec(&settings, name, 1).unwrap();
         assert_eq!((spec.replication_factor, spec.partitions), (1, 50));
         let outcomes = plan(&image(&[]), vec![spec]);
         assert!(outcomes[0].1.is_none(), "{name}: {:?}", outcomes[0].1);
     }
-    assert!(internal::spec(&settings, "orders").is_none());
+    assert!(internal::spec(&settings, "orders", 1).is_none());
 }
 
 #[test]
@@ -120,7 +126,7 @@ fn assignments_must_cover_each_partition_once() {
         partition: PartitionIndex::new(partition),
         replicas: replicas.iter().copied().map(BrokerId::new).collect(),
     };
-    let place = |all: &[Assignment]| assignment::by_index(NODE, all);
+    let place = |all: &[Assignment]| assignment::by_index(&ReplicaPlacer::single(NODE), all);
     let swapped = place(&[assign(1, &[1]), assign(0, &[1])]).unwrap();
     assert_eq!(swapped, vec![vec![NODE], vec![NODE]]);
     let twice = InvalidAssignment::PartitionTwice(PartitionIndex::new(0));
@@ -167,14 +173,17 @@ fn adding_two_billion_partitions_is_rejected_before_allocating() {
         |name: &str, count| NewPartitions { name: name.to_owned(), count, assignments: None };
     let outcomes = create_partitions::plan(
         &image(&["a"]),
-        NODE,
+        &mut ReplicaPlacer::single(NODE),
         vec![grow("a", i32::MAX), grow("b", i32::MAX)],
     );
     assert!(
         outcomes.iter().all(|(_, r)| matches!(r, Err(CreatePartitionsError::TooManyPartitions)))
     );
-    let outcomes =
-        create_partitions::plan(&image(&["a"]), NODE, vec![grow("b", i32::MAX), grow("a", 2)]);
+    let outcomes = create_partitions::plan(
+        &image(&["a"]),
+        &mut ReplicaPlacer::single(NODE),
+        vec![grow("b", i32::MAX), grow("a", 2)],
+    );
     assert!(matches!(outcomes[0].1, Err(CreatePartitionsError::UnknownTopic)));
     assert!(outcomes[1].1.is_ok());
 }

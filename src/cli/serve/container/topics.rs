@@ -76,9 +76,14 @@ pub(super) async fn create(
     if topics.is_empty() {
         return Ok(());
     }
-    for topic in topics.iter_mut().filter(|topic| topic.replication_factor > 1) {
-        warn(&format!("{VARIABLE}: {:?} gets one replica on a single node", topic.name));
-        topic.replication_factor = 1;
+    let brokers = i16::try_from(broker.broker_count()).unwrap_or(i16::MAX);
+    for topic in topics.iter_mut().filter(|topic| topic.replication_factor > brokers) {
+        let replicas = match brokers {
+            1 => "one replica on a single node".to_owned(),
+            _ => format!("{brokers} replicas, one for each registered broker"),
+        };
+        warn(&format!("{VARIABLE}: {:?} gets {replicas}", topic.name));
+        topic.replication_factor = brokers;
     }
     let (broker, request) = (Arc::clone(broker), CreateTopics { topics, mode: Mode::Apply });
     let outcomes = env::spawn_blocking(move || broker.create_topics(request)).await;

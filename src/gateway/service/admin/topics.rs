@@ -104,7 +104,7 @@ pub(crate) async fn create(
     let created = outcome.result.map_err(|error| match error {
         CreateTopicError::Exists(_) => ApiError::new(ALREADY_EXISTS, error),
         CreateTopicError::Storage(_) => ApiError::new(503, error),
-        _ => ApiError::new(INVALID, error),
+        _ => ApiError::new(INVALID, error.message(session.broker_count())),
     })?;
     Ok(TopicSummary {
         is_internal: is_internal(&outcome.name),
