@@ -1,5 +1,5 @@
 //! `highwater cluster dev`: runs etcd and three brokers as child processes, on a temporary
-//! directory. The brokers share their addresses, because only the leader binds them.
+//! directory. Each broker keeps its id and its ports when it is restarted.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -24,13 +24,17 @@ const BROKERS: usize = 3;
 const ANY_LOOPBACK_PORT: &str = "127.0.0.1:0";
 const CONNECT_BACKOFF: Duration = Duration::from_millis(50);
 const RESTART_BACKOFF: Duration = Duration::from_secs(1);
+const GATEWAY_LISTEN: &str = "highwater.gateway.listen";
+/// No two brokers can have the same value for these.
+const PER_BROKER_SETTINGS: [&str; 5] =
+    ["node.id", "broker.id", "listeners", "advertised.listeners", GATEWAY_LISTEN];
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct DevArguments {
-    /// Listener address; port 0 picks a free port
+    /// Listener address of the first broker; port 0 picks a free port
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:9092")]
     listen: String,
-    /// Address of the gateway: REST, gRPC, the schema registry and the console
+    /// Address of the first broker's gateway: REST, gRPC, the schema registry and the console
     #[cfg(feature = "gateway")]
     #[arg(long, value_name = "ADDRESS", default_value = ANY_LOOPBACK_PORT)]
     gateway: String,
@@ -62,9 +66,8 @@ pub(super) fn run(env: &Env, arguments: &DevArguments) -> Result<(), CommandErro
             stopping.request();
             result
         };
-        let brokers =
-            join_all((1..=BROKERS).map(|number| plan.supervise(number, clock, &stopping)));
-        let (result, _) = tokio::join!(stop, brokers);
+        let brokers = join_all(plan.brokers.iter().map(|it| plan.supervise(it, clock, &stopping)));
+        let (result, ..) = tokio::join!(stop, brokers, plan.announce(clock, &stopping));
         kill(&mut etcd).await;
         result
     })
@@ -75,38 +78,45 @@ struct Plan<'a> {
     highwater: PathBuf,
     etcd: SocketAddr,
     etcd_peer: SocketAddr,
+    brokers: Vec<BrokerPlan>,
+}
+
+struct BrokerPlan {
+    id: usize,
     listen: SocketAddr,
-    /// The same for every broker.
     settings: Vec<(String, String)>,
 }
 
 impl<'a> Plan<'a> {
     /// Chooses the ports and validates the settings, so that no broker fails for these reasons.
     fn new(env: &Env, arguments: &DevArguments, root: &'a Path) -> Result<Self, CommandError> {
-        // All stay bound until the end of this function, so that they differ.
-        let mut bound = Vec::new();
-        let mut reserve = |address: &str| {
-            let listener = TcpListener::bind(address)
-                .map_err(|error| failed(format_args!("cannot listen on {address}: {error}")))?;
-            let address = listener.local_addr().map_err(failed);
-            bound.push(listener);
-            address
-        };
-        let listen = reserve(&arguments.listen)?;
-        let (etcd, etcd_peer) = (reserve(ANY_LOOPBACK_PORT)?, reserve(ANY_LOOPBACK_PORT)?);
+        refuse_per_broker_settings(&arguments.set)?;
+        let mut ports = Ports::default();
+        let first = ports.reserve(&arguments.listen)?;
+        #[cfg(feature = "gateway")]
+        let gateway = ports.reserve(&arguments.gateway)?;
+        let listeners = ports.series(first)?;
+        #[cfg(feature = "gateway")]
+        let gateways = ports.series(gateway)?;
+        let (etcd, etcd_peer) =
+            (ports.reserve(ANY_LOOPBACK_PORT)?, ports.reserve(ANY_LOOPBACK_PORT)?);
         let store = root.join("store");
         env.files.create_dir_all(&store)?;
-        let mut settings = vec![
-            (STORE.to_owned(), format!("file://{}", store.display())),
-            (ETCD.to_owned(), format!("http://{etcd}")),
-            #[cfg(feature = "gateway")]
-            ("highwater.gateway.listen".to_owned(), reserve(&arguments.gateway)?.to_string()),
-        ];
-        settings.extend(arguments.set.iter().cloned());
-        let (set, address) = (settings.clone(), Some(listen.to_string()));
-        let loaded = BrokerArguments { listen: address, set, ..Default::default() };
-        loaded.load(env.files.as_ref()).map_err(|error| CommandError::Usage(error.to_string()))?;
-        Ok(Self { root, highwater: std::env::current_exe()?, etcd, etcd_peer, listen, settings })
+        let mut brokers = Vec::new();
+        for (id, listen) in (1..=BROKERS).zip(listeners) {
+            let mut settings = vec![
+                ("node.id".to_owned(), id.to_string()),
+                (STORE.to_owned(), format!("file://{}", store.display())),
+                (ETCD.to_owned(), format!("http://{etcd}")),
+                #[cfg(feature = "gateway")]
+                (GATEWAY_LISTEN.to_owned(), gateways[id - 1].to_string()),
+            ];
+            settings.extend(arguments.set.iter().cloned());
+            let broker = BrokerPlan { id, listen, settings };
+            broker.validate(env)?;
+            brokers.push(broker);
+        }
+        Ok(Self { root, highwater: std::env::current_exe()?, etcd, etcd_peer, brokers })
     }
 
     fn start_etcd(&self, program: &Path) -> Result<Child, CommandError> {
@@ -130,25 +140,36 @@ impl<'a> Plan<'a> {
         })
     }
 
-    /// Runs a broker, and again whenever it exits, until `stopping` is requested.
-    async fn supervise(&self, number: usize, clock: &dyn Clock, stopping: &Shutdown) {
-        let mut broker = None;
-        let keep_running = async {
-            while TcpStream::connect(self.etcd).await.is_err() {
-                clock.sleep(CONNECT_BACKOFF).await;
+    /// Prints the bootstrap servers once all of them accept connections.
+    async fn announce(&self, clock: &dyn Clock, stopping: &Shutdown) {
+        let addresses = || self.brokers.iter().map(|broker| broker.listen);
+        tokio::select! {
+            biased;
+            () = stopping.requested() => {}
+            _ = join_all(addresses().map(|address| until_listening(address, clock))) => {
+                let servers: Vec<_> = addresses().map(|address| address.to_string()).collect();
+                write_line(io::stdout, format!("bootstrap.servers={}", servers.join(",")));
             }
+        }
+    }
+
+    /// Runs a broker, and again whenever it exits, until `stopping` is requested.
+    async fn supervise(&self, plan: &BrokerPlan, clock: &dyn Clock, stopping: &Shutdown) {
+        let (id, mut broker) = (plan.id, None);
+        let keep_running = async {
+            until_listening(self.etcd, clock).await;
             loop {
-                let outcome = match self.broker(number).spawn() {
+                let outcome = match self.command(plan).spawn() {
                     Ok(started) => {
                         let pid = started.id().unwrap_or_default();
-                        write_line(io::stderr, format!("broker {number} is process {pid}"));
+                        write_line(io::stderr, format!("broker {id} is process {pid}"));
                         broker.insert(started).wait().await
                     }
                     Err(error) => Err(error),
                 };
                 let outcome = outcome.map_or_else(|it| it.to_string(), |it| it.to_string());
                 clock.sleep(RESTART_BACKOFF).await;
-                write_line(io::stderr, format!("restarting broker {number} after {outcome}"));
+                write_line(io::stderr, format!("restarting broker {id} after {outcome}"));
             }
         };
         tokio::select! {
@@ -161,12 +182,61 @@ impl<'a> Plan<'a> {
         }
     }
 
-    fn broker(&self, number: usize) -> Command {
+    fn command(&self, broker: &BrokerPlan) -> Command {
         let mut command = child_command(&self.highwater);
-        command.arg("--data-dir").arg(self.root.join(format!("broker-{number}")));
-        command.arg(format!("--listen={}", self.listen));
-        command.args(self.settings.iter().map(|(key, value)| format!("--set={key}={value}")));
+        command.arg("--data-dir").arg(self.root.join(format!("broker-{}", broker.id)));
+        command.arg(format!("--listen={}", broker.listen));
+        command.args(broker.settings.iter().map(|(key, value)| format!("--set={key}={value}")));
         command
+    }
+}
+
+impl BrokerPlan {
+    fn validate(&self, env: &Env) -> Result<(), CommandError> {
+        let (listen, set) = (Some(self.listen.to_string()), self.settings.clone());
+        let loaded = BrokerArguments { listen, set, ..Default::default() }.load(env.files.as_ref());
+        loaded.map(drop).map_err(|error| CommandError::Usage(error.to_string()))
+    }
+}
+
+/// Keeps each port bound until it is dropped, so that all differ.
+#[derive(Default)]
+struct Ports(Vec<TcpListener>);
+
+impl Ports {
+    fn reserve(&mut self, address: &str) -> Result<SocketAddr, CommandError> {
+        let listener = TcpListener::bind(address)
+            .map_err(|error| failed(format_args!("cannot listen on {address}: {error}")))?;
+        let address = listener.local_addr().map_err(failed);
+        self.0.push(listener);
+        address
+    }
+
+    /// An address for each broker: `first`, then the next ports, or any in place of a used one.
+    fn series(&mut self, first: SocketAddr) -> Result<Vec<SocketAddr>, CommandError> {
+        let on_port = |port| SocketAddr::new(first.ip(), port).to_string();
+        let mut addresses = vec![first];
+        for distance in (1..).take(BROKERS - 1) {
+            let next = on_port(first.port().checked_add(distance).unwrap_or(0));
+            addresses.push(self.reserve(&next).or_else(|_| self.reserve(&on_port(0)))?);
+        }
+        Ok(addresses)
+    }
+}
+
+/// An empty value, which turns a port off, suits all brokers.
+fn refuse_per_broker_settings(settings: &[(String, String)]) -> Result<(), CommandError> {
+    let conflict = settings
+        .iter()
+        .find(|(key, value)| PER_BROKER_SETTINGS.contains(&key.as_str()) && !value.is_empty());
+    conflict.map_or(Ok(()), |(key, _)| {
+        Err(CommandError::Usage(format!("cannot set {key}: each broker needs its own value")))
+    })
+}
+
+async fn until_listening(address: SocketAddr, clock: &dyn Clock) {
+    while TcpStream::connect(address).await.is_err() {
+        clock.sleep(CONNECT_BACKOFF).await;
     }
 }
 

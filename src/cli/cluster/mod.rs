@@ -24,8 +24,9 @@ pub(super) enum ClusterCommand {
     /// Run a throwaway cluster of three brokers on this machine
     #[command(after_help = "\
 Starts etcd, which must be installed, and three brokers with a temporary directory as their store. \
-Whichever leads listens on the given addresses. Kill it to see a failover: a broker that exits is \
-started again. Ctrl-C stops everything and removes the data.
+The first listens on the given addresses, and the others on the next ports if those are free. Kill \
+one to see a failover: a broker that exits is started again. \
+Ctrl-C stops everything and removes the data.
 
 Example:
   highwater cluster dev --listen 127.0.0.1:9092")]
