@@ -13,18 +13,6 @@ x-broker: &broker
   # The cache is the anonymous volume that the image declares for /data.
   volumes:
     - store:/store
-  # The image's own check needs a Kafka listener, which a standby does not open.
-  healthcheck:
-    test:
-      - CMD
-      - bash
-      - -c
-      - >-
-        exec 3<> /dev/tcp/127.0.0.1/9644 && printf 'GET /healthz HTTP/1.0\r\n\r\n' >&3
-        && grep -q '^HTTP/1.. 200' <&3
-    interval: 2s
-    timeout: 5s
-    retries: 30
   depends_on:
     - etcd
   # The broker gives up on a clean shutdown after 60 seconds.
@@ -36,7 +24,7 @@ x-settings: &settings
   HIGHWATER_STORE: file:///store
   HIGHWATER_HTTP_LISTEN: ":9644"
   # Clients connect to the address that their listener advertises, so the host and the other
-  # services need one listener each.
+  # services need one listener each. Brokers call each other at the host that INTERNAL advertises.
   KAFKA_LISTENERS: HOST://:9092,INTERNAL://:19092
   KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: HOST:PLAINTEXT,INTERNAL:PLAINTEXT
   KAFKA_INTER_BROKER_LISTENER_NAME: INTERNAL
@@ -47,6 +35,7 @@ services:
     <<: *broker
     environment:
       <<: *settings
+      KAFKA_NODE_ID: 1
       KAFKA_ADVERTISED_LISTENERS: HOST://127.0.0.1:${BROKER_1_PORT:-9092},INTERNAL://broker-1:19092
     ports:
       - 127.0.0.1:${BROKER_1_PORT:-9092}:9092
@@ -56,6 +45,7 @@ services:
     <<: *broker
     environment:
       <<: *settings
+      KAFKA_NODE_ID: 2
       KAFKA_ADVERTISED_LISTENERS: HOST://127.0.0.1:${BROKER_2_PORT:-9093},INTERNAL://broker-2:19092
     ports:
       - 127.0.0.1:${BROKER_2_PORT:-9093}:9092
@@ -65,6 +55,7 @@ services:
     <<: *broker
     environment:
       <<: *settings
+      KAFKA_NODE_ID: 3
       KAFKA_ADVERTISED_LISTENERS: HOST://127.0.0.1:${BROKER_3_PORT:-9094},INTERNAL://broker-3:19092
     ports:
       - 127.0.0.1:${BROKER_3_PORT:-9094}:9092

@@ -10,13 +10,18 @@ store: ""
 # highwater.etcd.prefix in `settings`.
 etcd: []
 
-# One broker leads, and the others stand by.
+# Each pod is a broker, whose node.id is the pod's ordinal.
 replicas: 3
 
-# If true, an upgrade replaces only the standbys. Set it to false again to replace the leader.
-keepLeader: false
+# How long a new pod must be Ready before an upgrade replaces the next.
+minReadySeconds: 10
+
+# A label of the pod whose value becomes broker.rack, such as topology.kubernetes.io/zone.
+# Kubernetes copies that one from the node since 1.35.
+rackLabel: ""
 
 # Broker settings, such as `num.partitions: 6`. They override the chart's listeners; keep port 9092.
+# {id} in a value stands for the broker's id.
 # They are visible in the pod's arguments, so put passwords in `envSecret`.
 settings: {}
 
@@ -30,7 +35,8 @@ filesSecret: ""
 # An existing ServiceAccount, for a workload identity instead of keys.
 serviceAccountName: ""
 
-# The name under which clients reach the leader. By default the Service's: NAME.NAMESPACE.svc.
+# The name under which clients reach each broker, such as kafka-{id}.example.com. By default the
+# pod's: NAME-{id}.NAME-brokers.NAMESPACE.svc.
 advertisedHost: ""
 
 # Serves the gateway on port 8082.
@@ -43,7 +49,7 @@ cache:
   # on the node's disk, and a pod that exceeds the size is evicted.
   storageClassName: ""
 
-# A standby is idle, but needs the resources of a leader.
+# Leave room for the partitions of a lost broker.
 resources:
   requests:
     cpu: 500m

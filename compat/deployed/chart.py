@@ -1,4 +1,4 @@
-"""Checks the chart's values, and runs brokers as its Deployment and Service describe them."""
+"""Checks the chart's values, and runs brokers as its StatefulSet and Services describe them."""
 
 import re
 from contextlib import ExitStack
@@ -6,15 +6,17 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from clustered.etcd import Etcd, Relay
+from clustered.etcd import Etcd
+from clustered.relay import Relay
 from tiered import stores
 from tiered.expect import expect, passed, wait_until
 from tiered.s3 import CREDENTIALS
 from tiered.stores import unused_port
 
 from . import helm
-from .container import Container, fail_over, only_ready
+from .container import KAFKA_PORT, Container, fail_over
 
+NAME, ZONE = "events-highwater", "topology.kubernetes.io/zone"
 SECRETS = {"credentials": CREDENTIALS}
 # Values, and what the error must mention.
 INVALID: list[tuple[dict[str, object], str]] = [
@@ -25,6 +27,10 @@ INVALID: list[tuple[dict[str, object], str]] = [
     ({"etcd": ["etcd:2379"]}, "/etcd/0"),
     ({"replicaCount": 2}, "replicaCount"),
     ({"settings": {"log.dirs": "/tmp"}}, "remove log.dirs"),
+    ({"settings": {"node.id": 1}}, "remove node.id"),
+    ({"rackLabel": ZONE, "settings": {"broker.rack": "a"}}, "remove broker.rack"),
+    ({"advertisedHost": "kafka.example.com"}, "put {id} in"),
+    ({"settings": {"advertised.listeners": "PLAINTEXT://kafka:9092"}}, "put {id} in"),
     ({"settings": {"log.retention.bytes": 2**63 - 1}}, "log.retention.bytes"),
 ]
 
@@ -43,12 +49,16 @@ def run(work: Path) -> None:
             },
             "envSecret": "credentials",
             "gateway": True,
+            "rackLabel": ZONE,
             "settings": {"log.segment.bytes": 1 << 30, "offsets.topic.num.partitions": 1},
         }
-        release = Release(stack, helm.render(values))
-        pods = [release.start_pod(stack, work / f"pod-{n}") for n in range(release.replicas)]
-        fail_over(pods, release.address, release.route_to_leader)
-    passed("chart: all pods are live, one is ready, and records survive two failovers")
+        release = Release(helm.render(values))
+        pods = {n: release.start_pod(stack, work, n) for n in range(release.replicas)}
+        for pod in pods.values():
+            release.check_pod(pod)
+        service = Relay(stack, pods[release.replicas - 1].ports[release.target])
+        fail_over(pods, f"127.0.0.1:{service.port}")
+    passed("chart: all pods are ready, with their ordinals as ids; records survive two failovers")
 
 
 def check_values() -> None:
@@ -62,47 +72,61 @@ def check_values() -> None:
 
 
 class Release:
-    """Does the work of the kubelet and of the Service for the rendered manifests."""
+    """Does the work of the kubelet and of DNS for the rendered manifests."""
 
-    def __init__(self, stack: ExitStack, manifests: dict[str, Any]) -> None:
-        deployment, service = manifests["Deployment"]["spec"], manifests["Service"]
-        self.replicas: int = deployment["replicas"]
-        self.pod = deployment["template"]["spec"]
-        [self.container] = self.pod["containers"]
+    def __init__(self, manifests: dict[str, Any]) -> None:
+        brokers = manifests[f"StatefulSet/{NAME}"]["spec"]
+        service = manifests[f"Service/{NAME}"]["spec"]
+        headless = manifests[f"Service/{brokers['serviceName']}"]["spec"]
+        budget = manifests[f"PodDisruptionBudget/{NAME}"]["spec"]["selector"]
+        self.replicas: int = brokers["replicas"]
+        self.domain, pod = f"{brokers['serviceName']}.prod.svc", brokers["template"]["spec"]
+        [self.container] = pod["containers"]
         self.ports = {port["name"]: port["containerPort"] for port in self.container["ports"]}
-        labels = deployment["template"]["metadata"]["labels"]
-        expect(service["spec"]["selector"].items() <= labels.items(), "the Service selects no pod")
-        expect(self.pod["enableServiceLinks"] is False, "Service variables would become settings")
-        targets = {it["port"]: self.ports[it["targetPort"]] for it in service["spec"]["ports"]}
-        self.name, self.target = f"{service['metadata']['name']}.prod.svc:9092", targets[9092]
-        self.relay = Relay(stack, target_port=0)
-        self.address = f"127.0.0.1:{self.relay.port}"
+        labels = brokers["template"]["metadata"]["labels"]
+        for selector in service["selector"], headless["selector"], budget["matchLabels"]:
+            expect(selector.items() <= labels.items(), f"{selector} selects no pod")
+        expect(headless["clusterIP"] == "None", "the pods would have no DNS names")
+        expect(pod["enableServiceLinks"] is False, "Service variables would become settings")
+        targets = {it["port"]: self.ports[it["targetPort"]] for it in service["ports"]}
+        self.target = targets[KAFKA_PORT]
 
-    def start_pod(self, stack: ExitStack, work: Path) -> Container:
+    def start_pod(self, stack: ExitStack, root: Path, ordinal: int) -> Container:
+        work, variables = root / f"pod-{ordinal}", self.variables(ordinal)
         ports = {port: unused_port() for port in self.ports.values()}
         [cache] = [mount["mountPath"] for mount in self.container["volumeMounts"]]
-        arguments = " ".join(self.container["args"])
-        expect(self.name in arguments, f"the brokers do not advertise {self.name}")
+        host = f"{NAME}-{ordinal}.{self.domain}"
+        arguments = [
+            re.sub(r"\$\((\w+)\)", lambda m: variables[m[1]], it) for it in self.container["args"]
+        ]
+        expect(f"//{host}:" in " ".join(arguments), f"the broker does not advertise {host}")
 
         def localize(text: str) -> str:
-            text = text.replace(self.name, self.address).replace(f"={cache}", f"={work}{cache}")
+            text = text.replace(host, "").replace(f"={cache}", f"={work}{cache}")
             return re.sub(r"(?<=[=/]):(\d+)", lambda m: f"127.0.0.1:{ports[int(m[1])]}", text)
 
-        variables = {variable["name"]: variable["value"] for variable in self.container["env"]}
+        return Container(stack, work, [*map(localize, arguments)], variables, ports)
+
+    def variables(self, ordinal: int) -> dict[str, str]:
+        fields = {
+            "metadata.labels['apps.kubernetes.io/pod-index']": str(ordinal),
+            f"metadata.labels['{ZONE}']": f"zone-{ordinal}",
+            "status.podIP": "127.0.0.1",
+        }
+        variables: dict[str, str] = {}
         for source in self.container["envFrom"]:
             variables |= SECRETS[source["secretRef"]["name"]]
-        return Container(stack, work, [*map(localize, self.container["args"])], variables, ports)
+        for it in self.container["env"]:
+            field = it.get("valueFrom", {}).get("fieldRef")
+            variables[it["name"]] = fields[field["fieldPath"]] if field else it["value"]
+        return variables
 
     def passes(self, probe: str, pod: Container) -> bool:
         request = self.container[probe]["httpGet"]
         return pod.get(self.ports[request["port"]], request["path"]) == 200
 
-    def route_to_leader(self, pods: list[Container]) -> Container:
-        for pod in pods:
-            wait_until("the pod has started", partial(self.passes, "startupProbe", pod))
-        leader = only_ready(pods, partial(self.passes, "readinessProbe"))
-        expect(all(self.passes("livenessProbe", pod) for pod in pods), "a pod is not live")
-        expect(leader.get(self.ports["http"], "/metrics") == 200, "the leader has no metrics")
-        expect(leader.get(self.ports["gateway"], "/topics") == 200, "the leader has no gateway")
-        self.relay.target_port = leader.ports[self.target]
-        return leader
+    def check_pod(self, pod: Container) -> None:
+        for probe in "startupProbe", "readinessProbe", "livenessProbe":
+            wait_until(f"the {probe} passes", partial(self.passes, probe, pod))
+        expect(pod.get(self.ports["http"], "/metrics") == 200, "a pod has no metrics")
+        expect(pod.get(self.ports["gateway"], "/topics") == 200, "a pod has no gateway")

@@ -14,11 +14,11 @@ from harness import tools
 from tiered.expect import TIMEOUT_SECONDS, expect, passed, wait_until
 from tiered.stores import install_from_conda, unused_port
 
-from .container import Container, fail_over, only_ready
+from .container import Container, fail_over
 
 FILE = tools.ROOT / "docker/compose.cluster.yaml"
 BROKERS = (1, 2, 3)
-KAFKA_PORT, INTERNAL_PORT, HTTP_PORT = 9092, 19092, 9644
+INTERNAL_PORT, HTTP_PORT = 19092, 9644
 
 
 def run(work: Path) -> None:
@@ -29,20 +29,14 @@ def run(work: Path) -> None:
     with ExitStack() as stack:
         (work / "volumes/store").mkdir(parents=True)
         etcd = {advertised_url(services["etcd"]): Etcd(stack, work / "etcd", members=1).urls[0]}
-        brokers = [Broker(stack, work, f"broker-{n}", services, etcd) for n in BROKERS]
-        health = {broker.container: broker.is_healthy for broker in brokers}
-
-        def find_leader(running: list[Container]) -> Container:
-            leader = only_ready(running, lambda it: it.get(HTTP_PORT, "/readyz") == 200)
-            for container in running:
-                wait_until("the health check passes", health[container])
-            return leader
-
-        servers = ",".join(f"127.0.0.1:{container.ports[KAFKA_PORT]}" for container in health)
-        fail_over(list(health), servers, find_leader)
-        healthy = sum(is_healthy() for is_healthy in health.values())
+        brokers = {n: Broker(stack, work, f"broker-{n}", services, etcd) for n in BROKERS}
+        for broker in brokers.values():
+            wait_until("the broker is healthy and ready", broker.is_ready)
+        containers = {node: broker.container for node, broker in brokers.items()}
+        fail_over(containers, ",".join(it.address for it in containers.values()))
+        healthy = sum(broker.is_healthy() for broker in brokers.values())
         expect(healthy == 1, f"{healthy} health checks pass with one broker left")
-    passed("Compose: all brokers are healthy, one is ready, and records survive two failovers")
+    passed("Compose: all brokers are healthy and ready, and records survive two failovers")
 
 
 def load_services() -> Any:
@@ -76,12 +70,19 @@ class Broker:
         variables["HIGHWATER_STORE"] = stores[variables["HIGHWATER_STORE"]]
         variables["HIGHWATER_ETCD"] = etcd[variables["HIGHWATER_ETCD"]]
         variables["KAFKA_LOG_DIRS"] = f"{work / name}{variables['KAFKA_LOG_DIRS']}"
-        self.container = Container(stack, work / name, [], variables, ports)
-        _, *check = service["healthcheck"]["test"]
-        self.check = [word.replace(str(HTTP_PORT), str(ports[HTTP_PORT])) for word in check]
+        self.image_variables = {"HIGHWATER_ADDRESS_FILE": str(work / name / "address")}
+        self.container = Container(stack, work / name, [], variables | self.image_variables, ports)
+        self.check = work / name / "highwater-health"
+        self.check.symlink_to(tools.highwater_binary())
+
+    def is_ready(self) -> bool:
+        return self.container.get(HTTP_PORT, "/readyz") == 200 and self.is_healthy()
 
     def is_healthy(self) -> bool:
-        done = subprocess.run(self.check, capture_output=True, timeout=TIMEOUT_SECONDS)
+        """Runs the health check of the image."""
+        done = subprocess.run(
+            [self.check], env=self.image_variables, capture_output=True, timeout=TIMEOUT_SECONDS
+        )
         return done.returncode == 0
 
 

@@ -4,21 +4,23 @@ import signal
 import subprocess
 import urllib.error
 import urllib.request
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack, closing
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack, closing, suppress
+from functools import partial
 from pathlib import Path
 
+from clustered import wire
 from clustered.clients import FAILOVER
 from confluent_kafka import (  # type: ignore[import-not-found]
     Consumer,
     Producer,
     TopicPartition,
 )
-from harness.tools import highwater_binary
+from harness.tools import highwater_binary, run
 from tiered.expect import TIMEOUT_SECONDS, expect, wait_until
 from tiered.workload import CLIENT
 
-TOPIC = "orders"
+TOPIC, PARTITIONS, KAFKA_PORT = "orders", 3, 9092
 
 
 class Container:
@@ -33,7 +35,7 @@ class Container:
         ports: Mapping[int, int],
     ) -> None:
         """`ports` maps each port in the container to the one on loopback."""
-        self.ports = ports
+        self.ports, self.address = ports, f"127.0.0.1:{ports[KAFKA_PORT]}"
         work.mkdir()
         entrypoint = work / "highwater-entrypoint"
         entrypoint.symlink_to(highwater_binary())
@@ -62,37 +64,39 @@ class Container:
         expect(code == 0 or number == signal.SIGKILL, f"the broker exited with {code}")
 
 
-def fail_over(
-    containers: Sequence[Container],
-    servers: str,
-    find_leader: Callable[[list[Container]], Container],
-) -> None:
-    """Kills the first leader and stops the second. One producer writes a record to each leader."""
-    running, config = list(containers), CLIENT | FAILOVER | {"bootstrap.servers": servers}
-    leader = find_leader(running)
-    producer = Producer(config | {"enable.idempotence": True})
+def fail_over(containers: Mapping[int, Container], servers: str) -> None:
+    """Kills one broker and stops another, with a transaction over all partitions at each step.
+
+    `containers` has the id that each broker must have. Transactions need calls between brokers.
+    """
+    running, config = dict(containers), CLIENT | FAILOVER | {"bootstrap.servers": servers}
+    wait_until("each broker lists all", partial(list_each_other, running))
+    create = ["topic", "create", TOPIC, f"--partitions={PARTITIONS}", f"--broker={servers}"]
+    run([highwater_binary(), *create])
+    producer = Producer(config | {"transactional.id": "writer"})
+    producer.init_transactions(TIMEOUT_SECONDS)
     values = [b"before", b"after SIGKILL", b"after SIGTERM"]
     produce(producer, values[0])
     for number, value in zip([signal.SIGKILL, signal.SIGTERM], values[1:], strict=True):
-        leader.stop(number)
-        running.remove(leader)
-        leader = find_leader(running)
+        running.pop(wire.metadata(running[min(running)].address).controller).stop(number)
+        wait_until("the others have taken over", partial(list_each_other, running))
         produce(producer, value)
     with closing(Consumer(config | {"group.id": "reader"})) as consumer:
-        consumer.assign([TopicPartition(TOPIC, 0, 0)])
-        found = [message.value() for message in consumer.consume(len(values), TIMEOUT_SECONDS)]
-    expect(found == values, f"expected {values}, read {found}")
+        consumer.assign([TopicPartition(TOPIC, index, 0) for index in range(PARTITIONS)])
+        messages = consumer.consume(len(values) * PARTITIONS, TIMEOUT_SECONDS)
+    found = [message.value() for message in sorted(messages, key=lambda it: it.partition())]
+    expect(found == values * PARTITIONS, f"expected {values} in each partition, read {found}")
 
 
-def only_ready(containers: list[Container], is_ready: Callable[[Container], bool]) -> Container:
-    wait_until("a broker is ready", lambda: any(map(is_ready, containers)))
-    ready = list(filter(is_ready, containers))
-    expect(len(ready) == 1, f"{len(ready)} brokers are ready")
-    return ready[0]
+def list_each_other(containers: Mapping[int, Container]) -> bool:
+    addresses = {node: container.address for node, container in containers.items()}
+    with suppress(OSError):
+        return all(wire.metadata(address).brokers == addresses for address in addresses.values())
+    return False
 
 
 def produce(producer: Producer, value: bytes) -> None:
-    errors: list[object] = []
-    producer.produce(TOPIC, value, partition=0, on_delivery=lambda error, _: errors.append(error))
-    producer.flush(TIMEOUT_SECONDS)
-    expect(errors == [None], f"{value!r} was not acknowledged: {errors or 'timeout'}")
+    producer.begin_transaction()
+    for index in range(PARTITIONS):
+        producer.produce(TOPIC, value, partition=index)
+    producer.commit_transaction(TIMEOUT_SECONDS)

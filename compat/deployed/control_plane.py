@@ -1,4 +1,4 @@
-"""Kubernetes' API server and its controllers for Deployments, on loopback and without nodes."""
+"""Kubernetes' API server and its controllers for StatefulSets, on loopback and without nodes."""
 
 import json
 import secrets
@@ -38,7 +38,7 @@ class ControlPlane:
         self.start(
             "kube-controller-manager",
             *[f"--kubeconfig={self.kubeconfig}", "--secure-port=0", "--leader-elect=false"],
-            "--controllers=deployment,replicaset,serviceaccount",
+            "--controllers=statefulset,disruption,serviceaccount",
         )
 
     def write_credentials(self) -> None:

@@ -18,7 +18,7 @@ REQUIRED: dict[str, object] = {
 }
 # Takes the other branch of each condition in the templates.
 OPTIONAL: dict[str, object] = {
-    "advertisedHost": "kafka.example.com",
+    "advertisedHost": "kafka-{id}.example.com",
     "cache": {"storageClassName": "fast"},
     "env": {"AWS_REGION": "eu-central-1", "AWS_ALLOW_HTTP": True},
     "envSecret": "credentials",
@@ -29,6 +29,7 @@ OPTIONAL: dict[str, object] = {
     "nodeSelector": {"disk": "ssd"},
     "podAnnotations": {"team": "events"},
     "podLabels": {"team": "events"},
+    "rackLabel": "topology.kubernetes.io/zone",
     "serviceAccountName": "default",
     "settings": {"num.partitions": 6},
     "tolerations": [{"key": "dedicated", "operator": "Exists"}],
@@ -50,6 +51,6 @@ def run(values: Mapping[str, object], *arguments: str) -> str:
 
 
 def render(values: Mapping[str, object]) -> dict[str, Any]:
-    """Returns the manifests by kind."""
+    """Returns the manifests by `KIND/NAME`."""
     text = run(values, "template", "events", "--namespace=prod")
-    return {manifest["kind"]: manifest for manifest in yaml.safe_load_all(text)}
+    return {f"{it['kind']}/{it['metadata']['name']}": it for it in yaml.safe_load_all(text)}

@@ -1,4 +1,4 @@
-# Only the leader is Ready, so this Service follows it.
+# For bootstrapping and the gateway, which any broker serves.
 apiVersion: v1
 kind: Service
 metadata:

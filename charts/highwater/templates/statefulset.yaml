@@ -1,9 +1,5 @@
-{{- /*
-Only the leader is Ready, which decides most of this file. A StatefulSet would wait forever for its
-first updated pod, and a PodDisruptionBudget would forbid ever evicting the leader.
-*/ -}}
 apiVersion: apps/v1
-kind: Deployment
+kind: StatefulSet
 metadata:
   name: {{ include "highwater.name" . }}
   labels:
@@ -13,15 +9,11 @@ spec:
   selector:
     matchLabels:
       {{- include "highwater.selector" . | nindent 6 }}
-  # No new pod becomes Ready while the old leader runs, so an upgrade completes only if all pods
-  # may be unavailable. With one fewer, it stops when only the leader is left.
-  strategy:
-    type: RollingUpdate
-    rollingUpdate:
-      maxSurge: 100%
-      maxUnavailable: {{ .Values.keepLeader | ternary (max 0 (sub .Values.replicas 1)) "100%" }}
-  # This value disables the deadline, which would report every rollout as failed.
-  progressDeadlineSeconds: 2147483647
+  serviceName: {{ include "highwater.name" . }}-brokers
+  # Brokers start in any order. An upgrade still replaces one at a time.
+  podManagementPolicy: Parallel
+  # Lets partitions return to a new pod, and clients find it, before the next one stops.
+  minReadySeconds: {{ .Values.minReadySeconds }}
   template:
     metadata:
       labels:
@@ -54,13 +46,22 @@ spec:
           image: {{ .Values.image | required "set image to one built from docker/Dockerfile" | quote }}
           args:
             {{- include "highwater.arguments" . | trim | nindent 12 }}
-          {{- with .Values.env }}
           env:
-            {{- range $name, $value := . }}
+            - name: POD_INDEX
+              valueFrom:
+                fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" }
+            - name: POD_IP
+              valueFrom:
+                fieldRef: { fieldPath: status.podIP }
+            {{- with .Values.rackLabel }}
+            - name: POD_RACK
+              valueFrom:
+                fieldRef: { fieldPath: "metadata.labels['{{ . }}']" }
+            {{- end }}
+            {{- range $name, $value := .Values.env }}
             - name: {{ quote $name }}
               value: {{ include "highwater.text" $value | quote }}
             {{- end }}
-          {{- end }}
           {{- with .Values.envSecret }}
           envFrom:
             - secretRef:
@@ -68,11 +69,12 @@ spec:
           {{- end }}
           ports:
             - { name: kafka, containerPort: 9092 }
+            - { name: cluster, containerPort: 9645 }
             - { name: http, containerPort: 9644 }
             {{- if .Values.gateway }}
             - { name: gateway, containerPort: 8082 }
             {{- end }}
-          # /healthz succeeds on a standby and throughout a takeover, however long that takes.
+          # /healthz succeeds while a broker joins the cluster, however long that takes.
           startupProbe:
             httpGet: { path: /healthz, port: http }
             periodSeconds: 1
@@ -82,10 +84,9 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # The period adds to every failover.
           readinessProbe:
             httpGet: { path: /readyz, port: http }
-            periodSeconds: 1
+            periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 3
           securityContext:
@@ -132,8 +133,6 @@ spec:
             - weight: 100
               podAffinityTerm:
                 topologyKey: {{ . }}
-                # Old pods are about to go, so only those of the same revision count.
-                matchLabelKeys: [pod-template-hash]
                 labelSelector:
                   matchLabels:
                     {{- include "highwater.selector" $ | nindent 20 }}
