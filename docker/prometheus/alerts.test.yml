@@ -477,3 +477,38 @@ tests:
           - exp_labels: {job: highwater, severity: warning}
             exp_annotations:
               summary: "The 99th percentile of a cluster's writes to the object store is above 1 s."
+
+  # Two partitions change their leader, and later one finds none.
+  - interval: 1m
+    input_series:
+      - series: 'kafka_topic_partition_leader{job="highwater", instance="a", topic="t", partition="0"}'
+        values: 0 -1 1 1 1 -1 -1 -1
+      - series: 'kafka_topic_partition_leader{job="highwater", instance="b", topic="t", partition="0"}'
+        values: 0 -1 1 1 1 -1 -1 -1
+      - series: 'kafka_topic_partition_leader{job="highwater", instance="a", topic="t", partition="1"}'
+        values: 1 -1 0+0x5
+    alert_rule_test:
+      - {alertname: HighwaterPartitionsLeaderless, eval_time: 2m, exp_alerts: []}
+      - alertname: HighwaterPartitionsLeaderless
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {job: highwater, topic: t, severity: critical}
+            exp_annotations:
+              summary: "Partitions of t without a leader: 1."
+
+  # A broker restarts, and later leaves for good.
+  - interval: 1m
+    input_series:
+      - series: 'kafka_brokers{job="highwater", instance="a"}'
+        values: 3 2 2 3+0x6 2+0x70
+      - series: 'kafka_brokers{job="highwater", instance="b"}'
+        values: 3 _ _ 3+0x6 stale
+    alert_rule_test:
+      - {alertname: HighwaterBrokersMissing, eval_time: 8m, exp_alerts: []}
+      - alertname: HighwaterBrokersMissing
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {job: highwater, severity: warning}
+            exp_annotations:
+              summary: "Brokers that have left the cluster within the last hour: 1."
+      - {alertname: HighwaterBrokersMissing, eval_time: 75m, exp_alerts: []}

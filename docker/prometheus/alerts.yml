@@ -23,6 +23,26 @@ groups:
         annotations:
           summary: "Offline partitions: {{ $value }}. /readyz gives the cause."
 
+      # The brokers of a cluster all report the same, so these two rules merge their series.
+      - alert: HighwaterPartitionsLeaderless
+        expr: |
+          count without (partition) (
+            min without (instance) (kafka_topic_partition_leader{job="highwater"}) < 0
+          )
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Partitions of {{ $labels.topic }} without a leader: {{ $value }}."
+
+      - alert: HighwaterBrokersMissing
+        expr: |
+          max without (instance) (max_over_time(kafka_brokers{job="highwater"}[1h]))
+            - max without (instance) (kafka_brokers{job="highwater"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Brokers that have left the cluster within the last hour: {{ $value }}."
+
       - alert: HighwaterCoordinatorFailed
         expr: |
           kafka_server_group_coordinator_metrics_num_partitions{job="highwater", state="failed"}
