@@ -1,85 +1,287 @@
-"""Clients that run through all faults and check what they see."""
+"""Producers and consumers of confluent-kafka that record a history.
 
+A producer fails the test with any error that is not retriable. Only `checker` judges the records.
+"""
+
+import sys
 import threading
-from collections.abc import Callable
+import time
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import closing
-from dataclasses import replace
+from dataclasses import dataclass, field
 from typing import Any
 
 from confluent_kafka import (  # type: ignore[import-not-found]
+    OFFSET_STORED,
     Consumer,
+    KafkaError,
     KafkaException,
+    Producer,
     TopicPartition,
 )
 from tiered.expect import POLL_SECONDS, Tasks, expect
-from tiered.workload import CLIENT, Topic, TransactionalTopic, Writer
+from tiered.workload import CLIENT
 
-# The successor has another address, which a client finds by returning to its bootstrap servers.
-# The timeouts make it notice a frozen broker in seconds instead of a minute.
+from .history import LOG_END, Acknowledgement, Assignment, History, Partition, Timed, Transaction
+
+# With the timeout, a client notices a frozen broker in seconds instead of a minute.
 FAILOVER = {
-    "metadata.recovery.strategy": "rebootstrap",
     "socket.timeout.ms": 5_000,
+    "topic.metadata.refresh.interval.ms": 5_000,
     "log_level": 0,
 }
-RECORDS_PER_ROUND = TransactionalTopic.TRANSACTION_RECORDS
-ROUND_SECONDS = 0.3
+# No timeout of a producer ends during a test, so none can hide a hanging transaction.
+PRODUCER = {"linger.ms": 0, "message.timeout.ms": 900_000, "retry.backoff.max.ms": 200}
+TRANSACTIONAL = {"enable.idempotence": True, "transaction.timeout.ms": 900_000}
+CONSUMER = {"enable.auto.commit": False, "auto.offset.reset": "earliest", "check.crcs": True}
+WRITE_SECONDS, BATCH_SECONDS = 0.1, 0.3
+BATCH_RECORDS_MAX = 5_000
+CALL_SECONDS = 5
 
 
-class Clients:
-    """For each topic a producer, and for the first one a consumer that commits its offsets."""
+@dataclass
+class Context:
+    servers: str
+    tasks: Tasks
+    history: History = field(default_factory=History)
+    stop_writing: threading.Event = field(default_factory=threading.Event)
+    stop_reading: threading.Event = field(default_factory=threading.Event)
 
-    def __init__(self, servers: str, topics: list[Topic], tasks: Tasks) -> None:
-        self.servers, self.topics, self.tasks = servers, topics, tasks
-        self.writers = [Writer(servers, topic, tasks, FAILOVER) for topic in topics]
-        self.committed = 0
-        self.stopped = threading.Event()
-        for writer in self.writers:
-            tasks.start(self.writing(writer))
-        tasks.start(self.follow)
+    def config(self, *more: Mapping[str, object]) -> dict[str, object]:
+        layers: list[Mapping[str, object]] = [CLIENT, FAILOVER, *more]
+        layers.insert(0, {"bootstrap.servers": self.servers})
+        return {key: value for layer in layers for key, value in layer.items()}
 
-    def progress(self) -> list[int]:
-        """Raises the failure of any client."""
-        self.tasks.are_done()
-        return [*(writer.acknowledged for writer in self.writers), self.committed]
+    def continues(self, stop: threading.Event, pause_seconds: float = 0) -> bool:
+        self.tasks.check_cancelled()
+        return not stop.wait(pause_seconds)
 
-    def written(self) -> list[Topic]:
-        return [replace(writer.topic, records=writer.sent) for writer in self.writers]
+    def advance(self, name: str, partition: Partition, offset: int) -> None:
+        self.history.advances.append(Timed((name, partition), time.monotonic(), offset))
 
-    def writing(self, writer: Writer) -> Callable[[], None]:
-        def write() -> None:
-            while not self.stopped.wait(ROUND_SECONDS):
-                writer.write(writer.sent + RECORDS_PER_ROUND)
+    def records(self, name: str, consumer: Any) -> list[tuple[Partition, int, str]]:
+        records = []
+        for message in consumer.consume(BATCH_RECORDS_MAX, BATCH_SECONDS):
+            if error := message.error():
+                expect(not error.fatal(), f"{name}: {error}")
+                self.history.errors.append(f"{name}: {error}")
+            else:
+                records.append(record_of(message))
+        return records
 
-        return write
 
-    def follow(self) -> None:
-        """Requires each record once, at its offset, and that no offset ever goes back."""
-        topic, position = self.topics[0], 0
-        config = CLIENT | FAILOVER
-        config |= {"bootstrap.servers": self.servers, "group.id": "follower"}
-        config |= {"enable.auto.commit": False, "auto.offset.reset": "error"}
+def record_of(message: Any) -> tuple[Partition, int, str]:
+    value = sys.intern(message.value().decode(errors="replace"))
+    return (message.topic(), message.partition()), message.offset(), value
+
+
+class Writer:
+    """Writes to each partition without waiting, so that several requests are in flight."""
+
+    def __init__(
+        self, context: Context, name: str, partitions: list[Partition], config: Mapping[str, object]
+    ) -> None:
+        self.context, self.name, self.partitions = context, name, partitions
+        self.config = context.config(PRODUCER, config)
+        self.producer = Producer(self.config)
+        self.sent = 0
+        self.acknowledged: Counter[Partition] = Counter()
+        self.ends: dict[Partition, int] = dict.fromkeys(partitions, 0)
+        if config.get("enable.idempotence"):
+            context.history.idempotent_producers.add(name)
+
+    def progress(self) -> int:
+        return min(self.acknowledged[partition] for partition in self.partitions)
+
+    def run(self) -> None:
+        while self.context.continues(self.context.stop_writing, WRITE_SECONDS):
+            for partition in self.partitions:
+                self.send(partition)
+            self.producer.poll(0)
+        self.flush()
+
+    def send(self, partition: Partition) -> str:
+        value = sys.intern(f"{self.name} {self.sent}")
+        self.sent += 1
+        self.context.history.sent[value] = partition
+        topic, index = partition
+        self.producer.produce(topic, value, partition=index, on_delivery=self.record_delivery)
+        return value
+
+    def record_delivery(self, error: object, message: Any) -> None:
+        expect(error is None, f"{self.name}: a record was not delivered: {error}")
+        partition, offset, value = record_of(message)
+        self.context.history.acknowledged.append(Acknowledgement(partition, offset, value))
+        self.acknowledged[partition] += 1
+        if offset is not None:
+            self.ends[partition] = max(self.ends[partition], offset + 1)
+            self.context.advance(LOG_END, partition, offset + 1)
+
+    def flush(self) -> None:
+        while self.producer.flush(POLL_SECONDS):
+            self.context.tasks.check_cancelled()
+
+
+class TransactionalWriter(Writer):
+    """Each transaction spans all partitions. Some are aborted, and some are left to a successor."""
+
+    def __init__(self, context: Context, name: str, partitions: list[Partition]) -> None:
+        super().__init__(context, name, partitions, {**TRANSACTIONAL, "transactional.id": name})
+        self.commits = 0
+
+    def progress(self) -> int:
+        return self.commits
+
+    def run(self) -> None:
+        self.complete(self.producer.init_transactions)
+        number = 0
+        while self.context.continues(self.context.stop_writing, WRITE_SECONDS):
+            transaction = self.begin(self.partitions)
+            number += 1
+            if number % 10 == 0:
+                self.flush()
+                self.producer = Producer(self.config)
+                self.complete(self.producer.init_transactions)
+            elif number % 3 == 0:
+                self.abort()
+            else:
+                self.commit(transaction)
+
+    def begin(self, partitions: Iterable[Partition]) -> Transaction:
+        self.producer.begin_transaction()
+        transaction = Transaction([self.send(partition) for partition in partitions])
+        self.context.history.transactions.append(transaction)
+        return transaction
+
+    def commit(self, transaction: Transaction) -> None:
+        self.flush()
+        self.complete(self.producer.commit_transaction)
+        transaction.is_committed = True
+        self.commits += 1
+
+    def abort(self) -> None:
+        # An abort would discard the records that are still queued.
+        self.flush()
+        self.complete(self.producer.abort_transaction)
+
+    def complete(self, operation: Callable[[float], object]) -> None:
+        """Resumes an operation after a retriable error, as the client requires."""
+        while True:
+            self.context.tasks.check_cancelled()
+            try:
+                operation(CALL_SECONDS)
+                return
+            except KafkaException as exception:
+                [error] = exception.args
+                expect(error.retriable(), f"{self.name}: {error}")
+                if error.code() != KafkaError._TIMED_OUT:
+                    self.context.history.errors.append(f"{self.name}: {error}")
+
+
+class Copier(TransactionalWriter):
+    """Copies records exactly once. After an abort it returns to its committed offsets."""
+
+    GROUP = "copier"
+
+    def __init__(self, context: Context, inputs: list[Partition], outputs: list[Partition]) -> None:
+        super().__init__(context, self.GROUP, outputs)
+        self.inputs = inputs
+
+    def run(self) -> None:
+        self.complete(self.producer.init_transactions)
+        config = self.context.config(CONSUMER, {"group.id": self.GROUP})
+        stored = [TopicPartition(*partition, OFFSET_STORED) for partition in self.inputs]
         with closing(Consumer(config)) as consumer:
-            consumer.assign([TopicPartition(topic.name, 0, 0)])
-            while not self.stopped.is_set():
-                self.tasks.check_cancelled()
-                for message in consumer.consume(1_000, POLL_SECONDS):
-                    expect(not message.error(), f"the consumer got {message.error()}")
-                    found = message.offset(), message.value() == topic.value(position)
-                    expect(found == (position, True), f"expected record {position}, got {found}")
-                    position += 1
-                if position > self.committed:
-                    self.check_and_commit(consumer, position)
+            consumer.assign(stored)
+            number = 0
+            while self.context.continues(self.context.stop_writing):
+                if not (records := self.context.records(self.name, consumer)):
+                    continue
+                transaction, ends = self.copy(records, consumer.consumer_group_metadata())
+                number += 1
+                if number % 4 == 0:
+                    self.abort()
+                    consumer.assign(stored)
+                    continue
+                self.commit(transaction)
+                for partition, end in ends.items():
+                    self.context.advance(self.GROUP, partition, end)
 
-    def check_and_commit(self, consumer: Any, position: int) -> None:
-        """A request that fails proves nothing, and is made again with the next records."""
-        partition = TopicPartition(self.topics[0].name, 0, position)
+    def copy(
+        self, records: list[tuple[Partition, int, str]], group: object
+    ) -> tuple[Transaction, dict[Partition, int]]:
+        outputs = self.partitions
+        transaction = self.begin(outputs[n % len(outputs)] for n in range(len(records)))
+        for value, (partition, offset, _) in zip(transaction.values, records, strict=True):
+            self.context.history.sources[value] = partition, offset
+        ends = {partition: offset + 1 for partition, offset, _ in records}
+        offsets = [TopicPartition(*partition, end) for partition, end in ends.items()]
+        send = self.producer.send_offsets_to_transaction
+        self.complete(lambda seconds: send(offsets, group, seconds))
+        return transaction, ends
+
+
+@dataclass(frozen=True)
+class Group:
+    name: str
+    protocol: str
+    read_committed: bool
+    members: int
+
+
+class Follower:
+    """A member of a group, which commits its offsets after each batch."""
+
+    def __init__(self, context: Context, group: Group, number: int, topics: list[str]) -> None:
+        self.context, self.group, self.topics = context, group, topics
+        self.name = f"{group.name}-{number}"
+        self.assignments: dict[Partition, Assignment] = {}
+        self.commits = 0
+
+    def progress(self) -> int:
+        return self.commits
+
+    def run(self) -> None:
+        isolation = "read_committed" if self.group.read_committed else "read_uncommitted"
+        config = {"group.id": self.group.name, "group.protocol": self.group.protocol}
+        config["isolation.level"] = isolation
+        with closing(Consumer(self.context.config(CONSUMER, config))) as consumer:
+            consumer.subscribe(self.topics, on_assign=self.record_assignment)
+            while self.context.continues(self.context.stop_reading, BATCH_SECONDS):
+                if self.read(consumer):
+                    self.commit(consumer)
+
+    def record_assignment(self, _consumer: object, assigned: list[Any]) -> None:
+        for partition in ((it.topic, it.partition) for it in assigned):
+            assignment = Assignment(self.group.name, partition, self.group.read_committed)
+            self.assignments[partition] = assignment
+            self.context.history.assignments.append(assignment)
+
+    def read(self, consumer: Any) -> int:
+        """Takes one record at a time, because a batch could span two assignments."""
+        for count in range(BATCH_RECORDS_MAX):
+            if (message := consumer.poll(0)) is None:
+                return count
+            if error := message.error():
+                expect(not error.fatal(), f"{self.name}: {error}")
+                self.context.history.errors.append(f"{self.name}: {error}")
+            else:
+                partition, offset, value = record_of(message)
+                self.assignments[partition].records.append((offset, value))
+        return BATCH_RECORDS_MAX
+
+    def commit(self, consumer: Any) -> None:
         try:
-            _, end = consumer.get_watermark_offsets(partition, timeout=2) or (0, position)
-            expect(end >= position, f"the log ends at {end}, after {position} were read")
-            [stored] = consumer.committed([partition], timeout=2)
-            is_current = stored.error or max(stored.offset, 0) >= self.committed
-            expect(is_current, f"the offset {self.committed} went back to {stored.offset}")
-            consumer.commit(offsets=[partition], asynchronous=False)
-        except KafkaException:
+            results = consumer.commit(asynchronous=False)
+        except KafkaException as exception:
+            if exception.args[0].code() != KafkaError._NO_OFFSET:
+                self.context.history.errors.append(f"{self.name}: {exception}")
             return
-        self.committed = position
+        for result in results:
+            if result.offset >= 0 and result.error:
+                self.context.history.errors.append(f"{self.name}: {result.error}")
+            elif result.offset >= 0:
+                partition = result.topic, result.partition
+                self.context.advance(self.group.name, partition, result.offset)
+        self.commits += 1

@@ -8,7 +8,7 @@ from pathlib import Path
 from tiered import stores
 from tiered.command import run_in_work_directory
 
-from . import dev, etcd, failover, security
+from . import dev, etcd, failover, pauses, planted, security
 
 
 def run_command(description: str) -> None:
@@ -18,6 +18,7 @@ def run_command(description: str) -> None:
     add = parser.add_argument
     add("--seconds", type=int, default=0, help="how long to inject random faults")
     add("--seed", type=int, default=random.randrange(1 << 32), help="selects those faults")
+    add("--pauses", action="store_true", help="measure the pauses of takeovers instead")
     add("--store", choices=stores.PACKAGES, default="minio")
     add("--keep", action="store_true", help="keep the logs after a pass")
     options = parser.parse_args()
@@ -25,10 +26,14 @@ def run_command(description: str) -> None:
     program = stores.install(options.store)
 
     def run_tests(work: Path) -> None:
-        dev.run(etcd_program, work)
         with ExitStack() as stack:
             (work / "store").mkdir()
             bucket = stores.start(stack, program, work / "store", work / "store.log")
+            if options.pauses:
+                pauses.run(bucket, work)
+                return
+            planted.run()
+            dev.run(etcd_program, work)
             security.run(bucket, work)
             failover.run(bucket, work, options.seconds, options.seed)
 

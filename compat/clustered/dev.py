@@ -14,6 +14,10 @@ from harness.tools import highwater_binary
 from tiered.expect import TIMEOUT_SECONDS, expect, passed, wait_until
 from tiered.stores import unused_port
 
+from . import wire
+
+BOOTSTRAP = re.compile(r"^bootstrap.servers=(.*)\n", re.MULTILINE)
+
 
 def run(etcd: Path, work: Path) -> None:
     temporary, log = work / "dev", work / "dev.log"
@@ -38,11 +42,16 @@ def run(etcd: Path, work: Path) -> None:
 
 
 def fail_over(gateway: str, log: Path) -> None:
-    wait_until("a broker leads", lambda: term(gateway) == 1 and len(broker_pids(log)) == 3)
+    wait_until("the bootstrap servers are printed", lambda: BOOTSTRAP.search(log.read_text()))
+    [line] = BOOTSTRAP.findall(log.read_text())
+    servers = dict(enumerate(line.split(","), start=1))
+    expect(len(servers) == 3, f"the bootstrap servers are {line}")
+    wait_until("each broker lists all three", lambda: all_list(servers))
     call(gateway, "/topics/orders", {"records": [{"value": "kept"}]})
     for pid in broker_pids(log):
         os.kill(pid, signal.SIGKILL)
-    wait_until("a restarted broker leads", lambda: term(gateway) > 1)
+    wait_until("the brokers are restarted", lambda: len(broker_pids(log)) == 6)
+    wait_until("each broker lists all three again", lambda: all_list(servers))
     records = call(gateway, "/api/v1/topics/orders/search")["records"]
     expect([record["value"]["data"] for record in records] == ['"kept"'], f"found {records}")
 
@@ -51,11 +60,11 @@ def broker_pids(log: Path) -> list[int]:
     return [int(pid) for pid in re.findall(r"broker \d is process (\d+)", log.read_text())]
 
 
-def term(gateway: str) -> int:
-    """Returns 0 while no broker leads."""
+def all_list(servers: dict[int, str]) -> bool:
     with suppress(OSError):
-        return int(call(gateway, "/api/v1/overview")["stats"]["cluster"]["term"])
-    return 0
+        responses = map(wire.metadata, servers.values())
+        return all(it.brokers == servers and it.leaders() <= servers.keys() for it in responses)
+    return False
 
 
 def call(gateway: str, path: str, body: object = None) -> Any:

@@ -1,12 +1,11 @@
-"""Installs and starts etcd, and relays connections to it."""
+"""Installs and starts etcd."""
 
 import json
+import re
 import shutil
 import signal
-import socket
 import ssl
 import subprocess
-import threading
 import urllib.request
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
@@ -48,7 +47,7 @@ class Etcd:
         self.ports = [unused_port() for _ in range(members)]
         self.urls = [f"{'https' if tls else 'http'}://127.0.0.1:{port}" for port in self.ports]
         peers = {f"m{number}": f"http://127.0.0.1:{unused_port()}" for number in range(members)}
-        self.processes = []
+        self.processes: list[subprocess.Popen[bytes]] = []
         work.mkdir()
         for (name, peer), url in zip(peers.items(), self.urls, strict=True):
             command = [
@@ -77,31 +76,16 @@ class Etcd:
         for process in self.processes[: len(self.processes) // 2 + 1]:
             process.send_signal(number)
 
+    def leader(self) -> "subprocess.Popen[bytes]":
+        def leaders() -> list[int]:
+            members = range(len(self.urls))
+            return [it for it in members if self.metric("etcd_server_is_leader", it)]
 
-class Relay:
-    """Forwards TCP connections. While it is cut, requests still arrive and responses are lost."""
+        wait_until("etcd has one leader", lambda: len(leaders()) == 1)
+        return self.processes[leaders()[0]]
 
-    def __init__(self, stack: ExitStack, target_port: int) -> None:
-        self.port, self.target_port, self.is_cut = unused_port(), target_port, False
-        self.listener = stack.enter_context(socket.create_server(("127.0.0.1", self.port)))
-        threading.Thread(target=self.accept, daemon=True).start()
-
-    def accept(self) -> None:
-        with suppress(OSError):
-            while True:
-                client, _ = self.listener.accept()
-                try:
-                    server = socket.create_connection(("127.0.0.1", self.target_port))
-                except ConnectionRefusedError:
-                    client.close()
-                    continue
-                for arguments in (client, server, False), (server, client, True):
-                    threading.Thread(target=self.copy, args=arguments, daemon=True).start()
-
-    def copy(self, source: socket.socket, target: socket.socket, is_response: bool) -> None:
-        with source, suppress(OSError):
-            target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            while data := source.recv(65536):
-                if not (is_response and self.is_cut):
-                    target.sendall(data)
-            target.shutdown(socket.SHUT_RDWR)
+    def metric(self, pattern: str, member: int = 0) -> float:
+        """Returns the sum of the series whose name and labels match `pattern`."""
+        url = f"{self.urls[member]}/metrics"
+        with urllib.request.urlopen(url, timeout=30, context=self.context) as page:
+            return sum(map(float, re.findall(rf"^{pattern} (\S+)$", page.read().decode(), re.M)))

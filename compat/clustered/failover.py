@@ -1,169 +1,110 @@
-"""Takes the leader away in every way that we can, while clients write and read."""
+"""Injects faults into three active brokers under load, and checks the clients' history."""
 
+import pickle
 import random
-import signal
 import time
+from collections import Counter
 from collections.abc import Callable
 from contextlib import ExitStack, closing
 from pathlib import Path
 
-from tiered.expect import Tasks, expect, passed, wait_until
+from tiered.expect import Failure, Tasks, expect, passed, wait_until
 from tiered.node import Node
-from tiered.proxy import Fault
 from tiered.reader import Reader
 from tiered.s3 import Bucket
-from tiered.workload import MIB, CompactedTopic, Topic, TransactionalTopic
+from tiered.workload import MIB, Topic
 
-from .clients import Clients
-from .etcd import Etcd
-from .member import PREFIX, Member
+from .brokers import IDS, Brokers
+from .checker import violations
+from .faults import Faults
+from .history import LOG_END, LOG_START, History, Outcome
+from .load import BULK, PARTITIONS, Load
+from .member import PREFIX
 
-SETTINGS = ["highwater.wal.replay.bytes=16MiB"]
-UNLIMITED = 1 << 60
-# One request is attempted five times before the broker sees an error.
-FAULTS_IN_A_ROW = 12
+SETTINGS = [
+    "highwater.wal.replay.bytes=4MiB",
+    "offsets.topic.num.partitions=2",
+    "transaction.state.log.num.partitions=2",
+]
+VIOLATIONS_SHOWN = 20
 
 
 def run(bucket: Bucket, work: Path, seconds: int, seed: int) -> None:
+    print(f"seed {seed}", flush=True)
     with ExitStack() as stack:
-        etcd = Etcd(stack, work / "etcd", members=3)
-        members = [Member(stack, work / name, etcd, bucket, SETTINGS) for name in "ab"]
-        test = Failover(etcd, members, stack.enter_context(closing(Tasks())))
-        for fault in test.faults:
-            test.inject(fault)
-        print(f"seed {seed}", flush=True)
-        choices, end = random.Random(seed), time.monotonic() + seconds
-        while time.monotonic() < end:
-            test.inject(choices.choice(test.faults))
-        topics = test.finish()
-        for member in test.standby, test.leader:
-            member.terminate()
-        verify_export(test.leader, bucket, work, topics)
-        test.delete_topics(bucket)
+        brokers = Brokers(stack, work, bucket, SETTINGS)
+        load = Load(brokers, stack.enter_context(closing(Tasks())))
+        test = Failover(brokers, load, random.Random(seed))
+        test.restart_all()
+        test.inject_each()
+        test.inject_randomly(seconds)
+        outcome = test.finish(work)
+        verify_export(brokers, load, outcome, Node(work / "exported", "", bucket.port))
+        delete_topics(brokers, bucket)
 
 
 class Failover:
-    def __init__(self, etcd: Etcd, members: list[Member], tasks: Tasks) -> None:
-        self.etcd, self.tasks = etcd, tasks
-        self.leader, self.standby = members
-        self.faults: list[Callable[[], None]] = [
-            self.kill_and_lose_disk,
-            self.stop_cleanly,
-            self.freeze_beyond_lease,
-            self.cut_responses_of_etcd,
-            self.deliver_put_after_takeover,
-            self.fail_store_requests,
-            self.lose_quorum_of_etcd,
-        ]
-        self.takeover = ""
-        # Both find etcd and the store empty.
-        for member in members:
-            member.launch()
-        self.find_leader()
-        self.topics = [
-            Topic("plain", 1, 8 * MIB, UNLIMITED),
-            CompactedTopic("compacted", 2, MIB, UNLIMITED),
-            TransactionalTopic("transactional", 2, MIB, UNLIMITED),
-        ]
-        for topic in self.topics:
-            policy = "compact" if isinstance(topic, CompactedTopic) else "delete"
-            configs = {"segment.bytes": topic.segment_bytes, "cleanup.policy": policy}
-            self.leader.create_topic(topic.name, configs, topic.partitions)
-        self.clients = Clients(",".join(member.address for member in members), self.topics, tasks)
-        self.wait_for_clients()
+    def __init__(self, brokers: Brokers, load: Load, choices: random.Random) -> None:
+        self.brokers, self.load, self.choices = brokers, load, choices
+        self.faults = Faults(brokers, load, choices)
+        load.wait_for_progress()
 
-    def inject(self, fault: Callable[[], None]) -> None:
-        began, self.takeover = time.monotonic(), ""
-        fault()
-        self.wait_for_clients()
-        self.find_leader()
-        resumed = time.monotonic() - began
-        passed(f"{fault.__name__}: {self.takeover}all clients made progress after {resumed:.1f} s")
+    def restart_all(self) -> None:
+        errors = self.load.history.errors
+        # A commit can fail while the groups form.
+        errors.clear()
+        for node in IDS:
+            self.inject(self.faults.restart, node)
+        expect(not errors, f"clients got errors in a rolling restart: {Counter(errors)}")
+        passed("no client got an error in a rolling restart")
 
-    def kill_and_lose_disk(self) -> None:
-        self.leader.kill()
-        self.wait_for_takeover().launch()
+    def inject_each(self) -> None:
+        for fault in self.faults.for_controller:
+            self.inject(fault, self.brokers.metadata().controller)
+        for fault in self.faults.for_other:
+            others = self.brokers.others(self.brokers.metadata().controller)
+            self.inject(fault, self.choices.choice(others))
 
-    def stop_cleanly(self) -> None:
-        self.leader.terminate()
-        self.wait_for_takeover().launch()
+    def inject_randomly(self, seconds: int) -> None:
+        end = time.monotonic() + seconds
+        while time.monotonic() < end:
+            self.inject(self.choices.choice(self.faults.all), self.choices.choice(IDS))
 
-    def freeze_beyond_lease(self) -> None:
-        self.leader.send_signal(signal.SIGSTOP)
-        self.wait_for_takeover().send_signal(signal.SIGCONT)
+    def inject(self, fault: Callable[[int], None], node: int) -> None:
+        role = "controller" if node == self.brokers.metadata().controller else "broker"
+        name, began = f"{fault.__name__}, {role} {node}", time.monotonic()
+        try:
+            fault(node)
+            self.brokers.wait_until_settled()
+            self.load.wait_for_progress()
+        except Failure as failure:
+            raise Failure(f"{name}: {failure}") from None
+        passed(f"{name}: all clients made progress after {time.monotonic() - began:.1f} s")
 
-    def cut_responses_of_etcd(self) -> None:
-        self.leader.cut_etcd(True)
-        self.wait_for_takeover().cut_etcd(False)
+    def finish(self, work: Path) -> Outcome:
+        self.load.stop()
+        self.faults.kill_all_and_lose_disks(IDS[0])
+        self.brokers.wait_until_settled()
+        outcome = self.load.outcome()
+        check(self.load.history, outcome, work / "history.pickle")
+        count = verify(self.brokers.members[IDS[0]], self.load.bulk_topics())
+        passed(f"{count} large records verified after the loss of all disks")
+        return outcome
 
-    def deliver_put_after_takeover(self) -> None:
-        self.plan([Fault.STALL] * 2)
-        self.leader.kill()
-        deposed = self.wait_for_takeover()
-        deposed.proxy.release()
-        deposed.launch()
 
-    def fail_store_requests(self) -> None:
-        for fault in Fault.UNAVAILABLE, Fault.DROPPED_RESPONSE:
-            self.plan([fault] * FAULTS_IN_A_ROW)
-
-    def lose_quorum_of_etcd(self) -> None:
-        self.etcd.signal_majority(signal.SIGSTOP)
-        wait_until("the leader has stepped down", lambda: not self.leader.answers())
-        self.etcd.signal_majority(signal.SIGCONT)
-
-    def plan(self, faults: list[Fault]) -> None:
-        self.leader.proxy.plan("PUT", faults)
-        wait_until("the faults are injected", lambda: not self.leader.proxy.planned)
-
-    def wait_for_takeover(self) -> Member:
-        """Returns the former leader."""
-        began = time.monotonic()
-        wait_until("the standby leads", self.standby.is_leader)
-        self.takeover = f"takeover after {time.monotonic() - began:.1f} s, "
-        self.leader, self.standby = self.standby, self.leader
-        return self.standby
-
-    def find_leader(self) -> None:
-        def has_one_leader() -> bool:
-            if self.standby.is_leader():
-                self.leader, self.standby = self.standby, self.leader
-            return self.leader.is_leader() and not self.standby.is_leader()
-
-        wait_until("exactly one broker leads", has_one_leader)
-        wait_until("the standby reports that it is alive", lambda: self.standby.passes("healthz"))
-
-    def wait_for_clients(self) -> None:
-        """Twice, because the first progress may be from before the fault."""
-        for _ in range(2):
-            before = self.clients.progress()
-
-            def lagging(before: list[int] = before) -> list[int]:
-                now = self.clients.progress()
-                return [number for number, count in enumerate(now) if count == before[number]]
-
-            wait_until("every client has made progress", lambda: not lagging(), lagging)
-
-    def finish(self) -> list[Topic]:
-        self.clients.stopped.set()
-        wait_until("the clients have stopped", self.tasks.are_done)
-        self.kill_and_lose_disk()
-        topics = self.clients.written()
-        passed(f"{verify(self.leader, topics)} records verified after a last takeover")
-        return topics
-
-    def delete_topics(self, bucket: Bucket) -> None:
-        def bytes_stored() -> int:
-            return sum(bucket.sizes(f"{PREFIX}/log/").values())
-
-        self.leader.start()
-        expect(bytes_stored() > 8 * MIB, "nothing was tiered")
-        names = [topic.name for topic in self.topics]
-        self.leader.cli("topic", "delete", *names, f"--broker={self.leader.address}")
-        # The coordinators' topics may have small segments.
-        wait_until("the deleted topics have no objects", lambda: bytes_stored() < MIB, bytes_stored)
-        passed("deleting the topics deletes their objects")
-        self.leader.terminate()
+def check(history: History, outcome: Outcome, saved: Path) -> None:
+    if found := violations(history, outcome):
+        saved.write_bytes(pickle.dumps((history, outcome)))
+        heading = f"{len(found)} violations in {saved}:"
+        raise Failure("\n  ".join([heading, *found[:VIOLATIONS_SHOWN]]))
+    observed = {it.register[0] for it in history.observations}
+    expect(observed > {LOG_END, LOG_START}, f"the probes have observed only {observed}")
+    reads = sum(len(it.records) for it in history.assignments)
+    passed(
+        f"I1 to I6 hold for {len(history.acknowledged)} writes, {reads} reads, "
+        f"{len(history.transactions)} transactions, {len(history.observations)} offsets and "
+        f"{len(history.leaders)} leader epochs; consumers got {len(history.errors)} errors"
+    )
 
 
 def verify(node: Node, topics: list[Topic]) -> int:
@@ -175,9 +116,31 @@ def verify(node: Node, topics: list[Topic]) -> int:
     return sum(reader.received for reader in readers)
 
 
-def verify_export(leader: Member, bucket: Bucket, work: Path, topics: list[Topic]) -> None:
-    node = Node(work / "exported", "", bucket.port)
+def verify_export(brokers: Brokers, load: Load, outcome: Outcome, node: Node) -> None:
+    for member in brokers.members.values():
+        member.terminate()
     node.data.rmdir()
-    leader.cli("cluster", "export", str(node.data), f"--config={leader.work}/highwater.properties")
+    member.cli("cluster", "export", str(node.data), f"--config={member.work}/highwater.properties")
     with node.running():
-        passed(f"{verify(node, topics)} records verified in an export")
+        is_same = load.logs(node.address) == (outcome.uncommitted, outcome.committed)
+        expect(is_same, "the export has other records than the cluster")
+        verify(node, load.bulk_topics())
+    passed("an export has the same records")
+
+
+def delete_topics(brokers: Brokers, bucket: Bucket) -> None:
+    def bytes_stored() -> int:
+        return sum(bucket.sizes(f"{PREFIX}/log/").values())
+
+    for member in brokers.members.values():
+        member.launch()
+    brokers.wait_until_settled()
+    before = bytes_stored()
+    expect(before > 8 * MIB, "nothing was tiered")
+    names = {topic for topic, _ in PARTITIONS} | {topic.name for topic in BULK}
+    member.cli("topic", "delete", *names, f"--broker={brokers.servers}")
+    # The coordinators' topics have segments too.
+    wait_until("the topics have no objects", lambda: bytes_stored() < before // 20, bytes_stored)
+    passed("deleting the topics deletes their objects")
+    for member in brokers.members.values():
+        member.terminate()

@@ -34,7 +34,7 @@ def check_tls(stack: ExitStack, bucket: Bucket, work: Path) -> None:
     etcd = Etcd(stack, work / "etcd-tls", 1, (context, [*flags, "--client-cert-auth"]))
     settings = [f"highwater.etcd.ca.file={certificate}", f"highwater.etcd.certificate.file={both}"]
     with member(work / "tls", bucket, etcd, settings).running():
-        passed("a broker leads through TLS with a client certificate")
+        passed("a broker joins through TLS with a client certificate")
 
 
 def check_password(stack: ExitStack, bucket: Bucket, work: Path) -> None:
@@ -57,7 +57,7 @@ def check_password(stack: ExitStack, bucket: Bucket, work: Path) -> None:
     expect(not bucket.sizes("password/") and not any(node.data.iterdir()), "something was changed")
     node.settings = [*node.wanted, password]
     with node.running():
-        passed("a broker leads with a password, and wrong credentials or buckets are refused")
+        passed("a broker joins with a password, and wrong credentials or buckets are refused")
 
 
 def member(work: Path, bucket: Bucket, etcd: Etcd, settings: list[str]) -> Node:

@@ -1,12 +1,12 @@
 """Three Highwater brokers on etcd and a shared directory, with the interface of a single broker."""
 
 import shutil
-import urllib.request
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
+from clustered import wire
 from clustered.etcd import Etcd
 from tiered.stores import unused_port
 
@@ -16,24 +16,8 @@ from .workers import until
 BROKERS = 3
 
 
-class Member(Highwater):
-    def answers(self) -> bool:
-        """A standby has started too, although its Kafka ports are closed."""
-        return self.passes("healthz")
-
-    def is_leader(self) -> bool:
-        if self.process and self.process.poll() is not None:
-            raise BrokerFailed(f"a broker exited by itself; see {self.work}/broker.log")
-        return self.process is not None and self.passes("readyz")
-
-    def passes(self, probe: str) -> bool:
-        with suppress(OSError), urllib.request.urlopen(f"http://{self.http}/{probe}", timeout=5):
-            return True
-        return False
-
-
 class Cluster:
-    """Each broker has its own addresses. All processes end when `stack` closes."""
+    """The id of a broker is its index in `members`. All processes end when `stack` closes."""
 
     def __init__(
         self, stack: ExitStack, work: Path, settings: Sequence[str], protocols: Sequence[str] = ()
@@ -45,8 +29,8 @@ class Cluster:
         settings = [*settings, f"highwater.store={store.as_uri()}"]
         settings.append(f"highwater.etcd={etcd.urls[0]}")
         self.members = [
-            Member(work / f"broker-{number}", settings, unused_port(), protocols)
-            for number in range(BROKERS)
+            Highwater(work / f"broker-{n}", [*settings, f"node.id={n}"], unused_port(), protocols)
+            for n in range(BROKERS)
         ]
         for member in self.members:
             member.work.mkdir()
@@ -58,28 +42,39 @@ class Cluster:
         self.address = self.addresses["PLAINTEXT"]
 
     def start(self) -> None:
-        """Starts the brokers that are down, on empty disks, and waits for a leader."""
+        """Starts the brokers that are down, on empty disks."""
         for member in self.members:
             if member.process is None:
                 shutil.rmtree(member.work / "data", ignore_errors=True)
                 member.start()
-        self.leader()
+        self.controller()
 
     def kill(self) -> None:
-        """Kills the leader with SIGKILL, and waits until a standby has taken over."""
-        self.leader().kill()
-        self.leader()
+        """Kills the controller, which has the coordinators, and waits for its successor."""
+        self.controller().kill()
+        self.controller()
 
-    def leader(self) -> Member:
-        leaders: list[Member] = []
+    def controller(self) -> Highwater:
+        """Waits until the running brokers agree on one of them."""
+        named: set[int | None] = set()
 
-        def find_leader() -> bool:
-            leaders.extend(filter(Member.is_leader, self.members))
-            return bool(leaders)
+        def agree() -> bool:
+            running = {n: member for n, member in enumerate(self.members) if member.process}
+            named.clear()
+            named.update(map(controller_named_by, running.values()))
+            return len(named) == 1 and named <= running.keys()
 
-        if not until(find_leader, START_SECONDS):
-            raise BrokerFailed(f"no broker became the leader; see {self.work}")
-        return leaders[0]
+        if not until(agree, START_SECONDS):
+            raise BrokerFailed(f"the brokers name the controllers {named}; see {self.work}")
+        return next(member for n, member in enumerate(self.members) if n in named)
 
     def requests_since(self) -> Counter[tuple[str, int]]:
         return sum((member.requests_since() for member in self.members), Counter())
+
+
+def controller_named_by(member: Highwater) -> int | None:
+    if member.process and member.process.poll() is not None:
+        raise BrokerFailed(f"a broker exited by itself; see {member.work}/broker.log")
+    with suppress(OSError):
+        return wire.metadata(member.address).controller
+    return None

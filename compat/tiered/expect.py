@@ -7,6 +7,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 
 TIMEOUT_SECONDS = 120
 POLL_SECONDS = 0.05
+TASKS_MAX = 64
 
 
 class Failure(Exception):
@@ -40,7 +41,7 @@ class Tasks:
     """Runs clients in the background. They must call `check_cancelled` while they wait."""
 
     def __init__(self) -> None:
-        self.executor = ThreadPoolExecutor()
+        self.executor = ThreadPoolExecutor(TASKS_MAX)
         self.futures: list[Future[None]] = []
         self.cancelled = threading.Event()
 

@@ -4,8 +4,9 @@ import enum
 import http.client
 import socket
 import threading
+import time
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import closing, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
@@ -37,6 +38,8 @@ class Proxy:
         self.method = ""
         self.planned: deque[Fault] = deque()
         self.released = threading.Event()
+        self.requests = 0
+        self.put_delay_seconds: Callable[[], float] = lambda: 0
         self.server: Server | None = None
         self.listen()
 
@@ -61,6 +64,7 @@ class Proxy:
 
     def next_fault(self, method: str, path: str) -> tuple[Fault, threading.Event]:
         with self.lock:
+            self.requests += 1
             applies = self.planned and method == self.method and self.affected in path
             return self.planned.popleft() if applies else Fault.NONE, self.released
 
@@ -114,6 +118,8 @@ class Handler(BaseHTTPRequestHandler):
             return
         if fault is Fault.STALL:
             released.wait(TIMEOUT_SECONDS)
+        if self.command == "PUT":
+            time.sleep(self.server.proxy.put_delay_seconds())
         status, headers, content = self.forward(body)
         if fault is not Fault.DROPPED_RESPONSE:
             self.send_head(status, headers)

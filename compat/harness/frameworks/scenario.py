@@ -16,7 +16,7 @@ from ..cluster import Cluster
 from ..feed import Failed, Feeding, feed
 from ..kafka_path import LOGGING
 from ..secured import AUTHORITY, MODULES
-from ..session import Session
+from ..session import Session, first_error
 from ..tools import CLIENTS, maven_libraries
 
 USER, PASSWORD = "job", "job-secret"
@@ -57,21 +57,18 @@ class Scenario:
             "security.protocol": protocol,
             **(LOGIN if protocol == "SASL_SSL" else {}),
         }
-        if isinstance(server, Cluster):
-            # The default only from Kafka 4.0; see "Reaching the leader" in docs/cluster.md.
-            self.client["metadata.recovery.strategy"] = "rebootstrap"
         self.job: subprocess.Popen[bytes] | None = None
         stack.callback(self.kill_job)
         for kind in acls.TOPIC, acls.GROUP, acls.TRANSACTIONAL_ID:
             self.allow(kind, self.name)
 
-    def leader_address(self) -> str:
-        broker = self.server.leader() if isinstance(self.server, Cluster) else self.server
+    def broker_address(self) -> str:
+        broker = self.server.controller() if isinstance(self.server, Cluster) else self.server
         return str(broker.address)
 
     def allow(self, kind: int, prefix: str) -> None:
         acl = acls.acl(USER, acls.ALL, kind, prefix, ResourcePatternType=acls.PREFIXED)
-        with Session(self.leader_address()) as session:
+        with Session(self.broker_address()) as session:
             admin.create_acls(session, [acl])
 
     def create_topics(self, *topics: str) -> None:
@@ -108,7 +105,7 @@ class Scenario:
         self.job = None
 
     def crash_broker(self) -> None:
-        """Kills the broker, or the cluster's leader, with SIGKILL and starts it again."""
+        """Kills the broker, or the cluster's controller, with SIGKILL and starts it again."""
         self.server.kill()
         self.server.start()
 
@@ -121,17 +118,16 @@ class Scenario:
     def read(self, topic: str, isolation: str = "read_committed") -> list[Record]:
         """The whole topic. The records of each partition are in order."""
         options = [f"-Xisolation.level={isolation}", "-Xcheck.crcs=true", "-Xfetch.wait.max.ms=10"]
-        command = ["kcat", "-b", self.leader_address(), "-CeqJt", topic, *options]
+        command = ["kcat", "-b", self.server.address, "-CeqJt", topic, *options]
         done = subprocess.run(command, capture_output=True, timeout=TIMEOUT_SECONDS)
         expect(done.returncode == 0, f"kcat could not read {topic}: {done.stderr[-200:]!r}")
         return [parse_record(line) for line in done.stdout.splitlines()]
 
     def wait_for_topic(self, topic: str) -> None:
         def exists() -> bool:
-            ends = [{"Name": topic, "Partitions": [{"Timestamp": -1}]}]
-            with Session(self.leader_address()) as session:
-                [listed] = session.call("ListOffsets", 7, ReplicaId=-1, Topics=ends)["Topics"]
-            return not listed["Partitions"][0]["ErrorCode"]
+            request = {"Topics": [{"Name": topic}], "AllowAutoTopicCreation": False}
+            with Session(self.broker_address()) as session:
+                return not first_error(session.call("Metadata", 9, **request))
 
         self.wait_until(f"{topic} exists", exists)
 

@@ -63,7 +63,7 @@ def run(scenario: Scenario) -> str:
 def check_topic(scenario: Scenario, topic: str) -> None:
     """The broker creates no topics by itself, so KafkaAdmin has created this one."""
     resource = {"ResourceType": TOPIC_RESOURCE, "ResourceName": topic}
-    with Session(scenario.leader_address()) as session:
+    with Session(scenario.broker_address()) as session:
         [metadata] = session.checked("Metadata", 9, Topics=[{"Name": topic}])["Topics"]
         resources = [{**resource, "ConfigurationKeys": ["retention.ms"]}]
         [described] = session.checked("DescribeConfigs", 4, Resources=resources)["Results"]

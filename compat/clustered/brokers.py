@@ -1,0 +1,78 @@
+"""Three brokers on three members of etcd, and waits for the states of their metadata."""
+
+from collections.abc import Sequence
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+from tiered.expect import wait_until
+from tiered.s3 import Bucket
+
+from . import wire
+from .etcd import Etcd
+from .member import Member
+
+IDS = (1, 2, 3)
+
+
+class Brokers:
+    """All processes are killed when `stack` closes."""
+
+    def __init__(
+        self, stack: ExitStack, work: Path, bucket: Bucket, settings: Sequence[str] = ()
+    ) -> None:
+        self.etcd = Etcd(stack, work / "etcd", members=3)
+
+        def member(name: str, *more: str) -> Member:
+            return Member(stack, work / name, self.etcd, bucket, [*settings, *more])
+
+        self.members = {node: member(f"broker-{node}", f"node.id={node}") for node in IDS}
+        self.spare = member("spare")
+        self.servers = ",".join(member.address for member in self.members.values())
+        # All find etcd and the store empty.
+        for starting in self.members.values():
+            starting.launch()
+        self.wait_until_settled()
+
+    def metadata(self, node: int = IDS[0]) -> wire.Metadata:
+        """Waits until that broker responds."""
+        responses: list[wire.Metadata] = []
+
+        def responds() -> bool:
+            self.members[node].check_alive()
+            with suppress(OSError):
+                responses.append(wire.metadata(self.members[node].address))
+            return bool(responses)
+
+        wait_until(f"broker {node} responds to Metadata", responds)
+        return responses[0]
+
+    def others(self, node: int) -> list[int]:
+        return [other for other in self.members if other != node]
+
+    def wait_until_fenced(self, node: int) -> None:
+        witness = self.others(node)[0]
+        wait_until(f"broker {node} is fenced", lambda: node not in self.metadata(witness).brokers)
+
+    def wait_for_takeover(self, node: int) -> None:
+        def is_taken_over() -> bool:
+            metadata = self.metadata(self.others(node)[0])
+            return node not in metadata.brokers and metadata.leaders() <= metadata.brokers.keys()
+
+        wait_until(f"other brokers lead the partitions of broker {node}", is_taken_over)
+
+    def wait_until_settled(self) -> None:
+        """Waits until all are ready, and each partition is led by the broker that should."""
+        wait_until("the cluster has settled", lambda: not self.unsettled(), self.unsettled)
+
+    def unsettled(self) -> str:
+        for node, member in self.members.items():
+            if not member.is_ready():
+                return f"broker {node} is not ready"
+            metadata = self.metadata(node)
+            if metadata.brokers.keys() != self.members.keys():
+                return f"broker {node} lists {metadata.brokers}"
+            for (topic, index), (leader, _, replicas) in metadata.partitions.items():
+                live = [it for it in replicas if it in self.members] or list(self.members)
+                if leader != (metadata.controller if topic.startswith("_") else live[0]):
+                    return f"broker {node} names {leader} the leader of {topic}-{index}: {replicas}"
+        return ""

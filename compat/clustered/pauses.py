@@ -1,0 +1,120 @@
+"""Measures how long the partitions of a broker accept no record when they change their leader.
+
+One broker leads all of them. Rounds of raw requests write to every partition, so no timeout or
+backoff of a client library counts. A pause lasts from a partition's last acknowledgement by the
+old leader to its first by a new one, and so includes one round.
+"""
+
+import random
+import signal
+import statistics
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, suppress
+from functools import partial
+from pathlib import Path
+
+from harness.script import table
+from tiered.expect import expect, wait_until
+from tiered.s3 import Bucket
+from tiered.workload import MIB
+
+from . import wire
+from .brokers import IDS, Brokers
+from .history import Partition
+
+PARTITIONS = [("wide", index) for index in range(1000)]
+UNTIERED_BYTES = 64 * MIB
+FILL_ROUNDS = 16
+VICTIM = IDS[0]
+
+
+def run(bucket: Bucket, work: Path) -> None:
+    with ExitStack() as stack:
+        brokers = Brokers(stack, work, bucket)
+        victim, pauses = brokers.members[VICTIM], Pauses(brokers)
+        rows = [("event", "median pause", "longest pause", "a round without it")]
+        rows.append(pauses.measure("kill -9", victim.kill, is_silent=True))
+        victim.replace()
+        freeze = partial(victim.send_signal, signal.SIGSTOP)
+        rows.append(pauses.measure("SIGSTOP", freeze, is_silent=True))
+        victim.send_signal(signal.SIGCONT)
+        rows.append(pauses.measure("SIGTERM", victim.terminate, is_silent=False))
+        victim.replace()
+        others = brokers.others(VICTIM)
+        rows.append(pauses.measure("reassignment", lambda: pauses.assign(others), is_silent=False))
+    print(f"{len(PARTITIONS)} partitions with {UNTIERED_BYTES // MIB} MiB untiered")
+    print(table(rows))
+
+
+class Pauses:
+    def __init__(self, brokers: Brokers) -> None:
+        self.brokers, self.witness = brokers, brokers.others(VICTIM)[0]
+        self.small = wire.record_batch(b"probe")
+        self.last_by_victim: dict[Partition, float] = {}
+        self.pauses: dict[Partition, float] = {}
+
+    def measure(
+        self, name: str, event: Callable[[], None], is_silent: bool
+    ) -> tuple[str, str, str, str]:
+        """`is_silent` says that the victim responds to nothing after the event."""
+        self.prepare()
+        began = time.monotonic()
+        self.write_round(skip_victim=False)
+        usual = time.monotonic() - began
+        expect(len(self.last_by_victim) == len(PARTITIONS), "the victim does not lead everything")
+        with ThreadPoolExecutor() as executor:
+            happened = executor.submit(event)
+            wait_until("all partitions have moved", lambda: self.write_round(is_silent))
+            happened.result()
+        median, longest = statistics.median(self.pauses.values()), max(self.pauses.values())
+        return name, f"{median:.2f} s", f"{longest:.2f} s", f"{usual:.2f} s"
+
+    def prepare(self) -> None:
+        """A new topic each time, because a takeover may upload segments."""
+        self.brokers.wait_until_settled()
+        victim, topic = self.brokers.members[VICTIM], PARTITIONS[0][0]
+        if self.pauses:
+            victim.cli("topic", "delete", topic, f"--broker={victim.address}")
+        victim.create_topic(topic, {}, len(PARTITIONS))
+        self.assign([VICTIM])
+        self.brokers.wait_until_settled()
+        size = UNTIERED_BYTES // len(PARTITIONS) // FILL_ROUNDS
+        batch = wire.record_batch(random.randbytes(size))
+        for _ in range(FILL_ROUNDS):
+            pending = set(PARTITIONS)
+
+            def is_written(pending: set[Partition] = pending) -> bool:
+                pending -= wire.produce(victim.address, pending, batch)
+                return not pending
+
+            wait_until("every partition has its batch", is_written)
+        self.last_by_victim, self.pauses = {}, {}
+
+    def assign(self, nodes: list[int]) -> None:
+        replicas = {partition: [nodes[partition[1] % len(nodes)]] for partition in PARTITIONS}
+        errors = wire.reassign(self.brokers.members[VICTIM].address, replicas)
+        expect(not errors, f"a reassignment was refused: {errors[:3]}")
+
+    def write_round(self, skip_victim: bool) -> bool:
+        """Returns whether all partitions have been acknowledged by a new leader."""
+        leaders = self.brokers.metadata(self.witness).partitions
+        pending = [it for it in PARTITIONS if it not in self.pauses]
+        with ThreadPoolExecutor() as executor:
+            nodes = self.brokers.others(VICTIM) if skip_victim else IDS
+            led = [[it for it in pending if leaders[it].leader == node] for node in nodes]
+            list(executor.map(self.write, nodes, led))
+        return len(self.pauses) == len(PARTITIONS)
+
+    def write(self, node: int, partitions: list[Partition]) -> None:
+        if not partitions:
+            return
+        with suppress(OSError):
+            acknowledged = wire.produce(self.brokers.members[node].address, partitions, self.small)
+            now = time.monotonic()
+            for partition in acknowledged:
+                if node == VICTIM:
+                    self.last_by_victim[partition] = now
+                else:
+                    self.pauses[partition] = now - self.last_by_victim[partition]
