@@ -32,6 +32,18 @@ impl<T: Send + 'static> Step<T> {
         Self::Serial(Box::pin(future))
     }
 
+    /// Transforms the result, and keeps the phases.
+    pub(crate) fn map<U: Send + 'static>(
+        self,
+        map: impl FnOnce(T) -> U + Send + 'static,
+    ) -> Step<U> {
+        match self {
+            Self::Now(result) => Step::Now(map(result)),
+            Self::Later(result) => Step::later(async move { map(result.await) }),
+            Self::Serial(effect) => Step::serial(async move { effect.await.map(map) }),
+        }
+    }
+
     /// Runs all phases, for callers that need no ordering between requests. Cancel safe until the
     /// effect has started.
     pub async fn finish(self) -> T {

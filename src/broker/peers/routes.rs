@@ -48,7 +48,8 @@ impl Routes {
     ) {
         let erased: Handler = Box::new(move |broker, sender, frame| {
             let version = frame.header.version;
-            Ok(encoded(handler(broker, sender, decode(&frame.body, version)?), version))
+            let step = handler(broker, sender, decode(&frame.body, version)?);
+            Ok(step.map(move |response| encode(&response, version)))
         });
         assert!(self.0.insert(R::KEY, erased).is_none(), "two requests have the key {}", R::KEY);
     }
@@ -68,14 +69,6 @@ impl Routes {
 impl fmt::Debug for Routes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.0.keys()).finish()
-    }
-}
-
-fn encoded<T: Wire + Send + 'static>(step: Step<T>, version: i16) -> Step<Vec<u8>> {
-    match step {
-        Step::Now(response) => Step::Now(encode(&response, version)),
-        Step::Later(response) => Step::later(async move { encode(&response.await, version) }),
-        Step::Serial(next) => Step::serial(async move { encoded(next.await, version) }),
     }
 }
 

@@ -201,11 +201,7 @@ fn map_step<T: Send + 'static, U: Send + 'static>(
     step: Step<T>,
     map: impl FnOnce(T) -> U + Send + 'static,
 ) -> Step<U> {
-    match step {
-        Step::Now(result) => Step::Now(map(result)),
-        Step::Later(result) => Step::later(async move { map(result.await) }),
-        Step::Serial(effect) => Step::serial(async move { map_step(effect.await, map) }),
-    }
+    step.map(map)
 }
 
 #[cfg(test)]
