@@ -12,6 +12,8 @@ use super::peers::Routes;
 
 pub(super) fn routes() -> Routes {
     let mut routes = Routes::default();
-    // One line for each request: `routes.add(handler);`
+    routes.add(|broker, _, request| broker.coordinators.serve_markers(request));
+    routes.add(|broker, _, request| broker.coordinators.serve_verification(request));
+    routes.add(|broker, _, request| broker.coordinators.serve_backlogs(request));
     routes
 }

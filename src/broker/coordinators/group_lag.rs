@@ -1,22 +1,18 @@
 //! Consumer group lag, in records and in time.
 //!
-//! Committed offsets come from the shards, and high watermarks from the partitions. A log that has
-//! not been used since startup stays closed: its high watermark comes from the checkpoint of the
-//! clean shutdown, and the age of its unread records is unknown. Everything that may read files
-//! runs on the blocking pool.
+//! Committed offsets come from the shards, and high watermarks from `backlog`. Everything that may
+//! read files runs on the blocking pool.
 
 use std::sync::Arc;
 
 use super::Coordinators;
-use crate::broker::registry::Lookup;
+use super::backlog::{Backlog, BacklogReader, Position, RemoteBacklogs};
+use super::share_lag::{ShareGroupLag, SharePositions};
 use crate::broker::step::{BoxFuture, off_thread};
 use crate::coordinator::GroupId;
 use crate::coordinator::groups::{GroupCommand, GroupOverview, GroupReply};
 use crate::metadata::Image;
 use crate::types::{Offset, Timestamp, TopicPartition};
-
-/// The most record timestamps looked up per call. Further partitions report a lag without an age.
-const TIMESTAMP_LOOKUPS_MAX: usize = 4_096;
 
 /// The lag of all groups whose shards responded.
 #[derive(Debug, Default)]
@@ -71,82 +67,69 @@ impl Coordinators {
                     lags.shards_failed += 1;
                 }
             }
-            lags.groups = off_thread(move || compute_lags(&coordinators, overviews)).await;
+            (lags.groups, _) = coordinators.compute_lags(overviews, Vec::new()).await;
             lags
         })
     }
-}
 
-/// Compares the committed offsets of groups with the high watermarks of their partitions. Blocks.
-pub(super) fn compute_lags(
-    coordinators: &Arc<Coordinators>,
-    mut overviews: Vec<GroupOverview>,
-) -> Vec<GroupLag> {
-    overviews.sort_by(|a, b| a.group.cmp(&b.group));
-    let mut calculator =
-        LagCalculator { coordinators, image: coordinators.metadata.image(), timestamp_lookups: 0 };
-    overviews.into_iter().map(|overview| calculator.group(overview)).collect()
-}
-
-/// The state of one lag computation over all groups.
-struct LagCalculator<'a> {
-    coordinators: &'a Arc<Coordinators>,
-    image: Arc<Image>,
-    timestamp_lookups: usize,
-}
-
-impl LagCalculator<'_> {
-    fn group(&mut self, overview: GroupOverview) -> GroupLag {
-        let GroupOverview { group, group_type, state, members, mut offsets } = overview;
-        offsets.sort();
-        let partitions =
-            offsets.into_iter().map(|(name, committed)| self.partition(name, committed));
-        let partitions = partitions.collect();
-        GroupLag { group, group_type, state, members, partitions }
-    }
-
-    fn partition(&mut self, partition: TopicPartition, committed: Offset) -> PartitionLag {
-        let found = self.find(&partition);
-        let lag = known_high_watermark(&found).map(|high_watermark| lag(committed, high_watermark));
-        let waiting_since = match found {
-            Lookup::Open(open) if lag > Some(0) => self.timestamp_of(&open, committed),
-            _ => None,
-        };
-        PartitionLag { partition, committed, lag, waiting_since }
-    }
-
-    fn find(&self, partition: &TopicPartition) -> Lookup {
-        let topic = self.image.topic(partition.topic.as_str());
-        let find = |topic| self.coordinators.partitions.find(topic, partition.partition);
-        topic.map_or(Lookup::Unknown, |topic| find(topic))
-    }
-
-    fn timestamp_of(
-        &mut self,
-        partition: &crate::broker::Partition,
-        offset: Offset,
-    ) -> Option<Timestamp> {
-        if self.timestamp_lookups == TIMESTAMP_LOOKUPS_MAX || partition.directory().is_offline() {
-            return None;
+    /// Compares the positions of groups with the high watermarks of their partitions.
+    pub(super) async fn compute_lags(
+        self: &Arc<Self>,
+        groups: Vec<GroupOverview>,
+        shares: Vec<SharePositions>,
+    ) -> (Vec<GroupLag>, Vec<ShareGroupLag>) {
+        let mut input = LagInput { image: self.metadata.image(), groups, shares };
+        let mut remote = RemoteBacklogs::new();
+        if self.cluster.is_some() {
+            let this = Arc::clone(self);
+            let request = move || {
+                let responses = this.request_backlogs(&input.image, input.positions());
+                (responses, input)
+            };
+            let (responses, returned) = off_thread(request).await;
+            (remote, input) = (responses.await, returned);
         }
-        self.timestamp_lookups += 1;
-        let found = partition.offsets().view.time_of(offset);
-        // Retention may have deleted the segment concurrently. A real disk failure is detected by
-        // the requests that need the data.
-        found.inspect_err(|error| {
-            tracing::debug!(partition = %partition.name(), %error, "failed to read a record timestamp; reporting the lag without an age");
-        })
-        .unwrap_or_default()
+        let this = Arc::clone(self);
+        off_thread(move || input.lags(&mut BacklogReader::new(&this, remote))).await
     }
 }
 
-/// The high watermark, if it is known without opening the log.
-pub(super) fn known_high_watermark(partition: &Lookup) -> Option<Offset> {
-    match partition {
-        Lookup::Open(open) if !open.is_retired() => Some(open.offsets().high_watermark),
-        Lookup::Closed(closed) => closed.checkpointed_high_watermark(),
-        Lookup::Open(_) | Lookup::Unknown => None,
+struct LagInput {
+    image: Arc<Image>,
+    groups: Vec<GroupOverview>,
+    shares: Vec<SharePositions>,
+}
+
+impl LagInput {
+    fn positions(&self) -> impl Iterator<Item = Position> {
+        let offsets = self.groups.iter().flat_map(|group| &group.offsets);
+        let committed = offsets.filter_map(|(name, offset)| {
+            let topic = self.image.topic(name.topic.as_str())?.id;
+            Some(Position { topic, index: name.partition, offset: *offset })
+        });
+        committed.chain(self.shares.iter().flat_map(SharePositions::positions))
     }
+
+    /// Blocks.
+    fn lags(self, reader: &mut BacklogReader<'_>) -> (Vec<GroupLag>, Vec<ShareGroupLag>) {
+        let Self { image, mut groups, shares } = self;
+        groups.sort_by(|a, b| a.group.cmp(&b.group));
+        let groups = groups.into_iter().map(|group| group_lag(group, &image, reader)).collect();
+        (groups, shares.into_iter().map(|group| group.lag(&image, reader)).collect())
+    }
+}
+
+fn group_lag(overview: GroupOverview, image: &Image, reader: &mut BacklogReader<'_>) -> GroupLag {
+    let GroupOverview { group, group_type, state, members, mut offsets } = overview;
+    offsets.sort();
+    let partitions = offsets.into_iter().map(|(partition, committed)| {
+        let topic = image.topic(partition.topic.as_str());
+        let backlog = topic.and_then(|topic| reader.read(topic, partition.partition, committed));
+        let lag = backlog.map(|backlog| lag(committed, backlog.high_watermark));
+        let waiting_since = backlog.and_then(Backlog::waiting_since);
+        PartitionLag { partition, committed, lag, waiting_since }
+    });
+    GroupLag { group, group_type, state, members, partitions: partitions.collect() }
 }
 
 /// Clamped at 0, because a recreated topic may end below the offset committed for the old one.

@@ -8,9 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Coordinators;
-use super::group_lag::{GroupLags, compute_lags};
+use super::group_lag::GroupLags;
 use super::share_lag::ShareGroupLag;
-use crate::broker::step::off_thread;
 use crate::config::Layers;
 use crate::coordinator::GroupId;
 use crate::coordinator::group_shard::GroupShard;
@@ -90,14 +89,9 @@ impl Coordinators {
         let Selection { mut scrape, selected, share_partitions, .. } = selection;
         scrape.streams_rebalances = self.streams_rebalances.get();
         let positions = self.share_positions(share_partitions).await;
-        let coordinators = Arc::clone(self);
-        off_thread(move || {
-            scrape.shown.groups = compute_lags(&coordinators, selected.into_values().collect());
-            scrape.share_lags =
-                positions.into_iter().map(|it| coordinators.share_lag(it)).collect();
-            scrape
-        })
-        .await
+        let groups = selected.into_values().collect();
+        (scrape.shown.groups, scrape.share_lags) = self.compute_lags(groups, positions).await;
+        scrape
     }
 }
 

@@ -9,7 +9,10 @@
 //! - `transactions` is the entry point for transactions, and writes transaction markers.
 //! - `share_state` is the entry point for the durable state of share-partitions.
 //! - `producer_ids` allocates producer ids.
+//! - `backlog` reads the high watermarks for lag, and `cluster` reaches the other brokers.
 
+mod backlog;
+mod cluster;
 mod group_lag;
 mod group_metrics;
 mod groups;
@@ -26,6 +29,7 @@ mod transactions;
 use std::fmt::Debug;
 use std::sync::{Arc, Weak};
 
+use self::cluster::Cluster;
 pub use self::group_lag::{GroupLag, GroupLags, PartitionLag};
 pub(crate) use self::group_metrics::GroupScrape;
 pub use self::groups::GROUP_VERSION;
@@ -77,6 +81,7 @@ pub(crate) struct Coordinators {
     share_state: ShareCoordinator,
     marker_writer: MarkerWriter,
     producer_ids: Arc<ProducerIds>,
+    cluster: Option<Cluster>,
 }
 
 impl Coordinators {
@@ -118,6 +123,7 @@ impl Coordinators {
                 share_state,
                 marker_writer: MarkerWriter::default(),
                 producer_ids,
+                cluster: Cluster::of(context),
             }
         })
     }

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 
 use super::Coordinators;
-use super::group_lag::known_high_watermark;
+use super::backlog::{BacklogReader, Position};
 use super::share_groups::SharePosition;
 use crate::coordinator::GroupId;
 use crate::coordinator::share::TopicIdPartition;
+use crate::metadata::Image;
 use crate::types::{Offset, TopicPartition};
 
 /// A read waits for the sync of its shard, so the reads of this many groups share that wait.
@@ -66,21 +67,28 @@ impl Coordinators {
         let positions = positions.filter_map(|(at, state)| Some((at, SharePosition::of(&state?)?)));
         Some(SharePositions { group, positions: positions.collect() })
     }
+}
+
+impl SharePositions {
+    pub(super) fn positions(&self) -> impl Iterator<Item = Position> {
+        let offset = Position::WITHOUT_AGE;
+        let partitions = self.positions.iter().map(|(at, _)| at);
+        partitions.map(move |at| Position { topic: at.topic, index: at.partition, offset })
+    }
 
     /// Compares the positions with the high watermarks. Blocks.
-    pub(super) fn share_lag(&self, stored: SharePositions) -> ShareGroupLag {
-        let image = self.metadata.image();
-        let partitions = stored.positions.into_iter().filter_map(|(at, position)| {
+    pub(super) fn lag(self, image: &Image, reader: &mut BacklogReader<'_>) -> ShareGroupLag {
+        let partitions = self.positions.into_iter().filter_map(|(at, position)| {
             let topic = image.topic_by_id(at.topic)?;
-            let end = known_high_watermark(&self.partitions.find(topic, at.partition));
+            let backlog = reader.read(topic, at.partition, Position::WITHOUT_AGE);
             Some(SharePartitionLag {
                 partition: TopicPartition { topic: topic.name.clone(), partition: at.partition },
                 start_offset: position.start_offset,
-                lag: end.and_then(|end| position.lag(end)),
+                lag: backlog.and_then(|backlog| position.lag(backlog.high_watermark)),
             })
         });
         let mut partitions: Vec<_> = partitions.collect();
         partitions.sort_unstable_by(|a, b| a.partition.cmp(&b.partition));
-        ShareGroupLag { group: stored.group, partitions }
+        ShareGroupLag { group: self.group, partitions }
     }
 }

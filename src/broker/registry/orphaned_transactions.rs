@@ -3,7 +3,7 @@
 //! The coordinator knows partitions only by name, so it would send their markers to a later topic
 //! of that name. Such a marker is skipped unless the producer has also written to the new topic.
 //! The set is kept only in memory, so after a restart the marker is written, as Kafka always does.
-//! It then ends no transaction and merely occupies an offset.
+//! It then ends no transaction and merely occupies an offset. In a cluster the set stays empty.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -67,6 +67,10 @@ impl PartitionRegistry {
         if partition.offsets().view.first_open.is_none() || is_internal(name.topic.as_str()) {
             return;
         }
+        // The producer may write to the next topic of this name on another broker.
+        if self.is_in_cluster() {
+            return;
+        }
         let producers = partition.lock().log.active_producers();
         for producer in producers.iter().filter(|it| it.transaction_start.is_some()) {
             self.orphaned_transactions.add(producer.id, name);

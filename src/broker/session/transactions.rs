@@ -294,7 +294,10 @@ impl Session {
         if lookup.lacks_leader() {
             return Err(LeaderError::NotLeader);
         }
-        self.broker().describe_producers(lookup).map_err(LeaderError::Failed)
+        self.broker().describe_producers(lookup).map_err(|error| {
+            let has_moved = self.find(TopicRef::Name(topic), partition).lacks_leader();
+            if has_moved { LeaderError::NotLeader } else { LeaderError::Failed(error) }
+        })
     }
 
     fn send_init_producer(

@@ -1,6 +1,6 @@
 //! Writes the transaction markers that the transaction coordinator requests, retrying until every
 //! partition has one (Kafka's `TransactionMarkerChannelManager`, without the network). The appends
-//! themselves are in `markers`.
+//! themselves are in `markers`, and `cluster_markers` takes over the retries in a cluster.
 //!
 //! Each ending transaction has its own task, so that none waits for another's partitions. A
 //! transactional id has only one task at a time. A shard that is reloaded repeats a request that
@@ -85,6 +85,21 @@ impl Coordinators {
         shard: PartitionIndex,
         request: WriteMarkers,
     ) {
+        let written = match &self.cluster {
+            Some(cluster) => self.write_markers_in_cluster(cluster, shard, &request).await,
+            None => self.write_markers_locally(shard, &request).await,
+        };
+        if written.is_some() {
+            self.report_written(shard, request).await;
+        }
+    }
+
+    /// Returns `None` if the broker is shutting down.
+    async fn write_markers_locally(
+        self: &Arc<Self>,
+        shard: PartitionIndex,
+        request: &WriteMarkers,
+    ) -> Option<()> {
         let marker = TransactionMarker {
             producer: request.producer,
             outcome: request.outcome,
@@ -103,14 +118,14 @@ impl Coordinators {
             let results = self.write_markers(&marker, &remaining).await;
             remaining = partitions_to_retry(&request.id, remaining, results, &backoff);
             if !remaining.is_empty() && !self.back_off(&mut backoff).await {
-                return;
+                return None;
             }
             // A retry must not reach a later topic of the same name.
             remaining.retain(|it| topics.get(&it.topic) == Some(&topic_id(&it.topic)));
         }
         // Discard the entries of topics that were deleted in the meantime.
         self.partitions.orphaned_transactions.take(request.producer.id);
-        self.report_written(shard, request).await;
+        Some(())
     }
 
     async fn report_written(&self, shard: PartitionIndex, request: WriteMarkers) {

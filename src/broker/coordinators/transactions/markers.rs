@@ -12,12 +12,14 @@ use crate::broker::coordinators::Coordinators;
 use crate::broker::internal_topics::CONSUMER_OFFSETS;
 use crate::broker::partition::{Partition, PartitionAppendError, SyncNeed, SyncWaiter};
 use crate::broker::registry::{Lookup, OpenPartitionError};
-use crate::broker::step::{BoxFuture, off_thread};
+use crate::broker::step::{BoxFuture, Step, off_thread};
 use crate::coordinator::group_shard::{ShardCommand, ShardReply};
 use crate::coordinator::groups::{GroupCommand, GroupReply, MarkerError};
 use crate::coordinator::runtime::CallError;
 use crate::log::AppendError;
-use crate::types::{Offset, PartitionIndex, Timestamp, TopicPartition, TransactionMarker};
+use crate::types::{
+    LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicPartition, TransactionMarker,
+};
 
 /// Why a transaction marker was not written to a partition.
 #[derive(Debug, thiserror::Error)]
@@ -46,6 +48,14 @@ pub enum WriteMarkerError {
 }
 
 impl WriteMarkerError {
+    /// Another broker leads the partition, or soon will. The released enum cannot gain a variant.
+    pub(super) const NOT_LEADER: Self = Self::Shard(CallError::GivenUp);
+
+    /// Returns true if the partition exists, and will never accept the marker.
+    pub(super) fn is_fenced(&self) -> bool {
+        self.is_final() && !matches!(self, Self::Gone | Self::Append(PartitionAppendError::Retired))
+    }
+
     /// Returns true if a retry cannot succeed: the partition is gone, or it has seen a newer
     /// producer or coordinator epoch.
     pub(in crate::broker) fn is_final(&self) -> bool {
@@ -68,6 +78,31 @@ impl WriteMarkerError {
     }
 }
 
+pub(super) type MarkerResults = Vec<Result<(), WriteMarkerError>>;
+
+/// A partition that is to get a marker.
+pub(super) struct MarkerTarget {
+    lookup: Lookup,
+    /// Set for a partition of `__consumer_offsets`.
+    group_shard: Option<PartitionIndex>,
+    /// If set, the marker is not appended in a later leader epoch.
+    leader_epoch: Option<LeaderEpoch>,
+}
+
+impl MarkerTarget {
+    pub(super) const UNKNOWN: Self =
+        Self { lookup: Lookup::Unknown, group_shard: None, leader_epoch: None };
+
+    pub(super) fn new(
+        lookup: Lookup,
+        (topic, index): (&str, PartitionIndex),
+        leader_epoch: Option<LeaderEpoch>,
+    ) -> Self {
+        let is_of_groups = topic == CONSUMER_OFFSETS && !matches!(lookup, Lookup::Unknown);
+        Self { lookup, group_shard: is_of_groups.then_some(index), leader_epoch }
+    }
+}
+
 /// The progress of one partition's marker.
 enum MarkerWrite {
     /// The result is known.
@@ -75,7 +110,7 @@ enum MarkerWrite {
     /// The marker is appended, and the log must be synced up to this offset.
     Appended(Arc<Partition>, Offset),
     /// The log is not open or the append may block, so it needs the blocking pool.
-    Blocking(Lookup),
+    Blocking(MarkerTarget),
     /// The partition belongs to `__consumer_offsets`, whose shard writes the marker itself.
     Group(BoxFuture<Result<(), WriteMarkerError>>),
 }
@@ -87,56 +122,55 @@ impl Coordinators {
         self: &Arc<Self>,
         marker: &TransactionMarker,
         partitions: &[TopicPartition],
-    ) -> Vec<Result<(), WriteMarkerError>> {
-        let mut writes: Vec<MarkerWrite> =
-            partitions.iter().map(|partition| self.start_marker_write(marker, partition)).collect();
+    ) -> MarkerResults {
+        let targets = partitions.iter().map(|TopicPartition { topic, partition }| {
+            let lookup = self.partitions.find_by_name(topic.as_str(), *partition);
+            MarkerTarget::new(lookup, (topic.as_str(), *partition), None)
+        });
+        let appended = self.append_markers(marker, targets);
+        appended.finish().await
+    }
+
+    /// Like [`Self::write_markers`]. Nothing is appended once the step is no longer serial.
+    pub(super) fn append_markers(
+        &self,
+        marker: &TransactionMarker,
+        targets: impl Iterator<Item = MarkerTarget>,
+    ) -> Step<MarkerResults> {
+        let mut writes: Vec<_> = targets.map(|it| self.start_marker_write(marker, it)).collect();
         let waiter = SyncWaiter::new();
         wait_for_syncs(&writes, &waiter);
         let blocking = take_blocking(&mut writes);
-        if !blocking.is_empty() {
-            let (env, marker) = (self.env.clone(), *marker);
-            let append_all = move || {
-                let now = env.clock.wall();
-                let appended = blocking.into_iter().map(|(index, lookup)| {
-                    let write = append_marker(lookup, &marker, now);
-                    if let MarkerWrite::Appended(partition, _) = &write {
-                        partition.wait_for_descriptors();
-                    }
-                    (index, write)
-                });
-                appended.collect::<Vec<_>>()
-            };
+        if blocking.is_empty() {
+            return Step::later(write_results(writes, waiter));
+        }
+        let (env, marker) = (self.env.clone(), *marker);
+        Step::serial(async move {
+            let append_all = move || append_blocking(blocking, &marker, env.clock.wall());
             for (index, write) in off_thread(append_all).await {
                 wait_for_syncs(std::slice::from_ref(&write), &waiter);
                 writes[index] = write;
             }
-        }
-        waiter.completed().await;
-        let mut results = Vec::with_capacity(writes.len());
-        for write in writes {
-            results.push(write_result(write).await);
-        }
-        results
+            Step::later(write_results(writes, waiter))
+        })
     }
 
-    fn start_marker_write(
-        &self,
-        marker: &TransactionMarker,
-        partition: &TopicPartition,
-    ) -> MarkerWrite {
-        let lookup = self.partitions.find_by_name(partition.topic.as_str(), partition.partition);
-        if partition.topic.as_str() == CONSUMER_OFFSETS && !matches!(lookup, Lookup::Unknown) {
-            return MarkerWrite::Group(self.write_group_marker(marker, partition.partition));
+    fn start_marker_write(&self, marker: &TransactionMarker, target: MarkerTarget) -> MarkerWrite {
+        if let Some(shard) = target.group_shard {
+            if !self.partitions.is_coordinator() {
+                return MarkerWrite::Done(Err(WriteMarkerError::NOT_LEADER));
+            }
+            return MarkerWrite::Group(self.write_group_marker(marker, shard));
         }
-        let can_append_inline = match &lookup {
+        let can_append_inline = match &target.lookup {
             Lookup::Open(open) => open.can_append_inline(0, self.env.clock.monotonic()),
             Lookup::Closed(_) => false,
             Lookup::Unknown => true,
         };
         if can_append_inline {
-            append_marker(lookup, marker, self.env.clock.wall())
+            append_marker(target, marker, self.env.clock.wall())
         } else {
-            MarkerWrite::Blocking(lookup)
+            MarkerWrite::Blocking(target)
         }
     }
 
@@ -156,9 +190,25 @@ impl Coordinators {
     }
 }
 
+/// Blocks.
+fn append_blocking(
+    targets: Vec<(usize, MarkerTarget)>,
+    marker: &TransactionMarker,
+    now: Timestamp,
+) -> Vec<(usize, MarkerWrite)> {
+    let append = |(index, target)| {
+        let write = append_marker(target, marker, now);
+        if let MarkerWrite::Appended(partition, _) = &write {
+            partition.wait_for_descriptors();
+        }
+        (index, write)
+    };
+    targets.into_iter().map(append).collect()
+}
+
 /// Appends the marker. Blocks if the partition is not open.
-fn append_marker(lookup: Lookup, marker: &TransactionMarker, now: Timestamp) -> MarkerWrite {
-    let partition = match lookup {
+fn append_marker(target: MarkerTarget, marker: &TransactionMarker, now: Timestamp) -> MarkerWrite {
+    let partition = match target.lookup {
         Lookup::Open(partition) => partition,
         Lookup::Closed(closed) => match closed.open() {
             Ok(partition) => partition,
@@ -169,7 +219,11 @@ fn append_marker(lookup: Lookup, marker: &TransactionMarker, now: Timestamp) -> 
         },
         Lookup::Unknown => return MarkerWrite::Done(Err(WriteMarkerError::Gone)),
     };
+    if target.leader_epoch.is_some_and(|epoch| partition.leader_epoch() > epoch) {
+        return MarkerWrite::Done(Err(WriteMarkerError::NOT_LEADER));
+    }
     match partition.end_transaction(marker, now) {
+        Err(_) if partition.is_released() => MarkerWrite::Done(Err(WriteMarkerError::NOT_LEADER)),
         Err(error) => MarkerWrite::Done(Err(error.into())),
         Ok((appended, need)) => {
             if need > SyncNeed::None {
@@ -192,18 +246,32 @@ fn wait_for_syncs(writes: &[MarkerWrite], waiter: &Arc<SyncWaiter>) {
 }
 
 /// Takes out the partitions that need the blocking pool, with their indexes.
-fn take_blocking(writes: &mut [MarkerWrite]) -> Vec<(usize, Lookup)> {
+fn take_blocking(writes: &mut [MarkerWrite]) -> Vec<(usize, MarkerTarget)> {
     let take = |(index, write): (usize, &mut MarkerWrite)| match write {
-        MarkerWrite::Blocking(lookup) => Some((index, std::mem::replace(lookup, Lookup::Unknown))),
+        MarkerWrite::Blocking(target) => {
+            Some((index, std::mem::replace(target, MarkerTarget::UNKNOWN)))
+        }
         MarkerWrite::Done(_) | MarkerWrite::Appended(..) | MarkerWrite::Group(_) => None,
     };
     writes.iter_mut().enumerate().filter_map(take).collect()
+}
+
+async fn write_results(writes: Vec<MarkerWrite>, waiter: Arc<SyncWaiter>) -> MarkerResults {
+    waiter.completed().await;
+    let mut results = Vec::with_capacity(writes.len());
+    for write in writes {
+        results.push(write_result(write).await);
+    }
+    results
 }
 
 async fn write_result(write: MarkerWrite) -> Result<(), WriteMarkerError> {
     match write {
         MarkerWrite::Done(outcome) => outcome,
         MarkerWrite::Appended(partition, end) if partition.synced_offset() >= end => Ok(()),
+        MarkerWrite::Appended(partition, _) if partition.is_released() => {
+            Err(WriteMarkerError::NOT_LEADER)
+        }
         MarkerWrite::Appended(partition, _) if partition.is_retired() => {
             Err(WriteMarkerError::Gone)
         }

@@ -2,10 +2,13 @@
 //!
 //! - `marker_writer` completes transactions for the coordinator, with retries.
 //! - `markers` appends a transaction marker to partitions.
+//! - `cluster_markers` and `cluster_verification` connect the coordinator with other brokers.
 //! - `admin` serves WriteTxnMarkers and DescribeProducers.
 //! - `metrics` reports open and hanging transactions.
 
 mod admin;
+mod cluster_markers;
+mod cluster_verification;
 mod marker_writer;
 mod markers;
 mod metrics;
@@ -139,6 +142,9 @@ impl Coordinators {
         self: &Arc<Self>,
         request: Partitions,
     ) -> BoxFuture<Vec<Result<(), TransactionError>>> {
+        if let Some(cluster) = self.cluster.as_ref().filter(|_| !self.partitions.is_coordinator()) {
+            return cluster_verification::verify_at_controller(&cluster.peers, &request);
+        }
         let (id, count) = (request.id.clone(), request.partitions.len());
         let command = match request.version {
             TransactionVersion::V1 => TransactionCommand::VerifyPartitions(request),

@@ -1,0 +1,180 @@
+//! What a group has yet to read in a partition, which may be on another broker.
+//!
+//! A log that has not been used since startup stays closed: its high watermark comes from the
+//! checkpoint of the clean shutdown, and the age of its unread records is unknown. In a cluster,
+//! each leader gets one request, and what it does not report in time is unknown.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use super::Coordinators;
+use crate::broker::partition::Partition;
+use crate::broker::peers::PeerRequest;
+use crate::broker::registry::Lookup;
+use crate::broker::step::{BoxFuture, Step, off_thread};
+use crate::env::{Clock, SystemClock};
+use crate::metadata::{Image, Topic};
+use crate::types::wire::wire_structs;
+use crate::types::{Offset, PartitionIndex, Timestamp, TopicId};
+
+/// The most record timestamps looked up per call. Further partitions report a lag without an age.
+const TIMESTAMP_LOOKUPS_MAX: usize = 4_096;
+/// The most positions in the request to one broker. The lag of further ones is unknown.
+const REMOTE_POSITIONS_MAX: usize = 200_000;
+/// Well below Prometheus's default scrape timeout.
+const REMOTE_TIMEOUT: Duration = Duration::from_secs(3);
+/// After this time, a leader responds without further timestamps.
+const REMOTE_TIMESTAMPS_TIMEOUT: Duration = Duration::from_secs(1);
+
+wire_structs! {
+    struct ReadBacklogs {
+        positions: Vec<Position>,
+    }
+
+    /// Where a group is in a partition.
+    #[derive(Copy, Hash, PartialOrd, Ord)]
+    struct Position {
+        topic: TopicId,
+        index: PartitionIndex,
+        /// The next offset that it reads, or [`Position::WITHOUT_AGE`].
+        offset: Offset,
+    }
+
+    #[derive(Copy)]
+    struct Backlog {
+        high_watermark: Offset,
+        has_timestamp: bool,
+        /// That of the first unread record.
+        timestamp: Timestamp,
+    }
+}
+
+impl PeerRequest for ReadBacklogs {
+    const KEY: i16 = 2;
+    /// One for each position, in order.
+    type Response = Vec<Option<Backlog>>;
+
+    fn timeout(&self) -> Duration {
+        REMOTE_TIMEOUT
+    }
+}
+
+impl Position {
+    /// An offset beyond every log, so that only the high watermark is read.
+    pub(super) const WITHOUT_AGE: Offset = Offset::new(i64::MAX);
+}
+
+impl Backlog {
+    pub(super) fn waiting_since(self) -> Option<Timestamp> {
+        self.has_timestamp.then_some(self.timestamp)
+    }
+}
+
+/// The responses of the other brokers.
+pub(super) type RemoteBacklogs = HashMap<Position, Backlog>;
+
+impl Coordinators {
+    /// Asks the other brokers for those of the positions that are in their partitions.
+    pub(super) fn request_backlogs(
+        &self,
+        image: &Image,
+        positions: impl Iterator<Item = Position>,
+    ) -> BoxFuture<RemoteBacklogs> {
+        let mut leaders = BTreeMap::<_, BTreeSet<_>>::new();
+        for position in positions {
+            let topic = image.topic_by_id(position.topic);
+            let state = topic.and_then(|topic| topic.partition(position.index));
+            if let Some(leader) = state.and_then(|state| self.partitions.remote_leader(state)) {
+                leaders.entry(leader).or_default().insert(position);
+            }
+        }
+        let calls = leaders.into_iter().filter_map(|(leader, positions)| {
+            let positions: Vec<_> = positions.into_iter().take(REMOTE_POSITIONS_MAX).collect();
+            let request = ReadBacklogs { positions: positions.clone() };
+            let response = self.cluster.as_ref()?.peers.call(leader, request);
+            Some(async move { positions.into_iter().zip(response.await.unwrap_or_default()) })
+        });
+        let responses = join_all(calls.collect::<Vec<_>>());
+        Box::pin(async move {
+            let reported = responses.await.into_iter().flatten();
+            reported.filter_map(|(position, backlog)| Some((position, backlog?))).collect()
+        })
+    }
+
+    pub(in crate::broker) fn serve_backlogs(
+        self: &Arc<Self>,
+        request: ReadBacklogs,
+    ) -> Step<Vec<Option<Backlog>>> {
+        let (coordinators, clock) = (Arc::clone(self), SystemClock::default());
+        Step::later(off_thread(move || {
+            let image = coordinators.metadata.image();
+            let mut reader = BacklogReader::new(&coordinators, RemoteBacklogs::new());
+            let read = |Position { topic, index, offset }| {
+                let is_late = clock.monotonic() >= REMOTE_TIMESTAMPS_TIMEOUT;
+                let offset = if is_late { Position::WITHOUT_AGE } else { offset };
+                reader.read(image.topic_by_id(topic)?, index, offset)
+            };
+            request.positions.into_iter().map(read).collect()
+        }))
+    }
+}
+
+/// The state of one lag computation over all groups.
+pub(super) struct BacklogReader<'a> {
+    coordinators: &'a Coordinators,
+    remote: RemoteBacklogs,
+    timestamp_lookups: usize,
+}
+
+impl<'a> BacklogReader<'a> {
+    pub(super) fn new(coordinators: &'a Coordinators, remote: RemoteBacklogs) -> Self {
+        Self { coordinators, remote, timestamp_lookups: 0 }
+    }
+
+    /// `None` if the high watermark is unknown. Blocks.
+    pub(super) fn read(
+        &mut self,
+        topic: &Topic,
+        index: PartitionIndex,
+        offset: Offset,
+    ) -> Option<Backlog> {
+        let partitions = &self.coordinators.partitions;
+        let lookup = partitions.find(topic, index);
+        if lookup.lacks_leader() && partitions.is_in_cluster() {
+            return self.remote.get(&Position { topic: topic.id, index, offset }).copied();
+        }
+        let high_watermark = known_high_watermark(&lookup)?;
+        let timestamp = match lookup {
+            Lookup::Open(open) if high_watermark > offset => self.timestamp_of(&open, offset),
+            _ => None,
+        };
+        let has_timestamp = timestamp.is_some();
+        Some(Backlog { high_watermark, has_timestamp, timestamp: timestamp.unwrap_or_default() })
+    }
+
+    fn timestamp_of(&mut self, partition: &Partition, offset: Offset) -> Option<Timestamp> {
+        if self.timestamp_lookups == TIMESTAMP_LOOKUPS_MAX || partition.directory().is_offline() {
+            return None;
+        }
+        self.timestamp_lookups += 1;
+        let found = partition.offsets().view.time_of(offset);
+        // Retention may have deleted the segment concurrently. A real disk failure is detected by
+        // the requests that need the data.
+        found.inspect_err(|error| {
+            tracing::debug!(partition = %partition.name(), %error, "failed to read a record timestamp; reporting the lag without an age");
+        })
+        .unwrap_or_default()
+    }
+}
+
+/// The high watermark, if it is known without opening the log.
+fn known_high_watermark(partition: &Lookup) -> Option<Offset> {
+    match partition {
+        Lookup::Open(open) if !open.is_retired() => Some(open.offsets().high_watermark),
+        Lookup::Closed(closed) => closed.checkpointed_high_watermark(),
+        Lookup::Open(_) | Lookup::Unknown => None,
+    }
+}

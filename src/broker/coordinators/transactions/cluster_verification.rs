@@ -1,0 +1,124 @@
+//! Transaction verification (KIP-890) by a partition leader that is not the controller.
+//!
+//! A response may be outdated when it arrives. As on a single node, the verification guard covers
+//! that: the leader takes it before it sends the request, and any marker invalidates it. A deposed
+//! coordinator does not respond, because a request is served only after a confirmation.
+
+use std::sync::Arc;
+
+use crate::broker::coordinators::Coordinators;
+use crate::broker::peers::{PeerRequest, Peers};
+use crate::broker::step::{BoxFuture, Step};
+use crate::coordinator::TransactionalId;
+use crate::coordinator::transactions::{Partitions, TransactionError};
+use crate::types::error_code::ErrorCode;
+use crate::types::wire::wire_structs;
+use crate::types::{
+    PartitionIndex, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TopicName, TopicPartition,
+    TransactionVersion,
+};
+
+wire_structs! {
+    /// Verifies the partitions in transaction version 1, and adds them in version 2.
+    struct VerifyPartitions {
+        transactional_id: String,
+        producer_id: ProducerId,
+        producer_epoch: ProducerEpoch,
+        is_version_2: bool,
+        partitions: Vec<NamedPartition>,
+    }
+
+    struct NamedPartition {
+        topic: String,
+        index: PartitionIndex,
+    }
+}
+
+impl PeerRequest for VerifyPartitions {
+    const KEY: i16 = 1;
+    /// One for each partition, in order. Empty if the receiver is not the coordinator.
+    type Response = Vec<ErrorCode>;
+}
+
+/// Every failure of the call is [`TransactionError::NotAvailable`], which the producer retries.
+pub(super) fn verify_at_controller(
+    peers: &Peers,
+    request: &Partitions,
+) -> BoxFuture<Vec<Result<(), TransactionError>>> {
+    let count = request.partitions.len();
+    let response = peers.call_controller(VerifyPartitions::new(request));
+    Box::pin(async move {
+        match response.await {
+            Ok(codes) if codes.len() == count => codes.into_iter().map(result_of).collect(),
+            _ => vec![Err(TransactionError::NotAvailable); count],
+        }
+    })
+}
+
+impl Coordinators {
+    pub(in crate::broker) fn serve_verification(
+        self: &Arc<Self>,
+        request: VerifyPartitions,
+    ) -> Step<Vec<ErrorCode>> {
+        let Some(request) = request.parse().filter(|_| self.partitions.is_coordinator()) else {
+            return Step::Now(Vec::new());
+        };
+        let results = self.verify_partitions(request);
+        Step::later(async move { results.await.into_iter().map(code_of).collect() })
+    }
+}
+
+impl VerifyPartitions {
+    fn new(request: &Partitions) -> Self {
+        let named = |name: &TopicPartition| NamedPartition {
+            topic: name.topic.as_str().to_owned(),
+            index: name.partition,
+        };
+        Self {
+            transactional_id: request.id.as_str().to_owned(),
+            producer_id: request.producer.id,
+            producer_epoch: request.producer.epoch,
+            is_version_2: request.version == TransactionVersion::V2,
+            partitions: request.partitions.iter().map(named).collect(),
+        }
+    }
+
+    fn parse(&self) -> Option<Partitions> {
+        let parse = |it: &NamedPartition| {
+            Some(TopicPartition { topic: TopicName::new(&it.topic).ok()?, partition: it.index })
+        };
+        Some(Partitions {
+            id: TransactionalId::new(&self.transactional_id),
+            producer: ProducerIdAndEpoch { id: self.producer_id, epoch: self.producer_epoch },
+            partitions: self.partitions.iter().map(parse).collect::<Option<_>>()?,
+            version: if self.is_version_2 {
+                TransactionVersion::V2
+            } else {
+                TransactionVersion::V1
+            },
+        })
+    }
+}
+
+const CODES: [(TransactionError, ErrorCode); 8] = [
+    (TransactionError::InvalidRequest, ErrorCode::InvalidRequest),
+    (TransactionError::InvalidTimeout, ErrorCode::InvalidTransactionTimeout),
+    (TransactionError::InvalidProducerIdMapping, ErrorCode::InvalidProducerIdMapping),
+    (TransactionError::ProducerFenced, ErrorCode::ProducerFenced),
+    (TransactionError::ConcurrentTransactions, ErrorCode::ConcurrentTransactions),
+    (TransactionError::InvalidState, ErrorCode::InvalidTxnState),
+    (TransactionError::Abortable, ErrorCode::TransactionAbortable),
+    (TransactionError::NotFound, ErrorCode::TransactionalIdNotFound),
+];
+
+fn code_of(result: Result<(), TransactionError>) -> ErrorCode {
+    let Err(error) = result else { return ErrorCode::None };
+    CODES.iter().find(|it| it.0 == error).map_or(ErrorCode::CoordinatorNotAvailable, |it| it.1)
+}
+
+fn result_of(code: ErrorCode) -> Result<(), TransactionError> {
+    if !code.is_error() {
+        return Ok(());
+    }
+    Err(CODES.iter().find(|it| it.1 == code).map_or(TransactionError::NotAvailable, |it| it.0))
+}
