@@ -98,7 +98,12 @@ impl Peer {
     /// Fails every call, whether it was written or not, so that the next link starts empty.
     pub(super) fn fail_calls(&self, unsent: &mut Unsent) {
         let mut calls = self.calls.lock();
-        while unsent.try_recv().is_ok() {}
+        while let Ok((request, _)) = unsent.try_recv() {
+            if let Some(caller) = calls.waiting.remove(&request.header.id) {
+                // It was never written, so the caller may repeat it.
+                let _ = caller.send(Err(PeerError::NotLive));
+            }
+        }
         calls.waiting.clear();
     }
 
