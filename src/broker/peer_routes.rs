@@ -9,11 +9,13 @@
 //! | 400 to 499 | administration |
 
 use super::peers::Routes;
+use super::session::add_gateway_routes;
 
 pub(super) fn routes() -> Routes {
     let mut routes = Routes::default();
     routes.add(|broker, _, request| broker.coordinators.serve_markers(request));
     routes.add(|broker, _, request| broker.coordinators.serve_verification(request));
     routes.add(|broker, _, request| broker.coordinators.serve_backlogs(request));
+    add_gateway_routes(&mut routes);
     routes
 }

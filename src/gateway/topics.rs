@@ -2,18 +2,22 @@
 //! so existing dashboards and alerts work unchanged.
 //!
 //! Offsets are reported only for partitions whose log is open. A scrape never opens a log, so a
-//! partition that has not been used since startup has no offset series.
+//! partition that has not been used since startup has no offset series. In a cluster, each partition
+//! has series on one broker only.
 
 use std::fmt::Write as _;
 
 use super::format::gauge;
-use crate::broker::session::{BrokerStats, MetadataView, PartitionStats, Session};
+use crate::broker::session::{BrokerStats, MetadataView, PartitionStats, PartitionView, Session};
 use crate::metadata::PartitionState;
 use crate::observe::write_header;
-use crate::types::{BrokerId, TopicPartition};
+use crate::types::TopicPartition;
 
 /// The name, help text and value of a per-partition gauge.
 type PartitionGauge<T> = (&'static str, &'static str, fn(&T) -> i64);
+
+/// As [`PartitionGauge`], from the stored state and from what clients see of it.
+type StateGauge = (&'static str, &'static str, fn(&PartitionState, &PartitionView<'_>) -> i64);
 
 pub(super) fn expose(
     out: &mut String,
@@ -22,24 +26,26 @@ pub(super) fn expose(
     partitions: &[PartitionStats],
 ) {
     let metadata = session.monitored_metadata();
-    cluster(out, session.node_id(), stats, &metadata);
-    partitions_of_topics(out, &metadata);
+    cluster(out, session, stats, &metadata);
+    partitions_of_topics(out, session, &metadata);
     offsets(out, partitions);
 }
 
-fn cluster(out: &mut String, id: BrokerId, stats: &BrokerStats, metadata: &MetadataView) {
-    gauge(out, "kafka_brokers", "Brokers in the cluster.", 1);
+fn cluster(out: &mut String, session: &Session, stats: &BrokerStats, metadata: &MetadataView) {
+    let id = session.node_id();
+    gauge(out, "kafka_brokers", "Brokers in the cluster.", stats.live_brokers);
     write_header(out, "kafka_broker_info", "gauge", "The broker and its address.");
     for address in &stats.advertised_addresses {
         let _ = writeln!(out, "kafka_broker_info{{id=\"{id}\",address=\"{address}\"}} 1");
     }
-    let partitions: usize = metadata.topics().map(|topic| topic.partitions.len()).sum();
+    let states = metadata.topics().flat_map(|topic| topic.partitions.iter());
+    let partitions = states.filter(|state| !session.is_in_cluster() || state.leader == id).count();
     let offline = stats.offline_log_dirs;
     for (name, help, value) in [
         (
             "kafka_controller_kafkacontroller_activecontrollercount",
-            "Always 1: this broker is its own controller.",
-            1,
+            "1 if this broker is the controller, as a single node always is.",
+            usize::from(stats.is_controller),
         ),
         (
             "kafka_controller_kafkacontroller_offlinepartitionscount",
@@ -69,7 +75,7 @@ fn cluster(out: &mut String, id: BrokerId, stats: &BrokerStats, metadata: &Metad
     }
 }
 
-fn partitions_of_topics(out: &mut String, metadata: &MetadataView) {
+fn partitions_of_topics(out: &mut String, session: &Session, metadata: &MetadataView) {
     write_header(out, "kafka_topic_partitions", "gauge", "Partitions of the topic.");
     let topics = metadata.sorted_topics();
     for topic in &topics {
@@ -80,36 +86,38 @@ fn partitions_of_topics(out: &mut String, metadata: &MetadataView) {
             topic.partitions.len()
         );
     }
-    let states: [PartitionGauge<PartitionState>; 5] = [
-        ("kafka_topic_partition_leader", "Id of the partition's leader.", |state| {
+    let states: [StateGauge; 5] = [
+        ("kafka_topic_partition_leader", "Id of the partition's leader.", |state, _| {
             i64::from(state.leader.get())
         }),
         (
             "kafka_topic_partition_leader_is_preferred",
             "1 if the preferred replica is the leader.",
-            |state| i64::from(state.replicas.first() == Some(&state.leader)),
+            |state, view| i64::from(view.replicas.first() == Some(&state.leader)),
         ),
-        ("kafka_topic_partition_replicas", "Replicas of the partition.", |state| {
-            count(state.replicas.len())
+        ("kafka_topic_partition_replicas", "Replicas of the partition.", |_, view| {
+            count(view.replicas.len())
         }),
-        ("kafka_topic_partition_in_sync_replica", "In-sync replicas.", |state| {
-            count(state.isr.len())
+        ("kafka_topic_partition_in_sync_replica", "In-sync replicas.", |_, view| {
+            count(view.isr.len())
         }),
         (
             "kafka_topic_partition_under_replicated_partition",
             "1 if replicas are out of sync.",
-            |state| i64::from(state.isr.len() < state.replicas.len()),
+            |_, view| i64::from(view.isr.len() < view.replicas.len()),
         ),
     ];
+    let topology = session.topology(metadata);
     for (name, help, value) in states {
         write_header(out, name, "gauge", help);
         for topic in &topics {
-            for (index, state) in topic.partitions.iter().enumerate() {
+            let states = topic.partitions.iter().enumerate();
+            for (index, state) in states.filter(|(_, state)| session.monitors(state)) {
                 let _ = writeln!(
                     out,
                     "{name}{{topic=\"{}\",partition=\"{index}\"}} {}",
                     topic.name,
-                    value(state)
+                    value(state, &topology.partition(topic, state))
                 );
             }
         }

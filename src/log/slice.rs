@@ -1,6 +1,7 @@
 //! The result of a read: references to log bytes that can be sent without copying (Kafka's
 //! `FileRecords.slice` and `MemoryRecords`).
 
+use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -29,5 +30,23 @@ impl Slice {
     /// True if any part must be read from a file.
     pub fn is_in_file(&self) -> bool {
         self.parts.iter().any(|part| matches!(part, Part::File { .. }))
+    }
+
+    /// Copies the batches into memory. Blocks on files.
+    pub(crate) fn load(&self) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::with_capacity(self.len);
+        for part in &self.parts {
+            match part {
+                Part::Shared(shared) => bytes.extend_from_slice(shared),
+                Part::File { file, position, len } => {
+                    let start = bytes.len();
+                    bytes.resize(start + len, 0);
+                    if file.read_at(&mut bytes[start..], *position)? < *len {
+                        return Err(io::ErrorKind::UnexpectedEof.into());
+                    }
+                }
+            }
+        }
+        Ok(bytes)
     }
 }

@@ -37,7 +37,24 @@ import { path, request } from "./http.js";
  * @property {Cluster | null} cluster null on a single node
  */
 
-/** @typedef {{ term: number, store: string, etcd_endpoints: string[], replay_bytes: number }} Cluster */
+/**
+ * @typedef {object} Cluster
+ * @property {ClusterBroker[]} brokers
+ * @property {string} store
+ * @property {string[]} etcd_endpoints
+ * @property {number} replay_bytes
+ */
+
+/**
+ * @typedef {object} ClusterBroker
+ * @property {number} id
+ * @property {string} address
+ * @property {string | null} rack
+ * @property {boolean} is_fenced
+ * @property {boolean} is_controller
+ * @property {number} partitions_led
+ */
+
 /** @typedef {{ path: string, total_bytes: number, available_bytes: number }} Disk */
 /** @typedef {{ counts: number[] }} Histogram by bucket, with one more than there are bounds */
 

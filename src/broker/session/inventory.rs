@@ -1,32 +1,47 @@
 //! The offsets, sizes and configs of many topics at once, for listings. Nothing here opens a log.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
+use super::remote::LogSummary;
 use super::{MetadataView, Session, TopicRef};
 use crate::broker::Lookup;
 use crate::broker::configs::BrokerConfigs;
 use crate::config::{DescribedConfig, Overrides};
 use crate::metadata::{ConfigResource, Topic};
 use crate::security::acl::{Operation, Resource};
-use crate::types::{Offset, PartitionIndex};
+use crate::types::{Offset, PartitionIndex, TopicId};
 
 /// A partition that the caller may describe.
 #[derive(Debug)]
-pub(crate) struct DescribableLog(Lookup);
+pub(crate) struct DescribableLog(Source);
+
+#[derive(Debug)]
+enum Source {
+    Local(Lookup),
+    /// `None` if the partition has no leader that responds.
+    Leader(Option<LogSummary>),
+}
+
+/// The result of [`Session::logs_for_describe`].
+#[derive(Debug)]
+pub(crate) struct DescribableLogs {
+    pub(super) session: Session,
+    /// `None` on a single node, where each log is examined on demand.
+    pub(super) summaries: Option<HashMap<(TopicId, PartitionIndex), LogSummary>>,
+}
+
+/// Whether the caller needs [`DescribableLog::size_bytes`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Sizes {
+    With,
+    Without,
+}
 
 impl Session {
     /// Whether an authorizer is configured.
     pub(crate) fn enforces_acls(&self) -> bool {
         self.subject().is_some()
-    }
-
-    /// A partition of `topic`, which the caller has found in its [`MetadataView`].
-    pub(crate) fn log_for_describe(
-        &self,
-        topic: &Topic,
-        partition: PartitionIndex,
-    ) -> DescribableLog {
-        DescribableLog(self.find(TopicRef::Id(topic.id), partition))
     }
 
     /// The configs of a topic without overrides.
@@ -45,29 +60,49 @@ impl Session {
     }
 }
 
+impl DescribableLogs {
+    pub(crate) fn get(&self, topic: &Topic, partition: PartitionIndex) -> DescribableLog {
+        DescribableLog(match &self.summaries {
+            None => Source::Local(self.session.find(TopicRef::Id(topic.id), partition)),
+            Some(summaries) => Source::Leader(summaries.get(&(topic.id, partition)).cloned()),
+        })
+    }
+}
+
 impl DescribableLog {
+    pub(super) fn local(lookup: Lookup) -> Self {
+        Self(Source::Local(lookup))
+    }
+
     /// The log start offset and the high watermark; `None` if the log is unavailable or has not
     /// been recovered yet.
     pub(crate) fn offsets(&self) -> Option<(Offset, Offset)> {
         match &self.0 {
-            Lookup::Open(open) if !open.is_retired() && !open.directory().is_offline() => {
+            Source::Local(Lookup::Open(open))
+                if !open.is_retired() && !open.directory().is_offline() =>
+            {
                 let offsets = open.offsets();
                 Some((offsets.view.log_start, offsets.high_watermark))
             }
-            Lookup::Closed(closed) => {
+            Source::Local(Lookup::Closed(closed)) => {
                 let end = closed.checkpointed_high_watermark()?;
                 Some((closed.checkpointed_log_start_offset().min(end), end))
             }
-            Lookup::Open(_) | Lookup::Unknown => None,
+            Source::Local(Lookup::Open(_) | Lookup::Unknown) => None,
+            Source::Leader(summary) => {
+                let known = summary.as_ref().filter(|it| it.high_watermark != Offset::NONE)?;
+                Some((known.log_start_offset, known.high_watermark))
+            }
         }
     }
 
     /// The total size of the segments. Blocks on the file system.
     pub(crate) fn size_bytes(&self) -> Option<u64> {
         match &self.0 {
-            Lookup::Open(open) => Some(open.offsets().view.size_bytes()),
-            Lookup::Closed(closed) => closed.size_bytes(),
-            Lookup::Unknown => None,
+            Source::Local(Lookup::Open(open)) => Some(open.offsets().view.size_bytes()),
+            Source::Local(Lookup::Closed(closed)) => closed.size_bytes(),
+            Source::Local(Lookup::Unknown) => None,
+            Source::Leader(summary) => u64::try_from(summary.as_ref()?.size_bytes).ok(),
         }
     }
 }

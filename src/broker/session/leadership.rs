@@ -9,30 +9,7 @@ use crate::metadata::etcd::Deposed;
 
 type FetchResult = Result<SessionFetched, SessionError>;
 
-/// The state of the cluster that this broker leads.
-#[cfg(feature = "gateway")]
-#[derive(Debug)]
-pub(crate) struct ClusterStats {
-    pub(crate) term: u64,
-    pub(crate) store: String,
-    pub(crate) etcd_endpoints: Vec<String>,
-    pub(crate) replay_bytes: i64,
-}
-
 impl Session {
-    /// `None` on a single node.
-    #[cfg(feature = "gateway")]
-    pub(crate) fn cluster_stats(&self) -> Option<ClusterStats> {
-        let broker = self.broker();
-        let (wal, storage) = (broker.wal.as_ref()?, broker.partitions.remote_storage()?);
-        Some(ClusterStats {
-            term: wal.0.incarnation.wal().term,
-            store: storage.store.url().to_string(),
-            etcd_endpoints: broker.settings.etcd()?.endpoints,
-            replay_bytes: storage.store.metrics.wal.replay_bytes.get(),
-        })
-    }
-
     /// In a cluster, returns a wait after which this broker's state includes everything that any
     /// broker acknowledged before the call.
     pub(crate) fn confirm_leadership(&self) -> Option<BoxFuture<Result<(), Deposed>>> {

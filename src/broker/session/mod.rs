@@ -19,6 +19,8 @@ mod groups;
 mod inventory;
 mod leadership;
 mod log_dirs;
+#[cfg(feature = "gateway")]
+mod members;
 mod metadata;
 mod monitoring;
 mod mutations;
@@ -28,6 +30,7 @@ mod passwords;
 mod produce;
 mod quorum;
 mod quotas;
+mod remote;
 mod resources;
 mod rights;
 #[cfg(feature = "gateway")]
@@ -55,12 +58,20 @@ pub(crate) use self::acls::{AclError, AclReader};
 pub(crate) use self::cluster::{CoordinatorKind, NoLeader, Node, PartitionView, Topology};
 pub(crate) use self::fetch::FetchOptions;
 pub(crate) use self::groups::GroupRequestError;
+#[cfg(feature = "gateway")]
+pub(crate) use self::inventory::{DescribableLogs, Sizes};
+#[cfg(feature = "gateway")]
+pub(crate) use self::members::MemberStats;
 pub(crate) use self::metadata::{MetadataView, TopicRef};
 pub(crate) use self::monitoring::{BrokerStats, MemoryStats, PartitionStats};
 pub(crate) use self::offsets::{OffsetLookup, RecordDeletion};
 pub(crate) use self::produce::{ProduceOptions, ProduceRequestError};
 pub(crate) use self::quorum::{MembershipChangeError, QuorumDescription, UpdateFeaturesError};
 pub(crate) use self::quotas::StoredQuotas;
+pub(crate) use self::remote::Reach;
+#[cfg(feature = "gateway")]
+pub(crate) use self::remote::RemoteConfigError;
+pub(super) use self::remote::add_routes as add_gateway_routes;
 pub(crate) use self::rights::{ApiRights, Denied, Screened};
 pub(crate) use self::share_groups::{
     DescribablePartitions, DescribableShareGroup, ShareGroupRequestError, ShareOffset,
@@ -160,12 +171,24 @@ pub(crate) struct Caller {
     pub(crate) listener: ListenerId,
     /// The caller has logged in with a delegation token, whose owner is the principal.
     pub(crate) uses_delegation_token: bool,
+    pub(crate) reach: Reach,
 }
 
 impl Caller {
     /// A caller that has not authenticated.
     pub(crate) fn anonymous(address: SocketAddr, listener: ListenerId) -> Self {
-        Self { principal: Principal::ANONYMOUS, address, listener, uses_delegation_token: false }
+        let reach = match listener {
+            ListenerId::Kafka(_) => Reach::Local,
+            ListenerId::Http | ListenerId::Internal => Reach::Cluster,
+        };
+        let principal = Principal::ANONYMOUS;
+        Self { principal, address, listener, uses_delegation_token: false, reach }
+    }
+
+    /// An anonymous caller of the gateway, which shares the security of the Kafka `listener`.
+    #[cfg(feature = "gateway")]
+    pub(crate) fn of_gateway(address: SocketAddr, listener: usize) -> Self {
+        Self { reach: Reach::Cluster, ..Self::anonymous(address, ListenerId::Kafka(listener)) }
     }
 }
 

@@ -7,6 +7,8 @@ use super::{MetadataView, Session};
 use crate::broker::cluster::LeaderState;
 use crate::broker::{BoxFuture, DeadLetterCounts, GroupScrape, OpenTransactions};
 use crate::env::DiskSpace;
+use crate::metadata::PartitionState;
+use crate::metadata::leaders::NO_LEADER;
 use crate::observe::{DeliveryMetrics, Health, Metrics, StoreMetrics};
 use crate::security::tls::TlsListener;
 use crate::storage::journal::JournalStats;
@@ -17,6 +19,8 @@ use crate::types::{Offset, PartitionIndex, TopicPartition};
 pub(crate) struct BrokerStats {
     /// The advertised `host:port` of each Kafka listener.
     pub(crate) advertised_addresses: Vec<String>,
+    pub(crate) live_brokers: usize,
+    pub(crate) is_controller: bool,
     pub(crate) offline_log_dirs: usize,
     pub(crate) offline_partitions: usize,
     pub(crate) partitions_with_late_transactions: usize,
@@ -91,6 +95,8 @@ impl Session {
         let addresses = listeners.map(|l| format!("{}:{}", l.advertised_host, l.advertised_port));
         BrokerStats {
             advertised_addresses: addresses.collect(),
+            live_brokers: self.topology(&self.monitored_metadata()).nodes().len(),
+            is_controller: broker.partitions.is_coordinator(),
             offline_log_dirs: broker.partitions.placement().offline_count(),
             offline_partitions: self.offline_partitions(),
             partitions_with_late_transactions: broker.partitions_with_late_transactions(),
@@ -100,14 +106,23 @@ impl Session {
         }
     }
 
-    /// Counts the partitions that have no leader, or whose log has failed.
+    /// Whether this broker's metrics cover a partition. In a cluster, exactly one broker's do: its
+    /// leader's, or else the controller's.
+    pub(crate) fn monitors(&self, partition: &PartitionState) -> bool {
+        !self.is_in_cluster()
+            || partition.leader == self.node_id()
+            || partition.leader == NO_LEADER && self.broker().partitions.is_coordinator()
+    }
+
+    /// Counts the monitored partitions that have no leader, or whose log has failed.
     fn offline_partitions(&self) -> usize {
         let mut offline = 0;
         for topic in self.monitored_metadata().topics() {
             for (state, partition) in topic.partitions.iter().zip((0..).map(PartitionIndex::new)) {
                 let name = TopicPartition { topic: topic.name.clone(), partition };
                 let has_leader = self.leadership(state).state == LeaderState::Led;
-                offline += usize::from(!has_leader || self.health().is_offline(name));
+                let is_offline = !has_leader || self.health().is_offline(name);
+                offline += usize::from(is_offline && self.monitors(state));
             }
         }
         offline

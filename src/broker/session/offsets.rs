@@ -74,7 +74,11 @@ impl Session {
         lookups: Vec<OffsetLookup>,
         isolation: Isolation,
     ) -> Step<ListedOffsets> {
-        self.broker().list_offsets(lookups.into_iter().map(|lookup| lookup.0).collect(), isolation)
+        let lookups: Vec<_> = lookups.into_iter().map(|lookup| lookup.0).collect();
+        if self.routes_to_leaders() {
+            return self.list_offsets_on_leaders(&lookups, isolation);
+        }
+        self.broker().list_offsets(lookups, isolation)
     }
 
     /// Deletes records. The results are in the order of `deletions`.
@@ -85,12 +89,16 @@ impl Session {
     ) -> Step<Vec<DeletionResult>> {
         let (deletions, refusals): (Vec<_>, Vec<_>) =
             deletions.map(|deletion| self.find_for_delete(deletion)).unzip();
-        let unless_refused = |(result, refusal): (Result<_, _>, Option<_>)| match refusal {
-            Some(refusal) => Err(refusal),
-            None => result.map_err(LeaderError::Failed),
+        let deleted = if self.routes_to_leaders() {
+            self.delete_records_on_leaders(&deletions, timeout)
+        } else {
+            map_step(self.broker().delete_records(deletions, timeout), |results| {
+                results.into_iter().map(|result| result.map_err(LeaderError::Failed)).collect()
+            })
         };
-        map_step(self.broker().delete_records(deletions, timeout), move |results| {
-            results.into_iter().zip(refusals).map(unless_refused).collect()
+        map_step(deleted, move |results: Vec<DeletionResult>| {
+            let results = results.into_iter().zip(refusals);
+            results.map(|(result, refusal)| refusal.map_or(result, Err)).collect()
         })
     }
 
@@ -105,7 +113,8 @@ impl Session {
             return (nothing, Some(LeaderError::Denied(denied)));
         }
         let partition = self.find(TopicRef::Name(topic), partition);
-        let refusal = partition.lacks_leader().then_some(LeaderError::NotLeader);
+        let is_refused = partition.lacks_leader() && !self.routes_to_leaders();
+        let refusal = is_refused.then_some(LeaderError::NotLeader);
         (DeleteRecords { partition, before }, refusal)
     }
 }

@@ -54,8 +54,11 @@ impl Session {
         let ProduceOptions { client_id, acks, timeout, zstd_allowed, transaction, .. } = options;
         self.charge_produce();
         let mut batches = Vec::with_capacity(options.partition_count);
+        let mut is_routed = self.routes_to_leaders();
         for (topic, partitions) in topics {
             let is_writable = self.is_writable(topic, client_id);
+            // Any broker can refuse a write to an internal topic.
+            is_routed &= is_writable;
             let is_allowed = self.authorize_topic(Operation::Write, topic).is_ok();
             for (partition, records) in partitions {
                 let found = if is_allowed { self.find(topic, partition) } else { Lookup::Unknown };
@@ -68,7 +71,12 @@ impl Session {
             let id = Resource::transactional_id(transaction.id.as_str());
             self.authorize(Operation::Write, id).map_err(ProduceRequestError::Denied)?;
         }
-        Ok(self.broker().produce(Produce { acks, timeout, zstd_allowed, transaction, batches }))
+        let request = Produce { acks, timeout, zstd_allowed, transaction, batches };
+        Ok(if is_routed {
+            self.produce_on_leaders(request)
+        } else {
+            self.broker().produce(request)
+        })
     }
 
     /// The log start offset to report with a rejected batch, or `None` if the log is not open. A

@@ -153,14 +153,14 @@ impl Session {
         let Some(meter) =
             self.2.as_ref().filter(|it| self.quotas().applies(QuotaKey::Fetch, &it.client))
         else {
-            return self.broker().fetch_in_session(partitions, limits);
+            return self.fetch_from_leaders(partitions, limits);
         };
         if !self.admit_fetch(meter) {
             let session_id = partitions.skip();
             return Step::Now(Ok(SessionFetched { session_id, partitions: Vec::new() }));
         }
         let (broker, client) = (Arc::clone(self.broker()), meter.client.clone());
-        map_step(self.broker().fetch_in_session(partitions, limits), move |fetched| {
+        map_step(self.fetch_from_leaders(partitions, limits), move |fetched| {
             let results = fetched.iter().flat_map(|it| &it.partitions);
             let bytes: usize = results.flat_map(|(_, it)| it).map(|it| it.records.len).sum();
             broker.quotas.charge(QuotaKey::Fetch, &client, bytes as f64);

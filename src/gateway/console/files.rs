@@ -45,6 +45,7 @@ static FILES: &[File] = &[
     embed!("pages/groups/list.js"),
     embed!("pages/groups/parts.js"),
     embed!("pages/groups/reset.js"),
+    embed!("pages/overview/brokers.js"),
     embed!("pages/overview/charts.js"),
     embed!("pages/overview/page.js"),
     embed!("pages/overview/status.js"),

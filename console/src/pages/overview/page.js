@@ -7,6 +7,7 @@ import { bytes, dateTime, duration, integer, UNKNOWN } from "../../lib/format.js
 import { href } from "../../lib/location.js";
 import { configTable } from "../../ui/configs.js";
 import { code, facts, header, meter, notice, section, stats, tabs } from "../../ui/parts.js";
+import { brokerTable } from "./brokers.js";
 import { charts } from "./charts.js";
 import { broker, statusBadge } from "./status.js";
 
@@ -54,6 +55,10 @@ function metrics(first, signal) {
   const cards = [identity(signal), broker.render((it) => it.stats && capacity(it.stats), signal)];
   if (first.stats?.cluster) cards.push(cluster(signal));
   return [
+    first.stats?.cluster && [
+      brokerTable(signal),
+      notice("info", "The charts, the capacity and the configuration are those of the controller."),
+    ],
     first.stats
       ? charts(signal)
       : notice("info", "Metrics need the right Describe on the cluster."),
@@ -84,10 +89,9 @@ function cluster(signal) {
   /** @param {(cluster: Cluster) => Content} view */
   const live = (view) => broker.render((it) => it.stats?.cluster && view(it.stats.cluster), signal);
   const values = facts({
-    "Leader term": live((it) => integer(it.term)),
     "Object store": live((it) => code(it.store)),
     etcd: live((it) => code(it.etcd_endpoints.join(", "))),
-    "Replay at a takeover": live((it) => bytes(it.replay_bytes)),
+    "Controller's log to replay": live((it) => bytes(it.replay_bytes)),
   });
   return h("div", { class: "card padded" }, section("Cluster", values));
 }

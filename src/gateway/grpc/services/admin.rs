@@ -138,7 +138,7 @@ impl Admin for Services {
         request: Request<Encoded<DescribeConfigsRequest>>,
     ) -> Reply<DescribeConfigsResponse> {
         let (call, request) = Call::unary(request).await?;
-        let described = configs::describe(&call.session, &owner(request.resource)?)?;
+        let described = configs::describe_any(&call.session, &owner(request.resource)?).await?;
         let configs = described.into_iter().map(|it| Config {
             name: it.name.into_owned(),
             value: it.value,

@@ -8,7 +8,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::broker::off_thread;
-use crate::broker::session::{MemoryStats, Session};
+use crate::broker::session::{MemberStats, MemoryStats, Session};
 use crate::env;
 use crate::gateway::http::reply;
 use crate::observe::{DurationHistogram, Health, Phase};
@@ -78,15 +78,27 @@ struct BrokerStatistics {
     cluster: Option<ClusterStatus>,
 }
 
-/// The cluster that the broker leads.
+/// The cluster. All other statistics are those of its controller, which serves the gateway.
 #[derive(Debug, Serialize, ToSchema)]
 struct ClusterStatus {
-    /// Grows with every takeover.
-    term: u64,
+    /// Sorted by id.
+    brokers: Vec<ClusterBroker>,
     store: String,
     etcd_endpoints: Vec<String>,
-    /// What a successor would download before it serves.
+    /// What the other brokers would download to take over the controller's partitions.
     replay_bytes: i64,
+}
+
+/// A registered broker.
+#[derive(Debug, Serialize, ToSchema)]
+struct ClusterBroker {
+    id: i32,
+    address: String,
+    rack: Option<String>,
+    /// It has stopped or failed, and leads nothing.
+    is_fenced: bool,
+    is_controller: bool,
+    partitions_led: usize,
 }
 
 /// The volume of a log directory.
@@ -225,12 +237,19 @@ impl BrokerStatistics {
                 fsync: LatencyHistogram::of(&metrics.sync_seconds),
             },
             cluster: session.cluster_stats().map(|it| ClusterStatus {
-                term: it.term,
+                brokers: it.brokers.into_iter().map(ClusterBroker::of).collect(),
                 store: it.store,
                 etcd_endpoints: it.etcd_endpoints,
                 replay_bytes: it.replay_bytes,
             }),
         }
+    }
+}
+
+impl ClusterBroker {
+    fn of(member: MemberStats) -> Self {
+        let MemberStats { id, address, rack, is_fenced, is_controller, partitions_led } = member;
+        Self { id: id.get(), address, rack, is_fenced, is_controller, partitions_led }
     }
 }
 

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::page::Page;
-use crate::broker::session::{MetadataView, Session};
+use crate::broker::session::{DescribableLogs, MetadataView, Session, Sizes};
 use crate::broker::topics::is_internal;
 use crate::config::{Delivery, DescribedConfig, Overrides};
 use crate::gateway::http::extract::{Json, Path, Query};
@@ -117,33 +117,50 @@ pub(super) async fn list_topic_usage(
     Query(query): Query<TopicsQuery>,
     Query(page): Query<Page>,
 ) -> Result<Response, ApiError> {
-    let listed = blocking(&session, move |session| list(session, &query, &page)).await;
+    let (metadata, is_listed) = (session.metadata(), query.filter(&page));
+    let topics = metadata.topics().filter(|topic| is_listed(topic));
+    let logs = session.logs_for_describe(topics, Sizes::With).await;
+    let listed =
+        blocking(&session, move |session| list(session, &metadata, &logs, &query, &page)).await;
     measured::json(&session, listed).await
 }
 
-/// Opens no log. Only sorting by size reads the directories of topics outside the page.
-fn list(session: &Session, query: &TopicsQuery, page: &Page) -> TopicPage {
-    let (metadata, matches) = (session.metadata(), page.matcher());
-    let mut topics = metadata.sorted_topics();
-    topics.retain(|topic| {
-        (query.internal == Some(true) || !is_internal(topic.name.as_str()))
-            && matches(topic.name.as_str())
-    });
+impl TopicsQuery {
+    fn filter(&self, page: &Page) -> impl Fn(&Topic) -> bool + use<> {
+        let (lists_internal, matches) = (self.internal == Some(true), page.matcher());
+        move |topic| {
+            (lists_internal || !is_internal(topic.name.as_str())) && matches(topic.name.as_str())
+        }
+    }
+}
+
+/// Opens no log. On a single node, only sorting by size reads the directories of topics outside the
+/// page.
+fn list(
+    session: &Session,
+    metadata: &MetadataView,
+    logs: &DescribableLogs,
+    query: &TopicsQuery,
+    page: &Page,
+) -> TopicPage {
+    let (mut topics, is_listed) = (metadata.sorted_topics(), query.filter(page));
+    topics.retain(|topic| is_listed(topic));
     let total = topics.len();
     let topics = match query.sort.unwrap_or(TopicOrder::Name) {
         TopicOrder::Name => page.by_name(topics),
         TopicOrder::Partitions => page.by_key(topics, |topic| Some(topic.partitions.len())),
-        TopicOrder::Records => page.by_key(topics, |topic| records(session, topic)),
-        TopicOrder::Size => page.by_key(topics, |topic| size_bytes(session, topic)),
+        TopicOrder::Records => page.by_key(topics, |topic| records(logs, topic)),
+        TopicOrder::Size => page.by_key(topics, |topic| size_bytes(logs, topic)),
     };
-    let defaults = session.topic_defaults(&metadata);
-    let topics = topics.into_iter().map(|topic| usage(session, &metadata, &defaults, topic));
+    let defaults = session.topic_defaults(metadata);
+    let topics = topics.into_iter().map(|topic| usage(session, metadata, logs, &defaults, topic));
     TopicPage { total, topics: topics.collect() }
 }
 
 fn usage(
     session: &Session,
     metadata: &MetadataView,
+    logs: &DescribableLogs,
     defaults: &[DescribedConfig],
     topic: &Topic,
 ) -> TopicUsage {
@@ -160,8 +177,8 @@ fn usage(
         is_internal,
         partitions,
         replication_factor,
-        records: records(session, topic),
-        size_bytes: size_bytes(session, topic),
+        records: records(logs, topic),
+        size_bytes: size_bytes(logs, topic),
         cleanup_policy: config("cleanup.policy").map(str::to_owned),
         retention_ms: config("retention.ms").and_then(|value| value.parse().ok()),
         kind: overrides.as_deref().map(kind),
@@ -178,13 +195,13 @@ fn kind(overrides: &Overrides) -> &'static str {
     }
 }
 
-fn records(session: &Session, topic: &Topic) -> Option<i64> {
-    let offsets = indexes(topic).map(|index| session.log_for_describe(topic, index).offsets());
+fn records(logs: &DescribableLogs, topic: &Topic) -> Option<i64> {
+    let offsets = indexes(topic).map(|index| logs.get(topic, index).offsets());
     offsets.map(|offsets| offsets.map(|(start, end)| end.get() - start.get())).sum()
 }
 
-fn size_bytes(session: &Session, topic: &Topic) -> Option<u64> {
-    indexes(topic).map(|index| session.log_for_describe(topic, index).size_bytes()).sum()
+fn size_bytes(logs: &DescribableLogs, topic: &Topic) -> Option<u64> {
+    indexes(topic).map(|index| logs.get(topic, index).size_bytes()).sum()
 }
 
 fn indexes(topic: &Topic) -> impl Iterator<Item = PartitionIndex> {

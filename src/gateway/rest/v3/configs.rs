@@ -130,7 +130,7 @@ enum ConfigOperation {
     responses((status = 200, description = "The configs", body = ResourceList<ConfigData>)))]
 async fn list_configs(cluster: Cluster, Path(path): Path<OwnerPath>) -> Reply {
     let owner = path.owner();
-    let configs = configs::describe(&cluster.session, &owner)?;
+    let configs = configs::describe_any(&cluster.session, &owner).await?;
     let Location { list_kind, path, .. } = Location::of(&owner);
     let entry = move |cluster: &Cluster, config: &_| ConfigData::of(cluster, &owner, config);
     cluster.list(list_kind, &path, configs, entry).await
@@ -145,7 +145,7 @@ async fn get_config(
     Path(config): Path<NamePath>,
 ) -> Reply {
     let (owner, name) = (path.owner(), config.name);
-    let configs = configs::describe(&cluster.session, &owner)?;
+    let configs = configs::describe_any(&cluster.session, &owner).await?;
     let found = configs.iter().find(|config| config.name == name);
     let config = found.ok_or_else(|| not_found(format_args!("Config {name}")))?;
     Ok(one(&ConfigData::of(&cluster, &owner, config)))
@@ -234,7 +234,7 @@ async fn v3_list_all_broker_configs(cluster: Cluster) -> Reply {
     let mut all = Vec::new();
     for broker in cluster::describe(&cluster.session).brokers {
         let owner = ConfigOwner::Broker(broker.id);
-        let configs = configs::describe(&cluster.session, &owner)?;
+        let configs = configs::describe_any(&cluster.session, &owner).await?;
         all.extend(configs.into_iter().map(|config| (owner.clone(), config)));
     }
     let entry = |cluster: &Cluster, (owner, config): &_| ConfigData::of(cluster, owner, config);

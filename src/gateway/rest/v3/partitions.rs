@@ -1,4 +1,4 @@
-//! Partitions, their offsets and their replicas. A single broker never has a reassignment.
+//! Partitions, their offsets and their replicas. A reassignment is never in progress.
 
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};

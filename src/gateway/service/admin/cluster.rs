@@ -9,7 +9,7 @@ pub(crate) struct Cluster {
     pub(crate) brokers: Vec<BrokerNode>,
 }
 
-/// A broker, with its advertised address on the listener whose security the gateway shares.
+/// A live broker, with its advertised address on the listener whose security the gateway shares.
 #[derive(Clone, Debug)]
 pub(crate) struct BrokerNode {
     pub(crate) id: i32,
@@ -20,11 +20,17 @@ pub(crate) struct BrokerNode {
 
 /// Needs no right, as in Kafka.
 pub(crate) fn describe(session: &Session) -> Cluster {
-    let Node { id, host, port, rack } = session.node();
-    let (id, host, rack) = (id.get(), host.to_owned(), rack.map(str::to_owned));
+    let metadata = session.metadata();
+    let topology = session.topology(&metadata);
+    let broker = |Node { id, host, port, rack }: Node<'_>| BrokerNode {
+        id: id.get(),
+        host: host.to_owned(),
+        port,
+        rack: rack.map(str::to_owned),
+    };
     Cluster {
-        id: session.metadata().cluster_id().to_owned(),
-        controller: id,
-        brokers: vec![BrokerNode { id, host, port, rack }],
+        id: metadata.cluster_id().to_owned(),
+        controller: topology.controller().get(),
+        brokers: topology.nodes().into_iter().map(broker).collect(),
     }
 }

@@ -5,11 +5,12 @@ use crate::broker::configs::{
     AlterConfigError, AlterConfigs, ConfigOperation, DescribeConfigError, KeyChange,
     ResourceChange, ResourceName, ResourceToDescribe, ResourceType,
 };
-use crate::broker::session::{Denied, Session};
+use crate::broker::session::{Denied, RemoteConfigError, Session};
 use crate::broker::topics::Mode;
 use crate::config::{DescribedConfig, Source};
 use crate::gateway::service::error::ApiError;
 use crate::security::acl;
+use crate::types::BrokerId;
 
 /// What a set of configs belongs to.
 #[derive(Clone, Debug)]
@@ -19,6 +20,17 @@ pub(crate) enum ConfigOwner {
     /// The dynamic defaults of all brokers.
     Cluster,
     Group(String),
+}
+
+/// Like [`describe`], also for the other brokers of a cluster.
+pub(crate) async fn describe_any(
+    session: &Session,
+    owner: &ConfigOwner,
+) -> Result<Vec<DescribedConfig>, ApiError> {
+    let Some(broker) = owner.other_broker(session) else { return describe(session, owner) };
+    let mut configs = session.describe_configs_of(broker).await?;
+    configs.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(configs)
 }
 
 /// All configs of `owner`, sorted by name.
@@ -51,6 +63,9 @@ pub(crate) async fn alter(
     let name = resource.name.clone();
     check_length("the name", &name)?;
     changes.iter().try_for_each(|(key, _)| check_length("a config name", key))?;
+    if let Some(broker) = owner.other_broker(session) {
+        return Ok(session.alter_configs_of(broker, changes, mode).await?);
+    }
     let operation = |(key, value): (String, Option<String>)| match value {
         Some(_) => (key, ConfigOperation::Set(value)),
         None => (key, ConfigOperation::Delete),
@@ -82,7 +97,22 @@ pub(crate) fn unknown_broker(id: impl std::fmt::Display) -> ApiError {
     ApiError::new(404, format_args!("Broker {id} cannot be found."))
 }
 
+impl From<RemoteConfigError> for ApiError {
+    fn from(error: RemoteConfigError) -> Self {
+        match error {
+            RemoteConfigError::Denied(denied) => denied.into(),
+            RemoteConfigError::Peer(_) | RemoteConfigError::Storage(_) => Self::new(503, error),
+            RemoteConfigError::Invalid(_) => Self::new(INVALID, error),
+        }
+    }
+}
+
 impl ConfigOwner {
+    fn other_broker(&self, session: &Session) -> Option<BrokerId> {
+        let Self::Broker(id) = *self else { return None };
+        Some(BrokerId::new(id)).filter(|id| session.is_other_broker(*id))
+    }
+
     fn resource(&self) -> ResourceName {
         let (kind, name) = match self {
             Self::Topic(name) => (ResourceType::Topic, name.clone()),

@@ -7,7 +7,8 @@ use utoipa::ToSchema;
 
 use super::{INVALID, blocking, check_length, lag, topics};
 use crate::broker::session::{
-    Denied, GroupRequestError, MetadataView, Session, StreamsRequestError, TopicRef,
+    Denied, DescribableLogs, GroupRequestError, MetadataView, Session, Sizes, StreamsRequestError,
+    TopicRef,
 };
 use crate::coordinator::group_shard::GroupShard;
 use crate::coordinator::groups::admin_requests::{
@@ -16,6 +17,7 @@ use crate::coordinator::groups::admin_requests::{
 use crate::coordinator::groups::{GroupOverview, GroupSummary};
 use crate::coordinator::runtime::ShardView;
 use crate::gateway::service::error::ApiError;
+use crate::metadata::Topic;
 use crate::security::acl::{Operation, Resource, ResourceType};
 use crate::types::error_code::ErrorCode;
 
@@ -83,6 +85,8 @@ pub(crate) async fn list_in(
     topic: Option<String>,
 ) -> Result<Vec<GroupListing>, ApiError> {
     let (viewer, metadata) = (session.clone(), session.metadata());
+    let is_wanted = |it: &&Topic| topic.as_ref().is_none_or(|name| it.name.as_str() == name);
+    let logs = session.logs_for_describe(metadata.topics().filter(is_wanted), Sizes::Without).await;
     let visit = move |listed: &mut Vec<GroupListing>, shard: &ShardView<'_, GroupShard>| {
         let is_listed = |group: &GroupSummary<'_>| {
             group.group_type != "share" && may_describe(&viewer, group.id)
@@ -92,7 +96,7 @@ pub(crate) async fn list_in(
             if let Some(topic) = &topic {
                 overview.offsets.retain(|(partition, _)| partition.topic.as_str() == topic);
             }
-            let listing = listing(&viewer, &metadata, group, overview);
+            let listing = listing(&logs, &metadata, group, overview);
             listed.extend(Some(listing).filter(|it| topic.is_none() || !it.topics.is_empty()));
         }
     };
@@ -109,7 +113,7 @@ pub(crate) async fn list_in(
 }
 
 fn listing(
-    session: &Session,
+    logs: &DescribableLogs,
     metadata: &MetadataView,
     group: GroupSummary<'_>,
     GroupOverview { mut offsets, .. }: GroupOverview,
@@ -121,7 +125,7 @@ fn listing(
         let Ok(topic) = topics::find(metadata, offsets[0].0.topic.as_str()) else { continue };
         topics.push(topic.name.to_string());
         lags.extend(offsets.iter().map(|(at, committed)| {
-            let (_, end) = session.log_for_describe(topic, at.partition).offsets()?;
+            let (_, end) = logs.get(topic, at.partition).offsets()?;
             Some(lag::between(committed.get(), end.get()))
         }));
     }

@@ -1,9 +1,10 @@
 //! The offsets and sizes of partitions, and the deletion of records.
 
+use std::iter::once;
 use std::time::Duration;
 
 use super::{INVALID, blocking, topic_denied, topics};
-use crate::broker::session::{LeaderError, RecordDeletion, Session};
+use crate::broker::session::{LeaderError, RecordDeletion, Session, Sizes};
 use crate::broker::{DeleteRecordsError, FetchError, OffsetQuery};
 use crate::gateway::service::error::ApiError;
 use crate::log::Isolation;
@@ -36,8 +37,9 @@ pub(crate) async fn of_topic(
     let starts = find(session, &partitions, OffsetQuery::Earliest).await;
     let stable = list(session, &partitions, OffsetQuery::Latest, Isolation::ReadCommitted).await;
     let ends = find(session, &partitions, OffsetQuery::Latest).await;
+    let logs = session.logs_for_describe(once(topics::find(&metadata, name)?), Sizes::With).await;
     let name = name.to_owned();
-    blocking(session, move |session| {
+    blocking(session, move |_| {
         let topic = topics::find(&metadata, &name)?;
         let known = |result: &Found| result.as_ref().ok().copied().flatten();
         let describe = |(index, partition): (usize, i32)| PartitionOffsets {
@@ -45,9 +47,7 @@ pub(crate) async fn of_topic(
             start_offset: known(&starts[index]),
             last_stable_offset: known(&stable[index]),
             end_offset: known(&ends[index]),
-            size_bytes: session
-                .log_for_describe(topic, PartitionIndex::new(partition))
-                .size_bytes(),
+            size_bytes: logs.get(topic, PartitionIndex::new(partition)).size_bytes(),
         };
         Ok((0..count).zip(0..).map(describe).collect())
     })
@@ -86,6 +86,10 @@ async fn list(
     {
         Some(Ok(found)) => Ok((found.offset != Offset::NONE).then(|| found.offset.get())),
         Some(Err(FetchError::UnknownPartition)) | None => Err(unknown(session, topic, partition)),
+        Some(Err(FetchError::NOT_LEADER)) => Err(ApiError::new(
+            503,
+            format_args!("{topic}-{partition} is offline: it has no leader"),
+        )),
         Some(Err(error)) => {
             Err(ApiError::new(503, format_args!("{topic}-{partition} is offline: {error}")))
         }

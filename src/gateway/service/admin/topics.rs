@@ -1,7 +1,6 @@
 //! Listing, describing, creating, growing and deleting topics.
 
 use super::{INVALID, blocking, check_length, topic_denied};
-use crate::broker::cluster::LeaderState;
 use crate::broker::session::{Denied, MetadataView, OverQuota, Session, TopicRef};
 use crate::broker::topics::{
     self, Assignment, CreatePartitions, CreatePartitionsError, CreateTopicError, CreateTopics,
@@ -73,11 +72,12 @@ pub(crate) fn summarize(session: &Session, name: &str) -> Result<TopicSummary, A
 pub(crate) fn describe(session: &Session, name: &str) -> Result<TopicDescription, ApiError> {
     let metadata = session.metadata();
     let topic = find(&metadata, name)?;
+    let topology = session.topology(&metadata);
     let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.get()).collect();
     let partition = |(state, partition): (&PartitionState, i32)| {
-        let leadership = session.leadership(state);
-        let leader = (leadership.state == LeaderState::Led).then(|| leadership.leader.get());
-        let (replicas, isr) = (ids(&state.replicas), ids(&state.isr));
+        let view = topology.partition(topic, state);
+        let leader = view.leader.ok().map(BrokerId::get);
+        let (replicas, isr) = (ids(&view.replicas), ids(&view.isr));
         PartitionDescription { partition, leader, replicas, isr }
     };
     let TopicSummary { name, id, is_internal, .. } = TopicSummary::of(topic);

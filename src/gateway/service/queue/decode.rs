@@ -12,7 +12,7 @@ use crate::broker::share::{
 };
 use crate::env::{ByteBudget, BytePermit};
 use crate::gateway::service::error::ApiError;
-use crate::gateway::service::read::walk::{content_and_overhead, copy, load, too_large};
+use crate::gateway::service::read::walk::{content_and_overhead, copy, too_large};
 use crate::log::{OwnedRecord, Slice, StoredBatch, scan_batches, visit_batch};
 use crate::types::{Offset, Timestamp, TopicId, Uuid};
 
@@ -102,7 +102,7 @@ impl Decoder {
     fn copy_all(&self, batches: &Slice, receipts: &[Receipt], usage: &mut Usage) -> Copies {
         let mut copies = Copies::default();
         let (Some(first), Some(last)) = (receipts.first(), receipts.last()) else { return copies };
-        let bytes = match load(batches) {
+        let bytes = match batches.load() {
             Ok(bytes) => bytes,
             Err(error) => return Copies { failure: Some(error), ..copies },
         };

@@ -3,7 +3,6 @@
 use std::slice;
 use std::time::Duration;
 
-use super::walk::load;
 use super::{OVER_QUOTA, POOL_SHARE, Position, ReadOptions, fetch};
 use crate::broker::off_thread;
 use crate::broker::session::Session;
@@ -42,7 +41,7 @@ pub(crate) async fn read_batches(
         }
     };
     let memory = reserve(session, Pool::DecodedRequests, fetched.records.len).await?;
-    let batches = off_thread(move || load(&fetched.records)).await;
+    let batches = off_thread(move || fetched.records.load()).await;
     let failure = |error| ApiError::new(503, format!("cannot read {}: {error}", position.topic));
     Ok((batches.map_err(failure)?, memory))
 }

@@ -7,7 +7,6 @@
 use std::slice;
 use std::time::Duration;
 
-use super::walk::load;
 use super::{Position, ReadOptions, fetch_failure, fetch_stored};
 use crate::broker::fetch_sessions::{SessionPartition, SessionTopic};
 use crate::broker::session::{Session, TopicRef};
@@ -20,11 +19,11 @@ use crate::security::acl::Operation;
 use crate::types::Offset;
 
 /// True if the fetch at `at` has failed because of a corrupt batch.
-pub(super) fn is_cause(session: &Session, at: &Position, error: FetchError) -> bool {
+pub(super) async fn is_cause(session: &Session, at: &Position, error: FetchError) -> bool {
     let topic = SessionTopic::Name(at.topic.clone());
     matches!(error, FetchError::Storage)
         && session.allows_topic(Operation::Read, TopicRef::Name(&at.topic))
-        && session.read_failed_on_corruption(&SessionPartition { topic, partition: at.partition })
+        && session.has_corrupt_batch(&SessionPartition { topic, partition: at.partition }).await
 }
 
 /// Returns the batch at `at` if it is intact after all, or else an error with a `next_offset`.
@@ -80,7 +79,10 @@ async fn probe(
     let options = ReadOptions { records_max: 1, bytes_max: 1, wait, isolation, filter: None };
     let mut fetched = fetch_stored(session, slice::from_ref(&at), &options, wait).await?;
     let result = fetched.pop().unwrap_or(Err(FetchError::UnknownPartition));
-    Ok(Some(result).filter(|it| !it.as_ref().is_err_and(|error| is_cause(session, &at, *error))))
+    Ok(match result {
+        Err(error) if is_cause(session, &at, error).await => None,
+        result => Some(result),
+    })
 }
 
 /// Returns `None` if there is no batch, or if it is older than magic 2.
@@ -88,6 +90,6 @@ async fn base_offset(session: &Session, fetched: &Fetched) -> Result<Option<Offs
     let (batch, pool) = (fetched.records.clone(), Pool::DecodedRequests);
     let bytes = batch.len.min(session.memory_pool(pool).limit_bytes());
     let _memory = reserve(session, pool, bytes).await?;
-    let work = move || Some(StoredBatch::first(&load(&batch).ok()?)?.header()?.base_offset);
+    let work = move || Some(StoredBatch::first(&batch.load().ok()?)?.header()?.base_offset);
     Ok(off_thread(work).await)
 }

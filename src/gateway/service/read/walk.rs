@@ -11,8 +11,8 @@ use crate::env::ByteBudget;
 use crate::gateway::service::error::ApiError;
 use crate::log::ScanEnd;
 use crate::log::{
-    AbortedFilter, Isolation, OwnedHeader, OwnedRecord, Part, Slice, StoredBatch, StoredRecord,
-    scan_batches, visit_batch,
+    AbortedFilter, Isolation, OwnedHeader, OwnedRecord, StoredBatch, StoredRecord, scan_batches,
+    visit_batch,
 };
 use crate::types::Offset;
 
@@ -64,7 +64,7 @@ struct Walk<'a> {
 
 impl Walk<'_> {
     fn batches(&mut self, fetched: &Fetched, visitor: &mut impl Visitor) -> Result<(), ApiError> {
-        let bytes = load(&fetched.records).map_err(|error| self.error(503, error))?;
+        let bytes = fetched.records.load().map_err(|error| self.error(503, error))?;
         let aborted = fetched.aborted.iter().flatten().map(|it| (it.producer_id, it.first_offset));
         let mut aborted = AbortedFilter::new(aborted.collect());
         let mut batches = scan_batches(&bytes);
@@ -149,21 +149,4 @@ pub(crate) fn copy(record: &StoredRecord<'_>) -> OwnedRecord {
         value: record.value.map(<[u8]>::to_vec),
         headers: headers.collect(),
     }
-}
-
-pub(crate) fn load(slice: &Slice) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::with_capacity(slice.len);
-    for part in &slice.parts {
-        match part {
-            Part::Shared(shared) => bytes.extend_from_slice(shared),
-            Part::File { file, position, len } => {
-                let start = bytes.len();
-                bytes.resize(start + len, 0);
-                if file.read_at(&mut bytes[start..], *position)? < *len {
-                    return Err(io::ErrorKind::UnexpectedEof.into());
-                }
-            }
-        }
-    }
-    Ok(bytes)
 }

@@ -6,8 +6,8 @@
 
 use super::journal;
 use super::{Integrity, Locked, OUTCOME_UNKNOWN, State, Status, Transactions, not_found};
+use crate::broker::DescribeProducersError;
 use crate::broker::session::{LeaderError, Session, TransactionRequestError};
-use crate::broker::{DescribeProducersError, off_thread};
 use crate::coordinator::transactions::{
     End, TransactionDescription, TransactionError, TransactionState,
 };
@@ -117,16 +117,14 @@ impl Transactions {
         for it in described.partitions {
             expected.entry((it.topic.to_string(), it.partition)).or_insert(0);
         }
-        let (session, producer) = (self.internal.clone(), stored.producer());
-        off_thread(move || {
-            for ((topic, partition), sequence) in expected {
-                if next_sequence(&session, &topic, partition, producer)? != sequence {
-                    return Ok(false);
-                }
+        for ((topic, partition), sequence) in expected {
+            if next_sequence(&self.internal, &topic, partition, stored.producer()).await?
+                != sequence
+            {
+                return Ok(false);
             }
-            Ok(described.state == TransactionState::Ongoing)
-        })
-        .await
+        }
+        Ok(described.state == TransactionState::Ongoing)
     }
 }
 
@@ -167,20 +165,16 @@ fn state_of(described: &TransactionDescription) -> Option<State> {
     }
 }
 
-/// 0 if the producer has not written to the partition. Blocks.
-fn next_sequence(
+/// 0 if the producer has not written to the partition.
+async fn next_sequence(
     session: &Session,
     topic: &str,
     partition: PartitionIndex,
     producer: ProducerIdAndEpoch,
 ) -> Result<i32, ApiError> {
-    let producers = match session.describe_producers(topic, partition) {
-        Ok(producers) => producers,
-        Err(LeaderError::Failed(DescribeProducersError::UnknownPartition)) => Vec::new(),
-        Err(_) => {
-            return Err(ApiError::new(503, format!("partition {partition} of {topic} is offline")));
-        }
-    };
-    let found = producers.iter().find(|it| (it.id, it.epoch) == (producer.id, producer.epoch));
-    Ok(found.map_or(0, |it| it.last_sequence.wrapping_add(1) & i32::MAX))
+    match session.last_sequence((topic, partition), producer).await {
+        Ok(last) => Ok(last.map_or(0, |last| last.wrapping_add(1) & i32::MAX)),
+        Err(LeaderError::Failed(DescribeProducersError::UnknownPartition)) => Ok(0),
+        Err(_) => Err(ApiError::new(503, format!("partition {partition} of {topic} is offline"))),
+    }
 }

@@ -1,0 +1,61 @@
+//! The brokers of a cluster and what each of them leads, for the gateway's overview.
+
+use std::collections::HashMap;
+
+use super::{Node, Session};
+use crate::types::BrokerId;
+
+#[derive(Debug)]
+pub(crate) struct ClusterStats {
+    /// Sorted by id.
+    pub(crate) brokers: Vec<MemberStats>,
+    pub(crate) store: String,
+    pub(crate) etcd_endpoints: Vec<String>,
+    /// Of this broker's write-ahead log.
+    pub(crate) replay_bytes: i64,
+}
+
+/// A registered broker.
+#[derive(Debug)]
+pub(crate) struct MemberStats {
+    pub(crate) id: BrokerId,
+    /// The advertised `host:port` of the caller's listener.
+    pub(crate) address: String,
+    pub(crate) rack: Option<String>,
+    pub(crate) is_fenced: bool,
+    pub(crate) is_controller: bool,
+    pub(crate) partitions_led: usize,
+}
+
+impl Session {
+    /// `None` on a single node. Visits every partition.
+    pub(crate) fn cluster_stats(&self) -> Option<ClusterStats> {
+        let broker = self.broker();
+        let storage = broker.partitions.remote_storage().filter(|_| broker.wal.is_some())?;
+        Some(ClusterStats {
+            brokers: self.member_stats(),
+            store: storage.store.url().to_string(),
+            etcd_endpoints: broker.settings.etcd()?.endpoints,
+            replay_bytes: storage.store.metrics.wal.replay_bytes.get(),
+        })
+    }
+
+    fn member_stats(&self) -> Vec<MemberStats> {
+        let (metadata, mut led) = (self.unfiltered_metadata(), HashMap::<_, usize>::new());
+        for state in metadata.topics().flat_map(|topic| topic.partitions.iter()) {
+            *led.entry(state.leader).or_default() += 1;
+        }
+        let (topology, controller) = (self.topology(&metadata), metadata.image.controller());
+        let stats = |node: Node<'_>| MemberStats {
+            id: node.id,
+            address: format!("{}:{}", node.host, node.port),
+            rack: node.rack.map(str::to_owned),
+            is_fenced: topology.node(node.id).is_none(),
+            is_controller: controller == Some(node.id),
+            partitions_led: led.get(&node.id).copied().unwrap_or(0),
+        };
+        let mut nodes = [topology.nodes(), topology.fenced_nodes()].concat();
+        nodes.sort_unstable_by_key(|node| node.id);
+        nodes.into_iter().map(stats).collect()
+    }
+}

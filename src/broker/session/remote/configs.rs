@@ -1,0 +1,197 @@
+//! The configs of another broker. Only that broker knows its static values, and can validate a
+//! change against them.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::broker::configs::{
+    AlterConfigError, AlterConfigs, ConfigOperation, KeyChange, ResourceChange, ResourceName,
+    ResourceToDescribe, ResourceType,
+};
+use crate::broker::peers::{PeerError, PeerRequest};
+use crate::broker::session::{Denied, Session};
+use crate::broker::topics::Mode;
+use crate::broker::{Broker, Step, off_thread};
+use crate::config::{DescribedConfig, Source, Synonym};
+use crate::security::acl::{Operation, Resource};
+use crate::types::BrokerId;
+use crate::types::wire::wire_structs;
+
+/// A change waits for the lock on the metadata, and for the object store.
+const ALTER_TIMEOUT: Duration = Duration::from_secs(30);
+
+const SOURCES: [Source; 3] = [Source::DynamicBroker, Source::DynamicDefault, Source::StaticBroker];
+
+/// Why the configs of another broker were not described or changed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RemoteConfigError {
+    #[error(transparent)]
+    Denied(#[from] Denied),
+    #[error(transparent)]
+    Peer(#[from] PeerError),
+    /// With the message of [`AlterConfigError::Storage`].
+    #[error("{0}")]
+    Storage(String),
+    /// With the message of any other [`AlterConfigError`].
+    #[error("{0}")]
+    Invalid(String),
+}
+
+wire_structs! {
+    struct DescribeOwnConfigs {
+        /// All if it is empty.
+        keys: Vec<String>,
+    }
+
+    struct OwnConfig {
+        effective: ConfigValue,
+        is_read_only: bool,
+        is_sensitive: bool,
+        synonyms: Vec<ConfigValue>,
+    }
+
+    struct ConfigValue {
+        name: String,
+        value: Option<String>,
+        source: i8,
+    }
+
+    struct AlterOwnConfigs {
+        changes: Vec<ConfigChange>,
+        validate_only: bool,
+    }
+
+    struct ConfigChange {
+        name: String,
+        /// Null removes the override.
+        value: Option<String>,
+    }
+
+    struct Altered {
+        error: Option<String>,
+        is_storage_error: bool,
+    }
+}
+
+impl PeerRequest for DescribeOwnConfigs {
+    const KEY: i16 = 310;
+
+    type Response = Vec<OwnConfig>;
+}
+
+impl PeerRequest for AlterOwnConfigs {
+    const KEY: i16 = 311;
+
+    type Response = Altered;
+
+    fn timeout(&self) -> Duration {
+        ALTER_TIMEOUT
+    }
+}
+
+impl Session {
+    /// True for a live broker of this cluster other than this one.
+    pub(crate) fn is_other_broker(&self, id: BrokerId) -> bool {
+        id != self.node_id() && self.topology(&self.metadata()).node(id).is_some()
+    }
+
+    pub(crate) async fn describe_configs_of(
+        &self,
+        broker: BrokerId,
+    ) -> Result<Vec<DescribedConfig>, RemoteConfigError> {
+        self.authorize(Operation::DescribeConfigs, Resource::CLUSTER)?;
+        let peers = self.broker().peers.as_ref().ok_or(PeerError::NotLive)?;
+        let configs = peers.call(broker, DescribeOwnConfigs::default()).await?;
+        // Types and descriptions are the same on every broker.
+        let own = own_configs(self.broker(), Vec::new());
+        let own: HashMap<&str, _> = own.iter().map(|config| (&*config.name, config)).collect();
+        let described = |config: OwnConfig| {
+            let Synonym { name, value, source } = config.effective.into();
+            let (kind, doc) = own.get(&*name).map_or((None, None), |it| (it.kind, it.doc));
+            let synonyms = config.synonyms.into_iter().map(Synonym::from).collect();
+            let (read_only, sensitive) = (config.is_read_only, config.is_sensitive);
+            DescribedConfig { name, value, source, read_only, sensitive, synonyms, kind, doc }
+        };
+        Ok(configs.into_iter().map(described).collect())
+    }
+
+    /// Sets the configs that have a value, and removes the overrides of the others, atomically.
+    pub(crate) async fn alter_configs_of(
+        &self,
+        broker: BrokerId,
+        changes: Vec<(String, Option<String>)>,
+        mode: Mode,
+    ) -> Result<(), RemoteConfigError> {
+        self.authorize(Operation::AlterConfigs, Resource::CLUSTER)?;
+        let peers = self.broker().peers.as_ref().ok_or(PeerError::NotLive)?;
+        let changes = changes.into_iter().map(|(name, value)| ConfigChange { name, value });
+        let request =
+            AlterOwnConfigs { changes: changes.collect(), validate_only: mode != Mode::Apply };
+        match peers.call(broker, request).await? {
+            Altered { error: None, .. } => Ok(()),
+            Altered { error: Some(it), is_storage_error: true } => {
+                Err(RemoteConfigError::Storage(it))
+            }
+            Altered { error: Some(it), .. } => Err(RemoteConfigError::Invalid(it)),
+        }
+    }
+}
+
+pub(super) fn describe(
+    broker: &Arc<Broker>,
+    _: BrokerId,
+    request: DescribeOwnConfigs,
+) -> Step<Vec<OwnConfig>> {
+    let encoded = |config: DescribedConfig| OwnConfig {
+        effective: Synonym { name: config.name, value: config.value, source: config.source }.into(),
+        is_read_only: config.read_only,
+        is_sensitive: config.sensitive,
+        synonyms: config.synonyms.into_iter().map(ConfigValue::from).collect(),
+    };
+    Step::Now(own_configs(broker, request.keys).into_iter().map(encoded).collect())
+}
+
+pub(super) fn alter(broker: &Arc<Broker>, _: BrokerId, request: AlterOwnConfigs) -> Step<Altered> {
+    let operation = |ConfigChange { name, value }: ConfigChange| match value {
+        Some(_) => (name, ConfigOperation::Set(value)),
+        None => (name, ConfigOperation::Delete),
+    };
+    let change = KeyChange::Incremental(request.changes.into_iter().map(operation).collect());
+    let resources = vec![ResourceChange { resource: own_resource(broker), change }];
+    let mode = if request.validate_only { Mode::ValidateOnly } else { Mode::Apply };
+    let broker = Arc::clone(broker);
+    Step::later(async move {
+        let permit = Arc::clone(&broker.admin_turns).acquire_owned().await;
+        let outcomes = off_thread(move || {
+            let _permit = permit;
+            broker.alter_configs(AlterConfigs { resources, mode })
+        });
+        let error = outcomes.await.into_iter().find_map(|outcome| outcome.result.err());
+        let is_storage_error = matches!(error, Some(AlterConfigError::Storage(_)));
+        Altered { error: error.map(|error| error.to_string()), is_storage_error }
+    })
+}
+
+fn own_configs(broker: &Broker, keys: Vec<String>) -> Vec<DescribedConfig> {
+    let resource = ResourceToDescribe { resource: own_resource(broker), keys: Some(keys) };
+    let described = broker.describe_configs(&broker.metadata.image(), &resource);
+    described.expect("a broker can describe itself")
+}
+
+fn own_resource(broker: &Broker) -> ResourceName {
+    ResourceName { kind: ResourceType::Broker, name: broker.settings.node_id.to_string() }
+}
+
+impl From<Synonym> for ConfigValue {
+    fn from(Synonym { name, value, source }: Synonym) -> Self {
+        Self { name: name.into_owned(), value, source: source.wire_code() }
+    }
+}
+
+impl From<ConfigValue> for Synonym {
+    fn from(ConfigValue { name, value, source }: ConfigValue) -> Self {
+        let source = SOURCES.into_iter().find(|it| it.wire_code() == source);
+        Self { name: name.into(), value, source: source.unwrap_or(Source::Default) }
+    }
+}

@@ -1,0 +1,169 @@
+//! What only the leader knows about a log: its offsets, its size and its producer state.
+
+use std::future::ready;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::route::{Located, Operation, Target, Unserved, route};
+use crate::broker::fetch_sessions::SessionPartition;
+use crate::broker::session::inventory::{DescribableLog, DescribableLogs, Sizes};
+use crate::broker::session::{LeaderError, Session, TopicRef};
+use crate::broker::{BoxFuture, Broker, DescribeProducersError, off_thread};
+use crate::metadata::Topic;
+use crate::security::acl::{self, Resource};
+use crate::types::wire::{StructReader, StructWriter, Wire, WireError, wire_structs};
+use crate::types::{Offset, PartitionIndex, ProducerEpoch, ProducerId, ProducerIdAndEpoch};
+
+wire_structs! {
+    struct DescribeLogs {
+        with_sizes: bool,
+    }
+
+    /// What is unknown is -1.
+    struct LogSummary {
+        log_start_offset: Offset,
+        high_watermark: Offset,
+        size_bytes: i64,
+        has_corrupt_batch: bool,
+    }
+
+    struct FindSequence {
+        producer_id: ProducerId,
+        producer_epoch: ProducerEpoch,
+    }
+
+    struct LastSequence {
+        is_offline: bool,
+        /// -1 if the producer has not written to the partition in this epoch.
+        sequence: i32,
+    }
+}
+
+/// The part of an operation that needs nothing but the partition.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::broker) struct NoArguments;
+
+impl Session {
+    /// The logs of `topics`, which the caller has found in its metadata. In a cluster this asks the
+    /// leaders, and a log whose leader does not respond soon is unavailable.
+    pub(crate) fn logs_for_describe<'a>(
+        &self,
+        topics: impl Iterator<Item = &'a Topic>,
+        sizes: Sizes,
+    ) -> BoxFuture<DescribableLogs> {
+        let (session, mut names) = (self.clone(), Vec::new());
+        if !self.routes_to_leaders() {
+            return Box::pin(ready(DescribableLogs { session, summaries: None }));
+        }
+        for topic in topics {
+            let indexes = (0..).take(topic.partitions.len()).map(PartitionIndex::new);
+            names.extend(indexes.map(|index| (topic.id, index)));
+        }
+        let parts = names.iter().map(|(id, index)| (Target::new(*id, *index), NoArguments));
+        let (operation, parts) =
+            (DescribeLogs { with_sizes: sizes == Sizes::With }, parts.collect());
+        Box::pin(async move {
+            let outcomes = route(session.broker(), operation, parts).await;
+            let known = names.into_iter().zip(outcomes).filter_map(|(at, it)| Some((at, it.ok()?)));
+            DescribableLogs { session, summaries: Some(known.collect()) }
+        })
+    }
+
+    /// [`Self::read_failed_on_corruption`], wherever the partition is led.
+    pub(crate) async fn has_corrupt_batch(&self, at: &SessionPartition) -> bool {
+        if !self.routes_to_leaders() {
+            return self.read_failed_on_corruption(at);
+        }
+        let parts = vec![(Target::of(&self.find((&at.topic).into(), at.partition)), NoArguments)];
+        let outcomes = route(self.broker(), DescribeLogs { with_sizes: false }, parts).await;
+        outcomes.iter().flatten().any(|summary| summary.has_corrupt_batch)
+    }
+
+    /// The sequence number of the last record that `producer` has written to a partition.
+    pub(crate) async fn last_sequence(
+        &self,
+        (topic, partition): (&str, PartitionIndex),
+        producer: ProducerIdAndEpoch,
+    ) -> Result<Option<i32>, LeaderError<DescribeProducersError>> {
+        self.authorize(acl::Operation::Read, Resource::topic(topic))
+            .map_err(LeaderError::Denied)?;
+        let operation = FindSequence { producer_id: producer.id, producer_epoch: producer.epoch };
+        let parts = vec![(Target::of(&self.find(TopicRef::Name(topic), partition)), NoArguments)];
+        match route(self.broker(), operation, parts).await.remove(0) {
+            Ok(last) if last.is_offline => {
+                Err(LeaderError::Failed(DescribeProducersError::Storage))
+            }
+            Ok(last) => Ok((last.sequence >= 0).then_some(last.sequence)),
+            Err(Unserved::UnknownPartition) => {
+                Err(LeaderError::Failed(DescribeProducersError::UnknownPartition))
+            }
+            Err(Unserved::NoLeader | Unserved::NoResponse(_)) => Err(LeaderError::NotLeader),
+        }
+    }
+}
+
+impl Operation for DescribeLogs {
+    const KEY: i16 = 305;
+
+    type Part = NoArguments;
+    type Outcome = LogSummary;
+
+    /// A listing is more useful with gaps than late.
+    const LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
+
+    async fn serve(
+        self,
+        broker: Arc<Broker>,
+        parts: Vec<(Located, NoArguments)>,
+    ) -> Vec<Option<LogSummary>> {
+        let summarize = move |(located, _): (Located, NoArguments)| {
+            let log = DescribableLog::local(located.lookup.clone());
+            let (start, end) = log.offsets().unwrap_or((Offset::NONE, Offset::NONE));
+            let size = self.with_sizes.then(|| log.size_bytes()).flatten();
+            // The local segments are only a cache.
+            let remote_bytes = located.partition().map_or(0, |it| it.offsets().view.remote_bytes());
+            (!located.has_moved(&broker)).then(|| LogSummary {
+                log_start_offset: start,
+                high_watermark: end,
+                size_bytes: size
+                    .and_then(|size| i64::try_from(size + remote_bytes).ok())
+                    .unwrap_or(-1),
+                has_corrupt_batch: located
+                    .partition()
+                    .is_some_and(|it| it.read_failed_on_corruption()),
+            })
+        };
+        off_thread(move || parts.into_iter().map(summarize).collect()).await
+    }
+}
+
+impl Operation for FindSequence {
+    const KEY: i16 = 306;
+
+    type Part = NoArguments;
+    type Outcome = LastSequence;
+
+    async fn serve(
+        self,
+        broker: Arc<Broker>,
+        parts: Vec<(Located, NoArguments)>,
+    ) -> Vec<Option<LastSequence>> {
+        let find = move |(located, _): (Located, NoArguments)| {
+            let described = broker.describe_producers(located.lookup.clone());
+            let producers = located.unless_moved(&broker, described)?;
+            let own = (self.producer_id, self.producer_epoch);
+            let found = producers.iter().flatten().find(|it| (it.id, it.epoch) == own);
+            let sequence = found.map_or(-1, |it| it.last_sequence);
+            Some(LastSequence { is_offline: producers.is_err(), sequence })
+        };
+        off_thread(move || parts.into_iter().map(find).collect()).await
+    }
+}
+
+impl Wire for NoArguments {
+    fn read(_: &mut StructReader<'_>, _: i16) -> Result<Self, WireError> {
+        Ok(Self)
+    }
+
+    fn write(&self, _: &mut StructWriter, _: i16) {}
+}

@@ -1,0 +1,107 @@
+//! Waits until appended batches are durable.
+//!
+//! A leader epoch and an offset identify a batch, so any later leader can tell whether it has it.
+//! The outcome is therefore known even if the leader that took the append has failed since.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::codes::write_failure;
+use super::route::{Located, Operation, Target, Unserved, from_ms, open_logs, route, to_ms};
+use crate::broker::partition::SyncWaiter;
+use crate::broker::{Broker, Partition, ProduceError, Produced};
+use crate::log::Appended;
+use crate::types::wire::wire_structs;
+use crate::types::{LeaderEpoch, Offset};
+
+/// A batch that a leader has appended.
+#[derive(Debug)]
+pub(super) struct Written {
+    pub(super) target: Target,
+    pub(super) leader_epoch: LeaderEpoch,
+    pub(super) appended: Appended,
+}
+
+wire_structs! {
+    struct AwaitDurable {
+        timeout_ms: i32,
+    }
+
+    struct BatchEnd {
+        leader_epoch: LeaderEpoch,
+        end_offset: Offset,
+    }
+
+    struct Durability {
+        is_in_log: bool,
+        is_durable: bool,
+    }
+}
+
+pub(super) async fn wait(
+    broker: &Arc<Broker>,
+    written: Vec<Result<Written, ProduceError>>,
+    timeout: Duration,
+) -> Produced {
+    let parts = written.iter().flatten().map(|it| {
+        let (leader_epoch, end_offset) = (it.leader_epoch, it.appended.end_offset);
+        (it.target.clone(), BatchEnd { leader_epoch, end_offset })
+    });
+    let (operation, parts) = (AwaitDurable { timeout_ms: to_ms(timeout) }, parts.collect());
+    let mut outcomes = route(broker, operation, parts).await.into_iter();
+    let result = |written: Result<Written, ProduceError>| {
+        let appended = written?.appended;
+        match outcomes.next().expect("one outcome per appended batch") {
+            Ok(Durability { is_durable: true, .. }) => Ok(appended),
+            Ok(Durability { is_in_log: true, .. }) => Err(ProduceError::TimedOut),
+            Ok(_) => Err(write_failure("the leader failed before the records were durable")),
+            Err(Unserved::NoLeader) => Err(write_failure(
+                "the partition has lost its leader, so the records may or may not be durable",
+            )),
+            Err(unserved) => Err(unserved.into()),
+        }
+    };
+    written.into_iter().map(result).collect()
+}
+
+impl Operation for AwaitDurable {
+    const KEY: i16 = 301;
+
+    type Part = BatchEnd;
+    type Outcome = Durability;
+
+    fn wait(&self) -> Duration {
+        from_ms(self.timeout_ms)
+    }
+
+    async fn serve(
+        self,
+        broker: Arc<Broker>,
+        parts: Vec<(Located, BatchEnd)>,
+    ) -> Vec<Option<Durability>> {
+        let (parts, waiter) = (open_logs(parts).await, SyncWaiter::new());
+        let register = |(located, batch): &(Located, BatchEnd)| {
+            let partition = located.partition().filter(|partition| batch.is_in(partition));
+            partition.inspect(|it| it.add_sync_waiter(batch.end_offset, &waiter)).is_some()
+        };
+        let in_log: Vec<bool> = parts.iter().map(register).collect();
+        // After a timeout, each partition's synced offset shows what is still unsynced.
+        let _ = broker.env.clock.timeout(self.wait(), waiter.completed()).await;
+        let outcome = |((located, batch), is_in_log): (&(Located, BatchEnd), bool)| {
+            let is_durable = located.partition()?.synced_offset() >= batch.end_offset && is_in_log;
+            (is_durable || !located.has_moved(&broker))
+                .then_some(Durability { is_in_log, is_durable })
+        };
+        parts.iter().zip(in_log).map(outcome).collect()
+    }
+}
+
+impl BatchEnd {
+    fn is_in(&self, partition: &Partition) -> bool {
+        let (view, epoch) = (partition.offsets().view, self.leader_epoch);
+        let last_offset = self.end_offset.plus(-1);
+        let is_of_epoch =
+            partition.leader_epoch() == epoch || view.epoch_at(last_offset) == Some(epoch);
+        is_of_epoch && last_offset < view.log_end
+    }
+}

@@ -1,0 +1,274 @@
+//! Fetches from several leaders as if they were one broker.
+//!
+//! A first round reads every partition without waiting. If that gives too little, each leader gets
+//! a long poll, and the first one with records ends the fetch.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+
+use super::codes::Coded;
+use super::route::{
+    Located, Operation, Routed, Target, Unserved, by_leader, from_ms, route, to_ms,
+};
+use crate::broker::fetch_sessions::{
+    NO_SESSION, PartitionFetchParams, SessionError, SessionFetch, SessionPartition,
+};
+use crate::broker::session::Session;
+use crate::broker::{
+    Broker, Fetch, FetchError, FetchPartition, Fetched, FetchedPartitions, Reader, SessionFetched,
+    Step, off_thread,
+};
+use crate::env::{BytePermit, Pool};
+use crate::log::{AbortedTransaction, Isolation, Part, Slice};
+use crate::types::wire::wire_structs;
+use crate::types::{LeaderEpoch, Offset, ProducerId};
+
+/// The longest poll of one leader, which goes on after another leader has ended the fetch.
+const POLL_MAX: Duration = Duration::from_secs(1);
+
+wire_structs! {
+    struct ReadRecords {
+        wait_ms: i32,
+        bytes_max: i32,
+        is_read_committed: bool,
+    }
+
+    struct ReadPosition {
+        offset: Offset,
+        bytes_max: i32,
+    }
+
+    struct ReadOutcome {
+        error_code: i8,
+        high_watermark: Offset,
+        last_stable_offset: Offset,
+        log_start_offset: Offset,
+        aborted: Option<Vec<Aborted>>,
+        records: Bytes,
+    }
+
+    struct Aborted {
+        producer_id: ProducerId,
+        first_offset: Offset,
+    }
+}
+
+impl Session {
+    /// A routed fetch is that of a consumer without a fetch session and without leader epochs.
+    pub(in crate::broker::session) fn fetch_from_leaders(
+        &self,
+        fetch: SessionFetch,
+        limits: Fetch,
+    ) -> Step<Result<SessionFetched, SessionError>> {
+        if !self.routes_to_leaders() {
+            return self.broker().fetch_in_session(fetch, limits);
+        }
+        let metadata = self.unfiltered_metadata();
+        let part = |(at, params): &(SessionPartition, PartitionFetchParams)| {
+            let is_allowed = fetch.filter.as_ref().is_none_or(|it| it.allows(&at.topic));
+            let topic = metadata.topic((&at.topic).into()).filter(|_| is_allowed);
+            let target = topic.map(|topic| Target::new(topic.id, at.partition)).unwrap_or_default();
+            (target, ReadPosition { offset: params.offset, bytes_max: params.bytes_max })
+        };
+        let parts = fetch.partitions.iter().map(part).collect();
+        let (broker, requested) = (Arc::clone(self.broker()), fetch.partitions);
+        Step::later(async move {
+            let outcomes = poll_leaders(&broker, parts, &limits).await;
+            let results = within_limit(&broker, outcomes, limits.bytes_max);
+            let partitions = requested.into_iter().map(|(at, _)| at).zip(results).collect();
+            Ok(SessionFetched { session_id: NO_SESSION, partitions })
+        })
+    }
+}
+
+async fn poll_leaders(
+    broker: &Arc<Broker>,
+    parts: Vec<(Target, ReadPosition)>,
+    limits: &Fetch,
+) -> Routed<ReadRecords> {
+    let deadline = broker.env.clock.monotonic() + limits.wait;
+    let leaders = || by_leader(broker, parts.iter().map(|(target, _)| target).enumerate());
+    // The leaders share the limit, or most of what they read would be dropped.
+    let bytes_max = to_i32(limits.bytes_max.div_ceil(leaders().len().max(1)));
+    let is_read_committed = limits.isolation == Isolation::ReadCommitted;
+    let read = |wait| ReadRecords { wait_ms: to_ms(wait), bytes_max, is_read_committed };
+    let mut outcomes = route(broker, read(Duration::ZERO), parts.clone()).await;
+    loop {
+        let wait = deadline.saturating_sub(broker.env.clock.monotonic()).min(POLL_MAX);
+        if wait.is_zero() || parts.is_empty() || outcomes.iter().any(ends_wait) {
+            return outcomes;
+        }
+        let mut polls = FuturesUnordered::new();
+        for indexes in leaders().into_values() {
+            let polled = indexes.iter().map(|index| parts[*index].clone()).collect();
+            let poll = route(broker, read(wait), polled);
+            polls.push(async move { (indexes, poll.await) });
+        }
+        while let Some((indexes, polled)) = polls.next().await {
+            let is_final = polled.iter().any(ends_wait);
+            indexes.into_iter().zip(polled).for_each(|(index, it)| outcomes[index] = it);
+            if is_final {
+                return outcomes;
+            }
+        }
+    }
+}
+
+fn ends_wait(outcome: &Result<ReadOutcome, Unserved>) -> bool {
+    outcome.as_ref().map_or(true, |it| it.error_code != 0 || !it.records.is_empty())
+}
+
+/// Each leader returns its first batch whatever its size. As on one broker, only the first
+/// partition with records may exceed the limit.
+fn within_limit(
+    broker: &Broker,
+    outcomes: Routed<ReadRecords>,
+    bytes_max: usize,
+) -> FetchedPartitions {
+    let (pool, mut bytes) = (broker.budget.pool(Pool::Responses), 0);
+    let fetched = |outcome: Result<ReadOutcome, Unserved>| {
+        let mut outcome = outcome?;
+        if bytes > 0 && bytes + outcome.records.len() > bytes_max {
+            outcome.records = Bytes::new();
+        }
+        bytes += outcome.records.len();
+        outcome.into_fetched(pool.empty_permit())
+    };
+    outcomes.into_iter().map(fetched).collect()
+}
+
+impl Operation for ReadRecords {
+    const KEY: i16 = 302;
+
+    type Part = ReadPosition;
+    type Outcome = ReadOutcome;
+
+    fn wait(&self) -> Duration {
+        from_ms(self.wait_ms)
+    }
+
+    async fn serve(
+        self,
+        broker: Arc<Broker>,
+        parts: Vec<(Located, ReadPosition)>,
+    ) -> Vec<Option<ReadOutcome>> {
+        let partition = |(located, at): &(Located, ReadPosition)| FetchPartition {
+            partition: located.lookup.clone(),
+            offset: at.offset,
+            current_leader_epoch: LeaderEpoch::NONE,
+            last_fetched_epoch: LeaderEpoch::NONE,
+            bytes_max: usize::try_from(at.bytes_max).unwrap_or(0),
+        };
+        let request = Fetch {
+            wait: self.wait(),
+            bytes_min: 1,
+            bytes_max: usize::try_from(self.bytes_max).unwrap_or(0),
+            reader: Reader::Consumer,
+            isolation: isolation(self.is_read_committed),
+            partitions: parts.iter().map(partition).collect(),
+        };
+        let outcomes = load_all(&broker, broker.fetch(request).finish().await).await;
+        let outcome = |(result, (located, _)): (Result<_, FetchError>, &(Located, _))| {
+            let failed =
+                |error: FetchError| ReadOutcome { error_code: error.code(), ..Default::default() };
+            Some(located.unless_moved(&broker, result)?.unwrap_or_else(failed))
+        };
+        outcomes.into_iter().zip(&parts).map(outcome).collect()
+    }
+}
+
+pub(super) fn isolation(is_read_committed: bool) -> Isolation {
+    if is_read_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted }
+}
+
+async fn load_all(
+    broker: &Broker,
+    fetched: FetchedPartitions,
+) -> Vec<Result<ReadOutcome, FetchError>> {
+    let bytes: usize = fetched.iter().flatten().map(|it| it.records.len).sum();
+    let is_in_memory =
+        fetched.iter().flatten().all(|it| matches!(it.records.parts[..], [] | [Part::Shared(_)]));
+    let count = fetched.len();
+    let load = move || fetched.into_iter().map(|it| ReadOutcome::load(it?)).collect();
+    if is_in_memory {
+        return load();
+    }
+    let Some(_memory) = broker.answer_memory.take(bytes).await else {
+        return (0..count).map(|_| Err(FetchError::Storage)).collect();
+    };
+    off_thread(load).await
+}
+
+impl ReadOutcome {
+    /// Blocks if the records are in a file.
+    fn load(fetched: Fetched) -> Result<Self, FetchError> {
+        let records: io::Result<Bytes> = match &fetched.records.parts[..] {
+            [Part::Shared(bytes)] => Ok(bytes.clone()),
+            _ => fetched.records.load().map(Bytes::from),
+        };
+        let aborted = |it: &AbortedTransaction| Aborted {
+            producer_id: it.producer_id,
+            first_offset: it.first_offset,
+        };
+        Ok(Self {
+            error_code: 0,
+            high_watermark: fetched.high_watermark,
+            last_stable_offset: fetched.last_stable_offset,
+            log_start_offset: fetched.log_start,
+            aborted: fetched.aborted.map(|all| all.iter().map(aborted).collect()),
+            records: records.map_err(|_| FetchError::Storage)?,
+        })
+    }
+
+    /// The records keep `memory`, which grows to their size.
+    fn into_fetched(self, mut memory: BytePermit) -> Result<Fetched, FetchError> {
+        FetchError::check(self.error_code)?;
+        let mut records = Slice { len: self.records.len(), ..Slice::default() };
+        if records.len > 0 {
+            memory.resize(records.len);
+            let charged = Charged { records: self.records, _memory: memory };
+            records.parts.push(Part::Shared(Bytes::from_owner(charged)));
+        }
+        let aborted = |it: &Aborted| AbortedTransaction {
+            producer_id: it.producer_id,
+            first_offset: it.first_offset,
+        };
+        Ok(Fetched {
+            high_watermark: self.high_watermark,
+            last_stable_offset: self.last_stable_offset,
+            log_start: self.log_start_offset,
+            diverging: None,
+            aborted: self.aborted.map(|all| all.iter().map(aborted).collect()),
+            records,
+        })
+    }
+}
+
+struct Charged {
+    records: Bytes,
+    _memory: BytePermit,
+}
+
+impl AsRef<[u8]> for Charged {
+    fn as_ref(&self) -> &[u8] {
+        &self.records
+    }
+}
+
+fn to_i32(bytes: usize) -> i32 {
+    i32::try_from(bytes).unwrap_or(i32::MAX)
+}
+
+impl From<Unserved> for FetchError {
+    fn from(unserved: Unserved) -> Self {
+        match unserved {
+            Unserved::UnknownPartition => Self::UnknownPartition,
+            Unserved::NoLeader | Unserved::NoResponse(_) => Self::NOT_LEADER,
+        }
+    }
+}

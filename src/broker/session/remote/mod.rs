@@ -1,0 +1,62 @@
+//! Lets the gateway of a cluster use the partitions that other brokers lead.
+//!
+//! A Kafka client finds the leader itself, so its requests are never sent on. For any other caller,
+//! this broker checks the rights and charges the quotas, and the leader only runs the operation.
+//!
+//! - `route`: sends each partition's part of an operation to its leader, and follows a hand-over.
+//! - `produce`, `durability`, `fetch`, `offsets`, `describe`: the operations.
+//! - `codes`: their errors on the wire.
+//! - `configs`: the configs of another broker.
+//! - `streams`: the gateway connections that other brokers forward.
+
+mod codes;
+#[cfg(feature = "gateway")]
+mod configs;
+#[cfg(feature = "gateway")]
+mod describe;
+mod durability;
+mod fetch;
+mod offsets;
+mod produce;
+mod route;
+#[cfg(feature = "gateway")]
+mod streams;
+
+#[cfg(feature = "gateway")]
+pub(crate) use self::configs::RemoteConfigError;
+#[cfg(feature = "gateway")]
+pub(super) use self::describe::LogSummary;
+use self::route::LeaderRequest;
+use super::Session;
+use crate::broker::peers::Routes;
+
+/// The partitions that a caller can use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reach {
+    /// Those that this broker leads.
+    Local,
+    /// All partitions, through their leaders.
+    Cluster,
+}
+
+pub(in crate::broker) fn add_routes(routes: &mut Routes) {
+    routes.add(LeaderRequest::<produce::Append>::handle);
+    routes.add(LeaderRequest::<durability::AwaitDurable>::handle);
+    routes.add(LeaderRequest::<fetch::ReadRecords>::handle);
+    routes.add(LeaderRequest::<offsets::FindOffsets>::handle);
+    routes.add(LeaderRequest::<offsets::DeleteBefore>::handle);
+    #[cfg(feature = "gateway")]
+    {
+        routes.add(LeaderRequest::<describe::DescribeLogs>::handle);
+        routes.add(LeaderRequest::<describe::FindSequence>::handle);
+        routes.add(configs::describe);
+        routes.add(configs::alter);
+    }
+}
+
+impl Session {
+    /// True if this session's operations on partitions run on their leaders.
+    pub(super) fn routes_to_leaders(&self) -> bool {
+        self.caller().reach == Reach::Cluster && self.broker().wal.is_some()
+    }
+}

@@ -1,0 +1,197 @@
+//! Appends batches on their leaders.
+//!
+//! The leader responds after the append, and `durability` then waits in a second request. So a
+//! stream's next batches follow in order without waiting for the object store, as on a single node.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::codes::{decode_produce_error, encode_produce_error, write_failure};
+use super::durability::{self, Written};
+use super::route::{Located, Operation, Target, Unserved, open_logs, route};
+use crate::broker::session::{Caller, ListenerId, Session};
+use crate::broker::{
+    Acks, Broker, PartitionAppendError, Produce, ProduceBatch, ProduceError, ProduceTransaction,
+    Produced, Step,
+};
+use crate::log::{Appended, validate_framing};
+use crate::security::Principal;
+use crate::types::wire::wire_structs;
+use crate::types::{LeaderEpoch, Offset, Timestamp, TransactionVersion};
+
+wire_structs! {
+    struct Append {
+        /// For the rights on the targets of scheduled records. Null if no ACLs apply.
+        producer: Option<Producer>,
+        zstd_allowed: bool,
+        transactional_id: Option<String>,
+        is_transaction_v2: bool,
+    }
+
+    struct Producer {
+        principal_type: String,
+        principal_name: String,
+        host: String,
+    }
+
+    struct AppendOutcome {
+        error_code: i8,
+        error_message: String,
+        base_offset: Offset,
+        end_offset: Offset,
+        log_append_time: Timestamp,
+        log_start_offset: Offset,
+        is_duplicate: bool,
+        leader_epoch: LeaderEpoch,
+    }
+}
+
+impl Session {
+    /// The caller's rights on the topics have been checked.
+    pub(in crate::broker::session) fn produce_on_leaders(
+        &self,
+        request: Produce,
+    ) -> Step<Produced> {
+        let Produce { acks, timeout, zstd_allowed, transaction, batches } = request;
+        let append = Append {
+            producer: self.subject().map(|_| Producer::of(self.caller())),
+            zstd_allowed,
+            is_transaction_v2: transaction.iter().any(|it| it.version == TransactionVersion::V2),
+            transactional_id: transaction.map(|it| it.id.as_str().to_owned()),
+        };
+        let targets: Vec<_> = batches.iter().map(|batch| Target::of(&batch.partition)).collect();
+        let parts = targets.iter().cloned().zip(batches.into_iter().map(|it| it.records)).collect();
+        let broker = Arc::clone(self.broker());
+        Step::serial(async move {
+            let outcomes = route(&broker, append, parts).await.into_iter().zip(targets);
+            let written = outcomes.map(|(outcome, target)| outcome?.into_written(target));
+            let written: Vec<_> = written.collect();
+            if acks == Acks::None {
+                return Step::Now(written.into_iter().map(|it| Ok(it?.appended)).collect());
+            }
+            Step::later(async move { durability::wait(&broker, written, timeout).await })
+        })
+    }
+}
+
+impl Operation for Append {
+    const KEY: i16 = 300;
+
+    type Part = Bytes;
+    type Outcome = AppendOutcome;
+
+    /// The leader recognizes a repeated batch of an idempotent producer.
+    fn is_repeatable(records: &Bytes) -> bool {
+        validate_framing(records, true).is_ok_and(|header| header.has_producer_id())
+    }
+
+    async fn serve(
+        self,
+        broker: Arc<Broker>,
+        parts: Vec<(Located, Bytes)>,
+    ) -> Vec<Option<AppendOutcome>> {
+        let (located, records): (Vec<_>, Vec<_>) = open_logs(parts).await.into_iter().unzip();
+        let request = self.into_request(&broker, &located, records);
+        let produced = broker.produce(request).finish().await;
+        let outcome = |(result, located): (Result<Appended, ProduceError>, &Located)| match result {
+            Ok(appended) => Some(AppendOutcome::of(appended, located)),
+            Err(error) if has_no_effect(&error) && located.has_moved(&broker) => None,
+            Err(error) => {
+                let (error_code, error_message) = encode_produce_error(error);
+                Some(AppendOutcome { error_code, error_message, ..AppendOutcome::default() })
+            }
+        };
+        produced.into_iter().zip(&located).map(outcome).collect()
+    }
+}
+
+/// Only a failed write can have left a batch in the log.
+fn has_no_effect(error: &ProduceError) -> bool {
+    !matches!(error, ProduceError::Append(PartitionAppendError::Log(_)))
+}
+
+impl Append {
+    fn into_request(self, broker: &Arc<Broker>, found: &[Located], records: Vec<Bytes>) -> Produce {
+        let producer = self.producer.map(|it| Session::new(Arc::clone(broker), it.into_caller()));
+        let batch = |(located, records): (&Located, Bytes)| {
+            let mut batch = ProduceBatch::new(located.lookup.clone(), records);
+            batch.rights = producer.as_ref().and_then(Session::write_rights);
+            batch
+        };
+        let version =
+            if self.is_transaction_v2 { TransactionVersion::V2 } else { TransactionVersion::V1 };
+        let transaction = |id: String| ProduceTransaction { id: id.as_str().into(), version };
+        Produce {
+            // The syncs are requested all the same.
+            acks: Acks::None,
+            timeout: Duration::ZERO,
+            zstd_allowed: self.zstd_allowed,
+            transaction: self.transactional_id.map(transaction),
+            batches: found.iter().zip(records).map(batch).collect(),
+        }
+    }
+}
+
+impl Producer {
+    fn of(caller: &Caller) -> Self {
+        Self {
+            principal_type: caller.principal.principal_type().to_owned(),
+            principal_name: caller.principal.name().to_owned(),
+            host: caller.address.ip().to_string(),
+        }
+    }
+
+    fn into_caller(self) -> Caller {
+        let host: IpAddr = self.host.parse().unwrap_or(Ipv4Addr::UNSPECIFIED.into());
+        let principal = Principal::new(&self.principal_type, &self.principal_name);
+        Caller { principal, ..Caller::anonymous((host, 0).into(), ListenerId::Http) }
+    }
+}
+
+impl AppendOutcome {
+    fn of(appended: Appended, located: &Located) -> Self {
+        // A duplicate can be of an earlier epoch.
+        let leader_epoch = located.partition().map_or(LeaderEpoch::NONE, |partition| {
+            let stored = partition.offsets().view.epoch_at(appended.base_offset);
+            stored.unwrap_or_else(|| partition.leader_epoch())
+        });
+        Self {
+            base_offset: appended.base_offset,
+            end_offset: appended.end_offset,
+            log_append_time: appended.log_append_time,
+            log_start_offset: appended.log_start,
+            is_duplicate: appended.duplicate,
+            leader_epoch,
+            ..Self::default()
+        }
+    }
+
+    fn into_written(self, target: Target) -> Result<Written, ProduceError> {
+        if self.error_code != 0 {
+            return Err(decode_produce_error(self.error_code, self.error_message));
+        }
+        let appended = Appended {
+            base_offset: self.base_offset,
+            end_offset: self.end_offset,
+            log_append_time: self.log_append_time,
+            log_start: self.log_start_offset,
+            duplicate: self.is_duplicate,
+        };
+        Ok(Written { target, leader_epoch: self.leader_epoch, appended })
+    }
+}
+
+impl From<Unserved> for ProduceError {
+    fn from(unserved: Unserved) -> Self {
+        match unserved {
+            Unserved::UnknownPartition => Self::UnknownPartition,
+            Unserved::NoLeader => write_failure("the partition has no leader"),
+            Unserved::NoResponse(leader) => write_failure(format!(
+                "broker {leader} did not respond, so the records may or may not have been written"
+            )),
+        }
+    }
+}

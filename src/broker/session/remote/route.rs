@@ -1,0 +1,338 @@
+//! Runs an operation on the leaders of its partitions, this broker among them.
+//!
+//! The parts for one leader go in one request, and all leaders are called at the same time. A part
+//! is sent again, after a backoff, while its partition is between leaders. A metadata change alone
+//! would not do as the signal: a new leader is named before it has opened the log.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use crate::broker::peers::{PeerError, PeerRequest};
+use crate::broker::{Broker, Lookup, Partition, Step, off_thread};
+use crate::metadata::Image;
+use crate::metadata::leaders::NO_LEADER;
+use crate::observe::Phase;
+use crate::types::wire::{StructReader, StructWriter, Wire, WireError, WireStruct, wire_structs};
+use crate::types::{BrokerId, PartitionIndex, TopicId};
+
+const BACKOFF_MIN: Duration = Duration::from_millis(10);
+const BACKOFF_MAX: Duration = Duration::from_millis(250);
+
+/// A leader has this long to respond, beyond the time for which the operation itself waits. It
+/// covers downloads from the object store.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(25);
+
+/// The limits on the parts in one request. A larger part goes alone.
+const PARTS_MAX: usize = 4096;
+const PART_BYTES_MAX: usize = 8 << 20;
+
+/// An operation on partitions. Its fields apply to all of them.
+pub(in crate::broker) trait Operation:
+    Wire + Clone + Send + Sync + 'static
+{
+    /// See [`PeerRequest::KEY`].
+    const KEY: i16;
+
+    /// The arguments for one partition.
+    type Part: Wire + Clone + Send + Sync + 'static;
+    type Outcome: WireStruct + Send + 'static;
+
+    /// The longest wait for a partition to have a leader. It covers the failure of a broker with
+    /// the default session timeout.
+    const LEADER_WAIT_MAX: Duration = Duration::from_secs(20);
+
+    /// How long the leader may hold the request on purpose.
+    fn wait(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    /// Whether `part` may be sent again although it may have taken effect.
+    fn is_repeatable(_: &Self::Part) -> bool {
+        true
+    }
+
+    /// Runs on the leader. `None` means that the part had no effect, and that the partition is not
+    /// served here any more, or not yet.
+    fn serve(
+        self,
+        broker: Arc<Broker>,
+        parts: Vec<(Located, Self::Part)>,
+    ) -> impl Future<Output = Vec<Option<Self::Outcome>>> + Send;
+}
+
+wire_structs! {
+    /// A partition. The default does not exist.
+    struct Target {
+        topic: TopicId = TopicId::ZERO,
+        partition: PartitionIndex,
+    }
+}
+
+/// A partition as its leader has found it.
+#[derive(Clone, Debug)]
+pub(in crate::broker) struct Located {
+    target: Target,
+    pub(super) lookup: Lookup,
+}
+
+/// Why a part has no outcome.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Unserved {
+    UnknownPartition,
+    NoLeader,
+    /// The leader did not respond, so the part may have taken effect.
+    NoResponse(BrokerId),
+}
+
+pub(super) type Routed<O> = Vec<Result<<O as Operation>::Outcome, Unserved>>;
+
+/// The request to one leader.
+#[derive(Debug)]
+pub(in crate::broker) struct LeaderRequest<O: Operation> {
+    operation: O,
+    parts: Vec<(Target, O::Part)>,
+}
+
+/// Returns the outcomes in the order of `parts`.
+pub(super) async fn route<O: Operation>(
+    broker: &Arc<Broker>,
+    operation: O,
+    parts: Vec<(Target, O::Part)>,
+) -> Routed<O> {
+    let clock = &broker.env.clock;
+    let deadline = clock.monotonic() + O::LEADER_WAIT_MAX;
+    let mut results: Routed<O> = parts.iter().map(|_| Err(Unserved::NoLeader)).collect();
+    let mut pending: Vec<usize> = (0..parts.len()).collect();
+    let mut backoff = BACKOFF_MIN;
+    loop {
+        let leaders = by_leader(broker, pending.iter().map(|index| (*index, &parts[*index].0)));
+        let calls = leaders.iter().map(|(leader, indexes)| {
+            let parts = indexes.iter().map(|index| parts[*index].clone()).collect();
+            call_in_chunks(broker, *leader, &operation, parts)
+        });
+        let responses = join_all(calls.collect::<Vec<_>>()).await;
+        for (index, result) in leaders.values().flatten().zip(responses.into_iter().flatten()) {
+            results[*index] = result;
+        }
+        pending.retain(|index| match results[*index] {
+            Err(Unserved::NoLeader) => true,
+            Err(Unserved::NoResponse(_)) => O::is_repeatable(&parts[*index].1),
+            Ok(_) | Err(Unserved::UnknownPartition) => false,
+        });
+        if pending.is_empty() || clock.monotonic() >= deadline || !may_get_leaders(broker) {
+            return results;
+        }
+        clock.sleep(backoff).await;
+        backoff = BACKOFF_MAX.min(2 * backoff);
+    }
+}
+
+fn may_get_leaders(broker: &Broker) -> bool {
+    let is_stopping = broker.shutdown.is_requested() || broker.health.phase() == Phase::Stopping;
+    broker.wal.is_some() && !is_stopping
+}
+
+/// Groups indexes by the current leader of their partition, which is `None` if it does not exist.
+pub(super) fn by_leader<'a>(
+    broker: &Broker,
+    targets: impl Iterator<Item = (usize, &'a Target)>,
+) -> BTreeMap<Option<BrokerId>, Vec<usize>> {
+    let (image, mut leaders) = (broker.metadata.image(), BTreeMap::<_, Vec<_>>::new());
+    for (index, target) in targets {
+        leaders.entry(target.leader(&image)).or_default().push(index);
+    }
+    leaders
+}
+
+async fn call_in_chunks<O: Operation>(
+    broker: &Arc<Broker>,
+    leader: Option<BrokerId>,
+    operation: &O,
+    mut parts: Vec<(Target, O::Part)>,
+) -> Routed<O> {
+    let mut results = Vec::with_capacity(parts.len());
+    while !parts.is_empty() {
+        let count = chunk_len(&parts);
+        let request =
+            LeaderRequest { operation: operation.clone(), parts: parts.drain(..count).collect() };
+        match call(broker, leader, request).await {
+            Ok(outcomes) => {
+                results.extend(outcomes.into_iter().map(|it| it.ok_or(Unserved::NoLeader)));
+            }
+            Err(unserved) => results.extend((0..count).map(|_| Err(unserved))),
+        }
+    }
+    results
+}
+
+fn chunk_len<Part: Wire>(parts: &[(Target, Part)]) -> usize {
+    let mut bytes = 0;
+    let fitting = parts.iter().take(PARTS_MAX).take_while(|(_, part)| {
+        bytes += part.heap_bytes();
+        bytes <= PART_BYTES_MAX
+    });
+    fitting.count().max(1)
+}
+
+async fn call<O: Operation>(
+    broker: &Arc<Broker>,
+    leader: Option<BrokerId>,
+    request: LeaderRequest<O>,
+) -> Result<Vec<Option<O::Outcome>>, Unserved> {
+    let leader = leader.ok_or(Unserved::UnknownPartition)?;
+    if leader == broker.settings.node_id {
+        return Ok(request.serve(Arc::clone(broker)).await);
+    }
+    let Some(peers) = broker.peers.as_ref().filter(|_| leader != NO_LEADER) else {
+        return Err(Unserved::NoLeader);
+    };
+    let count = request.parts.len();
+    match peers.call(leader, request).await {
+        Ok(outcomes) if outcomes.len() == count => Ok(outcomes),
+        Ok(_) => Err(Unserved::NoResponse(leader)),
+        Err(error) => {
+            tracing::debug!(%error, %leader, "a request to a partition leader failed");
+            Err(match error {
+                PeerError::NotLive | PeerError::Overloaded | PeerError::Unsupported => {
+                    Unserved::NoLeader
+                }
+                PeerError::Unreachable
+                | PeerError::TimedOut
+                | PeerError::TooLarge
+                | PeerError::Malformed => Unserved::NoResponse(leader),
+            })
+        }
+    }
+}
+
+impl<O: Operation> PeerRequest for LeaderRequest<O> {
+    const KEY: i16 = O::KEY;
+
+    type Response = Vec<Option<O::Outcome>>;
+
+    fn timeout(&self) -> Duration {
+        self.operation.wait() + RESPONSE_TIMEOUT
+    }
+}
+
+impl<O: Operation> LeaderRequest<O> {
+    pub(super) fn handle(
+        broker: &Arc<Broker>,
+        _: BrokerId,
+        request: Self,
+    ) -> Step<Vec<Option<O::Outcome>>> {
+        Step::later(request.serve(Arc::clone(broker)))
+    }
+
+    async fn serve(self, broker: Arc<Broker>) -> Vec<Option<O::Outcome>> {
+        let locate =
+            |(target, part): (Target, _)| (Located { lookup: target.find(&broker), target }, part);
+        let parts = self.parts.into_iter().map(locate).collect();
+        self.operation.serve(broker, parts).await
+    }
+}
+
+impl Target {
+    pub(super) fn new(topic: TopicId, partition: PartitionIndex) -> Self {
+        Self { topic, partition }
+    }
+
+    pub(super) fn of(lookup: &Lookup) -> Self {
+        match lookup {
+            Lookup::Open(open) => Self::new(open.topic().id, open.index()),
+            Lookup::Closed(closed) => Self::new(closed.topic_id(), closed.name().partition),
+            Lookup::Unknown => Self::default(),
+        }
+    }
+
+    fn leader(&self, image: &Image) -> Option<BrokerId> {
+        Some(image.topic_by_id(self.topic)?.partition(self.partition)?.leader)
+    }
+
+    fn find(&self, broker: &Broker) -> Lookup {
+        broker.find_by_id(self.topic, self.partition)
+    }
+}
+
+impl Located {
+    /// True if this broker does not serve the partition, or has stopped to since the lookup. The
+    /// sender's metadata then decides whether it still exists.
+    pub(super) fn has_moved(&self, broker: &Broker) -> bool {
+        let is_gone = |lookup: &Lookup| match lookup {
+            Lookup::Open(open) => {
+                open.is_released() || open.is_retired() || open.directory().is_offline()
+            }
+            Lookup::Closed(closed) => closed.lacks_leader(),
+            Lookup::Unknown => true,
+        };
+        is_gone(&self.lookup) || is_gone(&self.target.find(broker))
+    }
+
+    /// `None` for a failure that another leader may not have.
+    pub(super) fn unless_moved<T, E>(
+        &self,
+        broker: &Broker,
+        result: Result<T, E>,
+    ) -> Option<Result<T, E>> {
+        (result.is_ok() || !self.has_moved(broker)).then_some(result)
+    }
+
+    pub(super) fn partition(&self) -> Option<&Arc<Partition>> {
+        match &self.lookup {
+            Lookup::Open(partition) => Some(partition),
+            Lookup::Closed(_) | Lookup::Unknown => None,
+        }
+    }
+}
+
+/// Opens the logs that this broker leads. One that fails to open stays closed for this request.
+pub(super) async fn open_logs<Part: Send + 'static>(
+    mut parts: Vec<(Located, Part)>,
+) -> Vec<(Located, Part)> {
+    let is_closed = |lookup: &Lookup| matches!(lookup, Lookup::Closed(it) if !it.lacks_leader());
+    if !parts.iter().any(|(located, _)| is_closed(&located.lookup)) {
+        return parts;
+    }
+    off_thread(move || {
+        for (located, _) in &mut parts {
+            if let Lookup::Closed(closed) = &located.lookup {
+                let reject = |_| Lookup::Closed(closed.after_failed_open());
+                located.lookup = closed.open().map_or_else(reject, Lookup::Open);
+            }
+        }
+        parts
+    })
+    .await
+}
+
+pub(super) fn to_ms(duration: Duration) -> i32 {
+    i32::try_from(duration.as_micros().div_ceil(1000)).unwrap_or(i32::MAX)
+}
+
+pub(super) fn from_ms(ms: i32) -> Duration {
+    Duration::from_millis(u64::try_from(ms).unwrap_or(0))
+}
+
+impl<O: Operation> Wire for LeaderRequest<O> {
+    fn read(r: &mut StructReader<'_>, version: i16) -> Result<Self, WireError> {
+        let operation = O::read(r, version)?;
+        let parts = r.array_of(|r| Ok((Target::read(r, version)?, O::Part::read(r, version)?)))?;
+        Ok(Self { operation, parts })
+    }
+
+    fn write(&self, w: &mut StructWriter, version: i16) {
+        self.operation.write(w, version);
+        w.array_of(&self.parts, |w, (target, part)| {
+            target.write(w, version);
+            part.write(w, version);
+        });
+    }
+
+    fn heap_bytes(&self) -> usize {
+        let parts = self.parts.iter().map(|part| size_of_val(part) + part.1.heap_bytes());
+        self.operation.heap_bytes() + parts.sum::<usize>()
+    }
+}
