@@ -1,11 +1,12 @@
 //! The routes of the gateway, and the middleware in front of them.
 
+use std::future::ready;
 use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::Request;
-use axum::http::header;
-use axum::middleware::{Next, from_fn, from_fn_with_state};
+use axum::http::{HeaderValue, Version, header};
+use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
 use axum::response::Response;
 use axum::routing::get;
 use bytes::Bytes;
@@ -21,6 +22,7 @@ use super::service::error::ApiError;
 use super::service::transactions::Transactions;
 use super::{console, grpc, request_spans, rest, routes};
 use crate::broker::session::Session;
+use crate::env::Shutdown;
 use crate::security::acl::{Operation, Resource};
 
 /// The APIs. Every request for them is authenticated.
@@ -49,7 +51,7 @@ pub(super) fn router(context: &Arc<Context>) -> Router {
     let description = ([(header::CONTENT_TYPE, reply::JSON)], describe(description));
     let metrics = routes::metrics_route(&**context.sessions.clock());
     let authenticated = apis
-        .route("/openapi.json", get(move || std::future::ready(description.clone())))
+        .route("/openapi.json", get(move || ready(description.clone())))
         .route("/metrics", metrics.layer(from_fn(may_monitor)))
         .fallback(async || ApiError::new(404, "HTTP 404 Not Found"))
         .method_not_allowed_fallback(async || ApiError::new(405, "HTTP 405 Method Not Allowed"))
@@ -59,6 +61,25 @@ pub(super) fn router(context: &Arc<Context>) -> Router {
     let probes = routes::probes().merge(grpc::health_routes(context));
     let public = routes::anonymously(probes, context.sessions.clone());
     authenticated.merge(public).layer(from_fn_with_state(Policy::new(context), browsers::guard))
+}
+
+/// The routes of a broker that reaches no controller: it is alive, and refuses all else. A request
+/// ends the connection through `drain`, so that the client's next one looks for a controller again.
+pub(super) fn unavailable_router(context: &Context, why: &'static str, drain: Shutdown) -> Router {
+    let clock = Arc::clone(context.sessions.clock());
+    let refuse =
+        move |request: Request| ready(reply::refuse(request, ApiError::new(503, why), &clock));
+    let close = move |version: Version, mut response: Response| {
+        drain.request();
+        if version < Version::HTTP_2 {
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
+        ready(response)
+    };
+    routes::anonymously(routes::liveness_probes(), context.sessions.clone())
+        .fallback(refuse)
+        .layer(from_fn_with_state(Policy::new(context), browsers::guard))
+        .layer(map_response(close))
 }
 
 /// Metrics name every topic and group.

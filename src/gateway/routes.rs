@@ -26,19 +26,21 @@ pub(super) fn router(sessions: SessionFactory) -> Router {
 /// The probes have the Kubernetes paths and those used by other Kafka-compatible brokers and
 /// bridges.
 pub(super) fn probes() -> Router {
-    Router::new()
-        .route("/healthz", get(healthy))
-        .route("/healthy", get(healthy))
+    liveness_probes()
         .route("/readyz", get(ready))
         .route("/ready", get(ready))
         .route("/status/ready", get(ready))
         .route("/v1/status/ready", get(ready))
 }
 
-/// The routes of `--http` while a broker of a cluster does not lead: it is alive, and not ready.
+pub(super) fn liveness_probes() -> Router {
+    Router::new().route("/healthz", get(healthy)).route("/healthy", get(healthy))
+}
+
+/// The routes of `--http` while a broker joins its cluster: it is alive, and not ready.
 pub(super) fn standby_router() -> Router {
     let alive = || get(async || probe_response(None));
-    let reason = "this broker does not lead its cluster";
+    let reason = "this broker has not joined its cluster yet";
     Router::new()
         .route("/healthz", alive())
         .route("/healthy", alive())

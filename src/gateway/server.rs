@@ -93,7 +93,7 @@ impl BoundGateway {
         self.serve_routes(routes::router(sessions), LIMITS, clock)
     }
 
-    /// Starts answering the probes of a broker that stands by.
+    /// Starts answering the probes of a broker that is joining its cluster.
     pub(crate) fn serve_standby(self, clock: Arc<dyn Clock>) -> StandbyProbes {
         StandbyProbes(Some(self.serve_routes(routes::standby_router(), LIMITS, clock)))
     }
@@ -141,7 +141,7 @@ impl Gateway {
     }
 }
 
-/// A server that also stops when it is dropped, because the wait of a standby can be cancelled.
+/// A server that also stops when it is dropped, because joining a cluster can be cancelled.
 #[derive(Debug)]
 pub(crate) struct StandbyProbes(Option<Gateway>);
 

@@ -37,7 +37,7 @@ enum Failure {
 }
 
 /// Puts the caller's [`Session`] into the extensions of the request, or refuses it. A
-/// deposed leader refuses every request.
+/// fenced broker refuses every request.
 pub(in crate::gateway) async fn authenticate(
     State(authenticator): State<Arc<Authenticator>>,
     Extension(Connection { session, .. }): Extension<Connection>,

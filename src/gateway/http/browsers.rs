@@ -79,7 +79,6 @@ impl Policy {
         let mut hosts = context.layers().list(ALLOWED_HOSTS);
         let always_checks_host = !hosts.is_empty();
         hosts.push("localhost".to_owned());
-        hosts.extend(context.settings.listeners.iter().map(|it| it.advertised_host.clone()));
         let advertised = context.advertised_url.as_ref().and_then(|url| url.parse::<Uri>().ok());
         hosts.extend(advertised.as_ref().and_then(Uri::host).map(str::to_owned));
         let origins = context.layers().list(ALLOWED_ORIGINS);
@@ -91,7 +90,9 @@ impl Policy {
         let authority = request.uri().authority().map(|it| it.as_str().as_bytes());
         let authority = authority.or(headers.get(header::HOST).map(HeaderValue::as_bytes));
         let checks_host = self.always_checks_host || connection.local_address.is_loopback();
-        if checks_host && authority.is_some_and(|authority| !self.allows_host(authority)) {
+        if checks_host
+            && authority.is_some_and(|authority| !self.allows_host(authority, connection))
+        {
             return Err(format!(
                 "the gateway is not served under this host name; see {ALLOWED_HOSTS}"
             ));
@@ -115,11 +116,15 @@ impl Policy {
     }
 
     /// An IP address is safe, because only a name can be rebound.
-    fn allows_host(&self, authority: &[u8]) -> bool {
+    fn allows_host(&self, authority: &[u8], connection: &Connection) -> bool {
         Authority::try_from(authority).is_ok_and(|authority| {
             let host = authority.host().trim_matches(['[', ']']);
             host.parse::<IpAddr>().is_ok()
-                || self.hosts.iter().any(|it| it.eq_ignore_ascii_case(host))
+                || self
+                    .hosts
+                    .iter()
+                    .chain(&*connection.hosts)
+                    .any(|it| it.eq_ignore_ascii_case(host))
         })
     }
 

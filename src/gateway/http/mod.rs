@@ -54,6 +54,8 @@ pub(super) struct Connection {
     pub(super) peer: Peer,
     pub(super) local_address: IpAddr,
     pub(super) has_tls: bool,
+    /// The advertised names of the broker that has accepted it.
+    pub(super) hosts: Arc<[String]>,
     /// The session of the client's certificate, or an anonymous one.
     pub(super) session: Session,
 }

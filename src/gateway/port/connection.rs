@@ -1,8 +1,9 @@
 //! Serves one connection.
 
+use std::collections::HashMap;
 use std::future::Future;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::Router;
@@ -12,17 +13,22 @@ use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
+use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
+use super::preface::Origin;
 use super::security;
 use crate::broker::ConnectionVerdict;
-use crate::broker::session::{Caller, ListenerId};
+use crate::broker::session::Caller;
 use crate::env::{self, Shutdown};
 use crate::gateway::connections::Peer;
 use crate::gateway::http::{Connection, Context};
+use crate::gateway::router::router;
+use crate::security::Principal;
+use crate::types::BrokerId;
 
 /// The limit on the headers of a request. Tokens can have many kilobytes.
 const HEADER_BYTES_MAX: u32 = 64 * 1024;
@@ -45,10 +51,15 @@ const KEEPALIVE_TIME: Duration = Duration::from_secs(60);
 
 /// What every connection needs.
 pub(super) struct Server {
-    pub(super) router: Router,
+    /// Set once the services run on this broker. Until then it forwards its connections.
+    pub(super) router: OnceLock<Router>,
     pub(super) context: Arc<Context>,
     /// An index into the `listeners` setting.
-    pub(super) security_listener: usize,
+    security_listener: usize,
+    /// The name and the protocol of that listener.
+    pub(super) security: String,
+    /// For each broker that forwards connections to this one, the signal that it is stopping.
+    pub(super) drains: Mutex<HashMap<BrokerId, Shutdown>>,
 }
 
 /// Spawns the tasks of one connection: its own, and one for each HTTP/2 request.
@@ -84,8 +95,26 @@ impl<F: Future + Send + 'static> hyper::rt::Executor<F> for Tasks {
 }
 
 impl Server {
+    pub(super) fn new(context: Arc<Context>, security_listener: usize) -> Self {
+        let listener = &context.settings.listeners[security_listener];
+        let security =
+            format!("{}:{}", listener.name, context.settings.security_protocol(listener));
+        let (router, drains) = Default::default();
+        Self { router, context, security_listener, security, drains }
+    }
+
+    /// Starts the services, unless they are running, and returns their routes. This broker must be
+    /// the coordinator.
+    pub(super) fn start_services(&self) -> &Router {
+        self.router.get_or_init(|| router(&self.context))
+    }
+
     pub(super) async fn serve(self: Arc<Self>, socket: TcpStream, peer: Peer, tasks: Tasks) {
-        if let Err(error) = self.establish(socket, &peer, tasks).await {
+        Self::close(&peer, self.establish(socket, &peer, tasks).await);
+    }
+
+    pub(super) fn close(peer: &Peer, served: io::Result<()>) {
+        if let Err(error) = served {
             tracing::debug!(%error, client = %peer.address, "gateway connection closed");
         }
         peer.deregister();
@@ -105,34 +134,57 @@ impl Server {
             }
         }
         let listener = &settings.listeners[self.security_listener];
-        let caller = Caller::anonymous(peer.address, ListenerId::Kafka(self.security_listener));
+        let caller = Caller::of_gateway(peer.address, self.security_listener);
         let session = sessions.open(caller);
         let tls = session.tls_listeners().iter().find(|tls| tls.name == listener.name);
-        let connection = Connection {
-            peer: peer.clone(),
+        let origin = Origin {
+            client: peer.address,
             local_address: socket.local_addr()?.ip().to_canonical(),
+            principal: Principal::ANONYMOUS,
             has_tls: tls.is_some(),
-            session: session.clone(),
+            security: self.security.clone(),
+            hosts: settings.listeners.iter().map(|it| it.advertised_host.clone()).collect(),
         };
         let Some(tls) = tls else {
-            return self.exchange(Box::new(socket), connection, tasks).await;
+            return self.dispatch(Box::new(socket), origin, (peer, tasks)).await;
         };
         let (stream, principal, _memory) = tokio::select! {
             accepted = security::handshake(&self.context, &session, tls, socket) => accepted?,
             () = stopping.requested() => return Ok(()),
         };
-        let connection = Connection { session: session.authenticated_as(principal), ..connection };
-        self.exchange(Box::new(stream), connection, tasks).await
+        self.dispatch(Box::new(stream), Origin { principal, ..origin }, (peer, tasks)).await
     }
 
-    async fn exchange(
+    async fn dispatch(
+        &self,
+        stream: Box<dyn Stream>,
+        origin: Origin,
+        (peer, tasks): (&Peer, Tasks),
+    ) -> io::Result<()> {
+        let Some(router) = self.router.get().cloned() else {
+            return Box::pin(self.forward(stream, origin, (peer, tasks))).await;
+        };
+        let connection = self.connection(peer, origin);
+        self.exchange(stream, connection, router, tasks, &Shutdown::default()).await
+    }
+
+    pub(super) fn connection(&self, peer: &Peer, origin: Origin) -> Connection {
+        let Origin { client, local_address, principal, has_tls, hosts, .. } = origin;
+        let caller = Caller { principal, ..Caller::of_gateway(client, self.security_listener) };
+        let session = self.context.sessions.open(caller);
+        Connection { peer: peer.clone(), local_address, has_tls, hosts: hosts.into(), session }
+    }
+
+    /// Serves requests. After `drain`, only those in progress are completed.
+    pub(super) async fn exchange(
         &self,
         stream: Box<dyn Stream>,
         connection: Connection,
+        router: Router,
         tasks: Tasks,
+        drain: &Shutdown,
     ) -> io::Result<()> {
-        let (peer, routes) =
-            (connection.peer.clone(), TowerToHyperService::new(self.router.clone()));
+        let (peer, routes) = (connection.peer.clone(), TowerToHyperService::new(router));
         let service = service_fn(move |mut request: hyper::Request<Incoming>| {
             connection.peer.touch();
             request.extensions_mut().insert(connection.peer.clone());
@@ -158,6 +210,7 @@ impl Server {
         tokio::select! {
             ended = serving.as_mut() => return ended.map_err(io::Error::other),
             () = self.context.stopping.requested() => {}
+            () = drain.requested() => {}
             () = peer.idle_for(IDLE_PERIOD) => {}
         }
         serving.as_mut().graceful_shutdown();
@@ -178,6 +231,6 @@ fn remove_final_slash(uri: &mut Uri) {
 }
 
 /// A plaintext or TLS stream. As a trait object, it keeps one copy of hyper in the binary.
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}

@@ -1,6 +1,11 @@
 //! The port of the gateway: HTTP/1.1 and HTTP/2, with the security of one Kafka listener.
+//!
+//! The services keep state between requests, so in a cluster they run on the controller only, and
+//! the other brokers forward their connections to it.
 
 mod connection;
+mod forwarding;
+mod preface;
 mod security;
 
 use std::net::{Ipv4Addr, SocketAddr};
@@ -13,7 +18,6 @@ use tokio::sync::mpsc;
 use self::connection::{Server, Tasks};
 use super::connections::Connections;
 use super::http::Context;
-use super::router::router;
 use super::server::{BoundGateway, accept};
 use crate::broker::session::SessionFactory;
 use crate::config::BrokerSettings;
@@ -21,6 +25,13 @@ use crate::env::{Shutdown, spawn};
 
 /// At most one connection is allowed per this many bytes of the memory budget.
 const BUDGET_BYTES_PER_CONNECTION: usize = 256 * 1024;
+
+/// A broker that forwards its connections cannot tell which of them are idle. It admits this
+/// fraction (1/n) more than the limit, so that a new one reaches the controller and evicts there.
+const FORWARDING_HEADROOM_SHARE: usize = 8;
+
+/// The forwarded connections that wait for the accept loop. The sender of a further one retries.
+const FORWARDED_BACKLOG: usize = 128;
 
 /// The longest time by which background tasks delay the stop of the coordinators.
 const END_TASKS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -47,10 +58,13 @@ impl GatewayPort {
         let security_listener = security::select_listener(&context, address);
         let settings = &context.settings;
         let has_tls = settings.security_protocol(&settings.listeners[security_listener]).uses_tls();
-        let server =
-            Server { router: router(&context), context: Arc::clone(&context), security_listener };
+        let server = Server::new(Arc::clone(&context), security_listener);
+        if context.sessions.is_coordinator() {
+            server.start_services();
+        }
         let (abort, (alive, tasks)) = (Shutdown::default(), mpsc::channel(1));
-        drop(spawn(accept_all(listener, Arc::new(server), abort.clone(), alive)));
+        let unevicted = Tasks { close: Shutdown::default(), abort: abort.clone(), alive };
+        drop(spawn(accept_all(listener, Arc::new(server), unevicted)));
         Self { address, has_tls, context, abort, tasks }
     }
 
@@ -89,28 +103,48 @@ impl GatewayPort {
     }
 }
 
-async fn accept_all(
-    listener: TcpListener,
-    server: Arc<Server>,
-    abort: Shutdown,
-    alive: mpsc::Sender<()>,
-) {
+async fn accept_all(listener: TcpListener, server: Arc<Server>, tasks: Tasks) {
     let (context, clock) = (&server.context, server.context.sessions.clock());
     let configured = context.layers().size("highwater.gateway.connections.max");
-    let affordable = context.settings.memory_bytes / BUDGET_BYTES_PER_CONNECTION;
-    let connections = Connections::new(configured.min(affordable), Arc::clone(clock));
-    loop {
-        let (stream, address) = tokio::select! {
-            () = context.stopping.requested() => break,
-            accepted = accept(&listener, &**clock) => accepted,
-        };
-        let peer = connections.admit((address.ip().to_canonical(), address.port()).into());
-        let tasks = Tasks { close: peer.close.clone(), abort: abort.clone(), alive: alive.clone() };
-        tasks.spawn(Arc::clone(&server).serve(stream, peer, tasks.clone()));
-        // Let the new task read a request that has already arrived, before later connections can
-        // evict it.
-        tokio::task::yield_now().await;
+    let limit = configured.min(context.settings.memory_bytes / BUDGET_BYTES_PER_CONNECTION);
+    let forwarding_limit = limit + limit.div_ceil(FORWARDING_HEADROOM_SHARE);
+    let forwarding = Connections::new(forwarding_limit, Arc::clone(clock));
+    let served = Connections::new(limit, Arc::clone(clock));
+    let port = async {
+        loop {
+            let (stream, address) = accept(&listener, &**clock).await;
+            let connections = if server.router.get().is_some() { &served } else { &forwarding };
+            let peer = connections.admit((address.ip().to_canonical(), address.port()).into());
+            let tasks = Tasks { close: peer.close.clone(), ..tasks.clone() };
+            tasks.spawn(Arc::clone(&server).serve(stream, peer, tasks.clone()));
+            // Let the new task read a request that has already arrived, before later connections
+            // can evict it.
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = context.stopping.requested() => {}
+        () = accept_forwarded(&server, &served, &tasks) => {}
+        () = port => {}
     }
-    // The port must be free once `alive` is dropped.
+    if server.router.get().is_none() {
+        tasks.spawn(Arc::clone(&server).announce_stop());
+    }
+    // The port must be free once `tasks` is dropped.
     drop((listener, server));
+}
+
+/// Once this broker is the controller, starts the services and accepts the connections of the other
+/// brokers. Never completes.
+async fn accept_forwarded(server: &Arc<Server>, served: &Arc<Connections>, tasks: &Tasks) {
+    let sessions = &server.context.sessions;
+    sessions.until_coordinator().await;
+    server.start_services();
+    let (backlog, mut streams) = mpsc::channel(FORWARDED_BACKLOG);
+    sessions.accept_streams(move |sender, stream| drop(backlog.try_send((sender, stream))));
+    while let Some(stream) = streams.recv().await {
+        tasks.spawn(Arc::clone(server).receive(stream, Arc::clone(served), tasks.clone()));
+    }
+    std::future::pending().await
 }

@@ -1,0 +1,152 @@
+//! What precedes the client's bytes on a stream from another broker to the controller.
+//!
+//! The broker sends an `i32` length, an `i16` version and a nullable [`Origin`]. The controller
+//! responds with a [`Verdict`] of one byte. A null origin carries no connection: it says that the
+//! broker is stopping.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+
+use crate::security::Principal;
+use crate::types::wire::{StructReader, StructWriter, Wire as _, wire_structs};
+
+const VERSION: i16 = 0;
+
+/// The principal of a certificate can be long.
+const PREFACE_BYTES_MAX: u32 = 64 * 1024;
+
+/// A client's connection, as the broker that accepted it sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Origin {
+    pub(super) client: SocketAddr,
+    pub(super) local_address: IpAddr,
+    /// That of the client's certificate, or the anonymous one.
+    pub(super) principal: Principal,
+    pub(super) has_tls: bool,
+    /// The name and the protocol of the listener whose security the port shares.
+    pub(super) security: String,
+    /// The names that the broker advertises.
+    pub(super) hosts: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Accepted = 0,
+    /// The gateways of the two brokers authenticate clients differently.
+    OtherSecurity = 1,
+}
+
+wire_structs! {
+    struct EncodedOrigin {
+        client: String,
+        local_address: String,
+        principal_type: String,
+        principal_name: String,
+        has_tls: bool,
+        security: String,
+        hosts: Vec<String>,
+    }
+}
+
+/// Sends the preface, and waits for the verdict.
+pub(super) async fn send(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    origin: Option<&Origin>,
+) -> io::Result<Verdict> {
+    let preface = encode(origin);
+    let length = u32::try_from(preface.len()).map_err(io::Error::other)?;
+    stream.write_all(&[&length.to_be_bytes()[..], &preface[..]].concat()).await?;
+    stream.flush().await?;
+    let is_accepted = stream.read_u8().await? == Verdict::Accepted as u8;
+    Ok(if is_accepted { Verdict::Accepted } else { Verdict::OtherSecurity })
+}
+
+pub(super) async fn receive(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Origin>> {
+    let length = stream.read_u32().await?;
+    if length > PREFACE_BYTES_MAX {
+        return Err(io::Error::other(format!("the preface has {length} bytes")));
+    }
+    let mut preface = vec![0; length as usize];
+    stream.read_exact(&mut preface).await?;
+    decode(&preface)
+}
+
+pub(super) async fn respond(
+    stream: &mut (impl AsyncWrite + Unpin),
+    verdict: Verdict,
+) -> io::Result<()> {
+    stream.write_u8(verdict as u8).await?;
+    stream.flush().await
+}
+
+fn encode(origin: Option<&Origin>) -> Vec<u8> {
+    let encoded = origin.map(|origin| EncodedOrigin {
+        client: origin.client.to_string(),
+        local_address: origin.local_address.to_string(),
+        principal_type: origin.principal.principal_type().to_owned(),
+        principal_name: origin.principal.name().to_owned(),
+        has_tls: origin.has_tls,
+        security: origin.security.clone(),
+        hosts: origin.hosts.clone(),
+    });
+    let mut writer = StructWriter::default();
+    writer.i16(VERSION);
+    encoded.write(&mut writer, VERSION);
+    writer.into_bytes()
+}
+
+fn decode(preface: &[u8]) -> io::Result<Option<Origin>> {
+    let mut reader = StructReader::new(preface);
+    let version = reader.i16().map_err(io::Error::other)?;
+    if version != VERSION {
+        return Err(io::Error::other(format!("version {version} of the preface is not supported")));
+    }
+    let encoded = Option::<EncodedOrigin>::read(&mut reader, version).map_err(io::Error::other)?;
+    let Some(encoded) = encoded else { return Ok(None) };
+    Ok(Some(Origin {
+        client: encoded.client.parse().map_err(io::Error::other)?,
+        local_address: encoded.local_address.parse().map_err(io::Error::other)?,
+        principal: Principal::new(&encoded.principal_type, &encoded.principal_name),
+        has_tls: encoded.has_tls,
+        security: encoded.security,
+        hosts: encoded.hosts,
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn origin() -> Origin {
+        Origin {
+            client: "[2001:db8::1]:40000".parse().unwrap(),
+            local_address: "192.0.2.1".parse().unwrap(),
+            principal: Principal::user("CN=alice".to_owned()),
+            has_tls: true,
+            security: "SECURE://SSL".to_owned(),
+            hosts: vec!["broker-2".to_owned()],
+        }
+    }
+
+    #[test]
+    fn a_preface_is_read_as_it_was_written() {
+        assert_eq!(decode(&encode(Some(&origin()))).unwrap(), Some(origin()));
+        assert_eq!(encode(None), [0, 0, 0xff]);
+        assert_eq!(decode(&[0, 0, 0xff]).unwrap(), None);
+    }
+
+    #[test]
+    fn a_truncated_preface_is_an_error_and_no_changed_byte_causes_a_panic() {
+        let preface = encode(Some(&origin()));
+        for position in 0..preface.len() {
+            assert!(decode(&preface[..position]).is_err(), "truncated at {position}");
+            for byte in 0..=u8::MAX {
+                let mut changed = preface.clone();
+                changed[position] = byte;
+                let _ = decode(&changed);
+            }
+        }
+    }
+}
