@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::mem;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::change::MetadataError;
 use super::image::Image;
@@ -68,7 +68,11 @@ pub struct TokenStore {
     tokens_max: usize,
     env: Env,
     metadata: Arc<MetadataStore>,
+    /// Taken before `index`.
+    changes: Mutex<()>,
     index: Mutex<Index>,
+    /// Other brokers change the tokens too.
+    is_in_cluster: bool,
 }
 
 /// Follows the tokens of the latest image.
@@ -107,7 +111,7 @@ impl TokenStore {
         let layers = Layers::from_statics(&settings.statics);
         let secret = layers.text("delegation.token.secret.key")?;
         let (key, mut index) = (TokenKey::new(&secret.into()), Index::default());
-        metadata.image().tokens().for_each(|token| index.add(&key, &token));
+        index.rebuild(&key, &metadata.image());
         Some(Arc::new(Self {
             key,
             check_interval_ms: layers.number("delegation.token.expiry.check.interval.ms"),
@@ -116,7 +120,9 @@ impl TokenStore {
             tokens_max: settings.memory_bytes / BUDGET_BYTES_PER_TOKEN,
             env: env.clone(),
             metadata: Arc::clone(metadata),
+            changes: Mutex::new(()),
             index: Mutex::new(index),
+            is_in_cluster: settings.etcd().is_some(),
         }))
     }
 
@@ -151,7 +157,7 @@ impl TokenStore {
         if record.value.len() > RECORD_BYTES_MAX {
             return Err(TokenError::TooLarge);
         }
-        let mut index = self.index.lock();
+        let (_changes, mut index) = self.lock();
         index.admit(&token.requester, self.tokens_max)?;
         self.write([record])?;
         index.add(&self.key, &token);
@@ -165,7 +171,7 @@ impl TokenStore {
         hmac: &[u8],
         period_ms: i64,
     ) -> Result<DelegationToken, TokenError> {
-        let index = self.index.lock();
+        let (_changes, index) = self.lock();
         let (mut token, now) = (self.find(&index, hmac)?, self.env.clock.wall());
         token.time_left(now).ok_or(TokenError::Expired)?;
         if !token.is_renewable_by(caller) {
@@ -184,7 +190,7 @@ impl TokenStore {
         hmac: &[u8],
         period_ms: i64,
     ) -> Result<DelegationToken, TokenError> {
-        let mut index = self.index.lock();
+        let (_changes, mut index) = self.lock();
         let (mut token, now) = (self.find(&index, hmac)?, self.env.clock.wall());
         if caller.is_some_and(|caller| !token.is_renewable_by(caller)) {
             return Err(TokenError::OwnerMismatch);
@@ -202,10 +208,15 @@ impl TokenStore {
 
     /// Removes the tokens that have expired. Blocks.
     pub(crate) fn remove_expired(&self) {
-        let mut index = self.index.lock();
-        let (image, now) = (self.metadata.image(), self.env.clock.wall());
-        let expired: Vec<_> = image.tokens().filter(|it| it.time_left(now).is_none()).collect();
-        drop(image);
+        let find_expired = || {
+            let (image, now) = (self.metadata.image(), self.env.clock.wall());
+            image.tokens().filter(|it| it.time_left(now).is_none()).collect::<Vec<_>>()
+        };
+        if find_expired().is_empty() {
+            return;
+        }
+        let (_changes, mut index) = self.lock();
+        let expired = find_expired();
         if expired.is_empty() {
             return;
         }
@@ -220,6 +231,16 @@ impl TokenStore {
         }
     }
 
+    /// Keeps the tokens from changing, and returns the index of the current ones. Blocks.
+    fn lock(&self) -> (impl Sized, MutexGuard<'_, Index>) {
+        let changes = self.metadata.lock_changes(&self.changes);
+        let mut index = self.index.lock();
+        if self.is_in_cluster {
+            index.rebuild(&self.key, &self.metadata.image());
+        }
+        (changes, index)
+    }
+
     fn find(&self, index: &Index, hmac: &[u8]) -> Result<DelegationToken, TokenError> {
         let id = index.ids.get(&HmacDigest::of(hmac));
         id.and_then(|id| self.metadata.image().token(id)).ok_or(TokenError::NotFound)
@@ -231,6 +252,12 @@ impl TokenStore {
 }
 
 impl Index {
+    fn rebuild(&mut self, key: &TokenKey, image: &Image) {
+        self.ids.clear();
+        self.counts.clear();
+        image.tokens().for_each(|token| self.add(key, &token));
+    }
+
     fn admit(&mut self, requester: &Principal, tokens_max: usize) -> Result<(), TokenError> {
         let per_requester_max = tokens_max / REQUESTER_SHARES;
         let own = self.counts.get(requester).copied().unwrap_or(0);
