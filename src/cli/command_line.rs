@@ -81,7 +81,7 @@ enum AddedCommand {
     /// Make the tiered topics of a stopped node local again
     #[command(subcommand)]
     Tier(TierCommand),
-    /// Try a cluster, migrate a node to one, export one, or recover its etcd
+    /// Try, show, rebalance or export a cluster, migrate a node to one, or recover its etcd
     #[command(subcommand)]
     Cluster(ClusterCommand),
     Trace(TraceArguments),

@@ -1,10 +1,12 @@
-//! `highwater cluster`: runs a local cluster, moves data between a single node and a cluster, and
-//! rebuilds a lost etcd.
+//! `highwater cluster`: runs a local cluster, shows and balances the brokers, moves data between a
+//! single node and a cluster, and rebuilds a lost etcd.
 
 mod dev;
 mod export;
 mod migrate;
+mod rebalance;
 mod recover;
+mod status;
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -13,6 +15,7 @@ use clap::{Args, Subcommand};
 
 use super::CommandError;
 use super::broker_arguments::{BrokerArguments, parse_key_value};
+use super::connect;
 use super::stopped_node::NodeArguments;
 use crate::app::cluster::Services;
 use crate::config::BrokerSettings;
@@ -31,6 +34,22 @@ Ctrl-C stops everything and removes the data.
 Example:
   highwater cluster dev --listen 127.0.0.1:9092")]
     Dev(dev::DevArguments),
+    /// Show the brokers, and how many partitions each leads
+    #[command(after_help = "\
+A fenced broker is registered but not running. The counts leave out the topics of the coordinators \
+and the schema registry, which the controller leads.
+
+Example:
+  highwater cluster status --broker broker-1:9092")]
+    Status(status::StatusArguments),
+    /// Even out the partitions that the brokers lead
+    #[command(after_help = "\
+Makes the fewest moves after which the running brokers lead equally many partitions of each topic, \
+and overall. No partition loses a rack. The command waits until the partitions have moved.
+
+Example:
+  highwater cluster rebalance --dry-run")]
+    Rebalance(rebalance::RebalanceArguments),
     /// Turn a stopped single node into a cluster
     #[command(after_help = "\
 Uploads all records and the metadata to highwater.store, and registers the cluster in \
@@ -92,6 +111,8 @@ pub(super) fn run(command: &ClusterCommand, out: &mut dyn Write) -> Result<(), C
     let env = Env::system();
     match command {
         ClusterCommand::Dev(arguments) => dev::run(&env, arguments),
+        ClusterCommand::Status(arguments) => connect::run(status::run(arguments, out)),
+        ClusterCommand::Rebalance(arguments) => connect::run(rebalance::run(arguments, out)),
         ClusterCommand::Migrate(node) => migrate::run(&env, node, out),
         ClusterCommand::Export(ExportArguments { directory, cluster }) => {
             export::run(&env, cluster.load(&env)?, directory, out)

@@ -1,0 +1,84 @@
+//! DescribeCluster and AlterPartitionReassignments requests.
+
+use kafka_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, DescribeClusterRequest};
+
+use super::admin::{CHANGE_TIMEOUT_MS, topic_name};
+use super::{BrokerAddress, Client, ClientError};
+use crate::kafka::codec;
+use crate::types::{BrokerId, PartitionIndex};
+
+/// The first DescribeCluster version that lists fenced brokers.
+const FENCED_BROKERS_FROM: i16 = 2;
+const REASSIGN_VERSION: i16 = 0;
+
+/// A broker that is registered, but need not be running.
+#[derive(Clone, Debug)]
+pub(crate) struct RegisteredBroker {
+    pub(crate) address: BrokerAddress,
+    pub(crate) is_fenced: bool,
+}
+
+/// The new replicas of a partition.
+#[derive(Clone, Debug)]
+pub(crate) struct Reassignment {
+    pub(crate) topic: String,
+    pub(crate) partition: PartitionIndex,
+    pub(crate) replicas: Vec<BrokerId>,
+}
+
+impl Client {
+    /// The brokers by id. Kafka before 4.0 omits the fenced ones.
+    pub(crate) async fn registered_brokers(
+        &mut self,
+    ) -> Result<Vec<RegisteredBroker>, ClientError> {
+        let version =
+            self.connection.negotiate_version::<DescribeClusterRequest>(FENCED_BROKERS_FROM)?;
+        let request = DescribeClusterRequest::default()
+            .with_include_fenced_brokers(version >= FENCED_BROKERS_FROM);
+        let response = self.connection.call(&request, version).await?;
+        let message = response.error_message.as_deref();
+        ClientError::check(response.error_code, message, || "the cluster".to_owned())?;
+        let brokers = response.brokers.iter().map(|broker| RegisteredBroker {
+            address: BrokerAddress {
+                id: broker.broker_id.0,
+                host: broker.host.to_string(),
+                port: broker.port,
+                rack: broker.rack.as_ref().map(ToString::to_string),
+            },
+            is_fenced: broker.is_fenced,
+        });
+        let mut brokers: Vec<_> = brokers.collect();
+        brokers.sort_by_key(|broker| broker.address.id);
+        Ok(brokers)
+    }
+
+    /// Starts reassignments, and returns the first error. The other partitions may still move.
+    pub(crate) async fn reassign(&mut self, all: &[Reassignment]) -> Result<(), ClientError> {
+        let partition = |it: &Reassignment| {
+            ReassignablePartition::default()
+                .with_partition_index(it.partition.get())
+                .with_replicas(Some(codec::brokers(&it.replicas)))
+        };
+        let topics = all.chunk_by(|a, b| a.topic == b.topic).map(|run| {
+            ReassignableTopic::default()
+                .with_name(topic_name(&run[0].topic))
+                .with_partitions(run.iter().map(partition).collect())
+        });
+        let request = AlterPartitionReassignmentsRequest::default()
+            .with_timeout_ms(CHANGE_TIMEOUT_MS)
+            .with_topics(topics.collect());
+        let response = self.connection.call(&request, REASSIGN_VERSION).await?;
+        let message = response.error_message.as_deref();
+        ClientError::check(response.error_code, message, || "the reassignment".to_owned())?;
+        for topic in &response.responses {
+            for result in &topic.partitions {
+                let name = || format!("{}-{}", topic.name.as_str(), result.partition_index);
+                ClientError::check(result.error_code, result.error_message.as_deref(), name)?;
+            }
+        }
+        Ok(())
+    }
+}
