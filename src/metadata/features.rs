@@ -220,6 +220,12 @@ mod tests {
         assert!(!is_allowed(KRAFT_VERSION, 0, 1, 1));
     }
 
+    /// A cluster records the home of a partition as its directory.
+    #[test]
+    fn directory_records_are_never_removed() {
+        assert!((17..=25).all(|from| !is_allowed(METADATA_VERSION, from, 16, 1)));
+    }
+
     #[test]
     fn directory_records_are_only_introduced_with_one_log_directory() {
         assert!(is_allowed(METADATA_VERSION, 14, 25, 1) && is_allowed(METADATA_VERSION, 17, 25, 2));

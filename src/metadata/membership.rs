@@ -4,6 +4,8 @@
 //! This node is the only member, so it can neither leave nor be joined. Registrations that other
 //! nodes left in a directory taken over from Kafka can be removed. Messages are Kafka's where it
 //! has the same error.
+//!
+//! A cluster has no voters. Its brokers register themselves, and a fenced one can be removed.
 
 use std::fmt;
 
@@ -12,6 +14,7 @@ use super::image::Image;
 use super::records::{
     MetadataRecord, OpaqueChange, OpaqueKey, UnregisterBroker, controller_unregistration_supported,
 };
+use super::replicas::replace_broker;
 use crate::types::{BrokerId, DirectoryId};
 
 /// The identity of a voter (Kafka's `ReplicaKey`).
@@ -58,6 +61,12 @@ pub(crate) enum MembershipError {
     SingleNode,
     #[error("Node {0} is the only node of this cluster and cannot be removed.")]
     OnlyNode(BrokerId),
+    #[error(
+        "The brokers of this cluster use etcd instead of a quorum, so there are no voters to change."
+    )]
+    NoQuorum,
+    #[error("Broker {0} is running. Stop it before unregistering it.")]
+    LiveBroker(BrokerId),
     #[error("Broker ID {0} is not currently registered")]
     UnknownBroker(BrokerId),
     #[error("Controller ID {0} is not currently registered.")]
@@ -107,6 +116,20 @@ impl Membership<'_> {
             VoterChange::Remove if requested == voter => MembershipError::OnlyNode(self.node),
             VoterChange::Remove => MembershipError::VoterNotFound { requested, voter },
         }
+    }
+
+    /// Returns the records that remove a fenced broker of a cluster, also from all replica lists.
+    pub(crate) fn unregister_fenced(
+        &self,
+        id: BrokerId,
+    ) -> Result<Vec<MetadataRecord>, MembershipError> {
+        if self.image.broker(id).is_some_and(|broker| !broker.fenced) {
+            return Err(MembershipError::LiveBroker(id));
+        }
+        let record = self.unregister(NodeRole::Broker, id)?;
+        let mut records = replace_broker(self.image, id);
+        records.push(record);
+        Ok(records)
     }
 
     /// Returns the record that removes the registration of another node.

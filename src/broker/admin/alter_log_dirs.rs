@@ -52,6 +52,10 @@ impl Admin<'_> {
         name: &TopicPartition,
         directory: &str,
     ) -> Result<(), MoveRequestError> {
+        if self.partitions.is_in_cluster() {
+            let reason = "the log directory of a cluster's broker is only a cache";
+            return Err(MoveRequestError::Failed(reason.to_owned()));
+        }
         let future = future_name(name, self.env.random.uuid());
         if future.len() > NAME_LENGTH_MAX {
             return Err(MoveRequestError::NameTooLong);

@@ -24,7 +24,7 @@ pub struct DeleteRecords {
 /// Why no records were deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DeleteRecordsError {
-    /// The partition does not exist.
+    /// The partition does not exist, or has just moved to another broker.
     #[error("there is no such partition")]
     UnknownPartition,
     /// The topic is internal.
@@ -72,6 +72,12 @@ impl DataPlane {
             let partitions = opened.iter().flatten().map(|(it, _)| Arc::clone(it)).collect();
             if wal.flush(partitions).is_err() {
                 results.fill(Err(DeleteRecordsError::Storage));
+            }
+            // The next leader may have been given the old log start offset.
+            for (result, entry) in results.iter_mut().zip(opened) {
+                if entry.as_ref().is_ok_and(|(partition, _)| partition.is_released()) {
+                    *result = Err(DeleteRecordsError::UnknownPartition);
+                }
             }
             return results;
         }
@@ -127,6 +133,7 @@ fn open_all(requested: Vec<DeleteRecords>) -> (Vec<OpenedPartition>, Arc<SyncWai
             Lookup::Open(partition) => partition,
             Lookup::Closed(closed) => closed.open().map_err(|error| match error {
                 OpenPartitionError::Removed => DeleteRecordsError::UnknownPartition,
+                error if error.is_not_leader() => DeleteRecordsError::UnknownPartition,
                 _ => DeleteRecordsError::Storage,
             })?,
             Lookup::Unknown => return Err(DeleteRecordsError::UnknownPartition),
@@ -179,6 +186,9 @@ fn advance_log_start_offset(
         return Err(DeleteRecordsError::TimedOut);
     }
     let mut appender = partition.lock();
+    if partition.is_released() {
+        return Err(DeleteRecordsError::UnknownPartition);
+    }
     if appender.log.raise_log_start_offset(to) {
         partition.publish_log_start_offset(&mut appender);
         partition.directory().mark_changed();

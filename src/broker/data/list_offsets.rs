@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use super::DataPlane;
 use super::fetch::{
-    FetchError, check_leader_epoch, end_of_epoch, end_of_epoch_without_log, read_failed,
+    FetchError, check_leader_epoch, check_served, end_of_epoch, end_of_epoch_without_log,
+    not_leader, read_failed,
 };
 use crate::broker::partition::{Partition, SyncWaiter};
 use crate::broker::registry::{Lookup, Readable};
@@ -146,7 +147,8 @@ fn can_resolve_inline(lookup: &ListOffsetsPartition) -> bool {
     match &lookup.partition {
         Lookup::Open(_) => !searches,
         Lookup::Closed(closed) => {
-            matches!(closed.readable(), Readable::NoLog(_) | Readable::Removed)
+            closed.lacks_leader()
+                || matches!(closed.readable(), Readable::NoLog(_) | Readable::Removed)
         }
         Lookup::Unknown => true,
     }
@@ -205,7 +207,9 @@ fn resolve(lookup: &ListOffsetsPartition, isolation: Isolation) -> Resolved {
         // The log was opened a moment ago, so its records are still in memory.
         Readable::Open(partition) => resolve_open(&partition, lookup, isolation),
         Readable::NoLog(leader_epoch) => resolve_without_log(lookup, leader_epoch).map(Some),
-        Readable::OnDisk if closed.lacks_leader() => Err(FetchError::NOT_LEADER),
+        Readable::OnDisk if closed.lacks_leader() => {
+            Err(not_leader(closed, lookup.current_leader_epoch))
+        }
         // Opening the log has just failed.
         Readable::OnDisk => Err(FetchError::Storage),
         Readable::Removed => Err(FetchError::UnknownPartition),
@@ -217,9 +221,7 @@ fn resolve_open(
     lookup: &ListOffsetsPartition,
     isolation: Isolation,
 ) -> Resolved {
-    if partition.is_retired() {
-        return Err(FetchError::UnknownPartition);
-    }
+    check_served(partition)?;
     if partition.directory().is_offline() {
         return Err(FetchError::Storage);
     }

@@ -55,6 +55,11 @@ pub(super) enum Rejection {
 }
 
 impl OpenPartitionError {
+    /// The error for which [`Self::is_not_leader`] holds.
+    pub(in crate::broker) fn not_leader(partition: &TopicPartition) -> Self {
+        io_error(partition.to_string().into(), io::Error::other(Rejection::NotLeader))
+    }
+
     /// Returns true if this node does not lead the partition (NOT_LEADER_OR_FOLLOWER).
     pub(crate) fn is_not_leader(&self) -> bool {
         let source = self.io_source().and_then(io::Error::get_ref);

@@ -3,12 +3,14 @@
 
 use std::borrow::Cow;
 
-use super::{ListenerId, MetadataView, Session};
+use super::{ListenerId, MetadataView, Session, TopicRef};
+use crate::broker::BoxFuture;
 use crate::broker::cluster::{LeaderState, PartitionLeadership, leadership_in_cluster};
 use crate::broker::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
+use crate::metadata::etcd::Deposed;
 use crate::metadata::leaders::{NO_LEADER, is_led_by_controller};
 use crate::metadata::{BrokerRegistration, Image, PartitionState, Topic};
-use crate::types::BrokerId;
+use crate::types::{BrokerId, PartitionIndex};
 
 /// A broker and the address at which the caller can reach it (Kafka's `Node`).
 #[derive(Clone, Copy, Debug)]
@@ -81,6 +83,27 @@ impl Session {
     /// The number of registered brokers, and so the highest replication factor.
     pub(crate) fn broker_count(&self) -> usize {
         self.broker().broker_count()
+    }
+
+    /// Whether a partition that an operation has reported as unknown has only moved to another
+    /// broker. The released error types have no variant for that.
+    pub(crate) fn has_moved(&self, topic: &str, partition: PartitionIndex) -> bool {
+        self.is_in_cluster() && self.exists(TopicRef::Name(topic), partition)
+    }
+
+    /// In a cluster, if any of `partitions` is unknown here, returns a wait after which this broker
+    /// knows all that other brokers have created.
+    pub(crate) fn catch_up_with<'t>(
+        &self,
+        mut partitions: impl Iterator<Item = (TopicRef<'t>, PartitionIndex)>,
+    ) -> Option<BoxFuture<Result<(), Deposed>>> {
+        let may_lag =
+            self.is_in_cluster() && !partitions.all(|(topic, index)| self.exists(topic, index));
+        may_lag.then(|| self.confirm_leadership()).flatten()
+    }
+
+    fn exists(&self, topic: TopicRef<'_>, partition: PartitionIndex) -> bool {
+        self.unfiltered_metadata().partition_for_describe(topic, partition).is_some()
     }
 
     fn listener_index(&self) -> usize {

@@ -3,34 +3,42 @@
 use std::collections::HashSet;
 use std::path::Path;
 
-use super::{Denied, Session};
+use super::{Denied, Session, TopicRef};
 use crate::broker::{DirectoryUsage, MoveRequestError, PartitionUsage};
 use crate::metadata::PartitionState;
 use crate::security::acl::{Operation, Resource};
-use crate::types::{BrokerId, PartitionIndex, TopicName, TopicPartition};
+use crate::types::{PartitionIndex, TopicName, TopicPartition};
 
 impl Session {
     /// The log directories that were usable at startup, each with its partitions that match
     /// `is_requested`. A partition that was never written to has no files yet; it is listed as
-    /// empty in the directory that the metadata assigns to it.
+    /// empty in the directory that the metadata assigns to it. A broker of a cluster lists only the
+    /// partitions that it leads.
     pub(crate) fn describe_log_dirs(
         &self,
         is_requested: impl Fn(&TopicPartition) -> bool,
     ) -> Result<Vec<DirectoryUsage>, Denied> {
         let metadata = self.cluster_metadata(Operation::Describe)?;
+        let is_listed = |name: &TopicPartition| {
+            let state = || {
+                metadata.partition_for_describe(TopicRef::Name(name.topic.as_str()), name.partition)
+            };
+            let is_led = || state().is_some_and(|state| state.leader == self.node_id());
+            is_requested(name) && (!self.is_in_cluster() || is_led())
+        };
         let mut directories = self.broker().directory_usage();
         let mut stored = HashSet::new();
         for directory in &mut directories {
-            directory.partitions.retain(|partition| is_requested(&partition.name));
+            directory.partitions.retain(|partition| is_listed(&partition.name));
             stored.extend(directory.partitions.iter().map(|partition| partition.name.clone()));
         }
         for topic in metadata.topics() {
             for (state, index) in topic.partitions.iter().zip(0..) {
                 let partition = PartitionIndex::new(index);
                 let name = TopicPartition { topic: topic.name.clone(), partition };
-                if is_requested(&name)
+                if is_listed(&name)
                     && !stored.contains(&name)
-                    && let Some(directory) = assigned(&mut directories, state, self.node_id())
+                    && let Some(directory) = self.assigned(&mut directories, state)
                 {
                     let empty =
                         PartitionUsage { name, bytes: 0, copy_lag: Some(0), is_future: false };
@@ -59,16 +67,16 @@ impl Session {
             Err(_) => Err(self.broker().invalid_topic_move_error(topic, path)),
         })
     }
-}
 
-/// The directory that the metadata assigns to a partition, or the first one if it assigns none.
-fn assigned<'a>(
-    directories: &'a mut [DirectoryUsage],
-    partition: &PartitionState,
-    node: BrokerId,
-) -> Option<&'a mut DirectoryUsage> {
-    match partition.directory_of(node) {
-        Some(id) => directories.iter_mut().find(|directory| directory.id == id),
-        None => directories.first_mut(),
+    /// The directory that the metadata assigns to a partition, or the first one if it assigns none.
+    fn assigned<'a>(
+        &self,
+        directories: &'a mut [DirectoryUsage],
+        partition: &PartitionState,
+    ) -> Option<&'a mut DirectoryUsage> {
+        match partition.directory_of(self.node_id()).filter(|_| !self.is_in_cluster()) {
+            Some(id) => directories.iter_mut().find(|directory| directory.id == id),
+            None => directories.first_mut(),
+        }
     }
 }

@@ -30,6 +30,7 @@ mod passwords;
 mod produce;
 mod quorum;
 mod quotas;
+mod reassignment;
 mod remote;
 mod resources;
 mod rights;
@@ -68,6 +69,7 @@ pub(crate) use self::offsets::{OffsetLookup, RecordDeletion};
 pub(crate) use self::produce::{ProduceOptions, ProduceRequestError};
 pub(crate) use self::quorum::{MembershipChangeError, QuorumDescription, UpdateFeaturesError};
 pub(crate) use self::quotas::StoredQuotas;
+pub(crate) use self::reassignment::{FactorChange, LeaderMoves, Reassignment, ReassignmentError};
 pub(crate) use self::remote::Reach;
 #[cfg(feature = "gateway")]
 pub(crate) use self::remote::RemoteConfigError;

@@ -114,14 +114,17 @@ impl Session {
             || partition.leader == NO_LEADER && self.broker().partitions.is_coordinator()
     }
 
-    /// Counts the monitored partitions that have no leader, or whose log has failed.
+    /// Counts the monitored partitions that have no leader, or whose log has failed. One that a live
+    /// broker is handing over does not count.
     fn offline_partitions(&self) -> usize {
-        let mut offline = 0;
-        for topic in self.monitored_metadata().topics() {
+        let (mut offline, metadata) = (0, self.monitored_metadata());
+        let moves = self.leader_moves(&metadata);
+        for topic in metadata.topics() {
             for (state, partition) in topic.partitions.iter().zip((0..).map(PartitionIndex::new)) {
                 let name = TopicPartition { topic: topic.name.clone(), partition };
-                let has_leader = self.leadership(state).state == LeaderState::Led;
-                let is_offline = !has_leader || self.health().is_offline(name);
+                let is_served = self.leadership(state).state == LeaderState::Led
+                    || moves.as_ref().is_some_and(|moves| moves.is_released(state));
+                let is_offline = !is_served || self.health().is_offline(name);
                 offline += usize::from(is_offline && self.monitors(state));
             }
         }

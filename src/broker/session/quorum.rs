@@ -9,9 +9,9 @@ use crate::metadata::features::{FeatureRules, FeatureUpdate, InvalidUpdate};
 use crate::metadata::membership::{Membership, MembershipError, NodeRole, ReplicaKey, VoterChange};
 use crate::metadata::{Image, MetadataError};
 use crate::security::acl::{Operation, Resource};
-use crate::types::{BrokerId, LeaderEpoch, Offset};
+use crate::types::{BrokerId, DirectoryId, LeaderEpoch, Offset};
 
-/// The quorum of the metadata log, whose leader and only voter is this node.
+/// The quorum of the metadata log, whose leader and only voter is the controller.
 #[derive(Debug)]
 pub(crate) struct QuorumDescription {
     pub(crate) leader: ReplicaKey,
@@ -45,6 +45,22 @@ pub(crate) enum MembershipChangeError {
 impl Session {
     pub(crate) fn describe_quorum(&self) -> Result<QuorumDescription, Denied> {
         let image = self.cluster_metadata(Operation::Describe)?.image;
+        if let Some(controller) =
+            image.controller().and_then(|id| image.broker(id)).filter(|_| self.is_in_cluster())
+        {
+            let listeners = controller.endpoints.iter();
+            return Ok(QuorumDescription {
+                leader: ReplicaKey { id: controller.broker_id, directory: DirectoryId::ZERO },
+                // Each controller has registered later than the one before.
+                leader_epoch: LeaderEpoch::new(
+                    controller.broker_epoch.try_into().unwrap_or(i32::MAX),
+                ),
+                high_watermark: image.end_offset,
+                listeners: listeners
+                    .map(|it| (it.name.clone(), it.host.clone(), it.port))
+                    .collect(),
+            });
+        }
         let voters = image.quorum.voters.iter();
         Ok(QuorumDescription {
             leader: self.membership(&image).voter(),
@@ -88,11 +104,16 @@ impl Session {
         self.authorize(Operation::Alter, Resource::CLUSTER)?;
         let broker = self.broker();
         let _changes = broker.lock_changes();
-        let record = self.membership(&broker.metadata.image()).unregister(role, id)?;
-        Ok(broker.metadata.append(vec![record]).map_err(MembershipError::from)?)
+        let records = match role {
+            NodeRole::Broker if self.is_in_cluster() => {
+                self.membership(&broker.metadata.image()).unregister_fenced(id)?
+            }
+            _ => vec![self.membership(&broker.metadata.image()).unregister(role, id)?],
+        };
+        Ok(broker.metadata.append(records).map_err(MembershipError::from)?)
     }
 
-    /// Always fails, because this node is the only voter.
+    /// Always fails, because this node is the only voter, or there are none.
     pub(crate) fn change_voters(
         &self,
         change: VoterChange,
@@ -100,6 +121,9 @@ impl Session {
         voter: ReplicaKey,
     ) -> Result<(), MembershipChangeError> {
         self.authorize(Operation::Alter, Resource::CLUSTER)?;
+        if self.is_in_cluster() {
+            return Err(MembershipError::NoQuorum.into());
+        }
         Err(self
             .membership(&self.metadata().image)
             .reject_voter_change(change, cluster_id, voter)

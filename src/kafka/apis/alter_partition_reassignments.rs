@@ -1,9 +1,12 @@
 //! AlterPartitionReassignments (45), versions 0-1. KIP-455, KIP-860.
 //!
-//! One broker holds all replicas, so the only valid target is the current assignment. It is
-//! accepted, as in Kafka, because `kafka-reassign-partitions.sh` sends it before moving partitions
-//! between log directories. The error messages are Kafka's
+//! On a single node, the only valid target is the current assignment. It is accepted, as in Kafka,
+//! because `kafka-reassign-partitions.sh` sends it before moving partitions between log
+//! directories. The error messages are Kafka's
 //! (`ReplicationControlManager.alterPartitionReassignment`).
+//!
+//! Deviations in a cluster: the replicas are replaced at once, so there is nothing to cancel, and
+//! the leader moves to the first live replica without an election.
 
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -16,12 +19,14 @@ use kafka_protocol::messages::{
 };
 
 use super::shared::{denials, duplicates};
-use crate::broker::session::{Denied, MetadataView, Session, TopicRef};
+use crate::broker::session::{
+    Denied, FactorChange, MetadataView, Reassignment, ReassignmentError, Session, TopicRef,
+};
 use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::blocking;
 use crate::kafka::{ErrorCode, codec};
 use crate::security::acl::Operation;
-use crate::types::PartitionIndex;
+use crate::types::{BrokerId, PartitionIndex};
 
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let mut body: AlterPartitionReassignmentsRequest = request.decode()?;
@@ -32,7 +37,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         |partition| partition.partition_index,
     );
     let bytes = blocking::estimate_from_request(request.body.len());
-    Ok(blocking::later_message(request.session, request.version, bytes, move |session| {
+    Ok(blocking::serial_message(request.session, request.version, bytes, move |session| {
         respond(session, &body)
     }))
 }
@@ -41,16 +46,24 @@ fn respond(
     session: &Session,
     body: &AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
-    let metadata = session.cluster_metadata(Operation::Alter);
-    if body.topics.is_empty() && metadata.is_ok() {
+    let results = match session.is_in_cluster() {
+        true => reassign_in_cluster(session, body),
+        false => validate_on_single_node(session, body),
+    };
+    if body.topics.is_empty() && results.is_ok() {
         // Kafka returns a response with default values without further checks.
         return AlterPartitionReassignmentsResponse::default();
     }
-    let denied = metadata.as_ref().err().copied();
+    let denied = results.as_ref().err().copied();
+    let mut results = results.into_iter().flatten();
     let topic = |topic: &ReassignableTopic| {
-        let partitions = topic.partitions.iter();
-        let partitions =
-            partitions.map(|requested| reassign(session, &metadata, &topic.name, requested));
+        let partitions = topic.partitions.iter().map(|requested| {
+            let rejection = match denied {
+                Some(denied) => Some((denied.into(), None)),
+                None => results.next().expect("one result per partition").err(),
+            };
+            partition(requested.partition_index, rejection)
+        });
         ReassignableTopicResponse::default()
             .with_name(topic.name.clone())
             .with_partitions(partitions.collect())
@@ -62,25 +75,82 @@ fn respond(
         .with_responses(body.topics.iter().map(topic).collect())
 }
 
-fn reassign(
-    session: &Session,
-    metadata: &Result<MetadataView, Denied>,
-    topic: &str,
-    requested: &ReassignablePartition,
-) -> ReassignablePartitionResponse {
-    let index = requested.partition_index;
-    let metadata = metadata.as_ref().map_err(|denied| (ErrorCode::from(*denied), None));
-    let (code, message) = match metadata.and_then(|it| validate(session, it, topic, requested)) {
-        Ok(()) => (ErrorCode::None, None),
-        Err((code, message)) => (code, message),
-    };
+type Rejection = (ErrorCode, Option<String>);
+
+/// The result of each partition, in request order.
+type Results = Result<Vec<Result<(), Rejection>>, Denied>;
+
+fn partition(index: i32, rejection: Option<Rejection>) -> ReassignablePartitionResponse {
+    let (code, message) = rejection.unwrap_or((ErrorCode::None, None));
     ReassignablePartitionResponse::default()
         .with_partition_index(index)
         .with_error_code(code.number())
         .with_error_message(codec::optional_text(message.as_deref()))
 }
 
-type Rejection = (ErrorCode, Option<String>);
+fn requested(
+    body: &AlterPartitionReassignmentsRequest,
+) -> impl Iterator<Item = (&str, &ReassignablePartition)> {
+    body.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.as_str(), it)))
+}
+
+fn reassign_in_cluster(session: &Session, body: &AlterPartitionReassignmentsRequest) -> Results {
+    let reassignments = requested(body).map(|(topic, it)| Reassignment {
+        topic,
+        partition: PartitionIndex::new(it.partition_index),
+        replicas: it
+            .replicas
+            .as_ref()
+            .map(|ids| ids.iter().map(|id| BrokerId::new(id.0)).collect()),
+    });
+    let factor_change = match body.allow_replication_factor_change {
+        true => FactorChange::Allowed,
+        false => FactorChange::Refused,
+    };
+    let results = session.reassign_partitions(reassignments, factor_change)?.into_iter();
+    let results = results.zip(requested(body)).map(|(result, (topic, it))| {
+        result.map_err(|error| {
+            rejection(&error, codec::truncate_topic_name(topic), it.partition_index)
+        })
+    });
+    Ok(results.collect())
+}
+
+fn rejection(error: &ReassignmentError, topic: &str, index: i32) -> Rejection {
+    let (code, message) = match error {
+        ReassignmentError::UnknownTopic => {
+            (ErrorCode::UnknownTopicOrPartition, format!("Unable to find a topic named {topic}."))
+        }
+        ReassignmentError::UnknownPartition => (
+            ErrorCode::UnknownTopicOrPartition,
+            format!("Unable to find partition {topic}:{index}."),
+        ),
+        ReassignmentError::NothingToCancel => return (ErrorCode::NoReassignmentInProgress, None),
+        ReassignmentError::Assignment(error) => {
+            (ErrorCode::InvalidReplicaAssignment, error.to_string())
+        }
+        ReassignmentError::FactorChanged { from, to } => (
+            ErrorCode::InvalidReplicationFactor,
+            format!("The replication factor is changed from {from} to {to}"),
+        ),
+        ReassignmentError::TooManyRecords => (
+            ErrorCode::PolicyViolation,
+            "Unable to perform excessively large batch operation.".to_owned(),
+        ),
+        ReassignmentError::Storage(error) => {
+            (ErrorCode::KafkaStorageError, format!("The change was not applied: {error}"))
+        }
+    };
+    (code, Some(message))
+}
+
+fn validate_on_single_node(
+    session: &Session,
+    body: &AlterPartitionReassignmentsRequest,
+) -> Results {
+    let metadata = session.cluster_metadata(Operation::Alter)?;
+    Ok(requested(body).map(|(topic, it)| validate(session, &metadata, topic, it)).collect())
+}
 
 fn validate(
     session: &Session,

@@ -1,7 +1,8 @@
 //! AlterReplicaLogDirs (34), versions 1-2. KIP-113, KIP-482, KIP-858.
 //!
 //! The response is sent once the moves have started. A partition that does not exist yet gets the
-//! usual error, but its destination is remembered and used if the partition is created.
+//! usual error, but its destination is remembered and used if the partition is created. A
+//! cluster refuses every move with POLICY_VIOLATION.
 
 use std::collections::BTreeMap;
 
@@ -69,7 +70,7 @@ fn move_one(session: &Session, topic: &str, index: i32, path: &str) -> ErrorCode
             "rejected a request to move the partition to another log directory"
         );
     }
-    code(&error)
+    if session.is_in_cluster() { ErrorCode::PolicyViolation } else { code(&error) }
 }
 
 fn code(error: &MoveRequestError) -> ErrorCode {

@@ -40,7 +40,21 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     // Kafka omits topics without partitions from the response.
     topics.retain(|topic| !topic.partitions.is_empty());
     Ok(Outcome::from_step(step, move |deleted| {
-        let deleted: Vec<_> = deleted.into_iter().map(|result| result.map_err(code)).collect();
+        let requested = topics.iter().flat_map(|topic| {
+            topic
+                .partitions
+                .iter()
+                .map(|it| (topic.name.as_str(), PartitionIndex::new(it.partition_index)))
+        });
+        let deleted = deleted.into_iter().zip(requested).map(|(result, (topic, partition))| {
+            result.map_err(|error| match code(error) {
+                ErrorCode::UnknownTopicOrPartition if session.has_moved(topic, partition) => {
+                    ErrorCode::NotLeaderOrFollower
+                }
+                code => code,
+            })
+        });
+        let deleted: Vec<_> = deleted.collect();
         codec::encode(&response(topics, &deleted), version)
     }))
 }

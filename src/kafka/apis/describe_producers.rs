@@ -79,12 +79,18 @@ fn topic_error(session: &Session, name: &str) -> Option<(ErrorCode, String)> {
 }
 
 fn partition(session: &Session, topic: &str, index: i32) -> PartitionResponse {
-    match session.describe_producers(topic, PartitionIndex::new(index)) {
+    let partition = PartitionIndex::new(index);
+    match session.describe_producers(topic, partition) {
         Ok(producers) => PartitionResponse::default()
             .with_partition_index(index)
             .with_active_producers(producers.iter().map(state).collect()),
         Err(LeaderError::Denied(denied)) => failed(index, denied.into(), None),
         Err(LeaderError::NotLeader) => failed(index, ErrorCode::NotLeaderOrFollower, None),
+        Err(LeaderError::Failed(DescribeProducersError::UnknownPartition))
+            if session.has_moved(topic, partition) =>
+        {
+            failed(index, ErrorCode::NotLeaderOrFollower, None)
+        }
         Err(LeaderError::Failed(DescribeProducersError::UnknownPartition)) => {
             failed(index, ErrorCode::UnknownTopicOrPartition, None)
         }

@@ -1,6 +1,7 @@
 //! DescribeQuorum (55), versions 0-2. KIP-595, KIP-836, KIP-853.
 //!
-//! This node is the leader and only voter of the metadata log, and there are no observers.
+//! This node is the leader and only voter of the metadata log, and there are no observers. A
+//! cluster has no quorum, and shows its controller in that role.
 
 use kafka_protocol::messages::describe_quorum_request;
 use kafka_protocol::messages::describe_quorum_response::{

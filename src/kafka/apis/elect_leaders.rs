@@ -1,7 +1,10 @@
 //! ElectLeaders (43), versions 0-2. KIP-183, KIP-460, KIP-482.
 //!
-//! The only broker leads every partition that it holds. An election is therefore never needed, and
-//! cannot help a partition that the broker does not hold.
+//! A single node leads every partition that it holds. An election is therefore never needed, and
+//! cannot help a partition that the node does not hold.
+//!
+//! The brokers of a cluster move each partition to its first live replica by themselves. An
+//! election changes nothing, and succeeds if that move is in progress.
 
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
@@ -13,6 +16,7 @@ use crate::broker::session::{MetadataView, Session, TopicRef};
 use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::{blocking, oversized};
 use crate::kafka::{ErrorCode, codec};
+use crate::metadata::{PartitionState, Topic};
 use crate::security::acl::Operation;
 use crate::types::PartitionIndex;
 
@@ -41,7 +45,9 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let (version, session) = (request.version, request.session.clone());
     let requested: usize =
         body.topic_partitions.iter().flatten().map(|t| 1 + t.partitions.len()).sum();
-    let elements = requested.max(metadata.topic_count());
+    let scans = body.topic_partitions.is_none() && session.is_in_cluster();
+    let scanned = if scans { metadata.partition_count() } else { 0 };
+    let elements = requested.max(metadata.topic_count() + scanned);
     if elements <= TOPICS_INLINE_MAX {
         return Ok(codec::respond(&respond(&body, &metadata, &session, version), version));
     }
@@ -66,16 +72,10 @@ fn respond(
         let message = format!("Unknown election type {}", body.election_type);
         return failed(body, ErrorCode::InvalidRequest, &message, version);
     }
+    let election = Election { session, metadata, kind: body.election_type };
     let results = match &body.topic_partitions {
-        Some(requested) => {
-            requested.iter().map(|topic| topic_result(topic, metadata, session)).collect()
-        }
-        // Kafka lists every topic, but only the partitions for which it attempted an election.
-        None => {
-            let topics = metadata.sorted_topics().into_iter();
-            let names = topics.map(|topic| codec::topic_name(topic.name.as_str()));
-            names.map(|name| ReplicaElectionResult::default().with_topic(name)).collect()
-        }
+        Some(requested) => requested.iter().map(|topic| election.requested(topic)).collect(),
+        None => metadata.sorted_topics().into_iter().map(|topic| election.needed(topic)).collect(),
     };
     ElectLeadersResponse::default().with_replica_election_results(results)
 }
@@ -101,41 +101,63 @@ fn failed(
     response
 }
 
-fn topic_result(
-    requested: &TopicPartitions,
-    metadata: &MetadataView,
-    session: &Session,
-) -> ReplicaElectionResult {
-    let results = requested
-        .partitions
-        .iter()
-        .map(|&index| partition_result(requested, index, metadata, session));
-    ReplicaElectionResult::default()
-        .with_topic(requested.topic.clone())
-        .with_partition_result(results.collect())
+struct Election<'a> {
+    session: &'a Session,
+    metadata: &'a MetadataView,
+    kind: i8,
 }
 
-fn partition_result(
-    requested: &TopicPartitions,
-    index: i32,
-    metadata: &MetadataView,
-    session: &Session,
-) -> PartitionResult {
-    let name = requested.topic.as_str();
-    let unknown =
-        |message: String| result(index, ErrorCode::UnknownTopicOrPartition, Some(&message));
-    let Some(topic) = metadata.topic_for_describe(TopicRef::Name(name)) else {
-        return unknown(format!("No such topic as {}", codec::truncate_topic_name(name)));
-    };
-    let Some(state) = topic.partition(PartitionIndex::new(index)) else {
-        return unknown(format!("No such partition as {name}-{index}"));
-    };
-    match session.leadership(state).state {
-        LeaderState::Led => {
-            let code = ErrorCode::ElectionNotNeeded;
-            result(index, code, Some("Leader election not needed for topic partition."))
+impl Election<'_> {
+    fn requested(&self, requested: &TopicPartitions) -> ReplicaElectionResult {
+        let results =
+            requested.partitions.iter().map(|&index| self.partition(&requested.topic, index));
+        ReplicaElectionResult::default()
+            .with_topic(requested.topic.clone())
+            .with_partition_result(results.collect())
+    }
+
+    /// Kafka lists every topic, but only the partitions for which it attempted an election.
+    fn needed(&self, topic: &Topic) -> ReplicaElectionResult {
+        let partitions = if self.session.is_in_cluster() { &topic.partitions[..] } else { &[] };
+        let codes = partitions.iter().map(|state| self.outcome(topic, state)).zip(0..);
+        let needed = codes.filter(|(code, _)| *code != ErrorCode::ElectionNotNeeded);
+        ReplicaElectionResult::default()
+            .with_topic(codec::topic_name(topic.name.as_str()))
+            .with_partition_result(needed.map(|(code, index)| result(index, code, None)).collect())
+    }
+
+    fn partition(&self, name: &str, index: i32) -> PartitionResult {
+        let unknown =
+            |message: String| result(index, ErrorCode::UnknownTopicOrPartition, Some(&message));
+        let Some(topic) = self.metadata.topic_for_describe(TopicRef::Name(name)) else {
+            return unknown(format!("No such topic as {}", codec::truncate_topic_name(name)));
+        };
+        let Some(state) = topic.partition(PartitionIndex::new(index)) else {
+            return unknown(format!("No such partition as {name}-{index}"));
+        };
+        let code = self.outcome(topic, state);
+        let message = "Leader election not needed for topic partition.";
+        result(index, code, (code == ErrorCode::ElectionNotNeeded).then_some(message))
+    }
+
+    fn outcome(&self, topic: &Topic, state: &PartitionState) -> ErrorCode {
+        let leadership = self.session.leadership(state);
+        let is_led = leadership.state == LeaderState::Led;
+        if !self.session.is_in_cluster() {
+            return if is_led {
+                ErrorCode::ElectionNotNeeded
+            } else {
+                ErrorCode::PreferredLeaderNotAvailable
+            };
         }
-        LeaderState::NoLeader => result(index, ErrorCode::PreferredLeaderNotAvailable, None),
+        let view = self.session.topology(self.metadata).partition(topic, state);
+        match view.replicas.first() {
+            _ if self.kind == UNCLEAN && is_led => ErrorCode::ElectionNotNeeded,
+            _ if self.kind == UNCLEAN => ErrorCode::None,
+            Some(preferred) if *preferred == leadership.leader => ErrorCode::ElectionNotNeeded,
+            Some(preferred) if view.isr.contains(preferred) => ErrorCode::None,
+            _ => ErrorCode::PreferredLeaderNotAvailable,
+        }
     }
 }
 

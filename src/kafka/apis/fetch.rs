@@ -1,7 +1,7 @@
 //! Fetch (1), versions 4-18. KIP-74, KIP-98, KIP-227, KIP-320, KIP-392, KIP-482, KIP-516, KIP-595,
 //! KIP-903, KIP-951, KIP-1166.
 //!
-//! There is one replica, so a preferred read replica is never returned, and a fetch from a follower
+//! Only leaders have logs, so a preferred read replica is never returned, and a follower's fetch
 //! fails as coming from an unknown replica. A partition that is listed twice is read once, at the
 //! last offset listed.
 
@@ -10,16 +10,16 @@ use std::time::Duration;
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::FetchPartition as RequestedPartition;
 
+use super::shared::leader_hints::LeaderHints;
 use super::shared::{duplicates, read_errors};
 use crate::broker::fetch_sessions::{
     PartitionFetchParams, SessionError, SessionPartition, SessionRequest, SessionTopic,
 };
-use crate::broker::session::{FetchOptions, Node, Session};
+use crate::broker::session::{FetchOptions, Session};
 use crate::broker::{FetchError, Fetched, Reader, ResponsePermit, SessionFetched};
 use crate::env::Pool;
 use crate::kafka::codec::fetch::{
     FetchHead, FetchPartition as PartitionData, FetchResponse, GENERATED_VERSION_MAX,
-    LeaderEndpoint,
 };
 use crate::kafka::codec::{self, LeaderIdAndEpoch, TopicKey};
 use crate::kafka::request::{HandlerResult, RequestContext};
@@ -208,7 +208,7 @@ impl Responder {
         let head = FetchHead { throttle_ms: 0, error: ErrorCode::None, session_id };
         let mut response =
             FetchResponse::new(self.version, head, topic_run_lengths.len(), sent.len());
-        let (mut sent, mut has_leader) = (sent.into_iter(), false);
+        let (mut sent, mut hints) = (sent.into_iter(), LeaderHints::new(&self.session));
         for run in topic_run_lengths {
             for (place, (partition, result)) in sent.by_ref().take(run).enumerate() {
                 if place == 0 {
@@ -217,16 +217,17 @@ impl Responder {
                 match result {
                     Ok(fetched) => write_partition(&mut response, &partition, fetched),
                     Err(error) => {
-                        let leader = self.leader(&partition, error);
-                        has_leader |= leader.is_some();
+                        let leader = self.leader(&mut hints, &partition, error);
                         self.write_error(&mut response, &partition, error, leader);
                     }
                 }
             }
         }
         // Followers already know the addresses of the brokers.
-        let wants_endpoint = has_leader && self.reader == Reader::Consumer;
-        response.finish_with_leader(wants_endpoint.then(|| self.endpoint()))
+        match self.reader {
+            Reader::Consumer => response.finish_with_leaders(&hints.endpoints()),
+            Reader::Replica => response.finish(),
+        }
     }
 
     fn write_error(
@@ -246,21 +247,18 @@ impl Responder {
     }
 
     /// The current leader, for a client that has the wrong leader or an old leader epoch.
-    fn leader(&self, partition: &SessionPartition, error: FetchError) -> Option<LeaderIdAndEpoch> {
+    fn leader(
+        &self,
+        hints: &mut LeaderHints<'_>,
+        partition: &SessionPartition,
+        error: FetchError,
+    ) -> Option<LeaderIdAndEpoch> {
         let is_leadership_error =
             matches!(error, FetchError::UnknownReplica | FetchError::FencedLeaderEpoch);
         if self.version < LEADER_FROM || !is_leadership_error {
             return None;
         }
-        let metadata = self.session.metadata();
-        let state = metadata.partition_for_describe((&partition.topic).into(), partition.partition);
-        let epoch = state?.leader_epoch;
-        Some(LeaderIdAndEpoch { id: self.session.node_id(), epoch })
-    }
-
-    fn endpoint(&self) -> LeaderEndpoint<'_> {
-        let Node { id, host, port, rack } = self.session.node();
-        LeaderEndpoint { id, host, port: i32::from(port), rack }
+        hints.leader((&partition.topic).into(), partition.partition)
     }
 
     fn code(&self, error: FetchError, partition: &SessionPartition) -> ErrorCode {

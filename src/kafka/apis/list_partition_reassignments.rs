@@ -1,5 +1,6 @@
 //! ListPartitionReassignments (46), version 0. KIP-455.
 //!
+//! In a cluster, these are the partitions whose leader is about to change, also after a failure.
 //! A single broker never reassigns partitions. Any that are listed were left unfinished in a
 //! metadata log that was migrated from a larger cluster.
 
@@ -11,12 +12,13 @@ use kafka_protocol::messages::{
 };
 
 use super::shared::{denials, duplicates};
-use crate::broker::session::{MetadataView, TopicRef};
+use crate::broker::session::{LeaderMoves, MetadataView, Session, TopicRef, Topology};
 use crate::kafka::codec;
 use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::blocking;
 use crate::metadata::{PartitionState, Topic};
 use crate::security::acl::Operation;
+use crate::types::{BrokerId, PartitionIndex};
 
 /// The most partitions scanned on an async thread.
 const PARTITIONS_INLINE_MAX: usize = 2_000;
@@ -42,55 +44,89 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
         }
     };
     if metadata.partition_count() <= PARTITIONS_INLINE_MAX {
-        return Ok(codec::respond(&respond(&body, &metadata), request.version));
+        return Ok(codec::respond(&respond(&request.session, &body, &metadata), request.version));
     }
     let bytes = metadata.partition_count() / MOVING_SHARE * MOVING_BYTES;
-    Ok(blocking::later_message(request.session, request.version, bytes, move |_| {
-        respond(&body, &metadata)
+    Ok(blocking::later_message(request.session, request.version, bytes, move |session| {
+        respond(session, &body, &metadata)
     }))
 }
 
 fn respond(
+    session: &Session,
     body: &ListPartitionReassignmentsRequest,
     metadata: &MetadataView,
 ) -> ListPartitionReassignmentsResponse {
+    let lister =
+        Lister { topology: session.topology(metadata), moves: session.leader_moves(metadata) };
     let topics: Vec<OngoingTopicReassignment> = match &body.topics {
         None => metadata
             .sorted_topics()
             .into_iter()
-            .filter_map(|topic| ongoing(topic, |_| true))
+            .filter_map(|topic| lister.ongoing(topic, |_| true))
             .collect(),
         Some(requested) => requested
             .iter()
             .filter_map(|requested| {
                 let topic = metadata.topic_for_describe(TopicRef::Name(requested.name.as_str()))?;
-                ongoing(topic, |index| requested.partition_indexes.binary_search(&index).is_ok())
+                lister.ongoing(topic, |index| {
+                    requested.partition_indexes.binary_search(&index).is_ok()
+                })
             })
             .collect(),
     };
     ListPartitionReassignmentsResponse::default().with_error_message(None).with_topics(topics)
 }
 
-fn ongoing(topic: &Topic, is_requested: impl Fn(i32) -> bool) -> Option<OngoingTopicReassignment> {
-    let moving = topic
-        .partitions
-        .iter()
-        .zip(0..)
-        .filter(|(state, index)| is_reassigning(state) && is_requested(*index));
-    let partitions: Vec<_> = moving.map(|(state, index)| partition(index, state)).collect();
-    let topic =
-        OngoingTopicReassignment::default().with_name(codec::topic_name(topic.name.as_str()));
-    (!partitions.is_empty()).then(|| topic.with_partitions(partitions))
+struct Lister<'a> {
+    topology: Topology<'a>,
+    /// `None` on a single node.
+    moves: Option<LeaderMoves>,
 }
 
-fn is_reassigning(state: &PartitionState) -> bool {
-    !state.adding_replicas.is_empty() || !state.removing_replicas.is_empty()
+impl Lister<'_> {
+    fn ongoing(
+        &self,
+        topic: &Topic,
+        is_requested: impl Fn(i32) -> bool,
+    ) -> Option<OngoingTopicReassignment> {
+        let requested = topic.partitions.iter().zip(0..).filter(|(_, index)| is_requested(*index));
+        let partitions: Vec<_> =
+            requested.filter_map(|(state, index)| self.partition(topic, index, state)).collect();
+        let topic =
+            OngoingTopicReassignment::default().with_name(codec::topic_name(topic.name.as_str()));
+        (!partitions.is_empty()).then(|| topic.with_partitions(partitions))
+    }
+
+    fn partition(
+        &self,
+        topic: &Topic,
+        index: i32,
+        state: &PartitionState,
+    ) -> Option<OngoingPartitionReassignment> {
+        let Some(moves) = &self.moves else {
+            let (adding, removing) = (&state.adding_replicas, &state.removing_replicas);
+            let is_reassigning = !adding.is_empty() || !removing.is_empty();
+            return is_reassigning.then(|| entry(index, &state.replicas, adding, removing));
+        };
+        let next = moves.next_leader((topic, PartitionIndex::new(index)), state)?;
+        let replicas = self.topology.partition(topic, state).replicas;
+        let (kept, removing): (Vec<BrokerId>, Vec<BrokerId>) =
+            replicas.iter().partition(|id| state.replicas.contains(id));
+        let adding: Vec<_> = kept.into_iter().filter(|id| *id == next).collect();
+        Some(entry(index, &replicas, &adding, &removing))
+    }
 }
 
-fn partition(index: i32, state: &PartitionState) -> OngoingPartitionReassignment {
+fn entry(
+    index: i32,
+    replicas: &[BrokerId],
+    adding: &[BrokerId],
+    removing: &[BrokerId],
+) -> OngoingPartitionReassignment {
     OngoingPartitionReassignment::default()
         .with_partition_index(index)
-        .with_replicas(codec::brokers(&state.replicas))
-        .with_adding_replicas(codec::brokers(&state.adding_replicas))
-        .with_removing_replicas(codec::brokers(&state.removing_replicas))
+        .with_replicas(codec::brokers(replicas))
+        .with_adding_replicas(codec::brokers(adding))
+        .with_removing_replicas(codec::brokers(removing))
 }

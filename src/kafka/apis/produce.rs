@@ -10,6 +10,7 @@ use std::time::Duration;
 use smallvec::SmallVec;
 
 use super::shared::append_errors;
+use super::shared::leader_hints::LeaderHints;
 use super::shared::requested_topics::topic_ref;
 use crate::broker::session::{ProduceOptions, ProduceRequestError, Session};
 use crate::broker::{Acks, PartitionAppendError, ProduceError, ProduceTransaction, Produced, Step};
@@ -35,11 +36,29 @@ const TRANSACTION_V2_FROM: i16 = 12;
 pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let body = ProduceRequest::parse_body(request.body.clone(), request.version)
         .map_err(|malformed| Disconnect(format!("malformed body: {malformed}")))?;
+    let partitions = body.topics().flat_map(|topic| {
+        let key = topic_ref(topic.topic);
+        topic.partitions().map(move |partition| (key, partition.index))
+    });
+    // If a new partition rejected a producer's first batch and accepted its second, which may have
+    // any sequence number, the two would be reordered.
+    let Some(caught_up) = request.session.catch_up_with(partitions) else {
+        return Ok(append(request, body));
+    };
+    Ok(Outcome::Serial(Box::pin(async move {
+        match caught_up.await {
+            Ok(()) => append(request, body),
+            Err(deposed) => Outcome::Close(Disconnect(deposed.to_string())),
+        }
+    })))
+}
+
+fn append(request: RequestContext, body: ProduceRequest) -> Outcome {
     let step = match produce(&request, &body) {
         Ok(step) => step,
-        Err(error) => return Ok(reject(&request, &body, &error)),
+        Err(error) => return reject(&request, &body, &error),
     };
-    Ok(match step {
+    match step {
         Step::Now(produced) => {
             let responder = Responder { request: &request, acks: body.acks };
             responder.encode(topics(&body), body.topics, body.partitions, &produced)
@@ -56,7 +75,7 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
                 requested,
             )
         }
-    })
+    }
 }
 
 fn produce(
@@ -243,22 +262,23 @@ impl Responder<'_> {
         I: Iterator<Item = PartitionIndex>,
     {
         let mut response = ProduceResponse::new(self.request.version, topic_count, partition_count);
-        let mut results = produced.iter();
+        let (mut results, mut hints) = (produced.iter(), LeaderHints::new(&self.request.session));
         for (key, partitions, indices) in topics {
             response.topic(key, partitions);
             for (index, result) in indices.zip(results.by_ref()) {
                 match result {
                     Ok(appended) => response.partition(&success(index, appended)),
-                    Err(error) => self.failure(&mut response, key, index, error),
+                    Err(error) => self.failure(&mut response, &mut hints, key, index, error),
                 }
             }
         }
-        response.finish(0)
+        response.finish_with_leaders(0, &hints.endpoints())
     }
 
     fn failure(
         &self,
         response: &mut ProduceResponse,
+        hints: &mut LeaderHints<'_>,
         key: TopicKey<'_>,
         index: PartitionIndex,
         error: &ProduceError,
@@ -279,7 +299,10 @@ impl Responder<'_> {
             .session
             .log_start_offset_for_write(topic_ref(key), index)
             .filter(|_| reports_log_start_offset(error));
+        let has_moved =
+            code == ErrorCode::NotLeaderOrFollower && self.request.session.is_in_cluster();
         response.partition(&PartitionResponse {
+            current_leader: has_moved.then(|| hints.leader(topic_ref(key), index)).flatten(),
             record_errors: &records,
             error_message: message.as_deref(),
             log_start: log_start_offset.unwrap_or(Offset::NONE),

@@ -1,6 +1,6 @@
 //! UnregisterBroker (64), version 0. KIP-631.
 //!
-//! This node cannot be unregistered; Kafka would allow it.
+//! A running broker cannot be unregistered; Kafka would allow it.
 
 use super::shared::membership;
 use crate::kafka::request::{HandlerResult, RequestContext};

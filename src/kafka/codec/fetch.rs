@@ -86,6 +86,26 @@ pub struct LeaderEndpoint<'a> {
     pub rack: Option<&'a str>,
 }
 
+/// Writes the tagged fields that end a Fetch or Produce response.
+pub(super) fn write_endpoints(writer: &mut Writer, leaders: &[LeaderEndpoint<'_>]) {
+    if leaders.is_empty() {
+        return writer.tag_count(0);
+    }
+    let mut endpoints = Writer::new(leaders.len() * LEADER_ENDPOINT_BYTES, true);
+    endpoints.len(Some(leaders.len()));
+    for leader in leaders {
+        endpoints.int32(leader.id.get());
+        endpoints.text(Some(leader.host));
+        endpoints.int32(leader.port);
+        endpoints.text(leader.rack);
+        endpoints.tag_count(0);
+    }
+    let endpoints = endpoints.into_inner();
+    writer.tag_count(1);
+    writer.tag(0, endpoints.len() as u32);
+    writer.raw(&endpoints);
+}
+
 /// Writes a Fetch response. For each topic, call [`FetchResponse::topic`] and then add its
 /// partitions.
 #[derive(Debug)]
@@ -147,12 +167,14 @@ impl FetchResponse {
     }
 
     /// Finishes the response, including the endpoint of `leader` if there is one.
-    pub fn finish_with_leader(mut self, leader: Option<LeaderEndpoint<'_>>) -> Response {
+    pub fn finish_with_leader(self, leader: Option<LeaderEndpoint<'_>>) -> Response {
+        self.finish_with_leaders(leader.as_slice())
+    }
+
+    pub(crate) fn finish_with_leaders(mut self, leaders: &[LeaderEndpoint<'_>]) -> Response {
         self.progress.finish();
-        match leader {
-            Some(leader) if self.version >= LEADER_ENDPOINTS_FROM => self.endpoint(leader),
-            _ => self.writer.tag_count(0),
-        }
+        let leaders = if self.version >= LEADER_ENDPOINTS_FROM { leaders } else { &[] };
+        write_endpoints(&mut self.writer, leaders);
         let tail = self.writer.into_inner();
         if !tail.is_empty() {
             self.response.parts.push(ResponsePart::Inline(tail));
@@ -178,20 +200,6 @@ impl FetchResponse {
         if self.version >= 11 {
             writer.int32(partition.preferred_read_replica.get());
         }
-    }
-
-    fn endpoint(&mut self, leader: LeaderEndpoint<'_>) {
-        let mut endpoints = Writer::new(LEADER_ENDPOINT_BYTES, true);
-        endpoints.len(Some(1));
-        endpoints.int32(leader.id.get());
-        endpoints.text(Some(leader.host));
-        endpoints.int32(leader.port);
-        endpoints.text(leader.rack);
-        endpoints.tag_count(0);
-        let endpoints = endpoints.into_inner();
-        self.writer.tag_count(1);
-        self.writer.tag(0, endpoints.len() as u32);
-        self.writer.raw(&endpoints);
     }
 
     fn tags(&mut self, partition: &FetchPartition<'_>) {

@@ -6,16 +6,19 @@
 
 use bytes::Bytes;
 
+use super::fetch::{LeaderEndpoint, write_endpoints};
 use super::{LeaderIdAndEpoch, ResponseCursor, TopicKey};
 use crate::kafka::ErrorCode;
 #[doc(hidden)]
 pub use crate::kafka::compat::codec_produce_aliases::*;
 use crate::kafka::handler::{Disconnect, Request, Response};
-use crate::types::wire::{Malformed, Reader, Writer};
+use crate::types::wire::{Malformed, Reader, StructReader, WireError, Writer};
 use crate::types::{Offset, PartitionIndex, Timestamp};
 
 /// First version with compact lengths and tags.
 const FLEXIBLE_FROM: i16 = 9;
+/// First version that names the current leader and its endpoint.
+pub(crate) const LEADER_FROM: i16 = 10;
 /// First version that names topics by id.
 const TOPIC_IDS_FROM: i16 = 13;
 
@@ -242,7 +245,7 @@ impl ProduceResponse {
             writer.text(response.error_message);
         }
         match response.current_leader {
-            Some(leader) if self.version >= 10 => {
+            Some(leader) if self.version >= LEADER_FROM => {
                 writer.tag_count(1);
                 leader.write_tag(writer, 0);
             }
@@ -253,10 +256,76 @@ impl ProduceResponse {
         }
     }
 
-    pub fn finish(mut self, throttle_ms: i32) -> Response {
+    pub fn finish(self, throttle_ms: i32) -> Response {
+        self.finish_with_leaders(throttle_ms, &[])
+    }
+
+    pub(crate) fn finish_with_leaders(
+        mut self,
+        throttle_ms: i32,
+        leaders: &[LeaderEndpoint<'_>],
+    ) -> Response {
         self.progress.finish();
         self.writer.int32(throttle_ms);
-        self.writer.tag_count(0);
+        write_endpoints(&mut self.writer, if self.version >= LEADER_FROM { leaders } else { &[] });
         Response::from(self.writer.into_inner())
+    }
+}
+
+/// The position of `throttle_time_ms` in a response of at least version [`LEADER_FROM`], where
+/// fields of variable length precede and follow it.
+pub(crate) fn throttle_position(body: &[u8], version: i16) -> Option<usize> {
+    let mut reader = StructReader::new(body);
+    let topics = reader.array_of(|topic| {
+        if version >= TOPIC_IDS_FROM {
+            topic.uuid()?;
+        } else {
+            topic.text()?;
+        }
+        topic.array_of(skip_partition)?;
+        topic.no_tags()
+    });
+    topics.ok().map(|_| body.len() - reader.rest().len())
+}
+
+fn skip_partition(reader: &mut StructReader<'_>) -> Result<(), WireError> {
+    let (_index, _error) = (reader.i32()?, reader.i16()?);
+    let (_base_offset, _append_time, _log_start) = (reader.i64()?, reader.i64()?, reader.i64()?);
+    reader.array_of(|record| {
+        let (_index, _message) = (record.i32()?, record.nullable_text()?);
+        record.no_tags()
+    })?;
+    reader.nullable_text()?;
+    reader.no_tags()
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::protocol::Decodable;
+
+    use super::*;
+    use crate::kafka::handler::ResponsePart;
+    use crate::types::{BrokerId, LeaderEpoch, TopicId};
+
+    #[test]
+    fn the_throttle_time_is_found_before_the_endpoints_of_the_leaders() {
+        let (id, name) = (BrokerId::new(2), TopicKey::Name("t"));
+        for (version, topic) in [(10, name), (13, TopicKey::Id(TopicId::ZERO))] {
+            let mut response = ProduceResponse::new(version, 1, 1);
+            response.topic(topic, 1);
+            response.partition(&PartitionResponse {
+                record_errors: &[(0, Some("invalid"))],
+                current_leader: Some(LeaderIdAndEpoch { id, epoch: LeaderEpoch::new(3) }),
+                ..PartitionResponse::failed(PartitionIndex::new(0), ErrorCode::NotLeaderOrFollower)
+            });
+            let leader = LeaderEndpoint { id, host: "host", port: 9092, rack: None };
+            let mut parts = response.finish_with_leaders(0, &[leader]).parts;
+            let Some(ResponsePart::Inline(body)) = parts.first_mut() else { panic!("no body") };
+            let start = throttle_position(body, version).unwrap();
+            body[start..start + 4].copy_from_slice(&77_i32.to_be_bytes());
+            let decoded =
+                kafka_protocol::messages::ProduceResponse::decode(&mut &body[..], version).unwrap();
+            assert_eq!((decoded.throttle_time_ms, decoded.node_endpoints[0].port), (77, 9092));
+        }
     }
 }

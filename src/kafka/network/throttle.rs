@@ -8,6 +8,7 @@ use std::pin::Pin;
 
 use crate::broker::session::Session;
 use crate::kafka::api_table::Api;
+use crate::kafka::codec::produce;
 use crate::kafka::handler::{Outcome, Response, ResponsePart};
 use crate::types::wire::StructReader;
 
@@ -76,6 +77,9 @@ fn field_position(api: &Api, version: i16, body: &[u8]) -> Option<usize> {
             let mut reader = StructReader::new(body.get(ERROR_CODE_BYTES..)?);
             let count = (reader.unsigned_varint().ok()? as usize).checked_sub(1)?;
             (0, Some(body.len() - reader.rest().len() + count * API_RANGE_BYTES))
+        }
+        "Produce" if version >= produce::LEADER_FROM => {
+            (0, produce::throttle_position(body, version))
         }
         "ApiVersions" | "Produce" => (1, last),
         name if name.ends_with("DelegationToken") => (0, last),

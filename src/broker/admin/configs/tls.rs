@@ -15,7 +15,8 @@ impl Admin<'_> {
         let configs = || BrokerConfigs::at(self.settings, &self.metadata.image());
         // Unchanged files must not hold up other admin requests, however slowly they are read.
         if self.tls.needs_reload(configs().layers()) {
-            let _changes = self.lock_changes();
+            // Only this broker changes its stores, so a cluster's lock is not needed.
+            let _changes = self.changes.lock();
             self.tls.reload(configs().layers());
         }
     }

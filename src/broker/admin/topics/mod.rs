@@ -19,6 +19,7 @@ mod letter_case;
 #[cfg(test)]
 mod tests;
 
+pub(in crate::broker) use self::assignment::check_replicas;
 pub use self::assignment::{Assignment, InvalidAssignment};
 pub use self::create_partitions::{
     CreatePartitions, CreatePartitionsError, CreatePartitionsOutcome, NewPartitions,

@@ -60,7 +60,10 @@ impl Coordinators {
             Lookup::Closed(closed) => match closed.readable() {
                 Readable::Open(partition) => partition,
                 Readable::NoLog(_) => return Ok(Vec::new()),
-                Readable::OnDisk => closed.open().map_err(|_| DescribeProducersError::Storage)?,
+                Readable::OnDisk => closed.open().map_err(|error| match error.is_not_leader() {
+                    true => DescribeProducersError::UnknownPartition,
+                    false => DescribeProducersError::Storage,
+                })?,
                 Readable::Removed => return Err(DescribeProducersError::UnknownPartition),
             },
             Lookup::Unknown => return Err(DescribeProducersError::UnknownPartition),

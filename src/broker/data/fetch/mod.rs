@@ -22,8 +22,8 @@ pub(crate) use self::incremental::SessionFetched;
 pub use self::plan::{
     EpochEnd, FetchError, Reader, check_leader_epoch, end_of_epoch, end_of_epoch_without_log,
 };
-pub(in crate::broker) use self::read::read_failed;
 use self::read::{ReadAttempt, ReadSource};
+pub(in crate::broker) use self::read::{check_served, not_leader, read_failed};
 use self::sessions::SessionFetch;
 
 use self::metrics::DelayedFetchTimer;

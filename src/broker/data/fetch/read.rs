@@ -9,7 +9,7 @@ use super::plan::{
 use super::{Fetch, FetchPartition, Fetched, FetchedPartitions, Reader};
 use crate::broker::log_dir::open_logs::FILES_PER_RESPONSE_MAX;
 use crate::broker::partition::{OffsetSnapshot, Partition};
-use crate::broker::registry::{Lookup, Readable};
+use crate::broker::registry::{ClosedPartition, Lookup, Readable};
 use crate::log::{AbortedTransaction, Isolation, ReadError, ReadLimit, Slice};
 use crate::storage::remote::is_cache_miss;
 use crate::types::{LeaderEpoch, Offset};
@@ -188,7 +188,7 @@ fn offsets_changed(partition: &Partition, since: &Fetched) -> bool {
     offsets.high_watermark != since.high_watermark
         || offsets.last_stable_offset != since.last_stable_offset
         || offsets.view.log_start != since.log_start
-        || partition.is_retired()
+        || check_served(partition).is_err()
         || partition.directory().is_offline()
 }
 
@@ -202,6 +202,9 @@ fn read_partition(
     let readable = match &requested.partition {
         Lookup::Open(partition) => {
             return read_open(partition, request, requested, budget, source, withheld);
+        }
+        Lookup::Closed(closed) if closed.lacks_leader() => {
+            return PartitionRead::Failed(not_leader(closed, requested.current_leader_epoch));
         }
         Lookup::Closed(closed) => closed.readable(),
         Lookup::Unknown => Readable::Removed,
@@ -305,9 +308,7 @@ fn validate(
     requested: &FetchPartition,
     offsets: &OffsetSnapshot,
 ) -> Result<Fetched, FetchError> {
-    if partition.is_retired() {
-        return Err(FetchError::UnknownPartition);
-    }
+    check_served(partition)?;
     if partition.directory().is_offline() {
         return Err(FetchError::Storage);
     }
@@ -364,13 +365,36 @@ fn list_aborted(
     }
 }
 
+/// Fails if the partition has been deleted, or is being handed to another broker.
+pub(in crate::broker) fn check_served(partition: &Partition) -> Result<(), FetchError> {
+    // A partition is released before it is retired, so the flags are read in the opposite order.
+    match (partition.is_retired(), partition.is_released()) {
+        (_, true) => Err(FetchError::NOT_LEADER),
+        (true, false) => Err(FetchError::UnknownPartition),
+        (false, false) => Ok(()),
+    }
+}
+
+/// The error for a partition that this broker does not lead. A client with a newer leader epoch
+/// may be right that it does, and need not refresh its metadata (KIP-320).
+pub(in crate::broker) fn not_leader(
+    partition: &ClosedPartition,
+    claimed: LeaderEpoch,
+) -> FetchError {
+    if partition.lags_behind(claimed) {
+        FetchError::UnknownLeaderEpoch
+    } else {
+        FetchError::NOT_LEADER
+    }
+}
+
 /// Reports a failed read, and converts it to the error for the client.
 pub(in crate::broker) fn read_failed(partition: &Partition, error: ReadError) -> FetchError {
-    match error {
-        ReadError::OutOfRange { .. } => FetchError::OutOfRange,
-        // Topic deletion renamed the files during the read.
-        ReadError::Io(_) if partition.is_retired() => FetchError::UnknownPartition,
-        ReadError::Io(error) => {
+    match (error, check_served(partition)) {
+        (ReadError::OutOfRange { .. }, _) => FetchError::OutOfRange,
+        // A deletion or a release renamed the files during the read.
+        (ReadError::Io(_), Err(gone)) => gone,
+        (ReadError::Io(error), Ok(())) => {
             partition.free_descriptors_after(&error);
             partition.record_failed_read(&error);
             FetchError::Storage

@@ -320,6 +320,9 @@ fn append_inline(
     }
     let partition = match &batch.partition {
         Lookup::Open(partition) => partition,
+        Lookup::Closed(closed) if closed.lacks_leader() => {
+            return Some(Err(OpenPartitionError::not_leader(&closed.name()).into()));
+        }
         Lookup::Closed(_) => return None,
         Lookup::Unknown => return Some(Err(ProduceError::UnknownPartition)),
     };
@@ -395,8 +398,22 @@ fn append(
     if let Some(rules) = policy.schemas {
         schemas::check_batch(data_plane, topic.as_str(), rules, &checked)?;
     }
-    let (appended, need) = partition.append(&checked, now)?;
+    let (appended, need) = partition.append(&checked, now).map_err(|error| match error {
+        PartitionAppendError::Log(_) => error.into(),
+        PartitionAppendError::Offline | PartitionAppendError::Retired => {
+            unless_released(partition, error.into())
+        }
+    })?;
     Ok(Append { partition: Arc::clone(partition), appended, need })
+}
+
+/// A released partition looks offline or deleted, but the producer must only find the new leader.
+fn unless_released(partition: &Partition, error: ProduceError) -> ProduceError {
+    if partition.is_released() {
+        OpenPartitionError::not_leader(&partition.name()).into()
+    } else {
+        error
+    }
 }
 
 fn awaits_sync(append: &Append, acks: Acks) -> bool {
@@ -413,11 +430,12 @@ fn result_after_wait(append: Append, acks: Acks) -> Result<Appended, ProduceErro
         return Ok(append.appended);
     }
     let partition = &append.partition;
-    if partition.is_offline() {
-        return Err(ProduceError::SyncFailed);
-    }
-    if partition.is_retired() {
-        return Err(ProduceError::UnknownPartition);
-    }
-    Err(ProduceError::TimedOut)
+    let error = if partition.is_offline() {
+        ProduceError::SyncFailed
+    } else if partition.is_retired() {
+        ProduceError::UnknownPartition
+    } else {
+        ProduceError::TimedOut
+    };
+    Err(unless_released(partition, error))
 }

@@ -47,6 +47,8 @@ fn code(error: &MembershipChangeError) -> i16 {
         MembershipError::AnotherCluster { .. } => ErrorCode::InconsistentClusterId,
         MembershipError::InvalidVoter(_)
         | MembershipError::SingleNode
+        | MembershipError::NoQuorum
+        | MembershipError::LiveBroker(_)
         | MembershipError::OnlyNode(_) => ErrorCode::InvalidRequest,
         MembershipError::StaticQuorum | MembershipError::MetadataVersionTooOld => {
             ErrorCode::UnsupportedVersion

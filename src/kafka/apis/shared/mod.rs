@@ -5,6 +5,7 @@ pub(super) mod config_changes;
 pub(super) mod denials;
 pub(super) mod duplicates;
 pub(super) mod groups;
+pub(super) mod leader_hints;
 pub(super) mod membership;
 pub(super) mod mutations;
 pub(in crate::kafka) mod read_errors;

@@ -1,0 +1,129 @@
+//! Changing the replicas of partitions in a cluster (KIP-455).
+//!
+//! No data is copied, so the new replicas are recorded at once. The brokers then move the leader,
+//! and until they have, the reassignment counts as being in progress.
+
+use std::sync::Arc;
+
+use super::{Denied, MetadataView, Session};
+use crate::broker::topics::{BATCH_RECORDS_MAX, InvalidAssignment, check_replicas};
+use crate::metadata::leaders::{LiveBrokers, NO_LEADER};
+use crate::metadata::records::MetadataRecord;
+use crate::metadata::replicas::{ReplicaPlacer, reassign};
+use crate::metadata::{Image, MetadataError, PartitionState, Topic};
+use crate::security::acl::{Operation, Resource};
+use crate::types::{BrokerId, PartitionIndex};
+
+/// The requested replicas of one partition.
+#[derive(Debug)]
+pub(crate) struct Reassignment<'a> {
+    pub(crate) topic: &'a str,
+    pub(crate) partition: PartitionIndex,
+    /// `None` cancels a reassignment.
+    pub(crate) replicas: Option<Vec<BrokerId>>,
+}
+
+/// Whether a reassignment may change the replication factor (KIP-860).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FactorChange {
+    Allowed,
+    Refused,
+}
+
+/// Why a partition keeps its replicas.
+#[derive(Debug)]
+pub(crate) enum ReassignmentError {
+    UnknownTopic,
+    UnknownPartition,
+    /// The replicas have been replaced by the time a request could cancel that.
+    NothingToCancel,
+    Assignment(InvalidAssignment),
+    FactorChanged {
+        from: usize,
+        to: usize,
+    },
+    /// The request changes more than [`BATCH_RECORDS_MAX`] partitions.
+    TooManyRecords,
+    Storage(Arc<MetadataError>),
+}
+
+/// Finds the partitions whose leader is about to change.
+#[derive(Debug)]
+pub(crate) struct LeaderMoves(LiveBrokers);
+
+impl Session {
+    /// Writes all valid reassignments in one append to the metadata log. The results are in request
+    /// order. Each partition must be listed only once. Blocks.
+    pub(crate) fn reassign_partitions<'a>(
+        &self,
+        requested: impl Iterator<Item = Reassignment<'a>>,
+        factor_change: FactorChange,
+    ) -> Result<Vec<Result<(), ReassignmentError>>, Denied> {
+        self.authorize(Operation::Alter, Resource::CLUSTER)?;
+        let broker = self.broker();
+        let _changes = broker.lock_changes();
+        let image = broker.metadata.image();
+        let (brokers, mut records) = (ReplicaPlacer::of(&image), Vec::new());
+        let add = |requested| match plan(&image, &brokers, requested, factor_change)? {
+            Some(_) if records.len() == BATCH_RECORDS_MAX => Err(ReassignmentError::TooManyRecords),
+            record => {
+                records.extend(record);
+                Ok(())
+            }
+        };
+        let mut results: Vec<_> = requested.map(add).collect();
+        drop(image);
+        if records.is_empty() {
+            return Ok(results);
+        }
+        let partitions = records.len();
+        match broker.metadata.append(records).map_err(Arc::new) {
+            Ok(()) => tracing::info!(partitions, caller = %self.caller(), "reassigned partitions"),
+            Err(error) => {
+                let accepted = results.iter_mut().filter(|result| result.is_ok());
+                accepted.for_each(|it| *it = Err(ReassignmentError::Storage(Arc::clone(&error))));
+            }
+        }
+        Ok(results)
+    }
+
+    /// `None` on a single node.
+    pub(crate) fn leader_moves(&self, metadata: &MetadataView) -> Option<LeaderMoves> {
+        self.is_in_cluster().then(|| LeaderMoves(LiveBrokers::of(&metadata.image)))
+    }
+}
+
+impl LeaderMoves {
+    /// The broker that should lead a partition, unless it does already.
+    pub(crate) fn next_leader(
+        &self,
+        (topic, index): (&Topic, PartitionIndex),
+        state: &PartitionState,
+    ) -> Option<BrokerId> {
+        let desired = self.0.desired_leader((topic.name.as_str(), index), &state.replicas);
+        desired.filter(|desired| *desired != state.leader)
+    }
+
+    /// True if a partition has no leader only because a live broker has just released it.
+    pub(super) fn is_released(&self, state: &PartitionState) -> bool {
+        state.leader == NO_LEADER && self.0.iter().any(|it| Some(it.wal()) == state.home())
+    }
+}
+
+/// Returns `None` if the partition has these replicas already.
+fn plan(
+    image: &Image,
+    brokers: &ReplicaPlacer,
+    requested: Reassignment<'_>,
+    factor_change: FactorChange,
+) -> Result<Option<MetadataRecord>, ReassignmentError> {
+    let topic = image.topic(requested.topic).ok_or(ReassignmentError::UnknownTopic)?;
+    let state = topic.partition(requested.partition).ok_or(ReassignmentError::UnknownPartition)?;
+    let replicas = requested.replicas.ok_or(ReassignmentError::NothingToCancel)?;
+    let (from, to) = (state.replicas.len(), replicas.len());
+    if factor_change == FactorChange::Refused && from != to {
+        return Err(ReassignmentError::FactorChanged { from, to });
+    }
+    check_replicas(brokers, &replicas, None).map_err(ReassignmentError::Assignment)?;
+    Ok((replicas != state.replicas).then(|| reassign(topic, requested.partition, replicas)))
+}
