@@ -137,8 +137,8 @@ pub struct Running {
 
 /// Starts a broker on the current Tokio runtime. It accepts requests once this returns.
 ///
-/// A broker of a cluster (`highwater.etcd`) first stands by until no other broker leads, which may
-/// take any time. Dropping the future ends that wait.
+/// A broker of a cluster (`highwater.etcd`) waits for etcd and the object store, which may take any
+/// time. Dropping the future ends that wait.
 ///
 /// # Errors
 ///
@@ -158,19 +158,19 @@ async fn start_with_faults(
     }
 }
 
-/// Starts a single node, or the leader of a cluster on the directory of its `takeover`. A
-/// `standby` keeps the HTTP port until the logs are open, so that liveness probes keep passing.
+/// Starts a single node, or a broker that was `admitted` to a cluster. Its `probes` keep the HTTP
+/// port until the logs are open, so that liveness probes keep passing.
 async fn start_node(
     args: StartArgs,
     faults: Option<Arc<Faults>>,
-    takeover: Option<cluster::Takeover>,
-    standby: &mut Option<StandbyProbes>,
+    admitted: Option<(cluster::Admission, cluster::SharedMetadata)>,
+    probes: &mut Option<StandbyProbes>,
 ) -> Result<Running, StartError> {
     let StartArgs { env, settings } = args;
     let health = Arc::new(Health::default());
     let shutdown = Shutdown::default();
     let bound = network::bind(&settings).await?.with_faults(faults);
-    let mut http = bind_http(settings.http_listen.clone().filter(|_| standby.is_none())).await?;
+    let mut http = bind_http(settings.http_listen.clone().filter(|_| probes.is_none())).await?;
     let gateway = bind_http(settings.gateway_listen()).await?;
     let addresses = bound.addresses().to_vec();
     let settings = settings.with_bound_ports(&addresses);
@@ -178,12 +178,13 @@ async fn start_node(
         let (health, shutdown) = (Arc::clone(&health), shutdown.clone());
         let addresses = addresses.clone();
         move || {
-            let preflight = Preflight::read(&env, settings.clone())?;
+            let (admission, metadata) = admitted.unzip();
+            let preflight = Preflight::read(&env, settings.clone())?.sharing(metadata)?;
             let stores =
                 tls::load(&env, &settings, &addresses, preflight.image(), preflight.node_id())?;
             let sasl = sasl::load(&env, &settings, &addresses, &preflight)?;
-            let broker = if let Some(takeover) = takeover {
-                takeover.open(claim(env, preflight, None, health, shutdown)?.0)?
+            let broker = if let Some(admission) = admission {
+                admission.open(claim(env, preflight, None, health, shutdown)?.0)?
             } else {
                 let store = CheckedStore::configured(&env, &settings, &preflight)?;
                 let (args, store) = claim(env, preflight, store, health, shutdown)?;
@@ -195,7 +196,7 @@ async fn start_node(
         }
     })
     .await?;
-    if let Some(probes) = standby.take() {
+    if let Some(probes) = probes.take() {
         probes.stop().await;
         http = bind_http(broker.settings.http_listen.clone()).await?;
     }
@@ -266,7 +267,7 @@ impl Running {
     }
 
     /// Completes when the broker has failed and must be stopped, because no log directory is
-    /// online, or because it no longer leads its cluster. Cancel safe.
+    /// online, or because its cluster has fenced it. Cancel safe.
     pub async fn failed(&self) {
         self.shutdown.requested().await;
     }

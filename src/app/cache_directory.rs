@@ -1,5 +1,5 @@
-//! The log directory of a broker in a cluster. It holds a lock, the id of the last lease, and one
-//! subdirectory with the logs of the current term, which the next term deletes.
+//! The log directory of a broker in a cluster. It holds a lock, the lease and the node id of the
+//! last incarnation, and one subdirectory with the logs of the current one, which the next deletes.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -7,10 +7,13 @@ use std::path::{Path, PathBuf};
 use crate::config::ETCD;
 use crate::env::{Env, FileLock, OpenMode};
 use crate::storage::{DirectoryName, LOCK_FILE, MetaProperties, OpenDirectoryError};
+use crate::types::BrokerId;
 
 /// Everything in it belongs to the broker, so nothing of the user's is ever deleted.
 const SUBDIRECTORY: &str = "highwater-cache";
+/// Each holds one big-endian `i64`.
 const LEASE_FILE: &str = "highwater-lease";
+const NODE_FILE: &str = "highwater-node-id";
 
 /// A locked directory. Its methods block.
 #[derive(Debug)]
@@ -69,18 +72,34 @@ impl CacheDirectory {
 
     /// Records `lease`, and returns the one before it. The lock proves that its holder has ended.
     pub(super) fn replace_lease(&self, lease: i64) -> Result<Option<i64>, OpenDirectoryError> {
-        let replace = || {
-            let file = self.env.files.open(&self.path.join(LEASE_FILE), OpenMode::CreateOrKeep)?;
-            let mut previous = [0; 8];
-            let is_complete = file.read_at(&mut previous, 0)? == previous.len();
-            file.write_all_at(&lease.to_be_bytes(), 0)?;
-            Ok(is_complete.then(|| i64::from_be_bytes(previous)))
-        };
-        replace().map_err(|source| io_error(&self.path, source))
+        let previous = self.read_number(LEASE_FILE)?;
+        self.write_number(LEASE_FILE, lease).map(|()| previous)
     }
 
-    /// Deletes the logs of earlier terms, and returns an empty log directory. Its name is new,
-    /// because a late task of the previous term may still use the old paths.
+    /// The node id that the previous incarnation had.
+    pub(super) fn node_id(&self) -> Result<Option<BrokerId>, OpenDirectoryError> {
+        let id = self.read_number(NODE_FILE)?.and_then(|id| i32::try_from(id).ok());
+        Ok(id.filter(|id| *id >= 0).map(BrokerId::new))
+    }
+
+    pub(super) fn set_node_id(&self, id: BrokerId) -> Result<(), OpenDirectoryError> {
+        self.write_number(NODE_FILE, id.get().into())
+    }
+
+    fn read_number(&self, name: &str) -> Result<Option<i64>, OpenDirectoryError> {
+        let read = self.env.files.read(&self.path.join(name));
+        let bytes = read.map_err(|source| io_error(&self.path, source))?;
+        Ok(bytes.and_then(|bytes| bytes.try_into().ok()).map(i64::from_be_bytes))
+    }
+
+    fn write_number(&self, name: &str, number: i64) -> Result<(), OpenDirectoryError> {
+        let file = self.env.files.open(&self.path.join(name), OpenMode::CreateOrKeep);
+        let written = file.and_then(|file| file.write_all_at(&number.to_be_bytes(), 0));
+        written.map_err(|source| io_error(&self.path, source))
+    }
+
+    /// Deletes the logs of earlier incarnations, and returns an empty log directory. Its name is new,
+    /// because a late task of the previous one may still use the old paths.
     pub(super) fn renew(&self) -> Result<PathBuf, OpenDirectoryError> {
         let (files, root) = (&self.env.files, self.path.join(SUBDIRECTORY));
         let path = root.join(format!("{:08x}", self.env.random.next_u64() as u32));

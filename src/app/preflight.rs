@@ -14,6 +14,7 @@ use crate::broker::FailedDirectory;
 use crate::config::BrokerSettings;
 use crate::env::{Env, FileSystem};
 use crate::log::StoredJournal;
+use crate::metadata::shared_log::SharedLog;
 use crate::metadata::{
     Image, MetadataLocation, MetadataStore, NodeIdentity, OpenMetadata, ValidatedLog,
 };
@@ -33,6 +34,8 @@ pub struct Preflight {
     /// The directories that could not be read.
     failed: Vec<FailedDirectory>,
     metadata: ValidatedLog,
+    /// In a cluster, this replaces `metadata`, which is empty.
+    shared: Option<(SharedLog, Image)>,
 }
 
 /// The result of [`Preflight::claim`].
@@ -74,7 +77,22 @@ impl Preflight {
         let metadata = ValidatedLog::read(env.files.as_ref(), &found)?;
         reject_lost_metadata(&directories)?;
         super::unenforced::reject_acls(&settings, metadata.image())?;
-        Ok(Self { settings, directories, has_dedicated_metadata_dir, failed, metadata })
+        Ok(Self {
+            settings,
+            directories,
+            has_dedicated_metadata_dir,
+            failed,
+            metadata,
+            shared: None,
+        })
+    }
+
+    /// Uses the metadata of a cluster, if there is any.
+    pub(super) fn sharing(self, shared: Option<(SharedLog, Image)>) -> Result<Self, StartError> {
+        if let Some((_, image)) = &shared {
+            super::unenforced::reject_acls(&self.settings, image)?;
+        }
+        Ok(Self { shared, ..self })
     }
 
     /// Returns the directories, with the metadata directory first.
@@ -103,7 +121,7 @@ impl Preflight {
 
     /// Returns the metadata as it was read.
     pub fn image(&self) -> &Image {
-        self.metadata.image()
+        self.shared.as_ref().map_or(self.metadata.image(), |(_, image)| image)
     }
 
     /// Replays the write-ahead journal of one of the directories through `files`, and returns the
@@ -145,7 +163,14 @@ impl Preflight {
     /// Opens the directories and the metadata log for writing. Blocks.
     pub fn claim(mut self, env: &Env) -> Result<ClaimedStorage, StartError> {
         self.replay_journals(env)?;
-        let Self { settings, directories, has_dedicated_metadata_dir, mut failed, metadata } = self;
+        let Self {
+            settings,
+            directories,
+            has_dedicated_metadata_dir,
+            mut failed,
+            metadata,
+            shared,
+        } = self;
         let known = settings.cluster_id.clone();
         let found = || directories.iter().find_map(FoundDirectory::cluster_id).map(str::to_owned);
         let mut cluster = known.or_else(found);
@@ -178,7 +203,10 @@ impl Preflight {
         open.snapshot_after_bytes = settings.metadata_log_max_record_bytes_between_snapshots;
         open.endpoints = super::endpoints(&settings);
         require_online_directory(&claimed[usize::from(has_dedicated_metadata_dir)..], &failed)?;
-        let mut metadata = MetadataStore::become_leader(open, metadata)?;
+        let mut metadata = match shared {
+            Some((log, image)) => MetadataStore::in_cluster(open, log, image),
+            None => MetadataStore::become_leader(open, metadata)?,
+        };
         if has_dedicated_metadata_dir {
             metadata.hold(claimed.remove(0));
         }

@@ -92,7 +92,7 @@ pub use self::dynamic_config::DynamicConfig;
 #[cfg(feature = "gateway")]
 pub(crate) use self::internal_topics::GATEWAY_TRANSACTIONS;
 pub use self::internal_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
-pub(crate) use self::lifecycle::Term;
+pub(crate) use self::lifecycle::Joining;
 pub use self::lifecycle::{CloseError, OpenBroker};
 pub use self::log_dir::FailedDirectory;
 pub use self::partition::{OffsetSnapshot, Partition, PartitionAppendError};

@@ -473,6 +473,11 @@ impl Replay {
         }
     }
 
+    pub(super) fn with_spares(image: Image, spares: Spares) -> Self {
+        let builder = ImageBuilder::with_spares(image, spares);
+        Self { builder, open_transaction: None, removed_credential: false }
+    }
+
     /// Replays the next data record.
     pub fn record(&mut self, record: MetadataRecord) -> Result<(), ApplyError> {
         self.removed_credential |= removes_credential(&record);
@@ -506,6 +511,10 @@ impl Replay {
     /// credentials of the same mechanism (`ScramDelta`).
     pub fn removed_credential(&self) -> bool {
         self.removed_credential
+    }
+
+    pub(super) fn into_builder(self) -> ImageBuilder {
+        self.builder
     }
 
     /// Returns the image at the end of the log.

@@ -63,7 +63,10 @@ impl LiveBrokers {
         // Rendezvous hashing, so that a change of the brokers moves few of these partitions.
         let weight = |id: &BrokerId| {
             let seed = u64::from(id.get().cast_unsigned()) << 32;
-            XxHash3_64::oneshot_with_seed(seed | u64::from(index.get().cast_unsigned()), topic.as_bytes())
+            XxHash3_64::oneshot_with_seed(
+                seed | u64::from(index.get().cast_unsigned()),
+                topic.as_bytes(),
+            )
         };
         replica.or_else(|| self.brokers.keys().copied().max_by_key(weight))
     }

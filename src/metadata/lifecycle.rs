@@ -6,6 +6,7 @@
 use super::METADATA_VERSION;
 use super::image::{Image, PartitionState, QuorumState, Topic, is_placeholder};
 use super::journal::{ControlRecord, Voter};
+use super::leaders::NO_LEADER;
 use super::records::{
     BrokerRegistrationChange, Endpoint, FORMAT_LEVEL, FeatureLevel, MetadataRecord, OLDEST_LEVEL,
     PartitionChange, RegisterBroker, SupportedFeature, Versioned, directories_supported,
@@ -17,8 +18,6 @@ use crate::types::{BrokerId, DirectoryId, PartitionIndex, Uuid};
 const FORMAT_FEATURES: [(&str, i16); 2] = [("group.version", 1), ("transaction.version", 2)];
 
 const ELR_FEATURE: &str = "eligible.leader.replicas.version";
-
-const NO_LEADER: BrokerId = BrokerId::new(-1);
 
 /// The program that formatted a directory whose metadata log is still empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -234,7 +233,9 @@ fn supported_features(image: &Image) -> Vec<SupportedFeature> {
 }
 
 /// Iterates in topic name order, so that the same image always produces the same records.
-fn partitions(image: &Image) -> impl Iterator<Item = (&Topic, PartitionIndex, &PartitionState)> {
+pub(super) fn partitions(
+    image: &Image,
+) -> impl Iterator<Item = (&Topic, PartitionIndex, &PartitionState)> {
     let mut topics: Vec<&Topic> = image.topics.values().map(AsRef::as_ref).collect();
     topics.sort_by(|a, b| a.name.cmp(&b.name));
     topics.into_iter().flat_map(|topic| {

@@ -25,10 +25,12 @@ pub(crate) mod rebalance;
 pub mod records;
 pub(crate) mod replicas;
 pub(crate) mod scram;
+pub(crate) mod shared_log;
 mod size_limit;
 mod spare_maps;
 mod store;
 pub(crate) mod tokens;
+pub(crate) mod transitions;
 
 #[doc(hidden)]
 pub use self::compat::*;
@@ -44,5 +46,7 @@ pub use records::{
     Endpoint, METADATA_VERSION, OpaqueKey, RegisterBroker as BrokerRegistration, SupportedFeature,
     Voter,
 };
-pub(crate) use store::shared::{EncodedSnapshot, SharedLog};
+pub(crate) use store::shared::ChangeLock;
+#[cfg(feature = "cli")]
+pub(crate) use store::shared::EncodedSnapshot;
 pub use store::{ImageListener, MetadataStore};

@@ -69,6 +69,16 @@ impl OpenMetadata {
         own.into_iter().chain(self.other_directories.iter().copied()).collect()
     }
 
+    pub(super) fn node(&self) -> Node {
+        Node {
+            id: self.node_id,
+            metadata_directory: self.directory_id,
+            log_directories: self.log_directories(),
+            rack: self.rack.clone(),
+            endpoints: self.endpoints.clone(),
+        }
+    }
+
     pub(super) fn location(&self) -> Result<MetadataLocation, OpenMetadataError> {
         let listed = self.env.files.list(&self.directory).map_err(|e| {
             OpenMetadataError::Unusable(format!("{} cannot be read: {e}", self.directory.display()))
@@ -183,13 +193,7 @@ impl ValidatedLog {
 pub fn open(args: &OpenMetadata, validated: ValidatedLog) -> Result<OpenedLog, OpenMetadataError> {
     let ValidatedLog { mut loaded, formatted } = validated;
     loaded.image.cluster_id.clone_from(&args.cluster_id);
-    let node = Node {
-        id: args.node_id,
-        metadata_directory: args.directory_id,
-        log_directories: args.log_directories(),
-        rack: args.rack.clone(),
-        endpoints: args.endpoints.clone(),
-    };
+    let node = args.node();
     let mut election = node.election();
     let mut transition = Vec::new();
     if loaded.transaction_open {

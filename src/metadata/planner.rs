@@ -11,6 +11,7 @@ use super::apply::ImageBuilder;
 use super::change::{
     ConfigChange, DirectoryAssignment, MetadataError, NewTopic, ProducerIdBlock, TopicRef,
 };
+use super::leaders::{LiveBrokers, NO_LEADER};
 use super::placement::{DirectoryPlacer, LogDirectories, UNASSIGNED};
 use super::records::{
     ConfigRecord, MetadataRecord, PRODUCER_ID_BLOCK, PartitionChange, PartitionRecord, ProducerIds,
@@ -35,6 +36,8 @@ pub struct Planner {
     local: LocalBroker,
     directories: DirectoryPlacer,
     records: Vec<MetadataRecord>,
+    /// New partitions are led by live brokers, whatever their replicas are.
+    pub(super) is_of_cluster: bool,
 }
 
 impl Planner {
@@ -46,7 +49,7 @@ impl Planner {
         directories: LogDirectories,
     ) -> Self {
         let directories = DirectoryPlacer::new(directories);
-        Self { builder, random, local, directories, records: Vec::new() }
+        Self { builder, random, local, directories, records: Vec::new(), is_of_cluster: false }
     }
 
     /// Takes the records of the change just planned.
@@ -171,17 +174,23 @@ impl Planner {
 
     fn add_partitions(&mut self, topic_id: TopicId, first: i32, added: Vec<Vec<BrokerId>>) {
         let name = self.builder.topic_name(topic_id);
+        let live =
+            self.is_of_cluster.then(|| LiveBrokers::of(self.builder.image_without_topic_changes()));
         for (index, replicas) in (first..).map(PartitionIndex::new).zip(added) {
             let mut directory_of = |replica: &BrokerId| match *replica == self.local.id {
                 true => self.directories.choose(name.as_ref(), index),
                 false => UNASSIGNED,
             };
             let directories: Vec<_> = replicas.iter().map(&mut directory_of).collect();
+            let leader = match (&live, &name) {
+                (Some(live), Some(name)) => live.desired_leader((name.as_str(), index), &replicas),
+                _ => replicas.first().copied(),
+            };
             self.emit(MetadataRecord::Partition(PartitionRecord {
                 partition: index,
                 topic_id,
                 isr: replicas.clone(),
-                leader: replicas.first().copied().unwrap_or(BrokerId::new(-1)),
+                leader: leader.unwrap_or(NO_LEADER),
                 replicas,
                 removing_replicas: Vec::new(),
                 adding_replicas: Vec::new(),

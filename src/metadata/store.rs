@@ -1,4 +1,4 @@
-//! The metadata store, backed by a local KRaft metadata log.
+//! The metadata store, backed by a local KRaft metadata log, or in a cluster by the shared one.
 //!
 //! Changes are blocking calls made from the blocking pool, and use group commit. Each caller queues
 //! its change and then takes the writer lock. The first to get the lock writes the whole queue with
@@ -15,7 +15,7 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::ArcSwap;
 use parking_lot::{Mutex, RwLock};
 
-use self::shared::SharedLog;
+use self::shared::Sharing;
 use super::acls;
 use super::apply::{ImageBuilder, Spares, removes_credential};
 use super::change::{
@@ -23,7 +23,7 @@ use super::change::{
 };
 use super::collisions::CollisionIndex;
 use super::image::Image;
-use super::journal::{AppendError, Journal};
+use super::journal::{AppendError, BatchWriter, Journal};
 use super::lifecycle::Node;
 use super::open::{self, OpenMetadata, OpenMetadataError, ValidatedLog};
 use super::placement::LogDirectories;
@@ -62,18 +62,19 @@ pub struct MetadataStore {
     queue: Mutex<Vec<QueuedChange>>,
     writer: Mutex<Writer>,
     listeners: RwLock<Vec<ImageListener>>,
+    /// Set in a cluster.
+    shared: Option<Sharing>,
 }
 
 /// The state under the writer lock.
 struct Writer {
-    journal: Journal,
+    /// `None` in a cluster.
+    journal: Option<Journal>,
     fatal_error: Option<Arc<io::Error>>,
     /// A snapshot is due once this many bytes have been appended since the last one.
     next_snapshot_bytes: u64,
     /// Reusable maps for the next image.
     spares: Spares,
-    /// Set in a cluster.
-    shared: Option<Arc<dyn SharedLog>>,
 }
 
 /// Validates a change and generates its records.
@@ -104,36 +105,41 @@ impl MetadataStore {
         validated: ValidatedLog,
     ) -> Result<Self, OpenMetadataError> {
         let opened = open::open(&args, validated)?;
-        let usable = opened.node.log_directories.clone();
-        Ok(Self {
+        let epochs = (opened.broker_epoch, opened.journal.epoch());
+        Ok(Self::new(args, opened.node, opened.image, epochs, Some(opened.journal)))
+    }
+
+    fn new(
+        args: OpenMetadata,
+        node: Node,
+        image: Image,
+        (broker_epoch, leader_epoch): (i64, LeaderEpoch),
+        journal: Option<Journal>,
+    ) -> Self {
+        let usable = node.log_directories.clone();
+        Self {
             directory: args.directory,
-            local: LocalBroker { id: args.node_id, epoch: opened.broker_epoch },
-            leader_epoch: opened.journal.epoch(),
-            directories: Mutex::new(LogDirectories::new(usable, args.node_id, &opened.image)),
+            local: LocalBroker { id: args.node_id, epoch: broker_epoch },
+            leader_epoch,
+            directories: Mutex::new(LogDirectories::new(usable, args.node_id, &image)),
             metadata_directory_lock: None,
-            node: opened.node,
+            node,
             env: args.env,
             snapshot_after_bytes: args.snapshot_after_bytes,
-            collisions: CollisionIndex::from_image(&opened.image),
-            image: ArcSwap::from_pointee(opened.image),
+            collisions: CollisionIndex::from_image(&image),
+            image: ArcSwap::from_pointee(image),
             authorizer: OnceLock::new(),
             size_limit: Mutex::new(SizeLimit::NONE),
             queue: Mutex::new(Vec::new()),
             writer: Mutex::new(Writer {
-                journal: opened.journal,
+                journal,
                 fatal_error: None,
                 next_snapshot_bytes: args.snapshot_after_bytes,
                 spares: Spares::default(),
-                shared: None,
             }),
             listeners: RwLock::new(Vec::new()),
-        })
-    }
-
-    /// Keeps other brokers of a cluster from changing the metadata, and brings the image up to
-    /// date. Blocks.
-    pub(crate) fn lock_changes<'a>(&'a self, local: &'a Mutex<()>) -> impl Drop + use<'a> {
-        local.lock()
+            shared: None,
+        }
     }
 
     /// Returns the latest image. Wait-free.
@@ -228,11 +234,14 @@ impl MetadataStore {
     }
 
     /// Records the log directories of partitions, which commits a move between directories.
-    /// Partitions that no longer exist are skipped. Blocks.
+    /// Partitions that no longer exist are skipped, and a cluster records nothing. Blocks.
     pub fn assign_directories(
         &self,
         assignments: Vec<DirectoryAssignment>,
     ) -> Result<(), MetadataError> {
+        if self.is_shared() {
+            return Ok(());
+        }
         let plan = move |planner: &mut Planner| planner.assign_directories(&assignments);
         self.change(plan).map_err(MetadataError::Journal)
     }
@@ -261,7 +270,7 @@ impl MetadataStore {
             // Kafka may lose other credentials when it replays a removal.
             let mut writer = self.writer.lock();
             if writer.fatal_error.is_none() {
-                writer.journal.require_snapshot_for_kafka();
+                writer.journal.iter_mut().for_each(Journal::require_snapshot_for_kafka);
                 self.snapshot_if_due(&mut writer, &self.image());
             }
         }
@@ -337,27 +346,30 @@ impl MetadataStore {
     /// Writes the records of a clean shutdown and closes the log. Later changes fail. Blocks.
     pub fn close(&self) -> Result<(), MetadataError> {
         let mut writer = self.writer.lock();
-        if let Some(error) = &writer.fatal_error {
+        let Writer { journal: Some(journal), fatal_error, .. } = &mut *writer else {
+            return Ok(());
+        };
+        if let Some(error) = fatal_error {
             return Err(MetadataError::Journal(Arc::clone(error)));
         }
         let image = self.image();
         let now = self.env.clock.wall();
-        let mut batches = writer.journal.writer(now);
+        let mut batches = journal.writer(now);
         batches.change(
             self.node.resign_leadership(&image, self.local.epoch),
             image.metadata_version(),
         );
-        let written = writer.journal.append(&batches, now).map_err(|e| Arc::new(e.into()));
+        let written = journal.append(&batches, now).map_err(|e| Arc::new(e.into()));
         let closed = io::Error::other("the metadata log is closed");
-        writer.fatal_error = Some(written.as_ref().err().cloned().unwrap_or(Arc::new(closed)));
+        *fatal_error = Some(written.as_ref().err().cloned().unwrap_or(Arc::new(closed)));
         written.map_err(MetadataError::Journal)?;
-        writer.journal.release_preallocated().map_err(|e| MetadataError::Journal(Arc::new(e)))?;
+        journal.release_preallocated().map_err(|e| MetadataError::Journal(Arc::new(e)))?;
         self.write_auxiliary_files_locked(&writer)
     }
 
     fn write_auxiliary_files_locked(&self, writer: &Writer) -> Result<(), MetadataError> {
         let image = self.image();
-        let journal = &writer.journal;
+        let Some(journal) = &writer.journal else { return Ok(()) };
         let write = || {
             if image.quorum.kraft_version > 0 && journal.starts_at_zero() {
                 journal.write_bootstrap_checkpoint(&image, self.env.clock.wall())?;
@@ -372,6 +384,7 @@ impl MetadataStore {
         &self,
         plan: impl FnOnce(&mut Planner) -> T + Send + 'static,
     ) -> Result<T, Arc<io::Error>> {
+        let _lock = self.lock_shared();
         let done = Arc::new(Completion::new());
         let result = Arc::new(Mutex::new(None));
         let planned = Arc::clone(&result);
@@ -395,6 +408,8 @@ impl MetadataStore {
         let (plans, done): (Vec<_>, Vec<_>) = group.into_iter().map(|q| (q.plan, q.done)).unzip();
         let outcome = match &writer.fatal_error {
             Some(end) => Err(Arc::clone(end)),
+            // The incarnation has ended, and has logged why.
+            None if self.is_shared() => self.write(writer, plans).map_err(|it| Arc::new(it.into())),
             None => self.write(writer, plans).map_err(|error| handle_append_error(writer, error)),
         };
         for done in done {
@@ -413,7 +428,8 @@ impl MetadataStore {
         let spares = std::mem::take(&mut writer.spares);
         let builder = ImageBuilder::with_spares(old.as_ref().clone(), spares);
         let mut planner = Planner::new(builder, random, self.local, directories);
-        let mut batches = writer.journal.writer(now);
+        planner.is_of_cluster = self.is_shared();
+        let mut batches = BatchWriter::new(old.end_offset, self.leader_epoch, now);
         for plan in plans {
             // An earlier change of the group may have changed the level.
             let level = planner.metadata_version();
@@ -422,7 +438,7 @@ impl MetadataStore {
             batches.change(planner.take_records(), level);
         }
         let builder = planner.into_builder();
-        let (changed, changed_acls) = (builder.changed_topics(), builder.changed_acls());
+        let changed = (builder.changed_topics(), builder.changed_acls());
         let built = builder.finish_with_spares(batches.next_offset());
         let (new, spares) =
             built.expect("changes are validated before their records are generated");
@@ -430,25 +446,40 @@ impl MetadataStore {
             writer.spares = spares;
             return Ok(());
         }
-        writer.journal.append(&batches, now)?;
-        if let Some(shared) = &writer.shared {
-            let offsets = old.end_offset..new.end_offset;
-            shared.append(offsets, batches.bytes()).map_err(AppendError::Failed)?;
+        if let Some(Sharing { log, .. }) = &self.shared {
+            let appended = log.append([&old, &new], &batches);
+            let id = appended.map_err(|ended| AppendError::Failed(io::Error::other(ended)))?;
+            writer.spares = spares;
+            self.publish(&old, new, changed);
+            log.incarnation.set_applied(id);
+        } else if let Some(journal) = &mut writer.journal {
+            journal.append(&batches, now)?;
+            writer.spares = spares;
+            let new = self.publish(&old, new, changed);
+            journal.preallocate();
+            self.snapshot_if_due(writer, &new);
         }
-        writer.spares = spares;
+        Ok(())
+    }
+
+    /// Requires the writer lock.
+    fn publish(
+        &self,
+        old: &Arc<Image>,
+        new: Image,
+        (changed_topics, changed_acls): (Vec<TopicId>, Vec<Uuid>),
+    ) -> Arc<Image> {
         let new = Arc::new(new);
         self.image.store(Arc::clone(&new));
-        self.update_indexes(&old, &new, &changed);
+        self.update_indexes(old, &new, &changed_topics);
         if let Some(authorizer) = self.authorizer().filter(|_| !changed_acls.is_empty()) {
             let index = authorizer.acls().as_ref().clone();
-            authorizer.publish(acls::updated(index, [&old, &new], changed_acls));
+            authorizer.publish(acls::updated(index, [old, &new], changed_acls));
         }
         for listener in self.listeners.read().iter() {
-            listener(&old, &new);
+            listener(old, &new);
         }
-        writer.journal.preallocate();
-        self.snapshot_if_due(writer, &new);
-        Ok(())
+        new
     }
 
     fn update_indexes(&self, old: &Image, new: &Image, changed: &[TopicId]) {
@@ -471,18 +502,19 @@ impl MetadataStore {
 
     /// Writes a snapshot if one is due. Earlier changes are durable even if this fails.
     fn snapshot_if_due(&self, writer: &mut Writer, image: &Image) {
-        let is_due = writer.journal.bytes_since_snapshot() >= writer.next_snapshot_bytes;
-        if !is_due && !writer.journal.needs_snapshot_for_kafka() {
+        let Some(journal) = &mut writer.journal else { return };
+        let is_due = journal.bytes_since_snapshot() >= writer.next_snapshot_bytes;
+        if !is_due && !journal.needs_snapshot_for_kafka() {
             return;
         }
-        let written = writer.journal.write_snapshot(image, self.env.clock.wall());
+        let written = journal.write_snapshot(image, self.env.clock.wall());
         // A snapshot for Kafka alone must not shorten the time that a restore can reach.
-        let keeps_history = !is_due && writer.journal.segment_bytes() < self.snapshot_after_bytes;
+        let keeps_history = !is_due && journal.segment_bytes() < self.snapshot_after_bytes;
         let rolled = written.map(|()| {
             if !keeps_history {
-                return writer.journal.roll_after_snapshot();
+                return journal.roll_after_snapshot();
             }
-            writer.journal.keep_history_after_snapshot();
+            journal.keep_history_after_snapshot();
             Ok(())
         });
         match rolled {
@@ -494,7 +526,7 @@ impl MetadataStore {
             Err(error) | Ok(Err(error)) => {
                 tracing::warn!(%error, "failed to write a metadata snapshot; will retry later");
                 writer.next_snapshot_bytes =
-                    writer.journal.bytes_since_snapshot() + self.snapshot_after_bytes;
+                    journal.bytes_since_snapshot() + self.snapshot_after_bytes;
             }
         }
     }

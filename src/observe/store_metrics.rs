@@ -52,6 +52,7 @@ pub(crate) struct WalMetrics {
     pub(crate) written_bytes: Counter,
     pub(crate) replay_bytes: Gauge,
     pub(crate) summaries: Counter,
+    pub(crate) adoptions: DurationHistogram,
 }
 
 impl StoreMetrics {
@@ -63,7 +64,7 @@ impl StoreMetrics {
         write_family(out, "highwater_store_request_failures_total", help, &self.failures);
         let help = "Bytes of segments and summaries uploaded to the object store.";
         write_family(out, "highwater_store_uploaded_bytes_total", help, &self.uploaded_bytes);
-        let help = "Bytes downloaded into the block cache, or to take over a cluster.";
+        let help = "Bytes downloaded into the block cache, or to adopt partitions in a cluster.";
         write_family(out, "highwater_store_downloaded_bytes_total", help, &self.downloaded_bytes);
         let help = "Lookups that found a block of a remote segment in the cache.";
         write_family(out, "highwater_store_cache_hits_total", help, &self.cache_hits);
@@ -81,13 +82,17 @@ impl WalMetrics {
     fn expose(&self, out: &mut String) {
         let help = "Time to store an object of a cluster's write-ahead log, including retries.";
         write_family(out, "highwater_wal_put_seconds", help, &self.puts);
-        let help = "Time that stored objects waited for etcd to confirm the leadership.";
+        let help =
+            "Time that stored objects waited for etcd to confirm that the write-ahead log is open.";
         write_family(out, "highwater_wal_confirmation_seconds", help, &self.confirmations);
         let help = "Bytes confirmed in a cluster's write-ahead log.";
         write_family(out, "highwater_wal_written_bytes_total", help, &self.written_bytes);
-        let help = "Bytes of batches that the next leader would have to download before it serves.";
+        let help =
+            "Bytes of batches that the next leaders would have to download before they serve.";
         write_family(out, "highwater_wal_replay_bytes", help, &self.replay_bytes);
-        let help = "Summaries of the write-ahead log that this leader has committed.";
+        let help = "Summaries of the write-ahead log that this broker has committed.";
         write_family(out, "highwater_wal_summaries_total", help, &self.summaries);
+        let help = "Time to take over partitions from the write-ahead log of another broker.";
+        write_family(out, "highwater_wal_adoption_seconds", help, &self.adoptions);
     }
 }

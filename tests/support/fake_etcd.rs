@@ -1,7 +1,7 @@
 //! The part of etcd's v3 JSON gateway that a broker uses, in memory. Leases expire only on request,
 //! and requests can be held. `compat/cluster` runs the broker against the real etcd.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashSet};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
@@ -14,7 +14,10 @@ use parking_lot::{Condvar, Mutex};
 use serde_json::{Value, json};
 
 const HANG_TIMEOUT: Duration = Duration::from_secs(60);
-const STATE_KEY: &str = "/highwater/state";
+const PREFIX: &str = "/highwater/";
+
+/// Keys without the prefix, and their values.
+pub type Keys = BTreeMap<String, String>;
 
 /// A server on a loopback port. Dropping it closes the port.
 pub struct FakeEtcd {
@@ -31,12 +34,13 @@ struct Shared {
 #[derive(Default)]
 struct State {
     revision: i64,
-    /// The value and the lease of each key, all as they are sent.
-    keys: HashMap<String, (String, String)>,
+    /// The value and the lease of each key.
+    keys: BTreeMap<String, (String, String)>,
     leases: HashSet<String>,
-    watchers: usize,
-    /// The method of the next request for the state key that is held, and whether one is.
-    hold: Option<&'static str>,
+    /// A watch that began before this was raised never ends.
+    watch_generation: u64,
+    /// The operation and the start of the key of the next transaction that is held.
+    hold: Option<(&'static str, &'static str)>,
     is_holding: bool,
     is_closed: bool,
 }
@@ -62,27 +66,46 @@ impl FakeEtcd {
         format!("http://{}", self.address)
     }
 
-    /// As if every broker had been silent for its lease period.
+    /// As if every broker had been cut off for its lease period, so their watches stall too.
     pub fn expire_leases(&self) {
-        self.change(|state| state.leases.clone().iter().for_each(|lease| state.revoke(lease)));
+        self.change(|state| {
+            state.watch_generation += 1;
+            state.leases.clone().iter().for_each(|lease| state.revoke(lease));
+        });
     }
 
-    /// The value of the cluster's state key.
-    pub fn state(&self) -> Option<String> {
+    /// Ends the lease of one broker, if it has one.
+    pub fn expire_lease_of(&self, node: i32) {
+        self.change(|state| {
+            if let Some((_, lease)) = state.keys.get(&format!("{PREFIX}live/{node}")).cloned() {
+                state.revoke(&lease);
+            }
+        });
+    }
+
+    /// The keys that have no lease.
+    pub fn backup(&self) -> Keys {
         let state = self.shared.state.lock();
-        let (value, _) = state.keys.get(&STANDARD.encode(STATE_KEY))?;
-        Some(String::from_utf8(STANDARD.decode(value).expect("base64")).expect("text"))
+        let lasting = state.keys.iter().filter(|(_, (_, lease))| lease == "0");
+        lasting.map(|(key, (value, _))| (key[PREFIX.len()..].to_owned(), value.clone())).collect()
     }
 
-    /// Replaces the whole content, as a restore from a backup does.
-    pub fn restore(&self, value: Option<&str>) {
-        let pair = |value| (STANDARD.encode(STATE_KEY), (STANDARD.encode(value), "0".to_owned()));
-        self.change(|state| state.keys = value.map(pair).into_iter().collect());
+    /// Replaces the whole content.
+    pub fn restore(&self, backup: &Keys) {
+        let pair = |(key, value): (&String, &String)| {
+            (format!("{PREFIX}{key}"), (value.clone(), "0".to_owned()))
+        };
+        self.change(|state| state.keys = backup.iter().map(pair).collect());
     }
 
-    /// Delays the next `method`, such as `kv/txn`, on the state key until [`Self::release`].
-    pub fn hold_next(&self, method: &'static str) {
-        self.change(|state| state.hold = Some(method));
+    /// Delays the next confirmation until [`Self::release`].
+    pub fn hold_next_confirmation(&self) {
+        self.change(|state| state.hold = Some(("request_range", "wal/")));
+    }
+
+    /// Delays the next write of a key that starts with `key` until [`Self::release`].
+    pub fn hold_next_write(&self, key: &'static str) {
+        self.change(|state| state.hold = Some(("request_put", key)));
     }
 
     pub fn wait_until_holding(&self) {
@@ -91,10 +114,6 @@ impl FakeEtcd {
 
     pub fn release(&self) {
         self.change(|state| state.is_holding = false);
-    }
-
-    pub fn wait_for_standby(&self) {
-        self.wait_until(|state| state.watchers > 0);
     }
 
     fn change(&self, change: impl FnOnce(&mut State)) {
@@ -141,15 +160,18 @@ impl Shared {
 
     fn handle(&self, method: &str, request: &Value) -> (u16, Value) {
         let mut state = self.state.lock();
-        let is_for_state = request.to_string().contains(&STANDARD.encode(STATE_KEY));
-        if state.hold.take_if(|held| *held == method && is_for_state).is_some() {
+        let is_held = |(operation, start): &mut (&str, &str)| {
+            decoded(&request["success"][0][*operation]["key"])
+                .starts_with(&format!("{PREFIX}{start}"))
+        };
+        if state.hold.take_if(is_held).is_some() {
             state.is_holding = true;
             self.changed.notify_all();
             self.changed.wait_while(&mut state, |state| state.is_holding);
         }
         let lease = text(&request["ID"]);
         let reply = match method {
-            "kv/range" => state.range(&text(&request["key"])),
+            "kv/range" => state.range(request),
             "kv/txn" => match state.transact(request) {
                 Some(reply) => reply,
                 None => return (404, json!({ "message": "requested lease not found", "code": 5 })),
@@ -167,10 +189,10 @@ impl Shared {
             "watch" => {
                 let start: i64 =
                     text(&request["create_request"]["start_revision"]).parse().expect("a number");
-                state.watchers += 1;
-                self.changed.notify_all();
-                self.changed.wait_while(&mut state, |it| it.revision < start && !it.is_closed);
-                state.watchers -= 1;
+                let generation = state.watch_generation;
+                self.changed.wait_while(&mut state, |it| {
+                    (it.revision < start || it.watch_generation > generation) && !it.is_closed
+                });
                 json!({ "result": { "events": [] } })
             }
             other => panic!("the fake etcd has no method {other}"),
@@ -181,23 +203,36 @@ impl Shared {
 }
 
 impl State {
-    fn range(&self, key: &str) -> Value {
-        let kvs = self.keys.get(key).map(|(value, _)| json!([{ "value": value }]));
-        json!({ "header": { "revision": self.revision.to_string() }, "kvs": kvs })
+    fn range(&self, request: &Value) -> Value {
+        let (first, end) = (decoded(&request["key"]), decoded(&request["range_end"]));
+        let found =
+            self.keys.iter().filter(|(key, _)| **key == first || (&first..&end).contains(key));
+        let pair = |(key, (value, _)): (&String, &(String, String))| json!({ "key": STANDARD.encode(key), "value": STANDARD.encode(value) });
+        json!({ "header": { "revision": self.revision.to_string() }, "kvs": Vec::from_iter(found.map(pair)) })
     }
 
     /// Returns `None` for a put with an unknown lease.
     fn transact(&mut self, request: &Value) -> Option<Value> {
-        let (compare, put) = (&request["compare"][0], &request["success"][0]["request_put"]);
-        let (key, lease) = (text(&compare["key"]), text(&put["lease"]));
-        if self.keys.get(&key).map(|(value, _)| value.as_str()) != compare["value"].as_str() {
-            return Some(json!({ "responses": [{ "response_range": self.range(&key) }] }));
-        }
-        (lease == "0" || self.leases.contains(&lease)).then(|| {
+        let succeeded = request["compare"].as_array().into_iter().flatten().all(|compare| {
+            let found = self.keys.get(&decoded(&compare["key"])).map(|(value, _)| value.clone());
+            found == compare.get("value").map(decoded)
+        });
+        let mut responses = Vec::new();
+        for operation in request[if succeeded { "success" } else { "failure" }].as_array()? {
+            if let Some(range) = operation.get("request_range") {
+                responses.push(json!({ "response_range": self.range(range) }));
+                continue;
+            }
+            if let Some(put) = operation.get("request_put") {
+                let lease =
+                    Some(text(&put["lease"])).filter(|it| it == "0" || self.leases.contains(it))?;
+                self.keys.insert(decoded(&put["key"]), (decoded(&put["value"]), lease));
+            } else {
+                self.keys.remove(&decoded(&operation["request_delete_range"]["key"]));
+            }
             self.revision += 1;
-            self.keys.insert(key, (text(&put["value"]), lease));
-            json!({ "succeeded": true })
-        })
+        }
+        Some(json!({ "succeeded": succeeded, "responses": responses }))
     }
 
     fn revoke(&mut self, lease: &str) {
@@ -209,4 +244,8 @@ impl State {
 
 fn text(value: &Value) -> String {
     value.as_str().unwrap_or_default().to_owned()
+}
+
+fn decoded(value: &Value) -> String {
+    String::from_utf8(STANDARD.decode(text(value)).expect("base64")).expect("text")
 }

@@ -4,6 +4,7 @@
 pub mod allocator;
 pub mod batches;
 pub mod broker;
+pub mod cluster;
 pub mod consumer;
 pub mod contents;
 pub mod data_directories;

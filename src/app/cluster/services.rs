@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use crate::config::{BrokerSettings, ETCD, STORE};
 use crate::env::Random;
-use crate::metadata::etcd::{Deposed, Etcd, EtcdError, StoredState};
+use crate::metadata::etcd::{ClusterState, Etcd, EtcdError, MetadataRoot, Stored, View};
+use crate::storage::remote::wal::Entry;
 use crate::storage::remote::{Marker, Store, StoreError, check, wal};
 
-/// Why a broker could not take the lead.
+/// Why a broker could not join.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum JoinError {
     /// The operator must act.
@@ -17,15 +18,11 @@ pub(crate) enum JoinError {
     /// Another attempt may succeed.
     #[error("{0}")]
     Unavailable(String),
+    #[error("another broker has changed the cluster meanwhile")]
+    Overtaken,
 }
 
-impl From<Deposed> for JoinError {
-    fn from(error: Deposed) -> Self {
-        Self::Unavailable(error.to_string())
-    }
-}
-
-/// The connections of one term.
+/// The connections of one incarnation.
 #[derive(Clone, Debug)]
 pub(crate) struct Services {
     pub(crate) etcd: Arc<Etcd>,
@@ -46,15 +43,16 @@ impl Services {
         Ok(Self { etcd: Etcd::new(etcd).map_err(|error| refused(ETCD, &error))?, store })
     }
 
-    /// Returns the state of the cluster, or `None` if both etcd and the store are unused. Blocks.
-    pub(crate) fn inspect(&self) -> Result<Option<StoredState>, JoinError> {
+    /// Returns the keys in etcd, which have no state if the store is unused too. Blocks.
+    pub(crate) fn inspect(&self) -> Result<View, JoinError> {
         // The store is read first, because etcd is changed first.
         let marker = self.marker()?;
-        let newest = wal::list(&self.store).map_err(|error| self.store_error(error))?.pop();
-        let stored = self.read_state()?;
+        let has_logs = !wal::list(&self.store).map_err(|error| self.store_error(error))?.is_empty();
+        let newest = Entry::list(&self.store).map_err(|error| self.store_error(error))?.pop();
+        let view = self.read_view()?;
         let etcd = self.etcd.location();
-        let reason = match (stored.as_ref().map(|it| &it.state), &marker) {
-            (None, None) if newest.is_none() => return Ok(None),
+        let reason = match (view.state.as_ref().map(|it| &it.value), &marker) {
+            (None, None) if !has_logs => return Ok(view),
             (None, None) => "it holds an unfinished migration; repeat `highwater cluster migrate`, \
                              or use an empty prefix"
                 .to_owned(),
@@ -65,11 +63,12 @@ impl Services {
                 marker.cluster_id.escape_debug()
             ),
             (Some(state), Some(marker)) if marker.store_id == state.store_id => match newest {
-                Some(newest) if newest.term > state.wal.term => format!(
+                // An entry is stored before it is committed.
+                Some(it) if it.sequence > state.head().unwrap_or_default().sequence + 1 => format!(
                     "it is newer than etcd at {etcd}, which may have been restored from a backup. \
                      Stop all brokers, and run `highwater cluster recover`"
                 ),
-                _ => return Ok(stored),
+                _ => return Ok(view),
             },
             (_, Some(marker)) if !marker.is_of_cluster => {
                 "it belongs to a single node; run `highwater cluster migrate`, or use an empty prefix"
@@ -79,8 +78,10 @@ impl Services {
                 "it belongs to the cluster {}; use an empty prefix",
                 marker.cluster_id.escape_debug()
             ),
-            // A marker is written before the first summary, perhaps while this was being read.
-            (Some(state), None) if state.summary.is_none() => return Ok(stored),
+            // The marker of a new cluster follows its state, perhaps while this was being read.
+            (Some(ClusterState { metadata: MetadataRoot::Summary { summary: None, .. }, .. }), None) => {
+ return Ok(view);
+}
             (Some(_), None) if self.marker()?.is_some() => return self.inspect(),
             (Some(state), None) => format!(
                 "it does not hold the cluster {}, which is in etcd at {etcd}. Correct the URL or \
@@ -91,23 +92,18 @@ impl Services {
         Err(self.refusal(format!("{reason}. Nothing was changed")))
     }
 
-    pub(crate) fn read_state(&self) -> Result<Option<StoredState>, JoinError> {
-        self.etcd.read_state().map_err(|error| self.etcd_error(error))
+    pub(crate) fn read_view(&self) -> Result<View, JoinError> {
+        self.etcd.read_view().map_err(|error| self.etcd_error(error))
     }
 
-    /// Changes the state without leading, which fences any leader. Blocks.
-    #[cfg(feature = "cli")]
+    /// Blocks.
     pub(crate) fn replace_state(
         &self,
-        found: Option<&StoredState>,
-        new: crate::metadata::etcd::ClusterState,
-    ) -> Result<(), JoinError> {
-        match self.etcd.replace_state(found, new).map_err(|error| self.etcd_error(error))? {
-            true => Ok(()),
-            false => Err(self.etcd_error(EtcdError::Rejected(
-                "a broker has changed the cluster meanwhile; stop all brokers".to_owned(),
-            ))),
-        }
+        found: Option<&Stored<ClusterState>>,
+        new: ClusterState,
+    ) -> Result<Stored<ClusterState>, JoinError> {
+        let replaced = self.etcd.replace_state(found, new);
+        replaced.map_err(|error| self.etcd_error(error))?.ok_or(JoinError::Overtaken)
     }
 
     pub(crate) fn marker(&self) -> Result<Option<Marker>, JoinError> {
@@ -150,14 +146,14 @@ impl Services {
         }
     }
 
-    /// For a failure to restore the cluster's data into a directory.
+    /// For a failure to read the cluster's data.
     pub(crate) fn restore_error(&self, error: io::Error) -> JoinError {
         match error.downcast() {
             Ok(error) => self.store_error(error),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                 self.refusal(format!("{error}; see docs/cluster.md. Nothing was deleted"))
             }
-            Err(error) => self.refusal(format!("cannot restore the cluster's data: {error}")),
+            Err(error) => self.refusal(format!("cannot read the cluster's data: {error}")),
         }
     }
 }

@@ -23,7 +23,7 @@ use super::background::moves::Moves;
 use super::registry::PartitionRegistry;
 use crate::config::BrokerSettings;
 use crate::env::Env;
-use crate::metadata::MetadataStore;
+use crate::metadata::{ChangeLock, MetadataStore};
 use crate::security::tls::TlsListeners;
 
 /// Runs admin operations. It borrows from the broker, because its only state is the public
@@ -58,7 +58,7 @@ pub enum Mode {
 
 impl<'a> Admin<'a> {
     /// See [`Broker::lock_changes`].
-    fn lock_changes(&self) -> impl Drop + use<'a> {
+    fn lock_changes(&self) -> ChangeLock<'a> {
         self.metadata.lock_changes(self.changes)
     }
 }
@@ -66,7 +66,7 @@ impl<'a> Admin<'a> {
 impl Broker {
     /// Keeps the metadata from changing between the validation of a request and its write, also on
     /// the other brokers of a cluster. Blocks.
-    pub(in crate::broker) fn lock_changes(&self) -> impl Drop + use<'_> {
+    pub(in crate::broker) fn lock_changes(&self) -> ChangeLock<'_> {
         self.metadata.lock_changes(&self.changes)
     }
 }

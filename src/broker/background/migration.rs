@@ -5,14 +5,13 @@ use std::io;
 use std::sync::Arc;
 
 use super::Background;
-use super::summary::SummarySource;
+use super::summary::write_logs;
 use crate::broker::partition::Partition;
 use crate::env;
 use crate::log::tiering::LogOwner;
-use crate::metadata::DirectoryAssignment;
+use crate::metadata::EncodedSnapshot;
 use crate::storage::remote::StoreError;
-use crate::storage::remote::wal::{SummaryId, SummaryWriter};
-use crate::types::PartitionIndex;
+use crate::storage::remote::wal::{Section, SummaryId, SummaryWriter};
 
 /// Coordinators and schedulers finish what they had begun, which may change logs for a moment.
 const ATTEMPTS_MAX: usize = 20;
@@ -26,7 +25,6 @@ impl Background {
     ) -> io::Result<()> {
         let storage = self.partitions.remote_storage().ok_or(StoreError::NotConfigured)?;
         self.schedules.close();
-        self.assign_one_directory()?;
         let upload = |partition: Arc<Partition>| {
             let bytes = partition.offsets().view.export_bytes();
             let uploaded = self.upload_all(&partition).map(|()| progress(bytes));
@@ -41,37 +39,22 @@ impl Background {
         let uploaded = uploaded.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         uploaded.into_iter().collect::<io::Result<()>>()?;
 
-        let (files, registry, metadata) = (&*self.env.files, &*self.partitions, &*self.metadata);
+        let (registry, metadata) = (&*self.partitions, &*self.metadata);
         let records = || -> i64 {
             registry.open_partitions().iter().map(|it| it.offsets().view.log_end.get()).sum()
         };
         for _ in 0..ATTEMPTS_MAX {
             // The logs are read one after the other, so none may change meanwhile.
-            let (before, writer) = (records(), SummaryWriter::new(storage, id, 0));
-            SummarySource { files, registry, metadata }.write(writer, &metadata.snapshot()?)?;
+            let (before, mut writer) = (records(), SummaryWriter::new(storage, id, 0));
+            let EncodedSnapshot { end, epoch, bytes } = metadata.snapshot();
+            writer.add(&Section::MetadataSnapshot { end, epoch, bytes: &bytes })?;
+            write_logs(&mut writer, registry.open_partitions(), metadata)?;
+            writer.finish()?;
             if records() == before {
                 return Ok(());
             }
         }
         Err(io::Error::other("the logs keep changing"))
-    }
-
-    /// A broker of a cluster has one directory, with the id of the metadata directory.
-    fn assign_one_directory(&self) -> io::Result<()> {
-        let (image, directory) = (self.metadata.image(), self.metadata.directory_id());
-        let mut assignments = Vec::new();
-        for topic in image.topics.values() {
-            let indexed = (0..).map(PartitionIndex::new).zip(&topic.partitions);
-            let elsewhere = indexed.filter(|(_, state)| {
-                state.directory_of(self.settings.node_id).is_some_and(|id| id != directory)
-            });
-            assignments.extend(elsewhere.map(|(partition, _)| DirectoryAssignment {
-                topic: topic.id,
-                partition,
-                directory,
-            }));
-        }
-        self.metadata.assign_directories(assignments).map_err(io::Error::other)
     }
 
     fn upload_all(&self, partition: &Arc<Partition>) -> io::Result<()> {

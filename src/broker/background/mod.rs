@@ -9,20 +9,19 @@
 //! - `moves` moves partitions between log directories.
 //! - `schedules` fires the records of schedule topics.
 //! - `tiering` moves segments to the object store.
-//! - `summaries` bounds the write-ahead log of a cluster, and `summary` writes one of them.
+//! - `cluster` has the threads of a broker in a cluster, and `summary` writes logs for them.
 //! - `migration` uploads a single node as the first summary of a cluster.
 
 mod cleaner;
+mod cluster;
 mod housekeeping;
 mod journal_checkpoints;
 #[cfg(feature = "cli")]
 mod migration;
 pub(super) mod moves;
 mod producer_eviction;
-mod replaced;
 mod retention;
 mod schedules;
-mod summaries;
 mod summary;
 mod tiering;
 
@@ -34,9 +33,9 @@ use std::thread::JoinHandle;
 use parking_lot::{Mutex, RwLock};
 
 use self::cleaner::{Cleaner, CleanerShared};
+use self::cluster::{OnCoordinator, Worker};
 use self::moves::{MoverShared, Moves};
 use self::schedules::Schedules;
-use self::summaries::Summaries;
 use self::tiering::{Task, TieringThreads};
 use super::context::Context;
 use super::dynamic_config::DynamicConfig;
@@ -45,7 +44,7 @@ use super::scheduler::{Job, Scheduler};
 use super::sync::SyncThreads;
 use crate::config::BrokerSettings;
 use crate::env::{Env, Shutdown, spawn_thread};
-use crate::metadata::{MetadataStore, Topic};
+use crate::metadata::{ConfigResource, Image, MetadataStore, Topic};
 use crate::observe::Metrics;
 
 /// Owns the housekeeping task, the cleaner and the moves between log directories.
@@ -64,9 +63,7 @@ pub(super) struct Background {
     schedules: Arc<Schedules>,
     /// `None` without an object store.
     tiering: Option<TieringThreads>,
-    /// In a cluster, until its thread takes it.
-    summaries: Mutex<Option<Summaries>>,
-    summary_thread: Mutex<Option<JoinHandle<()>>>,
+    cluster_threads: Mutex<Vec<JoinHandle<()>>>,
     /// Identifies the producer expiry job that was scheduled last; earlier ones do nothing.
     expiry_generation: AtomicU64,
     /// Held while scheduled jobs run.
@@ -100,7 +97,6 @@ impl Background {
             ..
         } = context.clone();
         let tiering = TieringThreads::new(context);
-        let summaries = tiering.as_ref().and_then(|it| Summaries::new(context, it.queue()));
         Ok(Arc::new(Self {
             env,
             settings,
@@ -114,8 +110,7 @@ impl Background {
             moves,
             schedules: Schedules::new(context),
             tiering,
-            summaries: Mutex::new(summaries),
-            summary_thread: Mutex::new(None),
+            cluster_threads: Mutex::default(),
             expiry_generation: AtomicU64::new(0),
             running_jobs: Mutex::new(()),
             running_journal_checkpoints: RwLock::new(()),
@@ -138,12 +133,36 @@ impl Background {
         self.tiering.as_ref().map_or(Ok(()), TieringThreads::start)
     }
 
-    /// Starts the write-ahead log of a cluster, its summaries and tiering. Blocks.
-    pub(super) fn begin_term(&self) -> io::Result<()> {
-        let Some(mut summaries) = self.summaries.lock().take() else { return Ok(()) };
-        summaries.begin_term()?;
-        *self.summary_thread.lock() = Some(spawn_thread("summaries", move || summaries.run())?);
+    /// Makes this broker a member of its cluster, and starts tiering. Blocks.
+    pub(super) fn join_cluster(
+        self: &Arc<Self>,
+        context: &Context,
+        on_coordinator: OnCoordinator,
+    ) -> io::Result<()> {
+        let worker =
+            self.tiering.as_ref().and_then(|it| Worker::new(context, it.queue(), on_coordinator));
+        let (Some(worker), this) = (worker, Arc::downgrade(self)) else { return Ok(()) };
+        self.metadata.on_remote_change(Box::new(move |old, new| {
+            this.upgrade().inspect(|this| this.apply_change(old, new));
+        }));
+        let threads = worker.start()?;
+        self.cluster_threads.lock().extend(threads);
         self.start_tiering()
+    }
+
+    /// Applies a change of the metadata that another broker has made. Blocks.
+    fn apply_change(&self, old: &Image, new: &Image) {
+        let resources =
+            [ConfigResource::Broker(self.settings.node_id), ConfigResource::ClusterDefault];
+        if resources.iter().any(|it| old.configs.get(it) != new.configs.get(it)) {
+            self.apply_image();
+        }
+        if !Arc::ptr_eq(&old.topics, &new.topics) || !Arc::ptr_eq(&old.configs, &new.configs) {
+            let topics = self.partitions.changed_topics(old, new);
+            if !topics.is_empty() {
+                self.apply_topics(&topics);
+            }
+        }
     }
 
     /// Waits until the tiering threads have nothing queued. Blocks.
@@ -157,8 +176,11 @@ impl Background {
         // Closing the object store releases a cleaner thread that waits for it.
         self.cleaner.stop();
         self.tiering.iter().for_each(TieringThreads::close);
-        if self.summary_thread.lock().take().is_some_and(|thread| thread.join().is_err()) {
-            tracing::error!("the summary thread panicked before shutdown");
+        if std::mem::take(&mut *self.cluster_threads.lock())
+            .into_iter()
+            .any(|it| it.join().is_err())
+        {
+            tracing::error!("a thread of the cluster panicked before shutdown");
         }
         self.cleaner.close();
         self.schedules.close();

@@ -38,6 +38,10 @@ pub(super) struct CoordinatorLog {
 }
 
 impl ShardLog for CoordinatorLog {
+    fn is_local(&self) -> bool {
+        self.partitions.is_coordinator()
+    }
+
     fn exists(&self) -> bool {
         let image = self.metadata.image();
         let topic = image.topic(self.topic);

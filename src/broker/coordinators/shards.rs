@@ -187,7 +187,8 @@ fn shards_on_disk(
     partitions: &PartitionRegistry,
     topic: &str,
 ) -> Vec<PartitionIndex> {
-    let Some(topic) = image.topic(topic) else { return Vec::new() };
+    let topic = image.topic(topic).filter(|_| partitions.is_coordinator());
+    let Some(topic) = topic else { return Vec::new() };
     let all = (0..topic.partitions.len()).filter_map(|index| i32::try_from(index).ok());
     all.map(PartitionIndex::new).filter(|index| partitions.holds(topic, *index)).collect()
 }

@@ -1,9 +1,12 @@
-//! The steps of a single node that is being turned into a cluster, and serves no clients.
+//! The steps of a single node that is being turned into a cluster, or was exported from one. It
+//! serves no clients.
 
+use std::collections::HashMap;
 use std::io;
 
 use crate::broker::Broker;
-use crate::storage::remote::wal::SummaryId;
+use crate::storage::remote::wal::{LogId, SummaryId};
+use crate::types::Offset;
 
 impl Broker {
     /// Opens all logs of a single node, and returns the bytes to upload. Blocks.
@@ -16,6 +19,20 @@ impl Broker {
         }
         let partitions = self.partitions.open_partitions();
         Ok(partitions.iter().map(|it| it.offsets().view.export_bytes()).sum())
+    }
+
+    /// Opens the logs of an export, and checks that recovery has kept all their records. Blocks.
+    pub(crate) fn open_exported(&self, log_ends: &HashMap<LogId, Offset>) -> io::Result<()> {
+        self.open_for_migration()?;
+        let open = self.partitions.open_partitions();
+        let ends: HashMap<_, _> =
+            open.iter().map(|it| (it.log_id(), it.offsets().view.log_end)).collect();
+        match log_ends.iter().find(|(log, end)| ends.get(log) < Some(end)) {
+            Some(((topic, index), end)) => Err(io::Error::other(format!(
+                "partition {index} of topic {topic} was restored to offset {end}, but ends before it"
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Uploads a single node as the summary `id`, and reports the bytes of each log. Blocks.

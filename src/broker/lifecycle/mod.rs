@@ -4,24 +4,24 @@
 //! - `discovery` matches the partition directories on disk with the metadata, helped by
 //!   `checkpoint_entries` and by `future_logs`, which handles interrupted moves.
 //! - `recovery` opens the logs in the background after an unclean shutdown.
-//! - `term` starts and stops the leader of a cluster, and `migration` turns a node into one.
+//! - `joining` starts and stops a broker of a cluster. `migration` turns a node into one, and back.
 //! - `shutdown` syncs and closes everything, and marks the shutdown as clean.
 
 mod checkpoint_entries;
 mod discovery;
 mod future_logs;
+mod joining;
 #[cfg(feature = "cli")]
 mod migration;
 mod recovery;
 mod shutdown;
 mod startup;
-mod term;
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
+pub(crate) use self::joining::Joining;
 pub use self::shutdown::CloseError;
-pub(crate) use self::term::Term;
 use super::log_dir::{FailedDirectory, LogDir};
 use crate::config::BrokerSettings;
 use crate::env::{ByteBudget, Env, Shutdown};

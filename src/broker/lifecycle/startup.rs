@@ -21,7 +21,6 @@ use crate::broker::delivery_context::DeliveryContext;
 use crate::broker::dynamic_config::DynamicConfig;
 use crate::broker::internal_topics::is_internal;
 use crate::broker::listeners::PartitionEventHandler;
-use crate::broker::peer_routes::routes;
 use crate::broker::peers::Peers;
 use crate::broker::quotas::Quotas;
 use crate::broker::registry::{NewRegistry, PartitionRegistry, Placement};
@@ -54,7 +53,7 @@ impl Broker {
         args: OpenBroker,
         store: Option<Arc<RemoteStorage>>,
     ) -> Result<Arc<Self>, OpenDirectoryError> {
-        let (broker, moves) = Self::open_with_interrupted_moves(args, store, None)?;
+        let (broker, _, moves) = Self::open_with_interrupted_moves(args, store, None)?;
         broker.resume_moves(moves);
         broker.background.start_tiering().map_err(|source| OpenDirectoryError::Io {
             path: broker.settings.metadata_log_dir.clone(),
@@ -77,7 +76,7 @@ impl Broker {
         mut args: OpenBroker,
         store: Option<Arc<RemoteStorage>>,
         cluster: Option<(Arc<Wal>, Arc<Peers>)>,
-    ) -> Result<(Arc<Self>, Vec<Arc<Move>>), OpenDirectoryError> {
+    ) -> Result<(Arc<Self>, Context, Vec<Arc<Move>>), OpenDirectoryError> {
         check_letter_case(args.env.files.as_ref(), &args.directories, &args.metadata)?;
         args.metadata.limit_size(args.settings.memory_bytes, is_internal);
         if let Some(authorizer) = Authorizer::configured(&args.settings) {
@@ -96,14 +95,9 @@ impl Broker {
             OpenDirectoryError::Io { path: context.settings.metadata_log_dir.clone(), source }
         })?;
         let broker =
-            Arc::new_cyclic(|this| Self::assemble(this, context, background, sync_threads));
-        if let Some(peers) = &broker.peers {
-            let path = broker.settings.metadata_log_dir.clone();
-            let started = peers.start(Arc::downgrade(&broker), routes());
-            started.map_err(|source| OpenDirectoryError::Io { path, source })?;
-        }
+            Arc::new_cyclic(|this| Self::assemble(this, context.clone(), background, sync_threads));
         broker.start_background();
-        Ok((broker, moves))
+        Ok((broker, context, moves))
     }
 
     fn assemble(
@@ -163,10 +157,7 @@ impl Broker {
         if let Some(tokens) = &self.tokens {
             self.background.schedule_token_expiry(Arc::clone(tokens));
         }
-        // The leader of a cluster opens all logs before it serves.
-        if self.wal.is_none() {
-            self.start_recovery();
-        }
+        self.start_recovery();
         self.coordinators.load_shards();
     }
 

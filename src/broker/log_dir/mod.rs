@@ -227,9 +227,9 @@ impl LogDir {
         }
     }
 
-    /// Takes the cache of a deposed leader offline. No disk has failed, so nothing is reported.
+    /// Takes the cache of a fenced broker offline. No disk has failed, so nothing is reported.
     pub(in crate::broker) fn abandon(&self) {
-        self.offline.get_or_init(|| "this broker no longer leads the cluster".to_owned());
+        self.offline.get_or_init(|| "this broker has left the cluster".to_owned());
     }
 
     /// Reports an append that was rejected because the disk is full or the process is out of file

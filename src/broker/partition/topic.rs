@@ -74,6 +74,9 @@ pub struct Slot {
     purgatory: FetchPurgatory,
     /// The last attempt to open the log found its files missing.
     pub(in crate::broker) is_missing: AtomicBool,
+    /// The partition is being released or adopted, so the lack of a log does not mean that it is
+    /// empty. Changed under the slot's lock.
+    pub(in crate::broker) is_withheld: AtomicBool,
 }
 
 /// The state guarded by a slot's lock, which is held while the log is opened.
@@ -170,8 +173,8 @@ impl Slot {
     fn new(index: PartitionIndex, directory: Option<Arc<LogDir>>) -> Self {
         let state = Mutex::new(SlotState { directory, ..SlotState::default() });
         let purgatory = FetchPurgatory::default();
-        let is_missing = AtomicBool::new(false);
-        Self { index, open: ArcSwapOption::empty(), state, purgatory, is_missing }
+        let (is_missing, is_withheld) = Default::default();
+        Self { index, open: ArcSwapOption::empty(), state, purgatory, is_missing, is_withheld }
     }
 
     /// Returns the partition if it is open.

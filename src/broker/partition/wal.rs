@@ -37,8 +37,15 @@ impl Partition {
         (self.topic.id, self.index())
     }
 
+    /// Refuses all further changes of the log; see [`Partition::is_released`].
+    pub(in crate::broker) fn begin_release(&self) {
+        // Taking the lock ensures that any append in progress has finished.
+        let _appender = self.appender.lock();
+        self.released.store(true, Ordering::Release);
+    }
+
     /// As [`Partition::take_sync`], for the write-ahead log. The caller must write the changes, or
-    /// end the term.
+    /// end the incarnation.
     pub(in crate::broker) fn take_unlogged(&self) -> UnloggedChanges {
         // Clear the flag before locking, as in `take_sync`.
         self.queued.store(false, Ordering::Release);

@@ -1,6 +1,8 @@
 //! Where a partition or a coordinator is served, for a broker that shares them with others.
 
-use super::PartitionRegistry;
+use std::sync::atomic::Ordering;
+
+use super::{ClosedPartition, PartitionRegistry};
 use crate::metadata::PartitionState;
 use crate::metadata::leaders::NO_LEADER;
 use crate::types::BrokerId;
@@ -22,5 +24,26 @@ impl PartitionRegistry {
     pub(in crate::broker) fn until_coordinator(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut is_coordinator = self.is_coordinator.subscribe();
         async move { drop(is_coordinator.wait_for(|is_coordinator| *is_coordinator).await) }
+    }
+
+    /// Returns false if this broker was the coordinator already.
+    pub(in crate::broker) fn become_coordinator(&self) -> bool {
+        !self.is_coordinator.send_replace(true)
+    }
+}
+
+impl ClosedPartition {
+    /// True if the partition has changed hands since it was looked up, or is doing so now. That it
+    /// has no log here then says nothing.
+    pub(super) fn has_moved(&self) -> bool {
+        let metadata = &self.registry.metadata;
+        // A release clears the flag only after it has changed the image.
+        metadata.is_shared()
+            && (self.slot.is_withheld.load(Ordering::Acquire) || {
+                let (image, node) = (metadata.image(), self.registry.settings.node_id);
+                let state =
+                    image.topic_by_id(self.topic.id).and_then(|it| it.partition(self.slot.index));
+                state.is_some_and(|it| it.leader != node || it.leader_epoch != self.leader_epoch)
+            })
     }
 }

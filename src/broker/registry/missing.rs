@@ -114,7 +114,9 @@ impl PartitionRegistry {
     /// Reports the partitions that cannot be served, as far as that is known without opening their
     /// logs. `absent` lists those without a directory. Blocks.
     pub(in crate::broker) fn check_at_startup(self: &Arc<Self>, absent: &[TopicPartition]) {
-        self.report_unavailable();
+        if !self.metadata.is_shared() {
+            self.report_unavailable();
+        }
         absent.iter().for_each(|name| self.check_directory_of(name));
         let mut names: Vec<_> =
             self.placement.stored_partitions().into_iter().map(|it| it.0).collect();

@@ -6,6 +6,7 @@
 //! directories for removal.
 //!
 //! - `open`, `parallel`, `recovery_progress`: opening logs. `no_log`: reading without creating one.
+//! - `cluster`, `handover`: partitions that other brokers lead, and that come and go.
 //! - `downloads`: waiting for remote segments.
 //! - `placement`: which log directory holds which partition.
 //! - `checkpoints`: collects and writes the offset checkpoints.
@@ -19,6 +20,7 @@ mod closed_retention;
 mod closed_size;
 mod cluster;
 mod downloads;
+mod handover;
 mod missing;
 mod no_log;
 mod open;
@@ -32,11 +34,13 @@ pub(super) mod stray;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::sync::watch;
 
 pub(super) use self::closed_size::size_on_disk;
+pub(super) use self::handover::ReleasedLog;
 pub(crate) use self::missing::MissingLog;
 pub use self::no_log::Readable;
 pub use self::open::OpenPartitionError;
@@ -155,6 +159,7 @@ impl PartitionRegistry {
     pub fn new(args: NewRegistry) -> Arc<Self> {
         Arc::new(Self {
             topics: RwLock::default(),
+            is_coordinator: watch::Sender::new(!args.metadata.is_shared()),
             metadata: args.metadata,
             placement: args.placement,
             scheduler: args.scheduler,
@@ -169,7 +174,6 @@ impl PartitionRegistry {
             next_retention_check: Mutex::default(),
             checked_for_cleaning: Mutex::default(),
             orphaned_transactions: OrphanedTransactions::default(),
-            is_coordinator: watch::Sender::new(true),
             closed: RwLock::new(false),
         })
     }
@@ -265,9 +269,12 @@ impl PartitionRegistry {
             Some(slot) => Lookup::Closed(ClosedPartition {
                 registry: Arc::clone(self),
                 topic: partitions,
-                slot,
                 leader_epoch: state.leader_epoch,
-                rejection,
+                rejection: match slot.is_withheld.load(Ordering::Acquire) {
+                    true => Some(Rejection::NotLeader),
+                    false => rejection,
+                },
+                slot,
             }),
             None => Lookup::Unknown,
         }
@@ -280,7 +287,7 @@ impl PartitionRegistry {
         let assigned = || topic.partition(index)?.directory_of(self.settings.node_id);
         open.is_some()
             || self.placement.found(&topic.name, index).is_some()
-            || !self.placement.is_available(assigned())
+            || !self.metadata.is_shared() && !self.placement.is_available(assigned())
     }
 
     /// Returns the partitions that are stored in `directory`, whether or not they are open.
@@ -337,6 +344,18 @@ impl PartitionRegistry {
         deleted.retain(|name| image.topic(name.topic.as_str()).is_none());
         // The ids of these topics are no longer known. No topic has the zero id.
         self.remove_unused(Uuid::ZERO, deleted);
+    }
+
+    /// Returns the topics in use that differ between two images.
+    pub(super) fn changed_topics(&self, old: &Image, new: &Image) -> Vec<Arc<Topic>> {
+        let changed = |partitions: Arc<TopicPartitions>| {
+            let (before, after) = (old.topic_by_id(partitions.id), new.topic_by_id(partitions.id));
+            let resource = ConfigResource::Topic(partitions.name.clone());
+            let is_same = before.map(Arc::as_ptr) == after.map(Arc::as_ptr)
+                && old.configs.get(&resource) == new.configs.get(&resource);
+            after.or(before).filter(|_| !is_same).cloned()
+        };
+        self.topics().into_iter().filter_map(changed).collect()
     }
 
     /// Like [`Self::apply_image`], for these topics only. Blocks.

@@ -33,6 +33,7 @@ impl ClosedPartition {
             Readable::Removed
         } else if self.registry.placement.found(&self.topic.name, self.slot.index).is_none()
             && self.is_directory_available()
+            && !self.has_moved()
         {
             Readable::NoLog(self.leader_epoch)
         } else {

@@ -13,6 +13,7 @@ use crate::broker::log_dir::LogDir;
 use crate::broker::partition::{Partition, SlotState};
 use crate::broker::scheduler::Job;
 use crate::env::{is_out_of_descriptors, is_path_error, is_resource_exhausted};
+use crate::log::tiering::LogImport;
 use crate::log::{Evidence, Log, LogStartCheckpoint, OpenError, OpenLog, StartMode};
 use crate::metadata::DirectoryAssignment;
 use crate::storage::Checkpoint;
@@ -81,8 +82,9 @@ impl ClosedPartition {
     /// first. Blocks.
     pub fn open(&self) -> Result<Arc<Partition>, OpenPartitionError> {
         let _in_use = self.registry.enter().ok_or(OpenPartitionError::Stopped)?;
+        let rejected = |it| io_error(self.name().to_string().into(), io::Error::other(it));
         if let Some(rejection) = self.rejection {
-            return Err(io_error(self.name().to_string().into(), io::Error::other(rejection)));
+            return Err(rejected(rejection));
         }
         let mut state = self.slot.lock();
         if state.removed {
@@ -90,6 +92,9 @@ impl ClosedPartition {
         }
         if let Some(partition) = self.slot.partition() {
             return Ok(partition);
+        }
+        if self.has_moved() {
+            return Err(rejected(Rejection::NotLeader));
         }
         if let Some((file, reason)) = state.damage.clone() {
             return Err(OpenError::Damaged { file, reason }.into());
@@ -102,20 +107,51 @@ impl ClosedPartition {
             result = self.open_or_create(&mut state);
         }
         let partition = result.inspect_err(|error| self.open_failed(&mut state, error))?;
-        partition.restore_delay();
-        self.slot.set_partition(Some(Arc::clone(&partition)));
-        // A change of the config since the log was opened has not reached this partition.
-        partition.apply_delivery();
+        self.publish(&partition);
         if std::mem::take(&mut state.failure_logged) {
             tracing::info!(partition = %self.name(), "opened the log; the partition is online again");
             self.registry.health.clear_offline(self.name());
             self.slot.purgatory().wake_all();
         }
+        Ok(partition)
+    }
+
+    /// Makes an opened log visible, and starts its background work. Requires the slot's lock.
+    pub(super) fn publish(&self, partition: &Arc<Partition>) {
+        partition.restore_delay();
+        self.slot.set_partition(Some(Arc::clone(partition)));
+        // A change of the config since the log was opened has not reached this partition.
+        partition.apply_delivery();
         // This must follow `set_partition`: the checkpoints that the cleaner writes take their
         // values from the open partitions.
         partition.request_cleaning_check();
         partition.request_tiering();
-        Ok(partition)
+    }
+
+    /// Moves an imported log to its place in `log_dir`, and recovers it. Blocks.
+    pub(super) fn open_imported(
+        &self,
+        log_dir: &Arc<LogDir>,
+        import: &LogImport,
+    ) -> Result<Arc<Partition>, OpenPartitionError> {
+        let path = self.path_in(log_dir);
+        let moved = log_dir.env().files.rename(import.directory(), &path);
+        moved.map_err(|source| io_error(path, source))?;
+        let params = OpenParams {
+            start: StartMode::Unclean { recovery_point: Offset::ZERO },
+            evidence: Evidence::NONE,
+            log_start_offset: import.log_start,
+            log_start_checkpoint: LogStartCheckpoint::Read,
+            cleaned_to: import.cleaned_to,
+        };
+        let log = log_dir.open_logs().retry(|| {
+            self.open_log(log_dir, &params).map_err(|error| match error {
+                OpenError::Io { source, .. } => source,
+                error => io::Error::other(error),
+            })
+        });
+        let log = log.map_err(|source| io_error(self.path_in(log_dir), source))?;
+        Ok(self.to_partition(log_dir, log, &params))
     }
 
     /// Runs the scheduled attempt to open an offline partition. Blocks.
@@ -182,8 +218,8 @@ impl ClosedPartition {
     /// unknown until the log is recovered. Opens nothing.
     pub fn checkpointed_high_watermark(&self) -> Option<Offset> {
         let Some(log_dir) = self.registry.placement.found(&self.topic.name, self.slot.index) else {
-            // The partition has never been written to.
-            return self.is_directory_available().then_some(Offset::ZERO);
+            // The partition has never been written to, unless another broker has it.
+            return (self.is_directory_available() && !self.has_moved()).then_some(Offset::ZERO);
         };
         if log_dir.needs_recovery() || log_dir.is_offline() {
             return None;

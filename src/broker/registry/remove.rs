@@ -78,7 +78,7 @@ impl PartitionRegistry {
     }
 
     /// Drops the in-memory state keyed by the name of a deleted partition.
-    fn forget(&self, name: &TopicPartition) {
+    pub(super) fn forget(&self, name: &TopicPartition) {
         self.placement.forget(name);
         self.forget_checks(name);
         self.health.forget(name);

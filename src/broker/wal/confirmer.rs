@@ -1,5 +1,5 @@
 //! Completes the syncs that log objects carry. The order is what makes an acknowledgement safe: the
-//! object and all before it are stored, and only then etcd is asked whether the term still lasts.
+//! object and all before it are stored, and only then etcd is asked whether the log is still open.
 
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
@@ -11,7 +11,7 @@ use crate::broker::partition::{Partition, TakenSync};
 use crate::env::{Clock, SystemClock};
 use crate::storage::remote::wal::PendingPut;
 
-/// A leader that cannot store an object for this long steps down, since another broker may be able
+/// A broker that cannot store an object for this long steps down, since another broker may be able
 /// to reach the store.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -49,7 +49,7 @@ pub(super) fn run(wal: &Arc<Wal>, uploads: &Receiver<InFlight>) {
     }
 }
 
-/// An upload fails only when the term has ended.
+/// An upload fails only when the incarnation has ended.
 fn is_stored(wal: &Wal, upload: &InFlight, timeout: Duration) -> bool {
     let Some(put) = &upload.put else { return true };
     let Some(Ok(latency)) = put.wait(timeout) else { return false };

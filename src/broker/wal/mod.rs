@@ -1,19 +1,18 @@
 //! The write-ahead log of a cluster, which takes the place of the sync threads
 //! (`docs/decisions/27-cluster.md`).
 //!
-//! - `queue` holds the changed partitions and metadata, and tracks what is confirmed.
+//! - `queue` holds the changed partitions, and tracks what is confirmed.
 //! - `writer` is the thread that packs them into objects and starts their uploads.
-//! - `confirmer` is the thread that waits for the uploads in order, asks etcd whether this broker
-//!   still leads, and only then completes the syncs.
+//! - `confirmer` is the thread that waits for the uploads in order, asks etcd whether the log is
+//!   still open, and only then completes the syncs.
 //!
-//! Whatever goes wrong ends the term. The next leader starts from what is in the store.
+//! Whatever goes wrong ends the incarnation. The next leaders start from what is in the store.
 
 mod confirmer;
 mod queue;
 mod writer;
 
 use std::io;
-use std::ops::Range;
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -24,15 +23,13 @@ pub(super) use self::queue::{Position, WalQueue};
 use super::partition::Partition;
 use crate::config::WalSettings;
 use crate::env::{ByteBudget, spawn_thread};
-use crate::metadata::SharedLog;
 use crate::metadata::etcd::{Deposed, Incarnation};
 use crate::storage::remote::Store;
-use crate::types::Offset;
 
 /// How long a shutdown waits for the appends that no response has waited for.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The write-ahead log of one term.
+/// The write-ahead log of one incarnation.
 #[derive(Debug)]
 pub(super) struct Wal {
     pub(super) incarnation: Arc<Incarnation>,
@@ -57,7 +54,7 @@ impl Wal {
         Arc::new(Self { incarnation, queue, store, settings, memory, latencies, threads })
     }
 
-    /// The term's first summary must be committed, or a successor would not read these objects.
+    /// The first summary must be committed, or a successor would not read these objects.
     pub(super) fn start(self: &Arc<Self>) -> io::Result<()> {
         let (sender, receiver) = mpsc::channel();
         let (writing, confirming) = (Arc::clone(self), Arc::clone(self));
@@ -73,13 +70,13 @@ impl Wal {
         self.queue.wait_for_group(group, None)
     }
 
-    /// Ends the term and releases all waiters, without waiting for the threads.
+    /// Ends the incarnation and releases all waiters, without waiting for the threads.
     pub(super) fn stop(&self) {
         self.incarnation.ended().request();
         self.queue.close();
     }
 
-    /// Writes what is queued, and lets another broker take over. Blocks.
+    /// Writes what is queued, and lets the other brokers take over. Blocks.
     pub(super) fn close(&self) {
         let threads = std::mem::take(&mut *self.threads.lock());
         if !threads.is_empty() {
@@ -91,13 +88,6 @@ impl Wal {
         if threads.into_iter().any(|thread| thread.join().is_err()) {
             tracing::error!("a thread of the write-ahead log panicked before shutdown");
         }
-    }
-}
-
-impl SharedLog for Wal {
-    fn append(&self, offsets: Range<Offset>, batches: &[u8]) -> io::Result<()> {
-        let group = self.queue.push_awaited(|group| group.metadata.push((offsets, batches.into())));
-        self.queue.wait_for_group(group, None).map_err(io::Error::other)
     }
 }
 

@@ -1,7 +1,6 @@
 //! What waits for the write-ahead log, how much of the log is confirmed, and how much a successor
 //! would have to replay. Producers are held back while the log cannot keep up.
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +11,6 @@ use crate::broker::partition::Partition;
 use crate::metadata::etcd::Deposed;
 use crate::observe::StoreMetrics;
 use crate::storage::remote::wal::IN_FLIGHT_MAX;
-use crate::types::Offset;
 
 /// A summary is due after this many objects, because a successor reads each of them.
 const REPLAY_OBJECTS_MAX: u64 = 1_024;
@@ -23,8 +21,6 @@ const REPLAY_FACTOR_MAX: u64 = 4;
 #[derive(Debug, Default)]
 pub(in crate::broker) struct Group {
     pub(super) partitions: Vec<Arc<Partition>>,
-    /// Batches of the metadata log, with their offsets.
-    pub(super) metadata: Vec<(Range<Offset>, Vec<u8>)>,
     is_pending: bool,
 }
 
@@ -57,6 +53,8 @@ struct State {
     summary_bytes: u64,
     /// The writer has had to wait for an upload since it took its group.
     is_congested: bool,
+    /// The summary thread has other work; see [`WalQueue::wake`].
+    is_woken: bool,
     is_closed: bool,
 }
 
@@ -149,12 +147,25 @@ impl WalQueue {
         self.publish(&state);
     }
 
-    /// Waits up to `limit` until the log needs a summary, and returns whether it does. Blocks.
+    /// Waits up to `limit` until the log needs a summary or [`Self::wake`] is called, and returns
+    /// whether it needs one. Blocks.
     pub(in crate::broker) fn wait_for_summary(&self, limit: Duration) -> Result<bool, Deposed> {
         let mut state = self.state.lock();
-        let is_waiting = |state: &mut State| !self.is_summary_due(state) && !state.is_closed;
+        let is_waiting =
+            |state: &mut State| !self.is_summary_due(state) && !state.is_woken && !state.is_closed;
         self.summary_due.wait_while_for(&mut state, is_waiting, limit);
         if state.is_closed { Err(Deposed) } else { Ok(self.is_summary_due(&state)) }
+    }
+
+    /// Tells the summary thread that brokers or partitions have changed.
+    pub(in crate::broker) fn wake(&self) {
+        self.state.lock().is_woken = true;
+        self.summary_due.notify_all();
+    }
+
+    /// Returns whether [`Self::wake`] was called since the last call.
+    pub(in crate::broker) fn take_woken(&self) -> bool {
+        std::mem::take(&mut self.state.lock().is_woken)
     }
 
     /// Waits for `pause`, unless the queue is closed. Blocks.

@@ -51,9 +51,6 @@ struct Writer<'a> {
 
 impl Writer<'_> {
     fn write(&mut self, group: Group) -> io::Result<()> {
-        for (offsets, bytes) in group.metadata {
-            self.add(&Section::Metadata { offsets, bytes: &bytes })?;
-        }
         for partition in group.partitions {
             let changes = partition.take_unlogged();
             let written = match partition.is_offline() {
@@ -62,7 +59,7 @@ impl Writer<'_> {
             };
             match written {
                 // Its topic was deleted, so a replay ignores the log.
-                _ if partition.is_retired() => {}
+                _ if partition.is_retired() && !partition.is_released() => {}
                 Ok(()) => self.syncs.push((partition, changes.sync)),
                 Err(error) => {
                     return Err(io::Error::other(format!("{}: {error}", partition.name())));

@@ -1,4 +1,4 @@
-//! `highwater cluster export`: restores a cluster as a successor would, but fences nobody, and then
+//! `highwater cluster export`: reads all logs as an adoption would, but fences nobody, and then
 //! downloads all remote segments. The directory gets its name only when it is complete and synced.
 
 use std::collections::HashMap;
@@ -6,20 +6,29 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-use super::failed;
-use crate::app::cluster::{Services, restore};
+use super::{failed, homes};
+use crate::app::cluster::Services;
 use crate::app::{self, Preflight};
 use crate::broker::{Broker, Recall};
 use crate::cli::CommandError;
 use crate::cli::output::progress::Progress;
 use crate::cli::stopped_node::without_deletions;
 use crate::config::BrokerSettings;
-use crate::env::{EntryKind, Env, FileSystem, OpenMode};
-use crate::storage::remote::wal::{self, LogId};
-use crate::types::Offset;
+use crate::env::{EntryKind, Env, FileSystem, OpenMode, write_atomically};
+use crate::log::tiering::LogImports;
+use crate::metadata::etcd::View;
+use crate::metadata::journal::{self, SnapshotId};
+use crate::metadata::{Image, shared_log, transitions};
+use crate::storage::checkpoint_file::encode_offsets;
+use crate::storage::remote::wal::{self, Entry, Home, LogId};
+use crate::storage::{Checkpoint, METADATA_DIRECTORY, MetaProperties, OffsetCheckpoint};
+use crate::types::{Offset, TopicPartition};
 
-/// A running leader may delete the summary and its log while they are being read.
+/// A running broker may change the metadata, or delete its summary, while they are being read.
 const ATTEMPTS_MAX: usize = 10;
+const STAGING_DIRECTORY: &str = "restoring";
+
+type LogEnds = HashMap<LogId, Offset>;
 
 pub(super) fn run(
     env: &Env,
@@ -40,6 +49,7 @@ pub(super) fn run(
     }
     let services = Services::connect(&settings).map_err(failed)?;
     let settings = BrokerSettings {
+        node_id_given: false,
         log_dirs: vec![partial.clone()],
         metadata_log_dir: partial.clone(),
         ..without_deletions(settings)
@@ -63,7 +73,7 @@ fn download(env: &Env, settings: BrokerSettings, services: &Services) -> Result<
     let broker = runtime.block_on(opened).map_err(failed)?;
     let _context = runtime.enter();
     let recalled =
-        broker.open_restored(log_ends).map_err(failed).and_then(|()| recall_all(&broker));
+        broker.open_exported(&log_ends).map_err(failed).and_then(|()| recall_all(&broker));
     recalled.and(broker.close().map_err(failed))
 }
 
@@ -71,26 +81,91 @@ fn restore_latest(
     env: &Env,
     settings: &BrokerSettings,
     services: &Services,
-) -> Result<HashMap<LogId, Offset>, CommandError> {
-    let (files, directory) = (env.files.as_ref(), settings.metadata_log_dir.as_path());
-    let committed = || services.inspect().map(|it| it.and_then(|stored| stored.state.summary));
+) -> Result<LogEnds, CommandError> {
+    let inspect = || services.inspect().map_err(failed);
     for _ in 0..ATTEMPTS_MAX {
-        let Some(summary) = committed().map_err(failed)? else {
+        let view = inspect()?;
+        if view.members.len() > 1 {
+            return Err(failed(format_args!(
+                "{} brokers are running, and their logs would not be from one moment; stop all but one",
+                view.members.len()
+            )));
+        }
+        let Some(state) = &view.state else {
             return Err(failed(services.refusal("it holds no cluster".to_owned())));
         };
-        let restored =
-            restore((files, directory), (&services.store, summary), settings.memory_bytes);
-        // A summary is deleted before its log, so this proves that the log was whole.
-        let is_stored = wal::has_summary(&services.store, summary).map_err(failed)?;
-        if is_stored || committed().map_err(failed)? == Some(summary) {
-            return restored.map_err(|error| failed(services.restore_error(error)));
+        let image = services.read_image(&state.value, settings.memory_bytes);
+        let restored = image.and_then(|image| restore(env, settings, services, (&image, &view)));
+        let after = inspect()?;
+        let is_valid = match &restored {
+            // A summary is deleted before its log, so this proves that the log was whole.
+            Ok((_, homes)) => {
+                homes.iter().all(|it| wal::has_summary(&services.store, it.0).unwrap_or(false))
+            }
+            Err(_) => after.wals == view.wals,
+        };
+        if is_valid && after.state == view.state {
+            return restored.map(|it| it.0).map_err(|error| failed(services.restore_error(error)));
         }
-        files.remove_dir_all(directory)?;
+        env.files.remove_dir_all(&settings.metadata_log_dir).or_else(|error| {
+            if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) }
+        })?;
     }
     Err(failed(
-        "the cluster deletes its log faster than it can be read; raise log.segment.delete.delay.ms \
-         on the brokers, or stop them",
+        "the cluster changes faster than it can be read; raise log.segment.delete.delay.ms on the \
+         broker, or stop it",
     ))
+}
+
+/// Writes a log directory that a single node opens as it would after a crash.
+fn restore(
+    env: &Env,
+    settings: &BrokerSettings,
+    services: &Services,
+    (image, view): (&Image, &View),
+) -> io::Result<(LogEnds, Vec<Home>)> {
+    let (files, directory) = (env.files.as_ref(), settings.metadata_log_dir.as_path());
+    let staging = directory.join(STAGING_DIRECTORY);
+    files.create_dir_all(&staging)?;
+    let mut imports = LogImports::new(files, staging.clone());
+    let homes = homes::read_all(&services.store, (image, view), settings.memory_bytes, |it| {
+        imports.add(it)
+    })?;
+    let (mut log_starts, mut cleaned, mut log_ends) =
+        (OffsetCheckpoint::new(), OffsetCheckpoint::new(), LogEnds::new());
+    for ((id, partition), import) in imports.finish() {
+        let name = TopicPartition { topic: image.topics_by_id[&id].name.clone(), partition };
+        files.rename(import.directory(), &directory.join(name.to_string()))?;
+        cleaned.extend(import.cleaned_to.map(|offset| (name.clone(), offset)));
+        log_starts.insert(name, import.log_start);
+        log_ends.insert((id, partition), import.log_end);
+    }
+    files.remove_dir_all(&staging)?;
+    for (kind, offsets) in [
+        (Checkpoint::LogStart, log_starts),
+        (Checkpoint::Cleaner, cleaned),
+        (Checkpoint::RecoveryPoint, OffsetCheckpoint::new()),
+        (Checkpoint::HighWatermark, OffsetCheckpoint::new()),
+    ] {
+        write_atomically(files, &directory.join(kind.file_name()), &encode_offsets(&offsets))?;
+    }
+    write_metadata(env, directory, image)?;
+    Ok((log_ends, homes))
+}
+
+fn write_metadata(env: &Env, directory: &Path, image: &Image) -> io::Result<()> {
+    let (files, directory_id, now) = (env.files.as_ref(), env.random.uuid(), env.clock.wall());
+    let (node_id, image) = transitions::into_single_node(image, directory_id);
+    let id = SnapshotId { end: image.end_offset, epoch: Entry::EPOCH };
+    journal::import(
+        files,
+        &directory.join(METADATA_DIRECTORY),
+        id,
+        &shared_log::snapshot(&image, now),
+    )?;
+    let identity =
+        MetaProperties { cluster_id: image.cluster_id, node_id, directory_id: Some(directory_id) };
+    write_atomically(files, &directory.join(MetaProperties::FILE_NAME), &identity.encode(now))
 }
 
 fn recall_all(broker: &Arc<Broker>) -> Result<(), CommandError> {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::{failed, next_wal, with_unenforced_acls};
+use super::{failed, with_unenforced_acls};
 use crate::app::cluster::Services;
 use crate::app::store::CheckedStore;
 use crate::app::{self, Preflight};
@@ -18,9 +18,10 @@ use crate::cli::stopped_node::{NodeArguments, without_deletions};
 use crate::config::BrokerSettings;
 use crate::env::{Env, FileLock, Overlay};
 use crate::metadata::etcd::ClusterState;
+use crate::metadata::transitions;
 use crate::storage::LOCK_FILE;
 use crate::storage::remote::Marker;
-use crate::storage::remote::wal::SummaryId;
+use crate::storage::remote::wal::{self, SummaryId, WalId};
 
 pub(super) fn run(
     env: &Env,
@@ -35,11 +36,15 @@ pub(super) fn run(
     let overlay = Env { files: Arc::new(Overlay::new(Arc::clone(&env.files))), ..env.clone() };
     let preflight = node.preflight(&overlay, settings.clone()).map_err(failed)?;
     let cluster_id = check_complete(&preflight, &settings)?;
+    transitions::check_level(preflight.image()).map_err(failed)?;
     let _lock = lock(env, &settings)?;
     // The store must be empty, or the one of this node.
     CheckedStore::at(&overlay, services.store.url().clone(), &preflight).map_err(failed)?;
 
-    let summary = SummaryId { wal: next_wal(&services, env.random.as_ref())?, sequence: 1 };
+    // An interrupted attempt may have left an older summary.
+    let newest = wal::list(&services.store).map_err(failed)?.pop();
+    let term = newest.map_or(1, |it| it.term.saturating_add(1));
+    let summary = SummaryId { wal: WalId { term, random: env.random.next_u64() }, sequence: 1 };
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let opened = app::cluster::open_detached(overlay, preflight, Arc::clone(&services.store));
     let broker = runtime.block_on(opened).map_err(failed)?;
@@ -56,8 +61,7 @@ pub(super) fn run(
         failed(format_args!("{error}. Repeat the command, and follow its message"))
     };
     marker.write(&services.store).map_err(|error| unfinished(&error))?;
-    let Marker { cluster_id, store_id, .. } = marker;
-    let state = ClusterState { cluster_id, store_id, wal: summary.wal, summary: Some(summary) };
+    let state = ClusterState::unconverted(marker, Some(summary));
     services.replace_state(None, state).map_err(|error| unfinished(&error))?;
     let text = "The cluster is ready. Start its brokers with the same highwater.store and \
                 highwater.etcd, each on an empty log directory.";
@@ -72,7 +76,7 @@ fn upload(broker: &Broker, summary: SummaryId) -> io::Result<()> {
 }
 
 fn check_unused(services: &Services) -> Result<(), CommandError> {
-    if services.read_state().map_err(failed)?.is_some() {
+    if services.read_view().map_err(failed)?.state.is_some() {
         let etcd = services.etcd.location();
         return Err(failed(format_args!("etcd at {etcd} already holds a cluster")));
     }

@@ -3,6 +3,7 @@
 
 mod dev;
 mod export;
+mod homes;
 mod migrate;
 mod rebalance;
 mod recover;
@@ -17,10 +18,8 @@ use super::CommandError;
 use super::broker_arguments::{BrokerArguments, parse_key_value};
 use super::connect;
 use super::stopped_node::NodeArguments;
-use crate::app::cluster::Services;
 use crate::config::BrokerSettings;
-use crate::env::{Env, Random};
-use crate::storage::remote::wal::{self, WalId};
+use crate::env::Env;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
@@ -62,7 +61,7 @@ Example:
     Migrate(NodeArguments),
     /// Download a cluster into the log directory of a single node
     #[command(after_help = "\
-Changes nothing in etcd or in the store. The cluster may be running: the directory then has at \
+Changes nothing in etcd or in the store. One broker may be running: the directory then has at \
 least everything that was acknowledged before the command. Highwater and Kafka can start on it.
 
 Example:
@@ -117,7 +116,7 @@ pub(super) fn run(command: &ClusterCommand, out: &mut dyn Write) -> Result<(), C
         ClusterCommand::Export(ExportArguments { directory, cluster }) => {
             export::run(&env, cluster.load(&env)?, directory, out)
         }
-        ClusterCommand::Recover(it) => recover::run(&env, &it.cluster.load(&env)?, out),
+        ClusterCommand::Recover(it) => recover::run(&it.cluster.load(&env)?, out),
     }
 }
 
@@ -133,12 +132,6 @@ impl ClusterArguments {
 fn with_unenforced_acls(set: &[(String, String)]) -> Vec<(String, String)> {
     let allow = (crate::config::ALLOW_UNENFORCED_ACLS.to_owned(), "true".to_owned());
     set.iter().cloned().chain([allow]).collect()
-}
-
-/// A write-ahead log that is newer than all in the store.
-fn next_wal(services: &Services, random: &dyn Random) -> Result<WalId, CommandError> {
-    let newest = wal::list(&services.store).map_err(failed)?.pop();
-    Ok(WalId { term: newest.map_or(1, |it| it.term.saturating_add(1)), random: random.next_u64() })
 }
 
 fn failed(error: impl std::fmt::Display) -> CommandError {

@@ -1,42 +1,55 @@
-//! `highwater cluster recover`: points etcd at the newest summary in the store. That need not have
-//! been committed: any complete summary, with the log after it, holds all that was acknowledged.
+//! `highwater cluster recover`: points etcd at the newest metadata in the store, and closes all
+//! write-ahead logs. Brokers then adopt each log from its newest summary, as after any crash.
 
 use std::io::Write;
 
-use super::{failed, next_wal};
+use super::{failed, homes};
 use crate::app::cluster::Services;
 use crate::cli::CommandError;
 use crate::config::BrokerSettings;
-use crate::env::Env;
-use crate::metadata::etcd::ClusterState;
-use crate::storage::remote::{Marker, wal};
+use crate::metadata::etcd::{ClusterState, MetadataRoot};
+use crate::storage::remote::wal::{Entry, EntryId};
 
-pub(super) fn run(
-    env: &Env,
-    settings: &BrokerSettings,
-    out: &mut dyn Write,
-) -> Result<(), CommandError> {
+pub(super) fn run(settings: &BrokerSettings, out: &mut dyn Write) -> Result<(), CommandError> {
     let services = Services::connect(settings).map_err(failed)?;
-    // etcd is read first: if a leader commits a newer summary from now on, the change below fails.
-    let found = services.read_state().map_err(failed)?;
-    let marker = services.marker().map_err(failed)?.filter(|marker| marker.is_of_cluster);
-    let summary = wal::newest_summary(&services.store).map_err(failed)?;
-    let (Some(Marker { cluster_id, store_id, .. }), Some(summary)) = (marker, summary) else {
+    // etcd is read first: if a broker changes the metadata from now on, the change below fails.
+    let view = services.read_view().map_err(failed)?;
+    let Some(marker) = services.marker().map_err(failed)?.filter(|it| it.is_of_cluster) else {
         return Err(failed(services.refusal("it holds no cluster".to_owned())));
     };
-    if found.as_ref().is_some_and(|it| it.state.store_id != store_id) {
+    if view.state.as_ref().is_some_and(|it| it.value.store_id != marker.store_id) {
         let etcd = services.etcd.location();
         return Err(failed(format_args!(
             "etcd at {etcd} holds another cluster; choose another prefix"
         )));
     }
-    // The whole log is read, so that damage is reported before anything is changed.
-    let read = wal::replay(&services.store, summary, settings.memory_bytes, &mut |_| Ok(()));
+    let mut state = ClusterState::unconverted(marker, None);
+    if let Some(head) = newest_entry(&services)? {
+        state.metadata = MetadataRoot::Entry(head);
+    }
+    // Everything is read, so that damage is reported before anything is changed.
+    let read = services.read_image(&state, settings.memory_bytes).and_then(|image| {
+        homes::read_all(&services.store, (&image, &view), settings.memory_bytes, |_| Ok(()))
+    });
     read.map_err(|error| failed(services.restore_error(error)))?;
-    let wal = next_wal(&services, env.random.as_ref())?;
-    let state =
-        ClusterState { cluster_id: cluster_id.clone(), store_id, wal, summary: Some(summary) };
-    services.replace_state(found.as_ref(), state).map_err(failed)?;
-    let cluster_id = cluster_id.escape_debug();
-    Ok(writeln!(out, "Recovered the cluster {cluster_id} from {summary}. Start its brokers.")?)
+    for wal in view.wals.keys() {
+        services.etcd.close_blocking(*wal).map_err(|error| failed(services.etcd_error(error)))?;
+    }
+    let state = services.replace_state(view.state.as_ref(), state).map_err(failed)?.value;
+    let cluster_id = state.cluster_id.escape_debug();
+    Ok(writeln!(out, "Recovered the cluster {cluster_id}. Start its brokers.")?)
+}
+
+/// It need not have been committed: nothing was built on its absence, or a later one would exist.
+/// Returns `None` if no broker has registered yet.
+fn newest_entry(services: &Services) -> Result<Option<EntryId>, CommandError> {
+    let mut entries = Entry::list(&services.store).map_err(failed)?;
+    entries.retain(|entry| entry.sequence > 1);
+    match entries[..] {
+        [.., other, newest] if other.sequence == newest.sequence => Err(failed(services.refusal(format!(
+            "only one of {other} and {newest} was committed; usually the later one, because the other's \
+             writer crashed. Move the other out of the prefix, and repeat the command"
+        )))),
+        _ => Ok(entries.pop()),
+    }
 }

@@ -72,7 +72,7 @@ pub(super) fn start_logging<W: Write + 'static>(
 }
 
 /// Runs the broker until a signal or a fatal failure, then shuts it down. A broker of a cluster
-/// stands by again after a failure.
+/// joins again after a failure.
 async fn serve(
     env: &Env,
     settings: BrokerSettings,
@@ -98,7 +98,7 @@ async fn serve(
                     return stop(&*env.clock, running, &mut signals).await.and(Err(error));
                 }
             }
-            None => tracing::info!("leading the cluster again"),
+            None => tracing::info!("joined the cluster again"),
         }
         let stop_exporting = otlp::start(env, &running).await;
         systemd.ready(&running);
@@ -117,7 +117,7 @@ async fn serve(
         if is_final {
             return stop(&*env.clock, running, &mut signals).await.map(|()| code);
         }
-        // The next term starts from the store, so an error of this one's cache does not matter.
+        // The next incarnation starts from the store, so an error of this cache does not matter.
         if env.clock.timeout(SHUTDOWN_TIMEOUT, running.stop()).await.is_err() {
             return Err(CommandError::Failed(format!(
                 "shutdown timed out after {SHUTDOWN_TIMEOUT:?}"

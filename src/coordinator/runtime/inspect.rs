@@ -51,14 +51,17 @@ impl<M: Machine> Coordinator<M> {
         T: Send + 'static,
         F: FnOnce(&ShardView<'_, M>) -> T + Send + 'static,
     {
-        let shard = self.shard(shard);
+        let shard = self.local_shard(shard);
         let (sender, receiver) = oneshot::channel();
-        shard.queue_inspection(Box::new(move |view| {
-            if !sender.is_closed() {
-                drop(sender.send(view.map(|view| (read(&view), view.written))));
-            }
-        }));
+        if let Some(shard) = &shard {
+            shard.queue_inspection(Box::new(move |view| {
+                if !sender.is_closed() {
+                    drop(sender.send(view.map(|view| (read(&view), view.written))));
+                }
+            }));
+        }
         async move {
+            let shard = shard.ok_or(CallError::GivenUp)?;
             let (value, written) = receiver.await.unwrap_or(Err(CallError::GivenUp))?;
             let durable = written.and_then(|written| shard.log().durable(written));
             Ok(Inspected { value, durable })

@@ -14,6 +14,11 @@ pub type LogFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// One partition of an internal topic.
 pub trait ShardLog: Debug + Send + Sync + 'static {
+    /// False while another broker has the shards. Once true, it stays so. Never blocks.
+    fn is_local(&self) -> bool {
+        true
+    }
+
     /// False if the log has never been written, so there is nothing to replay. Never blocks.
     fn exists(&self) -> bool;
 

@@ -105,7 +105,8 @@ pub enum CallError {
     /// The command would grow the state, and the coordinator memory pool is full.
     #[error("coordinator memory is full; raise highwater.memory.bytes")]
     NoMemory,
-    /// The broker is shutting down, or the shard was unloaded while the command was pending.
+    /// The broker is shutting down or is not the coordinator, or the shard was unloaded while the
+    /// command was pending.
     #[error("the request was cancelled because the coordinator was unloaded or is shutting down")]
     GivenUp,
 }
@@ -168,10 +169,13 @@ impl<M: Machine> Coordinator<M> {
         shard: PartitionIndex,
         command: M::Command,
     ) -> impl Future<Output = Result<M::Reply, CallError>> + Send + use<M> {
-        let shard = self.shard(shard);
+        let shard = self.local_shard(shard);
         let (sender, receiver) = oneshot::channel();
-        shard.queue(command, sender);
+        if let Some(shard) = &shard {
+            shard.queue(command, sender);
+        }
         async move {
+            let shard = shard.ok_or(CallError::GivenUp)?;
             // The sender is dropped when the shard is unloaded.
             let (reply, written) = receiver.await.unwrap_or(Err(CallError::GivenUp))?;
             if let Some(durable) = written.and_then(|written| shard.log().durable(written)) {
@@ -191,7 +195,7 @@ impl<M: Machine> Coordinator<M> {
 
     /// Loads a shard now rather than on its first command, so that its timers run.
     pub fn load(&self, shard: PartitionIndex) {
-        self.shard(shard).load();
+        self.local_shard(shard).iter().for_each(Shard::load);
     }
 
     /// Notifies the loaded shards of a metadata change.
@@ -205,6 +209,12 @@ impl<M: Machine> Coordinator<M> {
         self.scheduler_task.abort();
         let shards = self.shards.read().clone();
         shards.iter().for_each(|shard| shard.close());
+    }
+
+    /// No shard is created before its log is local, because it would start out empty.
+    fn local_shard(&self, number: PartitionIndex) -> Option<Arc<Shard<M>>> {
+        let has_shards = !self.shards.read().is_empty();
+        (has_shards || (self.shared.parts.log)(number).is_local()).then(|| self.shard(number))
     }
 
     fn shard(&self, number: PartitionIndex) -> Arc<Shard<M>> {

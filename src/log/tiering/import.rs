@@ -1,6 +1,8 @@
-//! Writes a partition directory from the sections of a write-ahead log. Ordinary recovery then
-//! builds its indexes and producer state. Nothing is synced.
+//! Writes partition directories from the sections of a write-ahead log. Ordinary recovery then
+//! builds their indexes and producer state. Nothing is synced.
 
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -12,11 +14,61 @@ use crate::log::format::tier_manifest::FILE_NAME;
 use crate::log::segment::{FileKind, file_name};
 use crate::log::write::append::LEADER_EPOCH_CHECKPOINT;
 use crate::storage::mirrored_file::MirroredFile;
-use crate::storage::remote::wal::LogState;
+use crate::storage::remote::wal::{LogId, LogState, Section};
 use crate::types::Offset;
 
 /// Keeps the positions in a segment within 31 bits, as its index requires.
 const SEGMENT_BYTES_MAX: u64 = 1 << 30;
+
+/// Logs that are being written below one directory, under the ids of their topics.
+#[derive(Debug)]
+pub(crate) struct LogImports<'a> {
+    files: &'a dyn FileSystem,
+    root: PathBuf,
+    logs: HashMap<LogId, LogImport>,
+}
+
+impl<'a> LogImports<'a> {
+    pub(crate) fn new(files: &'a dyn FileSystem, root: PathBuf) -> Self {
+        Self { files, root, logs: HashMap::new() }
+    }
+
+    /// Ignores a section that belongs to no log. Blocks.
+    pub(crate) fn add(&mut self, section: &Section<'_>) -> io::Result<()> {
+        let files = self.files;
+        match section {
+            Section::LogState(state) => self.find_or_create(state).map(drop),
+            Section::Batches { log, offsets, log_start, bytes } => {
+                let import = self.find_or_create(&LogState::empty(*log))?;
+                import.log_start = import.log_start.max(*log_start);
+                import.append(files, offsets.clone(), bytes).map_err(|error| {
+                    io::Error::new(
+                        error.kind(),
+                        format!("partition {} of topic {}: {error}", log.1, log.0),
+                    )
+                })
+            }
+            Section::Identity(_) | Section::MetadataSnapshot { .. } | Section::Metadata { .. } => {
+                Ok(())
+            }
+        }
+    }
+
+    pub(crate) fn finish(self) -> HashMap<LogId, LogImport> {
+        self.logs
+    }
+
+    fn find_or_create(&mut self, state: &LogState<'_>) -> io::Result<&mut LogImport> {
+        Ok(match self.logs.entry(state.log) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => {
+                let (topic, partition) = state.log;
+                let name = format!("{:x}-{partition}", u128::from_be_bytes(topic.to_bytes()));
+                new.insert(LogImport::create(self.files, self.root.join(name), state)?)
+            }
+        })
+    }
+}
 
 /// A partition directory that is being written. Its methods block.
 #[derive(Debug)]
@@ -27,12 +79,10 @@ pub(crate) struct LogImport {
     pub(crate) log_start: Offset,
     pub(crate) log_end: Offset,
     pub(crate) cleaned_to: Option<Offset>,
-    /// Batches after the log end offset were seen, but not those in between.
-    pub(crate) has_gap: bool,
 }
 
 impl LogImport {
-    pub(crate) fn create(
+    fn create(
         files: &dyn FileSystem,
         directory: PathBuf,
         state: &LogState<'_>,
@@ -58,7 +108,6 @@ impl LogImport {
             log_start: state.log_start,
             log_end: base,
             cleaned_to: state.cleaned_to,
-            has_gap: false,
         })
     }
 
@@ -67,14 +116,17 @@ impl LogImport {
     }
 
     /// Appends those of `batches`, which cover `offsets`, that the log does not have yet.
-    pub(crate) fn append(
+    fn append(
         &mut self,
         files: &dyn FileSystem,
         offsets: Range<Offset>,
         batches: &[u8],
     ) -> io::Result<()> {
-        self.has_gap |= offsets.start > self.log_end;
-        if self.has_gap || offsets.end <= self.log_end {
+        if offsets.start > self.log_end {
+            let text = format!("the records from offset {} are lost", self.log_end);
+            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+        }
+        if offsets.end <= self.log_end {
             return Ok(());
         }
         let known = scan(batches).take_while(|(_, batch)| batch.last_offset() < self.log_end);

@@ -28,7 +28,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 pub(crate) use self::commit::ManifestLock;
-pub(crate) use self::import::LogImport;
+pub(crate) use self::import::{LogImport, LogImports};
 pub(crate) use self::sweep::delete_unknown_topics;
 pub(crate) use self::upload::{Uploaded, Uploader};
 use super::format::tier_manifest::RemoteSegment;

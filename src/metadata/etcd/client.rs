@@ -79,12 +79,36 @@ impl Etcd {
         Ok(Found { value: first_value(&reply)?, revision })
     }
 
-    /// Sets `key` to `new` if its value is `old`, and returns its value afterwards. A lease of 0
+    /// A linearizable read of several keys at one revision.
+    pub(super) async fn get_each<const N: usize>(
+        &self,
+        keys: [&str; N],
+    ) -> Result<[Option<Vec<u8>>; N], EtcdError> {
+        let reads = keys.map(|key| json!({ "request_range": { "key": self.key(key) } }));
+        let reply = self.call("kv/txn", json!({ "success": reads.as_slice() })).await?;
+        let values: Result<Vec<_>, _> = (0..N).map(|number| value_read(&reply, number)).collect();
+        values?.try_into().map_err(|_| malformed())
+    }
+
+    /// A linearizable read of the whole prefix. Returns the keys without it, and the revision.
+    pub(super) async fn get_all(&self) -> Result<(Vec<(String, Vec<u8>)>, i64), EtcdError> {
+        let reply = self.call("kv/range", self.whole_prefix()).await?;
+        let revision = integer(&reply["header"]["revision"]).ok_or_else(malformed)?;
+        let pair = |pair: &Value| {
+            let key = bytes(&pair["key"])?;
+            let name = key.get(self.settings.prefix.len() + 1..).ok_or_else(malformed)?;
+            Ok((String::from_utf8_lossy(name).into_owned(), bytes(&pair["value"])?))
+        };
+        let pairs: Result<_, _> = reply["kvs"].as_array().into_iter().flatten().map(pair).collect();
+        Ok((pairs?, revision))
+    }
+
+    /// Sets or deletes `key` if its value is `old`, and returns its value afterwards. A lease of 0
     /// means none.
     pub(super) async fn compare_and_swap(
         &self,
         key: &str,
-        (old, new): (Option<&[u8]>, &[u8]),
+        (old, new): (Option<&[u8]>, Option<&[u8]>),
         lease: i64,
     ) -> Result<Option<Vec<u8>>, EtcdError> {
         let key = self.key(key);
@@ -92,18 +116,19 @@ impl Etcd {
             Some(old) => json!({ "key": key, "target": "VALUE", "value": STANDARD.encode(old) }),
             None => json!({ "key": key, "target": "CREATE", "create_revision": "0" }),
         };
-        let put = json!({ "key": key, "value": STANDARD.encode(new), "lease": lease.to_string() });
+        let change = match new.map(|new| STANDARD.encode(new)) {
+            Some(value) => {
+                json!({ "request_put": { "key": key, "value": value, "lease": lease.to_string() } })
+            }
+            None => json!({ "request_delete_range": { "key": key } }),
+        };
         let request = json!({
             "compare": [compare],
-            "success": [{ "request_put": put }],
+            "success": [change],
             "failure": [{ "request_range": { "key": key } }],
         });
         let reply = self.call("kv/txn", request).await?;
-        match &reply["responses"][0]["response_range"] {
-            _ if reply["succeeded"] == true => Ok(Some(new.to_vec())),
-            range if range.is_object() => first_value(range),
-            _ => Err(malformed()),
-        }
+        if reply["succeeded"] == true { Ok(new.map(<[u8]>::to_vec)) } else { value_read(&reply, 0) }
     }
 
     /// Renews a lease, or creates it if it does not exist. Returns true if it existed.
@@ -122,12 +147,12 @@ impl Etcd {
         let _ = self.call("lease/revoke", json!({ "ID": lease.to_string() })).await;
     }
 
-    /// Returns when `key` may have changed after `revision`, and at the latest after one lease
+    /// Returns when any key may have changed after `revision`, and at the latest after one lease
     /// period, because a watch can stall silently.
-    pub(super) async fn watch(&self, key: &str, revision: i64) {
-        let start = revision.saturating_add(1).to_string();
-        let request =
-            json!({ "create_request": { "key": self.key(key), "start_revision": start } });
+    pub(super) async fn watch(&self, revision: i64) {
+        let mut range = self.whole_prefix();
+        range["start_revision"] = revision.saturating_add(1).to_string().into();
+        let request = json!({ "create_request": range });
         let has_event = |body: &[u8]| body.windows(8).any(|word| word == b"\"events\"");
         let (url, token) = (self.url("watch"), self.token.lock().clone());
         let events = self.http.post(url, token.as_deref(), request.to_string(), has_event);
@@ -190,6 +215,12 @@ impl Etcd {
         format!("{endpoint}/v3/{method}")
     }
 
+    /// `0` is the character after `/`.
+    fn whole_prefix(&self) -> Value {
+        let end = STANDARD.encode(format!("{}0", self.settings.prefix));
+        json!({ "key": self.key(""), "range_end": end })
+    }
+
     fn key(&self, name: &str) -> String {
         STANDARD.encode(format!("{}/{name}", self.settings.prefix))
     }
@@ -222,10 +253,19 @@ fn parse((status, body): Reply) -> Result<Value, EtcdError> {
     })
 }
 
-/// The gateway omits empty fields.
+/// The value that operation `number` of a transaction has read.
+fn value_read(reply: &Value, number: usize) -> Result<Option<Vec<u8>>, EtcdError> {
+    let range = &reply["responses"][number]["response_range"];
+    if range.is_object() { first_value(range) } else { Err(malformed()) }
+}
+
 fn first_value(range: &Value) -> Result<Option<Vec<u8>>, EtcdError> {
-    let Some(pair) = range["kvs"].get(0) else { return Ok(None) };
-    STANDARD.decode(pair["value"].as_str().unwrap_or_default()).map(Some).map_err(|_| malformed())
+    range["kvs"].get(0).map(|pair| bytes(&pair["value"])).transpose()
+}
+
+/// The gateway omits empty fields.
+fn bytes(field: &Value) -> Result<Vec<u8>, EtcdError> {
+    STANDARD.decode(field.as_str().unwrap_or_default()).map_err(|_| malformed())
 }
 
 /// The gateway writes 64-bit integers as strings.

@@ -18,8 +18,8 @@ mod client {
     use crate::config::EtcdSettings;
     use crate::env::read_regular_file;
 
-    /// Our keys and values are small.
-    const BODY_BYTES_MAX: usize = 64 << 10;
+    /// The keys of one broker take about 1 KiB.
+    const BODY_BYTES_MAX: usize = 4 << 20;
     const PEM_BYTES_MAX: u64 = 1 << 20;
 
     #[derive(Debug)]

@@ -1,142 +1,252 @@
-//! One term of a leader: fencing its predecessor, confirming that it has not been fenced itself,
-//! and committing summaries.
+//! One run of a broker in a cluster: its lease, its write-ahead log's key, and what it knows of the
+//! other keys.
 //!
-//! A confirmation is a linearizable read of the state that *starts after it was requested*. If that
-//! read still names this term's write-ahead log, any successor will read the store later, and so
-//! will find every object that was stored before the request.
+//! A confirmation is a linearizable read that *starts after it was requested*. If that read finds
+//! the write-ahead log open, whoever closes the log will read the store later, and so will find
+//! every object that was stored before the request.
+//!
+//! Every call is repeated until its outcome is known. If etcd stays unavailable, the incarnation
+//! ends. The methods that return a `Result` block.
 
 use std::fmt::Display;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use super::client::{Etcd, EtcdError};
-use super::election::Candidacy;
-use super::state::{self, ClusterState, StoredState};
+use super::lock::Claim;
+use super::members::{Member, Members};
+use super::state::{self, ClusterState, MetadataRoot, Stored, WalState};
+use super::view::{View, decode};
 use crate::env::Shutdown;
-use crate::storage::remote::wal::{SummaryId, WalId};
+use crate::storage::remote::wal::{EntryId, SummaryId, WalId};
+use crate::types::BrokerId;
 
 const RENEWALS_PER_LEASE: u32 = 4;
-/// A leader that cannot reach etcd gives up after this many lease periods. Its clients would
-/// otherwise keep polling it while a successor serves.
+/// A broker that cannot reach etcd gives up after this many lease periods. Its clients would
+/// otherwise keep polling it while others lead its partitions.
 const SILENT_LEASES_MAX: u32 = 2;
+const FENCED: &str = "another broker has fenced this one";
 
-/// The term has ended.
+/// The incarnation has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this broker no longer leads the cluster")]
+#[error("this broker has left the cluster")]
 pub(crate) struct Deposed;
 
-/// Holds the leader key. Dropping it ends the term, and leaves the lease to expire.
+/// Dropping it ends the incarnation, and leaves the lease to expire.
 #[derive(Debug)]
-pub(crate) struct Incarnation(Arc<Term>);
+pub(crate) struct Incarnation(Arc<Shared>);
 
 #[derive(Debug)]
-struct Term {
+struct Shared {
     etcd: Arc<Etcd>,
-    candidacy: Candidacy,
-    /// Set once the predecessor is fenced.
-    wal: OnceLock<WalId>,
-    /// The last state that this term has written. Locked during a change.
-    state: Mutex<Option<StoredState>>,
+    node: BrokerId,
+    member: Member,
+    /// The last value that this incarnation has written to its log's key. Locked during a change.
+    wal_key: Mutex<Stored<WalState>>,
     ended: Shutdown,
     was_lost: AtomicBool,
     read_requested: Notify,
     reads_started: AtomicU64,
-    /// The number of the last read that confirmed the term.
+    /// The number of the last read that found the log open.
     reads_confirmed: watch::Sender<u64>,
+    members: watch::Sender<Arc<Members>>,
+    /// The newest state that any read has found.
+    state: watch::Sender<Option<Stored<ClusterState>>>,
+    /// The newest entry of the metadata log that the image has.
+    applied: watch::Sender<EntryId>,
+    locks_taken: AtomicU64,
 }
 
 impl Incarnation {
-    pub(super) fn begin(etcd: Arc<Etcd>, candidacy: Candidacy) -> Self {
-        let term = Arc::new(Term {
+    pub(super) fn begin(
+        etcd: Arc<Etcd>,
+        (node, member): (BrokerId, Member),
+        wal_key: Stored<WalState>,
+        view: View,
+    ) -> Self {
+        let shared = Arc::new(Shared {
             etcd,
-            candidacy,
-            wal: OnceLock::new(),
-            state: Mutex::new(None),
+            node,
+            member,
+            wal_key: Mutex::new(wal_key),
             ended: Shutdown::default(),
             was_lost: AtomicBool::new(false),
             read_requested: Notify::new(),
             reads_started: AtomicU64::new(0),
             reads_confirmed: watch::Sender::new(0),
+            members: watch::Sender::new(Arc::new(view.members)),
+            state: watch::Sender::new(view.state),
+            applied: watch::Sender::default(),
+            locks_taken: AtomicU64::new(0),
         });
-        let running = Arc::clone(&term);
-        term.etcd.runtime.spawn(async move {
-            let reason = tokio::select! {
+        let running = Arc::clone(&shared);
+        shared.etcd.runtime.spawn(async move {
+            let Err(reason) = tokio::select! {
                 () = running.ended.requested() => return,
-                reason = running.keep_lease() => reason,
-                reason = running.serve_confirmations() => reason,
+                ended = running.keep_lease() => ended,
+                ended = running.serve_confirmations() => ended,
+                ended = running.follow(view.revision) => ended,
             };
             running.end(&reason);
         });
-        Self(term)
+        Self(shared)
     }
 
-    /// Replaces `found` with `new`, which names this term's write-ahead log. From then on the
-    /// previous leader can neither acknowledge nor commit anything. Blocks.
-    pub(crate) fn fence(
-        &self,
-        found: Option<StoredState>,
-        new: ClusterState,
-    ) -> Result<(), Deposed> {
-        let wal = new.wal;
-        *self.0.state.lock() = found;
-        self.0.change_state(|_| new)?;
-        self.0.wal.get_or_init(|| wal);
+    pub(crate) fn node_id(&self) -> BrokerId {
+        self.0.node
+    }
+
+    pub(crate) fn wal(&self) -> WalId {
+        self.0.member.wal
+    }
+
+    /// Makes `summary` the start of every later replay of this incarnation's log.
+    pub(crate) fn commit(&self, summary: SummaryId) -> Result<(), Deposed> {
+        let (key, mut current) = (self.wal().to_string(), self.0.wal_key.lock());
+        let new = WalState { is_open: true, summary: Some(summary) };
+        let committed = self.call(|etcd| etcd.replace(&key, Some(&*current), new))?;
+        *current = committed.ok_or_else(|| self.0.end(&FENCED))?;
         Ok(())
     }
 
-    /// The write-ahead log of this term.
-    pub(crate) fn wal(&self) -> WalId {
-        *self.0.wal.get().expect("a broker starts only after it has fenced its predecessor")
-    }
-
-    /// Makes `summary` the start of every later replay. Blocks.
-    pub(crate) fn commit(&self, summary: SummaryId) -> Result<(), Deposed> {
-        self.0.change_state(|state| {
-            let state = state.expect("a summary is written only after fencing").clone();
-            ClusterState { summary: Some(summary), ..state }
-        })
-    }
-
-    /// Completes once etcd has shown that the term outlasted this call. Concurrent calls share one
-    /// read. The future may run anywhere, and is cancel safe.
+    /// Completes once etcd has shown that the incarnation outlasted this call, and the image has
+    /// every change before it. Concurrent calls share one read. The future may run anywhere, and is
+    /// cancel safe.
     pub(crate) fn confirm(&self) -> impl Future<Output = Result<(), Deposed>> + Send + use<> {
-        self.0.confirm()
+        let (shared, is_open) = (Arc::clone(&self.0), self.0.confirm_open());
+        async move {
+            is_open.await?;
+            let (head, mut applied) = (shared.head(), shared.applied.subscribe());
+            shared.unless_ended(applied.wait_for(|applied| *applied >= head)).await.map(drop)
+        }
     }
 
+    /// As [`Self::confirm`], without waiting for the image. [`Self::head`] is then current.
     pub(crate) fn confirm_blocking(&self) -> Result<(), Deposed> {
-        self.0.etcd.runtime.block_on(self.confirm())
+        self.0.etcd.runtime.block_on(self.0.confirm_open())
     }
 
     /// The running brokers, as last read from etcd.
-    pub(crate) fn members(&self) -> watch::Receiver<Arc<super::Members>> {
-        watch::channel(Arc::default()).1
+    pub(crate) fn members(&self) -> watch::Receiver<Arc<Members>> {
+        self.0.members.subscribe()
     }
 
     /// Ends the lease of a broker that is known to have stopped. Does not block.
-    pub(crate) fn evict(&self, _member: &super::Member) {}
+    pub(crate) fn evict(&self, member: &Member) {
+        let (etcd, lease) = (Arc::clone(&self.0.etcd), member.lease);
+        self.0.etcd.runtime.spawn(async move { etcd.revoke(lease).await });
+    }
 
-    /// Is requested when the term ends, for whatever reason.
+    /// Reads all keys now.
+    pub(crate) fn view(&self) -> Result<View, Deposed> {
+        self.call(Etcd::view).inspect(|view| self.0.saw(view.state.as_ref()))
+    }
+
+    /// Fences the owner of a write-ahead log.
+    pub(crate) fn close_wal(&self, id: WalId) -> Result<(), Deposed> {
+        self.call(|etcd| etcd.close(id))
+    }
+
+    /// Deletes the key of a closed write-ahead log.
+    pub(crate) fn forget_wal(&self, id: WalId, found: &Stored<WalState>) -> Result<(), Deposed> {
+        let key = id.to_string();
+        self.call(|etcd| etcd.compare_and_swap(&key, (Some(&found.bytes), None), 0)).map(drop)
+    }
+
+    /// The newest entry of the metadata log that this broker knows of.
+    pub(crate) fn head(&self) -> EntryId {
+        self.0.head()
+    }
+
+    /// Commits the entry `new` after `previous`. A conflict ends the incarnation: its lease has
+    /// lapsed, and it cannot tell whether an earlier attempt had succeeded.
+    pub(crate) fn advance_head(&self, previous: EntryId, new: EntryId) -> Result<(), Deposed> {
+        let conflict = || self.0.end(&"another broker has changed the metadata at the same time");
+        let found = self.0.state.borrow().clone().filter(|it| it.value.head() == Some(previous));
+        let found = found.ok_or_else(conflict)?;
+        let state = ClusterState { metadata: MetadataRoot::Entry(new), ..found.value.clone() };
+        let committed = self.call(|etcd| etcd.replace(state::KEY, Some(&found), state.clone()))?;
+        self.0.saw(Some(&committed.ok_or_else(conflict)?));
+        Ok(())
+    }
+
+    pub(crate) fn applied(&self) -> EntryId {
+        *self.0.applied.borrow()
+    }
+
+    pub(crate) fn set_applied(&self, entry: EntryId) {
+        self.0.applied.send_replace(entry);
+    }
+
+    /// Waits until the head is beyond the image, or `members` has changed.
+    pub(crate) fn wait_for_change(
+        &self,
+        members: &mut watch::Receiver<Arc<Members>>,
+    ) -> Result<(), Deposed> {
+        let mut state = self.0.state.subscribe();
+        self.0.etcd.runtime.block_on(self.0.unless_ended(async {
+            tokio::select! {
+                _ = state.wait_for(|state| head_of(state.as_ref()) > self.applied()) => {}
+                _ = members.changed() => {}
+            }
+        }))
+    }
+
+    /// Takes the lock for changes of the metadata. [`Self::head`] is then current.
+    pub(crate) fn lock(&self) -> Result<(), Deposed> {
+        let claim =
+            Claim::new(&self.0.member, self.0.locks_taken.fetch_add(1, Ordering::AcqRel) + 1);
+        self.call(|etcd| claim.acquire(etcd))?;
+        self.confirm_blocking()
+    }
+
+    pub(crate) fn unlock(&self) -> Result<(), Deposed> {
+        let claim = Claim::new(&self.0.member, self.0.locks_taken.load(Ordering::Acquire));
+        self.call(|etcd| claim.release(etcd))
+    }
+
+    /// Waits for `duration` of real time.
+    pub(crate) fn pause(&self, duration: Duration) -> Result<(), Deposed> {
+        let Self(shared) = self;
+        shared.etcd.runtime.block_on(shared.unless_ended(async {
+            if !duration.is_zero() {
+                shared.etcd.clock.sleep(duration).await;
+            }
+        }))
+    }
+
+    /// Is requested when the incarnation ends, for whatever reason.
     pub(crate) fn ended(&self) -> &Shutdown {
         &self.0.ended
     }
 
-    /// True if the term has ended against this broker's will.
+    /// True if the incarnation has ended against this broker's will.
     pub(crate) fn was_lost(&self) -> bool {
         self.0.was_lost.load(Ordering::Acquire)
     }
 
-    /// Ends the term because this broker cannot continue. Does not block.
+    /// Ends the incarnation because this broker cannot continue. Does not block.
     pub(crate) fn step_down(&self, reason: &dyn Display) {
         self.0.end(reason);
     }
 
-    /// Ends the term, and lets another broker take over at once. Blocks.
+    /// Ends the incarnation, and lets the other brokers take over at once. Blocks.
     pub(crate) fn resign(&self) {
         self.0.ended.request();
-        self.0.etcd.runtime.block_on(self.0.etcd.revoke(self.0.candidacy.lease));
+        self.0.etcd.runtime.block_on(self.0.etcd.revoke(self.0.member.lease));
+    }
+
+    fn call<'a, T, F>(&'a self, call: impl Fn(&'a Etcd) -> F) -> Result<T, Deposed>
+    where
+        F: Future<Output = Result<T, EtcdError>>,
+    {
+        let Self(shared) = self;
+        let result = shared.unless_ended(shared.persist(|| call(&shared.etcd)));
+        shared.etcd.runtime.block_on(result)?.map_err(|reason| shared.end(&reason))
     }
 }
 
@@ -146,89 +256,92 @@ impl Drop for Incarnation {
     }
 }
 
-impl Term {
-    const FENCED: &'static str = "another broker has taken over";
+/// A task that returns only with the reason why the incarnation must end.
+type Endless = Result<std::convert::Infallible, String>;
 
-    fn end(&self, reason: &dyn Display) {
+impl Shared {
+    fn end(&self, reason: &dyn Display) -> Deposed {
         if !self.ended.is_requested() {
-            tracing::warn!(%reason, "no longer leading the cluster; acknowledged records are in the object store");
+            tracing::warn!(%reason, "leaving the cluster; acknowledged records are in the object store");
             self.was_lost.store(true, Ordering::Release);
             self.ended.request();
         }
+        Deposed
     }
 
-    fn confirm(self: &Arc<Self>) -> impl Future<Output = Result<(), Deposed>> + Send + use<> {
-        let (term, mut confirmed) = (Arc::clone(self), self.reads_confirmed.subscribe());
-        let started_before = self.reads_started.load(Ordering::SeqCst);
-        self.read_requested.notify_one();
-        async move {
-            tokio::select! {
-                biased;
-                () = term.ended.requested() => Err(Deposed),
-                _ = confirmed.wait_for(|read| *read > started_before) => Ok(()),
-            }
+    async fn unless_ended<T>(&self, work: impl Future<Output = T>) -> Result<T, Deposed> {
+        tokio::select! {
+            biased;
+            () = self.ended.requested() => Err(Deposed),
+            result = work => Ok(result),
         }
     }
 
-    /// Returns why the term must end.
-    async fn serve_confirmations(&self) -> String {
+    fn head(&self) -> EntryId {
+        head_of(self.state.borrow().as_ref())
+    }
+
+    /// Reads complete in any order, so only a newer state counts.
+    fn saw(&self, found: Option<&Stored<ClusterState>>) {
+        self.state.send_if_modified(|known| {
+            let is_newer = head_of(found) > head_of(known.as_ref());
+            if is_newer {
+                *known = found.cloned();
+            }
+            is_newer
+        });
+    }
+
+    fn confirm_open(self: &Arc<Self>) -> impl Future<Output = Result<(), Deposed>> + Send + use<> {
+        let (shared, mut confirmed) = (Arc::clone(self), self.reads_confirmed.subscribe());
+        let started_before = self.reads_started.load(Ordering::SeqCst);
+        self.read_requested.notify_one();
+        async move {
+            shared.unless_ended(confirmed.wait_for(|read| *read > started_before)).await.map(drop)
+        }
+    }
+
+    async fn serve_confirmations(&self) -> Endless {
+        let key = self.member.wal.to_string();
+        let read_keys = || async {
+            let [wal, state] = self.etcd.get_each([&key, state::KEY]).await?;
+            Ok((decode::<WalState>(&key, wal)?, decode(state::KEY, state)?))
+        };
         loop {
             self.read_requested.notified().await;
             let read = self.reads_started.fetch_add(1, Ordering::SeqCst) + 1;
-            match self.persist(|| self.etcd.get(state::KEY)).await {
-                Ok(found) if self.is_own(found.value.as_deref()) => {}
-                Ok(_) => return Self::FENCED.to_owned(),
-                Err(reason) => return reason,
+            let (wal, state) = self.persist(read_keys).await?;
+            if !wal.is_some_and(|it| it.value.is_open) {
+                return Err(FENCED.to_owned());
             }
+            self.saw(state.as_ref());
             self.reads_confirmed.send_replace(read);
         }
     }
 
-    fn is_own(&self, state: Option<&[u8]>) -> bool {
-        let state = state.and_then(|bytes| StoredState::decode(bytes.to_vec()));
-        state.is_some_and(|stored| Some(&stored.state.wal) == self.wal.get())
-    }
-
-    /// Returns why the term must end.
-    async fn keep_lease(&self) -> String {
+    /// A lease that has lapsed while the log is still open is just taken again.
+    async fn keep_lease(&self) -> Endless {
         loop {
             self.etcd.clock.sleep(self.etcd.settings.lease / RENEWALS_PER_LEASE).await;
-            match self.persist(|| self.candidacy.take_key(&self.etcd)).await {
-                Ok(true) => {}
-                Ok(false) => return Self::FENCED.to_owned(),
-                Err(reason) => return reason,
-            }
-            // A successor may have come and gone while this process was paused.
-            if self.wal.get().is_some() {
-                self.read_requested.notify_one();
+            if !self.persist(|| self.member.take_key(&self.etcd, self.node)).await? {
+                return Err(FENCED.to_owned());
             }
         }
     }
 
-    /// The swap is repeated until its outcome is known. A copy that arrives late changes nothing,
-    /// because no state is ever written twice.
-    fn change_state(
-        &self,
-        change: impl FnOnce(Option<&ClusterState>) -> ClusterState,
-    ) -> Result<(), Deposed> {
-        let mut current = self.state.lock();
-        let new = StoredState::encode(change(current.as_ref().map(|it| &it.state)));
-        let values = (current.as_ref().map(|it| it.bytes.as_slice()), new.bytes.as_slice());
-        let found = self.etcd.runtime.block_on(async {
-            tokio::select! {
-                biased;
-                () = self.ended.requested() => Err(Deposed.to_string()),
-                found = self.persist(|| self.etcd.compare_and_swap(state::KEY, values, 0)) => found,
+    async fn follow(&self, mut revision: i64) -> Endless {
+        loop {
+            self.etcd.watch(revision).await;
+            let view = self.persist(|| self.etcd.view()).await?;
+            if !view.wal(self.member.wal).is_open {
+                return Err(FENCED.to_owned());
             }
-        });
-        match found {
-            Ok(found) if found.as_ref() == Some(&new.bytes) => *current = Some(new),
-            other => {
-                self.end(&other.err().as_deref().unwrap_or(Self::FENCED));
-                return Err(Deposed);
+            self.saw(view.state.as_ref());
+            if **self.members.borrow() != view.members {
+                self.members.send_replace(Arc::new(view.members));
             }
+            revision = view.revision;
         }
-        Ok(())
     }
 
     /// Repeats a call until it succeeds, or etcd has been unavailable for too long.
@@ -248,4 +361,8 @@ impl Term {
             }
         }
     }
+}
+
+fn head_of(state: Option<&Stored<ClusterState>>) -> EntryId {
+    state.and_then(|state| state.value.head()).unwrap_or_default()
 }

@@ -1,19 +1,124 @@
-//! The brokers that are running. Each has the key `live/NODE_ID` under its lease, whose value is
-//! JSON with `wal`, `lease` and `peer`.
+//! The brokers that are running. Each has the key `live/NODE_ID` under its lease, whose value has
+//! `wal`, `lease` and `peer`.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use serde_json::{Value, json};
+
+use super::client::{Etcd, EtcdError};
+use super::incarnation::Incarnation;
+use super::state::{Json, Stored, WalState};
 use crate::storage::remote::wal::WalId;
 use crate::types::BrokerId;
+
+pub(super) const FOLDER: &str = "live/";
+/// A configured node id is refused if its holder outlasts this many lease periods.
+const TAKEN_LEASES_MAX: u32 = 3;
 
 /// One running broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Member {
     /// Identifies the incarnation.
     pub(crate) wal: WalId,
-    pub(super) lease: i64,
+    /// Random and positive.
+    pub(crate) lease: i64,
     /// How the other brokers reach and recognize it; see `broker::peers`.
     pub(crate) peer: String,
 }
 
 pub(crate) type Members = BTreeMap<BrokerId, Member>;
+
+impl Json for Member {
+    fn to_json(&self) -> Value {
+        json!({ "wal": self.wal.to_string(), "lease": self.lease, "peer": self.peer })
+    }
+
+    fn from_json(value: &Value) -> Option<Self> {
+        Some(Self {
+            wal: WalId::parse(value["wal"].as_str()?)?,
+            lease: value["lease"].as_i64()?,
+            peer: value["peer"].as_str()?.to_owned(),
+        })
+    }
+}
+
+impl Member {
+    /// Renews the lease, and takes the key of `node` if it is free. Returns false if another broker
+    /// has it.
+    pub(super) async fn take_key(&self, etcd: &Etcd, node: BrokerId) -> Result<bool, EtcdError> {
+        let (key, value) = (format!("{FOLDER}{node}"), Stored::encode(self.clone()).bytes);
+        let holder = match etcd.renew(self.lease).await? {
+            true => etcd.get(&key).await?.value,
+            false => None,
+        };
+        let holder = match holder {
+            None => etcd.compare_and_swap(&key, (None, Some(&value)), self.lease).await?,
+            holder => holder,
+        };
+        Ok(holder == Some(value))
+    }
+}
+
+/// The node id that a broker wants.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum NodeChoice {
+    Configured(BrokerId),
+    /// This one if it is free, and otherwise the lowest free one.
+    Preferred(Option<BrokerId>),
+}
+
+/// One attempt of a broker to join.
+#[derive(Clone, Debug)]
+pub(crate) struct Candidacy {
+    pub(crate) member: Member,
+    pub(crate) node: NodeChoice,
+    /// The lease of a process that is known to have ended, so that nobody need wait for its expiry.
+    pub(crate) stale_lease: Option<i64>,
+}
+
+impl Candidacy {
+    /// Takes a node id, and opens the write-ahead log. Cancel safe.
+    pub(crate) async fn join(self, etcd: &Arc<Etcd>) -> Result<Incarnation, EtcdError> {
+        let client = Arc::clone(etcd);
+        let join = async move {
+            if let Some(lease) = self.stale_lease {
+                client.revoke(lease).await;
+            }
+            // The lease comes first, because anybody closes a log that no member names.
+            let node = self.take_node_id(&client).await?;
+            let open = WalState { is_open: true, summary: None };
+            let key = client.replace(&self.member.wal.to_string(), None, open).await?;
+            let closed = || EtcdError::Unavailable("the lease has expired".to_owned());
+            let (key, view) = (key.ok_or_else(closed)?, client.view().await?);
+            Ok(Incarnation::begin(client, (node, self.member), key, view))
+        };
+        etcd.runtime.run(join).await
+    }
+
+    async fn take_node_id(&self, etcd: &Etcd) -> Result<BrokerId, EtcdError> {
+        let deadline = etcd.clock.monotonic() + etcd.settings.lease * TAKEN_LEASES_MAX;
+        loop {
+            let view = etcd.view().await?;
+            let is_free = |id: &BrokerId| !view.members.contains_key(id);
+            let free = match self.node {
+                NodeChoice::Preferred(id) => {
+                    id.into_iter().chain((1..).map(BrokerId::new)).find(is_free)
+                }
+                NodeChoice::Configured(id)
+                    if !is_free(&id) && etcd.clock.monotonic() >= deadline =>
+                {
+                    return Err(EtcdError::Rejected(format!(
+                        "another running broker has node.id={id}; give each broker its own, or none"
+                    )));
+                }
+                NodeChoice::Configured(id) => Some(id).filter(is_free),
+            };
+            match free {
+                Some(id) if self.member.take_key(etcd, id).await? => return Ok(id),
+                Some(_) => {}
+                None => etcd.watch(view.revision).await,
+            }
+        }
+    }
+}

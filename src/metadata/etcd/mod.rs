@@ -1,23 +1,26 @@
-//! The use of etcd by a cluster: electing one leader, and fencing the previous one
-//! (`docs/decisions/27-cluster.md`).
+//! The use of etcd by a cluster (`docs/decisions/27-cluster.md`). All values are JSON.
 //!
-//! | key | value |
+//! | key below the prefix | value |
 //! |---|---|
-//! | `PREFIX/state` | a [`ClusterState`]. Safety depends on this key alone |
-//! | `PREFIX/leader` | the leader's address, under its lease. It only says when to take over |
+//! | `state` | a [`ClusterState`], which names the newest entry of the metadata log |
+//! | `wal/TERM-RANDOM` | a [`WalState`]: whether a write-ahead log is open, and its summary |
+//! | `live/NODE_ID` | a [`Member`], under its lease. It only says when to take over |
+//! | `lock` | the broker that is changing the metadata, under its lease. It only avoids conflicts |
 //!
 //! - `http` and `client` speak etcd's JSON gateway, on a runtime of their own.
-//! - `election` waits for the leader key, and `incarnation` holds it for one term.
+//! - `state` and `members` define the values, and `view` reads them all at once.
+//! - `members` also claims a node id. `incarnation` keeps it, and `lock` takes the lock.
 
 mod client;
-mod election;
 mod http;
 mod incarnation;
+mod lock;
 mod members;
 mod state;
+mod view;
 
 pub(crate) use self::client::{Etcd, EtcdError};
-pub(crate) use self::election::Candidacy;
 pub(crate) use self::incarnation::{Deposed, Incarnation};
-pub(crate) use self::members::{Member, Members};
-pub(crate) use self::state::{ClusterState, StoredState};
+pub(crate) use self::members::{Candidacy, Member, Members, NodeChoice};
+pub(crate) use self::state::{ClusterState, MetadataRoot, Stored, WalState};
+pub(crate) use self::view::View;

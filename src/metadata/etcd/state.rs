@@ -1,85 +1,119 @@
-//! The key that says who may write, and where the cluster's data starts. Its value is JSON with
-//! `format` (1), `clusterId`, `storeId`, `wal` and `summary`.
+//! The keys on which safety depends. They change only by compare-and-swap.
+//!
+//! - `state` has `format`, `clusterId` and `storeId`. Format 2 adds `metadata`, and format 1 adds
+//!   `wal` and `summary`.
+//! - `wal/TERM-RANDOM` has `open` and `summary`.
 
 use serde_json::{Value, json};
 
-use super::client::{Etcd, EtcdError};
-use crate::storage::remote::wal::{SummaryId, WalId};
+use crate::storage::remote::wal::{EntryId, SummaryId, WalId};
 
 pub(super) const KEY: &str = "state";
-const FORMAT: u64 = 1;
+
+/// A value in etcd.
+pub(crate) trait Json: Sized {
+    fn to_json(&self) -> Value;
+
+    fn from_json(value: &Value) -> Option<Self>;
+}
+
+/// A value with the bytes that a compare-and-swap must match.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Stored<T> {
+    pub(crate) value: T,
+    pub(super) bytes: Vec<u8>,
+}
+
+impl<T: Json> Stored<T> {
+    pub(super) fn encode(value: T) -> Self {
+        Self { bytes: value.to_json().to_string().into(), value }
+    }
+
+    pub(super) fn decode(bytes: Vec<u8>) -> Option<Self> {
+        Some(Self { value: T::from_json(&serde_json::from_slice(&bytes).ok()?)?, bytes })
+    }
+}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ClusterState {
     pub(crate) cluster_id: String,
     /// The id in the marker of the object store.
     pub(crate) store_id: String,
-    /// The only write-ahead log whose objects may be acknowledged.
-    pub(crate) wal: WalId,
-    /// Where a replay starts. `None` until a broker has served for the first time.
+    pub(crate) metadata: MetadataRoot,
+}
+
+/// Where the metadata is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum MetadataRoot {
+    /// Format 2: the newest entry of the metadata log.
+    Entry(EntryId),
+    /// Format 1: one summary and its write-ahead log hold the metadata and all logs. Only `wal` may
+    /// be written. A new cluster starts here, without a summary.
+    Summary { wal: WalId, summary: Option<SummaryId> },
+}
+
+impl ClusterState {
+    /// `None` in format 1.
+    pub(crate) fn head(&self) -> Option<EntryId> {
+        match self.metadata {
+            MetadataRoot::Entry(head) => Some(head),
+            MetadataRoot::Summary { .. } => None,
+        }
+    }
+}
+
+impl Json for ClusterState {
+    fn to_json(&self) -> Value {
+        let mut value = match self.metadata {
+            MetadataRoot::Entry(head) => json!({ "format": 2, "metadata": head.to_string() }),
+            MetadataRoot::Summary { wal, summary } => {
+                let summary = summary.map(|summary| summary.to_string());
+                json!({ "format": 1, "wal": wal.to_string(), "summary": summary })
+            }
+        };
+        value["clusterId"] = self.cluster_id.as_str().into();
+        value["storeId"] = self.store_id.as_str().into();
+        value
+    }
+
+    fn from_json(value: &Value) -> Option<Self> {
+        let metadata = match value["format"].as_u64()? {
+            1 => {
+                let wal = WalId::parse(value["wal"].as_str()?)?;
+                MetadataRoot::Summary { wal, summary: summary_in(value)? }
+            }
+            2 => MetadataRoot::Entry(EntryId::parse(value["metadata"].as_str()?)?),
+            _ => return None,
+        };
+        let text = |name: &str| value[name].as_str().map(str::to_owned);
+        Some(Self { cluster_id: text("clusterId")?, store_id: text("storeId")?, metadata })
+    }
+}
+
+/// The state of one write-ahead log. A log without a key is closed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct WalState {
+    /// Its objects may be acknowledged. A closed log is never opened again.
+    pub(crate) is_open: bool,
+    /// The committed summary.
     pub(crate) summary: Option<SummaryId>,
 }
 
-/// A state with the bytes that a compare-and-swap must match.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct StoredState {
-    pub(crate) state: ClusterState,
-    pub(super) bytes: Vec<u8>,
-}
-
-impl StoredState {
-    pub(super) fn encode(state: ClusterState) -> Self {
-        let value = json!({
-            "format": FORMAT,
-            "clusterId": state.cluster_id,
-            "storeId": state.store_id,
-            "wal": state.wal.to_string(),
-            "summary": state.summary.map(|summary| summary.to_string()),
-        });
-        Self { state, bytes: value.to_string().into() }
+impl Json for WalState {
+    fn to_json(&self) -> Value {
+        json!({ "open": self.is_open, "summary": self.summary.map(|it| it.to_string()) })
     }
 
-    pub(super) fn decode(bytes: Vec<u8>) -> Option<Self> {
-        let value: Value = serde_json::from_slice(&bytes).ok()?;
-        let state = ClusterState {
-            cluster_id: value["clusterId"].as_str()?.to_owned(),
-            store_id: value["storeId"].as_str()?.to_owned(),
-            wal: WalId::parse(value["wal"].as_str()?)?,
-            summary: match value.get("summary")? {
-                Value::Null => None,
-                name => Some(SummaryId::parse(name.as_str()?)?),
-            },
-        };
-        (value["format"] == FORMAT).then_some(Self { state, bytes })
+    fn from_json(value: &Value) -> Option<Self> {
+        Some(Self { is_open: value["open"].as_bool()?, summary: summary_in(value)? })
     }
 }
 
-impl Etcd {
-    /// Returns `None` if the prefix has no cluster. Tries each endpoint once. Blocks.
-    pub(crate) fn read_state(&self) -> Result<Option<StoredState>, EtcdError> {
-        let read = || self.runtime.block_on(self.get(KEY));
-        let mut found = read();
-        for _ in 0..self.settings.endpoints.len() {
-            found = found.or_else(|_| read());
-        }
-        let unknown = || {
-            EtcdError::Rejected(format!(
-                "the key `{KEY}` is from another program or a newer release"
-            ))
-        };
-        found?.value.map(|bytes| StoredState::decode(bytes).ok_or_else(unknown)).transpose()
-    }
-
-    /// Makes one attempt, and returns false if the state is no longer `found`. Blocks.
-    #[cfg(feature = "cli")]
-    pub(crate) fn replace_state(
-        &self,
-        found: Option<&StoredState>,
-        new: ClusterState,
-    ) -> Result<bool, EtcdError> {
-        let new = StoredState::encode(new).bytes;
-        let values = (found.map(|it| it.bytes.as_slice()), new.as_slice());
-        Ok(self.runtime.block_on(self.compare_and_swap(KEY, values, 0))?.as_ref() == Some(&new))
+/// The outer `None` is for a malformed value.
+fn summary_in(value: &Value) -> Option<Option<SummaryId>> {
+    match value.get("summary")? {
+        Value::Null => Some(None),
+        name => SummaryId::parse(name.as_str()?).map(Some),
     }
 }
 
@@ -88,20 +122,33 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::metadata::etcd::Member;
 
-    const EXAMPLE: &str = r#"{"format":1,"clusterId":"c","storeId":"s","wal":"wal/0000000000000002-00000000000000aa","summary":"wal/0000000000000001-00000000000000bb/summary-0000000000000003"}"#;
+    const VERSION_1: &str = r#"{"format":1,"clusterId":"c","storeId":"s","wal":"wal/0000000000000002-00000000000000aa","summary":"wal/0000000000000001-00000000000000bb/summary-0000000000000003"}"#;
+    const VERSION_2: &str = r#"{"format":2,"clusterId":"c","storeId":"s","metadata":"meta/0000000000000007-00000000000000cc"}"#;
+    const WAL: &str = r#"{"open":true,"summary":"wal/0000000000000001-00000000000000bb/summary-0000000000000003"}"#;
+    const MEMBER: &str = r#"{"wal":"wal/0000000000000002-00000000000000aa","lease":5,"peer":"p"}"#;
 
     #[test]
-    fn version_1_is_read_and_other_versions_are_not() {
-        let summary = SummaryId { wal: WalId { term: 1, random: 0xbb }, sequence: 3 };
-        let expected = ClusterState {
-            cluster_id: "c".to_owned(),
-            store_id: "s".to_owned(),
-            wal: WalId { term: 2, random: 0xaa },
-            summary: Some(summary),
-        };
-        assert_eq!(StoredState::decode(EXAMPLE.into()).unwrap().state, expected);
-        assert_eq!(StoredState::decode(EXAMPLE.replace(":1,", ":2,").into()), None);
+    fn versions_1_and_2_are_read_and_later_ones_are_not() {
+        let read = |text: &str| Some(Stored::<ClusterState>::decode(text.into())?.value.metadata);
+        let summary = Some(SummaryId { wal: WalId { term: 1, random: 0xbb }, sequence: 3 });
+        let wal = WalId { term: 2, random: 0xaa };
+        assert_eq!(read(VERSION_1), Some(MetadataRoot::Summary { wal, summary }));
+        assert_eq!(
+            read(VERSION_2),
+            Some(MetadataRoot::Entry(EntryId { sequence: 7, random: 0xcc }))
+        );
+        assert_eq!(read(&VERSION_2.replace(":2,", ":3,")), None);
+    }
+
+    fn assert_rejected_or_kept<T: Json>(example: &str, changes: &[(usize, u8)]) {
+        assert!(Stored::<T>::decode(example.into()).is_some());
+        let mut bytes = example.as_bytes().to_vec();
+        changes.iter().for_each(|(at, byte)| bytes[at % example.len()] = *byte);
+        if let Some(read) = Stored::<T>::decode(bytes) {
+            assert_eq!(read.value.to_json(), serde_json::from_slice::<Value>(&read.bytes).unwrap());
+        }
     }
 
     proptest! {
@@ -111,15 +158,13 @@ mod tests {
         })]
 
         #[test]
-        fn a_changed_state_is_rejected_or_written_as_it_was_read(
-            changes in prop::collection::vec((0..EXAMPLE.len(), b' '..=b'~'), 1..3),
+        fn a_changed_value_is_rejected_or_written_as_it_was_read(
+            changes in prop::collection::vec((any::<usize>(), b' '..=b'~'), 1..3),
         ) {
-            let mut bytes = EXAMPLE.as_bytes().to_vec();
-            changes.into_iter().for_each(|(at, byte)| bytes[at] = byte);
-            if let Some(read) = StoredState::decode(bytes) {
-                let json = |bytes: &[u8]| serde_json::from_slice::<Value>(bytes).unwrap();
-                prop_assert_eq!(json(&StoredState::encode(read.state).bytes), json(&read.bytes));
-            }
+            assert_rejected_or_kept::<ClusterState>(VERSION_1, &changes);
+            assert_rejected_or_kept::<ClusterState>(VERSION_2, &changes);
+            assert_rejected_or_kept::<WalState>(WAL, &changes);
+            assert_rejected_or_kept::<Member>(MEMBER, &changes);
         }
     }
 }

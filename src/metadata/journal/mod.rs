@@ -14,6 +14,7 @@
 
 mod batches;
 mod file_names;
+#[cfg(feature = "cli")]
 mod import;
 mod load;
 pub mod quorum_state;
@@ -30,10 +31,12 @@ use std::sync::Arc;
 
 pub use self::file_names::SnapshotId;
 pub use batches::BatchWriter;
-pub(crate) use import::MetadataImport;
+#[cfg(feature = "cli")]
+pub(crate) use import::import;
 pub(crate) use load::load_for_startup;
 pub use load::{ActiveSegment, LoadError, LoadedLog, load};
 pub use snapshot::replay as replay_snapshot;
+pub(crate) use snapshot::{encode as encode_snapshot, replay_batches};
 
 use self::file_names::{FileKind, segment};
 use self::load::LogFiles;
@@ -249,7 +252,7 @@ impl Journal {
         write_snapshot_file(self.files.as_ref(), &self.directory, self.snapshot_id(), &bytes)
     }
 
-    pub(super) fn encode_snapshot(&self, image: &Image, now: Timestamp) -> Vec<u8> {
+    fn encode_snapshot(&self, image: &Image, now: Timestamp) -> Vec<u8> {
         assert_eq!(image.end_offset, self.end_offset, "a snapshot covers the whole log");
         snapshot::encode(image, self.epoch, self.last_timestamp, now)
     }

@@ -5,6 +5,8 @@
 //! batch with the footer. A file without a footer is incomplete. See Kafka's
 //! `RecordsSnapshotWriter` and `MetadataImage.write`.
 
+use std::ops::Range;
+
 use super::batches::{self, BatchWriter};
 use crate::log::scan::{ScanEnd, StoredBatch, scan};
 use crate::metadata::apply::Replay;
@@ -54,6 +56,23 @@ pub fn replay(bytes: &[u8], replay: &mut Replay) -> Result<(), String> {
         Some(ScanEnd::Exhausted) if complete => Ok(()),
         _ => Err(format!("the snapshot is incomplete: it ends at byte {}", batches.position())),
     }
+}
+
+/// Replays batches of the log, which must cover exactly `offsets`.
+pub(crate) fn replay_batches(
+    bytes: &[u8],
+    offsets: Range<Offset>,
+    replay: &mut Replay,
+) -> Result<(), String> {
+    let mut next = offsets.start;
+    for (_, batch) in scan(bytes).take_while(|(_, batch)| batch.verify().is_ok()) {
+        if batch.offset_field() != next {
+            break;
+        }
+        replay_batch(&batch, replay)?;
+        next = batch.last_offset().plus(1);
+    }
+    if next == offsets.end { Ok(()) } else { Err(format!("the batch at offset {next} is missing")) }
 }
 
 /// Replays one batch of a log or snapshot. Returns true if it is a snapshot footer.

@@ -1,45 +1,168 @@
-//! Copies the metadata log to the write-ahead log of a cluster, where the local one is a cache.
+//! The metadata store of a broker in a cluster. It has no local log: it appends to the shared one,
+//! and applies what the other brokers append.
 
 use std::io;
-use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{MetadataStore, Writer};
-use crate::types::{LeaderEpoch, Offset};
+use crate::metadata::apply::Replay;
+use crate::metadata::change::MetadataError;
+use crate::metadata::etcd::Deposed;
+use crate::metadata::image::Image;
+use crate::metadata::journal::replay_batches;
+use crate::metadata::lifecycle::Node;
+use crate::metadata::open::OpenMetadata;
+use crate::metadata::records::MetadataRecord;
+use crate::metadata::shared_log::{SharedLock, SharedLog};
+use crate::metadata::store::ImageListener;
+use crate::metadata::transitions;
+use crate::storage::remote::wal::Entry;
 
-/// Where changes are made durable before they are published.
-pub(crate) trait SharedLog: Send + Sync {
-    /// Blocks until the batches are durable. An error is final.
-    fn append(&self, offsets: Range<Offset>, batches: &[u8]) -> io::Result<()>;
+pub(super) struct Sharing {
+    pub(super) log: SharedLog,
+    on_remote_change: OnceLock<ImageListener>,
 }
 
-/// A snapshot in Kafka's format.
+/// See [`MetadataStore::lock_changes`]. The fields are dropped in this order.
 #[derive(Debug)]
-pub(crate) struct EncodedSnapshot {
-    pub(crate) end: Offset,
-    pub(crate) epoch: LeaderEpoch,
-    pub(crate) bytes: Vec<u8>,
+pub(crate) struct ChangeLock<'a> {
+    _shared: Option<SharedLock<'a>>,
+    _exclusive: Option<MutexGuard<'a, ()>>,
+    _local: Option<MutexGuard<'a, ()>>,
 }
 
 impl MetadataStore {
-    /// Returns a snapshot, and appends every later change to `log`. Blocks.
-    pub(crate) fn share_with(&self, log: Arc<dyn SharedLog>) -> io::Result<EncodedSnapshot> {
-        let mut writer = self.writer.lock();
-        writer.shared = Some(log);
-        self.encode_snapshot(&writer)
+    /// The broker is not registered until [`Self::register`].
+    pub(crate) fn in_cluster(args: OpenMetadata, log: SharedLog, image: Image) -> Self {
+        // The metadata names no local directory, because that is only a cache.
+        let node = Node { log_directories: Vec::new(), ..args.node() };
+        let shared = Some(Sharing { log, on_remote_change: OnceLock::new() });
+        let epochs = (image.end_offset.get(), Entry::EPOCH);
+        Self { shared, ..Self::new(args, node, image, epochs, None) }
     }
 
-    /// Returns a snapshot with every change that has reached the shared log. Blocks.
-    pub(crate) fn snapshot(&self) -> io::Result<EncodedSnapshot> {
-        self.encode_snapshot(&self.writer.lock())
+    /// True in a broker of a cluster, and false in a command that only uses a cluster's store.
+    pub(crate) fn is_shared(&self) -> bool {
+        self.shared.is_some()
     }
 
-    fn encode_snapshot(&self, writer: &Writer) -> io::Result<EncodedSnapshot> {
-        if let Some(error) = &writer.fatal_error {
-            return Err(io::Error::other(Arc::clone(error)));
+    /// Keeps the metadata from changing between the validation of a request and its write. In a
+    /// cluster this excludes the other brokers too, and brings the image up to date. Blocks.
+    pub(crate) fn lock_changes<'a>(&'a self, local: &'a Mutex<()>) -> ChangeLock<'a> {
+        let _local = Some(local.lock());
+        ChangeLock { _local, ..self.lock_cluster() }
+    }
+
+    /// Appends the records that `plan` derives from the current image, if there are any. Blocks.
+    pub(crate) fn change_cluster(
+        &self,
+        plan: impl FnOnce(&Image) -> Vec<MetadataRecord>,
+    ) -> Result<(), MetadataError> {
+        let _lock = self.lock_cluster();
+        let records = plan(&self.image());
+        self.append(records)
+    }
+
+    /// Fences the brokers that have lost their leases. Blocks.
+    pub(crate) fn fence_abandoned(&self) -> io::Result<()> {
+        let Some(Sharing { log: SharedLog { incarnation, .. }, .. }) = &self.shared else {
+            return Ok(());
+        };
+        // The image comes first: a broker opens its write-ahead log before it registers.
+        let (image, view) = (self.image(), incarnation.view().map_err(io::Error::other)?);
+        let mut closed: Vec<_> =
+            view.abandoned_wals().filter(|it| *it != incarnation.wal()).collect();
+        closed.iter().try_for_each(|wal| incarnation.close_wal(*wal)).map_err(io::Error::other)?;
+        let registered = image.brokers.values().filter(|it| !it.fenced).map(|it| it.wal());
+        closed.extend(registered.filter(|wal| !view.wal(*wal).is_open));
+        if closed.is_empty() {
+            return Ok(());
         }
+        self.change_cluster(|image| transitions::fence(image, &closed)).map_err(io::Error::other)
+    }
+
+    /// Fences the previous incarnation with this node id, and registers this one. Blocks.
+    pub(crate) fn register(&self) -> io::Result<()> {
+        let Some(Sharing { log: SharedLog { incarnation, .. }, .. }) = &self.shared else {
+            return Ok(());
+        };
+        let _lock = self.lock_cluster();
         let image = self.image();
-        let bytes = writer.journal.encode_snapshot(&image, self.env.clock.wall());
-        Ok(EncodedSnapshot { end: image.end_offset, epoch: writer.journal.epoch(), bytes })
+        let predecessor = image.broker(self.node.id).filter(|it| !it.fenced).map(|it| it.wal());
+        predecessor.map_or(Ok(()), |wal| incarnation.close_wal(wal)).map_err(io::Error::other)?;
+        self.append(transitions::register(&image, &self.node, incarnation.wal()))
+            .map_err(io::Error::other)
+    }
+
+    /// Applies every change that was committed before the call. Blocks.
+    pub(crate) fn refresh(&self) -> Result<(), Deposed> {
+        self.shared.as_ref().map_or(Ok(()), |it| it.log.incarnation.confirm_blocking())?;
+        self.catch_up()
+    }
+
+    /// Applies the changes up to the newest that this broker has heard of. Blocks.
+    pub(crate) fn catch_up(&self) -> Result<(), Deposed> {
+        self.shared.as_ref().map_or(Ok(()), |it| self.apply_remote(it, &mut self.writer.lock()))
+    }
+
+    /// As [`Self::subscribe`], only for the changes of other brokers, and after the listeners.
+    pub(crate) fn on_remote_change(&self, listener: ImageListener) {
+        if let Some(shared) = &self.shared {
+            shared.on_remote_change.get_or_init(|| listener);
+        }
+    }
+
+    /// Takes the lock in etcd and catches up. A failure also fails the next append.
+    pub(super) fn lock_shared(&self) -> Option<SharedLock<'_>> {
+        let lock = self.shared.as_ref()?.log.lock();
+        let _ = self.catch_up();
+        Some(lock)
+    }
+
+    fn lock_cluster(&self) -> ChangeLock<'_> {
+        let _exclusive = self.shared.as_ref().map(|shared| shared.log.exclusive.lock());
+        ChangeLock { _shared: self.lock_shared(), _exclusive, _local: None }
+    }
+
+    /// Each entry is published by itself, so that a deleted topic is removed from the disk before a
+    /// new one of the same name appears.
+    fn apply_remote(&self, shared: &Sharing, writer: &mut Writer) -> Result<(), Deposed> {
+        for (id, entry) in shared.log.unapplied()? {
+            let (old, (offsets, batches)) = (self.image(), entry.changes.unwrap_or_default());
+            let mut replay =
+                Replay::with_spares(old.as_ref().clone(), std::mem::take(&mut writer.spares));
+            replay_batches(&batches, old.end_offset..offsets.end, &mut replay)
+                .map_err(|reason| shared.log.fail(&reason))?;
+            let builder = replay.into_builder();
+            let changed = (builder.changed_topics(), builder.changed_acls());
+            let built = builder.finish_with_spares(offsets.end);
+            let (new, spares) = built.map_err(|reason| shared.log.fail(&reason))?;
+            writer.spares = spares;
+            let new = self.publish(&old, new, changed);
+            shared.on_remote_change.get().into_iter().for_each(|listener| listener(&old, &new));
+            shared.log.incarnation.set_applied(id);
+        }
+        Ok(())
+    }
+}
+
+/// A snapshot in Kafka's format.
+#[cfg(feature = "cli")]
+#[derive(Debug)]
+pub(crate) struct EncodedSnapshot {
+    pub(crate) end: crate::types::Offset,
+    pub(crate) epoch: crate::types::LeaderEpoch,
+    pub(crate) bytes: Vec<u8>,
+}
+
+#[cfg(feature = "cli")]
+impl MetadataStore {
+    /// For the migration of a single node to a cluster.
+    pub(crate) fn snapshot(&self) -> EncodedSnapshot {
+        let (image, epoch, now) = (self.image(), self.leader_epoch, self.env.clock.wall());
+        let bytes = crate::metadata::journal::encode_snapshot(&image, epoch, now, now);
+        EncodedSnapshot { end: image.end_offset, epoch, bytes }
     }
 }

@@ -9,7 +9,7 @@ use super::store::Store;
 pub(super) const FORMAT: u64 = 1;
 pub(super) const MARKER: &str = "cluster";
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Marker {
     pub(crate) cluster_id: String,
     pub(crate) store_id: String,

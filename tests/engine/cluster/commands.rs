@@ -33,7 +33,7 @@ fn a_node_with_open_transactions_becomes_a_cluster_and_stays_as_it_was() {
     let mut single = empty_node();
     single.start_with(&[]).unwrap();
     let migrate = |mut node: Node| {
-        if cluster.etcd.state().is_none() {
+        if cluster.etcd.backup().is_empty() {
             node.stop();
             let files = || {
                 let mut files = snapshot_directory(&node.data());
@@ -126,9 +126,9 @@ fn a_lost_or_outdated_etcd_is_recovered_without_a_loss() {
             .contains("holds no cluster")
     );
     let mut leader = cluster.start();
-    let backup = cluster.etcd.state();
+    let backup = cluster.etcd.backup();
     leader.create(&[]);
-    for content in [None, backup.as_deref()] {
+    for content in [&Default::default(), &backup] {
         leader.produce(40);
         leader.stop();
         cluster.etcd.restore(content);

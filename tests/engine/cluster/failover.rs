@@ -35,25 +35,8 @@ fn acknowledged_records_survive_any_number_of_successors() {
 }
 
 #[test]
-fn a_standby_takes_over_when_the_leader_stops() {
-    let cluster = Cluster::new(&[]);
-    let mut leader = cluster.start();
-    leader.create(&[]);
-    thread::scope(|scope| {
-        let standby = scope.spawn(|| cluster.start());
-        cluster.etcd.wait_for_standby();
-        leader.produce(5);
-        assert!(!standby.is_finished());
-        leader.stop();
-        let mut successor = standby.join().unwrap();
-        successor.produced.clone_from(&leader.produced);
-        successor.assert_whole_from(0);
-    });
-}
-
-#[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs a second loopback address")]
-fn liveness_probes_pass_while_a_successor_opens_its_logs() {
+fn liveness_probes_pass_while_a_broker_joins() {
     // The kernel assigns the port to no other test while it is bound on another address.
     let reserved = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = format!("127.0.0.2:{}", reserved.local_addr().unwrap().port());
@@ -65,15 +48,15 @@ fn liveness_probes_pass_while_a_successor_opens_its_logs() {
         let response = send(address.parse().unwrap(), request.as_bytes());
         std::io::read_to_string(response).unwrap()[9..12].to_owned()
     };
-    cluster.etcd.hold_next("kv/txn");
+    cluster.etcd.hold_next_write("wal/");
     thread::scope(|scope| {
         let leader = scope.spawn(|| cluster.start());
-        // The first change of the state fences, and the second commits a summary.
+        // The first write opens the write-ahead log, and the second commits a summary.
         for is_last in [false, true] {
             cluster.etcd.wait_until_holding();
             assert_eq!([status("/healthz"), status("/readyz")], ["200", "503"]);
             if !is_last {
-                cluster.etcd.hold_next("kv/txn");
+                cluster.etcd.hold_next_write("wal/");
             }
             cluster.etcd.release();
         }
@@ -138,12 +121,26 @@ fn delayed_records_stay_hidden_when_they_are_only_in_the_store() {
 }
 
 #[test]
-fn every_leader_has_the_node_id_of_the_first() {
+fn a_broker_takes_the_id_of_its_directory_or_else_the_lowest_free_one() {
+    let cluster = Cluster::new(&[]);
+    let id = |node: &Node| node.broker().settings.node_id.get();
+    let [mut first, mut second, third] = [(); 3].map(|()| cluster.start());
+    assert_eq!([&first, &second, &third].map(id), [1, 2, 3]);
+    first.stop();
+    second.stop();
+    cluster.try_start(&mut second).unwrap();
+    assert_eq!([id(&second), id(&cluster.start())], [2, 1]);
+}
+
+#[test]
+fn a_broker_with_another_id_takes_over() {
     let mut cluster = Cluster::new(&[("node.id", "3")]);
-    let leader = cluster.start();
+    let leader = cluster.start().filled(&[]);
     cluster.settings = vec![("node.id", "7")];
-    let brokers = cluster.replace(&leader).call(12, &MetadataRequest::default()).brokers;
-    assert_eq!(brokers[0].node_id, 3);
+    let successor = cluster.replace(&leader);
+    let brokers = successor.call(12, &MetadataRequest::default()).brokers;
+    assert_eq!(Vec::from_iter(brokers.iter().map(|it| it.node_id.0)), [7]);
+    successor.assert_whole_from(0);
 }
 
 #[test]
@@ -211,7 +208,7 @@ fn acks_0_is_written_by_a_clean_shutdown() {
 }
 
 #[test]
-fn the_log_stays_short_and_earlier_terms_are_deleted() {
+fn the_log_stays_short_and_earlier_incarnations_are_deleted() {
     let cluster = Cluster::new(&[SHORT_LOG]);
     let mut first = cluster.start();
     first.create(&LARGE_SEGMENTS);
@@ -219,10 +216,11 @@ fn the_log_stays_short_and_earlier_terms_are_deleted() {
     let old = cluster.objects("wal/");
     let mut second = cluster.replace(&first);
     second.produce(400);
+    second.wait_until("the old log is deleted", || old.iter().all(|path| !path.exists()));
     second.stop();
     // A producer waits at four times the limit, and a batch has more than 170 bytes.
     assert!(cluster.log_objects().len() <= 2 * 4 * 4096 / 170, "{:?}", cluster.objects("wal/"));
-    assert!(old.iter().all(|path| !path.exists()));
+    assert_eq!(cluster.etcd.backup().keys().filter(|key| key.starts_with("wal/")).count(), 1);
     assert!(!cluster.objects("log/").is_empty());
     cluster.replace(&second).assert_whole_from(0);
 }
@@ -232,7 +230,50 @@ fn the_log_stays_short_and_earlier_terms_are_deleted() {
 fn version_1_is_taken_over_and_extended() {
     let cluster = Cluster::at(golden::unpack("cluster-v1", "data.tar.gz"), &[]);
     let state = std::fs::read_to_string(cluster.root.path().join("etcd-state.json")).unwrap();
-    cluster.etcd.restore(Some(&state));
+    cluster.etcd.restore(&[("state".to_owned(), state)].into());
+    assert_taken_over_and_extended(&cluster);
+}
+
+/// The fixture is the store and the etcd keys after [`produce_transactions`] and 70 topics.
+#[test]
+fn version_2_is_taken_over_and_extended() {
+    let cluster = Cluster::at(golden::unpack("cluster-v2", "data.tar.gz"), &[]);
+    let keys = std::fs::read(cluster.root.path().join("etcd-keys.json")).unwrap();
+    cluster.etcd.restore(&serde_json::from_slice(&keys).unwrap());
+    assert_taken_over_and_extended(&cluster);
+}
+
+#[test]
+#[ignore]
+fn make_fixture() {
+    let cluster = Cluster::new(&[SHORT_LOG]);
+    let mut leader = produce_transactions(cluster.start(), |it| cluster.replace_after_uploads(it));
+    for n in 0..70 {
+        let topic = kafka_protocol::messages::metadata_request::MetadataRequestTopic::default()
+            .with_name(Some(text(&format!("empty-{n}")).into()));
+        leader.call(12, &MetadataRequest::default().with_topics(Some(vec![topic])));
+    }
+    leader.stop();
+    std::fs::write(
+        cluster.root.path().join("etcd-keys.json"),
+        serde_json::to_vec(&cluster.etcd.backup()).unwrap(),
+    )
+    .unwrap();
+    std::process::Command::new("tar")
+        .args([
+            "czf",
+            "/tmp/cluster-v2.tar.gz",
+            "--owner=0",
+            "--group=0",
+            "store",
+            "etcd-keys.json",
+        ])
+        .current_dir(cluster.root.path())
+        .status()
+        .unwrap();
+}
+
+fn assert_taken_over_and_extended(cluster: &Cluster) {
     let mut leader = cluster.start();
     assert_committed_records(&leader);
     leader.produced = leader.read(0);

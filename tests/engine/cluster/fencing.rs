@@ -47,7 +47,7 @@ fn etcd_is_asked_after_the_object_is_stored_and_before_the_record_is_visible() {
         let mut leader = cluster.start();
         leader.create(&[("highwater.durability", "os")]);
         let objects = cluster.log_objects().len();
-        cluster.etcd.hold_next("kv/range");
+        cluster.etcd.hold_next_confirmation();
         let pending = begin_produce(&leader, acks, 1);
         cluster.etcd.wait_until_holding();
         assert_eq!(cluster.log_objects().len(), objects + 1);
@@ -62,7 +62,8 @@ fn a_deposed_leader_acknowledges_no_record() {
     for acks in [1, -1] {
         let cluster = Cluster::new(&[]);
         let (deposed, successor) = deposed_and_successor(&cluster);
-        assert_eq!(produce_error(begin_produce(&deposed, acks, 1)), KAFKA_STORAGE_ERROR);
+        let error = produce_error(begin_produce(&deposed, acks, 1));
+        assert!([KAFKA_STORAGE_ERROR, NOT_LEADER_OR_FOLLOWER].contains(&error), "{error}");
         cluster.replace(&successor).assert_whole_from(0);
     }
 }
@@ -90,16 +91,21 @@ fn a_summary_whose_commit_arrives_after_a_takeover_changes_nothing() {
     let cluster = Cluster::new(&[SHORT_LOG]);
     let mut leader = cluster.start();
     leader.create(&[("internal.segment.bytes", "100000")]);
-    cluster.etcd.hold_next("kv/txn");
+    cluster.etcd.hold_next_write("wal/");
     leader.send(Message::new("x".repeat(5_000)), BatchTemplate::default());
     cluster.etcd.wait_until_holding();
     let mut successor = cluster.replace(&leader);
     successor.produce(1);
-    let state = cluster.etcd.state();
+    let open_logs = || {
+        Vec::from_iter(
+            cluster.etcd.backup().into_iter().filter(|it| it.1.contains("true")).map(|it| it.0),
+        )
+    };
+    let before = open_logs();
     cluster.etcd.release();
     leader.wait_for_failure();
     leader.stop();
-    assert_eq!(cluster.etcd.state(), state);
+    assert_eq!((before.len(), open_logs()), (1, before));
     cluster.replace(&successor).assert_whole_from(0);
 }
 

@@ -3,6 +3,7 @@
 mod commands;
 mod failover;
 mod fencing;
+mod handover;
 mod refusals;
 mod space;
 
@@ -62,7 +63,7 @@ impl Cluster {
         node.start_with(&settings)
     }
 
-    /// Returns once the broker leads.
+    /// Returns once the broker leads everything that no other one leads.
     fn start(&self) -> Node {
         let mut node = empty_node();
         self.try_start(&mut node).unwrap();

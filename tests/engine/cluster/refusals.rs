@@ -23,7 +23,7 @@ fn stopped_cluster() -> (Cluster, Node) {
 #[track_caller]
 fn assert_refused(cluster: &Cluster, mut node: Node, remedy: &str) {
     let contents = |node: &Node| {
-        (snapshot_directory(node.root.path()), cluster.objects(""), cluster.etcd.state())
+        (snapshot_directory(node.root.path()), cluster.objects(""), cluster.etcd.backup())
     };
     let before = contents(&node);
     let refusal = cluster.try_start(&mut node).unwrap_err();
@@ -50,11 +50,11 @@ fn a_single_node_does_not_start_on_the_directory_of_a_cluster() {
 fn etcd_and_the_store_must_belong_together() {
     let ((own, _), (other, _)) = (stopped_cluster(), stopped_cluster());
     let empty_store = Cluster::new(&[]);
-    empty_store.etcd.restore(own.etcd.state().as_deref());
+    empty_store.etcd.restore(&own.etcd.backup());
     assert_refused(&empty_store, empty_node(), "Correct the URL");
-    own.etcd.restore(other.etcd.state().as_deref());
+    own.etcd.restore(&other.etcd.backup());
     assert_refused(&own, empty_node(), "it belongs to the cluster");
-    own.etcd.restore(None);
+    own.etcd.restore(&Default::default());
     assert_refused(&own, empty_node(), "highwater cluster recover");
 }
 
@@ -74,28 +74,42 @@ fn a_single_node_and_a_cluster_do_not_share_a_store() {
 #[test]
 fn an_etcd_from_a_backup_is_refused() {
     let (cluster, leader) = stopped_cluster();
-    let backup = cluster.etcd.state();
+    let backup = cluster.etcd.backup();
     cluster.replace(&leader).stop();
-    cluster.etcd.restore(backup.as_deref());
+    cluster.etcd.restore(&backup);
     assert_refused(&cluster, empty_node(), "restored from a backup");
 }
 
 #[test]
-fn an_etcd_from_a_backup_of_the_same_term_never_shortens_the_log() {
+fn an_etcd_that_lacks_only_summaries_and_one_change_loses_nothing() {
     let cluster = Cluster::new(&[SHORT_LOG]);
     let mut leader = cluster.start();
-    let backup = cluster.etcd.state().unwrap();
+    let backup = cluster.etcd.backup();
     leader.create(&[]);
     leader.produce(200);
     leader.stop();
-    cluster.etcd.restore(Some(&backup));
-    let refusal = cluster.try_start(&mut empty_node()).unwrap_err();
-    assert!(refusal.contains("highwater cluster recover"), "{refusal}");
-
-    let mut before_the_first_summary: serde_json::Value = serde_json::from_str(&backup).unwrap();
-    before_the_first_summary["summary"].take();
-    cluster.etcd.restore(Some(&before_the_first_summary.to_string()));
+    cluster.etcd.restore(&backup);
     cluster.replace(&leader).assert_whole_from(0);
+}
+
+#[test]
+fn a_node_id_that_another_broker_keeps_is_refused() {
+    let mut cluster = Cluster::new(&[("node.id", "4")]);
+    let _first = cluster.start();
+    cluster.settings.push(("highwater.etcd.lease.ms", "2000"));
+    let refusal = cluster.try_start(&mut empty_node()).unwrap_err();
+    assert!(refusal.contains("another running broker has node.id=4"), "{refusal}");
+}
+
+#[test]
+fn a_lost_entry_of_the_metadata_log_is_refused() {
+    let (cluster, _) = stopped_cluster();
+    fs::remove_file(&cluster.objects("meta/")[1]).unwrap();
+    let refusal = cluster.try_start(&mut empty_node()).unwrap_err();
+    assert!(
+        refusal.contains("meta/0000000000000002") && refusal.contains("does not exist"),
+        "{refusal}"
+    );
 }
 
 #[test]
@@ -121,7 +135,7 @@ fn a_lost_or_damaged_object_is_never_taken_for_the_end_of_the_log() {
         let refusal = cluster.try_start(&mut empty_node()).unwrap_err();
         assert!(refusal.contains(cause), "{refusal}");
         fs::write(path, intact).unwrap();
-        assert_eq!(cluster.objects("wal/"), objects);
+        assert!(objects.iter().all(|path| path.exists()));
     }
     cluster.replace(&leader).assert_whole_from(0);
 }

@@ -8,6 +8,7 @@
 mod pass;
 mod queue;
 
+use std::cell::LazyCell;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -154,6 +155,9 @@ impl Worker {
     fn tier(&self, partition: &Arc<Partition>) {
         let Self { storage, queue, scheduler, .. } = self;
         let result = Pass { partition, storage, queue, scheduler }.run();
+        if partition.is_released() {
+            return;
+        }
         if partition.is_retired() {
             // An upload may have ended after the objects of the topic were deleted.
             return self.defer_sweep(RETRY_MS);
@@ -221,8 +225,13 @@ impl Worker {
     }
 
     fn sweep(&self) {
+        // Another broker of a cluster may have created a topic that the image still lacks.
+        let is_current = LazyCell::new(|| self.metadata.refresh().is_ok());
         let swept = self.registry.stray_topics().and_then(|strays| {
             delete_unknown_topics(&self.storage, |topic| {
+                if !*is_current {
+                    return true;
+                }
                 // The metadata may only have lost a topic whose logs are strays, or cannot be seen.
                 let image = self.metadata.image();
                 let may_be_lost = strays.as_ref().is_none_or(|strays| strays.contains(&topic));

@@ -87,8 +87,9 @@ impl TaskQueue {
         self.changed.wait_while(&mut self.state.lock(), is_busy);
     }
 
-    pub(in crate::broker::background) fn wait_until_idle_for(&self, timeout: Duration) {
-        self.changed.wait_while_for(&mut self.state.lock(), is_busy, timeout);
+    /// Returns false after `timeout`.
+    pub(in crate::broker::background) fn wait_until_idle_for(&self, timeout: Duration) -> bool {
+        !self.changed.wait_while_for(&mut self.state.lock(), is_busy, timeout).timed_out()
     }
 
     pub(super) fn close(&self) {

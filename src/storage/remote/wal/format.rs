@@ -16,7 +16,9 @@
 //! 6 batches            log · first offset i64 · end offset i64 · log start offset i64 · batches
 //! ```
 //!
-//! A summary has the kinds 2 and 3, and then 5 and 6 for each log. A log object has 4 and 6.
+//! A summary has the kinds 5 and 6, and a log object has 6. An entry of the metadata log has 4, 3
+//! or both, and the number in its header is the random part of the previous entry's name. With
+//! version 1 of the state in etcd, a summary also has 3 and perhaps 2, and a log object 4.
 
 use std::io::{self, Read};
 use std::ops::Range;
@@ -93,6 +95,14 @@ pub(super) fn end(out: &mut Vec<u8>) {
 }
 
 impl Section<'_> {
+    /// The log that the section belongs to, if any.
+    pub(crate) fn log(&self) -> Option<LogId> {
+        match self {
+            Self::LogState(LogState { log, .. }) | Self::Batches { log, .. } => Some(*log),
+            Self::Identity(_) | Self::MetadataSnapshot { .. } | Self::Metadata { .. } => None,
+        }
+    }
+
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         match self {
             Self::Identity(bytes) => frame(IDENTITY, out, |out| out.extend_from_slice(bytes)),

@@ -1,18 +1,25 @@
 //! The write-ahead log of a cluster in the object store (`docs/decisions/27-cluster.md`).
 //!
-//! The leader of each term writes numbered objects, and from time to time a summary that replaces
-//! all objects below a number. A name has one writer and one content, so any PUT may be repeated.
+//! Each incarnation of a broker writes numbered objects, and from time to time a summary that
+//! replaces all objects below a number. A name has one writer and one content, so any PUT may be
+//! repeated.
 //!
 //! - `names` and `format` define the objects.
 //! - `write` uploads them, and `replay` reads a summary and the objects after it.
+//! - `home` reads single logs out of that.
+//! - `entry` is an object of the metadata log, which has the same format.
 
+mod entry;
 mod format;
+mod home;
 mod names;
 mod replay;
 mod write;
 
+pub(crate) use self::entry::Entry;
 pub(crate) use self::format::{LogId, LogState, Section};
-pub(crate) use self::names::{SummaryId, WalId};
+pub(crate) use self::home::{Extent, Home, newest_summary};
+pub(crate) use self::names::{EntryId, SummaryId, WalId};
 pub(crate) use self::replay::replay;
 pub(crate) use self::write::{LogObject, PendingPut, SummaryWriter};
 use super::{Store, StoreError};
@@ -29,17 +36,6 @@ pub(crate) fn list(store: &Store) -> Result<Vec<WalId>, StoreError> {
     Ok(found)
 }
 
-/// Returns the newest summary in the store, whether or not it was committed. Blocks.
-pub(crate) fn newest_summary(store: &Store) -> Result<Option<SummaryId>, StoreError> {
-    for wal in list(store)?.into_iter().rev() {
-        let objects = store.list(&wal.to_string())?.objects;
-        if let Some(newest) = objects.iter().filter_map(|name| SummaryId::parse(name)).max() {
-            return Ok(Some(newest));
-        }
-    }
-    Ok(None)
-}
-
 /// Blocks.
 #[cfg(feature = "cli")]
 pub(crate) fn has_summary(store: &Store, summary: SummaryId) -> Result<bool, StoreError> {
@@ -47,27 +43,28 @@ pub(crate) fn has_summary(store: &Store, summary: SummaryId) -> Result<bool, Sto
     Ok(objects.iter().any(|name| SummaryId::parse(name) == Some(summary)))
 }
 
-/// Deletes what a committed summary has replaced: older summaries, the objects below `next`, and
-/// the logs of earlier terms. Blocks.
+/// Deletes what a committed summary has replaced: the older summaries of its log, and the objects
+/// below `next`. Blocks.
 pub(crate) fn delete_replaced(
     store: &Store,
     summary: SummaryId,
     next: u64,
 ) -> Result<(), StoreError> {
-    for wal in list(store)?.into_iter().filter(|wal| *wal <= summary.wal) {
-        let objects = store.list(&wal.to_string())?.objects;
-        let is_old_summary = |name: &String| SummaryId::parse(name).is_some_and(|it| it < summary);
-        let (summaries, mut others): (Vec<_>, Vec<_>) =
-            objects.into_iter().partition(is_old_summary);
-        if wal == summary.wal {
-            others.retain(|name| names::number_of(name).is_some_and(|number| number < next));
-        } else {
-            store.remove_unfinished(&wal.to_string())?;
-        }
-        // A summary goes first: without its objects it would look like a shorter log.
-        for names in [summaries, others].iter().filter(|names| !names.is_empty()) {
-            store.delete(names)?;
-        }
-    }
-    Ok(())
+    delete_if(store, summary.wal, |name| match SummaryId::parse(name) {
+        Some(other) => other < summary,
+        None => names::number_of(name).is_some_and(|number| number < next),
+    })
+}
+
+/// Deletes a log that no partition needs. Blocks.
+pub(crate) fn delete(store: &Store, wal: WalId) -> Result<(), StoreError> {
+    store.remove_unfinished(&wal.to_string())?;
+    delete_if(store, wal, |_| true)
+}
+
+fn delete_if(store: &Store, wal: WalId, is_due: impl Fn(&str) -> bool) -> Result<(), StoreError> {
+    let due = store.list(&wal.to_string())?.objects.into_iter().filter(|name| is_due(name));
+    let (summaries, others): (Vec<_>, Vec<_>) = due.partition(|it| SummaryId::parse(it).is_some());
+    // A summary goes first: without its objects it would look like a shorter log.
+    [summaries, others].iter().filter(|it| !it.is_empty()).try_for_each(|names| store.delete(names))
 }

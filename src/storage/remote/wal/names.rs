@@ -1,22 +1,32 @@
-//! The names of a write-ahead log and of its objects. They sort in the order of their creation.
+//! The names of a write-ahead log and of its objects, and of the entries of the metadata log.
 //!
 //! | object | name, with numbers of 16 hexadecimal digits |
 //! |---|---|
 //! | log object | `wal/TERM-RANDOM/NUMBER` |
 //! | summary | `wal/TERM-RANDOM/summary-SEQUENCE` |
+//! | metadata entry | `meta/SEQUENCE-RANDOM` |
 
 use std::fmt;
 
 use crate::types::Uuid;
 
 pub(super) const ROOT: &str = "wal";
+pub(super) const METADATA_ROOT: &str = "meta";
 const SUMMARY: &str = "summary-";
 
-/// Identifies the write-ahead log of one term, and so the broker that leads in that term.
+/// Identifies a write-ahead log, and so one incarnation of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct WalId {
+    /// Above 0. It only makes later incarnations sort later.
     pub(crate) term: u64,
-    /// Keeps the name unique even if etcd loses a term.
+    pub(crate) random: u64,
+}
+
+/// Identifies one attempt to append to the metadata log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct EntryId {
+    /// One more than that of the previous entry.
+    pub(crate) sequence: u64,
     pub(crate) random: u64,
 }
 
@@ -67,6 +77,20 @@ impl SummaryId {
 impl fmt::Display for SummaryId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{SUMMARY}{:016x}", self.wal, self.sequence)
+    }
+}
+
+impl EntryId {
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        let name = name.strip_prefix(METADATA_ROOT)?.strip_prefix('/')?;
+        let (sequence, random) = name.split_once('-')?;
+        Some(Self { sequence: number(sequence)?, random: number(random)? })
+    }
+}
+
+impl fmt::Display for EntryId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{METADATA_ROOT}/{:016x}-{:016x}", self.sequence, self.random)
     }
 }
 

@@ -27,9 +27,7 @@ pub(crate) fn replay(
     visit: &mut dyn FnMut(Section<'_>) -> io::Result<()>,
 ) -> io::Result<()> {
     let listed = store.list(&summary.wal.to_string())?.objects;
-    let Some(mut next) = Download::start(store, summary.to_string()).decode(visit)? else {
-        return Err(format::damaged(&summary.to_string(), "it does not exist"));
-    };
+    let mut next = read_object(store, summary.to_string(), visit)?;
     // The listing is only a hint: a read decides where the log ends.
     let last_listed = listed.iter().filter_map(|name| names::number_of(name)).max();
     let ahead_max = (memory_bytes / PART_BYTES as usize).clamp(1, OBJECTS_AHEAD_MAX);
@@ -48,6 +46,17 @@ pub(crate) fn replay(
         return Err(format::damaged(&summary.wal.object(next), "it is lost, and later ones exist"));
     }
     Ok(())
+}
+
+/// Calls `visit` for the sections of an object that must exist, and returns the number in its
+/// header. Blocks.
+pub(super) fn read_object(
+    store: &Store,
+    name: String,
+    visit: &mut dyn FnMut(Section<'_>) -> io::Result<()>,
+) -> io::Result<u64> {
+    let number = Download::start(store, name.clone()).decode(visit)?;
+    number.ok_or_else(|| format::damaged(&name, "it does not exist"))
 }
 
 /// A sequential read of one object.

@@ -107,6 +107,7 @@ impl PendingPut {
 pub(crate) struct SummaryWriter {
     writer: ObjectWriter,
     buffer: Vec<u8>,
+    batch_bytes: u64,
 }
 
 impl SummaryWriter {
@@ -114,18 +115,22 @@ impl SummaryWriter {
     pub(crate) fn new(storage: &RemoteStorage, id: SummaryId, next: u64) -> Self {
         let (name, mut buffer) = (id.to_string(), Vec::new());
         format::begin(&name, next, &mut buffer);
-        Self { writer: storage.writer(name), buffer }
+        Self { writer: storage.writer(name), buffer, batch_bytes: 0 }
     }
 
     pub(crate) fn add(&mut self, section: &Section<'_>) -> Result<(), StoreError> {
+        if let Section::Batches { bytes, .. } = section {
+            self.batch_bytes += bytes.len() as u64;
+        }
         section.encode(&mut self.buffer);
         self.flush()
     }
 
-    pub(crate) fn finish(mut self) -> Result<(), StoreError> {
+    /// Returns the size of the batches in the summary.
+    pub(crate) fn finish(mut self) -> Result<u64, StoreError> {
         format::end(&mut self.buffer);
         self.flush()?;
-        self.writer.finish()
+        self.writer.finish().map(|()| self.batch_bytes)
     }
 
     fn flush(&mut self) -> Result<(), StoreError> {

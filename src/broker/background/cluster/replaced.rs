@@ -19,7 +19,7 @@ pub(super) struct Replaced {
     pub(super) committed_at: Duration,
 }
 
-/// Oldest first. A successor deletes what its predecessor has left.
+/// Oldest first. What an incarnation leaves is deleted by the next leaders and by the controller.
 #[derive(Debug, Default)]
 pub(super) struct ReplacedObjects(VecDeque<Replaced>);
 

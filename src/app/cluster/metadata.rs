@@ -1,0 +1,112 @@
+//! Reads the metadata of a cluster without joining it, and converts format 1 of the state, in which
+//! a new or migrated cluster starts. Everything here blocks.
+
+use std::io;
+
+use super::services::{JoinError, Services};
+use crate::config::BrokerSettings;
+use crate::env::Env;
+use crate::metadata::etcd::{ClusterState, MetadataRoot, Stored};
+use crate::metadata::journal::{replay_batches, replay_snapshot};
+use crate::metadata::{Image, Replay, shared_log, transitions};
+use crate::storage::remote::Marker;
+use crate::storage::remote::wal::{self, Section, SummaryId, WalId};
+
+/// No broker has this write-ahead log, so a state that names it fences a leader of format 1.
+const NOBODY: WalId = WalId { term: u64::MAX, random: 0 };
+
+impl ClusterState {
+    /// A state of format 1.
+    pub(crate) fn unconverted(marker: Marker, summary: Option<SummaryId>) -> Self {
+        let Marker { cluster_id, store_id, .. } = marker;
+        Self { cluster_id, store_id, metadata: MetadataRoot::Summary { wal: NOBODY, summary } }
+    }
+}
+
+impl Services {
+    /// Returns a state of format 2, after creating or converting `found` if necessary.
+    pub(super) fn initialize(
+        &self,
+        env: &Env,
+        settings: &BrokerSettings,
+        found: Option<Stored<ClusterState>>,
+    ) -> Result<ClusterState, JoinError> {
+        let new_id = || env.random.uuid().to_string();
+        let (cluster_id, store_id, summary) = match found.as_ref().map(|it| it.value.clone()) {
+            None => (settings.cluster_id.clone().unwrap_or_else(new_id), new_id(), None),
+            Some(ClusterState {
+                cluster_id,
+                store_id,
+                metadata: MetadataRoot::Summary { summary, .. },
+            }) => (cluster_id, store_id, summary),
+            Some(converted) => return Ok(converted),
+        };
+        let marker = Marker { cluster_id, store_id, is_of_cluster: true };
+        let fenced =
+            self.replace_state(found.as_ref(), ClusterState::unconverted(marker.clone(), summary))?;
+        marker.write(&self.store).map_err(|error| self.store_error(error))?;
+        let image = self.read_image(&fenced.value, settings.memory_bytes / 2);
+        let first = image.and_then(|image| shared_log::write_first(env, &self.store, &image));
+        // Another broker may have been faster, and have deleted what this one was reading.
+        if self.read_view()?.state.as_ref() != Some(&fenced) {
+            return Err(JoinError::Overtaken);
+        }
+        let metadata = MetadataRoot::Entry(first.map_err(|error| self.restore_error(error))?);
+        Ok(self
+            .replace_state(Some(&fenced), ClusterState { metadata, ..fenced.value.clone() })?
+            .value)
+    }
+
+    /// In the result, each partition has a leader or a home.
+    pub(crate) fn read_image(
+        &self,
+        state: &ClusterState,
+        memory_bytes: usize,
+    ) -> io::Result<Image> {
+        let committed = match state.metadata {
+            MetadataRoot::Entry(head) => {
+                return shared_log::read_image(&self.store, head, &state.cluster_id);
+            }
+            MetadataRoot::Summary { summary, .. } => summary,
+        };
+        // Only the store can prove that the cluster is empty, because etcd may be from a backup.
+        let image = match self.newest_summary()?.max(committed) {
+            None => transitions::empty_cluster(),
+            Some(summary) => {
+                let image = self.read_from_summary(summary, memory_bytes)?;
+                transitions::into_cluster(&image, summary.wal).map_err(invalid)?
+            }
+        };
+        Ok(Image { cluster_id: state.cluster_id.clone(), ..image })
+    }
+
+    /// The newest summary of all write-ahead logs, which is a valid start in format 1.
+    pub(crate) fn newest_summary(&self) -> io::Result<Option<SummaryId>> {
+        let newest_first = wal::list(&self.store)?.into_iter().rev();
+        let mut summaries = newest_first.map(|id| wal::newest_summary(&self.store, id).transpose());
+        Ok(summaries.find_map(|summary| summary).transpose()?)
+    }
+
+    fn read_from_summary(&self, summary: SummaryId, memory_bytes: usize) -> io::Result<Image> {
+        let (mut replay, mut end) = (Replay::new(Image::default()), None);
+        wal::replay(&self.store, summary, memory_bytes, &mut |section| {
+            match (section, end) {
+                (Section::MetadataSnapshot { end: snapshot_end, bytes, .. }, None) => {
+                    replay_snapshot(bytes, &mut replay).map_err(invalid)?;
+                    end = Some(snapshot_end);
+                }
+                (Section::Metadata { offsets, bytes }, Some(known)) if offsets.end > known => {
+                    replay_batches(bytes, known..offsets.end, &mut replay).map_err(invalid)?;
+                    end = Some(offsets.end);
+                }
+                _ => {}
+            }
+            Ok(())
+        })?;
+        replay.finish(end.ok_or_else(|| invalid("the summary has no metadata"))?).map_err(invalid)
+    }
+}
+
+fn invalid(reason: impl std::fmt::Display) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, reason.to_string())
+}

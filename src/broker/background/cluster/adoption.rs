@@ -1,0 +1,128 @@
+//! Takes over partitions that have no leader.
+//!
+//! Their logs go from their homes into a summary of this broker, and into directories that nothing
+//! uses yet. Only the change of the metadata makes them this broker's. Until then another broker
+//! may win, and opening a log would let tiering delete that broker's segments.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::io;
+use std::sync::Arc;
+
+use super::Worker;
+use super::plan::Partitions;
+use crate::broker::registry::ClosedPartition;
+use crate::env::{self, Clock, SystemClock};
+use crate::log::tiering::{LogImport, LogImports};
+use crate::metadata::{Image, Topic, transitions};
+use crate::storage::remote::wal::{Extent, Home, LogId, Section, SummaryWriter, WalId};
+
+/// The subdirectory in which logs are written before they are adopted.
+const STAGING_DIRECTORY: &str = "adopting";
+
+/// A home that cannot be read, as the source of an error of the kind `InvalidData`.
+#[derive(Debug, thiserror::Error)]
+#[error("{cause}")]
+pub(super) struct DamagedHome {
+    pub(super) home: WalId,
+    cause: io::Error,
+}
+
+impl Worker {
+    /// After an error nothing has changed, or the incarnation has ended.
+    pub(super) fn adopt(&mut self, homes: &BTreeMap<WalId, Partitions>) -> io::Result<()> {
+        let (clock, staging) =
+            (SystemClock::default(), self.metadata.directory().join(STAGING_DIRECTORY));
+        let (started, files) = (clock.monotonic(), Arc::clone(&self.env.files));
+        files.create_dir_all(&staging)?;
+        let imports = self.summarize(|this, writer| {
+            let mut imports = LogImports::new(files.as_ref(), staging.clone());
+            for (home, partitions) in homes {
+                this.copy_home(*home, partitions, writer, &mut imports)?;
+            }
+            Ok(imports.finish())
+        });
+        let adopted = imports.and_then(|imports| {
+            // The next summary would lack a log that is not open.
+            self.take_lead(homes, &imports)
+                .inspect_err(|error| self.wal.incarnation.step_down(error))
+        });
+        files.remove_dir_all(&staging)?;
+        let (partitions, elapsed) = (adopted?, clock.monotonic().saturating_sub(started));
+        self.storage.store.metrics.wal.adoptions.observe(elapsed);
+        tracing::info!(partitions, ?elapsed, "adopted partitions");
+        Ok(())
+    }
+
+    fn copy_home(
+        &self,
+        home: WalId,
+        partitions: &Partitions,
+        writer: &mut SummaryWriter,
+        imports: &mut LogImports<'_>,
+    ) -> io::Result<()> {
+        let read_key =
+            || self.wal.incarnation.view().map(|it| it.wal(home)).map_err(io::Error::other);
+        let (key, store) = (read_key()?, &self.storage.store);
+        let wanted: HashSet<LogId> =
+            partitions.iter().map(|(topic, index)| (topic.id, *index)).collect();
+        let whole = Extent::WholeLog { memory_bytes: self.download_bytes };
+        let extent = if key.is_open { Extent::Summary } else { whole };
+        let copy =
+            |section: &Section<'_>| imports.add(section).and_then(|()| Ok(writer.add(section)?));
+        let copied = Home::find(store, home, key.summary)
+            .and_then(|found| found.read(store, extent, |log| wanted.contains(&log), copy));
+        match copied {
+            Err(cause) if cause.kind() != io::ErrorKind::InvalidData => Err(cause),
+            // The objects that were being read are deleted after either of these.
+            Err(_) if read_key()? != key || self.has_any_moved(partitions) => {
+                Err(io::ErrorKind::Interrupted.into())
+            }
+            Err(cause) => Err(io::Error::new(cause.kind(), DamagedHome { home, cause })),
+            Ok(()) => Ok(()),
+        }
+    }
+
+    fn has_any_moved(&self, partitions: &Partitions) -> bool {
+        let image = self.metadata.refresh().map(|()| self.metadata.image());
+        let epoch = |topic: &Topic, index| topic.partition(index).map(|it| it.leader_epoch);
+        let has_moved = |image: &Image, (topic, index): &(Arc<Topic>, _)| {
+            image.topic_by_id(topic.id).and_then(|it| epoch(it, *index)) != epoch(topic, *index)
+        };
+        image.is_ok_and(|image| partitions.iter().any(|it| has_moved(&image, it)))
+    }
+
+    /// Returns the number of partitions that this broker has won.
+    fn take_lead(
+        &self,
+        homes: &BTreeMap<WalId, Partitions>,
+        imports: &HashMap<LogId, LogImport>,
+    ) -> io::Result<usize> {
+        let wanted = homes.values().flatten();
+        let withheld: Vec<_> =
+            wanted.filter_map(|(topic, index)| self.registry.withhold(topic, *index)).collect();
+        let epochs = withheld.iter().map(|it| (it.log_id(), it.leader_epoch()));
+        let (wal, node) = (self.wal.incarnation.wal(), self.wal.incarnation.node_id());
+        let committed =
+            self.metadata.change_cluster(|image| transitions::adopt(image, wal, epochs));
+        committed.map_err(io::Error::other)?;
+        let image = self.metadata.image();
+        // A later incarnation with this node id may have won.
+        if !image.broker(node).is_some_and(|it| !it.fenced && it.wal() == wal) {
+            return Err(io::Error::other("another broker has fenced this one"));
+        }
+        let open = |partition: ClosedPartition| -> io::Result<usize> {
+            let (topic, index) = partition.log_id();
+            let won = image
+                .topic_by_id(topic)
+                .and_then(|it| it.partition(index))
+                .filter(|it| it.leader == node);
+            if let (Some(state), Some(import)) = (won, imports.get(&(topic, index))) {
+                partition.adopt(state.leader_epoch, import)?;
+            }
+            partition.stop_withholding();
+            Ok(won.iter().len())
+        };
+        let opened = env::map_parallel("adopt", self.registry.open_parallelism(), withheld, open);
+        opened.unwrap_or_else(|panic| std::panic::resume_unwind(panic)).into_iter().sum()
+    }
+}

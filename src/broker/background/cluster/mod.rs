@@ -1,0 +1,264 @@
+//! The two threads of a broker in a cluster (`docs/decisions/27-cluster.md`). One applies the
+//! changes that other brokers make to the metadata. The other decides what is in this broker's
+//! summaries, so these steps never overlap:
+//!
+//! - `summaries` bounds the write-ahead log, and `replaced` deletes what a summary has replaced.
+//! - `plan` compares the partitions that this broker leads with those that it should lead.
+//!   `adoption` takes the missing ones, and `release` gives up the others.
+//! - `sweep` deletes the write-ahead logs of earlier incarnations.
+
+mod adoption;
+mod plan;
+mod release;
+mod replaced;
+mod summaries;
+mod sweep;
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use self::adoption::DamagedHome;
+use self::plan::Plan;
+use self::replaced::ReplacedObjects;
+use super::tiering::TaskQueue;
+use crate::broker::context::Context;
+use crate::broker::dynamic_config::DynamicConfig;
+use crate::broker::registry::{PartitionRegistry, ReleasedLog};
+use crate::broker::wal::{StopOnDrop, Wal};
+use crate::env::{Clock, Env, SystemClock, is_resource_exhausted, spawn_thread};
+use crate::metadata::MetadataStore;
+use crate::observe::LogInterval;
+use crate::storage::remote::wal::WalId;
+use crate::storage::remote::{RemoteStorage, is_store_error};
+
+/// How often the partitions, the disk space and the due deletions are checked.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a summary is written only to free space, in the store or on the disk.
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(10);
+/// How often a damaged home is read again.
+const DAMAGE_INTERVAL: Duration = Duration::from_secs(30);
+const RETRY_BACKOFF: Duration = Duration::from_millis(250);
+/// A broker whose summaries or adoptions fail for this long leaves the cluster.
+const FAILING_MAX: Duration = Duration::from_secs(60);
+
+/// Is called once, when this broker has the partitions of the coordinators.
+pub(in crate::broker) type OnCoordinator = Box<dyn Fn() + Send + Sync>;
+
+/// The state of the summary thread. Its methods block.
+pub(super) struct Worker {
+    env: Env,
+    wal: Arc<Wal>,
+    storage: Arc<RemoteStorage>,
+    registry: Arc<PartitionRegistry>,
+    metadata: Arc<MetadataStore>,
+    tiering: Arc<TaskQueue>,
+    dynamic_config: Arc<DynamicConfig>,
+    on_coordinator: OnCoordinator,
+    replay_bytes: u64,
+    /// The memory for reading a home.
+    download_bytes: usize,
+    /// The number of the last attempt to write a summary.
+    sequence: u64,
+    replaced: ReplacedObjects,
+    released: Vec<ReleasedLog>,
+    /// Their partitions stay without a leader.
+    damaged_homes: BTreeSet<WalId>,
+    /// When the controller next looks for unused write-ahead logs, on the broker's clock.
+    next_sweep: Option<Duration>,
+    warnings: LogInterval<10>,
+    deletion_warnings: LogInterval<60>,
+}
+
+impl Worker {
+    /// Returns `None` outside a cluster.
+    pub(super) fn new(
+        context: &Context,
+        tiering: &Arc<TaskQueue>,
+        on_coordinator: OnCoordinator,
+    ) -> Option<Self> {
+        Some(Self {
+            wal: Arc::clone(context.wal.as_ref()?),
+            storage: Arc::clone(context.partitions.remote_storage()?),
+            env: context.env.clone(),
+            registry: Arc::clone(&context.partitions),
+            metadata: Arc::clone(&context.metadata),
+            tiering: Arc::clone(tiering),
+            dynamic_config: Arc::clone(&context.dynamic_config),
+            on_coordinator,
+            replay_bytes: context.settings.wal().replay_bytes,
+            download_bytes: context.settings.memory_bytes / 4,
+            sequence: 0,
+            replaced: ReplacedObjects::default(),
+            released: Vec::new(),
+            damaged_homes: BTreeSet::new(),
+            next_sweep: None,
+            warnings: LogInterval::new(),
+            deletion_warnings: LogInterval::new(),
+        })
+    }
+
+    /// Registers the broker, adopts what waits for it, and starts its write-ahead log and the
+    /// threads. A damaged home is an error here, so that the operator sees it at once.
+    pub(super) fn start(mut self) -> io::Result<[JoinHandle<()>; 2]> {
+        let wal = Arc::downgrade(&self.wal);
+        self.metadata.subscribe(Box::new(move |old, new| {
+            let is_same =
+                Arc::ptr_eq(&old.topics, &new.topics) && Arc::ptr_eq(&old.brokers, &new.brokers);
+            wal.upgrade().filter(|_| !is_same).inspect(|wal| wal.queue.wake());
+        }));
+        let members = self.wal.incarnation.members();
+        // With this, a home without a summary has lost it, and is never taken for an empty one.
+        self.persist(|this| this.summarize(|_, _| Ok(())))?;
+        self.metadata.fence_abandoned()?;
+        self.metadata.register()?;
+        self.persist(Self::adopt_all)?;
+        self.wal.start()?;
+        let (wal, metadata) = (Arc::clone(&self.wal), Arc::clone(&self.metadata));
+        let follow = move || {
+            let (StopOnDrop(wal), mut members) = (&StopOnDrop(wal), members);
+            while wal
+                .incarnation
+                .wait_for_change(&mut members)
+                .and_then(|()| metadata.catch_up())
+                .is_ok()
+            {
+                wal.queue.wake();
+            }
+        };
+        Ok([spawn_thread("metadata", follow)?, spawn_thread("summaries", move || self.run())?])
+    }
+
+    /// Runs until the incarnation ends.
+    fn run(mut self) {
+        let _stop = StopOnDrop(Arc::clone(&self.wal));
+        let clock = SystemClock::default();
+        let (mut next_cleanup, mut next_damage_check) = (Duration::ZERO, Duration::ZERO);
+        loop {
+            self.delete_unused();
+            let Ok(is_due) = self.wal.queue.wait_for_summary(CHECK_INTERVAL) else { return };
+            let now = clock.monotonic();
+            if self.damaged_homes.is_empty() {
+                next_damage_check = now + DAMAGE_INTERVAL;
+            } else if now >= next_damage_check {
+                self.damaged_homes.clear();
+                self.wal.queue.wake();
+            }
+            let is_short_of_space = self.check_space();
+            let is_cleanup =
+                now >= next_cleanup && (is_short_of_space || self.storage.has_deferred_deletions());
+            if is_cleanup {
+                next_cleanup = now + CLEANUP_INTERVAL;
+            }
+            if let Err(error) = self.work(is_due || is_cleanup) {
+                return self.wal.incarnation.step_down(&error);
+            }
+        }
+    }
+
+    fn work(&mut self, needs_summary: bool) -> io::Result<()> {
+        // Only an adoption can restore an offline partition.
+        let partitions = self.registry.open_partitions();
+        if let Some(failed) = partitions.iter().find(|it| it.is_offline() && !it.is_retired()) {
+            return Err(io::Error::other(format!("{} is offline", failed.name())));
+        }
+        if self.wal.queue.take_woken() {
+            self.reconcile()?;
+        }
+        if needs_summary {
+            self.persist(|this| this.tier_largest().and_then(|()| this.summarize(|_, _| Ok(()))))?;
+        }
+        Ok(())
+    }
+
+    fn reconcile(&mut self) -> io::Result<()> {
+        self.metadata.fence_abandoned()?;
+        while let Err(error) = self.persist(Self::adopt_all) {
+            let DamagedHome { home, .. } = error.downcast::<DamagedHome>().inspect(|error| {
+                tracing::error!(%error, "cannot adopt partitions, so they have no leader; see docs/cluster.md");
+            })?;
+            self.damaged_homes.insert(home);
+        }
+        let releases = self.plan().releases;
+        if !releases.is_empty() {
+            self.release(&releases)?;
+        }
+        let due = self.env.clock.monotonic() + self.deletion_delay();
+        self.next_sweep.get_or_insert(due);
+        Ok(())
+    }
+
+    fn adopt_all(&mut self) -> io::Result<()> {
+        self.metadata.catch_up().map_err(io::Error::other)?;
+        let mut adoptions = self.plan().adoptions;
+        // This follows the plan, so that a log that is adopted again has no old copy.
+        self.forget_adopted();
+        adoptions.retain(|home, _| !self.damaged_homes.contains(home));
+        if !adoptions.is_empty() {
+            self.adopt(&adoptions)?;
+            self.forget_adopted();
+        }
+        if self.plan().is_coordinator && self.registry.become_coordinator() {
+            tracing::info!("this broker is the controller, and has the coordinators");
+            (self.on_coordinator)();
+        }
+        Ok(())
+    }
+
+    fn plan(&self) -> Plan {
+        Plan::of(&self.metadata.image(), self.wal.incarnation.node_id())
+    }
+
+    /// Repeats an attempt while its failure may pass.
+    fn persist(&mut self, attempt: impl Fn(&mut Self) -> io::Result<()>) -> io::Result<()> {
+        let clock = SystemClock::default();
+        let deadline = clock.monotonic() + FAILING_MAX;
+        loop {
+            let Err(error) = attempt(self) else { return Ok(()) };
+            let is_overtaken = error.kind() == io::ErrorKind::Interrupted;
+            let may_pass = is_overtaken || is_store_error(&error) || is_resource_exhausted(&error);
+            if !may_pass || self.wal.incarnation.ended().is_requested() {
+                return Err(error);
+            }
+            if clock.monotonic() >= deadline {
+                self.wal.incarnation.step_down(&format!("cannot write a summary: {error}"));
+                return Err(error);
+            }
+            if !is_overtaken {
+                if self.warnings.is_due(clock.monotonic().as_secs()) {
+                    tracing::warn!(%error, "failed to write a summary of the write-ahead log; retrying");
+                }
+                self.wal.queue.pause(RETRY_BACKOFF);
+            }
+        }
+    }
+
+    fn deletion_delay(&self) -> Duration {
+        Duration::from_millis(
+            self.dynamic_config.get().topic_defaults.file_delete_delay_ms.unsigned_abs(),
+        )
+    }
+
+    fn delete_unused(&mut self) {
+        let (now, delay) = (self.env.clock.monotonic(), self.deletion_delay());
+        let mut result =
+            self.replaced.delete_due(&self.storage, now, delay).map_err(io::Error::from);
+        if self.registry.is_coordinator() && self.next_sweep.is_some_and(|due| due <= now) {
+            let swept = sweep::delete_unused_wals(
+                &self.storage.store,
+                &self.wal.incarnation,
+                &self.metadata,
+            );
+            self.next_sweep.take_if(|_| swept.is_ok());
+            result = result.and(swept);
+        }
+        if let Err(error) = result
+            && !self.wal.incarnation.ended().is_requested()
+            && self.deletion_warnings.is_due(now.as_secs())
+        {
+            tracing::warn!(%error, "failed to delete unused objects; retrying");
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! Gives up partitions that another broker should lead. Their logs stay in this broker's summaries
+//! until that broker has adopted them.
+
+use std::io;
+use std::sync::Arc;
+
+use super::Worker;
+use super::plan::Partitions;
+use crate::broker::registry::{ClosedPartition, ReleasedLog};
+use crate::metadata::transitions;
+
+impl Worker {
+    /// An error must end the incarnation, because the partitions stay unavailable.
+    pub(super) fn release(&mut self, partitions: &Partitions) -> io::Result<()> {
+        // This shortens the pause, which begins below.
+        self.persist(|this| this.tier_largest())?;
+        let withheld: Vec<_> = partitions
+            .iter()
+            .filter_map(|(topic, index)| self.registry.withhold(topic, *index))
+            .collect();
+        if self.close_logs(&withheld)? {
+            self.persist(|this| this.summarize(|_, _| Ok(())))?;
+        }
+        let (wal, logs) =
+            (self.wal.incarnation.wal(), Vec::from_iter(withheld.iter().map(|it| it.log_id())));
+        let released =
+            self.metadata.change_cluster(|image| transitions::release(image, wal, &logs));
+        released.map_err(io::Error::other)?;
+        withheld.iter().for_each(ClosedPartition::stop_withholding);
+        tracing::info!(partitions = logs.len(), "released partitions");
+        Ok(())
+    }
+
+    /// Returns false if none of the partitions has a log.
+    fn close_logs(&mut self, withheld: &[ClosedPartition]) -> io::Result<bool> {
+        let open: Vec<_> = withheld.iter().filter_map(ClosedPartition::open_partition).collect();
+        open.iter().for_each(|partition| partition.begin_release());
+        self.wal.flush(open.clone()).map_err(io::Error::other)?;
+        open.iter().for_each(|partition| partition.retire());
+        // DeleteRecords may have raised a log start offset in between.
+        self.wal.flush(open.iter().map(Arc::clone).collect()).map_err(io::Error::other)?;
+        for partition in withheld {
+            self.released.extend(partition.detach()?);
+        }
+        Ok(!open.is_empty())
+    }
+
+    /// Drops the released logs that are no longer at home here.
+    pub(super) fn forget_adopted(&mut self) {
+        let (image, wal) = (self.metadata.image(), self.wal.incarnation.wal());
+        let is_adopted = |log: &mut ReleasedLog| {
+            let (topic, index) = log.partition.log_id();
+            let state = image.topic_by_id(topic).and_then(|it| it.partition(index));
+            state.and_then(|it| it.home()) != Some(wal)
+        };
+        self.released.extract_if(.., is_adopted).for_each(|log| self.registry.discard(&log));
+    }
+}

@@ -1,0 +1,130 @@
+//! Bounds a broker's write-ahead log, by replacing it with summaries.
+//!
+//! The order of the steps is what makes a summary safe:
+//!
+//! 1. Take the objects that are no longer used, and fix the position in the log.
+//! 2. Only then read the logs. They hold everything before that position, and refer to none of
+//!    those objects.
+//! 3. Commit the summary in etcd, which fails if the write-ahead log has been closed.
+//! 4. Only then delete, after a delay.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Worker;
+use super::replaced::Replaced;
+use crate::broker::background::summary::write_logs;
+use crate::broker::background::tiering::Task;
+use crate::broker::partition::Partition;
+use crate::env::is_resource_exhausted;
+use crate::log::tiering::{LogOwner, TierError};
+use crate::storage::remote::wal::{SummaryId, SummaryWriter};
+
+/// The disk is short of space with less than one part in this many free, unless that is more than
+/// `highwater.wal.replay.bytes`.
+const FREE_PARTS: u64 = 8;
+/// What is not uploaded by then is carried in the summary.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often that wait checks whether a failover needs this thread.
+const UPLOAD_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// A summary aims to carry at most one part in this many of `highwater.wal.replay.bytes`.
+const CARRIED_PARTS: u64 = 16;
+
+impl Worker {
+    /// While the disk is short of space, everything is uploaded and no local copy is kept.
+    pub(super) fn check_space(&self) -> bool {
+        let mut directories = self.registry.directories().iter();
+        let is_short = directories.any(|directory| {
+            self.env.files.space(directory.path()).is_ok_and(|space| {
+                space.usable_bytes < self.replay_bytes.min(space.total_bytes / FREE_PARTS)
+            })
+        });
+        if is_short && !self.storage.is_short_of_space() {
+            tracing::warn!("the log directory is nearly full; uploading all records early");
+        }
+        self.storage.set_short_of_space(is_short);
+        is_short
+    }
+
+    /// Seals and uploads the largest untiered parts, until the others are small enough to carry.
+    /// Fails if the disk is too full for that, so that other brokers take over.
+    pub(super) fn tier_largest(&self) -> io::Result<()> {
+        let is_short_of_space = self.storage.is_short_of_space();
+        let carried_max = if is_short_of_space { 0 } else { self.replay_bytes / CARRIED_PARTS };
+        let with_size = |it: Arc<Partition>| (it.offsets().view.export_bytes(), it);
+        let mut sized: Vec<_> =
+            self.registry.open_partitions().into_iter().map(with_size).collect();
+        sized.sort_unstable_by_key(|(bytes, _)| *bytes);
+        let mut carried = 0;
+        let is_carried = |(bytes, _): &(u64, _)| {
+            carried += bytes;
+            carried <= carried_max
+        };
+        if is_short_of_space {
+            // A pass drops the segments that are uploaded already.
+            sized.iter().for_each(|(_, it)| self.tiering.add(Task::Partition(Arc::clone(it))));
+        }
+        let largest: Vec<_> = sized.into_iter().skip_while(is_carried).map(|(_, it)| it).collect();
+        if largest.is_empty() {
+            return Ok(());
+        }
+        let mut result = Ok(());
+        for partition in &largest {
+            match partition.with_log(|it| it.roll_for_upload(self.env.clock.wall())) {
+                Some(Err(error)) if is_short_of_space && is_resource_exhausted(&error) => {
+                    result = Err(error);
+                }
+                Some(Err(error)) => partition.check_tier_error(&TierError::Disk(error)),
+                Some(Ok(_)) | None => {}
+            }
+        }
+        self.wal.flush(largest.clone()).map_err(io::Error::other)?;
+        largest.into_iter().for_each(|partition| self.tiering.add(Task::Partition(partition)));
+        self.wait_for_uploads();
+        result
+    }
+
+    fn wait_for_uploads(&self) {
+        let members = self.wal.incarnation.members();
+        for _ in 0..UPLOAD_TIMEOUT.div_duration_f32(UPLOAD_CHECK_INTERVAL) as u32 {
+            if self.tiering.wait_until_idle_for(UPLOAD_CHECK_INTERVAL)
+                || members.has_changed().unwrap_or(true)
+            {
+                return;
+            }
+        }
+    }
+
+    /// Writes and commits a summary with the open and the released logs, and with whatever `extend`
+    /// adds.
+    pub(super) fn summarize<T>(
+        &mut self,
+        extend: impl FnOnce(&Self, &mut SummaryWriter) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let segments = self.storage.take_deferred_deletions();
+        let position = self.wal.queue.position();
+        self.sequence += 1;
+        let summary = SummaryId { wal: self.wal.incarnation.wal(), sequence: self.sequence };
+        let write = || {
+            let mut writer = SummaryWriter::new(&self.storage, summary, position.objects);
+            let extended = extend(self, &mut writer)?;
+            let released = self.released.iter().map(|log| Arc::clone(&log.partition));
+            let logs = self.registry.open_partitions().into_iter().chain(released);
+            write_logs(&mut writer, logs, &self.metadata)?;
+            let carried = writer.finish()?;
+            self.wal.incarnation.commit(summary).map_err(io::Error::other)?;
+            self.wal.queue.summarized(position, carried);
+            Ok(extended)
+        };
+        let written = write();
+        if written.is_err() {
+            self.storage.defer_deletions(segments);
+            return written;
+        }
+        self.storage.store.metrics.wal.summaries.increment();
+        let (next_object, committed_at) = (position.objects, self.env.clock.monotonic());
+        self.replaced.push(Replaced { summary, next_object, segments, committed_at });
+        written
+    }
+}

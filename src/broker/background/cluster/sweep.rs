@@ -1,0 +1,35 @@
+//! Deletes the write-ahead logs that are closed, and that no partition needs. The controller does
+//! this.
+
+use std::collections::BTreeSet;
+use std::io;
+
+use crate::metadata::MetadataStore;
+use crate::metadata::etcd::Incarnation;
+use crate::storage::remote::Store;
+use crate::storage::remote::wal::{self, WalId};
+
+/// The order of the reads makes this safe. A log has its key before its first object, and is closed
+/// before it becomes the home of its broker's partitions. Blocks.
+pub(super) fn delete_unused_wals(
+    store: &Store,
+    incarnation: &Incarnation,
+    metadata: &MetadataStore,
+) -> io::Result<()> {
+    let stored = wal::list(store)?;
+    let view = incarnation.view().map_err(io::Error::other)?;
+    metadata.catch_up().map_err(io::Error::other)?;
+    let image = metadata.image();
+    let mut unused: BTreeSet<WalId> = stored.into_iter().chain(view.wals.keys().copied()).collect();
+    let registered = image.brokers.values().filter(|it| !it.fenced).map(|it| it.wal());
+    let homes = image.topics.values().flat_map(|it| &it.partitions).filter_map(|it| it.home());
+    registered.chain(homes).for_each(|needed| _ = unused.remove(&needed));
+    for id in unused.into_iter().filter(|id| !view.wal(*id).is_open) {
+        // The key goes first, which tells a broker that is still reading the log to start over.
+        if let Some(key) = view.wals.get(&id) {
+            incarnation.forget_wal(id, key).map_err(io::Error::other)?;
+        }
+        wal::delete(store, id)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,67 @@
+//! Starts a broker of a cluster on an empty directory, and stops it when its incarnation ends.
+
+use std::sync::Arc;
+
+use super::OpenBroker;
+use crate::broker::Broker;
+use crate::broker::peer_routes::routes;
+use crate::broker::peers::{PeerListener, Peers};
+use crate::broker::wal::Wal;
+use crate::env::{self, Pool};
+use crate::metadata::etcd::Incarnation;
+use crate::storage::OpenDirectoryError;
+use crate::storage::remote::RemoteStorage;
+
+/// What a broker needs to join a cluster, besides its directory and the shared metadata.
+#[derive(Debug)]
+pub(crate) struct Joining {
+    pub(crate) incarnation: Arc<Incarnation>,
+    pub(crate) storage: Arc<RemoteStorage>,
+    pub(crate) peers: PeerListener,
+}
+
+impl Broker {
+    /// As [`Broker::open`]. Returns once the broker is registered, and has adopted the partitions
+    /// that were waiting for it.
+    pub(crate) fn open_in_cluster(
+        args: OpenBroker,
+        Joining { incarnation, storage, peers }: Joining,
+    ) -> Result<Arc<Self>, OpenDirectoryError> {
+        let path = args.settings.metadata_log_dir.clone();
+        let (store, memory) = (Arc::clone(&storage.store), args.budget.pool(Pool::Journal));
+        let peers =
+            Peers::new(peers, Arc::clone(&incarnation), Arc::clone(&args.metadata), &args.budget);
+        let wal = Wal::new(incarnation, store, args.settings.wal(), memory);
+        let (broker, context, _) = Self::open_with_interrupted_moves(
+            args,
+            Some(storage),
+            Some((Arc::clone(&wal), Arc::clone(&peers))),
+        )?;
+        broker.stop_when_deposed(wal);
+        let coordinators = Arc::downgrade(&broker.coordinators);
+        let load_shards = move || drop(coordinators.upgrade().inspect(|it| it.load_shards()));
+        // No request is served before that, because the predecessor's partitions would look empty.
+        let joined = broker.background.join_cluster(&context, Box::new(load_shards));
+        if let Err(source) = joined.and_then(|()| peers.start(Arc::downgrade(&broker), routes())) {
+            // The directory is a cache, and the cause is already known.
+            let _ = broker.close();
+            return Err(OpenDirectoryError::Io { path, source });
+        }
+        Ok(broker)
+    }
+
+    /// Fails the requests that wait for the write-ahead log with a retriable error.
+    fn stop_when_deposed(self: &Arc<Self>, wal: Arc<Wal>) {
+        let broker = Arc::downgrade(self);
+        // Detached: closing or dropping the broker ends the incarnation.
+        drop(env::spawn(async move {
+            wal.incarnation.ended().requested().await;
+            if let Some(broker) = broker.upgrade().filter(|it| !it.shutdown.is_requested()) {
+                broker.partitions.directories().iter().for_each(|it| it.abandon());
+                broker.partitions.open_partitions().iter().for_each(|it| it.release_waiters());
+                broker.shutdown.request();
+            }
+            wal.stop();
+        }));
+    }
+}

@@ -1,0 +1,134 @@
+//! Takes logs into and out of a running broker of a cluster. One thread does this, and everything
+//! here blocks.
+//!
+//! A partition is *withheld* from before the metadata names this broker until its log is open, and
+//! from when its log is closed until the metadata names this broker no more. It would otherwise
+//! look empty.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::{ClosedPartition, PartitionRegistry};
+use crate::broker::partition::Partition;
+use crate::broker::scheduler::Job;
+use crate::log::tiering::LogImport;
+use crate::metadata::Topic;
+use crate::storage::remote::wal::LogId;
+use crate::types::{LeaderEpoch, PartitionIndex};
+
+/// The subdirectory with the logs that were released and not yet adopted.
+const RELEASED_DIRECTORY: &str = "released";
+
+/// A log that this broker no longer leads, but must keep in its summaries.
+#[derive(Debug)]
+pub(in crate::broker) struct ReleasedLog {
+    pub(in crate::broker) partition: Arc<Partition>,
+    path: Arc<Path>,
+}
+
+impl PartitionRegistry {
+    /// Returns `None` if the topic has been deleted.
+    pub(in crate::broker) fn withhold(
+        self: &Arc<Self>,
+        topic: &Topic,
+        index: PartitionIndex,
+    ) -> Option<ClosedPartition> {
+        let (partitions, leader_epoch) =
+            (self.partitions_of(topic)?, topic.partition(index)?.leader_epoch);
+        if partitions.slot(index).is_none() {
+            self.grow(&partitions, topic);
+        }
+        let slot = partitions.slot(index)?;
+        let state = slot.lock();
+        slot.is_withheld.store(true, Ordering::Release);
+        drop(state);
+        let registry = Arc::clone(self);
+        Some(ClosedPartition { registry, topic: partitions, slot, leader_epoch, rejection: None })
+    }
+
+    /// Deletes the files of a released log, once the fetches in flight have finished.
+    pub(in crate::broker) fn discard(&self, log: &ReleasedLog) {
+        let delay_ms = log.partition.topic().policy().settings.file_delete_delay_ms;
+        self.scheduler.schedule(delay_ms, Job::RemoveDirectory(log.path.to_path_buf()));
+    }
+}
+
+/// For the results of [`PartitionRegistry::withhold`].
+impl ClosedPartition {
+    pub(in crate::broker) fn log_id(&self) -> LogId {
+        (self.topic.id, self.slot.index)
+    }
+
+    /// The leader epoch when the partition was withheld.
+    pub(in crate::broker) fn leader_epoch(&self) -> LeaderEpoch {
+        self.leader_epoch
+    }
+
+    pub(in crate::broker) fn open_partition(&self) -> Option<Arc<Partition>> {
+        self.slot.partition()
+    }
+
+    /// Leaves it to the metadata again whether the partition is served here.
+    pub(in crate::broker) fn stop_withholding(&self) {
+        let _state = self.slot.lock();
+        self.slot.is_withheld.store(false, Ordering::Release);
+        self.slot.purgatory().wake_all();
+    }
+
+    /// Opens the log of a partition that this broker now leads in `leader_epoch`.
+    pub(in crate::broker) fn adopt(
+        &self,
+        leader_epoch: LeaderEpoch,
+        import: &LogImport,
+    ) -> io::Result<()> {
+        let _in_use = self.registry.enter().ok_or(io::ErrorKind::Interrupted)?;
+        let mut state = self.slot.lock();
+        if state.removed {
+            return Ok(());
+        }
+        let (name, log_dir) = (self.name(), &self.registry.directories()[0]);
+        let this = Self { leader_epoch, ..self.clone() };
+        let failed = |cause: &dyn std::fmt::Display| io::Error::other(format!("{name}: {cause}"));
+        let partition = this.open_imported(log_dir, import).map_err(|error| failed(&error))?;
+        // Nothing has been confirmed yet, so this is where recovery has ended.
+        let (recovered, end) = (partition.synced_offset(), import.log_end);
+        if recovered < end {
+            return Err(failed(&format_args!(
+                "it was imported to offset {end}, but ends at {recovered}"
+            )));
+        }
+        self.registry.placement.moved(&name, log_dir);
+        state.directory = Some(Arc::clone(log_dir));
+        this.publish(&partition);
+        Ok(())
+    }
+
+    /// Takes a released and retired log out of its slot, and moves its directory aside. Returns
+    /// `None` if there is no log.
+    pub(in crate::broker) fn detach(&self) -> io::Result<Option<ReleasedLog>> {
+        let _in_use = self.registry.enter().ok_or(io::ErrorKind::Interrupted)?;
+        let mut state = self.slot.lock();
+        let Some(partition) = self.slot.partition() else {
+            // Creating a log has failed, which may have left files.
+            return match state.directory.take() {
+                Some(_) if !state.removed => {
+                    Err(io::Error::other(format!("{} has no usable log", self.name())))
+                }
+                _ => Ok(None),
+            };
+        };
+        // The cleaner and tiering must not touch a later directory of the same name.
+        drop((partition.cleaning().lock(), partition.lock_tier_manifest()));
+        let (from, log_dir) = (partition.path(), Arc::clone(&partition.directory()));
+        let (env, parent) = (log_dir.env(), log_dir.path().join(RELEASED_DIRECTORY));
+        env.files.create_dir_all(&parent)?;
+        let path: Arc<Path> = parent.join(format!("{:016x}", env.random.next_u64())).into();
+        partition.lock().log.relocate(&path, || env.files.rename(&from, &path))?;
+        self.slot.set_partition(None);
+        *state = Default::default();
+        self.registry.forget(&self.name());
+        Ok(Some(ReleasedLog { partition, path }))
+    }
+}

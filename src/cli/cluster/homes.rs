@@ -1,0 +1,38 @@
+//! Reads all logs of a cluster, each from the write-ahead log that holds it.
+
+use std::collections::{BTreeMap, HashSet};
+use std::io;
+
+use crate::metadata::Image;
+use crate::metadata::etcd::View;
+use crate::storage::remote::Store;
+use crate::storage::remote::wal::{Extent, Home, LogId, Section, WalId};
+use crate::types::PartitionIndex;
+
+/// Returns the summaries from which it has read. Blocks.
+pub(super) fn read_all(
+    store: &Store,
+    (image, view): (&Image, &View),
+    memory_bytes: usize,
+    mut visit: impl FnMut(&Section<'_>) -> io::Result<()>,
+) -> io::Result<Vec<Home>> {
+    let mut logs: BTreeMap<WalId, HashSet<LogId>> = BTreeMap::new();
+    for topic in image.topics.values() {
+        for (index, state) in (0..).map(PartitionIndex::new).zip(&topic.partitions) {
+            let wal = state.home().or_else(|| Some(image.broker(state.leader)?.wal()));
+            wal.into_iter()
+                .for_each(|wal| _ = logs.entry(wal).or_default().insert((topic.id, index)));
+        }
+    }
+    let read = |(wal, wanted): (WalId, HashSet<LogId>)| {
+        let home = Home::find(store, wal, view.wal(wal).summary)?;
+        home.read(
+            store,
+            Extent::WholeLog { memory_bytes },
+            |log| wanted.contains(&log),
+            &mut visit,
+        )?;
+        Ok(home)
+    };
+    logs.into_iter().map(read).collect()
+}

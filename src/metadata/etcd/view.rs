@@ -1,0 +1,103 @@
+//! All keys of a cluster at one revision, and the blocking calls of those who are not members.
+
+use std::collections::BTreeMap;
+
+use super::client::{Etcd, EtcdError};
+use super::members::{self, Members};
+use super::state::{self, ClusterState, Json, Stored, WalState};
+use crate::storage::remote::wal::WalId;
+use crate::types::BrokerId;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct View {
+    /// `None` if the prefix has no cluster.
+    pub(crate) state: Option<Stored<ClusterState>>,
+    pub(crate) wals: BTreeMap<WalId, Stored<WalState>>,
+    pub(crate) members: Members,
+    pub(super) revision: i64,
+}
+
+impl View {
+    pub(crate) fn wal(&self, id: WalId) -> WalState {
+        self.wals.get(&id).map(|stored| stored.value).unwrap_or_default()
+    }
+
+    /// The open logs whose brokers have lost their leases.
+    pub(crate) fn abandoned_wals(&self) -> impl Iterator<Item = WalId> {
+        let is_live = |id: &WalId| self.members.values().any(|member| member.wal == *id);
+        self.wals.keys().copied().filter(move |id| self.wal(*id).is_open && !is_live(id))
+    }
+}
+
+impl Etcd {
+    /// Tries each endpoint once. Blocks.
+    pub(crate) fn read_view(&self) -> Result<View, EtcdError> {
+        let read = || self.runtime.block_on(self.view());
+        self.settings.endpoints.iter().fold(read(), |found, _| found.or_else(|_| read()))
+    }
+
+    /// Makes one attempt, and returns `None` if the state is no longer `found`. Blocks.
+    pub(crate) fn replace_state(
+        &self,
+        found: Option<&Stored<ClusterState>>,
+        new: ClusterState,
+    ) -> Result<Option<Stored<ClusterState>>, EtcdError> {
+        self.runtime.block_on(self.replace(state::KEY, found, new))
+    }
+
+    /// Closes a write-ahead log for good. Whoever finds it closed may then read it to its end.
+    pub(super) async fn close(&self, id: WalId) -> Result<(), EtcdError> {
+        let key = id.to_string();
+        while let Some(found) = decode::<WalState>(&key, self.get(&key).await?.value)?
+            && found.value.is_open
+        {
+            self.replace(&key, Some(&found), WalState { is_open: false, ..found.value }).await?;
+        }
+        Ok(())
+    }
+
+    /// As [`Self::close`]. Blocks.
+    #[cfg(feature = "cli")]
+    pub(crate) fn close_blocking(&self, id: WalId) -> Result<(), EtcdError> {
+        self.runtime.block_on(self.close(id))
+    }
+
+    pub(super) async fn view(&self) -> Result<View, EtcdError> {
+        let (pairs, revision) = self.get_all().await?;
+        let mut view = View { revision, ..View::default() };
+        for (key, bytes) in pairs {
+            let node = key.strip_prefix(members::FOLDER).and_then(|id| id.parse().ok());
+            if key == state::KEY {
+                view.state = decode(&key, Some(bytes))?;
+            } else if let Some(id) = WalId::parse(&key) {
+                view.wals.extend(decode(&key, Some(bytes))?.map(|it| (id, it)));
+            } else if let Some(id) = node.map(BrokerId::new) {
+                view.members.extend(decode(&key, Some(bytes))?.map(|it| (id, it.value)));
+            }
+        }
+        Ok(view)
+    }
+
+    /// Returns `None` if the key has neither the value `found` nor the new one.
+    pub(super) async fn replace<T: Json>(
+        &self,
+        key: &str,
+        found: Option<&Stored<T>>,
+        new: T,
+    ) -> Result<Option<Stored<T>>, EtcdError> {
+        let new = Stored::encode(new);
+        let values = (found.map(|it| it.bytes.as_slice()), Some(new.bytes.as_slice()));
+        let now = self.compare_and_swap(key, values, 0).await?;
+        Ok((now.as_ref() == Some(&new.bytes)).then_some(new))
+    }
+}
+
+pub(super) fn decode<T: Json>(
+    key: &str,
+    bytes: Option<Vec<u8>>,
+) -> Result<Option<Stored<T>>, EtcdError> {
+    let unknown = || {
+        EtcdError::Rejected(format!("the key `{key}` is from another program or a newer release"))
+    };
+    bytes.map(|bytes| Stored::decode(bytes).ok_or_else(unknown)).transpose()
+}

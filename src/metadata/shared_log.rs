@@ -1,0 +1,199 @@
+//! The metadata log of a cluster: a chain of objects in the store, whose newest entry etcd names
+//! (`docs/decisions/27-cluster.md`). Everything here blocks.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use super::apply::Replay;
+use super::etcd::{Deposed, Incarnation};
+use super::image::Image;
+use super::journal::{BatchWriter, encode_snapshot, replay_snapshot};
+use crate::env::{Clock, Env, SystemClock};
+use crate::storage::remote::wal::{Entry, EntryId};
+use crate::storage::remote::{Store, is_store_error};
+use crate::types::Timestamp;
+
+/// Every entry whose sequence number is a multiple of this has a snapshot.
+const SNAPSHOT_INTERVAL: u64 = 64;
+/// A broker that falls behind by more entries than this joins again.
+const ENTRIES_KEPT: u64 = 1_024;
+/// A broker that cannot use the store for this long leaves the cluster.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+
+/// One broker's access to the log. Any error ends its incarnation.
+#[derive(Debug)]
+pub(crate) struct SharedLog {
+    pub(crate) incarnation: Arc<Incarnation>,
+    store: Arc<Store>,
+    env: Env,
+    /// The threads of this broker that hold the lock in etcd.
+    lock_holders: Mutex<usize>,
+    /// Held between the validation of a change of topics or brokers and its write.
+    pub(super) exclusive: Mutex<()>,
+}
+
+/// A share in the lock in etcd.
+#[derive(Debug)]
+pub(super) struct SharedLock<'a>(&'a SharedLog);
+
+impl SharedLog {
+    /// Reads the current image.
+    pub(crate) fn open(
+        env: &Env,
+        incarnation: Arc<Incarnation>,
+        store: Arc<Store>,
+        cluster_id: &str,
+    ) -> io::Result<(Self, Image)> {
+        let (lock_holders, exclusive) = Default::default();
+        let log = Self { incarnation, store, env: env.clone(), lock_holders, exclusive };
+        log.commit_unfinished()?;
+        let head = log.incarnation.head();
+        let image = read_image(&log.store, head, cluster_id)?;
+        log.incarnation.set_applied(head);
+        Ok((log, image))
+    }
+
+    /// Commits an entry that directly follows the head. Either its writer has not got that far, and
+    /// the swap is as good as its own, or etcd was restored from a backup that lacks only this one.
+    fn commit_unfinished(&self) -> io::Result<()> {
+        let listed = Entry::list(&self.store)?;
+        let after = |head: EntryId| listed.iter().filter(move |id| id.sequence > head.sequence);
+        if after(self.incarnation.head()).next().is_none() {
+            return Ok(());
+        }
+        let _lock = self.lock();
+        let head = self.incarnation.head();
+        if let [&only] = after(head).collect::<Vec<_>>()[..]
+            && Entry::read(&self.store, only)?.previous == head
+        {
+            self.incarnation.advance_head(head, only).map_err(io::Error::other)?;
+        }
+        Ok(())
+    }
+
+    /// After the incarnation has ended this returns without the lock, and every append fails.
+    pub(super) fn lock(&self) -> SharedLock<'_> {
+        let mut holders = self.lock_holders.lock();
+        if *holders == 0 {
+            let _ = self.incarnation.lock();
+        }
+        *holders += 1;
+        SharedLock(self)
+    }
+
+    /// Returns the committed entries that the image lacks, oldest first.
+    pub(super) fn unapplied(&self) -> Result<Vec<(EntryId, Entry)>, Deposed> {
+        let (applied, mut next) = (self.incarnation.applied(), self.incarnation.head());
+        let mut entries = Vec::new();
+        while next.sequence > applied.sequence {
+            let entry =
+                Entry { snapshot: None, ..self.persist(|| Entry::read(&self.store, next))? };
+            let id = std::mem::replace(&mut next, entry.previous);
+            entries.push((id, entry));
+        }
+        if next != applied {
+            return Err(self.fail(&format_args!("{applied} is no longer part of it")));
+        }
+        entries.reverse();
+        Ok(entries)
+    }
+
+    /// Commits the batches that turn `old` into `new`. The caller must then publish `new`.
+    pub(super) fn append(
+        &self,
+        [old, new]: [&Image; 2],
+        batches: &BatchWriter,
+    ) -> Result<EntryId, Deposed> {
+        let previous = self.incarnation.applied();
+        let id = EntryId { sequence: previous.sequence + 1, random: self.env.random.next_u64() };
+        let has_snapshot = id.sequence.is_multiple_of(SNAPSHOT_INTERVAL);
+        let entry = Entry {
+            previous,
+            changes: Some((old.end_offset..new.end_offset, batches.bytes().into())),
+            snapshot: has_snapshot.then(|| (new.end_offset, snapshot(new, self.env.clock.wall()))),
+        };
+        self.persist(|| Ok(entry.write(&self.store, id)?))?;
+        self.incarnation.advance_head(previous, id)?;
+        if has_snapshot
+            && let Some(first_kept) = id.sequence.checked_sub(ENTRIES_KEPT)
+            && let Err(error) = Entry::delete_below(&self.store, first_kept)
+        {
+            tracing::warn!(%error, "failed to delete old entries of the metadata log; retrying after the next snapshot");
+        }
+        Ok(id)
+    }
+
+    pub(super) fn fail(&self, cause: &dyn std::fmt::Display) -> Deposed {
+        self.incarnation.step_down(&format_args!("cannot use the metadata log: {cause}"));
+        Deposed
+    }
+
+    fn persist<T>(&self, request: impl Fn() -> io::Result<T>) -> Result<T, Deposed> {
+        let clock = SystemClock::default();
+        let deadline = clock.monotonic() + STALL_TIMEOUT;
+        self.incarnation.pause(Duration::ZERO)?;
+        loop {
+            match request() {
+                Ok(value) => return Ok(value),
+                Err(error) if is_store_error(&error) && clock.monotonic() < deadline => {
+                    self.incarnation.pause(RETRY_BACKOFF)?;
+                }
+                Err(error) => return Err(self.fail(&error)),
+            }
+        }
+    }
+}
+
+impl Drop for SharedLock<'_> {
+    fn drop(&mut self) {
+        let mut holders = self.0.lock_holders.lock();
+        *holders -= 1;
+        if *holders == 0 {
+            // The lock also ends with the lease.
+            let _ = self.0.incarnation.unlock();
+        }
+    }
+}
+
+/// Stores the first entry of a new log. It counts once etcd names it.
+pub(crate) fn write_first(env: &Env, store: &Store, image: &Image) -> io::Result<EntryId> {
+    let id = EntryId { sequence: 1, random: env.random.next_u64() };
+    let snapshot = Some((image.end_offset, snapshot(image, env.clock.wall())));
+    Entry { snapshot, ..Entry::default() }.write(store, id)?;
+    Ok(id)
+}
+
+/// Reads the image as of the entry `head`.
+pub(crate) fn read_image(store: &Store, head: EntryId, cluster_id: &str) -> io::Result<Image> {
+    let (mut later, mut next) = (Vec::new(), head);
+    let (mut end, snapshot) = loop {
+        let entry = Entry::read(store, next)?;
+        match entry.snapshot {
+            Some(snapshot) => break snapshot,
+            None => later.extend(entry.changes),
+        }
+        next = entry.previous;
+    };
+    let invalid = |reason: &dyn std::fmt::Display| {
+        io::Error::new(
+            io::ErrorKind::InvalidData,
+            format!("cannot read the metadata at {head}: {reason}"),
+        )
+    };
+    let mut replay = Replay::new(Image { cluster_id: cluster_id.to_owned(), ..Image::default() });
+    replay_snapshot(&snapshot, &mut replay).map_err(|it| invalid(&it))?;
+    for (offsets, batches) in later.into_iter().rev() {
+        super::journal::replay_batches(&batches, end..offsets.end, &mut replay)
+            .map_err(|it| invalid(&it))?;
+        end = offsets.end;
+    }
+    replay.finish(end).map_err(|it| invalid(&it))
+}
+
+pub(crate) fn snapshot(image: &Image, now: Timestamp) -> Vec<u8> {
+    encode_snapshot(image, Entry::EPOCH, now, now)
+}

@@ -1,0 +1,148 @@
+//! The records with which brokers join and leave a cluster, and partitions change their leaders
+//! (`docs/decisions/27-cluster.md`). These are pure functions of the image.
+
+use super::apply::ImageBuilder;
+use super::image::{Image, PartitionState, Topic};
+use super::leaders::NO_LEADER;
+use super::lifecycle::{self, Node, partitions};
+use super::rebalance::give_share;
+use super::records::{FencedChange, MetadataRecord, PartitionChange, directories_supported};
+use crate::storage::remote::wal::{LogId, WalId};
+use crate::types::{BrokerId, DirectoryId, LeaderEpoch, Offset, PartitionIndex};
+
+/// Fences the brokers whose write-ahead logs are `closed`, and makes those their partitions' homes.
+pub(crate) fn fence(image: &Image, closed: &[WalId]) -> Vec<MetadataRecord> {
+    let mut records = Vec::new();
+    for broker in image.brokers.values().filter(|it| !it.fenced && closed.contains(&it.wal())) {
+        let (broker_id, broker_epoch) = (broker.broker_id, broker.broker_epoch);
+        records.push(MetadataRecord::Fence(FencedChange { broker_id, broker_epoch, fenced: true }));
+        let led = partitions(image).filter(|(_, _, state)| state.leader == broker_id);
+        records.extend(led.map(|it| change(it, NO_LEADER, broker.wal().into())));
+    }
+    records
+}
+
+/// Registers an incarnation. The write-ahead log of its predecessor must be closed. A node id that
+/// is new to the cluster gets its share of the partitions.
+pub(super) fn register(image: &Image, node: &Node, wal: WalId) -> Vec<MetadataRecord> {
+    let predecessor = image.broker(node.id).map(|broker| broker.wal());
+    let mut records = fence(image, predecessor.as_slice());
+    let (broker_id, broker_epoch) = (node.id, image.end_offset.get());
+    records.push(node.registration(image, wal.into(), broker_epoch));
+    records.push(MetadataRecord::Fence(FencedChange { broker_id, broker_epoch, fenced: false }));
+    if predecessor.is_none() {
+        records.extend(give_share(&applied(image, &records), node.id));
+    }
+    records
+}
+
+/// Gives up those of `logs` that still exist. The summary of `wal` must hold them.
+pub(crate) fn release(image: &Image, wal: WalId, logs: &[LogId]) -> Vec<MetadataRecord> {
+    let Some(node) = live_node(image, wal) else { return Vec::new() };
+    let found = logs.iter().filter_map(|log| find(image, *log));
+    found.filter(|it| it.2.leader == node).map(|it| change(it, NO_LEADER, wal.into())).collect()
+}
+
+/// Makes the owner of `wal` the leader of those `logs` that have not changed hands since they were
+/// read in the given epoch. Its summary must hold them.
+pub(crate) fn adopt(
+    image: &Image,
+    wal: WalId,
+    logs: impl Iterator<Item = (LogId, LeaderEpoch)>,
+) -> Vec<MetadataRecord> {
+    let Some(node) = live_node(image, wal) else { return Vec::new() };
+    let unchanged = |(log, epoch)| find(image, log).filter(|it| it.2.leader_epoch == epoch);
+    logs.filter_map(unchanged).map(|it| change(it, node, DirectoryId::ZERO)).collect()
+}
+
+/// The metadata of a new cluster.
+pub(crate) fn empty_cluster() -> Image {
+    applied(&Image::default(), &lifecycle::bootstrap(&Image::default()))
+}
+
+/// Turns the metadata of a single node into that of a cluster, in which `home` holds all logs.
+pub(crate) fn into_cluster(image: &Image, home: WalId) -> Result<Image, String> {
+    check_level(image)?;
+    let fenced = image.brokers.values().map(|broker| {
+        let (broker_id, broker_epoch) = (broker.broker_id, broker.broker_epoch);
+        MetadataRecord::Fence(FencedChange { broker_id, broker_epoch, fenced: true })
+    });
+    let released = partitions(image).map(|it| change(it, NO_LEADER, home.into()));
+    let records: Vec<_> = fenced.chain(released).collect();
+    Ok(Image { quorum: Default::default(), ..applied(image, &records) })
+}
+
+/// Fails if partition records cannot name a home.
+pub(crate) fn check_level(image: &Image) -> Result<(), String> {
+    let remedy =
+        "a cluster needs metadata.version 3.7-IV2 or later; raise it with kafka-features.sh";
+    directories_supported(image.metadata_version()).then_some(()).ok_or_else(|| remedy.to_owned())
+}
+
+/// The reverse of [`into_cluster`]: the broker with the lowest id has all replicas, and its
+/// directory is the only voter. Returns that id too.
+#[cfg(feature = "cli")]
+pub(crate) fn into_single_node(image: &Image, directory: DirectoryId) -> (BrokerId, Image) {
+    use super::records::{ControlRecord, UnregisterBroker};
+
+    let id = image.brokers.keys().next().copied().unwrap_or(BrokerId::new(1));
+    let (log_directories, rack, endpoints) = Default::default();
+    let node = Node { id, metadata_directory: directory, log_directories, rack, endpoints };
+    let unregistered = image.brokers.values().map(|it| {
+        let (broker_id, broker_epoch) = (it.broker_id, it.broker_epoch);
+        MetadataRecord::UnregisterBroker(UnregisterBroker { broker_id, broker_epoch })
+    });
+    let moved = partitions(image).map(|(topic, partition, _)| {
+        MetadataRecord::PartitionChange(PartitionChange {
+            partition,
+            topic_id: topic.id,
+            replicas: Some(vec![id]),
+            isr: Some(vec![id]),
+            leader: Some(NO_LEADER),
+            directories: Some(vec![directory]),
+            ..PartitionChange::default()
+        })
+    });
+    let registration = node.registration(image, directory, image.end_offset.get());
+    let records: Vec<_> = unregistered.chain([registration]).chain(moved).collect();
+    let image = applied(image, &records);
+    let (end, mut builder) = (image.end_offset, ImageBuilder::new(image));
+    let quorum: Vec<ControlRecord> =
+        node.new_quorum(&Default::default(), lifecycle::FormattedBy::Highwater);
+    quorum.into_iter().for_each(|record| builder.apply_control(record));
+    (id, builder.finish(end).expect("no topic has changed"))
+}
+
+/// The node id of the incarnation `wal`, unless it has been fenced.
+fn live_node(image: &Image, wal: WalId) -> Option<BrokerId> {
+    image.brokers.values().find(|it| !it.fenced && it.wal() == wal).map(|it| it.broker_id)
+}
+
+type Found<'a> = (&'a Topic, PartitionIndex, &'a PartitionState);
+
+fn find(image: &Image, (topic, index): LogId) -> Option<Found<'_>> {
+    let topic = image.topic_by_id(topic)?;
+    Some((topic, index, topic.partition(index)?))
+}
+
+fn change(
+    (topic, partition, state): Found<'_>,
+    leader: BrokerId,
+    home: DirectoryId,
+) -> MetadataRecord {
+    MetadataRecord::PartitionChange(PartitionChange {
+        partition,
+        topic_id: topic.id,
+        leader: Some(leader),
+        directories: Some(vec![home; state.replicas.len()]),
+        ..PartitionChange::default()
+    })
+}
+
+fn applied(image: &Image, records: &[MetadataRecord]) -> Image {
+    let mut builder = ImageBuilder::new(image.clone());
+    let end = Offset::new(image.end_offset.get() + records.len() as i64);
+    let built =
+        records.iter().try_for_each(|it| builder.apply(it)).and_then(|()| builder.finish(end));
+    built.expect("the records were derived from this image")
+}

@@ -1,0 +1,60 @@
+//! Reads logs out of the write-ahead log of another incarnation.
+
+use std::io;
+
+use super::format::{LogId, Section, damaged};
+use super::names::{SummaryId, WalId};
+use super::replay::{read_object, replay};
+use crate::storage::remote::{Store, StoreError};
+
+/// A write-ahead log, and the summary from which it is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Home(pub(crate) SummaryId);
+
+/// How much of a home holds the wanted logs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Extent {
+    /// For logs that were released.
+    Summary,
+    /// With up to about this many bytes of downloads in progress.
+    WholeLog { memory_bytes: usize },
+}
+
+impl Home {
+    /// Takes the newest summary in the store, and none older than `committed`. An uncommitted one
+    /// is as complete as any, and using it makes an etcd from a backup harmless. Blocks.
+    pub(crate) fn find(
+        store: &Store,
+        wal: WalId,
+        committed: Option<SummaryId>,
+    ) -> io::Result<Self> {
+        let newest = newest_summary(store, wal)?.max(committed);
+        // A broker commits a summary before it registers.
+        newest.map(Self).ok_or_else(|| damaged(&format!("{wal}/summary-*"), "it does not exist"))
+    }
+
+    /// Calls `visit` for the sections of the wanted logs. Blocks.
+    pub(crate) fn read(
+        self,
+        store: &Store,
+        extent: Extent,
+        is_wanted: impl Fn(LogId) -> bool,
+        mut visit: impl FnMut(&Section<'_>) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let Self(summary) = self;
+        let mut filter = |section: Section<'_>| match section.log() {
+            Some(log) if is_wanted(log) => visit(&section),
+            _ => Ok(()),
+        };
+        match extent {
+            Extent::Summary => read_object(store, summary.to_string(), &mut filter).map(drop),
+            Extent::WholeLog { memory_bytes } => replay(store, summary, memory_bytes, &mut filter),
+        }
+    }
+}
+
+/// Blocks.
+pub(crate) fn newest_summary(store: &Store, wal: WalId) -> Result<Option<SummaryId>, StoreError> {
+    let objects = store.list(&wal.to_string())?.objects;
+    Ok(objects.iter().filter_map(|name| SummaryId::parse(name)).max())
+}

@@ -1,0 +1,192 @@
+//! Partitions that move between running brokers, and metadata that they change at the same time.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+
+use highwater::log::builder::BatchTemplate;
+use highwater::types::{ProducerEpoch, ProducerId};
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::{
+    CreateTopicsRequest, DeleteTopicsRequest, InitProducerIdRequest, MetadataRequest,
+};
+
+use super::SHORT_LOG;
+use crate::support::cluster::{HANG_TIMEOUT, TestCluster};
+use crate::support::group_requests::text;
+use crate::support::raw::Connection;
+use crate::support::scheduling::{Message, encode};
+use crate::tiering::commands::{run, word};
+
+const TOPIC_ALREADY_EXISTS: i16 = 36;
+
+fn numbers(range: std::ops::Range<usize>) -> Vec<Message> {
+    range.map(|number| Message::new(format!("{number:0200}"))).collect()
+}
+
+#[track_caller]
+fn assert_has_numbers(cluster: &TestCluster, partition: i32, count: usize) {
+    let values = |messages: Vec<Message>| Vec::from_iter(messages.into_iter().map(|it| it.value));
+    assert_eq!(values(cluster.read_all("t", partition)), values(numbers(0..count)));
+}
+
+#[test]
+fn partitions_keep_their_records_however_they_change_leaders() {
+    let changes: [fn(&mut TestCluster); 9] = [
+        |it| it.reassign("t", 0, 2),
+        |it| it.reassign("t", 0, 1),
+        |it| it.crash(2),
+        |it| it.start_broker(2),
+        |it| it.crash(1),
+        |it| it.stop(3),
+        |it| it.start_broker(4),
+        |it| it.start_broker(1),
+        |it| it.stop(2),
+    ];
+    for settings in [&[][..], &[SHORT_LOG, ("log.segment.delete.delay.ms", "0")]] {
+        let mut cluster = TestCluster::start(3, settings);
+        cluster.create_topic("t", &[1, 2, 3, 2], &[]);
+        for (round, change) in changes.into_iter().enumerate() {
+            for (partition, message) in (0..3).flat_map(|it| {
+                numbers(round * 9..round * 9 + 9).into_iter().map(move |message| (it, message))
+            }) {
+                cluster.produce("t", partition, &[message]);
+            }
+            change(&mut cluster);
+            (0..3).for_each(|partition| assert_has_numbers(&cluster, partition, round * 9 + 9));
+            assert_has_numbers(&cluster, 3, 0);
+        }
+    }
+}
+
+#[test]
+fn an_idempotent_producer_has_no_gap_or_duplicate_while_its_partition_moves() {
+    let mut cluster = TestCluster::start(3, &[SHORT_LOG]);
+    cluster.create_topic("t", &[1], &[]);
+    let addresses = Vec::from_iter((1..=3).map(|id| cluster.running(id).bootstrap_servers()));
+    let is_done = AtomicBool::new(false);
+    let produce =
+        || {
+            let mut brokers: Vec<_> =
+                addresses.iter().map(|it| Connection::open(it, HANG_TIMEOUT).unwrap()).collect();
+            let (producer_id, producer_epoch, mut next) =
+                (ProducerId::new(7), ProducerEpoch::new(0), 0);
+            while !is_done.load(Ordering::Acquire) {
+                let template = BatchTemplate {
+                    producer_id,
+                    producer_epoch,
+                    base_sequence: next as i32,
+                    ..Default::default()
+                };
+                let batch = encode(&numbers(next..next + 1), template);
+                // Every broker gets the batch, so a new leader also gets retries.
+                let results: Vec<_> =
+                    brokers.iter_mut().map(|it| it.produce("t", batch.clone()).unwrap()).collect();
+                assert!(
+                    results.iter().all(|it| (it.error_code, it.base_offset) == (0, next as i64)
+                        || it.error_code == 6),
+                    "{results:?}"
+                );
+                next += usize::from(results.iter().any(|it| it.error_code == 0));
+            }
+            next
+        };
+    let count = thread::scope(|scope| {
+        let producer = scope.spawn(produce);
+        [2, 3, 1, 3, 2, 1, 2, 1].into_iter().for_each(|leader| cluster.reassign("t", 0, leader));
+        is_done.store(true, Ordering::Release);
+        producer.join().unwrap()
+    });
+    assert!(count > 0);
+    assert_has_numbers(&cluster, 0, count);
+}
+
+#[test]
+fn a_released_partition_survives_the_crash_of_its_home_and_of_its_adopter() {
+    for victim in [2, 3] {
+        let mut cluster = TestCluster::start(3, &[]);
+        cluster.create_topic("t", &[2], &[]);
+        cluster.produce("t", 0, &numbers(0..5));
+        // The summaries of the release and of the adoption.
+        cluster.etcd.hold_next_write("wal/");
+        cluster.begin_reassignment("t", 0, 3);
+        cluster.etcd.wait_until_holding();
+        cluster.etcd.hold_next_write("wal/");
+        cluster.etcd.release();
+        cluster.etcd.wait_until_holding();
+        assert_eq!(cluster.leader("t", 0), -1);
+        cluster.etcd.expire_lease_of(victim);
+        cluster.wait_until("it is fenced", || cluster.image().brokers.values().any(|it| it.fenced));
+        cluster.etcd.release();
+        cluster.crash(victim);
+        assert_has_numbers(&cluster, 0, 5);
+    }
+}
+
+#[test]
+fn concurrent_changes_through_all_brokers_take_effect_once() {
+    let mut cluster = TestCluster::start(3, &[]);
+    let create = |mut connection: Connection| {
+        let mut create = |number: usize| {
+            let topic = CreatableTopic::default().with_name(text(&format!("t{number}")).into());
+            let topics = vec![topic.with_num_partitions(1).with_replication_factor(1)];
+            connection.call(7, &CreateTopicsRequest::default().with_topics(topics)).unwrap().topics
+                [0]
+            .error_code
+        };
+        // More than one snapshot interval of the metadata log.
+        let codes = Vec::from_iter((0..70).map(&mut create));
+        let request = InitProducerIdRequest::default().with_transactional_id(None);
+        (codes, connection.call(4, &request).unwrap().producer_id.0)
+    };
+    let results = thread::scope(|scope| {
+        let connections = [1, 2, 3].map(|id| cluster.connect(id));
+        connections.map(|it| scope.spawn(move || create(it))).map(|it| it.join().unwrap())
+    });
+    for number in 0..70 {
+        let mut codes = results.each_ref().map(|(codes, _)| codes[number]);
+        codes.sort_unstable();
+        assert_eq!(codes, [0, TOPIC_ALREADY_EXISTS, TOPIC_ALREADY_EXISTS]);
+    }
+    let [a, b, c] = results.map(|(_, producer_id)| producer_id);
+    assert!(a != b && b != c && a != c, "{a} {b} {c}");
+    cluster.start_broker(4);
+    let all = MetadataRequest::default().with_topics(None);
+    assert_eq!(cluster.connect(4).call(12, &all).unwrap().topics.len(), 70);
+}
+
+#[test]
+fn a_topic_that_another_broker_deletes_and_creates_again_is_empty() {
+    let mut cluster = TestCluster::start(2, &[]);
+    for count in [5, 2] {
+        cluster.create_topic("t", &[2], &[]);
+        assert_eq!(cluster.produce("t", 0, &numbers(0..count)), 0);
+        assert_has_numbers(&cluster, 0, count);
+        let request = DeleteTopicsRequest::default().with_topic_names(vec![text("t").into()]);
+        assert_eq!(cluster.connect(1).call(5, &request).unwrap().responses[0].error_code, 0);
+    }
+}
+
+#[test]
+fn several_stopped_brokers_are_exported_and_recovered() {
+    let mut cluster = TestCluster::start(3, &[]);
+    cluster.create_topic("t", &[1, 2, 3], &[]);
+    (0..3).for_each(|partition| _ = cluster.produce("t", partition, &numbers(0..4)));
+    let settings = cluster.location().map(|(key, value)| format!("--set={key}={value}"));
+    let command =
+        |words: &[&str]| run(&[&["cluster"], words, &[&settings[0], &settings[1]]].concat());
+    let mut node = super::empty_node();
+    let refusal = command(&["export", word(&node.data())]).unwrap_err();
+    assert!(refusal.contains("stop all but one"), "{refusal}");
+
+    cluster.crash_all();
+    command(&["export", word(&node.data())]).unwrap();
+    node.start_with(&[]).unwrap();
+    (0..3).for_each(|partition| {
+        assert_eq!(node.connect().read_all("t", partition).unwrap().len(), 4)
+    });
+
+    cluster.etcd.restore(&Default::default());
+    command(&["recover", "--brokers-are-stopped"]).unwrap();
+    cluster.start_broker(2);
+    (0..3).for_each(|partition| assert_has_numbers(&cluster, partition, 4));
+}

@@ -1,0 +1,288 @@
+//! Several brokers of one cluster in this process, with a directory as their store, a fake etcd and
+//! the real clock. A lease ends only when the test says so.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use highwater::app::{self, Running, StartArgs};
+use highwater::config::{Sources, load};
+use highwater::env::Env;
+use highwater::log::builder::BatchTemplate;
+use highwater::metadata::{Image, PartitionState};
+use kafka_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use kafka_protocol::messages::create_topics_request::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
+};
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::{
+    AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, DescribeGroupsRequest,
+    ListOffsetsRequest,
+};
+use tempfile::TempDir;
+use tokio::runtime::Runtime;
+
+use super::fake_etcd::FakeEtcd;
+use super::group_requests::text;
+use super::raw::Connection;
+use super::requests::produce_batch;
+use super::scheduling::{Message, encode};
+
+pub const HANG_TIMEOUT: Duration = Duration::from_secs(60);
+
+const SETTINGS: [(&str, &str); 9] = [
+    ("listeners", "PLAINTEXT://127.0.0.1:0"),
+    ("highwater.http.listen", "127.0.0.1:0"),
+    ("highwater.etcd.lease.ms", "600000"),
+    ("highwater.wal.interval.ms", "1"),
+    ("log.retention.ms", "-1"),
+    ("group.initial.rebalance.delay.ms", "0"),
+    ("offsets.topic.num.partitions", "2"),
+    ("transaction.state.log.num.partitions", "2"),
+    ("share.coordinator.state.topic.num.partitions", "2"),
+];
+
+/// Every method that changes the brokers or the replicas returns once the cluster has settled.
+pub struct TestCluster {
+    /// By node id. The controller is the one that has run for the longest.
+    brokers: BTreeMap<i32, (Runtime, Running)>,
+    pub etcd: FakeEtcd,
+    root: TempDir,
+    /// For the brokers that start from now on.
+    pub settings: Vec<(String, String)>,
+    last_controller: i32,
+}
+
+impl TestCluster {
+    /// Starts the brokers 1 to `count`. The first one is the controller.
+    pub fn start(count: i32, settings: &[(&str, &str)]) -> Self {
+        let settings = SETTINGS
+            .iter()
+            .chain(settings)
+            .map(|(key, value)| (key.to_string(), value.to_string()));
+        let mut cluster = Self {
+            brokers: BTreeMap::new(),
+            etcd: FakeEtcd::start(),
+            root: TempDir::new().expect("a temporary directory"),
+            settings: settings.collect(),
+            last_controller: 1,
+        };
+        std::fs::create_dir(cluster.store()).expect("a directory");
+        (1..=count).for_each(|id| cluster.start_broker(id));
+        cluster
+    }
+
+    pub fn store(&self) -> PathBuf {
+        self.root.path().join("store")
+    }
+
+    /// The settings that say where the cluster is.
+    pub fn location(&self) -> [(&'static str, String); 2] {
+        let store = format!("file://{}", self.store().display());
+        [("highwater.store", store), ("highwater.etcd", self.etcd.url())]
+    }
+
+    /// Starts a broker on an empty directory.
+    pub fn start_broker(&mut self, id: i32) {
+        let directory = TempDir::new_in(self.root.path()).expect("a directory").keep();
+        let own = [("node.id", id.to_string()), ("log.dirs", directory.display().to_string())];
+        let own =
+            own.into_iter().chain(self.location()).map(|(key, value)| (key.to_owned(), value));
+        let flags = self.settings.iter().cloned().chain(own).collect();
+        let settings = load(Sources { flags, ..Sources::default() }).expect("valid").settings;
+        let mut builder = tokio::runtime::Builder::new_multi_thread();
+        let runtime = builder.worker_threads(1).enable_all().build().expect("a runtime");
+        let running = finish(&runtime, app::start(StartArgs { env: Env::system(), settings }));
+        self.brokers.insert(id, (runtime, running.expect("the broker starts")));
+        self.settle();
+    }
+
+    /// A clean shutdown.
+    pub fn stop(&mut self, id: i32) {
+        let (runtime, running) = self.brokers.remove(&id).expect("a running broker");
+        finish(&runtime, running.stop()).expect("a clean shutdown");
+        runtime.shutdown_timeout(HANG_TIMEOUT);
+        self.settle();
+    }
+
+    /// The other brokers fence this one, which then shuts down without acknowledging anything more.
+    pub fn crash(&mut self, id: i32) {
+        let (runtime, running) = self.brokers.remove(&id).expect("a running broker");
+        self.etcd.expire_lease_of(id);
+        self.settle();
+        // Its cache is offline by now.
+        let _ = finish(&runtime, running.stop());
+        runtime.shutdown_timeout(HANG_TIMEOUT);
+    }
+
+    /// All brokers end at once, so that none takes over from another.
+    pub fn crash_all(&mut self) {
+        self.etcd.expire_leases();
+        for (runtime, running) in std::mem::take(&mut self.brokers).into_values() {
+            drop(running);
+            runtime.shutdown_timeout(HANG_TIMEOUT);
+        }
+    }
+
+    pub fn ids(&self) -> Vec<i32> {
+        self.brokers.keys().copied().collect()
+    }
+
+    pub fn running(&self, id: i32) -> &Running {
+        &self.brokers[&id].1
+    }
+
+    pub fn connect(&self, id: i32) -> Connection {
+        Connection::open(&self.running(id).bootstrap_servers(), HANG_TIMEOUT).expect("a connection")
+    }
+
+    pub fn connect_to_leader(&self, topic: &str, partition: i32) -> Connection {
+        self.connect(self.leader(topic, partition))
+    }
+
+    /// The newest image that any broker has.
+    pub fn image(&self) -> Arc<Image> {
+        let images = self.brokers.values().map(|(_, running)| running.broker().metadata.image());
+        images.max_by_key(|image| image.end_offset).expect("a running broker")
+    }
+
+    pub fn controller(&self) -> i32 {
+        let image = self.image();
+        let live = image.brokers.values().filter(|broker| !broker.fenced);
+        live.min_by_key(|broker| broker.broker_epoch).expect("a live broker").broker_id.get()
+    }
+
+    pub fn leader(&self, topic: &str, partition: i32) -> i32 {
+        self.image().topic(topic).expect("a topic").partitions[partition as usize].leader.get()
+    }
+
+    /// Creates a topic whose partition `i` has the only replica `leaders[i]`.
+    pub fn create_topic(&mut self, name: &str, leaders: &[i32], configs: &[(&str, &str)]) {
+        let assignment = |(index, leader): (i32, &i32)| {
+            let assignment = CreatableReplicaAssignment::default().with_partition_index(index);
+            assignment.with_broker_ids(vec![BrokerId(*leader)])
+        };
+        let config = |(key, value): &(&str, &str)| {
+            CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value)))
+        };
+        let topic = CreatableTopic::default()
+            .with_name(text(name).into())
+            .with_num_partitions(-1)
+            .with_replication_factor(-1)
+            .with_assignments((0..).zip(leaders).map(assignment).collect())
+            .with_configs(configs.iter().map(config).collect());
+        let request = CreateTopicsRequest::default().with_topics(vec![topic]);
+        let response = self.connect(self.controller()).call(7, &request).expect("a response");
+        assert_eq!(response.topics[0].error_code, 0, "{response:?}");
+        self.settle();
+    }
+
+    /// Makes `leader` the only replica of a partition.
+    pub fn reassign(&mut self, topic: &str, partition: i32, leader: i32) {
+        self.begin_reassignment(topic, partition, leader);
+        self.settle();
+    }
+
+    /// As [`Self::reassign`], without waiting.
+    pub fn begin_reassignment(&self, topic: &str, partition: i32, leader: i32) {
+        let partition = ReassignablePartition::default().with_partition_index(partition);
+        let partitions = vec![partition.with_replicas(Some(vec![BrokerId(leader)]))];
+        let topic =
+            ReassignableTopic::default().with_name(text(topic).into()).with_partitions(partitions);
+        let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
+        let response = self.connect(self.controller()).call(0, &request).expect("a response");
+        assert_eq!(response.responses[0].partitions[0].error_code, 0, "{response:?}");
+    }
+
+    /// Appends one batch through the leader, and returns its base offset.
+    pub fn produce(&self, topic: &str, partition: i32, messages: &[Message]) -> i64 {
+        let request = produce_batch(topic, partition, encode(messages, BatchTemplate::default()));
+        let response =
+            self.connect_to_leader(topic, partition).call(11, &request).expect("a response");
+        let result = &response.responses[0].partition_responses[0];
+        assert_eq!(result.error_code, 0, "{result:?}");
+        result.base_offset
+    }
+
+    pub fn read_all(&self, topic: &str, partition: i32) -> Vec<Message> {
+        self.connect_to_leader(topic, partition).read_all(topic, partition).expect("records")
+    }
+
+    /// Waits until exactly the running brokers are live, each serves the partitions that it should,
+    /// and all have the same metadata.
+    pub fn settle(&mut self) {
+        if self.brokers.is_empty() {
+            return;
+        }
+        self.wait_until("the cluster has settled", || self.is_settled());
+        let controller = self.controller();
+        if std::mem::replace(&mut self.last_controller, controller) != controller {
+            let request = DescribeGroupsRequest::default().with_groups(vec![text("none").into()]);
+            let describe = || self.connect(controller).call(5, &request).expect("a response");
+            self.wait_until("the coordinators have moved", || describe().groups[0].error_code == 0);
+            self.settle();
+        }
+    }
+
+    /// For a change that nothing announces.
+    pub fn wait_until(&self, what: &str, mut holds: impl FnMut() -> bool) {
+        let (started, (runtime, _)) =
+            (Instant::now(), self.brokers.values().next().expect("a broker"));
+        while !holds() {
+            assert!(started.elapsed() < HANG_TIMEOUT, "timed out waiting until {what}");
+            runtime.block_on(async { tokio::time::sleep(HANG_TIMEOUT / 6_000).await });
+        }
+    }
+
+    fn is_settled(&self) -> bool {
+        let image = self.image();
+        let live = image.brokers.values().filter(|it| !it.fenced).map(|it| it.broker_id.get());
+        let is_current =
+            |running: &Running| running.broker().metadata.image().end_offset == image.end_offset;
+        live.eq(self.ids())
+            && image.topics.values().all(|topic| {
+                let mut partitions = (0..).zip(&topic.partitions);
+                partitions.all(|(index, state)| self.is_served(topic.name.as_str(), index, state))
+            })
+            && self.brokers.values().all(|(_, running)| is_current(running))
+    }
+
+    fn is_served(&self, topic: &str, index: i32, state: &PartitionState) -> bool {
+        let (leader, is_running) = (state.leader.get(), |id: &i32| self.brokers.contains_key(id));
+        let expected = match topic.starts_with('_') {
+            true => Some(self.controller()),
+            false => state.replicas.iter().map(|id| id.get()).find(is_running),
+        };
+        let partition =
+            ListOffsetsPartition::default().with_partition_index(index).with_timestamp(-1);
+        let topic = ListOffsetsTopic::default()
+            .with_name(text(topic).into())
+            .with_partitions(vec![partition]);
+        let request =
+            ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
+        is_running(&leader)
+            && expected.is_none_or(|expected| expected == leader)
+            && self
+                .connect(leader)
+                .call(7, &request)
+                .is_ok_and(|it| it.topics[0].partitions[0].error_code == 0)
+    }
+}
+
+impl Drop for TestCluster {
+    fn drop(&mut self) {
+        for (runtime, running) in std::mem::take(&mut self.brokers).into_values().rev() {
+            if !std::thread::panicking() {
+                let _ = finish(&runtime, running.stop());
+            }
+            runtime.shutdown_background();
+        }
+    }
+}
+
+fn finish<T>(runtime: &Runtime, work: impl Future<Output = T>) -> T {
+    runtime.block_on(async { tokio::time::timeout(HANG_TIMEOUT, work).await }).expect("it hangs")
+}
