@@ -5,28 +5,26 @@
 mod admin;
 mod browsers;
 mod client;
+mod cluster;
 mod console;
 mod dev;
 mod grpc;
 mod limits;
 mod logins;
 mod port;
-#[allow(dead_code, reason = "shared with other test binaries")]
-#[path = "../support/process.rs"]
-mod process;
 mod queues;
 mod quotas;
-#[allow(dead_code, reason = "shared with other test binaries")]
-#[path = "../support/raw.rs"]
-mod raw;
 mod records;
 mod registry;
 mod streams;
+#[path = "../support/mod.rs"]
+mod support;
 mod v2;
 
 use highwater::testing::{TestBroker, TestBrokerBuilder};
 
 use self::client::Client;
+use self::support::{process, raw};
 
 /// A broker with a gateway and the topic `t`, which has one partition.
 fn builder(settings: &[(&str, &str)]) -> TestBrokerBuilder {

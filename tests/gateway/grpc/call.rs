@@ -41,13 +41,13 @@ static DESCRIPTORS: LazyLock<DescriptorPool> = LazyLock::new(|| {
 });
 
 #[derive(Clone)]
-pub(super) struct Channel {
+pub(crate) struct Channel {
     address: SocketAddr,
     authorization: String,
 }
 
 /// One call, on a connection of its own. Dropping it cancels the call.
-pub(super) struct Call {
+pub(crate) struct Call {
     method: MethodDescriptor,
     requests: Option<mpsc::UnboundedSender<Bytes>>,
     head: Option<JoinHandle<hyper::Result<Response<Incoming>>>>,
@@ -64,7 +64,11 @@ pub(super) fn methods() -> impl Iterator<Item = (String, MethodDescriptor)> {
 
 impl Channel {
     pub(super) fn of(broker: &TestBroker) -> Self {
-        Self { address: broker.gateway_address().unwrap(), authorization: String::new() }
+        Self::at(broker.gateway_address().unwrap())
+    }
+
+    pub(crate) fn at(address: SocketAddr) -> Self {
+        Self { address, authorization: String::new() }
     }
 
     pub(super) fn basic(&self, login: &str) -> Self {
@@ -81,7 +85,7 @@ impl Channel {
         call.next()
     }
 
-    pub(super) fn open(&self, name: &str) -> Call {
+    pub(crate) fn open(&self, name: &str) -> Call {
         let (_, method) = methods().find(|(it, _)| it == name).unwrap();
         let (requests, mut receiver) = mpsc::unbounded_channel();
         let body = futures_util::stream::poll_fn(move |context| {
@@ -106,7 +110,7 @@ impl Channel {
 }
 
 impl Call {
-    pub(super) fn send(&mut self, request: &Value) -> &mut Self {
+    pub(crate) fn send(&mut self, request: &Value) -> &mut Self {
         let message = DynamicMessage::deserialize(self.method.input(), request).unwrap();
         self.send_encoded(&message.encode_to_vec())
     }
@@ -127,7 +131,7 @@ impl Call {
     }
 
     /// The next response, or the status that ends the call, even if that is OK.
-    pub(super) fn next(&mut self) -> Result<Value, Status> {
+    pub(crate) fn next(&mut self) -> Result<Value, Status> {
         let bytes = RUNTIME.block_on(async { tokio::time::timeout(TIMEOUT, self.receive()).await });
         let message = DynamicMessage::decode(self.method.output(), bytes.unwrap()?).unwrap();
         Ok(serde_json::to_value(message).unwrap())

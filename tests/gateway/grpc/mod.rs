@@ -1,7 +1,7 @@
 //! The limits and the access control of the gRPC API. `compat/gateway-grpc` tests its methods with
 //! real clients.
 
-mod call;
+pub(crate) mod call;
 mod limits;
 mod rights;
 mod streams;

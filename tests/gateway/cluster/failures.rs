@@ -1,0 +1,78 @@
+//! Partitions and the controller move.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use super::*;
+
+const SCHEMAS: &str = "application/vnd.schemaregistry.v1+json";
+
+#[test]
+fn clients_do_not_notice_a_hand_over() {
+    let (mut cluster, client) = start(&[]);
+    let is_done = AtomicBool::new(false);
+    let count = std::thread::scope(|scope| {
+        let clients = scope.spawn(|| {
+            let mut count = 0;
+            while count == 0 || !is_done.load(Ordering::Relaxed) {
+                assert_eq!(write(&client, 2, "v"), count);
+                assert_eq!(fetch(&client, 2, &format!("offset={count}")).ok()[0]["offset"], count);
+                count += 1;
+            }
+            count
+        });
+        [2, 1, 3, 2, 3].into_iter().for_each(|leader| cluster.reassign("t", 2, leader));
+        is_done.store(true, Ordering::Relaxed);
+        clients.join().unwrap()
+    });
+    assert_eq!(cluster.read_all("t", 2).len() as i64, count);
+}
+
+#[test]
+fn a_long_poll_follows_its_partition_from_a_leader_that_fails() {
+    let (mut cluster, client) = start(&[]);
+    write(&client, 2, "before");
+    std::thread::scope(|scope| {
+        let poll = scope.spawn(|| fetch(&client, 2, "offset=1&timeout=60000"));
+        cluster
+            .wait_until("the poll waits", || metric(&cluster, 3, "highwater_fetches_waiting") > 0);
+        cluster.crash(3);
+        assert_eq!(write(&client, 2, "after"), 1);
+        assert_eq!(texts(&poll.join().unwrap()), json!(["after"]));
+    });
+}
+
+#[test]
+fn the_services_move_with_the_controller() {
+    let (mut cluster, client) = start(&[]);
+    let register = |client: &Client, subject: &str, schema: &str| {
+        let path = format!("/subjects/{subject}/versions");
+        client.post(&path, SCHEMAS, &json!({ "schema": schema })).ok()["id"].take()
+    };
+    assert_eq!(register(&client, "a", "\"string\""), 1);
+    begin_half_message(&client, "open");
+
+    cluster.crash(1);
+    let forwarded = client_of(&cluster, 3);
+    for client in [&client, &forwarded] {
+        assert_eq!(client.get("/api/v1/overview").ok()["node_id"], 2);
+        assert_eq!(client.get("/schemas/ids/1").ok()["schema"], "\"string\"");
+    }
+    assert_eq!(register(&forwarded, "b", "\"int\""), 2);
+    assert_eq!(end_half_message(&forwarded, "open", "commit"), "committed");
+    for partition in 0..3 {
+        write(&forwarded, partition, "later");
+        assert_eq!(values(&forwarded, partition), json!(["open", "later"]));
+    }
+}
+
+#[test]
+fn a_broker_that_stops_completes_the_requests_that_it_forwards() {
+    let (mut cluster, client) = start(&[]);
+    std::thread::scope(|scope| {
+        let poll = scope.spawn(|| fetch(&client, 0, "offset=0&timeout=2000"));
+        cluster
+            .wait_until("the poll waits", || metric(&cluster, 1, "highwater_fetches_waiting") > 0);
+        cluster.stop(2);
+        assert_eq!(poll.join().unwrap().ok(), json!([]));
+    });
+}
