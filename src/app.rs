@@ -49,7 +49,7 @@ use std::time::Duration;
 use crate::broker::{Broker, CloseError, OpenBroker};
 use crate::config::BrokerSettings;
 use crate::env::{self, ByteBudget, Env, Shutdown};
-use crate::gateway::{BoundGateway, Gateway, StandbyProbes};
+use crate::gateway::{BoundGateway, Gateway, StartupProbes};
 use crate::kafka::faults::Faults;
 use crate::kafka::network::{self, BindError, Server};
 use crate::metadata::{ConfigResource, Endpoint, Image, OpenMetadataError};
@@ -164,7 +164,7 @@ async fn start_node(
     args: StartArgs,
     faults: Option<Arc<Faults>>,
     admitted: Option<(cluster::Admission, cluster::SharedMetadata)>,
-    probes: &mut Option<StandbyProbes>,
+    probes: &mut Option<StartupProbes>,
 ) -> Result<Running, StartError> {
     let StartArgs { env, settings } = args;
     let health = Arc::new(Health::default());

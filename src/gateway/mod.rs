@@ -66,5 +66,5 @@ pub(crate) use control::{ControlError, ControlRequest};
 pub(crate) use otlp::{OtlpExport, OtlpSettings};
 #[cfg(feature = "gateway")]
 pub(crate) use port::GatewayPort;
-pub(crate) use server::StandbyProbes;
+pub(crate) use server::StartupProbes;
 pub use server::{BoundGateway, Gateway};

@@ -38,7 +38,7 @@ pub(super) fn liveness_probes() -> Router {
 }
 
 /// The routes of `--http` while a broker joins its cluster: it is alive, and not ready.
-pub(super) fn standby_router() -> Router {
+pub(super) fn startup_router() -> Router {
     let alive = || get(async || probe_response(None));
     let reason = "this broker has not joined its cluster yet";
     Router::new()

@@ -94,8 +94,8 @@ impl BoundGateway {
     }
 
     /// Starts answering the probes of a broker that is joining its cluster.
-    pub(crate) fn serve_standby(self, clock: Arc<dyn Clock>) -> StandbyProbes {
-        StandbyProbes(Some(self.serve_routes(routes::standby_router(), LIMITS, clock)))
+    pub(crate) fn serve_startup(self, clock: Arc<dyn Clock>) -> StartupProbes {
+        StartupProbes(Some(self.serve_routes(routes::startup_router(), LIMITS, clock)))
     }
 
     /// Starts accepting connections to the controls of `highwater dev`.
@@ -143,9 +143,9 @@ impl Gateway {
 
 /// A server that also stops when it is dropped, because joining a cluster can be cancelled.
 #[derive(Debug)]
-pub(crate) struct StandbyProbes(Option<Gateway>);
+pub(crate) struct StartupProbes(Option<Gateway>);
 
-impl StandbyProbes {
+impl StartupProbes {
     /// Returns once the port is free.
     pub(crate) async fn stop(mut self) {
         if let Some(server) = self.0.take() {
@@ -154,7 +154,7 @@ impl StandbyProbes {
     }
 }
 
-impl Drop for StandbyProbes {
+impl Drop for StartupProbes {
     fn drop(&mut self) {
         self.0.iter().for_each(|server| server.stop.request());
     }

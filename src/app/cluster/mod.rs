@@ -19,7 +19,7 @@ use crate::broker::peers::PeerListener;
 use crate::broker::{Broker, Joining, OpenBroker, off_thread};
 use crate::config::{BrokerSettings, Durability};
 use crate::env::{Clock, Env, SystemClock, Unsynced};
-use crate::gateway::StandbyProbes;
+use crate::gateway::StartupProbes;
 use crate::kafka::faults::Faults;
 use crate::metadata::Image;
 use crate::metadata::etcd::{Candidacy, Incarnation, Member, NodeChoice};
@@ -51,7 +51,7 @@ pub(super) async fn start(
     loop {
         if probes.is_none() {
             let bound = super::bind_http(starting.settings.http_listen.clone()).await?;
-            probes = bound.map(|bound| bound.serve_standby(Arc::clone(&starting.env.clock)));
+            probes = bound.map(|bound| bound.serve_startup(Arc::clone(&starting.env.clock)));
         }
         match starting.try_to_join(&mut probes, faults.clone()).await {
             Ok(running) => return Ok(running),
@@ -123,7 +123,7 @@ pub(super) type SharedMetadata = (SharedLog, Image);
 impl Starting {
     async fn try_to_join(
         &mut self,
-        probes: &mut Option<StandbyProbes>,
+        probes: &mut Option<StartupProbes>,
         faults: Option<Arc<Faults>>,
     ) -> Result<Running, Failure> {
         let mut this = self.clone();
