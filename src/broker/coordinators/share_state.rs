@@ -125,6 +125,16 @@ impl Coordinators {
         Box::pin(async move { written.await.map(drop) })
     }
 
+    /// Replaces the state. A write cannot do that, because it removes no batch.
+    pub(in crate::broker) fn replace_share_state(
+        self: &Arc<Self>,
+        key: SharePartitionKey,
+        state: ShareState,
+    ) -> StateFuture<()> {
+        let command = ShareStateCommand::Replace { key: key.clone(), state };
+        self.notify_reset_after(self.call_share_state(&key, command), key)
+    }
+
     /// Returns the state without its batches, or `None` if it is not initialized.
     pub(in crate::broker) fn share_state_summary(
         self: &Arc<Self>,
@@ -181,7 +191,7 @@ impl Coordinators {
         if self.metadata.image().topic(SHARE_GROUP_STATE).is_none() {
             match command {
                 ShareStateCommand::Initialize { .. } => {}
-                ShareStateCommand::Write { .. } => {
+                ShareStateCommand::Write { .. } | ShareStateCommand::Replace { .. } => {
                     return Box::pin(async { Err(ShareStateError::NotInitialized) });
                 }
                 _ => return Box::pin(async { Ok(None) }),

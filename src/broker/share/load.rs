@@ -89,13 +89,7 @@ async fn truncate(
         delivery_complete_count: Some(finished.try_into().unwrap_or(i32::MAX)),
         ..state
     };
-    // A write can neither lower the start offset nor remove a batch. Both calls are made before
-    // either is awaited, so that no load comes between them.
-    let reset =
-        coordinators.initialize_share_state(key.clone(), state.state_epoch, state.start_offset);
-    let written = coordinators.write_share_state(key, state);
-    reset.await?;
-    Ok(written.await?)
+    Ok(coordinators.replace_share_state(key, state).await?)
 }
 
 /// Applies `share.auto.offset.reset`.

@@ -45,6 +45,8 @@ pub(crate) enum ShareStateCommand {
     Read { key: SharePartitionKey, leader_epoch: LeaderEpoch },
     /// Merges a change into the state.
     Write { key: SharePartitionKey, update: ShareState },
+    /// Replaces the state. Unlike an initialization, it is fenced as a write is.
+    Replace { key: SharePartitionKey, state: ShareState },
     /// Returns the state without its batches, if there is one.
     Summary(SharePartitionKey),
     /// Removes the state, if there is one.
@@ -90,6 +92,7 @@ impl Machine for ShareStates {
             }
             Command::Read { key, leader_epoch } => read(turn, &key, leader_epoch),
             Command::Write { key, update } => self.write(turn, key, update),
+            Command::Replace { key, state } => replace(turn, key, state),
             Command::Summary(key) => Ok(turn.hard().get(&key).map(|it| it.state.summary())),
             Command::Delete(key) => {
                 if turn.hard().get(&key).is_some() {
@@ -115,11 +118,7 @@ impl Machine for ShareStates {
     fn loaded(&mut self, turn: &mut StateTurn<'_>) {
         self.image_changed(turn);
         self.prune_if_due(turn);
-        let is_archiving = |key: &&SharePartitionKey| {
-            let mut batches = turn.hard().get(key).into_iter().flat_map(|it| &it.state.batches);
-            batches.any(|batch| batch.state == DeliveryState::Archiving)
-        };
-        let keys: Vec<_> = turn.hard().keys().filter(is_archiving).cloned().collect();
+        let keys: Vec<_> = turn.hard().with_unwritten_dead_letters().cloned().collect();
         if !keys.is_empty() {
             turn.emit(ShareStateEffect::ResumeDeadLetters(keys));
         }
@@ -170,11 +169,7 @@ impl ShareStates {
     }
 
     fn write(&self, turn: &mut StateTurn<'_>, key: SharePartitionKey, update: ShareState) -> Reply {
-        let stored = current(turn, &key, update.leader_epoch)?;
-        // Kafka accepts a higher epoch too, but its writer has not seen the current state either.
-        if update.state_epoch != stored.state.state_epoch {
-            return Err(Rejection::FencedStateEpoch);
-        }
+        let stored = writable(turn, &key, &update)?;
         let update = Update {
             snapshot_epoch: stored.snapshot_epoch,
             leader_epoch: update.leader_epoch,
@@ -243,6 +238,32 @@ fn read(turn: &mut StateTurn<'_>, key: &SharePartitionKey, leader_epoch: LeaderE
         turn.write(ShareRecord::Update(key.clone(), update));
     }
     Ok(Some(state))
+}
+
+fn replace(turn: &mut StateTurn<'_>, key: SharePartitionKey, state: ShareState) -> Reply {
+    let stored = writable(turn, &key, &state)?;
+    let snapshot = Snapshot {
+        snapshot_epoch: stored.snapshot_epoch.wrapping_add(1),
+        created: stored.created,
+        written: turn.now.wall,
+        state,
+    };
+    turn.write(ShareRecord::Snapshot(key, snapshot));
+    Ok(None)
+}
+
+/// Returns the state unless the writer of `change` is fenced.
+fn writable<'a>(
+    turn: &'a StateTurn<'_>,
+    key: &SharePartitionKey,
+    change: &ShareState,
+) -> Result<&'a Snapshot, Rejection> {
+    let stored = current(turn, key, change.leader_epoch)?;
+    // Kafka accepts a higher epoch too, but its writer has not seen the current state either.
+    if change.state_epoch != stored.state.state_epoch {
+        return Err(Rejection::FencedStateEpoch);
+    }
+    Ok(stored)
 }
 
 /// Returns the state for a caller that leads the partition in `leader_epoch`.

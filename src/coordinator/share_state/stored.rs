@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::batches;
 use super::records::{ShareRecord, Snapshot, Update};
-use super::types::{SharePartitionKey, ShareState, StateBatch};
+use super::types::{DeliveryState, SharePartitionKey, ShareState, StateBatch};
 use crate::types::LeaderEpoch;
 
 /// The states of the share-partitions in one `__share_group_state` partition.
@@ -30,6 +30,14 @@ impl StoredStates {
 
     pub(crate) fn keys(&self) -> impl ExactSizeIterator<Item = &SharePartitionKey> {
         self.states.keys()
+    }
+
+    /// The share-partitions with records whose dead letters may not have been written.
+    pub(crate) fn with_unwritten_dead_letters(&self) -> impl Iterator<Item = &SharePartitionKey> {
+        let is_archiving = |batch: &StateBatch| batch.state == DeliveryState::Archiving;
+        self.states.iter().filter_map(move |(key, stored)| {
+            stored.current.state.batches.iter().any(is_archiving).then_some(key)
+        })
     }
 
     pub(super) fn updates_since_snapshot(&self, key: &SharePartitionKey) -> u32 {

@@ -145,6 +145,25 @@ fn writers_of_an_earlier_state_or_leader_are_fenced_also_after_a_restart() {
 }
 
 #[test]
+fn only_the_current_leader_replaces_the_state() {
+    let mut shard = shard();
+    initialize(&mut shard, 2, Some(0)).unwrap();
+    write(&mut shard, 2, 5, &[batch(7, 9, Acknowledged, 1)]).unwrap();
+    read(&mut shard, 1).unwrap();
+    let state = |leader_epoch| ShareState {
+        state_epoch: 2,
+        leader_epoch: LeaderEpoch::new(leader_epoch),
+        start_offset: Some(Offset::new(3)),
+        delivery_complete_count: Some(1),
+        batches: vec![batch(4, 4, Archived, 1)],
+    };
+    let mut replace = |epoch| shard.call(Command::Replace { key: key(), state: state(epoch) });
+    assert_eq!((replace(0), replace(1)), (Err(Rejection::FencedLeaderEpoch), Ok(None)));
+    restart(&mut shard);
+    assert_eq!(read(&mut shard, 1), Ok(Some(state(1))));
+}
+
+#[test]
 fn a_repeated_initialization_keeps_acknowledgements() {
     let mut shard = shard();
     initialize(&mut shard, 2, None).unwrap();
