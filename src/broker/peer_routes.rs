@@ -17,5 +17,19 @@ pub(super) fn routes() -> Routes {
     routes.add(|broker, _, request| broker.coordinators.serve_verification(request));
     routes.add(|broker, _, request| broker.coordinators.serve_backlogs(request));
     add_gateway_routes(&mut routes);
+    add_share_routes(&mut routes);
     routes
+}
+
+fn add_share_routes(routes: &mut Routes) {
+    routes.add(|broker, _, request| broker.coordinators.serve_share_state(request));
+    routes.add(|broker, _, request| broker.coordinators.serve_reload(request));
+    routes.add(|broker, _, request| broker.coordinators.serve_dead_letter_search(request));
+    #[cfg(feature = "gateway")]
+    {
+        routes.add(|broker, sender, request| broker.share_delivery.serve_member(sender, request));
+        routes.add(|broker, sender, request| broker.share_delivery.serve_release(sender, request));
+        routes.add(|broker, _, request| broker.share_delivery.serve_watch(request));
+        routes.add(|broker, _, request| broker.share_delivery.serve_count(request));
+    }
 }

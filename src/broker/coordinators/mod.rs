@@ -7,7 +7,8 @@
 //! - `groups`, `group_lag` and `group_metrics` are the entry points for groups, and
 //!   `share_groups` and `share_lag` for share groups; `streams_groups` for streams groups.
 //! - `transactions` is the entry point for transactions, and writes transaction markers.
-//! - `share_state` is the entry point for the durable state of share-partitions.
+//! - `share_state` is the entry point for the durable state of share-partitions, and `share_peers`
+//!   connects it with the other brokers of a cluster.
 //! - `producer_ids` allocates producer ids.
 //! - `backlog` reads the high watermarks for lag, and `cluster` reaches the other brokers.
 
@@ -22,6 +23,7 @@ mod shard_log;
 mod shards;
 mod share_groups;
 mod share_lag;
+mod share_peers;
 mod share_state;
 mod streams_groups;
 mod transactions;

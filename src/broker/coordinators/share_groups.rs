@@ -169,7 +169,9 @@ impl Coordinators {
         for call in calls {
             result = result.and(unless_gone(call.await).map(drop));
         }
-        result
+        // Also a state that was gone already, because this may repeat an interrupted deletion.
+        let replaced = changes.iter().filter(|(_, change)| !matches!(change, StateChange::Create));
+        result.and(self.reload_on_leaders(replaced.map(|(at, _)| key_of(&group, *at))).await)
     }
 }
 

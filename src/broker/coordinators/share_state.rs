@@ -1,7 +1,8 @@
 //! The entry point to the share coordinator, which stores the state of share-partitions.
 //!
 //! Each operation resolves once its result is durable. Operations on one key take effect in call
-//! order, even if their futures are dropped.
+//! order, even if their futures are dropped. In a cluster, `share_peers` carries the reads and
+//! writes of the other brokers to the controller.
 
 use std::fmt;
 use std::sync::Arc;
@@ -42,7 +43,7 @@ pub(crate) enum ShareStateError {
     Unavailable(#[from] CoordinatorError),
 }
 
-type StateFuture<T> = BoxFuture<Result<T, ShareStateError>>;
+pub(super) type StateFuture<T> = BoxFuture<Result<T, ShareStateError>>;
 type KeyListener = Box<dyn Fn(&SharePartitionKey) + Send + Sync>;
 
 /// The share coordinator, and those who cache its state.
@@ -187,6 +188,19 @@ impl Coordinators {
         key: &SharePartitionKey,
         command: ShareStateCommand,
     ) -> StateFuture<Option<ShareState>> {
+        match &self.cluster {
+            Some(cluster) if !self.partitions.is_coordinator() => {
+                self.call_remote_share_state(&cluster.peers, command)
+            }
+            _ => self.call_local_share_state(key, command),
+        }
+    }
+
+    pub(super) fn call_local_share_state(
+        self: &Arc<Self>,
+        key: &SharePartitionKey,
+        command: ShareStateCommand,
+    ) -> StateFuture<Option<ShareState>> {
         // Only an initialization creates the topic.
         if self.metadata.image().topic(SHARE_GROUP_STATE).is_none() {
             match command {
@@ -201,6 +215,10 @@ impl Coordinators {
         Box::pin(async move { Ok(reply.await??) })
     }
 
+    pub(super) fn notify_reset(&self, key: &SharePartitionKey) {
+        self.share_state.reset_listeners.read().iter().for_each(|notify| notify(key));
+    }
+
     fn notify_reset_after(
         self: &Arc<Self>,
         reset: StateFuture<Option<ShareState>>,
@@ -211,7 +229,7 @@ impl Coordinators {
         let task = env::spawn(async move {
             let result = reset.await.map(drop);
             if matches!(result, Ok(()) | Err(ShareStateError::Unavailable(_))) {
-                this.share_state.reset_listeners.read().iter().for_each(|notify| notify(&key));
+                this.notify_reset(&key);
             }
             result
         });

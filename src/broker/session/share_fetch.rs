@@ -32,7 +32,12 @@ impl Session {
         }
         let may_read =
             |topic: &str| self.authorize(Operation::Read, Resource::topic(topic)).is_ok();
-        let step = broker.share_delivery.serve(&request, &self.0.share_sessions, &may_read);
+        let (delivery, owner) = (&broker.share_delivery, &self.0.share_sessions);
+        let step = match self.routes_to_leaders() {
+            #[cfg(feature = "gateway")]
+            true => delivery.route(&request, owner, &may_read),
+            _ => delivery.serve(&request, owner, &may_read),
+        };
         let session = self.clone();
         map_step(step, move |result| {
             result.inspect(|response| session.charge_fetch(response.record_bytes()))

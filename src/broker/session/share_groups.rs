@@ -229,17 +229,15 @@ impl DescribableShareGroup {
     /// Returns the states of the records of each partition of each topic, in order. `None` means
     /// that the partition is not in use.
     #[cfg(feature = "gateway")]
-    pub(crate) fn record_states(
+    pub(crate) async fn record_states(
         &self,
         topics: &[DescribablePartitions],
     ) -> Vec<Option<crate::broker::share::RecordStates>> {
-        let delivery = &self.session.broker().share_delivery;
-        let states = topics.iter().flat_map(DescribablePartitions::ids).map(|at| {
-            let (topic_id, partition) = (at.topic, at.partition);
-            let id = crate::broker::share::TopicIdPartition { topic_id, partition };
-            delivery.record_states(self.id.as_str(), id)
+        let ids = topics.iter().flat_map(DescribablePartitions::ids).map(|at| {
+            crate::broker::share::TopicIdPartition { topic_id: at.topic, partition: at.partition }
         });
-        states.collect()
+        let ids: Vec<_> = ids.collect();
+        self.session.broker().share_delivery.record_states(self.id.as_str(), &ids).await
     }
 
     /// Returns a result for each partition of each topic, in order.
@@ -258,7 +256,12 @@ impl DescribableShareGroup {
             current_leader_epoch: LeaderEpoch::NONE,
             query: OffsetQuery::Latest,
         });
-        let ends = broker.list_offsets(lookups.collect(), Isolation::ReadUncommitted);
+        let (lookups, isolation) = (lookups.collect::<Vec<_>>(), Isolation::ReadUncommitted);
+        let ends = if broker.partitions.is_in_cluster() {
+            self.session.list_offsets_on_leaders(&lookups, isolation)
+        } else {
+            broker.list_offsets(lookups, isolation)
+        };
         let mut ends = ends.finish().await.into_iter();
         let offsets = states.iter().zip(positions).map(|(state, position)| {
             let end = position.and_then(|_| ends.next()).transpose()?;

@@ -38,7 +38,11 @@ impl Driver {
             Err(reason) => Err(reason),
         };
         if let Err(reason) = result {
-            self.partition.close(reason);
+            let delivery = &self.partition.group.delivery;
+            self.partition.close(delivery.explain(self.partition.id, reason));
+            if reason == SharePartitionError::StateUnavailable {
+                delivery.dead_letters_missed.notify_one();
+            }
         }
     }
 

@@ -34,6 +34,10 @@ pub(crate) enum SharePartitionError {
     Denied,
     #[error("This server is not the leader of the partition.")]
     NotLeader,
+    /// Acknowledgements may or may not have been stored.
+    #[cfg(feature = "gateway")]
+    #[error("The leader of the partition does not respond.")]
+    LeaderUnavailable,
     #[error("The share-partition was reset or has a new leader epoch; its locks have ended.")]
     Fenced,
     #[error("The share group has no state for this partition: no member has subscribed to it.")]

@@ -125,7 +125,7 @@ impl Group {
         ShareGroupStats { group, sessions, acquired_records, waiting_records, counts }
     }
 
-    fn loaded_partitions(&self) -> Vec<Arc<SharePartition>> {
+    pub(super) fn loaded_partitions(&self) -> Vec<Arc<SharePartition>> {
         self.partitions.lock().values().cloned().collect()
     }
 }

@@ -20,6 +20,10 @@ pub(super) async fn load(partition: &SharePartition) -> Result<(), SharePartitio
     let delivery = &partition.group.delivery;
     let stored =
         delivery.coordinators.read_share_state(partition.key(), partition.leader_epoch).await?;
+    // The leader may have changed before this share-partition could be found and closed.
+    if delivery.has_moved(partition.id) {
+        return Err(SharePartitionError::NotLeader);
+    }
     if let Some(log_end) = log_end_below(partition, &stored).await? {
         truncate(partition, stored, log_end).await?;
         // That was a reset, which closes this share-partition like any other.

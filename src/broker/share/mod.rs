@@ -7,6 +7,8 @@
 //! - `sessions` has the share sessions.
 //! - `request` serves ShareFetch and ShareAcknowledge, and `fetch` reads and waits for records.
 //!   `resolver` finds the partitions, and `reply` holds the response until it is durable.
+//! - `leadership` follows the leader changes of a cluster, and `routed` serves the gateway's
+//!   members from all of its brokers.
 //!
 //! Nothing exists here for a group without sessions and loaded share-partitions.
 //!
@@ -17,17 +19,21 @@ mod driver;
 mod error;
 mod fetch;
 mod group;
+mod leadership;
 mod load;
 mod partition;
 mod reply;
 mod request;
 mod resolver;
+#[cfg(feature = "gateway")]
+mod routed;
 mod sessions;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 #[cfg(feature = "gateway")]
 pub(crate) use self::acquisition::RecordStates;
@@ -47,14 +53,15 @@ use super::coordinators::Coordinators;
 use super::data::DataPlane;
 use super::dead_letters::DeadLetters;
 use super::registry::PartitionRegistry;
+use super::wal::Wal;
 use crate::coordinator::share_state::SharePartitionKey;
 use crate::env::{ByteBudget, Env, Pool, Shutdown};
 use crate::metadata::MetadataStore;
 use crate::observe::Metrics;
-use crate::types::{PartitionIndex, TopicId};
+use crate::types::{BrokerId, PartitionIndex, TopicId};
 
 /// A partition as share requests identify it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct TopicIdPartition {
     pub(crate) topic_id: TopicId,
     pub(crate) partition: PartitionIndex,
@@ -64,6 +71,7 @@ pub(crate) struct TopicIdPartition {
 #[derive(Debug)]
 pub(super) struct ShareDelivery {
     env: Env,
+    node_id: BrokerId,
     metadata: Arc<MetadataStore>,
     partitions: Arc<PartitionRegistry>,
     coordinators: Arc<Coordinators>,
@@ -76,6 +84,13 @@ pub(super) struct ShareDelivery {
     /// A group is owned by its sessions and share-partitions, and removes itself.
     groups: Mutex<HashMap<Arc<str>, Weak<Group>>>,
     session_slots: Arc<SessionSlots>,
+    /// Set in a cluster.
+    wal: Option<Arc<Wal>>,
+    /// Set in a cluster.
+    #[cfg(feature = "gateway")]
+    router: Option<Arc<routed::Router>>,
+    /// In a cluster, asks for a search for unwritten dead letters.
+    dead_letters_missed: Arc<Notify>,
 }
 
 impl ShareDelivery {
@@ -88,6 +103,7 @@ impl ShareDelivery {
         let Context { env, metadata, partitions, budget, metrics, shutdown, .. } = context.clone();
         let this = Arc::new(Self {
             env,
+            node_id: context.settings.node_id,
             metadata,
             partitions,
             coordinators: Arc::clone(coordinators),
@@ -98,6 +114,10 @@ impl ShareDelivery {
             shutdown,
             groups: Mutex::default(),
             session_slots: Arc::default(),
+            wal: context.wal.clone(),
+            #[cfg(feature = "gateway")]
+            router: context.peers.clone().map(|peers| routed::Router::new(peers, &budget)),
+            dead_letters_missed: Arc::default(),
         });
         let weak = Arc::downgrade(&this);
         coordinators.on_share_state_reset(Box::new(move |key| {
@@ -111,22 +131,22 @@ impl ShareDelivery {
                 this.resume_dead_letters(key);
             }
         }));
+        if this.wal.is_some() {
+            this.follow_leadership();
+        }
         this
     }
 
     /// Returns the groups that have a session or a loaded share-partition, ordered by name.
     pub(super) fn stats(&self) -> Vec<ShareGroupStats> {
-        // Dropping a group takes the lock, so the lock is released first.
-        let groups: Vec<_> = self.groups.lock().values().filter_map(Weak::upgrade).collect();
-        let mut stats: Vec<_> = groups.iter().map(|group| group.stats()).collect();
+        let mut stats: Vec<_> = self.all_groups().iter().map(|group| group.stats()).collect();
         stats.sort_unstable_by(|a, b| a.group.cmp(&b.group));
         stats
     }
 
-    /// Returns `None` if the share-partition is not loaded. It then has no lock or back-off.
-    #[cfg(feature = "gateway")]
-    pub(super) fn record_states(&self, group: &str, id: TopicIdPartition) -> Option<RecordStates> {
-        self.find_group(group)?.find(id)?.record_states()
+    /// Dropping a group takes the lock, so no caller may iterate under it.
+    fn all_groups(&self) -> Vec<Arc<Group>> {
+        self.groups.lock().values().filter_map(Weak::upgrade).collect()
     }
 
     fn find_group(&self, name: &str) -> Option<Arc<Group>> {
@@ -149,7 +169,9 @@ impl ShareDelivery {
         let state = image.topic_by_id(key.topic_id).and_then(|it| it.partition(key.partition));
         let Some(state) = state else { return };
         let id = TopicIdPartition { topic_id: key.topic_id, partition: key.partition };
-        drop(self.find_or_add_group(&key.group).attach(id, state.leader_epoch));
+        if !self.has_moved(id) {
+            drop(self.find_or_add_group(&key.group).attach(id, state.leader_epoch));
+        }
     }
 
     /// Forgets a share-partition whose stored state has been replaced.

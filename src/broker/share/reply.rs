@@ -7,6 +7,7 @@ use super::group::GroupSettings;
 use super::partition::{SharePartition, WriteNumber};
 use super::{AcquiredRange, SharePartitionError, ShareRequestError, TopicIdPartition};
 use crate::broker::step::Step;
+use crate::broker::wal::Wal;
 use crate::log::Slice;
 
 #[derive(Debug)]
@@ -51,26 +52,37 @@ impl Reply {
 
     pub(super) fn into_step(self) -> Step<Result<ShareResponse, ShareRequestError>> {
         let mut writes = self.acknowledged.iter().chain(&self.fetched);
-        if writes.all(|(partition, write)| partition.is_durable(*write)) {
+        if writes.all(|(partition, write)| partition.is_durable(*write)) && self.wal().is_none() {
             return Step::Now(Ok(self.response));
         }
         Step::later(async move { Ok(self.when_durable().await) })
     }
 
     pub(super) async fn when_durable(mut self) -> ShareResponse {
+        let confirmation = self.wal().map(|wal| wal.incarnation.confirm());
         for (partition, write) in self.acknowledged {
             if let Err(error) = partition.wait_until_durable(write).await {
                 self.response.partitions.entry(partition.id).or_default().acknowledge_error =
                     Some(error);
             }
         }
+        let confirmed = match confirmation {
+            Some(confirmation) => confirmation.await.map_err(|_| SharePartitionError::NotLeader),
+            None => Ok(()),
+        };
         for (partition, write) in self.fetched {
-            if let Err(error) = partition.wait_until_durable(write).await {
+            if let Err(error) = partition.wait_until_durable(write).await.and(confirmed) {
                 let failed = self.response.partitions.entry(partition.id).or_default();
                 (failed.records, failed.acquired) = Default::default();
                 failed.fetch_error = Some(error);
             }
         }
         self.response
+    }
+
+    /// The write-ahead log that must still be open if records are sent in a cluster. A fenced
+    /// broker would deliver records that have been acknowledged to its successor.
+    fn wal(&self) -> Option<&Wal> {
+        self.fetched.first()?.0.group.delivery.wal.as_deref()
     }
 }

@@ -19,10 +19,10 @@ use crate::broker::step::Step;
 
 /// The session epochs that open and close a session.
 const INITIAL_EPOCH: i32 = 0;
-const FINAL_EPOCH: i32 = -1;
+pub(super) const FINAL_EPOCH: i32 = -1;
 
 /// The length of a UUID in its longest text form.
-const MEMBER_ID_CHARS_MAX: usize = 36;
+pub(super) const MEMBER_ID_CHARS_MAX: usize = 36;
 
 /// A ShareFetch or ShareAcknowledge request.
 #[derive(Debug)]
@@ -55,10 +55,18 @@ impl ShareDelivery {
         owner: &OwnedSessions,
         may_read: &dyn Fn(&str) -> bool,
     ) -> Step<Result<ShareResponse, ShareRequestError>> {
-        let session = match self.enter_session(request, owner) {
-            Ok(session) => session,
-            Err(error) => return self.refuse(request, error),
-        };
+        match self.enter_session(request, owner) {
+            Ok(session) => self.serve_in(session, request, may_read),
+            Err(error) => self.refuse(request, error),
+        }
+    }
+
+    pub(super) fn serve_in(
+        &self,
+        session: Arc<ShareSession>,
+        request: &ShareRequest<'_>,
+        may_read: &dyn Fn(&str) -> bool,
+    ) -> Step<Result<ShareResponse, ShareRequestError>> {
         let resolver = Resolver::new(self, may_read);
         let settings = session.group.settings();
         let mut reply = Reply::new(&settings);
@@ -69,10 +77,7 @@ impl ShareDelivery {
             session.close();
             return reply.into_step();
         }
-        let limits = request.fetch.as_ref().map(|fetch| fetch.limits);
-        let Some(limits) = limits.filter(|it| it.records_max > 0 && it.bytes_max > 0) else {
-            return reply.into_step();
-        };
+        let Some(limits) = request.fetch_limits() else { return reply.into_step() };
         let mut fetcher = Fetcher::new(session, settings, limits, request.session_epoch, &resolver);
         let progress = fetcher.first_attempt();
         if progress == Progress::Done {
@@ -86,7 +91,7 @@ impl ShareDelivery {
         })
     }
 
-    fn enter_session(
+    pub(super) fn enter_session(
         self: &Arc<Self>,
         request: &ShareRequest<'_>,
         owner: &OwnedSessions,
@@ -141,7 +146,7 @@ impl ShareDelivery {
 
     /// Clients ask for a session again at once, so the lack of one is reported when a session has
     /// ended or the fetch's wait is over.
-    fn refuse(
+    pub(super) fn refuse(
         &self,
         request: &ShareRequest<'_>,
         error: ShareRequestError,
@@ -166,6 +171,12 @@ impl ShareDelivery {
 }
 
 impl ShareRequest<'_> {
+    /// Returns `None` if the request acquires nothing.
+    pub(super) fn fetch_limits(&self) -> Option<ShareFetchLimits> {
+        let limits = self.fetch.as_ref()?.limits;
+        (limits.records_max > 0 && limits.bytes_max > 0).then_some(limits)
+    }
+
     fn has_acknowledgements(&self) -> bool {
         self.partitions.values().any(|it| !it.as_ref().is_ok_and(Vec::is_empty))
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{ShareDelivery, SharePartitionError, TopicIdPartition};
 use crate::broker::registry::Lookup;
-use crate::metadata::Image;
+use crate::metadata::{Image, PartitionState, Topic};
 use crate::types::LeaderEpoch;
 
 /// Resolves the partitions of one request.
@@ -25,15 +25,32 @@ impl<'a> Resolver<'a> {
         &self,
         id: TopicIdPartition,
     ) -> Result<(Lookup, LeaderEpoch), SharePartitionError> {
+        let (topic, state) = self.find(id)?;
+        match self.delivery.partitions.find(topic, id.partition) {
+            log if log.lacks_leader() => Err(SharePartitionError::NotLeader),
+            log => Ok((log, state.leader_epoch)),
+        }
+    }
+
+    /// Returns the broker of the cluster that leads the partition.
+    #[cfg(feature = "gateway")]
+    pub(super) fn leader(
+        &self,
+        id: TopicIdPartition,
+    ) -> Result<crate::types::BrokerId, SharePartitionError> {
+        match self.find(id)?.1.leader {
+            crate::metadata::leaders::NO_LEADER => Err(SharePartitionError::NotLeader),
+            leader => Ok(leader),
+        }
+    }
+
+    fn find(&self, id: TopicIdPartition) -> Result<(&Topic, &PartitionState), SharePartitionError> {
         let topic = self.image.topic_by_id(id.topic_id);
         let topic = topic.ok_or(SharePartitionError::UnknownTopicId)?;
         if !(self.may_read)(topic.name.as_str()) {
             return Err(SharePartitionError::Denied);
         }
         let state = topic.partition(id.partition).ok_or(SharePartitionError::UnknownPartition)?;
-        match self.delivery.partitions.find(topic, id.partition) {
-            log if log.lacks_leader() => Err(SharePartitionError::NotLeader),
-            log => Ok((log, state.leader_epoch)),
-        }
+        Ok((topic, state))
     }
 }

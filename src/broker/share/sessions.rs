@@ -34,6 +34,10 @@ pub(super) struct ShareSession {
     /// The fetches that must end with the session.
     pub(super) waiters: FetchPurgatory,
     has_ended: AtomicBool,
+    on_end: Notify,
+    /// The member may hold records on other brokers.
+    #[cfg(feature = "gateway")]
+    is_routed: AtomicBool,
     state: Mutex<SessionState>,
 }
 
@@ -66,16 +70,23 @@ impl ShareSession {
         let slot = Some(slot.ok_or(ShareRequestError::TooManySessions)?);
         let memory = group.delivery.memory.try_take(SESSION_BYTES + group.name.len());
         let memory = memory.ok_or(ShareRequestError::NoMemory)?;
+        let session = Self::new(group, member, memory, slot);
+        sessions.insert(Arc::clone(&session.member), Arc::clone(&session));
+        Ok(session)
+    }
+
+    fn new(group: &Arc<Group>, member: &str, memory: BytePermit, slot: Option<Slot>) -> Arc<Self> {
         let state = SessionState { next_epoch: 1, partitions: BTreeMap::new(), memory, slot };
-        let session = Arc::new(Self {
+        Arc::new(Self {
             group: Arc::clone(group),
             member: member.into(),
             waiters: FetchPurgatory::default(),
             has_ended: AtomicBool::new(false),
+            on_end: Notify::new(),
+            #[cfg(feature = "gateway")]
+            is_routed: AtomicBool::new(false),
             state: Mutex::new(state),
-        });
-        sessions.insert(Arc::clone(&session.member), Arc::clone(&session));
-        Ok(session)
+        })
     }
 
     /// A fetch checks this under the lock of a share-partition, so that it acquires nothing after
@@ -135,8 +146,15 @@ impl ShareSession {
         }
         sessions.remove(&self.member);
         // A shutdown is not the member's failure, so it must not use up a delivery attempt.
-        if !self.group.delivery.shutdown.is_requested() {
-            self.group.release_member(&self.member);
+        if self.group.delivery.shutdown.is_requested() {
+            return;
+        }
+        self.group.release_member(&self.member);
+        #[cfg(feature = "gateway")]
+        if let Some(router) = &self.group.delivery.router
+            && self.is_routed.load(Ordering::Acquire)
+        {
+            router.release(self);
         }
     }
 
@@ -144,9 +162,31 @@ impl ShareSession {
     fn end(&self) -> Option<Slot> {
         self.has_ended.store(true, Ordering::Release);
         self.waiters.wake_all();
+        self.on_end.notify_waiters();
         let mut state = self.lock();
         state.partitions.clear();
         state.slot.take()
+    }
+}
+
+/// The methods for routed members.
+#[cfg(feature = "gateway")]
+impl ShareSession {
+    /// Creates a session for one request. Its group does not list it, and it is never closed.
+    pub(super) fn detached(group: &Arc<Group>, member: &str) -> Arc<Self> {
+        Self::new(group, member, group.delivery.memory.empty_permit(), None)
+    }
+
+    pub(super) fn set_routed(&self) {
+        self.is_routed.store(true, Ordering::Release);
+    }
+
+    /// Completes when the session has ended. Cancel safe.
+    pub(super) async fn ended(&self) {
+        let ended = self.on_end.notified();
+        if !self.has_ended() {
+            ended.await;
+        }
     }
 }
 

@@ -97,6 +97,22 @@ impl Acquisitions {
         }
     }
 
+    /// Undoes the deliveries to the members that are gone, as a reload would. Nothing is written,
+    /// because a delivery is stored only when it ends.
+    #[cfg(feature = "gateway")]
+    pub(in crate::broker::share) fn revoke(&mut self, is_gone: impl Fn(&str) -> bool) {
+        let is_revoked =
+            |state: &State| matches!(state, State::Acquired { member, .. } if is_gone(member));
+        for (offsets, status) in self.select(self.ranges.start()..self.ranges.end(), is_revoked) {
+            let before = match status.delivery_count - 1 {
+                0 => Status::new(State::Available, 0),
+                delivery_count => Status { delivery_count, ..status.with(State::Available) },
+            };
+            self.ranges.set(offsets, before);
+        }
+        self.archive_unlocked(self.ranges.start()..self.log_start_offset.max(self.ranges.start()));
+    }
+
     fn check(
         &self,
         member: &str,

@@ -94,6 +94,20 @@ fn the_record_limit_is_rounded_up_to_a_batch_unless_it_is_strict() {
     assert_eq!(queue.fetch(12), [(37..40, 1)]);
 }
 
+#[cfg(feature = "gateway")]
+#[test]
+fn a_revoked_delivery_does_not_count() {
+    let mut queue = Queue::new(policy(), 5, 10);
+    assert_eq!(queue.fetch(10), [(0..10, 1)]);
+    queue.acknowledge(0..2, Release);
+    queue.acknowledge(2..5, Accept);
+    assert_eq!(queue.fetch(10), [(0..2, 2)]);
+    queue.records.revoke(|member| member != "m");
+    assert_eq!(queue.fetch(10), []);
+    queue.records.revoke(|member| member == "m");
+    assert_eq!(queue.fetch(10), [(0..2, 2), (5..10, 1)]);
+}
+
 #[test]
 fn records_that_keep_failing_are_delivered_in_shrinking_groups() {
     let expected = [vec![100, 100, 100, 50], vec![1; 50], vec![50], vec![1; 50]].concat();

@@ -57,6 +57,8 @@ pub(super) struct Fetcher {
     session: Arc<ShareSession>,
     settings: Arc<GroupSettings>,
     limits: ShareFetchLimits,
+    /// It acquires nothing, and is done when a partition has records or has failed.
+    only_watches: bool,
     /// In the order in which they are read.
     targets: Vec<Target>,
     unresolved: Vec<(TopicIdPartition, SharePartitionError)>,
@@ -89,7 +91,7 @@ impl Fetcher {
         // Each partition is first in turn, so that a busy one cannot starve the others.
         let first = (session_epoch.unsigned_abs() as usize).checked_rem(targets.len());
         targets.rotate_left(first.unwrap_or(0));
-        Self { session, settings, limits, targets, unresolved }
+        Self { session, settings, limits, only_watches: false, targets, unresolved }
     }
 
     pub(super) fn first_attempt(&mut self) -> Progress {
@@ -138,6 +140,17 @@ impl Fetcher {
         }
     }
 
+    /// Waits as a fetch does, but acquires nothing. Returns whether records are available, and the
+    /// partitions that have failed.
+    #[cfg(feature = "gateway")]
+    pub(super) async fn watch(mut self) -> (bool, Vec<(TopicIdPartition, SharePartitionError)>) {
+        self.only_watches = true;
+        let progress = self.first_attempt();
+        let Self { targets, unresolved: mut failed, .. } = self.wait(progress).await;
+        failed.extend(targets.iter().filter_map(|it| Some((it.share.id, it.error?))));
+        (targets.iter().any(|target| target.has_records), failed)
+    }
+
     /// Adds the results to `reply`.
     pub(super) fn finish(self, reply: &mut Reply) {
         let metrics = &self.session.group.delivery.metrics;
@@ -165,8 +178,30 @@ impl Fetcher {
         if self.session.has_ended() {
             return Progress::Done;
         }
-        let Self { session, settings, limits, targets, .. } = self;
+        match self.visit_targets(source) {
+            Progress::Loading | Progress::Downloading | Progress::Waiting(_)
+                if self.must_report_error() =>
+            {
+                Progress::Done
+            }
+            progress => progress,
+        }
+    }
+
+    /// In a cluster, the client must learn of a new leader at once, as after a Fetch.
+    fn must_report_error(&self) -> bool {
+        let errors = self.targets.iter().filter_map(|target| target.error);
+        let mut errors = errors.chain(self.unresolved.iter().map(|(_, error)| *error));
+        self.session.group.delivery.wal.is_some()
+            && errors.any(|error| self.only_watches || error == SharePartitionError::NotLeader)
+    }
+
+    fn visit_targets(&mut self, source: Source) -> Progress {
+        let Self { session, settings, limits, only_watches, targets, .. } = self;
         let reading = Reading { session, settings, limits: *limits, source };
+        if *only_watches {
+            return check_for_records(reading, targets);
+        }
         if limits.bytes_min > 1
             && let Some(progress) = check_bytes_min(reading, targets)
         {
@@ -266,6 +301,21 @@ fn check_bytes_min(reading: Reading<'_>, targets: &mut [Target]) -> Option<Progr
         missing = missing.checked_sub(available).filter(|missing| *missing > 0)?;
     }
     targets.iter().any(|target| target.error.is_none()).then_some(Progress::Waiting(missing))
+}
+
+/// The pass of a fetch that acquires nothing.
+fn check_for_records(reading: Reading<'_>, targets: &mut [Target]) -> Progress {
+    let is_last = reading.limits.bytes_min == 0;
+    let mut progress = if is_last { Progress::Done } else { Progress::Waiting(1) };
+    for target in targets {
+        match target.check_for_records(reading) {
+            _ if target.has_records => return Progress::Done,
+            Outcome::NeedsFiles => return Progress::NeedsFiles,
+            Outcome::Loading => progress = Progress::Loading,
+            Outcome::Finished | Outcome::Unfinished | Outcome::Downloading => {}
+        }
+    }
+    progress
 }
 
 /// A waiting fetch's entries in the purgatories, removed on drop.

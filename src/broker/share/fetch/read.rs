@@ -98,12 +98,14 @@ pub(super) struct Target {
     pub(super) acquired: Vec<AcquiredRange>,
     /// The write that must be durable before the records are sent.
     pub(super) start_write: Option<WriteNumber>,
+    /// The result of [`Self::check_for_records`].
+    pub(super) has_records: bool,
 }
 
 impl Target {
     pub(super) fn new(share: Arc<SharePartition>, log: Lookup) -> Self {
         let (records, acquired) = Default::default();
-        Self { share, log, error: None, records, acquired, start_write: None }
+        Self { share, log, error: None, records, acquired, start_write: None, has_records: false }
     }
 
     pub(super) fn purgatory(&self) -> Option<&FetchPurgatory> {
@@ -130,10 +132,27 @@ impl Target {
             Err(Interruption::Downloading) => Some(wanted),
             Err(Interruption::NeedsFiles) => None,
             Err(Interruption::Failed(error)) => {
-                self.error = Some(error);
+                self.fail(error);
                 Some(0)
             }
         }
+    }
+
+    /// Finds out whether an offset could be acquired, without reading it.
+    pub(super) fn check_for_records(&mut self, reading: Reading<'_>) -> Outcome {
+        let found = self.open_log(reading.source).and_then(|log| {
+            let Some(log) = log else {
+                return Ok(self
+                    .next_offset(reading.settings, Offset::ZERO, Offset::ZERO)
+                    .map(|_| false)?);
+            };
+            let offsets = log.offsets();
+            let end = log.readable_end(&offsets, reading.settings.isolation());
+            let start = offsets.view.log_start;
+            Ok(self.next_offset(reading.settings, start, start)?.is_some_and(|next| next < end))
+        });
+        self.has_records = matches!(found, Ok(true));
+        found.map_or_else(|interruption| self.interrupt(interruption), |_| Outcome::Finished)
     }
 
     /// Acquires as many records as `allowance` permits.
@@ -141,16 +160,26 @@ impl Target {
         if self.error.is_some() {
             return Outcome::Finished;
         }
-        self.try_acquire(reading, allowance).unwrap_or_else(|interruption| match interruption {
+        let outcome = self.try_acquire(reading, allowance);
+        outcome.unwrap_or_else(|interruption| self.interrupt(interruption))
+    }
+
+    fn interrupt(&mut self, interruption: Interruption) -> Outcome {
+        match interruption {
             Interruption::Loading => Outcome::Loading,
             Interruption::NeedsFiles => Outcome::NeedsFiles,
             Interruption::Downloading => Outcome::Downloading,
             Interruption::Failed(error) => {
-                // Records that are locked already are sent; the next fetch gets the error.
-                self.error = self.acquired.is_empty().then_some(error);
+                self.fail(error);
                 Outcome::Finished
             }
-        })
+        }
+    }
+
+    /// Records that are locked already are sent; the next fetch gets the error.
+    fn fail(&mut self, error: SharePartitionError) {
+        let error = self.share.group.delivery.explain(self.share.id, error);
+        self.error = self.acquired.is_empty().then_some(error);
     }
 
     fn try_acquire(
@@ -293,6 +322,9 @@ impl Target {
             },
             Lookup::Unknown => return Err(SharePartitionError::UnknownPartition.into()),
         };
+        if log.is_released() {
+            return Err(SharePartitionError::NotLeader.into());
+        }
         if log.is_retired() {
             return Err(SharePartitionError::UnknownPartition.into());
         }

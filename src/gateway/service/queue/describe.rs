@@ -167,7 +167,7 @@ pub(super) async fn partitions(
     for topic in &topics {
         names.extend(topic.partitions().iter().map(|it| (topic.topic().0.as_str(), it.get())));
     }
-    let (positions, states) = (group.offsets(&topics).await?, group.record_states(&topics));
+    let (positions, states) = (group.offsets(&topics).await?, group.record_states(&topics).await);
     let ends = offsets::find(session, &names, OffsetQuery::Latest).await;
     let rows = names.into_iter().zip(positions).zip(states).zip(ends);
     let rows = rows.map(|((((topic, partition), position), states), end)| {

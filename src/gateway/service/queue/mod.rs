@@ -101,6 +101,7 @@ impl From<SharePartitionError> for ApiError {
             Error::Invalid(_) | Error::Acknowledge(AcknowledgeError::RenewDisabled) => 422,
             Error::Acknowledge(_) | Error::NotLoaded => return lock_not_held(),
             Error::NotLeader
+            | Error::LeaderUnavailable
             | Error::Fenced
             | Error::NotInitialized
             | Error::StateUnavailable

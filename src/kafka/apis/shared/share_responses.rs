@@ -1,7 +1,9 @@
 //! The responses of ShareFetch and ShareAcknowledge, which differ only in their partitions. Records
 //! are not copied.
 
-use crate::broker::session::{Node, Session, TopicRef};
+use std::collections::BTreeMap;
+
+use crate::broker::session::{MetadataView, Node, Session, TopicRef, Topology};
 use crate::broker::share::{
     AcknowledgeError, SharePartitionError, SharePartitionResponse, ShareRequestError,
     ShareResponse, TopicIdPartition,
@@ -11,6 +13,7 @@ use crate::env::Pool;
 use crate::kafka::codec::share_requests::Decoded;
 use crate::kafka::handler::ResponsePart;
 use crate::kafka::{ErrorCode, Outcome, Response};
+use crate::types::BrokerId;
 use crate::types::wire::Writer;
 
 /// A response with more bytes than this, excluding records, is charged to the budget until it is
@@ -47,8 +50,9 @@ fn encode(
         .map(|response| (response.lock_duration_ms, Vec::from_iter(response.partitions)))
         .unwrap_or_default();
     let writer = Writer::new(HEAD_BYTES + partitions.len() * PARTITION_BYTES, true);
-    let mut encoder =
-        Encoder { session, layout, writer, response: Response::default(), names_leader: false };
+    let (metadata, (response, leaders)) = (&session.metadata(), Default::default());
+    let topology = session.topology(metadata);
+    let mut encoder = Encoder { metadata, topology, layout, writer, response, leaders };
     encoder.writer.int32(0);
     encoder.error(error);
     if layout != Layout::AcknowledgeWithoutLockTimeout {
@@ -65,12 +69,13 @@ fn encode(
 }
 
 struct Encoder<'a> {
-    session: &'a Session,
+    metadata: &'a MetadataView,
+    topology: Topology<'a>,
     layout: Layout,
     writer: Writer,
     response: Response,
-    /// A partition names this node as its leader, so the response needs its address (KIP-951).
-    names_leader: bool,
+    /// The brokers that a partition names as its leader, whose addresses follow (KIP-951).
+    leaders: BTreeMap<BrokerId, Node<'a>>,
 }
 
 impl Encoder<'_> {
@@ -124,11 +129,12 @@ impl Encoder<'_> {
     /// As in Kafka, the leader and its epoch are 0 unless a partition has a leadership error.
     fn current_leader(&mut self, misdirected: Option<TopicIdPartition>) {
         let (leader, epoch) = misdirected.map_or((0, 0), |id| {
-            let metadata = self.session.metadata();
-            let state = metadata.partition_for_describe(TopicRef::Id(id.topic_id), id.partition);
-            let state = state.filter(|state| state.leader == self.session.node_id());
-            self.names_leader |= state.is_some();
-            state.map_or((-1, -1), |state| (state.leader.get(), state.leader_epoch.get()))
+            let state =
+                self.metadata.partition_for_describe(TopicRef::Id(id.topic_id), id.partition);
+            let leader =
+                state.and_then(|it| Some((self.topology.node(it.leader)?, it.leader_epoch)));
+            self.leaders.extend(leader.map(|(node, _)| (node.id, node)));
+            leader.map_or((-1, -1), |(node, epoch)| (node.id.get(), epoch.get()))
         });
         self.writer.int32(leader);
         self.writer.int32(epoch);
@@ -136,9 +142,8 @@ impl Encoder<'_> {
     }
 
     fn finish(mut self) -> Response {
-        self.writer.len(Some(usize::from(self.names_leader)));
-        if self.names_leader {
-            let Node { id, host, port, rack } = self.session.node();
+        self.writer.len(Some(self.leaders.len()));
+        for &Node { id, host, port, rack } in self.leaders.values() {
             self.writer.int32(id.get());
             self.writer.text(Some(host));
             self.writer.int32(port.into());
@@ -171,6 +176,8 @@ fn partition_code(error: SharePartitionError) -> ErrorCode {
         Error::UnknownPartition | Error::NotLoaded => ErrorCode::UnknownTopicOrPartition,
         Error::Denied => ErrorCode::TopicAuthorizationFailed,
         Error::NotLeader | Error::Fenced => ErrorCode::NotLeaderOrFollower,
+        #[cfg(feature = "gateway")]
+        Error::LeaderUnavailable => ErrorCode::NotLeaderOrFollower,
         Error::NotInitialized => ErrorCode::UnknownServerError,
         // Kafka sends COORDINATOR_NOT_AVAILABLE for the first, which these APIs do not list among
         // their errors. Clients retry this one.

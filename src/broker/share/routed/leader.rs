@@ -1,0 +1,182 @@
+//! Serves the routed members of other brokers, and of this one, on the leader of their partitions.
+//!
+//! Each request runs in a session of its own. The holder of a lock is the member together with the
+//! epoch of its broker, by which the locks of a fenced broker are found.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::messages::{
+    CountRecords, CountedRecords, Failure, PartitionResponse, ReleaseRecords, ServeMember,
+    ServedMember, WatchRecords, WatchedRecords,
+};
+use crate::broker::share::fetch::Fetcher;
+use crate::broker::share::request::MEMBER_ID_CHARS_MAX;
+use crate::broker::share::resolver::Resolver;
+use crate::broker::share::sessions::ShareSession;
+use crate::broker::share::{
+    AcquireMode, ShareDelivery, ShareFetch, ShareFetchLimits, SharePartitionError, ShareRequest,
+    ShareResponse, TopicIdPartition,
+};
+use crate::broker::step::{Step, off_thread};
+use crate::env::ByteBudget;
+use crate::metadata::Image;
+use crate::metadata::leaders::LiveBrokers;
+use crate::types::BrokerId;
+
+/// The limits of a watch, apart from its wait. One byte is the least that a fetch waits for.
+const ANY_RECORD: ShareFetchLimits = ShareFetchLimits {
+    wait: Duration::ZERO,
+    bytes_min: 1,
+    bytes_max: 1,
+    records_max: 1,
+    batch_size: i64::MAX,
+    mode: AcquireMode::RecordLimit,
+};
+
+impl ShareDelivery {
+    /// Applies the acknowledgements before it returns. The sender has checked the rights.
+    pub(in crate::broker) fn serve_member(
+        self: &Arc<Self>,
+        sender: BrokerId,
+        request: ServeMember,
+    ) -> Step<ServedMember> {
+        let ids: Vec<_> = request.partitions.iter().map(|partition| partition.id).collect();
+        let holder = self.holder(sender, &request.member).ok_or(SharePartitionError::NotLeader);
+        let session = holder.and_then(|holder| self.session_for(&request.group, &holder, &ids));
+        let (session, router) = match (session, self.router.clone()) {
+            (Ok(session), Some(router)) => (session, router),
+            (Err(error), _) => return Step::Now(ServedMember::failed(&ids, error)),
+            (_, None) => unreachable!("only a broker of a cluster has peers"),
+        };
+        let bytes_max = request.bytes_max.try_into().unwrap_or(0);
+        let limits = ShareFetchLimits { bytes_max, records_max: request.records_max, ..ANY_RECORD };
+        let request = ShareRequest {
+            group: &request.group,
+            member: &request.member,
+            // It selects the partition that is read first.
+            session_epoch: (self.env.random.next_u64() as u16).into(),
+            partitions: request
+                .partitions
+                .iter()
+                .map(|it| (it.id, it.acknowledgements()))
+                .collect(),
+            fetch: Some(ShareFetch { limits, forgotten: Vec::new() }),
+        };
+        let step = self.serve_in(session, &request, &|_| true);
+        Step::later(async move {
+            match step.finish().await {
+                Ok(response) => copy_records(response, &router.memory).await,
+                Err(_) => ServedMember::failed(&ids, SharePartitionError::StateUnavailable),
+            }
+        })
+    }
+
+    pub(in crate::broker) fn serve_watch(
+        self: &Arc<Self>,
+        request: WatchRecords,
+    ) -> Step<WatchedRecords> {
+        let failure = |(id, error)| Failure { id, error: Some(error) };
+        let session = match self.session_for(&request.group, "", &request.partitions) {
+            Ok(session) => session,
+            Err(error) => {
+                let failures = request.partitions.iter().map(|id| failure((*id, error))).collect();
+                return Step::Now(WatchedRecords { has_records: false, failures });
+            }
+        };
+        let (settings, resolver) = (session.group.settings(), Resolver::new(self, &|_| true));
+        let limits = ShareFetchLimits { wait: request.wait(), ..ANY_RECORD };
+        let fetcher = Fetcher::new(session, settings, limits, 0, &resolver);
+        Step::later(async move {
+            let (has_records, failures) = fetcher.watch().await;
+            WatchedRecords { has_records, failures: failures.into_iter().map(failure).collect() }
+        })
+    }
+
+    pub(in crate::broker) fn serve_release(
+        &self,
+        sender: BrokerId,
+        request: ReleaseRecords,
+    ) -> Step<bool> {
+        let found = self.find_group(&request.group).zip(self.holder(sender, &request.member));
+        Step::Now(found.map(|(group, holder)| group.release_member(&holder)).is_some())
+    }
+
+    pub(in crate::broker) fn serve_count(
+        &self,
+        request: CountRecords,
+    ) -> Step<Vec<CountedRecords>> {
+        let count = |id: &TopicIdPartition| {
+            Some(CountedRecords::new(*id, self.local_record_states(&request.group, *id)?))
+        };
+        Step::Now(request.partitions.iter().filter_map(count).collect())
+    }
+
+    /// As after a restart of a single node, these deliveries do not count as attempts.
+    pub(super) fn revoke_locks_of_fenced_brokers(&self, image: &Image) {
+        let live = LiveBrokers::of(image);
+        let prefixes: Vec<_> = live.iter().map(|it| holder_prefix(it.broker_epoch)).collect();
+        let is_gone = |holder: &str| {
+            let is_routed = holder.chars().count() > MEMBER_ID_CHARS_MAX;
+            is_routed && !prefixes.iter().any(|prefix| holder.starts_with(prefix))
+        };
+        for group in self.all_groups() {
+            let settings = group.settings();
+            for partition in group.loaded_partitions() {
+                // A share-partition that is not active has no locks.
+                let _ = partition.change(&settings.policy, |records, _, _| records.revoke(is_gone));
+            }
+        }
+    }
+
+    /// Returns `None` if `broker` has been fenced.
+    fn holder(&self, broker: BrokerId, member: &str) -> Option<String> {
+        let image = self.metadata.image();
+        let registration = image.brokers.get(&broker).filter(|it| !it.fenced)?;
+        Some(holder_prefix(registration.broker_epoch) + member)
+    }
+
+    fn session_for(
+        self: &Arc<Self>,
+        group: &str,
+        holder: &str,
+        partitions: &[TopicIdPartition],
+    ) -> Result<Arc<ShareSession>, SharePartitionError> {
+        let session = ShareSession::detached(&self.find_or_add_group(group), holder);
+        // The sender's session has had the same limit on partitions.
+        let updated = session.update(partitions.iter().copied(), &[]);
+        updated.map(|()| session).map_err(|_| SharePartitionError::NoMemory)
+    }
+}
+
+/// It is longer than the id of any member that connects itself.
+fn holder_prefix(broker_epoch: i64) -> String {
+    format!("broker epoch {broker_epoch:019}, member ")
+}
+
+/// Records that cannot be read are still reported as acquired, so that the sender releases them.
+async fn copy_records(response: ShareResponse, memory: &Arc<ByteBudget>) -> ServedMember {
+    let bytes = response.record_bytes();
+    let copy = move || {
+        let partitions = response.partitions.into_iter().filter_map(|(id, mut partition)| {
+            let records = partition.records.load().map(Bytes::from).unwrap_or_else(|error| {
+                tracing::warn!(topic_id = %id.topic_id, partition = %id.partition, %error, "failed to read acquired records; they are released");
+                partition.fetch_error = Some(SharePartitionError::Storage);
+                Bytes::new()
+            });
+            PartitionResponse::new(id, &partition, records)
+        });
+        ServedMember {
+            lock_duration_ms: response.lock_duration_ms,
+            partitions: partitions.collect(),
+        }
+    };
+    if bytes == 0 {
+        return copy();
+    }
+    // The transport charges the response from here on.
+    let _memory = memory.take(bytes.min(memory.limit_bytes())).await;
+    off_thread(copy).await
+}

@@ -1,0 +1,183 @@
+//! Serves a member whose caller cannot find the leaders itself: the gateway of a cluster.
+//!
+//! The member's share session stays on the gateway's broker, which checks the rights and charges
+//! the quotas. The leaders keep nothing but its locks, so there is nothing to move or reopen when a
+//! leader changes. They release the locks when the session is closed or its broker is fenced. If
+//! that request is lost, the locks expire.
+//!
+//! - `receive` fetches from one leader after another, and `watches` waits for records on all.
+//! - `leader` serves the requests, which `messages` declares.
+
+mod leader;
+mod messages;
+mod receive;
+mod watches;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use tokio::sync::Notify;
+
+use self::messages::{CountRecords, PartitionRequest, ReleaseRecords, ServeMember};
+use self::receive::Receive;
+use self::watches::Watches;
+use super::reply::{Reply, ShareResponse};
+use super::request::FINAL_EPOCH;
+use super::resolver::Resolver;
+use super::sessions::{OwnedSessions, ShareSession};
+use super::{
+    RecordStates, ShareDelivery, SharePartitionError, ShareRequest, ShareRequestError,
+    TopicIdPartition,
+};
+use crate::broker::peers::Peers;
+use crate::broker::step::{BoxFuture, Step};
+use crate::env::{ByteBudget, Pool};
+use crate::metadata::Image;
+use crate::metadata::leaders::LiveBrokers;
+use crate::types::BrokerId;
+
+/// What a broker of a cluster needs for routed members, its own and those of others.
+#[derive(Debug)]
+pub(super) struct Router {
+    peers: Arc<Peers>,
+    /// The pool for records on their way between brokers.
+    memory: Arc<ByteBudget>,
+    topics_changed: Notify,
+    watches: Watches,
+}
+
+impl Router {
+    pub(super) fn new(peers: Arc<Peers>, budget: &ByteBudget) -> Arc<Self> {
+        let (memory, watches) = (budget.pool(Pool::Requests), Watches::default());
+        Arc::new(Self { peers, memory, topics_changed: Notify::new(), watches })
+    }
+
+    /// Tells the leaders that a session has been closed. Later requests of this broker see the
+    /// result, because they start in order.
+    pub(super) fn release(&self, session: &ShareSession) {
+        let (group, member) = (session.group.name.to_string(), session.member.to_string());
+        let request = ReleaseRecords { group, member };
+        for broker in LiveBrokers::of(&session.group.delivery.metadata.image()).iter() {
+            drop(self.peers.call(broker.broker_id, request.clone()));
+        }
+    }
+
+    /// Sends each leader its acknowledgements, before this returns.
+    fn acknowledge(
+        self: &Arc<Self>,
+        request: &ShareRequest<'_>,
+        resolver: &Resolver<'_>,
+        mut response: ShareResponse,
+    ) -> BoxFuture<ShareResponse> {
+        let mut requests = BTreeMap::<_, Vec<_>>::new();
+        for (&id, acknowledgements) in &request.partitions {
+            let valid = acknowledgements.as_ref().map_err(|it| SharePartitionError::Invalid(it));
+            match resolver.leader(id).and_then(|leader| Ok((leader, valid?))) {
+                _ if valid.is_ok_and(Vec::is_empty) => {}
+                Ok((leader, acknowledgements)) => {
+                    let partition = PartitionRequest::new(id, acknowledgements);
+                    requests.entry(leader).or_default().push(partition);
+                }
+                Err(error) => {
+                    response.partitions.entry(id).or_default().acknowledge_error = Some(error);
+                }
+            }
+        }
+        let send = |(leader, partitions): (BrokerId, Vec<PartitionRequest>)| {
+            let ids: Vec<_> = partitions.iter().map(|partition| partition.id).collect();
+            let (group, member) = (request.group.to_owned(), request.member.to_owned());
+            let request = ServeMember { group, member, partitions, ..ServeMember::default() };
+            (ids, self.peers.call(leader, request))
+        };
+        let calls: Vec<_> = requests.into_iter().map(send).collect();
+        Box::pin(async move {
+            for (ids, call) in calls {
+                let errors: Vec<_> = match call.await {
+                    Ok(it) => {
+                        it.partitions.iter().map(|it| (it.id, it.acknowledge_error)).collect()
+                    }
+                    Err(_) => {
+                        let error = Some(SharePartitionError::LeaderUnavailable);
+                        ids.into_iter().map(|id| (id, error)).collect()
+                    }
+                };
+                for (id, error) in errors {
+                    response.partitions.entry(id).or_default().acknowledge_error = error;
+                }
+            }
+            response
+        })
+    }
+}
+
+impl ShareDelivery {
+    /// As [`Self::serve`], for all partitions of the cluster. A fetch returns the records of one
+    /// leader, does not wait for a minimum size, and applies its record limit exactly.
+    pub(in crate::broker) fn route(
+        self: &Arc<Self>,
+        request: &ShareRequest<'_>,
+        owner: &OwnedSessions,
+        may_read: &dyn Fn(&str) -> bool,
+    ) -> Step<Result<ShareResponse, ShareRequestError>> {
+        let Some(router) = &self.router else { return self.serve(request, owner, may_read) };
+        let session = match self.enter_session(request, owner) {
+            Ok(session) => session,
+            Err(error) => return self.refuse(request, error),
+        };
+        session.set_routed();
+        let resolver = Resolver::new(self, may_read);
+        let response = Reply::new(&session.group.settings()).response;
+        let acknowledged = router.acknowledge(request, &resolver, response);
+        if request.session_epoch == FINAL_EPOCH {
+            session.close();
+        }
+        let limits = request.fetch_limits().filter(|_| !session.has_ended());
+        let receive = limits.map(|limits| Receive::new(router, session, limits, &resolver));
+        Step::later(async move {
+            let mut response = acknowledged.await;
+            if let Some(receive) = receive {
+                receive.run(&mut response).await;
+            }
+            Ok(response)
+        })
+    }
+
+    /// Returns the states of the records of each partition, in order. `None` means that the
+    /// share-partition is not loaded, or that its leader does not respond.
+    pub(in crate::broker) async fn record_states(
+        &self,
+        group: &str,
+        ids: &[TopicIdPartition],
+    ) -> Vec<Option<RecordStates>> {
+        let Some(router) = &self.router else {
+            return ids.iter().map(|id| self.local_record_states(group, *id)).collect();
+        };
+        let (image, mut requests) = (self.metadata.image(), BTreeMap::<_, Vec<_>>::new());
+        for (id, state) in ids.iter().filter_map(|id| Some((*id, id.state(&image)?))) {
+            requests.entry(state.leader).or_default().push(id);
+        }
+        let calls = requests.into_iter().map(|(leader, partitions)| {
+            router.peers.call(leader, CountRecords { group: group.to_owned(), partitions })
+        });
+        let calls: Vec<_> = calls.collect();
+        let counts = join_all(calls).await.into_iter().flatten().flatten();
+        let states: BTreeMap<_, _> = counts.map(|it| (it.id, it.states())).collect();
+        ids.iter().map(|id| states.get(id).copied()).collect()
+    }
+
+    fn local_record_states(&self, group: &str, id: TopicIdPartition) -> Option<RecordStates> {
+        self.find_group(group)?.find(id)?.record_states()
+    }
+
+    pub(super) fn reroute(&self, before: &Image, after: &Image) {
+        if let Some(router) = &self.router
+            && !Arc::ptr_eq(&before.topics, &after.topics)
+        {
+            router.topics_changed.notify_waiters();
+        }
+        if !Arc::ptr_eq(&before.brokers, &after.brokers) {
+            self.revoke_locks_of_fenced_brokers(after);
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! The fetch of a routed member.
+//!
+//! Records are acquired from one leader at a time and without a wait, so none are acquired beyond
+//! the limits of the request. To wait, the fetch watches all leaders, which acquires nothing.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+
+use super::Router;
+use super::messages::{PartitionRequest, ServeMember, ServedMember, WatchRecords};
+use crate::broker::share::resolver::Resolver;
+use crate::broker::share::sessions::ShareSession;
+use crate::broker::share::{
+    ShareFetchLimits, SharePartitionError, ShareResponse, TopicIdPartition,
+};
+use crate::env::{Clock, Sleep, SystemClock};
+use crate::metadata::leaders::NO_LEADER;
+use crate::types::BrokerId;
+
+/// The delay before a partition is tried again after a transient error, in real time.
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
+
+/// The delay after a watch has led to no records, in real time. Usually another member was faster,
+/// but this also keeps a record that cannot be acquired from causing a busy loop.
+const MISS_BACKOFF: Duration = Duration::from_millis(10);
+
+/// The partitions by leader.
+type Routes = BTreeMap<BrokerId, Vec<TopicIdPartition>>;
+
+pub(super) struct Receive {
+    router: Arc<Router>,
+    session: Arc<ShareSession>,
+    limits: ShareFetchLimits,
+    deadline: std::pin::Pin<Box<Sleep>>,
+    partitions: Vec<TopicIdPartition>,
+    /// The partitions that are not used. Each round tries those with a transient error again.
+    errors: BTreeMap<TopicIdPartition, SharePartitionError>,
+}
+
+/// Why a wait has ended.
+enum Wakeup {
+    /// This leader may have records.
+    Watch(BrokerId),
+    Retry,
+    End,
+}
+
+impl Receive {
+    /// The wait counts from this call.
+    pub(super) fn new(
+        router: &Arc<Router>,
+        session: Arc<ShareSession>,
+        limits: ShareFetchLimits,
+        resolver: &Resolver<'_>,
+    ) -> Self {
+        let partitions: Vec<_> = session.lock().partitions.keys().copied().collect();
+        let errors = partitions.iter().filter_map(|id| Some((*id, resolver.leader(*id).err()?)));
+        let errors = errors.collect();
+        let deadline = Box::pin(session.group.delivery.env.clock.sleep(limits.wait));
+        Self { router: Arc::clone(router), session, limits, deadline, partitions, errors }
+    }
+
+    /// Adds the records and the errors to `response`.
+    pub(super) async fn run(mut self, response: &mut ShareResponse) {
+        let served = self.fetch().await;
+        // The records may have been acquired after the session had released its others.
+        if served.is_some() && self.session.has_ended() {
+            return self.router.release(&self.session);
+        }
+        for (id, error) in self.errors {
+            response.partitions.entry(id).or_default().fetch_error = Some(error);
+        }
+        let Some(served) = served else { return };
+        response.lock_duration_ms = served.lock_duration_ms;
+        for partition in served.partitions {
+            let entry = response.partitions.entry(partition.id).or_default();
+            (entry.records, entry.acquired) = partition.into_records(&self.router.memory);
+        }
+    }
+
+    async fn fetch(&mut self) -> Option<ServedMember> {
+        let (router, mut woken_by) = (Arc::clone(&self.router), None);
+        loop {
+            let topics_changed = router.topics_changed.notified();
+            self.errors.retain(|_, error| !is_transient(*error));
+            if let Some(served) = self.round(woken_by).await {
+                return Some(served);
+            }
+            if self.limits.wait.is_zero() {
+                return None;
+            }
+            if woken_by.is_some() {
+                SystemClock::default().sleep(MISS_BACKOFF).await;
+            }
+            woken_by = match self.wait(topics_changed).await {
+                Wakeup::Watch(leader) => Some(leader),
+                Wakeup::Retry => None,
+                Wakeup::End => return None,
+            };
+        }
+    }
+
+    /// Tries one leader, and then those of the others that report records. The first is a random
+    /// one by default, so that a busy broker cannot starve the others.
+    async fn round(&mut self, first: Option<BrokerId>) -> Option<ServedMember> {
+        let mut routes = self.routes();
+        let random = self.session.group.delivery.env.random.next_u64() as usize;
+        let first = first.or_else(|| routes.keys().nth(random.checked_rem(routes.len())?).copied());
+        if let Some((leader, partitions)) = first.and_then(|first| routes.remove_entry(&first))
+            && let Some(served) = self.acquire(leader, &partitions).await
+        {
+            return Some(served);
+        }
+        let mut probes = FuturesUnordered::new();
+        for (leader, partitions) in routes {
+            let group = self.session.group.name.to_string();
+            let request = WatchRecords { group, partitions: partitions.clone(), wait_ms: 0 };
+            let call = self.router.peers.call(leader, request);
+            probes.push(async move { (leader, partitions, call.await) });
+        }
+        while let Some((leader, partitions, probed)) = probes.next().await {
+            match probed {
+                Ok(probed) if probed.has_records => {
+                    if let Some(served) = self.acquire(leader, &partitions).await {
+                        return Some(served);
+                    }
+                }
+                Ok(probed) => {
+                    let failures = probed.failures.iter();
+                    self.errors.extend(failures.filter_map(|it| Some((it.id, it.error?))));
+                }
+                Err(_) => self.set_unavailable(&partitions),
+            }
+        }
+        None
+    }
+
+    /// Returns `None` unless records were acquired.
+    async fn acquire(
+        &mut self,
+        leader: BrokerId,
+        partitions: &[TopicIdPartition],
+    ) -> Option<ServedMember> {
+        if self.session.has_ended() {
+            return None;
+        }
+        let request = ServeMember {
+            group: self.session.group.name.to_string(),
+            member: self.session.member.to_string(),
+            partitions: partitions.iter().map(|id| PartitionRequest::new(*id, &[])).collect(),
+            records_max: self.limits.records_max,
+            bytes_max: self.limits.bytes_max.try_into().unwrap_or(i32::MAX),
+        };
+        let Ok(served) = self.router.peers.call(leader, request).await else {
+            self.set_unavailable(partitions);
+            return None;
+        };
+        self.errors
+            .extend(served.partitions.iter().filter_map(|it| Some((it.id, it.fetch_error?))));
+        served.partitions.iter().any(|it| !it.acquired.is_empty()).then_some(served)
+    }
+
+    async fn wait(&mut self, topics_changed: impl Future<Output = ()>) -> Wakeup {
+        let routes = self.routes();
+        let must_retry = self.errors.values().copied().any(is_transient);
+        if routes.is_empty() && !must_retry {
+            return Wakeup::End;
+        }
+        let mut watches = FuturesUnordered::new();
+        for (leader, partitions) in routes {
+            let ended = self.router.watch(leader, &self.session.group.name, partitions);
+            watches.push(async move {
+                ended.requested().await;
+                leader
+            });
+        }
+        let backoff = SystemClock::default().sleep(RETRY_BACKOFF);
+        tokio::select! {
+            biased;
+            () = self.session.ended() => Wakeup::End,
+            () = &mut self.deadline => Wakeup::End,
+            Some(leader) = watches.next() => Wakeup::Watch(leader),
+            () = topics_changed => Wakeup::Retry,
+            () = backoff, if must_retry => Wakeup::Retry,
+        }
+    }
+
+    /// Finds the leaders of the partitions that have no error, and records an error for the rest.
+    fn routes(&mut self) -> Routes {
+        let (image, mut routes) = (self.session.group.delivery.metadata.image(), Routes::new());
+        for &id in &self.partitions {
+            match id.state(&image).map(|state| state.leader) {
+                _ if self.errors.contains_key(&id) => {}
+                None => drop(self.errors.insert(id, SharePartitionError::UnknownTopicId)),
+                Some(NO_LEADER) => drop(self.errors.insert(id, SharePartitionError::NotLeader)),
+                Some(leader) => routes.entry(leader).or_default().push(id),
+            }
+        }
+        routes
+    }
+
+    fn set_unavailable(&mut self, partitions: &[TopicIdPartition]) {
+        let error = SharePartitionError::LeaderUnavailable;
+        self.errors.extend(partitions.iter().map(|id| (*id, error)));
+    }
+}
+
+/// True for the errors that a change of a leader or of the controller causes.
+fn is_transient(error: SharePartitionError) -> bool {
+    use SharePartitionError::{Fenced, LeaderUnavailable, NotLeader, NotLoaded, StateUnavailable};
+    matches!(error, NotLeader | LeaderUnavailable | Fenced | NotLoaded | StateUnavailable)
+}
