@@ -4,7 +4,10 @@ mod commands;
 mod failover;
 mod fencing;
 mod handover;
+#[cfg(feature = "gateway")]
+mod queues;
 mod refusals;
+mod share_groups;
 mod space;
 
 use std::fs;
