@@ -1,12 +1,16 @@
 //! What all delay and schedule topics of a broker share: the clocks with their step detection, the
 //! metrics and the memory pool.
 
-use std::sync::Arc;
+use std::any::Any;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use crate::config::Delivery;
 use crate::env::{ByteBudget, Clock, Pool};
+use crate::metadata::Image;
 use crate::observe::DeliveryMetrics;
 use crate::types::Timestamp;
 
@@ -21,6 +25,9 @@ pub(super) struct DeliveryContext {
     /// The clocks at startup. Times in the logs of earlier runs are interpreted by this reading.
     pub(super) started: ClockReading,
     latest: Mutex<ClockReading>,
+    token_serial: AtomicI64,
+    /// The last result of [`Self::has_schedule_topics`], and the configs for which it holds.
+    has_schedule_topics: Mutex<(Weak<dyn Any + Send + Sync>, bool)>,
 }
 
 /// Both clocks at one moment.
@@ -34,7 +41,31 @@ impl DeliveryContext {
     pub(super) fn new(clock: Arc<dyn Clock>, budget: &ByteBudget) -> Arc<Self> {
         let started = ClockReading::of(clock.as_ref());
         let (memory, latest) = (budget.pool(Pool::Schedules), Mutex::new(started));
-        Arc::new(Self { clock, metrics: DeliveryMetrics::default(), memory, started, latest })
+        Arc::new(Self {
+            clock,
+            metrics: DeliveryMetrics::default(),
+            memory,
+            started,
+            latest,
+            token_serial: AtomicI64::new(0),
+            has_schedule_topics: Mutex::new((Weak::<()>::new(), false)),
+        })
+    }
+
+    /// Returns a number that is unique within this run of the broker.
+    pub(super) fn next_token_serial(&self) -> i64 {
+        self.token_serial.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Reads the configs only once for all the logs of an adoption.
+    pub(super) fn has_schedule_topics(&self, image: &Image) -> bool {
+        let mut known = self.has_schedule_topics.lock();
+        if !std::ptr::addr_eq(known.0.as_ptr(), Arc::as_ptr(&image.configs)) {
+            let exist = image.configs.values().any(|it| Delivery::of(it).schedule().is_some());
+            let configs = Arc::downgrade(&image.configs);
+            *known = (configs, exist);
+        }
+        known.1
     }
 
     /// Reads the clocks, and counts and logs a step since the previous reading.

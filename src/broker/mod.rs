@@ -14,6 +14,7 @@
 //!   cluster, and the queue of timed jobs.
 //! - `listeners`: turns the events of partitions and log directories into syncs and jobs.
 //! - `peers`: requests and streams between the brokers of a cluster.
+//! - `leader_calls`: requests to the leaders of several partitions.
 //! - `registry`: looks up, opens and removes partitions.
 //! - `background`, `admin`, `coordinators`, `data`: the four components of a [`Broker`].
 //! - `quotas`: measures the usage of clients against their quotas.
@@ -36,6 +37,7 @@ mod dead_letters;
 mod delivery_context;
 mod dynamic_config;
 mod internal_topics;
+mod leader_calls;
 mod lifecycle;
 mod listeners;
 mod log_dir;

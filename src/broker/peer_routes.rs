@@ -18,6 +18,9 @@ pub(super) fn routes() -> Routes {
     routes.add(|broker, _, request| broker.coordinators.serve_backlogs(request));
     add_gateway_routes(&mut routes);
     add_share_routes(&mut routes);
+    super::background::schedules::add_routes(&mut routes);
+    routes.add(super::dead_letters::append_dead_letters);
+    routes.add(super::data::produce::look_up_schemas);
     routes
 }
 

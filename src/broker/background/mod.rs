@@ -21,7 +21,7 @@ mod migration;
 pub(super) mod moves;
 mod producer_eviction;
 mod retention;
-mod schedules;
+pub(super) mod schedules;
 mod summary;
 mod tiering;
 

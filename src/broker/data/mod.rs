@@ -18,7 +18,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use self::fetch::sessions::FetchSessions;
-use self::produce::SchemaIds;
+use self::produce::{SchemaCache, SchemaIds};
 use super::context::Context;
 use super::coordinators::Coordinators;
 use super::dynamic_config::DynamicConfig;
@@ -51,6 +51,8 @@ pub(super) struct DataPlane {
     is_evicting_caches: AtomicBool,
     /// Set when the gateway starts.
     pub(super) schema_ids: OnceLock<Arc<dyn SchemaIds>>,
+    /// Set in a cluster.
+    schema_cache: Option<Arc<SchemaCache>>,
 }
 
 impl DataPlane {
@@ -86,6 +88,7 @@ impl DataPlane {
             wal,
             is_evicting_caches: AtomicBool::new(false),
             schema_ids: OnceLock::new(),
+            schema_cache: SchemaCache::new(context),
         })
     }
 }

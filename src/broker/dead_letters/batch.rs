@@ -13,7 +13,7 @@ use super::commits::Commits;
 use super::{DeadLetter, DeadLetterCause, Undeliverable};
 use crate::broker::partition::Partition;
 use crate::config::share_settings::DeadLetterSettings;
-use crate::config::{Codec, TargetCodec};
+use crate::config::{Codec, TargetCodec, TopicSettings};
 use crate::env::ByteBudget;
 use crate::log::StoredRecord;
 use crate::log::builder::{BatchBuilder, BatchTemplate};
@@ -34,7 +34,7 @@ pub(super) struct Copy<'a> {
     pub(super) letter: &'a DeadLetter,
     pub(super) settings: &'a DeadLetterSettings,
     pub(super) source: &'a Partition,
-    pub(super) target: &'a Partition,
+    pub(super) target: &'a TopicSettings,
     pub(super) now: Timestamp,
 }
 
@@ -152,7 +152,7 @@ impl Copy<'_> {
     }
 
     fn builder(&self, source_codec: Codec) -> BatchBuilder {
-        let codec = match self.target.topic().policy().settings.compression_type {
+        let codec = match self.target.compression_type {
             TargetCodec::Fixed(codec) => codec,
             TargetCodec::Producer => source_codec,
         };
@@ -180,7 +180,7 @@ impl Copy<'_> {
     }
 
     fn message_bytes_max(&self) -> usize {
-        usize::try_from(self.target.topic().policy().settings.max_message_bytes).unwrap_or(0)
+        usize::try_from(self.target.max_message_bytes).unwrap_or(0)
     }
 
     fn warn_of_pointer(&self, offset: Offset, reason: &str) {

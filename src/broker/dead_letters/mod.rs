@@ -5,10 +5,12 @@
 //! write is retried for as long as the group has a dead-letter topic; the range stays in the window
 //! of its share-partition meanwhile, which bounds the number of waiting writes.
 //!
-//! `target` finds and checks the topic, `batch` copies the records, and `stats` counts.
+//! `target` finds and checks the topic, `batch` copies the records, and `stats` counts. `remote`
+//! appends for another broker.
 
 mod batch;
 mod commits;
+mod remote;
 mod stats;
 mod target;
 
@@ -18,22 +20,29 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, Semaphore};
 
+pub(super) use self::remote::append_dead_letters;
+use self::remote::{AppendDeadLetters, AppendedDeadLetters};
 pub(crate) use self::stats::DeadLetterCounts;
 use self::stats::Stats;
 use self::target::TargetError;
 use super::Broker;
 use super::context::Context;
+use super::leader_calls::PartitionRef;
 use super::partition::{Partition, PartitionAppendError, SyncNeed, SyncWaiter};
+use super::peers::PeerError;
 use super::registry::{Lookup, OpenPartitionError};
 use super::step::{BoxFuture, off_thread};
 use crate::broker::record_spans::RecordSpans;
 use crate::coordinator::share_state::SharePartitionKey;
 use crate::env::{Clock, Pool};
 use crate::log::Origin;
-use crate::types::Offset;
+use crate::types::{BrokerId, Offset, Timestamp};
 
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
+
+/// The most batches that are on their way to other brokers.
+const SENDING_MAX: usize = 64;
 
 /// Ranges further apart than this are read separately.
 const GAP_OFFSETS_MAX: i64 = 1_000;
@@ -102,6 +111,7 @@ pub(crate) struct DeadLetters {
     clock: Arc<dyn Clock>,
     /// One batch is copied at a time, which bounds memory and keeps the order of the requests.
     copying: Arc<Semaphore>,
+    sending: Semaphore,
     /// Ends the retry delays, because a new topic or config may have removed their cause.
     metadata_changed: Arc<Notify>,
     stats: Arc<Stats>,
@@ -117,8 +127,21 @@ enum WriteError {
     Copy(#[from] std::io::Error),
     #[error("the dead-letter topic cannot be written: {0}")]
     Append(#[from] PartitionAppendError),
+    #[error("broker {0}, which leads the dead-letter partition, did not write them: {1}")]
+    Remote(BrokerId, String),
+    #[error("the batch is malformed")]
+    Malformed,
+    #[error("the source partition is moving to another broker")]
+    SourceMoved,
     #[error("the broker is shutting down")]
     Closed,
+}
+
+/// Where a batch of dead letters has gone.
+enum Written {
+    Nothing,
+    Local(Appended),
+    Remote(BrokerId, BoxFuture<Result<AppendedDeadLetters, PeerError>>),
 }
 
 /// A batch of dead letters that may not be durable yet.
@@ -144,6 +167,7 @@ impl DeadLetters {
             broker: Weak::clone(broker),
             clock: Arc::clone(&context.env.clock),
             copying: Arc::new(Semaphore::new(1)),
+            sending: Semaphore::new(SENDING_MAX),
             metadata_changed,
             stats: Stats::new(Arc::clone(&context.health)),
         })
@@ -168,6 +192,10 @@ impl DeadLetters {
                     }
                     // The range must stay archiving, so that the next start writes it.
                     Err(WriteError::Closed) => std::future::pending().await,
+                    // The next leader writes it. This ends when the share-partition is closed.
+                    Err(WriteError::SourceMoved) => {
+                        let _ = this.clock.timeout(delay, changed).await;
+                    }
                     Err(error) => {
                         waiting.fail(&error);
                         let _ = this.clock.timeout(delay, changed).await;
@@ -187,54 +215,92 @@ impl DeadLetters {
     /// Makes the dead letters for a prefix of the range durable. Returns the first offset after the
     /// prefix, and the number of dead letters.
     async fn write_batch(&self, letter: DeadLetter) -> Result<(Offset, u64), WriteError> {
+        let sending = self.sending.acquire().await;
         let permit = Arc::clone(&self.copying).acquire_owned().await;
         let broker = Weak::clone(&self.broker);
-        let (next, appended) = off_thread(move || {
+        let (next, written) = off_thread(move || {
             let _permit = permit;
             let broker = broker.upgrade().ok_or(WriteError::Closed)?;
-            let appended = append_batch(&broker, &letter);
-            if broker.shutdown.is_requested() { Err(WriteError::Closed) } else { appended }
+            let written = append_batch(&broker, &letter);
+            if broker.shutdown.is_requested() { Err(WriteError::Closed) } else { written }
         })
         .await?;
-        let Some(Appended { partition, sync_to, letters }) = appended else { return Ok((next, 0)) };
-        let sync = SyncWaiter::new();
-        partition.add_sync_waiter(sync_to, &sync);
-        sync.completed().await;
-        if partition.synced_offset() < sync_to {
-            return Err(PartitionAppendError::Offline.into());
-        }
+        let letters = match written {
+            Written::Nothing => 0,
+            Written::Local(appended) => {
+                drop(sending);
+                appended.until_durable().await?
+            }
+            Written::Remote(leader, call) => {
+                let failed = |reason| WriteError::Remote(leader, reason);
+                let response = call.await.map_err(|error| failed(error.to_string()))?;
+                response.error.map(failed).map_or(Ok(response.letters.unsigned_abs()), Err)?
+            }
+        };
         Ok((next, letters))
     }
 }
 
-/// Appends the dead letters for a prefix of the range, and returns the offset after it. Blocks.
-fn append_batch(
-    broker: &Broker,
-    letter: &DeadLetter,
-) -> Result<(Offset, Option<Appended>), WriteError> {
+impl Appended {
+    /// Returns the number of dead letters.
+    async fn until_durable(self) -> Result<u64, WriteError> {
+        let sync = SyncWaiter::new();
+        self.partition.add_sync_waiter(self.sync_to, &sync);
+        sync.completed().await;
+        if self.partition.synced_offset() < self.sync_to {
+            return Err(PartitionAppendError::Offline.into());
+        }
+        Ok(self.letters)
+    }
+}
+
+/// Appends or sends the dead letters for a prefix of the range, and returns the offset after it.
+/// Blocks.
+fn append_batch(broker: &Broker, letter: &DeadLetter) -> Result<(Offset, Written), WriteError> {
     let (key, end) = (&letter.key, letter.remaining.end);
     let Some(settings) = broker.coordinators.share_settings(&key.group).dead_letters else {
-        return Ok((end, None));
+        return Ok((end, Written::Nothing));
     };
-    let Some(source) = open(broker.partitions.find_by_id(key.topic_id, key.partition))? else {
-        return Ok((end, None));
-    };
+    let source = broker.partitions.find_by_id(key.topic_id, key.partition);
+    if source.lacks_leader() && broker.partitions.is_in_cluster() {
+        return Err(WriteError::SourceMoved);
+    }
+    let Some(source) = open(source)? else { return Ok((end, Written::Nothing)) };
     let target = target::find(broker, &settings.topic, key.partition)?;
-    let partition = open(target)?.ok_or(PartitionAppendError::Retired)?;
-    let now = broker.env.clock.wall();
+    let (now, PartitionRef { topic_id, index }) = (broker.env.clock.wall(), target.partition);
     let copy =
-        batch::Copy { letter, source: &source, target: &partition, now, settings: &settings };
-    let (next, batch) = copy.build(&broker.budget.pool(Pool::Decompression))?;
-    let Some(bytes) = batch else { return Ok((next, None)) };
-    let spans = RecordSpans::start(&bytes);
-    let (appended, need) = partition.append_internal(bytes, Origin::Coordinator, now)?;
+        batch::Copy { letter, source: &source, target: &target.settings, now, settings: &settings };
+    let built = copy.build(&broker.budget.pool(Pool::Decompression));
+    // Its files may have been removed, which must not pass for missing records.
+    if source.is_released() {
+        return Err(WriteError::SourceMoved);
+    }
+    let (next, batch) = built?;
+    let Some(bytes) = batch else { return Ok((next, Written::Nothing)) };
+    if let Some((leader, peers)) = target.remote_leader.zip(broker.peers.as_ref()) {
+        let request = AppendDeadLetters { target: target.partition, batch: bytes.into() };
+        return Ok((next, Written::Remote(leader, peers.call(leader, request))));
+    }
+    let partition = open(broker.partitions.find_by_id(topic_id, index))?;
+    Ok((next, Written::Local(append(partition, bytes, now)?)))
+}
+
+/// Appends to a dead-letter partition, which is `None` if it has been deleted. Blocks.
+fn append(
+    partition: Option<Arc<Partition>>,
+    batch: Vec<u8>,
+    now: Timestamp,
+) -> Result<Appended, WriteError> {
+    let partition = partition.ok_or(PartitionAppendError::Retired)?;
+    let spans = RecordSpans::start(&batch);
+    let (appended, need) = partition.append_internal(batch, Origin::Coordinator, now)?;
     spans.finish("dead-letter", &partition.name(), appended.base_offset);
     if need > SyncNeed::None {
         partition.queue_sync();
     }
     let letters = (appended.end_offset.get() - appended.base_offset.get()).unsigned_abs();
     let sync_to = if need >= SyncNeed::AcksAll { appended.end_offset } else { Offset::ZERO };
-    Ok((next, Some(Appended { partition, sync_to, letters })))
+    Ok(Appended { partition, sync_to, letters })
 }
 
 /// Returns `None` for a partition that does not exist. Blocks.

@@ -1,14 +1,16 @@
 //! Finds the partition for a dead letter, and checks that its topic may be used.
 
+use std::sync::Arc;
+
 use crate::broker::Broker;
 use crate::broker::admin::Admin;
 use crate::broker::admin::configs::BrokerConfigs;
 use crate::broker::admin::topics::CreateTopicError;
-use crate::broker::registry::Lookup;
-use crate::config::SchemaValidation;
+use crate::broker::leader_calls::PartitionRef;
 use crate::config::share_settings::{check_dead_letter_name, creates_dead_letter_topics};
+use crate::config::{SchemaValidation, TopicSettings};
 use crate::metadata::ConfigResource;
-use crate::types::PartitionIndex;
+use crate::types::{BrokerId, PartitionIndex};
 
 const ENABLED: &str = "errors.deadletterqueue.group.enable";
 
@@ -33,12 +35,20 @@ pub(super) enum TargetError {
     ValidatesSchemas(String),
 }
 
+/// A partition of a dead-letter topic.
+pub(super) struct Target {
+    pub(super) partition: PartitionRef,
+    pub(super) settings: Arc<TopicSettings>,
+    /// Set if another broker leads it.
+    pub(super) remote_leader: Option<BrokerId>,
+}
+
 /// Returns the partition of `name` for dead letters from partition `source`. Blocks.
 pub(super) fn find(
     broker: &Broker,
     name: &str,
     source: PartitionIndex,
-) -> Result<Lookup, TargetError> {
+) -> Result<Target, TargetError> {
     let configs = BrokerConfigs::at(&broker.settings, &broker.metadata.image());
     check_dead_letter_name(configs.layers(), name).map_err(TargetError::Name)?;
     if broker.metadata.image().topic(name).is_none() && creates_dead_letter_topics(configs.layers())
@@ -64,5 +74,10 @@ pub(super) fn find(
         return Err(TargetError::ValidatesSchemas(name.to_owned()));
     }
     let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX).max(1);
-    Ok(broker.partitions.find(topic, PartitionIndex::new(source.get() % count)))
+    let index = PartitionIndex::new(source.get() % count);
+    Ok(Target {
+        partition: PartitionRef { topic_id: topic.id, index },
+        settings: broker.partitions.policy_of(&image, topic).settings,
+        remote_leader: topic.partition(index).and_then(|it| broker.partitions.remote_leader(it)),
+    })
 }

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::{OffsetSnapshot, Partition};
-use crate::broker::delivery_context::DeliveryContext;
+use crate::broker::delivery_context::{ClockReading, DeliveryContext};
 use crate::env::{self, BytePermit};
 use crate::log::{Isolation, LogView, TimeQuery};
 use crate::types::{Offset, Timestamp};
@@ -71,16 +71,17 @@ impl Partition {
         state.entries.get(state.count_due(queue.now_micros())).map(|entry| entry.first)
     }
 
-    /// Hides the records of earlier runs that are not due. Called before the partition is
-    /// published. Blocks.
-    pub(in crate::broker) fn restore_delay(&self) {
+    /// Hides the records that are not due. They were all appended before `started`. Called before
+    /// the partition is published. Blocks.
+    pub(in crate::broker) fn restore_delay(&self, started: ClockReading) {
         self.update_delay();
         let Some(queue) = self.delay.get() else { return };
         let view = self.view();
         let mut state = queue.state.lock();
-        state.entries = find_hidden(&view, &queue.context, state.delay_ms).unwrap_or_else(|error| {
+        let hidden = find_hidden(&view, (started, queue.now_micros()), state.delay_ms);
+        state.entries = hidden.unwrap_or_else(|error| {
             tracing::warn!(partition = %self.name(), %error, "cannot read the append times of a delay topic; its records stay hidden until one delay after startup");
-            let appended_micros = micros(queue.context.started.monotonic);
+            let appended_micros = micros(started.monotonic);
             [Entry { first: view.log_start, appended_micros }].into()
         });
         self.watch_queue(queue, &mut state);
@@ -196,16 +197,15 @@ impl State {
 }
 
 /// Builds the queue for the records of earlier runs, with one lookup by time for each entry. A
-/// timestamp after startup, as a backward step leaves it, counts as the time of startup. Blocks.
+/// timestamp after `started`, as a backward step leaves it, counts as that time. Blocks.
 fn find_hidden(
     view: &LogView,
-    context: &DeliveryContext,
+    (started, now_micros): (ClockReading, i64),
     delay_ms: i64,
 ) -> io::Result<VecDeque<Entry>> {
     let lookup = |query| view.offset_at(query, view.log_end);
-    let (started_ms, started_micros) =
-        (context.started.wall.get(), micros(context.started.monotonic));
-    let uptime_ms = (micros(context.clock.monotonic()) - started_micros) / 1_000;
+    let (started_ms, started_micros) = (started.wall.get(), micros(started.monotonic));
+    let uptime_ms = (now_micros - started_micros) / 1_000;
     let mut entries = VecDeque::new();
     let mut from_ms = (started_ms + uptime_ms).saturating_sub(delay_ms).max(0);
     // Unlike the search for the newest record, this reads no remote segment whose records are due.

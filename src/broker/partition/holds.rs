@@ -6,12 +6,15 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use super::Partition;
+use super::firing_leases::FiringLeases;
 use crate::types::Offset;
 
 #[derive(Debug, Default)]
 pub(super) struct Holds {
     /// The first offset of each [`FiringHold`].
     firings: Vec<Offset>,
+    /// Take the place of `firings` in a cluster.
+    leases: FiringLeases,
     schedule: Option<ScheduleProgress>,
 }
 
@@ -34,13 +37,22 @@ pub(in crate::broker) struct FiringHold {
 }
 
 impl Partition {
-    /// Returns the first offset that must not be deleted or compacted, if there is one.
-    pub(in crate::broker) fn first_held(&self) -> Option<Offset> {
-        self.first_held_by_firing().into_iter().chain(self.first_pending()).min()
+    /// Returns the first offset that retention and compaction must leave alone, if there is one.
+    pub(in crate::broker) fn first_retained(&self) -> Option<Offset> {
+        let is_adopted = self.holds.get().is_some_and(|it| it.borrow().leases.is_newly_adopted());
+        if is_adopted { Some(self.view().log_start) } else { self.first_held() }
     }
 
-    pub(in crate::broker) fn first_held_by_firing(&self) -> Option<Offset> {
-        self.holds.get()?.borrow().firings.iter().min().copied()
+    /// Returns the first offset that not even DeleteRecords may delete, if there is one.
+    pub(in crate::broker) fn first_held(&self) -> Option<Offset> {
+        let leased = self.holds.get().and_then(|holds| holds.borrow().leases.first_held());
+        self.first_held_locally().into_iter().chain(leased).min()
+    }
+
+    /// Leaves out the leases. They can last for minutes, which must not fill a broker's cache.
+    pub(super) fn first_held_locally(&self) -> Option<Offset> {
+        let fired = self.holds.get().and_then(|it| it.borrow().firings.iter().min().copied());
+        fired.into_iter().chain(self.first_pending()).min()
     }
 
     /// Returns the first offset of a schedule partition that may be pending. Until its scheduler
@@ -62,7 +74,7 @@ impl Partition {
             return;
         }
         let is_settled = |holds: &Holds| {
-            holds.firings.iter().all(|from| *from >= end)
+            holds.firings.iter().copied().chain(holds.leases.first_held()).all(|from| from >= end)
                 && (!is_schedule || holds.schedule.is_some_and(|it| it.replayed >= end))
         };
         // The partition keeps the sender alive, so this cannot fail.
@@ -78,6 +90,19 @@ impl Partition {
         self.holds().send_modify(|holds| holds.schedule = progress);
     }
 
+    pub(super) fn change_leases<T>(&self, change: impl FnOnce(&mut FiringLeases) -> T) -> T {
+        let mut result = None;
+        self.holds().send_modify(|holds| result = Some(change(&mut holds.leases)));
+        result.expect("send_modify has called the closure")
+    }
+
+    /// Resumes the cleaner, if a hold has stopped it.
+    pub(super) fn recheck_cleaning_after_hold(&self) {
+        if self.cleaning().take_recheck_on_advance() {
+            self.to_arc().request_cleaning_check();
+        }
+    }
+
     fn holds(&self) -> &watch::Sender<Holds> {
         self.holds.get_or_init(|| watch::Sender::new(Holds::default()))
     }
@@ -90,8 +115,6 @@ impl Drop for FiringHold {
                 holds.firings.swap_remove(position);
             }
         });
-        if self.partition.cleaning().take_recheck_on_advance() {
-            self.partition.request_cleaning_check();
-        }
+        self.partition.recheck_cleaning_after_hold();
     }
 }

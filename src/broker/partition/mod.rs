@@ -9,6 +9,7 @@
 //! - `purgatory`, `delayed_fetch`, `fetch_watch`: the fetches that wait for data.
 //! - `delay`: the records that a delay topic still hides.
 //! - `holds`: the records that scheduled delivery keeps from being deleted.
+//! - `firing_leases`: the fencing tokens and holds of a cluster's schedule partitions.
 //! - `events`: what a partition reports to its listener.
 //! - `idle`, `failure`, `cleaning_state`: idle logs, offline partitions and the cleaner's state.
 //! - `tiering`: the state of tiered storage.
@@ -31,6 +32,7 @@ mod delayed_fetch;
 mod events;
 mod failure;
 mod fetch_watch;
+mod firing_leases;
 mod holds;
 mod idle;
 mod journal;
@@ -56,6 +58,7 @@ use self::delay::DelayQueue;
 pub(super) use self::delayed_fetch::DelayedFetch;
 pub(super) use self::events::{PartitionEvent, PartitionListener};
 pub(super) use self::fetch_watch::{SessionChanges, Watch, Watcher};
+pub(super) use self::firing_leases::FiringToken;
 use self::holds::Holds;
 pub(super) use self::holds::{FiringHold, ScheduleProgress};
 use self::journal::JournalState;

@@ -49,10 +49,16 @@ impl Partition {
         next_pass_ms.fetch_update(Ordering::AcqRel, Ordering::Acquire, earlier).is_ok()
     }
 
-    /// The offset below which retention and local retention may delete segments.
+    /// The offset below which retention may delete segments.
     pub(in crate::broker) fn deletable_end(&self) -> Offset {
+        let end = self.locally_deletable_end();
+        self.first_retained().map_or(end, |retained| retained.min(end))
+    }
+
+    /// The offset below which local retention may delete segments.
+    pub(in crate::broker) fn locally_deletable_end(&self) -> Offset {
         let readable_end = self.readable_end(&self.offsets(), Isolation::ReadUncommitted);
-        self.first_held().map_or(readable_end, |held| held.min(readable_end))
+        self.first_held_locally().map_or(readable_end, |held| held.min(readable_end))
     }
 
     /// Takes the partition or its directory offline if `error` shows that the disk has failed.

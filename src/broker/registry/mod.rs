@@ -7,7 +7,7 @@
 //!
 //! - `open`, `parallel`, `recovery_progress`: opening logs. `no_log`: reading without creating one.
 //! - `cluster`, `handover`: partitions that other brokers lead, and that come and go.
-//! - `downloads`: waiting for remote segments.
+//! - `downloads`: waiting for remote segments. `delivery`: the delay and holds of an opened log.
 //! - `placement`: which log directory holds which partition.
 //! - `checkpoints`: collects and writes the offset checkpoints.
 //! - `remove`, `stray`, `orphaned_transactions`: deleted topics and unknown directories.
@@ -19,6 +19,7 @@ mod closed_cleaning;
 mod closed_retention;
 mod closed_size;
 mod cluster;
+mod delivery;
 mod downloads;
 mod handover;
 mod missing;

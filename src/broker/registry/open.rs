@@ -118,7 +118,7 @@ impl ClosedPartition {
 
     /// Makes an opened log visible, and starts its background work. Requires the slot's lock.
     pub(super) fn publish(&self, partition: &Arc<Partition>) {
-        partition.restore_delay();
+        self.registry.restore_delivery(partition);
         self.slot.set_partition(Some(Arc::clone(partition)));
         // A change of the config since the log was opened has not reached this partition.
         partition.apply_delivery();

@@ -1,20 +1,15 @@
 //! The settings of schedule topics, and the progress of their schedulers.
 
-use super::{MetadataView, Session, TopicRef};
-use crate::broker::Lookup;
-use crate::broker::registry::Readable;
+use std::future::ready;
+
+use super::{MetadataView, Session};
+use crate::broker::background::schedules::progress::{DescribeSchedules, PendingSchedules};
+use crate::broker::leader_calls::{PartitionRef, call_leaders};
+use crate::broker::step::BoxFuture;
 use crate::config::{Delivery, ScheduleSettings};
 use crate::metadata::{ConfigResource, Topic};
 use crate::security::acl::{Operation, Resource};
-use crate::types::{Offset, PartitionIndex};
-
-/// What the scheduler of a partition has pending. It may not have read the latest records yet.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct PendingSchedules {
-    /// No record below this offset is pending or can become so.
-    pub(crate) first_offset: Offset,
-    pub(crate) count: usize,
-}
+use crate::types::{PartitionIndex, Uuid};
 
 impl Session {
     /// The settings of `topic`, which the caller has found in `metadata`, if it is a schedule
@@ -33,27 +28,28 @@ impl Session {
         Some(settings)
     }
 
-    /// Returns `None` if the caller may not describe the topic, or the scheduler is not ready.
+    /// Returns one result for each partition: `None` if the caller may not describe its topic, or
+    /// its scheduler is not ready or cannot be reached. The future only waits for other brokers.
     pub(crate) fn pending_schedules(
         &self,
-        topic: &str,
-        partition: PartitionIndex,
-    ) -> Option<PendingSchedules> {
-        if !self.allows(Operation::Describe, Resource::topic(topic)) {
-            return None;
-        }
-        let progress = match self.find(TopicRef::Name(topic), partition) {
-            Lookup::Open(log) => log.schedule_progress()?,
-            Lookup::Closed(closed) => match closed.readable() {
-                Readable::Open(log) => log.schedule_progress()?,
-                Readable::NoLog(_) => {
-                    let first_offset = Offset::ZERO;
-                    return Some(PendingSchedules { first_offset, count: 0 });
-                }
-                Readable::OnDisk | Readable::Removed => return None,
-            },
-            Lookup::Unknown => return None,
+        partitions: &[(&str, PartitionIndex)],
+    ) -> BoxFuture<Vec<Option<PendingSchedules>>> {
+        let (broker, image) = (self.broker(), self.broker().metadata.image());
+        let find = |&(name, index): &(&str, PartitionIndex)| {
+            let is_allowed = self.allows(Operation::Describe, Resource::topic(name));
+            // No topic has the zero id.
+            let topic_id = image.topic(name).filter(|_| is_allowed).map_or(Uuid::ZERO, |it| it.id);
+            PartitionRef { topic_id, index }
         };
-        Some(PendingSchedules { first_offset: progress.first_needed, count: progress.pending })
+        let partitions = partitions.iter().map(find);
+        let Some(peers) = &broker.peers else {
+            return Box::pin(ready(
+                partitions.map(|it| PendingSchedules::of(broker, it)).collect(),
+            ));
+        };
+        let items = partitions.map(|it| (it, it)).collect();
+        let call =
+            call_leaders(peers, &image, items, |partitions| DescribeSchedules { partitions });
+        Box::pin(async { call.await.into_iter().map(|result| result.ok().flatten()).collect() })
     }
 }

@@ -412,5 +412,5 @@ fn cleanable_limit(partition: &Partition) -> Offset {
     let offsets = partition.offsets();
     let stable = offsets.last_stable_offset.min(partition.synced_offset());
     let stable = offsets.view.tiered_end().map_or(stable, |tiered_end| tiered_end.min(stable));
-    partition.first_held().map_or(stable, |held| held.min(stable))
+    partition.first_retained().map_or(stable, |held| held.min(stable))
 }

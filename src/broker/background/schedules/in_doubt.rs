@@ -1,22 +1,24 @@
 //! Decides an intent that has no outcome, by searching its target for the fired records.
 //!
 //! Nothing else appends these records, and the scheduler is not appending now, so what the target's
-//! log holds is final once it is synced.
+//! log holds is final once it is synced. In a cluster, `handlers` first fences the appends that are
+//! still under way.
 
 use std::collections::HashSet;
 use std::io;
 
 use super::{Schedules, open};
-use crate::broker::partition::{FiringHold, Partition};
+use crate::broker::partition::FiringHold;
 use crate::broker::registry::Lookup;
+use crate::log::LogView;
 use crate::log::record::Record;
 use crate::log::schedule::headers::PROVENANCE;
 use crate::log::schedule::journal::{Intent, Target, may_be_fired};
 use crate::log::schedule::reading::{for_each_record, read_batches, whole_batches};
-use crate::types::{Offset, TopicPartition};
+use crate::types::{Offset, PartitionIndex, TopicPartition};
 
 /// Returns the records of `intent` that are durable in the target, each with its offset there, or
-/// why that cannot be known now. Adds a hold on the target to `holds`. Blocks.
+/// why that cannot be known now. Adds a hold on the target to `holds`. For a single node. Blocks.
 pub(super) fn find_fired(
     schedules: &Schedules,
     source: &TopicPartition,
@@ -32,32 +34,46 @@ pub(super) fn find_fired(
     if !holds.iter().any(|(held, _)| *held == intent.target) {
         holds.push((intent.target.clone(), target.hold_for_firing(intent.search_from)));
     }
-    let searched = search(&target, source, intent);
+    let (view, origin) = (target.offsets().view, (source.topic.as_str(), source.partition));
+    let searched = search(&view, origin, &intent.offsets, (intent.search_from, usize::MAX));
     target.files_were_read();
-    let fired = searched.map_err(|error| format!("cannot read {}: {error}", target.name()))?;
+    let (fired, _) = searched.map_err(|error| format!("cannot read {}: {error}", target.name()))?;
     if fired.last().is_some_and(|(_, offset)| *offset >= target.synced_offset()) {
         target.queue_sync();
         return Err(format!("{} has not been synced", target.name()));
     }
-    if fired.len() < intent.offsets.len() && target.offsets().view.log_start > intent.search_from {
-        tracing::warn!(partition = %source, target = %target.name(), "records were deleted from a target while a firing was in doubt; firing again what is not there");
-    }
-    let (records, found) = (intent.offsets.len(), fired.len());
-    tracing::info!(partition = %source, target = %target.name(), records, found, "resolved an interrupted firing; the records that were not found stay pending");
+    report_search(source, intent, fired.len(), target.offsets().view.log_start);
     Ok(fired)
 }
 
-fn search(
-    target: &Partition,
+/// Logs the result of a search. `log_start` is that of the target.
+pub(super) fn report_search(
     source: &TopicPartition,
     intent: &Intent,
-) -> io::Result<Vec<(Offset, Offset)>> {
-    let view = target.offsets().view;
-    let mut missing: HashSet<Offset> = intent.offsets.iter().copied().collect();
-    let (mut fired, mut next) = (Vec::new(), intent.search_from.max(view.log_start));
-    while next < view.log_end && !missing.is_empty() {
-        let bytes = read_batches(&view, next..view.log_end)?;
-        next = view.log_end;
+    found: usize,
+    log_start: Offset,
+) {
+    let Target { topic, partition, .. } = intent.target.clone();
+    let (target, records) = (TopicPartition { topic, partition }, intent.offsets.len());
+    if found < records && log_start > intent.search_from {
+        tracing::warn!(partition = %source, %target, "records were deleted from a target while a firing was in doubt; firing again what is not there");
+    }
+    tracing::info!(partition = %source, %target, records, found, "resolved an interrupted firing; the records that were not found stay pending");
+}
+
+/// Reads about `bytes_max` of a target from `from` on. Returns those of the source's `records` that
+/// are there, each with its offset in the target, and the offset that follows what was read. Blocks.
+pub(super) fn search(
+    view: &LogView,
+    source: (&str, PartitionIndex),
+    records: &[Offset],
+    (from, mut bytes_max): (Offset, usize),
+) -> io::Result<(Vec<(Offset, Offset)>, Offset)> {
+    let mut missing: HashSet<Offset> = records.iter().copied().collect();
+    let (mut fired, mut next) = (Vec::new(), from.max(view.log_start));
+    while next < view.log_end && !missing.is_empty() && bytes_max > 0 {
+        let bytes = read_batches(view, next..view.log_end)?;
+        (next, bytes_max) = (view.log_end, bytes_max.saturating_sub(bytes.len()));
         for (_, batch) in whole_batches(&bytes)? {
             next = batch.last_offset().plus(1);
             if !batch.header().is_some_and(|header| may_be_fired(&header)) {
@@ -70,17 +86,16 @@ fn search(
             })?;
         }
     }
-    Ok(fired)
+    Ok((fired, next))
 }
 
 /// The offset in `source` from which a record was fired.
-fn origin_of(record: &Record<'_>, source: &TopicPartition) -> Option<Offset> {
+fn origin_of(record: &Record<'_>, source: (&str, PartitionIndex)) -> Option<Offset> {
     let text = |name: &str| {
         let (_, value) = record.headers.iter().find(|(key, _)| *key == name.as_bytes())?;
         str::from_utf8(value?).ok()
     };
     let [topic, partition, offset, ..] = PROVENANCE;
-    let is_ours = text(topic)? == source.topic.as_str()
-        && text(partition)?.parse() == Ok(source.partition.get());
+    let is_ours = text(topic)? == source.0 && text(partition)?.parse() == Ok(source.1.get());
     is_ours.then_some(Offset::new(text(offset)?.parse().ok()?))
 }

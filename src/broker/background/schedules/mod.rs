@@ -5,13 +5,22 @@
 //!
 //! - `task`: the loop that waits for time, appends and syncs.
 //! - `scheduler`: what the task does in between, on the blocking pool. `term` is its index.
-//! - `round`: the records that are fired together. `in_doubt` completes an interrupted round.
+//! - `round`: the records that are fired together. `firing` is those of one target, and `appends`
+//!   writes them. `in_doubt` completes an interrupted round.
+//! - In a cluster, `leaders` sends `messages` to the leaders of the targets, which run `handlers`.
+//! - `progress`: what is pending, for the gateway.
 //! - `blocked`: the targets that cannot be written.
 //! - `clock`: the time by which records come due.
 
+mod appends;
 mod blocked;
 mod clock;
+mod firing;
+mod handlers;
 mod in_doubt;
+mod leaders;
+mod messages;
+pub(in crate::broker) mod progress;
 mod round;
 mod scheduler;
 mod task;
@@ -27,16 +36,18 @@ use std::time::Duration;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, Semaphore};
 
+pub(in crate::broker) use self::handlers::add_routes;
 use crate::broker::context::Context;
 use crate::broker::delivery_context::DeliveryContext;
-use crate::broker::partition::Partition;
+use crate::broker::partition::{Partition, SyncWaiter};
+use crate::broker::peers::Peers;
 use crate::broker::registry::{Lookup, PartitionRegistry};
 use crate::broker::step::off_thread;
 use crate::config::Delivery;
 use crate::env::{self, Env, Shutdown};
 use crate::metadata::{ConfigResource, MetadataStore, Topic};
 use crate::observe::Health;
-use crate::types::{PartitionIndex, TopicId};
+use crate::types::{Offset, PartitionIndex};
 
 /// The most threads of the blocking pool that fire records, and that write checkpoints. The others
 /// stay free for producers.
@@ -52,7 +63,10 @@ pub(super) struct Schedules {
     context: Arc<DeliveryContext>,
     health: Arc<Health>,
     shutdown: Shutdown,
-    tasks: Mutex<HashMap<(TopicId, PartitionIndex), Arc<Mailbox>>>,
+    /// Set in a cluster.
+    peers: Option<Arc<Peers>>,
+    /// By [`task_key`].
+    tasks: Mutex<HashMap<usize, Arc<Mailbox>>>,
     /// Cloned for each partition that may have a firing in doubt that it has not looked at.
     recovering: Arc<()>,
     firing_threads: Semaphore,
@@ -80,6 +94,7 @@ impl Schedules {
             context: Arc::clone(&context.partitions.delivery_context),
             health: Arc::clone(&context.health),
             shutdown: context.shutdown.clone(),
+            peers: context.peers.clone(),
             tasks: Mutex::default(),
             recovering: Arc::default(),
             firing_threads: Semaphore::new(FIRING_THREADS_MAX),
@@ -164,7 +179,7 @@ impl Schedules {
 
     fn start(self: &Arc<Self>, partition: &Arc<Partition>, post: impl FnOnce(&Mailbox)) {
         let mut tasks = self.tasks.lock();
-        let mailbox = match tasks.entry((partition.topic().id, partition.index())) {
+        let mailbox = match tasks.entry(task_key(partition)) {
             Entry::Occupied(running) => running.into_mut(),
             Entry::Vacant(vacant) => {
                 let mailbox = vacant.insert(Arc::default());
@@ -182,19 +197,19 @@ impl Schedules {
         let is_led = || {
             matches!(
                 self.partitions.find_by_id(partition.topic().id, partition.index()),
-                Lookup::Open(_)
+                Lookup::Open(open) if task_key(&open) == task_key(partition)
             )
         };
         let is_schedule = partition.topic().policy().delivery.schedule().is_some();
-        is_schedule && !partition.is_retired() && !self.shutdown.is_requested() && is_led()
+        let is_closed = partition.is_released() || partition.is_retired();
+        is_schedule && !is_closed && !self.shutdown.is_requested() && is_led()
     }
 
     /// Removes the task of a partition, unless it has become necessary again. Deciding under the
     /// lock ensures that there are never two, and that no start is lost.
     fn try_remove(&self, partition: &Partition) -> bool {
         let mut tasks = self.tasks.lock();
-        !self.is_responsible_for(partition)
-            && tasks.remove(&(partition.topic().id, partition.index())).is_some()
+        !self.is_responsible_for(partition) && tasks.remove(&task_key(partition)).is_some()
     }
 
     /// Runs `work` on the blocking pool, unless shutdown has been requested.
@@ -216,6 +231,24 @@ impl Schedules {
     }
 }
 
+/// The address of a partition, which its task keeps alive. A partition that returns to this broker
+/// is a new one, and may need its task before the previous one has ended.
+fn task_key(partition: &Partition) -> usize {
+    std::ptr::from_ref(partition).addr()
+}
+
+/// Syncs the offsets below `end`, whatever the durability of the topic.
+async fn sync_to(partition: &Arc<Partition>, end: Offset) -> io::Result<()> {
+    let waiter = SyncWaiter::new();
+    if partition.synced_offset() < end {
+        partition.queue_sync();
+        partition.add_sync_waiter(end, &waiter);
+        waiter.completed().await;
+    }
+    let is_synced = partition.synced_offset() >= end;
+    is_synced.then_some(()).ok_or_else(|| io::Error::other("the log could not be synced"))
+}
+
 /// Returns the partition, or why it cannot be used. Blocks.
 fn open(lookup: Lookup) -> Result<Arc<Partition>, String> {
     let partition = match lookup {
@@ -231,3 +264,6 @@ fn open(lookup: Lookup) -> Result<Arc<Partition>, String> {
         Ok(partition)
     }
 }
+
+#[cfg(test)]
+mod tests;

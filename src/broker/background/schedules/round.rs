@@ -5,28 +5,23 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::sync::Arc;
-use std::time::Duration;
 
 use super::blocked::BlockedTargets;
 use super::clock::ScheduleClock;
+use super::firing::Firing;
 use super::{Schedules, open};
-use crate::broker::delivery_context::DeliveryContext;
-use crate::broker::partition::{FiringHold, Partition, SyncWaiter};
-use crate::broker::record_spans::RecordSpans;
-use crate::config::{ScheduleSettings, TargetCodec};
-use crate::env::{BytePermit, Clock};
+use crate::broker::partition::Partition;
+use crate::config::ScheduleSettings;
+use crate::env::BytePermit;
 use crate::log::batch::BatchHeader;
-use crate::log::builder::{BatchBuilder, BatchTemplate};
-use crate::log::compress::Compression;
+use crate::log::partition_of;
 use crate::log::record::Record;
 use crate::log::schedule::headers::{
     Instruction, PROVENANCE, is_copied, provenance_bytes, record_bytes,
 };
-use crate::log::schedule::journal::{Intent, Target};
+use crate::log::schedule::journal::Target;
 use crate::log::schedule::reading::read_records;
 use crate::log::schedule::{ScheduleIndex, Timer, TimerKey, target_hash};
-use crate::log::{Origin, ValidatedBatch, partition_of};
 use crate::types::{Offset, PartitionIndex, Timestamp, TopicName, TopicPartition};
 
 /// The limits of a round. They bound its memory, and how long it holds a target's lock.
@@ -37,23 +32,9 @@ const SKIPPED_MAX: usize = 16_384;
 
 #[derive(Debug)]
 pub(super) struct Round {
-    firings: Vec<Firing>,
+    pub(super) firings: Vec<Firing>,
     pub(super) expired: Vec<Offset>,
     memory: BytePermit,
-}
-
-/// The records of a round for one target partition, in order of due time.
-#[derive(Debug)]
-pub(super) struct Firing {
-    pub(super) intent: Intent,
-    partition: Arc<Partition>,
-    first_key: TimerKey,
-    /// When each record could first have been fired.
-    ready_times: Vec<Timestamp>,
-    batches: Vec<BatchBuilder>,
-    /// The offset of each appended record in the target.
-    appended: Vec<Offset>,
-    failure: Option<String>,
 }
 
 /// A due record, copied from the log.
@@ -121,8 +102,7 @@ impl<'a> Planner<'a> {
                 }
             }
         }
-        let batches = self.round.firings.iter().flat_map(|firing| &firing.batches);
-        self.round.memory.resize(batches.map(BatchBuilder::len).sum());
+        self.round.memory.resize(self.round.firings.iter().map(Firing::bytes).sum());
         Ok(Some(self.round))
     }
 
@@ -180,11 +160,16 @@ impl<'a> Planner<'a> {
         if let Some(position) = self.positions.get(&(topic.name.clone(), index)) {
             return Ok(*position);
         }
-        self.schedules.partitions.target_policy(topic)?;
-        let partition = open(self.schedules.partitions.find(topic, index))?;
+        let policy = self.schedules.partitions.target_policy(topic)?;
+        let partition = match self.schedules.peers {
+            None => Some(open(self.schedules.partitions.find(topic, index))?),
+            Some(_) => {
+                topic.partition(index).map(|_| None).ok_or("the partition does not exist")?
+            }
+        };
         let target = Target { topic_id: topic.id, topic: topic.name.clone(), partition: index };
         self.positions.insert((topic.name.clone(), index), self.round.firings.len());
-        self.round.firings.push(Firing::new(target, partition, key));
+        self.round.firings.push(Firing::new(target, policy, partition, key));
         Ok(self.round.firings.len() - 1)
     }
 }
@@ -223,119 +208,9 @@ impl DueRecord {
 }
 
 impl Round {
-    pub(super) fn firings(&self) -> &[Firing] {
-        &self.firings
-    }
-
-    pub(super) fn holds(&self) -> impl Iterator<Item = (Target, FiringHold)> {
-        let hold = |it: &Firing| {
-            (it.intent.target.clone(), it.partition.hold_for_firing(it.intent.search_from))
-        };
-        self.firings.iter().map(hold)
-    }
-
-    /// Appends the records to their targets. A target's first failure ends its appends. Blocks.
-    pub(super) fn append(&mut self, clock: &dyn Clock) {
-        for firing in &mut self.firings {
-            firing.partition.wait_for_descriptors();
-            let mut batches = std::mem::take(&mut firing.batches).into_iter();
-            firing.failure = batches.try_for_each(|batch| firing.append(batch, clock.wall())).err();
-        }
-    }
-
-    /// Keeps `waiter` pending until the appended records are durable, whatever the durability of
-    /// their topics.
-    pub(super) fn request_syncs(&self, waiter: &Arc<SyncWaiter>) {
-        for firing in &self.firings {
-            if let Some(last) = firing.appended.last() {
-                firing.partition.queue_sync();
-                firing.partition.add_sync_waiter(last.plus(1), waiter);
-            }
-        }
-    }
-
     fn add(&mut self, position: usize, offset: Offset, record: &DueRecord, now: Timestamp) {
-        let firing = &mut self.firings[position];
-        firing.intent.offsets.push(offset);
-        firing.ready_times.push(record.ready);
+        let batch = self.firings[position].add(offset, record.ready, record.bytes);
         let headers = record.headers.iter().map(|(key, value)| (&key[..], value.as_deref()));
-        let (key, value) = (record.key.as_deref(), record.value.as_deref());
-        firing.batch_for(record.bytes).append_with_headers(now, key, value, headers);
-    }
-}
-
-impl Firing {
-    fn new(target: Target, partition: Arc<Partition>, first_key: TimerKey) -> Self {
-        let search_from = partition.offsets().view.log_end;
-        Self {
-            intent: Intent { target, search_from, offsets: Vec::new() },
-            partition,
-            first_key,
-            ready_times: Vec::new(),
-            batches: Vec::new(),
-            appended: Vec::new(),
-            failure: None,
-        }
-    }
-
-    pub(super) fn first_key(&self) -> TimerKey {
-        self.first_key
-    }
-
-    /// Returns each record's offset in the schedule partition and in the target, if all are
-    /// durable.
-    pub(super) fn result(&self) -> Result<Vec<(Offset, Offset)>, String> {
-        let name = self.partition.name();
-        if let Some(failure) = &self.failure {
-            return Err(format!("cannot append to {name}: {failure}"));
-        }
-        if self.appended.last().is_some_and(|last| *last >= self.partition.synced_offset()) {
-            return Err(format!("{name} has not been synced"));
-        }
-        Ok(self.intent.offsets.iter().copied().zip(self.appended.iter().copied()).collect())
-    }
-
-    pub(super) fn observe_lateness(&self, context: &DeliveryContext) {
-        let now = context.clock.wall();
-        for ready in &self.ready_times {
-            let late_ms = now.get().saturating_sub(ready.get()).max(0);
-            context.metrics.lateness.observe(Duration::from_millis(late_ms.unsigned_abs()));
-        }
-    }
-
-    /// Returns a batch that can take `bytes` more. A record that was accepted is written even if
-    /// the target's limit has been lowered since.
-    fn batch_for(&mut self, bytes: usize) -> &mut BatchBuilder {
-        let rules = &self.partition.topic().policy().rules;
-        let bytes_max =
-            usize::try_from(rules.max_message_bytes.min(rules.segment_bytes)).unwrap_or(0);
-        if self.batches.last().is_none_or(|batch| batch.len() + bytes > bytes_max) {
-            let mut template = BatchTemplate::default();
-            if let TargetCodec::Fixed(codec) = rules.compression {
-                template.compression = Compression { codec, level: rules.compression_level };
-            }
-            self.batches.push(BatchBuilder::new(template));
-        }
-        self.batches.last_mut().expect("a batch was added above")
-    }
-
-    /// The batch gets LogAppendTime in any topic. Its time is later than its intent's, which lets a
-    /// backup cut both logs consistently.
-    fn append(&mut self, batch: BatchBuilder, now: Timestamp) -> Result<(), String> {
-        let bytes = batch.build().map_err(|error| error.to_string())?;
-        let header = BatchHeader::parse(&bytes).expect("a batch that was just built has a header");
-        let spans = RecordSpans::start(&bytes);
-        let batch = ValidatedBatch {
-            header,
-            bytes: bytes.into(),
-            log_append_time: None,
-            origin: Origin::Coordinator,
-        };
-        let appended = self.partition.append(&batch.with_log_append_time(now), now);
-        let (appended, _) = appended.map_err(|error| error.to_string())?;
-        spans.finish("fire", &self.partition.name(), appended.base_offset);
-        self.appended
-            .extend((appended.base_offset.get()..appended.end_offset.get()).map(Offset::new));
-        Ok(())
+        batch.append_with_headers(now, record.key.as_deref(), record.value.as_deref(), headers);
     }
 }

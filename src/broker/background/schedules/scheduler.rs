@@ -5,6 +5,7 @@
 //! fires nothing until it has replayed the log as of the moment whose due records it takes. So a
 //! record that was cancelled or replaced before its due time never fires.
 
+use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,13 +13,17 @@ use std::time::Duration;
 use super::Schedules;
 use super::blocked::BlockedTargets;
 use super::clock::ScheduleClock;
+use super::firing::Firing;
 use super::in_doubt::find_fired;
+use super::leaders::{Resolved, Searched, TargetLeaders};
+use super::messages::{FiringBatches, LeasedHold};
 use super::round::{Planner, Round};
 use super::term::{Goal, IndexSource, Term};
-use crate::broker::partition::{FiringHold, Partition, ScheduleProgress};
+use crate::broker::leader_calls::PartitionRef;
+use crate::broker::partition::{FiringHold, FiringToken, Partition, ScheduleProgress};
 use crate::env::BytePermit;
 use crate::log::Origin;
-use crate::log::schedule::journal::{Event, Target};
+use crate::log::schedule::journal::{Event, Intent, Target};
 use crate::log::schedule::{CheckpointWork, ScheduleIndex, TimerKey, WrittenRuns, is_index_damage};
 use crate::types::{LeaderEpoch, Offset};
 
@@ -32,6 +37,12 @@ pub(super) enum Next {
     Sync,
     /// The intents of this round have been appended.
     Fire(Round),
+    /// The intents of this round need tokens before they are appended.
+    FireInCluster(Arc<TargetLeaders>, Round),
+    /// These intents are in doubt.
+    Search(Arc<TargetLeaders>, Vec<Intent>),
+    /// The outcomes of these firings are durable.
+    Release(Arc<TargetLeaders>, Vec<LeasedHold>),
     /// Nothing is due before the monotonic time `until`, unless the log grows beyond `position`.
     Idle {
         position: Offset,
@@ -53,6 +64,10 @@ pub(super) struct Scheduler {
     blocked: BlockedTargets,
     /// Keeps fired records in their targets until their outcome is durable.
     holds: Vec<(Target, FiringHold)>,
+    /// The same in a cluster. These outlast the scheduler, because its successor may need them.
+    leased: HashMap<PartitionRef, FiringToken>,
+    /// Set in a cluster.
+    leaders: Option<Arc<TargetLeaders>>,
     index_source: IndexSource,
     has_failed: bool,
     /// This partition's part of the pending gauge.
@@ -66,12 +81,14 @@ impl Scheduler {
             blocked: BlockedTargets::new(Arc::clone(&schedules), partition.name()),
             memory: schedules.context.memory.empty_permit(),
             leader_epoch: partition.leader_epoch(),
+            leaders: TargetLeaders::of(&schedules, &partition),
             schedules,
             partition,
             term: None,
             written: None,
             clock: None,
             holds: Vec::new(),
+            leased: HashMap::new(),
             index_source: IndexSource::Checkpoint,
             has_failed: false,
             counted: 0,
@@ -102,25 +119,81 @@ impl Scheduler {
     pub(super) fn deliver(&mut self, mut round: Round) -> io::Result<Round> {
         self.check_leader_epoch()?;
         if let Some(term) = &self.term {
-            self.holds.retain(|(target, _)| term.is_in_doubt(target));
+            self.holds.retain(|(target, _)| term.is_in_doubt(target.into()));
         }
-        self.holds.extend(round.holds());
-        round.append(self.schedules.env.clock.as_ref());
+        for firing in &mut round.firings {
+            let hold = firing.append(self.schedules.env.clock.as_ref());
+            self.holds.push((firing.intent.target.clone(), hold));
+        }
         Ok(round)
     }
 
-    /// Journals what a round has made durable. The rest stays in doubt.
-    pub(super) fn complete(&mut self, round: &Round) -> io::Result<()> {
-        for firing in round.firings() {
-            let target = firing.intent.target.clone();
-            match firing.result() {
-                Ok(fired) => {
+    /// Journals the intents of the firings that have got a token, and drops the others.
+    pub(super) fn journal_begun(
+        &mut self,
+        mut round: Round,
+        begun: Vec<Result<(FiringToken, Offset), String>>,
+    ) -> io::Result<Round> {
+        for (mut firing, begun) in std::mem::take(&mut round.firings).into_iter().zip(begun) {
+            match begun {
+                Ok((token, log_end)) => {
+                    firing.begin(token, log_end);
+                    self.journal(&Event::Intent(firing.intent.clone()))?;
+                    round.firings.push(firing);
+                }
+                Err(reason) => self.block(&firing, &reason),
+            }
+        }
+        Ok(round)
+    }
+
+    /// Returns the appends of a round whose intents are now durable, and the holds that are no
+    /// longer needed. An append takes over the hold on its own target.
+    pub(super) fn take_requests(
+        &mut self,
+        round: &mut Round,
+    ) -> io::Result<(Vec<FiringBatches>, Vec<LeasedHold>)> {
+        self.check_leader_epoch()?;
+        let firings: io::Result<Vec<_>> =
+            round.firings.iter_mut().map(Firing::take_request).collect();
+        let firings = firings?;
+        firings.iter().for_each(|firing| drop(self.leased.remove(&firing.target)));
+        let settled = self.term.as_ref().map(|term| take_settled(&mut self.leased, term));
+        self.leased.extend(firings.iter().map(|firing| (firing.target, firing.token.clone())));
+        Ok((firings, settled.unwrap_or_default()))
+    }
+
+    /// Journals what a round has made durable, given the offsets of each firing in its target. The
+    /// rest stays in doubt.
+    pub(super) fn complete(
+        &mut self,
+        round: &Round,
+        results: Vec<Result<Vec<Offset>, String>>,
+    ) -> io::Result<()> {
+        for (firing, result) in round.firings.iter().zip(results) {
+            match result {
+                Ok(appended) => {
                     firing.observe_lateness(&self.schedules.context);
+                    let fired = firing.intent.offsets.iter().copied().zip(appended).collect();
+                    self.journal_outcome(firing.intent.target.clone(), fired)?;
+                }
+                Err(reason) => self.block(firing, &reason),
+            }
+        }
+        Ok(())
+    }
+
+    /// Journals what the leaders of the targets have found of the firings in doubt.
+    pub(super) fn resolve(&mut self, searched: Vec<Searched>) -> io::Result<()> {
+        for (target, result) in searched {
+            match result {
+                Ok(Resolved { fired, token }) => {
+                    self.leased.extend(token.map(|token| ((&target).into(), token)));
+                    // The outcome must be replayed before anything is fired.
+                    self.term.iter_mut().for_each(|term| term.goal = None);
                     self.journal_outcome(target, fired)?;
                 }
-                Err(reason) => {
-                    self.blocked.block(target.topic.as_str(), firing.first_key(), &reason);
-                }
+                Err(reason) => self.blocked.block(target.topic.as_str(), TimerKey::MAX, &reason),
             }
         }
         Ok(())
@@ -213,7 +286,15 @@ impl Scheduler {
         if let Some(first_skipped) = self.blocked.take_due(goal.clocks.monotonic) {
             term.index.rewind(first_skipped);
         }
-        if self.resolve_intents(&term.index)? {
+        if let Some(leaders) = &self.leaders {
+            let is_due = |intent: &&Intent| !self.blocked.contains(intent.target.topic.as_str());
+            let intents: Vec<_> = term.index.intents().iter().filter(is_due).cloned().collect();
+            if !intents.is_empty() {
+                // With a later goal, slow failures could take turns, and starve the other targets.
+                term.goal = Some(goal);
+                return Ok(Next::Search(Arc::clone(leaders), intents));
+            }
+        } else if self.resolve_intents(&term.index)? {
             return Ok(Next::Again);
         }
         let planner =
@@ -248,20 +329,27 @@ impl Scheduler {
             self.journal(&Event::Expired(round.expired.clone()))?;
             self.schedules.context.metrics.expired.add(round.expired.len() as u64);
         }
-        round
-            .firings()
-            .iter()
-            .try_for_each(|it| self.journal(&Event::Intent(it.intent.clone())))?;
-        Ok(if round.firings().is_empty() { Next::Again } else { Next::Fire(round) })
+        if round.firings.is_empty() {
+            return Ok(Next::Again);
+        }
+        if let Some(leaders) = self.leaders.clone() {
+            return Ok(Next::FireInCluster(leaders, round));
+        }
+        round.firings.iter().try_for_each(|it| self.journal(&Event::Intent(it.intent.clone())))?;
+        Ok(Next::Fire(round))
     }
 
     fn idle(&mut self, term: &Term, clock: ScheduleClock) -> Next {
         let position = term.index.position();
-        if self.holds.iter().any(|(target, _)| !term.is_in_doubt(target)) {
+        let held = self.holds.iter().map(|(target, _)| target.into());
+        if held.chain(self.leased.keys().copied()).any(|target| !term.is_in_doubt(target)) {
             if self.partition.synced_offset() < position {
                 return Next::Sync;
             }
-            self.holds.retain(|(target, _)| term.is_in_doubt(target));
+            if let Some(leaders) = self.leaders.clone() {
+                return Next::Release(leaders, take_settled(&mut self.leased, term));
+            }
+            self.holds.retain(|(target, _)| term.is_in_doubt(target.into()));
         }
         self.blocked.clear_reports();
         self.clear_failure();
@@ -270,6 +358,10 @@ impl Scheduler {
         let until =
             [next_due, checkpoint_due, self.blocked.next_retry()].into_iter().flatten().min();
         Next::Idle { position, until }
+    }
+
+    fn block(&mut self, firing: &Firing, reason: &str) {
+        self.blocked.block(firing.intent.target.topic.as_str(), firing.first_key, reason);
     }
 
     fn journal_outcome(&mut self, target: Target, fired: Vec<(Offset, Offset)>) -> io::Result<()> {
@@ -327,4 +419,10 @@ impl Scheduler {
     fn subject(&self) -> String {
         format!("the scheduler of {}", self.partition.name())
     }
+}
+
+/// Removes the holds whose outcome `term` has replayed. The caller has synced that much of the log.
+fn take_settled(leased: &mut HashMap<PartitionRef, FiringToken>, term: &Term) -> Vec<LeasedHold> {
+    let settled = leased.extract_if(|target, _| !term.is_in_doubt(*target));
+    settled.map(|(target, token)| LeasedHold { target, token }).collect()
 }

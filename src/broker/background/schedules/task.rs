@@ -12,9 +12,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
+use super::firing::Firing;
+use super::leaders::TargetLeaders;
 use super::round::Round;
 use super::scheduler::{Next, Scheduler};
-use super::{Mailbox, Schedules};
+use super::{Mailbox, Schedules, sync_to};
 use crate::broker::partition::{DelayedFetch, Partition, SyncWaiter};
 use crate::env;
 use crate::log::Isolation;
@@ -83,6 +85,15 @@ impl Task {
                 self.mailbox.recovering.lock().clear();
                 self.fire(round).await?;
             }
+            Next::FireInCluster(leaders, round) => {
+                self.mailbox.recovering.lock().clear();
+                self.fire_in_cluster(&leaders, round).await?;
+            }
+            Next::Search(leaders, intents) => {
+                let searched = leaders.search(intents).await;
+                self.work(|scheduler| scheduler.resolve(searched)).await?;
+            }
+            Next::Release(leaders, holds) => leaders.release(holds).await,
             Next::Idle { position, until } => {
                 self.mailbox.recovering.lock().clear();
                 self.idle(position, until).await?;
@@ -96,9 +107,23 @@ impl Task {
         sync(&self.partition).await?;
         let round = self.work(|scheduler| scheduler.deliver(round)).await?;
         let waiter = SyncWaiter::new();
-        round.request_syncs(&waiter);
+        round.firings.iter().for_each(|firing| firing.request_sync(&waiter));
         let _ = self.schedules.env.clock.timeout(TARGET_SYNC_TIMEOUT, waiter.completed()).await;
-        self.work(move |scheduler| scheduler.complete(&round)).await
+        let results = round.firings.iter().map(Firing::result).collect();
+        self.work(move |scheduler| scheduler.complete(&round, results)).await
+    }
+
+    /// As [`Self::fire`]. The tokens are older than the intents, so whoever finds an intent in the
+    /// log revokes its token by searching for it.
+    async fn fire_in_cluster(&self, leaders: &TargetLeaders, round: Round) -> io::Result<()> {
+        let targets = round.firings.iter().map(|it| (&it.intent.target).into()).collect();
+        let begun = leaders.begin(targets).await;
+        let mut round = self.work(|scheduler| scheduler.journal_begun(round, begun)).await?;
+        sync(&self.partition).await?;
+        let take_requests = move |it: &mut Scheduler| Ok((it.take_requests(&mut round)?, round));
+        let ((firings, settled), round) = self.work(take_requests).await?;
+        let (results, ()) = tokio::join!(leaders.append(firings), leaders.release(settled));
+        self.work(move |scheduler| scheduler.complete(&round, results)).await
     }
 
     /// Waits for an append beyond `position`, for the monotonic time `until`, or for a change.
@@ -195,14 +220,7 @@ impl Drop for Task {
 
 /// Syncs everything that has been appended, whatever the durability of the topic.
 async fn sync(partition: &Arc<Partition>) -> io::Result<()> {
-    let (end, waiter) = (partition.offsets().view.log_end, SyncWaiter::new());
-    if partition.synced_offset() < end {
-        partition.queue_sync();
-        partition.add_sync_waiter(end, &waiter);
-        waiter.completed().await;
-    }
-    let is_synced = partition.synced_offset() >= end;
-    is_synced.then_some(()).ok_or_else(|| io::Error::other("the log could not be synced"))
+    sync_to(partition, partition.offsets().view.log_end).await
 }
 
 /// Yields `None` at once if there is no future, which disables a branch of `select!`.

@@ -7,10 +7,10 @@ use std::time::Duration;
 use super::Schedules;
 use super::clock::ScheduleClock;
 use crate::broker::delivery_context::{ClockReading, STEP_MS_MIN};
+use crate::broker::leader_calls::PartitionRef;
 use crate::broker::partition::Partition;
 use crate::config::ScheduleSettings;
 use crate::log::batch::BatchHeader;
-use crate::log::schedule::journal::Target;
 use crate::log::schedule::{CheckpointWork, SavedClock, ScheduleIndex, WrittenRuns};
 use crate::types::{DirectoryId, Offset};
 
@@ -114,8 +114,8 @@ impl Term {
         (self.index.pending_len() > 0).then(|| self.index.next_due_ms().unwrap_or(i64::MAX))
     }
 
-    pub(super) fn is_in_doubt(&self, target: &Target) -> bool {
-        self.index.intents().iter().any(|intent| intent.target == *target)
+    pub(super) fn is_in_doubt(&self, target: PartitionRef) -> bool {
+        self.index.intents().iter().any(|intent| PartitionRef::from(&intent.target) == target)
     }
 
     pub(super) fn is_checkpointing(&self) -> bool {

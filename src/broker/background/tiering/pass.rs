@@ -69,7 +69,7 @@ impl Pass<'_> {
         // A copy of a directory keeps its local segments, because the owner of the store may have
         // deleted the objects.
         let is_owner = self.storage.is_owner();
-        let deletable_end = if is_owner { partition.deletable_end() } else { Offset::ZERO };
+        let deletable_end = if is_owner { partition.locally_deletable_end() } else { Offset::ZERO };
         let (is_extended, local_start) =
             (!uploaded.is_empty(), partition.offsets().view.local_start());
         // What was uploaded before a failure is committed too.

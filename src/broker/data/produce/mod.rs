@@ -9,7 +9,9 @@
 //! `ReplicaManager.handleProduceAppend`): partition, batch framing, transaction, acks, internal
 //! topic, batch contents, producer state.
 
+mod lookups;
 mod schedule;
+mod schema_cache;
 mod schemas;
 mod verification;
 
@@ -19,8 +21,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use self::lookups::Lookups;
 use self::schedule::ScheduleCheck;
 pub(in crate::broker) use self::schedule::WriteRights;
+pub(in crate::broker) use self::schema_cache::{SchemaCache, look_up_schemas};
 pub(crate) use self::schemas::SchemaIds;
 use super::metrics::GaugeGuard;
 use super::{DataPlane, metrics};
@@ -89,6 +93,8 @@ pub struct ProduceBatch {
     is_of_internal_topic: bool,
     /// For the targets of scheduled records; `None` if ACLs are not enforced.
     pub(in crate::broker) rights: Option<Arc<dyn WriteRights>>,
+    /// Set when the batch is checked again.
+    lookups: Option<Arc<Lookups>>,
 }
 
 impl ProduceBatch {
@@ -101,6 +107,7 @@ impl ProduceBatch {
             transactional: None,
             is_of_internal_topic: false,
             rights: None,
+            lookups: None,
         }
     }
 
@@ -201,7 +208,7 @@ impl DataPlane {
                 append.partition.directory().record_stall(ended);
             }
         }
-        self.respond(&request, appends)
+        self.respond_after_lookups(request, appends)
     }
 
     /// Appends the batches after those already in `appends` on the blocking pool, because they may
@@ -221,7 +228,7 @@ impl DataPlane {
             let mut listed = ListedRecordErrors::default();
             let append = |batch| listed.limit(append_blocking(&self, batch, &request, now));
             appends.extend(remaining.iter().map(append));
-            self.respond(&request, appends)
+            self.respond_after_lookups(request, appends)
         };
         Step::serial(async move {
             partitions.prepare_parallel(unprepared).await;
@@ -390,13 +397,16 @@ fn append(
     now: Timestamp,
 ) -> AppendResult {
     let checked = ValidatedBatch { origin: Origin::Client(batch.admission?), ..checked? };
-    let topic = &partition.topic().name;
-    if let Some(settings) = policy.delivery.schedule() {
-        let rights = batch.rights.as_deref();
-        ScheduleCheck { data_plane, topic, settings, rights, now }.run(&checked)?;
-    }
-    if let Some(rules) = policy.schemas {
-        schemas::check_batch(data_plane, topic.as_str(), rules, &checked)?;
+    if policy.delivery.schedule().is_some() || policy.schemas.is_some() {
+        let first_lookups = Lookups::default();
+        let lookups = batch.lookups.as_deref().unwrap_or(&first_lookups);
+        let (topic, rights) = (&partition.topic().name, batch.rights.as_deref());
+        let schedule = policy.delivery.schedule().map_or(Ok(()), |settings| {
+            ScheduleCheck { data_plane, lookups, topic, settings, rights, now }.run(&checked)
+        });
+        let check =
+            |rules| schemas::check_batch((data_plane, lookups), topic.as_str(), rules, &checked);
+        lookups.settle(schedule.and_then(|()| policy.schemas.map_or(Ok(()), check)))?;
     }
     let (appended, need) = partition.append(&checked, now).map_err(|error| match error {
         PartitionAppendError::Log(_) => error.into(),

@@ -6,6 +6,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use super::ProduceError;
+use super::lookups::Lookups;
 use super::schemas::SchemaCheck;
 use crate::broker::data::DataPlane;
 use crate::broker::partition::TopicPolicy;
@@ -31,6 +32,7 @@ pub(in crate::broker) trait WriteRights: Debug + Send + Sync {
 /// Checks the records of one batch.
 pub(super) struct ScheduleCheck<'a> {
     pub(super) data_plane: &'a DataPlane,
+    pub(super) lookups: &'a Lookups,
     pub(super) topic: &'a TopicName,
     pub(super) settings: &'a ScheduleSettings,
     pub(super) rights: Option<&'a dyn WriteRights>,
@@ -113,6 +115,7 @@ impl ScheduleCheck<'_> {
         if let Some(index) =
             deliver.partition.filter(|it| it.get().unsigned_abs() as usize >= *partitions)
         {
+            self.doubt_image();
             return invalid(format!("The target topic {name} has no partition {index}"));
         }
         if policy.rules.keys_required && record.key.is_none() {
@@ -140,9 +143,17 @@ impl ScheduleCheck<'_> {
         let name = self.target_of(deliver).unwrap_or_default();
         let rules = targets.get(name).and_then(|target| target.as_ref().ok()?.0.schemas);
         let Some(rules) = rules else { return Ok(Ok(())) };
-        let violation = SchemaCheck::new(self.data_plane, name, rules).violation(record)?;
+        let violation =
+            SchemaCheck::new((self.data_plane, self.lookups), name, rules).violation(record)?;
         let refusal = |reason| Refusal::Invalid(format!("Cannot deliver to {name}: {reason}"));
         Ok(violation.map(refusal).map_or(Ok(()), Err))
+    }
+
+    /// Another broker of a cluster may just have created what is missing.
+    fn doubt_image(&self) {
+        if self.data_plane.wal.is_some() {
+            self.lookups.need_current_image();
+        }
     }
 
     fn target_of<'a>(&'a self, deliver: &Deliver<'a>) -> Option<&'a str> {
@@ -155,6 +166,9 @@ impl ScheduleCheck<'_> {
             return Err(Refusal::Invalid(format!("{TARGET_DENIED} {name}")));
         }
         let image = self.data_plane.metadata.image();
+        if image.topic(name).is_none() {
+            self.doubt_image();
+        }
         let found = image.topic(name).ok_or("the topic does not exist").and_then(|topic| {
             Ok((self.data_plane.partitions.target_policy(topic)?, topic.partitions.len()))
         });

@@ -5,6 +5,8 @@ use std::fmt::Debug;
 use std::io;
 
 use super::ProduceError;
+use super::lookups::Lookups;
+use super::schema_cache::SchemaKey;
 use crate::broker::data::DataPlane;
 use crate::broker::partition::PartitionAppendError;
 use crate::config::{SchemaRequirement, SchemaValidation};
@@ -23,6 +25,16 @@ pub(crate) trait SchemaIds: Debug + Send + Sync {
     fn is_registered(&self, id: i32, subject: Option<&str>) -> Option<bool>;
 }
 
+/// What the registry knows of an id. The numbers are sent between brokers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Registration {
+    Registered = 0,
+    Unregistered = 1,
+    /// The registry is starting or behind, or its broker cannot be reached.
+    NotLoaded = 2,
+    Disabled = 3,
+}
+
 /// Checks the records of one batch that are meant for one topic.
 pub(super) struct SchemaCheck<'a> {
     key: Option<FieldCheck<'a>>,
@@ -31,6 +43,7 @@ pub(super) struct SchemaCheck<'a> {
 
 struct FieldCheck<'a> {
     data_plane: &'a DataPlane,
+    lookups: &'a Lookups,
     field: &'static str,
     subject: Option<String>,
     /// The records of a batch usually have the same id.
@@ -38,14 +51,15 @@ struct FieldCheck<'a> {
 }
 
 pub(super) fn check_batch(
-    data_plane: &DataPlane,
+    (data_plane, lookups): (&DataPlane, &Lookups),
     topic: &str,
     rules: SchemaValidation,
     batch: &ValidatedBatch<'_>,
 ) -> Result<(), ProduceError> {
     let reader = RecordReader::new(&batch.header, &batch.bytes[HEADER_LEN..], usize::MAX);
     let mut reader = reader.map_err(BatchRejection::from)?.with_budget(Some(&data_plane.budget));
-    let (mut check, mut records) = (SchemaCheck::new(data_plane, topic, rules), Vec::new());
+    let (mut check, mut records) =
+        (SchemaCheck::new((data_plane, lookups), topic, rules), Vec::new());
     while records.len() < LISTED_MAX
         && let Some(record) = reader.next()
     {
@@ -59,11 +73,15 @@ pub(super) fn check_batch(
 }
 
 impl<'a> SchemaCheck<'a> {
-    pub(super) fn new(data_plane: &'a DataPlane, topic: &str, rules: SchemaValidation) -> Self {
+    pub(super) fn new(
+        (data_plane, lookups): (&'a DataPlane, &'a Lookups),
+        topic: &str,
+        rules: SchemaValidation,
+    ) -> Self {
         let check_of = |field, requirement| {
             let is_of_topic = requirement == SchemaRequirement::Subject;
             let subject = is_of_topic.then(|| format!("{topic}-{field}"));
-            FieldCheck { data_plane, field, subject, accepted: None }
+            FieldCheck { data_plane, lookups, field, subject, accepted: None }
         };
         Self {
             key: rules.key.map(|requirement| check_of("key", requirement)),
@@ -98,26 +116,56 @@ impl FieldCheck<'_> {
         if self.accepted == Some(id) {
             return Ok(None);
         }
-        let is_registered = match self.data_plane.schema_ids.get() {
-            Some(registry) => registry.is_registered(id, self.subject.as_deref()),
-            None if self.data_plane.settings.gateway_listen().is_some() => None,
-            None => {
+        match self.registration(id) {
+            // Without a result, the batch is checked again after the lookup.
+            Some(Registration::Registered) | None => {
+                self.accepted = Some(id);
+                return Ok(None);
+            }
+            Some(Registration::NotLoaded) => return Err(not_loaded()),
+            Some(Registration::Disabled) => {
                 let cause = "the gateway and its schema registry are disabled";
                 return Ok(Some(format!("{} cannot be checked, because {cause}", config())));
             }
-        };
-        if is_registered.ok_or_else(not_loaded)? {
-            self.accepted = Some(id);
-            return Ok(None);
+            Some(Registration::Unregistered) => {}
         }
         let place = self.subject.as_ref().map(|subject| format!(" under the subject {subject}"));
         let place = place.unwrap_or_default();
         Ok(Some(format!("The schema id {id} of the {field} is not registered{place}")))
     }
+
+    /// Returns `None` if the controller must be asked first.
+    fn registration(&self, id: i32) -> Option<Registration> {
+        let data_plane = self.data_plane;
+        let cache = data_plane.schema_cache.as_ref();
+        let Some(cache) = cache.filter(|_| !data_plane.partitions.is_coordinator()) else {
+            return Some(Registration::of(data_plane, id, self.subject.as_deref()));
+        };
+        let key = SchemaKey { id, subject: self.subject.clone() };
+        if cache.contains(&key) { Some(Registration::Registered) } else { self.lookups.schema(key) }
+    }
+}
+
+impl Registration {
+    /// Asks the registry of this broker.
+    pub(super) fn of(data_plane: &DataPlane, id: i32, subject: Option<&str>) -> Self {
+        match data_plane.schema_ids.get().map(|registry| registry.is_registered(id, subject)) {
+            Some(Some(true)) => Self::Registered,
+            Some(Some(false)) => Self::Unregistered,
+            None if data_plane.settings.gateway_listen().is_none() => Self::Disabled,
+            Some(None) | None => Self::NotLoaded,
+        }
+    }
+
+    pub(super) fn from_code(code: i8) -> Self {
+        let known = [Self::Registered, Self::Unregistered, Self::Disabled];
+        known.into_iter().find(|it| *it as i8 == code).unwrap_or(Self::NotLoaded)
+    }
 }
 
 /// KAFKA_STORAGE_ERROR, which producers retry.
 fn not_loaded() -> ProduceError {
-    let cause = io::Error::other("the schema registry has not read all of _schemas");
+    let cause =
+        io::Error::other("the schema registry is unreachable or has not read all of _schemas");
     PartitionAppendError::Log(AppendError::Io(cause)).into()
 }

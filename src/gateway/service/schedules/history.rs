@@ -141,10 +141,10 @@ impl<'a> Reader<'a> {
         window: &ScheduleWindow,
     ) -> Result<ScheduleHistory, ApiError> {
         let mut start = self.offset(partition, OffsetQuery::Earliest).await?;
-        if selection == ScheduleSelection::Pending
-            && let Some(pending) = self.session.pending_schedules(&self.topic, partition)
-        {
-            start = start.max(pending.first_offset);
+        if selection == ScheduleSelection::Pending {
+            let pending = self.session.pending_schedules(&[(&self.topic, partition)]);
+            let pending = pending.await.pop().flatten();
+            start = pending.map_or(start, |pending| start.max(pending.first_offset));
         }
         Ok(ScheduleHistory::new(partition, start, selection).within(window.clone()))
     }

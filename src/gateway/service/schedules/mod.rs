@@ -48,18 +48,29 @@ pub(crate) async fn topics(session: &Session) -> Vec<ScheduleTopic> {
         let metadata = session.metadata();
         let describe = |topic: &Topic| {
             let target = session.schedule_settings(&metadata, topic)?.target;
-            let (name, partitions) = (topic.name.as_str(), topic.partitions.len());
-            let count = |index| Some(session.pending_schedules(name, index)?.count as u64);
             Some(ScheduleTopic {
-                topic: name.to_owned(),
+                topic: topic.name.to_string(),
                 target: target.map(|target| target.to_string()),
-                partitions,
-                pending: indexes(partitions).map(count).sum(),
+                partitions: topic.partitions.len(),
+                pending: None,
             })
         };
-        metadata.sorted_topics().into_iter().filter_map(describe).collect()
+        let topics: Vec<_> = metadata.sorted_topics().into_iter().filter_map(describe).collect();
+        let partitions: Vec<_> = topics
+            .iter()
+            .flat_map(|it| indexes(it.partitions).map(|index| (it.topic.as_str(), index)))
+            .collect();
+        let pending = session.pending_schedules(&partitions);
+        (topics, pending)
     };
-    blocking(session, describe_all).await
+    let (mut topics, pending) = blocking(session, describe_all).await;
+    let pending = pending.await;
+    let mut rest = &pending[..];
+    for topic in &mut topics {
+        let own = rest.split_off(..topic.partitions).expect("each partition has a result");
+        topic.pending = own.iter().map(|it| Some(it.as_ref()?.count.unsigned_abs())).sum();
+    }
+    topics
 }
 
 /// Checks the right to `operation`. Returns the partition count and the default target.

@@ -1,0 +1,121 @@
+//! A firing: the records of a round for one target partition, in order of due time.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::appends::Appends;
+use super::messages::FiringBatches;
+use crate::broker::delivery_context::DeliveryContext;
+use crate::broker::partition::{FiringHold, FiringToken, Partition, SyncWaiter, TopicPolicy};
+use crate::config::TargetCodec;
+use crate::env::Clock;
+use crate::log::builder::{BatchBuilder, BatchTemplate};
+use crate::log::compress::Compression;
+use crate::log::schedule::TimerKey;
+use crate::log::schedule::journal::{Intent, Target};
+use crate::types::{Offset, Timestamp};
+
+#[derive(Debug)]
+pub(super) struct Firing {
+    pub(super) intent: Intent,
+    pub(super) first_key: TimerKey,
+    policy: Arc<TopicPolicy>,
+    /// When each record could first have been fired.
+    ready_times: Vec<Timestamp>,
+    batches: Vec<BatchBuilder>,
+    /// Set on a single node.
+    appends: Option<Appends>,
+    /// Set in a cluster, by [`Self::begin`].
+    token: Option<FiringToken>,
+}
+
+impl Firing {
+    /// In a cluster there is no `partition`.
+    pub(super) fn new(
+        target: Target,
+        policy: Arc<TopicPolicy>,
+        partition: Option<Arc<Partition>>,
+        first_key: TimerKey,
+    ) -> Self {
+        let search_from = partition.as_ref().map_or(Offset::ZERO, |it| it.offsets().view.log_end);
+        Self {
+            intent: Intent { target, search_from, offsets: Vec::new() },
+            first_key,
+            policy,
+            ready_times: Vec::new(),
+            batches: Vec::new(),
+            appends: partition.map(Appends::to),
+            token: None,
+        }
+    }
+
+    /// Adds the record at `offset`, and returns a batch that can take its `bytes`. A record that
+    /// was accepted is written even if the target's limit has been lowered since.
+    pub(super) fn add(
+        &mut self,
+        offset: Offset,
+        ready: Timestamp,
+        bytes: usize,
+    ) -> &mut BatchBuilder {
+        self.intent.offsets.push(offset);
+        self.ready_times.push(ready);
+        let rules = &self.policy.rules;
+        let bytes_max =
+            usize::try_from(rules.max_message_bytes.min(rules.segment_bytes)).unwrap_or(0);
+        if self.batches.last().is_none_or(|batch| batch.len() + bytes > bytes_max) {
+            let mut template = BatchTemplate::default();
+            if let TargetCodec::Fixed(codec) = rules.compression {
+                template.compression = Compression { codec, level: rules.compression_level };
+            }
+            self.batches.push(BatchBuilder::new(template));
+        }
+        self.batches.last_mut().expect("a batch was added above")
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.batches.iter().map(BatchBuilder::len).sum()
+    }
+
+    /// Takes what the target's leader has returned. Must precede the intent.
+    pub(super) fn begin(&mut self, token: FiringToken, log_end: Offset) {
+        (self.token, self.intent.search_from) = (Some(token), log_end);
+    }
+
+    /// Builds the batches for the target's leader. Blocks.
+    pub(super) fn take_request(&mut self) -> io::Result<FiringBatches> {
+        let built = std::mem::take(&mut self.batches).into_iter().map(|it| Ok(it.build()?.into()));
+        Ok(FiringBatches {
+            target: (&self.intent.target).into(),
+            token: self.token.take().expect("a firing in a cluster has begun"),
+            batches: built.collect::<io::Result<_>>()?,
+        })
+    }
+
+    /// Appends the records to the local target, and returns the hold on them. Blocks.
+    pub(super) fn append(&mut self, clock: &dyn Clock) -> FiringHold {
+        let appends = self.appends.as_mut().expect("a single node has its targets");
+        let hold = appends.partition.hold_for_firing(self.intent.search_from);
+        let batches = std::mem::take(&mut self.batches).into_iter();
+        appends.append(batches.map(BatchBuilder::build), clock);
+        hold
+    }
+
+    /// Keeps `waiter` pending until the records are durable in the local target.
+    pub(super) fn request_sync(&self, waiter: &Arc<SyncWaiter>) {
+        self.appends.iter().for_each(|appends| appends.request_sync(waiter));
+    }
+
+    /// Returns the offsets of the records in the local target, if all are durable.
+    pub(super) fn result(&self) -> Result<Vec<Offset>, String> {
+        self.appends.as_ref().expect("a single node has its targets").result()
+    }
+
+    pub(super) fn observe_lateness(&self, context: &DeliveryContext) {
+        let now = context.clock.wall();
+        for ready in &self.ready_times {
+            let late_ms = now.get().saturating_sub(ready.get()).max(0);
+            context.metrics.lateness.observe(Duration::from_millis(late_ms.unsigned_abs()));
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! Reports what the scheduler of a partition has pending, also to other brokers.
+
+use std::sync::Arc;
+
+use crate::broker::Broker;
+use crate::broker::leader_calls::PartitionRef;
+use crate::broker::peers::PeerRequest;
+use crate::broker::registry::{Lookup, Readable};
+use crate::broker::step::Step;
+use crate::types::wire::wire_structs;
+use crate::types::{BrokerId, Offset};
+
+wire_structs! {
+    /// What the scheduler of a partition has pending. It may not have read the latest records yet.
+    #[derive(Copy)]
+    struct PendingSchedules {
+        /// No record below this offset is pending or can become so.
+        first_offset: Offset,
+        count: i64,
+    }
+
+    struct DescribeSchedules {
+        partitions: Vec<PartitionRef>,
+    }
+}
+
+impl PeerRequest for DescribeSchedules {
+    const KEY: i16 = 204;
+    type Response = Vec<Option<PendingSchedules>>;
+}
+
+impl PendingSchedules {
+    /// Returns `None` if the partition has no scheduler on this broker that is ready.
+    pub(in crate::broker) fn of(broker: &Broker, partition: PartitionRef) -> Option<Self> {
+        let progress = match broker.partitions.find_by_id(partition.topic_id, partition.index) {
+            Lookup::Open(log) => log.schedule_progress()?,
+            Lookup::Closed(closed) => match closed.readable() {
+                Readable::Open(log) => log.schedule_progress()?,
+                Readable::NoLog(_) => return Some(Self { first_offset: Offset::ZERO, count: 0 }),
+                Readable::OnDisk | Readable::Removed => return None,
+            },
+            Lookup::Unknown => return None,
+        };
+        Some(Self { first_offset: progress.first_needed, count: progress.pending as i64 })
+    }
+}
+
+pub(super) fn describe_schedules(
+    broker: &Arc<Broker>,
+    _: BrokerId,
+    request: DescribeSchedules,
+) -> Step<Vec<Option<PendingSchedules>>> {
+    Step::Now(request.partitions.iter().map(|it| PendingSchedules::of(broker, *it)).collect())
+}

@@ -1,0 +1,112 @@
+//! The fencing of firings, with the requests in orders that a network can produce.
+
+use std::sync::Arc;
+
+use tempfile::TempDir;
+
+use super::handlers::{append_firings, begin_firings, release_holds, search_firing};
+use super::messages::*;
+use super::open;
+use crate::app::{Running, StartArgs, start};
+use crate::broker::Broker;
+use crate::broker::admin::Admin;
+use crate::broker::leader_calls::PartitionRef;
+use crate::broker::partition::FiringToken;
+use crate::config::{Sources, load};
+use crate::env::Env;
+use crate::log::builder::{BatchBuilder, BatchTemplate};
+use crate::log::schedule::headers::PROVENANCE;
+use crate::types::{BrokerId, Offset, PartitionIndex, Timestamp, Uuid};
+
+const SENDER: BrokerId = BrokerId::new(2);
+const SOURCE: PartitionRef = PartitionRef { topic_id: Uuid::ZERO, index: PartitionIndex::new(0) };
+
+/// The leader of a target, into which offset 7 of `timers-0` is fired.
+struct Leader {
+    broker: Arc<Broker>,
+    target: PartitionRef,
+    _running: Running,
+    _directory: TempDir,
+}
+
+impl Leader {
+    async fn start() -> Self {
+        let directory = TempDir::new().unwrap();
+        let flags = [
+            ("listeners", "PLAINTEXT://127.0.0.1:0"),
+            ("highwater.http.listen", "127.0.0.1:0"),
+            ("log.dirs", directory.path().to_str().unwrap()),
+        ];
+        let flags = flags.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        let settings = load(Sources { flags, ..Sources::default() }).unwrap().settings;
+        let running = start(StartArgs { env: Env::system(), settings }).await.unwrap();
+        let broker = Arc::clone(running.broker());
+        Admin::of(&broker).create_missing_topic("out", &[]).unwrap();
+        let topic_id = broker.metadata.image().topic("out").unwrap().id;
+        let target = PartitionRef { topic_id, index: PartitionIndex::new(0) };
+        Self { broker, target, _running: running, _directory: directory }
+    }
+
+    async fn begin(&self) -> FiringToken {
+        let request = BeginFirings { source: SOURCE, targets: vec![self.target] };
+        begin_firings(&self.broker, SENDER, request).finish().await.remove(0).token
+    }
+
+    /// Returns true if the record was appended.
+    async fn append(&self, token: &FiringToken) -> bool {
+        let mut batch = BatchBuilder::new(BatchTemplate::default());
+        let headers = PROVENANCE.iter().zip(["timers", "0", "7"]);
+        let headers = headers.map(|(key, value)| (key.as_bytes(), Some(value.as_bytes())));
+        batch.append_with_headers(Timestamp::new(1), None, None, headers.collect::<Vec<_>>());
+        let batches = vec![batch.build().unwrap().into()];
+        let firings = vec![FiringBatches { target: self.target, token: token.clone(), batches }];
+        let step = append_firings(&self.broker, SENDER, AppendFirings { source: SOURCE, firings });
+        step.finish().await.remove(0).error.is_none()
+    }
+
+    async fn search(&self) -> SearchedFiring {
+        let request = SearchFiring {
+            source: SOURCE,
+            source_topic: "timers".to_owned(),
+            target: self.target,
+            from: Offset::ZERO,
+            records: vec![Offset::new(7)],
+        };
+        let searched = search_firing(&self.broker, SENDER, request).finish().await;
+        assert_eq!(searched.error, None);
+        searched
+    }
+
+    /// Returns the first offset that is still held.
+    async fn release(&self, token: FiringToken) -> Option<Offset> {
+        let (target, broker) = (self.target, &self.broker);
+        let holds = vec![LeasedHold { target, token }];
+        release_holds(broker, SENDER, ReleaseHolds { source: SOURCE, holds }).finish().await;
+        open(broker.partitions.find_by_id(target.topic_id, target.index)).unwrap().first_held()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_append_that_arrives_after_the_search_is_fenced() {
+    let leader = Leader::start().await;
+    let late = leader.begin().await;
+    assert!(leader.search().await.found.is_empty());
+    assert!(!leader.append(&late).await);
+    let current = leader.begin().await;
+    assert!(!leader.append(&late).await);
+    assert!(leader.append(&current).await);
+    assert!(!leader.append(&current).await);
+    let searched = leader.search().await;
+    assert_eq!((searched.found.len(), searched.log_end_offset), (1, Offset::new(1)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn late_requests_do_not_end_the_hold_of_a_search() {
+    let leader = Leader::start().await;
+    let token = leader.begin().await;
+    assert!(leader.append(&token).await);
+    let searched = leader.search().await;
+    leader.begin().await;
+    assert_eq!(leader.release(token).await, Some(Offset::ZERO));
+    assert_eq!(leader.release(searched.token).await, None);
+}

@@ -1,0 +1,127 @@
+//! The schema ids that the controller has confirmed, on the other brokers of a cluster.
+//!
+//! Only registered ids are cached, so a new schema is accepted at once. An entry in use is refreshed
+//! in the background, and outlasts a failover of the controller.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use super::schemas::Registration;
+use crate::broker::Broker;
+use crate::broker::context::Context;
+use crate::broker::peers::{PeerRequest, Peers};
+use crate::broker::step::Step;
+use crate::env::{self, BytePermit, Clock, Pool};
+use crate::types::BrokerId;
+use crate::types::wire::wire_structs;
+
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+/// The longest that a deleted schema is accepted.
+const AGE_MAX: Duration = Duration::from_secs(60);
+/// Further ids are looked up for each request, until entries have expired.
+const ENTRIES_MAX: usize = 10_000;
+/// An upper bound, with the longest topic name.
+const ENTRY_BYTES: usize = 400;
+
+wire_structs! {
+    #[derive(Hash)]
+    struct SchemaKey {
+        id: i32,
+        subject: Option<String>,
+    }
+
+    /// To the controller. The response has a [`Registration`] for each key.
+    struct LookUpSchemas {
+        keys: Vec<SchemaKey>,
+    }
+}
+
+impl PeerRequest for LookUpSchemas {
+    const KEY: i16 = 220;
+    type Response = Vec<i8>;
+}
+
+pub(in crate::broker) fn look_up_schemas(
+    broker: &Arc<Broker>,
+    _: BrokerId,
+    request: LookUpSchemas,
+) -> Step<Vec<i8>> {
+    let look_up = |key: &SchemaKey| match broker.partitions.is_coordinator() {
+        true => Registration::of(&broker.data_plane, key.id, key.subject.as_deref()),
+        false => Registration::NotLoaded,
+    };
+    Step::Now(request.keys.iter().map(|key| look_up(key) as i8).collect())
+}
+
+#[derive(Debug)]
+pub(in crate::broker) struct SchemaCache {
+    peers: Arc<Peers>,
+    clock: Arc<dyn Clock>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    /// The monotonic time at which each id was requested.
+    confirmed: HashMap<SchemaKey, Duration>,
+    next_refresh: Duration,
+    memory: BytePermit,
+}
+
+impl SchemaCache {
+    /// Returns `None` on a single node.
+    pub(in crate::broker) fn new(context: &Context) -> Option<Arc<Self>> {
+        let (peers, clock) = (context.peers.clone()?, Arc::clone(&context.env.clock));
+        let memory = context.budget.pool(Pool::Schemas).empty_permit();
+        let state = State { confirmed: HashMap::new(), next_refresh: Duration::ZERO, memory };
+        Some(Arc::new(Self { peers, clock, state: Mutex::new(state) }))
+    }
+
+    /// True if `key` was registered recently. Never waits.
+    pub(super) fn contains(self: &Arc<Self>, key: &SchemaKey) -> bool {
+        let (now, mut state) = (self.clock.monotonic(), self.state.lock());
+        let Some(age) = state.confirmed.get(key).map(|at| now.saturating_sub(*at)) else {
+            return false;
+        };
+        if age >= REFRESH_INTERVAL && now >= state.next_refresh {
+            state.next_refresh = now + REFRESH_INTERVAL;
+            let (this, keys) = (Arc::clone(self), state.confirmed.keys().cloned().collect());
+            // Detached: it ends with the timeout of its call.
+            drop(env::spawn(async move { drop(this.look_up(keys).await) }));
+        }
+        age < AGE_MAX
+    }
+
+    /// Asks the controller, and updates the cache.
+    pub(super) async fn look_up(&self, keys: Vec<SchemaKey>) -> Vec<(SchemaKey, Registration)> {
+        let requested = self.clock.monotonic();
+        let response = self.peers.call_controller(LookUpSchemas { keys: keys.clone() }).await;
+        let mut codes = response.unwrap_or_default().into_iter();
+        let mut next = || codes.next().map_or(Registration::NotLoaded, Registration::from_code);
+        let results: Vec<_> = keys.into_iter().map(|key| (key, next())).collect();
+        self.state.lock().update(&results, requested);
+        results
+    }
+}
+
+impl State {
+    fn update(&mut self, results: &[(SchemaKey, Registration)], requested: Duration) {
+        self.confirmed.retain(|_, at| requested.saturating_sub(*at) < AGE_MAX);
+        for (key, registration) in results {
+            let has_room = self.confirmed.len() < ENTRIES_MAX || self.confirmed.contains_key(key);
+            match registration {
+                Registration::Registered if has_room => {
+                    self.confirmed.insert(key.clone(), requested);
+                }
+                Registration::Registered | Registration::NotLoaded => {}
+                Registration::Unregistered | Registration::Disabled => {
+                    self.confirmed.remove(key);
+                }
+            }
+        }
+        self.memory.resize(self.confirmed.len() * ENTRY_BYTES);
+    }
+}

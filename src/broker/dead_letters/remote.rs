@@ -1,0 +1,65 @@
+//! Appends dead letters to a partition that another broker leads. A request whose outcome is
+//! unknown is repeated, which may duplicate its dead letters.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::{Appended, WriteError, append, open};
+use crate::broker::Broker;
+use crate::broker::leader_calls::{PartitionRef, is_plain_batch};
+use crate::broker::peers::PeerRequest;
+use crate::broker::step::{Step, off_thread};
+use crate::types::BrokerId;
+use crate::types::wire::wire_structs;
+
+wire_structs! {
+    struct AppendDeadLetters {
+        target: PartitionRef,
+        batch: Bytes,
+    }
+
+    struct AppendedDeadLetters {
+        error: Option<String>,
+        /// The number of dead letters. They are durable.
+        letters: i64,
+    }
+}
+
+impl PeerRequest for AppendDeadLetters {
+    const KEY: i16 = 210;
+    type Response = AppendedDeadLetters;
+}
+
+/// The append is serial, so that the batches of one broker keep their order.
+pub(in crate::broker) fn append_dead_letters(
+    broker: &Arc<Broker>,
+    _: BrokerId,
+    request: AppendDeadLetters,
+) -> Step<AppendedDeadLetters> {
+    let broker = Arc::clone(broker);
+    let backpressure = broker.wal.as_ref().and_then(|wal| wal.0.queue.backpressure());
+    Step::serial(async move {
+        let appended = off_thread(move || append_received(&broker, request)).await;
+        Step::later(async move {
+            // The sender limits its requests in flight, so a late response slows it down.
+            if let Some(backpressure) = backpressure {
+                backpressure.await;
+            }
+            match async { appended?.until_durable().await }.await {
+                Ok(letters) => AppendedDeadLetters { error: None, letters: letters.cast_signed() },
+                Err(error) => AppendedDeadLetters { error: Some(error.to_string()), letters: 0 },
+            }
+        })
+    })
+}
+
+/// Blocks.
+fn append_received(broker: &Broker, request: AppendDeadLetters) -> Result<Appended, WriteError> {
+    let AppendDeadLetters { target, batch } = request;
+    if !is_plain_batch(&batch) {
+        return Err(WriteError::Malformed);
+    }
+    let partition = open(broker.partitions.find_by_id(target.topic_id, target.index))?;
+    append(partition, batch.into(), broker.env.clock.wall())
+}

@@ -1,0 +1,184 @@
+//! What a target of scheduled records grants to the schedule partitions of a cluster
+//! (`docs/decisions/21-scheduled-delivery.md`): a fencing token for one firing, and a hold on the
+//! fired records.
+//!
+//! Leases are not stored, so a partition that is opened again accepts no earlier token. They
+//! expire, because their source may never return. An expired token is refused, so no clock is part
+//! of the fencing.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use super::Partition;
+use crate::broker::leader_calls::PartitionRef;
+use crate::env::{self, Clock};
+use crate::types::wire::wire_structs;
+use crate::types::{LeaderEpoch, Offset};
+
+/// How long a lease lasts after its last use, and how long an adopted log is held for the searches
+/// of all sources. It is many times the duration of a failover.
+const LEASE_DURATION: Duration = Duration::from_secs(5 * 60);
+
+/// A schedule partition.
+type Source = PartitionRef;
+
+wire_structs! {
+    /// Is never issued twice: a leader epoch belongs to one run of one broker.
+    struct FiringToken {
+        leader_epoch: LeaderEpoch,
+        serial: i64,
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct FiringLeases {
+    by_source: HashMap<Source, Lease>,
+    /// Until this monotonic time, the log may prove firings that only an earlier leader has held.
+    adopted_until: Option<Duration>,
+    has_task: bool,
+}
+
+#[derive(Debug, Default)]
+struct Lease {
+    /// The only token with which the source may append.
+    token: Option<FiringToken>,
+    /// The number of [`AdmittedFiring`]s.
+    appends: usize,
+    /// The first held offset, and the token that releases it.
+    hold: Option<(Offset, FiringToken)>,
+    expires: Duration,
+}
+
+/// A firing whose token was valid. No search of its source begins until this is dropped.
+#[derive(Debug)]
+pub(in crate::broker) struct AdmittedFiring<'a> {
+    partition: &'a Partition,
+    source: Source,
+}
+
+impl Partition {
+    /// Returns a token for the next firing of `source`, and revokes the previous one.
+    pub(in crate::broker) fn issue_firing_token(&self, source: Source) -> FiringToken {
+        let token = self.new_token();
+        self.renew_lease(source, |lease| lease.token = Some(token.clone()));
+        token
+    }
+
+    /// Spends `token`, or returns `None` if it is not valid. The source appends only after its
+    /// earlier outcomes are durable, so the hold moves to the log end offset.
+    pub(in crate::broker) fn admit_firing(
+        &self,
+        source: Source,
+        token: &FiringToken,
+    ) -> Option<AdmittedFiring<'_>> {
+        let log_end = self.view().log_end;
+        self.renew_lease(source, |lease| {
+            lease.hold = Some((log_end, lease.token.take_if(|valid| valid == token)?));
+            lease.appends += 1;
+            Some(AdmittedFiring { partition: self, source })
+        })
+    }
+
+    /// Revokes the token of `source` before a search, and holds the log from `from` on. Returns
+    /// the token that releases the hold, or `None` if a firing is being appended right now.
+    pub(in crate::broker) fn fence_firings(
+        &self,
+        source: Source,
+        from: Offset,
+    ) -> Option<FiringToken> {
+        let token = self.new_token();
+        self.renew_lease(source, |lease| {
+            let from = lease.hold.as_ref().map_or(from, |(held, _)| from.min(*held));
+            (lease.token, lease.hold) = (None, Some((from, token.clone())));
+            (lease.appends == 0).then_some(token)
+        })
+    }
+
+    /// Ends the hold of `source`, unless a later firing or search has taken it over.
+    pub(in crate::broker) fn release_firing_hold(&self, source: Source, token: &FiringToken) {
+        self.change_leases(|leases| {
+            if let Some(lease) = leases.by_source.get_mut(&source) {
+                lease.hold.take_if(|(_, holder)| holder == token);
+            }
+        });
+        self.recheck_cleaning_after_hold();
+    }
+
+    /// Keeps retention and compaction away from a log that another broker may have led, until the
+    /// sources have had the time to search it.
+    pub(in crate::broker) fn hold_after_adoption(&self) {
+        let until = self.clock().monotonic() + LEASE_DURATION;
+        self.change_leases(|leases| {
+            leases.adopted_until = Some(until);
+            self.watch_leases(leases);
+        });
+    }
+
+    fn new_token(&self) -> FiringToken {
+        let serial = self.topic.delivery_context.next_token_serial();
+        FiringToken { leader_epoch: self.leader_epoch(), serial }
+    }
+
+    fn renew_lease<T>(&self, source: Source, change: impl FnOnce(&mut Lease) -> T) -> T {
+        let expires = self.clock().monotonic() + LEASE_DURATION;
+        self.change_leases(|leases| {
+            self.watch_leases(leases);
+            let lease = leases.by_source.entry(source).or_default();
+            lease.expires = expires;
+            change(lease)
+        })
+    }
+
+    fn watch_leases(&self, leases: &mut FiringLeases) {
+        if !std::mem::replace(&mut leases.has_task, true) {
+            drop(env::spawn(expire_leases(self.downgrade(), Arc::clone(self.clock()))));
+        }
+    }
+
+    fn clock(&self) -> &Arc<dyn Clock> {
+        &self.topic.delivery_context.clock
+    }
+}
+
+impl FiringLeases {
+    pub(super) fn first_held(&self) -> Option<Offset> {
+        self.by_source.values().filter_map(|lease| Some(lease.hold.as_ref()?.0)).min()
+    }
+
+    pub(super) fn is_newly_adopted(&self) -> bool {
+        self.adopted_until.is_some()
+    }
+
+    /// Returns the next expiry. If there is none, the task must end.
+    fn expire(&mut self, now: Duration) -> Option<Duration> {
+        self.adopted_until.take_if(|until| *until <= now);
+        for lease in self.by_source.values_mut().filter(|lease| lease.appends > 0) {
+            lease.expires = now + LEASE_DURATION;
+        }
+        self.by_source.retain(|_, lease| lease.expires > now);
+        let next = self.by_source.values().map(|it| it.expires).chain(self.adopted_until).min();
+        self.has_task = next.is_some();
+        next
+    }
+}
+
+impl Drop for AdmittedFiring<'_> {
+    fn drop(&mut self) {
+        self.partition.renew_lease(self.source, |lease| lease.appends -= 1);
+    }
+}
+
+/// Runs until no lease is left, or the partition is found closed. All leases last equally long, so
+/// a new one never expires before the one that this waits for.
+async fn expire_leases(partition: Weak<Partition>, clock: Arc<dyn Clock>) {
+    let expire = || {
+        let partition = partition.upgrade()?;
+        let next = partition.change_leases(|leases| leases.expire(clock.monotonic()));
+        partition.request_cleaning_check();
+        next
+    };
+    while let Some(next) = expire() {
+        clock.sleep_until(next).await;
+    }
+}

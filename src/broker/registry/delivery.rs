@@ -1,0 +1,26 @@
+//! Rebuilds what delayed and scheduled delivery keep in memory about a log that is being opened.
+
+use super::PartitionRegistry;
+use crate::broker::internal_topics::is_internal;
+use crate::broker::partition::Partition;
+
+impl PartitionRegistry {
+    /// Called before the partition is published. Blocks.
+    pub(super) fn restore_delivery(&self, partition: &Partition) {
+        let context = &self.delivery_context;
+        if !self.is_in_cluster() {
+            return partition.restore_delay(context.started);
+        }
+        // Another broker may have appended since this one started.
+        partition.restore_delay(context.read_clocks());
+        let (topic, view) = (partition.topic(), partition.offsets().view);
+        let may_be_target =
+            !is_internal(topic.name.as_str()) && topic.policy().delivery.schedule().is_none();
+        if may_be_target
+            && view.log_start < view.log_end
+            && context.has_schedule_topics(&self.metadata.image())
+        {
+            partition.hold_after_adoption();
+        }
+    }
+}
