@@ -1,6 +1,9 @@
 //! Brokers of a cluster, with a directory as their object store, a fake etcd and manual clocks.
 
 mod commands;
+mod delivery;
+#[cfg(feature = "gateway")]
+mod delivery_gateway;
 mod failover;
 mod fencing;
 mod handover;

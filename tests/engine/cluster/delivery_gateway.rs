@@ -1,0 +1,95 @@
+//! The schema registry and the schedule routes, for partitions that the controller does not lead.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
+use highwater::log::builder::{BatchBuilder, BatchTemplate};
+use highwater::types::Timestamp;
+use serde_json::{Value, json};
+
+use super::delivery::TIMERS;
+use crate::support::cluster::{HANG_TIMEOUT, TestCluster};
+use crate::support::scheduling::Message;
+
+const INVALID_RECORD: i16 = 87;
+
+fn start() -> TestCluster {
+    TestCluster::start(3, &[("highwater.gateway.listen", "127.0.0.1:0")])
+}
+
+/// Calls the controller's gateway, and returns the body of a successful response.
+fn http(cluster: &TestCluster, method: &str, path: &str, body: &str) -> Value {
+    let address = cluster.running(cluster.controller()).gateway_address().unwrap();
+    let mut socket = TcpStream::connect(address).unwrap();
+    socket.set_read_timeout(Some(HANG_TIMEOUT)).unwrap();
+    let headers = format!("Content-Type: application/json\r\nContent-Length: {}", body.len());
+    let request = format!("{method} {path} HTTP/1.0\r\nHost: {address}\r\n{headers}\r\n\r\n{body}");
+    socket.write_all(request.as_bytes()).unwrap();
+    let mut response = String::new();
+    socket.read_to_string(&mut response).unwrap();
+    assert_eq!(&response[9..12], "200", "{response}");
+    serde_json::from_str(response.split_once("\r\n\r\n").unwrap().1).unwrap()
+}
+
+fn register(cluster: &TestCluster, subject: &str, schema: &str) -> i32 {
+    let body = json!({ "schema": json!(schema).to_string() }).to_string();
+    let response = http(cluster, "POST", &format!("/subjects/{subject}/versions"), &body);
+    response["id"].as_i64().unwrap() as i32
+}
+
+/// Produces one record for each schema id to `t`, and returns the error code.
+fn produce(cluster: &TestCluster, ids: &[i32]) -> i16 {
+    let mut batch = BatchBuilder::new(BatchTemplate::default());
+    for id in ids {
+        batch.append(Timestamp::new(0), None, Some(&[&[0][..], &id.to_be_bytes()].concat()));
+    }
+    cluster.connect_to_leader("t", 0).produce("t", batch.build().unwrap()).unwrap().error_code
+}
+
+#[test]
+fn a_broker_that_is_not_the_controller_validates_schema_ids() {
+    let mut cluster = start();
+    let other = register(&cluster, "other", "long");
+    cluster.create_topic("t", &[2], &[("highwater.schema.validation.value", "subject")]);
+    assert_eq!(produce(&cluster, &[other + 1]), INVALID_RECORD);
+    let id = register(&cluster, "t-value", "string");
+    assert_eq!((id, produce(&cluster, &[id])), (other + 1, 0));
+    assert_eq!(produce(&cluster, &[id, other]), INVALID_RECORD);
+    assert_eq!(produce(&cluster, &(100..5_000).collect::<Vec<_>>()), INVALID_RECORD);
+    assert_eq!(cluster.read_all("t", 0).len(), 1);
+    http(&cluster, "DELETE", "/subjects/t-value", "");
+    http(&cluster, "DELETE", "/subjects/t-value?permanent=true", "");
+    cluster.wait_until("the deleted id is rejected", || produce(&cluster, &[id]) == INVALID_RECORD);
+}
+
+#[test]
+fn the_gateway_counts_the_schedules_of_other_brokers() {
+    let cluster = with_schedules();
+    let pending = || http(&cluster, "GET", "/api/v1/schedules", "")["topics"][0]["pending"].clone();
+    cluster.wait_until("all schedules are counted", || pending() == 2);
+}
+
+#[test]
+fn the_gateway_lists_and_cancels_the_schedules_of_other_brokers() {
+    let cluster = with_schedules();
+    let list = || http(&cluster, "GET", "/api/v1/schedules/timers", "")["schedules"].clone();
+    assert_eq!([&list()[0]["id"], &list()[1]["id"]], ["0", "1"]);
+    assert_eq!(
+        http(&cluster, "DELETE", "/api/v1/schedules/timers/ids/0", "")["state"],
+        "cancelled"
+    );
+    assert_eq!(http(&cluster, "GET", "/api/v1/schedules/timers/ids/0", "")["state"], "cancelled");
+    assert_eq!(list().as_array().unwrap().len(), 1);
+}
+
+/// The partitions 0 and 1 of `timers` have one pending record each.
+fn with_schedules() -> TestCluster {
+    let mut cluster = start();
+    cluster.create_topic("out", &[1], &[]);
+    cluster.create_topic("timers", &[2, 3, 2], &TIMERS);
+    for partition in 0..2 {
+        let record = Message::after(3_600_000, "x").with("x-schedule-id", partition);
+        cluster.produce("timers", partition, &[record]);
+    }
+    cluster
+}
