@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -38,6 +39,7 @@ pub(super) struct Network {
     pub(super) service: OnceLock<(Weak<Broker>, Routes)>,
     acceptor: Mutex<Option<Acceptor>>,
     peers: watch::Sender<BTreeMap<BrokerId, Arc<Peer>>>,
+    links_opened: AtomicU64,
     clock: SystemClock,
     frame_memory: Arc<ByteBudget>,
     stream_memory: Arc<ByteBudget>,
@@ -51,6 +53,7 @@ impl Network {
             service: OnceLock::new(),
             acceptor: Mutex::new(None),
             peers: watch::Sender::default(),
+            links_opened: AtomicU64::new(0),
             clock: SystemClock::default(),
             frame_memory: budget.pool(Pool::Requests),
             stream_memory: budget.pool(Pool::Tls),
@@ -63,6 +66,12 @@ impl Network {
 
     pub(super) fn peer(&self, id: BrokerId) -> Result<Arc<Peer>, PeerError> {
         self.peers.borrow().get(&id).cloned().ok_or(PeerError::NotLive)
+    }
+
+    /// Counts across peers, because a member whose lease has lapsed returns as a new peer, and
+    /// still remembers the last link of this broker.
+    pub(super) fn next_link_sequence(&self) -> u64 {
+        self.links_opened.fetch_add(1, Ordering::Relaxed) + 1
     }
 
     /// Returns the member that has published this fingerprint.

@@ -50,7 +50,7 @@ fn link_members(network: &Arc<Network>, members: &Members) {
         let network = Arc::clone(network);
         // Detached: it ends when the peer is gone.
         drop(env::spawn(async move {
-            let mut link = Link { network: &network, peer: &peer, sequence: 0, reached_at: None };
+            let mut link = Link { network: &network, peer: &peer, reached_at: None };
             tokio::select! {
                 () = peer.gone.requested() => {}
                 () = link.maintain(&mut unsent) => {}
@@ -65,7 +65,6 @@ fn link_members(network: &Arc<Network>, members: &Members) {
 struct Link<'a> {
     network: &'a Arc<Network>,
     peer: &'a Arc<Peer>,
-    sequence: u64,
     /// The address at which this incarnation has accepted a link.
     reached_at: Option<SocketAddr>,
 }
@@ -98,7 +97,6 @@ impl Link<'_> {
     }
 
     async fn open(&mut self) -> io::Result<Connection> {
-        self.sequence += 1;
         let (mut connection, address) = match connect(self.network, self.peer).await {
             Ok(connected) => connected,
             Err(error) => {
@@ -106,7 +104,7 @@ impl Link<'_> {
                 return Err(error);
             }
         };
-        let hello = Header::new(Kind::OpenLink, self.sequence);
+        let hello = Header::new(Kind::OpenLink, self.network.next_link_sequence());
         greet(self.network, &mut connection, hello).await?.map_err(io::Error::other)?;
         self.reached_at = address;
         Ok(connection)
