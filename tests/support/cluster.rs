@@ -118,6 +118,14 @@ impl TestCluster {
         runtime.shutdown_timeout(HANG_TIMEOUT);
     }
 
+    /// The broker ends as a killed process does: its ports close, and its lease remains.
+    pub fn kill(&mut self, id: i32) {
+        let (runtime, running) = self.brokers.remove(&id).expect("a running broker");
+        runtime.shutdown_timeout(HANG_TIMEOUT);
+        drop(running);
+        self.settle();
+    }
+
     /// All brokers end at once, so that none takes over from another.
     pub fn crash_all(&mut self) {
         self.etcd.expire_leases();

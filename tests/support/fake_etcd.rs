@@ -83,6 +83,18 @@ impl FakeEtcd {
         });
     }
 
+    pub fn get(&self, key: &str) -> Option<String> {
+        self.shared.state.lock().keys.get(&format!("{PREFIX}{key}")).map(|it| it.0.clone())
+    }
+
+    /// Writes a key without a lease.
+    pub fn put(&self, key: &str, value: &str) {
+        self.change(|state| {
+            state.keys.insert(format!("{PREFIX}{key}"), (value.to_owned(), "0".to_owned()));
+            state.revision += 1;
+        });
+    }
+
     /// The keys that have no lease.
     pub fn backup(&self) -> Keys {
         let state = self.shared.state.lock();

@@ -7,11 +7,13 @@ mod delivery_gateway;
 mod failover;
 mod fencing;
 mod handover;
+mod peers;
 #[cfg(feature = "gateway")]
 mod queues;
 mod refusals;
 mod share_groups;
 mod space;
+mod transactions;
 
 use std::fs;
 use std::path::{Path, PathBuf};

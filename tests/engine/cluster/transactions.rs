@@ -1,0 +1,412 @@
+//! Transactions and lag when the coordinators and the partitions are on different brokers.
+
+use std::time::Duration;
+
+use bytes::{Buf, BytesMut};
+use highwater::log::builder::BatchTemplate;
+use highwater::types::{ProducerEpoch, ProducerId};
+use kafka_protocol::messages::add_partitions_to_txn_request::{
+    AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
+};
+use kafka_protocol::messages::describe_producers_request::TopicRequest;
+use kafka_protocol::messages::write_txn_markers_request::{
+    WritableTxnMarker, WritableTxnMarkerTopic,
+};
+use kafka_protocol::messages::{
+    AddPartitionsToTxnRequest, DeleteTopicsRequest, DescribeProducersRequest, EndTxnRequest,
+    FindCoordinatorRequest, InitProducerIdRequest, WriteTxnMarkersRequest,
+};
+use kafka_protocol::protocol::Encodable;
+
+use crate::support::cluster::{HANG_TIMEOUT, TestCluster};
+use crate::support::group_requests::{commit_request, offset_of, text};
+use crate::support::requests::produce_batch;
+use crate::support::scheduling::{Message, decode, encode, fetch_at};
+use crate::support::share::start_at;
+use crate::tiering::client::send;
+
+const NOT_LEADER: i16 = 6;
+const NOT_COORDINATOR: i16 = 16;
+const INVALID_PRODUCER_EPOCH: i16 = 47;
+const TRANSACTION_ABORTABLE: i16 = 120;
+/// A coordinator is loading or unavailable, or the previous transaction is still ending.
+const RETRIABLE: [i16; 4] = [14, 15, 19, 51];
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Version {
+    One,
+    Two,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Outcome {
+    Commit,
+    Abort,
+}
+
+/// Writes to the first three partitions of `t`.
+#[derive(Clone)]
+struct Producer {
+    version: Version,
+    id: i64,
+    epoch: i16,
+    sequences: [i32; 3],
+}
+
+/// Repeats a request as a client does, and returns its final error code.
+fn persist(cluster: &TestCluster, mut request: impl FnMut() -> i16) -> i16 {
+    let mut code = 0;
+    cluster.wait_until("the response is final", || {
+        code = request();
+        !RETRIABLE.contains(&code)
+    });
+    code
+}
+
+fn start(settings: &[(&str, &str)]) -> TestCluster {
+    let mut cluster = TestCluster::start(3, settings);
+    cluster.create_topic("t", &[1, 2, 3], &[]);
+    for key_type in [0, 1] {
+        let find = FindCoordinatorRequest::default().with_key(text("id")).with_key_type(key_type);
+        assert_eq!(persist(&cluster, || cluster.connect(1).call(3, &find).unwrap().error_code), 0);
+    }
+    cluster.settle();
+    cluster
+}
+
+fn init_request() -> InitProducerIdRequest {
+    let request = InitProducerIdRequest::default().with_transaction_timeout_ms(600_000);
+    request.with_transactional_id(Some(text("id").into()))
+}
+
+fn partitions(indexes: &[i32]) -> Vec<AddPartitionsToTxnTopic> {
+    let topic = AddPartitionsToTxnTopic::default().with_name(text("t").into());
+    vec![topic.with_partitions(indexes.to_vec())]
+}
+
+impl Producer {
+    fn init(cluster: &TestCluster, version: Version) -> Self {
+        let mut producer = Self { version, id: -1, epoch: -1, sequences: [0; 3] };
+        let code = persist(cluster, || {
+            let response = cluster.connect(cluster.controller()).call(4, &init_request()).unwrap();
+            (producer.id, producer.epoch) = (response.producer_id.0, response.producer_epoch);
+            response.error_code
+        });
+        assert_eq!(code, 0);
+        producer
+    }
+
+    /// Uses version 6 of InitProducerId, which the codec library lacks.
+    fn init_two_phase(cluster: &TestCluster, keeps_prepared: bool) -> Self {
+        let mut body = BytesMut::new();
+        init_request().encode(&mut body, 5).unwrap();
+        let body = [&body[..body.len() - 1], &[1, u8::from(keeps_prepared), 0]].concat();
+        let mut producer = Self { version: Version::Two, id: -1, epoch: -1, sequences: [0; 3] };
+        let code = persist(cluster, || {
+            let mut response =
+                cluster.connect(cluster.controller()).call_raw(22, 6, &body).unwrap();
+            let (_throttle_ms, code) = (response.get_i32(), response.get_i16());
+            (producer.id, producer.epoch) = (response.get_i64(), response.get_i16());
+            code
+        });
+        assert_eq!(code, 0);
+        producer
+    }
+
+    fn add(&self, cluster: &TestCluster, indexes: &[i32]) {
+        let request = AddPartitionsToTxnRequest::default()
+            .with_v3_and_below_transactional_id(text("id").into())
+            .with_v3_and_below_producer_id(self.id.into())
+            .with_v3_and_below_producer_epoch(self.epoch)
+            .with_v3_and_below_topics(partitions(indexes));
+        let code = persist(cluster, || {
+            let response = cluster.connect(cluster.controller()).call(3, &request).unwrap();
+            response.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
+        });
+        assert_eq!(code, 0);
+    }
+
+    fn send(&mut self, cluster: &TestCluster, partition: i32, value: &str) -> i16 {
+        let template = BatchTemplate {
+            transactional: true,
+            producer_id: ProducerId::new(self.id),
+            producer_epoch: ProducerEpoch::new(self.epoch),
+            base_sequence: self.sequences[partition as usize],
+            ..BatchTemplate::default()
+        };
+        let request = produce_batch("t", partition, encode(&[Message::new(value)], template))
+            .with_transactional_id(Some(text("id").into()));
+        let version = if self.version == Version::Two { 12 } else { 11 };
+        let code = persist(cluster, || {
+            let response = cluster.connect_to_leader("t", partition).call(version, &request);
+            response.unwrap().responses[0].partition_responses[0].error_code
+        });
+        self.sequences[partition as usize] += i32::from(code == 0);
+        code
+    }
+
+    fn write(&mut self, cluster: &TestCluster, value: &str) {
+        if self.version == Version::One {
+            self.add(cluster, &[0, 1, 2]);
+        }
+        assert_eq!([0, 1, 2].map(|partition| self.send(cluster, partition, value)), [0; 3]);
+    }
+
+    fn end(&mut self, cluster: &TestCluster, outcome: Outcome) {
+        let request = EndTxnRequest::default()
+            .with_transactional_id(text("id").into())
+            .with_producer_id(self.id.into())
+            .with_producer_epoch(self.epoch)
+            .with_committed(outcome == Outcome::Commit);
+        let version = if self.version == Version::Two { 5 } else { 4 };
+        let code = persist(cluster, || {
+            let response = cluster.connect(cluster.controller()).call(version, &request).unwrap();
+            if self.version == Version::Two && response.error_code == 0 {
+                (self.id, self.epoch) = (response.producer_id.0, response.producer_epoch);
+                self.sequences = [0; 3];
+            }
+            response.error_code
+        });
+        assert_eq!(code, 0);
+    }
+}
+
+/// What a read_committed consumer gets, or `None` while a transaction is open. Each transaction has
+/// one record in the partition.
+fn committed(cluster: &TestCluster, partition: i32) -> Option<Vec<String>> {
+    let (mut connection, mut values, mut offset) =
+        (cluster.connect_to_leader("t", partition), Vec::new(), 0);
+    loop {
+        let request = fetch_at("t", partition, offset, Duration::ZERO).with_isolation_level(1);
+        let data = connection.call(12, &request).unwrap().responses.remove(0).partitions.remove(0);
+        assert_eq!(data.error_code, 0);
+        let (messages, Some(next)) = decode(&data.records.unwrap_or_default()) else {
+            return (offset == data.high_watermark).then_some(values);
+        };
+        let aborted = data.aborted_transactions.unwrap_or_default();
+        let is_committed = |it: &Message| aborted.iter().all(|txn| txn.first_offset != it.offset);
+        values.extend(messages.into_iter().filter(is_committed).filter_map(|it| it.value));
+        offset = next;
+    }
+}
+
+#[track_caller]
+fn assert_committed(cluster: &TestCluster, expected: &[&str]) {
+    for partition in 0..3 {
+        cluster.wait_until("the marker is written", || committed(cluster, partition).is_some());
+        assert_eq!(committed(cluster, partition).unwrap(), expected, "in partition {partition}");
+    }
+}
+
+#[test]
+fn transactions_over_three_brokers_commit_and_abort() {
+    for version in [Version::One, Version::Two] {
+        let cluster = start(&[]);
+        let mut producer = Producer::init(&cluster, version);
+        for (value, outcome) in
+            [("a", Outcome::Commit), ("b", Outcome::Abort), ("c", Outcome::Commit)]
+        {
+            producer.write(&cluster, value);
+            assert_eq!(committed(&cluster, 2), None);
+            producer.end(&cluster, outcome);
+        }
+        assert_committed(&cluster, &["a", "c"]);
+    }
+}
+
+const CHANGES: [fn(&mut TestCluster); 4] =
+    [|it| it.reassign("t", 1, 3), |it| it.crash(3), |it| it.crash(1), |it| it.stop(1)];
+
+#[test]
+fn an_open_transaction_ends_after_its_partitions_or_its_coordinator_have_moved() {
+    for (version, change) in
+        [Version::One, Version::Two].into_iter().flat_map(|it| CHANGES.map(|change| (it, change)))
+    {
+        let mut cluster = start(&[]);
+        let mut producer = Producer::init(&cluster, version);
+        producer.write(&cluster, "a");
+        change(&mut cluster);
+        assert_eq!([0, 1, 2].map(|partition| committed(&cluster, partition)), [None, None, None]);
+        producer.end(&cluster, Outcome::Commit);
+        producer.write(&cluster, "b");
+        producer.end(&cluster, Outcome::Abort);
+        assert_committed(&cluster, &["a"]);
+    }
+}
+
+#[test]
+fn markers_wait_for_a_partition_without_a_leader_and_outlive_their_coordinator() {
+    for (version, is_coordinator_lost) in
+        [(Version::One, false), (Version::One, true), (Version::Two, true)]
+    {
+        let mut cluster = start(&[]);
+        let mut producer = Producer::init(&cluster, version);
+        producer.write(&cluster, "a");
+        // The summary of the release, and then that of the adoption.
+        cluster.etcd.hold_next_write("wal/");
+        cluster.begin_reassignment("t", 1, 3);
+        cluster.etcd.wait_until_holding();
+        cluster.etcd.hold_next_write("wal/");
+        cluster.etcd.release();
+        cluster.etcd.wait_until_holding();
+        assert_eq!(cluster.leader("t", 1), -1);
+        producer.end(&cluster, Outcome::Commit);
+        cluster.wait_until("the other markers are written", || committed(&cluster, 0).is_some());
+        if is_coordinator_lost {
+            cluster.etcd.expire_lease_of(1);
+            cluster.wait_until("it is fenced", || cluster.controller() != 1);
+            cluster.etcd.release();
+            cluster.crash(1);
+        } else {
+            cluster.etcd.release();
+            cluster.settle();
+        }
+        producer.write(&cluster, "b");
+        producer.end(&cluster, Outcome::Abort);
+        assert_committed(&cluster, &["a"]);
+    }
+}
+
+#[test]
+fn a_leader_verifies_a_transaction_with_the_controller() {
+    let cluster = start(&[]);
+    let mut producer = Producer::init(&cluster, Version::One);
+    producer.add(&cluster, &[1]);
+    assert_eq!([1, 2].map(|it| producer.send(&cluster, it, "a")), [0, TRANSACTION_ABORTABLE]);
+
+    let mut successor = Producer::init(&cluster, Version::Two);
+    for version in [Version::One, Version::Two] {
+        let mut fenced = Producer { version, ..producer.clone() };
+        assert_eq!([1, 2].map(|it| fenced.send(&cluster, it, "b")), [INVALID_PRODUCER_EPOCH; 2]);
+    }
+    successor.write(&cluster, "c");
+    successor.end(&cluster, Outcome::Commit);
+    assert_committed(&cluster, &["c"]);
+}
+
+#[test]
+fn a_transaction_ends_although_its_topic_was_deleted_and_created_on_other_brokers() {
+    let mut cluster = start(&[]);
+    let mut producer = Producer::init(&cluster, Version::One);
+    let delete = |cluster: &TestCluster| {
+        let request = DeleteTopicsRequest::default().with_topic_names(vec![text("t").into()]);
+        assert_eq!(cluster.connect(1).call(5, &request).unwrap().responses[0].error_code, 0);
+    };
+    producer.write(&cluster, "a");
+    delete(&cluster);
+    cluster.create_topic("t", &[2, 3, 1], &[]);
+    producer.sequences = [0; 3];
+    producer.write(&cluster, "b");
+    producer.end(&cluster, Outcome::Commit);
+    assert_committed(&cluster, &["b"]);
+
+    producer.write(&cluster, "c");
+    delete(&cluster);
+    producer.end(&cluster, Outcome::Commit);
+    // This waits until the transaction is complete.
+    assert!(Producer::init(&cluster, Version::One).epoch > producer.epoch);
+}
+
+#[test]
+fn a_prepared_transaction_is_kept_and_committed_by_the_next_controller() {
+    let mut cluster = start(&[
+        ("transaction.two.phase.commit.enable", "true"),
+        ("unstable.api.versions.enable", "true"),
+    ]);
+    Producer::init_two_phase(&cluster, false).write(&cluster, "a");
+    cluster.crash(1);
+    let mut recovered = Producer::init_two_phase(&cluster, true);
+    assert_eq!(committed(&cluster, 2), None);
+    recovered.end(&cluster, Outcome::Commit);
+    assert_committed(&cluster, &["a"]);
+}
+
+#[test]
+fn only_the_leader_or_the_coordinator_serves_the_requests_of_tools() {
+    let cluster = start(&[]);
+    let mut producer = Producer::init(&cluster, Version::One);
+    producer.write(&cluster, "a");
+    let topic = TopicRequest::default().with_name(text("t").into()).with_partition_indexes(vec![1]);
+    let request = DescribeProducersRequest::default().with_topics(vec![topic]);
+    let described = [1, 2].map(|id| {
+        let partition = &cluster.connect(id).call(0, &request).unwrap().topics[0].partitions[0];
+        (partition.error_code, partition.active_producers.len())
+    });
+    assert_eq!(described, [(NOT_LEADER, 0), (0, 1)]);
+
+    let transaction = AddPartitionsToTxnTransaction::default()
+        .with_transactional_id(text("id").into())
+        .with_producer_id(producer.id.into())
+        .with_producer_epoch(producer.epoch)
+        .with_verify_only(true)
+        .with_topics(partitions(&[1]));
+    let request = AddPartitionsToTxnRequest::default().with_transactions(vec![transaction]);
+    let verified = [1, 2].map(|id| {
+        let result = &cluster.connect(id).call(4, &request).unwrap().results_by_transaction[0];
+        result.topic_results[0].results_by_partition[0].partition_error_code
+    });
+    assert_eq!(verified, [0, NOT_COORDINATOR]);
+    assert_eq!(cluster.connect(2).call(4, &init_request()).unwrap().error_code, NOT_COORDINATOR);
+
+    let abort = |id: i32, topic: &str| {
+        let topic = WritableTxnMarkerTopic::default().with_name(text(topic).into());
+        let marker = WritableTxnMarker::default()
+            .with_producer_id(producer.id.into())
+            .with_producer_epoch(producer.epoch)
+            .with_topics(vec![topic.with_partition_indexes(vec![1])]);
+        let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
+        cluster.connect(id).call(1, &request).unwrap().markers[0].topics[0].partitions[0].error_code
+    };
+    assert_eq!([abort(1, "t"), abort(2, "__consumer_offsets")], [NOT_LEADER; 2]);
+    assert_eq!((abort(2, "t"), committed(&cluster, 1)), (0, Some(Vec::new())));
+}
+
+#[test]
+fn the_controller_reports_the_lag_in_the_partitions_of_all_brokers() {
+    let mut cluster = start(&[]);
+    for partition in 0..3 {
+        let message = Message { timestamp: 1_000, ..Message::new("a") };
+        cluster.produce("t", partition, &vec![message; 2 + partition as usize]);
+        let commit = commit_request("g", "t", vec![offset_of(partition, 1)]);
+        let commit =
+            || cluster.connect(1).call(8, &commit).unwrap().topics[0].partitions[0].error_code;
+        assert_eq!(persist(&cluster, commit), 0);
+        let reset =
+            || cluster.connect(1).call(0, &start_at("s", "t", partition, 1)).unwrap().error_code;
+        assert_eq!(persist(&cluster, reset), 0);
+    }
+    for change in [|_: &mut TestCluster| (), |it: &mut TestCluster| it.crash(1)] {
+        change(&mut cluster);
+        let values = |name: &str| series(&cluster, name);
+        cluster.wait_until("all links are up", || {
+            values("kafka_consumergroup_lag").len() == 3 && values("highwater_share_lag").len() == 3
+        });
+        assert_eq!(values("kafka_consumergroup_lag"), [1.0, 2.0, 3.0]);
+        assert_eq!(values("highwater_share_lag"), [1.0, 2.0, 3.0]);
+        let ages = values("highwater_consumergroup_lag_seconds");
+        assert!(
+            ages.len() == 3 && ages.iter().all(|age| *age > HANG_TIMEOUT.as_secs_f64()),
+            "{ages:?}"
+        );
+    }
+}
+
+/// The values of a metric on the controller.
+fn series(cluster: &TestCluster, name: &str) -> Vec<f64> {
+    let address = cluster.running(cluster.controller()).http_address().unwrap();
+    let request = b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n";
+    let page = std::io::read_to_string(send(address, request)).unwrap();
+    let lines = page.lines().filter(|line| line.starts_with(&format!("{name}{{")));
+    lines.map(|line| line.rsplit(' ').next().unwrap().parse().unwrap()).collect()
+}
+
+/// Waits until the controller has reached the leader of `t-0`.
+pub fn wait_for_link(cluster: &TestCluster) {
+    let find = FindCoordinatorRequest::default().with_key(text("g"));
+    let commit = commit_request("g", "t", vec![offset_of(0, 0)]);
+    let mut controller = cluster.connect(cluster.controller());
+    assert_eq!(persist(cluster, || controller.call(3, &find).unwrap().error_code), 0);
+    let commit = || controller.call(8, &commit).unwrap().topics[0].partitions[0].error_code;
+    assert_eq!(persist(cluster, commit), 0);
+    cluster.wait_until("it has the lag", || !series(cluster, "kafka_consumergroup_lag").is_empty());
+}
