@@ -166,9 +166,9 @@ impl ClosedPartition {
         Self { rejection: self.rejection.or(Some(Rejection::FailedBefore)), ..self.clone() }
     }
 
-    /// Returns true if this node does not lead the partition.
+    /// Returns true if this node does not lead the partition, or has released it since the lookup.
     pub(crate) fn lacks_leader(&self) -> bool {
-        self.rejection == Some(Rejection::NotLeader)
+        self.rejection == Some(Rejection::NotLeader) || self.has_moved()
     }
 
     /// Returns true if the last attempt to open the log found its files missing.
