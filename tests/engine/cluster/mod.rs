@@ -8,8 +8,10 @@ mod failover;
 mod fencing;
 mod handover;
 mod peers;
+mod placement;
 #[cfg(feature = "gateway")]
 mod queues;
+mod redirects;
 mod refusals;
 mod share_groups;
 mod space;
