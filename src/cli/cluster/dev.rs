@@ -148,7 +148,7 @@ impl<'a> Plan<'a> {
             () = stopping.requested() => {}
             _ = join_all(addresses().map(|address| until_listening(address, clock))) => {
                 let servers: Vec<_> = addresses().map(|address| address.to_string()).collect();
-                write_line(io::stdout, format!("bootstrap.servers={}", servers.join(",")));
+                write_line(io::stderr, format!("bootstrap.servers={}", servers.join(",")));
             }
         }
     }
