@@ -1,10 +1,11 @@
 """Three brokers on three members of etcd, and waits for the states of their metadata."""
 
+import time
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
-from tiered.expect import wait_until
+from tiered.expect import TIMEOUT_SECONDS, expect, wait_until
 from tiered.s3 import Bucket
 
 from . import wire
@@ -12,6 +13,7 @@ from .etcd import Etcd
 from .member import Member
 
 IDS = (1, 2, 3)
+QUERY_SECONDS = 0.25
 
 
 class Brokers:
@@ -62,7 +64,10 @@ class Brokers:
 
     def wait_until_settled(self) -> None:
         """Waits until all are ready, and each partition is led by the broker that should."""
-        wait_until("the cluster has settled", lambda: not self.unsettled(), self.unsettled)
+        deadline = time.monotonic() + TIMEOUT_SECONDS
+        while reason := self.unsettled():
+            expect(time.monotonic() < deadline, f"the cluster has not settled: {reason}")
+            time.sleep(QUERY_SECONDS)
 
     def unsettled(self) -> str:
         for node, member in self.members.items():

@@ -20,7 +20,7 @@ from confluent_kafka import (  # type: ignore[import-not-found]
     Producer,
     TopicPartition,
 )
-from tiered.expect import POLL_SECONDS, Tasks, expect
+from tiered.expect import POLL_SECONDS, TIMEOUT_SECONDS, Tasks, expect
 from tiered.workload import CLIENT
 
 from .history import LOG_END, Acknowledgement, Assignment, History, Partition, Timed, Transaction
@@ -35,7 +35,7 @@ FAILOVER = {
 PRODUCER = {"linger.ms": 0, "message.timeout.ms": 900_000, "retry.backoff.max.ms": 200}
 TRANSACTIONAL = {"enable.idempotence": True, "transaction.timeout.ms": 900_000}
 CONSUMER = {"enable.auto.commit": False, "auto.offset.reset": "earliest", "check.crcs": True}
-WRITE_SECONDS, BATCH_SECONDS = 0.1, 0.3
+WRITE_SECONDS, BATCH_SECONDS = 0.25, 0.5
 BATCH_RECORDS_MAX = 5_000
 CALL_SECONDS = 5
 
@@ -218,7 +218,8 @@ class Copier(TransactionalWriter):
         ends = {partition: offset + 1 for partition, offset, _ in records}
         offsets = [TopicPartition(*partition, end) for partition, end in ends.items()]
         send = self.producer.send_offsets_to_transaction
-        self.complete(lambda seconds: send(offsets, group, seconds))
+        # Unlike the other operations, this one cannot be resumed after a timeout.
+        self.complete(lambda _: send(offsets, group, TIMEOUT_SECONDS))
         return transaction, ends
 
 

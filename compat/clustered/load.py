@@ -48,7 +48,7 @@ GROUPS = [
 # These have no history. Their large records cause summaries, uploads and compaction.
 UNLIMITED = 1 << 60
 BULK = [Topic("plain", 3, MIB, UNLIMITED), CompactedTopic("compacted", 3, MIB, UNLIMITED)]
-BULK_SECONDS = 0.5
+BULK_SECONDS = 1.5
 
 
 class Load:

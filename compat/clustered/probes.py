@@ -11,7 +11,7 @@ from . import wire
 from .clients import Context, Writer
 from .history import LOG_END, LOG_START, Partition, Timed
 
-PAUSE_SECONDS = 0.5
+PAUSE_SECONDS = 1
 RECORDS_KEPT = 20
 
 

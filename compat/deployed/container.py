@@ -81,9 +81,12 @@ def fail_over(containers: Mapping[int, Container], servers: str) -> None:
         running.pop(wire.metadata(running[min(running)].address).controller).stop(number)
         wait_until("the others have taken over", partial(list_each_other, running))
         produce(producer, value)
-    with closing(Consumer(config | {"group.id": "reader"})) as consumer:
+    [survivor] = running.values()
+    config |= {"bootstrap.servers": survivor.address, "group.id": "reader"}
+    with closing(Consumer(config)) as consumer:
         consumer.assign([TopicPartition(TOPIC, index, 0) for index in range(PARTITIONS)])
-        messages = consumer.consume(len(values) * PARTITIONS, TIMEOUT_SECONDS)
+        messages = [consumer.poll(TIMEOUT_SECONDS) for _ in values * PARTITIONS]
+    expect(None not in messages, "records are missing")
     found = [message.value() for message in sorted(messages, key=lambda it: it.partition())]
     expect(found == values * PARTITIONS, f"expected {values} in each partition, read {found}")
 
