@@ -43,7 +43,7 @@ use super::registry::PartitionRegistry;
 use super::scheduler::{Job, Scheduler};
 use super::sync::SyncThreads;
 use crate::config::BrokerSettings;
-use crate::env::{Env, Shutdown, spawn_thread};
+use crate::env::{Env, Shutdown};
 use crate::metadata::{ConfigResource, Image, MetadataStore, Topic};
 use crate::observe::Metrics;
 

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-pub(super) use self::queue::{Position, WalQueue};
+pub(super) use self::queue::WalQueue;
 use super::partition::Partition;
 use crate::config::WalSettings;
 use crate::env::{ByteBudget, spawn_thread};

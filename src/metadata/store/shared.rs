@@ -2,7 +2,7 @@
 //! and applies what the other brokers append.
 
 use std::io;
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 
 use parking_lot::{Mutex, MutexGuard};
 

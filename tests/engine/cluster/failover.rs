@@ -243,36 +243,6 @@ fn version_2_is_taken_over_and_extended() {
     assert_taken_over_and_extended(&cluster);
 }
 
-#[test]
-#[ignore]
-fn make_fixture() {
-    let cluster = Cluster::new(&[SHORT_LOG]);
-    let mut leader = produce_transactions(cluster.start(), |it| cluster.replace_after_uploads(it));
-    for n in 0..70 {
-        let topic = kafka_protocol::messages::metadata_request::MetadataRequestTopic::default()
-            .with_name(Some(text(&format!("empty-{n}")).into()));
-        leader.call(12, &MetadataRequest::default().with_topics(Some(vec![topic])));
-    }
-    leader.stop();
-    std::fs::write(
-        cluster.root.path().join("etcd-keys.json"),
-        serde_json::to_vec(&cluster.etcd.backup()).unwrap(),
-    )
-    .unwrap();
-    std::process::Command::new("tar")
-        .args([
-            "czf",
-            "/tmp/cluster-v2.tar.gz",
-            "--owner=0",
-            "--group=0",
-            "store",
-            "etcd-keys.json",
-        ])
-        .current_dir(cluster.root.path())
-        .status()
-        .unwrap();
-}
-
 fn assert_taken_over_and_extended(cluster: &Cluster) {
     let mut leader = cluster.start();
     assert_committed_records(&leader);

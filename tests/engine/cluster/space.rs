@@ -40,6 +40,6 @@ fn what_a_summary_replaces_stays_for_the_delete_delay() {
 
     second.clock.advance_ms(HOUR_MS);
     second.wait_until("the log is short", || cluster.log_objects().len() < 200);
-    assert!(old.iter().all(|path| !path.exists()));
+    second.wait_until("the old log is deleted", || old.iter().all(|path| !path.exists()));
     cluster.replace(&second).assert_whole_from(0);
 }

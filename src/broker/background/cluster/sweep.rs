@@ -4,8 +4,9 @@
 use std::collections::BTreeSet;
 use std::io;
 
-use crate::metadata::MetadataStore;
 use crate::metadata::etcd::Incarnation;
+use crate::metadata::records::MetadataRecord;
+use crate::metadata::{Image, MetadataStore};
 use crate::storage::remote::Store;
 use crate::storage::remote::wal::{self, WalId};
 
@@ -19,12 +20,16 @@ pub(super) fn delete_unused_wals(
     let stored = wal::list(store)?;
     let view = incarnation.view().map_err(io::Error::other)?;
     metadata.catch_up().map_err(io::Error::other)?;
-    let image = metadata.image();
     let mut unused: BTreeSet<WalId> = stored.into_iter().chain(view.wals.keys().copied()).collect();
-    let registered = image.brokers.values().filter(|it| !it.fenced).map(|it| it.wal());
-    let homes = image.topics.values().flat_map(|it| &it.partitions).filter_map(|it| it.home());
-    registered.chain(homes).for_each(|needed| _ = unused.remove(&needed));
-    for id in unused.into_iter().filter(|id| !view.wal(*id).is_open) {
+    unused.retain(|id| !view.wal(*id).is_open);
+    remove_needed(&mut unused, &metadata.image());
+    if unused.is_empty() {
+        return Ok(());
+    }
+    // A registration that is still in flight can no longer be committed after this entry.
+    metadata.append(vec![MetadataRecord::NoOp]).map_err(io::Error::other)?;
+    remove_needed(&mut unused, &metadata.image());
+    for id in unused {
         // The key goes first, which tells a broker that is still reading the log to start over.
         if let Some(key) = view.wals.get(&id) {
             incarnation.forget_wal(id, key).map_err(io::Error::other)?;
@@ -32,4 +37,10 @@ pub(super) fn delete_unused_wals(
         wal::delete(store, id)?;
     }
     Ok(())
+}
+
+fn remove_needed(wals: &mut BTreeSet<WalId>, image: &Image) {
+    let registered = image.brokers.values().filter(|it| !it.fenced).map(|it| it.wal());
+    let homes = image.topics.values().flat_map(|it| &it.partitions).filter_map(|it| it.home());
+    registered.chain(homes).for_each(|needed| _ = wals.remove(&needed));
 }
