@@ -62,7 +62,7 @@ pub(super) fn report_search(
 }
 
 /// Reads about `bytes_max` of a target from `from` on. Returns those of the source's `records` that
-/// are there, each with its offset in the target, and the offset that follows what was read. Blocks.
+/// are there, each with its offset in the target, and the offset after what was read. Blocks.
 pub(super) fn search(
     view: &LogView,
     source: (&str, PartitionIndex),

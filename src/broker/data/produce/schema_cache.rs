@@ -1,7 +1,7 @@
 //! The schema ids that the controller has confirmed, on the other brokers of a cluster.
 //!
-//! Only registered ids are cached, so a new schema is accepted at once. An entry in use is refreshed
-//! in the background, and outlasts a failover of the controller.
+//! Only registered ids are cached, so a new schema is accepted at once. While the cache is in use,
+//! it is refreshed in the background. Its entries outlast a failover of the controller.
 
 use std::collections::HashMap;
 use std::sync::Arc;
