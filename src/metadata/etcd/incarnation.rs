@@ -337,7 +337,8 @@ impl Shared {
                 return Err(FENCED.to_owned());
             }
             self.saw(view.state.as_ref());
-            if **self.members.borrow() != view.members {
+            // A broker may have come and gone between two reads.
+            if **self.members.borrow() != view.members || view.abandoned_wals().next().is_some() {
                 self.members.send_replace(Arc::new(view.members));
             }
             revision = view.revision;

@@ -20,6 +20,8 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use tokio::sync::watch;
+
 use self::adoption::DamagedHome;
 use self::plan::Plan;
 use self::replaced::ReplacedObjects;
@@ -30,6 +32,7 @@ use crate::broker::registry::{PartitionRegistry, ReleasedLog};
 use crate::broker::wal::{StopOnDrop, Wal};
 use crate::env::{Clock, Env, SystemClock, is_resource_exhausted, spawn_thread};
 use crate::metadata::MetadataStore;
+use crate::metadata::etcd::Members;
 use crate::observe::LogInterval;
 use crate::storage::remote::wal::WalId;
 use crate::storage::remote::{RemoteStorage, is_store_error};
@@ -57,6 +60,8 @@ pub(super) struct Worker {
     tiering: Arc<TaskQueue>,
     dynamic_config: Arc<DynamicConfig>,
     on_coordinator: OnCoordinator,
+    /// Marked as seen whenever the brokers without a lease are fenced.
+    members: watch::Receiver<Arc<Members>>,
     replay_bytes: u64,
     /// The memory for reading a home.
     download_bytes: usize,
@@ -88,6 +93,7 @@ impl Worker {
             tiering: Arc::clone(tiering),
             dynamic_config: Arc::clone(&context.dynamic_config),
             on_coordinator,
+            members: context.wal.as_ref()?.incarnation.members(),
             replay_bytes: context.settings.wal().replay_bytes,
             download_bytes: context.settings.memory_bytes / 4,
             sequence: 0,
@@ -174,6 +180,7 @@ impl Worker {
     }
 
     fn reconcile(&mut self) -> io::Result<()> {
+        self.members.mark_unchanged();
         self.metadata.fence_abandoned()?;
         while let Err(error) = self.persist(Self::adopt_all) {
             let DamagedHome { home, .. } = error.downcast::<DamagedHome>().inspect(|error| {

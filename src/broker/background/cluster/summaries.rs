@@ -86,10 +86,9 @@ impl Worker {
     }
 
     fn wait_for_uploads(&self) {
-        let members = self.wal.incarnation.members();
         for _ in 0..UPLOAD_TIMEOUT.div_duration_f32(UPLOAD_CHECK_INTERVAL) as u32 {
             if self.tiering.wait_until_idle_for(UPLOAD_CHECK_INTERVAL)
-                || members.has_changed().unwrap_or(true)
+                || self.members.has_changed().unwrap_or(true)
             {
                 return;
             }
