@@ -1,5 +1,6 @@
 //! S3, Google Cloud Storage, Azure Blob Storage and directories, through the `object_store` crate.
 
+use std::collections::BTreeSet;
 use std::error::Error;
 use std::io;
 use std::ops::Range;
@@ -146,6 +147,8 @@ impl Objects for Client {
     }
 
     fn delete(&self, names: &[String]) -> Request<()> {
+        // MinIO responds to a repeated name with an entry that has no key, which fails the request.
+        let names: BTreeSet<_> = names.iter().collect();
         let paths: Vec<_> = names.iter().map(|name| Ok(Path::from(name.as_str()))).collect();
         let store = Arc::clone(&self.store);
         Box::pin(async move {
