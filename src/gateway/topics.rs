@@ -2,8 +2,8 @@
 //! so existing dashboards and alerts work unchanged.
 //!
 //! Offsets are reported only for partitions whose log is open. A scrape never opens a log, so a
-//! partition that has not been used since startup has no offset series. In a cluster, each partition
-//! has series on one broker only.
+//! partition that has not been used since startup has no offset series. In a cluster, each
+//! partition has series on one broker only.
 
 use std::fmt::Write as _;
 

@@ -114,8 +114,8 @@ impl Session {
             || partition.leader == NO_LEADER && self.broker().partitions.is_coordinator()
     }
 
-    /// Counts the monitored partitions that have no leader, or whose log has failed. One that a live
-    /// broker is handing over does not count.
+    /// Counts the monitored partitions that have no leader, or whose log has failed. One that a
+    /// live broker is handing over does not count.
     fn offline_partitions(&self) -> usize {
         let (mut offline, metadata) = (0, self.monitored_metadata());
         let moves = self.leader_moves(&metadata);
