@@ -9,6 +9,7 @@ use std::{fmt, io};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256};
 use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature};
@@ -34,10 +35,12 @@ pub(super) struct Tls {
 
 impl Tls {
     pub(super) fn generate() -> io::Result<Self> {
-        let rcgen::CertifiedKey { cert, signing_key } =
-            rcgen::generate_simple_self_signed(Vec::new()).map_err(io::Error::other)?;
-        let key = PrivateKeyDer::Pkcs8(signing_key.serialize_der().into());
-        Self::new(cert.der(), key).map_err(io::Error::other)
+        // Each stream has a handshake, and rcgen's default, P-384, is several times slower.
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(io::Error::other)?;
+        let certificate =
+            CertificateParams::default().self_signed(&key).map_err(io::Error::other)?;
+        let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
+        Self::new(certificate.der(), key).map_err(io::Error::other)
     }
 
     fn new(
