@@ -101,7 +101,7 @@ fn topics_are_spread_over_racks_and_brokers_whichever_broker_creates_them() {
 
 #[test]
 fn every_broker_names_the_same_brokers_and_coordinator_after_the_controller_fails() {
-    let mut cluster = TestCluster::start(3, &[]);
+    let mut cluster = TestCluster::start(3, &[("offsets.topic.replication.factor", "5")]);
     let find = FindCoordinatorRequest::default().with_key(text("group"));
     assert_eq!(cluster.connect(3).call(3, &find).unwrap().node_id.0, 1);
     cluster.crash(1);
