@@ -98,8 +98,8 @@ impl CacheDirectory {
         written.map_err(|source| io_error(&self.path, source))
     }
 
-    /// Deletes the logs of earlier incarnations, and returns an empty log directory. Its name is new,
-    /// because a late task of the previous one may still use the old paths.
+    /// Deletes the logs of earlier incarnations, and returns an empty log directory. Its name is
+    /// new, because a late task of the previous one may still use the old paths.
     pub(super) fn renew(&self) -> Result<PathBuf, OpenDirectoryError> {
         let (files, root) = (&self.env.files, self.path.join(SUBDIRECTORY));
         let path = root.join(format!("{:08x}", self.env.random.next_u64() as u32));

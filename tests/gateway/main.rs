@@ -1,6 +1,6 @@
 //! The gateway, through HTTP clients.
 
-#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::print_stdout, reason = "tests")]
 
 mod admin;
 mod browsers;

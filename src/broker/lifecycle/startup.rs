@@ -40,6 +40,9 @@ use crate::security::tls::TlsListeners;
 use crate::storage::OpenDirectoryError;
 use crate::storage::remote::RemoteStorage;
 
+/// A broker, the services of its components, and the moves that the previous run left unfinished.
+type Opened = (Arc<Broker>, Context, Vec<Arc<Move>>);
+
 impl Broker {
     /// Discovers the partitions in the log directories and starts the background work. Logs are
     /// opened on first use; after an unclean shutdown they are also recovered in the background.
@@ -76,7 +79,7 @@ impl Broker {
         mut args: OpenBroker,
         store: Option<Arc<RemoteStorage>>,
         cluster: Option<(Arc<Wal>, Arc<Peers>)>,
-    ) -> Result<(Arc<Self>, Context, Vec<Arc<Move>>), OpenDirectoryError> {
+    ) -> Result<Opened, OpenDirectoryError> {
         check_letter_case(args.env.files.as_ref(), &args.directories, &args.metadata)?;
         args.metadata.limit_size(args.settings.memory_bytes, is_internal);
         if let Some(authorizer) = Authorizer::configured(&args.settings) {

@@ -51,7 +51,7 @@ impl ClosedPartition {
         state.is_none_or(|state| self.registry.placement.is_available(state.directory_of(node)))
     }
 
-    /// Returns true if a client knows a leader epoch that this broker of a cluster has not seen yet.
+    /// True if a client knows a leader epoch that this broker of a cluster has not seen yet.
     pub(in crate::broker) fn lags_behind(&self, claimed: LeaderEpoch) -> bool {
         claimed > self.leader_epoch && self.registry.is_in_cluster()
     }

@@ -3,14 +3,24 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::remote::LogSummary;
 use super::{MetadataView, Session, TopicRef};
 use crate::broker::Lookup;
 use crate::broker::configs::BrokerConfigs;
 use crate::config::{DescribedConfig, Overrides};
 use crate::metadata::{ConfigResource, Topic};
 use crate::security::acl::{Operation, Resource};
+use crate::types::wire::wire_structs;
 use crate::types::{Offset, PartitionIndex, TopicId};
+
+wire_structs! {
+    /// A log as its leader reports it. What is unknown is -1.
+    struct LogSummary {
+        log_start_offset: Offset,
+        high_watermark: Offset,
+        size_bytes: i64,
+        has_corrupt_batch: bool,
+    }
+}
 
 /// A partition that the caller may describe.
 #[derive(Debug)]

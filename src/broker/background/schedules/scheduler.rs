@@ -157,7 +157,7 @@ impl Scheduler {
         let firings: io::Result<Vec<_>> =
             round.firings.iter_mut().map(Firing::take_request).collect();
         let firings = firings?;
-        firings.iter().for_each(|firing| drop(self.leased.remove(&firing.target)));
+        firings.iter().for_each(|firing| _ = self.leased.remove(&firing.target));
         let settled = self.term.as_ref().map(|term| take_settled(&mut self.leased, term));
         self.leased.extend(firings.iter().map(|firing| (firing.target, firing.token.clone())));
         Ok((firings, settled.unwrap_or_default()))

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::route::{Located, Operation, Target, Unserved, route};
 use crate::broker::fetch_sessions::SessionPartition;
-use crate::broker::session::inventory::{DescribableLog, DescribableLogs, Sizes};
+use crate::broker::session::inventory::{DescribableLog, DescribableLogs, LogSummary, Sizes};
 use crate::broker::session::{LeaderError, Session, TopicRef};
 use crate::broker::{BoxFuture, Broker, DescribeProducersError, off_thread};
 use crate::metadata::Topic;
@@ -17,14 +17,6 @@ use crate::types::{Offset, PartitionIndex, ProducerEpoch, ProducerId, ProducerId
 wire_structs! {
     struct DescribeLogs {
         with_sizes: bool,
-    }
-
-    /// What is unknown is -1.
-    struct LogSummary {
-        log_start_offset: Offset,
-        high_watermark: Offset,
-        size_bytes: i64,
-        has_corrupt_batch: bool,
     }
 
     struct FindSequence {

@@ -25,7 +25,6 @@ mod streams;
 #[cfg(feature = "gateway")]
 pub(crate) use self::configs::RemoteConfigError;
 #[cfg(feature = "gateway")]
-pub(super) use self::describe::LogSummary;
 use self::route::LeaderRequest;
 use super::Session;
 use crate::broker::peers::Routes;
