@@ -12,6 +12,7 @@ from functools import partial
 from pathlib import Path
 
 from clustered.brokers import Brokers
+from clustered.member import WITHOUT_PEER_RELAY
 from confluent_kafka import Consumer, Producer, TopicPartition  # type: ignore[import-not-found]
 from harness import tools
 from harness.script import progress, table
@@ -64,7 +65,7 @@ def run_command(description: str) -> None:
         with ExitStack() as stack:
             (work / "store").mkdir()
             bucket = stores.start(stack, program, work / "store", work / "store.log")
-            brokers = Brokers(stack, work, bucket, DEFAULTS)
+            brokers = Brokers(stack, work, bucket, [*DEFAULTS, WITHOUT_PEER_RELAY])
             for member in brokers.members.values():
                 member.proxy.put_delay_seconds = partial(delay_seconds, options.put_ms)
             rows += highwater_rows(brokers, bucket, sizes)

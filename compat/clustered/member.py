@@ -20,6 +20,8 @@ from .relay import Relay
 PREFIX = "cluster"
 # A broker advertises the port on which it listens for peers, so its relay needs another address.
 PEER_RELAY_HOST = "127.0.0.2"
+# The relay accepts connections for a dead broker, so its peers wait for the end of its lease.
+WITHOUT_PEER_RELAY = "highwater.cluster.advertised.host=127.0.0.1"
 
 
 class Member(Node):

@@ -23,6 +23,7 @@ from tiered.workload import MIB
 from . import wire
 from .brokers import IDS, Brokers
 from .history import Partition
+from .member import WITHOUT_PEER_RELAY
 
 PARTITIONS = [("wide", index) for index in range(1000)]
 UNTIERED_BYTES = 64 * MIB
@@ -32,7 +33,7 @@ VICTIM = IDS[0]
 
 def run(bucket: Bucket, work: Path) -> None:
     with ExitStack() as stack:
-        brokers = Brokers(stack, work, bucket)
+        brokers = Brokers(stack, work, bucket, [WITHOUT_PEER_RELAY])
         victim, pauses = brokers.members[VICTIM], Pauses(brokers)
         rows = [("event", "median pause", "longest pause", "a round without it")]
         rows.append(pauses.measure("kill -9", victim.kill, is_silent=True))
