@@ -114,10 +114,13 @@ fn a_receive_locks_only_what_it_returns_and_reaches_every_broker() {
         assert_eq!(queue.total("in_flight"), received.len() as i64);
     }
     assert_eq!(BTreeSet::from_iter(received.iter().map(value)).len(), 9);
-    assert_eq!(queue.total("lag"), 9);
-    queue.finish(&received);
+    // A partition has a lag once an acknowledgement has stored its start offset.
+    let (first, rest): (Vec<_>, Vec<_>) = received.into_iter().partition(|it| it["offset"] == 0);
+    queue.finish(&first);
+    assert_eq!((queue.total("lag"), queue.total("in_flight")), (6, 6));
+    queue.finish(&rest);
     assert_eq!((queue.total("lag"), queue.total("in_flight")), (0, 0));
-    assert_eq!(queue.accept(&received).1["results"][8]["error"]["error_code"], LOCK_NOT_HELD);
+    assert_eq!(queue.accept(&rest).1["error_code"], LOCK_NOT_HELD);
 }
 
 #[test]
