@@ -65,7 +65,10 @@ impl Prepared {
     /// Blocks if there are users to create.
     pub(super) fn install(self, broker: &Broker) -> Result<(), StartError> {
         let users = self.initial_users.len();
-        if users > 0 {
+        // Another broker of a cluster may have created them since, and a user changed a password.
+        if let Some(_changes) = (users > 0).then(|| broker.metadata.lock_changes(&broker.changes))
+            && broker.metadata.image().scram_records().next().is_none()
+        {
             create_users(&broker.metadata, &self.initial_users)?;
             tracing::info!(users, "created the SCRAM credentials of {INITIAL_USERS}");
         }

@@ -32,6 +32,8 @@ pub(crate) struct SharedLog {
     env: Env,
     /// The threads of this broker that hold the lock in etcd.
     lock_holders: Mutex<usize>,
+    /// The head when the lock was taken, or the last entry that this broker has appended since.
+    locked_head: Mutex<EntryId>,
     /// Held between the validation of a change of topics or brokers and its write.
     pub(super) exclusive: Mutex<()>,
 }
@@ -48,8 +50,9 @@ impl SharedLog {
         store: Arc<Store>,
         cluster_id: &str,
     ) -> io::Result<(Self, Image)> {
-        let (lock_holders, exclusive) = Default::default();
-        let log = Self { incarnation, store, env: env.clone(), lock_holders, exclusive };
+        let (lock_holders, locked_head, exclusive) = Default::default();
+        let log =
+            Self { incarnation, store, env: env.clone(), lock_holders, locked_head, exclusive };
         log.commit_unfinished()?;
         let head = log.incarnation.head();
         let image = read_image(&log.store, head, cluster_id)?;
@@ -80,9 +83,20 @@ impl SharedLog {
         let mut holders = self.lock_holders.lock();
         if *holders == 0 {
             let _ = self.incarnation.lock();
+            *self.locked_head.lock() = self.incarnation.head();
         }
         *holders += 1;
         SharedLock(self)
+    }
+
+    /// Fails if the image has a change that another broker made while this one believed that it had
+    /// the lock. What was validated before that change may no longer hold, and the swap of the head
+    /// would not notice.
+    pub(super) fn check_undisturbed(&self) -> Result<(), Deposed> {
+        match self.incarnation.applied() == *self.locked_head.lock() {
+            true => Ok(()),
+            false => Err(self.fail(&"another broker has changed it at the same time")),
+        }
     }
 
     /// Returns the committed entries that the image lacks, oldest first.
@@ -118,6 +132,7 @@ impl SharedLog {
         };
         self.persist(|| Ok(entry.write(&self.store, id)?))?;
         self.incarnation.advance_head(previous, id)?;
+        *self.locked_head.lock() = id;
         if has_snapshot
             && let Some(first_kept) = id.sequence.checked_sub(ENTRIES_KEPT)
             && let Err(error) = Entry::delete_below(&self.store, first_kept)

@@ -419,6 +419,8 @@ impl MetadataStore {
     }
 
     fn write(&self, writer: &mut Writer, plans: Vec<Plan>) -> Result<(), AppendError> {
+        let ended = |ended| AppendError::Failed(io::Error::other(ended));
+        self.shared.iter().try_for_each(|it| it.log.check_undisturbed()).map_err(ended)?;
         let old = self.image();
         let now = self.env.clock.wall();
         let random = Arc::clone(&self.env.random);
@@ -447,8 +449,7 @@ impl MetadataStore {
             return Ok(());
         }
         if let Some(Sharing { log, .. }) = &self.shared {
-            let appended = log.append([&old, &new], &batches);
-            let id = appended.map_err(|ended| AppendError::Failed(io::Error::other(ended)))?;
+            let id = log.append([&old, &new], &batches).map_err(ended)?;
             writer.spares = spares;
             self.publish(&old, new, changed);
             log.incarnation.set_applied(id);

@@ -102,7 +102,20 @@ impl FakeEtcd {
         lasting.map(|(key, (value, _))| (key[PREFIX.len()..].to_owned(), value.clone())).collect()
     }
 
-    /// Replaces the whole content.
+    pub fn delete(&self, key: &str) {
+        self.change(|state| {
+            state.revision += 1;
+            state.keys.remove(&format!("{PREFIX}{key}"));
+        });
+    }
+
+    pub fn backup_with_leases(&self) -> Keys {
+        let state = self.shared.state.lock();
+        let keys = state.keys.iter();
+        keys.map(|(key, (value, _))| (key[PREFIX.len()..].to_owned(), value.clone())).collect()
+    }
+
+    /// Replaces the whole content. No key has a lease afterwards.
     pub fn restore(&self, backup: &Keys) {
         let pair = |(key, value): (&String, &String)| {
             (format!("{PREFIX}{key}"), (value.clone(), "0".to_owned()))

@@ -200,7 +200,7 @@ impl Incarnation {
     pub(crate) fn lock(&self) -> Result<(), Deposed> {
         let claim =
             Claim::new(&self.0.member, self.0.locks_taken.fetch_add(1, Ordering::AcqRel) + 1);
-        self.call(|etcd| claim.acquire(etcd))?;
+        while !self.call(|etcd| claim.try_acquire(etcd))? {}
         self.confirm_blocking()
     }
 

@@ -1,6 +1,10 @@
 //! The lock for changes of the metadata. Safety does not depend on it: a broker that has lost it
 //! fails to swap the head of the metadata log.
 
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
 use super::client::{Etcd, EtcdError};
 use super::members::Member;
 
@@ -15,33 +19,39 @@ pub(super) struct Claim {
     value: String,
     owner: String,
     lease: i64,
+    /// The value that was last found in the key, and since when it has been there.
+    holder: Mutex<(Option<Vec<u8>>, Duration)>,
 }
 
 impl Claim {
     pub(super) fn new(member: &Member, number: u64) -> Self {
         let owner = format!("\"{} ", member.wal);
-        Self { value: format!("{owner}{number}\""), owner, lease: member.lease }
+        Self {
+            value: format!("{owner}{number}\""),
+            owner,
+            lease: member.lease,
+            holder: Mutex::default(),
+        }
     }
 
-    /// Waits for the lock.
-    pub(super) async fn acquire(&self, etcd: &Etcd) -> Result<(), EtcdError> {
-        let (mut holder, mut since) = (None, etcd.clock.monotonic());
-        let mut stale = None;
-        loop {
-            let values = (stale.as_deref(), Some(self.value.as_bytes()));
-            if etcd.compare_and_swap(KEY, values, self.lease).await?.as_deref() == values.1 {
-                return Ok(());
-            }
-            let (found, now) = (etcd.get(KEY).await?, etcd.clock.monotonic());
-            if found.value != holder {
-                (holder, since) = (found.value, now);
-            }
-            let is_overdue = now >= since + etcd.settings.lease * HELD_LEASES_MAX;
-            stale = holder.clone().filter(|it| is_overdue || it.starts_with(self.owner.as_bytes()));
-            if holder.is_some() && stale.is_none() {
-                etcd.watch(found.revision).await;
-            }
+    /// Takes the lock, or waits until it may have become free and returns false.
+    pub(super) async fn try_acquire(&self, etcd: &Etcd) -> Result<bool, EtcdError> {
+        let found = etcd.get(KEY).await?;
+        if found.value.as_deref().is_some_and(|holder| !self.is_stale(holder, etcd)) {
+            etcd.watch(found.revision).await;
+            return Ok(false);
         }
+        let values = (found.value.as_deref(), Some(self.value.as_bytes()));
+        Ok(etcd.compare_and_swap(KEY, values, self.lease).await?.as_deref() == values.1)
+    }
+
+    fn is_stale(&self, holder: &[u8], etcd: &Etcd) -> bool {
+        let (mut seen, now) = (self.holder.lock(), etcd.clock.monotonic());
+        if seen.0.as_deref() != Some(holder) {
+            *seen = (Some(holder.to_vec()), now);
+        }
+        holder.starts_with(self.owner.as_bytes())
+            || now >= seen.1 + etcd.settings.lease * HELD_LEASES_MAX
     }
 
     pub(super) async fn release(&self, etcd: &Etcd) -> Result<(), EtcdError> {

@@ -11,7 +11,7 @@ use crate::tiering::node::Node;
 use crate::tiering::reads::assert_committed_records;
 
 impl Cluster {
-    fn run(&self, words: &[&str]) -> Result<String, String> {
+    pub(super) fn run(&self, words: &[&str]) -> Result<String, String> {
         let settings = self.location().map(|(key, value)| format!("--set={key}={value}"));
         run(&[&["cluster"], words, &[&settings[0], &settings[1]]].concat())
     }

@@ -155,6 +155,24 @@ fn concurrent_changes_through_all_brokers_take_effect_once() {
 }
 
 #[test]
+fn a_change_whose_broker_has_lost_the_lock_is_not_committed() {
+    let mut cluster = TestCluster::start(2, &[]);
+    cluster.create_topic("t", &[1], &[]);
+    cluster.etcd.hold_next_write("state");
+    let request = DeleteTopicsRequest::default().with_topic_names(vec![text("t").into()]);
+    let mut connection = cluster.connect(2);
+    connection.send(5, &request).unwrap();
+    cluster.etcd.wait_until_holding();
+    cluster.etcd.delete("lock");
+    cluster.begin_reassignment("t", 0, 2);
+    cluster.etcd.release();
+    let response = connection.receive::<DeleteTopicsRequest>(5);
+    assert!(!response.is_ok_and(|it| it.responses[0].error_code == 0));
+    cluster.crash(2);
+    assert_has_numbers(&cluster, 0, 0);
+}
+
+#[test]
 fn a_topic_that_another_broker_deletes_and_creates_again_is_empty() {
     let mut cluster = TestCluster::start(2, &[]);
     for count in [5, 2] {

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use super::{Cluster, SHORT_LOG, empty_node, is_summary};
 use crate::support::contents::snapshot_directory;
+use crate::tiering::commands::word;
 use crate::tiering::node::Node;
 
 /// Returns an object's new content, or `None` to delete it.
@@ -93,6 +94,30 @@ fn an_etcd_that_lacks_only_summaries_and_one_change_loses_nothing() {
 }
 
 #[test]
+fn an_etcd_that_lacks_only_a_fence_loses_nothing() {
+    let cluster = Cluster::new(&[]);
+    let mut leader = cluster.start();
+    leader.create(&[]);
+    leader.produce(5);
+    let backup = cluster.etcd.backup_with_leases();
+    cluster.etcd.expire_leases();
+    cluster.etcd.hold_next_write("state");
+    std::thread::scope(|scope| {
+        let successor = scope.spawn(|| cluster.start());
+        cluster.etcd.wait_until_holding();
+        // The successor has closed the log. Now it is open again, and its broker seems to be alive.
+        let mut keys = cluster.etcd.backup_with_leases();
+        let revived = |(key, value): (String, String)| (key.replace("live/1", "live/9"), value);
+        keys.extend(backup.into_iter().map(revived));
+        cluster.etcd.restore(&keys);
+        cluster.etcd.release();
+        let mut successor = successor.join().unwrap();
+        successor.produced.clone_from(&leader.produced);
+        successor.assert_whole_from(0);
+    });
+}
+
+#[test]
 fn a_node_id_that_another_broker_keeps_is_refused() {
     let mut cluster = Cluster::new(&[("node.id", "4")]);
     let _first = cluster.start();
@@ -132,7 +157,9 @@ fn a_lost_or_damaged_object_is_never_taken_for_the_end_of_the_log() {
     for (path, damage, cause) in damages {
         let intact = fs::read(path).unwrap();
         damage(&intact).map_or_else(|| fs::remove_file(path), |it| fs::write(path, it)).unwrap();
-        let refusal = cluster.try_start(&mut empty_node()).unwrap_err();
+        let image = cluster.start().broker().metadata.image();
+        assert_eq!(image.topic("t").unwrap().partitions[0].leader.get(), -1, "{cause}");
+        let refusal = cluster.run(&["export", word(&empty_node().data())]).unwrap_err();
         assert!(refusal.contains(cause), "{refusal}");
         fs::write(path, intact).unwrap();
         assert!(objects.iter().all(|path| path.exists()));

@@ -66,7 +66,13 @@ impl Worker {
         let wanted: HashSet<LogId> =
             partitions.iter().map(|(topic, index)| (topic.id, *index)).collect();
         let whole = Extent::WholeLog { memory_bytes: self.download_bytes };
-        let extent = if key.is_open { Extent::Summary } else { whole };
+        // The key alone does not tell a release from a fence, because etcd may be from a backup.
+        let is_live =
+            self.metadata.image().brokers.values().any(|it| !it.fenced && it.wal() == home);
+        if key.is_open && !is_live {
+            self.wal.incarnation.close_wal(home).map_err(io::Error::other)?;
+        }
+        let extent = if key.is_open && is_live { Extent::Summary } else { whole };
         let copy =
             |section: &Section<'_>| imports.add(section).and_then(|()| Ok(writer.add(section)?));
         let copied = Home::find(store, home, key.summary)

@@ -107,7 +107,7 @@ impl Worker {
     }
 
     /// Registers the broker, adopts what waits for it, and starts its write-ahead log and the
-    /// threads. A damaged home is an error here, so that the operator sees it at once.
+    /// threads.
     pub(super) fn start(mut self) -> io::Result<[JoinHandle<()>; 2]> {
         let wal = Arc::downgrade(&self.wal);
         self.metadata.subscribe(Box::new(move |old, new| {
@@ -120,7 +120,7 @@ impl Worker {
         self.persist(|this| this.summarize(|_, _| Ok(())))?;
         self.metadata.fence_abandoned()?;
         self.metadata.register()?;
-        self.persist(Self::adopt_all)?;
+        self.adopt_undamaged()?;
         self.wal.start()?;
         let (wal, metadata) = (Arc::clone(&self.wal), Arc::clone(&self.metadata));
         let follow = move || {
@@ -182,18 +182,24 @@ impl Worker {
     fn reconcile(&mut self) -> io::Result<()> {
         self.members.mark_unchanged();
         self.metadata.fence_abandoned()?;
-        while let Err(error) = self.persist(Self::adopt_all) {
-            let DamagedHome { home, .. } = error.downcast::<DamagedHome>().inspect(|error| {
-                tracing::error!(%error, "cannot adopt partitions, so they have no leader; see docs/cluster.md");
-            })?;
-            self.damaged_homes.insert(home);
-        }
+        self.adopt_undamaged()?;
         let releases = self.plan().releases;
         if !releases.is_empty() {
             self.release(&releases)?;
         }
         let due = self.env.clock.monotonic() + self.deletion_delay();
         self.next_sweep.get_or_insert(due);
+        Ok(())
+    }
+
+    /// A damaged home leaves only its own partitions without a leader.
+    fn adopt_undamaged(&mut self) -> io::Result<()> {
+        while let Err(error) = self.persist(Self::adopt_all) {
+            let DamagedHome { home, .. } = error.downcast::<DamagedHome>().inspect(|error| {
+                tracing::error!(%error, "cannot adopt partitions, so they have no leader; see docs/cluster.md");
+            })?;
+            self.damaged_homes.insert(home);
+        }
         Ok(())
     }
 
