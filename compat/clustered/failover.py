@@ -26,7 +26,7 @@ SETTINGS = [
     "offsets.topic.num.partitions=2",
     "transaction.state.log.num.partitions=2",
 ]
-VIOLATIONS_SHOWN = 20
+VIOLATIONS_SHOWN, ERRORS_SHOWN = 20, 5
 
 
 def run(bucket: Bucket, work: Path, seconds: int, seed: int) -> None:
@@ -78,7 +78,8 @@ class Failover:
             self.brokers.wait_until_settled()
             self.load.wait_for_progress()
         except Failure as failure:
-            raise Failure(f"{name}: {failure}") from None
+            errors = self.load.history.errors[-ERRORS_SHOWN:]
+            raise Failure(f"{name}: {failure}; the clients' last errors: {errors}") from None
         passed(f"{name}: all clients made progress after {time.monotonic() - began:.1f} s")
 
     def finish(self, work: Path) -> Outcome:
