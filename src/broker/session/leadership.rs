@@ -2,7 +2,7 @@
 //! old log end offset or committed offset would make a consumer repeat records, and
 //! OFFSET_OUT_OF_RANGE would make it skip them.
 
-use super::{Session, map_step};
+use super::Session;
 use crate::broker::fetch_sessions::SessionError;
 use crate::broker::{BoxFuture, FetchError, Fetched, SessionFetched, Step};
 use crate::metadata::etcd::Deposed;
@@ -22,7 +22,7 @@ impl Session {
             return fetch;
         }
         let session = self.clone();
-        match map_step(fetch, move |fetched| session.confirm_if_reset(fetched)) {
+        match fetch.map(move |fetched| session.confirm_if_reset(fetched)) {
             Step::Now(step) => step,
             pending => Step::later(async move { pending.finish().await.finish().await }),
         }

@@ -88,10 +88,10 @@ pub(crate) use self::transactions::{
 };
 pub(crate) use self::two_phase::InitializedProducer;
 pub(crate) use self::users::ScramUsers;
+use crate::broker::Broker;
 #[cfg(feature = "gateway")]
 pub(crate) use crate::broker::data::produce::SchemaIds;
 use crate::broker::share::OwnedSessions;
-use crate::broker::{Broker, Step};
 use crate::env::Clock;
 use crate::security::Principal;
 
@@ -219,14 +219,6 @@ pub(crate) enum LeaderError<E> {
     NotLeader,
     Denied(Denied),
     Failed(E),
-}
-
-/// Applies `map` to the result of `step`, keeping its phases.
-fn map_step<T: Send + 'static, U: Send + 'static>(
-    step: Step<T>,
-    map: impl FnOnce(T) -> U + Send + 'static,
-) -> Step<U> {
-    step.map(map)
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::{Denied, LeaderError, Session, TopicRef, map_step};
+use super::{Denied, LeaderError, Session, TopicRef};
 use crate::broker::{
     DeleteRecords, DeleteRecordsError, ListOffsetsPartition, ListedOffsets, Lookup, OffsetQuery,
     Step,
@@ -92,11 +92,11 @@ impl Session {
         let deleted = if self.routes_to_leaders() {
             self.delete_records_on_leaders(&deletions, timeout)
         } else {
-            map_step(self.broker().delete_records(deletions, timeout), |results| {
+            self.broker().delete_records(deletions, timeout).map(|results| {
                 results.into_iter().map(|result| result.map_err(LeaderError::Failed)).collect()
             })
         };
-        map_step(deleted, move |results: Vec<DeletionResult>| {
+        deleted.map(move |results: Vec<DeletionResult>| {
             let results = results.into_iter().zip(refusals);
             results.map(|(result, refusal)| refusal.map_or(result, Err)).collect()
         })

@@ -3,7 +3,7 @@
 //! A share session belongs to the [`Session`] that opened it, and is closed when the last clone of
 //! that is dropped. A front end without connections must keep the `Session` between requests.
 
-use super::{Session, map_step};
+use super::Session;
 use crate::broker::Step;
 use crate::broker::share::{ShareGroupStats, ShareRequest, ShareRequestError, ShareResponse};
 use crate::config::Layers;
@@ -39,7 +39,7 @@ impl Session {
             _ => delivery.serve(&request, owner, &may_read),
         };
         let session = self.clone();
-        map_step(step, move |result| {
+        step.map(move |result| {
             result.inspect(|response| session.charge_fetch(response.record_bytes()))
         })
     }

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use super::*;
 use crate::app::{Running, StartArgs, start};
 use crate::broker::topics::{CreateTopics, Mode, TopicSpec};
-use crate::broker::{Acks, CONSUMER_OFFSETS, DeleteRecordsError, ProduceError};
+use crate::broker::{Acks, CONSUMER_OFFSETS, DeleteRecordsError, ProduceError, Step};
 use crate::config::{BrokerSettings, Listener};
 use crate::coordinator::groups::GroupCommand;
 use crate::coordinator::transactions::TransactionError;

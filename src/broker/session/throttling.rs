@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::{Session, SessionFactory, map_step};
+use super::{Session, SessionFactory};
 use crate::broker::fetch_sessions::{SessionError, SessionFetch};
 use crate::broker::quotas::{Client, ConnectionVerdict, Quotas};
 use crate::broker::{BoxFuture, Fetch, SessionFetched, Step};
@@ -160,7 +160,7 @@ impl Session {
             return Step::Now(Ok(SessionFetched { session_id, partitions: Vec::new() }));
         }
         let (broker, client) = (Arc::clone(self.broker()), meter.client.clone());
-        map_step(self.fetch_from_leaders(partitions, limits), move |fetched| {
+        self.fetch_from_leaders(partitions, limits).map(move |fetched| {
             let results = fetched.iter().flat_map(|it| &it.partitions);
             let bytes: usize = results.flat_map(|(_, it)| it).map(|it| it.records.len).sum();
             broker.quotas.charge(QuotaKey::Fetch, &client, bytes as f64);

@@ -5,7 +5,7 @@
 
 use std::future::ready;
 
-use super::{Denied, LeaderError, MetadataView, Session, TopicRef, map_step};
+use super::{Denied, LeaderError, MetadataView, Session, TopicRef};
 use crate::broker::topics::is_internal;
 use crate::broker::{
     BoxFuture, CONSUMER_OFFSETS, CoordinatorError, DescribeProducersError, Step, WriteMarker,
@@ -144,7 +144,7 @@ impl Session {
         if let Err(denied) = self.authorize_producer(None) {
             return Step::Now(Err(TransactionRequestError::Denied(denied)));
         }
-        map_step(self.broker().next_producer_id(), |id| {
+        self.broker().next_producer_id().map(|id| {
             Ok(ProducerIdAndEpoch {
                 id: id.map_err(no_producer_ids)?,
                 epoch: ProducerEpoch::new(0),

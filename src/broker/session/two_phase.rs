@@ -1,7 +1,7 @@
 //! InitProducerId with the options of two-phase commit (KIP-939).
 
 use super::transactions::mismatched;
-use super::{Denied, Session, TransactionRequestError, TransactionRequestResult, map_step};
+use super::{Denied, Session, TransactionRequestError, TransactionRequestResult};
 use crate::broker::Step;
 use crate::coordinator::TransactionalId;
 use crate::coordinator::transactions::{
@@ -40,7 +40,7 @@ impl Session {
         }
         let (id, step) = (init.id.clone(), self.init_producer_with(init, options));
         if !options.keeps_prepared {
-            return map_step(step, |result| result.map(Into::into));
+            return step.map(|result| result.map(Into::into));
         }
         let session = self.clone();
         Step::serial(async move {
