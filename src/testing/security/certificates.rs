@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
-    KeyPair, KeyUsagePurpose,
+    KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
 
 /// PEM texts with P-256 keys. They are valid from 1975 to 4096, which outlasts any clock advance.
@@ -19,12 +19,13 @@ pub(super) struct Certificates {
 impl Certificates {
     /// The broker's certificate is for `hosts`, which are names or IP addresses.
     pub(super) fn generate(hosts: Vec<String>) -> Result<Self, rcgen::Error> {
+        let new_key = || KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256);
         let mut authority = parameters("Highwater test CA", Vec::new())?;
         authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         authority.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        let authority = CertifiedIssuer::self_signed(authority, KeyPair::generate()?)?;
+        let authority = CertifiedIssuer::self_signed(authority, new_key()?)?;
         let issue = |name: &str, hosts: Vec<String>, purpose: ExtendedKeyUsagePurpose| {
-            let (mut leaf, key) = (parameters(name, hosts)?, KeyPair::generate()?);
+            let (mut leaf, key) = (parameters(name, hosts)?, new_key()?);
             leaf.extended_key_usages = vec![purpose];
             // Python verifies strictly, which requires it.
             leaf.use_authority_key_identifier_extension = true;
