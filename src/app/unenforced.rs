@@ -57,11 +57,11 @@ pub(super) fn warn(settings: &BrokerSettings, image: &Image) {
         if let Err(error) = reject_restart_only(&Overrides::new(), &ignored) {
             tracing::warn!("ignoring per-broker listener configs stored in the metadata: {error}");
         }
-        for warning in ineffective_overrides(&overrides, table::broker) {
+        for warning in ineffective_overrides(settings, &overrides, table::broker) {
             tracing::warn!(?resource, "dynamic config {warning}");
         }
     }
-    warn_about_resources(image);
+    warn_about_resources(settings, image);
     if settings.gateway_listen().is_none() {
         warn_about_schema_validation(image);
     }
@@ -87,11 +87,11 @@ fn warn_about_quotas(image: &Image) {
     }
 }
 
-fn warn_about_resources(image: &Image) {
+fn warn_about_resources(settings: &BrokerSettings, image: &Image) {
     let mut warnings = image.configs.iter().flat_map(|(resource, overrides)| {
         let warnings = match resource {
-            ConfigResource::Topic(_) => ineffective_overrides(overrides, table::topic),
-            ConfigResource::Group(_) => ineffective_overrides(overrides, table::group),
+            ConfigResource::Topic(_) => ineffective_overrides(settings, overrides, table::topic),
+            ConfigResource::Group(_) => ineffective_overrides(settings, overrides, table::group),
             _ => Vec::new(),
         };
         warnings.into_iter().map(move |warning| (resource, warning))

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::broker_settings::BrokerSettings;
 use super::findings::Conflict;
-use super::layers::{Layers, Overrides};
+use super::layers::Layers;
 use super::listeners::{Listener, host_and_port, is_wildcard};
 use super::tiering::{STORE, is_tiering_config};
 
@@ -64,19 +64,16 @@ impl BrokerSettings {
         })
     }
 
-    /// Returns warnings for the validated configs of a topic that a cluster ignores.
-    pub(crate) fn ignored_in_cluster(&self, configs: &Overrides) -> Vec<String> {
-        let warning = |key: &String| {
-            let reason = match key.as_str() {
-                key if is_tiering_config(key) => "every topic is tiered",
-                key if key.starts_with("flush.") || key.starts_with("highwater.durability") => {
-                    "every response waits for the object store"
-                }
-                _ => return None,
-            };
-            self.etcd().map(|_| format!("{key} has no effect in a cluster: {reason}"))
+    /// Why a topic config has no effect, if that is because this broker is in a cluster.
+    pub(super) fn ignored_in_cluster(&self, key: &str) -> Option<&'static str> {
+        let reason = if is_tiering_config(key) {
+            "every topic is tiered"
+        } else if key.starts_with("flush.") || key.starts_with("highwater.durability") {
+            "every response waits for the object store"
+        } else {
+            return None;
         };
-        configs.keys().filter_map(warning).collect()
+        self.etcd().map(|_| reason)
     }
 
     /// Where this broker listens for the other brokers. The advertised port is the bound one.

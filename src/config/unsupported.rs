@@ -13,7 +13,7 @@ use super::listener_keys::ListenerKey;
 use super::listeners::{Listener, SecurityProtocol};
 use super::setting::{Setting, Status};
 use super::value::Value;
-use super::{authorizer, table};
+use super::{BrokerSettings, authorizer, table};
 use crate::types::BrokerId;
 
 const JAAS: &str = "sasl.jaas.config";
@@ -187,6 +187,7 @@ fn applies(
 /// Returns warnings for the dynamic `overrides` that are stored but not applied. `row_of` looks up
 /// a setting of their resource type.
 pub(crate) fn ineffective_overrides(
+    settings: &BrokerSettings,
     overrides: &Overrides,
     row_of: fn(&str) -> Option<&'static Setting>,
 ) -> Vec<String> {
@@ -197,6 +198,9 @@ pub(crate) fn ineffective_overrides(
             }
             None => "has no effect: Highwater has no such setting".to_owned(),
             Some((_, Err(_))) => "has no effect: its value is invalid".to_owned(),
+            Some(_) if let Some(reason) = settings.ignored_in_cluster(key) => {
+                format!("has no effect in a cluster: {reason}")
+            }
             Some((row, Ok(value))) if row.default_value().as_ref() == Some(&value) => return None,
             Some((row, Ok(_))) if row.status != Status::Acts => without_effect(row),
             Some(_)

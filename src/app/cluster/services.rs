@@ -79,9 +79,7 @@ impl Services {
                 marker.cluster_id.escape_debug()
             ),
             // The marker of a new cluster follows its state, perhaps while this was being read.
-            (Some(ClusterState { metadata: MetadataRoot::Summary { summary: None, .. }, .. }), None) => {
- return Ok(view);
-}
+            (Some(state), None) if is_new(state) => return Ok(view),
             (Some(_), None) if self.marker()?.is_some() => return self.inspect(),
             (Some(state), None) => format!(
                 "it does not hold the cluster {}, which is in etcd at {etcd}. Correct the URL or \
@@ -156,4 +154,8 @@ impl Services {
             Err(error) => self.refusal(format!("cannot read the cluster's data: {error}")),
         }
     }
+}
+
+fn is_new(state: &ClusterState) -> bool {
+    matches!(state.metadata, MetadataRoot::Summary { summary: None, .. })
 }

@@ -172,13 +172,21 @@ fn super_users_that_are_not_principals_are_named() {
 fn dynamic_configs_without_effect_are_named() {
     let set = overrides(&[
         ("compression.lz4.level", "17"),
+        ("flush.ms", "5"),
         ("preallocate", "false"),
+        ("remote.storage.enable", "false"),
         ("retention.ms", "5"),
         ("segment.bytes", "many"),
     ]);
-    let warnings = ineffective_overrides(&set, table::topic);
-    let named: Vec<_> = warnings.iter().filter_map(|text| text.split(' ').next()).collect();
-    assert_eq!(named, ["compression.lz4.level", "segment.bytes"]);
+    let named = |text: &str| {
+        let warnings = ineffective_overrides(&settings(text), &set, table::topic);
+        warnings.iter().filter_map(|text| text.split(' ').next()).collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(named(""), "compression.lz4.level segment.bytes");
+    assert_eq!(
+        named("highwater.store=file:///store\nhighwater.etcd=http://127.0.0.1:1"),
+        "compression.lz4.level flush.ms remote.storage.enable segment.bytes"
+    );
 }
 
 #[test]

@@ -101,22 +101,17 @@ impl Admin<'_> {
 /// expect it to be accepted.
 fn warn_if_ineffective(settings: &config::BrokerSettings, change: &ConfigChange) {
     let Some(value) = &change.value else { return };
-    let set = Overrides::from([(change.key.clone(), value.clone())]);
-    let ignored = settings.ignored_in_cluster(&set);
-    for warning in [ineffective(&change.resource, &set), ignored].concat() {
-        tracing::warn!(resource = ?change.resource, "dynamic config {warning}");
-    }
-}
-
-fn ineffective(resource: &ConfigResource, set: &Overrides) -> Vec<String> {
-    let find_setting = match resource {
+    let find_setting = match change.resource {
         // A subscription with an unknown config is rejected, and all others apply.
-        ConfigResource::ClientMetrics(_) => return Vec::new(),
+        ConfigResource::ClientMetrics(_) => return,
         ConfigResource::Topic(_) => config::table::topic,
         ConfigResource::Group(_) => config::table::group,
         _ => config::table::broker,
     };
-    config::ineffective_overrides(set, find_setting)
+    let set = Overrides::from([(change.key.clone(), value.clone())]);
+    for warning in config::ineffective_overrides(settings, &set, find_setting) {
+        tracing::warn!(resource = ?change.resource, "dynamic config {warning}");
+    }
 }
 
 /// A resource and the metadata changes that it needs.

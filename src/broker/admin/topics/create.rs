@@ -200,8 +200,7 @@ impl Admin<'_> {
         let mut ids = ids.into_iter();
         let mut assign_id = |topic: PlannedTopic| -> Result<IdentifiedTopic, CreateTopicError> {
             let id = ids.next().expect("the store returns one result per topic")?;
-            let ignored = self.settings.ignored_in_cluster(&topic.configs);
-            for warning in [ineffective_overrides(&topic.configs, table::topic), ignored].concat() {
+            for warning in ineffective_overrides(self.settings, &topic.configs, table::topic) {
                 tracing::warn!(topic = %topic.name, "topic config {warning}");
             }
             Ok(IdentifiedTopic { id, topic })
