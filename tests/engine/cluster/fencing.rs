@@ -50,6 +50,12 @@ fn etcd_is_asked_after_the_object_is_stored_and_before_the_record_is_visible() {
         cluster.etcd.hold_next_confirmation();
         let pending = begin_produce(&leader, acks, 1);
         cluster.etcd.wait_until_holding();
+        // A read that an earlier request has asked for must not count.
+        while cluster.log_objects().len() == objects {
+            cluster.etcd.hold_next_confirmation();
+            cluster.etcd.release();
+            cluster.etcd.wait_until_holding();
+        }
         assert_eq!(cluster.log_objects().len(), objects + 1);
         assert_eq!(leader.fetch(0).high_watermark, 0);
         cluster.etcd.release();

@@ -11,7 +11,7 @@ use super::delete::{self, DeleteTopicError, TopicToDelete};
 use super::{
     BATCH_RECORDS_MAX, CreateTopicError, TopicSpec, assignment, create_partitions, internal,
 };
-use crate::config::BrokerSettings;
+use crate::config::{self, BrokerSettings, PropertiesFile, Sources};
 use crate::metadata::replicas::ReplicaPlacer;
 use crate::metadata::{CollisionIndex, Image, PartitionState, Topic};
 use crate::types::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicName, Uuid};
@@ -109,7 +109,10 @@ fn names_collide_only_with_existing_topics() {
 
 #[test]
 fn internal_topics_have_no_more_replicas_than_brokers() {
-    let settings = BrokerSettings { default_replication_factor: 3, ..BrokerSettings::default() };
+    // With a properties file, the factors have Kafka's default of 3.
+    let file = Some(PropertiesFile { path: "server.properties".into(), bytes: Vec::new() });
+    let sources = Sources { file, host_name: "host".to_owned(), ..Sources::default() };
+    let settings = config::load(sources).unwrap().settings;
     for name in ["__consumer_offsets", "__transaction_state", "__share_group_state"] {
         assert_eq!(internal::spec(&settings, name, 5).unwrap().replication_factor, 3);
         let spec = internal::spec(&settings, name, 1).unwrap();
