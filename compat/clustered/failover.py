@@ -1,6 +1,5 @@
 """Injects faults into three active brokers under load, and checks the clients' history."""
 
-import faulthandler
 import pickle
 import random
 import time
@@ -79,7 +78,6 @@ class Failover:
             self.brokers.wait_until_settled()
             self.load.wait_for_progress()
         except Failure as failure:
-            faulthandler.dump_traceback()
             errors = self.load.history.errors[-ERRORS_SHOWN:]
             raise Failure(f"{name}: {failure}; the clients' last errors: {errors}") from None
         passed(f"{name}: all clients made progress after {time.monotonic() - began:.1f} s")
