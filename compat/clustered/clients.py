@@ -33,7 +33,13 @@ FAILOVER = {
 }
 # No timeout of a producer ends during a test, so none can hide a hanging transaction.
 PRODUCER = {"linger.ms": 0, "message.timeout.ms": 900_000, "retry.backoff.max.ms": 200}
-TRANSACTIONAL = {"enable.idempotence": True, "transaction.timeout.ms": 900_000}
+TRANSACTIONAL = {
+    "enable.idempotence": True,
+    "transaction.timeout.ms": 900_000,
+    # librdkafka waits for a group coordinator that has left the cluster until one of its
+    # connections opens or closes (confluentinc/librdkafka#5511).
+    "connections.max.idle.ms": 5_000,
+}
 CONSUMER = {"enable.auto.commit": False, "auto.offset.reset": "earliest", "check.crcs": True}
 WRITE_SECONDS, BATCH_SECONDS = 0.25, 0.5
 BATCH_RECORDS_MAX = 5_000
