@@ -149,10 +149,14 @@ impl Coordinators {
         initial: A,
         visit: impl Fn(&mut A, &ShardView<'_, M>) + Send + Sync + 'static,
     ) -> (A, Vec<Result<Inspected<()>, CallError>>) {
+        let image = self.metadata.image();
+        // No other broker would list what a new controller is still adopting.
+        if !self.partitions.is_coordinator() && image.controller() == Some(self.settings.node_id) {
+            return (initial, vec![Err(CallError::NotAvailable)]);
+        }
         let shared = Arc::new((Mutex::new(initial), visit));
         let mut visited = Vec::new();
-        let shards = shards_on_disk(&self.metadata.image(), &self.partitions, M::TOPIC);
-        for shard in shards {
+        for shard in shards_on_disk(&image, &self.partitions, M::TOPIC) {
             let shared = Arc::clone(&shared);
             let read = move |view: &ShardView<'_, M>| (shared.1)(&mut shared.0.lock(), view);
             visited.push(M::coordinator(self).inspect(shard, read).await);

@@ -6,7 +6,6 @@ use std::borrow::Cow;
 use super::{ListenerId, MetadataView, Session, TopicRef};
 use crate::broker::BoxFuture;
 use crate::broker::cluster::{LeaderState, PartitionLeadership, leadership_in_cluster};
-use crate::broker::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use crate::metadata::etcd::Deposed;
 use crate::metadata::leaders::{NO_LEADER, is_led_by_controller};
 use crate::metadata::{BrokerRegistration, Image, PartitionState, Topic};
@@ -45,13 +44,6 @@ pub(crate) enum NoLeader {
     NotAvailable,
     /// The leader has no listener with the name of the caller's.
     ListenerNotFound,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CoordinatorKind {
-    Group,
-    Transaction,
-    Share,
 }
 
 impl Session {
@@ -144,16 +136,10 @@ impl<'a> Topology<'a> {
         controller.filter(|id| self.node(*id).is_some()).unwrap_or(self.session.node_id())
     }
 
-    /// In a cluster, the controller once it leads all partitions of the coordinator's topic.
-    pub(crate) fn coordinator(&self, kind: CoordinatorKind) -> Option<Node<'a>> {
-        let Some(image) = self.cluster else { return Some(self.session.node()) };
-        let topic = image.topic(match kind {
-            CoordinatorKind::Group => CONSUMER_OFFSETS,
-            CoordinatorKind::Transaction => TRANSACTION_STATE,
-            CoordinatorKind::Share => SHARE_GROUP_STATE,
-        })?;
-        let leads_all = |id: &BrokerId| topic.partitions.iter().all(|state| state.leader == *id);
-        self.node(image.controller().filter(leads_all)?)
+    /// In a cluster, the controller, even while it is adopting the coordinators' partitions. Kafka
+    /// also names a successor at once, and librdkafka gives up its search after three failures.
+    pub(crate) fn coordinator(&self) -> Option<Node<'a>> {
+        self.node(self.cluster.map_or(Some(self.session.node_id()), Image::controller)?)
     }
 
     /// In a cluster, the ISR is the live replicas, and a leader that is not a replica is shown as

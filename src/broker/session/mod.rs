@@ -56,7 +56,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 pub(crate) use self::acls::{AclError, AclReader};
-pub(crate) use self::cluster::{CoordinatorKind, NoLeader, Node, PartitionView, Topology};
+pub(crate) use self::cluster::{NoLeader, Node, PartitionView, Topology};
 pub(crate) use self::fetch::FetchOptions;
 pub(crate) use self::groups::GroupRequestError;
 #[cfg(feature = "gateway")]

@@ -9,7 +9,6 @@ use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinator
 use kafka_protocol::protocol::StrBytes;
 
 use super::shared::duplicates;
-use crate::broker::session::CoordinatorKind;
 use crate::kafka::request::{HandlerResult, RequestContext};
 use crate::kafka::responses::coordinators;
 use crate::kafka::{Disconnect, ErrorCode, Outcome, Response, codec};
@@ -90,7 +89,7 @@ fn respond(
 ) -> Result<Response, Disconnect> {
     let version = request.version;
     let node = match code {
-        ErrorCode::None => CoordinatorNode::find(request, body.key_type),
+        ErrorCode::None => CoordinatorNode::find(request),
         _ => CoordinatorNode::failed(code),
     };
     if version < BATCHED_FROM {
@@ -120,14 +119,9 @@ impl CoordinatorNode {
         Self { code, id: BrokerId(-1), host: StrBytes::default(), port: -1 }
     }
 
-    fn find(request: &RequestContext, key_type: i8) -> Self {
-        let kind = match key_type {
-            TRANSACTION => CoordinatorKind::Transaction,
-            SHARE => CoordinatorKind::Share,
-            _ => CoordinatorKind::Group,
-        };
+    fn find(request: &RequestContext) -> Self {
         let metadata = request.session.metadata();
-        let Some(node) = request.session.topology(&metadata).coordinator(kind) else {
+        let Some(node) = request.session.topology(&metadata).coordinator() else {
             return Self::failed(ErrorCode::CoordinatorNotAvailable);
         };
         Self {

@@ -1,6 +1,7 @@
 //! What Kafka's admin requests and the commands see of several brokers. Codes and messages are
 //! those of Kafka's `ReplicationControlManager` and `KRaftMetadataCache`.
 
+use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
@@ -13,8 +14,8 @@ use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, DescribeClusterRequest,
-    DescribeLogDirsRequest, ElectLeadersRequest, FindCoordinatorRequest,
-    ListPartitionReassignmentsRequest, MetadataRequest, UnregisterBrokerRequest,
+    DescribeLogDirsRequest, ElectLeadersRequest, FindCoordinatorRequest, HeartbeatRequest,
+    ListGroupsRequest, ListPartitionReassignmentsRequest, MetadataRequest, UnregisterBrokerRequest,
 };
 
 use crate::support::cluster::TestCluster;
@@ -97,6 +98,26 @@ fn topics_are_spread_over_racks_and_brokers_whichever_broker_creates_them() {
         create(&cluster, 2, "x", 1, 5),
         rejected(ErrorCode::InvalidReplicationFactor, message)
     );
+}
+
+#[test]
+fn a_controller_that_cannot_adopt_the_coordinators_is_named_but_does_not_serve() {
+    let cluster = TestCluster::start(2, &[]);
+    let find = FindCoordinatorRequest::default().with_key(text("group"));
+    let mut broker = cluster.connect(2);
+    assert_eq!(broker.call(3, &find).unwrap().node_id.0, 1);
+    let logs = fs::read_dir(cluster.store().join("wal")).unwrap();
+    fs::remove_dir_all(logs.map(|it| it.unwrap().path()).min().unwrap()).unwrap();
+    cluster.etcd.expire_lease_of(1);
+    cluster.wait_until("the successor is named", || {
+        let found = broker.call(3, &find).unwrap();
+        assert_eq!(found.error_code, 0);
+        found.node_id.0 == 2
+    });
+    let heartbeat = HeartbeatRequest::default().with_group_id(text("group").into());
+    assert_eq!(broker.call(4, &heartbeat).unwrap().error_code, ErrorCode::NotCoordinator.number());
+    let listed = broker.call(4, &ListGroupsRequest::default()).unwrap();
+    assert_eq!(listed.error_code, ErrorCode::CoordinatorNotAvailable.number());
 }
 
 #[test]
