@@ -343,8 +343,16 @@ impl ResponseBuilder<'_> {
         state: &PartitionState,
     ) -> MetadataResponsePartition {
         let version = self.request.version;
-        let view = self.topology.partition(topic, state);
+        let mut view = self.topology.partition(topic, state);
+        // Version 0 lists only the brokers that it has an address for.
+        let is_listed = |id: &_| self.topology.node(*id).is_some();
+        let is_filtered = version == 0 && !view.replicas.iter().all(is_listed);
+        if is_filtered {
+            view.replicas.to_mut().retain(is_listed);
+            view.isr.to_mut().retain(is_listed);
+        }
         let error = match view.leader {
+            Ok(_) if is_filtered => ErrorCode::ReplicaNotAvailable,
             Ok(_) => ErrorCode::None,
             Err(NoLeader::ListenerNotFound) if version >= LISTENER_ERROR_FROM => {
                 ErrorCode::ListenerNotFound

@@ -141,6 +141,10 @@ fn every_broker_names_the_same_brokers_and_coordinator_after_the_controller_fail
             assert_eq!((it.replica_nodes[0].0, it.replica_nodes.len()), (2, 3));
             assert_eq!((ids(&it.isr_nodes), ids(&it.offline_replicas)), (vec![2, 3], vec![1]));
         }
+        let oldest = broker.call(0, &MetadataRequest::default().with_topics(Some(Vec::new())));
+        let it = oldest.unwrap().topics.remove(0).partitions.remove(0);
+        let unavailable = ErrorCode::ReplicaNotAvailable.number();
+        assert_eq!((it.error_code, ids(&it.replica_nodes)), (unavailable, vec![2, 3]));
     }
 }
 
