@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 
 from clustered.brokers import Brokers
-from clustered.member import WITHOUT_PEER_RELAY
+from clustered.member import Routes
 from confluent_kafka import Consumer, Producer, TopicPartition  # type: ignore[import-not-found]
 from harness import tools
 from harness.script import progress, table
@@ -65,7 +65,7 @@ def run_command(description: str) -> None:
         with ExitStack() as stack:
             (work / "store").mkdir()
             bucket = stores.start(stack, program, work / "store", work / "store.log")
-            brokers = Brokers(stack, work, bucket, [*DEFAULTS, WITHOUT_PEER_RELAY])
+            brokers = Brokers(stack, work, bucket, DEFAULTS, Routes.STORE_PROXY)
             for member in brokers.members.values():
                 member.proxy.put_delay_seconds = partial(delay_seconds, options.put_ms)
             rows += highwater_rows(brokers, bucket, sizes)
@@ -88,7 +88,7 @@ def highwater_rows(brokers: Brokers, bucket: Bucket, sizes: Sizes) -> Iterator[R
     create_topic(brokers.servers)
     brokers.wait_until_settled()
     progress("latency")
-    put = partial(replace(bucket, port=members[0].to_store.port).request, "PUT", "measured")
+    put = partial(replace(bucket, port=members[0].proxy.port).request, "PUT", "measured")
     put_p50, put_p99 = percentiles_ms(lambda: put(body=bytes(4 * RECORD_BYTES)), sizes.samples)
     yield "PUT of 4 KiB, p50 and p99", f"{put_p50:.0f} ms, {put_p99:.0f} ms", ""
     with Rates(brokers) as loaded:

@@ -10,7 +10,7 @@ from tiered.s3 import Bucket
 
 from . import wire
 from .etcd import Etcd
-from .member import Member
+from .member import Member, Routes
 
 IDS = (1, 2, 3)
 QUERY_SECONDS = 0.25
@@ -20,12 +20,17 @@ class Brokers:
     """All processes are killed when `stack` closes."""
 
     def __init__(
-        self, stack: ExitStack, work: Path, bucket: Bucket, settings: Sequence[str] = ()
+        self,
+        stack: ExitStack,
+        work: Path,
+        bucket: Bucket,
+        settings: Sequence[str],
+        routes: Routes = Routes.RELAYS,
     ) -> None:
         self.etcd = Etcd(stack, work / "etcd", members=3)
 
         def member(name: str, *more: str) -> Member:
-            return Member(stack, work / name, self.etcd, bucket, [*settings, *more])
+            return Member(stack, work / name, (self.etcd, bucket), [*settings, *more], routes)
 
         self.members = {node: member(f"broker-{node}", f"node.id={node}") for node in IDS}
         self.spare = member("spare")

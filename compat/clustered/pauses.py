@@ -2,7 +2,7 @@
 
 One broker leads all of them. Rounds of raw requests write to every partition, so no timeout or
 backoff of a client library counts. A pause lasts from a partition's last acknowledgement by the
-old leader to its first by a new one, and so includes one round.
+old leader to its first by a new one, and so includes one round. The store adds no delay.
 """
 
 import random
@@ -23,7 +23,7 @@ from tiered.workload import MIB
 from . import wire
 from .brokers import IDS, Brokers
 from .history import Partition
-from .member import WITHOUT_PEER_RELAY
+from .member import Routes
 
 PARTITIONS = [("wide", index) for index in range(1000)]
 UNTIERED_BYTES = 64 * MIB
@@ -33,7 +33,7 @@ VICTIM = IDS[0]
 
 def run(bucket: Bucket, work: Path) -> None:
     with ExitStack() as stack:
-        brokers = Brokers(stack, work, bucket, [WITHOUT_PEER_RELAY])
+        brokers = Brokers(stack, work, bucket, [], Routes.DIRECT)
         victim, pauses = brokers.members[VICTIM], Pauses(brokers)
         rows = [("event", "median pause", "longest pause", "a round without it")]
         rows.append(pauses.measure("kill -9", victim.kill, is_silent=True))
