@@ -91,6 +91,7 @@ fn connect(provider: Provider, bucket: &str) -> Result<Arc<dyn ObjectStore>, Sto
 fn s3_builder() -> Result<AmazonS3Builder, StoreError> {
     use AmazonS3ConfigKey as Key;
     let builder = AmazonS3Builder::from_env();
+    check_s3_variables(&builder)?;
     let has = |key| builder.get_config_value(&key).is_some();
     // Without any of these, the client would query the instance metadata service.
     let has_credentials = has(Key::AccessKeyId)
@@ -117,6 +118,32 @@ fn s3_builder() -> Result<AmazonS3Builder, StoreError> {
     let needs_no_tls = has(Key::AccessKeyId).to_string();
     let no_certificates = Key::Client(ClientConfigKey::NoSystemCertificates);
     Ok(builder.with_allow_http(true).with_config(no_certificates, needs_no_tls))
+}
+
+/// The client panics on a value that it cannot put into a URL or a header.
+fn check_s3_variables(builder: &AmazonS3Builder) -> Result<(), StoreError> {
+    use AmazonS3ConfigKey as Key;
+    let is_url = |text: &str| {
+        let has_scheme = text.starts_with("http://") || text.starts_with("https://");
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-._~:/[]%".contains(c);
+        has_scheme && text.chars().all(is_allowed) && reqwest::Url::parse(text).is_ok()
+    };
+    let is_word = |text: &str| text.chars().all(|c| c.is_ascii_graphic());
+    let is_line = |text: &str| !text.contains(char::is_control);
+    let check = |key, name: &str, is_valid: fn(&str) -> bool, expected: &str| match builder
+        .get_config_value(&key)
+        .is_none_or(|value| is_valid(&value))
+    {
+        true => Ok(()),
+        false => Err(StoreError::Rejected(format!("{name} must be {expected}"))),
+    };
+    let (url, line) = ("a URL that starts with http:// or https://", "one line, without a newline");
+    check(Key::S3Endpoint, "AWS_ENDPOINT_URL_S3", is_url, url)?;
+    check(Key::Endpoint, "AWS_ENDPOINT_URL or AWS_ENDPOINT", is_url, url)?;
+    check(Key::Region, "AWS_REGION", is_word, "one word, such as eu-central-1")?;
+    check(Key::AccessKeyId, "AWS_ACCESS_KEY_ID", is_line, line)?;
+    check(Key::SecretAccessKey, "AWS_SECRET_ACCESS_KEY", is_line, line)?;
+    check(Key::Token, "AWS_SESSION_TOKEN", is_line, line)
 }
 
 impl Objects for Client {
@@ -228,4 +255,28 @@ fn describe(error: &object_store::Error) -> String {
     let cause = cause.map(ToString::to_string).filter(|cause| !text.contains(cause));
     let text = cause.map_or_else(|| text.clone(), |cause| format!("{text}: {cause}"));
     text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(MESSAGE_CHARS_MAX).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_variable_that_would_make_the_client_panic_is_named() {
+        use AmazonS3ConfigKey as Key;
+        let check =
+            |key, value| check_s3_variables(&AmazonS3Builder::new().with_config(key, value));
+        for (key, name, good, bad) in [
+            (Key::Endpoint, "AWS_ENDPOINT", "http://[::1]:9000/s3", "127.0.0.1:9000"),
+            (Key::Endpoint, "AWS_ENDPOINT", "https://s3.example.com", "https://s3.example.com\n"),
+            (Key::S3Endpoint, "AWS_ENDPOINT_URL_S3", "http://minio:9000", "http://minio:port"),
+            (Key::Region, "AWS_REGION", "eu-central-1", "eu-central-1 "),
+            (Key::AccessKeyId, "AWS_ACCESS_KEY_ID", "key", "key\n"),
+            (Key::SecretAccessKey, "AWS_SECRET_ACCESS_KEY", "a b+/=", "secret\r\n"),
+            (Key::Token, "AWS_SESSION_TOKEN", "token", "to\nken"),
+        ] {
+            check(key, good).unwrap();
+            assert!(check(key, bad).unwrap_err().to_string().contains(name), "{bad}");
+        }
+    }
 }
