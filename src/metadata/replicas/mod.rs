@@ -161,7 +161,9 @@ impl ReplicaPlacer {
                 [leader] => self.brokers[leader].successors.get(&it.broker.id).copied(),
                 _ => None,
             };
-            (in_rack.count(), !it.broker.is_live, taken_over.unwrap_or(0), it.replicas)
+            // Leaders are uneven in the middle of a round, and even out by themselves.
+            let followed = it.replicas - it.leaders;
+            (in_rack.count(), !it.broker.is_live, taken_over.unwrap_or(0), followed)
         };
         let (before, after) = self.brokers.split_at(chosen.last().copied().unwrap_or(0));
         let unused = after.iter().chain(before).filter(|it| !replicas.contains(&it.broker.id));
