@@ -302,6 +302,10 @@ impl PartitionRegistry {
 
     /// Returns the partitions that are stored in `directory` and are not open.
     pub fn unopened(self: &Arc<Self>, directory: &Arc<LogDir>) -> Vec<ClosedPartition> {
+        // In a cluster, such a log is being adopted or released.
+        if self.metadata.is_shared() {
+            return Vec::new();
+        }
         let image = self.metadata.image();
         let closed = |name: &TopicPartition| match self
             .find_replica(image.topic(name.topic.as_str())?, name.partition)
