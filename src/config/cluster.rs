@@ -65,13 +65,15 @@ impl BrokerSettings {
     }
 
     /// Why a topic config has no effect, if that is because this broker is in a cluster.
-    pub(super) fn ignored_in_cluster(&self, key: &str) -> Option<&'static str> {
-        let reason = if is_tiering_config(key) {
-            "every topic is tiered"
-        } else if key.starts_with("flush.") || key.starts_with("highwater.durability") {
-            "every response waits for the object store"
-        } else {
-            return None;
+    pub(super) fn ignored_in_cluster(&self, key: &str, value: &str) -> Option<&'static str> {
+        let reason = match (key, value) {
+            // A cluster does what these ask for.
+            ("flush.messages", "1") | ("highwater.durability", "fsync") => return None,
+            _ if is_tiering_config(key) => "every topic is tiered",
+            _ if key.starts_with("flush.") || key.starts_with("highwater.durability") => {
+                "every response waits for the object store"
+            }
+            _ => return None,
         };
         self.etcd().map(|_| reason)
     }

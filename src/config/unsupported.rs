@@ -198,7 +198,7 @@ pub(crate) fn ineffective_overrides(
             }
             None => "has no effect: Highwater has no such setting".to_owned(),
             Some((_, Err(_))) => "has no effect: its value is invalid".to_owned(),
-            Some(_) if let Some(reason) = settings.ignored_in_cluster(key) => {
+            Some(_) if let Some(reason) = settings.ignored_in_cluster(key, text) => {
                 format!("has no effect in a cluster: {reason}")
             }
             Some((row, Ok(value))) if row.default_value().as_ref() == Some(&value) => return None,

@@ -99,6 +99,8 @@ fn bitnami_and_log4j_variables_apply_and_client_variables_are_ignored() {
         ("KAFKA_CFG_NUM_PARTITIONS", "6"),
         ("KAFKA_LOG4J_ROOT_LOGLEVEL", "WARN"),
         ("HIGHWATER_BROKER", "localhost:1"),
+        ("HIGHWATER_CONTROL_URL", "http://localhost:1"),
+        ("HIGHWATER_GATEWAY_URL", "http://localhost:1"),
     ];
     let loaded = from(None, &variables).unwrap();
     assert_eq!((loaded.settings.num_partitions, &*loaded.settings.log_level), (6, "warn"));

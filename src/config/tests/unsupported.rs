@@ -172,6 +172,7 @@ fn super_users_that_are_not_principals_are_named() {
 fn dynamic_configs_without_effect_are_named() {
     let set = overrides(&[
         ("compression.lz4.level", "17"),
+        ("flush.messages", "1"),
         ("flush.ms", "5"),
         ("preallocate", "false"),
         ("remote.storage.enable", "false"),
