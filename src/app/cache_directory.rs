@@ -40,7 +40,8 @@ impl CacheDirectory {
         };
         let reason = format!(
             "it holds the data of a single node ({name}), and with {ETCD} the log directory is only \
-             a cache. Choose an empty directory, or unset {ETCD}. Nothing was changed"
+             a cache. Move that data into the cluster with `highwater cluster migrate`, choose an \
+             empty directory, or unset {ETCD}. Nothing was changed"
         );
         Err(OpenDirectoryError::CannotServe { path: path.to_owned(), reason })
     }

@@ -7,7 +7,6 @@
 mod metadata;
 mod services;
 
-use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,8 +79,7 @@ impl From<JoinError> for Failure {
             JoinError::Unavailable(text) => Self::Transient(text),
             JoinError::Overtaken => Self::Overtaken,
             JoinError::Refused { subject, reason } => {
-                OpenDirectoryError::Io { path: subject.into(), source: io::Error::other(reason) }
-                    .into()
+                OpenDirectoryError::CannotServe { path: subject.into(), reason }.into()
             }
         }
     }

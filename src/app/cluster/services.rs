@@ -9,6 +9,16 @@ use crate::metadata::etcd::{ClusterState, Etcd, EtcdError, MetadataRoot, Stored,
 use crate::storage::remote::wal::Entry;
 use crate::storage::remote::{Marker, Store, StoreError, check, wal};
 
+/// Responses of S3 to wrong settings, which the client reports as it does an outage.
+const MISTAKES: [&str; 6] = [
+    "NoSuchBucket",
+    "InvalidBucketName",
+    "AuthorizationHeaderMalformed",
+    "redirect without LOCATION",
+    "ExpiredToken",
+    "InvalidToken",
+];
+
 /// Why a broker could not join.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum JoinError {
@@ -126,13 +136,12 @@ impl Services {
 
     pub(crate) fn store_error(&self, error: StoreError) -> JoinError {
         match error {
-            // The client reports a listing of a bucket that does not exist as any other failure.
-            StoreError::Unavailable(text) if !text.contains("NoSuchBucket") => {
+            StoreError::Unavailable(text) if !MISTAKES.iter().any(|it| text.contains(it)) => {
                 JoinError::Unavailable(format!("{}: {text}", self.store.url()))
             }
-            error => {
-                self.refusal(format!("{error}; check the bucket, the endpoint and the credentials"))
-            }
+            error => self.refusal(format!(
+                "{error}; check the bucket, the endpoint, the region and the credentials"
+            )),
         }
     }
 
@@ -140,6 +149,9 @@ impl Services {
         let subject = format!("etcd at {}", self.etcd.location());
         match error {
             EtcdError::Unavailable(text) => JoinError::Unavailable(format!("{subject}: {text}")),
+            EtcdError::Rejected(reason) if reason.contains("user name is empty") => {
+                JoinError::Refused { subject, reason: format!("{reason}; set {ETCD}.username") }
+            }
             EtcdError::Rejected(reason) => JoinError::Refused { subject, reason },
         }
     }

@@ -139,7 +139,9 @@ fn identity(files: &dyn FileSystem, directory: &Path) -> Result<MetaProperties, 
         Err(error) if error.kind() == io::ErrorKind::NotADirectory => return Err(refuse(&error)),
         bytes => bytes.map_err(BackupError::at(&path))?,
     };
-    let bytes = bytes.ok_or_else(|| refuse(&"meta.properties is missing"))?;
+    let missing =
+        "meta.properties is missing. The backup of a cluster is `highwater cluster export`";
+    let bytes = bytes.ok_or_else(|| refuse(&missing))?;
     MetaProperties::decode(&bytes)
         .map_err(|error| BackupError::Refused(format!("{}: {error}", path.display())))
 }

@@ -48,6 +48,7 @@ pub(super) fn run(
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let opened = app::cluster::open_detached(overlay, preflight, Arc::clone(&services.store));
     let broker = runtime.block_on(opened).map_err(failed)?;
+    let node_id = broker.settings.node_id;
     let uploaded = {
         let _context = runtime.enter();
         upload(&broker, summary)
@@ -64,8 +65,8 @@ pub(super) fn run(
     let state = ClusterState::unconverted(marker, Some(summary));
     services.replace_state(None, state).map_err(|error| unfinished(&error))?;
     let text = "The cluster is ready. Start its brokers with the same highwater.store and \
-                highwater.etcd, each on an empty log directory.";
-    Ok(writeln!(out, "{text}")?)
+                highwater.etcd, each on an empty log directory";
+    Ok(writeln!(out, "{text}, and the first with node.id={node_id}.")?)
 }
 
 fn upload(broker: &Broker, summary: SummaryId) -> io::Result<()> {
