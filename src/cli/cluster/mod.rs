@@ -8,6 +8,7 @@ mod migrate;
 mod rebalance;
 mod recover;
 mod status;
+mod unregister;
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -49,6 +50,13 @@ and overall. No partition loses a rack. The command waits until the partitions h
 Example:
   highwater cluster rebalance --dry-run")]
     Rebalance(rebalance::RebalanceArguments),
+    /// Remove a stopped broker for good
+    #[command(after_help = "\
+Its partitions get other replicas, and stay with the brokers that lead them now.
+
+Example:
+  highwater cluster unregister 4")]
+    Unregister(unregister::UnregisterArguments),
     /// Turn a stopped single node into a cluster
     #[command(after_help = "\
 Uploads all records and the metadata to highwater.store, and registers the cluster in \
@@ -112,6 +120,7 @@ pub(super) fn run(command: &ClusterCommand, out: &mut dyn Write) -> Result<(), C
         ClusterCommand::Dev(arguments) => dev::run(&env, arguments),
         ClusterCommand::Status(arguments) => connect::run(status::run(arguments, out)),
         ClusterCommand::Rebalance(arguments) => connect::run(rebalance::run(arguments, out)),
+        ClusterCommand::Unregister(arguments) => connect::run(unregister::run(arguments, out)),
         ClusterCommand::Migrate(node) => migrate::run(&env, node, out),
         ClusterCommand::Export(ExportArguments { directory, cluster }) => {
             export::run(&env, cluster.load(&env)?, directory, out)

@@ -39,7 +39,8 @@ pub(super) async fn run(
     let displaced = partitions(&described).filter(|it| !has_live_preferred(&described, it)).count();
     if displaced > 0 {
         let displaced = format_count(displaced as u64, "partition");
-        writeln!(out, "leaving out {displaced} whose preferred broker is not running")?;
+        let remedy = "if it is gone for good, run `highwater cluster unregister`";
+        writeln!(out, "leaving out {displaced} whose preferred broker is not running; {remedy}")?;
     }
     let (moves, table) = plan(&described);
     if moves.is_empty() {

@@ -1,9 +1,11 @@
-//! DescribeCluster and AlterPartitionReassignments requests.
+//! DescribeCluster, UnregisterBroker and AlterPartitionReassignments requests.
 
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
-use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, DescribeClusterRequest};
+use kafka_protocol::messages::{
+    AlterPartitionReassignmentsRequest, DescribeClusterRequest, UnregisterBrokerRequest,
+};
 
 use super::admin::{CHANGE_TIMEOUT_MS, topic_name};
 use super::{BrokerAddress, Client, ClientError};
@@ -13,6 +15,7 @@ use crate::types::{BrokerId, PartitionIndex};
 /// The first DescribeCluster version that lists fenced brokers.
 const FENCED_BROKERS_FROM: i16 = 2;
 const REASSIGN_VERSION: i16 = 0;
+const UNREGISTER_VERSION: i16 = 0;
 
 /// A broker that is registered, but need not be running.
 #[derive(Clone, Debug)]
@@ -53,6 +56,13 @@ impl Client {
         let mut brokers: Vec<_> = brokers.collect();
         brokers.sort_by_key(|broker| broker.address.id);
         Ok(brokers)
+    }
+
+    pub(crate) async fn unregister_broker(&mut self, id: BrokerId) -> Result<(), ClientError> {
+        let request = UnregisterBrokerRequest::default().with_broker_id(codec::broker(id));
+        let response = self.connection.call(&request, UNREGISTER_VERSION).await?;
+        let message = response.error_message.as_deref();
+        ClientError::check(response.error_code, message, || format!("broker {id}"))
     }
 
     /// Starts reassignments, and returns the first error. The other partitions may still move.

@@ -15,7 +15,7 @@ use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, DescribeClusterRequest,
     DescribeLogDirsRequest, ElectLeadersRequest, FindCoordinatorRequest, HeartbeatRequest,
-    ListGroupsRequest, ListPartitionReassignmentsRequest, MetadataRequest, UnregisterBrokerRequest,
+    ListGroupsRequest, ListPartitionReassignmentsRequest, MetadataRequest,
 };
 
 use crate::support::cluster::TestCluster;
@@ -154,8 +154,8 @@ fn only_a_stopped_broker_can_be_unregistered_and_its_partitions_stay_where_they_
     cluster.create_topic("t", &[2], &[]);
     cluster.produce("t", 0, &[Message::new("kept")]);
     let unregister = |cluster: &TestCluster| {
-        let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(2));
-        cluster.connect(1).call(0, &request).unwrap().error_code
+        let broker = cluster.running(1).bootstrap_servers();
+        run(&["cluster", "unregister", "2", "--broker", &broker])
     };
     let elect = |cluster: &TestCluster| {
         let topic =
@@ -164,13 +164,13 @@ fn only_a_stopped_broker_can_be_unregistered_and_its_partitions_stay_where_they_
         let response = cluster.connect(1).call(2, &request).unwrap();
         response.replica_election_results[0].partition_result[0].error_code
     };
-    assert_eq!(unregister(&cluster), ErrorCode::InvalidRequest.number());
+    assert!(unregister(&cluster).unwrap_err().contains("Broker 2 is running"));
     assert_eq!(elect(&cluster), ErrorCode::ElectionNotNeeded.number());
     cluster.stop(2);
     let stopped = partitions(&cluster, 1, "t").remove(0);
     assert_eq!((ids(&stopped.replica_nodes), ids(&stopped.isr_nodes)), (vec![2, 1], vec![1]));
     assert_eq!(elect(&cluster), ErrorCode::PreferredLeaderNotAvailable.number());
-    assert_eq!(unregister(&cluster), 0);
+    assert_eq!(unregister(&cluster).unwrap(), "unregistered broker 2\n");
     let removed = partitions(&cluster, 1, "t").remove(0);
     assert_eq!(
         (ids(&removed.replica_nodes), removed.leader_epoch),
