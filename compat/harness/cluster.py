@@ -1,17 +1,20 @@
-"""Three Highwater brokers on etcd and a shared directory, with the interface of a single broker."""
+"""Several Highwater brokers on etcd and a shared directory, with the interface of one broker."""
 
 import shutil
+import time
 from collections import Counter
-from collections.abc import Sequence
-from contextlib import ExitStack, suppress
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
+from itertools import count
 from pathlib import Path
 
 from clustered import wire
 from clustered.etcd import Etcd
+from tiered.expect import POLL_SECONDS
 from tiered.stores import unused_port
 
 from .brokers import START_SECONDS, BrokerFailed, Highwater
-from .workers import until
+from .tools import SPARE_PORTS
 
 BROKERS = 3
 
@@ -22,59 +25,130 @@ class Cluster:
     def __init__(
         self, stack: ExitStack, work: Path, settings: Sequence[str], protocols: Sequence[str] = ()
     ) -> None:
-        self.work = work
-        store = work / "store"
-        store.mkdir(parents=True)
-        etcd = Etcd(stack, work / "etcd", members=1)
-        settings = [*settings, f"highwater.store={store.as_uri()}"]
-        settings.append(f"highwater.etcd={etcd.urls[0]}")
-        self.members = [
-            Highwater(work / f"broker-{n}", [*settings, f"node.id={n}"], unused_port(), protocols)
-            for n in range(BROKERS)
-        ]
-        for member in self.members:
-            member.work.mkdir()
-            stack.callback(member.stop)
-        self.addresses = {
-            protocol: ",".join(member.addresses[protocol] for member in self.members)
-            for protocol in ("PLAINTEXT", *protocols)
-        }
+        work.mkdir(parents=True, exist_ok=True)
+        self.stack, self.work, self.protocols = stack, work, protocols
+        self.suite_settings = list(settings)
+        self.etcd = Etcd(stack, work / "etcd", members=1)
+        self.generations, self.kills = count(), count()
+        self.allocated: list[Highwater] = []
+        self.configure((), [()] * BROKERS)
+        self.addresses = self.bootstrap_addresses()
         self.address = self.addresses["PLAINTEXT"]
 
+    def bootstrap_addresses(self) -> dict[str, str]:
+        return {
+            protocol: ",".join(member.addresses[protocol] for member in self.members)
+            for protocol in ("PLAINTEXT", *self.protocols)
+        }
+
+    def configure(self, common: Sequence[str], per_broker: Sequence[Sequence[str]]) -> None:
+        """Sets up a new, empty cluster with one broker for each element of `per_broker`."""
+        store = self.work / "store"
+        shutil.rmtree(store, ignore_errors=True)
+        store.mkdir()
+        location = [
+            f"highwater.store={store.as_uri()}",
+            f"highwater.etcd={self.etcd.urls[0]}",
+            f"highwater.etcd.prefix=/cluster-{next(self.generations)}",
+        ]
+        while len(self.allocated) < len(per_broker):
+            self.allocated.append(self.allocate(len(self.allocated)))
+        self.members = self.allocated[: len(per_broker)]
+        for node, (member, own) in enumerate(zip(self.members, per_broker, strict=True)):
+            # Of several values for one key, the last one counts.
+            member.settings = [*self.suite_settings, *common, *own, *location, f"node.id={node}"]
+        self.has_suite_settings = not (common or any(per_broker)) and len(per_broker) == BROKERS
+
+    def allocate(self, node: int) -> Highwater:
+        """A broker keeps its ports in all clusters that `start_afresh` creates."""
+        member = Highwater(self.work / f"broker-{node}", (), unused_port(), self.protocols)
+        member.work.mkdir()
+        addresses = [member.http, *member.addresses.values()]
+        ports = [int(address.rpartition(":")[2]) for address in addresses]
+        self.stack.callback(SPARE_PORTS.difference_update, ports)
+        self.stack.callback(member.stop)
+        return member
+
     def start(self) -> None:
-        """Starts the brokers that are down, on empty disks."""
-        for member in self.members:
+        """Starts the brokers that are down."""
+        self.start_brokers(range(len(self.members)))
+
+    def start_brokers(self, nodes: Sequence[int]) -> None:
+        """On empty disks and in this order, so the first broker of a cluster is its controller."""
+        for member in (self.members[node] for node in nodes):
             if member.process is None:
                 shutil.rmtree(member.work / "data", ignore_errors=True)
                 member.start()
         self.controller()
 
+    def start_afresh(
+        self, more: Sequence[str] = (), per_broker: Sequence[Sequence[str]] = ((),) * BROKERS
+    ) -> None:
+        """Replaces the cluster with an empty one, whose settings override those of the suite."""
+        for member in self.running().values():
+            member.kill()
+        self.configure(more, per_broker)
+        self.start()
+
+    def start_as_wanted(self) -> None:
+        if not self.has_suite_settings:
+            self.start_afresh()
+
     def kill(self) -> None:
-        """Kills the controller, which has the coordinators, and waits for its successor."""
-        self.controller().kill()
+        """Kills the controller and another broker by turns, and waits for the failover."""
+        victim = controller = self.controller()
+        if next(self.kills) % 2:
+            victim = self.members[(self.members.index(controller) + 1) % len(self.members)]
+        victim.kill()
         self.controller()
 
+    def stop(self) -> None:
+        """Stops all brokers. The store and etcd stay."""
+        for member in self.members:
+            member.stop()
+
+    def stop_broker(self, node: int) -> None:
+        self.members[node].stop()
+        if self.running():
+            self.controller()
+
+    def running(self) -> dict[int, Highwater]:
+        return {node: member for node, member in enumerate(self.members) if member.process}
+
     def controller(self) -> Highwater:
-        """Waits until the running brokers agree on one of them."""
-        named: set[int | None] = set()
+        """Waits until the running brokers agree on it, and have leaders for all partitions."""
+        deadline = time.monotonic() + START_SECONDS
+        while True:
+            self.check_alive()
+            running = self.running()
+            named = {controller_named_by(member, running) for member in running.values()}
+            if len(named) == 1 and (node := named.pop()) is not None:
+                return running[node]
+            if time.monotonic() > deadline:
+                raise BrokerFailed(f"no complete metadata after {START_SECONDS} s; see {self.work}")
+            time.sleep(POLL_SECONDS)
 
-        def agree() -> bool:
-            running = {n: member for n, member in enumerate(self.members) if member.process}
-            named.clear()
-            named.update(map(controller_named_by, running.values()))
-            return len(named) == 1 and named <= running.keys()
-
-        if not until(agree, START_SECONDS):
-            raise BrokerFailed(f"the brokers name the controllers {named}; see {self.work}")
-        return next(member for n, member in enumerate(self.members) if n in named)
+    def check_alive(self) -> None:
+        """Clients would hide the crash of a broker, by using the others."""
+        for member in self.running().values():
+            if member.process and member.process.poll() is not None:
+                member.process = None
+                raise BrokerFailed(f"a broker exited by itself; see {member.work}/broker.log")
 
     def requests_since(self) -> Counter[tuple[str, int]]:
-        return sum((member.requests_since() for member in self.members), Counter())
+        self.check_alive()
+        return sum((member.requests_since() for member in self.allocated), Counter())
+
+    def version(self) -> str:
+        return str(self.members[0].version())
 
 
-def controller_named_by(member: Highwater) -> int | None:
-    if member.process and member.process.poll() is not None:
-        raise BrokerFailed(f"a broker exited by itself; see {member.work}/broker.log")
-    with suppress(OSError):
-        return wire.metadata(member.address).controller
-    return None
+def controller_named_by(member: Highwater, running: Mapping[int, Highwater]) -> int | None:
+    """None unless the broker lists exactly the running brokers, and they lead all partitions."""
+    try:
+        metadata = wire.metadata(member.address)
+    except OSError:
+        return None
+    nodes = set(running)
+    is_complete = set(metadata.brokers) == nodes >= {metadata.controller, *metadata.leaders()}
+    return metadata.controller if is_complete else None

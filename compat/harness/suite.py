@@ -1,5 +1,7 @@
 """What a suite is, and what it is given while it runs."""
 
+from contextlib import ExitStack
+
 from .script import table
 
 
@@ -40,6 +42,8 @@ class Lab:
     def __init__(self, suite, options, work):
         self.suite, self.options, self.work = suite, options, work
         self.server = None
+        self.stack = ExitStack()
+        """Is closed when the suite has ended."""
         self.requests = {}
         """By client: how many requests of each API in each version the broker has read."""
 

@@ -62,7 +62,7 @@ class Cli(Suite):
 
     def printed(self, lab, shape, command):
         address = lab.server.address
-        logs = sorted((lab.work / "data" / "compacted-0").glob("*.log"))
+        logs = sorted(lab.work.glob("**/compacted-0/*.log"))
         segment = str(logs[0] if logs else FILES / "none.log")
         words = [word.replace("BROKER", address).replace("FILES", str(FILES)).replace("LOG.index", segment[:-3] + "index")
                  .replace("LOG", segment) if word in ("LOG", "LOG.index") or "BROKER" in word or "FILES" in word else word

@@ -14,7 +14,7 @@ class Clients(Suite):
 
     def prepare(self, lab):
         names = [name for name in (SMOKE if lab.is_quick else CLIENTS) if lab.wants(name) or name == READER]
-        if lab.options.broker != "highwater" and not os.environ.get("HIGHWATER_BIN"):
+        if lab.options.broker not in ("highwater", "cluster") and not os.environ.get("HIGHWATER_BIN"):
             names = [name for name in names if name != "highwater-cli"]
         self.clients, self.errors = {}, {}
         for name in names:

@@ -12,11 +12,12 @@ import subprocess
 import threading
 from pathlib import Path
 
-from ..brokers import BrokerFailed, broker
+from ..brokers import BrokerFailed
 from ..results import Row
 from ..secured import authorizer, sasl
 from ..suite import Suite
 from ..tools import BUILT, maven_libraries, run
+from ..under_test import under_test
 from .profile import profile
 
 SOURCES = Path(__file__).resolve().parents[2] / "junit"
@@ -72,12 +73,12 @@ class Junit(Suite):
             return None
         folder = lab.work / f"beside-{number}"
         folder.mkdir()
-        server = broker(lab.options.broker, folder, self.settings, protocols=self.protocols)
+        server = under_test(lab, folder, self.settings, protocols=self.protocols)
         server.start()
         return server
 
     def work(self, lab, server):
-        with Control(server) as control:
+        with self.control(server) as control:
             while True:
                 try:
                     name = self.queue.get_nowait()
@@ -89,13 +90,19 @@ class Junit(Suite):
                 for row in self.one_class(lab, server, control, name):
                     self.rows.put(row)
 
+    def control(self, server):
+        return Control(server)
+
+    def properties(self, server, name):
+        """System properties that tell the tests of a class where the broker is."""
+        return [f"-Daccept.bootstrap={server.address}", f"-Daccept.sasl={server.addresses.get('SASL_PLAINTEXT', '')}"]
+
     def one_class(self, lab, server, control, name):
         short = name.rsplit(".", 1)[1]
         table = lab.work / f"{short}.tsv"
         restart = "" if ":" in lab.options.broker else SOURCES / "broker"
         command = ["java", "-Xmx768m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:+EnableDynamicAgentLoading",
-                   f"-Daccept.bootstrap={server.address}", f"-Daccept.restart={restart}", f"-Daccept.tsv={table}",
-                   f"-Daccept.sasl={server.addresses.get('SASL_PLAINTEXT', '')}",
+                   *self.properties(server, name), f"-Daccept.restart={restart}", f"-Daccept.tsv={table}",
                    "-Daccept.traces=true", f"-Dlog4j2.configurationFile={SOURCES / 'log4j2.properties'}", "-cp", self.path,
                    "org.junit.platform.console.ConsoleLauncher", "execute", "--disable-banner", "--details=none",
                    "--config", f"junit.jupiter.execution.timeout.testtemplate.method.default={TEST_SECONDS} s",

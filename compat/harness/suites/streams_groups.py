@@ -2,9 +2,11 @@
 
 - kills: a Kafka Streams word count with exactly_once_v2 and a standby replica counts exactly while
   its instances and the broker are killed.
-- cluster: the same on three Highwater brokers, where each kill of the leader loses its disk.
+- cluster: the same on three Highwater brokers, where each broker that is killed loses its disk.
 - takeover: that application keeps running while Kafka and Highwater take turns on one directory.
 - rebalance: the time until 100 members share 1,000 tasks, and again after 25 more have joined.
+
+With `--broker cluster`, only kills and rebalance run.
 """
 
 import threading
@@ -14,7 +16,7 @@ from contextlib import ExitStack
 from typing import Any
 
 from .. import exactly_once
-from ..brokers import Broker, Highwater, Kafka, broker
+from ..brokers import Broker, Highwater, Kafka
 from ..cluster import Cluster
 from ..feed import Failed
 from ..protocol import Connection, Fields
@@ -22,6 +24,7 @@ from ..results import Row
 from ..script import progress
 from ..suite import Lab, Suite
 from ..transactions import CLIENTS
+from ..under_test import CLUSTER, under_test
 
 SETTINGS = (
     "node.id=0",
@@ -50,8 +53,8 @@ class StreamsGroups(Suite):
         exactly_once.STREAMS.prepare()
 
     def run(self, lab: Lab) -> Iterator[Row]:
-        highwater_only = [cluster] if lab.options.broker == "highwater" else []
-        for test in (kills, *highwater_only, takeover, rebalance):
+        more = {"highwater": [cluster, takeover], CLUSTER: []}.get(lab.options.broker, [takeover])
+        for test in (kills, *more, rebalance):
             if lab.wants(test.__name__):
                 began = time.monotonic()
                 try:
@@ -180,7 +183,7 @@ class Member(threading.Thread):
 def rebalance(lab: Lab) -> str:
     work = lab.work / "rebalance"
     work.mkdir()
-    server = broker(lab.options.broker, work, ["node.id=0"])
+    server = under_test(lab, work, ["node.id=0"])
     server.start()
     stopping = threading.Event()
     members: list[Member] = []

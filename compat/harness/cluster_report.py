@@ -1,0 +1,78 @@
+"""The sections of `compat/report` about three brokers."""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+
+from .cluster_results import NOT_RUN, ClusterExpected, cluster_recorded
+from .results import EITHER
+from .suites.on_cluster import CLUSTER_SUITES
+
+LISTED_TESTS = 12
+SUMMARY = """## On a cluster
+
+The same suites run against a [cluster](cluster.md) of three brokers, with `compat/run --broker cluster`.
+[compat/RESULTS.md](../compat/RESULTS.md#differences-on-a-cluster) lists each result that differs from a single node's, with the reason.
+
+| Suite | Passed | Other results | Of these, passed on one node | Not run |
+|---|---|---|---|---|"""  # noqa: E501
+
+
+def cluster_summary() -> str:
+    recorded = [name for name in CLUSTER_SUITES if cluster_recorded(name).rows]
+    lines = [SUMMARY, *map(summary_row, recorded), ""]
+    if not_run := [name for name in CLUSTER_SUITES if name not in recorded]:
+        lines += [f"No run on a cluster is recorded for {', '.join(not_run)}.", ""]
+    return "\n".join([*lines, ""])
+
+
+def summary_row(suite: str) -> str:
+    expected, recorded = ClusterExpected(suite), cluster_recorded(suite)
+    unexplained = expected.unexplained(recorded)
+    counts = Counter(
+        f"{result} (unexpected)" if test in unexplained else result
+        for test, result in recorded.rows.items()
+        if result != "pass"
+    )
+    passed = len(recorded.rows) - counts.total()
+    others = ", ".join(f"{count} {result}" for result, count in sorted(counts.items()))
+    lost = sum(
+        result != "pass" and expected.single_node.get(test) == "pass"
+        for test, result in recorded.rows.items()
+    )
+    missing = len(expected.single_node.keys() - recorded.rows.keys() - expected.left_out)
+    cells = [suite, f"{passed} of {len(recorded.rows)}", others, lost, missing]
+    return "| " + " | ".join(str(cell or "-") for cell in cells) + " |"
+
+
+def cluster_differences() -> str:
+    lines = ["## Differences on a cluster", ""]
+    for suite in CLUSTER_SUITES:
+        if rows := list(difference_rows(suite)):
+            header = ["| One node | Cluster | Tests | Reason |", "|---|---|---|---|"]
+            lines += [f"### {suite} on a cluster", "", *header, *rows, ""]
+    return "\n".join([*lines, ""])
+
+
+def difference_rows(suite: str) -> Iterator[str]:
+    expected = ClusterExpected(suite)
+    unexplained = expected.unexplained(cluster_recorded(suite))
+    differences = expected.differences | {
+        test: (result, "**unexpected**: the run fails") for test, result in unexplained.items()
+    }
+    groups = defaultdict(list)
+    for test, (result, reason) in sorted(differences.items()):
+        groups[expected.single_node.get(test, NOT_RUN), result, reason].append(f"`{test}`")
+    for (single, result, reason), tests in groups.items():
+        more = f" and {len(tests) - LISTED_TESTS} more" if len(tests) > LISTED_TESTS else ""
+        yield f"| {single} | {result} | {', '.join(tests[:LISTED_TESTS])}{more} | {reason} |"
+
+
+def cluster_errors() -> Iterator[str]:
+    """Differences without a reason, or without a recorded run that shows them."""
+    for suite in CLUSTER_SUITES:
+        recorded = cluster_recorded(suite)
+        for test, (result, reason) in ClusterExpected(suite).differences.items():
+            if not reason:
+                yield f"expected/cluster/{suite}.tsv: {test}: {result} without a reason"
+            if test not in recorded.rows and result not in (EITHER, NOT_RUN):
+                yield f"results/cluster/{suite}.tsv: {test}: did not run"
