@@ -3,9 +3,10 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use crate::config::ETCD;
-use crate::env::{Env, FileLock, OpenMode};
+use crate::env::{Env, FileLock, OpenMode, spawn_thread};
 use crate::storage::{DirectoryName, LOCK_FILE, MetaProperties, OpenDirectoryError};
 use crate::types::BrokerId;
 
@@ -99,16 +100,30 @@ impl CacheDirectory {
         written.map_err(|source| io_error(&self.path, source))
     }
 
-    /// Deletes the logs of earlier incarnations, and returns an empty log directory. Its name is
-    /// new, because a late task of the previous one may still use the old paths.
-    pub(super) fn renew(&self) -> Result<PathBuf, OpenDirectoryError> {
-        let (files, root) = (&self.env.files, self.path.join(SUBDIRECTORY));
-        let path = root.join(format!("{:08x}", self.env.random.next_u64() as u32));
-        match files.remove_dir_all(&root) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => files.create_dir_all(&path),
+    /// Returns an empty log directory. Its name is new, because a late task of the previous
+    /// incarnation may still use the old paths. Deleting those takes long with many partitions, so
+    /// it goes on in the background, unless fewer than `needed_bytes` are free.
+    pub(super) fn renew(&self, needed_bytes: u64) -> Result<PathBuf, OpenDirectoryError> {
+        let (files, root) = (Arc::clone(&self.env.files), self.path.join(SUBDIRECTORY));
+        let failed = |source| io_error(&root, source);
+        let entries = files.create_dir_all(&root).and_then(|()| files.list(&root));
+        let old: Vec<_> = entries.map_err(failed)?.iter().map(|it| root.join(&it.name)).collect();
+        let has_space = files.space(&root).is_ok_and(|space| space.usable_bytes >= needed_bytes);
+        let delete = move || {
+            old.iter().try_for_each(|path| match files.remove_dir_all(path) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+                removed => removed,
+            })
+        };
+        if has_space {
+            let warn =
+                |error: io::Error| tracing::warn!(%error, "failed to delete the previous cache");
+            spawn_thread("delete-cache", move || delete().unwrap_or_else(warn)).map_err(failed)?;
+        } else {
+            delete().map_err(failed)?;
         }
-        .map_err(|source| io_error(&root, source))?;
+        let path = root.join(format!("{:08x}", self.env.random.next_u64() as u32));
+        self.env.files.create_dir_all(&path).map_err(failed)?;
         Ok(path)
     }
 }

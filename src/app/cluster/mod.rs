@@ -172,11 +172,12 @@ impl Starting {
         }
         let peers = PeerListener::bind(settings)
             .map_err(|source| OpenDirectoryError::Io { path: PEER_SETTING.into(), source })?;
+        let needed_bytes = settings.wal().replay_bytes.saturating_mul(DISK_FACTOR);
         let cache = match &mut self.cache {
             Some(cache) => cache,
             none => {
                 let cache = CacheDirectory::lock(env, path)?;
-                cache.warn_if_below(settings.wal().replay_bytes.saturating_mul(DISK_FACTOR));
+                cache.warn_if_below(needed_bytes);
                 none.insert(Arc::new(cache))
             }
         };
@@ -194,10 +195,8 @@ impl Starting {
             },
             stale_lease: cache.replace_lease(lease)?,
         };
-        Ok((
-            Prepared { services, cluster_id: state.cluster_id, directory: cache.renew()?, peers },
-            candidacy,
-        ))
+        let (cluster_id, directory) = (state.cluster_id, cache.renew(needed_bytes)?);
+        Ok((Prepared { services, cluster_id, directory, peers }, candidacy))
     }
 
     /// Blocks.

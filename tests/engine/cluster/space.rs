@@ -1,5 +1,7 @@
 //! How a leader frees space, on its disk and in the store.
 
+use std::fs;
+
 use highwater::log::builder::BatchTemplate;
 use tempfile::TempDir;
 
@@ -42,4 +44,20 @@ fn what_a_summary_replaces_stays_for_the_delete_delay() {
     second.wait_until("the log is short", || cluster.log_objects().len() < 200);
     second.wait_until("the old log is deleted", || old.iter().all(|path| !path.exists()));
     cluster.replace(&second).assert_whole_from(0);
+}
+
+#[test]
+fn a_restarted_broker_deletes_its_previous_cache() {
+    // The second value asks for more space than any disk has, so the deletion comes first.
+    for replay_bytes in ["4096", "1000000000000000"] {
+        let cluster = Cluster::new(&[("highwater.wal.replay.bytes", replay_bytes)]);
+        let mut node = cluster.start();
+        node.create(&[]);
+        node.produce(1);
+        node.stop();
+        cluster.try_start(&mut node).unwrap();
+        let caches = || fs::read_dir(node.data().join("highwater-cache")).unwrap().count();
+        node.wait_until("only the new cache is left", || caches() == 1);
+        node.assert_whole_from(0);
+    }
 }
