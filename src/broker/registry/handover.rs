@@ -16,7 +16,7 @@ use crate::broker::scheduler::Job;
 use crate::log::tiering::LogImport;
 use crate::metadata::Topic;
 use crate::storage::remote::wal::LogId;
-use crate::types::{LeaderEpoch, PartitionIndex};
+use crate::types::{LeaderEpoch, PartitionIndex, Timestamp};
 
 /// The subdirectory with the logs that were released and not yet adopted.
 const RELEASED_DIRECTORY: &str = "released";
@@ -99,6 +99,10 @@ impl ClosedPartition {
                 "it was imported to offset {end}, but ends at {recovered}"
             )));
         }
+        // A listing for each adopted log would compete with the first writes.
+        let delay_ms = partition.topic().policy().settings.file_delete_delay_ms;
+        let now = log_dir.env().clock.wall();
+        partition.tier().postpone_sweep(Timestamp::new(now.get().saturating_add(delay_ms)));
         self.registry.placement.moved(&name, log_dir);
         state.directory = Some(Arc::clone(log_dir));
         this.publish(&partition);

@@ -43,6 +43,11 @@ impl Tier {
         Ok(next.map(|next| next.max(Timestamp::new(now.get().saturating_add(RETRY_MS)))))
     }
 
+    /// No pass looks for orphans before `time`, unless an upload fails.
+    pub(crate) fn postpone_sweep(&self, time: Timestamp) {
+        self.uploads.lock().sweep_at = Some(time);
+    }
+
     /// Leaves the replaced objects to the next sweep, without a delay. For a log without readers.
     #[cfg(feature = "cli")]
     pub(super) fn forget_replaced(&self) {
