@@ -203,7 +203,7 @@ impl WalQueue {
     }
 
     fn is_replay_too_long(&self, state: &State) -> bool {
-        state.replay_bytes() > self.replay_bytes * REPLAY_FACTOR_MAX
+        state.replay_bytes() > self.replay_bytes.saturating_mul(REPLAY_FACTOR_MAX)
     }
 
     fn publish(&self, state: &State) {
