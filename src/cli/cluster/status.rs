@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use crate::cli::CommandError;
 use crate::cli::connect::ConnectionArguments;
 use crate::cli::output::format::OutputArguments;
+use crate::cli::output::human::format_count;
 use crate::cli::output::table::{Table, optional};
 use crate::kafka::client::{Client, ClusterDescription, RegisteredBroker, Route, Topics};
 use crate::metadata::leaders::is_led_by_controller;
@@ -30,11 +31,16 @@ pub(super) async fn run(
     let rows: Vec<_> = brokers.iter().map(|broker| Row::of(broker, &described)).collect();
     let mut table = Table::new(["broker", "state", "address", "rack", "leaders", "preferred"]);
     rows.iter().for_each(|row| table.push(row.fields()));
-    Ok(arguments.output.write(
-        out,
-        || rows.iter().map(Row::json).collect(),
-        |out| table.write(out),
-    )?)
+    let partitions = described.topics.iter().flat_map(|topic| &topic.partitions);
+    let leaderless = partitions.filter(|it| it.leader < 0).count() as u64;
+    let write_text = |out: &mut dyn Write| {
+        table.write(out)?;
+        if leaderless > 0 {
+            writeln!(out, "{} without a leader", format_count(leaderless, "partition"))?;
+        }
+        Ok(())
+    };
+    Ok(arguments.output.write(out, || rows.iter().map(Row::json).collect(), write_text)?)
 }
 
 /// One broker. The counts leave out the controller's topics, which cannot be moved.
