@@ -53,11 +53,34 @@ impl SharedLog {
         let (lock_holders, locked_head, exclusive) = Default::default();
         let log =
             Self { incarnation, store, env: env.clone(), lock_holders, locked_head, exclusive };
+        log.wait_for_newer_entry().map_err(io::Error::other)?;
         log.commit_unfinished()?;
         let head = log.incarnation.head();
         let image = read_image(&log.store, head, cluster_id)?;
         log.incarnation.set_applied(head);
         Ok((log, image))
+    }
+
+    /// Waits for an entry that was written after this broker has appeared, if another one runs. A
+    /// copy of the store lacks that entry, so a broker that was given one cannot read the image.
+    fn wait_for_newer_entry(&self) -> Result<(), Deposed> {
+        let (incarnation, mut members) = (&self.incarnation, self.incarnation.members());
+        loop {
+            members.mark_unchanged();
+            let (view, head) = (incarnation.view()?, incarnation.head());
+            let has_joined = view.members.values().any(|it| view.wal(it.wal).summary.is_some());
+            if !has_joined || head.sequence > incarnation.wal().term {
+                return Ok(());
+            }
+            incarnation.set_applied(head);
+            incarnation.wait_for_change(&mut members)?;
+        }
+    }
+
+    /// True if a broker waits in [`Self::open`] for the next entry.
+    pub(super) fn is_entry_awaited(&self) -> bool {
+        let (members, applied) = (self.incarnation.members(), self.incarnation.applied());
+        members.borrow().values().any(|it| it.wal.term >= applied.sequence)
     }
 
     /// Commits an entry that directly follows the head. Either its writer has not got that far, and

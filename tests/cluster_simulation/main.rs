@@ -18,9 +18,9 @@
 //! write, read, reassign and delete. The `oracle` checks its invariants after each step that could
 //! break one. `mistakes` shows that it can fail.
 //!
-//! The model leaves out formats, disks, limits of memory, `cluster migrate`, upgrades, metadata
-//! snapshots, and the timeouts and verification of transactions. Its brokers retry for ever, and
-//! stop more slowly than real ones.
+//! The model leaves out formats, disks, limits of memory, `cluster migrate`, upgrades, copies of
+//! the store, metadata snapshots, and the timeouts and verification of transactions. Its brokers
+//! retry for ever, and stop more slowly than real ones.
 //!
 //! A seed fixes the whole run. `SIMULATION_SEED=7` runs that one and prints its events, and
 //! `SIMULATION_SEEDS=100000` runs that many.

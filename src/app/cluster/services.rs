@@ -160,9 +160,10 @@ impl Services {
     pub(crate) fn restore_error(&self, error: io::Error) -> JoinError {
         match error.downcast() {
             Ok(error) => self.store_error(error),
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                self.refusal(format!("{error}; see docs/cluster.md. Nothing was deleted"))
-            }
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => self.refusal(format!(
+                "{error}. If this store is a copy, set {STORE} to the original; otherwise see \
+                     docs/cluster.md. Nothing was deleted"
+            )),
             Err(error) => self.refusal(format!("cannot read the cluster's data: {error}")),
         }
     }

@@ -83,6 +83,19 @@ impl MetadataStore {
         self.change_cluster(|image| transitions::fence(image, &closed)).map_err(io::Error::other)
     }
 
+    /// On the controller, appends the entry that joining brokers wait for. Blocks.
+    pub(crate) fn admit_joining(&self) -> io::Result<()> {
+        let is_due = |image: &Image| {
+            image.controller() == Some(self.node.id)
+                && self.shared.as_ref().is_some_and(|it| it.log.is_entry_awaited())
+        };
+        if !is_due(&self.image()) {
+            return Ok(());
+        }
+        self.change_cluster(|image| Vec::from_iter(is_due(image).then_some(MetadataRecord::NoOp)))
+            .map_err(io::Error::other)
+    }
+
     /// Fences the previous incarnation with this node id, and registers this one. Blocks.
     pub(crate) fn register(&self) -> io::Result<()> {
         let Some(Sharing { log: SharedLog { incarnation, .. }, .. }) = &self.shared else {

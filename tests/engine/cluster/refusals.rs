@@ -60,6 +60,27 @@ fn etcd_and_the_store_must_belong_together() {
 }
 
 #[test]
+fn a_broker_with_a_copy_of_the_store_does_not_join() {
+    let mut cluster = Cluster::new(&[]);
+    let mut leader = cluster.start();
+    leader.create(&[]);
+    let copy = cluster.root.path().join("copy");
+    for object in cluster.objects("") {
+        let target = copy.join(object.strip_prefix(cluster.store()).unwrap());
+        fs::create_dir_all(target.parent().unwrap()).unwrap();
+        fs::copy(object, target).unwrap();
+    }
+    leader.produce(1);
+    let url: &str = format!("file://{}", copy.display()).leak();
+    cluster.settings = vec![("highwater.store", url), ("node.id", "7")];
+    let refusal = cluster.try_start(&mut empty_node()).unwrap_err();
+    assert!(refusal.contains("If this store is a copy"), "{refusal}");
+    leader.produce(1);
+    cluster.settings.clear();
+    cluster.replace(&leader).assert_whole_from(0);
+}
+
+#[test]
 fn a_single_node_and_a_cluster_do_not_share_a_store() {
     let (cluster, _) = stopped_cluster();
     let [(key, url), _] = cluster.location();

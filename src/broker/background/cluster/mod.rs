@@ -43,6 +43,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(10);
 /// How often a damaged home is read again.
 const DAMAGE_INTERVAL: Duration = Duration::from_secs(30);
+const LOGGED_TOPICS_MAX: usize = 50;
 const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 /// A broker whose summaries or adoptions fail for this long leaves the cluster.
 const FAILING_MAX: Duration = Duration::from_secs(60);
@@ -182,6 +183,7 @@ impl Worker {
     fn reconcile(&mut self) -> io::Result<()> {
         self.members.mark_unchanged();
         self.metadata.fence_abandoned()?;
+        self.metadata.admit_joining()?;
         self.adopt_undamaged()?;
         let releases = self.plan().releases;
         if !releases.is_empty() {
@@ -195,9 +197,12 @@ impl Worker {
     /// A damaged home leaves only its own partitions without a leader.
     fn adopt_undamaged(&mut self) -> io::Result<()> {
         while let Err(error) = self.persist(Self::adopt_all) {
-            let DamagedHome { home, .. } = error.downcast::<DamagedHome>().inspect(|error| {
-                tracing::error!(%error, "cannot adopt partitions, so they have no leader; see docs/cluster.md");
-            })?;
+            let error = error.downcast::<DamagedHome>()?;
+            let (home, partitions) = (error.home, self.plan().adoptions.remove(&error.home));
+            let topics: BTreeSet<_> =
+                partitions.iter().flatten().map(|(topic, _)| topic.name.as_str()).collect();
+            let topics = Vec::from_iter(topics.into_iter().take(LOGGED_TOPICS_MAX));
+            tracing::error!(%error, ?topics, "cannot adopt partitions, so they have no leader; see docs/cluster.md");
             self.damaged_homes.insert(home);
         }
         Ok(())
