@@ -66,15 +66,16 @@ class Context:
     def advance(self, name: str, partition: Partition, offset: int) -> None:
         self.history.advances.append(Timed((name, partition), time.monotonic(), offset))
 
-    def records(self, name: str, consumer: Any) -> list[tuple[Partition, int, str]]:
-        records = []
-        for message in consumer.consume(BATCH_RECORDS_MAX, BATCH_SECONDS):
+    def records(self, name: str, consumer: Any) -> tuple[list[tuple[Partition, int, str]], bool]:
+        """Also returns whether there was an error."""
+        messages, records = consumer.consume(BATCH_RECORDS_MAX, BATCH_SECONDS), []
+        for message in messages:
             if error := message.error():
                 expect(not error.fatal(), f"{name}: {error}")
                 self.history.errors.append(f"{name}: {error}")
             else:
                 records.append(record_of(message))
-        return records
+        return records, len(records) < len(messages)
 
 
 def record_of(message: Any) -> tuple[Partition, int, str]:
@@ -202,7 +203,11 @@ class Copier(TransactionalWriter):
             consumer.assign(stored)
             number = 0
             while self.context.continues(self.context.stop_writing):
-                if not (records := self.context.records(self.name, consumer)):
+                records, has_failed = self.context.records(self.name, consumer)
+                if has_failed:
+                    # librdkafka does not fetch the offsets again after NOT_COORDINATOR.
+                    consumer.assign(stored)
+                if has_failed or not records:
                     continue
                 transaction, ends = self.copy(records, consumer.consumer_group_metadata())
                 number += 1
