@@ -101,17 +101,25 @@ impl Admin<'_> {
 /// expect it to be accepted.
 fn warn_if_ineffective(settings: &config::BrokerSettings, change: &ConfigChange) {
     let Some(value) = &change.value else { return };
-    let find_setting = match change.resource {
+    let set = Overrides::from([(change.key.clone(), value.clone())]);
+    for warning in ineffective(settings, &change.resource, &set) {
+        tracing::warn!(resource = ?change.resource, "dynamic config {warning}");
+    }
+}
+
+fn ineffective(
+    settings: &config::BrokerSettings,
+    resource: &ConfigResource,
+    set: &Overrides,
+) -> Vec<String> {
+    let find_setting = match resource {
         // A subscription with an unknown config is rejected, and all others apply.
-        ConfigResource::ClientMetrics(_) => return,
+        ConfigResource::ClientMetrics(_) => return Vec::new(),
         ConfigResource::Topic(_) => config::table::topic,
         ConfigResource::Group(_) => config::table::group,
         _ => config::table::broker,
     };
-    let set = Overrides::from([(change.key.clone(), value.clone())]);
-    for warning in config::ineffective_overrides(settings, &set, find_setting) {
-        tracing::warn!(resource = ?change.resource, "dynamic config {warning}");
-    }
+    config::ineffective_overrides(settings, set, find_setting)
 }
 
 /// A resource and the metadata changes that it needs.
@@ -382,7 +390,7 @@ mod tests {
     #[test]
     fn a_client_metrics_subscription_is_not_reported_as_ineffective() {
         let set = Overrides::from([("interval.ms".to_owned(), "30000".to_owned())]);
-        let warnings = |resource| ineffective(&resource, &set).len();
+        let warnings = |resource| ineffective(&Default::default(), &resource, &set).len();
         assert_eq!(warnings(ConfigResource::ClientMetrics("producers".to_owned())), 0);
         assert_eq!(warnings(ConfigResource::ClusterDefault), 1);
     }
