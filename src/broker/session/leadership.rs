@@ -2,10 +2,16 @@
 //! old log end offset or committed offset would make a consumer repeat records, and
 //! OFFSET_OUT_OF_RANGE would make it skip them.
 
+use std::time::Duration;
+
 use super::Session;
 use crate::broker::fetch_sessions::SessionError;
 use crate::broker::{BoxFuture, FetchError, Fetched, SessionFetched, Step};
+use crate::env::{Clock, SystemClock};
 use crate::metadata::etcd::Deposed;
+
+/// In real time. It is below the clients' request timeouts.
+const ADOPTION_WAIT_MAX: Duration = Duration::from_secs(20);
 
 type FetchResult = Result<SessionFetched, SessionError>;
 
@@ -14,6 +20,23 @@ impl Session {
     /// broker acknowledged before the call.
     pub(crate) fn confirm_leadership(&self) -> Option<BoxFuture<Result<(), Deposed>>> {
         Some(Box::pin(self.broker().wal.as_ref()?.0.incarnation.confirm()))
+    }
+
+    /// As [`Self::confirm_leadership`]. A new controller then waits for its coordinators, because
+    /// librdkafka does not retry every request that gets NOT_COORDINATOR.
+    pub(crate) fn confirm_coordinator(&self) -> Option<BoxFuture<Result<(), Deposed>>> {
+        let (confirmed, session) = (self.confirm_leadership()?, self.clone());
+        Some(Box::pin(async move {
+            confirmed.await?;
+            let broker = session.broker();
+            if broker.metadata.image().controller() == Some(session.node_id()) {
+                let clock: &dyn Clock = &SystemClock::default();
+                let loaded = broker.partitions.until_coordinator();
+                // After the timeout, the handler responds with NOT_COORDINATOR.
+                let _ = clock.timeout(ADOPTION_WAIT_MAX, loaded).await;
+            }
+            Ok(())
+        }))
     }
 
     /// Delays a result that would move a consumer until the leadership is confirmed.

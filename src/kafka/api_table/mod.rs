@@ -159,6 +159,12 @@ impl Api {
         !matches!(self.key, 0 | 1 | 12 | 17 | 18 | 36 | 68 | 71 | 72 | 76 | 78 | 79 | 88)
     }
 
+    /// Whether clients send this API to the coordinator of a group or a transaction.
+    pub(crate) fn needs_coordinator(&self) -> bool {
+        matches!(self.key, 8 | 9 | 11..=15 | 22 | 24..=26 | 28 | 42 | 47 | 65 | 68 | 69)
+            || matches!(self.key, 76 | 77 | 88..=92)
+    }
+
     /// Whether `version` has compact lengths and tagged fields.
     pub const fn is_flexible(&self, version: i16) -> bool {
         version >= self.flexible_from

@@ -181,9 +181,11 @@ impl Dispatch {
 
     fn admit(&self, route: Route, request: RequestContext) -> Admitted {
         let (faults, pool) = (&self.faults, &self.decoded_requests);
-        let needs_leadership = route.api.needs_confirmed_leadership();
-        let Some(confirmed) = needs_leadership.then(|| self.session.confirm_leadership()).flatten()
-        else {
+        let confirm = || match route.api.needs_coordinator() {
+            true => self.session.confirm_coordinator(),
+            false => self.session.confirm_leadership(),
+        };
+        let Some(confirmed) = route.api.needs_confirmed_leadership().then(confirm).flatten() else {
             return start_handler(faults.as_ref(), route, request, pool);
         };
         let (faults, pool) = (faults.clone(), Arc::clone(pool));

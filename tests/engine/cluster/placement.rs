@@ -15,7 +15,7 @@ use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, DescribeClusterRequest,
     DescribeLogDirsRequest, ElectLeadersRequest, FindCoordinatorRequest, HeartbeatRequest,
-    ListGroupsRequest, ListPartitionReassignmentsRequest, MetadataRequest,
+    ListGroupsRequest, ListPartitionReassignmentsRequest, MetadataRequest, OffsetFetchRequest,
 };
 
 use crate::support::cluster::TestCluster;
@@ -98,6 +98,25 @@ fn topics_are_spread_over_racks_and_brokers_whichever_broker_creates_them() {
         create(&cluster, 2, "x", 1, 5),
         rejected(ErrorCode::InvalidReplicationFactor, message)
     );
+}
+
+#[test]
+fn a_request_waits_while_the_new_controller_adopts_the_coordinators() {
+    let cluster = TestCluster::start(2, &[]);
+    let find = FindCoordinatorRequest::default().with_key(text("group"));
+    assert_eq!(cluster.connect(2).call(3, &find).unwrap().node_id.0, 1);
+    // The first write closes the controller's log, and the second commits the adoption's summary.
+    cluster.etcd.hold_next_write("wal/");
+    cluster.etcd.expire_lease_of(1);
+    cluster.etcd.wait_until_holding();
+    cluster.etcd.hold_next_write("wal/");
+    cluster.etcd.release();
+    cluster.etcd.wait_until_holding();
+    let mut pending = cluster.connect(2);
+    pending.send(7, &OffsetFetchRequest::default().with_group_id(text("group").into())).unwrap();
+    assert_eq!(cluster.connect(2).call(3, &find).unwrap().node_id.0, 2);
+    cluster.etcd.release();
+    assert_eq!(pending.receive::<OffsetFetchRequest>(7).unwrap().error_code, 0);
 }
 
 #[test]
