@@ -176,13 +176,16 @@ class TransactionalWriter(Writer):
         """Resumes an operation after a retriable error, as the client requires."""
         while True:
             self.context.tasks.check_cancelled()
+            began = time.monotonic()
             try:
                 operation(CALL_SECONDS)
                 return
             except KafkaException as exception:
                 [error] = exception.args
                 expect(error.retriable(), f"{self.name}: {error}")
-                if error.code() != KafkaError._TIMED_OUT:
+                # At its timeout, init_transactions reports the error that it was retrying.
+                is_timeout = time.monotonic() - began >= CALL_SECONDS - POLL_SECONDS
+                if error.code() != KafkaError._TIMED_OUT and not is_timeout:
                     self.context.history.errors.append(f"{self.name}: {error}")
 
 
