@@ -197,7 +197,7 @@ fn only_a_stopped_broker_can_be_unregistered_and_its_partitions_stay_where_they_
         (ids(&removed.replica_nodes), removed.leader_epoch),
         (vec![1], stopped.leader_epoch)
     );
-    assert_eq!(unregister(&cluster), ErrorCode::BrokerIdNotRegistered.number());
+    assert!(unregister(&cluster).unwrap_err().ends_with("Broker ID 2 is not currently registered"));
     assert_eq!(cluster.read_all("t", 0).len(), 1);
 }
 
