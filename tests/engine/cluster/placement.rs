@@ -138,7 +138,8 @@ fn a_controller_that_cannot_adopt_the_coordinators_is_named_but_does_not_serve()
     let listed = broker.call(4, &ListGroupsRequest::default()).unwrap();
     assert_eq!(listed.error_code, ErrorCode::CoordinatorNotAvailable.number());
     let status = run(&["cluster", "status", "--broker", &cluster.running(2).bootstrap_servers()]);
-    assert!(status.unwrap().ends_with("50 partitions without a leader\n"));
+    let count = partitions(&cluster, 2, "__consumer_offsets").len();
+    assert!(status.unwrap().ends_with(&format!("\n{count} partitions without a leader\n")));
 }
 
 #[test]

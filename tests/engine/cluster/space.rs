@@ -1,7 +1,6 @@
 //! How a leader frees space, on its disk and in the store.
 
-use std::fs;
-
+use highwater::env::FileSystem;
 use highwater::log::builder::BatchTemplate;
 use tempfile::TempDir;
 
@@ -48,15 +47,17 @@ fn what_a_summary_replaces_stays_for_the_delete_delay() {
 
 #[test]
 fn a_restarted_broker_deletes_its_previous_cache() {
-    // The second value asks for more space than any disk has, so the deletion comes first.
-    for replay_bytes in ["4096", "1000000000000000"] {
-        let cluster = Cluster::new(&[("highwater.wal.replay.bytes", replay_bytes)]);
-        let mut node = cluster.start();
+    // On the small volume, the deletion comes before the start.
+    for volume_bytes in [MIB, 1 << 40] {
+        let (cluster, disk) = (Cluster::new(&[]), SimulatedDisk::new());
+        disk.set_volume_size(volume_bytes);
+        let mut node = Node::stopped(TempDir::new().unwrap(), Some(disk.clone()));
+        cluster.try_start(&mut node).unwrap();
         node.create(&[]);
         node.produce(1);
         node.stop();
         cluster.try_start(&mut node).unwrap();
-        let caches = || fs::read_dir(node.data().join("highwater-cache")).unwrap().count();
+        let caches = || disk.list(&node.data().join("highwater-cache")).unwrap().len();
         node.wait_until("only the new cache is left", || caches() == 1);
         node.assert_whole_from(0);
     }
