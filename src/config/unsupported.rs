@@ -192,15 +192,14 @@ pub(crate) fn ineffective_overrides(
     row_of: fn(&str) -> Option<&'static Setting>,
 ) -> Vec<String> {
     let warning = |(key, text): (&String, &String)| {
+        let ignored = settings.ignored_in_cluster(key, text);
         let reason = match row_of(key).map(|row| (row, row.parse(text))) {
             None if is_listener_creation_rate(key) || is_listener_security_setting(key) => {
                 return None;
             }
             None => "has no effect: Highwater has no such setting".to_owned(),
             Some((_, Err(_))) => "has no effect: its value is invalid".to_owned(),
-            Some(_) if let Some(reason) = settings.ignored_in_cluster(key, text) => {
-                format!("has no effect in a cluster: {reason}")
-            }
+            Some(_) if ignored.is_some() => format!("has no effect in a cluster: {}", ignored?),
             Some((row, Ok(value))) if row.default_value().as_ref() == Some(&value) => return None,
             Some((row, Ok(_))) if row.status != Status::Acts => without_effect(row),
             Some(_)

@@ -24,7 +24,6 @@ mod streams;
 
 #[cfg(feature = "gateway")]
 pub(crate) use self::configs::RemoteConfigError;
-#[cfg(feature = "gateway")]
 use self::route::LeaderRequest;
 use super::Session;
 use crate::broker::peers::Routes;
