@@ -42,13 +42,24 @@ def create_topics(admin: Session, names: Iterable[str]) -> None:
     """With one partition each. Returns when they have a leader."""
     topics = [{"Name": name, "NumPartitions": 1, "ReplicationFactor": 1} for name in names]
     admin.checked("CreateTopics", 7, Topics=topics, timeoutMs=30_000)
-    ends = [{"Name": topic["Name"], "Partitions": [{"Timestamp": -1}]} for topic in topics]
+    settle(lambda: all(is_served(admin, str(topic["Name"])) for topic in topics), True)
 
-    def errors() -> set[int]:
-        listed = admin.call("ListOffsets", 7, ReplicaId=-1, Topics=ends)["Topics"]
-        return {topic["Partitions"][0]["ErrorCode"] for topic in listed}
 
-    settle(errors, {0})
+def is_served(admin: Session, topic: str) -> bool:
+    if (address := leader_address(admin, topic)) is None:
+        return False
+    with Session(address) as leader:
+        ends = [{"Name": topic, "Partitions": [{"Timestamp": -1}]}]
+        (listed,) = leader.call("ListOffsets", 7, ReplicaId=-1, Topics=ends)["Topics"]
+    return not listed["Partitions"][0]["ErrorCode"]
+
+
+def leader_address(admin: Session, topic: str) -> str | None:
+    """Of a topic with one partition, on the listener of `admin`."""
+    metadata = admin.call("Metadata", 9, Topics=[{"Name": topic}], AllowAutoTopicCreation=False)
+    leaders = [partition["LeaderId"] for partition in metadata["Topics"][0]["Partitions"]]
+    brokers = (broker for broker in metadata["Brokers"] if broker["NodeId"] in leaders)
+    return next((f"{broker['Host']}:{broker['Port']}" for broker in brokers), None)
 
 
 def create_user(admin: Session, login: Login) -> None:

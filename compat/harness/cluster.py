@@ -4,6 +4,7 @@ import shutil
 import time
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from itertools import count
 from pathlib import Path
@@ -74,11 +75,11 @@ class Cluster:
         self.start_brokers(range(len(self.members)))
 
     def start_brokers(self, nodes: Sequence[int]) -> None:
-        """On empty disks and in this order, so the first broker of a cluster is its controller."""
-        for member in (self.members[node] for node in nodes):
-            if member.process is None:
-                shutil.rmtree(member.work / "data", ignore_errors=True)
-                member.start()
+        """The first one starts before the others, so it is the controller of a new cluster."""
+        down = [self.members[node] for node in nodes if node not in self.running()]
+        with ThreadPoolExecutor() as threads:
+            for members in (down[:1], down[1:]):
+                list(threads.map(start_on_empty_disk, members))
         self.controller()
 
     def start_afresh(
@@ -141,6 +142,11 @@ class Cluster:
 
     def version(self) -> str:
         return str(self.members[0].version())
+
+
+def start_on_empty_disk(member: Highwater) -> None:
+    shutil.rmtree(member.work / "data", ignore_errors=True)
+    member.start()
 
 
 def controller_named_by(member: Highwater, running: Mapping[int, Highwater]) -> int | None:

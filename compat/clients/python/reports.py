@@ -45,6 +45,12 @@ class Broker:
         until(lambda: [self.ends(name, p) for p in range(partitions)])
         return name
 
+    def local_topic(self, partitions=1, **config):
+        """A new one that the bootstrap broker leads, for raw requests."""
+        brokers = self.admin.list_topics(timeout=TIMEOUT).brokers.values()
+        me, = (broker.id for broker in brokers if self.bootstrap.endswith(f":{broker.port}"))
+        return self.topic(partitions, assignment=[[me]] * partitions, **config)
+
     def create(self, name, partitions=1, replicas=1, assignment=None, **config):
         """Settings are named with `_` for the dots."""
         settings = {key.replace("_", "."): str(value) for key, value in config.items()}
@@ -217,7 +223,7 @@ def log_append_time_in_answer_and_log(broker):
 
 @report("redpanda-data/redpanda#29624")
 def batches_that_never_enter_the_log(broker):
-    topic = broker.topic(2)
+    topic = broker.local_topic(2)
     two = [record(0, b"a"), record(1, b"b")]
     good = batch(two)
     bad = {"a wrong checksum": (batch(two, crc=7), {2}), "magic 3": (batch(two, magic=3), {2, 87}), "two batches": (good + good, {87}),
@@ -239,7 +245,7 @@ def batches_that_never_enter_the_log(broker):
 
 @report("redpanda-data/redpanda#27529")
 def a_producer_that_leaves_the_largest_time_unset(broker):
-    topic, now = broker.topic(retention_ms=3_600_000), int(time.time() * 1000)
+    topic, now = broker.local_topic(retention_ms=3_600_000), int(time.time() * 1000)
     with Connection(broker.bootstrap) as connection:
         records = [record(index, b"v", delta) for index, delta in enumerate((0, 2000, 1000))]
         equal(produce(connection, topic, {0: batch(records, first_time=now - 2000, max_time=-1)}), {0: (0, 0)}, "outcome")
@@ -377,8 +383,8 @@ def where_a_value_comes_from(broker):
 @report("redpanda-data/redpanda#1573")
 def replication_factor_and_partitions(broker):
     name = lambda: next(broker.names)
-    me = next(iter(broker.admin.list_topics(timeout=TIMEOUT).brokers))
-    for replicas in (2, 0):
+    me, *others = broker.admin.list_topics(timeout=TIMEOUT).brokers
+    for replicas in (len(others) + 2, 0):
         refused(lambda replicas=replicas: broker.create(name(), 1, replicas), "INVALID_REPLICATION_FACTOR")
     raw_create(broker, name(), -1, -1)
     refused(lambda: raw_create(broker, name(), 0, 1), "INVALID_PARTITIONS")
@@ -500,7 +506,7 @@ def null_and_doubled_keys(broker):
 
 @report("redpanda-data/redpanda#903")
 def sizes_of_log_directories(broker):
-    topic = broker.topic()
+    topic = broker.local_topic()
     broker.produce(topic, *((None, os.urandom(100_000)) for _ in range(20)))
     for version in (1, 2, 3, 4):
         flexible = version >= 2

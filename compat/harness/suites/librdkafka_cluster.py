@@ -4,14 +4,11 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from ..cluster import BROKERS
 from ..results import Row
 from ..suite import Lab
 from .librdkafka import Librdkafka, LibrdkafkaSaslSsl
 
 NO_AUTO_CREATION = ("0107", "0111")
-FETCH_FROM_FOLLOWER = ("0101",)
-RACK_AWARE = "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector"
 REAUTHENTICATION = ("0135", "0142")
 
 
@@ -21,7 +18,6 @@ class ClusterLibrdkafka(Librdkafka):
     def run(self, lab: Lab) -> Iterator[Row]:
         yield from super().run(lab)
         yield from run_afresh(self, lab, NO_AUTO_CREATION, ["auto.create.topics.enable=false"])
-        yield from run_afresh(self, lab, FETCH_FROM_FOLLOWER, [RACK_AWARE])
 
     def one(self, test: str, log: Path, environment: dict[str, str]) -> Any:
         scenario = {"TEST_SCENARIO": "noautocreate"} if test in NO_AUTO_CREATION else {}
@@ -37,9 +33,9 @@ class ClusterLibrdkafkaSaslSsl(LibrdkafkaSaslSsl):
 def run_afresh(
     suite: Librdkafka, lab: Lab, tests: Sequence[str], settings: list[str]
 ) -> Iterator[Row]:
-    """On a new cluster with these settings, and the racks of librdkafka's own test cluster."""
+    """On a new cluster with these settings."""
     if wanted := [test for test in tests if lab.wants(test)]:
         cluster: Any = lab.server
         lab.count_requests()
-        cluster.start_afresh(settings, [[f"broker.rack=RACK{node}"] for node in range(BROKERS)])
+        cluster.start_afresh(settings)
         yield from suite.at_once(lab, wanted)

@@ -47,7 +47,7 @@ class Broker:
         self.plaintext: str = server.address
         self.sasl: str = server.addresses["SASL_PLAINTEXT"]
         self.tls: str = server.addresses["SASL_SSL"]
-        self.log = server.work / "broker.log"
+        self.logs = list(server.work.rglob("broker.log"))
         self.admin = Session(self.plaintext)
 
     def user(self, name: str, mechanism: str = SCRAM[0]) -> Login:
@@ -209,7 +209,8 @@ def least_rights_of_producers_and_consumers(broker: Broker) -> None:
         return broker.librdkafka(broker.user(name), name, needed, "--transactional")
 
     equal(outcome("complete", None), "ok", "with all rights")
-    assert 'denied principal="User:complete"' not in broker.log.read_text(), "a denial was logged"
+    logged = "".join(log.read_text() for log in broker.logs)
+    assert 'denied principal="User:complete"' not in logged, "a denial was logged"
     for dropped, resource in enumerate(("TOPIC", "TOPIC", "GROUP", "TRANSACTIONAL_ID")):
         name = f"incomplete-{dropped}"
         equal(outcome(name, dropped), f"{resource}_AUTHORIZATION_FAILED", name)
@@ -237,14 +238,16 @@ def byte_rate_of_clients_that_ignore_throttling(broker: Broker) -> None:
     admin.create_topics(broker.admin, ["quota"])
     admin.set_quota(broker.admin, entity, "producer_byte_rate", rate)
     fields = admin.produce_fields("quota", size)
+    leader = admin.leader_address(broker.admin, "quota")
+    assert leader, "the topic has no leader"
 
     def is_throttled(client_id: str, requests: int) -> bool:
-        with Session(broker.plaintext, client_id=client_id) as session:
+        with Session(leader, client_id=client_id) as session:
             responses = (session.checked("Produce", 9, **fields) for _ in range(requests))
             return any(response["ThrottleTimeMs"] for response in responses)
 
     def bytes_sent(deadline: float) -> int:
-        with Session(broker.plaintext, client_id="limited") as session:
+        with Session(leader, client_id="limited") as session:
             sent = 0
             while time.monotonic() < deadline:
                 session.checked("Produce", 9, **fields)
