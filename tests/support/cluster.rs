@@ -196,8 +196,14 @@ impl TestCluster {
 
     /// As [`Self::reassign`], without waiting.
     pub fn begin_reassignment(&self, topic: &str, partition: i32, leader: i32) {
+        self.set_replicas(topic, partition, &[leader]);
+    }
+
+    /// Does not wait for the leader to move.
+    pub fn set_replicas(&self, topic: &str, partition: i32, replicas: &[i32]) {
         let partition = ReassignablePartition::default().with_partition_index(partition);
-        let partitions = vec![partition.with_replicas(Some(vec![BrokerId(leader)]))];
+        let replicas = replicas.iter().copied().map(BrokerId).collect();
+        let partitions = vec![partition.with_replicas(Some(replicas))];
         let topic =
             ReassignableTopic::default().with_name(text(topic).into()).with_partitions(partitions);
         let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);

@@ -33,19 +33,26 @@ pub(crate) fn handle(request: RequestContext) -> HandlerResult {
     let bytes = request.session.memory_pool(Pool::ProducerState).used_bytes();
     let RequestContext { version, session, .. } = request;
     Ok(blocking::later_message(session, version, bytes, move |session| {
-        response(session, body.topics)
+        response(session, &body.topics)
     }))
 }
 
-fn response(session: &Session, topics: Vec<TopicRequest>) -> DescribeProducersResponse {
+fn response(session: &Session, topics: &[TopicRequest]) -> DescribeProducersResponse {
+    let mut followed = session.followed_producers(topics.iter().flat_map(|topic| {
+        let indexes = topic.partition_indexes.iter();
+        indexes.map(|index| (topic.name.as_str(), PartitionIndex::new(*index)))
+    }));
     let mut bytes = 0;
-    let topics = topics.into_iter().map(|topic| {
+    let topics = topics.iter().map(|topic| {
         let topic_error = topic_error(session, &topic.name);
         let mut partitions = Vec::new();
         for &index in &topic.partition_indexes {
             let mut described = match &topic_error {
                 Some((code, message)) => failed(index, *code, Some(message)),
-                None => partition(session, &topic.name, index),
+                None => match followed.remove(&(topic.name.as_str(), PartitionIndex::new(index))) {
+                    Some(producers) => listed(index, &producers),
+                    None => partition(session, &topic.name, index),
+                },
             };
             let more = described.active_producers.len() * PRODUCER_BYTES;
             if oversized::too_large(session, "DescribeProducers", bytes + more) {
@@ -55,7 +62,7 @@ fn response(session: &Session, topics: Vec<TopicRequest>) -> DescribeProducersRe
             }
             partitions.push(described);
         }
-        TopicResponse::default().with_partitions(partitions).with_name(topic.name)
+        TopicResponse::default().with_partitions(partitions).with_name(topic.name.clone())
     });
     DescribeProducersResponse::default().with_topics(topics.collect())
 }
@@ -81,9 +88,7 @@ fn topic_error(session: &Session, name: &str) -> Option<(ErrorCode, String)> {
 fn partition(session: &Session, topic: &str, index: i32) -> PartitionResponse {
     let partition = PartitionIndex::new(index);
     match session.describe_producers(topic, partition) {
-        Ok(producers) => PartitionResponse::default()
-            .with_partition_index(index)
-            .with_active_producers(producers.iter().map(state).collect()),
+        Ok(producers) => listed(index, &producers),
         Err(LeaderError::Denied(denied)) => failed(index, denied.into(), None),
         Err(LeaderError::NotLeader) => failed(index, ErrorCode::NotLeaderOrFollower, None),
         Err(LeaderError::Failed(DescribeProducersError::UnknownPartition))
@@ -98,6 +103,12 @@ fn partition(session: &Session, topic: &str, index: i32) -> PartitionResponse {
             failed(index, ErrorCode::KafkaStorageError, None)
         }
     }
+}
+
+fn listed(index: i32, producers: &[ActiveProducer]) -> PartitionResponse {
+    PartitionResponse::default()
+        .with_partition_index(index)
+        .with_active_producers(producers.iter().map(state).collect())
 }
 
 fn failed(index: i32, code: ErrorCode, message: Option<&str>) -> PartitionResponse {

@@ -322,6 +322,25 @@ fn a_prepared_transaction_is_kept_and_committed_by_the_next_controller() {
 }
 
 #[test]
+fn a_follower_describes_the_producers_as_its_leader_does() {
+    let cluster = start(&[]);
+    cluster.set_replicas("t", 1, &[2, 3]);
+    let mut producer = Producer::init(&cluster, Version::One);
+    producer.write(&cluster, "a");
+    let topic = TopicRequest::default().with_name(text("t").into());
+    let request = DescribeProducersRequest::default()
+        .with_topics(vec![topic.with_partition_indexes(vec![0, 1, 2])]);
+    let describe = |id| cluster.connect(id).call(0, &request).unwrap().topics.remove(0).partitions;
+    let (leader, follower) = (describe(2), describe(3));
+    let codes: Vec<_> = follower.iter().map(|it| it.error_code).collect();
+    assert_eq!(codes, [NOT_LEADER, 0, 0]);
+    let [open] = &follower[1].active_producers[..] else { panic!("{follower:?}") };
+    assert_eq!((open.producer_id.0, open.current_txn_start_offset), (producer.id, 0));
+    assert_eq!(follower[1], leader[1]);
+    assert_eq!(describe(1)[1].error_code, NOT_LEADER);
+}
+
+#[test]
 fn only_the_leader_or_the_coordinator_serves_the_requests_of_tools() {
     let cluster = start(&[]);
     let mut producer = Producer::init(&cluster, Version::One);

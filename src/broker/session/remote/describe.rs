@@ -4,14 +4,14 @@ use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::route::{Located, Operation, Target, Unserved, route};
+use super::route::{Located, NoArguments, Operation, Target, Unserved, route};
 use crate::broker::fetch_sessions::SessionPartition;
 use crate::broker::session::inventory::{DescribableLog, DescribableLogs, LogSummary, Sizes};
 use crate::broker::session::{LeaderError, Session, TopicRef};
 use crate::broker::{BoxFuture, Broker, DescribeProducersError, off_thread};
 use crate::metadata::Topic;
 use crate::security::acl::{self, Resource};
-use crate::types::wire::{StructReader, StructWriter, Wire, WireError, wire_structs};
+use crate::types::wire::wire_structs;
 use crate::types::{Offset, PartitionIndex, ProducerEpoch, ProducerId, ProducerIdAndEpoch};
 
 wire_structs! {
@@ -30,10 +30,6 @@ wire_structs! {
         sequence: i32,
     }
 }
-
-/// The part of an operation that needs nothing but the partition.
-#[derive(Clone, Copy, Debug)]
-pub(in crate::broker) struct NoArguments;
 
 impl Session {
     /// The logs of `topics`, which the caller has found in its metadata. In a cluster this asks the
@@ -150,12 +146,4 @@ impl Operation for FindSequence {
         };
         off_thread(move || parts.into_iter().map(find).collect()).await
     }
-}
-
-impl Wire for NoArguments {
-    fn read(_: &mut StructReader<'_>, _: i16) -> Result<Self, WireError> {
-        Ok(Self)
-    }
-
-    fn write(&self, _: &mut StructWriter, _: i16) {}
 }

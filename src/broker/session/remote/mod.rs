@@ -1,10 +1,11 @@
 //! Lets the gateway of a cluster use the partitions that other brokers lead.
 //!
-//! A Kafka client finds the leader itself, so its requests are never sent on. For any other caller,
+//! A Kafka client finds the leader itself, so its requests are not sent on. For any other caller,
 //! this broker checks the rights and charges the quotas, and the leader only runs the operation.
 //!
 //! - `route`: sends each partition's part of an operation to its leader, and follows a hand-over.
 //! - `produce`, `durability`, `fetch`, `offsets`, `describe`: the operations.
+//! - `producers`: the one operation that is sent on for a Kafka client.
 //! - `codes`: their errors on the wire.
 //! - `configs`: the configs of another broker.
 //! - `streams`: the gateway connections that other brokers forward.
@@ -18,6 +19,7 @@ mod durability;
 mod fetch;
 mod offsets;
 mod produce;
+mod producers;
 mod route;
 #[cfg(feature = "gateway")]
 mod streams;
@@ -43,6 +45,7 @@ pub(in crate::broker) fn add_routes(routes: &mut Routes) {
     routes.add(LeaderRequest::<fetch::ReadRecords>::handle);
     routes.add(LeaderRequest::<offsets::FindOffsets>::handle);
     routes.add(LeaderRequest::<offsets::DeleteBefore>::handle);
+    routes.add(LeaderRequest::<producers::ListProducers>::handle);
     #[cfg(feature = "gateway")]
     {
         routes.add(LeaderRequest::<describe::DescribeLogs>::handle);

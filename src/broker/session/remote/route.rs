@@ -71,6 +71,10 @@ wire_structs! {
     }
 }
 
+/// The part of an operation that needs nothing but the partition.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::broker) struct NoArguments;
+
 /// A partition as its leader has found it.
 #[derive(Clone, Debug)]
 pub(in crate::broker) struct Located {
@@ -314,6 +318,14 @@ pub(super) fn to_ms(duration: Duration) -> i32 {
 
 pub(super) fn from_ms(ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(ms).unwrap_or(0))
+}
+
+impl Wire for NoArguments {
+    fn read(_: &mut StructReader<'_>, _: i16) -> Result<Self, WireError> {
+        Ok(Self)
+    }
+
+    fn write(&self, _: &mut StructWriter, _: i16) {}
 }
 
 impl<O: Operation> Wire for LeaderRequest<O> {
