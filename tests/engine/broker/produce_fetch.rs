@@ -191,7 +191,8 @@ async fn a_timeout_ends_the_wait_but_keeps_the_append() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_are_appended_while_earlier_replies_wait() {
-    let node = Node::new();
+    // In real time, a busy machine looks like a stalled disk, which defers the appends.
+    let (node, _clock) = Node::with_manual_clock();
     let run = start_with_topic(&node, 1, &[]).await;
     node.faults.hold_syncs();
     let replies: Vec<_> =
