@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from harness.tools import highwater_binary
+from harness.tools import free_port, highwater_binary
 from tiered.expect import TIMEOUT_SECONDS, expect, passed, wait_until
 from tiered.stores import unused_port
 
@@ -22,8 +22,9 @@ BOOTSTRAP = re.compile(r"^bootstrap.servers=(.*)\n", re.MULTILINE)
 def run(etcd: Path, work: Path) -> None:
     temporary, log = work / "dev", work / "dev.log"
     temporary.mkdir()
-    gateway = f"127.0.0.1:{unused_port()}"
-    options = ["--listen=127.0.0.1:0", f"--gateway={gateway}", f"--etcd-program={etcd}"]
+    # Not port 0: another socket could get one of those ports while its broker is down.
+    listener, gateway = f"127.0.0.1:{free_port()}", f"127.0.0.1:{unused_port()}"
+    options = [f"--listen={listener}", f"--gateway={gateway}", f"--etcd-program={etcd}"]
     command = [str(highwater_binary()), "cluster", "dev", *options]
     variables = os.environ | {"TMPDIR": str(temporary)}
     with (

@@ -27,6 +27,8 @@ SETTINGS = [
     "transaction.state.log.num.partitions=2",
 ]
 VIOLATIONS_SHOWN, ERRORS_SHOWN = 20, 5
+# An hour of faults leaves thousands of segments.
+EXPORT_SECONDS_MAX = 900
 
 
 def run(bucket: Bucket, work: Path, seconds: int, seed: int) -> None:
@@ -121,7 +123,8 @@ def verify_export(brokers: Brokers, load: Load, outcome: Outcome, node: Node) ->
     for member in brokers.members.values():
         member.terminate()
     node.data.rmdir()
-    member.cli("cluster", "export", str(node.data), f"--config={member.work}/highwater.properties")
+    config = f"--config={member.work}/highwater.properties"
+    member.cli("cluster", "export", str(node.data), config, seconds=EXPORT_SECONDS_MAX)
     with node.running():
         is_same = load.logs(node.address) == (outcome.uncommitted, outcome.committed)
         expect(is_same, "the export has other records than the cluster")

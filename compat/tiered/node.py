@@ -69,8 +69,8 @@ class Node(Highwater):
         expect(process.poll() is None, f"the broker exited with {process.returncode}")
         return process
 
-    def cli(self, *arguments: str) -> None:
-        done = run_program([str(self.binary), *arguments], self.variables)
+    def cli(self, *arguments: str, seconds: float = TIMEOUT_SECONDS) -> None:
+        done = run_program([str(self.binary), *arguments], self.variables, seconds)
         expect(done.returncode == 0, f"highwater {' '.join(arguments)}: {done.stdout}")
 
     def create_topic(self, name: str, configs: Mapping[str, object], partitions: int = 1) -> None:
@@ -111,7 +111,7 @@ def disk_bytes(root: Path) -> int:
 
 
 def run_program(
-    command: Sequence[str], variables: Mapping[str, str]
+    command: Sequence[str], variables: Mapping[str, str], seconds: float = TIMEOUT_SECONDS
 ) -> "subprocess.CompletedProcess[str]":
     """The result's `stdout` includes the error output."""
     return subprocess.run(
@@ -121,5 +121,5 @@ def run_program(
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
-        timeout=TIMEOUT_SECONDS,
+        timeout=seconds,
     )
