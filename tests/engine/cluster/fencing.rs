@@ -18,6 +18,9 @@ use crate::tiering::node::{HANG_TIMEOUT, Node};
 
 const KAFKA_STORAGE_ERROR: i16 = 56;
 const NOT_LEADER_OR_FOLLOWER: i16 = 6;
+/// A broker takes its directory offline once it has noticed that it is deposed, so it responds with
+/// either error. Both make a client refresh its metadata and retry.
+const DEPOSED_ERRORS: [i16; 2] = [NOT_LEADER_OR_FOLLOWER, KAFKA_STORAGE_ERROR];
 
 fn begin_produce(node: &Node, acks: i16, bytes: usize) -> Connection {
     let batch = encode(&[Message::new("x".repeat(bytes))], BatchTemplate::default());
@@ -69,7 +72,7 @@ fn a_deposed_leader_acknowledges_no_record() {
         let cluster = Cluster::new(&[]);
         let (deposed, successor) = deposed_and_successor(&cluster);
         let error = produce_error(begin_produce(&deposed, acks, 1));
-        assert!([KAFKA_STORAGE_ERROR, NOT_LEADER_OR_FOLLOWER].contains(&error), "{error}");
+        assert!(DEPOSED_ERRORS.contains(&error), "{error}");
         cluster.replace(&successor).assert_whole_from(0);
     }
 }
@@ -82,13 +85,15 @@ fn a_deposed_leader_gives_no_stale_response() {
         |node| delete_records(node, 1).is_err(),
         |node| {
             let response = node.call(12, &fetch_at("t", 0, 3, Duration::ZERO));
-            response.responses[0].partitions[0].error_code == NOT_LEADER_OR_FOLLOWER
+            DEPOSED_ERRORS.contains(&response.responses[0].partitions[0].error_code)
         },
     ];
     for (number, is_refused) in is_refused.into_iter().enumerate() {
         let cluster = Cluster::new(&[]);
         let (deposed, _successor) = deposed_and_successor(&cluster);
         assert!(is_refused(&deposed), "request {number}");
+        deposed.wait_for_failure();
+        assert!(is_refused(&deposed), "request {number}, after the broker has noticed");
     }
 }
 
