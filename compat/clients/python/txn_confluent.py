@@ -17,12 +17,14 @@ TIMEOUT = 60
 # When all brokers are away, librdkafka replaces those it knows by those of the bootstrap list, but not in its cache of
 # coordinators; before it sends offsets a transaction then waits for ever (confluentinc/librdkafka#5511, here 2.16).
 QUIET = {"log_level": 0, "reconnect.backoff.max.ms": 200, "metadata.recovery.strategy": "none"}
+# The same wait follows when the coordinator leaves a cluster. It ends when a connection closes (docs/cluster.md).
+CLOSE_IDLE = {"connections.max.idle.ms": 5_000}
 ABORT_SHARE = 0.1
 
 
-def producer(bootstrap, transactional_id, timeout_ms=60_000):
+def producer(bootstrap, transactional_id, timeout_ms=60_000, settings=()):
     made = Producer({"bootstrap.servers": bootstrap, "transactional.id": transactional_id,
-                     "transaction.timeout.ms": timeout_ms, **QUIET})
+                     "transaction.timeout.ms": timeout_ms, **QUIET, **dict(settings)})
     made.init_transactions(TIMEOUT)
     return made
 
@@ -123,7 +125,7 @@ def transform(bootstrap, source, target, group, transactional_id):
                          "auto.offset.reset": "earliest", "isolation.level": "read_committed",
                          "session.timeout.ms": 6000, "heartbeat.interval.ms": 500, **QUIET})
     consumer.subscribe([source])
-    made = producer(bootstrap, transactional_id)
+    made = producer(bootstrap, transactional_id, settings=CLOSE_IDLE)
     while True:
         batch = [m for m in consumer.consume(100, 0.2) if not m.error()]
         if batch:
