@@ -19,6 +19,9 @@ pub(super) fn write_logs(
         match write_log(&partition, writer) {
             // A replay ignores the log of a deleted topic. Any other must not be left out.
             Err(error) if !is_store_error(&error) && is_deleted() => {}
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                return Err(io::Error::new(error.kind(), format!("{}: {error}", partition.name())));
+            }
             written => written?,
         }
     }

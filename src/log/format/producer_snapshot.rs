@@ -69,10 +69,14 @@ pub fn encode(producers: impl ExactSizeIterator<Item = ProducerEntry>) -> Vec<u8
 
 /// Reads a snapshot.
 pub fn decode(bytes: &[u8]) -> Result<Vec<ProducerEntry>, SnapshotDamage> {
+    verify(bytes)?;
+    Ok(decode_entries(&bytes[HEADER_LEN..]).collect())
+}
+
+pub(in crate::log) fn verify(bytes: &[u8]) -> Result<(), SnapshotDamage> {
     let mut header = Header::decode(bytes)?;
     header.update(&bytes[HEADER_LEN..]);
-    header.verify()?;
-    Ok(decode_entries(&bytes[HEADER_LEN..]).collect())
+    header.verify()
 }
 
 /// The header of a snapshot that is written or read incrementally.

@@ -6,8 +6,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use crate::env::{File, OpenMode};
-use crate::log::format::leader_epochs;
 use crate::log::format::tier_manifest::TierManifest;
+use crate::log::format::{leader_epochs, producer_snapshot};
 use crate::log::producer_state::snapshots::SnapshotBatches;
 use crate::log::read::view::LogView;
 use crate::log::segment::access::Access;
@@ -84,7 +84,8 @@ impl LogExport {
                 manifest.segments[manifest.segments_below(view.log_start).len()..].into();
             TierManifest { segments, local_start: untiered_start, ..**manifest }.encode()
         });
-        let producers = self.producers.as_ref().map(|file| file.read_all()).transpose()?;
+        let producers =
+            self.producers.as_ref().map(|file| read_snapshot(file.as_ref())).transpose()?;
         visit(&Section::LogState(LogState {
             log,
             untiered_start,
@@ -96,6 +97,15 @@ impl LogExport {
         }))?;
         view.export_batches(log, untiered_start, visit)
     }
+}
+
+/// The successor could not rebuild a damaged snapshot, and would forget open transactions.
+fn read_snapshot(file: &dyn File) -> io::Result<Vec<u8>> {
+    let bytes = file.read_all()?;
+    producer_snapshot::verify(&bytes).map_err(|damage| {
+        io::Error::new(io::ErrorKind::InvalidData, format!("the producer snapshot: {damage}"))
+    })?;
+    Ok(bytes)
 }
 
 impl LogView {
@@ -161,6 +171,6 @@ impl LogView {
     }
 }
 
-fn invalid(offset: Offset, cause: impl std::fmt::Display) -> io::Error {
+pub(super) fn invalid(offset: Offset, cause: impl std::fmt::Display) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("the batch at offset {offset}: {cause}"))
 }

@@ -1,5 +1,9 @@
 //! Writes partition directories from the sections of a write-ahead log. Ordinary recovery then
 //! builds their indexes and producer state. Nothing is synced.
+//!
+//! What recovery would reject or truncate is an error of the kind `InvalidData` here. A broker
+//! opens a log only after it has become the leader, and must leave the cluster if that fails, so
+//! one such log would otherwise stop every broker in turn.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -7,10 +11,11 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use super::export::invalid;
 use crate::env::{FileSystem, OpenMode};
 use crate::log::codec::scan::scan;
-use crate::log::format::partition_metadata;
-use crate::log::format::tier_manifest::FILE_NAME;
+use crate::log::format::tier_manifest::{FILE_NAME, TierManifest};
+use crate::log::format::{partition_metadata, producer_snapshot};
 use crate::log::segment::{FileKind, file_name};
 use crate::log::write::append::LEADER_EPOCH_CHECKPOINT;
 use crate::storage::mirrored_file::MirroredFile;
@@ -35,27 +40,29 @@ impl<'a> LogImports<'a> {
 
     /// Ignores a section that belongs to no log. Blocks.
     pub(crate) fn add(&mut self, section: &Section<'_>) -> io::Result<()> {
+        let Some((topic, partition)) = section.log() else { return Ok(()) };
+        self.write(section).map_err(|error| {
+            io::Error::new(error.kind(), format!("partition {partition} of topic {topic}: {error}"))
+        })
+    }
+
+    pub(crate) fn finish(self) -> HashMap<LogId, LogImport> {
+        self.logs
+    }
+
+    fn write(&mut self, section: &Section<'_>) -> io::Result<()> {
         let files = self.files;
         match section {
             Section::LogState(state) => self.find_or_create(state).map(drop),
             Section::Batches { log, offsets, log_start, bytes } => {
                 let import = self.find_or_create(&LogState::empty(*log))?;
                 import.log_start = import.log_start.max(*log_start);
-                import.append(files, offsets.clone(), bytes).map_err(|error| {
-                    io::Error::new(
-                        error.kind(),
-                        format!("partition {} of topic {}: {error}", log.1, log.0),
-                    )
-                })
+                import.append(files, offsets.clone(), bytes)
             }
             Section::Identity(_) | Section::MetadataSnapshot { .. } | Section::Metadata { .. } => {
                 Ok(())
             }
         }
-    }
-
-    pub(crate) fn finish(self) -> HashMap<LogId, LogImport> {
-        self.logs
     }
 
     fn find_or_create(&mut self, state: &LogState<'_>) -> io::Result<&mut LogImport> {
@@ -87,6 +94,7 @@ impl LogImport {
         directory: PathBuf,
         state: &LogState<'_>,
     ) -> io::Result<Self> {
+        verify_state(state).map_err(|cause| io::Error::new(io::ErrorKind::InvalidData, cause))?;
         let base = state.untiered_start;
         files.create_dir_all(&directory)?;
         files.open(&directory.join(file_name(base, FileKind::Log)), OpenMode::CreateNew)?;
@@ -131,6 +139,7 @@ impl LogImport {
         }
         let known = scan(batches).take_while(|(_, batch)| batch.last_offset() < self.log_end);
         let new = &batches[known.map(|(_, batch)| batch.bytes().len()).sum()..];
+        verify_batches(new, self.log_end..offsets.end)?;
         let span = offsets.end.get().saturating_sub(self.segment_base.get());
         let is_full = self.segment_len >= SEGMENT_BYTES_MAX || span > i64::from(i32::MAX);
         if is_full && self.segment_len > 0 {
@@ -142,4 +151,34 @@ impl LogImport {
         self.log_end = offsets.end;
         Ok(())
     }
+}
+
+fn verify_state(state: &LogState<'_>) -> Result<(), String> {
+    if !state.producers.is_empty() {
+        producer_snapshot::verify(state.producers)
+            .map_err(|damage| format!("the producer snapshot: {damage}"))?;
+    }
+    if state.tier_manifest.is_empty() {
+        return Ok(());
+    }
+    let manifest = TierManifest::decode(state.tier_manifest).map_err(|error| error.to_string())?;
+    if manifest.topic_id != state.log.0 || manifest.local_start > state.untiered_start {
+        return Err("the tier manifest does not match the log".to_owned());
+    }
+    Ok(())
+}
+
+fn verify_batches(bytes: &[u8], offsets: Range<Offset>) -> io::Result<()> {
+    let (mut next, mut len) = (offsets.start, 0);
+    for (_, batch) in scan(bytes) {
+        batch.verify().map_err(|damage| invalid(next, damage))?;
+        if batch.offset_field() < next || batch.last_offset() >= offsets.end {
+            return Err(invalid(next, "its offsets are out of order"));
+        }
+        (next, len) = (batch.last_offset().plus(1), len + batch.bytes().len());
+    }
+    if next < offsets.end || len < bytes.len() {
+        return Err(invalid(next, "it is incomplete"));
+    }
+    Ok(())
 }

@@ -1,6 +1,7 @@
 //! Brokers of a cluster, with a directory as their object store, a fake etcd and manual clocks.
 
 mod commands;
+mod damage;
 mod delivery;
 #[cfg(feature = "gateway")]
 mod delivery_gateway;
@@ -89,17 +90,11 @@ impl Cluster {
         successor
     }
 
-    /// As [`Self::replace`], after a summary that lists the uploaded segments of `t`. Another topic
-    /// fills the log, which must be short.
+    /// As [`Self::replace`], after a summary that lists the uploaded segments of `t`. The log must be
+    /// short.
     fn replace_after_uploads(&self, leader: Node) -> Node {
         leader.settle();
-        let topic = MetadataRequestTopic::default().with_name(Some(text("filler").into()));
-        leader.call(12, &MetadataRequest::default().with_topics(Some(vec![topic])));
-        // A large record exceeds the hard limit, so the next one waits for a summary.
-        for bytes in [20_000, 20_000, 1] {
-            let batch = encode(&[Message::new("x".repeat(bytes))], BatchTemplate::default());
-            assert_eq!(leader.connect().produce("filler", batch).unwrap().error_code, 0);
-        }
+        assert!(force_summary(&leader));
         self.replace(&leader)
     }
 
@@ -120,6 +115,19 @@ impl Cluster {
     fn log_objects(&self) -> Vec<PathBuf> {
         self.objects("wal/").into_iter().filter(|path| !is_summary(path)).collect()
     }
+}
+
+/// Fills a short log through another topic than `t`. Returns false if the broker stops
+/// acknowledging.
+fn force_summary(leader: &Node) -> bool {
+    let topic = MetadataRequestTopic::default().with_name(Some(text("filler").into()));
+    leader.call(12, &MetadataRequest::default().with_topics(Some(vec![topic])));
+    let mut connection = leader.connect();
+    // A large record exceeds the hard limit, so the next one waits for a summary.
+    [20_000, 20_000, 1].into_iter().all(|bytes| {
+        let batch = encode(&[Message::new("x".repeat(bytes))], BatchTemplate::default());
+        connection.produce("filler", batch).is_ok_and(|response| response.error_code == 0)
+    })
 }
 
 fn empty_node() -> Node {
