@@ -1,6 +1,7 @@
 """Producers and consumers of confluent-kafka that record a history.
 
-A producer fails the test with any error that is not retriable. Only `checker` judges the records.
+A producer fails the test with any error that is not retriable, except the one of
+`Copier.send_offsets`. Only `checker` judges the records.
 """
 
 import sys
@@ -212,9 +213,11 @@ class Copier(TransactionalWriter):
                     consumer.assign(stored)
                 if has_failed or not records:
                     continue
-                transaction, ends = self.copy(records, consumer.consumer_group_metadata())
+                transaction = self.copy(records)
+                ends = {partition: offset + 1 for partition, offset, _ in records}
+                has_offsets = self.send_offsets(ends, consumer.consumer_group_metadata())
                 number += 1
-                if number % 4 == 0:
+                if not has_offsets or number % 4 == 0:
                     self.abort()
                     consumer.assign(stored)
                     continue
@@ -222,19 +225,36 @@ class Copier(TransactionalWriter):
                 for partition, end in ends.items():
                     self.context.advance(self.GROUP, partition, end)
 
-    def copy(
-        self, records: list[tuple[Partition, int, str]], group: object
-    ) -> tuple[Transaction, dict[Partition, int]]:
+    def copy(self, records: list[tuple[Partition, int, str]]) -> Transaction:
         outputs = self.partitions
         transaction = self.begin(outputs[n % len(outputs)] for n in range(len(records)))
         for value, (partition, offset, _) in zip(transaction.values, records, strict=True):
             self.context.history.sources[value] = partition, offset
-        ends = {partition: offset + 1 for partition, offset, _ in records}
+        return transaction
+
+    def send_offsets(self, ends: dict[Partition, int], group: object) -> bool:
+        """Returns false if the transaction must be aborted.
+
+        librdkafka requires that if the group's coordinator leaves the metadata during the request.
+        """
+        # Such an error would discard the records that are still queued.
+        self.flush()
         offsets = [TopicPartition(*partition, end) for partition, end in ends.items()]
-        send = self.producer.send_offsets_to_transaction
-        # Unlike the other operations, this one cannot be resumed after a timeout.
-        self.complete(lambda _: send(offsets, group, TIMEOUT_SECONDS))
-        return transaction, ends
+        errors = []
+
+        def send(_timeout: float) -> None:
+            try:
+                # Unlike the other operations, this one cannot be resumed after a timeout.
+                self.producer.send_offsets_to_transaction(offsets, group, TIMEOUT_SECONDS)
+            except KafkaException as exception:
+                [error] = exception.args
+                if error.code() != KafkaError._DESTROY_BROKER or not error.txn_requires_abort():
+                    raise
+                errors.append(f"{self.name}: {error}")
+
+        self.complete(send)
+        self.context.history.errors += errors
+        return not errors
 
 
 @dataclass(frozen=True)

@@ -90,8 +90,8 @@ impl Cluster {
         successor
     }
 
-    /// As [`Self::replace`], after a summary that lists the uploaded segments of `t`. The log must be
-    /// short.
+    /// As [`Self::replace`], after a summary that lists the uploaded segments of `t`. The log must
+    /// be short.
     fn replace_after_uploads(&self, leader: Node) -> Node {
         leader.settle();
         assert!(force_summary(&leader));
