@@ -218,6 +218,11 @@ impl SimulatedDisk {
         self.state().used_bytes()
     }
 
+    /// The number of open files, plus that of the clones of this disk.
+    pub fn handles(&self) -> usize {
+        Arc::strong_count(&self.0)
+    }
+
     /// From the `count`th write or sync on, all of them fail.
     pub fn fail_after(&self, count: usize) {
         self.state().operations_left = Some(count);

@@ -55,7 +55,9 @@ impl Writer<'_> {
             let changes = partition.take_unlogged();
             let written = match partition.is_offline() {
                 true => Err(io::Error::other("its files are unusable")),
-                false => changes.read(&mut |section| self.add(section)),
+                // A replay skips the batches that a second attempt repeats.
+                false => (partition.directory().open_logs())
+                    .retry(|| changes.read(&mut |section| self.add(section))),
             };
             match written {
                 // Its topic was deleted, so a replay ignores the log.

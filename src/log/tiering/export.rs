@@ -10,7 +10,6 @@ use crate::log::format::tier_manifest::TierManifest;
 use crate::log::format::{leader_epochs, producer_snapshot};
 use crate::log::producer_state::snapshots::SnapshotBatches;
 use crate::log::read::view::LogView;
-use crate::log::segment::access::Access;
 use crate::log::segment::batch_reader::BatchReader;
 use crate::log::segment::{FileKind, file_name};
 use crate::log::write::log::{Log, SyncWork};
@@ -158,16 +157,20 @@ impl LogView {
         emit(offsets, &bytes)
     }
 
+    /// Leaves no file open, because the broker does not count an export among a log's readers.
     fn batches_from(&self, number: usize, from: Offset) -> io::Result<BatchReader> {
         let (segment, len) = (&self.segments[number], self.segment_len(number));
+        let mut scan = segment.scan_once(from, len)?;
+        scan.skip_large_batches();
+        let file = Arc::clone(scan.file());
         let position = match from > segment.base_offset {
             false => 0,
-            true => match self.locate(number, from, Access::Blocking)? {
+            true => match self.checked_scan(number, scan)?.find(from)? {
                 Some(first) => first?.position,
                 None => len,
             },
         };
-        Ok(BatchReader::new(segment.files.open_once(FileKind::Log)?, position, len))
+        Ok(BatchReader::new(file, position, len))
     }
 }
 

@@ -5,6 +5,7 @@ mod damage;
 mod delivery;
 #[cfg(feature = "gateway")]
 mod delivery_gateway;
+mod descriptors;
 mod failover;
 mod fencing;
 mod handover;
