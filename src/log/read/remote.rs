@@ -41,14 +41,16 @@ impl LogView {
     ) -> io::Result<Slice> {
         let object = remote.object()?;
         let opened = object.open_range(range.clone());
-        if object.is_sequential(range.start) {
-            let mut blocks = object.read_ahead(range.end, object.cache.read_ahead_blocks());
-            let mut later = self.segments.sealed[number + 1..].iter();
-            while blocks > 0
-                && let Some(next) = later.next().and_then(|next| next.files.remote())
-            {
-                blocks = next.object()?.read_ahead(0, blocks).min(blocks - 1);
-            }
+        let mut blocks = object.read_ahead(range.end, object.read_ahead_blocks(range.start));
+        let mut later = self.segments.sealed[number + 1..].iter();
+        while blocks > 0
+            && let Some(segment) = later.next()
+            && let Some(next) = segment.files.remote()
+        {
+            let next = next.object()?;
+            // Every read begins with the offset index, which follows the batches.
+            next.read_ahead(segment.sealed_len, 1);
+            blocks = next.read_ahead(0, blocks).min(blocks - 1);
         }
         let mut slice = Slice::default();
         for (file, Range { start, end }) in opened? {

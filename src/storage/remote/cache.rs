@@ -5,19 +5,19 @@
 //! [`without_waiting`]. The files are never synced, and are deleted at startup.
 
 use std::cell::Cell;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::watch;
 
 use super::objects::StoreError;
 use super::store::Store;
-use crate::env::{self, ByteBudget, File, FileSystem, OpenMode};
+use crate::env::{self, ByteBudget, BytePermit, File, FileSystem, OpenMode};
 use crate::observe::{LogInterval, StoreOperation};
 
 pub(crate) const BLOCK_BYTES: u64 = 4 << 20;
@@ -96,6 +96,18 @@ struct State {
     /// The bytes that were read ahead and have not been used yet.
     unread_bytes: u64,
     downloads: usize,
+    /// Blocks to read ahead as downloads end. A reader that waits for a block requests no others.
+    queued: VecDeque<QueuedBlock>,
+    /// The buffers of ended downloads, which save later ones their page faults. They are kept while
+    /// any download is in progress, and so never outnumber the concurrent downloads.
+    spare_buffers: Vec<(BytesMut, BytePermit)>,
+}
+
+#[derive(Debug)]
+struct QueuedBlock {
+    key: Key,
+    object: String,
+    range: Range<u64>,
 }
 
 #[derive(Debug)]
@@ -142,8 +154,8 @@ impl BlockCache {
         self.capacity_bytes / 2
     }
 
-    /// How many blocks a sequential reader downloads ahead.
-    pub(crate) fn read_ahead_blocks(&self) -> usize {
+    /// How many blocks a reader downloads ahead at a time.
+    pub(super) fn read_ahead_blocks(&self) -> usize {
         (self.downloads_max - 1).min(8)
     }
 
@@ -173,14 +185,28 @@ impl BlockCache {
         }
     }
 
-    /// Starts the download of a block that will probably be read, unless that would delay or evict
-    /// blocks that are certain to be. Does not block.
+    /// Starts or queues the download of a block that will probably be read. Does not block.
     pub(super) fn prefetch(self: &Arc<Self>, block: &Block<'_>) {
-        let mut state = self.state.lock();
-        let has_room = state.downloads + 1 < self.downloads_max
-            && state.unread_bytes + block.len() <= self.capacity_bytes / 2;
-        if has_room && !state.entries.contains_key(&block.key) {
-            self.start_download(&mut state, block, true);
+        let (mut state, key) = (self.state.lock(), block.key);
+        let is_known =
+            state.entries.contains_key(&key) || state.queued.iter().any(|it| it.key == key);
+        if !is_known && state.queued.len() < 2 * self.downloads_max {
+            let (object, range) = (block.object.to_owned(), block.range.clone());
+            state.queued.push_back(QueuedBlock { key, object, range });
+            self.start_queued(&mut state);
+        }
+    }
+
+    /// Leaves one download and half of the cache to the blocks that are certain to be read.
+    fn start_queued(self: &Arc<Self>, state: &mut State) {
+        while state.downloads + 1 < self.downloads_max
+            && let Some(QueuedBlock { key, object, range }) = state.queued.pop_front()
+        {
+            let block = Block { key, object: &object, range };
+            let has_room = state.unread_bytes + block.len() <= self.capacity_bytes / 2;
+            if has_room && !state.entries.contains_key(&key) {
+                self.start_download(state, &block, true);
+            }
         }
     }
 
@@ -210,11 +236,13 @@ impl BlockCache {
         let (key, len) = (block.key, block.len());
         let file_number = state.begin_download(key, len.max(ENTRY_BYTES_MIN), is_unread);
         let evicted = state.evict_to(self.capacity_bytes);
-        let request = self.store.objects.get(block.object, block.range.clone());
+        let spare = state.spare_buffers.pop();
+        let (buffer, mut memory) =
+            spare.unwrap_or_else(|| (BytesMut::new(), self.memory.empty_permit()));
+        memory.resize(buffer.capacity().max(len as usize));
+        let request = self.store.objects.get_into(block.object, block.range.clone(), buffer);
         let request = self.store.measured(StoreOperation::Get, request);
         let (this, object) = (Arc::clone(self), block.object.to_owned());
-        let mut memory = self.memory.empty_permit();
-        memory.resize(len as usize);
         self.store.runtime.spawn(async move {
             let downloaded = request.await.and_then(|bytes| match bytes.len() as u64 == len {
                 true => Ok(bytes),
@@ -222,8 +250,11 @@ impl BlockCache {
             });
             env::spawn_blocking(move || {
                 this.remove_blocks(&evicted);
-                let stored = downloaded.and_then(|bytes| this.write_block(file_number, &bytes));
-                drop(memory);
+                let stored = downloaded.and_then(|bytes| {
+                    this.write_block(file_number, &bytes)?;
+                    this.keep_buffer(bytes, memory);
+                    Ok(())
+                });
                 this.finish_download(key, stored);
             });
         });
@@ -252,7 +283,17 @@ impl BlockCache {
         })
     }
 
-    fn finish_download(&self, key: Key, result: Result<(), StoreError>) {
+    /// Only a buffer for a whole block is kept, because a smaller one might have to grow.
+    fn keep_buffer(&self, bytes: Bytes, memory: BytePermit) {
+        if let Ok(mut buffer) = bytes.try_into_mut()
+            && buffer.capacity() as u64 == BLOCK_BYTES
+        {
+            buffer.clear();
+            self.state.lock().spare_buffers.push((buffer, memory));
+        }
+    }
+
+    fn finish_download(self: &Arc<Self>, key: Key, result: Result<(), StoreError>) {
         if let Err(error) = &result
             && !matches!(error, StoreError::Closed)
             && self.failure_log.is_due(self.store.clock.monotonic().as_secs())
@@ -260,9 +301,15 @@ impl BlockCache {
             tracing::warn!(%error, "failed to download a block of a remote segment; its readers get KAFKA_STORAGE_ERROR and retry");
         }
         let mut state = self.state.lock();
+        if result.is_err() {
+            state.queued.clear();
+        }
         state.end_download(key, result);
+        self.start_queued(&mut state);
         self.store.metrics.cache_bytes.set(state.bytes.cast_signed());
-        drop(state);
+        // Freed after the lock is released.
+        let unused = (state.downloads == 0).then(|| std::mem::take(&mut state.spare_buffers));
+        drop((state, unused));
         self.finished.notify_all();
         self.changes.send_replace(());
     }

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt, stream};
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::MicrosoftAzureBuilder;
@@ -17,7 +17,8 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
 use object_store::{
-    BackoffConfig, ClientConfigKey, MultipartUpload, ObjectStore, ObjectStoreExt, RetryConfig,
+    BackoffConfig, ClientConfigKey, GetOptions, MultipartUpload, ObjectStore, ObjectStoreExt,
+    RetryConfig,
 };
 
 use super::objects::{Listing, Objects, Request, StoreError, Upload};
@@ -162,6 +163,23 @@ impl Objects for Client {
         Box::pin(async move { Ok(store.get_range(&path, range).await?) })
     }
 
+    fn get_into(&self, name: &str, range: Range<u64>, mut buffer: BytesMut) -> Request<Bytes> {
+        // A file is read in one call, but streamed in small ones.
+        if self.directory.is_some() {
+            return self.get(name, range);
+        }
+        let (store, path) = self.locate(name);
+        Box::pin(async move {
+            buffer.reserve((range.end - range.start) as usize);
+            let options = GetOptions::new().with_range(Some(range));
+            let mut chunks = store.get_opts(&path, options).await?.into_stream();
+            while let Some(chunk) = chunks.next().await {
+                buffer.extend_from_slice(&chunk?);
+            }
+            Ok(buffer.freeze())
+        })
+    }
+
     fn list(&self, folder: &str) -> Request<Listing> {
         let (store, path) = self.locate(folder);
         Box::pin(async move {
@@ -260,6 +278,19 @@ fn describe(error: &object_store::Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_range_is_downloaded_into_the_given_buffer() {
+        let store = Arc::new(object_store::memory::InMemory::new());
+        let client = Client { store, directory: None };
+        client.put("object", "0123456789".into()).await.unwrap();
+        for (range, expected) in [(2..5, "234"), (8..20, "89")] {
+            let buffer = BytesMut::with_capacity(100);
+            let address = buffer.as_ptr();
+            let bytes = client.get_into("object", range, buffer).await.unwrap();
+            assert_eq!((&*bytes, bytes.as_ptr()), (expected.as_bytes(), address));
+        }
+    }
 
     #[test]
     fn a_variable_that_would_make_the_client_panic_is_named() {

@@ -53,10 +53,15 @@ impl RemoteObject {
         miss.map_or(Ok(opened), Err)
     }
 
-    /// True if a read at `position` probably continues earlier reads.
-    pub(crate) fn is_sequential(&self, position: u64) -> bool {
-        let previous = (position / BLOCK_BYTES).checked_sub(1);
-        previous.is_none_or(|number| self.cache.contains((self.id, number)))
+    /// How many blocks to download ahead of a read at `position`. A reader that continues from the
+    /// previous block gets two rounds of downloads, so that they go on while it waits for one.
+    pub(crate) fn read_ahead_blocks(&self, position: u64) -> usize {
+        let rounds = match (position / BLOCK_BYTES).checked_sub(1) {
+            None => 1,
+            Some(previous) if self.cache.contains((self.id, previous)) => 2,
+            Some(_) => 0,
+        };
+        rounds * self.cache.read_ahead_blocks()
     }
 
     /// Starts downloading up to `blocks` blocks from `position` on. Returns how many of them lie
@@ -93,7 +98,8 @@ impl ObjectFile {
         };
         // Readers that do not wait decide for themselves, because they know the next object.
         if follows && may_wait() {
-            self.object.read_ahead(number * BLOCK_BYTES, self.object.cache.read_ahead_blocks());
+            let position = number * BLOCK_BYTES;
+            self.object.read_ahead(position, self.object.read_ahead_blocks(position));
         }
         let file = self.object.cache.open(&self.object.block(number))?;
         *current = Some((number, Arc::clone(&file)));

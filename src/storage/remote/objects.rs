@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::Range;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 
 /// A request, which starts when it is polled and includes a few retries.
@@ -16,6 +16,10 @@ pub(super) trait Objects: Debug + Send + Sync {
     fn begin_upload(&self, name: &str) -> Request<Box<dyn Upload>>;
     /// Returns fewer bytes if the object ends within the range.
     fn get(&self, name: &str, range: Range<u64>) -> Request<Bytes>;
+    /// As [`Objects::get`], but may return the bytes in the memory of the empty `buffer`.
+    fn get_into(&self, name: &str, range: Range<u64>, _buffer: BytesMut) -> Request<Bytes> {
+        self.get(name, range)
+    }
     fn list(&self, folder: &str) -> Request<Listing>;
     /// Succeeds for objects that do not exist.
     fn delete(&self, names: &[String]) -> Request<()>;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use parking_lot::{Mutex, MutexGuard};
 use proptest::prelude::*;
 use tempfile::TempDir;
@@ -36,6 +36,8 @@ struct Bucket {
     contents: Arc<Mutex<Contents>>,
     /// Requests wait while this is true.
     is_held: watch::Sender<bool>,
+    /// Requests for the object `slow` wait while this is true.
+    is_slow_held: watch::Sender<bool>,
     aborts: watch::Sender<usize>,
 }
 
@@ -47,6 +49,7 @@ struct Contents {
     /// The names of all PUT requests, including those that failed.
     puts: Vec<String>,
     gets: usize,
+    reused_buffers: usize,
     /// The lengths of the parts of the last multipart upload.
     part_lens: Vec<usize>,
     loses_object_on_abort: bool,
@@ -126,6 +129,17 @@ impl Objects for Bucket {
         })
     }
 
+    fn get_into(&self, name: &str, range: Range<u64>, mut buffer: BytesMut) -> Request<Bytes> {
+        self.contents().reused_buffers += usize::from(buffer.capacity() > 0);
+        let request = self.get(name, range);
+        let (is_slow, mut is_held) = (name == "slow", self.is_slow_held.subscribe());
+        Box::pin(async move {
+            let _ = is_held.wait_for(|is_held| !(is_slow && *is_held)).await;
+            buffer.extend_from_slice(&request.await?);
+            Ok(buffer.freeze())
+        })
+    }
+
     fn list(&self, folder: &str) -> Request<Listing> {
         let prefix = format!("{folder}/");
         self.request(format!("list {folder}"), move |contents| {
@@ -193,6 +207,7 @@ struct CachedObject {
     bucket: Bucket,
     store: Arc<Store>,
     cache: Arc<BlockCache>,
+    memory: Arc<ByteBudget>,
     content: Bytes,
     directory: TempDir,
 }
@@ -205,7 +220,7 @@ impl CachedObject {
         let (store, path, memory) = (bucket.store(), directory.path(), ByteBudget::new(64 << 20));
         let cache =
             BlockCache::new(Arc::clone(&store), Arc::new(Disk), path.into(), CACHE_BYTES, &memory);
-        Self { bucket, store, cache, content, directory }
+        Self { bucket, store, cache, memory, content, directory }
     }
 
     fn object(&self) -> RemoteObject {
@@ -233,6 +248,15 @@ impl CachedObject {
     fn files(&self) -> Vec<PathBuf> {
         let entries = Disk.list(self.directory.path()).unwrap();
         entries.iter().map(|entry| self.directory.path().join(&entry.name)).collect()
+    }
+
+    /// Checks the condition after each download.
+    fn wait_until(&self, condition: impl Fn() -> bool) {
+        let mut downloads = self.cache.watch_downloads();
+        while !condition() {
+            wait_for_change(&self.store, downloads);
+            downloads = self.cache.watch_downloads();
+        }
     }
 
     fn downloads(&self) -> usize {
@@ -305,6 +329,50 @@ fn the_cache_keeps_its_capacity_and_an_evicted_block_stays_readable_while_open()
     assert_eq!(cached.downloads(), 10, "the last eight blocks are cached");
     cached.assert_reads(0..1);
     assert_eq!(cached.downloads(), 11, "the first block was evicted");
+}
+
+#[test]
+fn a_buffer_is_reused_and_counts_as_memory_until_the_last_download_ends() {
+    let cached = CachedObject::new(2 * BLOCK + 100);
+    cached.bucket.insert("slow", "1");
+    cached.bucket.is_slow_held.send_replace(true);
+    let slow = RemoteObject { id: 2, name: "slow".to_owned(), len: 1, ..cached.object() };
+    slow.read_ahead(0, 1);
+    for range in [0..BLOCK, 2 * BLOCK..2 * BLOCK + 100, BLOCK..2 * BLOCK] {
+        cached.assert_reads(range);
+        assert_eq!(cached.memory.used_bytes(), BLOCK + 1);
+    }
+    assert_eq!(cached.bucket.contents().reused_buffers, 2);
+
+    cached.bucket.is_slow_held.send_replace(false);
+    cached.wait_until(|| cached.memory.used_bytes() == 0);
+}
+
+#[test]
+fn read_ahead_goes_on_without_the_reader_and_leaves_a_download_for_other_reads() {
+    let cached = CachedObject::new(1);
+    cached.bucket.insert("slow", pattern(3 * BLOCK));
+    cached.bucket.is_slow_held.send_replace(true);
+    let len = 3 * BLOCK_BYTES;
+    RemoteObject { id: 2, name: "slow".to_owned(), len, ..cached.object() }.read_ahead(0, 3);
+    assert_eq!(cached.downloads(), 1, "the smallest cache has two downloads");
+    cached.assert_reads(0..1);
+
+    cached.bucket.is_slow_held.send_replace(false);
+    cached.wait_until(|| cached.files().len() == 4);
+    assert_eq!(cached.downloads(), 4);
+}
+
+#[test]
+fn a_failed_download_cancels_the_queued_read_ahead() {
+    let cached = CachedObject::new(3 * BLOCK);
+    cached.bucket.fail("get");
+    cached.bucket.is_held.send_replace(true);
+    let downloads = cached.cache.watch_downloads();
+    cached.object().read_ahead(0, 3);
+    cached.bucket.is_held.send_replace(false);
+    wait_for_change(&cached.store, downloads);
+    assert_eq!(cached.downloads(), 1);
 }
 
 #[test]
