@@ -135,7 +135,7 @@ impl Query {
 
     /// As [`LogView::collect`]; `None` if the segment has no usable file.
     fn collect_from_file(&mut self, segment: &Segment) -> io::Result<Option<Offset>> {
-        let state = segment.txn_index.state();
+        let state = segment.txn_index().state();
         let stable_to = match state.trust {
             Trust::Preexisting(verified) if self.range.start < verified.end => verified.stable_to,
             Trust::Written | Trust::Preexisting(_) => {

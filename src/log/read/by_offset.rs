@@ -183,8 +183,8 @@ impl LogView {
         access: Access,
     ) -> io::Result<u64> {
         let segment = &self.segments[number];
-        let unchecked = start..end.min(segment.checks.unscanned_len.get().copied().unwrap_or(0));
-        if unchecked.is_empty() || segment.checks.checked_positions.covers(&unchecked) {
+        let unchecked = start..end.min(segment.unscanned_len());
+        if unchecked.is_empty() || segment.checks().checked_positions.covers(&unchecked) {
             return Ok(end);
         }
         if access == Access::Cached && unchecked.end - start > CACHED_CHECK_BYTES_MAX {
@@ -200,7 +200,7 @@ impl LogView {
             let Some(Ok(batch)) = scan.next()? else { return Ok(valid_end) };
             valid_end = batch.end();
         }
-        segment.checks.checked_positions.add(start..valid_end);
+        segment.checks().checked_positions.add(start..valid_end);
         Ok(end)
     }
 

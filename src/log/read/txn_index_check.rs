@@ -32,7 +32,7 @@ enum Comparison {
 impl Segment {
     /// Returns the verified range of the transaction index if it does not cover a reader at `from`.
     pub(in crate::log) fn unverified_for(&self, from: Offset) -> Option<Verified> {
-        match self.txn_index.state().trust {
+        match self.txn_index().state().trust {
             Trust::Preexisting(verified) if from.max(self.base_offset) < verified.from => {
                 Some(verified)
             }
@@ -52,7 +52,7 @@ impl LogView {
     /// `from` or marked unusable. Blocks.
     pub(in crate::log) fn verify_aborted(&self, number: usize, from: Offset) -> io::Result<()> {
         let segment = &self.segments[number];
-        let _scan_lock = segment.txn_index.scan_lock.lock();
+        let _scan_lock = segment.txn_index().scan_lock.lock();
         let Some(Verified { from: verified_from, end, .. }) = segment.unverified_for(from) else {
             return Ok(());
         };
@@ -74,7 +74,7 @@ impl LogView {
                 return Ok(());
             }
         };
-        if let Trust::Preexisting(verified) = &mut segment.txn_index.state().trust {
+        if let Trust::Preexisting(verified) = &mut segment.txn_index().state().trust {
             *verified = Verified { from, end, stable_to };
         }
         Ok(())
@@ -115,7 +115,7 @@ impl LogView {
         if from == segment.base_offset
             && self.segments.get(number + 1).is_some_and(|n| n.base_offset == end)
         {
-            segment.txn_index.state().open_at_end = Some(Box::new(replay.all_open()));
+            segment.txn_index().state().open_at_end = Some(Box::new(replay.all_open()));
         }
         Ok(Comparison::Matches(replay.all_open()))
     }

@@ -68,8 +68,8 @@ impl LogView {
         number: usize,
     ) -> io::Result<Option<Arc<RebuiltTxnIndex>>> {
         let segment = &self.segments[number];
-        let _scan_lock = segment.txn_index.scan_lock.lock();
-        let state = segment.txn_index.state();
+        let _scan_lock = segment.txn_index().scan_lock.lock();
+        let state = segment.txn_index().state();
         let Trust::Unusable { rebuilt: rebuilt_txn_index, .. } = &state.trust else {
             return Ok(None);
         };
@@ -87,7 +87,7 @@ impl LogView {
             segment.files.report_index(FileKind::TransactionIndex, "the index is missing");
         }
         let is_unsaved = rebuilt_txn_index.corrupt.is_none();
-        segment.txn_index.state().trust =
+        segment.txn_index().state().trust =
             Trust::Unusable { rebuilt: Some(Arc::clone(&rebuilt_txn_index)), is_unsaved };
         Ok(Some(rebuilt_txn_index))
     }
@@ -118,7 +118,7 @@ impl LogView {
             Err(error) => return Err(error),
         };
         Ok(snapshot.or_else(|| {
-            let before = self.segments[number.checked_sub(1)?].txn_index.state();
+            let before = self.segments[number.checked_sub(1)?].txn_index().state();
             before.open_at_end.as_deref().cloned()
         }))
     }
@@ -158,7 +158,7 @@ impl LogView {
         match corrupt {
             Some(corrupt) => segment.files.report_corruption(&corrupt.to_string()),
             None if number < self.segments.sealed.len() => {
-                segment.txn_index.state().open_at_end = Some(Box::new(open.clone()));
+                segment.txn_index().state().open_at_end = Some(Box::new(open.clone()));
             }
             None => {}
         }

@@ -117,11 +117,16 @@ pub(in crate::log) struct OpenFiles {
     directory: Arc<Path>,
     /// The current suffix of the file names.
     suffix: Suffix,
+    is_sealed: bool,
+    /// Boxed, so that a closed or remote segment pays for one pointer.
+    handles: Option<Box<Handles>>,
+}
+
+#[derive(Debug, Default)]
+struct Handles {
     log: Option<Arc<dyn File>>,
     offset_index: Option<Arc<dyn File>>,
     time_index: Option<Arc<dyn File>>,
-    is_sealed: bool,
-    /// Boxed, so that a closed segment pays for one pointer.
     maps: Option<Box<IndexMaps>>,
 }
 
@@ -202,7 +207,7 @@ impl SegmentFiles {
             return remote.open(kind);
         }
         let mut opened = self.opened.lock();
-        if let Some(Some(file)) = opened.slot(kind) {
+        if let Some(file) = opened.get(kind) {
             return Ok(Arc::clone(file));
         }
         let path = self.path_with(kind, &opened, opened.suffix);
@@ -218,14 +223,13 @@ impl SegmentFiles {
             return self.open(kind);
         }
         // The lock is held during opens and renames, so do not wait for it.
-        let mut opened = self.opened.try_lock().ok_or(io::ErrorKind::WouldBlock)?;
-        let file = opened.slot(kind).and_then(|slot| slot.clone());
-        file.ok_or_else(|| io::ErrorKind::WouldBlock.into())
+        let opened = self.opened.try_lock().ok_or(io::ErrorKind::WouldBlock)?;
+        opened.get(kind).cloned().ok_or_else(|| io::ErrorKind::WouldBlock.into())
     }
 
     /// True if the segment is closed; false if that cannot be determined without blocking.
     pub(in crate::log) fn are_closed(&self) -> bool {
-        self.opened.try_lock().is_some_and(|opened| opened.log.is_none())
+        self.opened.try_lock().is_some_and(|opened| opened.get(FileKind::Log).is_none())
     }
 
     /// Opens a file read-only, without caching the descriptor.
@@ -271,10 +275,11 @@ impl SegmentFiles {
             return IndexFile::unmapped(file, access);
         }
         let mut opened = self.opened.lock();
-        if !opened.is_sealed || opened.log.is_none() {
-            return IndexFile::unmapped(file, access);
+        let is_sealed = opened.is_sealed;
+        match opened.handles.as_mut().filter(|handles| is_sealed && handles.log.is_some()) {
+            Some(handles) => handles.maps.get_or_insert_default().attach(kind, file),
+            None => IndexFile::unmapped(file, access),
         }
-        opened.maps.get_or_insert_default().attach(kind, file)
     }
 
     /// Opens a file for writing, creating it if necessary.
@@ -332,20 +337,11 @@ impl SegmentFiles {
 
 impl OpenFiles {
     fn closed(directory: Arc<Path>, suffix: Suffix) -> Self {
-        Self {
-            directory,
-            suffix,
-            log: None,
-            offset_index: None,
-            time_index: None,
-            is_sealed: false,
-            maps: None,
-        }
+        Self { directory, suffix, is_sealed: false, handles: None }
     }
 
     fn close(&mut self) {
-        (self.log, self.offset_index, self.time_index) = (None, None, None);
-        self.maps = None;
+        self.handles = None;
     }
 
     /// Records that the files are now in `directory`.
@@ -354,11 +350,22 @@ impl OpenFiles {
         self.directory = Arc::clone(directory);
     }
 
+    fn get(&self, kind: FileKind) -> Option<&Arc<dyn File>> {
+        let handles = self.handles.as_ref()?;
+        match kind {
+            FileKind::Log => handles.log.as_ref(),
+            FileKind::OffsetIndex => handles.offset_index.as_ref(),
+            FileKind::TimeIndex => handles.time_index.as_ref(),
+            FileKind::TransactionIndex | FileKind::Snapshot => None,
+        }
+    }
+
+    /// `None` for a kind of file that is not kept open.
     fn slot(&mut self, kind: FileKind) -> Option<&mut Option<Arc<dyn File>>> {
         match kind {
-            FileKind::Log => Some(&mut self.log),
-            FileKind::OffsetIndex => Some(&mut self.offset_index),
-            FileKind::TimeIndex => Some(&mut self.time_index),
+            FileKind::Log => Some(&mut self.handles.get_or_insert_default().log),
+            FileKind::OffsetIndex => Some(&mut self.handles.get_or_insert_default().offset_index),
+            FileKind::TimeIndex => Some(&mut self.handles.get_or_insert_default().time_index),
             FileKind::TransactionIndex | FileKind::Snapshot => None,
         }
     }

@@ -19,7 +19,8 @@ pub(in crate::log) struct Findings(Mutex<State>);
 struct State {
     /// Set once the log is open; earlier findings are recorded then.
     health: Option<Arc<Health>>,
-    problems: Vec<(FileKind, String)>,
+    /// Not a `Vec`, which would make every segment larger.
+    problems: Box<[(FileKind, String)]>,
 }
 
 impl SegmentFiles {
@@ -75,7 +76,7 @@ impl SegmentFiles {
         if let Some(health) = &state.health {
             health.note(file, &problem);
         }
-        state.problems.push((kind, problem));
+        state.problems = state.problems.iter().cloned().chain([(kind, problem)]).collect();
         true
     }
 

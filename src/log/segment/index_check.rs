@@ -62,7 +62,11 @@ pub(in crate::log) struct Preexisting {
 impl Segment {
     /// True once the offset or time index was found not to match the log.
     pub(in crate::log) fn has_damaged_index(&self) -> bool {
-        self.checks.is_damaged.load(Ordering::Acquire)
+        self.existing_checks().is_some_and(|checks| checks.is_damaged.load(Ordering::Acquire))
+    }
+
+    pub(super) fn preexisting(&self) -> Option<&Preexisting> {
+        self.existing_checks()?.preexisting.get()
     }
 
     /// Starts a scan of `log` up to `len`, at or before the batch that contains `offset`.
@@ -184,12 +188,12 @@ impl Segment {
         &self,
         assumed: LargestTimestamp,
     ) -> io::Result<LargestTimestamp> {
-        let Some(preexisting) = self.checks.preexisting.get() else { return Ok(assumed) };
-        let verified = match self.checks.verified_largest.get() {
+        let Some(preexisting) = self.preexisting() else { return Ok(assumed) };
+        let verified = match self.checks().verified_largest.get() {
             Some(known) => *known,
             None => {
                 let verified = self.verify_largest(preexisting)?;
-                *self.checks.verified_largest.get_or_init(|| verified)
+                *self.checks().verified_largest.get_or_init(|| verified)
             }
         };
         Ok(if verified.timestamp >= assumed.timestamp { verified } else { assumed })
@@ -245,7 +249,7 @@ impl Segment {
             return Ok(scanned.largest);
         }
         // Retention must not treat the batches that the scan did not reach as old.
-        let entries = self.checks.preexisting.get().map_or(0, |found| found.time_entries);
+        let entries = self.preexisting().map_or(0, |found| found.time_entries);
         let indexed = LargestTimestamp::from_entry(
             self.last_time_entry(entries)?.flatten(),
             self.base_offset,
@@ -262,8 +266,8 @@ impl Segment {
         access: Access,
     ) -> io::Result<Arc<ScannedIndex>> {
         let mut scanned = match access {
-            Access::Blocking => self.checks.scanned.lock(),
-            Access::Cached => self.checks.scanned.try_lock().ok_or(io::ErrorKind::WouldBlock)?,
+            Access::Blocking => self.checks().scanned.lock(),
+            Access::Cached => self.checks().scanned.try_lock().ok_or(io::ErrorKind::WouldBlock)?,
         };
         let is_recent =
             |known: &&Arc<ScannedIndex>| len <= known.len + (known.len / 16).max(RESCAN_BYTES_MIN);
@@ -275,8 +279,8 @@ impl Segment {
         }
         let interval = (len / COARSE_ENTRIES_MAX).max(COARSE_INTERVAL_BYTES_MIN);
         let index = Arc::new(ScannedIndex::of(self, len, interval)?);
-        if index.is_complete && !self.checks.is_damaged.swap(true, Ordering::AcqRel) {
-            self.checks.is_unsaved.store(true, Ordering::Release);
+        if index.is_complete && !self.checks().is_damaged.swap(true, Ordering::AcqRel) {
+            self.checks().is_unsaved.store(true, Ordering::Release);
             self.files.report_index(kind, "the index does not match the segment's batches");
         }
         Ok(Arc::clone(scanned.insert(index)))

@@ -86,7 +86,7 @@ impl Segment {
     /// A checked scan of the first `len` bytes, through a descriptor of its own.
     fn scan_all(&self, len: u64) -> io::Result<CheckedScan> {
         let indexable_end = Offset::new(self.base_offset.get().saturating_add(1 << 31));
-        let end = match self.checks.preexisting.get() {
+        let end = match self.preexisting() {
             Some(found) if found.len == len => found.end_offset.min(indexable_end),
             _ => indexable_end,
         };
@@ -101,7 +101,7 @@ impl Segment {
     /// Blocks.
     pub(in crate::log) fn verify_indexes(&self, len: u64) -> io::Result<()> {
         // The index files of a segment that has grown since it was opened may lag.
-        let is_unchanged = self.checks.preexisting.get().is_some_and(|found| found.len == len);
+        let is_unchanged = self.preexisting().is_some_and(|found| found.len == len);
         if !is_unchanged || self.has_damaged_index() {
             return Ok(());
         }
@@ -142,6 +142,6 @@ impl Segment {
 
     /// True if readers have found an index damaged and the files have not been rewritten yet.
     pub(in crate::log) fn has_unsaved_indexes(&self) -> bool {
-        self.checks.is_unsaved.load(Ordering::Acquire)
+        self.existing_checks().is_some_and(|checks| checks.is_unsaved.load(Ordering::Acquire))
     }
 }

@@ -57,12 +57,19 @@ pub(super) struct Segment {
     pub(super) index: Arc<SegmentIndex>,
     /// The largest timestamp of a sealed segment, loaded on first use.
     largest: OnceLock<LargestTimestamp>,
-    pub(super) txn_index: Arc<TxnIndex>,
-    pub(super) checks: Arc<IndexChecks>,
+    /// Allocated on first use, which most remote segments never have.
+    verification: OnceLock<Arc<Verification>>,
     /// Offsets in which readers have found no transactional batch.
     pub(super) without_transactions: CheckedRange<Offset>,
     /// Missing records have been reported.
     is_gap_reported: AtomicBool,
+}
+
+/// What is known of a segment's batches and indexes. A segment without it has the default.
+#[derive(Debug, Default)]
+struct Verification {
+    txn_index: TxnIndex,
+    checks: IndexChecks,
 }
 
 /// Shared between an active segment and its sealed form.
@@ -104,8 +111,7 @@ impl Segment {
             files,
             index,
             largest: OnceLock::new(),
-            txn_index: Arc::default(),
-            checks: Arc::default(),
+            verification: OnceLock::new(),
             without_transactions: CheckedRange::empty_at(Offset::NONE),
             is_gap_reported: AtomicBool::new(false),
         }
@@ -130,7 +136,9 @@ impl Segment {
     pub(super) fn remote(files: SegmentFiles) -> Self {
         let entry = *files.remote().expect("the files are remote").entry;
         let segment = Self::described_by(&entry, files);
-        segment.txn_index.may_have_marker_at(entry.last_abort_marker);
+        if entry.last_abort_marker != Offset::NONE {
+            segment.txn_index().may_have_marker_at(entry.last_abort_marker);
+        }
         segment
     }
 
@@ -161,7 +169,7 @@ impl Segment {
         self.set_unscanned(len);
         if len > 0 {
             let time_entries = self.index.counts().times;
-            self.checks.preexisting.get_or_init(|| Preexisting {
+            self.checks().preexisting.get_or_init(|| Preexisting {
                 len,
                 end_offset: end,
                 time_entries,
@@ -169,7 +177,7 @@ impl Segment {
         }
         if has_transaction_index {
             self.set_txn_index_unverified(end);
-            let last_marker = self.txn_index.state().blocks.last_marker();
+            let last_marker = self.txn_index().state().blocks.last_marker();
             if last_marker >= Some(end) {
                 self.distrust_transaction_index("the index names a marker outside the segment");
             }
@@ -180,12 +188,34 @@ impl Segment {
 
     /// Marks the batch headers in the first `len` bytes as unchecked in this run.
     pub(super) fn set_unscanned(&self, len: u64) {
-        self.checks.unscanned_len.get_or_init(|| len);
+        self.checks().unscanned_len.get_or_init(|| len);
+    }
+
+    /// Bytes at the start that were neither written nor scanned in this run.
+    pub(super) fn unscanned_len(&self) -> u64 {
+        self.existing_checks().and_then(|it| it.unscanned_len.get()).copied().unwrap_or(0)
     }
 
     /// Shares the verification state of `other`, which this segment replaces.
     pub(super) fn with_verification_of(self, other: &Self) -> Self {
-        Self { txn_index: Arc::clone(&other.txn_index), checks: Arc::clone(&other.checks), ..self }
+        Self { verification: Arc::clone(other.verification()).into(), ..self }
+    }
+
+    pub(super) fn txn_index(&self) -> &TxnIndex {
+        &self.verification().txn_index
+    }
+
+    pub(super) fn checks(&self) -> &IndexChecks {
+        &self.verification().checks
+    }
+
+    /// As [`Segment::checks`], but does not allocate; `None` stands for the default.
+    fn existing_checks(&self) -> Option<&IndexChecks> {
+        self.verification.get().map(|it| &it.checks)
+    }
+
+    fn verification(&self) -> &Arc<Verification> {
+        self.verification.get_or_init(Arc::default)
     }
 
     /// Reports, once, that a read at `from` found its next batch in a later segment. Only

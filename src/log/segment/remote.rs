@@ -81,3 +81,47 @@ impl RemoteFiles {
         self.folder.object(&self.entry)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::env::Disk;
+    use crate::log::segment::{Segment, SegmentFiles};
+    use crate::types::{LeaderEpoch, Offset, Timestamp};
+
+    fn segment(last_abort_marker: Offset) -> Segment {
+        let entry = Arc::new(RemoteSegment {
+            id: 1,
+            leader_epoch: LeaderEpoch::new(0),
+            base_offset: Offset::ZERO,
+            end_offset: Offset::new(10),
+            lens: [1_000, 0, 0, 0],
+            checksum: 0,
+            txn_index_checksum: 0,
+            first_timestamp: Timestamp::NONE,
+            largest_timestamp: Timestamp::NONE,
+            modified: Timestamp::NONE,
+            offset_of_largest: Offset::ZERO,
+            last_abort_marker,
+        });
+        let folder = Arc::new(RemoteFolder { path: String::new(), manifest_id: 0, cache: None });
+        let local = SegmentFiles::new(Arc::new(Disk), Path::new("t-0").into(), Offset::new(10));
+        Segment::remote(local.sibling_in_store(RemoteFiles { folder, entry }))
+    }
+
+    #[test]
+    fn only_a_segment_with_aborts_allocates_verification_state() {
+        let plain = segment(Offset::NONE);
+        plain.verified_largest(plain.largest_timestamp().unwrap()).unwrap();
+        assert!(!plain.may_have_aborted(Offset::ZERO));
+        assert!(!plain.has_damaged_index() && !plain.has_unsaved_indexes());
+        assert_eq!(plain.unscanned_len(), 0);
+        assert!(plain.verification.get().is_none());
+
+        let with_abort = segment(Offset::new(7));
+        assert!(with_abort.may_have_aborted(Offset::new(7)));
+        assert!(!with_abort.may_have_aborted(Offset::new(8)));
+    }
+}

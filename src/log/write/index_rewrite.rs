@@ -56,7 +56,7 @@ impl Log {
                 ])?;
                 segment.files.close();
             }
-            segment.checks.is_unsaved.store(false, Ordering::Release);
+            segment.checks().is_unsaved.store(false, Ordering::Release);
         }
         Ok(())
     }
@@ -65,7 +65,7 @@ impl Log {
         for (_, segment) in self.local_segments() {
             let Some(rebuilt) = unsaved_txn_index(segment) else { continue };
             self.write_txn_index(segment, &rebuilt.aborted)?;
-            if let Trust::Unusable { is_unsaved, .. } = &mut segment.txn_index.state().trust {
+            if let Trust::Unusable { is_unsaved, .. } = &mut segment.txn_index().state().trust {
                 *is_unsaved = false;
             }
         }
@@ -99,7 +99,7 @@ impl Log {
 
 /// Returns the rebuilt transaction index if it is complete and not yet written.
 fn unsaved_txn_index(segment: &Segment) -> Option<Arc<RebuiltTxnIndex>> {
-    let state = segment.txn_index.state();
+    let state = segment.txn_index().state();
     let Trust::Unusable { rebuilt: Some(rebuilt), is_unsaved: true } = &state.trust else {
         return None;
     };

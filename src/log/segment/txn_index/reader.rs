@@ -26,7 +26,7 @@ pub(in crate::log) fn read(segment: &Segment) -> io::Result<Vec<AbortedEntry>> {
 /// Loads the summary of a remote segment's index, unless that has been done. Blocks.
 pub(in crate::log) fn load_if_remote(segment: &Segment) -> io::Result<()> {
     let Some(remote) = segment.files.remote() else { return Ok(()) };
-    if segment.txn_index.state().blocks.last_marker().is_some() {
+    if segment.txn_index().state().blocks.last_marker().is_some() {
         return Ok(());
     }
     let bytes = segment.files.open(FileKind::TransactionIndex)?.read_all()?;
@@ -49,7 +49,7 @@ pub(in crate::log) struct EntryReader<'a> {
 
 impl<'a> EntryReader<'a> {
     pub(in crate::log) fn overlapping(segment: &'a Segment, range: Range<Offset>) -> Self {
-        let blocks = segment.txn_index.state().blocks.overlapping(&range).into_iter();
+        let blocks = segment.txn_index().state().blocks.overlapping(&range).into_iter();
         Self { segment, range, file: None, blocks, entries: Vec::new().into_iter() }
     }
 

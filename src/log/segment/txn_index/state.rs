@@ -85,46 +85,47 @@ impl TxnIndex {
 impl Segment {
     /// False if no transaction was aborted by a marker at or above `from`.
     pub(in crate::log) fn may_have_aborted(&self, from: Offset) -> bool {
-        self.txn_index.last_possible_marker.load(Ordering::Acquire) >= from.get()
+        let index = self.verification.get().map(|it| &it.txn_index);
+        index.is_some_and(|it| it.last_possible_marker.load(Ordering::Acquire) >= from.get())
     }
 
     /// Loads the entries of the transaction index file.
     pub(in crate::log) fn set_aborted(&self, entries: &[AbortedEntry]) {
-        self.txn_index.state().blocks = Blocks::of(entries);
+        self.txn_index().state().blocks = Blocks::of(entries);
         if let Some(last) = entries.last() {
-            self.txn_index.may_have_marker_at(last.last_offset);
+            self.txn_index().may_have_marker_at(last.last_offset);
         }
     }
 
     /// Adds an entry that is in the file and whose marker is in the log.
     pub(in crate::log) fn add_aborted(&self, entry: &AbortedEntry) {
-        let mut state = self.txn_index.state();
+        let mut state = self.txn_index().state();
         state.blocks.push(entry);
         state.last_appended = Some(entry.last_offset);
-        self.txn_index.may_have_marker_at(entry.last_offset);
+        self.txn_index().may_have_marker_at(entry.last_offset);
     }
 
     /// Marks the transaction index as missing: any marker below `end` may be an abort.
     pub(in crate::log) fn set_txn_index_missing(&self, end: Offset) {
-        self.txn_index.state().trust = Trust::Unusable { rebuilt: None, is_unsaved: false };
-        self.txn_index.may_have_marker_at(end.plus(-1));
+        self.txn_index().state().trust = Trust::Unusable { rebuilt: None, is_unsaved: false };
+        self.txn_index().may_have_marker_at(end.plus(-1));
     }
 
     /// Marks the entries for markers below `end` as loaded from disk and unverified.
     pub(in crate::log) fn set_txn_index_unverified(&self, end: Offset) {
         let verified = Verified { from: end, end, stable_to: self.base_offset };
-        self.txn_index.state().trust = Trust::Preexisting(verified);
-        self.txn_index.may_have_marker_at(end.plus(-1));
+        self.txn_index().state().trust = Trust::Preexisting(verified);
+        self.txn_index().may_have_marker_at(end.plus(-1));
     }
 
     /// True if it has no usable transaction index.
     pub(in crate::log) fn is_txn_index_unusable(&self) -> bool {
-        matches!(self.txn_index.state().trust, Trust::Unusable { .. })
+        matches!(self.txn_index().state().trust, Trust::Unusable { .. })
     }
 
     /// Stops using the file, and reports `problem`.
     pub(in crate::log) fn distrust_transaction_index(&self, problem: &str) {
-        let mut state = self.txn_index.state();
+        let mut state = self.txn_index().state();
         if !matches!(state.trust, Trust::Unusable { .. }) {
             state.trust = Trust::Unusable { rebuilt: None, is_unsaved: false };
             drop(state);
