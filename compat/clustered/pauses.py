@@ -9,10 +9,12 @@ import random
 import signal
 import statistics
 import time
+from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from functools import partial
+from itertools import groupby
 from pathlib import Path
 
 from harness.script import table
@@ -25,16 +27,16 @@ from .brokers import IDS, Brokers
 from .history import Partition
 from .member import Routes
 
-PARTITIONS = [("wide", index) for index in range(1000)]
-UNTIERED_BYTES = 64 * MIB
+# One request cannot create 10,000 partitions, as in Kafka.
+TOPIC_PARTITIONS_MAX = 1000
 FILL_ROUNDS = 16
 VICTIM = IDS[0]
 
 
-def run(bucket: Bucket, work: Path) -> None:
+def run(bucket: Bucket, work: Path, partitions: int, untiered_bytes: int) -> None:
     with ExitStack() as stack:
         brokers = Brokers(stack, work, bucket, [], Routes.DIRECT)
-        victim, pauses = brokers.members[VICTIM], Pauses(brokers)
+        victim, pauses = brokers.members[VICTIM], Pauses(brokers, partitions, untiered_bytes)
         rows = [("event", "median pause", "longest pause", "a round without it")]
         rows.append(pauses.measure("kill -9", victim.kill, is_silent=True))
         victim.replace()
@@ -45,12 +47,15 @@ def run(bucket: Bucket, work: Path) -> None:
         victim.replace()
         others = brokers.others(VICTIM)
         rows.append(pauses.measure("reassignment", lambda: pauses.assign(others), is_silent=False))
-    print(f"{len(PARTITIONS)} partitions with {UNTIERED_BYTES // MIB} MiB untiered")
+    print(f"{partitions} partitions with {untiered_bytes // MIB} MiB untiered")
     print(table(rows))
 
 
 class Pauses:
-    def __init__(self, brokers: Brokers) -> None:
+    def __init__(self, brokers: Brokers, partitions: int, untiered_bytes: int) -> None:
+        numbers = (divmod(number, TOPIC_PARTITIONS_MAX) for number in range(partitions))
+        self.partitions = [(f"wide-{topic}", index) for topic, index in numbers]
+        self.untiered_bytes = untiered_bytes
         self.brokers, self.witness = brokers, brokers.others(VICTIM)[0]
         self.small = wire.record_batch(b"probe")
         self.last_by_victim: dict[Partition, float] = {}
@@ -64,7 +69,7 @@ class Pauses:
         began = time.monotonic()
         self.write_round(skip_victim=False)
         usual = time.monotonic() - began
-        expect(len(self.last_by_victim) == len(PARTITIONS), "the victim does not lead everything")
+        expect(len(self.last_by_victim) == len(self.partitions), "the victim does not lead all")
         with ThreadPoolExecutor() as executor:
             happened = executor.submit(event)
             wait_until("all partitions have moved", lambda: self.write_round(is_silent))
@@ -73,18 +78,19 @@ class Pauses:
         return name, f"{median:.2f} s", f"{longest:.2f} s", f"{usual:.2f} s"
 
     def prepare(self) -> None:
-        """A new topic each time, because a takeover may upload segments."""
+        """New topics each time, because a takeover may upload segments."""
         self.brokers.wait_until_settled()
-        victim, topic = self.brokers.members[VICTIM], PARTITIONS[0][0]
-        if self.pauses:
-            victim.cli("topic", "delete", topic, f"--broker={victim.address}")
-        victim.create_topic(topic, {}, len(PARTITIONS))
+        victim = self.brokers.members[VICTIM]
+        for topic, count in Counter(topic for topic, _ in self.partitions).items():
+            if self.pauses:
+                victim.cli("topic", "delete", topic, f"--broker={victim.address}")
+            victim.create_topic(topic, {}, count)
         self.assign([VICTIM])
         self.brokers.wait_until_settled()
-        size = UNTIERED_BYTES // len(PARTITIONS) // FILL_ROUNDS
+        size = self.untiered_bytes // len(self.partitions) // FILL_ROUNDS
         batch = wire.record_batch(random.randbytes(size))
         for _ in range(FILL_ROUNDS):
-            pending = set(PARTITIONS)
+            pending = set(self.partitions)
 
             def is_written(pending: set[Partition] = pending) -> bool:
                 pending -= wire.produce(victim.address, pending, batch)
@@ -94,19 +100,20 @@ class Pauses:
         self.last_by_victim, self.pauses = {}, {}
 
     def assign(self, nodes: list[int]) -> None:
-        replicas = {partition: [nodes[partition[1] % len(nodes)]] for partition in PARTITIONS}
-        errors = wire.reassign(self.brokers.members[VICTIM].address, replicas)
-        expect(not errors, f"a reassignment was refused: {errors[:3]}")
+        for _, partitions in groupby(self.partitions, lambda it: it[0]):
+            replicas = {it: [nodes[it[1] % len(nodes)]] for it in partitions}
+            errors = wire.reassign(self.brokers.members[VICTIM].address, replicas)
+            expect(not errors, f"a reassignment was refused: {errors[:3]}")
 
     def write_round(self, skip_victim: bool) -> bool:
         """Returns whether all partitions have been acknowledged by a new leader."""
         leaders = self.brokers.metadata(self.witness).partitions
-        pending = [it for it in PARTITIONS if it not in self.pauses]
+        pending = [it for it in self.partitions if it not in self.pauses]
         with ThreadPoolExecutor() as executor:
             nodes = self.brokers.others(VICTIM) if skip_victim else IDS
             led = [[it for it in pending if leaders[it].leader == node] for node in nodes]
             list(executor.map(self.write, nodes, led))
-        return len(self.pauses) == len(PARTITIONS)
+        return len(self.pauses) == len(self.partitions)
 
     def write(self, node: int, partitions: list[Partition]) -> None:
         if not partitions:

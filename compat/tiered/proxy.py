@@ -40,6 +40,7 @@ class Proxy:
         self.released = threading.Event()
         self.requests = 0
         self.put_delay_seconds: Callable[[], float] = lambda: 0
+        self.get_delay_seconds = 0.0
         self.server: Server | None = None
         self.listen()
 
@@ -120,6 +121,8 @@ class Handler(BaseHTTPRequestHandler):
             released.wait(TIMEOUT_SECONDS)
         if self.command == "PUT":
             time.sleep(self.server.proxy.put_delay_seconds())
+        if self.command == "GET":
+            time.sleep(self.server.proxy.get_delay_seconds)
         status, headers, content = self.forward(body)
         if fault is not Fault.DROPPED_RESPONSE:
             self.send_head(status, headers)
