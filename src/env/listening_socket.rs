@@ -37,14 +37,16 @@ impl Drop for ListeningSocket {
 mod tests {
     use std::os::fd::AsFd;
 
+    use rustix::net::sockopt::socket_acceptconn;
+
     use super::*;
 
     #[tokio::test]
-    async fn the_port_is_free_while_a_copy_of_the_descriptor_is_open() {
+    async fn a_copy_of_the_descriptor_stops_listening_too() {
         let socket = ListeningSocket::from(TcpListener::bind("127.0.0.1:0").await.unwrap());
-        let address = socket.local_addr().unwrap();
-        let _copy = socket.as_fd().try_clone_to_owned().unwrap();
+        let copy = socket.as_fd().try_clone_to_owned().unwrap();
+        assert!(socket_acceptconn(&copy).unwrap());
         drop(socket);
-        assert_eq!(TcpListener::bind(address).await.unwrap().local_addr().unwrap(), address);
+        assert!(!socket_acceptconn(&copy).unwrap());
     }
 }

@@ -4,11 +4,11 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_env::{self as env, Shutdown};
+use highwater_env::{self as env, ListeningSocket, Shutdown};
 use highwater_metadata::etcd::Deposed;
 use highwater_observe::debug;
 use tokio::io::AsyncRead;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::connection::{self, Connection, HANDSHAKE_TIMEOUT, REQUESTS_MAX, within};
@@ -25,7 +25,7 @@ const HANDSHAKES_MAX: usize = 256;
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Keeps the port open until the incarnation ends, because a closed port causes an eviction.
-pub(super) async fn accept(network: Arc<Network>, listener: TcpListener) {
+pub(super) async fn accept(network: Arc<Network>, listener: ListeningSocket) {
     let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
     let accepting = async {
         while let Ok(slot) = Arc::clone(&handshakes).acquire_owned().await {

@@ -77,7 +77,7 @@ impl Peers {
     /// Connects to the members and serves their requests. Must be called inside the async runtime.
     pub(super) fn start(&self, broker: Weak<Broker>, routes: Routes) -> io::Result<()> {
         let socket = self.socket.lock().take().expect("a broker starts once");
-        let socket = TcpListener::from_std(socket)?;
+        let socket = TcpListener::from_std(socket)?.into();
         self.network.service.get_or_init(|| (broker, routes));
         // Both are detached, because they end with the incarnation.
         drop(env::spawn(inbound::accept(Arc::clone(&self.network), socket)));
