@@ -105,15 +105,19 @@ fn package_name(folder: &str) -> String {
     }
 }
 
-/// Reads the manifests with `cargo metadata`.
-pub(crate) fn members(tree: &Tree) -> Vec<Member> {
+/// Runs `cargo metadata` in a directory.
+fn read_manifests(directory: &Path) -> Value {
     let output = Command::new(env!("CARGO"))
         .args(["metadata", "--format-version=1", "--no-deps", "--offline"])
-        .current_dir(&tree.root)
+        .current_dir(directory)
         .output()
         .expect("cargo runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let metadata: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    serde_json::from_slice(&output.stdout).expect("JSON")
+}
+
+pub(crate) fn members(tree: &Tree) -> Vec<Member> {
+    let metadata = read_manifests(&tree.root);
     let root = Path::new(text(&metadata["workspace_root"]));
     let member = |package: &Value| {
         let directory = Path::new(text(&package["manifest_path"])).parent().expect("a folder");
@@ -211,10 +215,6 @@ fn a_package_in_the_target_directory_is_not_part_of_the_workspace() {
     let package = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
     let manifest = "[package]\nname = \"other\"\nedition = \"2024\"\n[lib]\npath = \"lib.rs\"\n";
     std::fs::write(package.path().join("Cargo.toml"), manifest).expect("it is writable");
-    let output = Command::new(env!("CARGO"))
-        .args(["metadata", "--format-version=1", "--no-deps", "--offline"])
-        .current_dir(&package)
-        .output()
-        .expect("cargo runs");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let metadata = read_manifests(package.path());
+    assert_eq!(list(&metadata["workspace_members"]).len(), 1);
 }
