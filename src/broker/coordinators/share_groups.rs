@@ -152,8 +152,10 @@ impl Coordinators {
         let start = |(&(at, change), stored): (&(_, _), Option<ShareState>)| {
             let key = key_of(&group, at);
             Some(match (change, stored) {
-                (StateChange::Create, Some(_)) | (StateChange::Delete, None) => return None,
-                (StateChange::Create, None) => self.initialize_share_state(key, state_epoch, None),
+                (StateChange::Create(_), Some(_)) | (StateChange::Delete, None) => return None,
+                (StateChange::Create(offset), None) => {
+                    self.initialize_share_state(key, state_epoch, offset)
+                }
                 (StateChange::Delete, Some(_)) => self.delete_share_state(key),
                 (StateChange::Reset(offset), stored) => {
                     // After a restore from a backup, the state can be ahead of its group. Without
@@ -170,7 +172,8 @@ impl Coordinators {
             result = result.and(unless_gone(call.await).map(drop));
         }
         // Also a state that was gone already, because this may repeat an interrupted deletion.
-        let replaced = changes.iter().filter(|(_, change)| !matches!(change, StateChange::Create));
+        let replaced =
+            changes.iter().filter(|(_, change)| !matches!(change, StateChange::Create(_)));
         result.and(self.reload_on_leaders(replaced.map(|(at, _)| key_of(&group, *at))).await)
     }
 }

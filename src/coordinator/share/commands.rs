@@ -68,8 +68,8 @@ pub struct StateChanges {
 /// A change to the share state of one partition. Each can be repeated after a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StateChange {
-    /// Creates state without a start offset. Existing state must be kept.
-    Create,
+    /// Creates state with this start offset. Existing state must be kept.
+    Create(Option<Offset>),
     /// Replaces the state with one that has this start offset.
     Reset(Option<Offset>),
     Delete,

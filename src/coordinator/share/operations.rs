@@ -140,7 +140,8 @@ pub(super) fn advance(shard: &mut ShareGroups, turn: &mut ShareTurn<'_>, id: &Gr
         queue.is_verified = true;
     }
     if !missing.is_empty() {
-        let changes = missing.into_iter().map(|at| (at, StateChange::Create)).collect();
+        let create = |at| (at, StateChange::Create(group.partitions.first_start_offset(at)));
+        let changes = missing.into_iter().map(create).collect();
         start(queue, turn, id, changes, Purpose::Initialize);
     }
 }

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use highwater_metadata::{Image, Topic};
-use highwater_types::TopicId;
+use highwater_types::{Offset, TopicId};
 
 use super::{ShareTurn, write};
 use crate::GroupId;
@@ -50,6 +50,13 @@ impl StatePartitions {
     pub(super) fn initialized_of(&self, topic: TopicId) -> impl Iterator<Item = TopicIdPartition> {
         let all = TopicIdPartition::new(topic, 0)..=TopicIdPartition::new(topic, i32::MAX);
         self.initialized.range(all).copied()
+    }
+
+    /// The start offset of new state. As in Kafka, a further partition of a topic that the group
+    /// knows starts at 0, so that no record is skipped. `None` applies `share.auto.offset.reset`.
+    pub(super) fn first_start_offset(&self, at: TopicIdPartition) -> Option<Offset> {
+        let is_topic_known = self.initialized_of(at.topic).next().is_some();
+        (is_topic_known && !self.initialized.contains(&at)).then_some(Offset::ZERO)
     }
 
     /// Every topic that has, or may have, share state.

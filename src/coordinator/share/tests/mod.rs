@@ -151,7 +151,7 @@ impl Fixture {
         let exists = |at: &TopicIdPartition| self.shard.image.topic_by_id(at.topic).is_some();
         for (at, change) in effect.changes.iter().take(count).filter(|(at, _)| exists(at)) {
             match change {
-                StateChange::Create => _ = self.states.entry(*at).or_default(),
+                StateChange::Create(offset) => _ = self.states.entry(*at).or_insert(*offset),
                 StateChange::Reset(offset) => _ = self.states.insert(*at, *offset),
                 StateChange::Delete => _ = self.states.remove(at),
             }

@@ -78,6 +78,19 @@ fn state_that_the_share_coordinator_has_lost_is_created_again() {
 }
 
 #[test]
+fn added_partitions_start_at_zero_whether_or_not_the_group_has_members() {
+    let (mut fixture, _) = used_group();
+    fixture.topic("t", 3);
+    let mut members = [Member::new("b", &["t"])];
+    fixture.settle(&mut members);
+    fixture.topic("t", 4);
+    fixture.heartbeat(&mut members[0]);
+    fixture.restart();
+    fixture.settle(&mut members);
+    assert_eq!(offsets(&fixture), [Some(7), Some(7), Some(0), Some(0)]);
+}
+
+#[test]
 fn the_queue_of_requests_is_bounded() {
     let (mut fixture, topic) = used_group();
     let request = || ShareAdministration::DeleteOffsets(vec![topic]);
