@@ -206,6 +206,30 @@ fn awkward_records_are_delivered() {
 }
 
 #[test]
+fn records_that_do_not_fit_into_a_response_lose_no_delivery_attempt() {
+    let builder = crate::builder(&[("highwater.memory.bytes", "32MiB")]);
+    let (broker, api) = start(builder);
+    cli(&broker, "topic alter t --set compression.type=zstd").unwrap();
+    let configs =
+        json!({ "share.auto.offset.reset": "earliest", "share.delivery.count.limit": "2" });
+    api.configure(configs);
+    let count = 80;
+    for _ in 0..count {
+        api.0.produce("t", json!([{ "value": base64(vec![b'x'; 100_000]) }])).ok();
+    }
+    let mut offsets = Vec::new();
+    while offsets.len() < count {
+        let records = api.receive(json!({ "timeout": 20_000 }));
+        let received = records.as_array().unwrap();
+        assert!((1..count).contains(&received.len()), "{} after {offsets:?}", received.len());
+        assert!(received.iter().all(|record| record["delivery_count"] == 1));
+        offsets.extend(received.iter().map(|record| record["offset"].as_u64().unwrap()));
+        api.acknowledge("accept", &records).ok();
+    }
+    assert_eq!(offsets, Vec::from_iter(0..count as u64));
+}
+
+#[test]
 fn bad_requests_name_their_cause() {
     let (broker, api) = start_queue(&["a"]);
     cli(&broker, "group reset-offsets consumers --topic t --to-earliest --execute").unwrap();

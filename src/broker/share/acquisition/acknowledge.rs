@@ -21,14 +21,17 @@ pub enum AcknowledgeType {
     Reject,
     /// Processing needs more time (KIP-1222).
     Renew,
+    /// The broker has not passed the record on to a worker, so the delivery does not count. Kafka's
+    /// protocol has no such type.
+    Revoke,
 }
 
 impl AcknowledgeType {
-    /// In the order of the variants, which is that of Kafka's ids.
+    /// The types that clients send, in the order of the variants, which is that of Kafka's ids.
     pub const ALL: [Self; 5] = [Self::Gap, Self::Accept, Self::Release, Self::Reject, Self::Renew];
 
     pub fn name(self) -> &'static str {
-        ["gap", "accept", "release", "reject", "renew"][self as usize]
+        ["gap", "accept", "release", "reject", "renew", "revoke"][self as usize]
     }
 }
 
@@ -76,7 +79,9 @@ impl Acquisitions {
         }
         for Acknowledgement { offsets, kind, .. } in acknowledgements {
             for (offsets, status) in self.select(offsets.clone(), |_| true) {
-                self.counts.acknowledged[*kind as usize] += len(&offsets);
+                if let Some(count) = self.counts.acknowledged.get_mut(*kind as usize) {
+                    *count += len(&offsets);
+                }
                 self.apply(*kind, offsets, status, policy, now);
             }
         }
@@ -97,19 +102,25 @@ impl Acquisitions {
         }
     }
 
-    /// Undoes the deliveries to the members that are gone, as a reload would. Nothing is written,
-    /// because a delivery is stored only when it ends.
+    /// Undoes the deliveries to the members that are gone.
     pub(in crate::share) fn revoke(&mut self, is_gone: impl Fn(&str) -> bool) {
         let is_revoked =
             |state: &State| matches!(state, State::Acquired { member, .. } if is_gone(member));
         for (offsets, status) in self.select(self.ranges.start()..self.ranges.end(), is_revoked) {
-            let before = match status.delivery_count - 1 {
-                0 => Status::new(State::Available, 0),
-                delivery_count => Status { delivery_count, ..status.with(State::Available) },
-            };
-            self.ranges.set(offsets, before);
+            self.undo_delivery(offsets, &status);
         }
-        self.archive_unlocked(self.ranges.start()..self.log_start_offset.max(self.ranges.start()));
+    }
+
+    /// Has the effect of a reload. Nothing is written, because a delivery is stored only when it
+    /// ends.
+    fn undo_delivery(&mut self, offsets: Range<Offset>, status: &Status) {
+        let before = match status.delivery_count - 1 {
+            0 => Status::new(State::Available, 0),
+            delivery_count => Status { delivery_count, ..status.with(State::Available) },
+        };
+        let first_kept = self.log_start_offset.clamp(offsets.start, offsets.end);
+        self.ranges.set(offsets.clone(), before);
+        self.archive_unlocked(offsets.start..first_kept);
     }
 
     fn check(
@@ -161,6 +172,7 @@ impl Acquisitions {
                 }
                 self.ranges.set(offsets, status);
             }
+            AcknowledgeType::Revoke => self.undo_delivery(offsets, &status),
         }
     }
 

@@ -36,7 +36,7 @@ wire_structs! {
     struct AcknowledgedOffsets {
         first: i64,
         end: i64,
-        /// Kafka's id of the acknowledge type.
+        /// Kafka's id of the acknowledge type, or 5 for a revocation.
         kind: i8,
         /// -1 for any delivery.
         delivery_count: i16,
@@ -142,10 +142,11 @@ impl PartitionRequest {
     }
 
     pub(super) fn acknowledgements(&self) -> SharePartitionRequest {
+        let kinds = || AcknowledgeType::ALL.into_iter().chain([AcknowledgeType::Revoke]);
         let decode = |encoded: &AcknowledgedOffsets| {
             Some(Acknowledgement {
                 offsets: Offset::new(encoded.first)..Offset::new(encoded.end),
-                kind: *AcknowledgeType::ALL.get(usize::try_from(encoded.kind).ok()?)?,
+                kind: kinds().find(|kind| *kind as i8 == encoded.kind)?,
                 delivery_count: Some(encoded.delivery_count).filter(|count| *count != -1),
             })
         };

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use highwater_broker::share::{
     AcknowledgeType, SharePartitionResponse, ShareResponse, TopicIdPartition,
 };
-use highwater_env::{ByteBudget, BytePermit};
+use highwater_env::{ByteBudget, BytePermit, is_resource_exhausted};
 use highwater_log::{OwnedRecord, Slice, StoredBatch, scan_batches, visit_batch};
 use highwater_types::{Offset, Timestamp, TopicId, Uuid};
 
@@ -29,7 +29,8 @@ pub(super) struct Decoder {
 pub(super) struct Decoded {
     pub(super) received: Received,
     /// The acknowledgements for the acquired offsets that are not in `received`. A record that
-    /// cannot be read is released, so the delivery limit ends its attempts.
+    /// can never be read is released, so the delivery limit ends its attempts. The deliveries of
+    /// the others are revoked.
     pub(super) undelivered: Partitions,
     /// The first failure.
     pub(super) error: Option<ApiError>,
@@ -50,7 +51,10 @@ struct Copies {
     records: Vec<OwnedRecord>,
     /// The offsets that were read in full. Those without a copy have no record.
     complete: Vec<Range<Offset>>,
-    failure: Option<io::Error>,
+    /// The offsets that cannot be read, or are too large for the memory budget.
+    unreadable: Vec<Range<Offset>>,
+    /// The first failure, with the offset at which it occurred.
+    failure: Option<(Offset, io::Error)>,
 }
 
 impl Decoder {
@@ -69,21 +73,24 @@ impl Decoder {
             // The session can still have a topic that was deleted and created again.
             let Some(topic) = self.topics.get(&id.topic_id) else { continue };
             let receipts = self.receipts(id, &fetched);
-            let Copies { records, complete, failure } = match has_memory {
+            let Copies { records, complete, unreadable, failure } = match has_memory {
                 true => self.copy_all(&fetched.records, &receipts, &mut usage),
                 false => Copies::default(),
             };
-            let failure = failure.map(|cause| unreadable(topic, &receipts, &complete, &cause));
+            let failure = failure.map(|(offset, cause)| read_failure(topic, id, offset, &cause));
             error = error.or(fetched.fetch_error.map(ApiError::from)).or(failure);
             let mut records = records.into_iter().peekable();
             let mut missing = Vec::new();
             for receipt in receipts {
                 match records.next_if(|record| record.offset == receipt.offset) {
                     Some(record) => deliveries.push(self.delivery(topic, receipt, record)),
+                    None if covers(&unreadable, receipt.offset) => {
+                        missing.push(receipt.acknowledgement(AcknowledgeType::Release));
+                    }
                     None if covers(&complete, receipt.offset) => {
                         missing.push(receipt.acknowledgement(AcknowledgeType::Gap));
                     }
-                    None => missing.push(receipt.acknowledgement(AcknowledgeType::Release)),
+                    None => missing.push(receipt.acknowledgement(AcknowledgeType::Revoke)),
                 }
             }
             undelivered.extend((!missing.is_empty()).then_some((id, Ok(missing))));
@@ -108,16 +115,23 @@ impl Decoder {
         let (Some(first), Some(last)) = (receipts.first(), receipts.last()) else { return copies };
         let bytes = match batches.load() {
             Ok(bytes) => bytes,
-            Err(error) => return Copies { failure: Some(error), ..copies },
+            Err(error) => {
+                copies.fail(first.offset..last.offset.plus(1), error);
+                return copies;
+            }
         };
         usage.batch_bytes = bytes.len();
         let mut remaining = first.offset..last.offset.plus(1);
         for (_, batch) in scan_batches(&bytes) {
             let end = batch.last_offset().plus(1).clamp(remaining.start, remaining.end);
             let offsets = remaining.start..end;
-            match self.copy_batch(&batch, &offsets, receipts, usage, &mut copies.records) {
+            match self.copy_batch(&batch, &offsets, receipts, usage, &mut copies) {
                 Ok(()) => copies.complete.push(offsets),
-                Err(error) => copies.failure = copies.failure.or(Some(error)),
+                Err(error) if is_shortage(&error) => {
+                    copies.fail(offsets, error);
+                    break;
+                }
+                Err(error) => copies.fail(offsets, error),
             }
             remaining.start = end;
         }
@@ -130,7 +144,7 @@ impl Decoder {
         offsets: &Range<Offset>,
         receipts: &[Receipt],
         usage: &mut Usage,
-        records: &mut Vec<OwnedRecord>,
+        copies: &mut Copies,
     ) -> io::Result<()> {
         let mut result = Ok(());
         let _ = visit_batch(batch, offsets, &self.pool, &mut |record| {
@@ -138,27 +152,29 @@ impl Decoder {
                 return ControlFlow::Continue(());
             }
             let (content, overhead) = content_and_overhead(&record);
-            result = self.admit(size_of::<Delivery>() + content + overhead, usage);
-            if result.is_err() {
+            let bytes = size_of::<Delivery>() + content + overhead;
+            if usage.batch_bytes + bytes > self.pool.limit_bytes() {
+                copies.fail(record.offset..record.offset.plus(1), too_large());
+            } else if self.admit(bytes, usage) {
+                copies.records.push(copy(&record));
+            } else {
+                result = Err(io::ErrorKind::OutOfMemory.into());
                 return ControlFlow::Break(());
             }
-            records.push(copy(&record));
             ControlFlow::Continue(())
         })?;
         result
     }
 
-    fn admit(&self, bytes: usize, usage: &mut Usage) -> io::Result<()> {
+    /// Returns false if the response is full, or the pool is.
+    fn admit(&self, bytes: usize, usage: &mut Usage) -> bool {
         let total = usage.record_bytes + bytes;
-        if usage.batch_bytes + bytes > self.pool.limit_bytes() {
-            return Err(too_large());
-        }
         let is_full = usage.record_bytes > 0 && total > self.bytes_max;
         if is_full || !usage.permit.try_grow(usage.batch_bytes + total) {
-            return Err(io::ErrorKind::OutOfMemory.into());
+            return false;
         }
         usage.record_bytes = total;
-        Ok(())
+        true
     }
 
     fn delivery(&self, topic: &Arc<str>, receipt: Receipt, record: OwnedRecord) -> Delivery {
@@ -173,21 +189,29 @@ impl Decoder {
     }
 }
 
+impl Copies {
+    fn fail(&mut self, offsets: Range<Offset>, cause: io::Error) {
+        let first = offsets.start;
+        if !is_shortage(&cause) {
+            self.unreadable.push(offsets);
+        }
+        self.failure.get_or_insert((first, cause));
+    }
+}
+
+/// True if the broker lacks memory or file descriptors, which is not the fault of a record.
+fn is_shortage(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::OutOfMemory || is_resource_exhausted(error)
+}
+
 fn covers(ranges: &[Range<Offset>], offset: Offset) -> bool {
     ranges.iter().any(|range| range.contains(&offset))
 }
 
-fn unreadable(
-    topic: &str,
-    receipts: &[Receipt],
-    complete: &[Range<Offset>],
-    cause: &io::Error,
-) -> ApiError {
-    match receipts.iter().find(|receipt| !covers(complete, receipt.offset)) {
-        Some(Receipt { partition, offset, .. }) if cause.kind() != io::ErrorKind::OutOfMemory => {
-            let place = format!("partition {} of {topic} at offset {offset}", partition.partition);
-            ApiError::new(422, format!("cannot read {place}, so it was released: {cause}"))
-        }
-        _ => ApiError::no_memory(),
+fn read_failure(topic: &str, id: TopicIdPartition, offset: Offset, cause: &io::Error) -> ApiError {
+    if is_shortage(cause) {
+        return ApiError::no_memory();
     }
+    let place = format!("partition {} of {topic} at offset {offset}", id.partition);
+    ApiError::new(422, format!("cannot read {place}, so it was released: {cause}"))
 }

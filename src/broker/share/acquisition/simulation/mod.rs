@@ -227,7 +227,8 @@ impl World {
                 continue;
             }
             let offsets = offsets(offset as i64..offset as i64 + 1);
-            let kind = AcknowledgeType::ALL[[0, 1, 1, 1, 2, 2, 2, 2, 3, 4][self.below(10)]];
+            let drawn = [0, 1, 1, 1, 2, 2, 2, 2, 3, 4, 5][self.below(11)];
+            let kind = AcknowledgeType::ALL.get(drawn).copied().unwrap_or(AcknowledgeType::Revoke);
             match acknowledgements.last_mut() {
                 Some(last) if last.offsets.end == offsets.start && self.below(4) > 0 => {
                     last.offsets.end = offsets.end;

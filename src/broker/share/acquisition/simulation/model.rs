@@ -81,6 +81,10 @@ impl Model {
                 *until = now + policy.lock_duration;
             }
             (AcknowledgeType::Renew, other) => panic!("renewing {other:?}"),
+            (AcknowledgeType::Revoke, _) => {
+                *state = if offset < self.log_start { State::Archived } else { State::Available };
+                self.records[offset].delivery_count -= 1;
+            }
         }
     }
 
