@@ -44,6 +44,10 @@ pub const ALL: &[(&str, &[Operation])] = &[
         ],
     ),
     (
+        "a consumer keeps its position through leader epochs without records",
+        &[CREATE, PRODUCE, CHECKPOINT, Audit, CHECKPOINT, Audit, Restart(Kill, None), Audit],
+    ),
+    (
         "recovery does not trust pages that a failed sync left unwritten",
         &[
             CREATE,

@@ -253,12 +253,7 @@ fn resolve_open(
         OffsetQuery::MaxTimestamp => return search_by_time(partition, TimeQuery::Max, isolation),
         OffsetQuery::At(time) => return search_by_time(partition, TimeQuery::At(time), isolation),
         OffsetQuery::EndOfEpoch(epoch) => {
-            let end = end_of_epoch(
-                epoch,
-                view.end_of_epoch(epoch),
-                partition.leader_epoch(),
-                view.log_end,
-            );
+            let end = end_of_epoch(view, epoch, partition.leader_epoch());
             end.map_or(ListedOffset::NONE, |known| untimed(known.end, known.epoch))
         }
     }))

@@ -102,8 +102,7 @@ pub(crate) fn index_gap_bytes_max(settings: &TopicSettings) -> u64 {
 
 impl LogView {
     /// For OffsetForLeaderEpoch: returns the largest known epoch at or below `epoch`, and its end
-    /// offset. Returns `None` for an epoch newer than all that have written; if that is the current
-    /// epoch, it ends at the log end offset.
+    /// offset. Returns `None` for an epoch newer than all that have written.
     pub fn end_of_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         self.leader_epoch_cache.end_offset_for(epoch, self.log_end)
     }

@@ -7,9 +7,14 @@ use kafka_protocol::messages::delete_records_request::{
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::offset_for_leader_epoch_request::{
+    OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
-    DeleteRecordsRequest, FetchRequest, ListOffsetsRequest, ProduceRequest,
+    DeleteRecordsRequest, FetchRequest, ListOffsetsRequest, MetadataRequest,
+    OffsetForLeaderEpochRequest, ProduceRequest,
 };
 
 use super::{Reply, TopicPartition, TransactionalId, check, text, topic_name};
@@ -97,6 +102,31 @@ pub fn list_offset(
         .with_topics(vec![topic]);
     let listed = node.call(7, &request)?.topics.remove(0).partitions.remove(0);
     check(listed.error_code).map(|()| listed.offset)
+}
+
+/// Returns the current leader epoch.
+pub fn leader_epoch(node: &mut Node, partition: TopicPartition) -> Reply<i32> {
+    let topic = MetadataRequestTopic::default().with_name(Some(topic_name(partition.topic)));
+    let request = MetadataRequest::default().with_topics(Some(vec![topic]));
+    let topic = node.call(12, &request)?.topics.remove(0);
+    check(topic.error_code)?;
+    let described = &topic.partitions[partition.index as usize];
+    check(described.error_code).map(|()| described.leader_epoch)
+}
+
+/// Returns the end offset of a leader epoch, or -1 if the broker does not know that epoch.
+pub fn end_of_epoch(node: &mut Node, partition: TopicPartition, epoch: i32) -> Reply<i64> {
+    let query = OffsetForLeaderPartition::default()
+        .with_partition(partition.index)
+        .with_leader_epoch(epoch);
+    let topic = OffsetForLeaderTopic::default()
+        .with_topic(topic_name(partition.topic))
+        .with_partitions(vec![query]);
+    let request = OffsetForLeaderEpochRequest::default()
+        .with_replica_id((-1).into())
+        .with_topics(vec![topic]);
+    let ended = node.call(4, &request)?.topics.remove(0).partitions.remove(0);
+    check(ended.error_code).map(|()| ended.end_offset)
 }
 
 /// Returns the new log start offset.

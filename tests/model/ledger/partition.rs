@@ -34,6 +34,8 @@ pub struct Partition {
     pub has_lost_marker: bool,
     /// An upper bound on the bytes ever appended.
     pub appended_bytes_max: i64,
+    /// The leader epoch and the log end offset that the last audit has seen.
+    pub position: Option<(i32, i64)>,
     /// The offset commits of each group, in the order they were sent.
     pub commits: [Vec<Commit>; 3],
     pub share: ShareLedger,
@@ -150,6 +152,7 @@ impl Partition {
     /// The log may have lost its tail from `offset` on, and may assign these offsets again.
     pub fn forget_from(&mut self, offset: i64) {
         self.stored.split_off(&offset);
+        self.position = None;
         self.durable_end = self.durable_end.min(offset);
     }
 }

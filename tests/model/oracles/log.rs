@@ -33,9 +33,29 @@ pub fn check_log(world: &mut World, at: TopicPartition) -> Option<()> {
         assert!(start >= start_min, "{at:?}: starts at {start} after DeleteRecords to {start_min}");
         let from = world.pick(&[0, world.below(end as usize + 1) as i64])?;
         check_scan(world, at, from, Isolation::ReadCommitted);
+        check_positions(world, at, end);
     } else if !damaged.is_empty() {
         check_scan(world, at, damaged.end, Isolation::ReadUncommitted);
     }
+    Some(())
+}
+
+/// A consumer that was at the end of the log in an earlier leader epoch keeps its position when it
+/// validates that (KIP-320), whether or not the epoch has records.
+fn check_positions(world: &mut World, at: TopicPartition, end: i64) -> Option<()> {
+    let epoch = world.request(("Metadata", at), |world| data::leader_epoch(&mut world.node, at))?;
+    let partition = world.ledger.partition(at);
+    let Some((earlier_epoch, position)) = partition.position.replace((epoch, end)) else {
+        return Some(());
+    };
+    let epoch_end = world.request(("OffsetForLeaderEpoch", at, earlier_epoch), |world| {
+        data::end_of_epoch(&mut world.node, at, earlier_epoch)
+    })?;
+    trace::cover("validated positions");
+    assert!(
+        epoch_end >= position,
+        "{at:?}: epoch {earlier_epoch} ends at {epoch_end}, below {position}"
+    );
     Some(())
 }
 

@@ -1,7 +1,7 @@
 //! The decisions of a fetch that need no I/O: which offsets and epochs are valid, and how many
 //! bytes a partition may return (Kafka's `ReplicaManager.readFromLog`, `Partition.fetchRecords`).
 
-use highwater_log::ReadLimit;
+use highwater_log::{LogView, ReadLimit};
 use highwater_types::{LeaderEpoch, Offset};
 
 /// Why a partition could not be fetched.
@@ -73,24 +73,36 @@ pub fn check_reader(
     }
 }
 
-/// Returns the end of an epoch: `known`, from the leader epoch cache, or the log end offset if it
-/// is the current epoch and has no records yet.
+/// Returns the end of the largest epoch at or below `epoch`, as Kafka does. Kafka's cache gets an
+/// epoch when the leader takes over, and ours only with the first append.
 pub fn end_of_epoch(
+    view: &LogView,
     epoch: LeaderEpoch,
-    known: Option<(LeaderEpoch, Offset)>,
     leader_epoch: LeaderEpoch,
-    log_end_offset: Offset,
 ) -> Option<EpochEnd> {
-    let (epoch, end) =
-        known.or_else(|| (epoch == leader_epoch).then_some((epoch, log_end_offset)))?;
-    Some(EpochEnd { epoch, end })
+    match view.end_of_epoch(epoch) {
+        Some((epoch, end)) => Some(EpochEnd { epoch, end }),
+        None => end_of_unwritten(epoch, leader_epoch, view.epoch_at(view.log_end), view.log_end),
+    }
 }
 
-/// Like [`end_of_epoch`], for a partition without a log. All epochs before the current one end at
-/// offset 0.
+/// Like [`end_of_epoch`], for a partition without a log.
 pub fn end_of_epoch_without_log(epoch: LeaderEpoch, leader_epoch: LeaderEpoch) -> Option<EpochEnd> {
+    end_of_unwritten(epoch, leader_epoch, None, Offset::ZERO)
+}
+
+/// `epoch` is newer than `last_written`, so it ends at the log end offset if it has ever begun.
+fn end_of_unwritten(
+    epoch: LeaderEpoch,
+    leader_epoch: LeaderEpoch,
+    last_written: Option<LeaderEpoch>,
+    end: Offset,
+) -> Option<EpochEnd> {
+    if epoch == leader_epoch {
+        return Some(EpochEnd { epoch, end });
+    }
     let has_ended = epoch != LeaderEpoch::NONE && epoch < leader_epoch;
-    end_of_epoch(epoch, has_ended.then_some((epoch, Offset::ZERO)), leader_epoch, Offset::ZERO)
+    has_ended.then(|| EpochEnd { epoch: last_written.unwrap_or(epoch), end })
 }
 
 /// Returns the diverging epoch to which a consumer must truncate, or `None` if its log matches.

@@ -318,8 +318,7 @@ fn validate(
     check_reader(reader, requested.current_leader_epoch, partition.leader_epoch())?;
     let view = &offsets.view;
     let last_epoch = requested.last_fetched_epoch;
-    let known_end = view.end_of_epoch(last_epoch);
-    let known_end = end_of_epoch(last_epoch, known_end, partition.leader_epoch(), view.log_end);
+    let known_end = end_of_epoch(view, last_epoch, partition.leader_epoch());
     let diverging = check_divergence(requested.offset, last_epoch, view.log_start, known_end)?;
     if diverging.is_none() && (requested.offset < view.log_start || requested.offset > view.log_end)
     {
