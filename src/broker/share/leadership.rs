@@ -55,6 +55,7 @@ impl ShareDelivery {
         if !Arc::ptr_eq(&before.topics, &after.topics) {
             self.close_outdated(after);
             if self.has_gained_partitions(before, after) {
+                *self.leading_since.lock() = self.env.clock.monotonic();
                 self.dead_letters_missed.notify_one();
             }
         }

@@ -40,7 +40,8 @@ pub(super) async fn load(partition: &SharePartition) -> Result<(), SharePartitio
         (None, reset) => (reset_offset(partition, reset).await?, StartOffset::Volatile),
     };
     let seed = delivery.env.random.next_u64();
-    let records = Acquisitions::restore(start_offset, &stored.batches, &settings.policy, seed);
+    let mut records = Acquisitions::restore(start_offset, &stored.batches, &settings.policy, seed);
+    records.resume_backoffs(&settings.policy, *delivery.leading_since.lock());
     partition.activate(records, stored.state_epoch, start);
     Ok(())
 }

@@ -30,6 +30,7 @@ mod sessions;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use highwater_coordinator::share_state::SharePartitionKey;
 use highwater_env::{ByteBudget, Env, Pool, Shutdown};
@@ -81,6 +82,9 @@ pub(super) struct ShareDelivery {
     /// A group is owned by its sessions and share-partitions, and removes itself.
     groups: Mutex<HashMap<Arc<str>, Weak<Group>>>,
     session_slots: Arc<SessionSlots>,
+    /// When this broker started, or last gained a partition. Restored back-offs count from here, so
+    /// that a share-partition that was unloaded as idle does not repeat them.
+    leading_since: Mutex<Duration>,
     /// Set in a cluster.
     wal: Option<Arc<Wal>>,
     /// Set in a cluster.
@@ -98,6 +102,7 @@ impl ShareDelivery {
     ) -> Arc<Self> {
         let Context { env, metadata, partitions, budget, metrics, shutdown, .. } = context.clone();
         let this = Arc::new(Self {
+            leading_since: Mutex::new(env.clock.monotonic()),
             env,
             node_id: context.settings.node_id,
             metadata,

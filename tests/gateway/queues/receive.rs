@@ -141,6 +141,24 @@ fn an_acknowledged_record_is_never_delivered_again_after_a_restart() {
 }
 
 #[test]
+fn a_restart_starts_a_back_off_again() {
+    let (broker, api) = start_queue(&["a"]);
+    api.configure(json!({
+        "highwater.share.redelivery.backoff.ms": "3600000",
+        "highwater.share.redelivery.backoff.max.ms": "3600000",
+    }));
+    api.acknowledge("release", &api.receive(json!({}))).ok();
+    api.produce("t", &["b"]);
+    broker.restart().unwrap();
+    let later = api.receive(json!({ "timeout": 20_000 }));
+    assert_eq!(values(&later), json!(["b"]));
+    api.acknowledge("accept", &later).ok();
+    broker.advance_clock(Duration::from_secs(3_600));
+    let again = api.receive(json!({ "receiver": "new", "timeout": 20_000 }));
+    assert_eq!((values(&again), &again[0]["delivery_count"]), (json!(["a"]), &json!(2)));
+}
+
+#[test]
 fn a_receiver_stays_while_it_holds_a_lock_and_then_expires() {
     let (broker, api) = start_queue(&["a"]);
     let held = api.receive(json!({}));

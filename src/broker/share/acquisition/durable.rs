@@ -1,6 +1,7 @@
 //! Converts between the state in memory and the state that the share coordinator stores.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use highwater_coordinator::share_state::{DeliveryState, StateBatch};
 use highwater_env::SeededRandom;
@@ -57,6 +58,20 @@ impl Acquisitions {
             this.undeliverable.push(Undeliverable { offsets, delivery_count, cause });
         }
         this
+    }
+
+    /// Starts the back-offs of restored records again from `since`, because their deadlines are not
+    /// stored. Otherwise a series of restarts would use up their delivery attempts.
+    pub(in crate::share) fn resume_backoffs(&mut self, policy: &Policy, since: Duration) {
+        let all = self.ranges.start()..self.ranges.end();
+        for (offsets, status) in self.select(all, |state| *state == State::Available) {
+            if !status.is_new()
+                && let Some(delay) = policy.delay(status.delivery_count, &self.jitter)
+            {
+                let until = since.saturating_add(delay);
+                self.ranges.set(offsets, status.with(State::Waiting { until }));
+            }
+        }
     }
 
     /// Returns true if there is something to write.
