@@ -37,6 +37,7 @@ mod disk_image;
 mod gateway;
 mod generator;
 mod ledger;
+mod mixed_durability;
 mod node;
 mod operations;
 mod oracles;

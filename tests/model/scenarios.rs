@@ -5,11 +5,12 @@ use crate::access::AccessChange::{Delete, Put};
 use crate::access::Entry::{Acl, Token, User};
 use crate::client::quotas::QUOTAS;
 use crate::ledger::{CleanupPolicy, TopicConfig};
+use crate::mixed_durability::Modes;
 use crate::node::Fault;
 use crate::node::Shutdown::{Clean, Kill, PowerCut};
 use crate::operations::Operation::{
     AlterQuota, Audit, Backup, ChangeAccess, CommitOffset, CreateTopic, DeleteRecords, Inject,
-    Move, Produce, RecreateTopic, Restart, Restore,
+    MixedTransactions, Move, Produce, RecreateTopic, Restart, Restore,
 };
 use crate::operations::{Acks, Damage, Operation, Payload, Target};
 use crate::support::simulated_disk::DiskOp;
@@ -47,6 +48,15 @@ pub const ALL: &[(&str, &[Operation])] = &[
         "a consumer keeps its position through leader epochs without records",
         &[CREATE, PRODUCE, CHECKPOINT, Audit, CHECKPOINT, Audit, Restart(Kill, None), Audit],
     ),
+    (
+        "a synced coordinator keeps the outcome of transactions in a topic that is not synced",
+        &[MixedTransactions(Modes { coordinator: "fsync", topics: ["os", "fsync"] })],
+    ),
+    (
+        "synced topics keep their transactions under a coordinator that is not synced",
+        &[MixedTransactions(Modes { coordinator: "os", topics: ["fsync", "fsync"] })],
+    ),
+    ("a share group gets the records that refill a shortened log", &[Operation::MixedShareGroup]),
     (
         "recovery does not trust pages that a failed sync left unwritten",
         &[

@@ -8,6 +8,7 @@ use highwater_coordinator::machine::{KeyValue, LogProducer, TransactionResult};
 use highwater_coordinator::runtime::{
     Append, LogBatch, LogFuture, Logged, LoggedEntry, ShardLog, ShardLogError, Written,
 };
+use highwater_coordinator::transactions::{self, TransactionRecord};
 use highwater_env::Env;
 use highwater_log::{Appended, LogEntry, LogEntryKind, Origin, build_marker};
 use highwater_metadata::{ConfigResource, MetadataStore};
@@ -15,8 +16,9 @@ use highwater_observe::Health;
 use highwater_records::builder::{BatchBuilder, BatchTemplate};
 use highwater_records::compress::Compression;
 use highwater_storage::remote::is_store_error;
-use highwater_types::{PartitionIndex, ProducerIdAndEpoch, Timestamp};
+use highwater_types::{PartitionIndex, ProducerIdAndEpoch, Timestamp, TopicPartition};
 
+use crate::internal_topics::TRANSACTION_STATE;
 use crate::partition::{Partition, SyncNeed, SyncWaiter};
 use crate::registry::{Lookup, PartitionRegistry};
 use crate::step::off_thread;
@@ -73,12 +75,12 @@ impl ShardLog for CoordinatorLog {
     fn append(&self, batches: Vec<LogBatch>, now: Timestamp) -> Append {
         match self.find() {
             Lookup::Open(partition) if can_append_inline(&partition, &batches, &self.env) => {
-                Append::Done(append_all(&partition, &batches, now))
+                Append::Done(self.append_all(&partition, &batches, now))
             }
             _ => {
                 let log = self.clone();
                 Append::Blocking(Box::pin(off_thread(move || {
-                    append_all(&log.open()?, &batches, now)
+                    log.append_all(&log.open()?, &batches, now)
                 })))
             }
         }
@@ -121,6 +123,53 @@ impl ShardLog for CoordinatorLog {
 }
 
 impl CoordinatorLog {
+    fn append_all(
+        &self,
+        partition: &Arc<Partition>,
+        batches: &[LogBatch],
+        now: Timestamp,
+    ) -> Result<Written, ShardLogError> {
+        let mut need = SyncNeed::None;
+        let mut end_offset = partition.offsets().view.log_end;
+        for batch in batches {
+            let (appended, needed) = append(partition, batch, now)?;
+            need = need.max(needed);
+            if need < SyncNeed::AcksAll {
+                need = need.max(self.need_of_other_logs(batch));
+            }
+            end_offset = appended.end_offset;
+        }
+        if need > SyncNeed::None {
+            partition.queue_sync();
+        }
+        Ok(Written { end: end_offset, must_sync: need >= SyncNeed::AcksAll })
+    }
+
+    /// The sync that a batch needs because a log with `fsync` durability depends on it.
+    fn need_of_other_logs(&self, batch: &LogBatch) -> SyncNeed {
+        match batch {
+            LogBatch::Marker(_) => marker_sync_need(&self.partitions),
+            LogBatch::Records(_, records)
+                if self.topic == TRANSACTION_STATE
+                    && records.iter().any(|record| self.names_fsync_partition(record)) =>
+            {
+                SyncNeed::AcksAll
+            }
+            LogBatch::Records(..) => SyncNeed::None,
+        }
+    }
+
+    /// A transaction that such a partition remembers and its coordinator forgets would never end.
+    fn names_fsync_partition(&self, record: &KeyValue) -> bool {
+        let decoded = transactions::decode(&record.key, record.value.as_deref());
+        let Ok(Some(TransactionRecord { value: Some((transaction, _)), .. })) = decoded else {
+            return false;
+        };
+        transaction.partitions.iter().any(|TopicPartition { topic, partition }| {
+            self.partitions.has_fsync_durability(topic.as_str(), *partition)
+        })
+    }
+
     /// Reports in `/readyz` whether the shard could be loaded.
     fn report_health(&self, error: Option<&ShardLogError>) {
         let subject = format!("the coordinator of {}-{}", self.topic, self.index);
@@ -164,6 +213,14 @@ impl CoordinatorLog {
     }
 }
 
+/// The least sync that a marker needs, whatever the durability of its topic.
+pub(super) fn marker_sync_need(partitions: &Arc<PartitionRegistry>) -> SyncNeed {
+    match partitions.has_fsync_durability(TRANSACTION_STATE, PartitionIndex::new(0)) {
+        true => SyncNeed::AcksAll,
+        false => SyncNeed::None,
+    }
+}
+
 fn can_append_inline(partition: &Partition, batches: &[LogBatch], env: &Env) -> bool {
     let records = batches.iter().flat_map(|batch| match batch {
         LogBatch::Records(_, records) => &records[..],
@@ -172,24 +229,6 @@ fn can_append_inline(partition: &Partition, batches: &[LogBatch], env: &Env) -> 
     let bytes: usize =
         records.map(|record| record.key.len() + record.value.as_ref().map_or(0, Vec::len)).sum();
     partition.can_append_inline(bytes, env.clock.monotonic())
-}
-
-fn append_all(
-    partition: &Arc<Partition>,
-    batches: &[LogBatch],
-    now: Timestamp,
-) -> Result<Written, ShardLogError> {
-    let mut need = SyncNeed::None;
-    let mut end_offset = partition.offsets().view.log_end;
-    for batch in batches {
-        let (appended, needed) = append(partition, batch, now)?;
-        need = need.max(needed);
-        end_offset = appended.end_offset;
-    }
-    if need > SyncNeed::None {
-        partition.queue_sync();
-    }
-    Ok(Written { end: end_offset, must_sync: need >= SyncNeed::AcksAll })
 }
 
 fn append(

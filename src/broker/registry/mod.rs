@@ -243,6 +243,16 @@ impl PartitionRegistry {
         self.metadata.image().topic(topic).map_or(Lookup::Unknown, |topic| self.find(topic, index))
     }
 
+    /// Returns true if the partition exists and has `fsync` durability.
+    pub(super) fn has_fsync_durability(
+        self: &Arc<Self>,
+        topic: &str,
+        index: PartitionIndex,
+    ) -> bool {
+        let lookup = self.find_by_name(topic, index);
+        lookup.topic().is_some_and(|topic| topic.policy().settings.durability == Durability::Fsync)
+    }
+
     /// Looks up a partition by topic id in the current metadata image.
     pub(super) fn find_by_id(self: &Arc<Self>, topic: TopicId, index: PartitionIndex) -> Lookup {
         self.metadata

@@ -79,6 +79,10 @@ pub enum Operation {
     Gateway(crate::gateway::Step),
     /// An operation of a member of a streams group.
     Streams(crate::streams::Step),
+    /// Transactions and power cuts, with these durability modes.
+    MixedTransactions(crate::mixed_durability::Modes),
+    /// A share group on a topic with `os` durability, and power cuts.
+    MixedShareGroup,
 }
 
 /// A topic, and a partition index that is taken modulo its partition count.
@@ -174,6 +178,8 @@ fn try_apply(world: &mut World, operation: Operation) -> Option<()> {
         Operation::Delivery(step) => crate::scheduling::apply(world, step)?,
         Operation::Gateway(step) => crate::gateway::apply(world, step)?,
         Operation::Streams(step) => crate::streams::apply(world, step)?,
+        Operation::MixedTransactions(modes) => crate::mixed_durability::transactions(world, modes),
+        Operation::MixedShareGroup => crate::mixed_durability::share_group(world),
         Operation::Backup => backup::back_up(world),
         Operation::Restore => backup::restore(world),
     }

@@ -5,6 +5,10 @@
 //! All markers are appended and their syncs requested before any sync is awaited, so the partitions
 //! of a transaction, and of all transactions that end at the same time, share a group commit.
 //! Appends that may block run on the blocking pool.
+//!
+//! While `__transaction_state` has `fsync` durability, markers are synced in every topic. A power
+//! failure could otherwise keep a transaction complete and lose its marker, and the producer's next
+//! marker would decide its records.
 
 use std::sync::Arc;
 
@@ -17,6 +21,7 @@ use highwater_types::{
 };
 
 use crate::coordinators::Coordinators;
+use crate::coordinators::shard_log::marker_sync_need;
 use crate::internal_topics::CONSUMER_OFFSETS;
 use crate::partition::{Partition, PartitionAppendError, SyncNeed, SyncWaiter};
 use crate::registry::{Lookup, OpenPartitionError};
@@ -105,6 +110,13 @@ impl MarkerTarget {
     }
 }
 
+/// A marker, and the least sync that it needs in any partition.
+#[derive(Clone, Copy)]
+struct MarkerAppend {
+    marker: TransactionMarker,
+    need: SyncNeed,
+}
+
 /// The progress of one partition's marker.
 enum MarkerWrite {
     /// The result is known.
@@ -139,8 +151,9 @@ impl Coordinators {
         marker: &TransactionMarker,
         targets: impl Iterator<Item = MarkerTarget>,
     ) -> Step<MarkerResults> {
+        let marker = MarkerAppend { marker: *marker, need: marker_sync_need(&self.partitions) };
         let mut writes: Vec<_> =
-            targets.map(|target| self.start_marker_write(marker, target)).collect();
+            targets.map(|target| self.start_marker_write(&marker, target)).collect();
         let waiter = SyncWaiter::new();
         wait_for_syncs(&writes, &waiter);
         let blocking = take_blocking(&mut writes);
@@ -148,7 +161,6 @@ impl Coordinators {
             return Step::later(write_results(writes, waiter));
         }
         let env = self.env.clone();
-        let marker = *marker;
         Step::serial(async move {
             let append_all = move || append_blocking(blocking, &marker, env.clock.wall());
             for (index, write) in off_thread(append_all).await {
@@ -159,12 +171,12 @@ impl Coordinators {
         })
     }
 
-    fn start_marker_write(&self, marker: &TransactionMarker, target: MarkerTarget) -> MarkerWrite {
+    fn start_marker_write(&self, marker: &MarkerAppend, target: MarkerTarget) -> MarkerWrite {
         if let Some(shard) = target.group_shard {
             if !self.partitions.is_coordinator() {
                 return MarkerWrite::Done(Err(WriteMarkerError::NOT_LEADER));
             }
-            return MarkerWrite::Group(self.write_group_marker(marker, shard));
+            return MarkerWrite::Group(self.write_group_marker(&marker.marker, shard));
         }
         let can_append_inline = match &target.lookup {
             Lookup::Open(open) => open.can_append_inline(0, self.env.clock.monotonic()),
@@ -197,7 +209,7 @@ impl Coordinators {
 /// Blocks.
 fn append_blocking(
     targets: Vec<(usize, MarkerTarget)>,
-    marker: &TransactionMarker,
+    marker: &MarkerAppend,
     now: Timestamp,
 ) -> Vec<(usize, MarkerWrite)> {
     let append = |(index, target)| {
@@ -211,7 +223,7 @@ fn append_blocking(
 }
 
 /// Appends the marker. Blocks if the partition is not open.
-fn append_marker(target: MarkerTarget, marker: &TransactionMarker, now: Timestamp) -> MarkerWrite {
+fn append_marker(target: MarkerTarget, marker: &MarkerAppend, now: Timestamp) -> MarkerWrite {
     let partition = match target.lookup {
         Lookup::Open(partition) => partition,
         Lookup::Closed(closed) => match closed.open() {
@@ -226,10 +238,11 @@ fn append_marker(target: MarkerTarget, marker: &TransactionMarker, now: Timestam
     if target.leader_epoch.is_some_and(|epoch| partition.leader_epoch() > epoch) {
         return MarkerWrite::Done(Err(WriteMarkerError::NOT_LEADER));
     }
-    match partition.end_transaction(marker, now) {
+    match partition.end_transaction(&marker.marker, now) {
         Err(_) if partition.is_released() => MarkerWrite::Done(Err(WriteMarkerError::NOT_LEADER)),
         Err(error) => MarkerWrite::Done(Err(error.into())),
         Ok((appended, need)) => {
+            let need = need.max(marker.need);
             if need > SyncNeed::None {
                 partition.queue_sync();
             }
