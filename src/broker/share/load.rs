@@ -4,11 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_config::Durability;
 use highwater_config::share::ShareOffsetReset;
 use highwater_coordinator::share_state::{DeliveryState, ShareState, StateBatch};
 use highwater_log::Isolation;
 use highwater_observe::warn;
-use highwater_types::{Offset, Timestamp};
+use highwater_types::{LeaderEpoch, Offset, Timestamp};
 
 use super::acquisition::{Acquisitions, len};
 use super::partition::{SharePartition, StartOffset};
@@ -20,16 +21,22 @@ use crate::step::off_thread;
 
 pub(super) async fn load(partition: &SharePartition) -> Result<(), SharePartitionError> {
     let delivery = &partition.group.delivery;
-    let stored =
-        delivery.coordinators.read_share_state(partition.key(), partition.leader_epoch).await?;
+    let read = |leader_epoch| delivery.coordinators.read_share_state(partition.key(), leader_epoch);
+    // A read stores its leader epoch, so a check against the previous one needs a read without any.
+    let checks_epoch = can_lose_records(partition);
+    let mut stored =
+        read(if checks_epoch { LeaderEpoch::NONE } else { partition.leader_epoch }).await?;
     // The leader may have changed before this share-partition could be found and closed.
     if delivery.has_moved(partition.id) {
         return Err(SharePartitionError::NotLeader);
     }
-    if let Some(log_end) = log_end_below(partition, &stored).await? {
-        truncate(partition, stored, log_end).await?;
+    if let Some(valid_end) = valid_end_within(partition, &stored).await? {
+        truncate(partition, stored, valid_end).await?;
         // That was a reset, which closes this share-partition like any other.
         return Err(SharePartitionError::Fenced);
+    }
+    if checks_epoch {
+        stored = read(partition.leader_epoch).await?;
     }
     let settings = partition.group.settings();
     let (start_offset, start) = match (stored.start_offset, settings.configured.offset_reset) {
@@ -46,17 +53,17 @@ pub(super) async fn load(partition: &SharePartition) -> Result<(), SharePartitio
     Ok(())
 }
 
-/// Returns the log end offset if the state goes beyond it. A power cut without `fsync` durability,
-/// a repair and a restore can shorten the log.
-async fn log_end_below(
+/// Returns the end of the records that the state was written for, if the state goes beyond that. A
+/// power cut without `fsync` durability, a repair and a restore can shorten the log.
+async fn valid_end_within(
     partition: &SharePartition,
     stored: &ShareState,
 ) -> Result<Option<Offset>, SharePartitionError> {
     let last_batch_end = stored.batches.last().map(|batch| batch.last.plus(1));
     let Some(state_end) = last_batch_end.max(stored.start_offset) else { return Ok(None) };
     let TopicIdPartition { topic_id, partition: index } = partition.id;
-    let end_of = |log: Arc<Partition>| log.offsets().view.log_end;
-    let log_end = match partition.group.delivery.partitions.find_by_id(topic_id, index) {
+    let end_of = |log: Arc<Partition>| valid_end(&log, stored.leader_epoch);
+    let valid_end = match partition.group.delivery.partitions.find_by_id(topic_id, index) {
         Lookup::Open(log) => end_of(log),
         Lookup::Closed(closed) => match closed.readable() {
             Readable::Open(log) => end_of(log),
@@ -69,23 +76,37 @@ async fn log_end_below(
         },
         Lookup::Unknown => return Err(SharePartitionError::UnknownPartition),
     };
-    Ok((log_end < state_end).then_some(log_end))
+    Ok((valid_end < state_end).then_some(valid_end))
 }
 
-/// Removes the stored state from `log_end` on, which would apply to the next records appended.
+/// Records of a later leader epoch than the state's have refilled offsets that the log had lost.
+fn valid_end(log: &Partition, state_written_in: LeaderEpoch) -> Offset {
+    let view = log.offsets().view;
+    view.end_of_epoch(state_written_in).map_or(view.log_end, |(_, end)| end)
+}
+
+/// True if a power cut can take records that the group has seen. Only then is the leader epoch of
+/// the state checked, because Kafka's periodic snapshot of a reset has an earlier one.
+fn can_lose_records(partition: &SharePartition) -> bool {
+    let TopicIdPartition { topic_id, partition: index } = partition.id;
+    let lookup = partition.group.delivery.partitions.find_by_id(topic_id, index);
+    lookup.topic().is_some_and(|topic| topic.policy().settings.durability != Durability::Fsync)
+}
+
+/// Removes the stored state from `valid_end` on, which would apply to the next records appended.
 async fn truncate(
     partition: &SharePartition,
     mut state: ShareState,
-    log_end: Offset,
+    valid_end: Offset,
 ) -> Result<(), SharePartitionError> {
     let coordinators = &partition.group.delivery.coordinators;
     let key = partition.key();
     warn!(
-        group = ?key.group, topic_id = %key.topic_id, partition = %key.partition, %log_end,
-        "truncating the state of a share-partition to the log end offset"
+        group = ?key.group, topic_id = %key.topic_id, partition = %key.partition, %valid_end,
+        "truncating the state of a share-partition to the records that its log has kept"
     );
-    state.batches.retain(|batch| batch.first < log_end);
-    state.batches.iter_mut().for_each(|batch| batch.last = batch.last.min(log_end.plus(-1)));
+    state.batches.retain(|batch| batch.first < valid_end);
+    state.batches.iter_mut().for_each(|batch| batch.last = batch.last.min(valid_end.plus(-1)));
     let is_finished = |batch: &&StateBatch| {
         matches!(batch.state, DeliveryState::Acknowledged | DeliveryState::Archived)
     };
@@ -93,7 +114,7 @@ async fn truncate(
     let finished: i64 = finished.map(|batch| len(&(batch.first..batch.last.plus(1)))).sum();
     let state = ShareState {
         leader_epoch: partition.leader_epoch,
-        start_offset: state.start_offset.map(|start| start.min(log_end)),
+        start_offset: state.start_offset.map(|start| start.min(valid_end)),
         delivery_complete_count: Some(finished.try_into().unwrap_or(i32::MAX)),
         ..state
     };

@@ -42,7 +42,8 @@ pub struct ShareStates {
 pub enum ShareStateCommand {
     /// Replaces the state by one without batches.
     Initialize { key: SharePartitionKey, state_epoch: i32, start_offset: Option<Offset> },
-    /// Returns the state, and fences leaders with a lower epoch.
+    /// Returns the state, and fences leaders with a lower epoch. A read without an epoch changes
+    /// nothing, and returns that of the last change, if it is known.
     Read { key: SharePartitionKey, leader_epoch: LeaderEpoch },
     /// Merges a change into the state.
     Write { key: SharePartitionKey, update: ShareState },
@@ -201,7 +202,7 @@ fn initialize(
     state_epoch: i32,
     start_offset: Option<Offset>,
 ) -> Reply {
-    check_partition(turn, &key)?;
+    let current_leader_epoch = check_partition(turn, &key)?;
     let previous = turn.hard().get(&key);
     match previous.map(|previous| previous.state.state_epoch) {
         Some(epoch) if epoch > state_epoch => return Err(Rejection::FencedStateEpoch),
@@ -209,20 +210,24 @@ fn initialize(
         Some(epoch) if epoch == state_epoch && start_offset.is_none() => return Ok(None),
         _ => {}
     }
+    let leader_epoch = previous.map_or(LeaderEpoch::new(0), |stored| stored.state.leader_epoch);
     let snapshot = Snapshot {
         snapshot_epoch: previous.map_or(0, |previous| previous.snapshot_epoch.wrapping_add(1)),
         created: turn.now.wall,
         written: turn.now.wall,
         state: ShareState {
             state_epoch,
-            leader_epoch: previous
-                .map_or(LeaderEpoch::new(0), |previous| previous.state.leader_epoch),
+            leader_epoch,
             start_offset,
             delivery_complete_count: start_offset.map(|_| 0),
             batches: Vec::new(),
         },
     };
-    turn.write(ShareRecord::Snapshot(key, snapshot));
+    // The snapshot is as Kafka writes it. The update tells in which epoch the offset was valid.
+    let update = (start_offset > Some(Offset::ZERO))
+        .then(|| epoch_update(&snapshot, leader_epoch.max(current_leader_epoch)));
+    turn.write(ShareRecord::Snapshot(key.clone(), snapshot));
+    update.into_iter().for_each(|update| turn.write(ShareRecord::Update(key.clone(), update)));
     Ok(None)
 }
 
@@ -231,16 +236,23 @@ fn read(turn: &mut StateTurn<'_>, key: &SharePartitionKey, leader_epoch: LeaderE
     let mut state = stored.state.clone();
     if leader_epoch > state.leader_epoch {
         state.leader_epoch = leader_epoch;
-        let update = Update {
-            snapshot_epoch: stored.snapshot_epoch,
-            leader_epoch,
-            start_offset: state.start_offset,
-            delivery_complete_count: state.delivery_complete_count,
-            batches: Vec::new(),
-        };
+        let update = epoch_update(stored, leader_epoch);
         turn.write(ShareRecord::Update(key.clone(), update));
+    } else if leader_epoch == LeaderEpoch::NONE && turn.hard().is_only_initialized(key) {
+        state.leader_epoch = LeaderEpoch::NONE;
     }
     Ok(Some(state))
+}
+
+/// An update that changes only the leader epoch.
+fn epoch_update(stored: &Snapshot, leader_epoch: LeaderEpoch) -> Update {
+    Update {
+        snapshot_epoch: stored.snapshot_epoch,
+        leader_epoch,
+        start_offset: stored.state.start_offset,
+        delivery_complete_count: stored.state.delivery_complete_count,
+        batches: Vec::new(),
+    }
 }
 
 fn replace(turn: &mut StateTurn<'_>, key: SharePartitionKey, state: ShareState) -> Reply {
@@ -283,11 +295,15 @@ fn current<'a>(
     Ok(stored)
 }
 
-fn check_partition(turn: &StateTurn<'_>, key: &SharePartitionKey) -> Result<(), Rejection> {
+/// Returns the partition's leader epoch.
+fn check_partition(
+    turn: &StateTurn<'_>,
+    key: &SharePartitionKey,
+) -> Result<LeaderEpoch, Rejection> {
     let topic = turn.image.topic_by_id(key.topic_id);
     topic
         .and_then(|topic| topic.partition(key.partition))
-        .map(drop)
+        .map(|partition| partition.leader_epoch)
         .ok_or(Rejection::UnknownPartition)
 }
 
@@ -295,7 +311,7 @@ fn write_snapshot(turn: &mut StateTurn<'_>, key: SharePartitionKey) {
     let stored = turn.hard().get(&key).expect("only existing states are snapshotted");
     let snapshot = Snapshot {
         snapshot_epoch: stored.snapshot_epoch.wrapping_add(1),
-        written: turn.now.wall,
+        written: if turn.hard().is_only_initialized(&key) { stored.written } else { turn.now.wall },
         ..stored.clone()
     };
     turn.write(ShareRecord::Snapshot(key, snapshot));

@@ -45,6 +45,14 @@ impl StoredStates {
         self.states.get(key).map_or(0, |stored| stored.updates)
     }
 
+    /// True if no update has followed the initialization, whose leader epoch is not its own.
+    pub(super) fn is_only_initialized(&self, key: &SharePartitionKey) -> bool {
+        let stored = self.states.get(key);
+        stored.is_some_and(|stored| {
+            stored.updates == 0 && stored.current.created == stored.current.written
+        })
+    }
+
     pub(super) fn records(&self) -> u64 {
         self.records
     }

@@ -175,6 +175,20 @@ fn only_the_current_leader_replaces_the_state() {
 }
 
 #[test]
+fn the_leader_epoch_of_a_reset_is_known_only_if_an_update_follows_it() {
+    let mut shard = shard();
+    let epoch = |shard: &mut Shard| read(shard, -1).unwrap().unwrap().leader_epoch;
+    initialize(&mut shard, 1, Some(7)).unwrap();
+    assert_eq!(epoch(&mut shard), partition().leader_epoch);
+    // Kafka and earlier releases write only the snapshot.
+    shard.log.pop();
+    restart(&mut shard);
+    shard.advance_ms(1);
+    shard.call(Command::SnapshotAll).unwrap();
+    assert_eq!(epoch(&mut shard), LeaderEpoch::NONE);
+}
+
+#[test]
 fn a_repeated_initialization_keeps_acknowledgements() {
     let mut shard = shard();
     initialize(&mut shard, 2, None).unwrap();
