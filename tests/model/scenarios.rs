@@ -58,6 +58,16 @@ pub const ALL: &[(&str, &[Operation])] = &[
     ),
     ("a share group gets the records that refill a shortened log", &[Operation::MixedShareGroup]),
     (
+        "retention leaves the records of an open transaction",
+        &[
+            CreateTopic("a", 1, TopicConfig { retention_ms: 1_000, ..CONFIG }),
+            Operation::ProduceTransactional(0, PARTITION, Payload { records: 3, seed: 1 }),
+            Operation::AdvanceClock(301_000),
+            Operation::AdvanceClock(301_000),
+            Audit,
+        ],
+    ),
+    (
         "recovery does not trust pages that a failed sync left unwritten",
         &[
             CREATE,

@@ -50,9 +50,10 @@ impl Partition {
         next_pass_ms.fetch_update(Ordering::AcqRel, Ordering::Acquire, earlier).is_ok()
     }
 
-    /// The offset below which retention may delete segments.
+    /// The offset below which retention may delete segments. Open transactions keep their records,
+    /// or a commit would succeed without them.
     pub(crate) fn deletable_end(&self) -> Offset {
-        let end = self.locally_deletable_end();
+        let end = self.locally_deletable_end().min(self.offsets().last_stable_offset);
         self.first_retained().map_or(end, |retained| retained.min(end))
     }
 

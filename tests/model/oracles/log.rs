@@ -4,8 +4,9 @@
 
 use super::consumer::{Scan, scan};
 use crate::client::TopicPartition;
+use crate::client::coordinators::TRANSACTION_TIMEOUT_MS;
 use crate::client::data::{self, Isolation, LATEST};
-use crate::ledger::{Outcome, Partition, Sent, Transactions};
+use crate::ledger::{Outcome, Partition, Sent, TransactionNumber, Transactions};
 use crate::trace;
 use crate::world::World;
 
@@ -92,7 +93,9 @@ fn check_scan(world: &mut World, at: TopicPartition, from: i64, isolation: Isola
         }
     }
     let partition = &world.ledger.topics[at.topic].partitions[at.index as usize];
-    let absence = Absence { partition, transactions: &world.ledger.transactions, scan: &scan };
+    let open = open_transactions(world);
+    let absence =
+        Absence { partition, transactions: &world.ledger.transactions, open, scan: &scan };
     for (&offset, id) in partition.stored.range(scan.covered.clone()) {
         if scan.records.contains_key(&offset) {
             continue;
@@ -107,19 +110,30 @@ fn check_scan(world: &mut World, at: TopicPartition, from: i64, isolation: Isola
     scan
 }
 
+/// The transactions that can have neither ended nor timed out.
+fn open_transactions(world: &World) -> Vec<TransactionNumber> {
+    let clients = world.ledger.transactional_clients.iter();
+    let current =
+        clients.filter(|client| client.ending.is_none()).filter_map(|client| client.current);
+    let is_in_time = |began_ms| world.node.now_ms() - began_ms < i64::from(TRANSACTION_TIMEOUT_MS);
+    current.filter_map(|(number, began_ms)| is_in_time(began_ms).then_some(number)).collect()
+}
+
 /// Decides whether a record may be missing from a scan.
 struct Absence<'a> {
     partition: &'a Partition,
     transactions: &'a Transactions,
+    open: Vec<TransactionNumber>,
     scan: &'a Scan,
 }
 
 impl Absence<'_> {
     fn reason(&self, offset: i64, sent: &Sent, damage_was_logged: bool) -> Option<&'static str> {
         let is_below_start = offset < self.scan.log_start;
+        let is_open = sent.transaction.is_some_and(|number| self.open.contains(&number));
         if offset < self.partition.deleted_below {
             Some("records found deleted")
-        } else if sent.may_expire && is_below_start {
+        } else if sent.may_expire && is_below_start && !is_open {
             Some("records found expired")
         } else if sent.may_be_compacted && self.is_obsolete(offset, sent) {
             Some("records found compacted")
