@@ -1,17 +1,17 @@
 //! Builds a batch of dead letters from the records of the source partition.
 //!
 //! A dead letter has the record's own headers followed by KIP-1191's, and in copy mode its key and
-//! value. One whose record is deleted, corrupt or too large for the topic has only KIP-1191's
-//! headers. The copy of a record that is not committed has one more, which keeps a redrive from
+//! value. One whose record is deleted, corrupt, or too large for the topic or the memory budget
+//! has only KIP-1191's headers. The copy of a record that is not committed has one more, which keeps a redrive from
 //! publishing it unchecked.
 
 use std::io;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
 use highwater_config::share::DeadLetterSettings;
 use highwater_config::{Codec, TargetCodec, TopicSettings};
-use highwater_env::ByteBudget;
+use highwater_env::{ByteBudget, BytePermit};
 use highwater_log::StoredRecord;
 use highwater_observe::warn;
 use highwater_records::builder::{BatchBuilder, BatchTemplate};
@@ -27,6 +27,13 @@ const UNCOMMITTED: (&[u8], Option<&[u8]>) = (b"__dlq.errors.uncommitted", Some(b
 
 /// A batch takes no further record beyond this size before compression.
 const BATCH_BYTES_TARGET: usize = 256 << 10;
+
+/// While a batch is built, it exists as a record, as a batch and in compressed form.
+const COPIES: usize = 3;
+
+/// A record is not copied if it exceeds this fraction (1/n) of the memory pool, which must also
+/// hold the decompressed original.
+const POOL_SHARE: usize = COPIES + 2;
 
 /// An upper bound on the added headers without the group id.
 const HEADERS_BYTES_MAX: usize = 640;
@@ -50,58 +57,84 @@ struct Original<'a> {
 /// The offset after the records that were handled, and their dead letters if there are any.
 type Built = (Offset, Option<Vec<u8>>);
 
+/// A batch in progress.
+struct Progress<'a> {
+    batch: Option<BatchBuilder>,
+    commits: Commits<'a>,
+    budget: &'a ByteBudget,
+    memory: &'a mut BytePermit,
+    /// The offset after the last record in the batch.
+    copied_end: Offset,
+}
+
+/// Why a record is not added to a batch.
+enum Stop {
+    Full,
+    TooLarge,
+    Failed(io::Error),
+}
+
 impl Copy<'_> {
-    /// Builds one batch for a non-empty prefix of the range. Blocks.
-    pub(super) fn build(&self, budget: &Arc<ByteBudget>) -> io::Result<Built> {
-        let first = self.letter.remaining.start;
+    /// Builds one batch for a non-empty prefix of the range. `memory` must be of `budget`, and be
+    /// kept as long as the batch. Blocks.
+    pub(super) fn build(
+        &self,
+        budget: &Arc<ByteBudget>,
+        memory: &mut BytePermit,
+    ) -> io::Result<Built> {
+        let Range { start: first, end } = self.letter.remaining;
         let offsets = self.source.offsets();
         let view = &offsets.view;
         if first < view.log_start {
             return self.pointers(first, view.log_start);
         }
-        let mut batch = None::<BatchBuilder>;
-        let mut next = self.letter.remaining.end;
-        let mut copied_end = first;
-        let mut commits = Commits::new(view, offsets.last_stable_offset);
-        let mut lookup = Ok(());
-        let read = view.read_records(first..next, budget, &mut |record| {
-            let wanted = self.letter.records_from(record.offset).next();
-            let Some((offset, range)) = wanted.filter(|(offset, _)| *offset == record.offset)
-            else {
-                return ControlFlow::Continue(());
-            };
-            let bytes = self.letter_bytes(&record);
-            if batch.as_ref().is_some_and(|batch| batch.len() + bytes > self.batch_bytes_target()) {
-                next = record.offset;
-                return ControlFlow::Break(());
-            }
-            let is_committed =
-                if self.settings.copy_record { commits.is_committed(&record) } else { Ok(true) };
-            let Ok(is_committed) = is_committed.map_err(|error| lookup = Err(error)) else {
-                return ControlFlow::Break(());
-            };
-            let batch = batch.get_or_insert_with(|| self.builder(record.codec));
-            let is_uncommitted_copy = !is_committed;
-            self.append(
-                batch,
-                offset,
-                range,
-                Some(Original { record: &record, is_uncommitted_copy }),
-            );
-            copied_end = record.offset.plus(1);
-            ControlFlow::Continue(())
+        let commits = Commits::new(view, offsets.last_stable_offset);
+        let mut progress = Progress { batch: None, commits, budget, memory, copied_end: first };
+        let mut stop = None;
+        let read = view.read_records(first..end, budget, &mut |record| {
+            stop = self.add(&mut progress, &record).err().map(|stop| (record.offset, stop));
+            if stop.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
         self.source.count_read_descriptors();
-        match (read.and(lookup), batch) {
-            (Ok(()), None) => Ok((next, None)),
-            (Ok(()), Some(batch)) => self.finish(batch, next, copied_end),
-            (Err(_), Some(batch)) => self.finish(batch, copied_end, copied_end),
-            (Err(error), None) if error.kind() == io::ErrorKind::InvalidData => {
-                self.warn_of_pointer(first, &error.to_string());
-                self.pointers(first, first.plus(1))
+        let Progress { batch, copied_end, .. } = progress;
+        let stop = read.err().map(|error| (first, Stop::Failed(error))).or(stop);
+        match (stop, batch) {
+            (None, None) => Ok((end, None)),
+            (None, Some(batch)) => self.finish(batch, end, copied_end),
+            (Some(_), Some(batch)) => self.finish(batch, copied_end, copied_end),
+            (Some((offset, Stop::Failed(error))), None) => match error.kind() {
+                io::ErrorKind::InvalidData => self.pointer_instead(offset, &error.to_string()),
+                _ => Err(error),
+            },
+            (Some((offset, Stop::Full | Stop::TooLarge)), None) => {
+                self.pointer_instead(offset, "it is too large for highwater.memory.bytes")
             }
-            (Err(error), None) => Err(error),
         }
+    }
+
+    /// Adds the dead letter of `record`, if it needs one.
+    fn add(&self, progress: &mut Progress<'_>, record: &StoredRecord<'_>) -> Result<(), Stop> {
+        let wanted = self.letter.records_from(record.offset).next();
+        let Some((offset, range)) = wanted.filter(|(offset, _)| *offset == record.offset) else {
+            return Ok(());
+        };
+        let bytes = self.letter_bytes(record);
+        let total = bytes + progress.batch.as_ref().map_or(0, BatchBuilder::len);
+        if progress.batch.is_some() && total > self.batch_bytes_target() {
+            return Err(Stop::Full);
+        }
+        if bytes > progress.budget.limit_bytes() / POOL_SHARE {
+            return Err(Stop::TooLarge);
+        }
+        if !progress.memory.try_grow(COPIES * total) {
+            return Err(Stop::Failed(io::ErrorKind::OutOfMemory.into()));
+        }
+        let is_uncommitted_copy = self.settings.copy_record
+            && !progress.commits.is_committed(record).map_err(Stop::Failed)?;
+        let batch = progress.batch.get_or_insert_with(|| self.builder(record.codec));
+        self.append(batch, offset, range, Some(Original { record, is_uncommitted_copy }));
+        progress.copied_end = offset.plus(1);
+        Ok(())
     }
 
     /// Only a batch with a single record can be too large. The added headers are not counted, so
@@ -110,9 +143,8 @@ impl Copy<'_> {
         let is_single = batch.count() == 1;
         let bytes = batch.build()?;
         if is_single && bytes.len() > self.message_bytes_max() + self.added_bytes() {
-            let offset = copied_end.plus(-1);
-            self.warn_of_pointer(offset, "it exceeds max.message.bytes of the dead-letter topic");
-            return self.pointers(offset, copied_end);
+            let reason = "it exceeds max.message.bytes of the dead-letter topic";
+            return self.pointer_instead(copied_end.plus(-1), reason);
         }
         Ok((next, Some(bytes)))
     }
@@ -159,10 +191,10 @@ impl Copy<'_> {
         ];
         // A record that was a dead letter before must not carry two sets of these headers.
         let own = record.into_iter().flat_map(StoredRecord::headers);
-        let mut headers: Vec<_> = own.filter(|(key, _)| !key.starts_with(HEADER_PREFIX)).collect();
-        headers.extend(added.map(|(key, value)| (key.as_bytes(), Some(value.as_bytes()))));
-        headers
-            .extend(original.filter(|original| original.is_uncommitted_copy).map(|_| UNCOMMITTED));
+        let own = own.filter(|(key, _)| !key.starts_with(HEADER_PREFIX));
+        let added = added.map(|(key, value)| (key.as_bytes(), Some(value.as_bytes())));
+        let uncommitted = original.filter(|original| original.is_uncommitted_copy);
+        let headers = own.chain(added).chain(uncommitted.map(|_| UNCOMMITTED));
         let copied = record.filter(|_| self.settings.copy_record);
         let (key, value) = copied.map_or((None, None), |record| (record.key, record.value));
         batch.append_with_headers(self.now, key, value, headers);
@@ -200,9 +232,10 @@ impl Copy<'_> {
         usize::try_from(self.target.max_message_bytes).unwrap_or(0)
     }
 
-    fn warn_of_pointer(&self, offset: Offset, reason: &str) {
+    fn pointer_instead(&self, offset: Offset, reason: &str) -> io::Result<Built> {
         let group = &self.letter.key.group;
         let partition = self.source.name();
         warn!(?group, %partition, %offset, reason, "cannot copy a record; its dead letter only points to it");
+        self.pointers(offset, offset.plus(1))
     }
 }

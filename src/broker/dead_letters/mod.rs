@@ -274,7 +274,9 @@ fn append_batch(broker: &Broker, letter: &DeadLetter) -> Result<(Offset, Written
     let PartitionRef { topic_id, index } = target.partition;
     let copy =
         batch::Copy { letter, source: &source, target: &target.settings, now, settings: &settings };
-    let built = copy.build(&broker.budget.pool(Pool::Decompression));
+    let pool = broker.budget.pool(Pool::Decompression);
+    let mut memory = pool.empty_permit();
+    let built = copy.build(&pool, &mut memory);
     // Its files may have been removed, which must not pass for missing records.
     if source.is_released() {
         return Err(WriteError::SourceMoved);

@@ -36,7 +36,7 @@ pub struct StoredRecord<'a> {
 }
 
 impl StoredRecord<'_> {
-    pub fn headers(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+    pub fn headers(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> + Clone {
         self.headers.iter().flat_map(Headers::iter)
     }
 }

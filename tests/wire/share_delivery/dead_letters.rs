@@ -104,6 +104,22 @@ async fn a_large_range_is_copied_in_order_and_an_oversized_record_becomes_a_poin
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_record_whose_copies_would_exceed_the_memory_budget_becomes_a_pointer() {
+    let many_headers = Message { headers: vec![(String::new(), None); 400_000], ..job("b") };
+    for large in [many_headers, job("x".repeat(5 << 20))] {
+        let settings = [("highwater.memory.bytes", "32MiB")];
+        let mut queue = Queue::start_with(&settings, &[], &[TARGET, COPY]).await;
+        queue.admin.create("dlq.g", 1, &[ENABLED]).await;
+        let mut worker = queue.acquire(&[job("a"), large, job("c")], Codec::Zstd).await;
+        assert_eq!(worker.acknowledge(&[(0..=2, REJECT)]).await, 0);
+        let letters = Vec::from_iter(queue.dead_letters(3).await.iter().map(content));
+        let pointer = rejected(Message::default(), 1);
+        assert_eq!(letters, [rejected(job("a"), 0), pointer, rejected(job("c"), 2)]);
+        queue.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn scattered_rejections_get_their_own_dead_letters_only() {
     let mut queue = Queue::start(&[TARGET, COPY]).await;
     queue.admin.create("dlq.g", 1, &[ENABLED, ("max.message.bytes", "5000")]).await;
