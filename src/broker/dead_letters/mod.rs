@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use highwater_coordinator::share_state::SharePartitionKey;
 use highwater_env::{Backoff, Clock, Pool};
-use highwater_log::Origin;
+use highwater_log::{BatchRejection, BatchRules, Origin, validate_batch};
 use highwater_types::{BrokerId, Offset, Timestamp};
 use tokio::sync::{Notify, Semaphore};
 
@@ -128,6 +128,8 @@ enum WriteError {
     Copy(#[from] std::io::Error),
     #[error("the dead-letter topic cannot be written: {0}")]
     Append(#[from] PartitionAppendError),
+    #[error("the dead-letter topic rejects them: {}", rejection_cause(.0))]
+    Rejected(#[from] BatchRejection),
     #[error("broker {0}, which leads the dead-letter partition, did not write them: {1}")]
     Remote(BrokerId, String),
     #[error("the batch is malformed")]
@@ -298,6 +300,10 @@ fn append(
     now: Timestamp,
 ) -> Result<Appended, WriteError> {
     let partition = partition.ok_or(PartitionAppendError::Retired)?;
+    // The added headers may take a record beyond the limit; `batch` checks the rest of it.
+    let rules =
+        BatchRules { max_message_bytes: i32::MAX, ..partition.topic().policy().rules.clone() };
+    validate_batch(&batch, &rules, now)?;
     let spans = RecordSpans::start(&batch);
     let (appended, need) = partition.append_internal(batch, Origin::Coordinator, now)?;
     spans.finish("dead-letter", &partition.name(), appended.base_offset);
@@ -307,6 +313,16 @@ fn append(
     let letters = (appended.end_offset.get() - appended.base_offset.get()).unsigned_abs();
     let sync_to = if need >= SyncNeed::AcksAll { appended.end_offset } else { Offset::ZERO };
     Ok(Appended { partition, sync_to, letters })
+}
+
+/// The cause of a rejected record is more specific than that of its batch.
+fn rejection_cause(rejection: &BatchRejection) -> String {
+    match rejection {
+        BatchRejection::InvalidRecord { records, .. } if !records.is_empty() => {
+            records[0].1.clone()
+        }
+        other => other.to_string(),
+    }
 }
 
 /// Returns `None` for a partition that does not exist. Blocks.

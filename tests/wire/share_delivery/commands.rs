@@ -28,7 +28,7 @@ async fn failed_jobs(configs: &[(&str, &str)]) -> Queue {
 }
 
 impl Queue {
-    async fn run(&self, words: &str) -> String {
+    pub(super) async fn run(&self, words: &str) -> String {
         operator::run(&self.admin.broker, words).await.unwrap()
     }
 

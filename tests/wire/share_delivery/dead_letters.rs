@@ -12,6 +12,8 @@ use crate::support::scheduling::{Message, decode, encode};
 const FETCH: i16 = 1;
 const DELETE_RECORDS: i16 = 21;
 
+const FAILURES: &str = "highwater_share_dead_letter_failures_total{consumergroup=\"g\"}";
+
 pub(super) const TARGET: (&str, &str) = ("errors.deadletterqueue.topic.name", "dlq.g");
 pub(super) const COPY: (&str, &str) = ("errors.deadletterqueue.copy.record.enable", "true");
 pub(super) const ENABLED: (&str, &str) = ("errors.deadletterqueue.group.enable", "true");
@@ -142,8 +144,7 @@ async fn an_unusable_topic_shows_in_health_and_loses_no_dead_letter() {
     queue.admin.create("dlq.g", 1, &[]).await;
     let mut worker = queue.acquire(&[job("a"), job("b")], Codec::None).await;
     assert_eq!(worker.acknowledge(&[(0..=1, REJECT)]).await, 0);
-    let failures = "highwater_share_dead_letter_failures_total{consumergroup=\"g\"}";
-    queue.wait_for_metric(failures, Some(1.0)).await;
+    queue.wait_for_metric(FAILURES, Some(1.0)).await;
     assert_eq!(queue.group_metric("dead_letters_waiting").await, Some(2.0));
     let readiness = queue.readiness().await;
     assert!(readiness.starts_with("HTTP/1.1 200") && readiness.contains(ENABLED.0), "{readiness}");
@@ -157,6 +158,25 @@ async fn an_unusable_topic_shows_in_health_and_loses_no_dead_letter() {
     assert_eq!(queue.group_metric("dead_letters_waiting").await, Some(0.0));
     assert!(!queue.readiness().await.contains("dead letters"));
     queue.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_letter_that_a_producer_could_not_write_waits() {
+    let refusals = [
+        (("cleanup.policy", "compact"), "cleanup.policy=delete"),
+        (("max.decompressed.message.bytes", "10"), "max.decompressed.message.bytes=100000"),
+    ];
+    for (config, remedy) in refusals {
+        let mut queue = Queue::start(&[TARGET, COPY]).await;
+        queue.admin.create("dlq.g", 1, &[ENABLED, config]).await;
+        let mut worker = queue.acquire(&[Message::new("a")], Codec::Lz4).await;
+        assert_eq!(worker.acknowledge(&[(0..=0, REJECT)]).await, 0);
+        queue.wait_for_metric(FAILURES, Some(1.0)).await;
+        assert!(queue.readiness().await.contains("rejects them"));
+        queue.run(&format!("topic alter dlq.g --set {remedy}")).await;
+        assert_eq!(content(&queue.dead_letters(1).await[0]), rejected(Message::new("a"), 0));
+        queue.stop().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
