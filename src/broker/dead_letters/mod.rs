@@ -3,7 +3,8 @@
 //! A share-partition stores a range as archiving, has its dead letters written here, and then
 //! stores it as archived. A crash in between repeats the dead letters. Unlike in Kafka, a failed
 //! write is retried for as long as the group has a dead-letter topic; the range stays in the window
-//! of its share-partition meanwhile, which bounds the number of waiting writes.
+//! of its share-partition meanwhile, which bounds the number of waiting writes. A hold on the source
+//! log keeps its records.
 //!
 //! `target` finds and checks the topic, `batch` copies the records, and `stats` counts. `remote`
 //! appends for another broker.
@@ -32,13 +33,17 @@ use self::target::TargetError;
 use super::Broker;
 use super::context::Context;
 use super::leader_calls::PartitionRef;
-use super::partition::{Partition, PartitionAppendError, SyncNeed, SyncWaiter};
+use super::partition::{Hold, HoldReason, Partition, PartitionAppendError, SyncNeed, SyncWaiter};
 use super::peers::PeerError;
 use super::registry::{Lookup, OpenPartitionError};
 use super::step::{BoxFuture, off_thread};
 use crate::record_spans::RecordSpans;
 
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
+
+/// A write that has failed for this long no longer holds its source log, so that it cannot fill the
+/// disk. Its dead letters become pointers once retention has deleted their records.
+const HOLD_TIME_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// The most batches that are on their way to other brokers.
 const SENDING_MAX: usize = 64;
@@ -187,9 +192,15 @@ impl DeadLetters {
         let mut waiting = self.stats.begin(&letter);
         Box::pin(async move {
             let mut backoff = RETRY_BACKOFF;
+            let hold_until = this.clock.monotonic() + HOLD_TIME_MAX;
+            let mut hold = None;
             while !letter.remaining.is_empty() {
                 let changed = this.metadata_changed.notified();
-                match this.write_batch(letter.clone()).await {
+                let written = this.write_batch(letter.clone()).await;
+                // The attempt has opened the log.
+                hold = hold.or_else(|| this.hold_source(&letter));
+                hold.take_if(|_| this.clock.monotonic() >= hold_until);
+                match written {
                     Ok((next, letters)) => {
                         letter.skip_to(next);
                         waiting.advance(letter.remaining_records(), letters);
@@ -214,6 +225,16 @@ impl DeadLetters {
     /// The counts of each group that has had dead letters since the start.
     pub(crate) fn counts(&self) -> Vec<(Arc<str>, DeadLetterCounts)> {
         self.stats.counts()
+    }
+
+    fn hold_source(&self, letter: &DeadLetter) -> Option<Hold> {
+        let SharePartitionKey { topic_id, partition, .. } = letter.key;
+        match self.broker.upgrade()?.partitions.find_by_id(topic_id, partition) {
+            Lookup::Open(source) => {
+                Some(source.hold(HoldReason::DeadLetter, letter.remaining.start))
+            }
+            Lookup::Closed(_) | Lookup::Unknown => None,
+        }
     }
 
     /// Makes the dead letters for a prefix of the range durable. Returns the first offset after the

@@ -1,5 +1,6 @@
-//! The records that scheduled delivery keeps from being deleted: those that are pending in a
-//! schedule partition, and those that prove a firing in a target until its outcome is durable.
+//! The records that unfinished work keeps from being deleted: those that are pending in a schedule
+//! partition, those that prove a firing in a target until its outcome is durable, and those whose
+//! dead letters are not written yet.
 
 use std::sync::Arc;
 
@@ -11,9 +12,9 @@ use super::firing_leases::FiringLeases;
 
 #[derive(Debug, Default)]
 pub(super) struct Holds {
-    /// The first offset of each [`FiringHold`].
-    firings: Vec<Offset>,
-    /// Take the place of `firings` in a cluster.
+    /// The reason and first offset of each [`Hold`].
+    taken: Vec<(HoldReason, Offset)>,
+    /// Take the place of the holds for firings in a cluster.
     leases: FiringLeases,
     schedule: Option<ScheduleProgress>,
 }
@@ -29,10 +30,19 @@ pub(crate) struct ScheduleProgress {
     pub(crate) pending: usize,
 }
 
-/// Keeps retention, compaction and DeleteRecords below an offset until it is dropped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum HoldReason {
+    /// Also stops DeleteRecords and local retention.
+    Firing,
+    /// An operator may still delete the records.
+    DeadLetter,
+}
+
+/// Keeps retention and compaction below an offset until it is dropped.
 #[derive(Debug)]
-pub(crate) struct FiringHold {
+pub(crate) struct Hold {
     partition: Arc<Partition>,
+    reason: HoldReason,
     from: Offset,
 }
 
@@ -41,7 +51,10 @@ impl Partition {
     pub(crate) fn first_retained(&self) -> Option<Offset> {
         let is_adopted =
             self.holds.get().is_some_and(|holds| holds.borrow().leases.is_newly_adopted());
-        if is_adopted { Some(self.view().log_start) } else { self.first_held() }
+        if is_adopted {
+            return Some(self.view().log_start);
+        }
+        self.first_held().into_iter().chain(self.first_held_for(HoldReason::DeadLetter)).min()
     }
 
     /// Returns the first offset that not even DeleteRecords may delete, if there is one.
@@ -52,8 +65,11 @@ impl Partition {
 
     /// Leaves out the leases. They can last for minutes, which must not fill a broker's cache.
     pub(super) fn first_held_locally(&self) -> Option<Offset> {
-        let fired = self.holds.get().and_then(|holds| holds.borrow().firings.iter().min().copied());
-        fired.into_iter().chain(self.first_pending()).min()
+        self.first_held_for(HoldReason::Firing).into_iter().chain(self.first_pending()).min()
+    }
+
+    fn first_held_for(&self, reason: HoldReason) -> Option<Offset> {
+        self.holds.get()?.borrow().first_for(reason)
     }
 
     /// Returns the first offset of a schedule partition that may be pending. Until its scheduler
@@ -75,16 +91,20 @@ impl Partition {
             return;
         }
         let is_settled = |holds: &Holds| {
-            holds.firings.iter().copied().chain(holds.leases.first_held()).all(|from| from >= end)
+            holds
+                .first_for(HoldReason::Firing)
+                .into_iter()
+                .chain(holds.leases.first_held())
+                .all(|from| from >= end)
                 && (!is_schedule || holds.schedule.is_some_and(|schedule| schedule.replayed >= end))
         };
         // The partition keeps the sender alive, so this cannot fail.
         let _ = self.holds().subscribe().wait_for(is_settled).await;
     }
 
-    pub(crate) fn hold_for_firing(self: &Arc<Self>, from: Offset) -> FiringHold {
-        self.holds().send_modify(|holds| holds.firings.push(from));
-        FiringHold { partition: Arc::clone(self), from }
+    pub(crate) fn hold(self: &Arc<Self>, reason: HoldReason, from: Offset) -> Hold {
+        self.holds().send_modify(|holds| holds.taken.push((reason, from)));
+        Hold { partition: Arc::clone(self), reason, from }
     }
 
     pub(crate) fn set_schedule_progress(&self, progress: Option<ScheduleProgress>) {
@@ -109,11 +129,19 @@ impl Partition {
     }
 }
 
-impl Drop for FiringHold {
+impl Holds {
+    fn first_for(&self, wanted: HoldReason) -> Option<Offset> {
+        self.taken.iter().filter(|(reason, _)| *reason == wanted).map(|(_, from)| *from).min()
+    }
+}
+
+impl Drop for Hold {
     fn drop(&mut self) {
         self.partition.holds().send_modify(|holds| {
-            if let Some(position) = holds.firings.iter().position(|from| *from == self.from) {
-                holds.firings.swap_remove(position);
+            if let Some(position) =
+                holds.taken.iter().position(|taken| *taken == (self.reason, self.from))
+            {
+                holds.taken.swap_remove(position);
             }
         });
         self.partition.recheck_cleaning_after_hold();

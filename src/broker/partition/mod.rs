@@ -62,7 +62,7 @@ pub(super) use self::events::{PartitionEvent, PartitionListener};
 pub(super) use self::fetch_watch::{SessionChanges, Watch, Watcher};
 pub(super) use self::firing_leases::FiringToken;
 use self::holds::Holds;
-pub(super) use self::holds::{FiringHold, ScheduleProgress};
+pub(super) use self::holds::{Hold, HoldReason, ScheduleProgress};
 use self::journal::JournalState;
 pub(super) use self::journal::{JournaledAppends, WRITE_BACK_BYTES};
 pub use self::offsets::OffsetSnapshot;

@@ -180,6 +180,27 @@ async fn a_dead_letter_that_a_producer_could_not_write_waits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn retention_keeps_a_record_for_a_week_while_its_dead_letter_waits() {
+    const DAY_MS: i64 = 24 * 3_600_000;
+    for (days, expected) in [(6, job("a")), (8, Message::default())] {
+        let expiring = [("retention.ms", "1000"), ("message.timestamp.type", "LogAppendTime")];
+        let mut queue = Queue::start_with(&[], &expiring, &[TARGET, COPY]).await;
+        let mut worker = queue.acquire(&[job("a")], Codec::None).await;
+        assert_eq!(worker.acknowledge(&[(0..=0, REJECT)]).await, 0);
+        queue.wait_for_metric(FAILURES, Some(1.0)).await;
+        queue.clock.advance_ms(days * DAY_MS);
+        queue.wait_for_metric(FAILURES, Some(2.0)).await;
+        let broker = Arc::clone(queue.admin.broker.broker());
+        tokio::task::spawn_blocking(move || broker.run_expiration()).await.unwrap();
+        // The connection has been closed as idle.
+        queue.admin.peer = Peer::connect(queue.admin.broker.address).await;
+        queue.admin.create("dlq.g", 1, &[ENABLED]).await;
+        assert_eq!(content(&queue.dead_letters(1).await[0]), rejected(expected, 0));
+        queue.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_topic_is_created_if_the_broker_allows_it() {
     let settings = [("errors.deadletterqueue.auto.create.topics.enable", "true")];
     let mut queue = Queue::start_with(&settings, &[], &[TARGET]).await;

@@ -15,7 +15,7 @@ use highwater_types::{Offset, Timestamp};
 use super::appends::Appends;
 use super::messages::FiringBatches;
 use crate::delivery_context::DeliveryContext;
-use crate::partition::{FiringHold, FiringToken, Partition, SyncWaiter, TopicPolicy};
+use crate::partition::{FiringToken, Hold, HoldReason, Partition, SyncWaiter, TopicPolicy};
 
 #[derive(Debug)]
 pub(super) struct Firing {
@@ -97,9 +97,9 @@ impl Firing {
     }
 
     /// Appends the records to the local target, and returns the hold on them. Blocks.
-    pub(super) fn append(&mut self, clock: &dyn Clock) -> FiringHold {
+    pub(super) fn append(&mut self, clock: &dyn Clock) -> Hold {
         let appends = self.appends.as_mut().expect("a single node has its targets");
-        let hold = appends.partition.hold_for_firing(self.intent.search_from);
+        let hold = appends.partition.hold(HoldReason::Firing, self.intent.search_from);
         let batches = std::mem::take(&mut self.batches).into_iter();
         appends.append(batches.map(BatchBuilder::build), clock);
         hold

@@ -16,7 +16,7 @@ use highwater_records::record::Record;
 use highwater_types::{Offset, PartitionIndex, TopicPartition};
 
 use super::{Schedules, open};
-use crate::partition::FiringHold;
+use crate::partition::{Hold, HoldReason};
 use crate::registry::Lookup;
 
 /// Returns the records of `intent` that are durable in the target, each with its offset there, or
@@ -25,7 +25,7 @@ pub(super) fn find_fired(
     schedules: &Schedules,
     source: &TopicPartition,
     intent: &Intent,
-    holds: &mut Vec<(Target, FiringHold)>,
+    holds: &mut Vec<(Target, Hold)>,
 ) -> Result<Vec<(Offset, Offset)>, String> {
     let target =
         match schedules.partitions.find_by_id(intent.target.topic_id, intent.target.partition) {
@@ -34,7 +34,7 @@ pub(super) fn find_fired(
             lookup => open(lookup)?,
         };
     if !holds.iter().any(|(held, _)| *held == intent.target) {
-        holds.push((intent.target.clone(), target.hold_for_firing(intent.search_from)));
+        holds.push((intent.target.clone(), target.hold(HoldReason::Firing, intent.search_from)));
     }
     let view = target.offsets().view;
     let origin = (source.topic.as_str(), source.partition);

@@ -29,7 +29,7 @@ use super::messages::{FiringBatches, LeasedHold};
 use super::round::{Planner, Round};
 use super::term::{Goal, IndexSource, Term};
 use crate::leader_calls::PartitionRef;
-use crate::partition::{FiringHold, FiringToken, Partition, ScheduleProgress};
+use crate::partition::{FiringToken, Hold, Partition, ScheduleProgress};
 
 /// What the task does after a step.
 #[derive(Debug)]
@@ -67,7 +67,7 @@ pub(super) struct Scheduler {
     clock: Option<ScheduleClock>,
     blocked: BlockedTargets,
     /// Keeps fired records in their targets until their outcome is durable.
-    holds: Vec<(Target, FiringHold)>,
+    holds: Vec<(Target, Hold)>,
     /// The same in a cluster. These outlast the scheduler, because its successor may need them.
     leased: HashMap<PartitionRef, FiringToken>,
     /// Set in a cluster.
