@@ -10,13 +10,15 @@ use highwater_coordinator::GroupId;
 use highwater_coordinator::group_shard::{GroupShard, ShardCommand, ShardReply};
 use highwater_coordinator::runtime::CallError;
 use highwater_coordinator::share::{
-    MembershipSettings, ShareGroupCommand, ShareGroupReply, ShareSettingsSource, StateChange,
-    StateChanges, TopicIdPartition,
+    MembershipSettings, ShareGroupCommand, ShareGroupError, ShareGroupReply, ShareSettingsSource,
+    StateChange, StateChanges, TopicIdPartition,
 };
-use highwater_coordinator::share_state::{SharePartitionKey, ShareState, ShareStates};
+use highwater_coordinator::share_state::{
+    DeliveryState, SharePartitionKey, ShareState, ShareStates,
+};
 use highwater_metadata::{ConfigResource, Image};
 use highwater_observe::warn;
-use highwater_types::{Offset, PartitionIndex};
+use highwater_types::{LeaderEpoch, Offset, PartitionIndex};
 
 use super::shards::CoordinatorError;
 use super::{Coordinators, ShareStateError};
@@ -115,28 +117,69 @@ impl Coordinators {
         effect: StateChanges,
     ) {
         let StateChanges { group, operation, state_epoch, changes } = effect;
-        let mut result = Ok(());
-        for chunk in changes.chunks(CALLS_IN_FLIGHT_MAX) {
-            result = self.apply_state_changes(&group, state_epoch, chunk).await;
-            match &result {
-                Ok(()) => continue,
-                Err(CoordinatorError::Call(CallError::GivenUp)) => {}
-                Err(error) => {
+        let result = match self.apply_unless_dead_letters_wait(&group, state_epoch, &changes).await
+        {
+            Ok(result) => result,
+            Err(error) => {
+                if !matches!(error, CoordinatorError::Call(CallError::GivenUp)) {
                     warn!(?group, %error, "failed to change the state of a share group; will retry");
                 }
+                Err(ShareGroupError::StateUnavailable)
             }
-            break;
-        }
-        let succeeded = result.is_ok();
+        };
         loop {
-            let changed =
-                ShareGroupCommand::StateChanged { group: group.clone(), operation, succeeded };
+            let changed = ShareGroupCommand::StateChanged {
+                group: group.clone(),
+                operation,
+                result: result.clone(),
+            };
             match self.groups.call(shard, ShardCommand::Share(changed)).await {
                 Err(CallError::Overloaded) => self.env.clock.sleep(MAILBOX_BACKOFF).await,
                 // After any other error the shard is reloaded, and resumes from its records.
                 _ => return,
             }
         }
+    }
+
+    async fn apply_unless_dead_letters_wait(
+        self: &Arc<Self>,
+        group: &GroupId,
+        state_epoch: i32,
+        changes: &[(TopicIdPartition, StateChange)],
+    ) -> Result<Result<(), ShareGroupError>, CoordinatorError> {
+        if self.would_drop_dead_letters(group.as_str(), changes).await? {
+            warn!(
+                ?group,
+                "not resetting or deleting share state: its dead letters are not written yet"
+            );
+            return Ok(Err(ShareGroupError::DeadLettersWaiting));
+        }
+        for chunk in changes.chunks(CALLS_IN_FLIGHT_MAX) {
+            self.apply_state_changes(group, state_epoch, chunk).await?;
+        }
+        Ok(Ok(()))
+    }
+
+    async fn would_drop_dead_letters(
+        self: &Arc<Self>,
+        group: &str,
+        changes: &[(TopicIdPartition, StateChange)],
+    ) -> Result<bool, CoordinatorError> {
+        if self.share_settings(group).dead_letters.is_none() {
+            return Ok(false);
+        }
+        let group = Arc::from(group);
+        for (at, change) in changes {
+            if matches!(change, StateChange::Create(_)) {
+                continue;
+            }
+            let read = self.read_share_state(key_of(&group, *at), LeaderEpoch::NONE);
+            let batches = unless_gone(read.await)?.unwrap_or_default().batches;
+            if batches.iter().any(|batch| batch.state == DeliveryState::Archiving) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Waits for all changes, even after one has failed, so that none can overtake a retry.

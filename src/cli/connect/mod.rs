@@ -202,7 +202,10 @@ fn advice_for_code(code: ErrorCode) -> Option<&'static str> {
     } else if code == ErrorCode::TransactionalIdNotFound {
         Some("Check the id with `highwater txn list`.")
     } else if code == ErrorCode::NonEmptyGroup {
-        Some("Stop its members first; list them with `highwater group describe GROUP --members`.")
+        Some(
+            "Stop its members first; list them with `highwater group describe GROUP --members`. A \
+             share group must also have no unwritten dead letters.",
+        )
     } else if code == ErrorCode::InconsistentGroupProtocol {
         Some("The group's members must be consumers that offer the range or roundrobin assignor.")
     } else if code == ErrorCode::SaslAuthenticationFailed {

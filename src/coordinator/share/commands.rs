@@ -23,7 +23,7 @@ pub enum ShareGroupCommand {
     /// Changes the share state of a group without members. Responds when that state is durable.
     Administer(GroupId, ShareAdministration),
     /// The result of a [`StateChanges`] effect.
-    StateChanged { group: GroupId, operation: Uuid, succeeded: bool },
+    StateChanged { group: GroupId, operation: Uuid, result: Result<(), ShareGroupError> },
 }
 
 /// An administrator's request.
@@ -116,6 +116,12 @@ pub enum ShareGroupError {
     /// The share coordinator has failed, or too many requests wait for it.
     #[error("the state of the share group cannot be changed now; retry the request")]
     StateUnavailable,
+    /// The state is the only record of them.
+    #[error(
+        "the group has dead letters that are not written yet; /readyz names the cause. To drop \
+         them, unset the group's errors.deadletterqueue.topic.name"
+    )]
+    DeadLettersWaiting,
 }
 
 impl ShareGroupError {
@@ -125,7 +131,7 @@ impl ShareGroupError {
             Self::UnknownGroup(_) | Self::UnknownShareGroup(_) | Self::OtherGroupType(_) => {
                 ErrorCode::GroupIdNotFound
             }
-            Self::NotEmpty => ErrorCode::NonEmptyGroup,
+            Self::NotEmpty | Self::DeadLettersWaiting => ErrorCode::NonEmptyGroup,
             Self::GroupFull(_) => ErrorCode::GroupMaxSizeReached,
             Self::UnknownMember { .. } => ErrorCode::UnknownMemberId,
             Self::FencedEpoch { .. } => ErrorCode::FencedMemberEpoch,

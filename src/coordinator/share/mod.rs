@@ -139,8 +139,8 @@ impl Machine for ShareGroups {
             ShareGroupCommand::Administer(_, request) => {
                 operations::enqueue(self, turn, &id, request, token);
             }
-            ShareGroupCommand::StateChanged { operation, succeeded, .. } => {
-                operations::complete(self, turn, &id, operation, succeeded);
+            ShareGroupCommand::StateChanged { operation, result, .. } => {
+                operations::complete(self, turn, &id, operation, result);
                 turn.respond(token, ShareGroupReply::Accepted);
             }
         }

@@ -16,7 +16,7 @@ use super::commands::{
     ShareAdministration, ShareGroupError, ShareGroupReply, StateChange, StateChanges,
 };
 use super::group::FIRST_EPOCH;
-use super::state_partitions::{self, partitions_of};
+use super::state_partitions::{self, StatePartitions, partitions_of};
 use super::{ShareGroupTimer, ShareGroups, ShareTurn, write};
 use crate::GroupId;
 use crate::footprint::FootprintPart;
@@ -50,7 +50,8 @@ struct Running {
 enum Purpose {
     Initialize,
     ResumeDeletion,
-    Request(Request),
+    /// With the partitions as they were before its intent was recorded.
+    Request(Request, StatePartitions),
 }
 
 #[derive(Debug)]
@@ -124,12 +125,16 @@ pub(super) fn advance(shard: &mut ShareGroups, turn: &mut ShareTurn<'_>, id: &Gr
         return start(queue, turn, id, changes, Purpose::ResumeDeletion);
     }
     while let Some(mut request) = queue.queued.pop_front() {
+        let before = turn.hard().get(id.as_str()).map(|group| group.partitions.clone());
         match begin(turn, id, &mut request.administration) {
             Ok(changes) if changes.is_empty() => {
                 let reply = finish(turn, id, request.administration);
                 turn.respond(request.token, reply);
             }
-            Ok(changes) => return start(queue, turn, id, changes, Purpose::Request(request)),
+            Ok(changes) => {
+                let purpose = Purpose::Request(request, before.unwrap_or_default());
+                return start(queue, turn, id, changes, purpose);
+            }
             Err(error) => turn.respond(request.token, request.administration.failure(error)),
         }
     }
@@ -212,39 +217,55 @@ pub(super) fn complete(
     turn: &mut ShareTurn<'_>,
     id: &GroupId,
     operation: Uuid,
-    succeeded: bool,
+    result: Result<(), ShareGroupError>,
 ) {
     let activity = shard.activity(id);
-    let queue = &mut activity.operations;
     let Some(Running { purpose, .. }) =
-        queue.running.take_if(|running| running.operation == operation)
+        activity.operations.running.take_if(|running| running.operation == operation)
     else {
         return;
     };
-    if !succeeded {
-        if let Purpose::Request(request) = purpose {
-            queue.queued.push_front(request);
+    activity.is_refreshed &= result == Err(ShareGroupError::StateUnavailable);
+    match (purpose, result) {
+        // No state has changed, so the intent is withdrawn.
+        (
+            Purpose::Request(request, mut before),
+            Err(error @ ShareGroupError::DeadLettersWaiting),
+        ) => {
+            before.retain_topics(|topic| turn.image.topic_by_id(topic).is_some());
+            state_partitions::update(turn, id, |partitions| *partitions = before);
+            turn.respond(request.token, request.administration.failure(error));
         }
-        for Request { administration, token, .. } in queue.queued.drain(..) {
-            turn.respond(token, administration.failure(ShareGroupError::StateUnavailable));
-        }
-        queue.is_verified = false;
-        return turn.set_timer(ShareGroupTimer::Retry(id.clone()), RETRY_BACKOFF_MS);
-    }
-    activity.is_refreshed = false;
-    match purpose {
-        Purpose::Initialize => state_partitions::update(turn, id, |partitions| {
+        (purpose, Err(_)) => return retry_later(&mut activity.operations, turn, id, purpose),
+        (Purpose::Initialize, Ok(())) => state_partitions::update(turn, id, |partitions| {
             partitions.initialized.append(&mut partitions.initializing);
         }),
-        Purpose::ResumeDeletion => {
+        (Purpose::ResumeDeletion, Ok(())) => {
             state_partitions::update(turn, id, |partitions| partitions.deleting.clear())
         }
-        Purpose::Request(Request { administration, token, .. }) => {
+        (Purpose::Request(Request { administration, token, .. }, _), Ok(())) => {
             let reply = finish(turn, id, administration);
             turn.respond(token, reply);
         }
     }
     advance(shard, turn, id);
+}
+
+/// Fails all requests, and repeats what has been recorded as intended after a backoff.
+fn retry_later(
+    queue: &mut OperationQueue,
+    turn: &mut ShareTurn<'_>,
+    id: &GroupId,
+    failed: Purpose,
+) {
+    if let Purpose::Request(request, _) = failed {
+        queue.queued.push_front(request);
+    }
+    for Request { administration, token, .. } in queue.queued.drain(..) {
+        turn.respond(token, administration.failure(ShareGroupError::StateUnavailable));
+    }
+    queue.is_verified = false;
+    turn.set_timer(ShareGroupTimer::Retry(id.clone()), RETRY_BACKOFF_MS);
 }
 
 /// Records the result of a request whose changes are durable.

@@ -201,6 +201,26 @@ async fn retention_keeps_a_record_for_a_week_while_its_dead_letter_waits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_reset_or_deletion_changes_nothing_while_dead_letters_wait() {
+    const NON_EMPTY_GROUP: i16 = 68;
+    let mut queue = Queue::start(&[TARGET, COPY]).await;
+    let mut worker = queue.acquire(&[job("a")], Codec::None).await;
+    assert_eq!(worker.acknowledge(&[(0..=0, REJECT)]).await, 0);
+    let response: AlterShareGroupOffsetsResponse =
+        queue.admin.call(ALTER_SHARE_GROUP_OFFSETS, 0, &start_at("g", "t", 0, 1)).await;
+    assert_eq!(response.error_code, NON_EMPTY_GROUP);
+    assert!(response.error_message.unwrap().contains(TARGET.0));
+    let described = queue.run("queue describe g").await;
+    for words in ["queue delete g --topic t", "queue delete g"] {
+        let refused = operator::run(&queue.admin.broker, words).await.unwrap_err().to_string();
+        assert_eq!(queue.run("queue describe g").await, described, "{refused}");
+    }
+    queue.admin.create("dlq.g", 1, &[ENABLED]).await;
+    assert_eq!(content(&queue.dead_letters(1).await[0]), rejected(job("a"), 0));
+    queue.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_topic_is_created_if_the_broker_allows_it() {
     let settings = [("errors.deadletterqueue.auto.create.topics.enable", "true")];
     let mut queue = Queue::start_with(&settings, &[], &[TARGET]).await;

@@ -160,7 +160,8 @@ impl Fixture {
 
     fn report(&mut self, effect: StateChanges, succeeded: bool) {
         let StateChanges { group, operation, .. } = effect;
-        self.shard.call(ShareGroupCommand::StateChanged { group, operation, succeeded });
+        let result = succeeded.then_some(()).ok_or(ShareGroupError::StateUnavailable);
+        self.shard.call(ShareGroupCommand::StateChanged { group, operation, result });
     }
 
     fn take_effect(&mut self) -> Option<StateChanges> {

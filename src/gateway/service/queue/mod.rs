@@ -69,7 +69,7 @@ impl From<ShareGroupRequestError> for ApiError {
             ShareGroupRequestError::Group(cause) => match cause {
                 InvalidRequest(_) | SubscriptionTooLarge(_) => 422,
                 UnknownGroup(_) | UnknownShareGroup(_) => UNKNOWN_GROUP,
-                OtherGroupType(_) | NotEmpty => 409,
+                OtherGroupType(_) | NotEmpty | DeadLettersWaiting => 409,
                 GroupFull(_) => TOO_MANY_RECEIVERS,
                 UnknownMember { .. } | FencedEpoch { .. } | StateUnavailable => 503,
             },
