@@ -1,6 +1,6 @@
 //! Builds a batch of dead letters from the records of the source partition.
 //!
-//! A dead letter has the record's own headers followed by KIP-1191's, and in copy mode its key and
+//! A dead letter has the record's own headers followed by KIP-1191's and the topic id, and in copy mode its key and
 //! value. One whose record is deleted, corrupt, or too large for the topic or the memory budget
 //! has only KIP-1191's headers. The copy of a record that is not committed has one more, which keeps a redrive from
 //! publishing it unchecked.
@@ -36,7 +36,7 @@ const COPIES: usize = 3;
 const POOL_SHARE: usize = COPIES + 2;
 
 /// An upper bound on the added headers without the group id.
-const HEADERS_BYTES_MAX: usize = 640;
+const HEADERS_BYTES_MAX: usize = 704;
 
 /// The dead letters to build.
 pub(super) struct Copy<'a> {
@@ -181,6 +181,7 @@ impl Copy<'_> {
             DeadLetterCause::DeliveryLimit => "Offset delivery count exceeded the threshold.",
         };
         let numbers = [key.partition.to_string(), offset.to_string(), delivery_count.to_string()];
+        let topic_id = key.topic_id.to_string();
         let added = [
             ("__dlq.errors.topic", self.source.topic().name.as_str()),
             ("__dlq.errors.partition", &numbers[0]),
@@ -188,6 +189,7 @@ impl Copy<'_> {
             ("__dlq.errors.group", &key.group),
             ("__dlq.errors.delivery.count", &numbers[2]),
             ("__dlq.errors.message", message),
+            ("__dlq.errors.topic.id", &topic_id),
         ];
         // A record that was a dead letter before must not carry two sets of these headers.
         let own = record.into_iter().flat_map(StoredRecord::headers);

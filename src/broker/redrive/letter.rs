@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 use highwater_log::OwnedRecord;
-use highwater_types::{Offset, PartitionIndex};
+use highwater_types::{Offset, PartitionIndex, TopicId};
 
 const HEADER_PREFIX: &str = "__dlq.errors.";
 const REDRIVE_COUNT: &str = "x-redrive-count";
@@ -33,6 +33,8 @@ pub struct Letter {
     pub cause: Cause,
     /// The record in the dead-letter topic, without KIP-1191's headers.
     pub record: OwnedRecord,
+    /// Kafka and earlier releases do not write it.
+    source_topic_id: Option<TopicId>,
     /// The record was copied while its transaction was open or aborted.
     is_uncommitted_copy: bool,
 }
@@ -47,8 +49,22 @@ impl Letter {
         let is_limit = message.is_some_and(|text| text.contains("delivery count"));
         let cause = if is_limit { Cause::DeliveryLimit } else { Cause::Rejected };
         let is_uncommitted_copy = header(&record, HEADER_PREFIX, "uncommitted") == Some(true);
+        let source_topic_id = header(&record, HEADER_PREFIX, "topic.id");
         record.headers.retain(|(name, _)| !name.starts_with(HEADER_PREFIX));
-        Some(Self { group, source, delivery_count, cause, record, is_uncommitted_copy })
+        Some(Self {
+            group,
+            source,
+            delivery_count,
+            cause,
+            record,
+            source_topic_id,
+            is_uncommitted_copy,
+        })
+    }
+
+    /// False if the record was in another topic of the same name.
+    pub fn may_be_from(&self, topic_id: TopicId) -> bool {
+        self.source_topic_id.is_none_or(|source| source == topic_id)
     }
 
     /// True if the key and value must be read from the source topic. An uncommitted copy counts as

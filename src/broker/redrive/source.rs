@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use highwater_log::OwnedRecord;
-use highwater_types::{Offset, PartitionIndex};
+use highwater_types::{Offset, PartitionIndex, TopicId};
 
 use super::{Letter, Location};
 
@@ -11,7 +11,7 @@ use super::{Letter, Location};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Content {
     Present,
-    /// The record has been deleted, or its transaction was aborted.
+    /// The record or its topic has been deleted, or its transaction was aborted.
     Lost,
     /// The record is not visible to `read_committed` consumers yet.
     Uncommitted,
@@ -32,6 +32,8 @@ impl Content {
 #[derive(Debug)]
 pub struct SourceRange {
     topic: String,
+    /// `None` if nothing could be read.
+    topic_id: Option<TopicId>,
     partition: PartitionIndex,
     offsets: Range<Offset>,
     records: Vec<OwnedRecord>,
@@ -42,11 +44,19 @@ pub struct SourceRange {
 impl SourceRange {
     /// The result of a read from `at` to `next_offset`. It must have been `read_committed`, or a
     /// redrive would publish aborted records.
-    pub fn read(at: &Location, next_offset: Offset, records: Vec<OwnedRecord>) -> Self {
+    ///
+    /// `topic_id` must have been looked up after the read, because ids are never reused.
+    pub fn read(
+        at: &Location,
+        topic_id: TopicId,
+        next_offset: Offset,
+        records: Vec<OwnedRecord>,
+    ) -> Self {
+        let empty = Self { topic_id: Some(topic_id), ..Self::outside_log(at) };
         if next_offset <= at.offset {
-            return Self { absent: Content::Uncommitted, ..Self::outside_log(at) };
+            return Self { absent: Content::Uncommitted, ..empty };
         }
-        Self { offsets: at.offset..next_offset, records, ..Self::outside_log(at) }
+        Self { offsets: at.offset..next_offset, records, ..empty }
     }
 
     /// The topic, the partition or the offset does not exist.
@@ -54,6 +64,7 @@ impl SourceRange {
         let offsets = at.offset..Offset::new(at.offset.get().saturating_add(1));
         Self {
             topic: at.topic.clone(),
+            topic_id: None,
             partition: at.partition,
             offsets,
             records: Vec::new(),
@@ -69,6 +80,9 @@ impl SourceRange {
 
     /// Gives a pointer into this range the key, value and headers of its record.
     pub fn resolve(&self, letter: &mut Letter) -> Content {
+        if !self.topic_id.is_some_and(|id| letter.may_be_from(id)) {
+            return Content::Lost;
+        }
         let found =
             self.records.binary_search_by_key(&letter.source.offset, |record| record.offset);
         let Ok(index) = found else { return self.absent };

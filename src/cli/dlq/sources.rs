@@ -4,6 +4,7 @@ use highwater_broker::redrive::{Content, Letter, Location, SourceRange};
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{Cluster, Topics};
 use highwater_log::Isolation;
+use highwater_types::TopicId;
 
 use crate::CommandError;
 use crate::consume::consumer::RangeReader;
@@ -30,11 +31,8 @@ impl Sources {
 }
 
 async fn read(cluster: &mut Cluster, at: &Location) -> Result<SourceRange, CommandError> {
-    match cluster.describe(Topics::Named(&[&at.topic])).await {
-        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
-            return Ok(SourceRange::outside_log(at));
-        }
-        described => drop(described?),
+    if topic_id(cluster, &at.topic).await?.is_none() {
+        return Ok(SourceRange::outside_log(at));
     }
     let mut reader = RangeReader::open(cluster, &at.topic, at.partition).await?;
     if !reader.remaining.contains(&at.offset) {
@@ -43,5 +41,16 @@ async fn read(cluster: &mut Cluster, at: &Location) -> Result<SourceRange, Comma
     reader.skip_to(at.offset);
     reader.isolation = Isolation::ReadCommitted;
     let records = reader.next(cluster).await?.map_or_else(Vec::new, |fetched| fetched.records);
-    Ok(SourceRange::read(at, reader.remaining.start, records))
+    Ok(match topic_id(cluster, &at.topic).await? {
+        Some(id) => SourceRange::read(at, id, reader.remaining.start, records),
+        None => SourceRange::outside_log(at),
+    })
+}
+
+/// Returns `None` if the topic does not exist.
+async fn topic_id(cluster: &mut Cluster, name: &str) -> Result<Option<TopicId>, CommandError> {
+    match cluster.describe(Topics::Named(&[name])).await {
+        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(None),
+        described => Ok(described?.topics.first().map(|topic| topic.id)),
+    }
 }

@@ -34,7 +34,7 @@ pub(super) async fn find(
         let group = listed.group;
         found.extend(if listed.group_type.eq_ignore_ascii_case("share") {
             let batch = stored.as_ref().map(|stored| stored.get(group.as_str()).copied());
-            in_share_group(cluster, group, at, batch).await?
+            in_share_group(cluster, group, at, topic_id, batch).await?
         } else {
             in_consumer_group(cluster, group, at).await?
         });
@@ -62,6 +62,7 @@ async fn in_share_group(
     cluster: &mut Cluster,
     group: String,
     at: &Location,
+    topic_id: TopicId,
     stored: Option<Option<StateBatch>>,
 ) -> Result<Option<InGroup>, CommandError> {
     let mut offsets = cluster.share_offsets(&group).await?.into_iter();
@@ -87,7 +88,7 @@ async fn in_share_group(
         };
     let mut dead_letter = None;
     if matches!(state, "archived" | "finished" | "unknown")
-        && let Some((location, letter)) = find_dead_letter(cluster, &group, at).await?
+        && let Some((location, letter)) = find_dead_letter(cluster, &group, at, topic_id).await?
     {
         state = match letter.cause {
             Cause::Rejected => "rejected",
@@ -105,6 +106,7 @@ async fn find_dead_letter(
     cluster: &mut Cluster,
     group: &str,
     at: &Location,
+    topic_id: TopicId,
 ) -> Result<Option<(Location, Letter)>, CommandError> {
     let Some(topic) = topic_of(cluster, group).await? else { return Ok(None) };
     let described = match cluster.describe(Topics::Named(&[&topic])).await {
@@ -117,9 +119,9 @@ async fn find_dead_letter(
         let mut reader = RangeReader::open(cluster, &topic, partition).await?;
         while let Some(fetched) = reader.next(cluster).await? {
             let mut letters = fetched.records.into_iter().filter_map(Letter::parse);
-            if let Some(letter) =
-                letters.rfind(|letter| letter.group == group && letter.source == *at)
-            {
+            if let Some(letter) = letters.rfind(|letter| {
+                letter.group == group && letter.source == *at && letter.may_be_from(topic_id)
+            }) {
                 let offset = letter.record.offset;
                 found = Some((Location { topic: topic.clone(), partition, offset }, letter));
             }

@@ -70,8 +70,11 @@ fn rejected(message: Message, offset: i64) -> Message {
         .with("__dlq.errors.message", "Offset rejected by client.")
 }
 
+/// Leaves out what Kafka does not write.
 fn content(letter: &Message) -> Message {
-    Message { offset: 0, timestamp: 0, ..letter.clone() }
+    let mut headers = letter.headers.clone();
+    headers.retain(|(name, _)| name != "__dlq.errors.topic.id");
+    Message { offset: 0, timestamp: 0, headers, ..letter.clone() }
 }
 
 #[tokio::test(flavor = "multi_thread")]

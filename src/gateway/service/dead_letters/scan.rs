@@ -161,7 +161,13 @@ impl<'a> Scan<'a> {
                 return Ok((SourceRange::outside_log(at), None));
             }
         }
-        Ok((SourceRange::read(at, read.next_offset, read.records), Some(memory)))
+        let metadata = self.session.metadata();
+        Ok(match metadata.topic_for(Operation::Read, TopicRef::Name(topic))? {
+            Some(found) => {
+                (SourceRange::read(at, found.id, read.next_offset, read.records), Some(memory))
+            }
+            None => (SourceRange::outside_log(at), None),
+        })
     }
 
     async fn read(&self, position: Position) -> Result<(PartitionRecords, BytePermit), ApiError> {
