@@ -74,7 +74,7 @@ impl Letter {
     }
 
     /// Raises the header by which a worker can recognize a record that keeps failing.
-    pub fn count_redrive(&mut self) {
+    pub(super) fn count_redrive(&mut self) {
         let count = header::<u32>(&self.record, "", REDRIVE_COUNT).unwrap_or(0).saturating_add(1);
         let headers = &mut self.record.headers;
         headers.retain(|(name, _)| name != REDRIVE_COUNT);

@@ -7,7 +7,7 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use clap::Args;
-use highwater_broker::redrive::{CHUNK_RECORDS_MAX, Content, Filter, Letter, Positions};
+use highwater_broker::redrive::{Chunk, Chunks, Content, Filter, Letter, Positions};
 use highwater_env::{Clock, SystemClock};
 use highwater_kafka_client::{Cluster, Topics};
 use highwater_types::{Offset, PartitionIndex};
@@ -23,8 +23,6 @@ use crate::produce::parse::Line;
 use crate::produce::sender::{Sender, SenderOptions};
 use crate::produce::{AcksName, CodecName};
 use crate::record::Record;
-
-const CHUNK_BYTES_MAX: usize = 8 << 20;
 
 /// With a rate, this many chunks are sent each second.
 const CHUNKS_PER_SECOND: u32 = 10;
@@ -59,6 +57,7 @@ struct Redrive<'a> {
     queue: &'a Queue<'a>,
     positions: Positions,
     sources: Sources,
+    chunks: Chunks,
     clock: SystemClock,
     /// When the rate allows the next chunk.
     next_chunk_at: Duration,
@@ -82,6 +81,7 @@ pub(super) async fn redrive(
     }
     let positions = positions::load(&mut cluster, &queue).await?;
     let filter = arguments.filter.to_filter();
+    let per_chunk = arguments.rate.map(|rate| (rate.get() / CHUNKS_PER_SECOND) as usize);
     let mut redrive = Redrive {
         arguments,
         filter,
@@ -89,6 +89,7 @@ pub(super) async fn redrive(
         queue: &queue,
         positions,
         sources: Sources::default(),
+        chunks: Chunks::new(arguments.to.clone(), per_chunk),
         clock: SystemClock::default(),
         next_chunk_at: Duration::ZERO,
         sent: BTreeMap::new(),
@@ -108,7 +109,7 @@ impl Redrive<'_> {
             reader.skip_to(self.positions.resume_at(&self.filter, partition));
             if !reader.remaining.is_empty() {
                 // Fails before anything is produced if the position cannot be saved.
-                self.send(Vec::new(), partition, reader.remaining.start).await?;
+                self.send_up_to(partition, reader.remaining.start).await?;
             }
             while let Some(fetched) = reader.next(&mut self.cluster).await? {
                 self.redrive_records(partition, fetched.records, fetched.next_offset).await?;
@@ -123,12 +124,8 @@ impl Redrive<'_> {
         records: Vec<Record>,
         end: Offset,
     ) -> Result<(), CommandError> {
-        let RedriveArguments { rate, skip_lost, dry_run, .. } = self.arguments;
-        let per_chunk = rate.map_or(u32::MAX, |rate| rate.get() / CHUNKS_PER_SECOND);
-        let per_chunk = per_chunk.clamp(1, CHUNK_RECORDS_MAX) as usize;
+        let RedriveArguments { skip_lost, dry_run, .. } = self.arguments;
         let group = self.queue.group;
-        let mut chunk = Vec::new();
-        let mut bytes = 0;
         for mut letter in
             records.into_iter().filter_map(Letter::parse).filter(|letter| letter.group == group)
         {
@@ -138,7 +135,7 @@ impl Redrive<'_> {
                 continue;
             }
             if let Some(reason) = content.obstacle(*skip_lost || *dry_run) {
-                self.send(chunk, partition, offset).await?;
+                self.send_up_to(partition, offset).await?;
                 let hint = match content {
                     Content::Lost => "pass --skip-lost to continue without such records",
                     Content::Present | Content::Uncommitted => "try again later",
@@ -148,50 +145,43 @@ impl Redrive<'_> {
                     "a dead letter points to {source}, which {reason}; {hint}"
                 )));
             }
-            let exists = content == Content::Present;
-            self.lost += u64::from(!exists);
-            if chunk
-                .first()
-                .is_some_and(|first: &Letter| self.target(first) != self.target(&letter))
-            {
-                self.send(std::mem::take(&mut chunk), partition, offset).await?;
+            if content != Content::Present {
+                self.lost += 1;
+                continue;
             }
-            bytes += letter.record.memory_bytes();
-            chunk.extend(exists.then_some(letter));
-            if chunk.len() == per_chunk || bytes >= CHUNK_BYTES_MAX {
-                self.send(std::mem::take(&mut chunk), partition, offset.plus(1)).await?;
-                bytes = 0;
+            for chunk in self.chunks.add(letter) {
+                self.send(partition, chunk).await?;
             }
         }
-        self.send(chunk, partition, end).await
+        self.send_up_to(partition, end).await
     }
 
-    fn target<'l>(&'l self, letter: &'l Letter) -> &'l str {
-        self.arguments.to.as_ref().unwrap_or(&letter.source.topic)
-    }
-
-    /// Produces a chunk with one target, and then commits `position`. After a failure it commits
-    /// the offset of the first dead letter that was not acknowledged.
-    async fn send(
+    async fn send_up_to(
         &mut self,
-        mut chunk: Vec<Letter>,
         partition: PartitionIndex,
-        mut end: Offset,
+        end: Offset,
     ) -> Result<(), CommandError> {
+        let chunk = self.chunks.take(end);
+        self.send(partition, chunk).await
+    }
+
+    /// Produces a chunk, and then commits its end. After a failure it commits the offset of the
+    /// first dead letter that was not acknowledged.
+    async fn send(&mut self, partition: PartitionIndex, chunk: Chunk) -> Result<(), CommandError> {
         let RedriveArguments { dry_run, .. } = self.arguments;
+        let Chunk { topic, letters, mut end, .. } = chunk;
         let mut result = Ok(());
-        if let Some(topic) = chunk.first().map(|letter| self.target(letter).to_owned()) {
-            let mut count = chunk.len();
+        if !letters.is_empty() {
+            let mut count = letters.len();
             if !dry_run {
-                chunk.iter_mut().for_each(Letter::count_redrive);
                 self.wait_for_rate(count).await;
-                if let Some((index, error)) = self.produce(&topic, &chunk).await? {
+                if let Some((index, error)) = self.produce(&topic, &letters).await? {
                     count = index;
-                    end = chunk[index].record.offset;
+                    end = letters[index].record.offset;
                     result = Err(CommandError::Failed(format!(
                         "cannot redrive {}: {error}\nIf it is too large, use --codec, or --to \
                          with a topic that allows its size.",
-                        chunk[index].source
+                        letters[index].source
                     )));
                 }
             }
@@ -226,17 +216,13 @@ impl Redrive<'_> {
             batch_bytes_max: None,
         };
         let mut sender = Sender::new(self.cluster.fork(), &described, options).await?;
-        let exists = |partition: &PartitionIndex| {
-            usize::try_from(partition.get()).is_ok_and(|index| index < sender.partition_count())
-        };
-        let keeps_partition = self.arguments.to.is_none();
-        let lines = (0..).zip(letters).map(|(number, Letter { record, source, .. })| Line {
+        let lines = (0..).zip(letters).map(|(number, letter)| Line {
             number,
-            key: record.key.as_deref(),
-            value: record.value.as_deref(),
-            headers: &record.headers,
+            key: letter.record.key.as_deref(),
+            value: letter.record.value.as_deref(),
+            headers: &letter.record.headers,
             timestamp: None,
-            partition: Some(source.partition).filter(|index| keeps_partition && exists(index)),
+            partition: self.chunks.partition_for(letter, sender.partition_count()),
         });
         let lines: Vec<_> = lines.collect();
         let failure = sender.send(&lines).await.err();

@@ -84,6 +84,43 @@ async fn a_pointer_to_a_deleted_record_stops_a_redrive_until_it_is_skipped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_copies_are_redriven_after_their_topic_was_created_again() {
+    for (configs, state, expected) in
+        [(&[TARGET][..], "lost", "other\n"), (&[TARGET, COPY], "pending", "other\na\nb\nc\n")]
+    {
+        let mut queue = failed_jobs(configs).await;
+        queue.run("topic delete t").await;
+        queue.admin.create("t", 1, &[]).await;
+        let other = encode(&[Message::new("other")], Default::default());
+        assert_eq!(queue.admin.produce("t", 0, other.into()).await.error_code, 0);
+        assert_eq!(queue.states().await, [state; 3]);
+        queue.run("dlq redrive --group g --skip-lost").await;
+        assert_eq!(queue.run("consume t").await, expected);
+        queue.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_redrive_that_keeps_failing_at_one_record_does_not_repeat_the_later_ones() {
+    let mut queue = failed_jobs(&[TARGET, COPY]).await;
+    queue.run("queue receive g --topic t --max 1 --ack accept").await;
+    queue.run("dlq purge --group g").await;
+    let keyed =
+        |number: i32| Message { key: Some(number.to_string().into()), ..Message::new(number) };
+    let jobs = Vec::from_iter([Message::new("keyless")].into_iter().chain((0..40).map(keyed)));
+    queue.admin.produce("t", 0, encode(&jobs, Default::default()).into()).await;
+    queue.run("queue receive g --topic t --max 41 --ack reject").await;
+    let written = "highwater_share_dead_letters_total{consumergroup=\"g\"}";
+    queue.wait_for_metric(written, Some(44.0)).await;
+    queue.admin.create("retry", 4, &[("cleanup.policy", "compact")]).await;
+    for _ in 0..2 {
+        operator::run(&queue.admin.broker, "dlq redrive --group g --to retry").await.unwrap_err();
+        assert_eq!(queue.run("consume retry").await, "");
+    }
+    queue.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_record_that_cannot_be_redriven_is_named_and_earlier_ones_are_not_repeated() {
     let mut queue = failed_jobs(&[TARGET]).await;
     let large = encode(&[Message::new("x".repeat(5_000))], Default::default());

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use highwater_broker::Acks;
-use highwater_broker::redrive::{CHUNK_RECORDS_MAX, Content, Filter, Letter, Positions};
+use highwater_broker::redrive::{Chunk, Chunks, Content, Filter, Letter, Positions};
 use highwater_broker::session::{Session, TopicRef};
 use highwater_broker::topics::Mode;
 use highwater_env::{Pool, Shutdown};
@@ -27,10 +27,6 @@ const RECORD_UNAVAILABLE: u32 = 40912;
 
 /// A larger limit is lowered to this.
 const LIMIT_MAX: u64 = 100_000;
-
-/// A chunk ends with the record that reaches this size. One that is too large for a topic with the
-/// default limit is thus the last of its chunk, and no later record overtakes it.
-const CHUNK_BYTES: usize = 512 << 10;
 
 #[derive(Clone, Debug)]
 pub struct RedriveOptions {
@@ -69,9 +65,7 @@ struct Redrive<'a> {
     rules: Arc<(Filter, Positions)>,
     /// Starts at the committed positions.
     remaining: Remaining,
-    /// The records to produce next. They have one target topic.
-    chunk: Vec<Letter>,
-    chunk_bytes: usize,
+    chunks: Chunks,
     /// The records that were produced, or are in the chunk.
     count: u64,
     result: Redriven,
@@ -99,11 +93,10 @@ impl Redrives {
         let rules = Arc::new((options.filter.clone(), positions));
         let mut run = Redrive {
             scan,
+            chunks: Chunks::new(options.to.clone(), None),
             options,
             rules,
             remaining,
-            chunk: Vec::new(),
-            chunk_bytes: 0,
             count: 0,
             result: Redriven::default(),
         };
@@ -181,16 +174,19 @@ impl Redrive<'_> {
             let offset = record.offset;
             let letter = match self.select(partition, record).await {
                 Ok(letter) => letter,
-                Err(error) => return self.send(partition, offset).await.and(Err(error)),
+                Err(error) => return self.send_up_to(partition, offset).await.and(Err(error)),
             };
             if let Some(letter) = letter {
-                self.add(partition, letter).await?;
+                self.count += 1;
+                for chunk in self.chunks.add(letter) {
+                    self.send(partition, chunk).await?;
+                }
             }
             if self.is_done() {
-                return self.send(partition, offset.plus(1)).await;
+                return self.send_up_to(partition, offset.plus(1)).await;
             }
         }
-        self.send(partition, read.next_offset).await
+        self.send_up_to(partition, read.next_offset).await
     }
 
     /// Returns the dead letter in `record` if it is to be produced.
@@ -223,38 +219,21 @@ impl Redrive<'_> {
         Ok((content == Content::Present).then_some(letter))
     }
 
-    async fn add(&mut self, partition: PartitionIndex, letter: Letter) -> Result<(), ApiError> {
-        let offset = letter.record.offset;
-        if self.chunk.first().is_some_and(|first| self.target(first) != self.target(&letter)) {
-            self.send(partition, offset).await?;
-        }
-        self.chunk_bytes += letter.record.memory_bytes();
-        self.chunk.push(letter);
-        self.count += 1;
-        // Records that follow a rejected one in its chunk are written all the same. The first goes
-        // alone, so that a request that keeps failing there does not repeat them each time.
-        let is_full = self.chunk.len() >= CHUNK_RECORDS_MAX as usize || self.count == 1;
-        if is_full || self.chunk_bytes >= CHUNK_BYTES {
-            self.send(partition, offset.plus(1)).await?;
-        }
-        Ok(())
+    async fn send_up_to(&mut self, partition: PartitionIndex, end: Offset) -> Result<(), ApiError> {
+        let chunk = self.chunks.take(end);
+        self.send(partition, chunk).await
     }
 
-    fn target<'l>(&'l self, letter: &'l Letter) -> &'l str {
-        self.options.to.as_ref().unwrap_or(&letter.source.topic)
-    }
-
-    /// Produces the chunk, and then commits `end`. After a failure it commits the offset of the
+    /// Produces the chunk, and then commits its end. After a failure it commits the offset of the
     /// first dead letter that was not acknowledged.
-    async fn send(&mut self, partition: PartitionIndex, end: Offset) -> Result<(), ApiError> {
-        let chunk = std::mem::take(&mut self.chunk);
-        let bytes = std::mem::take(&mut self.chunk_bytes);
-        let Some(topic) = chunk.first().map(|letter| self.target(letter).to_owned()) else {
+    async fn send(&mut self, partition: PartitionIndex, chunk: Chunk) -> Result<(), ApiError> {
+        let Chunk { topic, letters, bytes, end } = chunk;
+        if letters.is_empty() {
             return self.commit(partition, end).await;
-        };
+        }
         let places: Vec<_> =
-            chunk.iter().map(|letter| (letter.record.offset, letter.source.clone())).collect();
-        let produced = self.produce(&topic, chunk, bytes).await;
+            letters.iter().map(|letter| (letter.record.offset, letter.source.clone())).collect();
+        let produced = self.produce(&topic, letters, bytes).await;
         let failure = produced.unwrap_or_else(|error| Some((0, error)));
         let count = failure.as_ref().map_or(places.len(), |(index, _)| *index);
         if count > 0 {
@@ -279,13 +258,9 @@ impl Redrive<'_> {
             return Ok(None);
         }
         let _memory = reserve(session, Pool::DecodedRequests, 2 * bytes).await?;
-        let record = |mut letter: Letter| {
-            letter.count_redrive();
-            let source = letter.source;
+        let record = |letter: Letter| {
+            let partition = self.chunks.partition_for(&letter, partitions);
             let OwnedRecord { key, value, headers, .. } = letter.record;
-            let exists =
-                usize::try_from(source.partition.get()).is_ok_and(|index| index < partitions);
-            let partition = (self.options.to.is_none() && exists).then_some(source.partition);
             NewRecord { partition, timestamp: None, key, value, headers }
         };
         let records = letters.into_iter().map(record).collect();

@@ -1,0 +1,80 @@
+//! Groups the dead letters of a redrive into chunks. A redrive commits its position after each
+//! chunk has been acknowledged, so an interrupted one repeats at most one chunk.
+
+use highwater_types::{Offset, PartitionIndex};
+
+use super::Letter;
+
+/// The most records that a redrive produces before it commits its position.
+const RECORDS_MAX: usize = 500;
+
+/// A chunk ends with the record that reaches this size. One that is too large for a topic with the
+/// default limit is thus the last of its chunk, and no later record overtakes it.
+const BYTES_MAX: usize = 512 << 10;
+
+/// Collects the dead letters of one run, in the order of each dead-letter partition.
+#[derive(Debug)]
+pub struct Chunks {
+    to: Option<String>,
+    records_max: usize,
+    letters: Vec<Letter>,
+    bytes: usize,
+    has_records: bool,
+}
+
+/// Records for one topic.
+#[derive(Debug)]
+pub struct Chunk {
+    pub topic: String,
+    /// Their headers already count this redrive. Empty if only the position moves.
+    pub letters: Vec<Letter>,
+    /// The memory of the records.
+    pub bytes: usize,
+    /// The position to commit once all records are acknowledged.
+    pub end: Offset,
+}
+
+impl Chunks {
+    /// `to` takes the place of each record's own topic.
+    pub fn new(to: Option<String>, records_max: Option<usize>) -> Self {
+        let records_max = records_max.unwrap_or(RECORDS_MAX).clamp(1, RECORDS_MAX);
+        Self { to, records_max, letters: Vec::new(), bytes: 0, has_records: false }
+    }
+
+    /// Returns the chunks that are complete with this dead letter.
+    pub fn add(&mut self, mut letter: Letter) -> Vec<Chunk> {
+        let offset = letter.record.offset;
+        let mut complete = Vec::new();
+        if self.letters.first().is_some_and(|first| self.target(first) != self.target(&letter)) {
+            complete.push(self.take(offset));
+        }
+        letter.count_redrive();
+        self.bytes += letter.record.memory_bytes();
+        self.letters.push(letter);
+        // Records that follow a rejected one in its chunk are written all the same. The first goes
+        // alone, so that a run that keeps failing there does not repeat them each time.
+        let is_first = !std::mem::replace(&mut self.has_records, true);
+        if is_first || self.letters.len() >= self.records_max || self.bytes >= BYTES_MAX {
+            complete.push(self.take(offset.plus(1)));
+        }
+        complete
+    }
+
+    /// Ends the current chunk. Every dead letter below `end` must have been added or passed over.
+    pub fn take(&mut self, end: Offset) -> Chunk {
+        let topic = self.letters.first().map_or("", |first| self.target(first)).to_owned();
+        let letters = std::mem::take(&mut self.letters);
+        Chunk { topic, letters, bytes: std::mem::take(&mut self.bytes), end }
+    }
+
+    /// The partition for a record in a target with `partitions`, or `None` if the producer chooses.
+    pub fn partition_for(&self, letter: &Letter, partitions: usize) -> Option<PartitionIndex> {
+        let source = letter.source.partition;
+        let exists = usize::try_from(source.get()).is_ok_and(|index| index < partitions);
+        (self.to.is_none() && exists).then_some(source)
+    }
+
+    fn target<'a>(&'a self, letter: &'a Letter) -> &'a str {
+        self.to.as_ref().unwrap_or(&letter.source.topic)
+    }
+}
