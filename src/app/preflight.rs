@@ -136,14 +136,32 @@ impl Preflight {
         if directory.last_shutdown() == LastShutdown::Fresh {
             return Ok(0);
         }
+        self.with_journal(files, directory, |journal| journal.replay())
+    }
+
+    /// Restores what is left of a journal whose replay has found damage. Blocks.
+    #[doc(hidden)]
+    pub fn salvage_journal(
+        &self,
+        files: &Arc<dyn FileSystem>,
+        directory: &FoundDirectory,
+    ) -> Result<(), OpenDirectoryError> {
+        self.with_journal(files, directory, |journal| journal.salvage())
+    }
+
+    fn with_journal<T>(
+        &self,
+        files: &Arc<dyn FileSystem>,
+        directory: &FoundDirectory,
+        run: impl FnOnce(StoredJournal<'_>) -> std::io::Result<T>,
+    ) -> Result<T, OpenDirectoryError> {
         let image = self.image();
         let node = self.node_id();
         let id = directory.directory_id();
         let directory = directory.path();
-        let replayed =
-            StoredJournal { files, directory, history: &RegisteredDirectory { image, node, id } }
-                .replay();
-        replayed.map_err(|source| OpenDirectoryError::Io { path: directory.to_owned(), source })
+        let history = &RegisteredDirectory { image, node, id };
+        run(StoredJournal { files, directory, history })
+            .map_err(|source| OpenDirectoryError::Io { path: directory.to_owned(), source })
     }
 
     /// Replays all journals. A directory whose journal cannot be replayed has failed. A full disk

@@ -10,6 +10,7 @@ use highwater_env::{FileSystem, LockError};
 use highwater_log::StoredJournal;
 use highwater_metadata::Image;
 use highwater_storage::checkpoint_file::decode_offsets;
+use highwater_storage::journal::JournalDamage;
 use highwater_storage::{Checkpoint, LOCK_FILE, METADATA_DIRECTORY, MetaProperties, boot_mark};
 use highwater_types::Offset;
 
@@ -101,7 +102,12 @@ impl LogDirs {
             let history =
                 &RegisteredDirectory { image, node: identity.node_id, id: identity.directory_id };
             let journal = StoredJournal { files, directory: path, history };
-            let batches = journal.count_lacking().map_err(BackupError::at(path))?;
+            let batches = match journal.count_lacking() {
+                // A file that a running broker retires during the read looks damaged.
+                Err(error) if JournalDamage::of(&error).is_some() => journal.count_lacking(),
+                counted => counted,
+            };
+            let batches = batches.map_err(BackupError::at(path))?;
             if batches > 0 {
                 return Err(BackupError::Refused(format!(
                     "{batches} batches in {} are only in the write-ahead journal, as after a power \

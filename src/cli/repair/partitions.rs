@@ -4,12 +4,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use highwater_app::{self as app, StartError};
+use highwater_app::{self as app, Preflight, StartError};
 use highwater_broker::{MissingLog, StoredLog};
 use highwater_env::{Env, Overlay, write_atomically};
 use highwater_log::repair::{Survey, survey};
 use highwater_storage::checkpoint_file::{decode_offsets, encode_offsets};
-use highwater_storage::{Checkpoint, DirectoryName, METADATA_DIRECTORY};
+use highwater_storage::journal::JournalDamage;
+use highwater_storage::{
+    Checkpoint, DirectoryName, FoundDirectory, METADATA_DIRECTORY, OpenDirectoryError,
+};
 use highwater_types::Offset;
 
 use super::{Repair, Strategy, format_offsets};
@@ -51,7 +54,7 @@ impl Repair<'_> {
 
     /// Replays the journals, then starts a broker on an overlay to find out which logs exist and
     /// which are missing.
-    fn list_logs(&self) -> Result<Logs, CommandError> {
+    fn list_logs(&mut self) -> Result<Logs, CommandError> {
         let refused =
             |error: StartError| CommandError::Failed(format!("startup would fail: {error}"));
         let files = Arc::new(Overlay::with_locks_held(Arc::clone(&self.files)));
@@ -60,9 +63,13 @@ impl Repair<'_> {
         let preflight = preflight.map_err(refused)?;
         // What the journal can restore is no damage, and it must not be replayed after a repair.
         for directory in preflight.directories() {
-            preflight
-                .replay_journal(&self.files, directory)
-                .map_err(|error| refused(error.into()))?;
+            let Err(error) = preflight.replay_journal(&self.files, directory) else { continue };
+            let damage = match &error {
+                OpenDirectoryError::Io { source, .. } => JournalDamage::of(source).cloned(),
+                _ => None,
+            };
+            let damage = damage.ok_or_else(|| refused(error.into()))?;
+            self.repair_journal(&preflight, directory, &damage)?;
         }
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
         let listed =
@@ -80,6 +87,34 @@ impl Repair<'_> {
             });
         runtime.shutdown_background();
         listed.map_err(refused)
+    }
+
+    /// A dry run salvages on its overlay, so that it can show what the logs would lose.
+    fn repair_journal(
+        &mut self,
+        preflight: &Preflight,
+        directory: &FoundDirectory,
+        damage: &JournalDamage,
+    ) -> Result<(), CommandError> {
+        self.begin_log(directory.path())?;
+        self.print_line(&format!("  the journal cannot be replayed: {damage}"))?;
+        self.print_line(
+            "  --drop-damaged and --truncate restore the rest, and save the journal as highwater-cut.*",
+        )?;
+        self.print_line(
+            "    a log whose last records were in the lost part is not listed, and reuses their offsets",
+        )?;
+        if self.arguments.execute && self.arguments.strategy().is_none() {
+            let text = "the journal must be repaired first: use --drop-damaged or --truncate";
+            return Err(CommandError::Failed(text.to_owned()));
+        }
+        preflight.salvage_journal(&self.files, directory).map_err(|error| {
+            CommandError::Failed(format!("the repair failed and can be retried: {error}"))
+        })?;
+        if self.arguments.execute {
+            self.finish_log(Ok(Vec::new()))?;
+        }
+        Ok(())
     }
 
     fn repair_stored_log(&mut self, log: &StoredLog) -> Result<(), CommandError> {

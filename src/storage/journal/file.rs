@@ -16,11 +16,16 @@ use super::format::ALIGNMENT;
 /// commit has to sync the file's metadata, which doubles the time of a sync.
 const GROWTH_BYTES: usize = 256 << 10;
 
+/// The smallest unit that a disk writes whole.
+const SECTOR_BYTES: usize = 512;
+
 #[derive(Clone, Debug)]
 pub(super) struct JournalFile {
     file: Arc<dyn File>,
     len: u64,
     len_max: u64,
+    /// The first [`ALIGNMENT`] bytes, once they have been written.
+    start: Vec<u8>,
 }
 
 impl JournalFile {
@@ -29,11 +34,14 @@ impl JournalFile {
         let file = files.open(path, OpenMode::CreateOrTruncate)?;
         path.parent().map_or(Ok(()), |directory| files.sync_dir(directory))?;
         file.set_direct_io(true);
-        Ok(Self { file, len: 0, len_max })
+        Ok(Self { file, len: 0, len_max, start: Vec::new() })
     }
 
     /// The address, length and position of `block` must be multiples of [`ALIGNMENT`].
     pub(super) fn write_block(&mut self, block: &[u8], position: u64) -> io::Result<()> {
+        if position == 0 {
+            self.start = block[..ALIGNMENT].to_vec();
+        }
         self.write(block, position)?;
         let end = position + block.len() as u64;
         if end <= self.len {
@@ -54,10 +62,16 @@ impl JournalFile {
         self.file.sync()
     }
 
-    /// Empties the file durably by erasing its first block. Its disk space stays allocated,
-    /// because a sync after an overwrite need not write the file's metadata.
+    /// Empties the file durably by erasing its first sector. Erasing more could be torn, and would
+    /// then look like damage. The disk space stays allocated, because a sync after an overwrite
+    /// need not write the file's metadata.
     pub(super) fn retire(&self) -> io::Result<()> {
-        self.write_zeros(ALIGNMENT, 0)?;
+        let mut buffer = vec![0; 2 * ALIGNMENT];
+        let padding = padding_before(&buffer);
+        let start = &mut buffer[padding..][..ALIGNMENT];
+        start[..self.start.len()].copy_from_slice(&self.start);
+        start[..SECTOR_BYTES].fill(0);
+        self.write(start, 0)?;
         // Not to be mistaken for a write that may be retried.
         self.sync().map_err(io::Error::other)
     }

@@ -12,7 +12,8 @@
 //!
 //! Files are overwritten in place. The first block identifies the file's [`Generation`], and blocks
 //! of any other are leftovers. The salt is random, so that a record in a leftover block cannot
-//! imitate a current one. A file whose first block is invalid is empty.
+//! imitate a current one. A file that begins with a zero is retired. If the first
+//! block is invalid otherwise, a later block with its salt shows that it was damaged and not torn.
 
 use highwater_types::{Offset, PartitionIndex, TopicId, Uuid};
 
@@ -28,6 +29,7 @@ const MAGIC: [u8; 4] = *b"HWJL";
 const VERSION: u32 = 1;
 const CHECKSUM_AT: usize = 8;
 const CHECKED_FROM: usize = 12;
+const SALT_AT: usize = 32;
 const ENTRY_HEADER_LEN: usize = 37;
 
 /// Identifies one pass over a journal file. Later generations compare greater.
@@ -89,6 +91,17 @@ impl BlockHeader {
     pub(super) fn matches(&self, block: &[u8]) -> bool {
         block.len() == self.len && crc32c(&block[CHECKED_FROM..]) == self.checksum
     }
+}
+
+/// True if a crash can leave these bytes of a header: the magic or zeros in its place.
+pub(super) fn may_be_torn(header: &[u8; BLOCK_HEADER_LEN]) -> bool {
+    header.iter().zip(MAGIC).all(|(found, written)| *found == written || *found == 0)
+}
+
+/// True if a header that failed its checksum has the salt of `generation`, but for one byte.
+pub(super) fn has_salt_of(header: &[u8; BLOCK_HEADER_LEN], generation: Generation) -> bool {
+    let pairs = header[SALT_AT..].iter().zip(generation.salt.to_be_bytes());
+    pairs.filter(|(found, written)| **found != *written).count() <= 1
 }
 
 /// Fills in the header of `block`, which is space for a header followed by entries.

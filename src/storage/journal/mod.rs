@@ -14,6 +14,7 @@
 //! `staging`.
 
 mod block;
+mod existence_mark;
 mod file;
 mod format;
 pub mod held;
@@ -32,10 +33,11 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use self::block::Block;
+pub use self::existence_mark::ExistenceMark;
 use self::file::JournalFile;
 pub use self::format::BatchLocation;
 use self::format::{BLOCK_BYTES_MAX, Generation};
-pub use self::reader::{JournalReader, JournaledBatch};
+pub use self::reader::{JournalDamage, JournalReader, JournaledBatch};
 
 const FILE_NAMES: [&str; 2] = ["highwater-journal.0", "highwater-journal.1"];
 
@@ -215,8 +217,15 @@ impl Journal {
         let is_unused = writer.generation.number == 0 && writer.files[0].is_none();
         writer.files = [None, None];
         writer.sealed = None;
-        let remove = |name| self.env.files.remove_if_there(&self.directory.join(name));
-        if is_unused { Ok(()) } else { FILE_NAMES.into_iter().try_for_each(remove) }
+        if is_unused {
+            return Ok(());
+        }
+        let files = self.env.files.as_ref();
+        let marks = [0, 1].map(|slot| ExistenceMark::new(slot, writer.generation.broker_epoch));
+        ExistenceMark::remove(files, &self.directory, &marks)?;
+        FILE_NAMES
+            .into_iter()
+            .try_for_each(|name| files.remove_if_there(&self.directory.join(name)))
     }
 
     fn write_staged(&self, writer: &mut Writer) -> Result<u64, CommitError> {
@@ -240,8 +249,7 @@ impl Journal {
         let file = match &mut writer.files[slot] {
             Some(file) => file,
             vacant => {
-                let path = self.directory.join(FILE_NAMES[slot]);
-                let created = JournalFile::create(self.env.files.as_ref(), &path, self.full_at);
+                let created = self.create_file(slot, writer.generation.broker_epoch);
                 vacant.insert(created.map_err(|error| self.classify(error))?)
             }
         };
@@ -251,6 +259,14 @@ impl Journal {
         writer.position += bytes.len() as u64;
         self.written_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         Ok(bytes.len() as u64)
+    }
+
+    fn create_file(&self, slot: usize, broker_epoch: i64) -> io::Result<JournalFile> {
+        let files = self.env.files.as_ref();
+        let file =
+            JournalFile::create(files, &self.directory.join(FILE_NAMES[slot]), self.full_at)?;
+        ExistenceMark::new(slot, broker_epoch).write(files, &self.directory)?;
+        Ok(file)
     }
 
     fn classify(&self, error: io::Error) -> CommitError {

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use highwater_env::{File, FileSystem, OpenMode};
-use highwater_observe::error;
 
 use super::format::{self, ALIGNMENT, BLOCK_HEADER_LEN, BatchLocation, BlockHeader, Generation};
 
@@ -13,6 +12,26 @@ use super::format::{self, ALIGNMENT, BLOCK_HEADER_LEN, BatchLocation, BlockHeade
 #[derive(Debug)]
 pub struct JournalReader {
     generations: Vec<StoredGeneration>,
+    /// A file of which nothing can be read.
+    unreadable: Option<JournalDamage>,
+}
+
+/// A part of a journal is lost, and no crash explains that.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum JournalDamage {
+    #[error("{} is damaged from byte {from} to {to}", path.display())]
+    Blocks { path: PathBuf, from: u64, to: u64 },
+    #[error("the first header of {} is destroyed", path.display())]
+    Header { path: PathBuf },
+    #[error("{} is missing", path.display())]
+    Missing { path: PathBuf },
+}
+
+/// What the start of a file says about it.
+enum FileStart {
+    Empty,
+    Of(Generation),
+    Destroyed,
 }
 
 #[derive(Debug)]
@@ -34,14 +53,19 @@ impl JournalReader {
     /// Blocks.
     pub fn open(files: &dyn FileSystem, paths: &[PathBuf]) -> io::Result<Self> {
         let mut generations = Vec::new();
-        for path in paths {
-            let file = files.open(path, OpenMode::ReadOnly)?;
-            if let Some(generation) = read_generation(file.as_ref())? {
-                generations.push(StoredGeneration { generation, path: path.clone(), file });
+        let mut unreadable = None;
+        for path in paths.iter().cloned() {
+            let file = files.open(&path, OpenMode::ReadOnly)?;
+            match read_start(file.as_ref())? {
+                FileStart::Empty => {}
+                FileStart::Of(generation) => {
+                    generations.push(StoredGeneration { generation, path, file })
+                }
+                FileStart::Destroyed => unreadable = Some(JournalDamage::Header { path }),
             }
         }
         generations.sort_by_key(|stored| stored.generation);
-        Ok(Self { generations })
+        Ok(Self { generations, unreadable })
     }
 
     /// The broker epoch of the run that wrote the journal; `None` if the journal is empty.
@@ -49,13 +73,15 @@ impl JournalReader {
         self.generations.last().map(|stored| stored.generation.broker_epoch)
     }
 
-    /// Visits the batches in the order in which they were staged. Blocks.
+    /// Visits the batches in the order in which they were staged, also those that follow damage.
+    /// Returns the first damage. Blocks.
     pub fn for_each(
         &self,
         mut visit: impl FnMut(&BatchLocation<'_>, JournaledBatch) -> io::Result<()>,
-    ) -> io::Result<()> {
+    ) -> io::Result<Option<JournalDamage>> {
+        let mut damage = self.unreadable.clone();
         for (file, stored) in (0..).zip(&self.generations) {
-            stored.for_each_block(|start, block| {
+            let found = stored.for_each_block(|start, block| {
                 let mut rest = &block[BLOCK_HEADER_LEN..];
                 while let Some((location, batch)) = format::take_entry(&mut rest) {
                     let position = start + (block.len() - rest.len() - batch.len()) as u64;
@@ -64,8 +90,9 @@ impl JournalReader {
                 }
                 Ok(())
             })?;
+            damage = damage.or(found);
         }
-        Ok(())
+        Ok(damage)
     }
 
     /// Replaces the content of `buffer` with a batch. Blocks.
@@ -82,57 +109,80 @@ impl StoredGeneration {
     fn for_each_block(
         &self,
         mut visit: impl FnMut(u64, &[u8]) -> io::Result<()>,
-    ) -> io::Result<()> {
+    ) -> io::Result<Option<JournalDamage>> {
         let file = self.file.as_ref();
-        let len = self.file.len()?;
-        let mut position = 0;
-        let mut valid_end = 0;
+        let is_current = |generation| generation == self.generation;
+        let mut damage = None;
+        let mut from = 0;
         let mut block = Vec::new();
-        while position < len {
-            let header = read_header(file, position)?.and_then(Result::ok);
-            let is_valid = match header.filter(|header| header.generation == self.generation) {
-                Some(header) => read_block(file, position, &header, &mut block)?,
-                None => false,
-            };
-            if !is_valid {
-                position += ALIGNMENT as u64;
-                continue;
-            }
+        while let Some((to, _)) = next_block(file, from, is_current, &mut block)? {
             // Each block was synced before the next was written, so no crash explains a gap.
-            if position > valid_end {
-                error!(file = %self.path.display(), from = valid_end, to = position, "the journal is damaged; after a power failure, logs may have lost the acknowledged records of this range and later ones");
+            if to > from {
+                damage.get_or_insert(JournalDamage::Blocks { path: self.path.clone(), from, to });
             }
-            visit(position, &block)?;
-            position += block.len().next_multiple_of(ALIGNMENT) as u64;
-            valid_end = position;
+            visit(to, &block)?;
+            from = to + block.len().next_multiple_of(ALIGNMENT) as u64;
         }
-        Ok(())
+        Ok(damage)
     }
 }
 
-/// Returns the generation of the first block. Its checksum is not required to match: the later
-/// blocks confirm the generation or not.
-fn read_generation(file: &dyn File) -> io::Result<Option<Generation>> {
-    let header = read_header(file, 0)?.transpose().map_err(io::Error::other)?;
-    Ok(header.map(|header| header.generation))
+impl JournalDamage {
+    /// Returns the damage that `error` reports, if it reports any.
+    pub fn of(error: &io::Error) -> Option<&Self> {
+        error.get_ref()?.downcast_ref::<DamagedJournal>().map(|damaged| &damaged.0)
+    }
 }
 
-type DecodedHeader = Option<Result<BlockHeader, format::UnknownVersion>>;
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{0}, and a power failure may have taken acknowledged records that only the journal had; run \
+     `highwater repair`, or restore a backup"
+)]
+struct DamagedJournal(JournalDamage);
 
-fn read_header(file: &dyn File, position: u64) -> io::Result<DecodedHeader> {
-    let mut bytes = [0; BLOCK_HEADER_LEN];
-    let read = file.read_at(&mut bytes, position)?;
-    Ok(BlockHeader::decode(&bytes[..read]))
+impl From<JournalDamage> for io::Error {
+    fn from(damage: JournalDamage) -> Self {
+        Self::new(io::ErrorKind::InvalidData, DamagedJournal(damage))
+    }
 }
 
-/// Reads the block at `position` into `block`, and returns whether it is intact.
-fn read_block(
+fn read_start(file: &dyn File) -> io::Result<FileStart> {
+    let bytes = read_header(file, 0)?;
+    if bytes[0] == 0 {
+        return Ok(FileStart::Empty);
+    }
+    let has_salt = |generation| format::has_salt_of(&bytes, generation);
+    if let Some((_, generation)) = next_block(file, 0, has_salt, &mut Vec::new())? {
+        return Ok(FileStart::Of(generation));
+    }
+    BlockHeader::decode(&bytes).transpose().map_err(io::Error::other)?;
+    Ok(if format::may_be_torn(&bytes) { FileStart::Empty } else { FileStart::Destroyed })
+}
+
+/// Reads the first intact block of a wanted generation at or after `from` into `block`, and returns
+/// its position and generation.
+fn next_block(
     file: &dyn File,
-    position: u64,
-    header: &BlockHeader,
+    from: u64,
+    is_wanted: impl Fn(Generation) -> bool,
     block: &mut Vec<u8>,
-) -> io::Result<bool> {
-    block.resize(header.len, 0);
-    let read = file.read_at(block, position)?;
-    Ok(header.matches(&block[..read]))
+) -> io::Result<Option<(u64, Generation)>> {
+    for position in (from..file.len()?).step_by(ALIGNMENT) {
+        let header = BlockHeader::decode(&read_header(file, position)?).and_then(Result::ok);
+        let Some(header) = header.filter(|header| is_wanted(header.generation)) else { continue };
+        block.resize(header.len, 0);
+        let read = file.read_at(block, position)?;
+        if header.matches(&block[..read]) {
+            return Ok(Some((position, header.generation)));
+        }
+    }
+    Ok(None)
+}
+
+/// Bytes beyond the end of the file are zero.
+fn read_header(file: &dyn File, position: u64) -> io::Result<[u8; BLOCK_HEADER_LEN]> {
+    let mut bytes = [0; BLOCK_HEADER_LEN];
+    file.read_at(&mut bytes, position)?;
+    Ok(bytes)
 }

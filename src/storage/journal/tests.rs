@@ -63,17 +63,24 @@ fn path(slot: usize) -> PathBuf {
     Path::new(DIRECTORY).join(FILE_NAMES[slot])
 }
 
+/// Requires that nothing is damaged.
 fn try_stored(env: &Env) -> io::Result<Vec<Entry>> {
+    let (entries, damage) = read(env)?;
+    assert_eq!(damage, None);
+    Ok(entries)
+}
+
+fn read(env: &Env) -> io::Result<(Vec<Entry>, Option<JournalDamage>)> {
     let paths = existing_files(env.files.as_ref(), Path::new(DIRECTORY))?;
     let reader = JournalReader::open(env.files.as_ref(), &paths)?;
     let mut entries = Vec::new();
-    reader.for_each(|at, batch| {
+    let damage = reader.for_each(|at, batch| {
         let mut bytes = Vec::new();
         reader.read(batch, &mut bytes)?;
         entries.push((at.partition.get(), at.segment_base.get(), at.position, bytes));
         Ok(())
     })?;
-    Ok(entries)
+    Ok((entries, damage))
 }
 
 fn stored_numbers(env: &Env) -> Vec<u32> {
@@ -109,6 +116,7 @@ fn version_1_is_read_and_written_byte_for_byte() {
 fn a_later_version_is_an_error() {
     let mut bytes = FIXTURE.to_vec();
     bytes[7] = 2;
+    bytes[ALIGNMENT + 7] = 2;
     let error = try_stored(&with_file(&bytes)).unwrap_err().to_string();
     assert!(error.contains("format version 2"), "{error}");
 }
@@ -128,21 +136,40 @@ fn a_torn_block_yields_none_of_its_batches() {
 }
 
 #[test]
-fn damage_never_invents_a_batch_or_hides_a_later_block() {
-    let random = SeededRandom::new(24);
-    let entries = fixture_entries();
-    for _ in 0..500 {
+fn any_flipped_bit_before_the_last_block_is_reported_and_hides_no_later_block() {
+    for bit in 0..288 * 8 {
         let mut bytes = FIXTURE.to_vec();
-        let at = (random.next_u64() % 300 + random.next_u64() % 2 * ALIGNMENT as u64) as usize;
-        bytes[at] ^= 1 << (random.next_u64() % 8);
-        let Ok(found) = try_stored(&with_file(&bytes)) else {
-            assert!((4..8).contains(&at), "only a changed version is an error");
-            continue;
-        };
-        assert!(found.iter().all(|entry| entries.contains(entry)), "byte {at}");
-        if (BLOCK_HEADER_LEN..ALIGNMENT).contains(&at) {
-            assert_eq!(found.last(), entries.last(), "byte {at}");
-        }
+        bytes[bit / 8] ^= 1 << (bit % 8);
+        let (found, damage) = read(&with_file(&bytes)).unwrap();
+        assert_eq!(found, fixture_entries()[2..], "bit {bit}");
+        let to = ALIGNMENT as u64;
+        assert_eq!(damage, Some(JournalDamage::Blocks { path: path(0), from: 0, to }), "bit {bit}");
+    }
+}
+
+#[test]
+fn an_overwritten_first_header_is_reported() {
+    let mut bytes = FIXTURE.to_vec();
+    bytes[..BLOCK_HEADER_LEN].fill(0x5a);
+    let damage = JournalDamage::Header { path: path(0) };
+    assert_eq!(read(&with_file(&bytes)).unwrap(), (Vec::new(), Some(damage)));
+}
+
+#[test]
+fn a_crash_while_a_file_is_retired_or_reused_is_no_damage() {
+    let env = in_memory();
+    let journal = smallest(&env);
+    assert!((0..5).all(|number| stage(&journal, &numbered(number))));
+    commit(&journal, 5..8);
+    let written = env.files.read(&path(0)).unwrap().unwrap();
+    journal.checkpoint(CheckpointScope::Everything, || Ok(())).unwrap();
+    let retired = env.files.read(&path(0)).unwrap().unwrap();
+    assert_eq!(retired[512..], written[512..], "only one sector changes");
+    for len in 0..288 {
+        let mut bytes = retired.clone();
+        bytes[..len].copy_from_slice(&FIXTURE[..len]);
+        let found = try_stored(&with_file(&bytes)).unwrap();
+        assert!(found.iter().all(|entry| fixture_entries().contains(entry)), "{len} bytes");
     }
 }
 

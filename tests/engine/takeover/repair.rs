@@ -214,7 +214,9 @@ async fn a_power_cut_at_any_step_leaves_a_repair_that_can_be_finished() {
     let (mut stopped, broker_run) = StoppedNode::with_records().await;
     broker_run.crash().await;
     // The journal would restore the batch.
-    stopped.disk.remove_file(&stopped.node.path().join("highwater-journal.0")).unwrap();
+    for name in stopped.node.names("highwater-journal") {
+        stopped.disk.remove_file(&stopped.node.path().join(name)).unwrap();
+    }
     stopped.disk.write_back_all();
     // Corrupt the last offset delta, which keeps the partition offline until it is repaired.
     stopped.flip_bit(&stopped.segment("t-0", 0), 2, 26);

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use highwater_env::{
     File, FileSystem, OpenMode, is_out_of_descriptors, is_path_error, map_parallel,
 };
-use highwater_storage::journal::{BatchLocation, JournalReader, JournaledBatch};
+use highwater_storage::journal::{BatchLocation, JournalDamage, JournalReader, JournaledBatch};
 use highwater_storage::manifest::Manifest;
 use highwater_types::{Offset, TopicId, TopicName, TopicPartition};
 
-use super::segment::{Difference, compare, restore};
+use super::segment::{Difference, Gaps, compare, restore};
 use crate::recovery::partition_directory::{segment_bases, topic_id_in};
 use crate::segment::{FileKind, file_name};
 
@@ -35,7 +35,7 @@ pub(super) type Batches = Vec<(u32, JournaledBatch)>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mode {
     Compare,
-    Restore,
+    Restore(Gaps),
 }
 
 /// What was found at the place of a segment.
@@ -60,15 +60,16 @@ pub(super) struct Pass<'a> {
 type Visited = (SegmentId, Batches, Found);
 
 impl Pass<'_> {
-    /// Reports each segment to `visit`; one with very many batches, several times. Blocks.
+    /// Reports each segment to `visit`; one with very many batches, several times. Returns
+    /// the first damage of the journal. Blocks.
     pub(super) fn run(
         &self,
         mode: Mode,
         mut visit: impl FnMut(Visited) -> io::Result<()>,
-    ) -> io::Result<()> {
+    ) -> io::Result<Option<JournalDamage>> {
         let mut plan: HashMap<SegmentId, Batches> = HashMap::new();
         let mut planned = 0;
-        self.reader.for_each(|location, batch| {
+        let damage = self.reader.for_each(|location, batch| {
             let Some(segment) = SegmentId::of(location) else { return Ok(()) };
             plan.entry(segment).or_default().push((location.position, batch));
             planned += 1;
@@ -79,7 +80,8 @@ impl Pass<'_> {
             }
             Ok(())
         })?;
-        self.visit_all(mode, plan.into_iter().collect())?.into_iter().try_for_each(visit)
+        self.visit_all(mode, plan.into_iter().collect())?.into_iter().try_for_each(visit)?;
+        Ok(damage)
     }
 
     fn visit_all(
@@ -104,8 +106,8 @@ impl Pass<'_> {
             Err(error) => return Err(error),
         };
         Ok(Found::Segment(match mode {
-            Mode::Compare => compare(&file, &self.reader, batches, |_, _| Ok(()))?,
-            Mode::Restore => restore(&file, &self.reader, batches)?,
+            Mode::Compare => compare(&file, &self.reader, batches, Gaps::Conflict, |_, _| Ok(()))?,
+            Mode::Restore(gaps) => restore(&file, &self.reader, batches, gaps)?,
         }))
     }
 
@@ -116,7 +118,7 @@ impl Pass<'_> {
             return Ok(Err(Found::NoLog));
         }
         let path = directory.join(file_name(segment.base_offset, FileKind::Log));
-        let mode = if mode == Mode::Restore { OpenMode::Existing } else { OpenMode::ReadOnly };
+        let mode = if mode == Mode::Compare { OpenMode::ReadOnly } else { OpenMode::Existing };
         match self.files.open(&path, mode) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 let is_emptied = segment_bases(self.files, &directory)?.is_empty();

@@ -23,14 +23,24 @@ pub(super) struct Difference {
     pub(super) conflicting: u64,
 }
 
+/// What happens to a batch whose position is beyond the end of its segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Gaps {
+    Conflict,
+    /// It is written after zeros, which a repair then finds as damage.
+    Leave,
+}
+
 /// Writes the lacking batches. All batches but the conflicting ones are durable afterwards. Blocks.
 pub(super) fn restore(
     file: &Arc<dyn File>,
     reader: &JournalReader,
     batches: &Batches,
+    gaps: Gaps,
 ) -> io::Result<Difference> {
     bypass_cache(file.as_ref())?;
-    let difference = compare(file, reader, batches, |batch, at| file.write_all_at(batch, at))?;
+    let difference =
+        compare(file, reader, batches, gaps, |batch, at| file.write_all_at(batch, at))?;
     if difference.lacking > 0 {
         sync_or_drop_cache(file.as_ref())?;
     }
@@ -42,6 +52,7 @@ pub(super) fn compare(
     file: &Arc<dyn File>,
     reader: &JournalReader,
     batches: &Batches,
+    gaps: Gaps,
     mut on_lacking: impl FnMut(&[u8], u64) -> io::Result<()>,
 ) -> io::Result<Difference> {
     let mut len = file.len()?;
@@ -59,7 +70,8 @@ pub(super) fn compare(
         }
         // A lost write reads as zeros. Anything else costs a scan.
         let is_hole = found[..read].iter().zip(&batch).all(|(is, was)| is == was || *is == 0);
-        if position > len || (!is_hole && has_valid_batch_at(&mut valid_prefix, position)?) {
+        let has_gap = position > len && gaps == Gaps::Conflict;
+        if has_gap || (!is_hole && has_valid_batch_at(&mut valid_prefix, position)?) {
             return Ok(Difference { lacking, conflicting: (batches.len() - done) as u64 });
         }
         on_lacking(&batch, position)?;

@@ -89,7 +89,7 @@ async fn a_power_cut_at_any_step_loses_nothing_acknowledged() {
         disk.cut_power_at(at);
         let run = node.start();
         let sent = workload(&run, &disk).await;
-        let journal_files = node.names(JOURNAL).len();
+        let journal_files = node.names(&format!("{JOURNAL}.")).len();
         run.stop().await;
         if disk.has_power() {
             assert!(at > 200 && journal_files == 2, "{at} changes, {journal_files} files");

@@ -106,11 +106,11 @@ async fn repair_replays_the_journal_before_it_looks_for_damage() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_journal_is_not_replayed_after_another_broker_has_used_the_logs() {
     let node = after_power_cut().await;
-    let journal = node.path().join("highwater-journal.0");
-    let hidden = node.path().join("hidden");
-    fs::rename(&journal, &hidden).unwrap();
+    let names = node.names(JOURNAL);
+    let rename = |from: &str, to: &str| fs::rename(node.path().join(from), node.path().join(to));
+    names.iter().for_each(|name| rename(name, &format!("hidden-{name}")).unwrap());
     node.start().crash().await;
-    fs::rename(&hidden, &journal).unwrap();
+    names.iter().for_each(|name| rename(&format!("hidden-{name}"), name).unwrap());
     assert_eq!(served(&node).await, [""; 0]);
     assert_eq!(node.names(JOURNAL), [""; 0]);
     assert_eq!(node.names("highwater-cut."), ["highwater-cut.highwater-journal.0.0"]);
@@ -141,4 +141,65 @@ async fn a_linked_partition_directory_does_not_use_the_journal() {
     run.stop().await;
     fs::remove_file(&link).unwrap();
     fs::rename(&target, &link).unwrap();
+}
+
+/// The journal has one block for each of three records, and the segment has none of them.
+async fn after_reboot() -> Node {
+    let node = Node::new();
+    let run = node.start();
+    run.create("t", 1, &[]);
+    for value in ["a", "b", "c"] {
+        run.send_value("t", value).await;
+    }
+    run.crash().await;
+    fs::write(segment(&node), []).unwrap();
+    node
+}
+
+/// Flips a bit of the journal, or removes it.
+fn damage_journal(node: &Node, position: Option<usize>) {
+    let path = node.path().join("highwater-journal.0");
+    let Some(position) = position else { return fs::remove_file(path).unwrap() };
+    let mut bytes = fs::read(&path).unwrap();
+    bytes[position] ^= 1;
+    fs::write(path, bytes).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_journal_is_kept_until_a_repair_restores_the_rest() {
+    let cases: [(_, &[&str]); 4] = [
+        (Some(35), &["b", "c"]),
+        (Some(100), &["b", "c"]),
+        (Some(4096 + 100), &["a", "c"]),
+        (None, &[]),
+    ];
+    for (position, kept) in cases {
+        let node = after_reboot().await;
+        damage_journal(&node, position);
+        let refusal = node.try_start().err().expect("startup fails").to_string();
+        assert!(refusal.contains("highwater repair"), "{refusal}");
+        command(&node, &["check"]).await.unwrap_err();
+        let plan = command(&node, &["repair"]).await.unwrap();
+        assert!(plan.contains("the journal cannot be replayed"), "{plan}");
+        assert!(kept.is_empty() || plan.contains("the next record gets offset 3"), "{plan}");
+        assert!(node.try_start().is_err(), "a dry run changes nothing");
+
+        command(&node, &["repair", "--drop-damaged", "--execute"]).await.unwrap();
+        assert_eq!(node.names("highwater-cut.highwater-journal").len(), position.iter().len());
+        assert_eq!(served(&node).await, kept, "{position:?}");
+        command(&node, &["check"]).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damage_to_the_journal_costs_nothing_without_a_reboot() {
+    for position in [Some(35), None] {
+        let node = killed().await;
+        damage_journal(&node, position);
+        // The file system of these brokers has no boot id.
+        let mark = format!("highwater-boot 1 {}\n", Disk.boot_id().unwrap());
+        fs::write(node.path().join(".lock"), mark).unwrap();
+        let report = command(&node, &["check"]).await.unwrap();
+        assert!(report.contains(" 2 offsets "), "{report}");
+    }
 }
