@@ -116,7 +116,7 @@ pub fn load_for_startup(
     let end = loaded.image.end_offset;
     if end < synced {
         let reason =
-            format!("the log ends at offset {end} but was synced beyond offset {synced}; {REMEDY}");
+            format!("the log ends at offset {end} but was synced up to offset {synced}; {REMEDY}");
         return Err(LoadError::Unusable { path: directory.to_owned(), reason });
     }
     Ok(loaded)

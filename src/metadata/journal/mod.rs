@@ -157,7 +157,7 @@ impl Journal {
         }
         self.write(bytes)?;
         self.sync()?;
-        synced_offset::record(self.files.as_ref(), &self.directory, self.end_offset);
+        synced_offset::record(self.files.as_ref(), &self.directory, batches.next_offset());
         if self.epochs.last().is_none_or(|last| last.epoch < self.epoch) {
             self.epochs.push(EpochStart { epoch: self.epoch, start: self.end_offset });
         }

@@ -4,7 +4,7 @@
 //!
 //! The file is one line of fixed length: the format version, the offset in 20 digits, and the
 //! CRC-32 of the preceding text. It is overwritten in place after each synced append, with the
-//! offset at which that append began. It is never synced: an older or invalid line only weakens the
+//! offset at which that append ended. It is never synced: an older or invalid line only weakens the
 //! check. Kafka ignores the file, and backups leave it out.
 
 use std::io;

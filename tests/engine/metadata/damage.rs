@@ -49,15 +49,38 @@ fn overwrite(disk: &SimulatedDisk, position: u64, bytes: &[u8]) {
     disk.open(&log(), OpenMode::Existing).unwrap().write_all_at(bytes, position).unwrap();
 }
 
+/// The disk after a crash between the write of an append and its acknowledgement.
+fn interrupted(before: SimulatedDisk, after: &SimulatedDisk) -> SimulatedDisk {
+    overwrite(&before, 0, &after.read(&log()).unwrap().unwrap());
+    before
+}
+
+#[test]
+fn a_flipped_bit_in_the_last_acknowledged_append_is_not_a_torn_tail() {
+    let disk = SimulatedDisk::new();
+    let mut journal = resume(&disk);
+    append(&mut journal, 1, 1).unwrap();
+    let start = disk.read(&log()).unwrap().unwrap().len();
+    append(&mut journal, 1, 2).unwrap();
+    // The leader epoch, at bytes 12 to 15, is outside the checksum and does not change the records.
+    for position in (0..start).filter(|position| !(12..16).contains(position)) {
+        let damaged = disk.copy();
+        damaged.flip_bit(&log(), start + position, 0);
+        assert!(load_end_offset(&damaged).is_err(), "byte {position}");
+    }
+}
+
 #[test]
 fn a_hole_is_a_torn_tail_only_in_the_last_append() {
     let disk = SimulatedDisk::new();
     let mut journal = resume(&disk);
     append(&mut journal, 1, 1).unwrap();
     let batch_bytes = disk.read(&log()).unwrap().unwrap().len();
+    let before_append = disk.copy();
     append(&mut journal, 30, 2).unwrap();
     let later = disk.copy();
     append(&mut resume(&later), 1, 3).unwrap();
+    let disk = interrupted(before_append, &disk);
     for disk in [&disk, &later] {
         overwrite(disk, 512, &[0; 512]);
     }
