@@ -3,7 +3,7 @@
 use std::fs::{self, OpenOptions};
 use std::io;
 use std::os::fd::BorrowedFd;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -20,6 +20,7 @@ use super::platform::{LockState, platform};
 
 /// The umask still applies, so the usual result is 0640.
 const OWNER_AND_GROUP: u32 = 0o660;
+const OTHERS: u32 = 0o007;
 
 /// The real file system. Its listings omit the files `.DS_Store` and `._*`, which macOS creates.
 #[derive(Clone, Copy, Debug)]
@@ -32,7 +33,13 @@ impl FileSystem for Disk {
     }
 
     fn open_restricted(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        Ok(Arc::new(DiskFile(open_options(mode).mode(OWNER_AND_GROUP).open(path)?)))
+        let file = open_options(mode).mode(OWNER_AND_GROUP).open(path)?;
+        let permissions = file.metadata()?.permissions().mode();
+        if permissions & OTHERS != 0 {
+            // Only its owner may change the mode of a file, and some file systems have none.
+            let _ = file.set_permissions(fs::Permissions::from_mode(permissions & !OTHERS));
+        }
+        Ok(Arc::new(DiskFile(file)))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {

@@ -351,7 +351,8 @@ fn reopen(
     active: ActiveSegment,
 ) -> io::Result<ActiveSegment> {
     let path = directory.join(segment(active.base));
-    let file = files.open(&path, OpenMode::Existing)?;
+    // Kafka and earlier releases create it readable for everyone.
+    let file = files.open_restricted(&path, OpenMode::Existing)?;
     let len = file.len()?;
     if len > active.good_bytes {
         quarantine::save_torn_tail(files, &path, active.good_bytes..len);

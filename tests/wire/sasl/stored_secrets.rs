@@ -98,6 +98,19 @@ async fn deleting_users_gives_kafka_a_snapshot_and_keeps_the_history() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn keys_are_not_appended_to_a_segment_that_others_can_read() {
+    let root = tempfile::tempdir().unwrap();
+    start_at(root.path(), &[]).await.stop().await.unwrap();
+    let log = root.path().join(METADATA);
+    let readable = std::fs::Permissions::from_mode(0o644);
+    std::fs::set_permissions(log.join(format!("{:020}.log", 0)), readable).unwrap();
+    let broker = start_at(root.path(), &[]).await;
+    assert_eq!(alter(broker.addresses(), &[], vec![upsertion(user("a"))]).await, [0]);
+    assert_eq!(modes(&log, ".log"), [0o640]);
+    broker.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn frequent_deletions_do_not_let_the_log_grow_without_limit() {
     let root = tempfile::tempdir().unwrap();
     let broker = start_at(root.path(), &[(SNAPSHOT_BYTES, "2000")]).await;
