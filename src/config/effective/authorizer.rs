@@ -16,6 +16,14 @@ const ACL_AUTHORIZER: &str = "kafka.security.authorizer.AclAuthorizer";
 
 const CLASS: &str = "authorizer.class.name";
 
+/// Ignoring one of these would let a client do what the class forbids.
+const REJECTED_CLASSES: [&str; 4] = [
+    "client.quota.callback.class",
+    "create.topic.policy.class.name",
+    "alter.config.policy.class.name",
+    "security.providers",
+];
+
 impl BrokerSettings {
     #[doc(hidden)]
     pub fn enforces_acls(&self) -> bool {
@@ -50,7 +58,7 @@ pub(crate) fn check(layers: Layers<'_>) -> Result<(), Conflict> {
     if is_enforced(layers) {
         require_default_class(layers, "principal.builder.class")?;
     }
-    require_default_class(layers, "client.quota.callback.class")
+    REJECTED_CLASSES.into_iter().try_for_each(|key| require_default_class(layers, key))
 }
 
 fn require_default_class(layers: Layers<'_>, key: &'static str) -> Result<(), Conflict> {

@@ -4,12 +4,12 @@ use crate::setting::valid::*;
 use crate::setting::{Setting, settings};
 
 pub(super) const ROWS: &[Setting] = settings! {
-    "alter.config.policy.class.name": Class = null, ANY, Low, read_only, ignored
-        => "A Java class that validates config changes. Java classes are not loaded.";
+    "alter.config.policy.class.name": Class = null, ANY, Low, read_only, not_yet
+        => "A Java class that validates config changes. Java classes cannot be loaded, so setting it fails startup.";
     "auto.create.topics.enable": Boolean = "true", ANY, High, read_only, supported
         => "Creates a missing topic when a client's metadata request names it and allows auto-creation.";
-    "create.topic.policy.class.name": Class = null, ANY, Low, read_only, ignored
-        => "A Java class that validates new topics. Java classes are not loaded.";
+    "create.topic.policy.class.name": Class = null, ANY, Low, read_only, not_yet
+        => "A Java class that validates new topics. Java classes cannot be loaded, so setting it fails startup.";
     "default.replication.factor": Int = "1", ANY, Medium, read_only, supported
         => "The default replication factor of new topics. Topic creation fails for a value above the number of brokers.";
     "delete.topic.enable": Boolean = "true", ANY, High, read_only, supported

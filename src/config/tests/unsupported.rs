@@ -37,9 +37,16 @@ fn an_unknown_authorizer_is_rejected_and_unenforced_acls_turn_any_off() {
     assert_eq!(warnings("authorizer.class.name="), [""; 0]);
 }
 
+const RESTRICTING_CLASSES: [&str; 4] = [
+    "client.quota.callback.class",
+    "create.topic.policy.class.name",
+    "alter.config.policy.class.name",
+    "security.providers",
+];
+
 #[test]
-fn a_class_for_principals_or_quotas_stops_the_start_without_a_secured_listener() {
-    for key in ["principal.builder.class", "client.quota.callback.class"] {
+fn a_class_that_restricts_clients_stops_the_start_without_a_secured_listener() {
+    for key in RESTRICTING_CLASSES.into_iter().chain(["principal.builder.class"]) {
         let refused = load_error(&format!("{AUTHORIZER}{key}=com.example.Own"));
         assert!(refused.contains(&format!("{key}: the Java class com.example.Own")), "{refused}");
     }
@@ -105,7 +112,7 @@ fn every_setting_without_effect_is_warned_about_by_name() {
         "sasl.mechanism.inter.broker.protocol",
         "security.inter.broker.protocol",
     ];
-    let is_accepted = |row: &&Setting| row.name != "client.quota.callback.class";
+    let is_accepted = |row: &&Setting| !RESTRICTING_CLASSES.contains(&row.name);
     for row in table::broker_settings().filter(|row| row.status != Status::Acts).filter(is_accepted)
     {
         let text = with_other_value(row);
