@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use highwater_config::{FILE_BYTES_MAX, SecurityProtocol, jaas_file_of};
+use highwater_config::{FILE_BYTES_MAX, SecurityProtocol, decode_text, jaas_file_of};
 use highwater_env as env;
 
 use super::{InvalidSetting, Lookup, Secret};
@@ -151,13 +151,15 @@ impl Lookup for ClientProperties {
     }
 }
 
-/// Reads a password, token or key from a file or a pipe, without its final line break. Blocks.
+/// Reads a password, token or key from a file or a pipe, without its final line breaks. Blocks.
 pub fn read_secret(path: &Path) -> Result<Secret, String> {
     let bytes = env::read_to_end(path, FILE_BYTES_MAX);
     let content = Secret::from(bytes.map_err(|e| format!("cannot read {}: {e}", path.display()))?);
-    let all = content.expose();
-    match all.strip_suffix(b"\r\n").or(all.strip_suffix(b"\n")).unwrap_or(all) {
-        [] => Err(format!("{} is empty", path.display())),
-        line => Ok(line.to_vec().into()),
+    let text = decode_text(content.expose());
+    let text = Secret::from(text.map_err(|e| format!("cannot read {}: {e}", path.display()))?);
+    let all = text.expose();
+    match all.iter().rposition(|byte| *byte != b'\n') {
+        None => Err(format!("{} is empty", path.display())),
+        Some(last) => Ok(all[..=last].to_vec().into()),
     }
 }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
+use highwater_config::decode_text;
 use highwater_env::{Disk, FileSystem};
 use highwater_gateway_schema::SCHEMA_BYTES_MAX;
 use serde_json::{Value, json};
@@ -133,14 +134,13 @@ impl SchemaArguments {
         let bytes = bytes
             .map_err(|error| unreadable(&error))?
             .ok_or_else(|| unreadable(&"no such file"))?;
-        let text = str::from_utf8(&bytes).map_err(|error| unreadable(&error))?;
-        let text = text.trim_start_matches('\u{feff}');
+        let text = decode_text(&bytes).map_err(|error| unreadable(&error))?;
         Ok(json!({ "schemaType": schema_type, "schema": text, "references": self.references }))
     }
 }
 
 fn type_by_extension(file: &Path) -> Option<SchemaType> {
-    match file.extension()?.to_str()? {
+    match file.extension()?.to_str()?.to_ascii_lowercase().as_str() {
         "avsc" => Some(SchemaType::Avro),
         "proto" => Some(SchemaType::Protobuf),
         "json" => Some(SchemaType::Json),

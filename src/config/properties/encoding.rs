@@ -1,4 +1,4 @@
-//! Text encodings of a properties file.
+//! Decodes the text files that people write: configuration, passwords and schemas.
 //!
 //! UTF-16 and UTF-32 are recognized by their byte order mark or, without one, by their NUL bytes.
 //! Anything else is read line by line: as UTF-8 where that is valid, otherwise as Latin-1, which
@@ -16,11 +16,13 @@ pub(crate) struct Decoded {
 
 /// Why a file cannot be decoded as text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum EncodingError {
+pub enum EncodingError {
+    /// The bytes contradict their byte order mark.
     #[error(
         "the file starts with the byte order mark of {0} but is not valid {0}; save it as UTF-8"
     )]
     Invalid(&'static str),
+    /// The file is not text.
     #[error(
         "the file contains NUL bytes but is neither UTF-16 nor UTF-32: it is binary or mixes \
          encodings; save it as UTF-8"
@@ -29,6 +31,12 @@ pub(crate) enum EncodingError {
 }
 
 const UTF_8_BOM: &[u8] = b"\xef\xbb\xbf";
+
+/// Returns the text of a file in any of these encodings, with `\n` for every kind of line end.
+pub fn decode_text(bytes: &[u8]) -> Result<String, EncodingError> {
+    let text = decode(bytes)?.text;
+    Ok(if text.contains('\r') { text.replace("\r\n", "\n").replace('\r', "\n") } else { text })
+}
 
 pub(crate) fn decode(bytes: &[u8]) -> Result<Decoded, EncodingError> {
     for encoding in &WIDE_ENCODINGS {

@@ -56,6 +56,25 @@ fn schemas_are_registered_listed_checked_and_deleted() {
 }
 
 #[test]
+fn a_schema_file_gives_the_same_schema_however_it_was_saved() {
+    let (broker, _) = start(&[]);
+    let directory = tempfile::tempdir().unwrap();
+    let text = "// Money\nsyntax = \"proto3\";\nmessage Money { int64 cents = 1; }\n";
+    let utf_16 = format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let files = [
+        ("plain.proto", text.as_bytes().to_vec()),
+        ("WIDE.PROTO", utf_16),
+        ("classic.proto", text.replace('\n', "\r").into_bytes()),
+    ];
+    for (name, bytes) in files {
+        let path = directory.path().join(name);
+        std::fs::write(&path, bytes).unwrap();
+        let registered = run(&broker, &format!("schema register money {}", path.display()));
+        assert_eq!(registered, "registered schema 1 under money\n", "{name}");
+    }
+}
+
+#[test]
 fn consume_decodes_only_when_asked_and_leaves_other_data_alone() {
     let (broker, client) = start(&[]);
     run(&broker, "schema register money @/money.avsc");

@@ -41,6 +41,20 @@ fn a_user_can_log_in_with_its_current_password_until_it_is_deleted() {
 }
 
 #[test]
+fn a_password_file_gives_the_same_password_however_it_was_saved() {
+    let broker = TestBroker::builder().user("admin", "admin-secret").start().unwrap();
+    let shell = Shell::to(&broker);
+    let config = broker.command_config().unwrap();
+    let files = [r"\xef\xbb\xbfpw\n", r"pw\n\n", r"pw\r", r"\xff\xfep\x00w\x00\r\x00\n\x00"];
+    for (number, bytes) in files.into_iter().enumerate() {
+        let options =
+            format!("--password-file <(printf '{bytes}') --command-config {}", config.display());
+        shell.succeed(&format!("highwater user create user{number} {options}"));
+        shell.succeed(&log_in(&format!("user{number}"), "pw", "256"));
+    }
+}
+
+#[test]
 fn users_of_a_new_or_stopped_node_are_changed_offline() {
     let home = Shell::offline();
     let start = || {
