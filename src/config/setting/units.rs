@@ -23,7 +23,7 @@ pub fn parse_bytes(text: &str) -> Result<i64, String> {
 }
 
 /// Milliseconds from `500`, `500ms`, `30s`, `5m`, `1h`, `7d`.
-pub(crate) fn parse_millis(text: &str) -> Result<i64, String> {
+pub fn parse_millis(text: &str) -> Result<i64, String> {
     parse(text, MILLIS_UNITS)
         .ok_or_else(|| "Expected a time, such as 500ms, 30s, 5m, 1h or 7d".to_owned())
 }

@@ -1,6 +1,7 @@
 //! The record headers of schedule topics: those that producers set, and those that a fired record
 //! gets. All values are text.
 
+use highwater_config::parse_millis;
 use highwater_records::record::Record;
 use highwater_types::{Offset, PartitionIndex, Timestamp};
 use jiff::{Span, SpanRelativeTo};
@@ -104,7 +105,8 @@ impl<'a> Instruction<'a> {
             (None, _, _) => {}
         }
         const TIME: &str = "Unix milliseconds or an RFC 3339 time";
-        let after = after.text("milliseconds or an ISO 8601 duration", parse_duration_ms)?;
+        let after = after
+            .text("milliseconds, a time such as 10s, or an ISO 8601 duration", parse_duration_ms)?;
         let due = match (at.text(TIME, parse_time)?, after) {
             (Some(at), None) => at,
             (None, Some(after_ms)) => Timestamp::new(appended.get().saturating_add(after_ms)),
@@ -195,10 +197,11 @@ fn parse_time(text: &str) -> Option<Timestamp> {
 
 /// Months and years have no fixed length, so `jiff` rejects them.
 fn parse_duration_ms(text: &str) -> Option<i64> {
-    natural(text).or_else(|| {
-        let span: Span = text.starts_with(['P', 'p']).then(|| text.parse().ok())??;
-        millis_rounded_up(span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?.as_nanos())
-    })
+    if text.starts_with(|first: char| first.is_ascii_digit()) {
+        return parse_millis(text).ok();
+    }
+    let span: Span = text.starts_with(['P', 'p']).then(|| text.parse().ok())??;
+    millis_rounded_up(span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?.as_nanos())
 }
 
 fn millis_rounded_up(nanos: i128) -> Option<i64> {

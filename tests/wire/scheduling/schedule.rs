@@ -31,7 +31,7 @@ fn records_fire_in_order_of_due_time_and_never_early() {
         let records = [
             Message::new("at").with("x-deliver-at", START_MS + 3_000),
             Message::new("rfc 3339").with("x-deliver-at", "2027-01-15T09:00:02+01:00"),
-            Message::after(2_000, "same time, later offset"),
+            Message::new("same time, later offset").with("x-deliver-after", "2s"),
             Message::new("iso 8601").with("x-deliver-after", "P1DT1S"),
             Message::new("past").with("x-deliver-at", 0),
         ];
@@ -164,6 +164,14 @@ fn an_invalid_record_is_refused_with_the_reason() {
             INVALID_RECORD,
             "x-deliver-at must be",
         ),
+        (plain().with("x-deliver-at", START_MS / 1_000 + 3_600), INVALID_RECORD, "not seconds"),
+        (plain().with("x-deliver-at", 20_270_115), INVALID_RECORD, "not seconds"),
+        (
+            Message::after(1, "v").with("x-expires-at", START_MS / 1_000),
+            INVALID_RECORD,
+            "not seconds",
+        ),
+        (plain().with("x-deliver-after", "-1s"), INVALID_RECORD, "x-deliver-after must be"),
         (plain().with("x-deliver-after", -1), INVALID_RECORD, "x-deliver-after must be"),
         (plain().with("x-deliver-after", "P1M"), INVALID_RECORD, "x-deliver-after must be"),
         (Message::after(1, "v").with("x-deliver-at", 1), INVALID_RECORD, "exclude each other"),
