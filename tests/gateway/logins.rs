@@ -52,10 +52,14 @@ fn allow(broker: &TestBroker, principal: &'static str, operation: i8) {
     assert_eq!(created.unwrap().results[0].error_code, 0);
 }
 
-fn bearer(client: &Client, user: &str, expires: i64) -> Client {
+pub(crate) fn token(user: &str, expires: i64) -> String {
     let parts = [json!({ "alg": "none" }), json!({ "sub": user, "iat": 1, "exp": expires })];
     let [header, claims] = parts.map(|part| URL_SAFE_NO_PAD.encode(part.to_string()));
-    client.with("authorization", &format!("Bearer {header}.{claims}."))
+    format!("Bearer {header}.{claims}.")
+}
+
+fn bearer(client: &Client, user: &str, expires: i64) -> Client {
+    client.with("authorization", &token(user, expires))
 }
 
 #[test]

@@ -32,6 +32,7 @@ mod users;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use highwater_env::Clock;
 use highwater_security::Principal;
@@ -83,6 +84,8 @@ pub struct Session {
     api_rights: Option<&'static ApiRights>,
     /// The request that this handle charges to quotas.
     meter: Option<Arc<Meter>>,
+    /// The monotonic time at which the caller's token expires.
+    credential_expires_at: Option<Duration>,
 }
 
 #[derive(Debug)]
@@ -107,7 +110,19 @@ impl Session {
             throttling: Throttling::default(),
             share_sessions: OwnedSessions::default(),
         };
-        Self { inner: Arc::new(inner), api_rights: None, meter: None }
+        Self { inner: Arc::new(inner), api_rights: None, meter: None, credential_expires_at: None }
+    }
+
+    /// Notes that the caller has logged in with a credential that expires after `lifetime`.
+    #[doc(hidden)]
+    pub fn with_credential_lifetime(self, lifetime: Option<Duration>) -> Self {
+        let now = self.clock().monotonic();
+        Self { credential_expires_at: lifetime.and_then(|time| now.checked_add(time)), ..self }
+    }
+
+    #[doc(hidden)]
+    pub fn credential_expires_at(&self) -> Option<Duration> {
+        self.credential_expires_at
     }
 
     pub fn caller(&self) -> &Caller {

@@ -44,10 +44,13 @@ impl StreamLimit {
 }
 
 /// The monotonic time at which a stream that starts now must end, so that its client logs in again:
-/// after the shortest `connections.max.reauth.ms` of the listener's mechanisms, if there is one.
+/// when its token expires, or after the shortest `connections.max.reauth.ms` of the listener's
+/// mechanisms.
 pub fn login_expiry(session: &Session) -> Option<Duration> {
     let listener = session.sasl_listener()?;
     let lifetime =
-        listener.mechanisms().filter_map(|mechanism| listener.session_lifetime(mechanism)).min()?;
-    session.clock().monotonic().checked_add(lifetime)
+        listener.mechanisms().filter_map(|mechanism| listener.session_lifetime(mechanism)).min();
+    let configured =
+        lifetime.and_then(|lifetime| session.clock().monotonic().checked_add(lifetime));
+    configured.into_iter().chain(session.credential_expires_at()).min()
 }

@@ -110,6 +110,19 @@ fn a_tail_ends_when_the_login_must_be_renewed_and_resumes_after_it() {
 }
 
 #[test]
+fn a_tail_ends_when_its_token_expires() {
+    for settings in [&[][..], &[("connections.max.reauth.ms", "3600000")]] {
+        let (broker, client) = crate::logins::start(settings);
+        let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() as i64;
+        let login = format!("Authorization: {}\r\n", crate::logins::token("admin", now + 100));
+        let mut source = EventSource::open(&client, "t", "", &login);
+        broker.advance_clock(Duration::from_secs(101));
+        produce_values(&client.basic("admin", "root"), ["late"]);
+        assert_eq!(source.next(), None);
+    }
+}
+
+#[test]
 fn only_a_tail_of_the_whole_topic_gains_new_partitions() {
     let (_broker, client) = start(&[]);
     let [mut whole, mut chosen] =

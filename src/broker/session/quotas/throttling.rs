@@ -84,6 +84,7 @@ impl Session {
         Some(Self {
             inner: Arc::clone(&self.inner),
             api_rights: self.api_rights,
+            credential_expires_at: self.credential_expires_at,
             meter: Some(Arc::new(meter)),
         })
     }

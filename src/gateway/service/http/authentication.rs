@@ -6,6 +6,7 @@
 //! connection.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Extension;
 use axum::extract::{Request, State};
@@ -30,6 +31,12 @@ pub struct Authenticator {
     passwords: Arc<PasswordCache>,
 }
 
+struct Login {
+    principal: Principal,
+    /// The time until the credential expires.
+    valid_for: Option<Duration>,
+}
+
 enum Failure {
     /// The request has no credentials of a kind that the listener accepts.
     Missing,
@@ -49,17 +56,19 @@ pub async fn authenticate(
     {
         return reply::refuse(request, ApiError::new(503, deposed), session.clock());
     }
-    let principal = match session.sasl_listener() {
-        None => session.caller().principal.clone(),
+    let Login { principal, valid_for } = match session.sasl_listener() {
+        None => Login { principal: session.caller().principal.clone(), valid_for: None },
         Some(listener) => {
             let credentials = request.headers_mut().remove(header::AUTHORIZATION);
             match authenticator.identify(&session, credentials).await {
-                Ok(principal) => principal,
+                Ok(login) => login,
                 Err(failure) => return refuse(request, &session, listener, failure).await,
             }
         }
     };
-    request.extensions_mut().insert(open_session(&session, principal));
+    request
+        .extensions_mut()
+        .insert(open_session(&session, principal).with_credential_lifetime(valid_for));
     next.run(request).await
 }
 
@@ -73,7 +82,7 @@ impl Authenticator {
         &self,
         session: &Session,
         header: Option<HeaderValue>,
-    ) -> Result<Principal, Failure> {
+    ) -> Result<Login, Failure> {
         let text = header.as_ref().and_then(|header| header.to_str().ok());
         match text.and_then(|text| text.split_once(' ')) {
             Some((scheme, encoded)) if scheme.eq_ignore_ascii_case("Basic") => {
@@ -97,7 +106,7 @@ impl Authenticator {
         session: &Session,
         user: &str,
         password: &str,
-    ) -> Result<Principal, Failure> {
+    ) -> Result<Login, Failure> {
         let plain = exchange(session, Mechanism::Plain, format!("\0{user}\0{password}").into());
         let Err(plain_failure) = plain else { return plain };
         let Some(check) = session.password_check(user, password.to_owned().into()) else {
@@ -112,19 +121,15 @@ impl Authenticator {
                 (cause, _) => Failure::Rejected(Mechanism::Scram(mechanism), cause.of(user)),
             })?;
         }
-        Ok(Principal::user(user.to_owned()))
+        Ok(Login { principal: Principal::user(user.to_owned()), valid_for: None })
     }
 }
 
 /// Runs a mechanism in which the client sends one message.
-fn exchange(
-    session: &Session,
-    mechanism: Mechanism,
-    message: Secret,
-) -> Result<Principal, Failure> {
+fn exchange(session: &Session, mechanism: Mechanism, message: Secret) -> Result<Login, Failure> {
     let exchange = session.sasl_listener().and_then(|listener| listener.begin(mechanism.name()));
     match session.sasl_step(&mut exchange.ok_or(Failure::Missing)?, message.expose()) {
-        Ok(Step::Authenticated { principal, .. }) => Ok(principal),
+        Ok(Step::Authenticated { principal, valid_for, .. }) => Ok(Login { principal, valid_for }),
         Ok(Step::Challenge(_)) => Err(Failure::Missing),
         Ok(Step::Refused { rejection, .. }) | Err(rejection) => {
             Err(Failure::Rejected(mechanism, rejection))
