@@ -8,7 +8,7 @@ use axum::Router;
 use axum::extract::Request;
 use axum::http::{HeaderValue, Version, header};
 use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use bytes::Bytes;
 use highwater_broker::session::Session;
@@ -20,7 +20,7 @@ use highwater_gateway_service::consumer::Consumers;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::authentication::{Authenticator, authenticate};
 use highwater_gateway_service::http::browsers::{self, Policy};
-use highwater_gateway_service::http::{Context, Routes, reply, scope};
+use highwater_gateway_service::http::{Connection, Context, Routes, reply, scope};
 use highwater_gateway_service::transactions::Transactions;
 use highwater_monitoring::routes;
 use highwater_security::acl::{Operation, Resource};
@@ -62,7 +62,8 @@ pub(crate) fn router(context: &Arc<Context>) -> Router {
         .layer(from_fn_with_state(Arc::clone(context), scope::enter))
         .layer(from_fn(request_spans::trace))
         .layer(from_fn_with_state(Authenticator::new(context), authenticate));
-    let probes = routes::probes().merge(grpc::health_routes(context));
+    let probes =
+        routes::probes().route_layer(from_fn(hide_causes)).merge(grpc::health_routes(context));
     let public = routes::anonymously(probes, context.sessions.clone());
     authenticated.merge(public).layer(from_fn_with_state(Policy::new(context), browsers::guard))
 }
@@ -94,6 +95,23 @@ async fn may_monitor(
 ) -> Result<Response, ApiError> {
     session.authorize(Operation::Describe, Resource::CLUSTER)?;
     Ok(next.run(request).await)
+}
+
+/// A probe needs no login, but its causes and notes name topics and groups.
+async fn hide_causes(
+    Extension(Connection { session, .. }): Extension<Connection>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let response = next.run(request).await;
+    if session.sasl_listener().is_none() && session.allows(Operation::Describe, Resource::CLUSTER) {
+        return response;
+    }
+    let body = match response.status().is_success() {
+        true => "ok\n",
+        false => "unavailable; /api/v1/overview names the cause\n",
+    };
+    (response.status(), body).into_response()
 }
 
 fn describe(mut api: OpenApi) -> Bytes {

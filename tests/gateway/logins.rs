@@ -79,6 +79,18 @@ fn only_the_probes_need_no_login() {
 }
 
 #[test]
+fn a_probe_names_causes_only_where_anyone_may_see_them() {
+    for (overrides, names_cause) in
+        [(&[][..], false), (&[("highwater.gateway.security.listener", "plaintext")], true)]
+    {
+        let (broker, client) = start(overrides);
+        broker.internals().unwrap().health.set_offline("payroll-0", "damaged");
+        let reply = client.get("/readyz");
+        assert_eq!((reply.status, reply.text().contains("payroll")), (503, names_cause));
+    }
+}
+
+#[test]
 fn the_operator_can_choose_an_anonymous_listener() {
     let (_broker, client) = start(&[("highwater.gateway.security.listener", "plaintext")]);
     client.produce("t", json!([{}])).ok();

@@ -106,6 +106,20 @@ fn the_right_to_describe_allows_no_change() {
 }
 
 #[test]
+fn sizes_need_the_right_to_describe_the_cluster() {
+    let (_broker, admin, pat) = start_secured();
+    admin.fill("t", 0, 3);
+    admin.allow_pat("DESCRIBE", "TOPIC", "t");
+    let has_sizes = || {
+        let listed = pat.get("/api/v1/topics").ok()["topics"][0].take();
+        [listed, pat.get("/api/v1/topics/t").ok()].map(|topic| topic["size_bytes"].is_u64())
+    };
+    assert_eq!(has_sizes(), [false; 2]);
+    admin.allow_pat("DESCRIBE", "CLUSTER", "kafka-cluster");
+    assert_eq!(has_sizes(), [true; 2]);
+}
+
+#[test]
 fn a_group_shows_and_resets_only_the_topics_that_the_caller_may_use() {
     let (broker, admin, pat) = start_secured();
     admin.create_topic("hidden", 1);

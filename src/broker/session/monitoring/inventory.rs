@@ -42,7 +42,7 @@ pub struct DescribableLogs {
     pub(in crate::session) summaries: Option<HashMap<(TopicId, PartitionIndex), LogSummary>>,
 }
 
-/// Whether the caller needs `DescribableLog::size_bytes`.
+/// Whether the caller needs [`DescribableLogs::size_bytes`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sizes {
     With,
@@ -72,6 +72,13 @@ impl Session {
 }
 
 impl DescribableLogs {
+    /// The total size of a log's segments. As in DescribeLogDirs, it needs `Describe` on the
+    /// cluster. Blocks on the file system.
+    pub fn size_bytes(&self, topic: &Topic, partition: PartitionIndex) -> Option<u64> {
+        let is_allowed = self.session.allows(Operation::Describe, Resource::CLUSTER);
+        is_allowed.then(|| self.get(topic, partition).size_bytes())?
+    }
+
     pub fn get(&self, topic: &Topic, partition: PartitionIndex) -> DescribableLog {
         DescribableLog(match &self.summaries {
             None => Source::Local(self.session.find(TopicRef::Id(topic.id), partition)),
@@ -109,7 +116,7 @@ impl DescribableLog {
     }
 
     /// The total size of the segments. Blocks on the file system.
-    pub fn size_bytes(&self) -> Option<u64> {
+    pub(in crate::session) fn size_bytes(&self) -> Option<u64> {
         match &self.0 {
             Source::Local(Lookup::Open(open)) => Some(open.offsets().view.size_bytes()),
             Source::Local(Lookup::Closed(closed)) => closed.size_bytes(),

@@ -207,7 +207,7 @@ fn records(logs: &DescribableLogs, topic: &Topic) -> Option<i64> {
 }
 
 fn size_bytes(logs: &DescribableLogs, topic: &Topic) -> Option<u64> {
-    indexes(topic).map(|index| logs.get(topic, index).size_bytes()).sum()
+    indexes(topic).map(|index| logs.size_bytes(topic, index)).sum()
 }
 
 fn indexes(topic: &Topic) -> impl Iterator<Item = PartitionIndex> {

@@ -45,7 +45,7 @@ pub async fn of_topic(session: &Session, name: &str) -> Result<Vec<PartitionOffs
             start_offset: known(&starts[index]),
             last_stable_offset: known(&stable[index]),
             end_offset: known(&ends[index]),
-            size_bytes: logs.get(topic, PartitionIndex::new(partition)).size_bytes(),
+            size_bytes: logs.size_bytes(topic, PartitionIndex::new(partition)),
         };
         Ok((0..count).zip(0..).map(describe).collect())
     })
