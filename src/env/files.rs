@@ -94,8 +94,8 @@ pub trait FileLock: Send + Sync + Debug {}
 pub trait FileSystem: Send + Sync + Debug {
     /// Opens a file.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>>;
-    /// As [`FileSystem::open`], for a file that may hold secrets: users outside its group get no access,
-    /// whatever the umask or its previous mode.
+    /// As [`FileSystem::open`], for a file that may hold secrets: users outside its group get no
+    /// access, whatever the umask or its previous mode.
     fn open_restricted(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         self.open(path, mode)
     }

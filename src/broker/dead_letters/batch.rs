@@ -1,9 +1,9 @@
 //! Builds a batch of dead letters from the records of the source partition.
 //!
-//! A dead letter has the record's own headers followed by KIP-1191's and the topic id, and in copy mode its key and
-//! value. One whose record is deleted, corrupt, or too large for the topic or the memory budget
-//! has only KIP-1191's headers. The copy of a record that is not committed has one more, which keeps a redrive from
-//! publishing it unchecked.
+//! A dead letter has the record's own headers followed by KIP-1191's and the topic id, and in copy
+//! mode its key and value. One whose record is deleted, corrupt, or too large for the topic or the
+//! memory budget has only the added headers. The copy of a record that is not committed has one
+//! more, which keeps a redrive from publishing it unchecked.
 
 use std::io;
 use std::ops::{ControlFlow, Range};

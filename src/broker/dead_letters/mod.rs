@@ -3,8 +3,8 @@
 //! A share-partition stores a range as archiving, has its dead letters written here, and then
 //! stores it as archived. A crash in between repeats the dead letters. Unlike in Kafka, a failed
 //! write is retried for as long as the group has a dead-letter topic; the range stays in the window
-//! of its share-partition meanwhile, which bounds the number of waiting writes. A hold on the source
-//! log keeps its records.
+//! of its share-partition meanwhile, which bounds the number of waiting writes. A hold on the
+//! source log keeps its records.
 //!
 //! `target` finds and checks the topic, `batch` copies the records, and `stats` counts. `remote`
 //! appends for another broker.
