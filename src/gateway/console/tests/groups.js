@@ -14,7 +14,7 @@ async function prepare(broker) {
   await Promise.all(ids.map((id) => broker.cli("consume", "orders", "--group", id, "--max", "4")));
 }
 
-suite("groups", { options: ["--topic", "orders"], prepare }, (test) => {
+suite("groups", { options: ["--topic=orders", "--topic=refunds"], prepare }, (test) => {
   test("show their lag, and are reset after a preview", async (ui, broker) => {
     await ui.visit("groups/billing");
     await ui.column("Lag", ["6"]);
@@ -72,10 +72,14 @@ suite("groups", { options: ["--topic", "orders"], prepare }, (test) => {
     await ui.page.unrouteAll({ behavior: "wait" });
   });
 
-  test("forget a topic", async (ui) => {
+  test("forget a topic", async (ui, broker) => {
+    // The group needs a second topic, because the broker soon deletes a group without offsets.
+    await broker.produce("refunds", [{ value: "0" }]);
+    await broker.cli("consume", "refunds", "--group", "billing");
     await ui.visit("groups/billing");
+    await ui.column("Topic", ["orders", "refunds"]);
     await ui.press("Delete a topic's offsets");
-    await ui.submit("Delete");
-    await ui.sees("No offsets");
+    await ui.submit("Delete", { Topic: "orders" });
+    await ui.column("Topic", ["refunds"]);
   });
 });

@@ -94,6 +94,11 @@ export class Console {
     );
   }
 
+  /** What the page shows and what has gone wrong, for the report of a failed test. */
+  async describe() {
+    return [await this.page.locator("body").innerText(), ...this.#problems].join("\n");
+  }
+
   forgetProblems() {
     this.#problems = [];
   }

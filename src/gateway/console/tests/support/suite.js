@@ -35,8 +35,13 @@ export function suite(name, { options = [], login, prepare }, declare) {
       await broker?.stop();
     });
     declare((title, body) => {
-      it(title, async () => {
-        await body(ui, broker);
+      it(title, async (context) => {
+        try {
+          await body(ui, broker);
+        } catch (error) {
+          context.diagnostic(await ui.describe());
+          throw error;
+        }
         ui.assertClean();
       });
     });
