@@ -1,4 +1,4 @@
-# Highwater with Prometheus and Grafana; see docs/operations/monitoring.md.
+# Highwater with daily backups, Prometheus and Grafana; see docs/operations/monitoring.md.
 #
 #     docker compose -f docker/compose.yaml up --build --detach
 #
@@ -7,7 +7,7 @@ name: highwater
 
 services:
   highwater:
-    build:
+    build: &image
       context: ..
       dockerfile: docker/Dockerfile
     environment:
@@ -22,14 +22,31 @@ services:
       HIGHWATER_GATEWAY_LISTEN: ":8082"
       # A published port does not arrive on loopback, so the check against DNS rebinding needs this.
       HIGHWATER_GATEWAY_ALLOWED_HOSTS: highwater
+      HIGHWATER_BACKUP_DIR: /backups
     ports:
       - 127.0.0.1:${BROKER_PORT:-9092}:9092
       - 127.0.0.1:${METRICS_PORT:-9644}:9644
       - 127.0.0.1:${GATEWAY_PORT:-8082}:8082
     volumes:
       - highwater:/data
+      - ${BACKUP_VOLUME:-backups}:/backups:ro
     # The broker gives up on a clean shutdown after 60 seconds.
     stop_grace_period: 70s
+    restart: unless-stopped
+
+  backup:
+    build: *image
+    entrypoint: [highwater, backup, /backups, --data-dir=/data]
+    command: ["--keep=${BACKUP_KEEP:-7}", "--every=${BACKUP_EVERY:-24h}"]
+    init: true
+    healthcheck:
+      disable: true
+    volumes:
+      - highwater:/data:ro
+      - ${BACKUP_VOLUME:-backups}:/backups
+    depends_on:
+      highwater:
+        condition: service_healthy
     restart: unless-stopped
 
   prometheus:
@@ -68,5 +85,6 @@ services:
 
 volumes:
   highwater:
+  backups:
   prometheus:
   grafana:

@@ -29,7 +29,7 @@ common() {
   install -d -m 1777 "$root/tmp"
   # A new volume inherits the mode of its mount point, and the container may run as any user.
   install -d -m 777 -o $user "$root"{/data,/store,/var/lib/kafka{,/data},/bitnami{,/kafka{,/data}}} \
-    "$root"/tmp/{kraft-combined-logs,kafka-logs}
+    "$root"/backups "$root"/tmp/{kraft-combined-logs,kafka-logs}
 }
 
 # There is no base system, so the image gets the binary's shared libraries and an account.

@@ -18,6 +18,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import time
 import urllib.error
 import urllib.parse
 import urllib.request
@@ -128,7 +129,7 @@ def check_compose_file() -> None:
         return
     output = run([*compose, "-f", DOCKER / "compose.yaml", "config", "--format", "json"]).stdout
     for name, service in json.loads(output)["services"].items():
-        if any(port.get("host_ip") != "127.0.0.1" for port in service["ports"]):
+        if any(port.get("host_ip") != "127.0.0.1" for port in service.get("ports", [])):
             sys.exit(f"{name} publishes a port beyond loopback")
         for volume in service["volumes"]:
             if volume["type"] == "bind" and not Path(volume["source"]).exists():
@@ -154,11 +155,14 @@ def start(stack: ExitStack, work: Path, *command: str) -> "subprocess.Popen[byte
 def start_broker(stack: ExitStack, work: Path) -> tuple["subprocess.Popen[bytes]", str, str]:
     """Returns the process, its Kafka address and its HTTP address."""
     binary = highwater_binary()
+    (work / "backups").mkdir()
+    (work / time.strftime("backups/highwater-%Y%m%dT%H%M%S.000Z.tar.zst", time.gmtime())).touch()
     # Only a broker with a TLS listener has the certificate metrics.
     options = [
         "--listen=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0",
         f"--set=ssl.keystore.location={ROOT}/tests/golden/tls/openssl-plain.p12",
         "--http=127.0.0.1:0",
+        f"--set=highwater.backup.dir={work}/backups",
     ]
     broker = start(stack, work, str(binary), *options)
     log = work / f"{binary.name}.log"

@@ -512,3 +512,17 @@ tests:
             exp_annotations:
               summary: "Brokers that have left the cluster within the last hour: 1."
       - {alertname: HighwaterBrokersMissing, eval_time: 75m, exp_alerts: []}
+
+  # The backup after the first one fails.
+  - interval: 4m
+    input_series:
+      - series: 'highwater_backup_newest_timestamp_seconds{job="highwater"}'
+        values: 60+0x420
+    alert_rule_test:
+      - {alertname: HighwaterBackupTooOld, eval_time: 26h30m, exp_alerts: []}
+      - alertname: HighwaterBackupTooOld
+        eval_time: 27h30m
+        exp_alerts:
+          - exp_labels: {job: highwater, severity: warning}
+            exp_annotations:
+              summary: No complete backup has been taken for more than 26 hours.

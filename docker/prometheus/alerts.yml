@@ -220,6 +220,13 @@ groups:
         annotations:
           summary: Segments cannot be uploaded to the object store, or deleted there.
 
+      - alert: HighwaterBackupTooOld
+        expr: time() - highwater_backup_newest_timestamp_seconds{job="highwater"} > 26 * 3600
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: No complete backup has been taken for more than 26 hours.
+
       - alert: HighwaterWriteAheadLogSlow
         expr: |
           histogram_quantile(0.99, rate(highwater_wal_put_seconds_bucket{job="highwater"}[5m])) > 1

@@ -25,6 +25,10 @@ impl DirectoryHistory for RegisteredDirectory<'_> {
         has_used && broker.broker_epoch > broker_epoch
     }
 
+    fn is_last_broker(&self, broker_epoch: i64) -> bool {
+        self.image.broker(self.node).is_none_or(|broker| broker.broker_epoch <= broker_epoch)
+    }
+
     fn was_last_used_by_kafka(&self) -> bool {
         self.image.broker(self.node).is_some_and(|broker| !broker.is_by_highwater())
     }

@@ -10,6 +10,7 @@ use highwater_env::{ByteBudget, Clock, ClockReading, Pool};
 use highwater_metadata::Image;
 use highwater_observe::{DeliveryMetrics, warn};
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 /// A larger change of the wall clock against the monotonic clock is a step.
 pub(super) const STEP_MS_MIN: i64 = 1_000;
@@ -23,9 +24,13 @@ pub(super) struct DeliveryContext {
     pub(super) started: ClockReading,
     latest: Mutex<ClockReading>,
     token_serial: AtomicI64,
+    recovering: watch::Sender<()>,
     /// The last result of [`Self::has_schedule_topics`], and the configs for which it holds.
     has_schedule_topics: Mutex<(Weak<dyn Any + Send + Sync>, bool)>,
 }
+
+/// Held for each schedule partition that may have a firing in doubt that it has not looked at.
+pub(super) type Recovering = watch::Receiver<()>;
 
 impl DeliveryContext {
     pub(super) fn new(clock: Arc<dyn Clock>, budget: &ByteBudget) -> Arc<Self> {
@@ -38,8 +43,24 @@ impl DeliveryContext {
             started,
             latest,
             token_serial: AtomicI64::new(0),
+            recovering: watch::Sender::new(()),
             has_schedule_topics: Mutex::new((Weak::<()>::new(), false)),
         })
+    }
+
+    pub(super) fn begin_recovery(&self) -> Recovering {
+        self.recovering.subscribe()
+    }
+
+    /// True until the firings that the previous run left in doubt have been looked up in their
+    /// targets. Whatever deletes records must wait, or it could remove the evidence.
+    pub(super) fn is_recovering(&self) -> bool {
+        !self.recovering.is_closed()
+    }
+
+    /// Waits until [`Self::is_recovering`] is false. Cancel safe.
+    pub(super) async fn recovered(&self) {
+        self.recovering.closed().await;
     }
 
     /// Returns a number that is unique within this run of the broker.

@@ -1,5 +1,7 @@
 //! The names of the internal topics (Kafka's `Topic`). Their configs are in `admin::topics`.
 
+pub use highwater_coordinator::transactions::GATEWAY_TRANSACTIONS;
+
 /// The topic that stores groups and committed offsets.
 pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 
@@ -8,9 +10,6 @@ pub const TRANSACTION_STATE: &str = "__transaction_state";
 
 /// The topic that stores the state of share groups.
 pub(super) const SHARE_GROUP_STATE: &str = "__share_group_state";
-
-/// The topic that stores the open transactions of the gateway.
-pub const GATEWAY_TRANSACTIONS: &str = "__gateway_transactions";
 
 /// The metadata log. Clients never see it as a topic, and cannot create a topic of this name.
 pub(super) const CLUSTER_METADATA: &str = "__cluster_metadata";

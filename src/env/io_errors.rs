@@ -6,8 +6,13 @@ use rustix::io::Errno;
 
 /// True if the disk is full or file descriptors are exhausted. The operation can be retried later.
 pub fn is_resource_exhausted(error: &io::Error) -> bool {
+    is_disk_full(error) || is_out_of_descriptors(error)
+}
+
+/// True if the volume or the user's quota has no space left.
+#[doc(hidden)]
+pub fn is_disk_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
-        || is_out_of_descriptors(error)
 }
 
 /// True if the process or the system is out of file descriptors.

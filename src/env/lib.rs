@@ -36,7 +36,7 @@ mod unsynced;
 
 use std::sync::Arc;
 
-pub use self::io_errors::is_out_of_descriptors;
+pub use self::io_errors::{is_disk_full, is_out_of_descriptors};
 #[doc(hidden)]
 pub use self::io_errors::{is_path_error, is_resource_exhausted};
 pub use budget::Pool;

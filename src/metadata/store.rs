@@ -48,6 +48,7 @@ pub struct MetadataStore {
     node: Node,
     directory: PathBuf,
     local: LocalBroker,
+    previous_broker_epoch: Option<i64>,
     leader_epoch: LeaderEpoch,
     /// The online log directories, in which new partitions may be placed.
     directories: Mutex<LogDirectories>,
@@ -105,15 +106,18 @@ impl MetadataStore {
         args: OpenMetadata,
         validated: ValidatedLog,
     ) -> Result<Self, OpenMetadataError> {
+        let previous_broker_epoch =
+            validated.image().broker(args.node_id).map(|broker| broker.broker_epoch);
         let opened = open::open(&args, validated)?;
-        Ok(Self::new(
+        let store = Self::new(
             args,
             opened.node,
             opened.image,
             opened.broker_epoch,
             opened.journal.epoch(),
             Some(opened.journal),
-        ))
+        );
+        Ok(Self { previous_broker_epoch, ..store })
     }
 
     fn new(
@@ -128,6 +132,7 @@ impl MetadataStore {
         Self {
             directory: args.directory,
             local: LocalBroker { id: args.node_id, epoch: broker_epoch },
+            previous_broker_epoch: None,
             leader_epoch,
             directories: Mutex::new(LogDirectories::new(usable, args.node_id, &image)),
             metadata_directory_lock: None,
@@ -334,6 +339,12 @@ impl MetadataStore {
     /// Epoch of this node's registration, for `.kafka_cleanshutdown`.
     pub fn broker_epoch(&self) -> i64 {
         self.local.epoch
+    }
+
+    /// The epoch of the registration that this one has replaced. `None` in a cluster.
+    #[doc(hidden)]
+    pub fn previous_broker_epoch(&self) -> Option<i64> {
+        self.previous_broker_epoch
     }
 
     /// Writes the auxiliary files that only Kafka needs (`quorum-state`, `partition.metadata`, the

@@ -1,4 +1,4 @@
-//! The space on the volumes of the log directories, and their write-ahead journals.
+//! The space on the volumes of the log directories, their write-ahead journals and their backups.
 
 use highwater_broker::session::Session;
 use highwater_env::DiskSpace;
@@ -7,6 +7,13 @@ use highwater_observe::{MetricKind, MetricSink};
 /// Blocks on the file system.
 pub(crate) fn expose(out: &mut dyn MetricSink, session: &Session) {
     journals(out, session);
+    if let Some(time) = session.newest_backup() {
+        out.gauge(
+            "highwater_backup_newest_timestamp_seconds",
+            "Unix time of the newest complete archive in highwater.backup.dir, or 0 if there is none.",
+            time.get() / 1000,
+        );
+    }
     let volumes = session.log_dir_space();
     let mut per_directory = |name: &str, help: &str, value: fn(&DiskSpace) -> u64| {
         out.family(name, MetricKind::Gauge, help);

@@ -45,6 +45,14 @@ pub struct Headers<'a> {
     bytes: &'a [u8],
 }
 
+/// A copy of [`Headers`], which takes no more memory than their encoding.
+#[derive(Clone, Debug)]
+#[doc(hidden)]
+pub struct OwnedHeaders {
+    count: usize,
+    bytes: Vec<u8>,
+}
+
 /// Why a record is malformed. The texts are Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordDamage {
@@ -150,6 +158,18 @@ impl<'a> Record<'a> {
     }
 }
 
+impl From<Headers<'_>> for OwnedHeaders {
+    fn from(headers: Headers<'_>) -> Self {
+        Self { count: headers.count, bytes: headers.bytes.to_vec() }
+    }
+}
+
+impl OwnedHeaders {
+    pub fn as_headers(&self) -> Headers<'_> {
+        Headers { count: self.count, bytes: &self.bytes }
+    }
+}
+
 impl<'a> Headers<'a> {
     pub const NONE: Headers<'static> = Headers { count: 0, bytes: &[] };
 
@@ -162,7 +182,7 @@ impl<'a> Headers<'a> {
     }
 
     /// Iterates over the keys and values in order.
-    pub fn iter(&self) -> impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + Clone {
+    pub fn iter(&self) -> impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + Clone + use<'a> {
         let mut from = Cursor::new(self.bytes);
         (0..self.count).map_while(move |_| Self::read_one(&mut from).ok())
     }

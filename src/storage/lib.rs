@@ -6,6 +6,7 @@
 
 #![deny(unsafe_code)]
 
+pub mod backup_series;
 pub mod boot_mark;
 pub mod checkpoint_file;
 pub mod checksum;
@@ -17,6 +18,7 @@ mod inspect;
 pub mod journal;
 pub mod letter_case;
 mod log_directory;
+pub mod log_starts;
 pub mod manifest;
 mod meta_properties;
 pub mod mirrored_file;

@@ -42,6 +42,25 @@ impl Checkpoint {
             Self::Cleaner => "cleaner-offset-checkpoint",
         }
     }
+
+    /// Reads this checkpoint of a log directory. As at startup, a corrupt one counts as empty.
+    #[doc(hidden)]
+    pub fn read_in(self, files: &dyn FileSystem, directory: &Path) -> io::Result<OffsetCheckpoint> {
+        let bytes = files.read(&directory.join(self.file_name()))?.unwrap_or_default();
+        Ok(checkpoint_file::decode_offsets(&bytes).unwrap_or_default())
+    }
+
+    /// Replaces this checkpoint of a log directory durably.
+    #[doc(hidden)]
+    pub fn write_in(
+        self,
+        files: &dyn FileSystem,
+        directory: &Path,
+        offsets: &OffsetCheckpoint,
+    ) -> io::Result<()> {
+        let bytes = checkpoint_file::encode_offsets(offsets);
+        write_atomically(files, &directory.join(self.file_name()), &bytes)
+    }
 }
 
 /// How the previous run left the directory.
@@ -184,8 +203,7 @@ impl LogDirectory {
 
     /// Replaces a checkpoint durably.
     pub fn write_checkpoint(&self, kind: Checkpoint, offsets: &OffsetCheckpoint) -> io::Result<()> {
-        let bytes = checkpoint_file::encode_offsets(offsets);
-        write_atomically(self.env.files.as_ref(), &self.path.join(kind.file_name()), &bytes)
+        kind.write_in(self.env.files.as_ref(), &self.path, offsets)
     }
 
     /// Fsyncs the directory, making creations, renames and deletions durable.

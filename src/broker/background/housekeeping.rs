@@ -90,7 +90,7 @@ impl Background {
 
     fn run_job(&self, job: Job) {
         match job {
-            Job::Retention | Job::Clean(_) if self.schedules.is_recovering() => {
+            Job::Retention | Job::Clean(_) if self.partitions.delivery_context.is_recovering() => {
                 self.scheduler.schedule(RECOVERY_WAIT_MS, job);
             }
             Job::StartFiring(partition) => self.schedules.start_partition(&partition),

@@ -17,6 +17,7 @@ use crate::scheduler::Job;
 
 impl Background {
     pub(super) fn apply_retention(&self) {
+        self.renew_expired_policies();
         // List these first. In the other order, a log that is opened meanwhile is in neither list.
         let closed =
             self.partitions.due_for_retention(self.env.files.as_ref(), self.env.clock.wall());
@@ -29,6 +30,18 @@ impl Background {
         }
         self.apply_retention_to_closed(closed);
         self.open_dirty_logs();
+    }
+
+    fn renew_expired_policies(&self) {
+        let now = self.env.clock.wall();
+        let mut expired = self.partitions.topics();
+        expired.retain(|topic| topic.policy().valid_until.is_some_and(|until| until < now));
+        if expired.is_empty() {
+            return;
+        }
+        let image = self.metadata.image();
+        let topics = expired.iter().filter_map(|topic| image.topic_by_id(topic.id).cloned());
+        self.partitions.apply_topics(&topics.collect::<Vec<_>>());
     }
 
     /// Opens the logs that a previous run left dirty. The cleaner checks a log when it is opened.

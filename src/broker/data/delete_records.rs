@@ -59,11 +59,19 @@ impl DataPlane {
         let this = Arc::clone(self);
         Step::serial(async move {
             let (mut opened, waiter) = off_thread(move || open_all(requested)).await;
+            let mut is_recovered = false;
             let ready = async {
+                this.partitions.delivery_context.recovered().await;
+                is_recovered = true;
                 waiter.completed().await;
                 wait_for_schedulers(&mut opened).await;
             };
             let synced_in_time = this.env.clock.timeout(timeout, ready).await.is_ok();
+            if !is_recovered {
+                let timed_out =
+                    |entry: OpenedPartition| entry.and(Err(DeleteRecordsError::TimedOut));
+                return Step::Now(opened.into_iter().map(timed_out).collect());
+            }
             Step::Now(off_thread(move || this.advance_all(&opened, synced_in_time)).await)
         })
     }

@@ -164,7 +164,12 @@ impl LogDir {
     pub fn write_checkpoint(&self, kind: Checkpoint, offsets: &OffsetCheckpoint) -> io::Result<()> {
         let files = self.files.lock();
         let Some(directory) = files.as_ref() else { return Ok(()) };
-        let written = self.open_logs().retry(|| directory.write_checkpoint(kind, offsets));
+        let written = self.open_logs().retry(|| {
+            if kind == Checkpoint::LogStart {
+                self.write_log_start_copy(offsets)?;
+            }
+            directory.write_checkpoint(kind, offsets)
+        });
         if let Err(error) = &written {
             // A full disk is not a failure of the directory: the old checkpoint remains valid, and
             // only makes recovery take longer.

@@ -34,7 +34,7 @@ impl FailedDirectory {
 #[derive(Debug)]
 pub struct DirectoryFailures {
     online: AtomicUsize,
-    metadata: Arc<MetadataStore>,
+    pub(super) metadata: Arc<MetadataStore>,
     shutdown: Shutdown,
     pub(super) health: Arc<Health>,
     pub(super) metrics: Arc<Metrics>,

@@ -4,6 +4,7 @@
 //! appends, reads fail with KAFKA_STORAGE_ERROR, and it gets no clean shutdown marker.
 //!
 //! - `checkpoints`, `stale_entries`: the offset checkpoints, and their entries for deleted topics.
+//! - `log_starts`: verifies the log start offset checkpoint.
 //! - `failures`: counts offline directories and shuts the broker down if necessary.
 //! - `disk_full`, `stalls`: detect a full disk and a stalling disk.
 //! - `open_logs`: limits the file descriptors that logs hold.
@@ -13,6 +14,7 @@ mod checkpoints;
 mod disk_full;
 mod events;
 mod failures;
+mod log_starts;
 pub(super) mod open_logs;
 mod stale_entries;
 pub(super) mod stalls;
@@ -44,6 +46,7 @@ use self::disk_full::DiskFullState;
 pub(super) use self::events::{DirectoryEvent, DirectoryListener};
 pub(super) use self::failures::DirectoryFailures;
 pub use self::failures::FailedDirectory;
+use self::log_starts::StoredLogStarts;
 use self::open_logs::OpenLogs;
 use self::stale_entries::StaleEntries;
 
@@ -111,25 +114,24 @@ impl LogDir {
         let held_logs = held::logs(env.files.as_ref(), &path)
             .map_err(|source| OpenDirectoryError::Io { path: path.clone(), source })?;
         let read = |kind| read_checkpoint(&directory, kind);
-        let [recovery_points, log_start_offsets, high_watermarks, cleaner_offsets] = [
-            read(Checkpoint::RecoveryPoint)?,
-            read(Checkpoint::LogStart)?,
-            read(Checkpoint::HighWatermark)?,
-            read(Checkpoint::Cleaner)?,
-        ];
-        let all = [&recovery_points, &log_start_offsets, &high_watermarks, &cleaner_offsets];
-        let some_are_lost = all.iter().any(|checkpoint| checkpoint.is_none());
+        let recovery_points = read(Checkpoint::RecoveryPoint)?;
+        let high_watermarks = read(Checkpoint::HighWatermark)?;
+        let cleaner_offsets = read(Checkpoint::Cleaner)?;
+        let log_starts =
+            StoredLogStarts::read(env.files.as_ref(), &directory, &manifest, &failures)?;
+        let others = [&recovery_points, &high_watermarks, &cleaner_offsets];
+        let some_are_lost = log_starts.is_lost || others.iter().any(|found| found.is_none());
         let directory = Arc::new(Self {
             env: env.clone(),
             id: directory.directory_id(),
             last_shutdown: directory.last_shutdown(),
             cache_survived: boot_mark::is_current(env.files.as_ref(), &path),
             recovery_points: recovery_points.unwrap_or_default(),
-            log_start_checkpoint: match log_start_offsets {
-                Some(_) => LogStartCheckpoint::Read,
-                None => LogStartCheckpoint::Lost,
+            log_start_checkpoint: match log_starts.is_lost {
+                true => LogStartCheckpoint::Lost,
+                false => LogStartCheckpoint::Read,
             },
-            log_start_offsets: log_start_offsets.unwrap_or_default(),
+            log_start_offsets: log_starts.offsets,
             high_watermarks: high_watermarks.unwrap_or_default(),
             cleaner_offsets: cleaner_offsets.unwrap_or_default(),
             stale: StaleEntries::default(),
@@ -151,7 +153,9 @@ impl LogDir {
         if !directory.needs_recovery() {
             directory.mark_recovered();
         }
-        if some_are_lost {
+        let rewrite =
+            || directory.write_checkpoint(Checkpoint::LogStart, &directory.log_start_offsets);
+        if (log_starts.needs_rewrite && rewrite().is_err()) || some_are_lost {
             // Rewrite lost checkpoints even if no offset changes.
             directory.mark_changed();
         }

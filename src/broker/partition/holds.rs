@@ -9,6 +9,7 @@ use tokio::sync::watch;
 
 use super::Partition;
 use super::firing_leases::FiringLeases;
+use super::index_queries::IndexQueries;
 
 #[derive(Debug, Default)]
 pub(super) struct Holds {
@@ -17,6 +18,7 @@ pub(super) struct Holds {
     /// Take the place of the holds for firings in a cluster.
     leases: FiringLeases,
     schedule: Option<ScheduleProgress>,
+    queries: IndexQueries,
 }
 
 /// How far the scheduler of a partition has come.
@@ -111,9 +113,21 @@ impl Partition {
         self.holds().send_modify(|holds| holds.schedule = progress);
     }
 
+    pub(crate) fn has_index_queries(&self) -> bool {
+        self.holds.get().is_some_and(|holds| !holds.borrow().queries.is_empty())
+    }
+
     pub(super) fn change_leases<T>(&self, change: impl FnOnce(&mut FiringLeases) -> T) -> T {
+        self.change_holds(|holds| change(&mut holds.leases))
+    }
+
+    pub(super) fn change_queries<T>(&self, change: impl FnOnce(&mut IndexQueries) -> T) -> T {
+        self.change_holds(|holds| change(&mut holds.queries))
+    }
+
+    fn change_holds<T>(&self, change: impl FnOnce(&mut Holds) -> T) -> T {
         let mut result = None;
-        self.holds().send_modify(|holds| result = Some(change(&mut holds.leases)));
+        self.holds().send_modify(|holds| result = Some(change(holds)));
         result.expect("send_modify has called the closure")
     }
 

@@ -35,6 +35,7 @@ mod fetch_watch;
 mod firing_leases;
 mod holds;
 mod idle;
+mod index_queries;
 mod journal;
 mod offsets;
 mod purgatory;

@@ -12,7 +12,7 @@ use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use highwater_config::{Delivery, SchemaValidation, Tiering, TopicSettings, Validation};
 use highwater_env::ByteBudget;
 use highwater_log::BatchRules;
-use highwater_types::{PartitionIndex, TopicId, TopicName};
+use highwater_types::{PartitionIndex, Timestamp, TopicId, TopicName};
 use parking_lot::{Mutex, RwLock};
 
 use super::Partition;
@@ -43,6 +43,8 @@ pub struct TopicPolicy {
     pub(crate) delivery: Delivery,
     pub(crate) schemas: Option<SchemaValidation>,
     pub(crate) tiering: Tiering,
+    /// After this time it must be resolved again, although no config has changed.
+    pub(crate) valid_until: Option<Timestamp>,
 }
 
 impl TopicPolicy {
@@ -59,7 +61,14 @@ impl TopicPolicy {
         let validation = if reads_records { Validation::Strict } else { validation };
         let memory = Some(Arc::clone(memory));
         let rules = BatchRules { validation, memory, ..BatchRules::of(&settings) };
-        Self { rules, settings: Arc::new(settings), delivery, schemas, tiering: Tiering::Off }
+        Self {
+            rules,
+            settings: Arc::new(settings),
+            delivery,
+            schemas,
+            tiering: Tiering::Off,
+            valid_until: None,
+        }
     }
 }
 

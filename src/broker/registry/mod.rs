@@ -38,7 +38,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use highwater_config::{
-    BrokerSettings, CleanerSettings, Delivery, Durability, SchemaValidation, Tiering, TopicSettings,
+    BrokerSettings, CleanerSettings, Delivery, Durability, SchemaValidation, Tiering,
+    TopicSettings, adjust_for_lowered_delay,
 };
 use highwater_env::ByteBudget;
 use highwater_log::TailPool;
@@ -84,6 +85,7 @@ pub struct PartitionRegistry {
     remote_storage: Option<Arc<RemoteStorage>>,
     /// When to next check each unopened log for retention. Cleared when configs may have changed.
     next_retention_check: Mutex<HashMap<TopicPartition, Timestamp>>,
+    updating_policy: Mutex<()>,
     /// The unopened logs that have already been checked for cleaning. Cleared when configs may have
     /// changed.
     checked_for_cleaning: Mutex<BTreeSet<TopicPartition>>,
@@ -97,7 +99,7 @@ pub struct PartitionRegistry {
 highwater_env::thread_safe! { PartitionRegistry {
     topics, metadata, placement, scheduler, listener, delivery_context, tail_pool, settings,
     dynamic_config, budget, health, remote_storage, next_retention_check, checked_for_cleaning,
-    orphaned_transactions, is_coordinator, closed,
+    updating_policy, orphaned_transactions, is_coordinator, closed,
 }}
 
 /// The arguments of [`PartitionRegistry::new`].
@@ -178,6 +180,7 @@ impl PartitionRegistry {
             health: args.health,
             remote_storage: args.remote_storage,
             next_retention_check: Mutex::default(),
+            updating_policy: Mutex::new(()),
             checked_for_cleaning: Mutex::default(),
             orphaned_transactions: OrphanedTransactions::default(),
             closed: RwLock::new(false),
@@ -356,7 +359,7 @@ impl PartitionRegistry {
         self.checked_for_cleaning.lock().clear();
         for partitions in self.topics() {
             match image.topic_by_id(partitions.id) {
-                Some(topic) => self.refresh(&image, topic, &partitions),
+                Some(topic) => self.refresh(topic, &partitions),
                 None => self.remove(&partitions),
             }
         }
@@ -391,7 +394,7 @@ impl PartitionRegistry {
             let in_use = self.topics.read().get(&topic.id).cloned();
             match (image.topic_by_id(topic.id), in_use) {
                 (Some(topic), Some(partitions)) => {
-                    self.refresh(&image, topic, &partitions);
+                    self.refresh(topic, &partitions);
                     names.for_each(|name| self.forget_checks(&name));
                 }
                 (Some(_), None) => {}
@@ -428,9 +431,11 @@ impl PartitionRegistry {
         let is_ordinary = !is_internal(topic.name.as_str());
         let delivery = if is_ordinary { Delivery::of(&overrides) } else { Delivery::Immediate };
         let schemas = SchemaValidation::of(&overrides).filter(|_| is_ordinary);
+        let now = self.delivery_context.clock.wall();
+        let valid_until = adjust_for_lowered_delay(&overrides, &mut settings, now);
         let policy =
             TopicPolicy::new(settings, delivery, schemas, self.settings.validation, &self.budget);
-        TopicPolicy { tiering: self.tiering_of(image, topic), ..policy }
+        TopicPolicy { tiering: self.tiering_of(image, topic), valid_until, ..policy }
     }
 
     /// The topic's configs count only on a single node with a store, and not for a coordinator.
@@ -487,18 +492,23 @@ impl PartitionRegistry {
         partitions.grow(topic.partitions.len(), |index| self.placement.found(&topic.name, index));
     }
 
-    fn refresh(&self, image: &Image, topic: &Topic, partitions: &TopicPartitions) {
+    fn refresh(&self, topic: &Topic, partitions: &TopicPartitions) {
         for partition in partitions.open_partitions() {
             if let Some(state) = topic.partition(partition.index()) {
                 partition.set_leader_epoch(state.leader_epoch);
             }
         }
-        let policy = self.policy_of(image, topic);
+        // Of two concurrent updates, the later one must use the later image.
+        let _updating = self.updating_policy.lock();
+        let image = self.metadata.image();
+        let Some(topic) = image.topic_by_id(topic.id) else { return };
+        let policy = self.policy_of(&image, topic);
         let current = partitions.policy();
         if policy.settings != current.settings
             || policy.delivery != current.delivery
             || policy.schemas != current.schemas
             || policy.tiering != current.tiering
+            || policy.valid_until != current.valid_until
         {
             partitions.set_policy(policy);
         }

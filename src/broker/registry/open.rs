@@ -2,6 +2,7 @@
 //! opened.
 
 use std::io;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -341,8 +342,8 @@ impl ClosedPartition {
         if !log_dir.has_held_batches(self.topic.id, self.slot.index) {
             return Ok(());
         }
-        let reason = "the log was missing or inaccessible when the journal was replayed; restore \
-                      its files and their permissions, and restart the broker. To give up its \
+        let reason = "the log was missing or inaccessible, or the disk was full, when the journal \
+                      was replayed; remove the cause and restart the broker. To give up its \
                       journaled records, delete its highwater-journal.held.* files";
         Err(OpenError::Damaged { file: self.path_in(log_dir), reason: reason.to_owned() })
     }
@@ -432,6 +433,12 @@ impl ClosedPartition {
         log.report_to(directory.health());
         if let Some(offset) = log.first_damaged_offset() {
             let text = format!("serves a damaged batch at offset {offset}; see `highwater repair`");
+            directory.health().note(self.name(), text);
+        }
+        if let Some(Range { start, end }) = log.lost_start() {
+            error!(partition = %self.name(), from = %start, log_start_offset = %end, "the oldest segments are missing, although they were not deleted by the broker; serving the rest");
+            let text =
+                format!("has lost its oldest segments, from offset {start} to {}", end.plus(-1));
             directory.health().note(self.name(), text);
         }
         Ok(log)

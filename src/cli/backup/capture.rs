@@ -8,14 +8,17 @@
 //!    no longer in the metadata is omitted, together with its log start offset.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 
 use highwater_coordinator::records::{self, GroupRecord};
 use highwater_env::{Env, FileSystem, PinBudget};
 use highwater_metadata::{ConfigResource, Image};
+use highwater_storage::checkpoint_file::encode_offsets;
+use highwater_storage::log_starts::LogStarts;
 use highwater_storage::manifest::Manifest;
 use highwater_storage::{Checkpoint, DirectoryName};
-use highwater_types::{Offset, Timestamp, TopicPartition};
+use highwater_types::{BrokerId, Offset, Timestamp, TopicName, TopicPartition};
 
 use super::BackupError;
 use super::checkpoints::{CheckpointFile, TopicCreationTimes};
@@ -60,6 +63,7 @@ pub(super) fn capture(
     let schedule_indexes = schedule_indexes::pin_all(files, log_dirs, &earlier_image, &mut pins);
     let mut snapshot = snapshotter.take(&mut pins)?;
     let log_starts = checkpoints(files, log_dirs, Checkpoint::LogStart)?;
+    let log_start_copies = log_start_copies(files, log_dirs)?;
     let metadata = PinnedMetadata::open(files, log_dirs)?;
     let image = &metadata.image;
     log_dirs.check_all_specified(image)?;
@@ -74,7 +78,9 @@ pub(super) fn capture(
     let missing = missing(files, log_dirs, &snapshot, &earlier_image, image, written)?;
     let synced = recovery_points.iter().flatten().flat_map(|file| file.current(&creation_times));
     let synced = synced.map(|(name, offset)| (name.to_string(), offset)).collect();
-    let log_starts = filter_log_start_checkpoints(&snapshot.logs, log_starts, &creation_times);
+    let log_starts = log_starts.into_iter().zip(log_start_copies).collect();
+    let node = log_dirs.identity().node_id;
+    let log_starts = log_start_checkpoints(&snapshot.logs, log_starts, &creation_times, node);
     let at = snapshot.time;
     Ok(Capture {
         snapshot_time: at,
@@ -94,6 +100,19 @@ fn checkpoints(
     kind: Checkpoint,
 ) -> Result<Vec<Option<CheckpointFile>>, BackupError> {
     log_dirs.paths.iter().map(|root| CheckpointFile::read(files, root, kind)).collect()
+}
+
+/// These are written before Kafka's checkpoints, so they must be read after them.
+fn log_start_copies(
+    files: &dyn FileSystem,
+    log_dirs: &LogDirs,
+) -> Result<Vec<LogStarts>, BackupError> {
+    let read = |root: &PathBuf| match LogStarts::read(files, root) {
+        // The broker also ignores a damaged one.
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(LogStarts::default()),
+        read => read.map(Option::unwrap_or_default).map_err(BackupError::at(root)),
+    };
+    log_dirs.paths.iter().map(read).collect()
 }
 
 /// The partitions for which the broker has created a log, split by whether the topic still exists.
@@ -216,10 +235,11 @@ fn missing(
 /// Filters the log start offset checkpoints down to the logs that are in the backup and have ever
 /// held a record. Share state is replayed from its first segment instead, because the records that
 /// justify its log start offset may be later than the snapshot or a restore point.
-fn filter_log_start_checkpoints(
+fn log_start_checkpoints(
     logs: &[PinnedLog],
-    checkpoints: Vec<Option<CheckpointFile>>,
+    stored: Vec<(Option<CheckpointFile>, LogStarts)>,
     creation_times: &TopicCreationTimes<'_>,
+    node: BrokerId,
 ) -> Vec<Option<Vec<u8>>> {
     let is_written = |log: &&PinnedLog| {
         log.segments.iter().any(|segment| segment.bytes > 0 || segment.base_offset > Offset::ZERO)
@@ -227,8 +247,18 @@ fn filter_log_start_checkpoints(
     let names = logs.iter().filter(is_written).map(|log| &*log.name);
     let written: HashSet<&str> = names.filter(|name| !is_share_state(name)).collect();
     let keep = |name: &TopicPartition| written.contains(name.to_string().as_str());
-    checkpoints
-        .into_iter()
-        .map(|file| file.map(|file| file.filtered(creation_times, keep)))
-        .collect()
+    let image = creation_times.image;
+    let last_broker_epoch = image.broker(node).map(|broker| broker.broker_epoch);
+    let topic_id = |name: &TopicName| image.topic(name.as_str()).map(|topic| topic.id);
+    let corrected = |(file, copy): (Option<CheckpointFile>, LogStarts)| {
+        let mut offsets =
+            file.as_ref().map(|file| file.not_stale(creation_times)).unwrap_or_default();
+        copy.correct(&mut offsets, last_broker_epoch, topic_id);
+        offsets.retain(|name, offset| *offset == Offset::ZERO || keep(name));
+        match file {
+            Some(file) => Some(file.encode(&offsets)),
+            None => copy.is_complete(last_broker_epoch).then(|| encode_offsets(&offsets)),
+        }
+    };
+    stored.into_iter().map(corrected).collect()
 }

@@ -72,23 +72,21 @@ impl CheckpointFile {
         self.entries.iter().map(|(name, offset)| (name, *offset)).filter(is_current)
     }
 
-    /// Encodes the file without the entries that `keep` rejects or that certainly belong to a
-    /// deleted topic.
-    pub fn filtered(
-        self,
-        creation_times: &TopicCreationTimes<'_>,
-        keep: impl Fn(&TopicPartition) -> bool,
-    ) -> Vec<u8> {
+    /// The entries that do not certainly belong to a deleted topic.
+    pub fn not_stale(&self, creation_times: &TopicCreationTimes<'_>) -> OffsetCheckpoint {
         let modified = self.modified[1].get();
         // Some file systems, and tar, store modification times in whole seconds.
         let latest = modified + if modified % 1000 == 0 { 1000 } else { MODIFIED_LAG_MS };
         let mut entries = self.entries.clone();
-        let count = self.entries.len();
         entries.retain(|name, offset| {
-            let is_stale =
-                creation_times.created(name).is_some_and(|created| created.get() > latest);
-            *offset == Offset::ZERO || keep(name) && !is_stale
+            *offset == Offset::ZERO
+                || creation_times.created(name).is_none_or(|created| created.get() <= latest)
         });
-        if entries.len() == count { self.bytes } else { encode_offsets(&entries) }
+        entries
+    }
+
+    /// Returns the file with these entries. Its bytes are kept if they are its own.
+    pub fn encode(self, entries: &OffsetCheckpoint) -> Vec<u8> {
+        if *entries == self.entries { self.bytes } else { encode_offsets(entries) }
     }
 }

@@ -11,7 +11,7 @@ use super::manifest::{Manifest, Member, archived_path};
 use super::plan::{Origin, Plan, Source};
 use super::remote::RemoteSegments;
 use super::resume::{self, ProgressFile};
-use super::verify::SegmentCheck;
+use super::verify::{ExpectedEnd, SegmentCheck};
 use crate::output::progress::Progress;
 
 /// The output of a backup.
@@ -81,7 +81,11 @@ fn segment_check(source: &Source, bytes: u64) -> Option<SegmentCheck> {
 
 fn finish_check(source: &Source, check: Option<SegmentCheck>) -> Option<String> {
     let Origin::Prefix(prefix) = &source.origin else { return None };
-    Some(format!("{}: {}", source.path, check?.finish(prefix.recovery_point)?))
+    let end = match prefix.may_expire {
+        true => ExpectedEnd::NextSegment(prefix.end_offset),
+        false => ExpectedEnd::RecoveryPoint(prefix.end_offset),
+    };
+    Some(format!("{}: {}", source.path, check?.finish(end)?))
 }
 
 impl Destination<'_> {

@@ -3,7 +3,7 @@
 //!
 //! `capture` collects a consistent state, using `snapshot` for the logs. `plan` lists the files,
 //! `copy` writes them to the `archive`, `verify` checks their batches, and `resume` records
-//! progress on disk. `remote` reads tiered segments.
+//! progress on disk. `remote` reads tiered segments, and `series` keeps a directory of backups.
 //! docs/internals/decisions/11-backup.md explains the design.
 
 mod archive;
@@ -19,6 +19,7 @@ pub(super) mod restore;
 mod resume;
 mod rewind;
 mod schedule_indexes;
+mod series;
 mod snapshot;
 mod stored_log;
 mod tar_reader;
@@ -27,6 +28,7 @@ mod tests;
 mod verify;
 
 use std::io::{self, IsTerminal, Write};
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -59,7 +61,8 @@ const CHUNK_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Debug, Args)]
 pub struct BackupArguments {
-    /// Archive to write, a zstd-compressed tar file; `-` for standard output
+    /// Archive to write, a zstd-compressed tar file; `-` for standard output. With --keep, a
+    /// directory
     #[arg(value_name = "ARCHIVE")]
     archive: PathBuf,
     /// Log directory of the broker, which may be running; repeat for each log directory
@@ -89,6 +92,22 @@ pub struct BackupArguments {
     /// Exit with 1 if a log is damaged; the archive is still written
     #[arg(long)]
     strict: bool,
+    /// Add an archive that is named after its time to the directory ARCHIVE, and then delete all
+    /// but the newest N
+    #[arg(long, value_name = "N")]
+    keep: Option<NonZeroUsize>,
+    /// Keep running, and take a backup whenever the newest is this old, such as 24h
+    #[arg(long, value_name = "DURATION", requires = "keep", value_parser = parse_interval)]
+    every: Option<Duration>,
+}
+
+fn parse_interval(text: &str) -> Result<Duration, String> {
+    let interval = super::datetime::parse_duration(text)?;
+    if interval < Duration::from_secs(1) {
+        Err("expected at least 1s".to_owned())
+    } else {
+        Ok(interval)
+    }
 }
 
 /// Why a backup failed.
@@ -137,14 +156,29 @@ pub(super) fn run(arguments: &BackupArguments, out: &mut dyn Write) -> Result<()
     // Failure is harmless: files beyond the limit are pinned without a descriptor.
     let _ = raise_descriptor_limit();
     let is_stream = arguments.archive == Path::new(STANDARD_STREAM);
+    match arguments.keep {
+        Some(_) if is_stream => {
+            return Err(CommandError::Usage("--keep needs a directory".to_owned()));
+        }
+        Some(keep) => return series::run(&env, arguments, keep, out),
+        None => {}
+    }
     if is_stream && io::stdout().is_terminal() {
         let text = "refusing to write an archive to a terminal; specify a file or use a pipe";
         return Err(CommandError::Usage(text.to_owned()));
     }
     let manifest = if is_stream { stream(&env, arguments, out) } else { back_up(&env, arguments) }?;
-    warn_about_problems(&manifest);
-    let summary = format!("{}: {}", arguments.archive.display(), summary(&manifest));
-    match is_stream {
+    report(arguments, &manifest, out)
+}
+
+fn report(
+    arguments: &BackupArguments,
+    manifest: &Manifest,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    warn_about_problems(manifest);
+    let summary = format!("{}: {}", arguments.archive.display(), summary(manifest));
+    match arguments.archive == Path::new(STANDARD_STREAM) {
         true => note(&summary),
         false => writeln!(out, "{summary}")?,
     }

@@ -61,8 +61,9 @@ pub(super) struct Prefix {
     /// Whether only retention can delete the segment, in which case the archived log starts after
     /// it.
     pub may_expire: bool,
-    /// The recovery point, which the segment must reach.
-    pub recovery_point: Offset,
+    /// The offset that the segment must reach: the recovery point for the last one, and the next
+    /// one's base offset if it `may_expire`.
+    pub end_offset: Offset,
     /// The object of a remote segment. A resumed backup looks it up again.
     pub remote: Option<RemoteSource>,
 }
@@ -276,13 +277,22 @@ fn schedule_index(log: &PinnedLog, capture: &Capture) -> io::Result<Vec<Source>>
 /// gap.
 fn segments(log: &PinnedLog, capture: &Capture) -> io::Result<Vec<Source>> {
     let mut sources = Vec::with_capacity(log.segments.len());
+    let mut next_base = None;
     for segment in log.segments.iter().rev() {
         let mut prefix = Prefix::new(&segment.file, segment.bytes)?;
-        if sources.is_empty() {
-            prefix.recovery_point =
-                capture.recovery_points.get(&log.name).copied().unwrap_or(Offset::ZERO);
-        } else {
-            prefix.may_expire = !capture.compacted.contains(&log.name);
+        match next_base.replace(segment.base_offset) {
+            None => {
+                prefix.end_offset =
+                    capture.recovery_points.get(&log.name).copied().unwrap_or(Offset::ZERO);
+            }
+            Some(_) if capture.compacted.contains(&log.name) => {}
+            Some(next_base) => {
+                prefix.may_expire = true;
+                let mut lost = log.lost_segments.iter().copied();
+                // A missing segment is reported by itself.
+                let lost = lost.find(|base| (segment.base_offset..next_base).contains(base));
+                prefix.end_offset = lost.unwrap_or(next_base);
+            }
         }
         let path = format!("{}/{:020}.log", log.name, segment.base_offset.get());
         sources.push(Source { root: log.root, path, origin: Origin::Prefix(prefix) });

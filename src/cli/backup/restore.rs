@@ -12,7 +12,6 @@ use std::sync::Arc;
 use clap::Args;
 use highwater_env::{EntryKind, Env, File, FileSystem, OpenMode, write_atomically};
 use highwater_log::{segment_bases, topic_id_in};
-use highwater_storage::checkpoint_file::encode_offsets;
 use highwater_storage::checksum;
 use highwater_storage::letter_case::{find_case_collision, ignores_case};
 use highwater_storage::manifest::Manifest as PartitionManifest;
@@ -134,6 +133,9 @@ fn write_rewind_summary(
         let topics: Vec<&str> = rewound.topics.iter().map(String::as_str).collect();
         writeln!(out, "discarded topics or partitions created later: {}", topics.join(", "))?;
     }
+    for line in &rewound.access_changes {
+        writeln!(out, "{}", printable(line))?;
+    }
     for line in &rewound.missing {
         writeln!(out, "missing: {line}")?;
     }
@@ -219,8 +221,7 @@ fn finalize_log_dir(disk: &Arc<dyn FileSystem>, root: &Path) -> io::Result<()> {
     }
     // The recovery points assert that the segments are durable, so the sync comes first.
     sync_all(files, root)?;
-    let path = root.join(Checkpoint::RecoveryPoint.file_name());
-    write_atomically(files, &path, &encode_offsets(&recovery_points))?;
+    Checkpoint::RecoveryPoint.write_in(files, root, &recovery_points)?;
     boot_mark::create(files, root)
 }
 

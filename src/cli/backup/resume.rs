@@ -5,7 +5,7 @@
 //! members, and `sources`, an array with one of these entries per file (`root` is the index of the
 //! log directory):
 //!
-//! - `[root, path, "prefix", length, CRC-32C of its last 4096 bytes, may expire, recovery point]`
+//! - `[root, path, "prefix", length, CRC-32C of its last 4096 bytes, may expire, end offset]`
 //! - `[root, path, "whole", topic id or null]`
 //! - `[root, path, "held", base64]`
 //!
@@ -169,8 +169,16 @@ impl ProgressFile {
 
 fn plan_to_json(plan: &Plan) -> Value {
     let source = |source: &Source| match &source.origin {
-        Origin::Prefix(Prefix { bytes, tail_crc, may_expire, recovery_point: synced, .. }) => {
-            json!([source.root, source.path, "prefix", bytes, tail_crc, may_expire, synced.get()])
+        Origin::Prefix(Prefix { bytes, tail_crc, may_expire, end_offset, .. }) => {
+            json!([
+                source.root,
+                source.path,
+                "prefix",
+                bytes,
+                tail_crc,
+                may_expire,
+                end_offset.get()
+            ])
         }
         Origin::SmallFile(id) => {
             json!([source.root, source.path, "whole", id.map(|id| id.to_string())])
@@ -206,7 +214,7 @@ fn source_from_json(json: &Value) -> Option<Source> {
             file: None,
             remote: None,
             may_expire: more.first().and_then(Value::as_bool).unwrap_or(false),
-            recovery_point: Offset::new(more.get(1).and_then(Value::as_i64).unwrap_or(0)),
+            end_offset: Offset::new(more.get(1).and_then(Value::as_i64).unwrap_or(0)),
         }),
         ("whole", more) => Origin::SmallFile(more.first().and_then(|id| id.as_str()?.parse().ok())),
         ("held", [held]) => Origin::Captured(STANDARD.decode(held.as_str()?).ok()?),

@@ -78,6 +78,11 @@ impl<'a> RestoredLog<'a> {
         Ok(Self { files, directory: directory.to_owned(), segments })
     }
 
+    /// The base offset of the first segment.
+    pub fn base_offset(&self) -> Offset {
+        self.segments.first().copied().unwrap_or(Offset::ZERO)
+    }
+
     /// Visits all batches in order with their end positions. Like recovery, it stops at the first
     /// invalid batch.
     pub fn for_each_batch<E: From<io::Error>>(

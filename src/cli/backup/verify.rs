@@ -14,7 +14,16 @@ pub(super) struct SegmentCheck {
     /// The start of a batch whose end has not been read yet.
     pending: Vec<u8>,
     next_offset: Offset,
+    /// Offsets were skipped: the topic was once compacted.
+    has_gaps: bool,
     state: State,
+}
+
+/// The offset that a segment must reach.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum ExpectedEnd {
+    RecoveryPoint(Offset),
+    NextSegment(Offset),
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -29,7 +38,14 @@ enum State {
 impl SegmentCheck {
     /// Creates a check for a segment of length `bytes` with base offset `base`.
     pub fn new(base: Offset, bytes: u64) -> Self {
-        Self { bytes, position: 0, pending: Vec::new(), next_offset: base, state: State::Checking }
+        Self {
+            bytes,
+            position: 0,
+            pending: Vec::new(),
+            next_offset: base,
+            has_gaps: false,
+            state: State::Checking,
+        }
     }
 
     /// Processes the next bytes of the segment.
@@ -46,21 +62,26 @@ impl SegmentCheck {
         }
     }
 
-    /// Describes the problem with the segment, if any. It must reach the offset `recovery_point`.
-    pub fn finish(self, recovery_point: Offset) -> Option<String> {
+    /// Describes the problem with the segment, if any.
+    pub fn finish(self, expected: ExpectedEnd) -> Option<String> {
         let position = self.position;
         let end = self.next_offset;
-        match self.state {
-            State::Damaged(reason) => Some(format!("invalid batch at byte {position}: {reason}")),
-            State::TooLarge => None,
-            _ if end < recovery_point => {
-                Some(format!("the log ends at offset {end}, but was synced up to {recovery_point}"))
+        match (self.state, expected) {
+            (State::Damaged(reason), _) => {
+                Some(format!("invalid batch at byte {position}: {reason}"))
             }
-            State::Checking if !is_zero(&self.pending) => Some(format!(
+            (State::TooLarge, _) => None,
+            (_, ExpectedEnd::RecoveryPoint(synced)) if end < synced => {
+                Some(format!("the log ends at offset {end}, but was synced up to {synced}"))
+            }
+            (State::Checking, _) if !is_zero(&self.pending) => Some(format!(
                 "incomplete batch at byte {position} of {}: torn write or corruption",
                 self.bytes
             )),
-            State::Checking | State::Zeros => None,
+            (_, ExpectedEnd::NextSegment(next)) if end < next && !self.has_gaps => {
+                Some(format!("offsets {end} to {} are missing after it", next.plus(-1)))
+            }
+            (State::Checking | State::Zeros, _) => None,
         }
     }
 
@@ -94,6 +115,7 @@ impl SegmentCheck {
         if offset < expected {
             return Err(format!("offset {offset} is below {expected}"));
         }
+        self.has_gaps |= offset > expected;
         self.next_offset = Offset::new(batch.last_offset().get().saturating_add(1));
         Ok(())
     }
@@ -125,7 +147,7 @@ mod tests {
     fn problem(bytes: &[u8], chunk: usize, synced: i64) -> Option<String> {
         let mut check = SegmentCheck::new(Offset::ZERO, bytes.len() as u64);
         bytes.chunks(chunk).for_each(|chunk| check.feed(chunk));
-        check.finish(Offset::new(synced))
+        check.finish(ExpectedEnd::RecoveryPoint(Offset::new(synced)))
     }
 
     #[test]
@@ -134,6 +156,21 @@ mod tests {
             assert_eq!(problem(&segment(), chunk, 3), None);
             assert_eq!(problem(&[segment(), vec![0; 100]].concat(), chunk, 3), None);
         }
+    }
+
+    #[test]
+    fn a_segment_that_ends_before_the_next_one_is_reported_unless_it_was_compacted() {
+        let whole = segment();
+        let len = whole.len() / 3;
+        let gap = |bytes: &[u8]| {
+            let mut check = SegmentCheck::new(Offset::ZERO, bytes.len() as u64);
+            check.feed(bytes);
+            check.finish(ExpectedEnd::NextSegment(Offset::new(3)))
+        };
+        assert_eq!(gap(&whole[..len]).unwrap(), "offsets 1 to 2 are missing after it");
+        assert_eq!(gap(&[]).unwrap(), "offsets 0 to 2 are missing after it");
+        assert_eq!(gap(&whole), None);
+        assert_eq!(gap(&whole[len..2 * len]), None);
     }
 
     #[test]

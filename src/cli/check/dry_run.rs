@@ -1,6 +1,7 @@
 //! Runs the broker's startup on an in-memory overlay of the disk and collects the findings.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -132,6 +133,14 @@ fn open_partitions(broker: &Arc<Broker>) -> PartitionTotals {
                     opened.offsets += u64::try_from(offsets).unwrap_or(0);
                     opened.bytes += view.size_bytes();
                     opened.remote_bytes += view.remote_bytes();
+                    if let Some(Range { start, end }) = partition.lock().log.lost_start() {
+                        opened.losses.push(format!(
+                            "{}-{index}: the oldest segments, with offsets {start} to {}, are missing; \
+                             restore them, or start the broker to accept the loss",
+                            topic.name,
+                            end.plus(-1)
+                        ));
+                    }
                     // The verification reports its findings as `Health` notes.
                     if let Err(error) = view.verify_indexes() {
                         let name = partition.name();

@@ -93,6 +93,8 @@ pub(super) struct PartitionTotals {
     pub(super) remote_bytes: u64,
     /// Partitions that cannot be served, and why.
     pub(super) failures: Vec<String>,
+    /// Partitions whose oldest segments are missing.
+    pub(super) losses: Vec<String>,
 }
 
 impl Report {
@@ -103,6 +105,7 @@ impl Report {
 
     pub(super) fn opened(&mut self, mut opened: PartitionTotals) {
         self.failures.append(&mut opened.failures);
+        self.damage.append(&mut opened.losses);
         self.opened = opened;
     }
 

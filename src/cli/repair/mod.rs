@@ -26,7 +26,8 @@ use super::stopped_node::NodeArguments;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Without --execute nothing is changed. All removed data is saved in \
-highwater-cut.* files in the log directory, and no offset is ever reused. \
+highwater-cut.* files in the log directory. The offsets of lost records are not \
+reused, except at the end of a log after a crash; see --next-offset. \
 With --execute the exit code is 1 if damage remains.
 
 Examples:
@@ -53,8 +54,9 @@ pub(super) struct RepairArguments {
     /// Create an empty log for a partition whose directory or segments are missing
     #[arg(long)]
     recreate: bool,
-    /// First offset of the recreated log (default: the last checkpointed offset)
-    #[arg(long, value_name = "OFFSET", requires_all = ["recreate", "partitions"],
+    /// Offset of the next record, for a log whose end is lost (default: the highest offset that
+    /// the log is known to have reached)
+    #[arg(long, value_name = "OFFSET", requires = "partitions",
         value_parser = clap::value_parser!(i64).range(0..=1 << 62))]
     next_offset: Option<i64>,
     /// Apply the repair; without this flag the command is a dry run

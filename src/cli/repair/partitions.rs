@@ -6,9 +6,8 @@ use std::sync::Arc;
 
 use highwater_app::{self as app, Preflight, StartError};
 use highwater_broker::{MissingLog, StoredLog};
-use highwater_env::{Env, Overlay, write_atomically};
+use highwater_env::{Env, Overlay};
 use highwater_log::repair::{Survey, survey};
-use highwater_storage::checkpoint_file::{decode_offsets, encode_offsets};
 use highwater_storage::journal::JournalDamage;
 use highwater_storage::{
     Checkpoint, DirectoryName, FoundDirectory, METADATA_DIRECTORY, OpenDirectoryError,
@@ -44,7 +43,10 @@ impl Repair<'_> {
                 "this node has no log for partition {unknown:?}"
             )));
         }
-        stored.iter().try_for_each(|log| self.repair_stored_log(log))?;
+        for log in &mut stored {
+            log.rules = log.rules.reaching(Offset::new(self.arguments.next_offset.unwrap_or(0)));
+            self.repair_stored_log(log)?;
+        }
         missing.iter().try_for_each(|log| self.repair_missing_log(log))?;
         unavailable.iter().try_for_each(|(name, cause)| {
             self.begin_log(Path::new(name))?;
@@ -102,7 +104,7 @@ impl Repair<'_> {
             "  --drop-damaged and --truncate restore the rest, and save the journal as highwater-cut.*",
         )?;
         self.print_line(
-            "    a log whose last records were in the lost part is not listed, and reuses their offsets",
+            "    a log whose last records were in the lost part is not listed, and reuses their offsets unless it is given a --next-offset",
         )?;
         if self.arguments.execute && self.arguments.strategy().is_none() {
             let text = "the journal must be repaired first: use --drop-damaged or --truncate";
@@ -165,16 +167,15 @@ impl Repair<'_> {
     /// Raises the recovery point to the log end offset. A crash during the truncation then leaves
     /// the log offline, instead of letting it reuse the truncated offsets.
     fn raise_recovery_point(&self, log: &StoredLog, plan: &Survey) -> io::Result<()> {
-        let path = log.path.with_file_name(Checkpoint::RecoveryPoint.file_name());
-        let bytes = self.files.read(&path)?.unwrap_or_default();
-        // A corrupt checkpoint is ignored, as at startup.
-        let mut points = decode_offsets(&bytes).unwrap_or_default();
+        let files = self.files.as_ref();
+        let directory = log.path.parent().unwrap_or(&log.path);
+        let mut points = Checkpoint::RecoveryPoint.read_in(files, directory)?;
         let point = points.insert(log.name.clone(), plan.end).unwrap_or(Offset::ZERO);
         if point >= plan.end {
             return Ok(());
         }
-        plan.sync(self.files.as_ref(), point)?;
-        write_atomically(self.files.as_ref(), &path, &encode_offsets(&points))
+        plan.sync(files, point)?;
+        Checkpoint::RecoveryPoint.write_in(files, directory, &points)
     }
 
     fn repair_missing_log(&mut self, log: &MissingLog) -> Result<(), CommandError> {

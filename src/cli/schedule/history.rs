@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use highwater_kafka_client::{Cluster, FetchFrom, OffsetAt};
-use highwater_log::{Isolation, ScheduleHistory, ScheduleSelection, Scheduled};
+use highwater_log::{Isolation, ScheduleHistory, ScheduleSelection, ScheduleWindow, Scheduled};
 use highwater_types::PartitionIndex;
 
 use crate::CommandError;
@@ -17,12 +17,14 @@ pub(crate) async fn scheduled_records(
     topic: &str,
     partition: PartitionIndex,
     selection: ScheduleSelection,
+    id: Option<&str>,
 ) -> Result<Vec<Scheduled>, CommandError> {
     let isolation = Isolation::ReadUncommitted;
     let start =
         cluster.offsets(topic, &[partition], OffsetAt::Earliest, isolation).await?[&partition];
     let end = cluster.offsets(topic, &[partition], OffsetAt::Latest, isolation).await?[&partition];
-    let mut history = ScheduleHistory::new(partition, start, selection);
+    let window = ScheduleWindow { id: id.map(Into::into), ..ScheduleWindow::default() };
+    let mut history = ScheduleHistory::new(partition, start, selection).within(window);
     while history.next_offset() < end {
         let offset = history.next_offset();
         let (fetched, _) = cluster

@@ -96,16 +96,10 @@ impl RecordArguments {
         };
         let selection =
             self.offset.map_or(selection, |offset| ScheduleSelection::At(Offset::new(offset)));
-        let has_id = |record: &Scheduled| {
-            self.id.as_ref().is_none_or(|id| record.id.as_deref() == Some(id.as_bytes()))
-        };
         let mut records = Vec::new();
         for partition in select_partitions(&described, topic, &self.partitions)? {
             records.extend(
-                scheduled_records(cluster, topic, partition, selection)
-                    .await?
-                    .into_iter()
-                    .filter(has_id),
+                scheduled_records(cluster, topic, partition, selection, self.id.as_deref()).await?,
             );
         }
         for record in records.iter_mut().filter(|record| record.target.is_none()) {

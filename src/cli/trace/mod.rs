@@ -65,9 +65,11 @@ async fn trace(arguments: &TraceArguments) -> Result<Trace, CommandError> {
     let at = Location { topic: topic.to_owned(), partition, offset };
     let record = read(&mut cluster, &at).await?;
     let schedule = match schedule_settings(&mut cluster, topic).await? {
-        Some(_) => scheduled_records(&mut cluster, topic, partition, ScheduleSelection::At(offset))
-            .await?
-            .pop(),
+        Some(_) => {
+            scheduled_records(&mut cluster, topic, partition, ScheduleSelection::At(offset), None)
+                .await?
+                .pop()
+        }
         None => None,
     };
     let topic_id = described.topics.first().map(|topic| topic.id).unwrap_or_default();

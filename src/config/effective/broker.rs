@@ -207,6 +207,12 @@ impl BrokerSettings {
         Layers::from_statics(&self.statics).number("highwater.journal.bytes").unsigned_abs()
     }
 
+    /// The directory of periodic backups, if the broker watches one.
+    #[doc(hidden)]
+    pub fn backup_dir(&self) -> Option<PathBuf> {
+        Layers::from_statics(&self.statics).text("highwater.backup.dir").map(PathBuf::from)
+    }
+
     /// The size of the largest batch that is journaled.
     #[doc(hidden)]
     pub fn journal_batch_bytes_max(&self) -> usize {

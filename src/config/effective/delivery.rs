@@ -1,6 +1,6 @@
 //! When the records of a topic are delivered: the `highwater.delivery.*` topic configs.
 
-use highwater_types::TopicName;
+use highwater_types::{Timestamp, TopicName};
 
 use super::topic::{TimestampType, TopicSettings};
 use crate::layers::Overrides;
@@ -14,6 +14,13 @@ pub const DELIVERY_MODE: &str = "highwater.delivery.mode";
 #[doc(hidden)]
 pub const DELIVERY_TARGET: &str = "highwater.delivery.target.topic";
 const DELAY: &str = "highwater.delivery.delay.ms";
+const LOWERED_AT: &str = "highwater.delivery.delay.lowered.at";
+const LOWERED_FROM: &str = "highwater.delivery.delay.lowered.from.ms";
+#[doc(hidden)]
+pub const DELIVERY_ID_PARTITIONS: &str = "highwater.delivery.id.partitions";
+/// The broker sets these, so replacing all configs of a topic keeps them.
+#[doc(hidden)]
+pub const DELIVERY_STATE: [&str; 3] = [LOWERED_AT, LOWERED_FROM, DELIVERY_ID_PARTITIONS];
 const DELAY_MAX: &str = "highwater.delivery.max.delay.ms";
 
 /// How a topic delivers its records.
@@ -78,12 +85,7 @@ impl Delivery {
             Self::Immediate => return,
             Self::Delayed { delay_ms } => {
                 // A record ages from the moment that it becomes visible.
-                let ages = [
-                    &mut settings.retention_ms,
-                    &mut settings.min_compaction_lag_ms,
-                    &mut settings.max_compaction_lag_ms,
-                ];
-                for age_ms in ages.into_iter().filter(|age_ms| **age_ms >= 0) {
+                for age_ms in ages(settings) {
                     *age_ms = age_ms.saturating_add(*delay_ms);
                 }
             }
@@ -92,6 +94,66 @@ impl Delivery {
         }
         settings.message_timestamp_type = TimestampType::LogAppendTime;
     }
+}
+
+/// The settings that count from a record's timestamp, except those that are unlimited.
+fn ages(settings: &mut TopicSettings) -> impl Iterator<Item = &mut i64> {
+    let ages = [
+        &mut settings.retention_ms,
+        &mut settings.min_compaction_lag_ms,
+        &mut settings.max_compaction_lag_ms,
+    ];
+    ages.into_iter().filter(|age_ms| **age_ms >= 0)
+}
+
+/// Lengthens the ages in `settings` while records that a lower delay has released are younger than
+/// those, counted from the change. Returns when the result changes. Must precede
+/// [`Delivery::adjust`].
+#[doc(hidden)]
+pub fn adjust_for_lowered_delay(
+    overrides: &Overrides,
+    settings: &mut TopicSettings,
+    now: Timestamp,
+) -> Option<Timestamp> {
+    overrides.get(LOWERED_AT)?;
+    let lowered_at = millis(overrides, LOWERED_AT);
+    let lowered_by_ms = millis(overrides, LOWERED_FROM) - Delivery::of(overrides).delay_ms();
+    let lengthen = |age_ms: &mut i64| {
+        let end = Timestamp::new(lowered_at.checked_add(*age_ms)?);
+        (now <= end && lowered_by_ms > 0).then(|| {
+            *age_ms = age_ms.saturating_add(lowered_by_ms);
+            end
+        })
+    };
+    ages(settings).filter_map(lengthen).min()
+}
+
+/// Adds the overrides that record a lowering of the delay at `now`, if `after` has one.
+#[doc(hidden)]
+pub fn record_lowered_delay(before: &Overrides, after: &mut Overrides, now: Timestamp) {
+    let delay_ms = Delivery::of(before).delay_ms();
+    if Delivery::of(after).delay_ms() < delay_ms {
+        let longest_ms = delay_ms.max(millis(before, LOWERED_FROM));
+        after.insert(LOWERED_FROM.to_owned(), longest_ms.to_string());
+        after.insert(LOWERED_AT.to_owned(), now.get().to_string());
+    }
+}
+
+/// The value of [`DELIVERY_ID_PARTITIONS`], unless it is all partitions.
+#[doc(hidden)]
+pub fn id_partitions(overrides: &Overrides) -> Option<usize> {
+    usize::try_from(millis(overrides, DELIVERY_ID_PARTITIONS)).ok().filter(|count| *count > 0)
+}
+
+/// Rejects a new delivery config on an internal topic, where it would have no effect.
+#[doc(hidden)]
+pub fn reject_delivery_change(before: &Overrides, after: &Overrides) -> Result<(), InvalidValue> {
+    let is_new = |(name, value): &(&String, &String)| {
+        name.starts_with(DELIVERY_PREFIX) && before.get(*name) != Some(value)
+    };
+    let Some((name, value)) = after.iter().find(is_new) else { return Ok(()) };
+    let reason = "Internal topics cannot be delay or schedule topics".to_owned();
+    Err(InvalidValue::Value { name: name.clone(), value: value.clone(), reason })
 }
 
 /// Rejects overrides that contradict the topic's kind of delivery. Each value must be valid by

@@ -29,8 +29,14 @@ pub(super) const ROWS: &[Setting] = topic_settings! {
         => "The maximum time that a record stays unsynced.";
     "follower.replication.throttled.replicas": List = "", THROTTLED_REPLICAS, Medium, [], ignored
         => THROTTLED_REPLICATION;
+    "highwater.delivery.delay.lowered.at": Long = "0", at_least(0), Low, [], supported
+        => "Set by the broker: when the delay was last lowered, in Unix milliseconds.";
+    "highwater.delivery.delay.lowered.from.ms": Millis = "0", between(0, 31536000000), Low, [], supported
+        => "Set by the broker: the longest earlier delay. Retention and compaction count from its end until the records that the change released have had their full time.";
     "highwater.delivery.delay.ms": Millis = "0", between(0, 31536000000), Medium, [], supported
         => "Hides each record from consumers for this long after its append, at most 365 days. Implies message.timestamp.type=LogAppendTime. Retention and compaction count from the end of the delay.";
+    "highwater.delivery.id.partitions": Int = "0", at_least(0), Low, [], supported
+        => "The number of partitions among which the gateway spreads the ids of a schedule topic; 0 for all. The broker sets it when partitions are added, so that an id keeps its partition.";
     "highwater.delivery.max.delay.ms": Millis = "30d", at_least(0), Medium, [], supported
         => "With highwater.delivery.mode=schedule: a record that is due further ahead is rejected with INVALID_TIMESTAMP.";
     "highwater.delivery.mode": String = "immediate", one_of(&["immediate", "schedule"]), Medium, [], supported

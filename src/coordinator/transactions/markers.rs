@@ -11,6 +11,13 @@ use super::{
 };
 use crate::TransactionalId;
 
+/// The topic that stores the open transactions of the gateway. The gateway adds it to each
+/// transaction whose producer it may have to ask for the outcome.
+pub const GATEWAY_TRANSACTIONS: &str = "__gateway_transactions";
+
+/// After a load such a transaction stays open for this long, so that the gateway can ask.
+const CHECK_BACK_GRACE_MS: i64 = 60_000;
+
 /// The prepared transactions whose markers are being written.
 #[derive(Debug, Default)]
 pub(super) struct PendingMarkers {
@@ -55,10 +62,17 @@ pub(super) fn loaded(shard: &mut Transactions, turn: &mut TransactionTurn<'_>) {
         ids
     };
     for id in of(|state| state == TransactionState::Ongoing, turn) {
-        start_timeout(turn, &id);
-        if let Some(open) = turn.hard().lookup(id.as_str()) {
-            shard.topic_ids.bind(turn.image, &id, &[], open.partitions.iter());
-        }
+        let Some(open) = turn.hard().lookup(id.as_str()) else { continue };
+        shard.topic_ids.bind(turn.image, &id, &[], open.partitions.iter());
+        let is_half_message = open
+            .partitions
+            .iter()
+            .any(|partition| partition.topic.as_str() == GATEWAY_TRANSACTIONS);
+        start_timeout_after(
+            turn,
+            &id,
+            if is_half_message { CHECK_BACK_GRACE_MS } else { i64::MIN },
+        );
     }
     for id in of(TransactionState::is_ending, turn) {
         request_markers(shard, turn, &id);
@@ -67,10 +81,14 @@ pub(super) fn loaded(shard: &mut Transactions, turn: &mut TransactionTurn<'_>) {
 
 /// Starts the timeout of an ongoing transaction.
 pub(super) fn start_timeout(turn: &mut TransactionTurn<'_>, id: &TransactionalId) {
+    start_timeout_after(turn, id, i64::MIN);
+}
+
+fn start_timeout_after(turn: &mut TransactionTurn<'_>, id: &TransactionalId, wait_min_ms: i64) {
     let metadata = turn.hard().lookup(id.as_str());
     if let Some(deadline) = metadata.as_ref().and_then(Transaction::deadline) {
         let left_ms = deadline.get().saturating_sub(turn.now.wall.get());
-        turn.set_timer(TransactionTimer::Timeout(id.clone()), left_ms);
+        turn.set_timer(TransactionTimer::Timeout(id.clone()), left_ms.max(wait_min_ms));
     }
 }
 

@@ -43,6 +43,7 @@ use highwater_types::{ProducerEpoch, ProducerId, TransactionVersion};
 
 use self::delayed::{DelayedCommands, PendingCommand};
 use self::expiry::ExpiryRound;
+pub use self::markers::GATEWAY_TRANSACTIONS;
 use self::markers::PendingMarkers;
 use self::topic_ids::TopicIds;
 use super::TransactionalId;

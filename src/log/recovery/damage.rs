@@ -60,6 +60,7 @@ pub struct DamageRules {
     gaps_below: Offset,
     /// Unsynced writes may be missing, or the topic does not promise to keep them.
     holes_expected: bool,
+    cache_survived: bool,
 }
 
 impl DamageRules {
@@ -77,7 +78,14 @@ impl DamageRules {
             log_start_offset,
             gaps_below: if compact { Offset::new(i64::MAX) } else { cleaned_to },
             holes_expected: !evidence.cache_survived || settings.durability != Durability::Fsync,
+            cache_survived: evidence.cache_survived,
         }
+    }
+
+    /// Returns rules by which the log must also reach `offset`.
+    #[doc(hidden)]
+    pub fn reaching(self, offset: Offset) -> Self {
+        Self { synced_offset: self.synced_offset.max(offset), ..self }
     }
 
     /// The offset that the log must reach.
@@ -213,6 +221,14 @@ impl DamageRules {
         let is_too_far = header.base_offset.get() - log_end_offset.get() > i64::from(i32::MAX);
         let is_unexplained = is_too_far || self.is_unexplained_gap(header.base_offset);
         end_without_gap == self.synced_offset || (is_one_byte && !is_confirmed && is_unexplained)
+    }
+
+    /// Finds an offset index beyond the last segment. It is created after its `.log` and deleted
+    /// before it, so only a power failure can leave it behind.
+    pub(crate) fn missing_last_segment(&self, names: &BTreeSet<String>) -> Option<Offset> {
+        let last_of = |kind| base_offsets_of(names, kind).last().copied();
+        let last_log = last_of(FileKind::Log).filter(|_| self.cache_survived)?;
+        last_of(FileKind::OffsetIndex).filter(|base| *base > last_log)
     }
 
     /// Finds a segment in the middle of the log whose `.log` is missing while its index exists.

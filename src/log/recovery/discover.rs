@@ -46,8 +46,12 @@ pub(crate) fn discover_segments(
         if *name == file_name(base_offset, FileKind::Log) {
             found.push(discover_segment(files, directory, names, base_offset)?);
         } else if !is_log(base_offset) && is_index(name) {
-            warn!(directory = %directory.display(), name, "deleting an index whose segment is missing; unless retention deleted that segment, its records are lost");
-            files.remove_file(&directory.join(name))?;
+            let path = directory.join(name);
+            // A power failure during a roll can leave an empty one.
+            if files.stat(&path)?.is_some_and(|stat| stat.len_bytes > 0) {
+                warn!(directory = %directory.display(), name, "deleting an index whose segment is missing; unless retention deleted that segment, its records are lost");
+            }
+            files.remove_file(&path)?;
         }
     }
     Ok(found)

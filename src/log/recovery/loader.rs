@@ -7,6 +7,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -59,6 +60,7 @@ pub(crate) struct LoadedLog {
     pub(crate) interim: InterimSnapshots,
     /// The base offset of the first damaged batch that was kept.
     pub(crate) first_damaged: Option<Offset>,
+    pub(crate) lost_start: Option<Range<Offset>>,
 }
 
 /// The working state for opening one log.
@@ -158,6 +160,7 @@ impl<'a> Recovery<'a> {
         let first_base =
             sealed.first().map_or(recovered.active.segment.base_offset, |first| first.base_offset);
         let stored = StoredSegments::of(&sealed, &recovered.active);
+        let lost_start = self.lost_start(first_base);
         if lacks_epochs {
             self.leader_epoch_cache = stored.rebuild_leader_epoch_cache()?;
         }
@@ -177,7 +180,6 @@ impl<'a> Recovery<'a> {
             self.prune_snapshots(bases.collect(), &recovered, resumed_at)?;
         recovered.active.release_files()?;
         let RecoveredSegment { active, log_end_offset, .. } = recovered;
-        let first_damaged = self.first_damaged;
         Ok(LoadedLog {
             sealed,
             active,
@@ -186,12 +188,17 @@ impl<'a> Recovery<'a> {
             producer_state,
             snapshot_offset,
             interim,
-            first_damaged,
+            first_damaged: self.first_damaged,
+            lost_start,
         })
     }
 
     fn check_no_missing_segment(&self) -> io::Result<()> {
         let files = self.env.files.as_ref();
+        if let Some(base) = self.rules.missing_last_segment(&self.names) {
+            let file = self.directory.join(file_name(base, FileKind::Log));
+            return Err(Corruption::error(file, "this segment is missing from the end of the log"));
+        }
         let Some(base) = self.rules.missing_segment(files, &self.directory, &self.names)? else {
             return Ok(());
         };

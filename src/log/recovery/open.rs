@@ -242,6 +242,7 @@ impl Log {
             failure: None,
             remote: None,
             first_damaged_offset: loaded.first_damaged,
+            lost_start: loaded.lost_start,
         }
     }
 }

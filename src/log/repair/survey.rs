@@ -64,6 +64,12 @@ pub fn survey(files: &dyn FileSystem, directory: &Path, rules: &DamageRules) -> 
     if !bases.is_empty() && rules.ends_early(surveyor.log_end_offset) {
         surveyor.add_missing(rules.synced_offset(), "the log ends below its recovery point")?;
     }
+    if let Some(base) = rules.missing_last_segment(&names)
+        && base >= surveyor.log_end_offset
+    {
+        let cause = "the newest segment is gone, and it may have had more offsets";
+        surveyor.add_missing(base.plus(1), cause)?;
+    }
     let Surveyor { findings, log_end_offset: end, .. } = surveyor;
     Ok(Survey { directory: directory.to_owned(), findings, end, segments, discarded: Vec::new() })
 }

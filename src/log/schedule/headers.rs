@@ -3,7 +3,7 @@
 
 use highwater_config::parse_millis;
 use highwater_records::record::Record;
-use highwater_types::{Offset, PartitionIndex, Timestamp};
+use highwater_types::{Offset, PartitionIndex, Timestamp, TopicName, TopicPartition};
 use jiff::{Span, SpanRelativeTo};
 
 use crate::validation::BatchRejection;
@@ -61,6 +61,15 @@ pub struct Deliver<'a> {
     pub topic: Option<&'a str>,
     pub partition: Option<PartitionIndex>,
     pub expires: Option<Timestamp>,
+}
+
+/// Where a fired record comes from, by its [`PROVENANCE`] headers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Provenance<'a> {
+    pub topic: &'a str,
+    pub partition: PartitionIndex,
+    pub offset: Offset,
+    pub created_at: Timestamp,
 }
 
 /// Why a record is not a valid instruction.
@@ -121,6 +130,26 @@ impl<'a> Instruction<'a> {
             partition: partition.text("a partition number", index)?,
             expires: expires.text(TIME, parse_time)?,
         }))
+    }
+}
+
+impl<'a> Provenance<'a> {
+    pub fn of(record: &Record<'a>) -> Option<Self> {
+        let text = |name: &str| {
+            let (_, value) = record.headers.iter().find(|(key, _)| *key == name.as_bytes())?;
+            str::from_utf8(value?).ok()
+        };
+        let [topic, partition, offset, created_at, _] = PROVENANCE;
+        Some(Self {
+            topic: text(topic)?,
+            partition: PartitionIndex::new(text(partition)?.parse().ok()?),
+            offset: Offset::new(text(offset)?.parse().ok()?),
+            created_at: Timestamp::new(text(created_at)?.parse().ok()?),
+        })
+    }
+
+    pub fn source(&self) -> Option<TopicPartition> {
+        Some(TopicPartition { topic: TopicName::new(self.topic).ok()?, partition: self.partition })
     }
 }
 
@@ -211,5 +240,5 @@ fn millis_rounded_up(nanos: i128) -> Option<i64> {
 /// The characters and the length of a topic name, checked without allocating.
 fn is_topic_name(name: &str) -> bool {
     let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    (1..=highwater_types::TopicName::LENGTH_MAX).contains(&name.len()) && name.bytes().all(is_legal)
+    (1..=TopicName::LENGTH_MAX).contains(&name.len()) && name.bytes().all(is_legal)
 }

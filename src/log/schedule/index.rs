@@ -16,6 +16,7 @@ use super::reading::header_at;
 use super::run::{FILE_PREFIX, RUN_SUFFIX, Run, damage, file_name};
 use super::table::{Flush, Kind, Table};
 use super::timer::{Timer, TimerKey};
+use super::undecided::UndecidedBatches;
 use super::wheel::Wheel;
 use crate::read::view::LogView;
 
@@ -25,6 +26,7 @@ pub struct ScheduleIndex {
     pub(super) by_due_time: Table,
     pub(super) by_id: Table,
     pub(super) wheel: Wheel,
+    pub(super) undecided: UndecidedBatches,
     /// The log bytes that were replayed since the last checkpoint was taken.
     pub(super) unsaved_bytes: usize,
     /// The timestamp of the last batch that was replayed since the index was loaded.
@@ -53,6 +55,7 @@ impl ScheduleIndex {
             by_due_time: Table::new(Kind::ByDueTime, Vec::new()),
             by_id: Table::new(Kind::ById, Vec::new()),
             wheel: Wheel::new(),
+            undecided: UndecidedBatches::default(),
             unsaved_bytes: 0,
             last_append: None,
             topic_id,
@@ -62,7 +65,7 @@ impl ScheduleIndex {
     /// Loads the checkpoint in a partition directory, if there is one. One that is damaged or does
     /// not belong to the log is an error for which `is_index_damage` holds. Blocks.
     pub fn load(
-        files: &dyn FileSystem,
+        files: &Arc<dyn FileSystem>,
         directory: &Path,
         topic_id: TopicId,
         view: &LogView,
@@ -87,6 +90,7 @@ impl ScheduleIndex {
             let runs = ids.into_iter().map(|id| Run::open(files, directory, id).map(Arc::new));
             table.install(runs.collect::<io::Result<_>>()?);
         }
+        index.undecided = UndecidedBatches::of(&state);
         index.state = state;
         Ok((index, clock))
     }
@@ -164,7 +168,23 @@ impl ScheduleIndex {
 
     pub fn memory_bytes(&self) -> usize {
         let tables = self.by_due_time.memory_bytes() + self.by_id.memory_bytes();
-        tables + self.state.pending.memory_bytes() + self.wheel.memory_bytes()
+        let pending = self.state.pending.memory_bytes() + self.undecided.memory_bytes();
+        tables + pending + self.wheel.memory_bytes()
+    }
+
+    /// The number of descriptors that the index holds.
+    pub fn open_files(&self) -> usize {
+        self.runs().filter(|run| run.is_open()).count()
+    }
+
+    /// Closes the files until they are read again. If the partition moves meanwhile, the index
+    /// counts as damaged.
+    pub fn close_files(&self) {
+        self.runs().for_each(|run| run.close());
+    }
+
+    fn runs(&self) -> impl Iterator<Item = &Arc<Run>> {
+        self.by_due_time.runs().iter().chain(self.by_id.runs())
     }
 
     /// Takes a snapshot. Its result must be passed to [`Self::install`] before the next one is

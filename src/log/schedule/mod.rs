@@ -5,7 +5,8 @@
 //! firing log in control batches. Everything else is derived from it by `replay`.
 //!
 //! - `headers`, `firing_log`: the two kinds of content. `reading` reads them from a log.
-//! - `replay`: applies the log to the index.
+//! - `replay`: applies the log to the index. `undecided` locates open transactions for it.
+//! - `removals`: what a new batch would replace or cancel.
 //! - `index`: the pending offsets (`offset_set`), sorted by due time and by id (`table`, `run`),
 //!   with the near future in a timer wheel (`wheel`).
 //! - `checkpoint`: the stored index.
@@ -18,16 +19,19 @@ pub(super) mod history;
 mod index;
 mod offset_set;
 pub mod reading;
+mod removals;
 mod replay;
 mod run;
 mod table;
 #[cfg(test)]
 mod tests;
 mod timer;
+mod undecided;
 mod wheel;
 
 pub use self::checkpoint::SavedClock;
 pub use self::checkpoint::{CHECKPOINT_FILE, run_files_of};
 pub use self::index::{CheckpointWork, ScheduleIndex, WrittenRuns};
+pub use self::removals::RemovedTarget;
 pub use self::run::is_index_damage;
 pub use self::timer::{Timer, TimerKey, target_hash};

@@ -8,7 +8,7 @@ use highwater_records::reader::{RecordReader, STORED_BYTES_MAX};
 use highwater_records::record::{Record, Records};
 use highwater_records::scan::{StoredBatch, scan};
 use highwater_storage::checksum;
-use highwater_types::Offset;
+use highwater_types::{Offset, ProducerId};
 
 use super::timer::Timer;
 use crate::read::view::{LogView, ReadError, ReadLimit};
@@ -34,6 +34,25 @@ pub fn whole_batches(bytes: &[u8]) -> io::Result<impl Iterator<Item = (usize, St
         return Err(io::Error::new(io::ErrorKind::InvalidData, "a batch has invalid framing"));
     }
     Ok(scan(bytes))
+}
+
+/// Visits a producer's transactional batches at the start of `offsets`, and returns the offset at
+/// which to go on.
+pub(super) fn read_transaction(
+    view: &LogView,
+    producer: ProducerId,
+    offsets: Range<Offset>,
+    mut visit: impl FnMut(&StoredBatch<'_>) -> io::Result<()>,
+) -> io::Result<Offset> {
+    let mut next = offsets.end;
+    let is_own = |header: BatchHeader| header.is_transactional() && header.producer_id == producer;
+    for (_, batch) in whole_batches(&read_batches(view, offsets)?)? {
+        if batch.header().is_some_and(is_own) {
+            visit(&batch)?;
+        }
+        next = batch.last_offset().plus(1);
+    }
+    Ok(next)
 }
 
 /// Verifies a batch, and visits its records unless it is a control batch or a legacy message.

@@ -17,7 +17,7 @@ use twox_hash::XxHash3_128;
 use super::firing_log::{Control, Event};
 use super::headers::{Instruction, record_bytes};
 use super::index::ScheduleIndex;
-use super::reading::{for_each_record, read_batches, whole_batches};
+use super::reading::{for_each_record, read_batches, read_transaction, whole_batches};
 use super::timer::{Timer, TimerKey, target_hash};
 use crate::read::view::LogView;
 
@@ -55,21 +55,17 @@ impl ScheduleIndex {
         &mut self,
         view: &LogView,
         producer: ProducerId,
-        mut next: Offset,
+        from: Offset,
         lead: Lead<'_>,
     ) -> io::Result<()> {
-        let bytes = read_batches(view, next..self.state.position)?;
-        for (_, batch) in whole_batches(&bytes)? {
-            if batch
-                .header()
-                .is_some_and(|header| header.is_transactional() && header.producer_id == producer)
-            {
-                self.apply_records(&batch, view.log_start, lead)?;
-            }
-            next = batch.last_offset().plus(1);
+        let offsets = self.undecided.next(producer, from);
+        let apply = |batch: &StoredBatch<'_>| self.apply_records(batch, view.log_start, lead);
+        let next = offsets.map(|offsets| read_transaction(view, producer, offsets, apply));
+        let next = next.transpose()?.filter(|next| self.undecided.next(producer, *next).is_some());
+        self.state.commit = next.map(|next| (producer, next));
+        if next.is_none() {
+            self.undecided.remove(producer);
         }
-        let is_complete = bytes.is_empty() || next >= self.state.position;
-        self.state.commit = (!is_complete).then_some((producer, next));
         Ok(())
     }
 
@@ -83,6 +79,7 @@ impl ScheduleIndex {
         let producer = header.producer_id;
         if header.is_transactional() && !header.is_control() {
             self.state.open.entry(producer).or_insert(header.base_offset);
+            self.undecided.add(producer, header.base_offset..header.last_offset().plus(1));
             return Ok(());
         }
         // For a control batch, this only verifies the checksum.
@@ -96,6 +93,9 @@ impl ScheduleIndex {
                 let first = self.state.open.remove(&producer);
                 let committed = first.filter(|_| outcome == TransactionResult::Commit);
                 self.state.commit = committed.map(|first| (producer, first));
+                if committed.is_none() {
+                    self.undecided.remove(producer);
+                }
             }
             Control::Other => {}
         }
@@ -188,6 +188,6 @@ fn encoded_record(batch: &[u8], position: usize) -> Option<&[u8]> {
     rest.get(..rest.len() - cursor.rest().len() + len)
 }
 
-fn id_hash(id: &[u8]) -> u128 {
+pub(super) fn id_hash(id: &[u8]) -> u128 {
     XxHash3_128::oneshot(id)
 }

@@ -7,14 +7,15 @@
 //! ```
 //!
 //! Everything is big-endian. The summary stays in memory, and blocks are verified when they are
-//! read.
+//! read. The file can be closed, and is then opened again for the next read.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use highwater_env::{File, FileSystem, OpenMode};
 use highwater_storage::checksum;
+use parking_lot::Mutex;
 
 /// A key and its value.
 pub(super) type Entry = (u128, u128);
@@ -39,9 +40,24 @@ pub(super) const RUN_SUFFIX: &str = ".run";
 pub(super) struct Run {
     pub(super) id: u64,
     pub(super) len: usize,
-    file: Arc<dyn File>,
+    file: RunFile,
     first_keys: Vec<u128>,
     filter: Vec<u64>,
+}
+
+#[derive(Debug)]
+struct RunFile {
+    files: Arc<dyn FileSystem>,
+    path: PathBuf,
+    descriptor: Mutex<Descriptor>,
+}
+
+#[derive(Debug)]
+enum Descriptor {
+    Closed,
+    Open(Arc<dyn File>),
+    /// The file is about to be deleted, and could not be opened again.
+    Pinned(Arc<dyn File>),
 }
 
 /// The index has invalid bytes, and must be rebuilt from the log.
@@ -65,15 +81,16 @@ impl Run {
     /// Writes and syncs a run of the ascending `entries`. It gets a filter for `filtered_keys`
     /// keys, which must be hashes. Blocks.
     pub(super) fn write(
-        files: &dyn FileSystem,
+        files: &Arc<dyn FileSystem>,
         directory: &Path,
         id: u64,
         filtered_keys: usize,
         entries: impl Iterator<Item = io::Result<Entry>>,
     ) -> io::Result<Self> {
-        let file = files.open(&directory.join(file_name(id)), OpenMode::CreateOrTruncate)?;
+        let file = RunFile::new(files, directory, id);
+        let mut output = Output::new(files.open(&file.path, OpenMode::CreateOrTruncate)?);
+        *file.descriptor.lock() = Descriptor::Open(Arc::clone(&output.file));
         let filter = vec![0; filtered_keys.div_ceil(KEYS_PER_FILTER_WORD)];
-        let mut output = Output::new(Arc::clone(&file));
         let mut run = Self { id, len: 0, file, first_keys: Vec::new(), filter };
         for entry in entries {
             let (key, value) = entry?;
@@ -95,18 +112,14 @@ impl Run {
         output.put(&VERSION.to_be_bytes())?;
         output.end_section();
         output.flush()?;
-        run.file.sync()?;
+        output.file.sync()?;
         Ok(run)
     }
 
     /// Opens a run and loads its summary. Blocks.
-    pub(super) fn open(files: &dyn FileSystem, directory: &Path, id: u64) -> io::Result<Self> {
-        let file = match files.open(&directory.join(file_name(id)), OpenMode::ReadOnly) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                Err(damage("a run is missing"))
-            }
-            opened => opened,
-        }?;
+    pub(super) fn open(files: &Arc<dyn FileSystem>, directory: &Path, id: u64) -> io::Result<Self> {
+        let run_file = RunFile::new(files, directory, id);
+        let file = run_file.get()?;
         let file_bytes = usize::try_from(file.len()?).unwrap_or(usize::MAX);
         let trailer_at =
             file_bytes.checked_sub(TRAILER_BYTES).ok_or(damage("a run is too short"))?;
@@ -127,7 +140,7 @@ impl Run {
         let (keys, rest) = verified(&summary)?.split_at(keys_bytes);
         let first_keys = keys.as_chunks().0.iter().copied().map(u128::from_be_bytes).collect();
         let filter = rest.as_chunks().0[..words].iter().copied().map(u64::from_be_bytes).collect();
-        Ok(Self { id, len, file, first_keys, filter })
+        Ok(Self { id, len, file: run_file, first_keys, filter })
     }
 
     /// Returns the value of `key`. Blocks, unless the filter rules the key out.
@@ -163,6 +176,25 @@ impl Run {
         })
     }
 
+    pub(super) fn is_open(&self) -> bool {
+        !matches!(*self.file.descriptor.lock(), Descriptor::Closed)
+    }
+
+    /// Closes the file, unless it is pinned.
+    pub(super) fn close(&self) {
+        let mut descriptor = self.file.descriptor.lock();
+        if matches!(*descriptor, Descriptor::Open(_)) {
+            *descriptor = Descriptor::Closed;
+        }
+    }
+
+    /// Keeps the run readable after its file has been deleted. Blocks.
+    pub(super) fn pin(&self) -> io::Result<()> {
+        let file = self.file.get()?;
+        *self.file.descriptor.lock() = Descriptor::Pinned(file);
+        Ok(())
+    }
+
     pub(super) fn memory_bytes(&self) -> usize {
         size_of_val(&*self.first_keys) + size_of_val(&*self.filter)
     }
@@ -172,7 +204,7 @@ impl Run {
         let bytes = len * ENTRY_BYTES + len.div_ceil(BLOCK_ENTRIES) * CRC_BYTES;
         let mut entries = Vec::with_capacity(len);
         for block in
-            read_exactly(self.file.as_ref(), first * BLOCK_BYTES, bytes)?.chunks(BLOCK_BYTES)
+            read_exactly(self.file.get()?.as_ref(), first * BLOCK_BYTES, bytes)?.chunks(BLOCK_BYTES)
         {
             let (pairs, _) = verified(block)?.as_chunks::<16>().0.as_chunks::<2>();
             let decode = |[key, value]: &[[u8; 16]; 2]| {
@@ -189,6 +221,29 @@ impl Run {
         let bits =
             [0, 6, 12, 18].into_iter().fold(0, |bits, shift| bits | 1 << (key >> shift & 63));
         Some((word as usize, bits))
+    }
+}
+
+impl RunFile {
+    fn new(files: &Arc<dyn FileSystem>, directory: &Path, id: u64) -> Self {
+        let path = directory.join(file_name(id));
+        Self { files: Arc::clone(files), path, descriptor: Mutex::new(Descriptor::Closed) }
+    }
+
+    /// Blocks.
+    fn get(&self) -> io::Result<Arc<dyn File>> {
+        let mut descriptor = self.descriptor.lock();
+        if let Descriptor::Open(file) | Descriptor::Pinned(file) = &*descriptor {
+            return Ok(Arc::clone(file));
+        }
+        let file = match self.files.open(&self.path, OpenMode::ReadOnly) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                Err(damage("a run is missing"))
+            }
+            opened => opened,
+        }?;
+        *descriptor = Descriptor::Open(Arc::clone(&file));
+        Ok(file)
     }
 }
 

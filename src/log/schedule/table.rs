@@ -85,6 +85,10 @@ impl Table {
         self.active.len()
     }
 
+    pub(super) fn runs(&self) -> &[Arc<Run>] {
+        &self.runs
+    }
+
     pub(super) fn memory_bytes(&self) -> usize {
         let runs: usize = self.runs.iter().map(|run| run.memory_bytes()).sum();
         runs + (self.active.len() + self.frozen.len()) * ENTRY_BYTES
@@ -110,6 +114,7 @@ impl Table {
             kept -= 1;
             len += self.runs[kept].len;
         }
+        self.runs[kept..].iter().try_for_each(|run| run.pin())?;
         let mut runs = self.runs[..kept].to_vec();
         let entries = self.merge(0, &self.runs[kept..], flush.pending).map(|entry| {
             if (flush.is_cancelled)() { Err(io::ErrorKind::Interrupted.into()) } else { entry }
@@ -118,7 +123,7 @@ impl Table {
         if entries.peek().is_some() {
             let filtered = if self.kind == Kind::ById { len.min(flush.pending.len()) } else { 0 };
             runs.push(Arc::new(Run::write(
-                flush.env.files.as_ref(),
+                &flush.env.files,
                 flush.directory,
                 flush.env.random.next_u64(),
                 filtered,

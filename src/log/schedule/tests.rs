@@ -4,6 +4,7 @@
 //! stay readable.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use highwater_env::{Disk, FileSystem, OpenMode};
 use highwater_records::batch::{BatchHeader, HEADER_LEN};
@@ -65,11 +66,15 @@ fn timer(due_ms: i64, offset: i64) -> Timer {
     }
 }
 
+fn disk() -> Arc<dyn FileSystem> {
+    Arc::new(Disk)
+}
+
 fn read_run(bytes: &[u8]) -> std::io::Result<Vec<Entry>> {
     let directory = tempfile::tempdir()?;
     let file = Disk.open(&directory.path().join(file_name(1)), OpenMode::CreateNew)?;
     file.write_all_at(bytes, 0)?;
-    let run = Run::open(&Disk, directory.path(), 1)?;
+    let run = Run::open(&disk(), directory.path(), 1)?;
     run.get(1)?;
     run.iter_from(0).collect()
 }
@@ -127,8 +132,14 @@ fn a_run_matches_its_fixture() {
     assert_eq!(read.into_iter().map(Timer::from_entry).collect::<Vec<_>>(), timers);
 
     let directory = tempfile::tempdir().unwrap();
-    Run::write(&Disk, directory.path(), 1, 2, timers.map(|timer| Ok(timer.to_entry())).into_iter())
-        .unwrap();
+    Run::write(
+        &disk(),
+        directory.path(),
+        1,
+        2,
+        timers.map(|timer| Ok(timer.to_entry())).into_iter(),
+    )
+    .unwrap();
     let written = Disk.read(&directory.path().join("schedule-index.0000000000000001.run"));
     assert_eq!(written.unwrap(), Some(from_hex(RUN)));
 }
@@ -137,8 +148,9 @@ fn a_run_matches_its_fixture() {
 fn a_run_of_many_blocks_is_read_from_any_key() {
     let directory = tempfile::tempdir().unwrap();
     let keys = (0..5_000).map(|index: u128| 2 * index);
-    Run::write(&Disk, directory.path(), 1, 5_000, keys.clone().map(|key| Ok((key, !key)))).unwrap();
-    let run = Run::open(&Disk, directory.path(), 1).unwrap();
+    Run::write(&disk(), directory.path(), 1, 5_000, keys.clone().map(|key| Ok((key, !key))))
+        .unwrap();
+    let run = Run::open(&disk(), directory.path(), 1).unwrap();
     for from in [0, 1, 254, 255, 256, 4_097, 9_998, 9_999] {
         let read = run.iter_from(from).map(|entry| entry.unwrap().0);
         assert!(read.eq(keys.clone().filter(|key| *key >= from)), "{from}");

@@ -43,6 +43,11 @@ impl TimerKey {
 }
 
 impl Timer {
+    /// A timer that serves only to read the record at `offset`.
+    pub(super) fn locating(offset: Offset) -> Self {
+        Self { key: TimerKey::new(0, offset), target: 0, bytes: 0, position: 0, crc: 0 }
+    }
+
     pub(super) fn to_entry(self) -> Entry {
         let fields = [self.target, self.bytes, self.position, self.crc];
         (self.key.0, fields.into_iter().fold(0, |value, field| value << 32 | u128::from(field)))

@@ -17,7 +17,7 @@ use crate::error::AppendError;
 use crate::producer_state::checks::AppendCheck;
 use crate::segment::active::{ActiveSegment, ActiveState, IncomingBatch};
 use crate::segment::index::{EntryCounts, SegmentIndex};
-use crate::segment::{Segment, SegmentFiles, SegmentList};
+use crate::segment::{FileKind, Segment, SegmentFiles, SegmentList};
 use crate::validation::ValidatedBatch;
 
 /// Name of the file that ties a partition's directory to its topic.
@@ -209,6 +209,8 @@ impl Log {
         let random = self.env.random.next_u64();
         let mut active = ActiveSegment::new(next, state, &self.settings, random);
         active.log()?;
+        // The index only shows that the segment has existed, so the roll does not depend on it.
+        let _ = active.segment.files.open_or_create(FileKind::OffsetIndex);
         Ok(active)
     }
 

@@ -5,6 +5,7 @@
 
 use std::io;
 
+use highwater_env::is_disk_full;
 use highwater_types::Timestamp;
 
 use super::log::Log;
@@ -63,8 +64,4 @@ impl Log {
             }
         }
     }
-}
-
-fn is_disk_full(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

@@ -5,6 +5,7 @@
 //! and `recovery::open` adds opening.
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -71,6 +72,7 @@ pub struct Log {
     pub(crate) failure: Option<Failure>,
     pub(crate) view: Arc<LogView>,
     pub(crate) first_damaged_offset: Option<Offset>,
+    pub(crate) lost_start: Option<Range<Offset>>,
     /// Set if the log has a tier manifest.
     pub(crate) remote: Option<Box<RemotePart>>,
 }
@@ -128,6 +130,13 @@ impl Log {
     /// The base offset of the first damaged batch that recovery found and kept.
     pub fn first_damaged_offset(&self) -> Option<Offset> {
         self.first_damaged_offset
+    }
+
+    /// The offsets that were missing before the first segment when the log was opened, although
+    /// they had not been deleted.
+    #[doc(hidden)]
+    pub fn lost_start(&self) -> Option<Range<Offset>> {
+        self.lost_start.clone()
     }
 
     /// The base offset of the active segment.

@@ -1,20 +1,20 @@
 //! Empty files that record that a journal file exists, so that its loss is noticed:
 //!
 //! ```text
-//! highwater-journal-exists.<0 or 1>.<broker epoch>
+//! highwater-journal-exists.v1.<0 or 1>.<broker epoch>
 //! ```
 //!
-//! A mark is durable only while its file is. The epoch identifies one that a release without
-//! marks has left behind when it deleted the journal.
+//! A mark is durable only while its file is, and begins with a header. The epoch identifies one
+//! that a release without marks has left behind when it deleted the journal.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use highwater_env::{FileSystem, OpenMode};
 
-use super::{FILE_NAMES, JournalDamage};
+use super::{FILE_NAMES, JournalDamage, JournalReader};
 
-const PREFIX: &str = "highwater-journal-exists.";
+const PREFIX: &str = "highwater-journal-exists.v1.";
 
 /// The record that a journal file exists.
 #[derive(Debug)]
@@ -29,30 +29,24 @@ impl ExistenceMark {
         Self { broker_epoch, slot }
     }
 
-    /// Returns the marks of a log directory. Blocks.
-    pub fn list(files: &dyn FileSystem, directory: &Path) -> io::Result<Vec<Self>> {
-        Ok(files.list(directory)?.iter().filter_map(|entry| Self::parse(&entry.name)).collect())
-    }
-
     /// Removes marks durably, which must precede the removal of their files. Blocks.
     pub fn remove(files: &dyn FileSystem, directory: &Path, marks: &[Self]) -> io::Result<()> {
         marks.iter().try_for_each(|mark| files.remove_if_there(&mark.path(directory)))?;
         if marks.is_empty() { Ok(()) } else { files.sync_dir(directory) }
     }
 
-    /// Reports the file as missing unless it is among `existing`.
-    pub fn check(&self, directory: &Path, existing: &[PathBuf]) -> Option<JournalDamage> {
-        let path = directory.join(FILE_NAMES[self.slot]);
-        (!existing.contains(&path)).then_some(JournalDamage::Missing { path })
+    /// Reports the file if it is not among those of `reader`, or has lost its start.
+    pub fn check(&self, directory: &Path, reader: &JournalReader) -> Option<JournalDamage> {
+        reader.check_has_header(directory.join(FILE_NAMES[self.slot]))
     }
 
-    /// The name of the journal file must be durable. Blocks.
+    /// The name and the first header of the journal file must be durable. Blocks.
     pub(super) fn write(&self, files: &dyn FileSystem, directory: &Path) -> io::Result<()> {
         files.open(&self.path(directory), OpenMode::CreateOrTruncate)?;
         files.sync_dir(directory)
     }
 
-    fn parse(name: &str) -> Option<Self> {
+    pub(super) fn parse(name: &str) -> Option<Self> {
         let (slot, broker_epoch) = name.strip_prefix(PREFIX)?.split_once('.')?;
         let slot = slot.parse().ok().filter(|slot| *slot < FILE_NAMES.len())?;
         Some(Self { broker_epoch: broker_epoch.parse().ok()?, slot })

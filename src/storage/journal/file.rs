@@ -10,7 +10,7 @@ use std::sync::Arc;
 use highwater_env::{File, FileSystem, OpenMode};
 
 use super::block::padding_before;
-use super::format::ALIGNMENT;
+use super::format::{self, ALIGNMENT, BLOCK_HEADER_LEN, Generation};
 
 /// A file of at least this length grows by this much at a time if its blocks are small. Only that
 /// commit has to sync the file's metadata, which doubles the time of a sync.
@@ -62,15 +62,18 @@ impl JournalFile {
         self.file.sync()
     }
 
-    /// Empties the file durably by erasing its first sector. Erasing more could be torn, and would
-    /// then look like damage. The disk space stays allocated, because a sync after an overwrite
-    /// need not write the file's metadata.
-    pub(super) fn retire(&self) -> io::Result<()> {
+    /// Empties the file durably by replacing its first sector with a block without entries. A
+    /// longer write could be torn, and would then look like damage. The disk space stays allocated,
+    /// because a sync after an overwrite need not write the file's metadata.
+    pub(super) fn retire(&self, current: Generation) -> io::Result<()> {
         let mut buffer = vec![0; 2 * ALIGNMENT];
         let padding = padding_before(&buffer);
         let start = &mut buffer[padding..][..ALIGNMENT];
         start[..self.start.len()].copy_from_slice(&self.start);
         start[..SECTOR_BYTES].fill(0);
+        // No other block may share the salt, or damage to this one would revive them.
+        let unused = Generation { salt: !current.salt, ..current };
+        format::seal_block(&mut start[..BLOCK_HEADER_LEN], unused);
         self.write(start, 0)?;
         // Not to be mistaken for a write that may be retried.
         self.sync().map_err(io::Error::other)

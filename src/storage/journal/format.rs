@@ -12,8 +12,9 @@
 //!
 //! Files are overwritten in place. The first block identifies the file's [`Generation`], and blocks
 //! of any other are leftovers. The salt is random, so that a record in a leftover block cannot
-//! imitate a current one. A file that begins with a zero is retired. If the first
-//! block is invalid otherwise, a later block with its salt shows that it was damaged and not torn.
+//! imitate a current one. If the first block is invalid, a later block with its salt shows that it
+//! was damaged and not torn. A file whose first block has no entries is retired, and so is one
+//! that begins with zeros and has no existence mark.
 
 use highwater_types::{Offset, PartitionIndex, TopicId, Uuid};
 
@@ -96,6 +97,10 @@ impl BlockHeader {
 /// True if a crash can leave these bytes of a header: the magic or zeros in its place.
 pub(super) fn may_be_torn(header: &[u8; BLOCK_HEADER_LEN]) -> bool {
     header.iter().zip(MAGIC).all(|(found, written)| *found == written || *found == 0)
+}
+
+pub(super) fn has_magic(header: &[u8; BLOCK_HEADER_LEN]) -> bool {
+    header.starts_with(&MAGIC)
 }
 
 /// True if a header that failed its checksum has the salt of `generation`, but for one byte.

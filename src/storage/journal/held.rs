@@ -20,7 +20,7 @@ use super::format::{
 };
 use super::{JournalReader, JournaledBatch};
 
-const PREFIX: &str = "highwater-journal.held.";
+pub(super) const PREFIX: &str = "highwater-journal.held.";
 /// A file has this name until it is complete.
 const TEMPORARY: &str = "highwater-journal.tmp";
 
@@ -68,13 +68,10 @@ pub fn hold(
     files.rename(&directory.join(TEMPORARY), &directory.join(name))
 }
 
-/// Returns the files with held batches, in replay order. Blocks.
-pub fn list(files: &dyn FileSystem, directory: &Path) -> io::Result<Vec<PathBuf>> {
+/// Returns the files that hold a log, including the marks of a deferred journal.
+fn list(files: &dyn FileSystem, directory: &Path) -> io::Result<Vec<PathBuf>> {
     let names = files.list(directory)?.into_iter().map(|entry| entry.name);
-    let mut paths: Vec<_> =
-        names.filter(|name| name.starts_with(PREFIX)).map(|name| directory.join(name)).collect();
-    paths.sort();
-    Ok(paths)
+    Ok(names.filter(|name| name.starts_with(PREFIX)).map(|name| directory.join(name)).collect())
 }
 
 /// Blocks.
@@ -95,7 +92,7 @@ pub fn discard(
         .try_for_each(|path| files.remove_file(path))
 }
 
-fn log_of(path: &Path) -> Option<(TopicId, PartitionIndex)> {
+pub(super) fn log_of(path: &Path) -> Option<(TopicId, PartitionIndex)> {
     let mut fields = path.file_name()?.to_str()?.strip_prefix(PREFIX)?.split('.');
     Some((fields.next()?.parse().ok()?, PartitionIndex::new(fields.next()?.parse().ok()?)))
 }

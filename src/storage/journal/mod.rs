@@ -14,10 +14,12 @@
 //! `staging`.
 
 mod block;
+mod deferred;
 mod existence_mark;
 mod file;
 mod format;
 pub mod held;
+mod listing;
 mod reader;
 #[cfg(test)]
 mod tests;
@@ -27,16 +29,18 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use highwater_env::{ByteBudget, Env, FileSystem, is_path_error, is_resource_exhausted};
+use highwater_env::{ByteBudget, Env, is_path_error, is_resource_exhausted};
 use highwater_observe::warn;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use self::block::Block;
+pub use self::deferred::DeferredJournal;
 pub use self::existence_mark::ExistenceMark;
 use self::file::JournalFile;
 pub use self::format::BatchLocation;
 use self::format::{BLOCK_BYTES_MAX, Generation};
+pub use self::listing::JournalFiles;
 pub use self::reader::{JournalDamage, JournalReader, JournaledBatch};
 
 const FILE_NAMES: [&str; 2] = ["highwater-journal.0", "highwater-journal.1"];
@@ -249,7 +253,7 @@ impl Journal {
         let file = match &mut writer.files[slot] {
             Some(file) => file,
             vacant => {
-                let created = self.create_file(slot, writer.generation.broker_epoch);
+                let created = self.create_file(slot, writer.generation);
                 vacant.insert(created.map_err(|error| self.classify(error))?)
             }
         };
@@ -261,11 +265,12 @@ impl Journal {
         Ok(bytes.len() as u64)
     }
 
-    fn create_file(&self, slot: usize, broker_epoch: i64) -> io::Result<JournalFile> {
+    fn create_file(&self, slot: usize, generation: Generation) -> io::Result<JournalFile> {
         let files = self.env.files.as_ref();
         let file =
             JournalFile::create(files, &self.directory.join(FILE_NAMES[slot]), self.full_at)?;
-        ExistenceMark::new(slot, broker_epoch).write(files, &self.directory)?;
+        file.retire(generation)?;
+        ExistenceMark::new(slot, generation.broker_epoch).write(files, &self.directory)?;
         Ok(file)
     }
 
@@ -315,7 +320,8 @@ impl Journal {
     fn retire_sealed(&self, sync_logs: &mut impl FnMut() -> io::Result<()>) -> io::Result<()> {
         let Some(sealed) = self.writer.lock().sealed.clone() else { return Ok(()) };
         sync_logs()?;
-        sealed.file.iter().try_for_each(JournalFile::retire)?;
+        let generation = self.writer.lock().generation;
+        sealed.file.iter().try_for_each(|file| file.retire(generation))?;
         self.checkpoints.fetch_add(1, Ordering::Relaxed);
         let mut writer = self.writer.lock();
         let slot = 1 - writer.active_slot();
@@ -341,13 +347,4 @@ impl Writer {
         self.generation.number += 1;
         self.position = 0;
     }
-}
-
-/// Returns the journal files that a log directory has. Blocks.
-pub fn existing_files(files: &dyn FileSystem, directory: &Path) -> io::Result<Vec<PathBuf>> {
-    let mut existing = Vec::new();
-    for path in FILE_NAMES.map(|name| directory.join(name)) {
-        existing.extend(files.stat(&path)?.map(|_| path));
-    }
-    Ok(existing)
 }

@@ -14,6 +14,8 @@ pub struct JournalReader {
     generations: Vec<StoredGeneration>,
     /// A file of which nothing can be read.
     unreadable: Option<JournalDamage>,
+    /// Every file, and whether it begins with a header.
+    files: Vec<(PathBuf, bool)>,
 }
 
 /// A part of a journal is lost, and no crash explains that.
@@ -29,7 +31,10 @@ pub enum JournalDamage {
 
 /// What the start of a file says about it.
 enum FileStart {
+    /// Retired, or its first write was torn.
     Empty,
+    /// Like `Empty`, unless the file is known to have had a header.
+    Zeros,
     Of(Generation),
     Destroyed,
 }
@@ -54,10 +59,13 @@ impl JournalReader {
     pub fn open(files: &dyn FileSystem, paths: &[PathBuf]) -> io::Result<Self> {
         let mut generations = Vec::new();
         let mut unreadable = None;
+        let mut found = Vec::new();
         for path in paths.iter().cloned() {
             let file = files.open(&path, OpenMode::ReadOnly)?;
-            match read_start(file.as_ref())? {
-                FileStart::Empty => {}
+            let start = read_start(file.as_ref())?;
+            found.push((path.clone(), !matches!(start, FileStart::Zeros)));
+            match start {
+                FileStart::Empty | FileStart::Zeros => {}
                 FileStart::Of(generation) => {
                     generations.push(StoredGeneration { generation, path, file })
                 }
@@ -65,7 +73,16 @@ impl JournalReader {
             }
         }
         generations.sort_by_key(|stored| stored.generation);
-        Ok(Self { generations, unreadable })
+        Ok(Self { generations, unreadable, files: found })
+    }
+
+    /// Checks a file that is known to have had a header.
+    pub fn check_has_header(&self, path: PathBuf) -> Option<JournalDamage> {
+        match self.files.iter().find(|(found, _)| *found == path) {
+            None => Some(JournalDamage::Missing { path }),
+            Some((_, false)) => Some(JournalDamage::Header { path }),
+            Some((_, true)) => None,
+        }
     }
 
     /// The broker epoch of the run that wrote the journal; `None` if the journal is empty.
@@ -149,15 +166,23 @@ impl From<JournalDamage> for io::Error {
 
 fn read_start(file: &dyn File) -> io::Result<FileStart> {
     let bytes = read_header(file, 0)?;
-    if bytes[0] == 0 {
-        return Ok(FileStart::Empty);
+    if bytes == [0; BLOCK_HEADER_LEN] {
+        return Ok(FileStart::Zeros);
     }
     let has_salt = |generation| format::has_salt_of(&bytes, generation);
-    if let Some((_, generation)) = next_block(file, 0, has_salt, &mut Vec::new())? {
-        return Ok(FileStart::Of(generation));
+    let mut block = Vec::new();
+    if let Some((_, generation)) = next_block(file, 0, has_salt, &mut block)? {
+        let is_retired = block.len() == BLOCK_HEADER_LEN;
+        return Ok(if is_retired { FileStart::Empty } else { FileStart::Of(generation) });
     }
     BlockHeader::decode(&bytes).transpose().map_err(io::Error::other)?;
-    Ok(if format::may_be_torn(&bytes) { FileStart::Empty } else { FileStart::Destroyed })
+    Ok(if format::has_magic(&bytes) {
+        FileStart::Empty
+    } else if format::may_be_torn(&bytes) {
+        FileStart::Zeros
+    } else {
+        FileStart::Destroyed
+    })
 }
 
 /// Reads the first intact block of a wanted generation at or after `from` into `block`, and returns

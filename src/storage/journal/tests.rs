@@ -1,4 +1,4 @@
-use highwater_env::{Disk, OpenMode, Overlay, Random, SeededRandom};
+use highwater_env::{Disk, FileSystem, OpenMode, Overlay, Random, SeededRandom};
 use highwater_types::{Offset, PartitionIndex, Uuid};
 
 use super::format::{ALIGNMENT, BLOCK_HEADER_LEN};
@@ -71,7 +71,8 @@ fn try_stored(env: &Env) -> io::Result<Vec<Entry>> {
 }
 
 fn read(env: &Env) -> io::Result<(Vec<Entry>, Option<JournalDamage>)> {
-    let paths = existing_files(env.files.as_ref(), Path::new(DIRECTORY))?;
+    let JournalFiles { paths, marks, .. } =
+        JournalFiles::list(env.files.as_ref(), Path::new(DIRECTORY))?;
     let reader = JournalReader::open(env.files.as_ref(), &paths)?;
     let mut entries = Vec::new();
     let damage = reader.for_each(|at, batch| {
@@ -80,7 +81,8 @@ fn read(env: &Env) -> io::Result<(Vec<Entry>, Option<JournalDamage>)> {
         entries.push((at.partition.get(), at.segment_base.get(), at.position, bytes));
         Ok(())
     })?;
-    Ok((entries, damage))
+    let lost = || marks.iter().find_map(|mark| mark.check(Path::new(DIRECTORY), &reader));
+    Ok((entries, damage.or_else(lost)))
 }
 
 fn stored_numbers(env: &Env) -> Vec<u32> {
@@ -153,6 +155,22 @@ fn an_overwritten_first_header_is_reported() {
     bytes[..BLOCK_HEADER_LEN].fill(0x5a);
     let damage = JournalDamage::Header { path: path(0) };
     assert_eq!(read(&with_file(&bytes)).unwrap(), (Vec::new(), Some(damage)));
+}
+
+#[test]
+fn zeros_at_the_start_are_damage_only_in_a_marked_file() {
+    let mark = Path::new(DIRECTORY).join("highwater-journal-exists.v1.0.492");
+    let mut zeroed = FIXTURE.to_vec();
+    zeroed[..512].fill(0);
+    for bytes in [zeroed, Vec::new()] {
+        let env = with_file(&bytes);
+        assert_eq!(read(&env).unwrap(), (Vec::new(), None));
+        env.files.open(&mark, OpenMode::CreateNew).unwrap();
+        assert_eq!(read(&env).unwrap().1, Some(JournalDamage::Header { path: path(0) }));
+    }
+    let env = in_memory();
+    commit(&smallest(&env), [0]);
+    assert!(env.files.stat(&mark).unwrap().is_some());
 }
 
 #[test]

@@ -808,3 +808,24 @@ async fn deleted_records_are_checkpointed_although_the_checkpoint_was_lost_and_o
     assert_eq!(std::fs::read_to_string(checkpoint).unwrap(), "0\n1\na 0 1\n");
     run.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_changed_digit_in_the_log_start_checkpoint_neither_deletes_nor_revives_records() {
+    let node = Node::new();
+    let run = start_with_topic(&node, 1, &[]).await;
+    for _ in 0..9 {
+        run.send_value("t", "value").await;
+    }
+    let delete = DeleteRecords { partition: run.find("t", 0), before: Offset::new(1) };
+    assert!(only(run.broker.delete_records(vec![delete], LONG_TIMEOUT).finish().await).is_ok());
+    run.crash().await;
+    let checkpoint = node.path().join("log-start-offset-checkpoint");
+    for entry in ["t 0 9", "t 0 0", "t 1 1"] {
+        std::fs::write(&checkpoint, format!("0\n1\n{entry}\n")).unwrap();
+        let run = node.start();
+        assert_eq!(run.values("t", 0, 1).await.len(), 8, "{entry}");
+        assert_eq!(run.read("t", 0, 0).await.unwrap_err(), FetchError::OutOfRange, "{entry}");
+        assert_eq!(std::fs::read_to_string(&checkpoint).unwrap(), "0\n1\nt 0 1\n");
+        run.crash().await;
+    }
+}

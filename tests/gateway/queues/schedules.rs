@@ -167,3 +167,14 @@ fn bad_requests_name_their_cause_and_write_nothing() {
         assert_eq!(api.delete(&format!("schedules/s/{path}")).error(), (404, 40420), "{path}");
     }
 }
+
+#[test]
+fn an_id_is_still_replaced_after_partitions_were_added() {
+    let (broker, api) = start_with_schedules(&[]);
+    for (value, partitions) in [("old", 4), ("older", 7), ("new", 8)] {
+        let one = |id| json!({ "after": "PT1H", "id": format!("order-{id}"), "value": value });
+        api.schedule((0..20).map(one).collect());
+        cli(&broker, &format!("topic add-partitions s --total {partitions}")).unwrap();
+    }
+    assert_eq!(values(&api.schedules("")), json!(vec!["new"; 20]));
+}

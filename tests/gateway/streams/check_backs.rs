@@ -168,3 +168,17 @@ fn a_url_must_be_on_the_list_which_is_empty_by_default() {
     let error = crate::builder(&[(ALLOWED, &format!("{}/*", mock.url))]).start().unwrap_err();
     assert!(error.to_string().contains(ALLOWED), "{error}");
 }
+
+#[test]
+fn the_service_is_asked_once_more_if_the_deadline_passed_while_the_broker_was_down() {
+    let mock = Mock::new();
+    let (broker, client) = start(&[(ALLOWED, &mock.url)]);
+    let records = json!([{ "topic": "t", "value": "a" }]);
+    let body = json!({ "id": "a", "records": records, "check_url": mock.url, "check_interval_ms": 600_000 });
+    post(&client, "half-messages", body).ok();
+    broker.crash().unwrap();
+    broker.advance_clock(std::time::Duration::from_secs(3600));
+    broker.restart().unwrap();
+    mock.next().decide("commit");
+    assert_eq!(outcome(&client, "a"), "committed");
+}

@@ -2,7 +2,6 @@
 
 use super::faults;
 use crate::disk_image::DiskImage;
-use crate::ledger::Partition;
 use crate::node::Shutdown;
 use crate::trace;
 use crate::world::World;
@@ -18,8 +17,6 @@ pub fn back_up(world: &mut World) {
     target.run(&["restore", &archive], Some("--data-dir")).expect("a restore");
     let mut ledger = world.ledger.clone();
     ledger.end_producers();
-    // Documented behaviour: records deleted since the last log start offset checkpoint reappear.
-    ledger.all_partitions().for_each(|partition: &mut Partition| partition.start_min = 0);
     world.backup = Some((target.import(), ledger));
 }
 

@@ -5,8 +5,8 @@
 //! and complete except for the damaged records. The disk is then repaired, and the run resumes from
 //! the intact copy.
 //!
-//! Three cases are excluded because Kafka's formats cannot detect them: a flipped bit in a text
-//! checkpoint; damage to the last batch of an internal log, which looks like a torn write; and,
+//! Three cases are excluded because Kafka's formats cannot detect them: a flipped bit in another
+//! text checkpoint; damage to the last batch of an internal log, which looks like a torn write; and,
 //! after a crash, a changed base offset in the last batch of a compacted log, which looks like a
 //! gap that the cleaner left.
 
@@ -30,6 +30,8 @@ const COORDINATOR_LOGS: [&str; 2] = ["__consumer_offsets-", "__transaction_state
 /// A change in the higher bytes is too large for a gap.
 const BASE_OFFSET_LOW_BYTES: Range<usize> = 4..8;
 const BINARY_DERIVED_FILES: [&str; 4] = [".index", ".timeindex", ".txnindex", ".snapshot"];
+/// Each is a copy of the other.
+const LOG_START_FILES: [&str; 2] = ["log-start-offset-checkpoint", "log-start-offsets"];
 const TEXT_DERIVED_FILES: [&str; 3] = ["-checkpoint", "partition.metadata", "cleanshutdown"];
 
 #[derive(Clone, Copy, Debug)]
@@ -90,7 +92,10 @@ pub fn run(world: &mut World, shutdown: Shutdown, damage: Damage) {
     world.ledger.end_producers();
     let intact = (world.node.disk.restarted(), world.ledger.clone());
     let primary = match damage {
-        Damage::FlipInDerivedFile => flip_in_file(world, &BINARY_DERIVED_FILES).and(None),
+        Damage::FlipInDerivedFile => {
+            let suffixes = world.pick(&[&BINARY_DERIVED_FILES[..], &LOG_START_FILES]).unwrap();
+            flip_in_file(world, suffixes).and(None)
+        }
         Damage::LoseDerivedFile => lose_derived_file(world).and(None),
         Damage::FlipInPartitionLog => flip_in_partition_log(world, shutdown),
         Damage::LoseSegment => lose_segment(world),
@@ -149,17 +154,13 @@ fn flip_in_file(world: &mut World, suffixes: &[&str]) -> Option<()> {
     let file = world.pick(&non_empty_files(&world.node.disk, suffixes))?;
     let len = world.node.disk.stat(&file).unwrap()?.len_bytes as usize;
     flip(world, &file, 0..len);
-    account_for_damaged_manifest(world, &file);
     Some(())
 }
 
 fn lose_derived_file(world: &mut World) -> Option<()> {
-    let suffixes = world.pick(&[&BINARY_DERIVED_FILES[..], &TEXT_DERIVED_FILES])?;
+    let suffixes =
+        world.pick(&[&BINARY_DERIVED_FILES[..], &TEXT_DERIVED_FILES, &LOG_START_FILES])?;
     let file = world.pick(&non_empty_files(&world.node.disk, suffixes))?;
-    if file.ends_with("log-start-offset-checkpoint") {
-        // This file is the only record of a log start offset in the middle of a segment.
-        world.ledger.all_partitions().for_each(|partition| partition.start_min = 0);
-    }
     lose(world, &file);
     Some(())
 }
@@ -224,22 +225,7 @@ fn lose_node_file(world: &mut World) -> Option<Victim> {
     }
     let path = world.pick(&paths)?;
     lose(world, &path);
-    account_for_damaged_manifest(world, &path);
     Some(Victim::Irreparable)
-}
-
-/// Without its manifest line, the checkpointed log start offset of a re-created topic cannot be
-/// told from that of its predecessor, and is discarded while the `-delete` directory exists.
-fn account_for_damaged_manifest(world: &mut World, damaged: &Path) {
-    let is_being_deleted = |file: &PathBuf| {
-        let partition = file.parent().unwrap();
-        partition.parent() == damaged.parent() && partition.to_str().unwrap().ends_with("-delete")
-    };
-    if damaged.to_str().unwrap().ends_with(MANIFEST)
-        && world.node.disk.all_files().iter().any(is_being_deleted)
-    {
-        world.ledger.all_partitions().for_each(|partition| partition.start_min = 0);
-    }
 }
 
 fn mark_damaged(world: &mut World, at: TopicPartition, hit: Range<i64>, log: &[StoredBatch]) {

@@ -72,3 +72,32 @@ async fn redirecting_the_records_of_an_existing_topic_needs_a_right_on_the_clust
         assert_eq!(configure(&mut cluster.tenant, key, value).await, 0);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replacing_or_cancelling_a_record_needs_write_on_its_target() {
+    let mut cluster = Cluster::start().await;
+    for topic in ["theirs", "own"] {
+        cluster.topic(topic).await;
+    }
+    assert_eq!(configure(&mut cluster.admin, MODE, "schedule").await, 0);
+    cluster.grant(&[(WRITE, TOPIC)]).await;
+    assert_eq!(cluster.create(vec![acl(TENANT_HOST, (WRITE, TOPIC), "own")]).await, [0]);
+    let record = |target, id| {
+        Message::after(600_000, "v").with("x-deliver-topic", target).with("x-schedule-id", id)
+    };
+    let cancel_at = |offset| Message::default().with("x-schedule-offset", offset);
+    assert_eq!(produce(&mut cluster.admin, record("theirs", "a")).await, 0);
+    for (record, code) in [
+        (record("own", "a"), TOPIC_AUTHORIZATION_FAILED),
+        (Message::cancel("a"), TOPIC_AUTHORIZATION_FAILED),
+        (cancel_at(0), TOPIC_AUTHORIZATION_FAILED),
+        (cancel_at(1), TOPIC_AUTHORIZATION_FAILED),
+        (record("own", "b"), 0),
+        (record("own", "b"), 0),
+        (cancel_at(2), 0),
+    ] {
+        assert_eq!(produce(&mut cluster.tenant, record.clone()).await, code, "{record:?}");
+    }
+    assert_eq!(produce(&mut cluster.admin, Message::cancel("a")).await, 0);
+    assert_eq!(produce(&mut cluster.tenant, record("own", "a")).await, 0);
+}

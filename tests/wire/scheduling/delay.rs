@@ -151,3 +151,32 @@ fn contradicting_configs_are_rejected_with_the_reason() {
         assert!(message.contains(reason), "{message}");
     }
 }
+
+#[test]
+fn records_that_a_lower_delay_releases_get_their_whole_retention_time() {
+    for (delay, is_restarted) in [("1", false), ("0", true)] {
+        let fixture = Fixture::start();
+        fixture.create("retry", &[(DELAY, "1d"), ("retention.ms", "3600000")]);
+        fixture.send("retry", &[Message::new("a")]);
+        fixture.advance(2 * HOUR_MS);
+        assert_eq!(fixture.configure("retry", DELAY, delay), 0);
+        if is_restarted {
+            fixture.broker.crash().unwrap();
+            fixture.broker.restart().unwrap();
+        }
+        fixture.advance(HOUR_MS - MINUTE_MS);
+        assert_eq!(fixture.values("retry"), ["a"]);
+        fixture.advance(20 * MINUTE_MS);
+        assert_eq!(fixture.offsets("retry"), [1, 1]);
+    }
+}
+
+#[test]
+fn internal_topics_refuse_delivery_configs() {
+    let fixture = Fixture::start();
+    for config in [(DELAY, "1s"), ("highwater.delivery.mode", "schedule")] {
+        assert_eq!(fixture.try_create("__consumer_offsets", 1, &[config]).0, INVALID_CONFIG);
+    }
+    fixture.create("__consumer_offsets", &[]);
+    assert_eq!(fixture.configure("__consumer_offsets", DELAY, "1s"), INVALID_CONFIG);
+}

@@ -172,3 +172,42 @@ fn a_backlog_larger_than_the_timer_wheel_fires_in_order() {
     expected.sort_by_key(|value| due_ms(*value));
     assert!(fixture.values("orders").into_iter().eq(expected.iter().map(i64::to_string)));
 }
+
+#[test]
+fn a_damaged_batch_that_stops_the_firing_fails_readiness() {
+    let fixture = Fixture::with_timers();
+    for value in ["damaged", "second"] {
+        fixture.send("timers", &[Message::after(HOUR_MS, value)]);
+    }
+    fixture.broker.stop().unwrap();
+    let segment = fixture.broker.data_dir().join("timers-0/00000000000000000000.log");
+    let mut bytes = fs::read(&segment).unwrap();
+    bytes[70] ^= 1;
+    fs::write(segment, bytes).unwrap();
+    fixture.broker.restart().unwrap();
+    fixture.advance(0);
+    let health = fixture.http("/readyz");
+    assert!(health.contains(" 503 ") && health.contains("scheduler of timers-0"), "{health}");
+}
+
+#[test]
+fn a_restore_to_a_time_at_which_a_deleted_record_was_pending_is_refused() {
+    // The backup runs on the real clock, so this starts at 2001-09-09T01:46:40Z.
+    let fixture = Fixture::start_at(1_000_000_000_000, &[]);
+    fixture.create_timers();
+    assert_eq!(fixture.configure("timers", "retention.ms", "1000"), 0);
+    fixture.send("timers", &[Message::after(HOUR_MS, "remind")]);
+    fixture.advance(HOUR_MS);
+    fixture.advance(HOUR_MS);
+    assert_eq!(fixture.values("orders"), ["remind"]);
+    assert!(fixture.offsets("timers")[0] > 0);
+    fixture.broker.stop().unwrap();
+    let scratch = tempfile::tempdir().unwrap();
+    let archive = scratch.path().join("backup.tar.zst").display().to_string();
+    run(&format!("backup {archive} --data-dir {}", fixture.broker.data_dir().display())).unwrap();
+    let restore =
+        |at| run(&format!("restore {archive} --data-dir {archive}.{at} --at 2001-09-09T{at}"));
+    let error = restore("02:00").unwrap_err();
+    assert!(error.contains("timers-0: 1 records were pending"), "{error}");
+    restore("03:00").unwrap();
+}

@@ -55,8 +55,12 @@ impl Fixture {
     }
 
     fn start_with(more: &[(&str, &str)]) -> Self {
+        Self::start_at(START_MS, more)
+    }
+
+    fn start_at(start_ms: i64, more: &[(&str, &str)]) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let clock = Arc::new(ManualClock::new(Timestamp::new(START_MS)));
+        let clock = Arc::new(ManualClock::new(Timestamp::new(start_ms)));
         let env = Env { clock: Arc::clone(&clock) as Arc<dyn Clock>, ..Env::system() };
         let mut flags = vec![
             ("highwater.http.listen", "127.0.0.1:0"),

@@ -415,3 +415,28 @@ fn the_commands_list_and_cancel_pending_records() {
         NOTHING
     );
 }
+
+#[test]
+fn a_record_that_its_target_no_longer_accepts_blocks_no_other_record() {
+    let fixture = Fixture::with_timers();
+    assert_eq!(fixture.try_create("wide", 4, &[]).0, 0);
+    let to_wide = |value| Message::after(10, value).with("x-deliver-topic", "wide");
+    let with_key = |message| Message { key: Some(b"k".to_vec()), ..message };
+    let misplaced = with_key(to_wide("misplaced").with("x-deliver-partition", 3));
+    fixture.send("timers", &[misplaced, to_wide("keyless"), with_key(to_wide("ordinary"))]);
+    fixture.run("topic delete wide --yes").unwrap();
+    fixture.create("wide", &[("cleanup.policy", "compact")]);
+    fixture.advance(MINUTE_MS);
+    assert_eq!(fixture.values("wide"), ["ordinary"]);
+    let health = fixture.http("/readyz");
+    for text in [
+        "partition 3 of the target 'wide' of timers-0: its due records stay pending, the first at offset 0",
+        "the first at offset 1: they have no key",
+    ] {
+        assert!(health.contains(text), "{health}");
+    }
+
+    assert_eq!(fixture.configure("wide", "cleanup.policy", "delete"), 0);
+    fixture.advance(MINUTE_MS);
+    assert_eq!(fixture.values("wide"), ["ordinary", "keyless"]);
+}

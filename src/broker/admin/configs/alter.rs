@@ -15,7 +15,7 @@ use highwater_metadata::{ConfigChange, ConfigResource, Image};
 use highwater_observe as observe;
 use highwater_observe::warn;
 use highwater_security::tls::Prepared;
-use highwater_types::{BrokerId, TopicName};
+use highwater_types::{BrokerId, Timestamp, TopicName};
 
 use super::change::{
     AlterConfigError, AlterConfigOutcome, AlterConfigs, ConfigOperation, KeyChange, ResourceChange,
@@ -35,6 +35,7 @@ impl Admin<'_> {
         let image = self.metadata.image();
         let planner = ChangePlanner {
             node: self.settings.node_id,
+            now: self.env.clock.wall(),
             image: &image,
             configs: BrokerConfigs::at(self.settings, &image),
         };
@@ -139,6 +140,7 @@ impl PlannedChange {
 /// Validates changes against one metadata image, without side effects.
 pub(super) struct ChangePlanner<'a> {
     pub(super) node: BrokerId,
+    pub(super) now: Timestamp,
     pub(super) image: &'a Image,
     pub(super) configs: BrokerConfigs,
 }
@@ -182,7 +184,14 @@ impl ChangePlanner<'_> {
             Ok(name) => self.image.overrides(&topic_resource(&name)),
             Err(_) => Default::default(),
         };
-        let after = apply_change(&current_overrides, change, config::table::topic)?;
+        let mut after = apply_change(&current_overrides, change, config::table::topic)?;
+        if matches!(change, KeyChange::Replace(_)) {
+            for key in config::DELIVERY_STATE {
+                if let Some(value) = current_overrides.get(key) {
+                    after.entry(key.to_owned()).or_insert_with(|| value.clone());
+                }
+            }
+        }
         if name.is_empty() {
             return Err(AlterConfigError::TopicWithoutName);
         }
@@ -190,6 +199,12 @@ impl ChangePlanner<'_> {
         validate_topic_overrides(self.configs.layers(), &after)?;
         validate_tiering_change(&current_overrides, &after, is_internal(name))
             .map_err(InvalidOverride::from)?;
+        if is_internal(name) {
+            config::reject_delivery_change(&current_overrides, &after)
+                .map_err(InvalidOverride::from)?;
+        } else {
+            config::record_lowered_delay(&current_overrides, &mut after, self.now);
+        }
         if self.image.topic(name).is_none() {
             return Err(AlterConfigError::UnknownTopic(topic));
         }

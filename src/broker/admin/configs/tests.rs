@@ -32,6 +32,7 @@ fn change(image: &Image, change: KeyChange) -> Written {
     let settings = Arc::new(BrokerSettings::default());
     let plan = ChangePlanner {
         node: settings.node_id,
+        now: highwater_types::Timestamp::new(0),
         image,
         configs: BrokerConfigs::at(&settings, image),
     };

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use highwater_config::{
-    BrokerSettings, InvalidOverride, ineffective_overrides, table, validate_tiering_change,
-    validate_topic_overrides,
+    BrokerSettings, InvalidOverride, ineffective_overrides, reject_delivery_change, table,
+    validate_tiering_change, validate_topic_overrides,
 };
 use highwater_metadata::replicas::ReplicaPlacer;
 use highwater_metadata::{CollisionIndex, Image, MetadataError, NewTopic};
@@ -369,6 +369,9 @@ fn plan_one(
     }
     let configs = overrides(&spec.configs)?;
     validate_topic_overrides(rules.configs.layers(), &configs)?;
+    if is_internal(name.as_str()) {
+        reject_delivery_change(&BTreeMap::new(), &configs).map_err(InvalidOverride::from)?;
+    }
     validate_tiering_change(&BTreeMap::new(), &configs, is_internal(name.as_str()))
         .map_err(InvalidOverride::from)?;
     let (partitions, replication_factor) = assign_replicas(rules, placer, spec)?;

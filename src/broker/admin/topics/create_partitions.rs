@@ -2,8 +2,9 @@
 
 use std::collections::HashSet;
 
+use highwater_config::{DELIVERY_ID_PARTITIONS, Delivery, id_partitions};
 use highwater_metadata::replicas::ReplicaPlacer;
-use highwater_metadata::{Image, MetadataError, Topic};
+use highwater_metadata::{ConfigChange, ConfigResource, Image, MetadataError, Topic};
 use highwater_types::{BrokerId, PartitionIndex, TopicId};
 
 use super::assignment::InvalidAssignment;
@@ -119,7 +120,28 @@ impl Admin<'_> {
     }
 
     fn add_partitions(&self, growth: PlannedPartitions) -> Result<(), CreatePartitionsError> {
+        self.fix_id_partitions(growth.topic)?;
         Ok(self.metadata.create_partitions(growth.topic, growth.current_count, growth.added)?)
+    }
+
+    /// A record replaces another only in its partition, so the ids of a schedule topic stay where
+    /// they are.
+    fn fix_id_partitions(&self, topic: TopicId) -> Result<(), MetadataError> {
+        let image = self.metadata.image();
+        let topic = image.topic_by_id(topic).ok_or(MetadataError::UnknownTopic)?;
+        let resource = ConfigResource::Topic(topic.name.clone());
+        let overrides = image.overrides(&resource);
+        let count = topic.partitions.len();
+        let is_fixed = id_partitions(&overrides).is_some_and(|fixed| fixed <= count);
+        if is_fixed || Delivery::of(&overrides).schedule().is_none() {
+            return Ok(());
+        }
+        let key = DELIVERY_ID_PARTITIONS.to_owned();
+        self.metadata.change_configs(vec![ConfigChange {
+            resource,
+            key,
+            value: Some(count.to_string()),
+        }])
     }
 }
 

@@ -1,15 +1,17 @@
-//! The target topics that one scheduler cannot write to.
+//! The targets that one scheduler cannot write to.
 //!
-//! The due records of such a topic are skipped and stay pending; only the first of them is
+//! The due records of such a target are skipped and stay pending; only the first of them is
 //! remembered. After a pause the index is rewound to it, so they fire in their original order.
 
 use std::collections::HashMap;
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_log::schedule::firing_log::Target;
 use highwater_log::schedule::{TimerKey, target_hash};
 use highwater_observe::warn;
-use highwater_types::TopicPartition;
+use highwater_types::{PartitionIndex, TopicPartition};
 
 use super::Schedules;
 
@@ -18,7 +20,17 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// the scheduler's time.
 const RETRY_INTERVAL_PER_RECORD: Duration = Duration::from_micros(10);
 
-/// All maps are by [`target_hash`].
+/// The records that a failure holds back.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Scope<'a> {
+    /// Needed after an intent, since the records in doubt must not go to another partition.
+    Topic(&'a str),
+    Partition(&'a str, PartitionIndex),
+    /// Those without a key, which a compacted topic would drop.
+    Keyless(&'a str),
+}
+
+/// All maps are by [`Scope::hash`].
 #[derive(Debug)]
 pub(super) struct BlockedTargets {
     schedules: Arc<Schedules>,
@@ -39,9 +51,10 @@ impl BlockedTargets {
         Self { schedules, source, blocked: HashMap::new(), reported: HashMap::new() }
     }
 
-    /// Blocks `topic`, whose records from `key` on have not been fired.
-    pub(super) fn block(&mut self, topic: &str, key: TimerKey, reason: &str) {
-        let hash = target_hash(topic);
+    /// Blocks `scope`, whose records from `key` on have not been fired.
+    pub(super) fn block(&mut self, scope: Scope<'_>, key: TimerKey, reason: &str) {
+        let hash = scope.hash();
+        let (Scope::Topic(topic) | Scope::Partition(topic, _) | Scope::Keyless(topic)) = scope;
         let schedules = &self.schedules;
         let retry_at = schedules.env.clock.monotonic() + RETRY_INTERVAL;
         let blocked = self.blocked.entry(hash).or_insert(Blocked { first_skipped: key, retry_at });
@@ -49,9 +62,17 @@ impl BlockedTargets {
         let subject = self.reported.entry(hash).or_insert_with(|| {
             warn!(partition = %self.source, topic, reason, "cannot fire into a target; its records stay pending, and other targets are not affected");
             schedules.context.metrics.blocked_targets.increment();
-            format!("the target '{topic}' of {}", self.source)
+            format!("{scope} of {}", self.source)
         });
-        schedules.health.note(subject, format!("its due records stay pending: {reason}"));
+        let first = match blocked.first_skipped {
+            TimerKey::MAX => String::new(),
+            key => format!(", the first at offset {}", key.offset()),
+        };
+        schedules.health.note(subject, format!("its due records stay pending{first}: {reason}"));
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.blocked.is_empty()
     }
 
     pub(super) fn contains(&self, topic: &str) -> bool {
@@ -82,8 +103,11 @@ impl BlockedTargets {
     }
 
     /// Withdraws the report of a target that has been written to.
-    pub(super) fn clear_report(&mut self, topic: &str) {
-        self.withdraw(target_hash(topic));
+    pub(super) fn clear_report(&mut self, target: &Target) {
+        if !self.reported.is_empty() {
+            self.withdraw(Scope::Topic(target.topic.as_str()).hash());
+            self.withdraw(Scope::Partition(target.topic.as_str(), target.partition).hash());
+        }
     }
 
     /// Withdraws the reports of the targets that were retried without being blocked again. Nothing
@@ -99,6 +123,26 @@ impl BlockedTargets {
         {
             self.schedules.context.metrics.blocked_targets.decrement();
             self.schedules.health.forget(subject);
+        }
+    }
+}
+
+impl Scope<'_> {
+    /// For a topic, this is the hash in its timers.
+    pub(super) fn hash(self) -> u32 {
+        match self {
+            Self::Topic(topic) => target_hash(topic),
+            Self::Partition(..) | Self::Keyless(_) => target_hash(&self.to_string()),
+        }
+    }
+}
+
+impl fmt::Display for Scope<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Topic(topic) => write!(f, "the target '{topic}'"),
+            Self::Partition(topic, index) => write!(f, "partition {index} of the target '{topic}'"),
+            Self::Keyless(topic) => write!(f, "the compacted target '{topic}'"),
         }
     }
 }

@@ -21,7 +21,7 @@ use crate::partition::{FiringToken, Hold, HoldReason, Partition, SyncWaiter, Top
 pub(super) struct Firing {
     pub(super) intent: Intent,
     pub(super) first_key: TimerKey,
-    policy: Arc<TopicPolicy>,
+    pub(super) policy: Arc<TopicPolicy>,
     /// When each record could first have been fired.
     ready_times: Vec<Timestamp>,
     batches: Vec<BatchBuilder>,

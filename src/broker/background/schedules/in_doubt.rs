@@ -9,7 +9,7 @@ use std::io;
 
 use highwater_log::LogView;
 use highwater_log::schedule::firing_log::{Intent, Target, may_be_fired};
-use highwater_log::schedule::headers::PROVENANCE;
+use highwater_log::schedule::headers::Provenance;
 use highwater_log::schedule::reading::{for_each_record, read_batches, whole_batches};
 use highwater_observe::{info, warn};
 use highwater_records::record::Record;
@@ -98,11 +98,6 @@ pub(super) fn search(
 
 /// The offset in `source` from which a record was fired.
 fn origin_of(record: &Record<'_>, source: (&str, PartitionIndex)) -> Option<Offset> {
-    let text = |name: &str| {
-        let (_, value) = record.headers.iter().find(|(key, _)| *key == name.as_bytes())?;
-        str::from_utf8(value?).ok()
-    };
-    let [topic, partition, offset, ..] = PROVENANCE;
-    let is_ours = text(topic)? == source.0 && text(partition)?.parse() == Ok(source.1.get());
-    is_ours.then_some(Offset::new(text(offset)?.parse().ok()?))
+    let origin = Provenance::of(record)?;
+    ((origin.topic, origin.partition) == source).then_some(origin.offset)
 }

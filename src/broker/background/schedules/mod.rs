@@ -34,7 +34,7 @@ use std::sync::{Arc, Weak, mpsc};
 use std::time::Duration;
 
 use highwater_config::Delivery;
-use highwater_env::{self as env, Env, Shutdown};
+use highwater_env::{self as env, ByteBudget, Env, Shutdown, descriptor_limit};
 use highwater_metadata::{ConfigResource, MetadataStore, Topic};
 use highwater_observe::Health;
 use highwater_types::{Offset, PartitionIndex};
@@ -43,7 +43,7 @@ use tokio::sync::{Notify, Semaphore};
 
 pub(crate) use self::handlers::add_routes;
 use crate::context::Context;
-use crate::delivery_context::DeliveryContext;
+use crate::delivery_context::{DeliveryContext, Recovering};
 use crate::partition::{Partition, SyncWaiter};
 use crate::peers::Peers;
 use crate::registry::{Lookup, PartitionRegistry};
@@ -53,6 +53,9 @@ use crate::step::off_thread;
 /// stay free for producers.
 const FIRING_THREADS_MAX: usize = 4;
 const CHECKPOINT_THREADS_MAX: usize = 2;
+
+/// The indexes keep at most this fraction of the process's descriptors.
+const DESCRIPTOR_FRACTION: usize = 16;
 
 /// The schedulers of all partitions.
 #[derive(Debug)]
@@ -67,8 +70,8 @@ pub(super) struct Schedules {
     peers: Option<Arc<Peers>>,
     /// By [`task_key`].
     tasks: Mutex<HashMap<usize, Arc<Mailbox>>>,
-    /// Cloned for each partition that may have a firing in doubt that it has not looked at.
-    recovering: Arc<()>,
+    /// Counts the files that the indexes keep open between two steps.
+    descriptors: Arc<ByteBudget>,
     firing_threads: Semaphore,
     checkpoint_threads: Semaphore,
     /// Read-locked by all work that changes files, and write-locked by shutdown.
@@ -79,7 +82,7 @@ pub(super) struct Schedules {
 #[derive(Debug, Default)]
 struct Mailbox {
     /// Dropped once the firings in doubt have been looked at.
-    recovering: Mutex<Vec<Arc<()>>>,
+    recovering: Mutex<Vec<Recovering>>,
     /// Dropped once nothing is left to do.
     idle: Mutex<Vec<mpsc::Sender<Infallible>>>,
     changed: Notify,
@@ -96,7 +99,9 @@ impl Schedules {
             shutdown: context.shutdown.clone(),
             peers: context.peers.clone(),
             tasks: Mutex::default(),
-            recovering: Arc::default(),
+            descriptors: ByteBudget::new(
+                descriptor_limit().unwrap_or(usize::MAX) / DESCRIPTOR_FRACTION,
+            ),
             firing_threads: Semaphore::new(FIRING_THREADS_MAX),
             checkpoint_threads: Semaphore::new(CHECKPOINT_THREADS_MAX),
             working: RwLock::default(),
@@ -113,7 +118,7 @@ impl Schedules {
     pub(super) fn start_topics(self: &Arc<Self>, topics: &[Arc<Topic>]) {
         for lookup in self.stored_partitions(topics) {
             let this = Arc::clone(self);
-            let recovering = Arc::clone(&self.recovering);
+            let recovering = self.context.begin_recovery();
             drop(env::spawn(async move {
                 let _permit = this.firing_threads.acquire().await;
                 // The registry reports a log that cannot be opened.
@@ -129,12 +134,6 @@ impl Schedules {
         if let Some(partition) = partition.upgrade() {
             self.start(&partition, |_| {});
         }
-    }
-
-    /// True until the firings that the previous run left in doubt have been looked up in their
-    /// targets. Retention and compaction must wait, or they could remove the evidence.
-    pub(super) fn is_recovering(&self) -> bool {
-        Arc::strong_count(&self.recovering) > 1
     }
 
     /// Waits until everything that is due has been fired, for at most `timeout`. Blocks.

@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 use std::io;
+use std::sync::Arc;
 
 use highwater_config::ScheduleSettings;
 use highwater_env::BytePermit;
@@ -17,10 +18,10 @@ use highwater_log::schedule::reading::read_records;
 use highwater_log::schedule::{ScheduleIndex, Timer, TimerKey, target_hash};
 use highwater_observe::warn;
 use highwater_records::batch::BatchHeader;
-use highwater_records::record::Record;
+use highwater_records::record::{OwnedHeaders, Record};
 use highwater_types::{Offset, PartitionIndex, Timestamp, TopicName, TopicPartition};
 
-use super::blocked::BlockedTargets;
+use super::blocked::{BlockedTargets, Scope};
 use super::clock::ScheduleClock;
 use super::firing::Firing;
 use super::{Schedules, open};
@@ -44,7 +45,9 @@ pub(super) struct Round {
 struct DueRecord {
     key: Option<Vec<u8>>,
     value: Option<Vec<u8>>,
-    headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    headers: OwnedHeaders,
+    /// The values of the [`PROVENANCE`] headers.
+    provenance: [String; 5],
     /// An upper bound for its encoded size in the target.
     bytes: usize,
     topic: Option<String>,
@@ -99,8 +102,11 @@ impl<'a> Planner<'a> {
                 self.round.expired.push(offset);
             } else if !self.blocked.skip(target_hash(topic), timer.key) {
                 match self.route(topic, &record, timer.key, rotation) {
-                    Ok(position) => self.round.add(position, offset, &record, clock.expiry_time()),
-                    Err(reason) => self.blocked.block(topic, timer.key, &reason),
+                    Ok(Some(position)) => {
+                        self.round.add(position, offset, &record, clock.expiry_time())
+                    }
+                    Ok(None) => {}
+                    Err((scope, reason)) => self.blocked.block(scope, timer.key, &reason),
                 }
             }
         }
@@ -149,34 +155,49 @@ impl<'a> Planner<'a> {
         read.map(|()| records)
     }
 
-    /// Returns the position in the round of the record's target partition, or why it has none.
-    fn route(
+    /// Returns the position in the round of the record's target partition, `None` if the record is
+    /// skipped, or what must be blocked and why.
+    fn route<'t>(
         &mut self,
-        topic: &str,
+        name: &'t str,
         record: &DueRecord,
         key: TimerKey,
         rotation: usize,
-    ) -> Result<usize, String> {
+    ) -> Result<Option<usize>, (Scope<'t>, String)> {
+        let unusable = |reason: &str| (Scope::Topic(name), reason.to_owned());
         let image = self.schedules.metadata.image();
-        let topic = image.topic(topic).ok_or("the topic does not exist")?;
+        let topic = image.topic(name).ok_or_else(|| unusable("the topic does not exist"))?;
         let count = topic.partitions.len();
         let chosen =
             || record.key.as_ref().map_or(rotation % count.max(1), |key| partition_of(key, count));
         let index = record.partition.unwrap_or_else(|| PartitionIndex::new(chosen() as i32));
-        if let Some(position) = self.positions.get(&(topic.name.clone(), index)) {
-            return Ok(*position);
+        let scope = Scope::Partition(name, index);
+        let mut scopes =
+            record.key.is_none().then_some(Scope::Keyless(name)).into_iter().chain([scope]);
+        if !self.blocked.is_empty() && scopes.any(|scope| self.blocked.skip(scope.hash(), key)) {
+            return Ok(None);
         }
-        let policy = self.schedules.partitions.target_policy(topic)?;
-        let partition = match self.schedules.peers {
-            None => Some(open(self.schedules.partitions.find(topic, index))?),
-            Some(_) => {
-                topic.partition(index).map(|_| None).ok_or("the partition does not exist")?
-            }
+        let position = self.positions.get(&(topic.name.clone(), index)).copied();
+        let policy = match position {
+            Some(position) => Arc::clone(&self.round.firings[position].policy),
+            None => self.schedules.partitions.target_policy(topic).map_err(unusable)?,
         };
+        if policy.rules.keys_required && record.key.is_none() {
+            return Err((Scope::Keyless(name), "they have no key".to_owned()));
+        }
+        if position.is_some() {
+            return Ok(position);
+        }
+        let partition = match self.schedules.peers {
+            None => open(self.schedules.partitions.find(topic, index)).map(Some),
+            Some(_) if topic.partition(index).is_some() => Ok(None),
+            Some(_) => Err("the partition does not exist".to_owned()),
+        };
+        let partition = partition.map_err(|reason| (scope, reason))?;
         let target = Target { topic_id: topic.id, topic: topic.name.clone(), partition: index };
         self.positions.insert((topic.name.clone(), index), self.round.firings.len());
         self.round.firings.push(Firing::new(target, policy, partition, key));
-        Ok(self.round.firings.len() - 1)
+        Ok(Some(self.round.firings.len() - 1))
     }
 }
 
@@ -186,25 +207,18 @@ impl DueRecord {
         let Ok(Instruction::Deliver(deliver)) = Instruction::of(record, appended) else {
             return None;
         };
-        let numbers = [
-            source.partition.get().into(),
-            record.offset(header).get(),
-            appended.get(),
-            deliver.due.get(),
+        let provenance = [
+            source.topic.to_string(),
+            source.partition.to_string(),
+            record.offset(header).to_string(),
+            appended.get().to_string(),
+            deliver.due.get().to_string(),
         ];
-        let values = [source.topic.to_string()]
-            .into_iter()
-            .chain(numbers.map(|number: i64| number.to_string()));
-        let provenance = PROVENANCE
-            .iter()
-            .zip(values)
-            .map(|(name, value)| (name.as_bytes().to_vec(), Some(value.into_bytes())));
-        let own = record.headers.iter().filter(|(key, _)| is_copied(key));
-        let own = own.map(|(key, value)| (key.to_vec(), value.map(<[u8]>::to_vec)));
         Some(Self {
             key: record.key.map(<[u8]>::to_vec),
             value: record.value.map(<[u8]>::to_vec),
-            headers: own.chain(provenance).collect(),
+            headers: OwnedHeaders::from(record.headers),
+            provenance,
             bytes: record_bytes(record) + provenance_bytes(source.topic.as_str()),
             topic: deliver.topic.map(str::to_owned),
             partition: deliver.partition,
@@ -217,7 +231,10 @@ impl DueRecord {
 impl Round {
     fn add(&mut self, position: usize, offset: Offset, record: &DueRecord, now: Timestamp) {
         let batch = self.firings[position].add(offset, record.ready, record.bytes);
-        let headers = record.headers.iter().map(|(key, value)| (&key[..], value.as_deref()));
+        let provenance = PROVENANCE.iter().zip(&record.provenance);
+        let provenance = provenance.map(|(name, value)| (name.as_bytes(), Some(value.as_bytes())));
+        let headers =
+            record.headers.as_headers().iter().filter(|(key, _)| is_copied(key)).chain(provenance);
         batch.append_with_headers(now, record.key.as_deref(), record.value.as_deref(), headers);
     }
 }

@@ -20,7 +20,7 @@ use highwater_observe::{error, info, warn};
 use highwater_types::{LeaderEpoch, Offset};
 
 use super::Schedules;
-use super::blocked::BlockedTargets;
+use super::blocked::{BlockedTargets, Scope};
 use super::clock::ScheduleClock;
 use super::firing::Firing;
 use super::in_doubt::find_fired;
@@ -77,6 +77,7 @@ pub(super) struct Scheduler {
     /// This partition's part of the pending gauge.
     counted: usize,
     memory: BytePermit,
+    descriptors: BytePermit,
 }
 
 impl Scheduler {
@@ -84,6 +85,7 @@ impl Scheduler {
         Self {
             blocked: BlockedTargets::new(Arc::clone(&schedules), partition.name()),
             memory: schedules.context.memory.empty_permit(),
+            descriptors: schedules.descriptors.empty_permit(),
             leader_epoch: partition.leader_epoch(),
             leaders: TargetLeaders::of(&schedules, &partition),
             schedules,
@@ -115,6 +117,8 @@ impl Scheduler {
             self.index_source = IndexSource::Checkpoint;
         }
         let next = self.advance(&mut term)?;
+        self.partition.run_index_query(&term.index);
+        self.limit_descriptors(&term.index);
         self.term = Some(term);
         Ok(next)
     }
@@ -197,7 +201,9 @@ impl Scheduler {
                     self.term.iter_mut().for_each(|term| term.goal = None);
                     self.log_outcome(target, fired)?;
                 }
-                Err(reason) => self.blocked.block(target.topic.as_str(), TimerKey::MAX, &reason),
+                Err(reason) => {
+                    self.blocked.block(Scope::Topic(target.topic.as_str()), TimerKey::MAX, &reason)
+                }
             }
         }
         Ok(())
@@ -215,6 +221,7 @@ impl Scheduler {
     pub(super) fn reset_after(&mut self, error: &io::Error) -> bool {
         self.term = None;
         self.written = None;
+        self.descriptors.resize(0);
         let name = self.partition.name();
         if is_index_damage(error) && self.index_source == IndexSource::Checkpoint {
             self.index_source = IndexSource::WholeLog;
@@ -224,7 +231,13 @@ impl Scheduler {
         if !std::mem::replace(&mut self.has_failed, true) {
             error!(partition = %name, %error, "cannot fire scheduled records; they stay pending, and the attempt is repeated every second");
         }
-        self.schedules.health.note(self.subject(), format!("fires no records: {error}"));
+        // No retry repairs a damaged batch.
+        if error.kind() == io::ErrorKind::InvalidData {
+            let reason = format!("{error}; stop the broker and run `highwater repair`");
+            self.schedules.health.set_offline(self.subject(), reason);
+        } else {
+            self.schedules.health.note(self.subject(), format!("fires no records: {error}"));
+        }
         false
     }
 
@@ -236,6 +249,7 @@ impl Scheduler {
         }
         self.count_pending(0);
         self.partition.set_schedule_progress(None);
+        self.partition.drop_index_queries();
         self.schedules.health.forget(self.subject());
         *self = Self::new(Arc::clone(&self.schedules), Arc::clone(&self.partition));
     }
@@ -326,7 +340,7 @@ impl Scheduler {
                     self.log_outcome(intent.target.clone(), fired)?;
                     has_resolved = true;
                 }
-                Err(reason) => self.blocked.block(topic, TimerKey::MAX, &reason),
+                Err(reason) => self.blocked.block(Scope::Topic(topic), TimerKey::MAX, &reason),
             }
         }
         Ok(has_resolved)
@@ -372,16 +386,16 @@ impl Scheduler {
     }
 
     fn block(&mut self, firing: &Firing, reason: &str) {
-        self.blocked.block(firing.intent.target.topic.as_str(), firing.first_key, reason);
+        let scope = Scope::Topic(firing.intent.target.topic.as_str());
+        self.blocked.block(scope, firing.first_key, reason);
     }
 
     fn log_outcome(&mut self, target: Target, fired: Vec<(Offset, Offset)>) -> io::Result<()> {
         let count = fired.len();
-        let topic = target.topic.clone();
-        self.log_event(&Event::Outcome { target, fired })?;
+        self.log_event(&Event::Outcome { target: target.clone(), fired })?;
         if count > 0 {
             self.schedules.context.metrics.fired.add(count as u64);
-            self.blocked.clear_report(topic.as_str());
+            self.blocked.clear_report(&target);
             self.clear_failure();
         }
         Ok(())
@@ -414,6 +428,13 @@ impl Scheduler {
         self.partition.set_schedule_progress(Some(progress));
         self.count_pending(index.pending_len());
         self.memory.resize(index.memory_bytes());
+    }
+
+    fn limit_descriptors(&mut self, index: &ScheduleIndex) {
+        if !self.descriptors.try_grow(index.open_files()) {
+            index.close_files();
+        }
+        self.descriptors.resize(index.open_files());
     }
 
     fn count_pending(&mut self, pending: usize) {

@@ -136,6 +136,7 @@ impl Task {
         let appended = DelayedFetch::new(1);
         self.partition.purgatory().register(&appended, Isolation::ReadUncommitted, usize::MAX);
         let is_current = self.partition.high_watermark() <= position
+            && !self.partition.has_index_queries()
             && self.scheduler.lock().is_current()
             && !self.partition.is_retired();
         let clock = &self.schedules.env.clock;

@@ -66,7 +66,7 @@ impl Term {
         source: IndexSource,
     ) -> io::Result<Self> {
         let topic = partition.topic();
-        let files = schedules.env.files.as_ref();
+        let files = &schedules.env.files;
         let settings = topic.policy().delivery.schedule().cloned();
         let settings = settings.ok_or_else(|| io::Error::other("not a schedule topic"))?;
         let view = partition.offsets().view;

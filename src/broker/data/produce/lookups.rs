@@ -78,7 +78,7 @@ impl DataPlane {
         appends: Vec<AppendResult>,
     ) -> Step<Produced> {
         if self.wal.is_none() || !appends.iter().any(needs_lookup) {
-            return self.respond(&request, appends);
+            return self.respond_after_removals(request, appends);
         }
         let this = Arc::clone(self);
         Step::serial(async move {
@@ -95,7 +95,7 @@ impl DataPlane {
                     break;
                 }
             }
-            this.respond(&request, appends)
+            this.respond_after_removals(request, appends)
         })
     }
 
@@ -129,9 +129,13 @@ impl DataPlane {
 }
 
 fn needs_lookup(append: &AppendResult) -> bool {
+    has_source::<LookupNeeded>(append)
+}
+
+pub(super) fn has_source<E: std::error::Error + 'static>(append: &AppendResult) -> bool {
     let Err(ProduceError::Append(PartitionAppendError::Log(AppendError::Io(error)))) = append
     else {
         return false;
     };
-    error.get_ref().is_some_and(|source| source.is::<LookupNeeded>())
+    error.get_ref().is_some_and(|source| source.is::<E>())
 }

@@ -10,6 +10,7 @@
 //! topic, batch contents, producer state.
 
 mod lookups;
+mod removals;
 mod schedule;
 mod schema_cache;
 mod schemas;
@@ -93,6 +94,8 @@ pub struct ProduceBatch {
     pub(crate) rights: Option<Arc<dyn WriteRights>>,
     /// Set when the batch is checked again.
     lookups: Option<Arc<Lookups>>,
+    /// The rights on the records that it replaces or cancels have been checked.
+    may_remove_schedules: bool,
 }
 
 impl ProduceBatch {
@@ -106,6 +109,7 @@ impl ProduceBatch {
             is_of_internal_topic: false,
             rights: None,
             lookups: None,
+            may_remove_schedules: false,
         }
     }
 
@@ -397,12 +401,17 @@ fn append(
         let lookups = batch.lookups.as_deref().unwrap_or(&first_lookups);
         let topic = &partition.topic().name;
         let rights = batch.rights.as_deref();
+        let mut may_remove = false;
         let schedule = policy.delivery.schedule().map_or(Ok(()), |settings| {
-            ScheduleCheck { data_plane, lookups, topic, settings, rights, now }.run(&checked)
+            let check = ScheduleCheck { data_plane, lookups, topic, settings, rights, now };
+            check.run(&checked).map(|removes| may_remove = removes)
         });
         let check =
             |rules| schemas::check_batch(data_plane, lookups, topic.as_str(), rules, &checked);
         lookups.settle(schedule.and_then(|()| policy.schemas.map_or(Ok(()), check)))?;
+        if may_remove && rights.is_some() && !batch.may_remove_schedules {
+            return Err(removals::unchecked());
+        }
     }
     let (appended, need) = partition.append(&checked, now).map_err(|error| match error {
         PartitionAppendError::Log(_) => error.into(),

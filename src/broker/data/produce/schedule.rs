@@ -56,12 +56,14 @@ enum Refusal {
 type Targets = HashMap<String, Result<(Arc<TopicPolicy>, usize), Refusal>>;
 
 impl ScheduleCheck<'_> {
-    pub(super) fn run(&self, batch: &ValidatedBatch<'_>) -> Result<(), ProduceError> {
+    /// Returns true if the batch may replace or cancel records.
+    pub(super) fn run(&self, batch: &ValidatedBatch<'_>) -> Result<bool, ProduceError> {
         let mut reader = RecordReader::new(&batch.header, &batch.bytes[HEADER_LEN..], usize::MAX)
             .map_err(BatchRejection::from)?
             .with_budget(Some(&self.data_plane.budget));
         let mut targets = Targets::new();
         let mut first = None;
+        let mut may_remove = false;
         let mut records = Vec::new();
         let memory = &self.data_plane.partitions.delivery_context.memory;
         let is_full = memory.used_bytes() > memory.limit_bytes();
@@ -69,7 +71,10 @@ impl ScheduleCheck<'_> {
             && let Some(record) = reader.next()
         {
             let record = record.map_err(BatchRejection::from)?;
-            let checked = match Instruction::of(&record, self.now) {
+            let instruction = Instruction::of(&record, self.now);
+            may_remove |=
+                !matches!(instruction, Ok(Instruction::Deliver(Deliver { id: None, .. })));
+            let checked = match instruction {
                 Ok(Instruction::Deliver(_)) if is_full => {
                     return Err(BatchRejection::NoMemory.into());
                 }
@@ -89,7 +94,7 @@ impl ScheduleCheck<'_> {
             }
         }
         match first {
-            None => Ok(()),
+            None => Ok(may_remove),
             Some(Refusal::Invalid(reason)) => {
                 Err(BatchRejection::InvalidRecord { reason, records }.into())
             }

@@ -1,16 +1,21 @@
 //! The settings of schedule topics, and the progress of their schedulers.
 
 use std::future::ready;
+use std::time::Duration;
 
-use highwater_config::{Delivery, ScheduleSettings};
+use highwater_config::{Delivery, ScheduleSettings, id_partitions};
 use highwater_metadata::{ConfigResource, Topic};
 use highwater_security::acl::{Operation, Resource};
-use highwater_types::{PartitionIndex, Uuid};
+use highwater_types::{Offset, PartitionIndex, Uuid};
 
 use crate::background::schedules::progress::{DescribeSchedules, PendingSchedules};
 use crate::leader_calls::{PartitionRef, call_leaders};
+use crate::registry::Lookup;
 use crate::session::{MetadataView, Session};
 use crate::step::BoxFuture;
+
+/// The longest wait for a scheduler that is behind its log.
+const INDEX_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Session {
     /// The settings of `topic`, which the caller has found in `metadata`, if it is a schedule
@@ -27,6 +32,33 @@ impl Session {
             settings.target = None;
         }
         Some(settings)
+    }
+
+    /// The number of partitions among which the ids of a schedule topic are spread.
+    pub fn schedule_id_partitions(&self, topic: &str) -> Option<usize> {
+        let image = self.broker().metadata.image();
+        let topic = image.topic(topic)?;
+        let overrides = image.overrides(&ConfigResource::Topic(topic.name.clone()));
+        Some(id_partitions(&overrides).unwrap_or(usize::MAX).min(topic.partitions.len()))
+    }
+
+    /// Looks up the offset of the pending record with `id` in the index. Returns `None` if the
+    /// caller may not read the topic, or this broker has no index for the partition.
+    pub async fn find_schedule_id(
+        &self,
+        topic: &str,
+        partition: PartitionIndex,
+        id: Vec<u8>,
+    ) -> Option<Option<Offset>> {
+        let Lookup::Open(partition) = self.broker().partitions.find_by_name(topic, partition)
+        else {
+            return None;
+        };
+        partition
+            .schedule_progress()
+            .filter(|_| self.allows(Operation::Read, Resource::topic(topic)))?;
+        let found = partition.query_schedule_index(move |index| index.find_id(&id));
+        self.clock().timeout(INDEX_TIMEOUT, found).await.ok()?.ok()?.ok()
     }
 
     /// Returns one result for each partition: `None` if the caller may not describe its topic, or

@@ -11,8 +11,9 @@ use highwater_metadata::PartitionState;
 use highwater_metadata::leaders::NO_LEADER;
 use highwater_observe::{DeliveryMetrics, Health, Metrics, StoreMetrics};
 use highwater_security::tls::TlsListener;
+use highwater_storage::backup_series::Series;
 use highwater_storage::journal::JournalStats;
-use highwater_types::{Offset, PartitionIndex, TopicPartition};
+use highwater_types::{Offset, PartitionIndex, Timestamp, TopicPartition};
 
 use super::{MetadataView, Session};
 use crate::cluster::LeaderState;
@@ -148,6 +149,15 @@ impl Session {
             Some((directory.path().to_owned(), space))
         });
         spaces.collect()
+    }
+
+    /// The snapshot time of the newest complete archive in `highwater.backup.dir`: `None` without
+    /// that setting, and 0 if none is found. Blocks on the file system.
+    pub fn newest_backup(&self) -> Option<Timestamp> {
+        let broker = self.broker();
+        let times =
+            Series::Complete.list(broker.env.files.as_ref(), &broker.settings.backup_dir()?);
+        Some(times.unwrap_or_default().pop().unwrap_or(Timestamp::new(0)))
     }
 
     /// The totals of the write-ahead journal of each log directory.

@@ -12,7 +12,9 @@
 //! The procedure can be repeated after a crash, because a resumed restore first extracts all files
 //! again.
 
+mod access;
 mod coordinators;
+mod firings;
 mod point;
 mod share_state;
 
@@ -20,15 +22,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use highwater_env::{FileSystem, write_atomically};
+use highwater_env::FileSystem;
 use highwater_log::topic_id_in;
 use highwater_metadata::Image;
 use highwater_metadata::journal::rewind::{self as journal, RewindError as JournalError};
-use highwater_storage::checkpoint_file::{decode_offsets, encode_offsets};
+use highwater_storage::checkpoint_file::decode_offsets;
 use highwater_storage::{Checkpoint, DirectoryName, METADATA_DIRECTORY};
 use highwater_types::{Offset, Timestamp, TopicPartition};
 
 use self::coordinators::{Constraints, Coordinators};
+use self::firings::LostFirings;
 use self::point::{ClockSetBack, Evidence, Truncation, TruncationFinder};
 use self::share_state::ShareStatesAt;
 use super::manifest::Manifest;
@@ -66,6 +69,8 @@ pub(super) struct RewindSummary {
     pub timestamp_conflicts: Vec<String>,
     /// Messages about data from the restore point that the archive no longer has.
     pub missing: Vec<String>,
+    /// Messages about the ACLs, users and delegation tokens that were reverted.
+    pub access_changes: Vec<String>,
 }
 
 /// Rewinds the restored log directories to `point`.
@@ -86,7 +91,12 @@ pub(super) fn rewind(
         files,
         at: point.at,
         cleaned: manifest.cleaner_offsets.as_ref(),
-        summary: RewindSummary { missing: deleted_topics(&metadata), ..RewindSummary::default() },
+        lost_firings: LostFirings::default(),
+        summary: RewindSummary {
+            missing: deleted_topics(&metadata),
+            access_changes: access::reverted(&metadata.latest, &metadata.image),
+            ..RewindSummary::default()
+        },
     };
     let logs = rewinder.remove_later_partitions(log_dirs, &metadata.image)?;
     if manifest.cleaner_offsets.is_none() {
@@ -179,6 +189,7 @@ struct Rewinder<'a> {
     files: &'a dyn FileSystem,
     at: Timestamp,
     cleaned: Option<&'a BTreeMap<String, Offset>>,
+    lost_firings: LostFirings,
     summary: RewindSummary,
 }
 
@@ -190,6 +201,7 @@ impl<'a> Rewinder<'a> {
         image: &Image,
     ) -> Result<Vec<KeptPartition>, RewindError> {
         let mut kept = Vec::new();
+        let mut later = Vec::new();
         for root in log_dirs {
             for entry in self.files.list(root).map_err(failed(root))? {
                 let Some(name) = DirectoryName::parse(&entry.name).partition() else { continue };
@@ -200,10 +212,20 @@ impl<'a> Rewinder<'a> {
                     let role = role(&entry.name);
                     kept.push(KeptPartition { name, root: root.clone(), directory, role });
                 } else {
-                    self.files.remove_dir_all(&directory).map_err(failed(&directory))?;
                     self.summary.topics.insert(name.topic.to_string());
+                    later.push(directory);
                 }
             }
+        }
+        for source in kept.iter().filter(|kept| firings::is_schedule(image, &kept.name)) {
+            let start = self.log_start_offset(source).map_err(failed(&source.directory))?;
+            self.lost_firings.watch(&source.name, start.max(self.find(source)?.base_offset()));
+        }
+        for directory in &later {
+            let log = RestoredLog::find(self.files, directory);
+            log.and_then(|log| self.lost_firings.discard(&log, None, self.at))
+                .and_then(|()| self.files.remove_dir_all(directory))
+                .map_err(failed(directory))?;
         }
         Ok(kept)
     }
@@ -229,6 +251,7 @@ impl<'a> Rewinder<'a> {
             };
             self.finalize(kept, &log, &constraints).map_err(failed(&kept.directory))?;
         }
+        self.summary.missing.extend(self.lost_firings.messages());
         Ok(())
     }
 
@@ -280,6 +303,7 @@ impl<'a> Rewinder<'a> {
     ) -> io::Result<()> {
         self.summary.truncated_logs += 1;
         self.summary.discarded_records += end.discarded;
+        self.lost_firings.discard(log, end.position, self.at)?;
         let name = &kept.name;
         if end.kept_later > 0 || end.discarded_earlier > 0 {
             self.summary.timestamp_conflicts.push(format!(
@@ -324,9 +348,7 @@ impl<'a> Rewinder<'a> {
     }
 
     fn log_start_offset(&self, kept: &KeptPartition) -> io::Result<Offset> {
-        let path = kept.root.join(Checkpoint::LogStart.file_name());
-        let bytes = self.files.read(&path)?.unwrap_or_default();
-        let starts = decode_offsets(&bytes).unwrap_or_default();
+        let starts = Checkpoint::LogStart.read_in(self.files, &kept.root)?;
         Ok(starts.get(&kept.name).copied().unwrap_or(Offset::ZERO))
     }
 }
@@ -362,5 +384,5 @@ fn trim_log_starts(files: &dyn FileSystem, root: &Path, logs: &[KeptPartition]) 
     // The broker also ignores a corrupt checkpoint.
     let Ok(mut starts) = decode_offsets(&bytes) else { return Ok(()) };
     starts.retain(|name, _| logs.iter().any(|log| log.root == root && log.name == *name));
-    write_atomically(files, &path, &encode_offsets(&starts))
+    Checkpoint::LogStart.write_in(files, root, &starts)
 }

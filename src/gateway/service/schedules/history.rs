@@ -9,8 +9,8 @@ use highwater_broker::session::Session;
 use highwater_broker::{OffsetQuery, off_thread};
 use highwater_env::{BytePermit, Pool, Shutdown};
 use highwater_log::{
-    Isolation, OwnedRecord, ScheduleHistory, ScheduleSelection, ScheduleWindow, Scheduled,
-    is_copied_when_fired,
+    Isolation, OwnedRecord, ScheduleHistory, ScheduleSelection, ScheduleState, ScheduleWindow,
+    Scheduled, is_copied_when_fired,
 };
 use highwater_security::acl::Operation;
 use highwater_types::{Offset, PartitionIndex};
@@ -73,8 +73,40 @@ impl<'a> Reader<'a> {
         selection: ScheduleSelection,
         window: &mut ScheduleWindow,
     ) -> Result<Vec<Scheduled>, ApiError> {
-        window.bytes_max = Some(self.memory.bytes());
         let end = self.offset(partition, OffsetQuery::Latest).await?;
+        self.entries_below(end, partition, selection, window).await
+    }
+
+    /// Returns the pending record with this id, if there is one, without reading the whole log.
+    /// Returns `None` if the index is not available.
+    pub(super) async fn pending_in_index(
+        &self,
+        partition: PartitionIndex,
+        id: &str,
+    ) -> Result<Option<Vec<Scheduled>>, ApiError> {
+        let offset = match self.session.find_schedule_id(&self.topic, partition, id.into()).await {
+            Some(Some(offset)) => offset,
+            none => return Ok(none.map(|_| Vec::new())),
+        };
+        let window = &mut ScheduleWindow::default();
+        let selection = ScheduleSelection::At(offset);
+        let mut found = self.entries_below(offset.plus(1), partition, selection, window).await?;
+        // The read may have ended before the commit marker.
+        for entry in found.iter_mut().filter(|entry| entry.state == ScheduleState::Uncommitted) {
+            entry.state = ScheduleState::Pending;
+        }
+        let is_pending = found.iter().any(|entry| entry.state == ScheduleState::Pending);
+        Ok(is_pending.then_some(found))
+    }
+
+    async fn entries_below(
+        &self,
+        end: Offset,
+        partition: PartitionIndex,
+        selection: ScheduleSelection,
+        window: &mut ScheduleWindow,
+    ) -> Result<Vec<Scheduled>, ApiError> {
+        window.bytes_max = Some(self.memory.bytes());
         let mut history = self.history(partition, selection, window).await?;
         while history.next_offset() < end {
             let (batches, _memory) = match self.fetch(partition, history.next_offset()).await {

@@ -98,6 +98,12 @@ async fn with_id(
 ) -> Result<Vec<Scheduled>, ApiError> {
     let mut found = Vec::new();
     for partition in indexes(reader.partitions) {
+        if selection == ScheduleSelection::Pending
+            && let Some(indexed) = reader.pending_in_index(partition, id).await?
+        {
+            found.extend(indexed);
+            continue;
+        }
         let mut window = ScheduleWindow { id: Some(id.into()), ..Default::default() };
         let entries = reader.entries(partition, selection, &mut window).await?;
         found.extend(entries.into_iter().max_by_key(|entry| entry.offset));

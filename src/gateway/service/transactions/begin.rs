@@ -74,10 +74,13 @@ impl Transactions {
         });
         // After a crash, the client must be able to roll back whatever has been written.
         self.store(&mut locked).await?;
+        let stored = &locked.open().stored;
+        if records.is_empty() || stored.check.is_some() {
+            self.add_journal_partition(&id, stored.producer()).await?;
+        }
         if !records.is_empty() {
             return self.write(session, &mut locked, records).await;
         }
-        self.start_empty(&id, locked.open().stored.producer()).await?;
         locked.open().integrity = Integrity::Intact;
         Ok(Sent { status: locked.open_status(), written: Vec::new() })
     }
@@ -142,8 +145,13 @@ impl Transactions {
     }
 
     /// For the coordinator, a transaction starts with its first partition, and only then can it be
-    /// committed or time out. The journal's partition serves; it gets nothing but a marker.
-    async fn start_empty(&self, id: &str, producer: ProducerIdAndEpoch) -> Result<(), ApiError> {
+    /// committed or time out. The journal's partition serves; it gets nothing but a marker. It also
+    /// makes the coordinator leave time for a check-back after a restart.
+    async fn add_journal_partition(
+        &self,
+        id: &str,
+        producer: ProducerIdAndEpoch,
+    ) -> Result<(), ApiError> {
         let metadata = self.internal.metadata();
         let requester = TxnRequester::Broker;
         let partition = metadata

@@ -119,6 +119,16 @@ impl Stored {
         }
     }
 
+    /// After a restart: if the transaction has less than `time` left, it gets that much, and its
+    /// next check-back is due. The downtime is not its producer's fault.
+    pub(super) fn allow_one_check(&mut self, now: Timestamp, time: Duration) {
+        let deadline = now.get() + time.as_millis() as i64;
+        if let Some(check) = self.check.as_mut().filter(|_| self.deadline < deadline) {
+            check.due = check.due.min(now.get());
+            self.deadline = deadline;
+        }
+    }
+
     pub(super) fn memory_bytes(&self) -> usize {
         let topics =
             self.sequences.iter().map(|(name, sequences)| 256 + name.len() + 16 * sequences.len());

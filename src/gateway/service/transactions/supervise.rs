@@ -8,7 +8,7 @@ use highwater_env::Pool;
 use highwater_observe::{debug, info};
 use highwater_types::TransactionResult;
 
-use super::check_back::Question;
+use super::check_back::{CALL_TIMEOUT, Question};
 use super::journal::{self, Stored};
 use super::{Entry, Integrity, Locked, Open, State, Transactions};
 use crate::error::ApiError;
@@ -34,7 +34,8 @@ impl Transactions {
     /// Returns once the journal has been loaded.
     pub(super) async fn load(self: &Arc<Self>) -> Result<(), ApiError> {
         let load = async || {
-            for (id, stored) in journal::load(&self.internal, &self.stopping).await? {
+            for (id, mut stored) in journal::load(&self.internal, &self.stopping).await? {
+                stored.allow_one_check(self.now(), 2 * CALL_TIMEOUT);
                 let mut memory = self.internal.memory_pool(Pool::Coordinators).empty_permit();
                 memory.resize(stored.memory_bytes());
                 let owner = stored.owner().principal;

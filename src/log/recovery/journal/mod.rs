@@ -5,27 +5,34 @@
 mod plan;
 mod salvage;
 mod segment;
+mod source;
 #[cfg(test)]
 mod tests;
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
-use highwater_env::FileSystem;
+use highwater_env::{FileSystem, is_disk_full};
 use highwater_observe::{error, warn};
-use highwater_storage::journal::{self, ExistenceMark, JournalDamage, JournalReader, held};
+use highwater_storage::journal::held::{self, HeldLogs};
+use highwater_storage::journal::{ExistenceMark, JournalDamage, JournalFiles, JournalReader};
 use highwater_storage::manifest::Manifest;
 use highwater_storage::{boot_mark, quarantine};
 use highwater_types::{TopicId, TopicPartition};
 
 use self::plan::{Batches, Found, Mode, Pass, SegmentId};
 use self::segment::{Difference, Gaps};
+use self::source::{Source, SourceKind};
 
 /// What the cluster metadata says about a log directory.
 pub trait DirectoryHistory {
     /// True if a broker has used the logs after the one with this epoch.
     fn was_used_since(&self, broker_epoch: i64) -> bool;
+    /// True if no broker has started after the one with this epoch.
+    fn is_last_broker(&self, broker_epoch: i64) -> bool {
+        !self.was_used_since(broker_epoch)
+    }
     /// True if the last broker was Kafka, which does not keep logs with held batches offline.
     fn was_last_used_by_kafka(&self) -> bool;
     /// True if the topic exists and the partition has not moved to another directory.
@@ -39,19 +46,13 @@ pub struct StoredJournal<'a> {
     pub history: &'a dyn DirectoryHistory,
 }
 
-/// Files that are read as one journal.
-struct Source {
-    paths: Vec<PathBuf>,
-    /// Empty for held batches.
-    marks: Vec<ExistenceMark>,
-    is_held: bool,
-}
-
+#[derive(Default)]
 struct Replayed {
     /// The batches that their segments lacked.
     batches: u64,
-    /// The source has held batches whose log is still missing.
-    is_needed: bool,
+    /// The logs that still need the source.
+    waiting: HeldLogs,
+    is_disk_full: bool,
     damage: Option<JournalDamage>,
 }
 
@@ -66,9 +67,13 @@ impl StoredJournal<'_> {
                 return self.discard(source, &pass);
             }
             let replayed = self.restore(source, &pass, Gaps::Conflict, |_, _| Ok(()))?;
-            self.check(source, replayed.damage)?;
+            self.check(source, &pass, replayed.damage)?;
             restored += replayed.batches;
-            if replayed.is_needed { Ok(()) } else { self.remove(source) }
+            match source.kind {
+                _ if replayed.waiting.is_empty() => self.remove(source),
+                SourceKind::Held => Ok(()),
+                SourceKind::Deferred | SourceKind::LastRun => self.defer(source, &replayed.waiting),
+            }
         })?;
         Ok(restored)
     }
@@ -82,64 +87,59 @@ impl StoredJournal<'_> {
             }
             let (difference, damage) = compare(&pass)?;
             lacking += difference.lacking;
-            self.check(source, damage)
+            self.check(source, &pass, damage)
         })?;
         Ok(lacking)
     }
 
-    /// Visits the held batches first, because they are older.
     fn for_each_source(
         &self,
         mut visit: impl FnMut(&Source, Pass<'_>, bool) -> io::Result<()>,
     ) -> io::Result<()> {
-        let held = held::list(self.files.as_ref(), self.directory)?;
-        let held = held.into_iter().map(|path| Source {
-            paths: vec![path],
-            marks: Vec::new(),
-            is_held: true,
-        });
-        let paths = journal::existing_files(self.files.as_ref(), self.directory)?;
-        let marks = ExistenceMark::list(self.files.as_ref(), self.directory)?;
-        let exists = !paths.is_empty() || !marks.is_empty();
-        let main = exists.then_some(Source { paths, marks, is_held: false });
-        let mut loaded = None;
-        for source in held.chain(main) {
-            let manifest = match &loaded {
-                Some(manifest) => manifest,
-                None => loaded.insert(Manifest::load(self.files, self.directory)?),
-            };
-            let reader = JournalReader::open(self.files.as_ref(), &source.paths)?;
-            let is_stale = match source.is_held {
-                true => self.history.was_last_used_by_kafka(),
-                false => {
-                    let marked = source.marks.iter().map(|mark| mark.broker_epoch);
-                    let epoch = marked.chain(reader.broker_epoch()).max();
-                    epoch.is_some_and(|epoch| self.history.was_used_since(epoch))
+        let files = self.files.as_ref();
+        let sources = Source::all(JournalFiles::list(files, self.directory)?, self.history);
+        if sources.is_empty() {
+            return Ok(());
+        }
+        let manifest = &Manifest::load(self.files, self.directory)?;
+        for mut source in sources {
+            let reader = JournalReader::open(files, &source.paths)?;
+            let broker_epoch = source.broker_epoch(&reader);
+            let is_stale = match source.kind {
+                SourceKind::Held | SourceKind::Deferred => self.history.was_last_used_by_kafka(),
+                SourceKind::LastRun => {
+                    broker_epoch.is_some_and(|epoch| self.history.was_used_since(epoch))
                 }
             };
-            visit(
-                &source,
-                Pass { files: self.files.as_ref(), directory: self.directory, manifest, reader },
-                is_stale,
-            )?;
+            if source.deferred.logs.is_empty() {
+                source.deferred.broker_epoch = broker_epoch.unwrap_or_default();
+            }
+            let only = (source.kind == SourceKind::Deferred).then_some(&source.deferred.logs);
+            let pass = Pass { files, directory: self.directory, manifest, reader, only };
+            visit(&source, pass, is_stale)?;
         }
         Ok(())
     }
 
     /// Fails if a part of the journal is lost that the segments may lack.
-    fn check(&self, source: &Source, damage: Option<JournalDamage>) -> io::Result<()> {
-        let Some(damage) = damage.or_else(|| self.missing_file(source)) else { return Ok(()) };
-        if source.is_held || !boot_mark::is_current(self.files.as_ref(), self.directory) {
+    fn check(
+        &self,
+        source: &Source,
+        pass: &Pass<'_>,
+        damage: Option<JournalDamage>,
+    ) -> io::Result<()> {
+        let Some(damage) = damage.or_else(|| self.lost_file(source, pass)) else { return Ok(()) };
+        let is_cached = source.kind == SourceKind::LastRun
+            && boot_mark::is_current(self.files.as_ref(), self.directory);
+        if !is_cached {
             return Err(damage.into());
         }
         error!(%damage, "the journal is damaged; no record is lost, because the machine has not rebooted");
         Ok(())
     }
 
-    fn missing_file(&self, source: &Source) -> Option<JournalDamage> {
-        let mut current =
-            source.marks.iter().filter(|mark| !self.history.was_used_since(mark.broker_epoch));
-        current.find_map(|mark| mark.check(self.directory, &source.paths))
+    fn lost_file(&self, source: &Source, pass: &Pass<'_>) -> Option<JournalDamage> {
+        source.lost_file(self.directory, &pass.reader, self.history)
     }
 
     /// Calls `on_complete` for each segment that has all of its journaled batches afterwards.
@@ -150,29 +150,33 @@ impl StoredJournal<'_> {
         gaps: Gaps,
         mut on_complete: impl FnMut(&SegmentId, &Batches) -> io::Result<()>,
     ) -> io::Result<Replayed> {
-        let mut restored = 0;
-        let mut is_needed = false;
+        let mut replayed = Replayed::default();
         let damage = pass.run(Mode::Restore(gaps), |(segment, batches, found)| {
             match found {
                 Found::Segment(Difference { lacking, conflicting }) => {
-                    restored += lacking;
+                    replayed.batches += lacking;
                     if conflicting == 0 {
                         on_complete(&segment, &batches)?;
-                    } else {
+                    } else if !replayed.waiting.contains(&segment.log()) {
                         warn!(partition = %segment.partition, segment = %segment.base_offset, batches = conflicting, "not replaying journaled batches: the segment has a gap before them or other batches in their place. They were never acknowledged, unless the journal is damaged or the segment was changed after the crash");
                     }
                 }
                 Found::NoLog if self.history.is_assigned(&segment.partition, segment.topic_id) => {
-                    match source.is_held {
-                        true => is_needed = true,
-                        false => self.hold(&pass.reader, &segment, &batches)?,
+                    if source.kind != SourceKind::LastRun {
+                        replayed.waiting.insert(segment.log());
+                        return Ok(());
+                    }
+                    match self.hold(&pass.reader, &segment, &batches) {
+                        Err(error) if is_disk_full(&error) => replayed.lacks_space(&segment),
+                        held => held?,
                     }
                 }
+                Found::NoSpace => replayed.lacks_space(&segment),
                 Found::NoLog | Found::NoSegment => {}
             }
             Ok(())
         })?;
-        Ok(Replayed { batches: restored, is_needed, damage })
+        Ok(Replayed { damage, ..replayed })
     }
 
     fn hold(
@@ -187,6 +191,14 @@ impl StoredJournal<'_> {
         self.files.sync_dir(self.directory)
     }
 
+    /// Keeps the source for the logs that are `waiting`, and makes way for a new journal.
+    fn defer(&self, source: &Source, waiting: &HeldLogs) -> io::Result<()> {
+        let files = self.files.as_ref();
+        source.deferred.mark(files, self.directory, waiting)?;
+        ExistenceMark::remove(files, self.directory, &source.marks)?;
+        source.deferred.take_over(files, self.directory, &source.paths)
+    }
+
     /// Saves a stale journal if it may have the only copy of a batch, and otherwise deletes it.
     fn discard(&self, source: &Source, pass: &Pass<'_>) -> io::Result<()> {
         let (Difference { lacking, conflicting }, _) = compare(pass)?;
@@ -198,16 +210,33 @@ impl StoredJournal<'_> {
     }
 
     fn save(&self, source: &Source) -> io::Result<()> {
-        ExistenceMark::remove(self.files.as_ref(), self.directory, &source.marks)?;
-        let save = |path: &PathBuf| quarantine::move_journal(self.files.as_ref(), path);
-        source.paths.iter().try_for_each(save)?;
-        self.files.sync_dir(self.directory)
+        self.dispose(source, |path| quarantine::move_journal(self.files.as_ref(), path))
     }
 
     fn remove(&self, source: &Source) -> io::Result<()> {
-        ExistenceMark::remove(self.files.as_ref(), self.directory, &source.marks)?;
-        source.paths.iter().try_for_each(|path| self.files.remove_file(path))?;
-        self.files.sync_dir(self.directory)
+        self.dispose(source, |path| self.files.remove_file(path))
+    }
+
+    /// The marks go first, because a mark without its file means damage.
+    fn dispose(
+        &self,
+        source: &Source,
+        dispose: impl Fn(&Path) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let files = self.files.as_ref();
+        source.deferred.mark(files, self.directory, &HeldLogs::new())?;
+        ExistenceMark::remove(files, self.directory, &source.marks)?;
+        source.paths.iter().try_for_each(|path| dispose(path))?;
+        files.sync_dir(self.directory)
+    }
+}
+
+impl Replayed {
+    fn lacks_space(&mut self, segment: &SegmentId) {
+        self.is_disk_full = true;
+        if self.waiting.insert(segment.log()) {
+            warn!(partition = %segment.partition, "the disk is too full to restore journaled batches; the partition is offline until the broker starts with more space");
+        }
     }
 }
 

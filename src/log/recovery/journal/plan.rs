@@ -6,11 +6,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use highwater_env::{
-    File, FileSystem, OpenMode, is_out_of_descriptors, is_path_error, map_parallel,
+    File, FileSystem, OpenMode, is_disk_full, is_out_of_descriptors, is_path_error, map_parallel,
 };
+use highwater_storage::journal::held::HeldLogs;
 use highwater_storage::journal::{BatchLocation, JournalDamage, JournalReader, JournaledBatch};
 use highwater_storage::manifest::Manifest;
-use highwater_types::{Offset, TopicId, TopicName, TopicPartition};
+use highwater_types::{Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
 
 use super::segment::{Difference, Gaps, compare, restore};
 use crate::recovery::partition_directory::{segment_bases, topic_id_in};
@@ -47,6 +48,8 @@ pub(super) enum Found {
     NoSegment,
     /// The partition directory is missing, empty, inaccessible or of another topic.
     NoLog,
+    /// The disk is too full for the batches that the segment lacks.
+    NoSpace,
 }
 
 /// One pass over a journal.
@@ -55,6 +58,8 @@ pub(super) struct Pass<'a> {
     pub(super) directory: &'a Path,
     pub(super) manifest: &'a Manifest,
     pub(super) reader: JournalReader,
+    /// If set, the batches of other logs are skipped.
+    pub(super) only: Option<&'a HeldLogs>,
 }
 
 type Visited = (SegmentId, Batches, Found);
@@ -70,7 +75,9 @@ impl Pass<'_> {
         let mut plan: HashMap<SegmentId, Batches> = HashMap::new();
         let mut planned = 0;
         let damage = self.reader.for_each(|location, batch| {
-            let Some(segment) = SegmentId::of(location) else { return Ok(()) };
+            let is_wanted =
+                |segment: &SegmentId| self.only.is_none_or(|logs| logs.contains(&segment.log()));
+            let Some(segment) = SegmentId::of(location).filter(is_wanted) else { return Ok(()) };
             plan.entry(segment).or_default().push((location.position, batch));
             planned += 1;
             if planned % PLANNED_BATCHES_MAX == 0 {
@@ -105,10 +112,14 @@ impl Pass<'_> {
             Err(error) if is_path_error(&error) => return Ok(Found::NoLog),
             Err(error) => return Err(error),
         };
-        Ok(Found::Segment(match mode {
-            Mode::Compare => compare(&file, &self.reader, batches, Gaps::Conflict, |_, _| Ok(()))?,
-            Mode::Restore(gaps) => restore(&file, &self.reader, batches, gaps)?,
-        }))
+        let difference = match mode {
+            Mode::Compare => compare(&file, &self.reader, batches, Gaps::Conflict, |_, _| Ok(())),
+            Mode::Restore(gaps) => restore(&file, &self.reader, batches, gaps),
+        };
+        match difference {
+            Err(error) if is_disk_full(&error) => Ok(Found::NoSpace),
+            difference => difference.map(Found::Segment),
+        }
     }
 
     fn open(&self, mode: Mode, segment: &SegmentId) -> io::Result<Result<Arc<dyn File>, Found>> {
@@ -138,6 +149,10 @@ impl SegmentId {
             topic_id: location.topic_id,
             base_offset: location.segment_base,
         })
+    }
+
+    pub(super) fn log(&self) -> (TopicId, PartitionIndex) {
+        (self.topic_id, self.partition.partition)
     }
 
     pub(super) fn location(&self, position: u32) -> BatchLocation<'_> {

@@ -2,9 +2,7 @@
 
 use std::io;
 
-use highwater_env::write_atomically;
 use highwater_records::batch::BatchHeader;
-use highwater_storage::checkpoint_file::{decode_offsets, encode_offsets};
 use highwater_storage::{Checkpoint, OffsetCheckpoint};
 use highwater_types::{Offset, TopicPartition};
 
@@ -29,18 +27,20 @@ impl StoredJournal<'_> {
                 raise(&mut ends, segment.partition.clone(), header.last_offset().plus(1));
                 Ok(())
             })?;
+            if replayed.is_disk_full {
+                return Err(io::ErrorKind::StorageFull.into());
+            }
             self.raise_recovery_points(ends)?;
-            if replayed.is_needed && replayed.damage.is_none() { Ok(()) } else { self.save(source) }
+            let is_intact = replayed.damage.is_none() && self.lost_file(source, &pass).is_none();
+            if is_intact && !replayed.waiting.is_empty() { Ok(()) } else { self.save(source) }
         })
     }
 
     fn raise_recovery_points(&self, ends: OffsetCheckpoint) -> io::Result<()> {
-        let path = self.directory.join(Checkpoint::RecoveryPoint.file_name());
-        // A corrupt checkpoint is ignored, as at startup.
-        let mut points =
-            decode_offsets(&self.files.read(&path)?.unwrap_or_default()).unwrap_or_default();
+        let files = self.files.as_ref();
+        let mut points = Checkpoint::RecoveryPoint.read_in(files, self.directory)?;
         ends.into_iter().for_each(|(partition, end)| raise(&mut points, partition, end));
-        write_atomically(self.files.as_ref(), &path, &encode_offsets(&points))
+        Checkpoint::RecoveryPoint.write_in(files, self.directory, &points)
     }
 }
 

@@ -26,6 +26,10 @@ impl DirectoryHistory for History {
         self.is_stale && broker_epoch == 492
     }
 
+    fn is_last_broker(&self, broker_epoch: i64) -> bool {
+        broker_epoch == 492
+    }
+
     fn was_last_used_by_kafka(&self) -> bool {
         self.is_stale
     }
@@ -143,4 +147,19 @@ fn batches_of_a_segment_that_the_log_does_not_have_are_dropped() {
     directory.0.rename(Path::new(SEGMENT), later).unwrap();
     assert_eq!(directory.replay(false), (0, Vec::new()));
     assert_eq!(directory.files(), [""; 0]);
+}
+
+#[test]
+fn a_deferred_journal_is_replayed_only_into_the_logs_that_are_marked() {
+    let mark = "/in-memory/highwater-journal.held.AQEBAQEBAQEBAQEBAQEBAQ.0.deferred.400";
+    for (is_marked, expected) in [(true, (2, whole_segment())), (false, (0, Vec::new()))] {
+        let directory = Directory::new().with_log(TOPIC, &[]);
+        let deferred = Path::new("/in-memory/highwater-journal.deferred.400.1");
+        directory.0.rename(Path::new("/in-memory/highwater-journal.1"), deferred).unwrap();
+        if is_marked {
+            directory.write(mark, &[]);
+        }
+        assert_eq!(directory.replay(false), expected);
+        assert_eq!(directory.files(), [""; 0]);
+    }
 }

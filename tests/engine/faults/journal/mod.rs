@@ -163,16 +163,23 @@ fn segment(node: &Node, topic: &str) -> PathBuf {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replay_on_a_full_disk_fails_the_startup_and_keeps_the_journal() {
+async fn a_replay_on_a_full_disk_holds_the_logs_that_do_not_fit_until_there_is_space() {
     let (node, disk) = after_power_cut().await;
     disk.set_capacity(disk.used_bytes() + 10);
-    let error = node.try_open().err().expect("a failed startup").to_string();
-    assert!(error.contains("journal is kept"), "{error}");
+    for _ in 0..2 {
+        let run = node.start();
+        assert_eq!(send_to_each(&run, "t", &["new".to_owned()]).await, [false]);
+        assert!(run.broker.health.is_offline("t-0"));
+        run.crash().await;
+    }
 
     disk.set_capacity(usize::MAX);
     let run = node.start();
-    assert_eq!(values(&run, "t", 0).await, ["kept"]);
+    for topic in ["t", "other"] {
+        assert_eq!(values(&run, topic, 0).await, ["kept"]);
+    }
     run.stop().await;
+    assert_eq!(node.names(JOURNAL), [""; 0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

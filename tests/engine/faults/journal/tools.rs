@@ -203,3 +203,39 @@ async fn damage_to_the_journal_costs_nothing_without_a_reboot() {
         assert!(report.contains(" 2 offsets "), "{report}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_newest_segment_that_is_removed_after_a_kill_is_damage() {
+    let node = Node::new();
+    let run = node.start();
+    run.create("t", 1, &[("internal.segment.bytes", "100")]);
+    for value in SENT {
+        run.send_value("t", value).await;
+    }
+    run.crash().await;
+    fs::remove_file(node.path().join("t-0/00000000000000000001.log")).unwrap();
+    assert!(command(&node, &["check"]).await.is_err());
+    let repair = ["repair", "--drop-damaged", "--execute", "-p", "t-0", "--next-offset", "50"];
+    command(&node, &repair).await.unwrap();
+    let run = node.start();
+    assert_eq!(run.send_value("t", "next").await.get(), 50);
+    run.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_oldest_segment_that_is_removed_after_a_clean_shutdown_is_reported_once() {
+    let node = Node::new();
+    let run = node.start();
+    run.create("t", 1, &[("internal.segment.bytes", "100")]);
+    for value in SENT {
+        run.send_value("t", value).await;
+    }
+    run.stop().await;
+    fs::remove_file(segment(&node)).unwrap();
+    assert!(command(&node, &["check"]).await.is_err());
+    let run = node.start();
+    assert_eq!(run.values("t", 0, 1).await, [(1, SENT[1].to_owned())]);
+    assert!(run.broker.health.notes_summary().unwrap().contains("from offset 0 to 0"));
+    run.stop().await;
+    command(&node, &["check"]).await.unwrap();
+}

@@ -242,3 +242,26 @@ fn an_archive_from_standard_output_is_restored_onto_a_new_volume() {
     assert!(found.exists());
     assert_eq!(highwater(&["restore", "-", "--check"]).status.code(), Some(2));
 }
+
+#[test]
+fn a_series_keeps_the_newest_archives_and_incomplete_ones_displace_none() {
+    let case = Case::new();
+    let names = |suffix: &str| {
+        let entries = fs::read_dir(&case.archive).expect("the path exists");
+        let names = entries.map(|entry| entry.expect("a directory entry").file_name());
+        let names = names.map(|name| name.into_string().expect("UTF-8"));
+        names.filter(|name| name.ends_with(suffix)).collect::<std::collections::BTreeSet<_>>()
+    };
+    let back_up = || succeed(&case.backup(&["--keep", "2"]));
+    let reports = [back_up(), back_up(), back_up()];
+    let complete = names("Z.tar.zst");
+    assert_eq!(complete.len(), 2);
+    assert!(complete.iter().zip(&reports[1..]).all(|(name, report)| report.contains(name)));
+
+    case.add_segment(20);
+    for _ in 0..3 {
+        assert!(back_up().contains("INCOMPLETE"));
+    }
+    assert_eq!(names("Z.tar.zst"), complete);
+    assert_eq!(names(".incomplete.tar.zst").len(), 2);
+}
