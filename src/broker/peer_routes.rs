@@ -30,6 +30,7 @@ fn add_share_routes(routes: &mut Routes) {
     routes.add(|broker, _, request| broker.coordinators.serve_dead_letter_search(request));
     {
         routes.add(|broker, sender, request| broker.share_delivery.serve_member(sender, request));
+        routes.add(|broker, sender, request| broker.share_delivery.serve_failures(sender, request));
         routes.add(|broker, sender, request| broker.share_delivery.serve_release(sender, request));
         routes.add(|broker, _, request| broker.share_delivery.serve_watch(request));
         routes.add(|broker, _, request| broker.share_delivery.serve_count(request));

@@ -52,7 +52,12 @@ mod test_schedule;
 #[cfg(test)]
 mod test_shard;
 mod timers;
+mod topic_counts;
 pub mod transactions;
 
 pub use footprint::Footprint;
 pub use ids::{GroupId, InstanceId, MemberId, TransactionalId};
+
+/// Begins the ids of the groups in which redrives of dead letters commit their positions.
+#[doc(hidden)]
+pub const REDRIVE_GROUP_PREFIX: &str = "__redrive.";

@@ -108,6 +108,14 @@ impl SizeLimits {
     };
 }
 
+/// New state that needs admission.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Growth {
+    Small,
+    /// This many bytes that only an operator can remove.
+    Lasting(usize),
+}
+
 /// Identifies a caller that awaits a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(pub u64);
@@ -178,7 +186,7 @@ pub struct Turn<'a, M: Machine> {
     pub image: &'a Image,
     ids: &'a dyn Fn() -> Uuid,
     limits: &'a dyn Fn() -> SizeLimits,
-    admit_growth: &'a dyn Fn() -> bool,
+    admit_growth: &'a dyn Fn(Growth) -> bool,
     hard: &'a mut M::Hard,
     effects: &'a mut Effects<M>,
     timers: &'a mut Timers<M::Timer>,
@@ -223,7 +231,7 @@ impl<'a, M: Machine> Turn<'a, M> {
             image,
             ids,
             limits: &|| SizeLimits::DEFAULT,
-            admit_growth: &|| true,
+            admit_growth: &|_| true,
             hard,
             effects,
             timers,
@@ -234,7 +242,7 @@ impl<'a, M: Machine> Turn<'a, M> {
     pub(super) fn with_limits(
         self,
         limits: &'a dyn Fn() -> SizeLimits,
-        admit_growth: &'a dyn Fn() -> bool,
+        admit_growth: &'a dyn Fn(Growth) -> bool,
     ) -> Self {
         Self { limits, admit_growth, ..self }
     }
@@ -297,7 +305,12 @@ impl<'a, M: Machine> Turn<'a, M> {
     /// True if the state may grow, for growth that [`Machine::grows`] cannot predict from the
     /// command. A rejection is counted and logged.
     pub(super) fn admit_growth(&self) -> bool {
-        (self.admit_growth)()
+        (self.admit_growth)(Growth::Small)
+    }
+
+    /// The same for `bytes` of state that never expires.
+    pub(super) fn admit_lasting(&self, bytes: usize) -> bool {
+        (self.admit_growth)(Growth::Lasting(bytes))
     }
 
     /// Returns the limit if `bytes` exceeds it. Small sizes skip the config lookup.

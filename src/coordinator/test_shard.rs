@@ -117,7 +117,7 @@ impl<M: Machine, L: Log<M> + Default, E: From<M::Errand>> TestShard<M, L, E> {
         let next_id = &self.next_id;
         let ids = || next_uuid(next_id);
         let has_memory = self.has_memory;
-        let admit_growth = move || has_memory;
+        let admit_growth = move |_| has_memory;
         let turn = Turn::new(TurnParts {
             now: self.now,
             image: &self.image,

@@ -66,7 +66,7 @@ pub use private_file::create_private;
 pub use process::{
     ProcessUsage, descriptor_limit, is_hangup_ignored, process_usage, voluntary_switches,
 };
-pub use process::{host_name, raise_descriptor_limit, variables};
+pub use process::{host_name, raise_descriptor_limit, variable, variables};
 pub use random::{Random, SeededRandom, SystemRandom};
 #[doc(hidden)]
 pub use shutdown::Shutdown;

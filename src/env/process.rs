@@ -17,6 +17,13 @@ pub fn variables() -> Vec<(String, String)> {
     std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect()
 }
 
+/// Returns an environment variable, unless it is unset or empty.
+#[doc(hidden)]
+pub fn variable(name: &str) -> Option<String> {
+    let (_, value) = variables().into_iter().find(|(key, _)| key == name)?;
+    (!value.is_empty()).then_some(value)
+}
+
 /// Whether SIGHUP is ignored, as it is under `nohup`. Call it before installing a handler.
 #[doc(hidden)]
 pub fn is_hangup_ignored() -> bool {

@@ -1,9 +1,14 @@
-//! What the lines of the audit log have in common. A client can cause them at will, so they are
-//! limited in rate and length, and the client's text is escaped.
+//! What the lines of the audit log have in common. They are limited in length, and the client's
+//! text is escaped. Those that any client can cause at will are also limited in rate.
 
+use std::fmt::Display;
+use std::net::IpAddr;
 use std::time::Duration;
 
+use highwater_observe::info;
 use parking_lot::Mutex;
+
+use crate::Principal;
 
 /// The log target of every line.
 pub(super) const TARGET: &str = "highwater::audit";
@@ -12,6 +17,27 @@ const LINES_PER_SECOND_MAX: u32 = 20;
 
 /// Longer principals, names and rules are truncated.
 const FIELD_BYTES_MAX: usize = 512;
+
+/// An administrative change that has taken effect.
+pub struct Change<'a> {
+    pub action: &'static str,
+    pub principal: &'a Principal,
+    pub host: IpAddr,
+    pub resource: &'a dyn Display,
+    pub details: &'a dyn Display,
+}
+
+pub fn log_change(Change { action, principal, host, resource, details }: &Change<'_>) {
+    let details = details.to_string();
+    info!(
+        target: TARGET,
+        principal = ?truncated(&principal.to_string()),
+        %host,
+        resource = ?truncated(&resource.to_string()),
+        details = (!details.is_empty()).then(|| highwater_observe::tracing::field::debug(truncated(&details))),
+        "{action}"
+    );
+}
 
 /// Limits the lines of one source. Each source has its own, so that a flood from one cannot hide
 /// the events of another.
@@ -44,7 +70,7 @@ impl LineRate {
     }
 }
 
-pub(super) fn truncated(text: &str) -> &str {
+pub fn truncated(text: &str) -> &str {
     &text[..text.floor_char_boundary(FIELD_BYTES_MAX)]
 }
 

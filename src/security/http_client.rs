@@ -2,17 +2,23 @@
 
 use std::error::Error;
 use std::fmt;
+use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
 use bytes::Bytes;
 use hyper::{Method, Request, StatusCode, Uri, header};
 use hyper_util::rt::TokioIo;
-use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::pki_types::ServerName;
+use rustls::{CertificateError, ClientConfig};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
+
+use crate::Lookup;
+use crate::stores::system_authorities;
+use crate::tls::ClientTls;
 
 type Fetched<T = Bytes> = Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -23,30 +29,36 @@ pub struct Endpoint {
     tls: Option<Arc<ClientConfig>>,
 }
 
+/// A response of any status.
+#[derive(Debug)]
+pub struct Received {
+    pub status: StatusCode,
+    /// Only if it is given in seconds.
+    pub retry_after: Option<Duration>,
+    pub body: Bytes,
+}
+
+struct NoSettings;
+
+impl Lookup for NoSettings {
+    fn text(&self, _: &str) -> Option<String> {
+        None
+    }
+}
+
 impl Endpoint {
     pub fn http(url: Uri) -> Self {
         Self { url, tls: None }
     }
 
-    pub(crate) fn https(url: Uri, trusted: Vec<CertificateDer<'static>>) -> Self {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(trusted);
-        #[expect(
-            deprecated,
-            reason = "ring has no post-quantum key exchange; see docs/security/tls.md"
-        )]
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let config = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .expect("ring supports the default versions")
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        Self { url, tls: Some(Arc::new(config)) }
+    pub(crate) fn https(url: Uri, tls: ClientTls) -> Self {
+        Self { url, tls: Some(tls.config) }
     }
 
     /// Trusts the system's CA certificates; `None` if it has none. Blocks.
     pub fn https_with_system_trust(url: Uri) -> Option<Self> {
-        Some(Self::https(url, super::stores::system_authorities()?))
+        system_authorities()?;
+        Some(Self::https(url, ClientTls::for_http(&NoSettings).ok()?))
     }
 
     /// Another URL with the same scheme and trust.
@@ -76,12 +88,12 @@ impl Endpoint {
 
     async fn send(&self, request: Request<Body>, bytes_max: usize) -> Fetched {
         match self.call(request, bytes_max).await? {
-            (StatusCode::OK, body) => Ok(body),
-            (status, _) => Err(format!("the response has the status {status}").into()),
+            Received { status: StatusCode::OK, body, .. } => Ok(body),
+            Received { status, .. } => Err(format!("the response has the status {status}").into()),
         }
     }
 
-    async fn call(&self, request: Request<Body>, bytes_max: usize) -> Fetched<(StatusCode, Bytes)> {
+    async fn call(&self, request: Request<Body>, bytes_max: usize) -> Fetched<Received> {
         let host = self.url.host().unwrap_or_default().trim_matches(['[', ']']);
         let port = self.url.port_u16().unwrap_or(if self.tls.is_some() { 443 } else { 80 });
         let socket = TcpStream::connect((host, port)).await?;
@@ -89,23 +101,26 @@ impl Endpoint {
             return Self::exchange(socket, request, bytes_max).await;
         };
         let name = ServerName::try_from(host.to_owned())?;
-        let stream = TlsConnector::from(Arc::clone(config)).connect(name, socket).await?;
-        Self::exchange(stream, request, bytes_max).await
+        let stream = TlsConnector::from(Arc::clone(config)).connect(name, socket).await;
+        Self::exchange(stream.map_err(explain_handshake)?, request, bytes_max).await
     }
 
     async fn exchange(
         stream: impl AsyncRead + AsyncWrite + Unpin,
         request: Request<Body>,
         bytes_max: usize,
-    ) -> Fetched<(StatusCode, Bytes)> {
+    ) -> Fetched<Received> {
         let (mut sender, connection) =
             hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
         let exchange = async move {
             let response = sender.send_request(request).await?;
             let status = response.status();
+            let retry_after = response.headers().get(header::RETRY_AFTER);
+            let seconds = retry_after.and_then(|value| value.to_str().ok()?.parse().ok());
+            let retry_after = seconds.map(Duration::from_secs);
             match to_bytes(Body::new(response.into_body()), bytes_max).await {
                 Err(error) if status == StatusCode::OK => Err(error.into()),
-                body => Ok((status, body.unwrap_or_default())),
+                body => Ok(Received { status, retry_after, body: body.unwrap_or_default() }),
             }
         };
         // The exchange sees any failure of the connection, which may end before the body is read.
@@ -141,20 +156,17 @@ impl Endpoint {
         self.url.authority().map_or("", |authority| authority.as_str())
     }
 
-    /// Posts `body` to the URL itself, and expects a 2xx status. The caller limits the time.
+    /// Posts `body` to the URL itself. The caller limits the time.
     pub async fn post_bytes(
         &self,
         headers: &hyper::HeaderMap,
-        body: Vec<u8>,
+        body: Bytes,
         bytes_max: usize,
-    ) -> Fetched<()> {
+    ) -> Fetched<Received> {
         let mut request = self.request(Method::POST).body(Body::from(body))?;
         request.headers_mut().remove(header::ACCEPT);
         request.headers_mut().extend(headers.clone());
-        match self.call(request, bytes_max).await? {
-            (status, _) if status.is_success() => Ok(()),
-            (status, _) => Err(format!("the response has the status {status}").into()),
-        }
+        self.call(request, bytes_max).await
     }
 
     /// Returns the status and the body of any response. The caller limits the time.
@@ -175,8 +187,17 @@ impl Endpoint {
             request = request.header(header::CONTENT_TYPE, "application/json");
         }
         let request = request.body(json.map_or_else(Body::empty, Body::from))?;
-        let (status, body) = self.call(request, bytes_max).await?;
+        let Received { status, body, .. } = self.call(request, bytes_max).await?;
         Ok((status.as_u16(), body))
+    }
+}
+
+fn explain_handshake(error: io::Error) -> Box<dyn Error + Send + Sync> {
+    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(rustls::Error::InvalidCertificate(CertificateError::Other(cause))) => {
+            cause.to_string().into()
+        }
+        _ => error.into(),
     }
 }
 

@@ -8,7 +8,8 @@
 #![deny(unsafe_code)]
 
 pub mod acl;
-mod audit;
+#[doc(hidden)]
+pub mod audit;
 mod client;
 mod client_properties;
 mod der;

@@ -53,3 +53,13 @@ fn configured_origins_and_hosts_are_allowed() {
     assert_eq!((produced.status, produced.header("access-control-allow-origin")), (200, APP));
     assert_eq!(client.with("origin", &format!("{APP}.example.org")).get("/").status, 403);
 }
+
+#[test]
+fn a_browser_that_hides_its_page_cannot_poll_a_consumer() {
+    let (_broker, client) = start(&[]);
+    let poll = "/consumers/group/instances/name/records";
+    let agent = client.with("user-agent", "Mozilla/5.0");
+    let browser = agent.with("accept-language", "en");
+    assert_eq!([browser.get(poll).status, agent.get(poll).status], [403, 404]);
+    assert_eq!(browser.get("/").status, 200);
+}

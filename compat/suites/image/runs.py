@@ -102,7 +102,7 @@ def sasl_is_refused() -> None:
     variable = "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=PLAINTEXT:SASL_PLAINTEXT"
     done = subprocess.run(["podman", "run", "--rm", "-e", variable, IMAGE],
                           capture_output=True, text=True, timeout=60)
-    expect(done.returncode == 2 and "SASL_PLAINTEXT" in done.stderr, str(done))
+    expect(done.returncode == 1 and "sasl.enabled.mechanisms" in done.stderr, str(done))
 
 
 def size() -> None:

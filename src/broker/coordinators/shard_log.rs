@@ -62,6 +62,13 @@ impl ShardLog for CoordinatorLog {
         read
     }
 
+    fn report_invalid(&self, count: u64) {
+        let text = format!(
+            "its coordinator skipped {count} invalid records, so their groups or transactions have an earlier state"
+        );
+        self.health.note(format_args!("{}-{}", self.topic, self.index), text);
+    }
+
     fn producers(&self) -> Result<Vec<LogProducer>, ShardLogError> {
         let producers = self.open()?.lock().log.active_producers();
         let producers = producers.into_iter().map(|producers| LogProducer {

@@ -169,14 +169,17 @@ impl Coordinators {
             return Ok(false);
         }
         let group = Arc::from(group);
-        for (at, change) in changes {
-            if matches!(change, StateChange::Create(_)) {
-                continue;
-            }
-            let read = self.read_share_state(key_of(&group, *at), LeaderEpoch::NONE);
-            let batches = unless_gone(read.await)?.unwrap_or_default().batches;
-            if batches.iter().any(|batch| batch.state == DeliveryState::Archiving) {
-                return Ok(true);
+        for chunk in changes.chunks(CALLS_IN_FLIGHT_MAX) {
+            let replaced =
+                chunk.iter().filter(|(_, change)| !matches!(change, StateChange::Create(_)));
+            let reads: Vec<_> = replaced
+                .map(|(at, _)| self.read_share_state(key_of(&group, *at), LeaderEpoch::NONE))
+                .collect();
+            for read in reads {
+                let batches = unless_gone(read.await)?.unwrap_or_default().batches;
+                if batches.iter().any(|batch| batch.state == DeliveryState::Archiving) {
+                    return Ok(true);
+                }
             }
         }
         Ok(false)

@@ -1,9 +1,9 @@
 //! Builds a batch of dead letters from the records of the source partition.
 //!
-//! A dead letter has the record's own headers followed by KIP-1191's and the topic id, and in copy
-//! mode its key and value. One whose record is deleted, corrupt, or too large for the topic or the
-//! memory budget has only the added headers. The copy of a record that is not committed has one
-//! more, which keeps a redrive from publishing it unchecked.
+//! A dead letter has the record's own headers followed by KIP-1191's, the topic id and any reason,
+//! and in copy mode its key and value. One whose record is deleted, corrupt, or too large for the
+//! topic or the memory budget has only the added headers. The copy of a record that is not
+//! committed has one more, which keeps a redrive from publishing it unchecked.
 
 use std::io;
 use std::ops::{ControlFlow, Range};
@@ -35,8 +35,8 @@ const COPIES: usize = 3;
 /// hold the decompressed original.
 const POOL_SHARE: usize = COPIES + 2;
 
-/// An upper bound on the added headers without the group id.
-const HEADERS_BYTES_MAX: usize = 704;
+/// An upper bound on the added headers without the group id and the reason.
+const HEADERS_BYTES_MAX: usize = 736;
 
 /// The dead letters to build.
 pub(super) struct Copy<'a> {
@@ -175,7 +175,7 @@ impl Copy<'_> {
     ) {
         let record = original.map(|original| original.record);
         let key = &self.letter.key;
-        let Undeliverable { delivery_count, cause, .. } = range;
+        let Undeliverable { delivery_count, cause, reason, .. } = range;
         let message = match cause {
             DeadLetterCause::Rejected => "Offset rejected by client.",
             DeadLetterCause::DeliveryLimit => "Offset delivery count exceeded the threshold.",
@@ -194,6 +194,8 @@ impl Copy<'_> {
         // A record that was a dead letter before must not carry two sets of these headers.
         let own = record.into_iter().flat_map(StoredRecord::headers);
         let own = own.filter(|(key, _)| !key.starts_with(HEADER_PREFIX));
+        let reason = reason.as_deref().map(|reason| ("__dlq.errors.reason", reason));
+        let added = added.into_iter().chain(reason);
         let added = added.map(|(key, value)| (key.as_bytes(), Some(value.as_bytes())));
         let uncommitted = original.filter(|original| original.is_uncommitted_copy);
         let headers = own.chain(added).chain(uncommitted.map(|_| UNCOMMITTED));
@@ -223,7 +225,7 @@ impl Copy<'_> {
     }
 
     fn added_bytes(&self) -> usize {
-        HEADERS_BYTES_MAX + self.letter.key.group.len()
+        HEADERS_BYTES_MAX + self.letter.key.group.len() + self.letter.reason_bytes_max
     }
 
     fn batch_bytes_target(&self) -> usize {

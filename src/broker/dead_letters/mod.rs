@@ -57,6 +57,14 @@ pub(crate) struct Undeliverable {
     pub(crate) offsets: Range<Offset>,
     pub(crate) delivery_count: i16,
     pub(crate) cause: DeadLetterCause,
+    /// In the words of the worker.
+    pub(crate) reason: Option<Arc<str>>,
+}
+
+impl Undeliverable {
+    pub(crate) fn reason_bytes(&self) -> usize {
+        self.reason.as_deref().map_or(0, str::len)
+    }
 }
 
 /// Nearby ranges of one share-partition, which are copied in one pass over the log.
@@ -67,6 +75,7 @@ pub(crate) struct DeadLetter {
     ranges: Arc<[Undeliverable]>,
     /// The offsets from the first unwritten record to the end of the last range.
     remaining: Range<Offset>,
+    reason_bytes_max: usize,
 }
 
 impl DeadLetter {
@@ -75,7 +84,8 @@ impl DeadLetter {
         let runs = ranges.chunk_by(|a, b| b.offsets.start <= a.offsets.end.plus(GAP_OFFSETS_MAX));
         let letter = |run: &[Undeliverable]| {
             let remaining = run[0].offsets.start..run[run.len() - 1].offsets.end;
-            Self { key: key.clone(), ranges: run.into(), remaining }
+            let reason_bytes_max = run.iter().map(Undeliverable::reason_bytes).fold(0, usize::max);
+            Self { key: key.clone(), ranges: run.into(), remaining, reason_bytes_max }
         };
         runs.map(letter).collect()
     }

@@ -39,6 +39,10 @@ impl Partition {
         if !is_corruption && !is_store_error(error) {
             error!(partition = %self.name(), %error, "failed to read the log; responding with KAFKA_STORAGE_ERROR");
         }
+        if error.kind() == io::ErrorKind::NotFound && !is_store_error(error) {
+            let text = "a read failed because one of its files has been removed";
+            self.directory().health().note(self.name(), text);
+        }
     }
 
     /// Returns true if the last failed read hit a corrupt batch. `FetchError::Storage` covers this

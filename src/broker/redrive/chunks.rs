@@ -49,7 +49,7 @@ impl Chunks {
             complete.push(self.take(offset));
         }
         letter.count_redrive();
-        self.bytes += letter.record.memory_bytes();
+        self.bytes += letter.memory_bytes();
         self.letters.push(letter);
         // Records that follow a rejected one in its chunk are written all the same. The first goes
         // alone, so that a run that keeps failing there does not repeat them each time.

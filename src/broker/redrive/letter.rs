@@ -31,6 +31,8 @@ pub struct Letter {
     pub source: Location,
     pub delivery_count: Option<i16>,
     pub cause: Cause,
+    /// In the words of the worker.
+    pub reason: Option<String>,
     /// The record in the dead-letter topic, without KIP-1191's headers.
     pub record: OwnedRecord,
     /// Kafka and earlier releases do not write it.
@@ -48,6 +50,7 @@ impl Letter {
         let message: Option<String> = header(&record, HEADER_PREFIX, "message");
         let is_limit = message.is_some_and(|text| text.contains("delivery count"));
         let cause = if is_limit { Cause::DeliveryLimit } else { Cause::Rejected };
+        let reason = header(&record, HEADER_PREFIX, "reason");
         let is_uncommitted_copy = header(&record, HEADER_PREFIX, "uncommitted") == Some(true);
         let source_topic_id = header(&record, HEADER_PREFIX, "topic.id");
         record.headers.retain(|(name, _)| !name.starts_with(HEADER_PREFIX));
@@ -56,6 +59,7 @@ impl Letter {
             source,
             delivery_count,
             cause,
+            reason,
             record,
             source_topic_id,
             is_uncommitted_copy,
@@ -71,6 +75,10 @@ impl Letter {
     /// a pointer, because only that topic tells how its transaction has ended.
     pub fn is_pointer(&self) -> bool {
         self.is_uncommitted_copy || (self.record.key.is_none() && self.record.value.is_none())
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        self.record.memory_bytes() + self.reason.as_ref().map_or(0, String::len)
     }
 
     /// Raises the header by which a worker can recognize a record that keeps failing.

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use highwater_coordinator::REDRIVE_GROUP_PREFIX;
 use highwater_types::{Offset, PartitionIndex};
 
 use super::{Content, Filter, Letter};
@@ -29,12 +30,12 @@ pub enum LetterState {
 impl Positions {
     /// The consumer group that has the position of the redrives of `group` with `filter`.
     pub fn group_id(group: &str, filter: &Filter) -> String {
-        format!("__redrive.{group}{}", filter.encode())
+        format!("{REDRIVE_GROUP_PREFIX}{group}{}", filter.encode())
     }
 
     /// The inverse of [`Self::group_id`]. Returns `None` for any other consumer group.
     pub fn filter_of(group: &str, group_id: &str) -> Option<Filter> {
-        Filter::decode(group_id.strip_prefix("__redrive.")?.strip_prefix(group)?)
+        Filter::decode(group_id.strip_prefix(REDRIVE_GROUP_PREFIX)?.strip_prefix(group)?)
     }
 
     /// Adds the offsets in the dead-letter topic that redrives with `filter` have committed.

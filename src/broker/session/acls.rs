@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use highwater_metadata::MetadataError;
 use highwater_metadata::records::cidr_acls_supported;
-use highwater_observe::info;
 use highwater_security::acl::{
     Acl, AclFilter, AclIndex, Authorizer, InvalidAcl, Operation, Resource, StoredAcl,
 };
@@ -85,7 +84,9 @@ impl AclEditor {
         let new: Vec<_> =
             valid.filter(|acl| !existing.contains(acl) && seen.insert(*acl)).collect();
         let written = broker.metadata.create_acls(&new).map_err(storage);
-        self.audit("created ACLs", new.len(), &written);
+        if written.is_ok() {
+            new.iter().for_each(|acl| self.session.audit("created an ACL", acl));
+        }
         checked.into_iter().map(|acl| acl.and_then(|_| written.clone())).collect()
     }
 
@@ -112,10 +113,13 @@ impl AclEditor {
         };
         let selected: Vec<_> = filters.into_iter().map(select).collect();
         let mut seen = HashSet::new();
-        let ids = selected.iter().flatten().flatten().map(|stored| stored.id);
-        let ids: Vec<_> = ids.filter(|id| seen.insert(*id)).collect();
+        let all = selected.iter().flatten().flatten();
+        let distinct: Vec<_> = all.filter(|stored| seen.insert(stored.id)).collect();
+        let ids: Vec<_> = distinct.iter().map(|stored| stored.id).collect();
         let written = broker.metadata.delete_acls(&ids).map_err(storage);
-        self.audit("deleted ACLs", ids.len(), &written);
+        if written.is_ok() {
+            distinct.iter().for_each(|stored| self.session.audit("deleted an ACL", &stored.acl));
+        }
         selected.into_iter().map(|acls| written.clone().and(acls)).collect()
     }
 
@@ -124,15 +128,6 @@ impl AclEditor {
     pub fn deleted_bytes_max(&self, fixed_bytes: usize) -> usize {
         let acls = self.authorizer.acls();
         acls.bytes(fixed_bytes).min(CHANGES_MAX * fixed_bytes + acls.bytes(0))
-    }
-
-    fn audit(&self, what: &str, count: usize, written: &Result<(), AclError>) {
-        if count > 0 && written.is_ok() {
-            let caller = self.session.caller();
-            let principal = caller.principal.to_string();
-            let host = caller.address.ip();
-            info!(target: "highwater::audit", ?principal, %host, count, "{what}");
-        }
     }
 }
 

@@ -11,6 +11,7 @@
 
 mod acls;
 mod admin;
+mod audit;
 mod bootstrap;
 mod cluster;
 mod data;
@@ -97,6 +98,8 @@ struct Inner {
     hints: bootstrap::ClientHints,
     throttling: Throttling,
     share_sessions: OwnedSessions,
+    /// The group, and the monotonic time.
+    last_audited_commit: parking_lot::Mutex<Option<(String, Duration)>>,
 }
 
 impl Session {
@@ -109,6 +112,7 @@ impl Session {
             hints: bootstrap::ClientHints::default(),
             throttling: Throttling::default(),
             share_sessions: OwnedSessions::default(),
+            last_audited_commit: Default::default(),
         };
         Self { inner: Arc::new(inner), api_rights: None, meter: None, credential_expires_at: None }
     }

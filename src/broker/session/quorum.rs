@@ -8,7 +8,6 @@ use highwater_metadata::membership::{
     Membership, MembershipError, NodeRole, ReplicaKey, VoterChange,
 };
 use highwater_metadata::{Image, MetadataError};
-use highwater_observe::info;
 use highwater_security::acl::{Operation, Resource};
 use highwater_types::{BrokerId, DirectoryId, LeaderEpoch, Offset};
 
@@ -92,9 +91,7 @@ impl Session {
         if mode == Mode::Apply && !levels.is_empty() {
             broker.metadata.set_feature_levels(&levels)?;
             for changed in levels {
-                let feature = changed.name;
-                let level = changed.level;
-                info!(%feature, level, caller = %self.caller(), "changed a feature level");
+                self.audit_with("changed a feature level", changed.name, changed.level);
             }
         }
         Ok(())
@@ -111,7 +108,9 @@ impl Session {
             }
             _ => vec![self.membership(&broker.metadata.image()).unregister(role, id)?],
         };
-        Ok(broker.metadata.append(records).map_err(MembershipError::from)?)
+        broker.metadata.append(records).map_err(MembershipError::from)?;
+        self.audit("unregistered a node", id);
+        Ok(())
     }
 
     /// Always fails, because this node is the only voter, or there are none.

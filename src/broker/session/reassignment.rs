@@ -9,7 +9,6 @@ use highwater_metadata::leaders::{LiveBrokers, NO_LEADER};
 use highwater_metadata::records::MetadataRecord;
 use highwater_metadata::replicas::{ReplicaPlacer, reassign};
 use highwater_metadata::{Image, MetadataError, PartitionState, Topic};
-use highwater_observe::info;
 use highwater_security::acl::{Operation, Resource};
 use highwater_types::{BrokerId, PartitionIndex};
 
@@ -81,7 +80,7 @@ impl Session {
         }
         let partitions = records.len();
         match broker.metadata.append(records).map_err(Arc::new) {
-            Ok(()) => info!(partitions, caller = %self.caller(), "reassigned partitions"),
+            Ok(()) => self.audit("reassigned partitions", format_args!("{partitions} partitions")),
             Err(error) => {
                 let accepted = results.iter_mut().filter(|result| result.is_ok());
                 accepted.for_each(|result| {

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use highwater_metadata::tokens::{TokenError, TokenStore};
-use highwater_observe::info;
 use highwater_security::acl::{Operation, Resource, ResourceType};
 use highwater_security::sasl::DelegationToken;
 use highwater_security::{Principal, Secret};
@@ -26,7 +25,7 @@ impl Session {
             authorized.map_err(|_| TokenError::Denied)?;
         }
         let token = store.create(owner.clone(), requester.clone(), renewers, lifetime_ms)?;
-        self.log_token_change("created", &token);
+        self.audit_token("created a delegation token", &token);
         let hmac = store.key.hmac(&token.id);
         Ok((token, hmac))
     }
@@ -34,7 +33,7 @@ impl Session {
     /// Returns the new expiry time. Blocks until the metadata log is synced.
     pub fn renew_token(&self, hmac: &[u8], period_ms: i64) -> Result<Timestamp, TokenError> {
         let token = self.token_store()?.renew(&self.caller().principal, hmac, period_ms)?;
-        self.log_token_change("renewed", &token);
+        self.audit_token("renewed a delegation token", &token);
         Ok(token.expires_at)
     }
 
@@ -44,7 +43,7 @@ impl Session {
         let is_super_user = self.subject().is_some_and(|subject| subject.identity.is_super_user);
         let caller = (period_ms >= 0 || !is_super_user).then(|| &self.caller().principal);
         let token = self.token_store()?.expire(caller, hmac, period_ms)?;
-        self.log_token_change("expired", &token);
+        self.audit_token("expired a delegation token", &token);
         Ok(token.expires_at)
     }
 
@@ -87,14 +86,9 @@ impl Session {
         self.broker().tokens.as_ref().ok_or(TokenError::Disabled)
     }
 
-    fn log_token_change(&self, action: &str, token: &DelegationToken) {
-        info!(
-            token = ?token.id,
-            owner = ?token.owner.to_string(),
-            expiry_timestamp = token.expires_at.get(),
-            caller = ?self.caller().to_string(),
-            "{action} a delegation token"
-        );
+    fn audit_token(&self, action: &'static str, token: &DelegationToken) {
+        let DelegationToken { id, owner, expires_at, .. } = token;
+        self.audit_with(action, id, format_args!("owner {owner}, expires at {}", expires_at.get()));
     }
 }
 

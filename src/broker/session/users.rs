@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use highwater_metadata::scram::{ScramChange, ScramChangeError, StoredCredentials};
-use highwater_observe::info;
 use highwater_security::Principal;
 use highwater_security::Secret;
 use highwater_security::acl::{Operation, Resource};
@@ -84,10 +83,9 @@ impl Session {
         let _changes = broker.lock_changes();
         let planned = broker.metadata.image().plan_scram_changes(changes);
         let records: Vec<_> = planned.values().flatten().cloned().collect();
-        let users = records.len();
         let written = broker.metadata.change_scram_users(records).map_err(Arc::new);
-        if written.is_ok() && users > 0 {
-            info!(users, caller = ?self.caller().to_string(), "changed SCRAM credentials");
+        for (user, _) in planned.iter().filter(|(_, plan)| written.is_ok() && plan.is_ok()) {
+            self.audit("changed SCRAM credentials", user);
         }
         let result =
             |plan: Result<_, _>| plan.and(written.clone().map_err(ScramChangeError::Storage));

@@ -34,7 +34,7 @@ struct Driver {
 
 impl Driver {
     async fn run(mut self) {
-        let result = match load(&self.partition).await {
+        let result = match Box::pin(load(&self.partition)).await {
             Ok(()) => self.serve().await,
             Err(reason) => Err(reason),
         };
@@ -75,7 +75,10 @@ impl Driver {
                 Some(ranges) = self.dead_letters.next() => {
                     let policy = &partition.group.settings().policy;
                     partition.change(policy, |records, _, _| {
-                        ranges.iter().for_each(|undeliverable| records.finish_archiving(undeliverable.offsets.clone()));
+                        for written in ranges.iter() {
+                            records.finish_archiving(written.offsets.clone());
+                            records.forget_reason(written);
+                        }
                     })?;
                 }
                 () = partition.has_work.notified() => {}

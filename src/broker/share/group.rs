@@ -1,6 +1,7 @@
 //! What the broker holds for one share group: its settings, sessions and loaded share-partitions.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use highwater_config::share::ShareSettings;
@@ -22,6 +23,7 @@ pub(super) struct Group {
     pub(super) counts: Mutex<DeliveryCounts>,
     /// A share-partition removes itself when its task ends.
     partitions: Mutex<HashMap<TopicIdPartition, Arc<SharePartition>>>,
+    resets: AtomicU64,
     /// The settings, and the image from which they were resolved.
     settings: Mutex<Option<(Weak<Image>, Arc<GroupSettings>)>>,
 }
@@ -51,6 +53,7 @@ impl Group {
             sessions: Mutex::default(),
             counts: Mutex::default(),
             partitions: Mutex::default(),
+            resets: AtomicU64::new(0),
             settings: Mutex::default(),
         }
     }
@@ -75,8 +78,34 @@ impl Group {
         self.partitions.lock().get(&id).cloned()
     }
 
+    /// Forgets a share-partition whose stored state has been replaced.
+    pub(super) fn reset(&self, id: TopicIdPartition) {
+        if let Some(partition) = self.find(id) {
+            partition.close(SharePartitionError::Fenced);
+        }
+        self.resets.fetch_add(1, Ordering::Release);
+    }
+
+    /// Counts the resets, which do not reach a session if its share-partition has been unloaded.
+    pub(super) fn resets(&self) -> u64 {
+        self.resets.load(Ordering::Acquire)
+    }
+
     /// Keeps a share-partition loaded for a session, and starts loading it if necessary.
     pub(super) fn attach(
+        self: &Arc<Self>,
+        id: TopicIdPartition,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<Attachment, SharePartitionError> {
+        match self.try_attach(id, leader_epoch) {
+            Err(SharePartitionError::NoMemory) if self.delivery.make_room() => {
+                self.try_attach(id, leader_epoch)
+            }
+            result => result,
+        }
+    }
+
+    fn try_attach(
         self: &Arc<Self>,
         id: TopicIdPartition,
         leader_epoch: LeaderEpoch,

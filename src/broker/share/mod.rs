@@ -33,16 +33,18 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use highwater_coordinator::share_state::SharePartitionKey;
-use highwater_env::{ByteBudget, Env, Pool, Shutdown};
+use highwater_env::{ByteBudget, BytePermit, Env, Pool, Shutdown};
 use highwater_metadata::MetadataStore;
-use highwater_observe::Metrics;
+use highwater_observe::{LogInterval, Metrics, warn};
 use highwater_types::{BrokerId, PartitionIndex, TopicId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 pub(crate) use self::acquisition::AcquiredRange;
 pub(crate) use self::acquisition::RecordStates;
-pub use self::acquisition::{AcknowledgeError, AcknowledgeType, Acknowledgement, AcquireMode};
+pub use self::acquisition::{
+    AcknowledgeError, AcknowledgeType, Acknowledgement, AcquireMode, Failure,
+};
 pub use self::error::{SharePartitionError, ShareRequestError};
 pub use self::fetch::ShareFetchLimits;
 use self::group::Group;
@@ -57,6 +59,9 @@ use super::data::DataPlane;
 use super::dead_letters::DeadLetters;
 use super::registry::PartitionRegistry;
 use super::wal::Wal;
+
+/// The least time between two searches of all share-partitions for unused ones.
+const ROOM_SEARCH_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A partition as share requests identify it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -77,6 +82,8 @@ pub(super) struct ShareDelivery {
     dead_letters: Arc<DeadLetters>,
     /// The pool for sessions and share-partitions.
     memory: Arc<ByteBudget>,
+    next_search_for_room: Mutex<Duration>,
+    memory_warning: LogInterval<60>,
     metrics: Arc<Metrics>,
     shutdown: Shutdown,
     /// A group is owned by its sessions and share-partitions, and removes itself.
@@ -111,6 +118,8 @@ impl ShareDelivery {
             data_plane: Arc::clone(data_plane),
             dead_letters: Arc::clone(dead_letters),
             memory: budget.pool(Pool::ShareDelivery),
+            next_search_for_room: Mutex::default(),
+            memory_warning: LogInterval::new(),
             metrics,
             shutdown,
             groups: Mutex::default(),
@@ -178,8 +187,34 @@ impl ShareDelivery {
     /// Forgets a share-partition whose stored state has been replaced.
     fn unload(&self, key: &SharePartitionKey) {
         let id = TopicIdPartition { topic_id: key.topic_id, partition: key.partition };
-        if let Some(partition) = self.find_group(&key.group).and_then(|group| group.find(id)) {
-            partition.close(SharePartitionError::Fenced);
+        if let Some(group) = self.find_group(&key.group) {
+            group.reset(id);
         }
+    }
+
+    fn try_grow(&self, permit: &mut BytePermit, bytes: usize) -> bool {
+        permit.try_grow(bytes) || (self.make_room() && permit.try_grow(bytes))
+    }
+
+    /// Unloads the share-partitions that nobody uses. Returns false if that has freed nothing.
+    fn make_room(&self) -> bool {
+        let now = self.env.clock.monotonic();
+        let mut next_search = self.next_search_for_room.lock();
+        if now < *next_search {
+            return false;
+        }
+        *next_search = now + ROOM_SEARCH_INTERVAL;
+        drop(next_search);
+        let mut has_freed = false;
+        for partition in self.all_groups().iter().flat_map(|group| group.loaded_partitions()) {
+            has_freed |= partition.unload_if_unused();
+        }
+        if !has_freed && self.memory_warning.is_due(now.as_secs()) {
+            warn!(
+                limit_bytes = self.memory.limit_bytes(),
+                "the memory pool share_delivery is full: further share sessions and partitions must wait; raise highwater.memory.bytes"
+            );
+        }
+        has_freed
     }
 }

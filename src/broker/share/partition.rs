@@ -244,9 +244,34 @@ impl SharePartition {
             guarded.phase = Phase::Closed(reason);
             guarded.memory.resize(0);
             self.durability.send_modify(|durability| durability.failure = Some(reason));
-            self.waiters.wake_all();
+            // Sessions that have parked an unused share-partition need only watch its log.
+            if guarded.attachments > 0 || reason != SharePartitionError::NotLoaded {
+                self.waiters.wake_all();
+            }
             self.has_work.notify_one();
         }
+    }
+
+    /// Returns true if it has closed the share-partition.
+    pub(super) fn unload_if_unused(&self) -> bool {
+        self.unload_locked(&mut self.guarded.lock())
+    }
+
+    fn unload_locked(&self, guarded: &mut Guarded) -> bool {
+        let is_attached = guarded.attachments > 0;
+        let Ok(active) = guarded.active() else { return false };
+        if is_attached || !active.records.is_idle() {
+            return false;
+        }
+        // The next load must not apply the reset rule again, or it would skip records.
+        if active.start_write.is_none() {
+            self.write(active);
+        }
+        let is_durable = self.is_durable(active.last_write);
+        if is_durable {
+            self.close_locked(guarded, SharePartitionError::NotLoaded);
+        }
+        is_durable
     }
 
     fn write(&self, active: &mut Active) -> WriteNumber {
@@ -333,13 +358,12 @@ impl SharePartition {
         self.guarded.lock().timer_at = None;
         self.change(&self.group.settings().policy, |_, _, _| ())?;
         let mut guarded = self.guarded.lock();
-        let active = guarded.active()?;
-        let is_idle = active.records.is_idle() && self.is_durable(active.last_write);
-        match guarded.idle_at {
+        guarded.active()?;
+        let idle_at = guarded.idle_at;
+        match idle_at {
             Some(at) if at > self.now() => self.set_timer(&mut guarded, Some(at)),
-            Some(_) if is_idle => self.close_locked(&mut guarded, SharePartitionError::NotLoaded),
-            Some(_) => self.start_idle_timer(&mut guarded),
-            None => {}
+            Some(_) if !self.unload_locked(&mut guarded) => self.start_idle_timer(&mut guarded),
+            Some(_) | None => {}
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::fetch::{Fetcher, Progress};
 use super::group::GroupSettings;
 use super::reply::{Reply, ShareResponse};
-use super::resolver::Resolver;
+use super::resolver::{MayRead, Resolver};
 use super::sessions::{OwnedSessions, ShareSession};
 use super::{
     Acknowledgement, ShareDelivery, ShareFetchLimits, SharePartitionError, ShareRequestError,
@@ -53,7 +53,7 @@ impl ShareDelivery {
         self: &Arc<Self>,
         request: &ShareRequest<'_>,
         owner: &OwnedSessions,
-        may_read: &dyn Fn(&str) -> bool,
+        may_read: MayRead,
     ) -> Step<Result<ShareResponse, ShareRequestError>> {
         match self.enter_session(request, owner) {
             Ok(session) => self.serve_in(session, request, may_read),
@@ -65,12 +65,12 @@ impl ShareDelivery {
         &self,
         session: Arc<ShareSession>,
         request: &ShareRequest<'_>,
-        may_read: &dyn Fn(&str) -> bool,
+        may_read: MayRead,
     ) -> Step<Result<ShareResponse, ShareRequestError>> {
-        let resolver = Resolver::new(self, may_read);
         let settings = session.group.settings();
         let mut reply = Reply::new(&settings);
         if request.has_acknowledgements() {
+            let resolver = Resolver::new(self, &*may_read);
             acknowledge(&mut reply, request, &session, &resolver, &settings);
         }
         if request.session_epoch == FINAL_EPOCH {
@@ -78,7 +78,7 @@ impl ShareDelivery {
             return reply.into_step();
         }
         let Some(limits) = request.fetch_limits() else { return reply.into_step() };
-        let mut fetcher = Fetcher::new(session, settings, limits, request.session_epoch, &resolver);
+        let mut fetcher = Fetcher::new(session, settings, limits, request.session_epoch, may_read);
         let progress = fetcher.first_attempt();
         if progress == Progress::Done {
             fetcher.finish(&mut reply);

@@ -8,11 +8,13 @@ use highwater_types::LeaderEpoch;
 use super::{ShareDelivery, SharePartitionError, TopicIdPartition};
 use crate::registry::Lookup;
 
+/// Tells whether the caller may read the topic with this name.
+pub(crate) type MayRead = Arc<dyn Fn(&str) -> bool + Send + Sync>;
+
 /// Resolves the partitions of one request.
 pub(super) struct Resolver<'a> {
     delivery: &'a ShareDelivery,
-    image: Arc<Image>,
-    /// Whether the caller may read the topic with this name.
+    pub(super) image: Arc<Image>,
     may_read: &'a dyn Fn(&str) -> bool,
 }
 

@@ -13,12 +13,12 @@ use highwater_env::BytePermit;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
+use super::fetch::WorkingSet;
 use super::group::Group;
-use super::partition::Attachment;
 use super::{ShareRequestError, TopicIdPartition};
 use crate::partition::FetchPurgatory;
 
-/// Every fetch visits all partitions of its session on an async thread.
+/// A fetch may visit all partitions of its session on an async thread.
 const PARTITIONS_MAX: usize = 16_384;
 
 /// The memory of a session and of its group, without the group's name and the partitions.
@@ -26,6 +26,9 @@ const SESSION_BYTES: usize = 2 << 10;
 
 /// The memory of one partition of a session, with that of a fetch that waits for it.
 const PARTITION_BYTES: usize = 384;
+
+/// The most working sets that are kept for later fetches.
+const WORKING_SETS_MAX: usize = 4;
 
 #[derive(Debug)]
 pub(super) struct ShareSession {
@@ -44,6 +47,10 @@ pub(super) struct ShareSession {
 pub(super) struct SessionState {
     next_epoch: i32,
     pub(super) partitions: BTreeMap<TopicIdPartition, SessionPartition>,
+    /// Counts the changes of `partitions`.
+    version: u64,
+    /// Those that no fetch is using. They keep their share-partitions loaded.
+    working_sets: Vec<WorkingSet>,
     memory: BytePermit,
     /// `None` once the session has ended.
     slot: Option<Slot>,
@@ -51,9 +58,21 @@ pub(super) struct SessionState {
 
 #[derive(Debug)]
 pub(super) struct SessionPartition {
-    pub(super) attachment: Option<Attachment>,
     /// The next response lists the partition even without records: it is new, or had an error.
     pub(super) must_report: bool,
+}
+
+impl SessionState {
+    pub(super) fn keep_working_set(&mut self, set: WorkingSet) {
+        if set.version == self.version && self.working_sets.len() < WORKING_SETS_MAX {
+            self.working_sets.push(set);
+        }
+    }
+
+    fn discard_working_sets(&mut self) {
+        self.version += 1;
+        self.working_sets.clear();
+    }
 }
 
 impl ShareSession {
@@ -67,15 +86,24 @@ impl ShareSession {
         let inherited = sessions.remove(member).and_then(|previous| previous.end());
         let slot = inherited.or_else(|| group.delivery.session_slots.take(sessions_max));
         let slot = Some(slot.ok_or(ShareRequestError::TooManySessions)?);
-        let memory = group.delivery.memory.try_take(SESSION_BYTES + group.name.len());
-        let memory = memory.ok_or(ShareRequestError::NoMemory)?;
+        let mut memory = group.delivery.memory.empty_permit();
+        if !group.delivery.try_grow(&mut memory, SESSION_BYTES + group.name.len()) {
+            return Err(ShareRequestError::NoMemory);
+        }
         let session = Self::new(group, member, memory, slot);
         sessions.insert(Arc::clone(&session.member), Arc::clone(&session));
         Ok(session)
     }
 
     fn new(group: &Arc<Group>, member: &str, memory: BytePermit, slot: Option<Slot>) -> Arc<Self> {
-        let state = SessionState { next_epoch: 1, partitions: BTreeMap::new(), memory, slot };
+        let state = SessionState {
+            next_epoch: 1,
+            partitions: BTreeMap::new(),
+            version: 0,
+            working_sets: Vec::new(),
+            memory,
+            slot,
+        };
         Arc::new(Self {
             group: Arc::clone(group),
             member: member.into(),
@@ -97,6 +125,14 @@ impl ShareSession {
         self.state.lock()
     }
 
+    pub(super) fn take_working_set(&self) -> WorkingSet {
+        let mut state = self.lock();
+        state.working_sets.pop().unwrap_or_else(|| {
+            let memory = self.group.delivery.memory.empty_permit();
+            WorkingSet::new(state.version, state.partitions.keys().copied(), memory)
+        })
+    }
+
     /// Accepts the request with this epoch if it is the next one.
     pub(super) fn advance(&self, epoch: i32) -> Result<(), ShareRequestError> {
         let mut state = self.lock();
@@ -113,22 +149,26 @@ impl ShareSession {
         added: impl Iterator<Item = TopicIdPartition>,
         forgotten: &[TopicIdPartition],
     ) -> Result<(), ShareRequestError> {
-        let SessionState { partitions, memory, .. } = &mut *self.lock();
+        let state = &mut *self.lock();
+        let count_before = state.partitions.len();
         for id in added {
-            partitions
-                .entry(id)
-                .or_insert(SessionPartition { attachment: None, must_report: true });
+            state.partitions.entry(id).or_insert(SessionPartition { must_report: true });
         }
+        let mut has_changed = state.partitions.len() != count_before;
         for id in forgotten {
-            partitions.remove(id);
+            has_changed |= state.partitions.remove(id).is_some();
         }
+        if has_changed {
+            state.discard_working_sets();
+        }
+        let SessionState { partitions, memory, .. } = state;
         if partitions.len() > PARTITIONS_MAX {
             return Err(ShareRequestError::Invalid(
                 "A share session can have at most 16384 partitions.",
             ));
         }
         let bytes = SESSION_BYTES + self.group.name.len() + partitions.len() * PARTITION_BYTES;
-        if !memory.try_grow(bytes) {
+        if !self.group.delivery.try_grow(memory, bytes) {
             return Err(ShareRequestError::NoMemory);
         }
         memory.resize(bytes);
@@ -162,6 +202,7 @@ impl ShareSession {
         self.on_end.notify_waiters();
         let mut state = self.lock();
         state.partitions.clear();
+        state.discard_working_sets();
         state.slot.take()
     }
 }
@@ -171,6 +212,11 @@ impl ShareSession {
     /// Creates a session for one request. Its group does not list it, and it is never closed.
     pub(super) fn detached(group: &Arc<Group>, member: &str) -> Arc<Self> {
         Self::new(group, member, group.delivery.memory.empty_permit(), None)
+    }
+
+    /// Also true once the session has ended.
+    pub(super) fn is_detached(&self) -> bool {
+        self.lock().slot.is_none()
     }
 
     pub(super) fn set_routed(&self) {

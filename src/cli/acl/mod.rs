@@ -15,6 +15,7 @@ use super::CommandError;
 use super::connect::{self, ConnectionArguments};
 use super::output::format::OutputArguments;
 use super::output::table::Table;
+use crate::output::progress::note;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AclCommand {
@@ -133,6 +134,13 @@ async fn create(arguments: &CreateArguments) -> Result<Vec<Acl>, CommandError> {
     let permission = if arguments.deny { Permission::Deny } else { Permission::Allow };
     let mut acls = Vec::new();
     for principal in &arguments.principal {
+        if let Some((kind, name)) = principal.split_once(':')
+            && kind != "User"
+            && kind.eq_ignore_ascii_case("User")
+        {
+            let name = name.escape_debug();
+            note(&format!("warning: the type is case-sensitive; a login is User:{name}"));
+        }
         for operation in &arguments.operation {
             let acl = Acl::validated(AclFields {
                 resource_type: resource.resource_type.code(),

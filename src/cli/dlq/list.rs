@@ -65,7 +65,7 @@ pub(super) async fn list(
                 letter.source.partition.to_string(),
                 letter.source.offset.to_string(),
                 optional(letter.delivery_count),
-                letter.cause.name().to_owned(),
+                describe_cause(letter),
                 state.name().to_owned(),
                 preview(letter.record.key.as_deref()),
                 preview(letter.record.value.as_deref()),
@@ -107,6 +107,13 @@ async fn find(
     Ok(listed)
 }
 
+fn describe_cause(Letter { cause, reason, .. }: &Letter) -> String {
+    match reason {
+        Some(reason) => format!("{}: {}", cause.name(), preview(Some(reason.as_bytes()))),
+        None => cause.name().to_owned(),
+    }
+}
+
 fn preview(bytes: Option<&[u8]>) -> String {
     optional(bytes.map(|bytes| {
         let text = String::from_utf8_lossy(bytes);
@@ -122,6 +129,7 @@ fn to_json(queue: &Queue<'_>, Listed { partition, letter, state }: &Listed) -> V
         "source": letter.source.to_json(),
         "deliveryCount": letter.delivery_count,
         "cause": letter.cause.name(),
+        "reason": letter.reason,
         "state": state.name(),
         "record": record::json::encode(&queue.topic, *partition, &letter.record),
     })

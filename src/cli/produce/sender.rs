@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+use highwater_config::DELIVERY_MODE;
 use highwater_env::{Clock, Random, SystemClock, SystemRandom};
 use highwater_kafka::ErrorCode;
 use highwater_kafka_client::{
-    ClientError, Cluster, ClusterDescription, Producer, Sequence, Topics,
+    ClientError, Cluster, ClusterDescription, ConfigEntry, ConfigResource, Producer, Sequence,
+    Topics,
 };
 use highwater_log::partition_of;
 use highwater_records::batch::HEADER_LEN;
@@ -63,6 +65,22 @@ pub(crate) struct Sender<'a> {
     pub first_unwritten: Option<u64>,
 }
 
+/// Stays silent if the caller may not describe the topic's configs.
+async fn warn_about_ignored_due_time(cluster: &mut Cluster, arguments: &ProduceArguments) {
+    let topic = arguments.topic.as_str();
+    let is_schedule_mode = |entry: &ConfigEntry| {
+        entry.name == DELIVERY_MODE && entry.value.as_deref() == Some("schedule")
+    };
+    if arguments.headers.iter().any(|(name, _)| name.starts_with("x-deliver-"))
+        && let Ok(configs) = cluster.describe_configs(ConfigResource::Topic(topic)).await
+        && !configs.iter().any(is_schedule_mode)
+    {
+        note(&format!(
+            "warning: {topic} is not a schedule topic, so x-deliver-* headers have no effect"
+        ));
+    }
+}
+
 impl<'a> Sender<'a> {
     pub async fn open(arguments: &'a ProduceArguments) -> Result<Self, CommandError> {
         let topic = arguments.topic.as_str();
@@ -71,6 +89,7 @@ impl<'a> Sender<'a> {
             true => cluster.describe(Topics::Named(&[topic])).await?,
             false => describe_or_create(&mut cluster, topic).await?,
         };
+        warn_about_ignored_due_time(&mut cluster, arguments).await;
         let options = SenderOptions {
             topic,
             partition: arguments.partition,

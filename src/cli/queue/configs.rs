@@ -3,11 +3,15 @@
 use std::io::Write;
 
 use clap::Args;
-use highwater_kafka_client::ConfigResource;
+use highwater_config::parse_millis;
+use highwater_kafka_client::{ConfigChange, ConfigResource};
 
 use crate::CommandError;
 use crate::config::live::{self, Changes, Selection};
 use crate::connect::ConnectionArguments;
+use crate::output::progress::note;
+
+const OFFSET_RESET: &str = "share.auto.offset.reset";
 
 #[derive(Debug, Args)]
 pub(crate) struct ConfigsArguments {
@@ -44,5 +48,33 @@ pub(super) async fn alter(
 ) -> Result<(), CommandError> {
     let mut cluster = arguments.address.cluster().await?;
     let group = ConfigResource::Group(&arguments.group);
-    live::change(&mut cluster, group, &arguments.changes.to_vec(), out).await
+    let changes: Vec<_> = arguments.changes.to_vec().into_iter().map(with_plain_millis).collect();
+    live::change(&mut cluster, group, &changes, out).await?;
+    if changes
+        .iter()
+        .any(|change| matches!(change, ConfigChange::Set(key, _) if key == OFFSET_RESET))
+    {
+        note(&format!(
+            "{OFFSET_RESET} applies only where the group has not fetched yet; `highwater queue \
+             reset` moves it elsewhere"
+        ));
+    }
+    Ok(())
+}
+
+/// Kafka's configs take no units, so `5m` is sent as `300000`.
+fn with_plain_millis(change: ConfigChange) -> ConfigChange {
+    match change {
+        ConfigChange::Set(key, value) if key.ends_with(".ms") && !key.starts_with("highwater.") => {
+            ConfigChange::Set(key, parse_millis(&value).map_or(value, |ms| ms.to_string()))
+        }
+        other => other,
+    }
+}
+
+#[test]
+fn a_duration_of_a_kafka_config_is_converted() {
+    let set = |value: &str| ConfigChange::Set("share.record.lock.duration.ms".into(), value.into());
+    assert_eq!(with_plain_millis(set("1m")), set("60000"));
+    assert_eq!(with_plain_millis(set("soon")), set("soon"));
 }

@@ -20,6 +20,8 @@ pub(super) struct InGroup {
     /// The deliveries that have ended, if known.
     pub delivery_count: Option<i16>,
     pub dead_letter: Option<Location>,
+    /// The worker's, from the dead letter.
+    pub reason: Option<String>,
 }
 
 /// Returns the groups in order of their ids.
@@ -52,7 +54,14 @@ async fn in_consumer_group(
         .find(|committed| committed.topic == at.topic && committed.partition == at.partition)
         .map(|committed| {
             let state = if at.offset < committed.offset { "committed" } else { "not committed" };
-            InGroup { group, kind: "consumer", state, delivery_count: None, dead_letter: None }
+            InGroup {
+                group,
+                kind: "consumer",
+                state,
+                delivery_count: None,
+                dead_letter: None,
+                reason: None,
+            }
         }))
 }
 
@@ -87,6 +96,7 @@ async fn in_share_group(
             (None, false) => ("unknown", None),
         };
     let mut dead_letter = None;
+    let mut reason = None;
     if matches!(state, "archived" | "finished" | "unknown")
         && let Some((location, letter)) = find_dead_letter(cluster, &group, at, topic_id).await?
     {
@@ -96,8 +106,9 @@ async fn in_share_group(
         };
         delivery_count = letter.delivery_count;
         dead_letter = Some(location);
+        reason = letter.reason;
     }
-    Ok(Some(InGroup { group, kind: "share", state, delivery_count, dead_letter }))
+    Ok(Some(InGroup { group, kind: "share", state, delivery_count, dead_letter, reason }))
 }
 
 /// Returns the last dead letter for the record. Every partition is searched, because the topic may

@@ -119,8 +119,11 @@ impl Trace {
             return writeln!(out, "no group reads this partition");
         }
         let mut table = Table::new(["group", "type", "state", "deliveries", "dead letter"]);
-        for InGroup { group, kind, state, delivery_count, dead_letter } in &self.groups {
-            let [kind, state] = [kind, state].map(|text| (*text).to_owned());
+        for InGroup { group, kind, state, delivery_count, dead_letter, reason } in &self.groups {
+            let [kind, mut state] = [kind, state].map(|text| (*text).to_owned());
+            if let Some(reason) = reason {
+                state = format!("{state}: {reason}");
+            }
             table.push([
                 group.clone(),
                 kind,
@@ -140,6 +143,7 @@ impl Trace {
                 "type": outcome.kind,
                 "state": outcome.state,
                 "deliveryCount": outcome.delivery_count,
+                "reason": outcome.reason,
                 "deadLetter": outcome.dead_letter.as_ref().map(Location::to_json),
             })
         };

@@ -135,6 +135,8 @@ fn expired(
 ) -> Vec<(TopicName, PartitionIndex)> {
     let hard = turn.hard();
     let expiry = match kind {
+        // Without its positions, a redrive would repeat every dead letter. They go with the topic.
+        _ if group.as_str().starts_with(crate::REDRIVE_GROUP_PREFIX) => OffsetExpiry::Never,
         GroupKind::Classic => classic::offset_expiry(shard, group),
         GroupKind::Consumer | GroupKind::Streams | GroupKind::Simple => OffsetExpiry::Committed,
     };

@@ -26,6 +26,9 @@ impl<M: Machine> Shard<M> {
         let read = spawn_blocking(move || {
             let mut replay = Replay::<M>::default();
             log.read(&mut |entry| replay.apply(coordinator, shard, entry))?;
+            if replay.invalid > 0 {
+                log.report_invalid(replay.invalid);
+            }
             replay.producers = log.producers()?;
             Ok(replay)
         });
@@ -77,11 +80,12 @@ struct Replay<M: Machine> {
     hard: M::Hard,
     producers: Vec<LogProducer>,
     entries: u64,
+    invalid: u64,
 }
 
 impl<M: Machine> Default for Replay<M> {
     fn default() -> Self {
-        Self { hard: M::Hard::default(), producers: Vec::new(), entries: 0 }
+        Self { hard: M::Hard::default(), producers: Vec::new(), entries: 0, invalid: 0 }
     }
 }
 
@@ -100,6 +104,7 @@ impl<M: Machine> Replay<M> {
                 // One corrupt record must not make the whole shard unavailable.
                 Err(error) => {
                     error!(coordinator, shard, offset = logged.offset.get(), %error, "skipping invalid record while loading coordinator shard");
+                    self.invalid += 1;
                     return;
                 }
             },

@@ -24,6 +24,9 @@ pub trait ShardLog: Debug + Send + Sync + 'static {
     /// Passes every record and transaction marker to `each`, in log order. Blocks.
     fn read(&self, each: &mut dyn FnMut(LoggedEntry<'_>)) -> Result<(), ShardLogError>;
 
+    /// Reports the records that a load has skipped because they are invalid.
+    fn report_invalid(&self, _count: u64) {}
+
     /// The log's producer state. Blocks. Called after [`ShardLog::read`], with no concurrent
     /// append.
     fn producers(&self) -> Result<Vec<LogProducer>, ShardLogError>;

@@ -14,9 +14,14 @@ use highwater_observe::{CoordinatorOf, Counter, LogInterval, warn};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::machine::Growth;
+
 /// Each coordinator may grow to the pool's limit divided by this, even if the other one has filled
 /// the pool. Eviction starts when less than that amount is free.
 const RESERVE_DIVISOR: usize = 16;
+
+/// State that never expires leaves the pool's limit divided by this to consumer groups.
+const HEADROOM_DIVISOR: usize = 8;
 
 /// One record may take the pool's limit divided by this, because it is copied twice on its way to
 /// the log.
@@ -82,6 +87,13 @@ impl StateMemory {
         };
         self.budget.used_bytes() < self.budget.limit_bytes()
             && (all < self.limit_bytes || own < self.reserve_bytes())
+    }
+
+    pub(super) fn has_room_for(&self, growth: Growth) -> bool {
+        let Growth::Lasting(bytes) = growth else { return true };
+        // Idle transactional ids can be evicted.
+        let groups = self.bytes().saturating_sub(self.transaction_bytes.load(Ordering::Relaxed));
+        groups.saturating_add(bytes) <= self.limit_bytes - self.limit_bytes / HEADROOM_DIVISOR
     }
 
     /// True if the pool is nearly full and transactional ids take enough of it to be worth

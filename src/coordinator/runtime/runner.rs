@@ -13,7 +13,7 @@ use super::append::TurnOutput;
 use super::inspect::{Inspection, ShardView};
 use super::shard::{Burst, LoadState, PendingEvents, Queued, Shard, State};
 use super::{CallError, CallResult, NewCoordinator, Written};
-use crate::machine::{Machine, Now, SizeLimits, Token, Turn, TurnParts};
+use crate::machine::{Growth, Machine, Now, SizeLimits, Token, Turn, TurnParts};
 
 /// The most commands per burst: enough to amortize the append, few enough not to starve other
 /// tasks.
@@ -152,13 +152,13 @@ impl<M: Machine> Shard<M> {
         let NewCoordinator { memory, coordinates, .. } = &self.shared.parts;
         memory.may_grow(*coordinates)
             || !state.machine.grows(&state.hard, command)
-            || self.admit_growth()
+            || self.admit_growth(Growth::Small)
     }
 
     /// False while the memory pool is full. A rejection is counted and logged.
-    fn admit_growth(&self) -> bool {
+    fn admit_growth(&self, growth: Growth) -> bool {
         let NewCoordinator { memory, metrics, coordinates, .. } = &self.shared.parts;
-        if memory.may_grow(*coordinates) {
+        if memory.may_grow(*coordinates) && memory.has_room_for(growth) {
             return true;
         }
         metrics.coordinator_refusals.of(*coordinates).increment();
@@ -259,7 +259,7 @@ impl<M: Machine> Shard<M> {
     ) -> T {
         let ids = || -> Uuid { self.shared.parts.env.random.uuid() };
         let limits = || self.size_limits();
-        let admit_growth = || self.admit_growth();
+        let admit_growth = |growth| self.admit_growth(growth);
         let turn = Turn::new(TurnParts {
             now,
             image,

@@ -113,7 +113,7 @@ pub enum ShareGroupError {
     FencedEpoch { received: i32, known: i32 },
     #[error("the subscription exceeds the limit of {0} bytes")]
     SubscriptionTooLarge(usize),
-    /// The share coordinator has failed, or too many requests wait for it.
+    /// The share coordinator has failed or lacks memory, or too many requests wait for it.
     #[error("the state of the share group cannot be changed now; retry the request")]
     StateUnavailable,
     /// The state is the only record of them.

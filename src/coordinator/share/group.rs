@@ -15,6 +15,7 @@ use crate::group_state::consumer::partitions::{self, Target, TopicIdPartition};
 use crate::records::{
     ShareEpochValue, ShareGroupEntry, ShareGroupRecord, ShareMemberValue, TargetAssignmentValue,
 };
+use crate::topic_counts::TopicCounts;
 use crate::{GroupId, MemberId};
 
 /// The type and protocol type of share groups in ListGroups.
@@ -38,6 +39,7 @@ pub struct ShareGroupsHard {
     groups: HashMap<GroupId, Box<ShareGroup>>,
     bytes: usize,
     has_records: bool,
+    pub(super) topics: TopicCounts,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -109,7 +111,7 @@ impl ShareGroupsHard {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes + self.topics.bytes()
     }
 
     pub(crate) fn apply(&mut self, record: &ShareGroupRecord) {
@@ -131,12 +133,19 @@ impl ShareGroupsHard {
         }
         let Some(group) = self.groups.get_mut(id) else { return };
         self.bytes -= group.bytes();
+        let changes_topics = matches!(entry, E::Epoch(None) | E::StatePartitions(_));
+        if changes_topics {
+            group.partitions.topics().into_iter().for_each(|topic| self.topics.remove(topic));
+        }
         if matches!(entry, E::Epoch(None)) {
             self.bytes -= id.as_str().len();
             self.groups.remove(id);
         } else {
             group.apply(entry);
             self.bytes += group.bytes();
+            if changes_topics {
+                group.partitions.topics().into_iter().for_each(|topic| self.topics.add(topic));
+            }
         }
     }
 }

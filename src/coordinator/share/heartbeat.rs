@@ -43,6 +43,9 @@ pub(super) fn handle(
     let response = validate(turn, &call.request).and_then(|()| {
         let member = MemberId::new(&call.request.member_id);
         let response = match call.request.member_epoch {
+            0 if !turn.hard().contains(id.as_str()) && !operations::admit_state(turn, id, 1) => {
+                return Err(ShareGroupError::StateUnavailable);
+            }
             LEAVE_EPOCH => leave(turn, id, &member)?,
             _ => join_or_stay(shard, turn, id, &member, call)?,
         };

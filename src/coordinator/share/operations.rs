@@ -23,6 +23,7 @@ use crate::footprint::FootprintPart;
 use crate::group_state::consumer::partitions::TopicIdPartition;
 use crate::machine::Token;
 use crate::records::ShareGroupEntry;
+use crate::share_state::StoredStates;
 
 /// The most requests that wait for a group. Further ones fail with a retriable error.
 const QUEUED_MAX: usize = 64;
@@ -105,13 +106,18 @@ pub(super) fn initialize_subscribed(
         .collect();
     if !missing.is_empty() {
         let is_busy = !shard.activity(id).operations.is_idle() || !known.deleting.is_empty();
-        if is_busy || !turn.admit_growth() {
+        if is_busy || !admit_state(turn, id, missing.len()) {
             return false;
         }
         state_partitions::update(turn, id, |partitions| partitions.initializing.extend(missing));
     }
     advance(shard, turn, id);
     true
+}
+
+/// Admits the state of all new partitions at once, so that a change is never left half made.
+pub(super) fn admit_state(turn: &ShareTurn<'_>, id: &GroupId, partitions: usize) -> bool {
+    turn.admit_lasting(partitions * StoredStates::entry_bytes(id.as_str()))
 }
 
 /// Starts the next operation, unless one is running or has just failed.
@@ -180,6 +186,12 @@ fn begin(
     let deleted: BTreeSet<TopicId> = match request {
         ShareAdministration::ResetOffsets(offsets) => {
             offsets.retain(|(at, _)| turn.image.topic_by_id(at.topic).is_some());
+            let has_state =
+                |at| group.is_some_and(|group| group.partitions.initialized.contains(at));
+            let added = offsets.iter().filter(|(at, _)| !has_state(at)).count();
+            if added > 0 && !admit_state(turn, id, added) {
+                return Err(ShareGroupError::StateUnavailable);
+            }
             if known.is_err() && !offsets.is_empty() {
                 write(turn, id, ShareGroupEntry::Epoch(Some(FIRST_EPOCH)));
             }

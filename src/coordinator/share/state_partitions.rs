@@ -122,6 +122,9 @@ pub(super) fn update(
 /// Removes deleted topics from every group. The share coordinator drops their state by itself.
 pub(super) fn forget_deleted_topics(turn: &mut ShareTurn<'_>) {
     let image = turn.image;
+    if !turn.hard().topics.has_deleted(image) {
+        return;
+    }
     let exists = |topic| image.topic_by_id(topic).is_some();
     for id in turn.hard().ids_where(|group| !group.partitions.topics().into_iter().all(exists)) {
         update(turn, &id, |partitions| partitions.retain_topics(exists));

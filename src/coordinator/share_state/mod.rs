@@ -127,6 +127,9 @@ impl Machine for ShareStates {
     }
 
     fn image_changed(&mut self, turn: &mut StateTurn<'_>) {
+        if !turn.hard().topics.has_deleted(turn.image) {
+            return;
+        }
         let is_deleted = |key: &&SharePartitionKey| turn.image.topic_by_id(key.topic_id).is_none();
         for key in turn.hard().keys().filter(is_deleted).cloned().collect::<Vec<_>>() {
             turn.write(ShareRecord::Tombstone(key));

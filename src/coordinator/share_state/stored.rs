@@ -1,5 +1,6 @@
 //! The hard state of a shard: the result of replaying its records.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use highwater_types::LeaderEpoch;
@@ -7,6 +8,7 @@ use highwater_types::LeaderEpoch;
 use super::batches;
 use super::records::{ShareRecord, Snapshot, Update};
 use super::types::{DeliveryState, SharePartitionKey, ShareState, StateBatch};
+use crate::topic_counts::TopicCounts;
 
 /// The states of the share-partitions in one `__share_group_state` partition.
 #[derive(Debug, Default)]
@@ -15,6 +17,7 @@ pub struct StoredStates {
     /// The number of records applied since the shard was loaded, including the replayed ones.
     records: u64,
     bytes: usize,
+    pub(super) topics: TopicCounts,
 }
 
 #[derive(Debug, Default)]
@@ -58,12 +61,19 @@ impl StoredStates {
     }
 
     pub(super) fn footprint_bytes(&self) -> usize {
-        self.bytes
+        self.bytes + self.topics.bytes()
+    }
+
+    /// The memory of a state without batches.
+    pub(crate) fn entry_bytes(group: &str) -> usize {
+        // The nodes of a B-tree are at least half full.
+        2 * size_of::<(SharePartitionKey, Stored)>() + group.len()
     }
 
     pub fn apply(&mut self, record: &ShareRecord) {
         self.records += 1;
         self.bytes -= self.footprint_of(record.key());
+        let count_before = self.states.len();
         match record {
             ShareRecord::Snapshot(key, snapshot) => {
                 let mut state = snapshot.state.summary();
@@ -78,14 +88,16 @@ impl StoredStates {
             ShareRecord::Tombstone(key) => drop(self.states.remove(key)),
         }
         self.bytes += self.footprint_of(record.key());
+        match self.states.len().cmp(&count_before) {
+            Ordering::Greater => self.topics.add(record.key().topic_id),
+            Ordering::Less => self.topics.remove(record.key().topic_id),
+            Ordering::Equal => {}
+        }
     }
 
     fn footprint_of(&self, key: &SharePartitionKey) -> usize {
-        // The nodes of a B-tree are at least half full.
-        const ENTRY_BYTES: usize = 2 * size_of::<(SharePartitionKey, Stored)>();
         self.get(key).map_or(0, |current| {
-            ENTRY_BYTES
-                + key.group.len()
+            Self::entry_bytes(&key.group)
                 + current.state.batches.capacity() * size_of::<StateBatch>()
         })
     }

@@ -168,7 +168,8 @@ impl Decoder {
         let invalid = |cause: String| DecodeError::Invalid { schema_id, cause };
         let schema =
             self.registry.parse(&definition).map_err(|error| invalid(error.to_string()))?;
-        let json = schema.decode(payload).map_err(|error| invalid(error.to_string()))?;
+        let json =
+            self.registry.decode(&schema, payload).map_err(|error| invalid(error.to_string()))?;
         Ok(Decoded { schema_id, json })
     }
 }

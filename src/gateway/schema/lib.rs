@@ -23,7 +23,7 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 pub(crate) use compatibility::Incompatibility;
-pub(crate) use error::InvalidRecord;
+pub use error::InvalidRecord;
 pub use error::InvalidSchema;
 pub use limits::{REFERENCES_MAX, SCHEMA_BYTES_MAX};
 pub use source::Reference;
@@ -185,9 +185,28 @@ impl Schema {
 
     /// Converts the payload that follows the schema id to JSON.
     pub fn decode(&self, payload: &[u8]) -> Result<String, InvalidRecord> {
+        self.decode_counting(payload, &mut limits::TreeSize::default())
+    }
+
+    /// As [`Self::decode`], but fails if the tree from which the JSON is written would exceed
+    /// `tree_bytes_max`. The flag of an error is true in that case.
+    pub fn decode_within(
+        &self,
+        payload: &[u8],
+        tree_bytes_max: usize,
+    ) -> Result<String, (InvalidRecord, bool)> {
+        let mut size = limits::TreeSize::within(tree_bytes_max);
+        self.decode_counting(payload, &mut size).map_err(|error| (error, size.exceeds_memory()))
+    }
+
+    fn decode_counting(
+        &self,
+        payload: &[u8],
+        size: &mut limits::TreeSize,
+    ) -> Result<String, InvalidRecord> {
         contain_panic(InvalidRecord::new, || match &self.model {
             Model::Avro(model) => avro::decode(model, payload),
-            Model::Protobuf(model) => protobuf::decode(model, payload),
+            Model::Protobuf(model) => protobuf::decode(model, payload, size),
             Model::Json(_) => json::decode(payload),
         })
     }

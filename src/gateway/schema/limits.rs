@@ -16,6 +16,8 @@ pub(super) const NAME_BYTES_MAX: usize = 512;
 const VALUES_MAX: usize = 1_000_000;
 /// In a tree, an object takes about twenty times the memory of a number.
 const OBJECTS_MAX: usize = 100_000;
+const OBJECT_BYTES: usize = 640;
+const VALUE_BYTES: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Exceeded {
@@ -27,6 +29,10 @@ pub(super) enum Exceeded {
     Values,
     #[error("the number of objects exceeds the limit of {OBJECTS_MAX}")]
     Objects,
+    #[error(
+        "the decoded record would take more than {0} bytes of memory; raise highwater.memory.bytes"
+    )]
+    Memory(usize),
     #[error("the record's JSON exceeds the limit of {0} bytes")]
     Output(usize),
 }
@@ -41,21 +47,39 @@ pub(super) fn check_name(name: &str) -> Result<(), Exceeded> {
 }
 
 /// Counts the elements of an input before a tree is built from it.
-#[derive(Default)]
 pub(super) struct TreeSize {
     values: usize,
     objects: usize,
+    bytes_max: usize,
+}
+
+impl Default for TreeSize {
+    fn default() -> Self {
+        Self::within(usize::MAX)
+    }
 }
 
 impl TreeSize {
+    pub(super) fn within(bytes_max: usize) -> Self {
+        Self { values: 0, objects: 0, bytes_max }
+    }
+
+    pub(super) fn exceeds_memory(&self) -> bool {
+        self.objects * OBJECT_BYTES + self.values.min(VALUES_MAX) * VALUE_BYTES > self.bytes_max
+    }
+
+    fn check_memory(&self) -> Result<(), Exceeded> {
+        if self.exceeds_memory() { Err(Exceeded::Memory(self.bytes_max)) } else { Ok(()) }
+    }
+
     pub(super) fn add_values(&mut self, count: usize) -> Result<(), Exceeded> {
         self.values += count;
-        if self.values <= VALUES_MAX { Ok(()) } else { Err(Exceeded::Values) }
+        if self.values <= VALUES_MAX { self.check_memory() } else { Err(Exceeded::Values) }
     }
 
     pub(super) fn add_object(&mut self) -> Result<(), Exceeded> {
         self.objects += 1;
-        if self.objects <= OBJECTS_MAX { Ok(()) } else { Err(Exceeded::Objects) }
+        if self.objects <= OBJECTS_MAX { self.check_memory() } else { Err(Exceeded::Objects) }
     }
 }
 

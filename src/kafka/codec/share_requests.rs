@@ -146,7 +146,7 @@ fn add_batch(
             return Err("Renewing a lock needs version 2 and isRenewAck.");
         }
         let end = start.plus(run.len() as i64 * offsets_per_type);
-        list.push(Acknowledgement { offsets: start..end, kind, delivery_count: None });
+        list.push(Acknowledgement::new(start..end, kind));
         start = end;
     }
     Ok(())

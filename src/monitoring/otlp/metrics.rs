@@ -25,6 +25,15 @@ pub(super) struct OtlpEncoder {
     metrics: Vec<Vec<u8>>,
 }
 
+/// The unit in UCUM, from the suffix that Prometheus's conventions give the name.
+fn unit_of(name: &str) -> &'static str {
+    match name.trim_end_matches("_total").rsplit('_').next() {
+        Some("seconds") => "s",
+        Some("bytes") => "By",
+        _ => "",
+    }
+}
+
 impl OtlpEncoder {
     pub(super) fn new(started_at: Timestamp, now: Timestamp) -> Self {
         Self {
@@ -67,8 +76,12 @@ impl OtlpEncoder {
         if self.points.is_empty() {
             return;
         }
-        let mut metric =
-            Metric { name: self.name.clone(), description: self.help.clone(), ..Metric::default() };
+        let mut metric = Metric {
+            name: self.name.clone(),
+            description: self.help.clone(),
+            unit: unit_of(&self.name).to_owned(),
+            ..Metric::default()
+        };
         let (field, temporality) = match self.kind {
             MetricKind::Histogram => (&mut metric.histogram, TEMPORALITY_CUMULATIVE),
             MetricKind::Counter => (&mut metric.sum, TEMPORALITY_CUMULATIVE),

@@ -1,7 +1,7 @@
 //! Exports the broker's metrics and spans over OTLP/HTTP, as the `OTEL_*` variables configure it.
 //!
-//! Each signal has one task, which sends one request at a time. A failed export is not retried:
-//! metrics are cumulative, so the next export repairs the gap, and spans are dropped.
+//! Each signal has one task, which sends one request at a time. A request is repeated only within
+//! its timeout: metrics are cumulative, so the next export repairs a gap, and spans are dropped.
 
 mod metrics;
 mod proto;
@@ -13,12 +13,14 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use flate2::write::GzEncoder;
 use highwater_broker::off_thread;
 use highwater_broker::session::{Caller, ListenerId, Session, SessionFactory};
 use highwater_env::{self as env, Clock, Env, Shutdown};
 use highwater_observe::spans::Tracer;
 use highwater_observe::{LogInterval, warn};
+use highwater_security::http_client::Received;
 use prost::Message;
 use tokio::task::JoinHandle;
 
@@ -33,6 +35,7 @@ const LOG_TARGET: &str = "highwater::gateway::otlp";
 
 /// How long the last export may delay shutdown.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+const FIRST_RETRY_DELAY: Duration = Duration::from_secs(1);
 const SPANS_PER_REQUEST: usize = 512;
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
 
@@ -155,8 +158,23 @@ impl Exporter {
             let compressed = off_thread(move || gzip(&body));
             body = compressed.await.map_err(|error| error.to_string())?;
         }
-        let sent = endpoint.post_bytes(headers, body, RESPONSE_BYTES_MAX).await;
-        sent.map_err(|error| error.to_string())
+        let body = Bytes::from(body);
+        let mut delay = FIRST_RETRY_DELAY;
+        loop {
+            let sent = endpoint.post_bytes(headers, body.clone(), RESPONSE_BYTES_MAX).await;
+            let Received { status, retry_after, body } = sent.map_err(|error| error.to_string())?;
+            if status.is_success() {
+                proto::rejection(&body).inspect(|cause| self.warn(cause));
+                return Ok(());
+            }
+            let wait = retry_after.map_or(delay, |asked| asked.max(FIRST_RETRY_DELAY));
+            let may_retry = matches!(status.as_u16(), 429 | 502..=504);
+            if !may_retry || wait >= self.signal.timeout || self.stopping.is_requested() {
+                return Err(format!("the response has the status {status}"));
+            }
+            self.clock.sleep(wait).await;
+            delay = delay.saturating_mul(2);
+        }
     }
 
     fn warn(&self, cause: &str) {

@@ -67,12 +67,37 @@ pub(super) struct Metric {
     pub(super) name: String,
     #[prost(string, tag = "2")]
     pub(super) description: String,
+    #[prost(string, tag = "3")]
+    pub(super) unit: String,
     #[prost(message, optional, tag = "5")]
     pub(super) gauge: Option<Points>,
     #[prost(message, optional, tag = "7")]
     pub(super) sum: Option<Points>,
     #[prost(message, optional, tag = "9")]
     pub(super) histogram: Option<Points>,
+}
+
+/// The response to an export of either signal.
+#[derive(Message)]
+struct ExportResponse {
+    #[prost(message, optional, tag = "1")]
+    partial_success: Option<PartialSuccess>,
+}
+
+#[derive(Message)]
+struct PartialSuccess {
+    #[prost(int64, tag = "1")]
+    rejected: i64,
+    #[prost(string, tag = "2")]
+    error_message: String,
+}
+
+/// Describes what the collector has rejected, if anything.
+pub(super) fn rejection(response: &[u8]) -> Option<String> {
+    let PartialSuccess { rejected, error_message } =
+        ExportResponse::decode(response).ok()?.partial_success?;
+    let message = &error_message[..error_message.floor_char_boundary(512)];
+    (rejected > 0).then(|| format!("the collector rejected {rejected} items: {message}"))
 }
 
 /// `Gauge`, `Sum` or `Histogram`. Each leaves the fields that it lacks at their defaults.
@@ -183,4 +208,11 @@ impl Span {
             status: span.is_error.then_some(Status { code: STATUS_ERROR }),
         }
     }
+}
+
+#[test]
+fn a_partial_success_is_described() {
+    let response = b"\x0a\x09\x08\x07\x12\x05stale";
+    assert_eq!(rejection(response).unwrap(), "the collector rejected 7 items: stale");
+    assert_eq!((rejection(b""), rejection(b"\x0a\x00"), rejection(b"{}")), (None, None, None));
 }

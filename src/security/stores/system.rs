@@ -16,9 +16,12 @@ const BUNDLES: [&str; 4] = [
     "/etc/ssl/cert.pem",
 ];
 
-/// Reads the system's bundle, or returns `None` if there is none. Blocks.
+/// Reads the bundle in `SSL_CERT_FILE` or else the system's, or returns `None` if there is none. Blocks.
 pub(crate) fn system_authorities() -> Option<Vec<CertificateDer<'static>>> {
-    let read = |path| env::read_regular_file(Path::new(path), STORE_BYTES_MAX).ok();
-    let bundle = BUNDLES.into_iter().find_map(read)?;
+    let read = |path: &str| env::read_regular_file(Path::new(path), STORE_BYTES_MAX).ok();
+    let bundle = match env::variable("SSL_CERT_FILE") {
+        Some(path) => read(&path)?,
+        None => BUNDLES.into_iter().find_map(read)?,
+    };
     Some(CertificateDer::pem_slice_iter(&bundle).flatten().collect())
 }

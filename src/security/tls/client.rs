@@ -1,4 +1,4 @@
-//! The TLS configuration of a client. It verifies brokers as Java's client does: version 1 and
+//! The TLS configuration of a client. It verifies servers as Java's client does: version 1 and
 //! directly trusted certificates are accepted, and the common name stands in for missing DNS names.
 
 use std::sync::Arc;
@@ -32,16 +32,29 @@ pub struct ClientTls {
     pub config: Arc<ClientConfig>,
 }
 
-/// Why the broker's certificate was rejected, and the remedy.
+/// How messages name the server, and the settings that make it trusted.
+#[derive(Clone, Copy, Debug)]
+struct Peer {
+    name: &'static str,
+    trust_settings: &'static str,
+}
+
+const BROKER: Peer = Peer { name: "broker", trust_settings: "--tls-ca or ssl.truststore.location" };
+const HTTP_SERVER: Peer =
+    Peer { name: "server", trust_settings: "SSL_CERT_FILE or the client's trust store" };
+
+/// Why the server's certificate was rejected, and the remedy.
 #[derive(Debug, thiserror::Error)]
-#[error("the broker's certificate {subject} {cause}")]
-struct RejectedBroker {
+#[error("the {peer}'s certificate {subject} {cause}")]
+struct RejectedServer {
+    peer: &'static str,
     subject: String,
     cause: String,
 }
 
 #[derive(Debug)]
-struct BrokerVerifier {
+struct ServerVerifier {
+    peer: Peer,
     trust: Trust,
     verifies_host_name: bool,
     algorithms: WebPkiSupportedAlgorithms,
@@ -55,12 +68,26 @@ impl ClientTls {
     /// Reads the stores. Blocks.
     pub(crate) fn load(settings: &ClientProperties) -> Result<Self, InvalidSetting> {
         settings.require_class("ssl.engine.factory.class", &[ENGINE_FACTORY])?;
+        Self::for_peer(settings, BROKER, verifies_host_name(settings)?)
+    }
+
+    /// For HTTPS, with the `ssl.*` options in `settings`. Blocks.
+    pub(crate) fn for_http(settings: &impl Lookup) -> Result<Self, InvalidSetting> {
+        Self::for_peer(settings, HTTP_SERVER, true)
+    }
+
+    fn for_peer(
+        settings: &impl Lookup,
+        peer: Peer,
+        verifies_host_name: bool,
+    ) -> Result<Self, InvalidSetting> {
         let StoreSources { keys, trust } = StoreSources::read(settings)?;
         let identities = keys.as_ref().map(Source::identities).transpose()?.unwrap_or_default();
         let Protocols { provider, versions, .. } = Protocols::select(settings)?;
-        let verifier = BrokerVerifier {
+        let verifier = ServerVerifier {
             trust: trust.as_ref().map_or_else(|| Ok(system_trust()), Trust::load)?,
-            verifies_host_name: verifies_host_name(settings)?,
+            peer,
+            verifies_host_name,
             algorithms: provider.signature_verification_algorithms,
         };
         let config = ClientConfig::builder_with_provider(Arc::new(provider))
@@ -111,7 +138,7 @@ fn verifies_host_name(settings: &ClientProperties) -> Result<bool, InvalidSettin
     }
 }
 
-/// On a system without authorities, every broker is reported as not trusted.
+/// On a system without authorities, every server is reported as not trusted.
 fn system_trust() -> Trust {
     let certificates = system_authorities().unwrap_or_default();
     let anchor = |certificate| Some(webpki::anchor_from_trusted_cert(certificate).ok()?.to_owned());
@@ -119,7 +146,7 @@ fn system_trust() -> Trust {
     Trust { certificates, anchors }
 }
 
-impl ServerCertVerifier for BrokerVerifier {
+impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
         leaf: &CertificateDer<'_>,
@@ -131,7 +158,7 @@ impl ServerCertVerifier for BrokerVerifier {
         let parsed = Certificate::parse(leaf).map_err(|_| CertificateError::BadEncoding)?;
         let presented = Presented { leaf, intermediates, usage: KeyUsage::server_auth(), now };
         let cause = match self.trust.verify(&presented, self.algorithms.all) {
-            Err(error) => distrust(&error, &parsed, now),
+            Err(error) => distrust(&error, &parsed, now, self.peer),
             Ok(()) if !self.verifies_host_name || names_host(leaf, &parsed, host) => {
                 return Ok(ServerCertVerified::assertion());
             }
@@ -141,7 +168,8 @@ impl ServerCertVerifier for BrokerVerifier {
                 host.to_str()
             ),
         };
-        let rejected = RejectedBroker { subject: parsed.subject.for_log(), cause };
+        let rejected =
+            RejectedServer { peer: self.peer.name, subject: parsed.subject.for_log(), cause };
         Err(CertificateError::Other(OtherError(Arc::new(rejected))).into())
     }
 
@@ -189,16 +217,16 @@ fn names_host(leaf: &CertificateDer<'_>, parsed: &Certificate<'_>, host: &Server
 }
 
 /// Returns the cause and the remedy as the rest of a sentence about the certificate.
-fn distrust(error: &Error, leaf: &Certificate<'_>, now: UnixTime) -> String {
+fn distrust(error: &Error, leaf: &Certificate<'_>, now: UnixTime, peer: Peer) -> String {
     if let Some(problem) = leaf.validity_problem(timestamp(now)) {
         return format!("{problem}; renew it or correct the clock");
     }
     match error {
         Error::UnknownIssuer | Error::InvalidSignatureForPublicKey | Error::CaUsedAsEndEntity => {
             format!(
-                "is not trusted; give the certificate of its issuer {} with --tls-ca or \
-                 ssl.truststore.location",
-                leaf.issuer.for_log()
+                "is not trusted; give the certificate of its issuer {} with {}",
+                leaf.issuer.for_log(),
+                peer.trust_settings
             )
         }
         Error::RequiredEkuNotFoundContext(_) => {

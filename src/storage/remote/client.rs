@@ -19,8 +19,8 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
 use object_store::{
-    BackoffConfig, ClientConfigKey, GetOptions, MultipartUpload, ObjectStore, ObjectStoreExt,
-    RetryConfig,
+    BackoffConfig, Certificate, ClientConfigKey, ClientOptions, GetOptions, MultipartUpload,
+    ObjectStore, ObjectStoreExt, RetryConfig,
 };
 
 use super::objects::{Listing, Objects, Request, StoreError, Upload};
@@ -31,6 +31,7 @@ const RETRIES_MAX: usize = 4;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
 /// Limits what an error quotes of a response.
 const MESSAGE_CHARS_MAX: usize = 600;
+const CA_BUNDLE_BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Debug)]
 pub(super) struct Client {
@@ -94,7 +95,7 @@ fn connect(provider: Provider, bucket: &str) -> Result<Arc<dyn ObjectStore>, Sto
 
 fn s3_builder() -> Result<AmazonS3Builder, StoreError> {
     use AmazonS3ConfigKey as Key;
-    let builder = AmazonS3Builder::from_env();
+    let builder = with_ca_bundle(AmazonS3Builder::from_env())?;
     check_s3_variables(&builder)?;
     let has = |key| builder.get_config_value(&key).is_some();
     // Without any of these, the client would query the instance metadata service.
@@ -122,6 +123,29 @@ fn s3_builder() -> Result<AmazonS3Builder, StoreError> {
     let needs_no_tls = has(Key::AccessKeyId).to_string();
     let no_certificates = Key::Client(ClientConfigKey::NoSystemCertificates);
     Ok(builder.with_allow_http(true).with_config(no_certificates, needs_no_tls))
+}
+
+/// AWS's own clients read `AWS_CA_BUNDLE`, but the crate does not.
+fn with_ca_bundle(builder: AmazonS3Builder) -> Result<AmazonS3Builder, StoreError> {
+    let Some(path) = env::variable("AWS_CA_BUNDLE") else { return Ok(builder) };
+    let rejected = |cause: &dyn std::fmt::Display| {
+        StoreError::Rejected(format!("cannot use AWS_CA_BUNDLE={path}: {cause}"))
+    };
+    let bundle = env::read_regular_file(path.as_ref(), CA_BUNDLE_BYTES_MAX);
+    let bundle = bundle.map_err(|error| rejected(&error))?;
+    let certificates = Certificate::from_pem_bundle(&bundle).map_err(|error| rejected(&error))?;
+    if certificates.is_empty() {
+        return Err(rejected(&"it has no PEM certificate"));
+    }
+    // New options replace those that the builder has taken from the environment.
+    let mut options = ClientOptions::new();
+    for (name, value) in env::variables().into_iter().filter(|(name, _)| name.starts_with("AWS_")) {
+        if let Ok(AmazonS3ConfigKey::Client(key)) = name.to_ascii_lowercase().parse() {
+            options = options.with_config(key, value);
+        }
+    }
+    let options = certificates.into_iter().fold(options, ClientOptions::with_root_certificate);
+    Ok(builder.with_client_options(options))
 }
 
 /// The client panics on a value that it cannot put into a URL or a header.

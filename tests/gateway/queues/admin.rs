@@ -98,3 +98,32 @@ fn a_consumer_group_is_not_a_queue() {
     assert_eq!(api.get("queues").ok(), json!({ "queues": [] }));
     api.get("groups/g").ok();
 }
+
+#[test]
+fn a_lag_counts_untouched_partitions_or_is_marked_as_partial() {
+    let (_broker, api) = start(crate::builder(&[]).topic("wide", 3));
+    api.configure(json!({ "share.auto.offset.reset": "earliest" }));
+    let names: Vec<_> = (0..30).map(|number| format!("job-{number}")).collect();
+    api.produce("wide", &names.iter().map(String::as_str).collect::<Vec<_>>());
+    let first = api.receive(json!({ "topics": ["wide"], "max_records": 1, "timeout": 60_000 }));
+    api.acknowledge("reject", &first).ok();
+    let queue = api.get("~").ok();
+    assert_eq!((&queue["lag"], queue.get("is_lag_partial")), (&json!(29), None));
+    api.configure(json!({ "share.auto.offset.reset": "latest" }));
+    assert_eq!(api.get("~").ok()["is_lag_partial"], true);
+}
+
+#[test]
+fn a_reset_whose_state_would_not_fit_writes_nothing() {
+    let builder = crate::builder(&[("highwater.memory.bytes", "33554432")]);
+    let (broker, _api) = start(builder.topic("wide", 1_000));
+    let reset = |group: &str| {
+        cli(
+            &broker,
+            &format!("queue reset {group} --topic wide --to-earliest --execute --timeout 2"),
+        )
+    };
+    assert!(reset(&"g".repeat(32_000)).is_err());
+    assert!(!cli(&broker, "queue list").unwrap().contains("ggg"));
+    cli(&broker, "group reset shop --topic t --to-latest --execute").unwrap();
+}

@@ -313,3 +313,35 @@ fn bad_requests_name_their_cause() {
         assert_eq!(api.post("~/dead-letters/redrive", options.clone()).status, status, "{options}");
     }
 }
+
+#[test]
+fn the_reason_of_a_worker_is_in_the_dead_letter_and_the_trace() {
+    let (broker, api) = start_with_dead_letters(POINTERS);
+    api.produce("t", &["a", "b"]);
+    let fail = |verdict: &str, record: &Value, reason: &str| {
+        api.post("~/acknowledge", json!({ verdict: [record["receipt"]], "reason": reason })).ok();
+    };
+    let records = api.receive(json!({}));
+    fail("reject", &records[0], "no such\ncustomer");
+    fail("release", &records[1], "first timeout");
+    fail("release", &api.receive(json!({}))[0], "second timeout");
+    api.reject_all(2);
+    let reasons = column(&api.dead_letters(""), "reason");
+    assert_eq!(reasons, json!(["no such\ncustomer", "second timeout"]));
+    let trace = cli(&broker, "trace t 0 0").unwrap();
+    assert!(trace.contains("rejected: no such\\ncustomer"), "{trace}");
+}
+
+#[test]
+fn redrive_positions_outlast_the_retention_of_offsets() {
+    let (broker, api) = start_with_dead_letters(COPIES);
+    cli(&broker, "topic alter dlq.t --set retention.ms=-1").unwrap();
+    api.produce("t", &["a"]);
+    api.reject_all(1);
+    assert_eq!(api.redrive(json!({}))["redriven"], 1);
+    cli(&broker, "group reset plain --topic dlq.t --to-latest --execute").unwrap();
+    broker.advance_clock(std::time::Duration::from_secs(8 * 24 * 3_600));
+    let has_expired = |body: &Value| !body.to_string().contains("plain");
+    api.wait_for("groups", has_expired);
+    assert_eq!(api.states(), json!(["redriven"]));
+}

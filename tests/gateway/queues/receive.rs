@@ -57,7 +57,9 @@ fn a_receipt_counts_once_and_only_for_its_own_delivery() {
 
     let mixed = api.acknowledge("accept", &json!([first[0], second[0], other[0], other[0]])).ok();
     let codes = column(&column(&mixed["results"], "error"), "error_code");
-    assert_eq!((codes, &mixed["failed"]), (json!([40910, null, null, 40910]), &json!(2)));
+    assert_eq!((codes, &mixed["failed"]), (json!([40910, null, null, null]), &json!(1)));
+    assert_eq!(api.acknowledge("accept", &second).ok()["failed"], 0);
+    assert_eq!(api.acknowledge("accept", &first).error(), LOCK_NOT_HELD);
     assert_eq!(api.acknowledge("reject", &second).error(), LOCK_NOT_HELD);
     assert_eq!(api.get("~").ok()["lag"], 0);
 }
@@ -269,4 +271,88 @@ fn bad_requests_name_their_cause() {
     let receipt = api.receive(json!({}))[0]["receipt"].take();
     check(&api, "~/acknowledge", json!({ "accept": vec![&receipt; 1001] }), 422, "at most 1000");
     check(&api, "~/acknowledge", json!({ "renew": [receipt] }), 422, "not enabled");
+}
+
+#[test]
+fn a_release_can_have_a_delay_of_its_own() {
+    let (broker, api) = start_queue(&["a", "b"]);
+    let records = api.receive(json!({}));
+    let [a, b] = [0, 1].map(|index| [&records[index]["receipt"]]);
+    for invalid in [
+        json!({ "accept": a, "delay_ms": 1 }),
+        json!({ "accept": a, "reason": "why" }),
+        json!({ "release": a, "delay_ms": u64::MAX }),
+        json!({ "release": a, "reason": "x".repeat(1_025) }),
+    ] {
+        assert_eq!(api.post("~/acknowledge", invalid).error(), (422, 422));
+    }
+    api.post("~/acknowledge", json!({ "release": a, "delay_ms": 3_600_000 })).ok();
+    api.post("~/acknowledge", json!({ "release": b })).ok();
+    let again = api.receive(json!({}));
+    assert_eq!(values(&again), json!(["b"]));
+    api.acknowledge("accept", &again).ok();
+    broker.advance_clock(Duration::from_secs(3_000));
+    assert_eq!(api.receive(json!({})), json!([]));
+    broker.advance_clock(Duration::from_secs(600));
+    assert_eq!(values(&api.receive(json!({}))), json!(["a"]));
+}
+
+/// The partitions of a wide session are parked when they have no records, and later unloaded.
+#[test]
+fn a_record_in_an_idle_partition_of_many_is_delivered() {
+    let (broker, api) = start(crate::builder(&[]).topic("wide", 40));
+    let receive = |timeout| api.receive(json!({ "topics": ["wide"], "timeout": timeout }));
+    assert_eq!(receive(0), json!([]));
+    // Without a stored start offset, `latest` would skip the next record after an unload.
+    for idle_steps in [0, 40] {
+        for _ in 0..idle_steps {
+            broker.advance_clock(Duration::from_secs(5));
+            assert_eq!(receive(0), json!([]));
+        }
+        api.produce("wide", &["early"]);
+        let early = receive(60_000);
+        assert_eq!(values(&early), json!(["early"]));
+        assert_eq!(receive(0), json!([]));
+        thread::scope(|scope| {
+            let poll = || {
+                let waiting = scope.spawn(|| receive(60_000));
+                api.0.wait_for_long_polls(1);
+                waiting
+            };
+            let waiting = poll();
+            api.acknowledge("release", &early).ok();
+            let released = waiting.join().unwrap();
+            assert_eq!(values(&released), json!(["early"]));
+            api.acknowledge("accept", &released).ok();
+            let waiting = poll();
+            api.produce("wide", &["late"]);
+            let late = waiting.join().unwrap();
+            assert_eq!(values(&late), json!(["late"]));
+            api.acknowledge("accept", &late).ok();
+        });
+    }
+}
+
+#[test]
+fn a_group_on_more_partitions_than_fit_into_memory_gets_all_records_and_leaves_room() {
+    let builder = crate::builder(&[("highwater.memory.bytes", "33554432")]);
+    let (_broker, api) = start(builder.topic("wide", 1_500));
+    api.configure(json!({ "share.auto.offset.reset": "earliest" }));
+    let mut missing: BTreeSet<_> = (0..30).map(|number| format!("job-{number}")).collect();
+    missing.iter().for_each(|name| api.produce("wide", &[name]));
+    let deadline = std::time::Instant::now() + Duration::from_secs(60);
+    while !missing.is_empty() {
+        assert!(std::time::Instant::now() < deadline, "{missing:?}");
+        let body = json!({ "topics": ["wide"], "max_records": 100, "timeout": 200 });
+        let reply = api.post("~/receive", body);
+        if reply.status == 200 {
+            let records = reply.ok()["records"].take();
+            let received: Vec<String> = serde_json::from_value(values(&records)).unwrap();
+            missing.retain(|name| !received.contains(name));
+        }
+    }
+    let other = json!({ "topics": ["t"], "timeout": 0 });
+    while api.post("queues/other/receive", other.clone()).status != 200 {
+        assert!(std::time::Instant::now() < deadline);
+    }
 }

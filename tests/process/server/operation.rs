@@ -7,7 +7,7 @@ use std::process::{Child, Stdio};
 
 use super::{DataDirectories, has_clean_shutdown_marker, responds};
 use crate::harness::free_address;
-use crate::support::process::{BINARY, Process, command_of, run_failing};
+use crate::support::process::{BINARY, Process, command_of, run_command, run_failing};
 
 /// A broker process with standard streams chosen by the test; killed when dropped.
 struct Spawned(Child);
@@ -193,4 +193,31 @@ fn the_root_log_level_changes_while_the_broker_runs() {
     assert_eq!(alter("root", 0, "DEBUG", 0), 0);
     assert!(has_level("DEBUG"));
     assert!(broker.stop().contains(" DEBUG "));
+}
+
+#[test]
+fn each_administrative_change_is_in_the_audit_log_with_its_principal() {
+    let directory = DataDirectories::one();
+    let mut broker = Spawned::by_shell(EXEC, &on(&directory, "127.0.0.1:0"), Stdio::piped());
+    let address = broker.announced().1.to_string();
+    let changes = [
+        ("topic create orders", "created a topic", "orders"),
+        ("topic alter orders --set retention.ms=987654321", "changed configs", "Topic:orders"),
+        ("group reset billing --topic orders --to-latest --execute", "set offsets", "billing"),
+        ("group delete billing", "deleted a group", "billing"),
+        ("queue reset jobs --topic orders --to-latest --execute", "reset offsets", "jobs"),
+        ("topic delete orders", "deleted a topic", "orders"),
+    ];
+    for (command, ..) in changes {
+        let words: Vec<_> = command.split(' ').chain(["-b", &address]).collect();
+        run_command(&words, "");
+    }
+    let log = broker.stop();
+    let lines: Vec<_> = log.lines().filter(|line| line.contains("highwater::audit")).collect();
+    assert_eq!(lines.len(), changes.len(), "{log}");
+    for (line, (_, action, resource)) in lines.iter().zip(changes) {
+        let fields = format!("principal=\"User:ANONYMOUS\" host=127.0.0.1 resource={resource:?}");
+        assert!(line.contains(action) && line.contains(&fields), "{line}");
+    }
+    assert!(lines[1].contains("retention.ms") && !log.contains("987654321"), "{log}");
 }

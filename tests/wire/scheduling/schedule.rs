@@ -424,7 +424,7 @@ fn a_record_that_its_target_no_longer_accepts_blocks_no_other_record() {
     let with_key = |message| Message { key: Some(b"k".to_vec()), ..message };
     let misplaced = with_key(to_wide("misplaced").with("x-deliver-partition", 3));
     fixture.send("timers", &[misplaced, to_wide("keyless"), with_key(to_wide("ordinary"))]);
-    fixture.run("topic delete wide --yes").unwrap();
+    fixture.run("topic delete wide").unwrap();
     fixture.create("wide", &[("cleanup.policy", "compact")]);
     fixture.advance(MINUTE_MS);
     assert_eq!(fixture.values("wide"), ["ordinary"]);

@@ -5,8 +5,9 @@ use highwater_config::DescribedConfig;
 use highwater_metadata::ConfigResource;
 use highwater_security::acl::{Operation, Resource};
 
+use crate::admin::Mode;
 use crate::configs::{
-    AlterConfigOutcome, AlterConfigs, BrokerConfigs, DescribeConfigError, ResourceName,
+    AlterConfigOutcome, AlterConfigs, BrokerConfigs, DescribeConfigError, KeyChange, ResourceName,
     ResourceToDescribe, ResourceType,
 };
 use crate::session::{Denied, MetadataView, Session};
@@ -54,10 +55,32 @@ impl Session {
             verdicts.push(verdict);
             verdict.is_ok()
         });
-        let mut outcomes = self.broker().admin().alter_configs(request).into_iter();
+        let changes = request.resources.iter().filter(|_| request.mode == Mode::Apply);
+        let keys: Vec<_> = changes.map(|change| describe_keys(&change.change)).collect();
+        let outcomes = self.broker().admin().alter_configs(request);
+        for (outcome, keys) in
+            outcomes.iter().zip(keys).filter(|(outcome, _)| outcome.result.is_ok())
+        {
+            let ResourceName { kind, name } = &outcome.resource;
+            self.audit_with("changed configs", format_args!("{kind:?}:{name}"), keys);
+        }
+        let mut outcomes = outcomes.into_iter();
         let mut next = |()| outcomes.next().expect("one outcome per resource");
         verdicts.into_iter().map(|verdict| verdict.map(&mut next)).collect()
     }
+}
+
+fn describe_keys(change: &KeyChange) -> String {
+    const KEYS_MAX: usize = 32;
+    let (prefix, keys): (_, Vec<_>) = match change {
+        KeyChange::Incremental(keys) => {
+            ("", keys.iter().take(KEYS_MAX).map(|(key, _)| key.as_str()).collect())
+        }
+        KeyChange::Replace(keys) => {
+            ("replaced all by: ", keys.iter().take(KEYS_MAX).map(|(key, _)| key.as_str()).collect())
+        }
+    };
+    format!("{prefix}{}", keys.join(", "))
 }
 
 /// The resource whose ACLs protect the configs of `resource`.

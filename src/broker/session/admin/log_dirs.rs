@@ -65,7 +65,9 @@ impl Session {
         self.authorize(Operation::Alter, Resource::CLUSTER)?;
         Ok(match TopicName::new(topic) {
             Ok(topic) => {
-                self.broker().admin().move_partition(&TopicPartition { topic, partition }, path)
+                let name = TopicPartition { topic, partition };
+                let started = self.broker().admin().move_partition(&name, path);
+                started.inspect(|()| self.audit_with("started to move a partition", &name, path))
             }
             Err(_) => Err(self.broker().admin().invalid_topic_move_error(topic, path)),
         })

@@ -5,6 +5,7 @@ use std::iter::once;
 
 use highwater_security::acl::{Operation, Resource};
 
+use crate::admin::Mode;
 use crate::session::{MetadataView, OverQuota, Screened, Session, TopicRef};
 use crate::topics::{
     CreatePartitions, CreatePartitionsOutcome, CreateTopicOutcome, CreateTopics, DeleteTopicError,
@@ -29,7 +30,12 @@ impl Session {
         let denied = request.topics.extract_if(.., |topic| !self.authorize_creation(&topic.name));
         let denied = denied.map(|topic| topic.name).collect();
         let throttled = self.throttle_creations(&mut request, over_quota);
-        TopicChanges { outcomes: self.broker().admin().create_topics(request), throttled, denied }
+        let applies = request.mode == Mode::Apply;
+        let outcomes = self.broker().admin().create_topics(request);
+        for created in outcomes.iter().filter(|outcome| applies && outcome.result.is_ok()) {
+            self.audit("created a topic", &created.name);
+        }
+        TopicChanges { outcomes, throttled, denied }
     }
 
     pub fn create_partitions(
@@ -42,11 +48,12 @@ impl Session {
         let denied = request.topics.extract_if(.., |topic| is_denied(&topic.name));
         let denied = denied.map(|topic| topic.name).collect();
         let throttled = self.throttle_growth(&mut request, over_quota);
-        TopicChanges {
-            outcomes: self.broker().admin().create_partitions(request),
-            throttled,
-            denied,
+        let applies = request.mode == Mode::Apply;
+        let outcomes = self.broker().admin().create_partitions(request);
+        for grown in outcomes.iter().filter(|outcome| applies && outcome.result.is_ok()) {
+            self.audit("added partitions to a topic", &grown.name);
         }
+        TopicChanges { outcomes, throttled, denied }
     }
 
     /// A topic that is given by id gets its name in the result only if the caller may describe it.
@@ -57,7 +64,7 @@ impl Session {
     ) -> TopicChanges<DeleteTopicOutcome, TopicToDelete> {
         if self.allows(Operation::Delete, Resource::CLUSTER) {
             let throttled = self.throttle_deletions(&mut topics, over_quota);
-            let outcomes = self.broker().admin().delete_topics(topics);
+            let outcomes = self.delete_and_audit(topics);
             return TopicChanges { outcomes, throttled, denied: Vec::new() };
         }
         let metadata = self.metadata();
@@ -91,13 +98,22 @@ impl Session {
             }
         }
         let mut throttled = self.throttle_deletions(&mut allowed, over_quota);
-        let mut outcomes = self.broker().admin().delete_topics(allowed);
+        let mut outcomes = self.delete_and_audit(allowed);
         let names = outcomes.iter_mut().map(|outcome| &mut outcome.name);
         for name in names.chain(throttled.iter_mut().map(|topic| &mut topic.name)) {
             name.take_if(|name| !self.allows(Operation::Describe, Resource::topic(name)));
         }
         outcomes.append(&mut missing);
         TopicChanges { outcomes, throttled, denied }
+    }
+
+    fn delete_and_audit(&self, topics: Vec<TopicToDelete>) -> Vec<DeleteTopicOutcome> {
+        let outcomes = self.broker().admin().delete_topics(topics);
+        for deleted in outcomes.iter().filter(|outcome| outcome.result.is_ok()) {
+            let name = deleted.name.as_deref().unwrap_or_default();
+            self.audit_with("deleted a topic", name, deleted.id);
+        }
+        outcomes
     }
 
     /// Whether [`Self::auto_create_topics`] would try to create any of `names`. Does not block.
@@ -122,6 +138,10 @@ impl Session {
         let denied = denied.into_iter().map(str::to_owned).collect();
         let outcomes = self.broker().admin().auto_create(allowed.iter().copied());
         self.charge_auto_creations(&allowed);
+        let after = self.metadata();
+        for name in allowed.iter().filter(|name| after.topic(TopicRef::Name(name)).is_some()) {
+            self.audit("created a topic by using it", name);
+        }
         Screened { outcomes, denied }
     }
 

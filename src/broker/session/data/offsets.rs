@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use highwater_log::Isolation;
 use highwater_security::acl::{Operation, Resource};
-use highwater_types::{LeaderEpoch, Offset, PartitionIndex};
+use highwater_types::{LeaderEpoch, Offset, PartitionIndex, TopicName};
 
 use crate::session::{Denied, LeaderError, Session, TopicRef};
 use crate::{
@@ -82,8 +82,15 @@ impl Session {
         deletions: impl Iterator<Item = RecordDeletion<'t>>,
         timeout: Duration,
     ) -> Step<Vec<DeletionResult>> {
-        let (deletions, refusals): (Vec<_>, Vec<_>) =
-            deletions.map(|deletion| self.find_for_delete(deletion)).unzip();
+        let mut requested = Vec::new();
+        let find = |deletion: RecordDeletion<'t>| {
+            let found = self.find_for_delete(&deletion);
+            let topic = TopicName::new(deletion.topic).ok().filter(|_| found.1.is_none());
+            requested.push((topic, deletion.partition, deletion.before));
+            found
+        };
+        let (deletions, refusals): (Vec<_>, Vec<_>) = deletions.map(find).unzip();
+        let session = self.clone();
         let deleted = if self.routes_to_leaders() {
             self.delete_records_on_leaders(&deletions, timeout)
         } else {
@@ -93,16 +100,24 @@ impl Session {
         };
         deleted.map(move |results: Vec<DeletionResult>| {
             let results = results.into_iter().zip(refusals);
-            results.map(|(result, refusal)| refusal.map_or(result, Err)).collect()
+            let results: Vec<_> =
+                results.map(|(result, refusal)| refusal.map_or(result, Err)).collect();
+            for (result, (topic, partition, before)) in results.iter().zip(requested) {
+                if let (Ok(_), Some(topic)) = (result, topic) {
+                    let name = format_args!("{topic}-{partition}");
+                    session.audit_with("deleted records", name, format_args!("before {before:?}"));
+                }
+            }
+            results
         })
     }
 
     /// Also returns the error that replaces the broker's result, if any.
     fn find_for_delete(
         &self,
-        deletion: RecordDeletion<'_>,
+        deletion: &RecordDeletion<'_>,
     ) -> (DeleteRecords, Option<LeaderError<DeleteRecordsError>>) {
-        let RecordDeletion { topic, partition, before } = deletion;
+        let RecordDeletion { topic, partition, before } = *deletion;
         if let Err(denied) = self.authorize(Operation::Delete, Resource::topic(topic)) {
             let nothing = DeleteRecords { partition: Lookup::Unknown, before };
             return (nothing, Some(LeaderError::Denied(denied)));

@@ -3,6 +3,8 @@
 //! A share session belongs to the [`Session`] that opened it, and is closed when the last clone of
 //! that is dropped. A front end without connections must keep the `Session` between requests.
 
+use std::sync::Arc;
+
 use highwater_config::Layers;
 use highwater_security::acl::{Operation, Resource};
 
@@ -31,13 +33,15 @@ impl Session {
             limits.bytes_max = limits.bytes_max.min(allowed);
             limits.bytes_min = limits.bytes_min.min(limits.bytes_max);
         }
-        let may_read =
-            |topic: &str| self.authorize(Operation::Read, Resource::topic(topic)).is_ok();
+        let caller = self.clone();
+        let may_read = Arc::new(move |topic: &str| {
+            caller.authorize(Operation::Read, Resource::topic(topic)).is_ok()
+        });
         let delivery = &broker.share_delivery;
         let owner = &self.inner.share_sessions;
         let step = match self.routes_to_leaders() {
-            true => delivery.route(&request, owner, &may_read),
-            _ => delivery.serve(&request, owner, &may_read),
+            true => delivery.route(&request, owner, may_read),
+            _ => delivery.serve(&request, owner, may_read),
         };
         let session = self.clone();
         step.map(move |result| {

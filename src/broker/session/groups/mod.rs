@@ -6,7 +6,7 @@ pub(super) mod streams;
 use highwater_coordinator::groups::{GroupCommand, GroupReply};
 use highwater_security::acl::{Operation, Resource};
 
-use super::{Denied, MetadataView, Session};
+use super::{Denied, MetadataView, Session, audit};
 use crate::coordinators::regex_rights;
 use crate::{BoxFuture, CoordinatorError, Step};
 
@@ -45,7 +45,12 @@ impl Session {
         if let Some(subject) = self.subject() {
             command.set_caller(|| regex_rights::encode_caller(&subject.identity));
         }
-        Ok(self.broker().coordinators.group_call(group, command))
+        let action = audit::group_action(&command);
+        let reply = self.broker().coordinators.group_call(group, command);
+        Ok(match action {
+            Some(action) => self.audit_group_reply(action, group, reply),
+            None => reply,
+        })
     }
 
     /// The metadata in which to look up the topics of an offset commit to `group`. The rights on

@@ -122,9 +122,14 @@ impl Session {
         let outcomes: Outcomes<()> = outcomes.collect();
         let reset = ShareAdministration::ResetOffsets(accepted);
         let reply = self.send_to_share_group(ShareGroupCommand::Administer(group.into(), reset));
+        let session = self.clone();
+        let group = group.to_owned();
         Ok(Box::pin(async move {
             let ShareGroupReply::OffsetsReset(result) = reply.await? else { mismatched_reply() };
             result?;
+            if outcomes.iter().any(Result::is_ok) {
+                session.audit("reset offsets of a share group", group);
+            }
             Ok(outcomes)
         }))
     }
@@ -146,9 +151,14 @@ impl Session {
         let found: Outcomes<TopicId> = found.collect();
         let delete = ShareAdministration::DeleteOffsets(found.iter().flatten().copied().collect());
         let reply = self.send_to_share_group(ShareGroupCommand::Administer(group.into(), delete));
+        let session = self.clone();
+        let group = group.to_owned();
         Ok(Box::pin(async move {
             let ShareGroupReply::OffsetsDeleted(deleted) = reply.await? else { mismatched_reply() };
             let deleted = deleted?;
+            if !deleted.is_empty() {
+                session.audit("deleted offsets of a share group", group);
+            }
             let was_deleted =
                 |id| deleted.binary_search(&id).map(|_| id).or(Err(ShareOffsetError::NoOffsets));
             Ok(found.into_iter().map(|topic| topic.and_then(was_deleted)).collect())
@@ -208,6 +218,12 @@ impl DescribableShareGroup {
             name: topic.name.clone(),
             partitions,
         }))
+    }
+
+    /// True if a partition without a start offset begins with its first record.
+    pub fn starts_at_earliest(&self) -> bool {
+        let settings = self.session.broker().coordinators.share_settings(self.id.as_str());
+        settings.offset_reset == highwater_config::share::ShareOffsetReset::Earliest
     }
 
     /// The partitions that the group has state for, by topic name, without hidden topics.

@@ -1,6 +1,7 @@
 //! Requests about streams groups (KIP-1071), and the creation of their internal topics.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use highwater_coordinator::groups::Call;
 use highwater_coordinator::streams::messages::{
@@ -44,16 +45,15 @@ pub enum StreamsRequestError {
 type Pending<T> = BoxFuture<Result<T, StreamsRequestError>>;
 
 impl Session {
-    /// The heartbeat is queued before this returns. Internal topics that the group lacks are
-    /// created with the caller's rights before the response is complete.
+    /// The heartbeat is queued before this returns, unless it joins under ACLs. Internal topics
+    /// that the group lacks are created with the caller's rights before the response is complete.
     pub fn streams_heartbeat(
         &self,
         call: Call<HeartbeatRequest>,
     ) -> Result<Pending<HeartbeatResponse>, StreamsRequestError> {
         self.authorize_streams_group(Operation::Read, &call.request.group_id)?;
         call.request.topology.iter().try_for_each(|topology| self.authorize_topology(topology))?;
-        let command = StreamsCommand::Heartbeat(Box::new(call));
-        let reply = self.broker().coordinators.streams_group_call(command);
+        let reply = self.send_streams_heartbeat(call);
         let session = self.clone();
         Ok(Box::pin(async move {
             let StreamsReply::Heartbeat(reply) = reply.await? else { mismatched_reply() };
@@ -69,6 +69,30 @@ impl Session {
             }
             Ok(response)
         }))
+    }
+
+    /// A member with an outdated topology would learn the topics of the group's, so it needs the
+    /// rights on those too.
+    fn send_streams_heartbeat(&self, call: Call<HeartbeatRequest>) -> Pending<StreamsReply> {
+        let coordinators = Arc::clone(&self.broker().coordinators);
+        let epoch = call.request.topology.as_ref().map(|topology| topology.epoch);
+        let Some(epoch) = epoch.filter(|_| self.subject().is_some()) else {
+            let reply = coordinators.streams_group_call(StreamsCommand::Heartbeat(Box::new(call)));
+            return Box::pin(async move { Ok(reply.await?) });
+        };
+        let describe = StreamsCommand::Describe(call.request.group_id.as_str().into());
+        let described = coordinators.streams_group_call(describe);
+        let session = self.clone();
+        Box::pin(async move {
+            let StreamsReply::Describe(group) = described.await? else { mismatched_reply() };
+            if group.topology.as_ref().is_some_and(|topology| epoch < topology.epoch) {
+                let mut topics = group.subtopologies().flat_map(|subtopology| subtopology.topics());
+                topics.try_for_each(|topic| {
+                    session.authorize(Operation::Describe, Resource::topic(topic))
+                })?;
+            }
+            Ok(coordinators.streams_group_call(StreamsCommand::Heartbeat(Box::new(call))).await?)
+        })
     }
 
     /// The result lacks the group id. The command is queued before this returns.

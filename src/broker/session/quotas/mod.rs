@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use highwater_metadata::quotas::{EntityParts, QuotaChange, QuotaChangeError};
 use highwater_metadata::records::MetadataRecord;
-use highwater_observe::info;
 use highwater_security::acl::{Operation, Resource};
 use highwater_security::quota::Quota;
 
@@ -38,23 +37,30 @@ impl Session {
             1.. if mode == Mode::Apply => self.write_quotas(records),
             _ => Ok(()),
         };
+        if mode == Mode::Apply && written.is_ok() {
+            let changed = planned.iter().filter(|(_, plan)| plan.iter().flatten().next().is_some());
+            changed.for_each(|(entity, _)| self.audit("changed quotas", describe_entity(entity)));
+        }
         Ok(planned.into_iter().map(|(entity, plan)| (entity, plan.and(written.clone()))).collect())
     }
 
     fn write_quotas(&self, records: Vec<MetadataRecord>) -> Result<(), QuotaChangeError> {
         let metadata = &self.broker().metadata;
-        let quotas = records.len();
         metadata
             .change_quotas(records)
             .map_err(|error| QuotaChangeError::Storage(Arc::new(error)))?;
         self.quotas().publish(&metadata.image());
-        info!(quotas, caller = ?self.caller().to_string(), "changed client quotas");
         Ok(())
     }
 
     pub fn quota_stats(&self) -> QuotaStats {
         self.quotas().stats()
     }
+}
+
+fn describe_entity(entity: &EntityParts<'_>) -> String {
+    let parts = entity.iter().map(|(kind, name)| format!("{kind}={}", name.unwrap_or("<default>")));
+    parts.collect::<Vec<_>>().join(",")
 }
 
 /// The quotas at one point in time.

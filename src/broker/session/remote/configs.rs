@@ -135,11 +135,17 @@ impl Session {
     ) -> Result<(), RemoteConfigError> {
         self.authorize(Operation::AlterConfigs, Resource::CLUSTER)?;
         let peers = self.broker().peers.as_ref().ok_or(PeerError::NotLive)?;
+        let keys = changes.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
         let changes = changes.into_iter().map(|(name, value)| ConfigChange { name, value });
         let request =
             AlterOwnConfigs { changes: changes.collect(), validate_only: mode != Mode::Apply };
         match peers.call(broker, request).await? {
-            Altered { error: None, .. } => Ok(()),
+            Altered { error: None, .. } => {
+                if mode == Mode::Apply {
+                    self.audit_with("changed configs", format_args!("Broker:{broker}"), keys);
+                }
+                Ok(())
+            }
             Altered { error: Some(error), is_storage_error: true } => {
                 Err(RemoteConfigError::Storage(error))
             }

@@ -281,6 +281,7 @@ impl Session {
         if !self.allows(Operation::Alter, Resource::CLUSTER) {
             self.authorize(Operation::ClusterAction, Resource::CLUSTER)?;
         }
+        self.audit("asked to write transaction markers", format_args!("{} markers", markers.len()));
         Ok(self.broker().coordinators.write_transaction_markers(markers))
     }
 

@@ -1,6 +1,7 @@
 //! Ends or renews locks: by acknowledgement, or because their holder has left.
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_types::Offset;
@@ -43,6 +44,24 @@ pub struct Acknowledgement {
     /// Restricts it to this delivery of the records, which must still be locked. It tells apart
     /// workers that share a member.
     pub delivery_count: Option<i16>,
+    /// Only for a release or a rejection.
+    pub failure: Option<Arc<Failure>>,
+}
+
+/// What a worker of the gateway adds to a release or a rejection.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Failure {
+    /// For the dead letter, if the group gives up on the record now.
+    pub reason: Option<Arc<str>>,
+    /// Replaces the group's back-off for this release.
+    pub delay: Option<Duration>,
+}
+
+impl Acknowledgement {
+    /// Applies to any delivery of the records, as in Kafka's protocol.
+    pub fn new(offsets: Range<Offset>, kind: AcknowledgeType) -> Self {
+        Self { offsets, kind, delivery_count: None, failure: None }
+    }
 }
 
 /// Why none of a member's acknowledgements for a partition took effect.
@@ -54,6 +73,9 @@ pub enum AcknowledgeError {
     NeverAcquired(Offset),
     #[error("Offset {0} is not acquired: its lock has expired, or it was acknowledged before.")]
     NotAcquired(Offset),
+    /// Only if the acknowledgement names a delivery.
+    #[error("This delivery of offset {0} was accepted before.")]
+    AlreadyAccepted(Offset),
     #[error("Offset {0} is acquired by another member.")]
     OtherMember(Offset),
     #[error("Renewing acquisition locks is not enabled for the group.")]
@@ -77,12 +99,12 @@ impl Acquisitions {
             previous_end = offsets.end;
             self.check(member, acknowledgement, policy)?;
         }
-        for Acknowledgement { offsets, kind, .. } in acknowledgements {
+        for acknowledgement @ Acknowledgement { offsets, kind, .. } in acknowledgements {
             for (offsets, status) in self.select(offsets.clone(), |_| true) {
                 if let Some(count) = self.counts.acknowledged.get_mut(*kind as usize) {
                     *count += len(&offsets);
                 }
-                self.apply(*kind, offsets, status, policy, now);
+                self.apply(acknowledgement, offsets, status, policy, now);
             }
         }
         Ok(())
@@ -98,7 +120,7 @@ impl Acquisitions {
         let held = self.ranges.deadlines().filter(|(.., status)| status.is_held_by(member));
         let held: Vec<_> = held.map(|(_, offsets, status)| (offsets, status.clone())).collect();
         for (offsets, status) in held {
-            self.release(offsets, &status, policy, now);
+            self.release(offsets, &status, policy, now, None);
         }
     }
 
@@ -126,9 +148,14 @@ impl Acquisitions {
     fn check(
         &self,
         member: &str,
-        Acknowledgement { offsets, kind, delivery_count }: &Acknowledgement,
+        Acknowledgement { offsets, kind, delivery_count, .. }: &Acknowledgement,
         policy: &Policy,
     ) -> Result<(), AcknowledgeError> {
+        if *kind == AcknowledgeType::Accept
+            && delivery_count.is_some_and(|count| self.accepted.contains(offsets, count))
+        {
+            return Err(AcknowledgeError::AlreadyAccepted(offsets.start));
+        }
         if delivery_count.is_some() && offsets.start < self.ranges.start() {
             return Err(AcknowledgeError::NotAcquired(offsets.start));
         }
@@ -153,18 +180,24 @@ impl Acquisitions {
 
     fn apply(
         &mut self,
-        kind: AcknowledgeType,
+        Acknowledgement { kind, delivery_count, failure, .. }: &Acknowledgement,
         offsets: Range<Offset>,
         mut status: Status,
         policy: &Policy,
         now: Duration,
     ) {
+        let failure = failure.as_deref();
         match kind {
             AcknowledgeType::Gap => self.change(offsets, status.with(State::Archived)),
-            AcknowledgeType::Accept => self.change(offsets, status.with(State::Acknowledged)),
-            AcknowledgeType::Release => self.release(offsets, &status, policy, now),
+            AcknowledgeType::Accept => {
+                if let Some(count) = delivery_count {
+                    self.accepted.insert(offsets.clone(), *count);
+                }
+                self.change(offsets, status.with(State::Acknowledged));
+            }
+            AcknowledgeType::Release => self.release(offsets, &status, policy, now, failure),
             AcknowledgeType::Reject => {
-                self.give_up(offsets, &status, DeadLetterCause::Rejected, policy);
+                self.give_up(offsets, &status, DeadLetterCause::Rejected, policy, failure);
             }
             AcknowledgeType::Renew => {
                 if let State::Acquired { until, .. } = &mut status.state {
@@ -183,14 +216,20 @@ impl Acquisitions {
         status: &Status,
         policy: &Policy,
         failed_at: Duration,
+        failure: Option<&Failure>,
     ) {
         let first_kept = self.log_start_offset.clamp(offsets.start, offsets.end);
         self.change(offsets.start..first_kept, status.with(State::Archived));
         let offsets = first_kept..offsets.end;
         if status.delivery_count >= policy.delivery_count_limit {
-            return self.give_up(offsets, status, DeadLetterCause::DeliveryLimit, policy);
+            return self.give_up(offsets, status, DeadLetterCause::DeliveryLimit, policy, failure);
         }
-        let state = match policy.delay(status.delivery_count, &self.jitter) {
+        let delay = match failure.and_then(|failure| failure.delay) {
+            Some(Duration::ZERO) => None,
+            Some(delay) => Some(delay),
+            None => policy.delay(status.delivery_count, &self.jitter),
+        };
+        let state = match delay {
             Some(delay) => State::Waiting { until: failed_at.saturating_add(delay) },
             None => State::Available,
         };
@@ -203,12 +242,16 @@ impl Acquisitions {
         status: &Status,
         cause: DeadLetterCause,
         policy: &Policy,
+        failure: Option<&Failure>,
     ) {
         if !policy.has_dead_letters || offsets.is_empty() {
             return self.change(offsets, status.with(State::Archived));
         }
         self.change(offsets.clone(), status.with(State::Archiving));
         let delivery_count = status.delivery_count;
-        self.undeliverable.push(Undeliverable { offsets, delivery_count, cause });
+        let reason = failure.and_then(|failure| failure.reason.clone());
+        let undeliverable = Undeliverable { offsets, delivery_count, cause, reason };
+        self.reason_bytes += undeliverable.reason_bytes();
+        self.undeliverable.push(undeliverable);
     }
 }

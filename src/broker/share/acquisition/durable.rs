@@ -7,6 +7,7 @@ use highwater_coordinator::share_state::{DeliveryState, StateBatch};
 use highwater_env::SeededRandom;
 use highwater_types::Offset;
 
+use super::accepted::Accepted;
 use super::ranges::{Ranges, State, Status};
 use super::{Acquisitions, DeliveryCounts, Policy};
 use crate::dead_letters::{DeadLetterCause, Undeliverable};
@@ -40,6 +41,8 @@ impl Acquisitions {
             log_start_offset: Offset::ZERO,
             changed: Vec::new(),
             undeliverable: Vec::new(),
+            reason_bytes: 0,
+            accepted: Accepted::default(),
             counts: DeliveryCounts::default(),
             jitter: SeededRandom::new(seed),
         };
@@ -49,13 +52,13 @@ impl Acquisitions {
         }
         let all = this.ranges.start()..this.ranges.end();
         for (offsets, status) in this.select(all, |state| *state == State::Archiving) {
-            // The cause is not stored.
+            // The cause and the reason are not stored.
             let delivery_count = status.delivery_count;
             let cause = match delivery_count >= policy.delivery_count_limit {
                 true => DeadLetterCause::DeliveryLimit,
                 false => DeadLetterCause::Rejected,
             };
-            this.undeliverable.push(Undeliverable { offsets, delivery_count, cause });
+            this.undeliverable.push(Undeliverable { offsets, delivery_count, cause, reason: None });
         }
         this
     }

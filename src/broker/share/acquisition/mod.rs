@@ -13,10 +13,11 @@
 //! make it durable. Locks and back-off deadlines are never written.
 //!
 //! - `ranges` stores the state of ranges of offsets.
-//! - `acquire` hands records out, and `acknowledge` ends their locks.
+//! - `acquire` hands records out, and `acknowledge` ends their locks. `accepted` remembers that.
 //! - `durable` converts from and to the stored state.
 //! - `policy` has the group's settings.
 
+mod accepted;
 mod acknowledge;
 mod acquire;
 mod durable;
@@ -33,7 +34,8 @@ use std::time::Duration;
 use highwater_env::SeededRandom;
 use highwater_types::Offset;
 
-pub use self::acknowledge::{AcknowledgeError, AcknowledgeType, Acknowledgement};
+use self::accepted::Accepted;
+pub use self::acknowledge::{AcknowledgeError, AcknowledgeType, Acknowledgement, Failure};
 pub use self::acquire::AcquireMode;
 pub(crate) use self::acquire::AcquiredRange;
 pub(super) use self::acquire::{Acquired, Claim};
@@ -51,6 +53,9 @@ pub(super) struct Acquisitions {
     changed: Vec<Range<Offset>>,
     /// The records that have become `Archiving` since the last update.
     undeliverable: Vec<Undeliverable>,
+    /// The size of the reasons of the dead letters that are not written yet.
+    reason_bytes: usize,
+    accepted: Accepted,
     counts: DeliveryCounts,
     jitter: SeededRandom,
 }
@@ -88,7 +93,7 @@ impl Acquisitions {
                 self.ranges.set(offsets, status.with(State::Available));
             } else {
                 self.counts.locks_expired += len(&offsets);
-                self.release(offsets, &status, policy, deadline);
+                self.release(offsets, &status, policy, deadline, None);
             }
         }
     }
@@ -113,6 +118,11 @@ impl Acquisitions {
         }
     }
 
+    /// Stops counting the memory of a reason whose dead letters have been written.
+    pub(super) fn forget_reason(&mut self, written: &Undeliverable) {
+        self.reason_bytes -= written.reason_bytes();
+    }
+
     /// Returns the number of records that members hold.
     pub(super) fn acquired_records(&self) -> i64 {
         self.ranges.totals().acquired
@@ -135,7 +145,7 @@ impl Acquisitions {
 
     /// Returns an estimate of the heap memory in use.
     pub(super) fn memory_bytes(&self) -> usize {
-        self.ranges.memory_bytes()
+        self.ranges.memory_bytes() + self.accepted.memory_bytes() + self.reason_bytes
     }
 
     /// Returns what has happened since the last call.

@@ -82,8 +82,7 @@ impl Queue {
     }
 
     fn acknowledge(&mut self, range: Range<i64>, kind: AcknowledgeType) {
-        let acknowledgements =
-            [Acknowledgement { offsets: offsets(range), kind, delivery_count: None }];
+        let acknowledgements = [Acknowledgement::new(offsets(range), kind)];
         self.records.acknowledge("m", &acknowledgements, &self.policy, self.now).unwrap();
     }
 
@@ -162,7 +161,10 @@ fn a_released_record_waits_longer_each_time_and_then_gets_a_dead_letter() {
     let offsets = offsets(0..1);
     let cause = DeadLetterCause::DeliveryLimit;
     let update = queue.records.take_update();
-    assert_eq!(update.undeliverable, [Undeliverable { offsets, delivery_count: 5, cause }]);
+    assert_eq!(
+        update.undeliverable,
+        [Undeliverable { offsets, delivery_count: 5, cause, reason: None }]
+    );
     assert_eq!(update.start_offset, Offset::ZERO, "it is finished only with its dead letter");
 }
 

@@ -1,11 +1,12 @@
 //! The fetch of a share request: passes over the partitions of the session, and the wait between
-//! them. `read` serves one partition.
+//! them. `read` serves one partition, and `working_set` chooses the partitions.
 //!
 //! A pass runs on the async thread, and is repeated on the blocking pool if it needs the disk. A
 //! fetch without records waits in the purgatories of its logs, its share-partitions and its
 //! session. It registers there, makes another pass, and only then waits.
 
 mod read;
+mod working_set;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,9 +14,11 @@ use std::time::Duration;
 use highwater_log::Isolation;
 
 use self::read::{Allowance, Outcome, Reading, Source, Target};
+use self::working_set::Resolved;
+pub(super) use self::working_set::WorkingSet;
 use super::group::GroupSettings;
 use super::reply::Reply;
-use super::resolver::Resolver;
+use super::resolver::{MayRead, Resolver};
 use super::sessions::ShareSession;
 use super::{AcquireMode, SharePartitionError, TopicIdPartition};
 use crate::data::fetch::DOWNLOAD_WAIT_MAX;
@@ -60,6 +63,8 @@ pub(super) struct Fetcher {
     limits: ShareFetchLimits,
     /// It acquires nothing, and is done when a partition has records or has failed.
     only_watches: bool,
+    may_read: MayRead,
+    set: WorkingSet,
     /// In the order in which they are read.
     targets: Vec<Target>,
     unresolved: Vec<(TopicIdPartition, SharePartitionError)>,
@@ -72,29 +77,42 @@ impl Fetcher {
         settings: Arc<GroupSettings>,
         limits: ShareFetchLimits,
         session_epoch: i32,
-        resolver: &Resolver<'_>,
+        may_read: MayRead,
     ) -> Self {
-        let mut targets = Vec::new();
-        let mut unresolved = Vec::new();
-        for (&id, entry) in &mut session.lock().partitions {
-            let previous = entry.attachment.take();
-            let target = resolver.resolve(id).and_then(|(log, leader_epoch)| {
-                let attachment = match previous.filter(|previous| previous.is_current(leader_epoch))
-                {
-                    Some(current) => current,
-                    None => session.group.attach(id, leader_epoch)?,
-                };
-                Ok(Target::new(Arc::clone(entry.attachment.insert(attachment).partition()), log))
-            });
-            match target {
-                Ok(target) => targets.push(target),
-                Err(error) => unresolved.push((id, error)),
-            }
-        }
+        let mut set = session.take_working_set();
+        let resolver = Resolver::new(&session.group.delivery, &*may_read);
+        let resolved = set.begin_fetch(&session.group, &settings, &resolver);
+        let mut this = Self {
+            session,
+            settings,
+            limits,
+            only_watches: false,
+            may_read,
+            set,
+            targets: Vec::with_capacity(resolved.len()),
+            unresolved: Vec::new(),
+        };
+        resolved.into_iter().for_each(|resolved| this.add(resolved));
         // Each partition is first in turn, so that a busy one cannot starve the others.
-        let first = (session_epoch.unsigned_abs() as usize).checked_rem(targets.len());
-        targets.rotate_left(first.unwrap_or(0));
-        Self { session, settings, limits, only_watches: false, targets, unresolved }
+        let first = (session_epoch.unsigned_abs() as usize).checked_rem(this.targets.len());
+        this.targets.rotate_left(first.unwrap_or(0));
+        this
+    }
+
+    fn add(&mut self, resolved: Resolved) {
+        match resolved {
+            Ok(target) => self.targets.push(target),
+            Err(failed) => self.unresolved.push(failed),
+        }
+    }
+
+    fn add_changed_partitions(&mut self) {
+        for id in self.set.unpark_changed() {
+            let group = &self.session.group;
+            let resolver = Resolver::new(&group.delivery, &*self.may_read);
+            let resolved = self.set.resolve(id, group, &resolver);
+            self.add(resolved);
+        }
     }
 
     pub(super) fn first_attempt(&mut self) -> Progress {
@@ -154,9 +172,15 @@ impl Fetcher {
     }
 
     /// Adds the results to `reply`.
-    pub(super) fn finish(self, reply: &mut Reply) {
+    pub(super) fn finish(mut self, reply: &mut Reply) {
+        let Self { session, settings, limits, set, targets, .. } = &mut self;
+        if !session.is_detached() {
+            let reading = Reading { session, settings, limits: *limits, source: Source::Cached };
+            set.park_drained(targets, reading);
+        }
         let metrics = &self.session.group.delivery.metrics;
         let mut state = self.session.lock();
+        state.keep_working_set(self.set);
         let mut must_report = |id, has_error| {
             let entry = state.partitions.get_mut(&id);
             entry.is_some_and(|entry| std::mem::replace(&mut entry.must_report, has_error))
@@ -182,6 +206,9 @@ impl Fetcher {
         if self.session.has_ended() {
             return Progress::Done;
         }
+        if self.set.has_parked() {
+            self.add_changed_partitions();
+        }
         match self.visit_targets(source) {
             Progress::Loading | Progress::Downloading | Progress::Waiting(_)
                 if self.must_report_error() =>
@@ -201,13 +228,13 @@ impl Fetcher {
     }
 
     fn visit_targets(&mut self, source: Source) -> Progress {
-        let Self { session, settings, limits, only_watches, targets, .. } = self;
+        let Self { session, settings, limits, only_watches, targets, set, .. } = self;
         let reading = Reading { session, settings, limits: *limits, source };
         if *only_watches {
             return check_for_records(reading, targets);
         }
         if limits.bytes_min > 1
-            && let Some(progress) = check_bytes_min(reading, targets)
+            && let Some(progress) = check_bytes_min(reading, targets, set.has_parked())
         {
             return progress;
         }
@@ -225,7 +252,7 @@ impl Fetcher {
             }
         }
         // An error alone ends no fetch that has other partitions, or the client would spin.
-        let all_failed = targets.iter().all(|target| target.error.is_some());
+        let all_failed = !set.has_parked() && targets.iter().all(|target| target.error.is_some());
         if allowance.has_delivered() || all_failed {
             Progress::Done
         } else if has_more {
@@ -273,6 +300,7 @@ impl Fetcher {
         let waiter = DelayedFetch::new(missing);
         let isolation = self.settings.isolation();
         self.session.waiters.register(&waiter, isolation, usize::MAX);
+        self.set.wake_on_change(&waiter);
         let mut targets = Vec::with_capacity(self.targets.len());
         for target in self.targets.iter().filter(|target| target.error.is_none()) {
             target.share.waiters.register(&waiter, isolation, usize::MAX);
@@ -299,7 +327,11 @@ impl GroupSettings {
 }
 
 /// Returns what a fetch must do first if fewer than `bytes_min` bytes could be acquired.
-fn check_bytes_min(reading: Reading<'_>, targets: &mut [Target]) -> Option<Progress> {
+fn check_bytes_min(
+    reading: Reading<'_>,
+    targets: &mut [Target],
+    has_parked: bool,
+) -> Option<Progress> {
     let mut missing = reading.limits.bytes_min;
     for target in targets.iter_mut() {
         let Some(available) = target.available_bytes(reading, missing) else {
@@ -307,7 +339,8 @@ fn check_bytes_min(reading: Reading<'_>, targets: &mut [Target]) -> Option<Progr
         };
         missing = missing.checked_sub(available).filter(|missing| *missing > 0)?;
     }
-    targets.iter().any(|target| target.error.is_none()).then_some(Progress::Waiting(missing))
+    let can_wait = has_parked || targets.iter().any(|target| target.error.is_none());
+    can_wait.then_some(Progress::Waiting(missing))
 }
 
 /// The pass of a fetch that acquires nothing.

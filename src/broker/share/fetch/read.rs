@@ -101,6 +101,8 @@ pub(super) struct Target {
     pub(super) start_write: Option<WriteNumber>,
     /// The result of [`Self::check_for_records`].
     pub(super) has_records: bool,
+    /// The last read found no offset to acquire.
+    found_nothing: bool,
 }
 
 impl Target {
@@ -113,7 +115,12 @@ impl Target {
             acquired: Vec::new(),
             start_write: None,
             has_records: false,
+            found_nothing: false,
         }
+    }
+
+    pub(super) fn is_drained(&self) -> bool {
+        self.found_nothing && self.error.is_none() && self.acquired.is_empty()
     }
 
     pub(super) fn purgatory(&self) -> Option<&FetchPurgatory> {
@@ -205,6 +212,7 @@ impl Target {
                 break;
             }
             let read = self.read(reading, from, allowance)?;
+            self.found_nothing = read.is_none();
             let Some((read, _)) = read.filter(|(read, _)| !read.offsets.is_empty()) else {
                 return Ok(Outcome::Finished);
             };

@@ -14,12 +14,11 @@ use highwater_observe::warn;
 use highwater_types::BrokerId;
 
 use super::messages::{
-    CountRecords, CountedRecords, Failure, PartitionResponse, ReleaseRecords, ServeMember,
-    ServedMember, WatchRecords, WatchedRecords,
+    CountRecords, CountedRecords, Failure, PartitionRequest, PartitionResponse, ReleaseRecords,
+    ServeFailures, ServeMember, ServedMember, WatchRecords, WatchedRecords,
 };
 use crate::share::fetch::Fetcher;
 use crate::share::request::MEMBER_ID_CHARS_MAX;
-use crate::share::resolver::Resolver;
 use crate::share::sessions::ShareSession;
 use crate::share::{
     AcquireMode, ShareDelivery, ShareFetch, ShareFetchLimits, SharePartitionError, ShareRequest,
@@ -44,6 +43,14 @@ impl ShareDelivery {
         sender: BrokerId,
         request: ServeMember,
     ) -> Step<ServedMember> {
+        self.serve_failures(sender, ServeFailures { request, failures: Vec::new() })
+    }
+
+    pub(crate) fn serve_failures(
+        self: &Arc<Self>,
+        sender: BrokerId,
+        ServeFailures { request, failures }: ServeFailures,
+    ) -> Step<ServedMember> {
         let ids: Vec<_> = request.partitions.iter().map(|partition| partition.id).collect();
         let holder = self.holder(sender, &request.member).ok_or(SharePartitionError::NotLeader);
         let session = holder.and_then(|holder| self.session_for(&request.group, &holder, &ids));
@@ -54,6 +61,14 @@ impl ShareDelivery {
         };
         let bytes_max = request.bytes_max.try_into().unwrap_or(0);
         let limits = ShareFetchLimits { bytes_max, records_max: request.records_max, ..ANY_RECORD };
+        let mut failures = failures.into_iter();
+        let mut decode = |partition: &PartitionRequest| {
+            let mut acknowledgements = partition.acknowledgements()?;
+            for (acknowledgement, failure) in acknowledgements.iter_mut().zip(&mut failures) {
+                failure.add_to(acknowledgement);
+            }
+            Ok(acknowledgements)
+        };
         let request = ShareRequest {
             group: &request.group,
             member: &request.member,
@@ -62,11 +77,11 @@ impl ShareDelivery {
             partitions: request
                 .partitions
                 .iter()
-                .map(|partition| (partition.id, partition.acknowledgements()))
+                .map(|partition| (partition.id, decode(partition)))
                 .collect(),
             fetch: Some(ShareFetch { limits, forgotten: Vec::new() }),
         };
-        let step = self.serve_in(session, &request, &|_| true);
+        let step = self.serve_in(session, &request, Arc::new(|_| true));
         Step::later(async move {
             match step.finish().await {
                 Ok(response) => copy_records(response, &router.memory).await,
@@ -85,9 +100,8 @@ impl ShareDelivery {
             }
         };
         let settings = session.group.settings();
-        let resolver = Resolver::new(self, &|_| true);
         let limits = ShareFetchLimits { wait: request.wait(), ..ANY_RECORD };
-        let fetcher = Fetcher::new(session, settings, limits, 0, &resolver);
+        let fetcher = Fetcher::new(session, settings, limits, 0, Arc::new(|_| true));
         Step::later(async move {
             let (has_records, failures) = fetcher.watch().await;
             WatchedRecords { has_records, failures: failures.into_iter().map(failure).collect() }

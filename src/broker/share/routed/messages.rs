@@ -28,6 +28,18 @@ wire_structs! {
         bytes_max: i32,
     }
 
+    /// A request of its own, so that a broker that does not know failures refuses it.
+    struct ServeFailures {
+        request: ServeMember,
+        /// One for each acknowledgement of the request, in order.
+        failures: Vec<WorkerFailure>,
+    }
+
+    struct WorkerFailure {
+        reason: Option<String>,
+        delay_ms: i64 = -1,
+    }
+
     struct PartitionRequest {
         id: TopicIdPartition,
         acknowledgements: Vec<AcknowledgedOffsets>,
@@ -105,6 +117,11 @@ impl PeerRequest for ServeMember {
     type Response = ServedMember;
 }
 
+impl PeerRequest for ServeFailures {
+    const KEY: i16 = 114;
+    type Response = ServedMember;
+}
+
 impl PeerRequest for WatchRecords {
     const KEY: i16 = 111;
     type Response = WatchedRecords;
@@ -148,10 +165,27 @@ impl PartitionRequest {
                 offsets: Offset::new(encoded.first)..Offset::new(encoded.end),
                 kind: kinds().find(|kind| *kind as i8 == encoded.kind)?,
                 delivery_count: Some(encoded.delivery_count).filter(|count| *count != -1),
+                failure: None,
             })
         };
         let decoded: Option<_> = self.acknowledgements.iter().map(decode).collect();
         decoded.ok_or("Unknown acknowledge type.")
+    }
+}
+
+impl WorkerFailure {
+    pub(super) fn of(acknowledgement: &Acknowledgement) -> Self {
+        let Some(failure) = &acknowledgement.failure else { return Self::default() };
+        Self {
+            reason: failure.reason.as_deref().map(str::to_owned),
+            delay_ms: failure.delay.map_or(-1, |delay| delay.as_millis() as i64),
+        }
+    }
+
+    pub(super) fn add_to(self, acknowledgement: &mut Acknowledgement) {
+        let reason = self.reason.map(Arc::from);
+        let delay = u64::try_from(self.delay_ms).ok().map(Duration::from_millis);
+        acknowledgement.failure = Some(Arc::new(crate::share::Failure { reason, delay }));
     }
 }
 
@@ -260,6 +294,7 @@ impl Nullable for SharePartitionError {
             15 => AcknowledgeError::NotAcquired(offset).into(),
             16 => AcknowledgeError::OtherMember(offset).into(),
             17 => AcknowledgeError::RenewDisabled.into(),
+            19 => AcknowledgeError::AlreadyAccepted(offset).into(),
             _ => Error::LeaderUnavailable,
         }))
     }
@@ -286,6 +321,7 @@ impl Nullable for SharePartitionError {
             Some(Error::Acknowledge(AcknowledgeError::OtherMember(at))) => (16, Some(at)),
             Some(Error::Acknowledge(AcknowledgeError::RenewDisabled)) => (17, None),
             Some(Error::LeaderUnavailable) => (18, None),
+            Some(Error::Acknowledge(AcknowledgeError::AlreadyAccepted(at))) => (19, Some(at)),
         };
         w.i8(code);
         w.i64(offset.unwrap_or(Offset::NONE).get());
@@ -317,7 +353,7 @@ mod tests {
     fn a_damaged_request_is_refused_or_has_acknowledgements_that_encode_to_it() {
         let offsets = Offset::new(3)..Offset::new(5);
         let kind = AcknowledgeType::Reject;
-        let valid = [Acknowledgement { offsets, kind, delivery_count: Some(2) }];
+        let valid = [Acknowledgement { offsets, kind, delivery_count: Some(2), failure: None }];
         let random = SeededRandom::new(932);
         let mut accepted = 0;
         for _ in 0..5_000 {

@@ -23,18 +23,21 @@ use highwater_metadata::leaders::LiveBrokers;
 use highwater_types::BrokerId;
 use tokio::sync::Notify;
 
-use self::messages::{CountRecords, PartitionRequest, ReleaseRecords, ServeMember};
+use self::messages::{
+    CountRecords, PartitionRequest, ReleaseRecords, ServeFailures, ServeMember, ServedMember,
+    WorkerFailure,
+};
 use self::receive::Receive;
 use self::watches::Watches;
 use super::reply::{Reply, ShareResponse};
 use super::request::FINAL_EPOCH;
-use super::resolver::Resolver;
+use super::resolver::{MayRead, Resolver};
 use super::sessions::{OwnedSessions, ShareSession};
 use super::{
-    RecordStates, ShareDelivery, SharePartitionError, ShareRequest, ShareRequestError,
-    TopicIdPartition,
+    Acknowledgement, RecordStates, ShareDelivery, SharePartitionError, ShareRequest,
+    ShareRequestError, TopicIdPartition,
 };
-use crate::peers::Peers;
+use crate::peers::{PeerError, Peers};
 use crate::step::{BoxFuture, Step};
 
 /// What a broker of a cluster needs for routed members, its own and those of others.
@@ -69,6 +72,27 @@ impl Router {
         }
     }
 
+    fn send_acknowledgements(
+        &self,
+        leader: BrokerId,
+        ShareRequest { group, member, .. }: &ShareRequest<'_>,
+        partitions: &[(TopicIdPartition, &[Acknowledgement])],
+    ) -> BoxFuture<Result<ServedMember, PeerError>> {
+        let encode = |(id, list): &(_, &[_])| PartitionRequest::new(*id, list);
+        let request = ServeMember {
+            group: (*group).to_owned(),
+            member: (*member).to_owned(),
+            partitions: partitions.iter().map(encode).collect(),
+            ..ServeMember::default()
+        };
+        let all = partitions.iter().flat_map(|(_, list)| *list);
+        if all.clone().all(|acknowledgement| acknowledgement.failure.is_none()) {
+            return Box::pin(self.peers.call(leader, request));
+        }
+        let failures = all.map(WorkerFailure::of).collect();
+        Box::pin(self.peers.call(leader, ServeFailures { request, failures }))
+    }
+
     /// Sends each leader its acknowledgements, before this returns.
     fn acknowledge(
         self: &Arc<Self>,
@@ -83,23 +107,16 @@ impl Router {
             match resolver.leader(id).and_then(|leader| Ok((leader, valid?))) {
                 _ if valid.is_ok_and(Vec::is_empty) => {}
                 Ok((leader, acknowledgements)) => {
-                    let partition = PartitionRequest::new(id, acknowledgements);
-                    requests.entry(leader).or_default().push(partition);
+                    requests.entry(leader).or_default().push((id, acknowledgements.as_slice()));
                 }
                 Err(error) => {
                     response.partitions.entry(id).or_default().acknowledge_error = Some(error);
                 }
             }
         }
-        let send = |(leader, partitions): (BrokerId, Vec<PartitionRequest>)| {
-            let ids: Vec<_> = partitions.iter().map(|partition| partition.id).collect();
-            let request = ServeMember {
-                group: request.group.to_owned(),
-                member: request.member.to_owned(),
-                partitions,
-                ..ServeMember::default()
-            };
-            (ids, self.peers.call(leader, request))
+        let send = |(leader, partitions): (BrokerId, Vec<(TopicIdPartition, _)>)| {
+            let ids: Vec<_> = partitions.iter().map(|(id, _)| *id).collect();
+            (ids, self.send_acknowledgements(leader, request, &partitions))
         };
         let calls: Vec<_> = requests.into_iter().map(send).collect();
         Box::pin(async move {
@@ -131,7 +148,7 @@ impl ShareDelivery {
         self: &Arc<Self>,
         request: &ShareRequest<'_>,
         owner: &OwnedSessions,
-        may_read: &dyn Fn(&str) -> bool,
+        may_read: MayRead,
     ) -> Step<Result<ShareResponse, ShareRequestError>> {
         let Some(router) = &self.router else { return self.serve(request, owner, may_read) };
         let session = match self.enter_session(request, owner) {
@@ -139,7 +156,7 @@ impl ShareDelivery {
             Err(error) => return self.refuse(request, error),
         };
         session.set_routed();
-        let resolver = Resolver::new(self, may_read);
+        let resolver = Resolver::new(self, &*may_read);
         let response = Reply::new(&session.group.settings()).response;
         let acknowledged = router.acknowledge(request, &resolver, response);
         if request.session_epoch == FINAL_EPOCH {

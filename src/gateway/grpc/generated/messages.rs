@@ -677,6 +677,9 @@ pub struct DeadLetter {
     pub cause: i32,
     #[prost(enumeration = "DeadLetterState", tag = "5")]
     pub state: i32,
+    /// In the words of the worker.
+    #[prost(string, optional, tag = "6")]
+    pub reason: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListDeadLettersRequest {
@@ -1108,6 +1111,12 @@ pub struct Acknowledgement {
     /// Required.
     #[prost(enumeration = "AcknowledgeType", tag = "2")]
     pub r#type: i32,
+    /// For a release or a rejection; at most 1,024 bytes. The dead letter shows it.
+    #[prost(string, optional, tag = "3")]
+    pub reason: ::core::option::Option<::prost::alloc::string::String>,
+    /// For a release: replaces the group's back-off. At most 7 days.
+    #[prost(uint64, optional, tag = "4")]
+    pub delay_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AcknowledgeResponse {

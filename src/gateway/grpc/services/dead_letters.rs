@@ -116,7 +116,7 @@ fn state(state: i32) -> Result<Option<LetterState>, ApiError> {
 
 impl From<DeadLetter> for proto::DeadLetter {
     fn from(DeadLetter { partition, letter, state }: DeadLetter) -> Self {
-        let Letter { source, delivery_count, cause, record, .. } = letter;
+        let Letter { source, delivery_count, cause, reason, record, .. } = letter;
         let Location { topic, partition: source_partition, offset } = source;
         let cause = match cause {
             Cause::Rejected => DeadLetterCause::Rejected,
@@ -138,6 +138,7 @@ impl From<DeadLetter> for proto::DeadLetter {
             delivery_count: delivery_count.map(Into::into),
             cause: cause.into(),
             state: state.into(),
+            reason,
         }
     }
 }

@@ -4,7 +4,7 @@ use highwater_broker::BoxFuture;
 use highwater_env::{Random as _, SystemRandom};
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::queue::{
-    Delivery, Receipt, Receive, Received, TOO_MANY_RECEIVERS, Verdict,
+    Delivery, Receipt, Receive, Received, TOO_MANY_RECEIVERS, Verdict, failure,
 };
 use highwater_gateway_service::quotas;
 use tonic::{Status, Streaming};
@@ -142,11 +142,18 @@ pub(super) async fn acknowledge(
 }
 
 fn parse(acknowledgement: &Acknowledgement) -> Result<(Receipt, Verdict), ApiError> {
+    let failure = failure(acknowledgement.reason.as_deref(), acknowledgement.delay_ms)?;
     let verdict = match known("type", acknowledgement.r#type)? {
         AcknowledgeType::Unspecified => return Err(invalid("an acknowledgement needs a type")),
+        AcknowledgeType::Release => Verdict::Release(failure),
+        _ if acknowledgement.delay_ms.is_some() => {
+            return Err(invalid("delay_ms applies only to a release"));
+        }
+        AcknowledgeType::Reject => Verdict::Reject(failure),
+        _ if failure.is_some() => {
+            return Err(invalid("reason applies only to a release or a rejection"));
+        }
         AcknowledgeType::Accept => Verdict::Accept,
-        AcknowledgeType::Release => Verdict::Release,
-        AcknowledgeType::Reject => Verdict::Reject,
         AcknowledgeType::Renew => Verdict::Renew,
     };
     Ok((acknowledgement.receipt.parse()?, verdict))

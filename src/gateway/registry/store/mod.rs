@@ -49,7 +49,7 @@ pub struct Registry {
     /// Makes the background task catch up, for callers that cannot wait.
     is_behind: Notify,
     cache: Mutex<Cache>,
-    /// Held while a large schema is parsed.
+    /// Held while a large schema is parsed, or a large record decoded.
     large_parser: Mutex<()>,
     workers: Arc<Semaphore>,
     /// The size of the memory pool. The cache gets a quarter and the state the rest, but our own

@@ -5,8 +5,10 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use std::iter::once;
 use std::sync::Arc;
 
-use highwater_env::BytePermit;
-use highwater_gateway_schema::{Format, InvalidSchema, REFERENCES_MAX, Reference, Schema};
+use highwater_env::{BytePermit, Pool};
+use highwater_gateway_schema::{
+    Format, InvalidRecord, InvalidSchema, REFERENCES_MAX, Reference, Schema,
+};
 
 use super::Registry;
 use super::model::{Definition, Digest, SchemaReference, Spelling, Spellings, digest_of};
@@ -46,7 +48,21 @@ struct Closure {
     found: Vec<(String, Arc<Definition>)>,
 }
 
+/// A record whose tree is larger is decoded alone.
+const SMALL_TREE_BYTES: usize = 128 << 10;
+
 impl Registry {
+    /// Takes at most half of the memory budget, however many callers there are. Blocks.
+    pub(crate) fn decode(&self, schema: &Schema, payload: &[u8]) -> Result<String, InvalidRecord> {
+        match schema.decode_within(payload, SMALL_TREE_BYTES) {
+            Err((_, true)) => {}
+            result => return result.map_err(|(error, _)| error),
+        }
+        let _turn = self.large_parser.lock();
+        let bytes_max = self.session.memory_pool(Pool::Decompression).limit_bytes();
+        schema.decode_within(payload, bytes_max).map_err(|(error, _)| error)
+    }
+
     pub(crate) fn parse(&self, definition: &Definition) -> Result<Arc<Schema>, ParseError> {
         let mut closure = Closure::default();
         closure.visit(&self.state(), definition)?;

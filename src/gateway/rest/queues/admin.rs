@@ -12,6 +12,7 @@ use highwater_broker::topics::Mode;
 use highwater_config::{DescribedConfig, Source};
 use highwater_gateway_service::admin::configs::{self, ConfigOwner};
 use highwater_gateway_service::admin::groups::GroupMember;
+use highwater_gateway_service::admin::lag;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Json, Path, Query};
 use highwater_gateway_service::queue::describe::{self, Queue, QueuePartition};
@@ -41,6 +42,9 @@ struct QueueSummary {
     topics: Vec<String>,
     /// Null if no partition has a known lag.
     lag: Option<i64>,
+    /// Present and true if `lag` leaves out partitions whose lag is unknown.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_lag_partial: bool,
     in_flight: i64,
     in_backoff: i64,
     awaiting_dead_letter: i64,
@@ -184,6 +188,7 @@ impl QueueSummary {
             member_count: queue.members.len(),
             topics: topics.map(|partitions| partitions[0].topic.clone()).collect(),
             lag: sum(|partition| partition.lag),
+            is_lag_partial: lag::is_partial(queue.partitions.iter().map(|partition| partition.lag)),
             in_flight: sum(|partition| Some(partition.in_flight)).unwrap_or(0),
             in_backoff: sum(|partition| Some(partition.in_backoff)).unwrap_or(0),
             awaiting_dead_letter: sum(|partition| Some(partition.awaiting_dead_letter))

@@ -78,6 +78,9 @@ struct ShownDeadLetter {
     delivery_count: Option<i16>,
     #[schema(inline, value_type = DeadLetterCause)]
     cause: &'static str,
+    /// In the words of the worker.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<String>,
     #[schema(inline, value_type = DeadLetterState)]
     state: &'static str,
     #[serde(flatten)]
@@ -262,7 +265,7 @@ fn mode(dry_run: bool) -> Mode {
 
 impl ShownDeadLetter {
     fn new(DeadLetter { partition, letter, state }: DeadLetter, presenter: &mut Presenter) -> Self {
-        let Letter { source, delivery_count, cause, record, .. } = letter;
+        let Letter { source, delivery_count, cause, reason, record, .. } = letter;
         Self {
             source: DeadLetterSource {
                 topic: source.topic,
@@ -271,6 +274,7 @@ impl ShownDeadLetter {
             },
             delivery_count,
             cause: cause.name(),
+            reason,
             state: state.name(),
             record: presenter.show(partition, record),
         }

@@ -10,7 +10,7 @@ use highwater_broker::session::Session;
 use highwater_gateway_service::error::ApiError;
 use highwater_gateway_service::http::extract::{Json, Path, Query};
 use highwater_gateway_service::http::reply;
-use highwater_gateway_service::queue::{Delivery, Receive, Received, Verdict};
+use highwater_gateway_service::queue::{Delivery, Receive, Received, Verdict, failure};
 use highwater_security::acl::{Operation, Resource};
 use highwater_types::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -72,6 +72,11 @@ pub(super) struct QueueAcknowledgeRequest {
     reject: Vec<String>,
     /// The locks start again.
     renew: Vec<String>,
+    /// Why the released and rejected records have failed, in at most 1024 bytes. Their dead letters
+    /// show it, if the group gives up on them now.
+    reason: Option<String>,
+    /// How long the released records wait, instead of the group's back-off. At most 7 days.
+    delay_ms: Option<u64>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -141,14 +146,21 @@ pub(super) async fn acknowledge_in_queue(
     Json(request): Json<QueueAcknowledgeRequest>,
 ) -> Result<Response, ApiError> {
     let mut acknowledgements = Vec::new();
+    if request.delay_ms.is_some() && request.release.is_empty() {
+        return Err(ApiError::new(422, "delay_ms applies only to receipts in release"));
+    }
+    if request.reason.is_some() && request.release.is_empty() && request.reject.is_empty() {
+        return Err(ApiError::new(422, "reason applies only to receipts in release or reject"));
+    }
+    let failure = failure(request.reason.as_deref(), request.delay_ms)?;
     for (receipts, verdict) in [
         (request.accept, Verdict::Accept),
-        (request.release, Verdict::Release),
-        (request.reject, Verdict::Reject),
+        (request.release, Verdict::Release(failure.clone())),
+        (request.reject, Verdict::Reject(failure)),
         (request.renew, Verdict::Renew),
     ] {
         for receipt in receipts {
-            acknowledgements.push((receipt.parse()?, verdict));
+            acknowledgements.push((receipt.parse()?, verdict.clone()));
         }
     }
     let outcomes =

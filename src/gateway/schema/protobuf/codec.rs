@@ -33,10 +33,14 @@ pub(crate) fn encode(
     Ok([indexes(&of), body].concat())
 }
 
-pub(crate) fn decode(model: &Model, mut payload: &[u8]) -> Result<String, InvalidRecord> {
+pub(crate) fn decode(
+    model: &Model,
+    mut payload: &[u8],
+    size: &mut TreeSize,
+) -> Result<String, InvalidRecord> {
     let mut output = Output::for_payload(payload);
     let of = read_indexes(&model.file, &mut payload)?;
-    let message = read_message(&of, payload, 0, &mut TreeSize::default())?;
+    let message = read_message(&of, payload, 0, size)?;
     // Confluent's REST proxy also prints the fields that have their default value.
     let options = SerializeOptions::new().skip_default_fields(false);
     let mut serializer = serde_json::Serializer::new(&mut output);

@@ -176,3 +176,13 @@ fn wide_alternatives_are_compared_within_a_limit() {
     let reversed = one_of((0..240).rev().map(member).collect());
     assert_eq!(findings(&reversed, &writer), "COMPARISON_TOO_COMPLEX #/");
 }
+
+#[test]
+fn a_protobuf_tree_is_measured_before_it_is_built() {
+    let schema = parse(Format::Protobuf, "syntax = \"proto3\"; message A { repeated A a = 1; }");
+    let payload = [&[0][..], &[0x0a, 0].repeat(1_000)].concat();
+    let (error, is_too_large) = schema.decode_within(&payload, 100_000).unwrap_err();
+    assert!(is_too_large && error.to_string().contains("highwater.memory.bytes"), "{error}");
+    assert_eq!(schema.decode_within(&payload, 1 << 20).unwrap(), schema.decode(&payload).unwrap());
+    assert!(!schema.decode_within(&[0, 0x0a], 100_000).unwrap_err().1);
+}

@@ -66,6 +66,11 @@ pub fn total(partitions: &[PartitionLag]) -> Option<i64> {
         .map(|partition| partition.lag))
 }
 
+/// True if some of the lags are known, and others are not.
+pub fn is_partial(mut lags: impl Iterator<Item = Option<i64>> + Clone) -> bool {
+    lags.clone().any(|lag| lag.is_some()) && lags.any(|lag| lag.is_none())
+}
+
 /// The committed offsets in the topics that the caller may describe.
 pub(super) async fn committed(
     session: &Session,

@@ -153,7 +153,7 @@ impl Listing<'_> {
         else {
             return Ok(());
         };
-        let bytes = size_of::<DeadLetter>() + letter.group.len() + letter.record.memory_bytes();
+        let bytes = size_of::<DeadLetter>() + letter.group.len() + letter.memory_bytes();
         let memory = &mut self.page.memory;
         if !memory.try_grow(memory.bytes() + bytes + letter.source.topic.len()) {
             return Err(ApiError::no_memory());

@@ -48,6 +48,19 @@ pub struct Policy {
     always_checks_host: bool,
 }
 
+/// The poll of a consumer instance is the only GET that changes something. A page can suppress
+/// `Referer`, but neither of these two headers.
+fn is_poll_by_browser(request: &Request) -> bool {
+    let headers = request.headers();
+    let path = request.uri().path();
+    path.starts_with("/consumers/")
+        && path.trim_end_matches('/').ends_with("/records")
+        && headers.contains_key(header::ACCEPT_LANGUAGE)
+        && headers
+            .get(header::USER_AGENT)
+            .is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla/"))
+}
+
 /// Refuses requests of foreign pages, responds to CORS preflights, and adds the protective headers.
 pub async fn guard(
     State(policy): State<Arc<Policy>>,
@@ -108,7 +121,10 @@ impl Policy {
             (Some(origin), _) if self.allows_origin(origin) => true,
             (Some(origin), _) if !is_own(origin) => false,
             (_, Some(site)) => site == "same-origin" || site == "none",
-            (_, None) => headers.get(header::REFERER).is_none_or(is_own),
+            (Some(_), None) => headers.get(header::REFERER).is_none_or(is_own),
+            (None, None) => {
+                headers.get(header::REFERER).map_or(!is_poll_by_browser(request), is_own)
+            }
         };
         let refusal =
             || format!("requests from other web sites are refused; see {ALLOWED_ORIGINS}");

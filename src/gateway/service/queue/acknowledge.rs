@@ -3,9 +3,15 @@
 //! The broker applies the acknowledgements for one partition together or not at all. Each receipt
 //! has a result of its own here, so those of a partition that fails are sent again one by one.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use futures_util::future::join_all;
 use highwater_broker::session::Session;
-use highwater_broker::share::{AcknowledgeType, SharePartitionError, ShareRequestError};
+use highwater_broker::share::{
+    AcknowledgeError, AcknowledgeType, Acknowledgement, Failure, SharePartitionError,
+    ShareRequestError,
+};
 use highwater_security::acl::{Operation, Resource};
 use highwater_types::Timestamp;
 
@@ -14,17 +20,36 @@ use super::receiver::{Partitions, Receiver};
 use super::{Receipt, Receivers, lock_not_held};
 use crate::error::ApiError;
 
+const REASON_BYTES_MAX: usize = 1_024;
+const DELAY_MS_MAX: u64 = 7 * 24 * 3_600_000;
+
 /// What a worker says about a record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// It is finished.
     Accept,
     /// It is delivered again, up to the delivery limit.
-    Release,
+    Release(Option<Arc<Failure>>),
     /// The group gives up on it.
-    Reject,
+    Reject(Option<Arc<Failure>>),
     /// Its lock starts again.
     Renew,
+}
+
+/// Checks what a worker adds to a release or a rejection.
+pub fn failure(
+    reason: Option<&str>,
+    delay_ms: Option<u64>,
+) -> Result<Option<Arc<Failure>>, ApiError> {
+    if reason.is_some_and(|reason| reason.len() > REASON_BYTES_MAX) {
+        return Err(ApiError::new(422, format!("a reason has at most {REASON_BYTES_MAX} bytes")));
+    }
+    if delay_ms.is_some_and(|delay_ms| delay_ms > DELAY_MS_MAX) {
+        return Err(ApiError::new(422, format!("delay_ms is at most {DELAY_MS_MAX} (7 days)")));
+    }
+    let failure =
+        Failure { reason: reason.map(Arc::from), delay: delay_ms.map(Duration::from_millis) };
+    Ok((failure != Failure::default()).then(|| Arc::new(failure)))
 }
 
 /// After a renewal, when the lock expires.
@@ -32,10 +57,10 @@ type Outcome = Result<Option<Timestamp>, ApiError>;
 
 /// One acknowledgement, with its place in the request.
 #[derive(Clone, Copy)]
-struct Item {
+struct Item<'a> {
     index: usize,
     receipt: Receipt,
-    verdict: Verdict,
+    verdict: &'a Verdict,
 }
 
 impl Receivers {
@@ -52,8 +77,10 @@ impl Receivers {
             let message = format!("one request acknowledges at most {RECORDS_MAX} records");
             return Err(ApiError::new(422, message));
         }
-        let item = |(index, &(receipt, verdict))| Item { index, receipt, verdict };
-        let mut items: Vec<_> = acknowledgements.iter().enumerate().map(item).collect();
+        let items = acknowledgements.iter().enumerate();
+        let mut items: Vec<_> = items
+            .map(|(index, (receipt, verdict))| Item { index, receipt: *receipt, verdict })
+            .collect();
         items.sort_by_key(|item| item.receipt);
         let is_same_partition = |a: &Item, b: &Item| {
             (a.receipt.member, a.receipt.partition) == (b.receipt.member, b.receipt.partition)
@@ -74,7 +101,7 @@ impl Receivers {
         &self,
         session: &Session,
         group: &str,
-        items: &[Item],
+        items: &[Item<'_>],
     ) -> Vec<Outcome> {
         let Some(receiver) = self.find(session, group, items[0].receipt.member) else {
             return vec![Err(lock_not_held()); items.len()];
@@ -91,11 +118,16 @@ impl Receivers {
             result => vec![result; items.len()],
         };
         let outcome = |(item, result): (&Item, Sent)| {
+            if let Ok(Err(SharePartitionError::Acknowledge(AcknowledgeError::AlreadyAccepted(_)))) =
+                result
+            {
+                return Ok(None);
+            }
             let lock_ms = result.map_err(|error| match error {
                 ShareRequestError::SessionNotFound => lock_not_held(),
                 other => other.into(),
             })??;
-            if item.verdict != Verdict::Renew {
+            if *item.verdict != Verdict::Renew {
                 receiver.activity.lock().remove_lock();
                 return Ok(None);
             }
@@ -110,14 +142,15 @@ impl Receivers {
 type Sent = Result<Result<i32, SharePartitionError>, ShareRequestError>;
 
 /// `items` belong to one partition.
-async fn send(session: &Session, receiver: &Receiver, items: &[Item]) -> Sent {
+async fn send(session: &Session, receiver: &Receiver, items: &[Item<'_>]) -> Sent {
     let acknowledgements = items.iter().map(|item| {
-        item.receipt.acknowledgement(match item.verdict {
-            Verdict::Accept => AcknowledgeType::Accept,
-            Verdict::Release => AcknowledgeType::Release,
-            Verdict::Reject => AcknowledgeType::Reject,
-            Verdict::Renew => AcknowledgeType::Renew,
-        })
+        let (kind, failure) = match item.verdict {
+            Verdict::Accept => (AcknowledgeType::Accept, None),
+            Verdict::Release(failure) => (AcknowledgeType::Release, failure.clone()),
+            Verdict::Reject(failure) => (AcknowledgeType::Reject, failure.clone()),
+            Verdict::Renew => (AcknowledgeType::Renew, None),
+        };
+        Acknowledgement { failure, ..item.receipt.acknowledgement(kind) }
     });
     let id = items[0].receipt.partition;
     let partitions = Partitions::from([(id, Ok(acknowledgements.collect()))]);

@@ -176,16 +176,26 @@ pub(super) async fn partitions(
     let positions = group.offsets(&topics).await?;
     let states = group.record_states(&topics).await;
     let ends = offsets::find(session, &names, OffsetQuery::Latest).await;
+    let starts = match group.starts_at_earliest() {
+        true => offsets::find(session, &names, OffsetQuery::Earliest).await,
+        false => Vec::new(),
+    };
+    let mut starts = starts.into_iter();
     let rows = names.into_iter().zip(positions).zip(states).zip(ends);
     let rows = rows.map(|((((topic, partition), position), states), end)| {
         let position = position.ok();
+        let end_offset = end.ok().flatten();
+        // Until a start offset is stored, no record has been finished.
+        let is_untouched = position.is_some_and(|position| position.start_offset.is_none());
+        let start = starts.next().and_then(|start| start.ok().flatten()).filter(|_| is_untouched);
+        let whole_log = start.zip(end_offset).map(|(start, end)| (end - start).max(0));
         let counts = states.unwrap_or_default();
         QueuePartition {
             topic: topic.to_owned(),
             partition,
             start_offset: position.and_then(|position| position.start_offset).map(Offset::get),
-            end_offset: end.ok().flatten(),
-            lag: position.and_then(|position| position.lag),
+            end_offset,
+            lag: position.and_then(|position| position.lag).or(whole_log),
             in_flight: counts.acquired,
             in_backoff: counts.waiting,
             awaiting_dead_letter: counts.archiving,

@@ -24,7 +24,7 @@ use highwater_broker::share::{AcknowledgeError, SharePartitionError, ShareReques
 use highwater_coordinator::share::ShareGroupError;
 use highwater_security::acl::ResourceType;
 
-pub use self::acknowledge::Verdict;
+pub use self::acknowledge::{Verdict, failure};
 pub use self::receipt::Receipt;
 pub use self::receive::{Delivery, Receive, Received};
 pub(crate) use self::receivers::Receivers;

@@ -28,7 +28,7 @@ pub struct Receipt {
 impl Receipt {
     pub(super) fn acknowledgement(self, kind: AcknowledgeType) -> Acknowledgement {
         let offsets = self.offset..self.offset.plus(1);
-        Acknowledgement { offsets, kind, delivery_count: Some(self.delivery_count) }
+        Acknowledgement { offsets, kind, delivery_count: Some(self.delivery_count), failure: None }
     }
 }
 

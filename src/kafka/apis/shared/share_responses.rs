@@ -197,6 +197,7 @@ fn partition_code(error: SharePartitionError) -> ErrorCode {
         }
         Error::Acknowledge(
             AcknowledgeError::NotAcquired(_)
+            | AcknowledgeError::AlreadyAccepted(_)
             | AcknowledgeError::OtherMember(_)
             | AcknowledgeError::RenewDisabled,
         ) => ErrorCode::InvalidRecordState,

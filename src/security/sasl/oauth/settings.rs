@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::Uri;
-use rustls::pki_types::CertificateDer;
 
 use super::exchange::OAuthExchange;
 use super::jwt::Validator;
 use super::key_source::{KeySource, Location, Schedule};
 use crate::http_client::Endpoint;
 use crate::stores::{StoreSources, system_authorities};
+use crate::tls::ClientTls;
 use crate::{InvalidSetting, Lookup};
 
 const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
@@ -95,7 +95,9 @@ fn key_source(
             schedule.interval = schedule.interval.min(FILE_INTERVAL);
             Location::File(path.strip_prefix("//").unwrap_or(path).into())
         }
-        (Some(("https", _)), Some(url)) => Location::Http(Endpoint::https(url, trusted(options)?)),
+        (Some(("https", _)), Some(url)) => {
+            Location::Http(Endpoint::https(url, client_tls(options)?))
+        }
         (Some(("http", _)), Some(url)) => {
             warnings.push(format!("{URL} is not HTTPS; whoever can alter its response can log in"));
             Location::Http(Endpoint::http(url))
@@ -109,12 +111,10 @@ fn key_source(
     KeySource::new(location, schedule).map_err(|reason| settings.invalid(URL, reason))
 }
 
-fn trusted(options: &impl Lookup) -> Result<Vec<CertificateDer<'static>>, InvalidSetting> {
-    if let Some(store) = StoreSources::read(options)?.trust {
-        return store.trusted();
-    }
-    system_authorities().ok_or_else(|| {
+fn client_tls(options: &impl Lookup) -> Result<ClientTls, InvalidSetting> {
+    if StoreSources::read(options)?.trust.is_none() && system_authorities().is_none() {
         let reason = "an HTTPS JWKS needs it, because the system has no CA certificates";
-        options.invalid("ssl.truststore.location", reason)
-    })
+        return Err(options.invalid("ssl.truststore.location", reason));
+    }
+    ClientTls::for_http(options)
 }

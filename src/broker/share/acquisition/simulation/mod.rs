@@ -233,7 +233,7 @@ impl World {
                 Some(last) if last.offsets.end == offsets.start && self.below(4) > 0 => {
                     last.offsets.end = offsets.end;
                 }
-                _ => acknowledgements.push(Acknowledgement { offsets, kind, delivery_count: None }),
+                _ => acknowledgements.push(Acknowledgement::new(offsets, kind)),
             }
         }
         self.acknowledge(member, &acknowledgements);
@@ -310,11 +310,7 @@ impl World {
                 offsets(0..i64::MAX),
                 |state| matches!(state, State::Acquired { member, .. } if &**member == "a"),
             );
-            let accept = |(offsets, _)| Acknowledgement {
-                offsets,
-                kind: AcknowledgeType::Accept,
-                delivery_count: None,
-            };
+            let accept = |(offsets, _)| Acknowledgement::new(offsets, AcknowledgeType::Accept);
             self.acknowledge("a", &Vec::from_iter(held.into_iter().map(accept)));
             self.now += Duration::from_secs(10);
             self.settle();

@@ -18,6 +18,7 @@ import { path, request } from "./http.js";
  * @property {string} state
  * @property {string} assignor
  * @property {Int64 | null} lag
+ * @property {boolean} [is_lag_partial]
  * @property {Member[]} members
  * @property {PartitionLag[]} partitions
  */

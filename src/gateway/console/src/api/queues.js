@@ -10,6 +10,7 @@ import { path, request } from "./http.js";
 /**
  * @typedef {object} Backlog
  * @property {Int64 | null} lag
+ * @property {boolean} [is_lag_partial]
  * @property {number} in_flight
  * @property {number} in_backoff
  * @property {number} awaiting_dead_letter

@@ -11,7 +11,7 @@ import { Live } from "../../ui/live.js";
 import { button, code, empty, header, stack, stats, tabs } from "../../ui/parts.js";
 import { recordLink } from "../../ui/record.js";
 import { numberColumn, Table } from "../../ui/table.js";
-import { lagChart } from "./lag.js";
+import { lagChart, totalLag } from "./lag.js";
 import { memberTable, partitionKey, stateBadge, TOPIC_AND_PARTITION } from "./parts.js";
 import { openReset } from "./reset.js";
 
@@ -41,10 +41,10 @@ export function groupPage(id, { path, signal }) {
 }
 
 /** @param {Group} group */
-function summary({ state, lag, members, type, assignor }) {
+function summary({ state, lag, is_lag_partial, members, type, assignor }) {
   return stats({
     State: stateBadge(state),
-    Lag: integer(lag),
+    Lag: totalLag(lag, is_lag_partial),
     Members: integer(members.length),
     Protocol: type,
     Assignor: assignor || UNKNOWN,

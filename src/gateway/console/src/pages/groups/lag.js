@@ -55,3 +55,12 @@ export function trendColumn(groupOf) {
   const cell = (row) => sparkline(histories.get(groupOf(row)) ?? []);
   return { title: "Trend", cell, class: "trend optional" };
 }
+
+/**
+ * A sum that leaves out partitions is only a lower bound.
+ * @param {Int64 | null} lag
+ * @param {boolean} [isPartial]
+ */
+export function totalLag(lag, isPartial) {
+  return isPartial ? `≥ ${integer(lag)}` : integer(lag);
+}

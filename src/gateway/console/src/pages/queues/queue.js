@@ -9,7 +9,7 @@ import { confirm } from "../../ui/dialog.js";
 import { Live } from "../../ui/live.js";
 import { button, code, empty, header, notice, stats, tabs } from "../../ui/parts.js";
 import { numberColumn, Table } from "../../ui/table.js";
-import { lagChart } from "../groups/lag.js";
+import { lagChart, totalLag } from "../groups/lag.js";
 import { memberTable, partitionKey, stateBadge, TOPIC_AND_PARTITION } from "../groups/parts.js";
 import { openReset } from "../groups/reset.js";
 import { deadLetters } from "./dead-letters.js";
@@ -56,6 +56,7 @@ export function queuePage(group, { path, signal }) {
 function summary({
   state,
   lag,
+  is_lag_partial,
   in_flight,
   in_backoff,
   member_count,
@@ -64,7 +65,7 @@ function summary({
   return [
     stats({
       State: stateBadge(state),
-      Lag: integer(lag),
+      Lag: totalLag(lag, is_lag_partial),
       "In flight": integer(in_flight),
       "In back-off": integer(in_backoff),
       Members: integer(member_count),
